@@ -11,6 +11,7 @@ export { tick } from './pipeline/ageing';
 export { runCommands } from './rows/commands';
 export { fromTap } from './pipeline/from-tap';
 export { fromTunnel, queueSealed } from './pipeline/from-tunnel';
+export { countFlows } from './tables/count-flows';
 export { sealJobs, sealReset } from './rings/sealed';
 export { txCount, txFailed, txPending, txReset, txTable, txVerdicts } from './rings/transmit';
 export { runPeer, singleFailed, spreadRun } from './rings/spread';
@@ -33,6 +34,12 @@ export {
   BINDING_BASE,
   BINDING_IPS,
   BINDING_SIZE,
+  CAPTURE_HEAD,
+  CAPTURE_LOST,
+  CAPTURE_RING,
+  CAPTURE_SIZE,
+  CAPTURE_SLOTS,
+  CAPTURE_TAIL,
   COMMAND_HEAD,
   COMMAND_RING,
   COMMAND_SIZE,
@@ -50,6 +57,7 @@ export {
   FDB_ENTRY_SIZE,
   FDB_SLOTS,
   FLOW_BASE,
+  FLOW_HEADER_SIZE,
   GATEWAY_BASE,
   GATEWAY_SIZE,
   HOST_NETWORK,
@@ -82,11 +90,16 @@ export {
   RX_TABLE,
   RX_VLEN,
   SEAL_TABLE,
+  SERVICE_BASE,
+  SERVICE_MAX,
+  SERVICE_SIZE,
   SESSION_BASE,
   SESSION_MAX,
   SESSION_SIZE,
   SINGLE_TABLE,
   STATE_BOOT_SECONDS,
+  STATE_SERVICES,
+  STATE_CAPTURE,
   TAP_SLOTS,
   TAP_SLOT_BASE,
   TAP_SLOT_SIZE,
@@ -97,7 +110,15 @@ export {
   TX_SOCKETS,
 } from './memory/layout';
 export { PEER_LEARN, PEER_RX_BYTES, PEER_RX_FRAMES, PEER_TX_BYTES, PEER_TX_FRAMES } from './tables/peer';
-export { FLOW_LAST_SEEN, FLOW_SECRETS, FLOW_VERSION } from './tables/flow';
+export {
+  FLOW_ANSWERED,
+  FLOW_BALANCED,
+  FLOW_LAST_SEEN,
+  FLOW_ROW_SIZE,
+  FLOW_SECRETS,
+  FLOW_VERSION,
+  flowIsAlive,
+} from './tables/flow';
 export { NEIGHBOUR_LOCAL, NEIGHBOUR_UNSURE } from './tables/neighbour';
 export { NETWORK_SEALED, NETWORK_SUPPRESS } from './tables/network';
 export { OPEN_OK, OPEN_STATUS } from './rings/sealed';
@@ -117,6 +138,8 @@ export {
 } from './memory/config';
 export * from './memory/reason';
 export * from './memory/counters';
+export { SERVICE_FLOWS, SERVICE_OPEN } from './tables/service';
+export { MEMBER_DRAINING } from './tables/member';
 export { BINDING_OPEN } from './tables/binding';
 export {
   GATEWAY_EXIT,
@@ -132,10 +155,12 @@ export { OP_CONFIG } from './rows/config';
 export { OP_FDB_DEL, OP_FDB_PUT } from './rows/fdb';
 export { OP_FLOOD_DEL, OP_FLOOD_PUT } from './rows/flood';
 export { OP_GATEWAY_DEL, OP_GATEWAY_PUT } from './rows/gateway';
+export { OP_MEMBER_DEL, OP_MEMBER_PUT } from './rows/member';
 export { OP_NEIGHBOUR_DEL, OP_NEIGHBOUR_PUT } from './rows/neighbour';
 export { OP_NETWORK_DEL, OP_NETWORK_PUT } from './rows/network';
 export { OP_PEER_DEL, OP_PEER_PUT, OP_PEER_RELAY } from './rows/peer';
 export { OP_PORT_DEL, OP_PORT_PUT } from './rows/port';
+export { OP_SERVICE_DEL, OP_SERVICE_PUT } from './rows/service';
 export { OP_SESSION_DEL, OP_SESSION_PUT, OP_SESSION_USE } from './rows/session';
 export {
   EVENT_COMMAND_FAILED,
@@ -145,4 +170,5 @@ export {
   EVENT_PUNTED,
   EVENT_REFUSED,
   EVENT_SESSION_HEARD,
+  EVENT_TRAFFIC,
 } from './rings/event';

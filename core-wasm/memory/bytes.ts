@@ -55,6 +55,13 @@ export function wide(high: u32, low: u32): u64 {
   return ((high as u64) << 32) | (low as u64);
 }
 
+/** SplitMix64's finaliser (Steele et al. 2014): spreads a number's bits, the same on all hosts. */
+export function spread(z: u64): u64 {
+  z = (z ^ (z >> 30)) * wide(0xbf58476d, 0x1ce4e5b9);
+  z = (z ^ (z >> 27)) * wide(0x94d049bb, 0x133111eb);
+  return z ^ (z >> 31);
+}
+
 /**
  * Keyed hash of 64 bits, to be read from the top. Multiplication by a secret odd number is universal for high bits
  * (Dietzfelbinger et al. 1997): without the seed nobody can choose keys that share a bucket.

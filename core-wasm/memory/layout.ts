@@ -16,7 +16,8 @@
  *   │ sessions, indexes, 16 MiB of    │ jobs of the cipher              │ punts,    │
  *   │ replay windows                  │                                 │ bindings, │
  *   │                                 │                                 │ one run,  │
- *   │                                 │                                 │ gateways  │
+ *   │                                 │                                 │ gateways, │
+ *   │                                 │                                 │ services  │
  *   ├─────────────────────────────────┴─────────────────────────────────┴───────────┤
  *   │ flows, 32 MiB                                                                 │
  *   └───────────────────────────────────────────────────────────────────────────────┘
@@ -73,6 +74,17 @@ export const STATE_REFUSED_IP: u32 = STATE_SEAL_COUNT + 192;
 export const STATE_FLOW_KEY: u32 = STATE_SEAL_COUNT + 256;
 /** u32: what makes seconds since boot out of those of `tick`. The host writes it. */
 export const STATE_BOOT_SECONDS: u32 = STATE_SEAL_COUNT + 320;
+/** One above the last service; member rows that were ever used; the first of them that is free again, + 1. */
+export const STATE_SERVICES: u32 = STATE_SEAL_COUNT + 324;
+export const STATE_MEMBERS: u32 = STATE_SEAL_COUNT + 328;
+export const STATE_MEMBER_FREE: u32 = STATE_SEAL_COUNT + 332;
+/** u32: milliseconds of the last `txReset`; 0: nothing was sent yet. */
+export const STATE_SENT_MS: u32 = STATE_SEAL_COUNT + 336;
+/** u32: 0, or somebody watches frames: 1 all, else those of the network that is 2 less. The host writes it, and the tail. */
+export const STATE_CAPTURE: u32 = STATE_SEAL_COUNT + 384;
+export const CAPTURE_HEAD: u32 = STATE_SEAL_COUNT + 388;
+export const CAPTURE_TAIL: u32 = STATE_SEAL_COUNT + 448;
+export const CAPTURE_LOST: u32 = STATE_SEAL_COUNT + 392;
 const STATE_END: u32 = STATE_BASE + 4096;
 
 // ── Counters ────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -210,9 +222,25 @@ export const FLOW_BUCKET_BASE: u32 = ASKED_BASE + ASKED_SLOTS * 8;
 /** Packets of which more fragments are to come: the entries of fragment.ts. */
 export const FRAGMENT_BASE: u32 = FLOW_BUCKET_BASE + FLOW_BUCKETS * 8;
 export const FRAGMENT_SLOTS: u32 = 4096;
+/** Addresses that stand for many containers, and those: the rows of service.ts and member.ts. */
+export const SERVICE_BASE: u32 = FRAGMENT_BASE + FRAGMENT_SLOTS * 16;
+export const SERVICE_MAX: u32 = 16384;
+export const SERVICE_SIZE: u32 = 64;
+/** Lists of services: u32[] of index + 1, 0 = empty. */
+export const SERVICE_BUCKET_BASE: u32 = SERVICE_BASE + SERVICE_MAX * SERVICE_SIZE;
+export const SERVICE_BUCKETS: u32 = 32768;
+export const MEMBER_BASE: u32 = SERVICE_BUCKET_BASE + SERVICE_BUCKETS * 4;
+export const MEMBER_MAX: u32 = 65536;
+export const MEMBER_SIZE: u32 = 32;
+/** Copies of watched frames (capture.ts). */
+export const CAPTURE_RING: u32 = MEMBER_BASE + MEMBER_MAX * MEMBER_SIZE;
+export const CAPTURE_SLOTS: u32 = 8192;
+export const CAPTURE_SIZE: u32 = 256;
 /** A header and the rows of flow.ts. The host maps a file here, so it begins where a page of any size does. */
-export const FLOW_BASE: u32 = (FRAGMENT_BASE + FRAGMENT_SLOTS * 16 + 65535) & ~65535;
-export const FLOW_HEADER_SIZE: u32 = 4096;
+export const FLOW_BASE: u32 = (CAPTURE_RING + CAPTURE_SLOTS * CAPTURE_SIZE + 65535) & ~65535;
+export const FLOW_HEADER_SIZE: u32 = 8192;
+/** In it, u8[PORT_MAX]: 1 for ports behind which clients of services may be. */
+export const FLOW_PORTS: u32 = FLOW_BASE + 4096;
 export const FLOW_SETS: u32 = 65536;
 export const FLOW_SET_SIZE: u32 = 512;
 

@@ -108,12 +108,24 @@ export const REASON_RELAY_LOOP: u32 = 42;
 export const REASON_RELAY_RATE: u32 = 43;
 
 // Gateways (route.ts).
-/** From the MAC of overlayd's gateways, or claiming the IP address of one. */
+/** From the MAC of overlayd's gateways, or claiming the IP address of one, or of a service. */
 export const REASON_GUARD_GATEWAY: u32 = 44;
 /** Sent to a gateway of overlayd, or by the host to a network, and there is no way on: to an address that nobody has, to another network unless both are routed, or out of a network that has no way out. The sender gets an ICMP error. */
 export const REASON_NOT_ROUTED: u32 = 45;
-/** More than 10,000 new connections a second that came to one container by other hosts. */
+/** More than 10,000 new connections a second that came to one container by other hosts, or went from one client to services. */
 export const REASON_FLOW_RATE: u32 = 46;
 
+// Services (serve.ts).
+/** To a service, or port of one, that has no container to take connections. The client is refused at once. */
+export const REASON_NO_MEMBER: u32 = 47;
+/** The table of connections has no room for another one of this client to a service. Those that stand go on. */
+export const REASON_FLOWS_FULL: u32 = 48;
+/** A container of a service refused a connection, as when it is about to stop. The client repeats it and gets another container. */
+export const REASON_MEMBER_REFUSED: u32 = 49;
+/** The container that had a connection to a service is gone. The client is told by a reset. */
+export const REASON_MEMBER_GONE: u32 = 50;
+/** A client opened two connections by two hosts, with the same port of its own, and the service gave both to one container. It repeats the second, which then goes to another one. */
+export const REASON_PORTS_IN_USE: u32 = 51;
+
 /** Number of reasons; one above the last. */
-export const REASONS: u32 = 47;
+export const REASONS: u32 = 52;

@@ -39,7 +39,7 @@ import {
 const FDB_SLOTS_PER_MS: u32 = 64;
 const NEIGHBOUR_SLOTS_PER_MS: u32 = 8;
 /** However long the pause was, a tick walks no further than this many milliseconds' worth. */
-const LARGEST_SLICE_MS: u32 = 256;
+const LARGEST_SLICE_MS: u32 = 1024;
 
 export function tick(ms: f64): void {
   const before = nowMs();

@@ -15,6 +15,7 @@
 import { count } from '../memory/account';
 import { take } from '../memory/bucket';
 import { isGroup, loadMac } from '../memory/bytes';
+import { balancedExist } from '../tables/flow';
 import { bindingOf } from '../tables/binding';
 import { clampMss, isTcpSyn } from '../stages/clamp';
 import { coalesce, flushGroup } from '../stages/coalesce';
@@ -27,6 +28,7 @@ import { NO_MORE, floodNext, floodPeers } from '../tables/flood';
 import { networkIsSealed } from '../tables/network';
 import { csumStart } from '../stages/offload';
 import {
+  PORT_HAIRPIN,
   PORT_REFLECT,
   PORT_STORM_BUCKET,
   PORT_UNKNOWN_BUCKET,
@@ -34,6 +36,7 @@ import {
   nextPort,
   portAt,
   portHas,
+  portSet,
 } from '../tables/port';
 import {
   REASON_NONE,
@@ -44,6 +47,8 @@ import {
   REASON_TX_FULL,
   REASON_UNKNOWN_RATE,
 } from '../memory/reason';
+import { portIsBalanced } from '../tables/balanced';
+import { restore } from '../stages/restore';
 import { roomTo } from '../stages/room';
 import { copyToPeer, prepareCopies, toPeer } from '../stages/to-peer';
 
@@ -62,14 +67,23 @@ export function forward(network: u32, from: u32, frame: usize, length: u32): u32
   if (isGroup(frame)) return flood(network, from, frame, length);
   const entry = fdbFindAgain(fdbKey(network, loadMac(frame)));
   if (!entry) {
+    const refusal = balancedExist() ? restore(network, false, frame, length) : REASON_NONE;
+    if (refusal) return refusal;
     if (isFromPeer(from)) clampFromPeer(network, from, frame, length);
     return flood(network, from, frame, length);
   }
   const destination = entryDestination(entry);
   const isLocal = entryHas(entry, FDB_LOCAL);
+  if (isLocal && portIsBalanced(destination)) {
+    const refusal = restore(network, false, frame, length);
+    if (refusal) return refusal;
+  }
   if (!isFromPeer(from)) {
     if (!isLocal) return toPeer(network, from, destination, frame, length);
-    if (destination == from && !portHas(from, PORT_REFLECT)) return REASON_SAME_PORT;
+    if (destination == from) {
+      if (!portHas(from, PORT_REFLECT)) return REASON_SAME_PORT;
+      portSet(from, PORT_HAIRPIN);
+    }
     return deliver(destination, frame, length, 1);
   }
   if (!isLocal) return REASON_SPLIT_HORIZON;

@@ -13,13 +13,15 @@
  */
 import { count, drop } from '../memory/account';
 import { answer } from '../stages/answer';
+import { capture, captured, isWatched } from '../rings/capture';
 import { classify, etherType, protocol } from '../stages/classify';
 import { COUNTER_DELIVERED, COUNTER_FROM_TAP, COUNTER_FROM_TAP_BYTES } from '../memory/counters';
 import { CUT_TABLE } from '../stages/deliver';
 import { ETHERNET_SIZE, TAG_SIZE, TYPE_ARP } from '../formats/ethernet';
 import { forward } from './forward';
 import { answerForGateway, claimsGateway, isAnswerToRouter } from '../stages/gateway';
-import { ROUTER_MAC, networkHasGateway } from '../tables/gateway';
+import { answerForService, claimsService } from '../stages/answer-service';
+import { ROUTER_END, ROUTER_MAC, networkHasGateway } from '../tables/gateway';
 import { guard } from '../stages/guard';
 import { guardBound } from '../stages/guard-bound';
 import { HOST_PORT } from '../memory/layout';
@@ -39,6 +41,7 @@ import {
   REASON_TRUNCATED,
 } from '../memory/reason';
 import { fromHost, route } from './route';
+import { networkIsServed } from '../tables/service';
 import { tellRefused } from '../stages/refusal';
 import { noteRouter } from '../stages/router';
 import { peersHaveRoom } from '../stages/to-peer';
@@ -51,9 +54,17 @@ const LARGEST_FRAME: u32 = ETHERNET_SIZE + TAG_SIZE + 65535;
 export function fromTap(port: u32, slot: usize, length: u32): u32 {
   count(COUNTER_FROM_TAP, 1);
   if (length > VNET_SIZE) count(COUNTER_FROM_TAP_BYTES, length - VNET_SIZE);
-  const reason = admit(port, slot, length);
+  const reason = isWatched() ? watch(port, slot, length) : admit(port, slot, length);
   if (reason) drop(reason);
   return peersHaveRoom() && txHasRoom(CUT_TABLE) && outHasRoom() ? 0 : 1;
+}
+
+function watch(port: u32, slot: usize, length: u32): u32 {
+  if (length < VNET_SIZE + ETHERNET_SIZE || !portExists(port)) return admit(port, slot, length);
+  const place = capture(portNetwork(port), false, slot + VNET_SIZE, length - VNET_SIZE);
+  const reason = admit(port, slot, length);
+  if (place) captured(place, reason);
+  return reason;
 }
 
 function admit(port: u32, slot: usize, length: u32): u32 {
@@ -79,11 +90,13 @@ function inspect(network: u32, port: u32, vnet: usize, frame: usize, length: u32
   const hasGateway = networkHasGateway(network);
   const isDiscovery = etherType == TYPE_ARP || protocol == NEXT_ICMPV6;
   if (isDiscovery && hasGateway && claimsGateway(network, frame, length)) return REASON_GUARD_GATEWAY;
+  if (isDiscovery && claimsService(network, frame, length)) return REASON_GUARD_GATEWAY;
   const unlearnt = learnMac(network, port, frame);
   if (unlearnt) return unlearnt;
   if (isDiscovery) {
     learnIp(network, port, frame, length);
     noteRouter(network, frame, length);
+    if (answerForService(network, port, frame, length)) return REASON_NONE;
     if (hasGateway && answerForGateway(network, port, frame, length)) return REASON_NONE;
     if (hasGateway && isAnswerToRouter(frame, length)) {
       count(COUNTER_DELIVERED, 1);
@@ -91,6 +104,8 @@ function inspect(network: u32, port: u32, vnet: usize, frame: usize, length: u32
     }
     if (networkSuppresses(network) && answer(network, port, frame, length)) return REASON_NONE;
   }
-  if (hasGateway && loadMac(frame) == ROUTER_MAC) return route(network, port, frame, length);
+  if (load<u32>(frame, 2) == ROUTER_END && loadMac(frame) == ROUTER_MAC) {
+    if (hasGateway || networkIsServed(network)) return route(network, port, frame, length);
+  }
   return forward(network, port, frame, length);
 }

@@ -12,6 +12,7 @@
  */
 import { count, drop, dropMany } from '../memory/account';
 import { isGroup, loadMac } from '../memory/bytes';
+import { capture, captured, isWatched } from '../rings/capture';
 import { classify } from '../stages/classify';
 import { flushGroup } from '../stages/coalesce';
 import { COUNTER_FROM_TUNNEL, COUNTER_FROM_TUNNEL_BYTES, COUNTER_PUNTED } from '../memory/counters';
@@ -37,7 +38,7 @@ import { punt, puntProbe } from '../rings/punt';
 import {
   REASON_BAD_VXLAN,
   REASON_CLEAR_REFUSED,
-  REASON_FLOW_RATE,
+  REASON_NONE,
   REASON_NOT_A_MEMBER,
   REASON_NO_SESSION,
   REASON_RELAY_UNKNOWN,
@@ -58,7 +59,7 @@ import { FROM_RELAY, RELAY_MASK, RELAY_MESSAGE, TO_RELAY, TYPE_MASK, WRAPPER_SIZ
 import { hasRelayed, passOn, relayedReset, relayedSource } from '../stages/relay';
 import { noteReturnPath } from '../stages/return-path';
 import { noteRouter } from '../stages/router';
-import { ROUTER_MAC } from '../tables/gateway';
+import { ROUTER_END, ROUTER_MAC } from '../tables/gateway';
 import { RX_VLEN } from '../memory/layout';
 import {
   SEAL_LEAD,
@@ -78,9 +79,6 @@ import { isFirstHeard, sessionCount, sessionPeer } from '../tables/session';
 import { noteUnfinished } from '../stages/unfinished';
 import { toHost } from '../stages/to-host';
 import { VXLAN_SIZE, vxlanHasVni, vxlanVni } from '../formats/vxlan';
-
-/** The last four bytes of the router's MAC, as a little-endian load sees them: all that ordinary frames pay for it. */
-const ROUTER_END: u32 = 0x01000056;
 
 /** The last look-up, good within one message: its datagrams mostly belong to one network. */
 let lastVni: u32 = 0;
@@ -259,7 +257,17 @@ function decapsulate(peer: u32, at: usize, length: u32, isSealed: bool): u32 {
   }
   if (networkIsSealed(lastNetwork) != isSealed)
     return isSealed ? REASON_SEALED_REFUSED : REASON_CLEAR_REFUSED;
-  return inspect(lastNetwork, peer, at + VXLAN_SIZE, length - VXLAN_SIZE);
+  const frame = at + VXLAN_SIZE;
+  return isWatched()
+    ? watch(peer, frame, length - VXLAN_SIZE)
+    : inspect(lastNetwork, peer, frame, length - VXLAN_SIZE);
+}
+
+function watch(peer: u32, frame: usize, length: u32): u32 {
+  const place = capture(lastNetwork, true, frame, length);
+  const reason = inspect(lastNetwork, peer, frame, length);
+  if (place) captured(place, reason);
+  return reason;
 }
 
 function inspect(network: u32, peer: u32, frame: usize, length: u32): u32 {
@@ -282,6 +290,7 @@ function inspect(network: u32, peer: u32, frame: usize, length: u32): u32 {
 function byHostLink(network: u32, peer: u32, frame: usize, length: u32): u32 {
   if (loadMac(frame) == ROUTER_MAC) return toHost(network, peer, frame, length);
   const isRouted = loadMac(frame + ETHERNET_SOURCE) == ROUTER_MAC && !peerLearns(peer);
-  if (isRouted && !noteReturnPath(network, peer, frame, length)) return REASON_FLOW_RATE;
+  const refusal = isRouted ? noteReturnPath(network, peer, frame, length) : REASON_NONE;
+  if (refusal) return refusal;
   return forward(network, fromPeer(peer), frame, length);
 }

@@ -4,6 +4,7 @@
  *   from a container, to the router's MAC   the gateway itself answers echo; the own subnet, and that of another network if both
  *                                           are routed: to the next hop's MAC; outside: to the host link, where there is an exit
  *   from the host link                      to containers on all hosts. Answers come back here (return-path.ts)
+ *   to the address of a service             serve.ts
  *
  * What cannot go on is dropped as not-routed, and its sender told by ICMP, from the gateway.
  */
@@ -38,8 +39,8 @@ import {
   gatewayOf,
   routedNetwork,
 } from '../tables/gateway';
-import { findHop, hopMac, hopPlace, isHopAwaited, isHopLocal } from '../stages/next-hop';
-import { HOST_PORT } from '../memory/layout';
+import { findHop, hopPlace, isHopAwaited, isHopLocal } from '../stages/next-hop';
+import { HOST_NETWORK, HOST_PORT } from '../memory/layout';
 import { NO_NETWORK, networkIsSealed } from '../tables/network';
 import { checkOffload } from '../stages/offload';
 import { outHasRoom, outPut } from '../rings/out';
@@ -58,20 +59,25 @@ import {
 } from '../stages/packet';
 import { peerLearns } from '../tables/peer';
 import { PORT_TOO_BIG_BUCKET, portAt } from '../tables/port';
-import {
-  REASON_BAD_OFFLOAD,
-  REASON_NONE,
-  REASON_NOT_ROUTED,
-  REASON_NO_DESTINATION,
-  REASON_TOO_BIG,
-} from '../memory/reason';
+import { REASON_BAD_OFFLOAD, REASON_NONE, REASON_NOT_ROUTED, REASON_NO_DESTINATION } from '../memory/reason';
 import { hasReturnPath, returnPeer, takeReturnPath } from '../stages/return-path';
+import { isRestored, restore } from '../stages/restore';
+import { isServiceAddress, mayBeService } from '../tables/service';
+import { passOn } from '../stages/to-hop';
+import { portIsBalanced } from '../tables/balanced';
+import { serve } from './serve';
 import { toPeer } from '../stages/to-peer';
 
 /** A container's classified, checked and learnt frame to the router's MAC. Returns are as in forward.ts. */
 export function route(network: u32, port: u32, frame: usize, length: u32): u32 {
-  if (!readRoutable(frame, length)) return REASON_NOT_ROUTED;
+  if (!readWhole(frame, length)) return REASON_NOT_ROUTED;
   const gateway = gatewayOf(network, isIpv6);
+  const mayBe = mayBeService(network, destinationHigh, destinationLow);
+  if (mayBe && isServiceAddress(network, destinationHigh, destinationLow)) {
+    if (gateway && !gatewayCovers(gateway, sourceHigh, sourceLow)) return REASON_NOT_ROUTED;
+    return serve(network, port, frame, length);
+  }
+  if (!isHost(destinationHigh, destinationLow)) return REASON_NOT_ROUTED;
   if (!gateway) return REASON_NOT_ROUTED;
   const other = otherGateway(network, gateway);
   if (other) {
@@ -88,20 +94,19 @@ export function route(network: u32, port: u32, frame: usize, length: u32): u32 {
   const next = nextNetwork(network, gateway);
   if (next != NO_NETWORK) return toHop(network, next, gateway, port, frame, length);
   if (hasReturnPath(network, frame, length)) return toPeer(network, port, returnPeer, frame, length);
-  if (!gatewayHasExit(gateway) || isOverlay()) return refuse(gateway, port, frame, length, PROHIBITED);
+  const refusal = portIsBalanced(HOST_PORT) ? restore(network, true, frame, length) : 0;
+  if (refusal) return refusal;
+  const isKnown = portIsBalanced(HOST_PORT) && isRestored;
+  if (!isKnown && (!gatewayHasExit(gateway) || isOverlay()))
+    return refuse(gateway, port, frame, length, PROHIBITED);
   storeMac(frame, HOST_MAC);
   storeMac(frame + ETHERNET_SOURCE, ROUTER_MAC);
   return deliver(HOST_PORT, frame, length, 1);
 }
 
-/** A router passes on whole packets between hosts, and no tags. */
-function readRoutable(frame: usize, length: u32): bool {
-  return (
-    l3 == ETHERNET_SIZE &&
-    readPacket(frame) &&
-    isSound(frame, length) &&
-    isHost(destinationHigh, destinationLow)
-  );
+/** A router passes on whole packets, and no tags. */
+function readWhole(frame: usize, length: u32): bool {
+  return l3 == ETHERNET_SIZE && readPacket(frame) && isSound(frame, length);
 }
 
 /** The network that the packet goes on in, or NO_NETWORK. */
@@ -129,28 +134,16 @@ function toHop(network: u32, next: u32, gateway: usize, port: u32, frame: usize,
   return passOn(next, port, frame, length, next != network);
 }
 
-/** To the hop that was found last; `isRouted`: from the router's MAC. */
-function passOn(next: u32, port: u32, frame: usize, length: u32, isRouted: bool): u32 {
-  const sender = loadMac(frame + ETHERNET_SOURCE);
-  storeMac(frame, hopMac);
-  if (isRouted) storeMac(frame + ETHERNET_SOURCE, ROUTER_MAC);
-  if (isHopLocal) return deliver(hopPlace, frame, length, 1);
-  const reason = toPeer(next, port, hopPlace, frame, length);
-  if (reason == REASON_TOO_BIG) {
-    // The answer, if there is one, has taken the frame's place.
-    storeMac(frame, sender);
-    storeMac(frame + ETHERNET_SOURCE, ROUTER_MAC);
-  }
-  return reason;
-}
-
 /** A frame of this host's kernel. */
 export function fromHost(vnet: usize, frame: usize, length: u32): u32 {
   classify(frame, length);
   if (!checkOffload(vnet, frame, length)) return REASON_BAD_OFFLOAD;
   // Kernels look for routers and report their groups on every link.
   if (isGroup(frame)) return REASON_NO_DESTINATION;
-  if (loadMac(frame) != ROUTER_MAC || !readRoutable(frame, length)) return REASON_NOT_ROUTED;
+  if (loadMac(frame) != ROUTER_MAC || !readWhole(frame, length)) return REASON_NOT_ROUTED;
+  if (isServiceAddress(HOST_NETWORK, destinationHigh, destinationLow))
+    return serve(HOST_NETWORK, HOST_PORT, frame, length);
+  if (!isHost(destinationHigh, destinationLow)) return REASON_NOT_ROUTED;
   findNetworks(isIpv6, destinationHigh, destinationLow);
   const network = exitNetwork;
   if (network == NO_NETWORK) return REASON_NOT_ROUTED;

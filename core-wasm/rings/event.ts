@@ -14,6 +14,8 @@ export const EVENT_COMMAND_FAILED: u32 = 4;
 export const EVENT_SESSION_HEARD: u32 = 5;
 export const EVENT_PUNTED: u32 = 6;
 export const EVENT_REFUSED: u32 = 7;
+/** Frames go to other hosts, the first after a pause. */
+export const EVENT_TRAFFIC: u32 = 8;
 
 /** Puts a record into the ring; `ip` is the address of 16 bytes, or 0 for none. */
 export function emit(type: u32, network: u32, port: u32, c: u32, d: u32, mac: u64, ip: usize): void {

@@ -11,6 +11,7 @@
  * Verdicts are the frames that were counted as sent on the strength of this message.
  */
 import { dropMany, count } from '../memory/account';
+import { nowMs } from '../memory/config';
 import { REASON_NONE, REASON_TOO_BIG, REASON_TX_FULL } from '../memory/reason';
 import { COUNTER_SENT, COUNTER_TO_TUNNEL, COUNTER_TO_TUNNEL_BYTES } from '../memory/counters';
 import {
@@ -24,6 +25,7 @@ import {
 import {
   PEER_MAX,
   STATE_ADDRESS,
+  STATE_SENT_MS,
   STATE_TX,
   STATE_TX_SIZE,
   TX_ARENA_BASE,
@@ -36,9 +38,13 @@ import {
   TX_TABLE_BASE,
   TX_TABLE_SIZE,
 } from '../memory/layout';
+import { EVENT_TRAFFIC, emit } from './event';
 
 /** UDP_MAX_SEGMENTS of older kernels; newer ones take 128. SINGLE_TABLE has room for so many. */
 const MAX_SEGMENTS: u32 = 64;
+
+/** Nothing was sent for so long. */
+const PAUSE_MS: u32 = 1000;
 
 const SOL_UDP: u32 = 17;
 const UDP_SEGMENT: u32 = 103;
@@ -83,8 +89,15 @@ export function txPending(): u32 {
   return pending;
 }
 
-/** Empties every table and arena. */
+/** Call after sending: empties every table and arena, and reports the end of a pause. */
 export function txReset(): void {
+  txClear();
+  const before = load<u32>(STATE_SENT_MS);
+  if (before == 0 || nowMs() - before > PAUSE_MS) emit(EVENT_TRAFFIC, 0, 0, 0, 0, 0, 0);
+  store<u32>(STATE_SENT_MS, nowMs());
+}
+
+export function txClear(): void {
   for (let table: u32 = 0; table < TX_SOCKETS; table++) {
     const state = stateOf(table);
     store<u32>(state, 0);

@@ -21,6 +21,8 @@ import { OP_CONFIG, applyConfig } from './config';
 import { OP_SESSION_DEL, OP_SESSION_PUT, OP_SESSION_USE, applySession } from './session';
 import { OP_BINDING_DEL, OP_BINDING_IP, OP_BINDING_PUT, applyBinding } from './binding';
 import { OP_GATEWAY_DEL, OP_GATEWAY_PUT, applyGateway } from './gateway';
+import { OP_SERVICE_DEL, OP_SERVICE_PUT, applyService } from './service';
+import { OP_MEMBER_DEL, OP_MEMBER_PUT, applyMember } from './member';
 import { OP_ANNOUNCE, applyAnnounce } from './announce';
 
 /** Applies up to `max` waiting commands; returns how many. One that sends is the last: the tables are to be flushed then. */
@@ -86,6 +88,12 @@ function apply(at: usize): bool {
     case OP_GATEWAY_PUT:
     case OP_GATEWAY_DEL:
       return applyGateway(op, at);
+    case OP_SERVICE_PUT:
+    case OP_SERVICE_DEL:
+      return applyService(op, at);
+    case OP_MEMBER_PUT:
+    case OP_MEMBER_DEL:
+      return applyMember(op, at);
     case OP_ANNOUNCE:
       return applyAnnounce(op, at);
     default:

@@ -1,4 +1,4 @@
-/** Networks. A deletion takes their forwarding rows, neighbours, flood list and gateway along. */
+/** Networks. A deletion takes their forwarding rows, neighbours, flood list, gateway and services along. */
 import { A, B, FLAGS } from './record';
 import { fdbDropNetwork } from '../tables/fdb';
 import { floodClear } from '../tables/flood';
@@ -13,6 +13,7 @@ import {
   networkForget,
   networkPut,
 } from '../tables/network';
+import { servicesDropNetwork } from './service';
 
 export const OP_NETWORK_PUT: u32 = 1;
 export const OP_NETWORK_DEL: u32 = 2;
@@ -31,6 +32,7 @@ function dropNetwork(network: u32): bool {
   neighbourDropNetwork(network, load<u32>(at, NETWORK_NEIGHBOUR_ROWS));
   floodClear(network);
   gatewayForget(network);
+  servicesDropNetwork(network);
   networkForget(network);
   return true;
 }

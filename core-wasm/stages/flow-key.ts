@@ -27,9 +27,9 @@ const FRAGMENT_SIZE: u32 = 8;
 const FRAGMENT_OFFSET: u32 = 0xfff8;
 
 /** Offset of the transport header; 0: there is none, or too little of it. */
-let transport: u32 = 0;
+export let transport: u32 = 0;
 /** Protocol of that header. */
-let kind: u32 = 0;
+export let kind: u32 = 0;
 export let isFragment: bool = false;
 
 /** False: no IP packet. Sets what the other functions are about. */
@@ -75,6 +75,17 @@ export function isFirstOfFlow(frame: usize, length: u32): bool {
   return (tcpFlags(frame + transport) & (TCP_SYN | TCP_ACK)) == TCP_SYN;
 }
 
+/** A connection is accepted. */
+export function isAccepted(frame: usize, length: u32): bool {
+  if (kind != PROTOCOL_TCP || transport + TCP_SIZE > length) return false;
+  return (tcpFlags(frame + transport) & (TCP_SYN | TCP_ACK)) == (TCP_SYN | TCP_ACK);
+}
+
+export function isReset(frame: usize, length: u32): bool {
+  if (kind != PROTOCOL_TCP || transport + TCP_SIZE > length) return false;
+  return (tcpFlags(frame + transport) & TCP_RST) != 0;
+}
+
 /** What it says about the end of the connection, as state of the flow; `done`: its sender's. */
 export function endOfFlow(frame: usize, length: u32, done: u32): u32 {
   if (kind != PROTOCOL_TCP || transport + TCP_SIZE > length) return 0;
@@ -96,18 +107,36 @@ export function seekFlow(network: u32, frame: usize, length: u32, isToContainer:
   seek(network, portsAt(frame + transport, length - transport, kind), kind, isToContainer);
 }
 
-/** The same for an error that a container sends. False: it quotes too little. */
-export function seekQuotedFlow(network: u32, frame: usize, length: u32): bool {
-  const ip = frame + transport + TRANSPORT_SIZE;
+/** Of the packet that an error quotes: its IP header, its protocol, and its transport header. */
+export let quoted: usize = 0;
+export let quotedKind: u32 = 0;
+export let quotedTransport: usize = 0;
+
+/** False: the error quotes too little. */
+export function findQuoted(frame: usize, length: u32): bool {
+  quoted = frame + transport + TRANSPORT_SIZE;
   const size = length - transport - TRANSPORT_SIZE;
   if (size < IPV4_SIZE) return false;
-  const headers = isIpv6 ? IPV6_SIZE : ipv4HeaderLength(ip);
+  const headers = isIpv6 ? IPV6_SIZE : ipv4HeaderLength(quoted);
   if (headers < IPV4_SIZE || size < headers + TRANSPORT_SIZE) return false;
-  const proto: u32 = isIpv6 ? load<u8>(ip, IPV6_NEXT) : load<u8>(ip, IPV4_PROTOCOL);
-  readPacket(ip - l3);
-  seek(network, portsAt(ip + headers, size - headers, proto), proto, true);
+  quotedKind = isIpv6 ? load<u8>(quoted, IPV6_NEXT) : load<u8>(quoted, IPV4_PROTOCOL);
+  quotedTransport = quoted + headers;
+  return true;
+}
+
+/** The same for the packet that an error quotes. False: it quotes too little. */
+export function seekQuotedFlow(network: u32, frame: usize, length: u32, isToContainer: bool): bool {
+  if (!findQuoted(frame, length)) return false;
+  const size = length - ((quotedTransport - frame) as u32);
+  readPacket(quoted - l3);
+  seek(network, portsAt(quotedTransport, size, quotedKind), quotedKind, isToContainer);
   readPacket(frame);
   return true;
+}
+
+/** The same for a container's flow with itself, whose own port is in the first half. */
+export function seekOwnFlow(network: u32, proto: u32, ports: u32): void {
+  flowKey(networkVni(network), proto, ports, sourceHigh, sourceLow, sourceHigh, sourceLow);
 }
 
 function seek(network: u32, ports: u32, proto: u32, isToContainer: bool): void {

@@ -36,6 +36,7 @@ import { destinationHigh, destinationLow, isHost, isIpv6, sourceHigh, sourceLow 
 
 // Type and code: those of ICMP in the upper half, of ICMPv6 in the lower.
 export const ADDRESS_UNREACHABLE: u32 = 0x0301_0103;
+export const PORT_UNREACHABLE: u32 = 0x0303_0104;
 export const PROHIBITED: u32 = 0x030d_0101;
 export const TIME_EXCEEDED: u32 = 0x0b00_0300;
 export const TOO_BIG: u32 = 0x0304_0200;
@@ -55,7 +56,12 @@ const QUOTE_IPV6: u32 = LEAST_MTU_IPV6 - IPV6_SIZE - ICMP_SIZE;
 
 /** Bytes to quote of the packet that packet.ts has read; 0: its sender is not to be told. */
 export function quotable(frame: usize, length: u32): u32 {
-  if (!isHost(sourceHigh, sourceLow) || !isHost(destinationHigh, destinationLow)) return 0;
+  return isHost(destinationHigh, destinationLow) ? quotableOf(frame, length) : 0;
+}
+
+/** The same where the destination is known to be one host's. */
+export function quotableOf(frame: usize, length: u32): u32 {
+  if (!isHost(sourceHigh, sourceLow)) return 0;
   if (isIpv6) return isErrorIpv6(frame, length) ? 0 : min(length - l3, QUOTE_IPV6);
   return ipv4Offset(frame + l3) != 0 || isErrorIpv4(frame, length) ? 0 : min(length - l3, QUOTE_IPV4);
 }

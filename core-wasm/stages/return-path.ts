@@ -23,6 +23,8 @@ import {
   flowForget,
   flowHostHigh,
   flowHostLow,
+  flowIsBusy,
+  flowIsBy,
   flowIsSame,
   flowMayBegin,
   flowMove,
@@ -32,30 +34,44 @@ import {
 } from '../tables/flow';
 import { fragmentNext, fragmentPut } from '../tables/fragment';
 import { exitNetwork, findNetworks, routedNetwork } from '../tables/gateway';
-import { NO_NETWORK } from '../tables/network';
+import { balancedByMember, portIsBalanced } from '../tables/balanced';
+import { HOST_NETWORK, HOST_PORT } from '../memory/layout';
+import { NO_NETWORK, networkVni } from '../tables/network';
 import { isIpv6, sourceHigh, sourceLow } from './packet';
 import { NO_PEER, PEER_IP, peerAt, peerOf } from '../tables/peer';
+import { REASON_FLOW_RATE, REASON_NONE, REASON_PORTS_IN_USE } from '../memory/reason';
 
-/** A peer's classified frame from the router's MAC to a container here. False: the container has too many new connections. */
-export function noteReturnPath(network: u32, peer: u32, frame: usize, length: u32): bool {
-  if (!findFlow(frame, length) || hasNoTransport() || isError(frame)) return true;
+/** A peer's classified frame from the router's MAC to a container here. REASON_NONE, or why it goes no further. */
+export function noteReturnPath(network: u32, peer: u32, frame: usize, length: u32): u32 {
+  if (!findFlow(frame, length) || hasNoTransport() || isError(frame)) return REASON_NONE;
+  const isFirst = isFirstOfFlow(frame, length);
+  if (isFirst && isBalancedHere(network, frame, length)) return REASON_PORTS_IN_USE;
   seekFlow(network, frame, length, true);
   const host = peerAt(peer) + PEER_IP;
   const row = flowFind();
   if (row) {
+    if (isFirst && flowIsBusy(row) && !flowIsBy(row, host)) return REASON_PORTS_IN_USE;
     flowMove(row, host);
-    if (isFirstOfFlow(frame, length)) flowRestart(row);
+    if (isFirst) flowRestart(row);
     flowSee(row, endOfFlow(frame, length, FLOW_CLIENT_DONE));
-    return true;
+    return REASON_NONE;
   }
   // From another network: its containers are found by their addresses.
-  if (isFromNetwork()) return true;
-  return flowMayBegin() && flowAdd(host);
+  if (isFromNetwork()) return REASON_NONE;
+  return flowMayBegin() && flowAdd(host) ? REASON_NONE : REASON_FLOW_RATE;
 }
 
 function isFromNetwork(): bool {
   findNetworks(isIpv6, sourceHigh, sourceLow);
   return exitNetwork != NO_NETWORK || routedNetwork != NO_NETWORK;
+}
+
+/** The client has the same ports at both ends by this host's own link. */
+function isBalancedHere(network: u32, frame: usize, length: u32): bool {
+  if (!portIsBalanced(HOST_PORT)) return false;
+  seekFlow(HOST_NETWORK, frame, length, false);
+  const row = balancedByMember(true, networkVni(network));
+  return row != 0 && flowIsBusy(row);
 }
 
 /** Of the last `hasReturnPath`: the host's peer, or NO_PEER if it is gone. */
@@ -81,7 +97,7 @@ function findReturnPeer(network: u32, frame: usize, length: u32): bool {
     return false;
   }
   if (!isError(frame)) seekFlow(network, frame, length, false);
-  else if (!seekQuotedFlow(network, frame, length)) return false;
+  else if (!seekQuotedFlow(network, frame, length, true)) return false;
   const row = flowFind();
   if (!row) return false;
   returnPeer = peerOf(flowHostHigh(row), flowHostLow(row));

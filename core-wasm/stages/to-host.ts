@@ -12,6 +12,8 @@ import { peerLearns } from '../tables/peer';
 import { isIpv6, readPacket, sourceHigh, sourceLow } from './packet';
 import { REASON_NONE, REASON_NOT_ROUTED } from '../memory/reason';
 import { roomTo } from './room';
+import { isRestored, restore } from './restore';
+import { portIsBalanced } from '../tables/balanced';
 import { storeMac } from '../memory/bytes';
 
 /** Takes a classified frame and accounts for it, or returns why not. */
@@ -19,8 +21,12 @@ export function toHost(network: u32, peer: u32, frame: usize, length: u32): u32 
   // Static peers are no members.
   if (peerLearns(peer) || l3 != ETHERNET_SIZE || !readPacket(frame)) return REASON_NOT_ROUTED;
   const gateway = gatewayOf(network, isIpv6);
-  if (!gateway || !gatewayHasExit(gateway) || !gatewayCovers(gateway, sourceHigh, sourceLow))
-    return REASON_NOT_ROUTED;
+  const isOwn = gateway != 0 && gatewayHasExit(gateway) && gatewayCovers(gateway, sourceHigh, sourceLow);
+  if (portIsBalanced(HOST_PORT)) {
+    const refusal = restore(network, true, frame, length);
+    if (refusal) return refusal;
+    if (!isOwn && !isRestored) return REASON_NOT_ROUTED;
+  } else if (!isOwn) return REASON_NOT_ROUTED;
   storeMac(frame, HOST_MAC);
   storeMac(frame + ETHERNET_SOURCE, ROUTER_MAC);
   if (!coalesce(HOST_PORT, frame, length) && isTcpSyn(frame, length)) {

@@ -1,5 +1,6 @@
 /**
- * Flows: connections to containers here that came in by another host's link, and that host.
+ * Flows: connections to containers here that came in by another host's link, and that host. Beside them those to services
+ * (balanced.ts).
  *
  *   u8[16] address of the container @0 · u8[16] address of its client @16, both IPv4 mapped · u32 ports, as in packets of the
  *   container @32 · u32 VNI, protocol << 24 @36 · u8[16] underlay address of the host @40 · u32 last seen @56 · u32 state @60
@@ -29,17 +30,21 @@ import {
 import { PROTOCOL_TCP } from '../formats/tcp';
 
 /** Of this file's format: one of another version is not taken over. */
-export const FLOW_VERSION: u32 = 1;
-/** In the header: two u64 secrets, of which the second is odd, and the u32 second in which any row was last seen. */
+export const FLOW_VERSION: u32 = 2;
+/** In the header: two u64 secrets, of which the second is odd, and the u32 seconds in which any row was last seen, and any balanced one. */
 export const FLOW_SECRETS: u32 = 48;
 export const FLOW_LAST_SEEN: u32 = 64;
 const LAST_SEEN: usize = FLOW_BASE + FLOW_LAST_SEEN;
+const LAST_BALANCED: usize = LAST_SEEN + 4;
 
-const ROW_SIZE: usize = 64;
-const KIND: usize = 36;
+export const FLOW_ROW_SIZE: usize = 64;
+const ROW_SIZE: usize = FLOW_ROW_SIZE;
+export const FLOW_KIND: usize = 36;
+const KIND: usize = FLOW_KIND;
 const HOST: usize = 40;
 const SEEN: usize = 56;
-const STATE: usize = 60;
+export const FLOW_STATE: usize = 60;
+const STATE: usize = FLOW_STATE;
 
 const USED: u32 = 1;
 const CLAIMED: u32 = 2;
@@ -48,6 +53,8 @@ export const FLOW_ANSWERED: u32 = 4;
 /** Of TCP: who will send no more. */
 export const FLOW_CLIENT_DONE: u32 = 8;
 export const FLOW_CONTAINER_DONE: u32 = 16;
+/** To a service. The other half of the state is a port then. */
+export const FLOW_BALANCED: u32 = 32;
 const CLOSED: u32 = FLOW_CLIENT_DONE | FLOW_CONTAINER_DONE;
 
 /** Seconds without a packet after which a flow is over. Keepalives of TCP come every two hours. */
@@ -56,6 +63,8 @@ const UNANSWERED_LIFE: i32 = 30;
 const CLOSED_LIFE: i32 = 60;
 const DATAGRAM_LIFE: i32 = 180;
 const TCP_LIFE: i32 = 7800;
+/** Who wants the ports of a flow that has been silent for longer may have them. */
+const BUSY_SECONDS: i32 = 60;
 
 /** New flows of one container in a second. */
 const FLOWS_PPS: u32 = 10_000;
@@ -82,7 +91,14 @@ function age(seen: u32): i32 {
 
 /** False: no row can be alive, and nothing need be looked for. */
 export function flowsExist(): bool {
-  const last = load<u32>(LAST_SEEN);
+  return isRecent(load<u32>(LAST_SEEN));
+}
+
+export function balancedExist(): bool {
+  return isRecent(load<u32>(LAST_BALANCED));
+}
+
+function isRecent(last: u32): bool {
   return last != 0 && age(last) <= TCP_LIFE;
 }
 
@@ -110,6 +126,7 @@ function mix(h: u64, more: u64): u64 {
   return (h ^ (h >> 32)) * wide(0x9e3779b9, 0x7f4a7c15);
 }
 
+/** Of the container alone, or whoever else has the flow of `flowKey` in his account. */
 function containerHash(): u64 {
   const vni = load<u32>(STATE_FLOW_KEY, KIND) & 0xffffff;
   return mix(mix(vni, load<u64>(STATE_FLOW_KEY)), load<u64>(STATE_FLOW_KEY, 8));
@@ -122,6 +139,14 @@ function setOf(container: u64): usize {
   return FLOW_BASE + FLOW_HEADER_SIZE + (region * REGION_SETS + place) * FLOW_SET_SIZE;
 }
 
+/** Two sets, by the container's own port alone. */
+export function flowSetOfPort(): usize {
+  const container = containerHash();
+  const place = (mix(container, load<u16>(STATE_FLOW_KEY, 32)) >> PLACE_SHIFT) as u32;
+  const region = (container >> REGION_SHIFT) as u32;
+  return FLOW_BASE + FLOW_HEADER_SIZE + (region * REGION_SETS + (place & ~1)) * FLOW_SET_SIZE;
+}
+
 function isSought(row: usize): bool {
   return (
     load<u64>(row, 32) == load<u64>(STATE_FLOW_KEY, 32) &&
@@ -129,11 +154,11 @@ function isSought(row: usize): bool {
     load<u64>(row, 8) == load<u64>(STATE_FLOW_KEY, 8) &&
     load<u64>(row, 16) == load<u64>(STATE_FLOW_KEY, 16) &&
     load<u64>(row) == load<u64>(STATE_FLOW_KEY) &&
-    (load<u32>(row, STATE) & USED) != 0
+    (load<u32>(row, STATE) & (USED | FLOW_BALANCED)) == USED
   );
 }
 
-function isAlive(row: usize): bool {
+export function flowIsAlive(row: usize): bool {
   const state = load<u32>(row, STATE);
   if (!state) return false;
   let life = load<u8>(row, KIND + 3) == PROTOCOL_TCP ? TCP_LIFE : DATAGRAM_LIFE;
@@ -148,10 +173,10 @@ let last: usize = FLOW_BASE + FLOW_HEADER_SIZE;
 
 /** The row of `flowKey`, or 0. */
 export function flowFind(): usize {
-  if (isSought(last) && isAlive(last)) return last;
+  if (isSought(last) && flowIsAlive(last)) return last;
   const set = setOf(containerHash());
   for (let row = set; row < set + FLOW_SET_SIZE; row += ROW_SIZE) {
-    if (!isSought(row) || !isAlive(row)) continue;
+    if (!isSought(row) || !flowIsAlive(row)) continue;
     last = row;
     return row;
   }
@@ -164,8 +189,22 @@ export function flowSee(row: usize, state: u32): bool {
   const second = now();
   if (load<u32>(row, SEEN) == second) return false;
   store<u32>(row, second, SEEN);
-  store<u32>(LAST_SEEN, second);
+  noteSeen(second, load<u32>(row, STATE));
   return true;
+}
+
+function noteSeen(second: u32, state: u32): void {
+  store<u32>(state & FLOW_BALANCED ? LAST_BALANCED : LAST_SEEN, second);
+}
+
+/** It is not over, and somebody has spoken lately. */
+export function flowIsBusy(row: usize): bool {
+  return !flowIsClosed(row) && age(load<u32>(row, SEEN)) <= BUSY_SECONDS;
+}
+
+/** Nothing has come in this second. */
+export function flowIsIdle(row: usize): bool {
+  return load<u32>(row, SEEN) != now();
 }
 
 export function flowHostHigh(row: usize): u64 {
@@ -176,9 +215,14 @@ export function flowHostLow(row: usize): u64 {
   return load<u64>(row, HOST + 8);
 }
 
-/** The flow comes in by this host; `host`: 16 bytes. */
+/** `host`: 16 bytes. */
+export function flowIsBy(row: usize, host: usize): bool {
+  return flowHostLow(row) == load<u64>(host, 8) && flowHostHigh(row) == load<u64>(host);
+}
+
+/** The flow comes in by this host. */
 export function flowMove(row: usize, host: usize): void {
-  if (flowHostLow(row) == load<u64>(host, 8) && flowHostHigh(row) == load<u64>(host)) return;
+  if (flowIsBy(row, host)) return;
   store<u64>(row, load<u64>(host), HOST);
   store<u64>(row, load<u64>(host, 8), HOST + 8);
 }
@@ -205,25 +249,38 @@ export function flowMayBegin(): bool {
 
 /** Adds the flow of `flowKey`, which is not there; `host`: 16 bytes. False: other workers are faster. */
 export function flowAdd(host: usize): bool {
-  const row = claim(setOf(containerHash()));
+  const set = setOf(containerHash());
+  const row = flowClaim(set, set + FLOW_SET_SIZE, false);
   if (!row) return false;
-  memory.copy(row, STATE_FLOW_KEY, HOST);
-  flowMove(row, host);
-  const second = now();
-  store<u32>(LAST_SEEN, second);
-  atomic.store<u64>(row + SEEN, (second as u64) | ((USED as u64) << 32));
+  flowFill(row, load<u64>(host), load<u64>(host, 8), 0);
   count(COUNTER_FLOWS, 1);
   last = row;
   return true;
 }
 
-/** A row of the set that nobody else writes now, or 0. */
-function claim(set: usize): usize {
+/** Makes a claimed row that of `flowKey`. */
+export function flowFill(row: usize, hostHigh: u64, hostLow: u64, state: u32): void {
+  memory.copy(row, STATE_FLOW_KEY, HOST);
+  store<u64>(row, hostHigh, HOST);
+  store<u64>(row, hostLow, HOST + 8);
+  const second = now();
+  noteSeen(second, state);
+  atomic.store<u64>(row + SEEN, (second as u64) | (((USED | state) as u64) << 32));
+}
+
+/**
+ * A row from `set` to `end` that nobody else writes now, or 0. `isSparing`: a connection that stands is only given up where its
+ * container has more than twice as many there as that of `flowKey`.
+ */
+export function flowClaim(set: usize, end: usize, isSparing: bool): usize {
   const mark = (now() as u64) | ((CLAIMED as u64) << 32);
   for (let tries = 0; tries < 8; tries++) {
-    const row = leastNeeded(set);
+    const row = leastNeeded(set, end);
     const before = load<u64>(row, SEEN);
-    const isEvicted = isAlive(row);
+    const isEvicted = flowIsAlive(row);
+    if (isSparing && isEvicted && !flowIsClosed(row)) {
+      if (rowsLike(set, end, row) <= 2 * rowsLike(set, end, STATE_FLOW_KEY)) return 0;
+    }
     if (atomic.cmpxchg<u64>(row + SEEN, before, mark) != before) continue;
     if (isEvicted) count(COUNTER_FLOWS_EVICTED, 1);
     return row;
@@ -231,17 +288,20 @@ function claim(set: usize): usize {
   return 0;
 }
 
+export function flowIsClosed(row: usize): bool {
+  return (load<u32>(row, STATE) & CLOSED) == CLOSED;
+}
+
 /** A free row; else a closed flow; else the oldest of the container that has most rows, counting the one to come. */
-function leastNeeded(set: usize): usize {
+function leastNeeded(set: usize, end: usize): usize {
   let found = set;
   let most: u64 = 0;
-  for (let row = set; row < set + FLOW_SET_SIZE; row += ROW_SIZE) {
-    if (!isAlive(row)) return row;
-    const state = load<u32>(row, STATE);
-    if (state & CLAIMED) continue;
-    const isClosed: u64 = (state & CLOSED) == CLOSED ? 1 : 0;
+  for (let row = set; row < end; row += ROW_SIZE) {
+    if (!flowIsAlive(row)) return row;
+    if (load<u32>(row, STATE) & CLAIMED) continue;
+    const closed: u64 = flowIsClosed(row) ? 1 : 0;
     const idle = max(age(load<u32>(row, SEEN)), 0) as u64;
-    const need = (isClosed << 40) | ((rowsLike(set, row) as u64) << 32) | idle;
+    const need = (closed << 40) | ((rowsLike(set, end, row) as u64) << 32) | idle;
     if (need < most) continue;
     most = need;
     found = row;
@@ -249,9 +309,9 @@ function leastNeeded(set: usize): usize {
   return found;
 }
 
-function rowsLike(set: usize, row: usize): u32 {
+function rowsLike(set: usize, end: usize, row: usize): u32 {
   let rows: u32 = isOneContainer(STATE_FLOW_KEY, row) ? 1 : 0;
-  for (let other = set; other < set + FLOW_SET_SIZE; other += ROW_SIZE) {
+  for (let other = set; other < end; other += ROW_SIZE) {
     if (isOneContainer(other, row)) rows++;
   }
   return rows;

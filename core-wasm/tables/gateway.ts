@@ -18,6 +18,8 @@ export const ROUTER_MAC_LOW: u32 = 0x56000001;
 export const HOST_MAC_LOW: u32 = 0x56000002;
 export const ROUTER_MAC: u64 = 0x024f56000001;
 export const HOST_MAC: u64 = 0x024f56000002;
+/** The last four bytes of the router's MAC, as a little-endian load sees them: all that ordinary frames pay for it. */
+export const ROUTER_END: u32 = 0x01000056;
 
 /** Packets pass between the network and this host's kernel. */
 export const GATEWAY_EXIT: u32 = 1;

@@ -2,7 +2,7 @@
  * Networks: index → VNI and what hangs on it.
  *
  *   u32 VNI @0 · u32 flags @4 · u32 first port + 1 @8 · u32 FDB rows @12 · u32 neighbour rows @16 · u32 flood peers @20
- *   u32 1 if it has a gateway @24
+ *   u32 1 if it has a gateway @24 · u32 services @28
  *
  * The row counts let a deletion skip or cut short its walk over a big table.
  */
@@ -20,6 +20,7 @@ export const NETWORK_FDB_ROWS: usize = 12;
 export const NETWORK_NEIGHBOUR_ROWS: usize = 16;
 export const NETWORK_FLOOD_PEERS: usize = 20;
 export const NETWORK_GATEWAYS: usize = 24;
+export const NETWORK_SERVICES: usize = 28;
 const NETWORK_FLAGS: usize = 4;
 
 /** VXLAN carries 24 bits. */

@@ -23,6 +23,8 @@ export const PORT_REFLECT: u32 = 1;
 export const PORT_OFFLOAD: u32 = 2;
 /** UDP super-frames may be written. */
 export const PORT_USO: u32 = 4;
+/** Containers behind it reach each other by way of the core (macvlan in vepa mode). */
+export const PORT_HAIRPIN: u32 = 8;
 const PORT_USED: u32 = 0x8000;
 
 export const PORT_QUOTA: usize = 12;
@@ -46,6 +48,10 @@ export function portExists(port: u32): bool {
 
 export function portHas(port: u32, flag: u32): bool {
   return (load<u32>(portAt(port)) & flag) != 0;
+}
+
+export function portSet(port: u32, flag: u32): void {
+  store<u32>(portAt(port), load<u32>(portAt(port)) | flag);
 }
 
 export function portNetwork(port: u32): u32 {

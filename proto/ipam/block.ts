@@ -128,3 +128,6 @@ export function parseBlock(text: string): { block: Block; family: Family } | und
 
 export const blockText = ({ base, bits }: Block, family: Family): string =>
   `${addressText(base, family)}/${widthOf(family) - bits}`;
+
+export const without = (blocks: readonly Block[], gone: readonly Block[]): Block[] =>
+  gone.reduce((left, block) => subtract(left, block), [...blocks]);

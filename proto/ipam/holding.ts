@@ -4,7 +4,7 @@
  */
 import type { Rng } from '../env.ts';
 import type { Block, Family } from './block.ts';
-import { intersect } from './block.ts';
+import { intersect, without } from './block.ts';
 import type { Allocation, AllocationRecord, BackupHost, Lineage, ReplicaRecord } from './allocation.ts';
 import { NO_ALLOCATION, isCommitted, isSameLineage } from './allocation.ts';
 import { replicaKey } from './records.ts';
@@ -175,6 +175,11 @@ export class Holding {
   /** Blocks that this host may allocate from now. */
   usable(now: number): Block[] {
     return this.isValid(now) ? intersect(this.allocation.own, this.committedOwn) : [];
+  }
+
+  /** The same without Docker's own blocks. */
+  forEndpoints(now: number): Block[] {
+    return without(this.usable(now), this.allocation.docker);
   }
 
   /** Incarnations that were taken over, each with its new owner. Committed takeovers only. */

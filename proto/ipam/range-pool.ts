@@ -20,9 +20,9 @@ import type { Rng } from '../env.ts';
 import { WireError } from '../bytes.ts';
 import type { Ask, Refusal, Refuse } from './ask.ts';
 import { encodeAsk, encodeRefuse } from './ask.ts';
-import { Asking } from './asking.ts';
+import { answerAsk } from './answering.ts';
 import type { Block, Family } from './block.ts';
-import { anyHolds, isInside, total } from './block.ts';
+import { anyHolds, isInside } from './block.ts';
 import type { AllocationRecord } from './allocation.ts';
 import {
   restoreOrAcceptRange,
@@ -31,17 +31,21 @@ import {
   replaceBackupHosts,
   yieldToEarlierPool,
 } from './backup-hosts.ts';
-import { forgetAccepted, offer, offerFirst, settleTransfers, acceptTransfers } from './transfers.ts';
+import { forgetAccepted, settleTransfers, acceptTransfers } from './transfers.ts';
+import { Creation } from './creation.ts';
+import type { CreationOptions } from './creation.ts';
+import { Demand } from './demand.ts';
+import { beat, nextBeatMs } from './heartbeat.ts';
 import type { Askers } from './holders.ts';
 import type { HoldingEvent, Peer, SavedHolding } from './holding.ts';
 import { Holding } from './holding.ts';
 import type { RecordWrite } from './publication.ts';
 import { Publication } from './publication.ts';
 import { decodeAllocationRecord, decodeReplicaRecord } from './records.ts';
-import { Space, without } from './space.ts';
+import { Space } from './space.ts';
 import { SILENT_MS, chooseBackupHosts, findNewerClaim, updateReplicas, takeOver } from './replicas.ts';
 
-export interface RangePoolOptions {
+export interface RangePoolOptions extends CreationOptions {
   readonly self: string;
   /** Key of the allocation record: network and family. */
   readonly pool: Uint8Array;
@@ -55,14 +59,6 @@ export interface RangePoolOptions {
   readonly leaseMs: number;
   /** Size limit of records, the same on all hosts. Simulations use a lower one. */
   readonly recordMaxBytes?: number;
-  /** Whether this host may create the pool if there is none: it created the network, or has it in its configuration. */
-  readonly mayCreate: boolean;
-  /** No other host may create the pool: the network was created here and is in no other configuration. */
-  readonly isSoleCreator: boolean;
-  /** How long to wait for an existing pool before creating one. */
-  readonly createAfterMs: number;
-  /** Wall clock, ms since 1970. Decides which of two pools is older. */
-  readonly wall: () => number;
 }
 
 export interface TakeOptions {
@@ -80,13 +76,8 @@ export type ReclaimAnswer =
   | { readonly done: false; readonly reason: 'not-our-replica'; readonly backupHost: string | undefined }
   | { readonly done: false; readonly reason: 'alive' | 'waiting' | 'not-ready' };
 
-const BEAT_MIN_MS = 200;
-const BEAT_MAX_MS = 3_600_000;
-/** Minimum interval between counts of free space. */
-const LOOK_MS = 1_000;
 /** Maximum sleep. */
 const REST_MS = 60_000;
-const LOW_PAUSE_MS = 30_000;
 const ROUNDS_MAX = 32;
 const PEERS_MAX = 4_096;
 
@@ -95,20 +86,13 @@ export class RangePool {
   readonly space: Space;
   readonly #holding: Holding;
   readonly #publication: Publication;
-  readonly #asking: Asking;
+  readonly #creation: Creation;
+  readonly #demand: Demand;
   #alive: ReadonlySet<string> = new Set();
   #messages: { to: string; bytes: Uint8Array }[] = [];
-  /** More addresses are needed than we owned then. `empty`: none is left; `low`: few are left. */
-  #want: { readonly why: 'empty' | 'low'; readonly owned: bigint } | undefined;
-  /** This specific address is needed. */
-  #wanted: bigint | undefined;
   #ranVersion = -1;
   #publishedVersion = -1;
-  #freeBits = -1;
-  #lookMs = -Infinity;
-  #lookedOwn: readonly Block[] | undefined;
-  #lowUntilMs = -Infinity;
-  #createMs = Infinity;
+  #flushedVersion = -1;
   #nowMs: number;
 
   constructor(now: number, options: RangePoolOptions, saved?: SavedHolding) {
@@ -117,7 +101,8 @@ export class RangePool {
     this.#holding = new Holding(now, options, saved);
     this.#nowMs = now;
     this.#publication = new Publication(this.#holding, options.pool);
-    this.#asking = new Asking(this.#holding);
+    this.#creation = new Creation(options);
+    this.#demand = new Demand(this.#holding, this.space);
   }
 
   // Input
@@ -165,14 +150,13 @@ export class RangePool {
 
   /** Joining is finished, or there is no other host: the pool may be created after a delay. */
   setSettled(now: number, isSettled: boolean): void {
-    if (!isSettled) this.#createMs = Infinity;
-    else if (this.#createMs === Infinity) this.#createMs = now + this.options.createAfterMs;
+    this.#creation.setSettled(now, isSettled);
   }
 
   /** Throws WireError. */
   handleMessage(now: number, from: string, message: Ask | Refuse): void {
     if (message.kind === 'ask') this.#handleAsk(now, from, message);
-    else if (message.session === this.#holding.session) this.#asking.refused(now, from, message.reason);
+    else if (message.session === this.#holding.session) this.#demand.refused(now, from, message.reason);
     this.#run(now);
   }
 
@@ -181,15 +165,17 @@ export class RangePool {
   }
 
   nextDeadline(): number {
-    const { beatSentMs, lastSeenMs, patienceMs } = this.#holding;
+    // A request may change the pool after the last flush, as when it finds that the pool may be created now.
+    if (this.#holding.version !== this.#flushedVersion || this.#messages.length > 0) return this.#nowMs;
+    const { lastSeenMs, patienceMs } = this.#holding;
     let next = this.#nowMs + REST_MS;
     // Overdue work that could not be done waits for the next input.
     const consider = (atMs: number): void => {
       if (atMs > this.#nowMs && atMs < next) next = atMs;
     };
-    consider(this.#asking.nextDeadline());
-    consider(this.#createMs);
-    consider(beatSentMs + this.#beatMs);
+    consider(this.#demand.nextDeadline());
+    consider(this.#creation.nextDeadline());
+    consider(nextBeatMs(this.#holding));
     for (const atMs of lastSeenMs.values()) consider(atMs + patienceMs);
     return next;
   }
@@ -209,7 +195,7 @@ export class RangePool {
    */
   take(now: number, address?: bigint, { askers = [], isFixed = false }: TakeOptions = {}): Taking {
     if (address !== undefined) return this.#takeExactly(now, address, isFixed);
-    const found = this.space.next(this.#forEndpoints(now), askers);
+    const found = this.space.next(this.#holding.forEndpoints(now), askers);
     if (found === undefined) return this.#wait(now);
     const name = askers !== 'any' && askers.length === 1 ? askers[0]! : '';
     this.space.use(found, { name, isFixed: false });
@@ -222,28 +208,21 @@ export class RangePool {
     if (this.space.isSpecial(address)) return { reason: 'special' };
     if (this.space.isUsed(address) || anyHolds(this.#holding.allocation.docker, address))
       return { reason: 'used' };
-    if (!anyHolds(this.#forEndpoints(now), address)) return this.#wait(now, address);
+    if (!anyHolds(this.#holding.forEndpoints(now), address)) return this.#wait(now, address);
     this.space.use(address, { name: '', isFixed });
     this.#holding.isDirty = true;
     return { address };
   }
 
   #wait(now: number, address?: bigint): Taking {
-    if (address !== undefined) this.#wanted = address;
-    else this.#wantMore(now, 'empty');
+    if (address !== undefined) this.#demand.needAddress(address);
+    else this.#demand.needMore(now, 'empty');
     this.#run(now);
     return { reason: 'wait' };
   }
 
-  #wantMore(now: number, why: 'empty' | 'low'): void {
-    if (this.#want === undefined || (this.#want.why === 'low' && why === 'empty'))
-      this.#want = { why, owned: total(this.#holding.usable(now)) };
-  }
-
   stopAsking(): void {
-    this.#want = undefined;
-    this.#wanted = undefined;
-    this.#asking.reset();
+    this.#demand.stop();
   }
 
   release(address: bigint): boolean {
@@ -259,9 +238,9 @@ export class RangePool {
   dockerBlock(now: number, bits: number, atLeast: number): Block | undefined {
     const [known] = this.#holding.allocation.docker;
     if (known !== undefined) return this.mayHandOut(now, known.base) ? known : undefined;
-    const block = this.space.largestFree(this.#forEndpoints(now), bits);
+    const block = this.space.largestFree(this.#holding.forEndpoints(now), bits);
     if (block === undefined || block.bits < atLeast) {
-      this.#wantMore(now, 'low');
+      this.#demand.needMore(now, 'low');
       this.#run(now);
       return undefined;
     }
@@ -309,62 +288,16 @@ export class RangePool {
     this.#run(now);
   }
 
-  // Transfers
+  // Internal
 
   #handleAsk(now: number, from: string, ask: Ask): void {
-    const reason = this.#answer(now, from, ask);
+    const owner = { holding: this.#holding, space: this.space, alive: this.#alive };
+    const { rev } = this.#holding.allocation;
+    const reason = answerAsk(now, owner, from, ask);
+    if (this.#holding.allocation.rev !== rev) this.#demand.countSoon();
     if (reason === undefined) return;
     const { pool, session } = ask;
     this.#messages.push({ to: from, bytes: encodeRefuse({ kind: 'refuse', pool, session, reason }) });
-  }
-
-  /** undefined: a transfer to the requester is in progress. */
-  #answer(now: number, from: string, ask: Ask): Refusal | undefined {
-    const holding = this.#holding;
-    const isFirst = ask.incarnation === 0;
-    if (!holding.isValid(now))
-      return isFirst && holding.replicas.has(from) && holding.backupHostsAre(from)
-        ? 'copy-unsure'
-        : 'not-ready';
-    const record = holding.peers.get(from)?.allocation;
-    if (!isFirst && (record?.incarnation !== ask.incarnation || !holding.sharesLineage(record)))
-      return 'other-lineage';
-    if (isFirst && holding.replicas.has(from)) return undefined;
-    if (
-      holding.allocation.transfers.some(
-        ({ to, incarnation }) => to === from && incarnation === ask.incarnation,
-      )
-    )
-      return undefined;
-    if (!this.#hasBackup()) return 'backup-host-away';
-    const free = this.#forEndpoints(now);
-    if (ask.address !== undefined && !anyHolds(free, ask.address))
-      return anyHolds(holding.allocation.docker, ask.address) ? 'address-taken' : 'not-mine';
-    const blocks =
-      ask.address === undefined ? this.space.toGive(free) : this.space.toGiveAt(free, ask.address, from);
-    const [block] = blocks;
-    if (block === undefined) return ask.address === undefined ? 'nothing-free' : 'address-taken';
-    const refusal =
-      isFirst || record === undefined
-        ? offerFirst(now, holding, from, ask.session, block)
-        : offer(holding, from, record, blocks);
-    if (refusal === undefined) this.#lookMs = -Infinity;
-    return refusal;
-  }
-
-  /** Whether a live backup host can commit a change. */
-  #hasBackup(): boolean {
-    const { backupHosts } = this.#holding.allocation;
-    if (backupHosts.length === 0) return true;
-    const there = backupHosts.filter(({ name }) => this.#alive.has(name)).length;
-    return this.#holding.isSettled ? there > 0 : there === backupHosts.length;
-  }
-
-  // Internal
-
-  /** Blocks for endpoints. */
-  #forEndpoints(now: number): Block[] {
-    return without(this.#holding.usable(now), this.#holding.allocation.docker);
   }
 
   #run(now: number): void {
@@ -375,7 +308,7 @@ export class RangePool {
       yieldToEarlierPool(now, holding);
       resetIfTakenOver(now, holding);
       restoreOrAcceptRange(now, holding);
-      this.#createIfNone(now);
+      this.#creation.createIfNone(now, holding, this.#alive);
       handleBackupAnswers(now, holding);
       replaceBackupHosts(now, holding);
       updateReplicas(now, holding);
@@ -386,86 +319,11 @@ export class RangePool {
       takeOver(now, holding);
       if (holding.version === version) break;
     }
-    this.#beat(now);
-    this.#ask(now);
+    beat(now, holding);
+    const request = this.#demand.poll(now, this.#alive);
+    if (request !== undefined)
+      this.#messages.push({ to: request.to, bytes: encodeAsk(request.ask, this.options.family) });
     this.#ranVersion = holding.version;
-  }
-
-  #createIfNone(now: number): void {
-    const holding = this.#holding;
-    if (holding.hasAllocation || !this.options.mayCreate || now < this.#createMs) return;
-    for (const [name, { allocation, replicas }] of holding.peers) {
-      if (allocation !== undefined && allocation.incarnation !== 0) return;
-      if (replicas.has(this.#holding.replicaKeyHex(holding.self))) return;
-      // Of several candidates the host whose name sorts first creates the pool. A host that may not create it cannot be
-      // told apart here.
-      if (
-        !this.options.isSoleCreator &&
-        allocation !== undefined &&
-        this.#alive.has(name) &&
-        name < holding.self
-      )
-        return;
-    }
-    holding.create(this.options.wall());
-  }
-
-  get #beatMs(): number {
-    return Math.min(BEAT_MAX_MS, Math.max(BEAT_MIN_MS, this.options.leaseMs / 4));
-  }
-
-  /** Sends the next heartbeat once the last one was answered. */
-  #beat(now: number): void {
-    const holding = this.#holding;
-    if (!holding.hasAllocation || holding.allocation.backupHosts.length === 0) return;
-    const isAnswered = holding.leaseUntilMs >= holding.beatSentMs + this.options.leaseMs;
-    if (isAnswered && now >= holding.beatSentMs + this.#beatMs) holding.nextBeat(now);
-  }
-
-  /** Counts free addresses, and requests more when few are left. */
-  #look(now: number): void {
-    const { committedOwn } = this.#holding;
-    if (now < this.#lookMs + LOOK_MS && committedOwn === this.#lookedOwn) return;
-    this.#lookMs = now;
-    this.#lookedOwn = committedOwn;
-    const blocks = this.#forEndpoints(now);
-    const free = this.space.count(blocks);
-    this.#freeBits = free > 0n ? free.toString(2).length - 1 : -1;
-    const isLow = this.#holding.hasAllocation && free * 8n < total(blocks);
-    if (!isLow || now < this.#lowUntilMs) return;
-    this.#lowUntilMs = now + LOW_PAUSE_MS;
-    if (this.#want === undefined) this.#wantMore(now, 'low');
-  }
-
-  get #isAsking(): boolean {
-    return this.#want !== undefined || this.#wanted !== undefined;
-  }
-
-  #ask(now: number): void {
-    if (!this.#isAsking) return;
-    const holding = this.#holding;
-    const usable = this.#forEndpoints(now);
-    if (this.#wanted !== undefined && anyHolds(usable, this.#wanted)) this.#wanted = undefined;
-    if (this.#want !== undefined && this.#isEnough(now, this.#want, usable)) this.#want = undefined;
-    if (!this.#isAsking) return this.#asking.reset();
-    // Without an answer from the backup host, our own blocks are unusable but may be sufficient.
-    if (holding.hasAllocation && !holding.isValid(now)) return;
-    const question = this.#asking.poll(now, this.#alive, holding.hasAllocation ? this.#wanted : undefined);
-    if (question === undefined) return;
-    const { session, incarnation } = holding;
-    const ask: Ask = {
-      kind: 'ask',
-      pool: this.options.pool,
-      session,
-      incarnation,
-      address: question.address,
-    };
-    this.#messages.push({ to: question.to, bytes: encodeAsk(ask, this.options.family) });
-  }
-
-  #isEnough(now: number, { why, owned }: { why: 'empty' | 'low'; owned: bigint }, usable: Block[]): boolean {
-    if (total(this.#holding.usable(now)) > owned) return true;
-    return why === 'empty' ? this.space.count(usable) > 0n : this.#asking.rounds > 0;
   }
 
   // Output
@@ -474,15 +332,17 @@ export class RangePool {
   flush(now: number, save: (saved: SavedHolding) => void): RecordWrite[] {
     const holding = this.#holding;
     if (holding.version !== this.#ranVersion) this.#run(now);
-    this.#look(now);
+    this.#demand.count(now);
+    this.#flushedVersion = holding.version;
     if (holding.isDirty) {
       save(holding.saved());
       holding.isDirty = false;
     }
-    const version = holding.version * 256 + this.#freeBits;
+    const { freeBits } = this.#demand;
+    const version = holding.version * 256 + freeBits;
     if (version === this.#publishedVersion) return [];
     this.#publishedVersion = version;
-    return this.#publication.take(now, this.#freeBits);
+    return this.#publication.take(now, freeBits);
   }
 
   pollMessage(): { readonly to: string; readonly bytes: Uint8Array } | undefined {
@@ -506,7 +366,7 @@ export class RangePool {
 
   /** Free addresses for endpoints. */
   free(now: number): bigint {
-    return this.space.count(this.#forEndpoints(now));
+    return this.space.count(this.#holding.forEndpoints(now));
   }
 
   get holding(): Holding {
@@ -515,7 +375,7 @@ export class RangePool {
 
   /** Answers of the hosts asked last. */
   get refusals(): ReadonlyMap<string, Refusal | 'silent'> {
-    return this.#asking.reasons;
+    return this.#demand.refusals;
   }
 }
 

@@ -5,7 +5,7 @@
  * The subnet's first address, its last one (IPv4) and reserved ones (gateways) are never free.
  */
 import type { Block, Family } from './block.ts';
-import { anyHolds, endOf, halves, holds, sizeOf, subtract, total } from './block.ts';
+import { anyHolds, endOf, halves, holds, sizeOf, total } from './block.ts';
 import type { Askers, Holder } from './holders.ts';
 import { Holders } from './holders.ts';
 
@@ -246,6 +246,3 @@ function edges({ subnet, family }: SpaceOptions): bigint[] {
   if (subnet.bits < 2) return [];
   return family === 4 ? [subnet.base, endOf(subnet) - 1n] : [subnet.base];
 }
-
-export const without = (blocks: readonly Block[], gone: readonly Block[]): Block[] =>
-  gone.reduce((left, block) => subtract(left, block), [...blocks]);

@@ -14,14 +14,13 @@
  *   was not accepted, and the donor takes the block back.
  */
 import type { Block } from './block.ts';
-import { isInside, merge } from './block.ts';
+import { isInside, merge, without } from './block.ts';
 import type { Refusal } from './ask.ts';
 import type { Allocation, AllocationRecord, Transfer, AcceptedTransfer } from './allocation.ts';
 import { NO_ALLOCATION, isCommitted } from './allocation.ts';
 import { newOwnerOf } from './backup-hosts.ts';
 import type { Holding } from './holding.ts';
 import { bytesOf, withTransfer } from './room.ts';
-import { without } from './space.ts';
 
 /** Limited because each takes space in the record. */
 const TRANSFERS_MAX = 16;

@@ -183,6 +183,8 @@ class Resolver {
         standing.vni === later.vni &&
         standing.subnet === later.subnet &&
         standing.gateway === later.gateway &&
+        standing.subnet6 === later.subnet6 &&
+        standing.gateway6 === later.gateway6 &&
         standing.mtu === later.mtu
       );
     }
@@ -222,13 +224,13 @@ function join(group: Group, { owner, id, value }: Candidate): void {
   } else group.aliases.push(id);
 }
 
-/** A configured network has one subnet, of either family. One created at run time can have both. */
-export function subnetsOf({ subnet, made }: NetworkValue): {
+/** A network with one subnet has it as `subnet`, of either family. */
+export function subnetsOf({ subnet, subnet6 = '', made }: NetworkValue): {
   ipv4: string | undefined;
   ipv6: string | undefined;
 } {
   const isIpv6 = subnet.includes(':');
-  const ipv6 = isIpv6 ? subnet : (made?.subnet6 ?? '');
+  const ipv6 = isIpv6 ? subnet : (made?.subnet6 ?? subnet6);
   return {
     ipv4: isIpv6 || subnet === '' ? undefined : subnet,
     ipv6: ipv6 === '' ? undefined : ipv6,

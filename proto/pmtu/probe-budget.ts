@@ -9,9 +9,10 @@ import { TokenBucket } from '../token-bucket.ts';
  */
 /** A confirmation consists of the control and the current MTU. */
 const CONFIRMATION = 2;
-/** Shares of the budget for confirmations of active and idle paths. */
+/** Share of the budget for confirmations of active paths. */
 const ACTIVE_SHARE = 0.6;
-const IDLE_SHARE = 0.2;
+/** For confirmations of all idle paths: whoever begins to send has his path confirmed at once. */
+const IDLE_PER_SECOND = 1;
 
 export class ProbeBudget {
   readonly #perSecond: number;
@@ -47,7 +48,7 @@ export class ProbeBudget {
   /** Interval between confirmations of one path, ms: at least `leastMs`, longer if many paths share the budget. */
   confirmMs(isActive: boolean, leastMs: number): number {
     const among = isActive ? this.#active : this.#paths - this.#active;
-    const perSecond = this.#perSecond * (isActive ? ACTIVE_SHARE : IDLE_SHARE);
+    const perSecond = isActive ? this.#perSecond * ACTIVE_SHARE : IDLE_PER_SECOND;
     return Math.max(leastMs, (among * CONFIRMATION * 1_000) / perSecond);
   }
 }

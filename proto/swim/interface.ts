@@ -130,12 +130,16 @@ export interface SwimNode {
   setMeta(now: number, meta: Uint8Array): void;
   /** Changes our address to `addr`; `meta` contains the signature for it (relocation.ts). */
   relocate(now: number, addr: Address, meta: Uint8Array): void;
+  /** Pings a known member once, for somebody who waits. Answers after `waitMs` are dropped. */
+  ping(now: number, name: string, waitMs: number, onAnswer: (now: number) => void): void;
   /** Sends one UDP user message; throws RangeError above `userPacketBytes`. */
   sendUser(now: number, to: Address, bytes: Uint8Array): void;
   /** Sends one user message over TCP. */
   sendUserReliable(now: number, to: Address, bytes: Uint8Array): void;
 
   readonly self: Member;
+  /** Another number after each change of another member. */
+  readonly version: number;
   readonly userPacketBytes: number;
   /** All known members, this one included. Dead ones and those that left are kept for half a minute. */
   members(): readonly Member[];

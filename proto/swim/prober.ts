@@ -76,7 +76,7 @@ export class Prober {
   #seqNo: number;
   #probe: Probe | undefined;
   readonly #relays = new Map<number, Relay>();
-  /** Pings to members considered dead, with their callbacks. */
+  /** Pings outside the rounds, with their callbacks. */
   readonly #contacts = new Map<number, (now: number) => void>();
 
   constructor(
@@ -113,12 +113,23 @@ export class Prober {
     waitMs: number,
     onAnswer: (now: number) => void,
   ): void {
-    const seqNo = this.#nextSeqNo();
-    this.#contacts.set(seqNo, onAnswer);
-    this.#context.timers.at(now + waitMs, () => this.#contacts.delete(seqNo));
+    const seqNo = this.#expect(now, waitMs, onAnswer);
     const dead = { type: 'dead', node: name, from: this.#membership.self.name, incarnation } as const;
     // The accusation comes first, so that the answer can contain the refutation.
     this.#sender.sendPlain(addr, [dead, { type: 'ping', ...this.#ping(name, seqNo) }], undefined);
+  }
+
+  /** A ping outside the rounds, which changes no state. Late answers are dropped. */
+  ask(now: number, peer: Peer, waitMs: number, onAnswer: (now: number) => void): void {
+    const seqNo = this.#expect(now, waitMs, onAnswer);
+    this.#sender.send(now, peer.addr, { type: 'ping', ...this.#ping(peer.name, seqNo) }, peer);
+  }
+
+  #expect(now: number, waitMs: number, onAnswer: (now: number) => void): number {
+    const seqNo = this.#nextSeqNo();
+    this.#contacts.set(seqNo, onAnswer);
+    this.#context.timers.at(now + waitMs, () => this.#contacts.delete(seqNo));
+    return seqNo;
   }
 
   handlePing(now: number, ping: Ping, from: Address): void {

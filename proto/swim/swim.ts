@@ -81,6 +81,7 @@ export class Swim implements SwimNode {
   readonly #memberChecks: MemberChecks;
   readonly #unknownSenders: UnknownSenders;
   readonly #periodicTasks: PeriodicTasks;
+  #version = 0;
   #isStarted = false;
   /** Since the last `handleDeadline`. */
   #isStallNoted = false;
@@ -112,7 +113,10 @@ export class Swim implements SwimNode {
       queue: this.#queue,
       awareness: this.#awareness,
       self: selfOf(settings),
-      onChange: ({ member }) => this.#rejoin.memberChanged(member),
+      onChange: ({ member }) => {
+        this.#version++;
+        this.#rejoin.memberChanged(member);
+      },
       onCheckNeeded: (now, check) => this.#memberChecks.ask(now, check),
     });
     this.#sender = new PacketSender(this.#context, this.#queue, this.#table);
@@ -137,6 +141,10 @@ export class Swim implements SwimNode {
 
   get self(): Member {
     return this.#table.memberOf(this.#membership.self);
+  }
+
+  get version(): number {
+    return this.#version;
   }
 
   get userPacketBytes(): number {
@@ -288,6 +296,12 @@ export class Swim implements SwimNode {
     const { incarnation } = this.#membership.self;
     this.#membership.relocate(now, addr, bytes, meta);
     if (!this.#membership.hasLeft) this.#notices.send(now, incarnation);
+  }
+
+  ping(now: number, name: string, waitMs: number, onAnswer: (now: number) => void): void {
+    this.#enter(now);
+    const peer = this.#table.get(name);
+    if (peer !== undefined) this.#prober.ask(now, peer, waitMs, onAnswer);
   }
 
   sendUser(now: number, to: Address, bytes: Uint8Array): void {

@@ -38,11 +38,14 @@ const FIRST_WITHIN_MS = 500;
 const ANSWER_TIMEOUT_MS = 1_500;
 /** Small clusters find a blocked port within ten seconds. In large ones the probes must not become a load. */
 const PERIOD_MS = 4_000;
-const PERIOD_PER_PEER_MS = 50;
+const PERIOD_PER_PEER_MS = 250;
+/** Peers that are due within this time are asked together, so that a host wakes once for many. */
+const TOGETHER_MS = 1_000;
 /** Consecutive losses until a port counts as blocked. */
 const FAILURES_MAX = 3;
 const ANSWERS_PER_SECOND = 500;
 const TRANSMITS_MAX = 4_096;
+const ASKED_MAX = 64;
 
 export interface EchoPeer {
   readonly addr: Address;
@@ -95,6 +98,13 @@ export interface EchoOptions {
   readonly wall: () => number;
 }
 
+/** Of one request for `ping`. */
+interface Asked {
+  readonly ms: number;
+  readonly aside: boolean;
+  readonly onAnswer: (rttMs: number, aside: boolean) => void;
+}
+
 interface EchoKey {
   readonly id: number;
   readonly mac: Uint8Array;
@@ -107,6 +117,8 @@ export class DataPathEcho {
   readonly #transmits: { to: Address; bytes: Uint8Array }[] = [];
   readonly #changes: EchoChange[] = [];
   readonly #counters = new Counters();
+  /** By nonce, the oldest first. */
+  readonly #asked = new Map<string, Asked>();
   #keys: readonly EchoKey[] = [];
   #takesClear = true;
 
@@ -151,8 +163,24 @@ export class DataPathEcho {
     else if (!aside) this.#handleRequest(now, bytes, from, key);
   }
 
+  /**
+   * Asks a peer at once, for somebody who waits. It answers twice: to our data port and, `aside`, to where the request
+   * came from. False: it is not one of those that are checked.
+   */
+  ping(now: number, name: string, onAnswer: Asked['onAnswer']): boolean {
+    const watched = this.#watched.get(name);
+    if (watched === undefined) return false;
+    for (const aside of [false, true])
+      this.#asked.set(this.#ask(watched, aside), { ms: now, aside, onAnswer });
+    for (const nonce of this.#asked.keys()) if (this.#asked.size > ASKED_MAX) this.#asked.delete(nonce);
+    return true;
+  }
+
   handleDeadline(now: number): void {
-    for (const watched of this.#watched.values()) if (watched.nextMs <= now) this.#turn(now, watched);
+    for (const watched of this.#watched.values()) {
+      const isAnswered = watched.state === 'open' && watched.sent.length === 0;
+      if (watched.nextMs <= (isAnswered ? now + TOGETHER_MS : now)) this.#turn(now, watched);
+    }
   }
 
   /** Infinity without peers. */
@@ -214,14 +242,18 @@ export class DataPathEcho {
   }
 
   #request(now: number, watched: Watched, aside: boolean): void {
-    const { rng } = this.#options;
+    watched.sent = [...watched.sent, { nonce: this.#ask(watched, aside), ms: now, aside }].slice(-4);
+  }
+
+  /** Returns the name of its nonce. */
+  #ask(watched: Watched, aside: boolean): string {
     // Try the keys in turn: during a rotation not every host has all of them.
     const key = watched.peer.keyed
       ? this.#keys[watched.failures % Math.max(1, this.#keys.length)]
       : undefined;
-    const nonce = random(rng, NONCE_BYTES);
-    watched.sent = [...watched.sent, { nonce: nameOf(nonce), ms: now, aside }].slice(-4);
+    const nonce = random(this.#options.rng, NONCE_BYTES);
     this.#send(watched.peer.addr, ECHO_TYPE.request, aside ? FLAG_ASIDE : 0, nonce, 0, key ?? CLEAR_KEY);
+    return nameOf(nonce);
   }
 
   #handleRequest(now: number, bytes: Uint8Array, from: Address, key: EchoKey): void {
@@ -241,6 +273,13 @@ export class DataPathEcho {
 
   #handleAnswer(now: number, bytes: Uint8Array, aside: boolean): void {
     const nonce = nameOf(bytes.subarray(NONCE_AT, WALL_AT));
+    const asked = this.#asked.get(nonce);
+    if (asked?.aside === aside) {
+      this.#asked.delete(nonce);
+      this.#counters.add('in:answer');
+      asked.onAnswer(now - asked.ms, aside);
+      return;
+    }
     for (const watched of this.#watched.values()) {
       const request = watched.sent.find((sent) => sent.nonce === nonce && sent.aside === aside);
       if (request === undefined) continue;

@@ -17,18 +17,20 @@ import {
   ENDPOINT_NAME_MAX_BYTES,
   ENDPOINT_PORTS_MAX,
   MOBILITY_MAX,
+  NO_ROLE,
   SINCE_MAX_MS,
   decodeEndpoint,
   encodeEndpoint,
   fittingAliases,
   mobilityOf,
 } from '../state/values/endpoint.ts';
-import type { PublishedPorts } from '../state/values/endpoint.ts';
+import type { PublishedPorts, ServiceRole } from '../state/values/endpoint.ts';
 import { macKey, macKeyHex, macOfKeyHex } from '../state/values/mac.ts';
 import type { ForwardingView } from './forwarding.ts';
 import { claimedIps, outranks } from './ip-owner.ts';
 import type { ClaimedIp, IpOwner } from './ip-owner.ts';
 import { MOVE_LIMIT, MOVE_WINDOW_MS, MoveDamper } from './move-damper.ts';
+import { servicesSince } from './services-since.ts';
 
 export interface EndpointOptions {
   readonly self: string;
@@ -38,7 +40,7 @@ export interface EndpointOptions {
    * The current owners of MACs and IPs. It must process a change before this object does. Claims of foreign owners
    * are ignored.
    */
-  readonly view: Pick<ForwardingView, 'isForeign' | 'ipOwner' | 'ipsOf'>;
+  readonly view: Pick<ForwardingView, 'isForeign' | 'ipOwner' | 'ipsOf' | 'named'>;
   /** Restored MACs without traffic for this long are withdrawn. Equals the ageing time of the data path. */
   readonly ageingMs?: number;
   readonly moveLimit?: number;
@@ -53,6 +55,7 @@ export interface AnnouncedEndpoint {
   /** Its other DNS names. */
   readonly aliases?: readonly string[];
   readonly ports?: readonly PublishedPorts[];
+  readonly role?: Omit<ServiceRole, 'sinceMs'>;
 }
 
 /** An endpoint of an earlier run of this daemon. */
@@ -67,6 +70,7 @@ interface Local {
   readonly name: string;
   readonly aliases: readonly string[];
   readonly ports: readonly PublishedPorts[];
+  readonly role: ServiceRole;
   readonly ips: readonly ClaimedIp[];
   /**
    * When to withdraw a restored MAC that was not seen yet. Infinity: the data path knows it and reports when it ages.
@@ -126,8 +130,9 @@ export class EndpointAnnouncer {
     const said = this.#said.get(vni)?.get(mac);
     const ips = local?.ips ?? (said ? this.#assign(vni, mac, said) : this.#rivalIps(vni, mac));
     const { name, aliases = [], ports = [] } = local ?? said ?? { name: '' };
+    const role = local?.role ?? { ...NO_ROLE, ...said?.role };
     const seen = { confirmByMs: Infinity, isSeen: true };
-    this.#write(now, vni, mac, { mobility: mobilityAfter(rival), name, aliases, ports, ips, ...seen });
+    this.#write(now, vni, mac, { mobility: mobilityAfter(rival), name, aliases, ports, role, ips, ...seen });
   }
 
   /**
@@ -135,7 +140,7 @@ export class EndpointAnnouncer {
    * the limits; omits and counts malformed addresses.
    */
   announce(now: number, vni: number, mac: number, announced: AnnouncedEndpoint): void {
-    const { ips, name, aliases = [], ports = [] } = announced;
+    const { ips, name, aliases = [], ports = [], role } = announced;
     const texts = ips.map(canonical).filter((ip) => ip !== undefined);
     if (texts.length < ips.length) this.#count(BAD_IP);
     const said = {
@@ -143,6 +148,7 @@ export class EndpointAnnouncer {
       name: shortName(name),
       aliases: fittingAliases(aliases),
       ports: ports.slice(0, ENDPOINT_PORTS_MAX),
+      ...(role && { role }),
     };
     const all = this.#said.get(vni);
     if (all === undefined) this.#said.set(vni, new Map([[mac, said]]));
@@ -158,7 +164,7 @@ export class EndpointAnnouncer {
     const local = this.#locals.get(vni)?.get(mac);
     if (local?.isSeen !== true) return this.#deleteRecord(now, vni, mac);
     const ips = local.ips.map((claimed) => ({ ...claimed, isAssigned: false }));
-    this.#write(now, vni, mac, { ...local, name: '', aliases: [], ports: [], ips });
+    this.#write(now, vni, mac, { ...local, name: '', aliases: [], ports: [], role: NO_ROLE, ips });
   }
 
   #announceNow(now: number, vni: number, mac: number, said: AnnouncedEndpoint): void {
@@ -173,7 +179,15 @@ export class EndpointAnnouncer {
     const ips = [...assigned, ...others].slice(0, ENDPOINT_IPS_MAX);
     const isSeen = local?.isSeen ?? false;
     const { name, aliases = [], ports = [] } = said;
-    this.#write(now, vni, mac, { mobility, name, aliases, ports, ips, confirmByMs: Infinity, isSeen });
+    const role = { ...NO_ROLE, ...said.role, sinceMs: this.#servicesSince(vni, said, assigned) };
+    this.#write(now, vni, mac, { mobility, name, aliases, ports, role, ips, confirmByMs: Infinity, isSeen });
+  }
+
+  /** A service is as old as its first member, also when that has gone: so each member takes it from those before. */
+  #servicesSince(vni: number, { name, aliases = [] }: AnnouncedEndpoint, ips: readonly ClaimedIp[]): number {
+    const others = [name.toLowerCase(), ...aliases].flatMap((each) => this.#view.named(vni, each));
+    const first = Math.min(...others.map(servicesSince));
+    return first < servicesSince({ ips }) ? first : 0;
   }
 
   /** Keeps the time of an existing claim, unless another endpoint has the IP now. */
@@ -273,6 +287,7 @@ export class EndpointAnnouncer {
         name: '',
         aliases: [],
         ports: [],
+        role: NO_ROLE,
         ips: claimed,
         confirmByMs,
         isSeen: false,
@@ -397,9 +412,9 @@ export class EndpointAnnouncer {
 
   #write(now: number, vni: number, mac: number, local: Local): boolean {
     try {
-      const { mobility, name, aliases, ports, ips: claims } = local;
+      const { mobility, name, aliases, ports, role, ips: claims } = local;
       const ips = claims.map(({ ip }) => ip);
-      const value = encodeEndpoint({ mobility, ips, claims, flags: 0, name, aliases, ports });
+      const value = encodeEndpoint({ mobility, ips, claims, flags: 0, name, aliases, ports, role });
       this.#state.put(now, vni, TABLE.endpoint, macKey(mac), value);
     } catch (error) {
       if (!(error instanceof RangeError)) throw error;

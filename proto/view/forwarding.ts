@@ -318,8 +318,8 @@ export class ForwardingView {
     try {
       const value = decodeEndpoint(claim.value);
       const { owner, held, hlc } = claim;
-      const { name, aliases = [], ports = [] } = value;
-      return { owner, held, ips: claimedIps(value, hlc), name, aliases, ports };
+      const { name, aliases = [], ports = [], role } = value;
+      return { owner, held, ips: claimedIps(value, hlc), name, aliases, ports, ...(role && { role }) };
     } catch {
       this.#count('bad-endpoint');
       return undefined;

@@ -4,7 +4,7 @@
  * Each refresh* compares the wanted row of one key with the last emitted one and emits only the difference. So the
  * cost is proportional to the change, and deleting a losing claim never deletes the winner's row.
  */
-import type { PublishedPorts } from '../state/values/endpoint.ts';
+import type { PublishedPorts, ServiceRole } from '../state/values/endpoint.ts';
 import type { ClaimedIp, IpOwner } from './ip-owner.ts';
 import { RankedMacs } from './ranked-macs.ts';
 import type { OwnNetwork, RowChange, WantedRow } from './rows.ts';
@@ -17,6 +17,8 @@ export interface Winner {
   readonly name: string;
   readonly aliases?: readonly string[];
   readonly ports?: readonly PublishedPorts[];
+  /** Undefined: it only has a name. */
+  readonly role?: ServiceRole;
 }
 
 /** The peer index of an owner; undefined if it is unknown or this host. */

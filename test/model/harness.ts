@@ -53,6 +53,7 @@ export class Harness {
   readonly core: Core;
   #nowMs = 1_000_000;
   #slot = 0;
+  trafficReports = 0;
   readonly #written: Written[] = [];
 
   constructor(build: 'release' | 'debug' = 'release', memory?: WebAssembly.Memory) {
@@ -262,6 +263,7 @@ export class Harness {
     this.core.exports.outReset();
   }
 
+  /** Reports of traffic are only counted, in `trafficReports`. */
   events(): CoreEvent[] {
     const { view, bytes, events } = this.core;
     const found: CoreEvent[] = [];
@@ -269,6 +271,10 @@ export class Harness {
     for (; tail !== view.getUint32(this.constant('EVENT_HEAD'), true); tail++) {
       const at =
         this.constant('EVENT_RING') + (tail % this.constant('EVENT_SLOTS')) * this.constant('EVENT_SIZE');
+      if (view.getUint16(at, true) === this.constant('EVENT_TRAFFIC')) {
+        this.trafficReports++;
+        continue;
+      }
       found.push({
         type: events[view.getUint16(at, true)] ?? '?',
         network: view.getUint32(at + 4, true),

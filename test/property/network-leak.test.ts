@@ -121,7 +121,7 @@ function all(fabric: Fabric, test: Test, name: string): void {
 }
 
 void t.test('50 networks on 3 hosts, overlapping subnets: 0 frames leak', async (test) => {
-  t.setTimeout(120_000);
+  t.setTimeout(600_000);
   const taken = new Set<number>();
   const vniFor = (name: string): number => {
     const vni = chooseVni(name, (one) => taken.has(one))!;

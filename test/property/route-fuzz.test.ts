@@ -1,11 +1,12 @@
 /**
- * What is wrong with a packet to the gateway is counted, and the packet goes nowhere: one fault each, of those that a router has
+ * What is wrong with a packet to the gateway, or to a service, is counted, and the packet goes nowhere: one fault each, of those that a router has
  * to find, in frames that would else go on, and any bytes behind it.
  *
  *   FUZZ_INPUTS=1000000 npx tap run build/test/property/route-fuzz.test.js     longer than CI has patience for
  */
 import t from 'tap';
 import { ip, must, onesSum, write16 } from '../model/bytes.ts';
+import { VIP, putMember, putService } from '../model/balanced.ts';
 import { Dice } from '../model/dice.ts';
 import { icmp, pattern, tcp, udp, vnet } from '../model/frame.ts';
 import type { FlowSpec } from '../model/frame.ts';
@@ -94,7 +95,7 @@ function sound(dice: Dice, family: Family): Uint8Array {
     to: ROUTER,
     from: '02:00:00:00:00:44',
     source: nobody,
-    destination: pick(dice, [next, outside, otherLocal, otherRemote, gateway]),
+    destination: pick(dice, [next, outside, otherLocal, otherRemote, gateway, VIP[version]]),
     payload: pattern(dice.roll(200), dice.roll(256)),
   };
   if (spec.destination === gateway || dice.roll(3) === 0) return icmp({ ...spec, type: family.echo[0] });
@@ -106,6 +107,8 @@ for (const build of ['release', 'debug'] as const) {
     void t.test(`${build}: IPv${family.version} packets with a fault go nowhere`, async (sub) => {
       const h = router({ build, flags: FLAGS });
       h.port(OPEN, NET);
+      putService(h, { address: VIP[family.version] });
+      putMember(h, 0, family.next);
       const dice = new Dice(SEED);
       const faults = Object.entries(FAULTS[family.version]);
       let last = '';

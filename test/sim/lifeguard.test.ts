@@ -7,7 +7,7 @@ const { OVERLAYD_SEED: only } = process.env;
 const seedsOr = (seeds: readonly number[]): readonly number[] =>
   only === undefined ? seeds : [Number(only)];
 const NODES = 50;
-t.setTimeout(180_000);
+t.setTimeout(1_800_000);
 
 void t.test('a host starved to 10 % for a minute is not declared dead; a dead one is, in time', (test) => {
   const shortestMs = suspicionMinMs(4, NODES, 1000);

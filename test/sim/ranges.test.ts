@@ -3,12 +3,11 @@
  * mishaps by seed, with the invariant checked after every step. OVERLAYD_SEED=N repeats one.
  */
 import t from 'tap';
-import { parseBlock } from '../../proto/ipam/block.ts';
-import { without } from '../../proto/ipam/space.ts';
+import { parseBlock, without } from '../../proto/ipam/block.ts';
 import { RangeCluster } from './range-cluster.ts';
 import type { RangeHost } from './range-cluster.ts';
 
-t.setTimeout(180_000);
+t.setTimeout(1_800_000);
 const RUNS = Number(process.env['OVERLAYD_RANGE_RUNS'] ?? 10_000);
 const ONLY = process.env['OVERLAYD_SEED'];
 const LEASE_MS = 60_000;

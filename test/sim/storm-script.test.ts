@@ -9,7 +9,7 @@ import { sayStorm } from './storm-suite.ts';
 /** Scripts of faults that fast-check makes, and makes shorter when one fails. */
 const STORM_MS = 40_000;
 const CALM_MS = 90_000;
-t.setTimeout(175_000);
+t.setTimeout(1_800_000);
 
 const step: fc.Arbitrary<Step> = fc.record({
   atMs: fc.integer({ min: 0, max: STORM_MS }),

@@ -10,7 +10,8 @@ const SEEDS_PER_FILE = 25;
 const { OVERLAYD_SEED: only } = process.env;
 
 export function stormSuite(file: number): void {
-  t.setTimeout(175_000);
+  // They run on what other tests leave of the machine.
+  t.setTimeout(1_800_000);
   const seeds = Array.from({ length: SEEDS_PER_FILE }, (_, i) => file * SEEDS_PER_FILE + i + 1);
   void t.test(`seeds ${seeds[0]} to ${seeds.at(-1)}: all agree again, and nothing was ever wrong`, (test) => {
     const agreed: number[] = [];

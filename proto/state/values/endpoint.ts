@@ -5,8 +5,9 @@
  *   nIP × varint (2 × time of the claim + 1 if it was assigned)
  *   u8 nAlias · nAlias × (varint length, UTF-8)
  *   u8 nPorts · nPorts × (u8 protocol, varints: host port, port, count, length 0|4|16; host address)
+ *   u8 health, 8: round robin, 16: labelled · varint since
  *
- * The last three lines were added later; the first release neither writes nor reads them. Bytes after them belong to
+ * The last four lines were added later; the first release neither writes nor reads them. Bytes after them belong to
  * later versions and are ignored.
  */
 import { bytesToIp, ipToBytes } from '../../address.ts';
@@ -32,6 +33,29 @@ export interface PublishedPorts {
   readonly hostIp?: string;
 }
 
+/** In the order of their numbers on the wire. */
+const HEALTH = ['running', 'healthy', 'starting', 'unhealthy', 'draining'] as const;
+/** `running`: nobody checks its health. `draining`: it is about to end. */
+export type Health = (typeof HEALTH)[number];
+
+/** How an endpoint takes part in services. */
+export interface ServiceRole {
+  readonly health: Health;
+  /** Its services answer with the addresses of their members. */
+  readonly isRoundRobin: boolean;
+  /** A label names its service, which is the first alias. */
+  readonly isLabelled: boolean;
+  /** When the first member of its services came; 0: no other was there before. */
+  readonly sinceMs: number;
+}
+
+export const NO_ROLE: ServiceRole = {
+  health: 'running',
+  isRoundRobin: false,
+  isLabelled: false,
+  sinceMs: 0,
+};
+
 export interface EndpointValue {
   /** RFC 7432 MAC mobility: the highest sequence is the current location. */
   readonly mobility: number;
@@ -46,6 +70,8 @@ export interface EndpointValue {
   readonly aliases?: readonly string[];
   /** Written only together with `claims`. */
   readonly ports?: readonly PublishedPorts[];
+  /** Undefined: NO_ROLE. Written only together with `claims`. */
+  readonly role?: ServiceRole;
 }
 
 /** A MAC with more addresses is a scanner or a router, not an endpoint. */
@@ -57,6 +83,9 @@ export const ENDPOINT_ALIASES_MAX_BYTES = 512;
 /** Neighbouring ports count as one. */
 export const ENDPOINT_PORTS_MAX = 16;
 const PORT_MAX = 0xffff;
+const HEALTH_BITS = 7;
+const ROUND_ROBIN = 8;
+const LABELLED = 16;
 export const MOBILITY_MAX = 0xffff_ffff;
 /** The year 10889. Limited, so that a claim can always be superseded by a later one. */
 export const SINCE_MAX_MS = 2 ** 48;
@@ -73,16 +102,18 @@ export function encodeEndpoint(value: EndpointValue): Uint8Array {
   }
   out.u8(value.flags).text(value.name);
   for (const { sinceMs, isAssigned } of value.claims ?? []) out.varint(2 * sinceMs + Number(isAssigned));
-  const { aliases = [], ports = [] } = value;
-  if (value.claims === undefined || aliases.length + ports.length === 0) return out.finish();
+  const { aliases = [], ports = [], role = NO_ROLE } = value;
+  const hasRole = !isSameRole(role, NO_ROLE);
+  if (value.claims === undefined || (aliases.length + ports.length === 0 && !hasRole)) return out.finish();
   out.u8(aliases.length);
   for (const alias of aliases) out.text(alias);
-  if (ports.length === 0) return out.finish();
+  if (ports.length === 0 && !hasRole) return out.finish();
   out.u8(ports.length);
   for (const { protocol, hostPort, port, count, hostIp } of ports) {
     const address = (hostIp !== undefined && ipToBytes(hostIp)) || new Uint8Array(0);
     out.u8(protocol).varint(hostPort).varint(port).varint(count).bytes(address);
   }
+  if (hasRole) writeRole(out, role);
   return out.finish();
 }
 
@@ -107,7 +138,34 @@ export function decodeEndpoint(bytes: Uint8Array): EndpointValue {
   if (r.left === 0) return { ...value, claims, aliases };
   const portsCount = r.u8();
   if (portsCount > ENDPOINT_PORTS_MAX) throw new WireError('too many published ports');
-  return { ...value, claims, aliases, ports: Array.from({ length: portsCount }, () => readPorts(r)) };
+  const ports = Array.from({ length: portsCount }, () => readPorts(r));
+  if (r.left === 0) return { ...value, claims, aliases, ports };
+  return { ...value, claims, aliases, ports, role: readRole(r) };
+}
+
+function writeRole(out: ByteWriter, { health, isRoundRobin, isLabelled, sinceMs }: ServiceRole): void {
+  const flags = (isRoundRobin ? ROUND_ROBIN : 0) | (isLabelled ? LABELLED : 0);
+  out.u8(HEALTH.indexOf(health) | flags).varint(sinceMs);
+}
+
+function readRole(r: ByteReader): ServiceRole {
+  const flags = r.u8();
+  return {
+    // Later versions may know others.
+    health: HEALTH[flags & HEALTH_BITS] ?? 'running',
+    isRoundRobin: (flags & ROUND_ROBIN) !== 0,
+    isLabelled: (flags & LABELLED) !== 0,
+    sinceMs: r.varint(SINCE_MAX_MS),
+  };
+}
+
+export function isSameRole(a: ServiceRole, b: ServiceRole): boolean {
+  return (
+    a.health === b.health &&
+    a.isRoundRobin === b.isRoundRobin &&
+    a.isLabelled === b.isLabelled &&
+    a.sinceMs === b.sinceMs
+  );
 }
 
 function readPorts(r: ByteReader): PublishedPorts {

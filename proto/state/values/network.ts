@@ -2,8 +2,9 @@
  * Value of a network definition (table 3, scope 0). The key is the name in UTF-8 for a network from a host's
  * configuration, or the id for one created at run time ("made"):
  *
- *   VNI varint · MTU varint · u8 flags (1 encrypted, 2 internal, 4 VNI chosen, 8 subnet chosen, 16 MTU chosen, 32 made)
- *   · subnet text · gateway text · name text
+ *   VNI varint · MTU varint · u8 flags (1 encrypted, 2 internal, 4 VNI chosen, 8 subnet chosen, 16 MTU chosen, 32 made,
+ *   64 second subnet) · subnet text · gateway text · name text
+ *   and with a second subnet in a configuration: subnet6 text · gateway6 text
  *   and when made: id 16 bytes · creator text · HLC u64 · revision varint · subnet6 text · gateway6 text ·
  *   u8 n · n × (label text, value text)
  *
@@ -23,6 +24,9 @@ export interface NetworkValue {
   readonly gateway: string;
   readonly mtu: number;
   readonly encrypted: boolean;
+  /** In a host's configuration, beside an IPv4 subnet. Networks created at run time have theirs in `made`. */
+  readonly subnet6?: string | undefined;
+  readonly gateway6?: string | undefined;
   /** Absent for networks from a host's configuration, which exist as long as that host announces them. */
   readonly made?: NetworkOrigin;
 }
@@ -47,7 +51,15 @@ export interface NetworkOrigin {
 /** A definition that any host can republish. */
 export type MadeNetwork = NetworkValue & { readonly made: NetworkOrigin };
 
-const FLAG = { encrypted: 1, internal: 2, choseVni: 4, choseSubnet: 8, choseMtu: 16, made: 32 } as const;
+const FLAG = {
+  encrypted: 1,
+  internal: 2,
+  choseVni: 4,
+  choseSubnet: 8,
+  choseMtu: 16,
+  made: 32,
+  second: 64,
+} as const;
 const NAME_MAX_BYTES = 64;
 const TEXT_MAX_BYTES = 64;
 const CREATOR_MAX_BYTES = 255;
@@ -73,12 +85,13 @@ export function encodeNetwork(value: NetworkValue): Uint8Array {
     .text(value.gateway)
     .text(value.name);
   if (value.made !== undefined) writeOrigin(out, value.made);
+  else if (value.subnet6 !== undefined) out.text(value.subnet6).text(value.gateway6 ?? '');
   return out.finish();
 }
 
-function flagsOf({ encrypted, made }: NetworkValue): number {
+function flagsOf({ encrypted, subnet6, made }: NetworkValue): number {
   let flags = encrypted ? FLAG.encrypted : 0;
-  if (made === undefined) return flags;
+  if (made === undefined) return subnet6 === undefined ? flags : flags | FLAG.second;
   flags |= FLAG.made;
   if (made.internal) flags |= FLAG.internal;
   if (made.chosen.vni) flags |= FLAG.choseVni;
@@ -114,7 +127,9 @@ export function decodeNetwork(bytes: Uint8Array): NetworkValue {
   const gateway = r.text(TEXT_MAX_BYTES);
   const name = r.text(NAME_MAX_BYTES);
   const value = { name, vni, subnet, gateway, mtu, encrypted: (flags & FLAG.encrypted) !== 0 };
-  return (flags & FLAG.made) === 0 ? value : { ...value, made: readOrigin(r, flags) };
+  if ((flags & FLAG.made) !== 0) return { ...value, made: readOrigin(r, flags) };
+  if ((flags & FLAG.second) === 0) return value;
+  return { ...value, subnet6: r.text(TEXT_MAX_BYTES), gateway6: r.text(TEXT_MAX_BYTES) };
 }
 
 function readOrigin(r: ByteReader, flags: number): NetworkOrigin {

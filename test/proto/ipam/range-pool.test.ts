@@ -338,3 +338,20 @@ void t.test('a certain address, and a block for Docker that never goes elsewhere
   test.notOk([...a.inUse].some((address) => address >= block.base && address < block.base + 256n));
   test.end();
 });
+
+void t.test('a pool that a request creates is due at once', (test) => {
+  const made = new RangeCluster(1, 1, { subnet: SUBNET, leaseMs: LEASE_MS, mayCreate: true });
+  const [host] = made.hosts as [RangeHost];
+  made.start(host);
+  const pool = host.pool!;
+  const now = made.clock(host);
+  pool.flush(now, () => undefined);
+  const createMs = pool.nextDeadline();
+  test.ok(createMs > now, 'it waits for the pool of another host');
+  test.same(pool.take(createMs), { reason: 'wait' });
+  test.ok(pool.nextDeadline() <= createMs, 'nobody sleeps over what changed just now');
+  pool.flush(createMs, () => undefined);
+  test.match(pool.take(createMs), { address: SUBNET.base + 1n });
+  test.ok(pool.nextDeadline() > createMs);
+  test.end();
+});

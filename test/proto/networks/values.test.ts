@@ -45,6 +45,17 @@ void t.test('earlier versions read a network created at run time like any other'
   test.same(decodeNetwork(encodeNetwork(plain)), plain, 'and theirs have no origin');
 });
 
+void t.test('a configured network with a second subnet, which earlier versions pass over', async (test) => {
+  const { made: _, ...plain } = LARGEST;
+  const dual = { ...plain, subnet6: 'fd00::/64', gateway6: '' };
+  const bytes = encodeNetwork(dual);
+  test.same(decodeNetwork(bytes), dual);
+  test.throws(() => decodeNetwork(bytes.subarray(0, -2)), WireError);
+  const r = new ByteReader(bytes);
+  test.same([r.varint(), r.varint(), r.u8() & 1], [dual.vni, dual.mtu, 1]);
+  test.same([r.text(64), r.text(64), r.text(64)], [dual.subnet, dual.gateway, dual.name]);
+});
+
 void t.test('values that exceed the format are refused when writing', async (test) => {
   const made = (more: object): MadeNetwork => ({ ...LARGEST, made: { ...LARGEST.made, ...more } });
   test.throws(() => encodeNetwork(made({ labels: { a: 'v'.repeat(LABEL_BYTES_MAX) } })), RangeError);

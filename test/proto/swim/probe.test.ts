@@ -244,3 +244,22 @@ void t.test('after a stall: raises its own score, gives suspects time, syncs wit
   test.ok(bench.swim.counters().healthScore >= 1);
   test.end();
 });
+
+void t.test('a ping for somebody who waits', (test) => {
+  const bench = new Bench();
+  bench.alive('a', 2);
+  bench.forget();
+  const answers: number[] = [];
+  bench.swim.ping(bench.now, 'a', 1000, (now) => answers.push(now));
+  bench.swim.ping(bench.now, 'nobody', 1000, () => test.fail());
+  bench.poll();
+  const [asked, ...more] = bench.said('ping') as { seqNo: number; node: string }[];
+  test.match(asked, { node: 'a' });
+  test.equal(more.length, 0);
+  const ack: Message = { type: 'ack', seqNo: asked!.seqNo, payload: null };
+  bench.hear('10.0.0.2', ack);
+  test.same(answers, [bench.now]);
+  bench.hear('10.0.0.2', ack);
+  test.equal(answers.length, 1, 'a second answer is none');
+  test.end();
+});

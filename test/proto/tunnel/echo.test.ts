@@ -204,3 +204,25 @@ void t.test('any input is counted, never amplified, and answered up to a rate', 
   t.ok(answers >= 500 && answers <= 1_100, `${answers} answers in a second`);
   t.ok(pair.count(0, 'drop:rate') > 90_000);
 });
+
+void t.test('a ping is answered at once, and says which way is blocked', (test) => {
+  const pair = new Pair();
+  const answers: string[] = [];
+  const ping = (): boolean =>
+    pair.echoes[0]!.ping(pair.now, 'h1', (rttMs, aside) =>
+      answers.push(`${rttMs} ${aside ? 'aside' : 'data'}`),
+    );
+  test.ok(ping());
+  pair.run(50);
+  test.same(answers.splice(0), ['20 data', '20 aside']);
+  pair.net.passes = (from, toDataPort) => from === 0 || !toDataPort;
+  ping();
+  pair.run(50);
+  test.same(answers.splice(0), ['20 aside'], 'the data port of the asking host is blocked');
+  pair.net.passes = () => false;
+  for (let i = 0; i < 1000; i++) ping();
+  pair.run(50);
+  test.same(answers, []);
+  test.notOk(pair.echoes[0]!.ping(pair.now, 'nobody', () => test.fail()));
+  test.end();
+});

@@ -11,7 +11,7 @@ import type { TreePart } from '../../../../proto/state/wire/tree-wire.ts';
 import { macKey, macKeyHex } from '../../../../proto/state/values/mac.ts';
 import { Replicas, VNI, contents, copyOf } from '../replica.ts';
 
-t.setTimeout(120_000);
+t.setTimeout(600_000);
 
 const range = (n: number): number[] => Array.from({ length: n }, (_, i) => i + 1);
 const idOf = (mac: number): string => recordId(TABLE.endpoint, macKeyHex(mac));

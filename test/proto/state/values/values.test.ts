@@ -1,7 +1,7 @@
 /** The values of records: golden bytes, also of the first release, and round trips. */
 import t from 'tap';
 import { WireError, toHex } from '../../../../proto/bytes.ts';
-import { decodeEndpoint, encodeEndpoint } from '../../../../proto/state/values/endpoint.ts';
+import { NO_ROLE, decodeEndpoint, encodeEndpoint } from '../../../../proto/state/values/endpoint.ts';
 import { decodeNetwork, encodeNetwork } from '../../../../proto/state/values/network.ts';
 import { decodeVtep, encodeVtep } from '../../../../proto/state/values/vtep.ts';
 
@@ -50,7 +50,13 @@ void t.test(
     const published = encodeEndpoint({ ...endpoint, ports });
     test.equal(toHex(published), `${toHex(whole)}0206903f500100118827f02eac0204c0000201`);
     test.same(decodeEndpoint(published), { ...endpoint, ports });
-    test.same(decodeEndpoint(new Uint8Array([...published, 7])), { ...endpoint, ports });
+    const role = { health: 'draining', isRoundRobin: true, isLabelled: true, sinceMs: 300 } as const;
+    const serving = encodeEndpoint({ ...endpoint, ports, role });
+    test.equal(toHex(serving), `${toHex(published)}1cac02`);
+    test.same(decodeEndpoint(new Uint8Array([...serving, 7])), { ...endpoint, ports, role });
+    test.equal(decodeEndpoint(new Uint8Array([...published, 7, 0])).role?.health, 'running', 'a later state');
+    test.same(encodeEndpoint({ ...endpoint, ports, role: NO_ROLE }), published, 'what goes without saying');
+    test.throws(() => decodeEndpoint(serving.subarray(0, -1)), WireError);
     test.same(decodeEndpoint(encodeEndpoint({ ...nameless, ports })), { ...nameless, aliases: [], ports });
     for (let i = whole.length + 1; i < published.length; i++)
       test.throws(() => decodeEndpoint(published.subarray(0, i)), WireError);

@@ -1,0 +1,234 @@
+/**
+ * Services: what clients send to their addresses goes on to members. Clients are containers here, and whoever comes by the host link.
+ *
+ *   a known flow        to its member. Its host is gone: TCP is reset, a datagram gets another one
+ *   a new one           to a member that takes flows (choose.ts); also what is left of a flow whose row is lost
+ *   an answer to itself of a container that is its own client: back to it
+ *   echo                is answered here
+ *
+ * What members answer is restored where it is delivered (restore.ts).
+ */
+import { answerEcho } from '../stages/gateway';
+import {
+  BALANCED_HOST,
+  BALANCED_OPENING,
+  BALANCED_REFUSED,
+  BALANCED_RETRIED,
+  BALANCED_SELF,
+  balancedByMember,
+  balancedByService,
+  balancedHas,
+  balancedMark,
+  balancedPut,
+  balancedVni,
+  clientLow,
+  isUnanswered,
+} from '../tables/balanced';
+import { BALANCED_PACKET, isBalanced, restore } from '../stages/restore';
+import { chooseMember, isClient } from '../stages/choose';
+import { classify } from '../stages/classify';
+import { clearOffload } from '../stages/offload';
+import { deliver } from '../stages/deliver';
+import {
+  endOfFlow,
+  findFlow,
+  hasNoTransport,
+  isError,
+  isFirstOfFlow,
+  isFragment,
+  kind,
+  packetHash,
+  quotedKind,
+  quotedTransport,
+  seekFlow,
+  seekOwnFlow,
+  seekQuotedFlow,
+  transport,
+} from '../stages/flow-key';
+import { errorToClient, errorToMember, toClient, toMember } from '../stages/translate';
+import { ETHERNET_SOURCE } from '../formats/ethernet';
+import { findHop, isHopAwaited, isHopLocal } from '../stages/next-hop';
+import { findVni, networkVni, NO_NETWORK } from '../tables/network';
+import {
+  FLOW_ANSWERED,
+  FLOW_CLIENT_DONE,
+  FLOW_CONTAINER_DONE,
+  flowForget,
+  flowHostHigh,
+  flowHostLow,
+  flowIsIdle,
+  flowMayBegin,
+  flowSee,
+} from '../tables/flow';
+import { fragmentNext, fragmentPut } from '../tables/fragment';
+import { HOST_PORT } from '../memory/layout';
+import { loadMac, storeMac } from '../memory/bytes';
+import { memberHigh, memberLow, memberNetwork, memberPort } from '../tables/member';
+import { nowSeconds } from '../memory/config';
+import { destinationHigh, destinationLow, isHost, sourceHigh, sourceLow } from '../stages/packet';
+import { PROTOCOL_TCP } from '../formats/tcp';
+import {
+  REASON_FLOWS_FULL,
+  REASON_FLOW_RATE,
+  REASON_MEMBER_GONE,
+  REASON_NONE,
+  REASON_NOT_ROUTED,
+  REASON_NO_MEMBER,
+  REASON_TOO_BIG,
+} from '../memory/reason';
+import { refuse } from '../stages/refuse';
+import { ROUTER_MAC } from '../tables/gateway';
+import { passOn } from '../stages/to-hop';
+import { serviceCount, serviceFind } from '../tables/service';
+import { takeReturnPath } from '../stages/return-path';
+import { word } from '../formats/checksum';
+
+/** Until then control may not have said yet where all members are. */
+const YOUNG_SECONDS: u32 = 30;
+
+/** A classified, checked packet to the address of a service; `network`: that of its client. Returns are as in forward.ts. */
+export function serve(network: u32, port: u32, frame: usize, length: u32): u32 {
+  if (!findFlow(frame, length) || !isHost(sourceHigh, sourceLow)) return REASON_NOT_ROUTED;
+  if (isFragment && hasNoTransport()) return serveFragment(network, port, frame, length);
+  if (hasNoTransport()) return REASON_NOT_ROUTED;
+  if (isError(frame)) return serveError(network, port, frame, length);
+  if (!isBalanced(kind)) return answerEcho(port, frame, length) ? REASON_NONE : REASON_NOT_ROUTED;
+  const isFromHost = port == HOST_PORT;
+  const isFirst = isFirstOfFlow(frame, length);
+  seekFlow(network, frame, length, false);
+  let row = balancedByService(isFromHost);
+  if (!row && !isFirst) {
+    seekOwnFlow(network, kind, rotl<u32>(load<u32>(frame + transport), 16));
+    row = balancedByMember(false, networkVni(network));
+    if (row && balancedHas(row, BALANCED_SELF)) return serveSelf(row, port, frame, length);
+    row = 0;
+  }
+  if (!row || mayChoose(row, isFirst)) {
+    const refusal = begin(network, port, row, isFirst, frame, length);
+    if (refusal) return refusal;
+    row = chosen;
+  }
+  if (isFragment) fragmentPut(packetHash(network | BALANCED_PACKET, frame), row as u32);
+  flowSee(row, endOfFlow(frame, length, FLOW_CLIENT_DONE));
+  return send(network, port, row, frame, length);
+}
+
+/** The client begins anew, or its member has sent it away, or says nothing: its host may be gone. */
+function mayChoose(row: usize, isFirst: bool): bool {
+  if (!isUnanswered(row)) return isFirst;
+  return balancedHas(row, BALANCED_REFUSED) || (isFirst && flowIsIdle(row));
+}
+
+/** Row of the flow that began last. */
+let chosen: usize = 0;
+
+/** Gives the packet's flow a member; `row`: the flow that had its place, or 0. */
+function begin(network: u32, port: u32, row: usize, isFirst: bool, frame: usize, length: u32): u32 {
+  const ports = load<u32>(frame + transport);
+  const service = serviceFind(network, destinationHigh, destinationLow, kind, word(ports >> 16));
+  if (!row && !flowMayBegin()) return REASON_FLOW_RATE;
+  const isRefused = row != 0 && isUnanswered(row);
+  let member = service ? chooseMember(service, port, ports, row, isRefused) : 0;
+  if (service && !member && isRefused && !balancedHas(row, BALANCED_REFUSED))
+    member = chooseMember(service, port, ports, row, false);
+  if (!member) {
+    refuse(port, frame, length);
+    return REASON_NO_MEMBER;
+  }
+  let state: u32 = isFirst || kind != PROTOCOL_TCP ? BALANCED_OPENING : 0;
+  if (isRefused) state |= BALANCED_RETRIED;
+  if (port == HOST_PORT) state |= BALANCED_HOST;
+  else if (isClient(member)) state |= BALANCED_SELF;
+  const asked = memberPort(member);
+  const vni = networkVni(memberNetwork(member));
+  seekFlow(network, frame, length, false);
+  chosen = balancedPut(
+    row,
+    port,
+    vni,
+    memberHigh(member),
+    memberLow(member),
+    asked ? asked : ports >> 16,
+    state,
+  );
+  if (!chosen) {
+    refuse(port, frame, length);
+    return REASON_FLOWS_FULL;
+  }
+  serviceCount(service);
+  return REASON_NONE;
+}
+
+/** To the flow's member. */
+function send(network: u32, port: u32, row: usize, frame: usize, length: u32): u32 {
+  if (balancedHas(row, BALANCED_SELF)) {
+    toMember(row, frame);
+    return toItself(port, frame, length);
+  }
+  const isFromHost = port == HOST_PORT;
+  const next = isFromHost ? findVni(balancedVni(row)) : network;
+  if (next == NO_NETWORK || !findHop(next, port, flowHostHigh(row), flowHostLow(row)))
+    return miss(port, row, frame, length);
+  toMember(row, frame);
+  if (isFromHost && isHopLocal) takeReturnPath(next, frame, length);
+  const reason = passOn(next, port, frame, length, isFromHost);
+  if (reason == REASON_TOO_BIG) {
+    // The answer, if there is one, speaks of the member.
+    clearOffload();
+    classify(frame, length);
+    restore(next, isFromHost, frame, length);
+  }
+  return reason;
+}
+
+/** Nobody knows where the member is. */
+function miss(port: u32, row: usize, frame: usize, length: u32): u32 {
+  if (isHopAwaited || nowSeconds() < YOUNG_SECONDS) return REASON_NOT_ROUTED;
+  if (isUnanswered(row)) {
+    balancedMark(row, BALANCED_REFUSED);
+    return REASON_MEMBER_GONE;
+  }
+  flowForget(row);
+  if (kind == PROTOCOL_TCP) refuse(port, frame, length);
+  return REASON_MEMBER_GONE;
+}
+
+/** Back to the container that it came from. */
+function toItself(port: u32, frame: usize, length: u32): u32 {
+  storeMac(frame, loadMac(frame + ETHERNET_SOURCE));
+  storeMac(frame + ETHERNET_SOURCE, ROUTER_MAC);
+  return deliver(port, frame, length, 1);
+}
+
+function serveSelf(row: usize, port: u32, frame: usize, length: u32): u32 {
+  flowSee(row, FLOW_ANSWERED | endOfFlow(frame, length, FLOW_CONTAINER_DONE));
+  toClient(row, frame);
+  return toItself(port, frame, length);
+}
+
+/** A fragment behind the first of its packet. */
+function serveFragment(network: u32, port: u32, frame: usize, length: u32): u32 {
+  const row = fragmentNext(packetHash(network | BALANCED_PACKET, frame));
+  if (!row || clientLow(row) != sourceLow) return REASON_NOT_ROUTED;
+  return send(network, port, row, frame, length);
+}
+
+/** About a packet that a service sent, to all appearances. */
+function serveError(network: u32, port: u32, frame: usize, length: u32): u32 {
+  const isFromHost = port == HOST_PORT;
+  if (!seekQuotedFlow(network, frame, length, true) || !isBalanced(quotedKind)) return REASON_NOT_ROUTED;
+  let row = balancedByService(isFromHost);
+  if (row) {
+    const next = isFromHost ? findVni(balancedVni(row)) : network;
+    const isSelf = balancedHas(row, BALANCED_SELF);
+    if (!isSelf && (next == NO_NETWORK || !findHop(next, port, flowHostHigh(row), flowHostLow(row))))
+      return REASON_NOT_ROUTED;
+    errorToMember(row, frame);
+    return isSelf ? toItself(port, frame, length) : passOn(next, port, frame, length, isFromHost);
+  }
+  seekOwnFlow(network, quotedKind, load<u32>(quotedTransport));
+  row = balancedByMember(false, networkVni(network));
+  if (!row || !balancedHas(row, BALANCED_SELF)) return REASON_NOT_ROUTED;
+  errorToClient(row, frame);
+  return toItself(port, frame, length);
+}

@@ -1,0 +1,51 @@
+/**
+ * Frames for somebody who watches, as they came, each with what became of it: a single-producer, single-consumer ring. Who reads too
+ * slowly misses some.
+ *
+ *   u32 milliseconds @0 · u32 length @4 · u16 bytes of it here @8 · u16 reason of its drop, or 0 @10 · u16 network @12
+ *   u8 1: from another host @14 · frame @16
+ */
+import { nowMs } from '../memory/config';
+import {
+  CAPTURE_HEAD,
+  CAPTURE_LOST,
+  CAPTURE_RING,
+  CAPTURE_SIZE,
+  CAPTURE_SLOTS,
+  CAPTURE_TAIL,
+  STATE_CAPTURE,
+} from '../memory/layout';
+
+const FRAME: u32 = 16;
+const ANY: u32 = 1;
+const FIRST_NETWORK: u32 = 2;
+
+export function isWatched(): bool {
+  return load<u32>(STATE_CAPTURE) != 0;
+}
+
+/** Copies a frame before it is changed; returns its place for `captured`, or 0: nobody wants it. */
+export function capture(network: u32, isFromPeer: bool, frame: usize, length: u32): usize {
+  const wanted = load<u32>(STATE_CAPTURE);
+  if (wanted != ANY && wanted != network + FIRST_NETWORK) return 0;
+  const head = load<u32>(CAPTURE_HEAD);
+  if (head - atomic.load<u32>(CAPTURE_TAIL) >= CAPTURE_SLOTS) {
+    store<u32>(CAPTURE_LOST, load<u32>(CAPTURE_LOST) + 1);
+    return 0;
+  }
+  const slot: usize = CAPTURE_RING + (head & (CAPTURE_SLOTS - 1)) * CAPTURE_SIZE;
+  const bytes = min(length, CAPTURE_SIZE - FRAME);
+  store<u32>(slot, nowMs());
+  store<u32>(slot, length, 4);
+  store<u16>(slot, bytes as u16, 8);
+  store<u16>(slot, network as u16, 12);
+  store<u8>(slot, isFromPeer ? 1 : 0, 14);
+  memory.copy(slot + FRAME, frame, bytes);
+  return slot;
+}
+
+/** The frame's fate is known. */
+export function captured(slot: usize, reason: u32): void {
+  store<u16>(slot, reason as u16, 10);
+  atomic.store<u32>(CAPTURE_HEAD, load<u32>(CAPTURE_HEAD) + 1);
+}

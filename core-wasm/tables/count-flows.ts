@@ -1,0 +1,32 @@
+/**
+ * Connections to each service that are open now, counted on demand: no packet pays for it. Called by the instance that control reads the
+ * memory with; it writes nothing but these counts.
+ */
+import {
+  BALANCED_HOST,
+  balancedHas,
+  balancedProtocol,
+  balancedVni,
+  serviceHigh,
+  serviceLow,
+  servicePort,
+} from './balanced';
+import { balancedExist, FLOW_BALANCED, FLOW_ROW_SIZE, FLOW_STATE, flowIsAlive, flowIsClosed } from './flow';
+import { FLOW_BASE, FLOW_HEADER_SIZE, HOST_NETWORK, LAYOUT_END, STATE_SERVICES } from '../memory/layout';
+import { findVni, NO_NETWORK } from './network';
+import { SERVICE_OPEN, serviceAt, serviceFind } from './service';
+import { word } from '../formats/checksum';
+
+export function countFlows(): void {
+  const services = load<u32>(STATE_SERVICES);
+  for (let service: u32 = 0; service < services; service++) store<u32>(serviceAt(service), 0, SERVICE_OPEN);
+  if (!services || !balancedExist()) return;
+  for (let row: usize = FLOW_BASE + FLOW_HEADER_SIZE; row < LAYOUT_END; row += FLOW_ROW_SIZE) {
+    if ((load<u32>(row, FLOW_STATE) & FLOW_BALANCED) == 0 || flowIsClosed(row) || !flowIsAlive(row)) continue;
+    const network = balancedHas(row, BALANCED_HOST) ? HOST_NETWORK : findVni(balancedVni(row));
+    if (network == NO_NETWORK) continue;
+    const port = word(servicePort(row));
+    const service = serviceFind(network, serviceHigh(row), serviceLow(row), balancedProtocol(row), port);
+    if (service) store<u32>(service, load<u32>(service, SERVICE_OPEN) + 1, SERVICE_OPEN);
+  }
+}

@@ -1,0 +1,144 @@
+/**
+ * Services: an address, all of it or one protocol and port, that stands for the containers in its list of members (member.ts).
+ *
+ *   u8[16] address @0, IPv4 mapped · u32 network + 1 @16, 0: free · u32 protocol << 16 | port @20, 0 in either: all
+ *   u32 next of the same key @24, next of the same address @28, first member @32: index + 1 · u64 flows so far @40
+ *   u32 flows that are open @48 (count-flows.ts)
+ */
+import {
+  HOST_NETWORK,
+  SERVICE_BASE,
+  SERVICE_BUCKETS,
+  SERVICE_BUCKET_BASE,
+  SERVICE_MAX,
+  SERVICE_SIZE,
+} from '../memory/layout';
+import { hash, hashMore } from '../memory/bytes';
+import { balancedExist } from './flow';
+import { gatewayCovers, gatewayOf } from './gateway';
+import { isMapped } from './neighbour';
+import { NETWORK_SERVICES, networkAt, networkCount, networkExists } from './network';
+
+const NETWORK: usize = 16;
+const PORT: usize = 20;
+const NEXT_OF_KEY: usize = 24;
+const NEXT_OF_ADDRESS: usize = 28;
+export const SERVICE_MEMBERS: usize = 32;
+export const SERVICE_FLOWS: usize = 40;
+export const SERVICE_OPEN: usize = 48;
+
+/** fd8e:6f76:6c64, as a little-endian load sees it. */
+const KEPT_HIGH: u64 = 0x646c766f8efd;
+/** No protocol and port has this key. */
+const ANY_PORT: u32 = 0xffffffff;
+
+export function serviceAt(service: u32): usize {
+  return SERVICE_BASE + service * SERVICE_SIZE;
+}
+
+export function serviceExists(service: u32): bool {
+  return service < SERVICE_MAX && load<u32>(serviceAt(service), NETWORK) != 0;
+}
+
+export function serviceNetwork(row: usize): u32 {
+  return load<u32>(row, NETWORK) - 1;
+}
+
+/** Notes a new flow. */
+export function serviceCount(row: usize): void {
+  store<u64>(row, load<u64>(row, SERVICE_FLOWS) + 1, SERVICE_FLOWS);
+}
+
+/** Where the list begins that the key is in. */
+function listOf(high: u64, low: u64, port: u32): usize {
+  const bucket = (hashMore(hashMore(hash(port), high), low) >> 40) as u32;
+  return SERVICE_BUCKET_BASE + ((bucket & (SERVICE_BUCKETS - 1)) << 2);
+}
+
+function find(network: u32, high: u64, low: u64, port: u32, next: usize): usize {
+  let found = load<u32>(listOf(high, low, port));
+  while (found) {
+    const row = serviceAt(found - 1);
+    const isPort = port == ANY_PORT || load<u32>(row, PORT) == port;
+    if (isPort && load<u64>(row, 8) == low && load<u64>(row) == high && serviceNetwork(row) == network)
+      return row;
+    found = load<u32>(row + next);
+  }
+  return 0;
+}
+
+/** The service that has this port of an address, given as two halves; or else all its ports. 0: there is none. */
+export function serviceFind(network: u32, high: u64, low: u64, protocol: u32, port: u32): usize {
+  const kind = protocol << 16;
+  let row = find(network, high, low, kind | port, NEXT_OF_KEY);
+  if (!row) row = find(network, high, low, kind, NEXT_OF_KEY);
+  if (!row) row = find(network, high, low, port, NEXT_OF_KEY);
+  return row ? row : find(network, high, low, 0, NEXT_OF_KEY);
+}
+
+/** Addresses of this kind are kept for services, whether there is one now or not: 240.0.0.0/4 and fd8e:6f76:6c64::/48. */
+function isKept(high: u64, low: u64): bool {
+  if (isMapped(high, low)) return ((low >> 32) & 0xf0) == 0xf0 && low >> 32 != 0xffffffff;
+  return (high & 0xffffffffffff) == KEPT_HIGH;
+}
+
+/** The network has services, or clients of some that are no more. */
+export function networkIsServed(network: u32): bool {
+  return load<u32>(networkAt(network), NETWORK_SERVICES) != 0 || balancedExist();
+}
+
+/** False: `isServiceAddress` need not be asked, which costs packets to anywhere else some nanoseconds. */
+export function mayBeService(network: u32, high: u64, low: u64): bool {
+  return high != 0 || ((low >> 36) & 15) == 15 || load<u32>(networkAt(network), NETWORK_SERVICES) != 0;
+}
+
+/** The address is one of services, and not in the network's own subnet. */
+export function isServiceAddress(network: u32, high: u64, low: u64): bool {
+  if (isKept(high, low)) {
+    if (network == HOST_NETWORK) return true;
+    const gateway = gatewayOf(network, !isMapped(high, low));
+    if (gateway ? !gatewayCovers(gateway, high, low) : networkIsServed(network)) return true;
+  }
+  if (load<u32>(networkAt(network), NETWORK_SERVICES) == 0) return false;
+  return find(network, high, low, ANY_PORT, NEXT_OF_ADDRESS) != 0;
+}
+
+function link(row: usize, port: u32, next: usize): void {
+  const list = listOf(load<u64>(row), load<u64>(row, 8), port);
+  store<u32>(row + next, load<u32>(list));
+  store<u32>(list, ((row as u32) - SERVICE_BASE) / SERVICE_SIZE + 1);
+}
+
+function unlink(row: usize, port: u32, next: usize): void {
+  let at = listOf(load<u64>(row), load<u64>(row, 8), port);
+  while (serviceAt(load<u32>(at) - 1) != row) at = serviceAt(load<u32>(at) - 1) + next;
+  store<u32>(at, load<u32>(row + next));
+}
+
+/** Makes or changes a service; its members stay. `ip`: 16 bytes. False: out of range. */
+export function servicePut(service: u32, network: u32, ip: usize, protocol: u32, port: u32): bool {
+  if (service >= SERVICE_MAX || protocol > 0xff || port > 0xffff) return false;
+  if (!networkExists(network) && network != HOST_NETWORK) return false;
+  const row = serviceAt(service);
+  if (serviceExists(service)) leave(row);
+  store<u64>(row, load<u64>(ip));
+  store<u64>(row, load<u64>(ip, 8), 8);
+  store<u32>(row, network + 1, NETWORK);
+  store<u32>(row, (protocol << 16) | port, PORT);
+  link(row, load<u32>(row, PORT), NEXT_OF_KEY);
+  link(row, ANY_PORT, NEXT_OF_ADDRESS);
+  networkCount(network, NETWORK_SERVICES, 1);
+  return true;
+}
+
+function leave(row: usize): void {
+  unlink(row, load<u32>(row, PORT), NEXT_OF_KEY);
+  unlink(row, ANY_PORT, NEXT_OF_ADDRESS);
+  networkCount(serviceNetwork(row), NETWORK_SERVICES, -1);
+}
+
+/** Forgets a service whose members are gone. */
+export function serviceForget(service: u32): void {
+  leave(serviceAt(service));
+  memory.fill(serviceAt(service), 0, SERVICE_SIZE);
+}

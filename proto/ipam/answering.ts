@@ -1,0 +1,47 @@
+/** Answers another host that asks for addresses: with a transfer to it, or the reason why there is none. */
+import type { Ask, Refusal } from './ask.ts';
+import { anyHolds } from './block.ts';
+import type { Holding } from './holding.ts';
+import type { Space } from './space.ts';
+import { offer, offerFirst } from './transfers.ts';
+
+export interface Owner {
+  readonly holding: Holding;
+  readonly space: Space;
+  readonly alive: ReadonlySet<string>;
+}
+
+/** undefined: a transfer to the requester is in progress. */
+export function answerAsk(now: number, owner: Owner, from: string, ask: Ask): Refusal | undefined {
+  const { holding, space } = owner;
+  const isFirst = ask.incarnation === 0;
+  if (!holding.isValid(now))
+    return isFirst && holding.replicas.has(from) && holding.backupHostsAre(from)
+      ? 'copy-unsure'
+      : 'not-ready';
+  const record = holding.peers.get(from)?.allocation;
+  if (!isFirst && (record?.incarnation !== ask.incarnation || !holding.sharesLineage(record)))
+    return 'other-lineage';
+  if (isFirst && holding.replicas.has(from)) return undefined;
+  const { transfers, docker } = holding.allocation;
+  if (transfers.some(({ to, incarnation }) => to === from && incarnation === ask.incarnation))
+    return undefined;
+  if (!hasBackup(owner)) return 'backup-host-away';
+  const free = holding.forEndpoints(now);
+  if (ask.address !== undefined && !anyHolds(free, ask.address))
+    return anyHolds(docker, ask.address) ? 'address-taken' : 'not-mine';
+  const blocks = ask.address === undefined ? space.toGive(free) : space.toGiveAt(free, ask.address, from);
+  const [block] = blocks;
+  if (block === undefined) return ask.address === undefined ? 'nothing-free' : 'address-taken';
+  return isFirst || record === undefined
+    ? offerFirst(now, holding, from, ask.session, block)
+    : offer(holding, from, record, blocks);
+}
+
+/** Whether a live backup host can commit a change. */
+function hasBackup({ holding, alive }: Owner): boolean {
+  const { backupHosts } = holding.allocation;
+  if (backupHosts.length === 0) return true;
+  const there = backupHosts.filter(({ name }) => alive.has(name)).length;
+  return holding.isSettled ? there > 0 : there === backupHosts.length;
+}

@@ -1,0 +1,45 @@
+/** Creates the pool when there is none: on one host alone, after it has waited for an existing one. */
+import type { Holding } from './holding.ts';
+
+export interface CreationOptions {
+  /** Whether this host may create the pool if there is none: it created the network, or has it in its configuration. */
+  readonly mayCreate: boolean;
+  /** No other host may create the pool: the network was created here and is in no other configuration. */
+  readonly isSoleCreator: boolean;
+  /** How long to wait for an existing pool before creating one. */
+  readonly createAfterMs: number;
+  /** Wall clock, ms since 1970. Decides which of two pools is older. */
+  readonly wall: () => number;
+}
+
+export class Creation {
+  readonly #options: CreationOptions;
+  #atMs = Infinity;
+
+  constructor(options: CreationOptions) {
+    this.#options = options;
+  }
+
+  /** Joining is finished, or there is no other host. */
+  setSettled(now: number, isSettled: boolean): void {
+    if (!isSettled) this.#atMs = Infinity;
+    else if (this.#atMs === Infinity) this.#atMs = now + this.#options.createAfterMs;
+  }
+
+  nextDeadline(): number {
+    return this.#atMs;
+  }
+
+  createIfNone(now: number, holding: Holding, alive: ReadonlySet<string>): void {
+    const { mayCreate, isSoleCreator, wall } = this.#options;
+    if (holding.hasAllocation || !mayCreate || now < this.#atMs) return;
+    for (const [name, { allocation, replicas }] of holding.peers) {
+      if (allocation !== undefined && allocation.incarnation !== 0) return;
+      if (replicas.has(holding.replicaKeyHex(holding.self))) return;
+      // Of several candidates the host whose name sorts first creates the pool. A host that may not create it cannot be
+      // told apart here.
+      if (!isSoleCreator && allocation !== undefined && alive.has(name) && name < holding.self) return;
+    }
+    holding.create(wall());
+  }
+}

@@ -1,0 +1,17 @@
+/** Heartbeats of this host to its backup hosts, whose answers renew its lease. */
+import type { Holding } from './holding.ts';
+
+const BEAT_MIN_MS = 200;
+const BEAT_MAX_MS = 3_600_000;
+
+/** When the next one is due, if the last one was answered. */
+export function nextBeatMs({ beatSentMs, options: { leaseMs } }: Holding): number {
+  return beatSentMs + Math.min(BEAT_MAX_MS, Math.max(BEAT_MIN_MS, leaseMs / 4));
+}
+
+/** Sends the next heartbeat once the last one was answered. */
+export function beat(now: number, holding: Holding): void {
+  if (!holding.hasAllocation || holding.allocation.backupHosts.length === 0) return;
+  const isAnswered = holding.leaseUntilMs >= holding.beatSentMs + holding.options.leaseMs;
+  if (isAnswered && now >= nextBeatMs(holding)) holding.nextBeat(now);
+}

@@ -1,0 +1,114 @@
+/**
+ * The services of a network: what several containers share by name, and what a label makes one. They follow from the endpoint records
+ * alone, so all hosts have the same. What did not change since the last reading is the same object.
+ */
+import type { ForwardingView } from '../view/forwarding.ts';
+import type { Winner } from '../view/network-table.ts';
+import { servicesSince } from '../view/services-since.ts';
+import { serviceAddress } from './address.ts';
+import { membersOf } from './members.ts';
+import type { Member } from './members.ts';
+
+export interface Service {
+  /** In lower case. */
+  readonly name: string;
+  /** `vip`: clients get its address; `dnsrr`: those of its members. */
+  readonly mode: 'vip' | 'dnsrr';
+  /** One of each family that its members have. None: another service of the network has the same. */
+  readonly addresses: readonly string[];
+  readonly members: readonly Member[];
+}
+
+interface Candidate {
+  readonly sinceMs: number;
+  readonly service: Service;
+  /** The same without an address. */
+  readonly loser: Service;
+}
+
+const FAMILIES = [4, 6] as const;
+
+export class NetworkServices {
+  readonly vni: number;
+  readonly #view: Pick<ForwardingView, 'winners' | 'named'>;
+  #endpoints: ReadonlySet<Winner> = new Set();
+  readonly #candidates = new Map<string, Candidate>();
+
+  constructor(vni: number, view: Pick<ForwardingView, 'winners' | 'named'>) {
+    this.vni = vni;
+    this.#view = view;
+  }
+
+  /** By name. */
+  read(): ReadonlyMap<string, Service> {
+    for (const name of this.#takeChangedNames()) {
+      const candidate = candidateFor(this.vni, name, this.#view.named(this.vni, name));
+      if (candidate === undefined) this.#candidates.delete(name);
+      else this.#candidates.set(name, candidate);
+    }
+    const holders = new Map<string, Candidate>();
+    for (const candidate of this.#candidates.values()) {
+      for (const ip of candidate.service.addresses) {
+        const other = holders.get(ip);
+        if (other === undefined || isOlder(candidate, other)) holders.set(ip, candidate);
+      }
+    }
+    return new Map(
+      Array.from(this.#candidates, ([name, candidate]) => {
+        const { service, loser } = candidate;
+        return [name, service.addresses.every((ip) => holders.get(ip) === candidate) ? service : loser];
+      }),
+    );
+  }
+
+  #takeChangedNames(): Set<string> {
+    const before = this.#endpoints;
+    const now = new Set(this.#view.winners(this.vni));
+    this.#endpoints = now;
+    const names = new Set<string>();
+    for (const [some, others] of [
+      [before, now],
+      [now, before],
+    ] as const) {
+      for (const endpoint of some) {
+        if (others.has(endpoint)) continue;
+        names.add(endpoint.name.toLowerCase());
+        for (const alias of endpoint.aliases ?? []) names.add(alias);
+      }
+    }
+    return names;
+  }
+}
+
+function candidateFor(vni: number, name: string, sharing: readonly Winner[]): Candidate | undefined {
+  if (!isService(name, sharing)) return undefined;
+  const members = membersOf(sharing);
+  const isRoundRobin = sharing.some(({ role }) => role?.isRoundRobin);
+  const loser: Service = { name, mode: isRoundRobin ? 'dnsrr' : 'vip', addresses: [], members };
+  const families = FAMILIES.filter((family) => !isRoundRobin && hasFamily(members, family));
+  const addresses = families.map((family) => serviceAddress(vni, family, name));
+  return {
+    sinceMs: Math.min(...sharing.map(servicesSince)),
+    service: { ...loser, addresses },
+    loser,
+  };
+}
+
+/** A container that moved is still known at its old place for a while, if that host is gone. */
+function isService(name: string, sharing: readonly Winner[]): boolean {
+  return (
+    sharing.filter(({ held }) => !held).length > 1 ||
+    sharing.some(({ role, aliases }) => role?.isLabelled === true && aliases?.[0] === name)
+  );
+}
+
+/** Of two services with one address the older one keeps it. */
+function isOlder(a: Candidate, b: Candidate): boolean {
+  return a.sinceMs === b.sinceMs ? a.service.name < b.service.name : a.sinceMs < b.sinceMs;
+}
+
+function hasFamily(members: readonly Member[], family: 4 | 6): boolean {
+  return members.some(
+    ({ state, addresses }) => state !== 'gone' && addresses.some((ip) => ip.includes(':') === (family === 6)),
+  );
+}

@@ -1,0 +1,73 @@
+/**
+ * Port of a service that all hosts open (table 5, scope 0):
+ *
+ *   key    network id 16 bytes · u8 protocol · u16 port of the hosts
+ *   value  u8 flags (1 closed again) · changed at, ms since 1970, varint · port of the containers varint · name text · changed by text
+ *
+ * It belongs to the cluster: others carry it on for its author. Bytes after the end belong to later versions.
+ */
+import { ByteReader, ByteWriter, WireError, fromHex, toHex } from '../../bytes.ts';
+
+export interface ServicePortKey {
+  /** 32 hex digits. */
+  readonly network: string;
+  /** IANA's number. */
+  readonly protocol: number;
+  readonly hostPort: number;
+}
+
+export interface ServicePortValue {
+  readonly isClosed: boolean;
+  readonly atMs: number;
+  /** Of the containers. */
+  readonly port: number;
+  /** Of the service, in lower case. */
+  readonly name: string;
+  /** The host whose user said so. */
+  readonly by: string;
+}
+
+const KEY_BYTES = 19;
+const ID_BYTES = 16;
+const FLAG_CLOSED = 1;
+const PORT_MAX = 0xffff;
+const NAME_MAX_BYTES = 64;
+const NODE_MAX_BYTES = 255;
+
+export function servicePortKey({ network, protocol, hostPort }: ServicePortKey): Uint8Array {
+  return new ByteWriter(KEY_BYTES)
+    .raw(fromHex(network))
+    .u8(protocol)
+    .u8(hostPort >> 8)
+    .u8(hostPort & 0xff)
+    .finish();
+}
+
+/** Throws WireError. */
+export function decodeServicePortKey(key: Uint8Array): ServicePortKey {
+  if (key.length !== KEY_BYTES) throw new WireError('the key of a published port has 19 bytes');
+  const r = new ByteReader(key);
+  return { network: toHex(r.take(ID_BYTES)), protocol: r.u8(), hostPort: r.u8() * 256 + r.u8() };
+}
+
+export function encodeServicePort({ isClosed, atMs, port, name, by }: ServicePortValue): Uint8Array {
+  return new ByteWriter(64)
+    .u8(isClosed ? FLAG_CLOSED : 0)
+    .varint(atMs)
+    .varint(port)
+    .text(name)
+    .text(by)
+    .finish();
+}
+
+/** Throws WireError. */
+export function decodeServicePort(value: Uint8Array): ServicePortValue {
+  const r = new ByteReader(value);
+  return {
+    isClosed: (r.u8() & FLAG_CLOSED) !== 0,
+    atMs: r.varint(),
+    port: r.varint(PORT_MAX),
+    name: r.text(NAME_MAX_BYTES),
+    by: r.text(NODE_MAX_BYTES),
+  };
+}

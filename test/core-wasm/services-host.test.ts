@@ -1,0 +1,163 @@
+/** Clients that come by the host link: this host's published ports, whose members are on any host. */
+import t from 'tap';
+import {
+  HOST_VIP,
+  NEIGHBOUR,
+  OTHER_HOST,
+  PORT,
+  REMOTES,
+  TCP,
+  UDP,
+  VNI,
+  answers,
+  asks,
+  dropMember,
+  endsOf,
+  putMember,
+  putService,
+  sent,
+  served,
+  shown,
+} from '../model/balanced.ts';
+import type { Version } from '../model/balanced.ts';
+import { ACK, MAC_B, tcp, udp, vnet } from '../model/frame.ts';
+import type { TcpSpec } from '../model/frame.ts';
+import { vxlan } from '../model/harness.ts';
+import type { Harness } from '../model/harness.ts';
+import { HOST, NET, ROUTER, macsOf, only } from '../model/router.ts';
+import { isSound } from '../model/segment.ts';
+
+const OUTSIDE = { 4: '198.51.100.9', 6: '2001:db8::9' } as const;
+const PUBLISHED = 8080;
+
+/** A published port of TCP and UDP; this host only reads the members' network if it `isPassive`. */
+function ingress(version: Version, members: readonly string[], isPassive: boolean): Harness {
+  const h = served(version, [], isPassive ? { flags: ['GATEWAY_RESERVED'] } : {});
+  for (const protocol of [TCP, UDP]) {
+    const network = h.constant('HOST_NETWORK');
+    putService(h, { service: protocol, network, address: HOST_VIP[version], protocol, port: PUBLISHED });
+    members.forEach((address, index) => putMember(h, index, address, { service: protocol, port: PORT }));
+  }
+  return h;
+}
+
+const calls = (version: Version, fields: Partial<TcpSpec> = {}): TcpSpec =>
+  asks(version, {
+    from: HOST,
+    source: OUTSIDE[version],
+    destination: HOST_VIP[version],
+    destinationPort: PUBLISHED,
+    ...fields,
+  });
+
+for (const version of [4, 6] as const) {
+  const heard = {
+    source: shown(HOST_VIP[version]),
+    destination: shown(OUTSIDE[version]),
+    sourcePort: PUBLISHED,
+    destinationPort: 5000,
+  };
+
+  for (const isPassive of [false, true]) {
+    const kind = isPassive ? 'without an exit' : 'with an exit';
+    void t.test(`IPv${version}: a member on another host, in a network ${kind}`, async (sub) => {
+      const h = ingress(version, REMOTES[version], isPassive);
+      const link = h.constant('HOST_PORT');
+      for (const build of [tcp, udp]) {
+        h.tap(link, vnet(), build(calls(version)).frame);
+        const there = sent(sub, h);
+        sub.ok(isSound(there));
+        sub.equal(macsOf(there)[1], ROUTER, 'its host notes the way back');
+        sub.same([endsOf(there).source, endsOf(there).destinationPort], [shown(OUTSIDE[version]), PORT]);
+        const back = answers(version, there, { to: ROUTER, destination: OUTSIDE[version] });
+        h.tunnel(OTHER_HOST, vxlan(VNI, build(back).frame));
+        const out = only(sub, h);
+        sub.equal(out.port, link);
+        sub.ok(isSound(out.frame));
+        sub.same(endsOf(out.frame), heard);
+        h.reset();
+      }
+    });
+
+    void t.test(`IPv${version}: a member here, in a network ${kind}`, async (sub) => {
+      const h = ingress(version, [NEIGHBOUR[version]], isPassive);
+      const link = h.constant('HOST_PORT');
+      h.tap(link, vnet(), tcp(calls(version)).frame);
+      const there = only(sub, h);
+      sub.equal(there.port, 1);
+      sub.same(endsOf(there.frame).source, shown(OUTSIDE[version]), "the client's own address");
+      h.reset();
+      const back = { ...answers(version, there.frame), from: MAC_B, to: ROUTER, flags: ACK };
+      const reply = { ...back, source: NEIGHBOUR[version], destination: OUTSIDE[version] };
+      h.tap(1, vnet(), tcp(reply).frame);
+      const out = only(sub, h);
+      sub.equal(out.port, link);
+      sub.same(macsOf(out.frame), [HOST, ROUTER]);
+      sub.same(endsOf(out.frame), heard);
+    });
+  }
+}
+
+void t.test('nobody publishes the port, or nobody is left', async (sub) => {
+  const h = ingress(4, REMOTES[4], false);
+  const link = h.constant('HOST_PORT');
+  const refused = (fields: Partial<TcpSpec>): number | undefined => {
+    h.tap(link, vnet(), tcp(calls(4, fields)).frame);
+    const flags = only(sub, h).frame[47];
+    h.reset();
+    return flags;
+  };
+  sub.equal(refused({ destinationPort: 81 }), 0x14);
+  for (const index of REMOTES[4].keys()) dropMember(h, index, TCP);
+  sub.equal(refused({}), 0x14);
+  h.tap(link, vnet(), udp(calls(4)).frame);
+  sub.equal(endsOf(sent(sub, h)).destinationPort, PORT, 'UDP has members');
+  h.command('NETWORK_DEL', { a: NET });
+  h.tap(link, vnet(), udp(calls(4, { sourcePort: 5001 })).frame);
+  sub.equal(only(sub, h).frame[23], 1, 'a network takes its members along');
+});
+
+void t.test('a client with one port of its own to two hosts, and one container', async (sub) => {
+  const h = ingress(4, [NEIGHBOUR[4]], false);
+  const link = h.constant('HOST_PORT');
+  const OTHER = '192.0.2.8';
+  h.peer(8, OTHER);
+  const member = {
+    source: OUTSIDE[4],
+    destination: NEIGHBOUR[4],
+    destinationPort: PORT,
+    to: MAC_B,
+    from: ROUTER,
+  };
+  const byPeer = (from: string, fields: Partial<TcpSpec> = {}): number => {
+    const dropped = h.drops('ports-in-use');
+    h.tunnel(from, vxlan(VNI, tcp(asks(4, { ...member, ...fields })).frame));
+    h.reset();
+    return h.drops('ports-in-use') - dropped;
+  };
+  /** Where the container's answer goes. */
+  const answersTo = (destinationPort: number): string => {
+    const ends = { source: NEIGHBOUR[4], destination: OUTSIDE[4], sourcePort: PORT, destinationPort };
+    h.tap(1, vnet(), tcp(asks(4, { ...ends, from: MAC_B, flags: ACK })).frame);
+    const [to] = h.datagrams();
+    const port = h.outs()[0]?.port;
+    h.reset();
+    return to === undefined ? `port ${port}` : [...to.peerAddress.subarray(4, 8)].join('.');
+  };
+  byPeer(OTHER_HOST);
+  sub.equal(answersTo(5000), OTHER_HOST);
+  sub.equal(byPeer(OTHER), 1, 'by a third host: not while the first one is in use');
+  sub.equal(answersTo(5000), OTHER_HOST);
+  h.tap(link, vnet(), tcp(calls(4)).frame);
+  sub.equal(only(sub, h).frame[47], 0x14, 'by this one: nobody else could take it');
+  h.reset();
+  h.pass(61_000);
+  sub.equal(byPeer(OTHER), 0);
+  sub.equal(answersTo(5000), OTHER, 'after a minute of silence it may');
+
+  h.tap(link, vnet(), tcp(calls(4, { sourcePort: 5001 })).frame);
+  h.reset();
+  sub.equal(answersTo(5001), `port ${link}`);
+  sub.equal(byPeer(OTHER, { sourcePort: 5001 }), 1, 'this host was first');
+  sub.equal(answersTo(5001), `port ${link}`);
+});

@@ -1,0 +1,118 @@
+/** Published ports of services on several hosts, which hear of each other at once, or not at all. */
+import t from 'tap';
+import { SERVICE_PORTS_MAX, ServicePorts } from '../../../proto/networks/service-ports.ts';
+import type { ServicePortRecord, ServicePortsOptions } from '../../../proto/networks/service-ports.ts';
+import type { StateRecord } from '../../../proto/state/interface.ts';
+import { toHex } from '../../../proto/bytes.ts';
+
+const HALF_A_YEAR_MS = 181 * 24 * 3_600_000;
+const web = { network: 'ab'.repeat(16), protocol: 6, hostPort: 8080, port: 80, name: 'web', isClosed: false };
+
+class Cluster {
+  readonly records = new Map<string, StateRecord>();
+  readonly live = new Set<string>();
+  readonly gone = new Set<string>();
+  wallMs = 1_000_000;
+  nowMs = 0;
+
+  host(
+    self: string,
+    saved: readonly ServicePortRecord[] = [],
+    keep: ServicePortsOptions['keep'] = () => undefined,
+  ) {
+    this.live.add(self);
+    return new ServicePorts(this.nowMs, {
+      self,
+      saved,
+      keep,
+      wall: () => this.wallMs,
+      isGone: (network) => this.gone.has(network),
+      state: {
+        interested: () => [...this.live],
+        records: () => [...this.records.values()],
+        put: (_, scope, table, key, value) =>
+          void this.records.set(`${self} ${toHex(key)}`, { scope, owner: self, table, key, value, hlc: 0n }),
+        delete: (_, __, ___, key) => void this.records.delete(`${self} ${toHex(key)}`),
+      },
+    });
+  }
+
+  /** All of its records go with it. */
+  lose(self: string): void {
+    this.live.delete(self);
+    for (const key of this.records.keys()) if (key.startsWith(`${self} `)) this.records.delete(key);
+  }
+
+  run(hosts: readonly ServicePorts[], ms: number): void {
+    for (const end = this.nowMs + ms; this.nowMs < end; this.nowMs += 500)
+      for (const host of hosts) host.step(this.nowMs);
+  }
+}
+
+const shown = (ports: ServicePorts): string[] =>
+  ports.list().map(({ name, hostPort, port }) => `${name} ${hostPort}:${port}`);
+
+void t.test('a port that one host opens is open on all, and outlives that host', async (sub) => {
+  const cluster = new Cluster();
+  const [a, b, c] = ['a', 'b', 'c'].map((name) => cluster.host(name)) as [
+    ServicePorts,
+    ServicePorts,
+    ServicePorts,
+  ];
+  c.change(0, web);
+  cluster.run([a, b, c], 20_000);
+  sub.same([a, b].map(shown), [['web 8080:80'], ['web 8080:80']]);
+  cluster.lose('c');
+  cluster.run([a, b], 20_000);
+  const late = cluster.host('d');
+  cluster.run([a, b, late], 1_000);
+  sub.same(shown(late), ['web 8080:80']);
+});
+
+void t.test('the later change stands, also against a host that was away', async (sub) => {
+  const cluster = new Cluster();
+  let disk: readonly ServicePortRecord[] = [];
+  const away = cluster.host('a', [], (ports) => (disk = ports));
+  away.change(0, web);
+  const b = cluster.host('b');
+  b.step(0);
+  cluster.lose('a');
+  b.change(1, { ...web, port: 81 });
+  sub.same(shown(b), ['web 8080:81'], 'in the same millisecond');
+  b.change(2, { ...web, isClosed: true });
+  const back = cluster.host('a', disk);
+  cluster.run([back, b], 20_000);
+  sub.same([shown(back), shown(b)], [[], []]);
+  cluster.wallMs += HALF_A_YEAR_MS;
+  cluster.run([back, b], 1_000);
+  sub.equal(cluster.records.size, 0, 'in the end it is forgotten');
+});
+
+void t.test('ports go with their network, and there are not too many', async (sub) => {
+  const cluster = new Cluster();
+  const a = cluster.host('a');
+  a.change(0, web);
+  cluster.gone.add(web.network);
+  a.step(1);
+  sub.same([shown(a), cluster.records.size], [[], 0]);
+  const saved = Array.from({ length: SERVICE_PORTS_MAX }, (_, i) => {
+    return { ...web, network: 'cd'.repeat(16), hostPort: i + 1, atMs: 1, by: 'a' };
+  });
+  const full = cluster.host('b', saved);
+  sub.throws(() => full.change(0, { ...web, network: 'ef'.repeat(16) }), RangeError);
+  const broken = cluster.host('c', [], () => {
+    throw new Error('the disk is full');
+  });
+  sub.throws(() => broken.change(0, { ...web, network: 'ef'.repeat(16) }), { message: 'the disk is full' });
+  sub.same(shown(broken), [], 'what cannot be kept is not announced');
+});
+
+void t.test('records of others that cannot be read', async (sub) => {
+  const cluster = new Cluster();
+  const a = cluster.host('a');
+  const record = { scope: 0, owner: 'x', table: 5, hlc: 0n, value: new Uint8Array(1) } as const;
+  cluster.records.set('x 1', { ...record, key: new Uint8Array(3) });
+  cluster.records.set('x 2', { ...record, key: new Uint8Array(19) });
+  a.step(0);
+  sub.same(a.list(), []);
+});
