@@ -4,6 +4,9 @@ import type { Command } from 'commander';
 import { OverlaydError } from './base/errors.ts';
 import { VERSION } from './base/version.ts';
 import { verb } from './cli/client-command.ts';
+import { COMPLETE } from './cli/completion.ts';
+import { DEFAULT_SOCKET } from './config/defaults.ts';
+import { didYouMean } from './config/nearest.ts';
 import { EXIT, renderError } from './cli/context.ts';
 import type { CliContext } from './cli/context.ts';
 
@@ -15,13 +18,28 @@ const VERBS: Readonly<Record<string, (context: CliContext) => Promise<Command>>>
   run: async (context) => (await import('./run/command.ts')).runCommand(context),
   status: async (context) => (await import('./status/cli/status.ts')).statusCommand(context),
   peers: async (context) => (await import('./status/cli/peers.ts')).peersCommand(context),
+  ping: async (context) => (await import('./status/cli/ping.ts')).pingCommand(context),
   networks: async (context) => {
     const { rangesCommand, reclaimCommand } = await import('./ipam/cli.ts');
     const { networksCommand } = await import('./networks/cli/networks.ts');
     return networksCommand(context, [rangesCommand(context), reclaimCommand(context)]);
   },
-  services: async (context) => (await import('./services/cli.ts')).servicesCommand(context),
+  services: async (context) => {
+    const { publishCommand, unpublishCommand } = await import('./ports/cli.ts');
+    const { servicesCommand } = await import('./services/cli.ts');
+    const { joinServiceCommand, leaveServiceCommand } = await import('./services/guests-cli.ts');
+    const more = [
+      publishCommand(context),
+      unpublishCommand(context),
+      joinServiceCommand(),
+      leaveServiceCommand(),
+    ];
+    return servicesCommand(context, more);
+  },
+  containers: async (context) => (await import('./networks/cli/containers.ts')).containersCommand(context),
   fdb: async (context) => (await import('./networks/cli/fdb.ts')).fdbCommand(context),
+  capture: async (context) => (await import('./capture/cli.ts')).captureCommand(context),
+  explain: async (context) => (await import('./explain/cli.ts')).explainCommand(context),
   join: async (context) => (await import('./gossip/cli.ts')).joinCommand(context),
   leave: async (context) => (await import('./gossip/cli.ts')).leaveCommand(context),
   keyring: async (context) => (await import('./keyring/cli.ts')).keyringCommand(context),
@@ -43,10 +61,9 @@ const SYNONYMS: Readonly<Record<string, string>> = {
   inspect: 'show',
   show: 'inspect',
 };
-/** It is made from all the others. */
-const VERB_OF_ALL = 'completion';
+const HELP = 'help';
 
-/** The program with the verb `called` alone, or with all of them when that is none of ours or needs the others. */
+/** The program with the verb `called` alone, or with all of them when that is none of ours. */
 export async function buildProgram(context: CliContext, called?: string): Promise<Command> {
   const program = verb('overlayd', 'One Ethernet for the containers of many hosts.', [
     'overlayd run                      start the daemon on the first host',
@@ -59,12 +76,11 @@ export async function buildProgram(context: CliContext, called?: string): Promis
   const name = [called, `${called?.replace(/y$/, 'ie')}s`].find(
     (each) => each !== undefined && Object.hasOwn(VERBS, each),
   );
-  const isOne = name !== undefined && name !== VERB_OF_ALL;
-  const loaders = isOne ? [VERBS[name]!] : Object.values(VERBS);
+  const loaders = name === undefined ? Object.values(VERBS) : [VERBS[name]!];
   const commands = await Promise.all(loaders.map((load) => load(context)));
-  if (isOne && name !== called) commands[0]?.alias(called!);
+  if (name !== undefined && name !== called) commands[0]?.alias(called!);
   for (const command of commands) program.addCommand(command);
-  program.helpCommand('help [verb]', 'help for a verb');
+  program.helpCommand('help [verb...]', 'help for a verb, as --help');
   configure(program, context);
   return program;
 }
@@ -74,9 +90,14 @@ function configure(command: Command, context: CliContext): void {
   command
     .exitOverride()
     .configureHelp({ helpWidth: HELP_WIDTH })
-    .configureOutput({ writeOut: context.out, writeErr: context.err })
+    .configureOutput({
+      writeOut: context.out,
+      writeErr: context.err,
+      outputError: (text) => context.err(renderError(usageError(command, text))),
+    })
     .helpOption('-h, --help', 'this help');
   for (const child of command.commands) {
+    child.helpCommand(false);
     const synonym = SYNONYMS[child.name()];
     if (synonym !== undefined && !command.commands.some((other) => other.name() === synonym))
       child.alias(synonym);
@@ -84,10 +105,60 @@ function configure(command: Command, context: CliContext): void {
   }
 }
 
+/** Commander's text, such as "error: unknown option '-x'", as an error like all others. */
+function usageError(command: Command, text: string): OverlaydError {
+  const message = text
+    .trim()
+    .replace(/^error: /, '')
+    .replace(/\s*\(did you mean (?:one of )?([^"?]+)\?\)$/i, ' (did you mean "$1"?)');
+  const usage = command.createHelp().commandUsage(command);
+  return new OverlaydError('OVL_USAGE', message, { hint: `Usage: ${usage}; --help tells more.` });
+}
+
+/** The command that `help VERB SUBVERB` or `VERB help` asks about, if the line is such a question. */
+function askedAbout(program: Command, argv: readonly string[]): Command | undefined {
+  const isFirst = argv[0] === HELP;
+  let command = program;
+  for (const word of isFirst ? argv.slice(1) : argv) {
+    const child = command.commands.find((each) => [each.name(), ...each.aliases()].includes(word));
+    if (child === undefined) {
+      if (isFirst) command.error(`unknown command '${word}'${didYouMean(word, namesOf(command))}`);
+      // It may be the name of a network.
+      return word === HELP && command.registeredArguments.length === 0 ? command : undefined;
+    }
+    command = child;
+  }
+  return isFirst ? command : undefined;
+}
+
+/** What may follow on the line that is being typed, for the scripts of `overlayd completion`. */
+async function complete(words: readonly string[], context: CliContext): Promise<void> {
+  const { candidatesFor } = await import('./cli/candidates.ts');
+  const { printable } = await import('./cli/output.ts');
+  const { knownNames } = await import('./status/cli/known-names.ts');
+  const [first, ...rest] = words;
+  const line = first === HELP && rest.length > 0 ? rest : words;
+  const program = await buildProgram(context, line.length > 1 ? line[0] : undefined);
+  const names = knownNames(context.environment['OVERLAYD_SOCKET'] ?? DEFAULT_SOCKET);
+  for (const { word, description = '' } of await candidatesFor(program, line, names))
+    context.out(`${[word, ...(description === '' ? [] : [printable(description)])].join('\t')}\n`);
+}
+
+const namesOf = ({ commands }: Command): string[] => commands.map((command) => command.name());
+
 /** Runs one command line (without node and script); returns the exit code. */
 export async function runCli(argv: readonly string[], context: CliContext): Promise<number> {
   try {
-    const program = await buildProgram(context, argv[0]);
+    if (argv[0] === COMPLETE) {
+      await complete(argv.slice(1), context);
+      return EXIT.good;
+    }
+    const program = await buildProgram(context, argv[argv[0] === HELP ? 1 : 0]);
+    const asked = askedAbout(program, argv);
+    if (asked !== undefined) {
+      asked.outputHelp();
+      return EXIT.good;
+    }
     await program.parseAsync([...argv], { from: 'user' });
     return context.exitCode;
   } catch (error) {

@@ -7,6 +7,7 @@
 import { request } from 'node:http';
 import { z } from 'zod';
 import { OverlaydError } from '../base/errors.ts';
+import { reasonOf } from '../base/reason.ts';
 import { checkSocketPath } from '../io/unix-socket.ts';
 import { errorOf, problemSchema } from './problem.ts';
 import type { RouteSpec } from './route.ts';
@@ -103,10 +104,10 @@ export class ApiClient {
   }
 
   #unreachable(error: unknown): OverlaydError {
-    const { code = '', message } = error as NodeJS.ErrnoException;
+    const { code = '' } = error as NodeJS.ErrnoException;
     if (code === 'EACCES' || code === 'EPERM') {
       return new OverlaydError('OVL_NOT_PERMITTED', `no permission to open ${this.#socket}`, {
-        hint: 'Run as root, or as a member of the group that owns the socket.',
+        hint: 'Run as root, or as a member of the group that owns the socket (--socket-group).',
         cause: error,
         exitCode: 4,
       });
@@ -119,7 +120,7 @@ export class ApiClient {
     };
     return new OverlaydError(
       'OVL_DAEMON_UNREACHABLE',
-      `cannot reach the daemon on ${this.#socket}: ${why[code] ?? message}`,
+      `cannot reach the daemon on ${this.#socket}: ${why[code] ?? reasonOf(error)}`,
       {
         hint: 'Start it with "overlayd run", or set its socket with --socket or OVERLAYD_SOCKET.',
         cause: error,

@@ -49,8 +49,15 @@ export function buildApi(routes: readonly Route[], log: Log): FastifyInstance {
 
 function refuse(error: unknown, request: FastifyRequest, reply: FastifyReply, log: Log): FastifyReply {
   const problem = problemOf(error);
-  if (problem.status >= 500) log.error({ err: error, path: request.url }, 'admin request failed');
+  const fields = { err: error, path: request.url };
+  if (problem.status >= 500 && !isRefusal(error)) log.error(fields, 'admin request failed');
+  else log.debug(fields, 'admin request refused');
   return reply.code(problem.status).type(PROBLEM_TYPE).send(problem);
+}
+
+/** Somebody asked for what cannot be: nothing failed here, and the answer tells them. */
+function isRefusal(error: unknown): boolean {
+  return error instanceof OverlaydError && error.cause === undefined && error.details['errno'] === undefined;
 }
 
 function addRoute(app: FastifyInstance, route: Route): void {

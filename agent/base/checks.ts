@@ -84,7 +84,10 @@ export const CHECKS = {
     'Two hosts use one name, or a host has another key than before, or was revoked.',
     'Set a different `--node-name` on one; see [identities](identities.md).',
   ],
-  kernel: ['The kernel or `--io dgram` makes the data path slower.', 'Use the kernel version that it names.'],
+  kernel: [
+    'The kernel, what it allows, or `--io dgram` makes the data path slower.',
+    'Use the kernel version or the setting that it names.',
+  ],
   keyring: [
     'The keyring file cannot be used, or a host lacks a key.',
     'Compare the files, and `overlayd keyring ls` on the hosts.',
@@ -113,7 +116,7 @@ export const CHECKS = {
   peer: ['A host is down, or no other host can be reached.', 'Check that host; open the gossip ports.'],
   port: ['A port of overlayd is taken.', 'Stop the program that it names, or choose another port.'],
   'published-ports': [
-    'Ports published with `docker run -p` do not lead to their container, or not for all clients.',
+    'Published ports do not lead to their containers, not for all clients, or not on this host.',
     'See the cause that it names, and [published ports](ports.md#limits).',
   ],
   rights: ['A capability is missing.', 'Run as root, or grant it.'],
@@ -128,6 +131,10 @@ export const CHECKS = {
   seed: [
     'A host given with `--join` accepts no connection, or refuses to let this host join.',
     'Start overlayd there, correct `--join`, or give both hosts the same keyring, as the finding says.',
+  ],
+  services: [
+    'No container of a service takes connections, or this host has no room for all services.',
+    'See the containers that it names, and [services](services.md#limits).',
   ],
   session: [
     'No encrypted session with another host, so no traffic of encrypted networks.',

@@ -6,6 +6,8 @@ import { monotonicMs } from './clock.ts';
  */
 /** setTimeout takes 24 days at most. Firing early is harmless: nothing is due yet, and the caller re-arms. */
 const LONGEST_MS = 60_000;
+/** setTimeout counts whole milliseconds from a moment ago, and would fire too early each time. */
+const LATE_MS = 1;
 
 export class DeadlineTimer {
   readonly #due: () => void;
@@ -21,7 +23,7 @@ export class DeadlineTimer {
     this.stop();
     const delayMs = deadlineMs - monotonicMs();
     if (!Number.isFinite(delayMs)) return;
-    this.#timer = setTimeout(this.#due, Math.min(LONGEST_MS, Math.max(1, delayMs)));
+    this.#timer = setTimeout(this.#due, Math.min(LONGEST_MS, Math.max(0, Math.ceil(delayMs)) + LATE_MS));
   }
 
   stop(): void {

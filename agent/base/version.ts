@@ -1,9 +1,12 @@
+/** What package.json says. Also an old Node must be able to load this. */
 import { readFileSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
+import { PROGRAM_ROOT } from './program-root.ts';
 
-/** The version of the package, from its package.json beside the build folder. */
-export const VERSION: string = (
-  JSON.parse(readFileSync(fileURLToPath(new URL('../../../package.json', import.meta.url)), 'utf8')) as {
-    version: string;
-  }
-).version;
+const { version, engines } = JSON.parse(readFileSync(new URL('package.json', PROGRAM_ROOT), 'utf8')) as {
+  version: string;
+  engines: { node: string };
+};
+
+export const VERSION = version;
+/** The oldest Node that will do. */
+export const NODE_NEEDED = engines.node.replace('>=', '');

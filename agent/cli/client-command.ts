@@ -16,6 +16,12 @@ export function verb(name: string, description: string, examples: readonly strin
     .addHelpText('before', `Examples:\n${examples.map((example) => `  ${example}`).join('\n')}\n`);
 }
 
+export function socketOption(): Option {
+  return new Option('--socket <PATH>', 'admin socket of the daemon')
+    .env('OVERLAYD_SOCKET')
+    .default(DEFAULT_SOCKET);
+}
+
 /** `formats`: additional output formats of this command. */
 export function clientVerb(
   name: string,
@@ -24,16 +30,13 @@ export function clientVerb(
   formats: readonly 'lines'[] = [],
 ): Command {
   return verb(name, description, examples)
-    .addOption(
-      new Option('--socket <PATH>', 'admin socket of the daemon')
-        .env('OVERLAYD_SOCKET')
-        .default(DEFAULT_SOCKET),
-    )
+    .addOption(socketOption())
     .addOption(
       new Option('-o, --output <FORMAT>', 'output format')
         .choices(['table', 'wide', 'json', ...formats])
         .default('table'),
     )
+    .addOption(new Option('--json', 'as -o json').implies({ output: 'json' }).hideHelp())
     .option('--no-header', 'omit the table header');
 }
 

@@ -1,16 +1,15 @@
-/** `overlayd completion`: shell completion, generated from the commands themselves. */
+/** `overlayd completion`: scripts that ask the program itself what may follow (candidates.ts). */
 import { Argument } from 'commander';
 import type { Command } from 'commander';
 import { verb } from './client-command.ts';
 import type { CliContext } from './context.ts';
 
-/** A command (words separated by spaces) and the words that may follow it. */
-interface Completion {
-  readonly verb: string;
-  readonly words: readonly { readonly word: string; readonly description: string }[];
-}
-
 type Shell = 'bash' | 'zsh' | 'fish';
+
+/** Not in the help: what the scripts call, with the words up to the cursor. */
+export const COMPLETE = '__complete';
+/** A line of its answer: names of files may follow. */
+export const FILES = ':files';
 
 export function completionCommand(context: CliContext): Command {
   return verb('completion', 'completion for a shell', [
@@ -19,66 +18,47 @@ export function completionCommand(context: CliContext): Command {
     'overlayd completion fish > ~/.config/fish/completions/overlayd.fish',
   ])
     .addArgument(new Argument('<SHELL>', 'which shell').choices(['bash', 'zsh', 'fish']))
-    .action((shell: Shell, _: unknown, command: Command) => {
-      const root = command.parent ?? command;
-      context.out(SCRIPTS[shell](completionsOf(root, '')));
-    });
+    .action((shell: Shell) => context.out(SCRIPTS[shell]));
 }
 
-function completionsOf(command: Command, path: string): Completion[] {
-  const words = [
-    ...command.commands.map((child) => ({ word: child.name(), description: child.description() })),
-    ...command.options.flatMap(({ long, description }) => (long ? [{ word: long, description }] : [])),
-    { word: '--help', description: 'help' },
-  ];
-  const below = command.commands.flatMap((child) => completionsOf(child, `${path} ${child.name()}`.trim()));
-  return [{ verb: path, words }, ...below];
-}
-
-const SCRIPTS: Readonly<Record<Shell, (completions: readonly Completion[]) => string>> = {
-  bash: (completions) => `# overlayd completion for bash
+/** Candidates are never expanded: they are names that other hosts chose. */
+const SCRIPTS: Readonly<Record<Shell, string>> = {
+  bash: `# overlayd completion for bash
 _overlayd() {
-  local verb="" i words=""
-  for ((i = 1; i < COMP_CWORD; i++)); do
-    case "\${COMP_WORDS[i]}" in -*) break ;; esac
-    verb="\${verb:+$verb }\${COMP_WORDS[i]}"
-  done
-  case "$verb" in
-${cases(completions, (words) => `words="${words.join(' ')}"`)}
-  esac
-  COMPREPLY=($(compgen -W "$words" -- "\${COMP_WORDS[COMP_CWORD]}"))
+  local word rest
+  COMPREPLY=()
+  while IFS=$'\\t' read -r word rest; do
+    if [[ $word == ${FILES} ]]; then compopt -o default; else COMPREPLY+=("$word"); fi
+  done < <(overlayd ${COMPLETE} "\${COMP_WORDS[@]:1:COMP_CWORD}" 2>/dev/null)
 }
-complete -o default -F _overlayd overlayd
+complete -F _overlayd overlayd
 `,
-  zsh: (completions) => `#compdef overlayd
+  zsh: `#compdef overlayd
 _overlayd() {
-  local verb="" i
-  for ((i = 2; i < CURRENT; i++)); do
-    [[ "\${words[i]}" == -* ]] && break
-    verb="\${verb:+$verb }\${words[i]}"
+  local line
+  local -a candidates shown
+  for line in "\${(@f)$(overlayd ${COMPLETE} "\${(@)words[2,CURRENT]}" 2>/dev/null)}"; do
+    if [[ $line == ${FILES} ]]; then _files; return; fi
+    [[ -n $line ]] || continue
+    candidates+=("\${line%%$'\\t'*}")
+    shown+=("\${line/$'\\t'/  -- }")
   done
-  case "$verb" in
-${cases(completions, (words) => `compadd -- ${words.join(' ')}`)}
-    *) _files ;;
-  esac
+  compadd -l -d shown -a -- candidates
 }
-compdef _overlayd overlayd
+if [[ \${funcstack[1]} == _overlayd ]]; then _overlayd "$@"; else compdef _overlayd overlayd; fi
 `,
-  fish: (completions) =>
-    `# overlayd completion for fish\ncomplete -c overlayd -f\n${completions.flatMap(fishLines).join('\n')}\n`,
+  fish: `# overlayd completion for fish
+function __overlayd_complete
+  set -l words (commandline -opc)
+  set -l current (commandline -ct)
+  for line in (overlayd ${COMPLETE} $words[2..-1] "$current" 2>/dev/null)
+    if test "$line" = ${FILES}
+      __fish_complete_path "$current"
+    else
+      echo $line
+    end
+  end
+end
+complete -c overlayd -f -a '(__overlayd_complete)'
+`,
 };
-
-function cases(completions: readonly Completion[], act: (words: string[]) => string): string {
-  return completions
-    .map(({ verb: path, words }) => `    "${path}") ${act(words.map(({ word }) => word))} ;;`)
-    .join('\n');
-}
-
-function fishLines({ verb: path, words }: Completion): string[] {
-  const condition =
-    path === '' ? '__fish_use_subcommand' : `__fish_seen_subcommand_from ${path.split(' ').at(-1)}`;
-  return words.map(({ word, description }) => {
-    const what = word.startsWith('--') ? `-l ${word.slice(2)}` : `-a ${word}`;
-    return `complete -c overlayd -n "${condition}" ${what} -d '${description.replaceAll("'", String.raw`\'`)}'`;
-  });
-}

@@ -13,6 +13,8 @@ export interface CliContext {
   readonly environment: Record<string, string | undefined>;
   /** Stdout is a terminal and NO_COLOR is not set. */
   readonly colour: boolean;
+  /** Columns of the terminal that stdout is; undefined for anything else, which gets tables in full. */
+  readonly width?: number | undefined;
   exitCode: number;
 }
 
@@ -23,6 +25,9 @@ export function processContext(): CliContext {
     err: (text) => void process.stderr.write(text),
     environment: process.env,
     colour: process.stdout.isTTY && noColour === '',
+    get width() {
+      return process.stdout.isTTY ? process.stdout.columns : undefined;
+    },
     exitCode: EXIT.good,
   };
 }

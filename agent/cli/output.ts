@@ -4,7 +4,7 @@
  * Names may come from other hosts, so control characters in them are replaced before printing.
  */
 import Table from 'cli-table3';
-import { styleText } from 'node:util';
+import { stripVTControlCharacters, styleText } from 'node:util';
 import type { CliContext } from './context.ts';
 import type { ClientOptions } from './client-command.ts';
 
@@ -12,6 +12,8 @@ export interface Column<T> {
   readonly title: string;
   /** Only with `-o wide`. */
   readonly wide?: true;
+  /** Left out where the terminal is too narrow; the rightmost first. */
+  readonly spare?: true;
   readonly align?: 'right';
   /** Undefined means unknown and is printed as a dash. */
   readonly value: (row: T) => string | number | boolean | undefined;
@@ -27,30 +29,87 @@ export function printRows<T>(
   columns: readonly Column<T>[],
 ): void {
   if (options.output === 'json') printJson(context, rows);
-  else context.out(renderTable(rows, columns, options));
+  else context.out(renderTable(rows, columns, options, context.width));
 }
 
 export function printJson(context: CliContext, value: unknown): void {
-  context.out(`${JSON.stringify(value, null, 2)}\n`);
+  context.out(jsonText(value));
 }
 
-/** Without borders, like Docker's tables; ends with a line break. */
+export function jsonText(value: unknown): string {
+  return `${JSON.stringify(value, null, 2)}\n`;
+}
+
+/** Without borders, like Docker's tables; ends with a line break. `-o wide` is never cut to the `width` of a terminal. */
 export function renderTable<T>(
   rows: readonly T[],
   columns: readonly Column<T>[],
-  options: Pick<ClientOptions, 'output' | 'header'>,
+  { output, header }: Pick<ClientOptions, 'output' | 'header'>,
+  terminalWidth?: number,
 ): string {
-  const shown = columns.filter(({ wide }) => wide !== true || options.output === 'wide');
+  const isWide = output === 'wide';
+  const filled = columns
+    .filter(({ wide }) => wide !== true || isWide)
+    .map((column): Filled => {
+      const cells = [...(header ? [column.title] : []), ...rows.map((row) => cell(column.value(row)))];
+      const texts = cells.map((text) => stripVTControlCharacters(text));
+      const width = longest(texts);
+      const word = longest(texts.flatMap((text) => text.split(' ')));
+      return {
+        cells,
+        width,
+        word,
+        isCut: false,
+        align: column.align ?? 'left',
+        isSpare: column.spare === true,
+      };
+    });
+  const shown = isWide || terminalWidth === undefined ? filled : fitted(filled, terminalWidth);
   const table = new Table({
     chars: NO_BORDER,
-    style: { 'padding-left': 0, 'padding-right': 3, head: [], border: [] },
-    colAligns: shown.map(({ align }) => align ?? 'left'),
-    ...(options.header && { head: shown.map(({ title }) => title) }),
+    style: { 'padding-left': 0, 'padding-right': GAP, head: [], border: [] },
+    colAligns: shown.map(({ align }) => align),
+    // Lists are wrapped; a word that is too long ends in an ellipsis.
+    wordWrap: shown.some(({ isCut }) => isCut),
+    colWidths: shown.map(({ isCut, width }) => (isCut ? width + GAP : null)),
   });
-  for (const row of rows) table.push(shown.map(({ value }) => cell(value(row))));
+  const count = rows.length + (header ? 1 : 0);
+  for (let i = 0; i < count; i++) table.push(shown.map(({ cells }) => cells[i] ?? ''));
   const lines = table.toString().split('\n');
   const text = lines.map((line) => line.trimEnd()).filter((line) => line !== '');
   return text.length === 0 ? '' : `${text.join('\n')}\n`;
+}
+
+interface Filled {
+  readonly cells: readonly string[];
+  readonly width: number;
+  /** Of its longest word. */
+  readonly word: number;
+  /** Some cells are longer than `width`. */
+  readonly isCut: boolean;
+  readonly align: 'left' | 'right';
+  readonly isSpare: boolean;
+}
+
+const GAP = 3;
+/** Narrower columns say nothing. */
+const CUT_MIN = 12;
+
+const longest = (texts: readonly string[]): number => Math.max(0, ...texts.map(({ length }) => length));
+
+/** Leaves columns out, then wraps cells, then cuts words, until a line has at most `width` characters. */
+function fitted(columns: readonly Filled[], width: number): readonly Filled[] {
+  const excess = columns.reduce((sum, column) => sum + column.width + GAP, -GAP) - width;
+  if (excess <= 0) return columns;
+  const spare = columns.findLastIndex(({ isSpare }) => isSpare);
+  if (spare !== -1) return fitted(columns.toSpliced(spare, 1), width);
+  const wrapped = columns.filter((column) => column.width > column.word);
+  const widest = Math.max(...(wrapped.length > 0 ? wrapped : columns).map((column) => column.width));
+  if (wrapped.length === 0 && widest <= CUT_MIN) return columns;
+  const at = columns.findLastIndex(
+    (column) => column.width === widest && (wrapped.length === 0 || wrapped.includes(column)),
+  );
+  return fitted(columns.with(at, { ...columns[at]!, width: widest - 1, isCut: true }), width);
 }
 
 /** Replaces control and bidirectional formatting characters. */

@@ -1,13 +1,22 @@
 /** Reads the YAML (or JSON) configuration file and keeps positions, so that errors name line and column. */
 import { closeSync, openSync, readSync } from 'node:fs';
-import { LineCounter, isMap, isNode, isScalar, isSeq, parseDocument } from 'yaml';
+import { LineCounter, isMap, isNode, isScalar, isSeq, parseDocument, visit } from 'yaml';
 import type { Document, Node } from 'yaml';
 import { OverlaydError } from '../base/errors.ts';
+import { reasonOf } from '../base/reason.ts';
 import { checkLayer, configError } from './layer.ts';
+import { OPTIONS } from './options.ts';
 import type { Locate, Path } from './layer.ts';
 import type { RawConfig } from './schema.ts';
 import { decodeText } from './text.ts';
 
+/** Keys of the file, of networks and of static peers. */
+const TEXTS = new Set([
+  ...OPTIONS.flatMap(({ key, kind }) => (kind === 'text' ? [key] : [])),
+  'name',
+  'tap',
+  'network',
+]);
 /** Guards against a device or a log file given by mistake. */
 const MAX_FILE_BYTES = 1 << 20;
 
@@ -34,12 +43,23 @@ export function parseConfigFile(text: string, path: string): ConfigFile {
       error.code === 'MULTIPLE_DOCS' ? 'a second document begins here; keep one' : error.message;
     throw configError([{ where: at(error.pos[0]), message }]);
   }
+  keepWords(document);
   const locate: Locate = (where) => at(offsetOf(document, where));
   const root = toPlain(document, path);
   if (typeof root !== 'object' || Array.isArray(root)) {
     throw configError([{ where: locate([]), message: 'expected "key: value" lines' }]);
   }
   return { values: checkLayer(root as Record<string, unknown>, locate, 'numbered'), locate };
+}
+
+/** Where text belongs, `007` is no number. */
+function keepWords(document: Document.Parsed): void {
+  visit(document, {
+    Pair(_, { key, value }) {
+      if (!isScalar(key) || !isScalar(value) || typeof value.value !== 'number') return;
+      if (TEXTS.has(String(key.value)) && value.source !== undefined) value.value = value.source;
+    },
+  });
 }
 
 function readText(path: string): string {
@@ -56,10 +76,10 @@ function readText(path: string): string {
       closeSync(fd);
     }
   } catch (error) {
-    const { code, message } = error as NodeJS.ErrnoException;
-    const what = code === 'ENOENT' ? `there is no file ${path}` : `cannot read the configuration: ${message}`;
+    const { code } = error as NodeJS.ErrnoException;
+    const what = code === 'ENOENT' ? `there is no file ${path}` : `cannot read ${path}: ${reasonOf(error)}`;
     throw new OverlaydError('OVL_CONFIG_UNREADABLE', what, {
-      hint: code === 'ENOENT' ? 'Create it, or give another file.' : `Check ${path}.`,
+      hint: code === 'EACCES' ? 'Run as root, or as its owner.' : 'Create it, or give another file.',
       cause: error,
       exitCode: code === 'EACCES' ? 4 : 2,
     });

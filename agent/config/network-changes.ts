@@ -15,6 +15,7 @@ const FIXED = {
   tap: 'containers are attached to that interface',
   encrypted: 'hosts would drop the traffic of the others',
   subnet: 'its containers have addresses in it',
+  subnet6: 'its containers have addresses in it',
   mtu: 'its containers have inherited it',
 } as const satisfies Partial<Record<keyof NetworkConfig, string>>;
 
@@ -33,7 +34,8 @@ export function networkChanges(
     const was = before.get(network.name);
     if (was === undefined) continue;
     fixed.push(...fixedKeys(was, network));
-    if (was.gateway !== network.gateway || was.ipRange !== network.ipRange) changed.push(network);
+    const isChanged = (['gateway', 'gateway6', 'ipRange'] as const).some((key) => was[key] !== network[key]);
+    if (isChanged) changed.push(network);
   }
   if (fixed.length > 0) {
     throw new OverlaydError('OVL_RELOAD_NEEDS_RESTART', `reload refused: ${fixed.join('; ')}`, {

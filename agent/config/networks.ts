@@ -17,18 +17,18 @@ export function resolveNetworks(
   where: string,
 ): NetworkConfig[] {
   const largestMtu = (encrypted = false): number => defaultTapMtu(underlayMtu, underlayFamily, encrypted);
+  const messages: string[] = [];
   const networks = raw.map((network, index) => ({
     name: network.name,
     vni: network.vni,
-    subnet: network.subnet,
-    gateway: network.gateway,
+    ...addressing(network, messages),
     ipRange: network['ip-range'],
     tap: network.tap ?? `tap${index}`,
     mtu: network.mtu ?? largestMtu(network.encrypted),
     ...(network.mtu === undefined && { isMtuFitted: true as const }),
     encrypted: network.encrypted ?? false,
   }));
-  const messages = [
+  messages.push(
     ...duplicates(networks, 'name', 'name'),
     ...duplicates(networks, 'vni', 'VNI'),
     ...duplicates(networks, 'tap', 'TAP'),
@@ -36,10 +36,34 @@ export function resolveNetworks(
       ...addressMessages(network),
       ...mtuMessages(network, largestMtu(network.encrypted)),
     ]),
-  ];
+  );
   if (networks.length === 0) messages.push('at least one network is needed');
   throwIfAny(messages, where);
   return networks;
+}
+
+type Addressing = Pick<NetworkConfig, 'subnet' | 'gateway' | 'subnet6' | 'gateway6'>;
+
+/** IPv4 first, if there is any. */
+function addressing(
+  { name, subnet, subnets = [], gateway, gateways = [] }: RawNetwork,
+  messages: string[],
+): Addressing {
+  const sorted = (what: string, one: string | undefined, several: readonly string[]): readonly string[] => {
+    const all = [...new Set([...(one === undefined ? [] : [one]), ...several])];
+    const families = [all.filter((text) => !text.includes(':')), all.filter((text) => text.includes(':'))];
+    if (families.some(({ length }) => length > 1))
+      messages.push(`network "${name}": two of one family: at most one ${what} of IPv4 and one of IPv6`);
+    return families.flatMap((texts) => texts.slice(0, 1));
+  };
+  const [first, second] = sorted('subnet', subnet, subnets);
+  const ways = sorted('gateway', gateway, gateways);
+  if (second === undefined) {
+    if (ways.length > 1) messages.push(`network "${name}": two gateways need two subnets`);
+    return { subnet: first, gateway: ways[0] };
+  }
+  const [gateway4, gateway6] = [ways.find((ip) => !ip.includes(':')), ways.find((ip) => ip.includes(':'))];
+  return { subnet: first, gateway: gateway4, subnet6: second, ...(gateway6 !== undefined && { gateway6 }) };
 }
 
 function duplicates(networks: readonly NetworkConfig[], key: 'name' | 'vni' | 'tap', word: string): string[] {
@@ -53,7 +77,7 @@ function duplicates(networks: readonly NetworkConfig[], key: 'name' | 'vni' | 't
   return messages;
 }
 
-function addressMessages({ name, subnet, gateway, ipRange }: NetworkConfig): string[] {
+function addressMessages({ name, subnet, gateway, subnet6, gateway6, ipRange }: NetworkConfig): string[] {
   const messages: string[] = [];
   const say = (message: string): number => messages.push(`network "${name}": ${message}`);
   if (subnet === undefined) {
@@ -61,11 +85,13 @@ function addressMessages({ name, subnet, gateway, ipRange }: NetworkConfig): str
     if (ipRange !== undefined) say('an ip-range needs a subnet');
     return messages;
   }
-  if (gateway !== undefined) {
-    if (!cidrContains(subnet, gateway)) say(`gateway ${gateway} is not in subnet ${subnet}`);
-    else if (isReservedIn(subnet, gateway)) {
-      say(`gateway ${gateway} is the network or broadcast address of ${subnet}`);
-    }
+  for (const [cidr, ip] of [
+    [subnet, gateway],
+    [subnet6, gateway6],
+  ]) {
+    if (cidr === undefined || ip === undefined) continue;
+    if (!cidrContains(cidr, ip)) say(`gateway ${ip} is not in subnet ${cidr}`);
+    else if (isReservedIn(cidr, ip)) say(`gateway ${ip} is the network or broadcast address of ${cidr}`);
   }
   if (ipRange !== undefined && !cidrWithin(ipRange, subnet)) {
     say(`ip-range ${ipRange} is not in subnet ${subnet}`);
@@ -74,11 +100,11 @@ function addressMessages({ name, subnet, gateway, ipRange }: NetworkConfig): str
 }
 
 /** A larger MTU than the underlay carries would silently drop full-sized packets. */
-function mtuMessages({ name, mtu, subnet }: NetworkConfig, largestMtu: number): string[] {
+function mtuMessages({ name, mtu, subnet, subnet6 }: NetworkConfig, largestMtu: number): string[] {
   if (mtu > largestMtu)
     return [`network "${name}": mtu ${mtu} does not fit the underlay, at most ${largestMtu}`];
   // RFC 8200 section 5: IPv6 does not run on a link below 1280.
-  if (subnet !== undefined && subnet.includes(':') && mtu < 1280) {
+  if ((subnet6 ?? subnet)?.includes(':') === true && mtu < 1280) {
     return [`network "${name}": mtu ${mtu} is too small for IPv6, at least 1280`];
   }
   return [];

@@ -1,5 +1,6 @@
 import { closeSync, fstatSync, openSync, readFileSync } from 'node:fs';
 import { OverlaydError } from '../base/errors.ts';
+import { reasonOf } from '../base/reason.ts';
 import { decodeText } from './text.ts';
 
 /**
@@ -64,8 +65,9 @@ export class OperatorFile {
     try {
       return openSync(this.#path, 'r');
     } catch (cause) {
-      const { code: errno, message } = cause as NodeJS.ErrnoException;
-      throw new OverlaydError(`OVL_${code}_UNREADABLE`, `cannot read ${what}: ${message}`, {
+      const { code: errno } = cause as NodeJS.ErrnoException;
+      const message = `cannot read ${what} ${this.#path}: ${reasonOf(cause)}`;
+      throw new OverlaydError(`OVL_${code}_UNREADABLE`, message, {
         hint: unreadableHint(errno),
         exitCode: errno === 'EACCES' ? 4 : 2,
         cause,

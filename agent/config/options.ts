@@ -163,6 +163,14 @@ export const OPTIONS: readonly OptionRow[] = [
     default: 'on',
   },
   {
+    key: 'ingress',
+    flag: 'ingress',
+    kind: 'text',
+    value: 'on|off',
+    description: 'open the published ports of networks with --opt mesh on this host; "off" keeps it out',
+    default: 'on',
+  },
+  {
     key: 'wire-version',
     flag: 'wire-version',
     kind: 'integer',
@@ -182,8 +190,9 @@ export const OPTIONS: readonly OptionRow[] = [
     key: 'io',
     flag: 'io',
     kind: 'text',
-    value: 'batch|dgram',
-    description: '"batch" uses kernel offloads, "dgram" sends one packet per call',
+    value: 'batch|uring|read|dgram',
+    description:
+      '"batch" uses kernel offloads, and io_uring if allowed ("uring" insists on it, "read" does without); "dgram" sends one packet per call',
     default: 'batch',
   },
   {
@@ -193,6 +202,14 @@ export const OPTIONS: readonly OptionRow[] = [
     value: 'PATH',
     description: 'admin socket (mode 0660)',
     default: '/run/overlayd/overlayd.sock',
+  },
+  {
+    key: 'socket-group',
+    flag: 'socket-group',
+    kind: 'text',
+    value: 'GROUP',
+    description: 'group whose members may use the admin socket, and so control overlayd',
+    default: '"overlayd", if there is such a group',
   },
   {
     key: 'state-dir',
@@ -207,7 +224,7 @@ export const OPTIONS: readonly OptionRow[] = [
     flag: 'metrics-addr',
     kind: 'text',
     value: 'IP:PORT',
-    description: 'address for /metrics, /healthz and /readyz, or "none"',
+    description: 'address for /metrics, /healthz, /readyz and the page for browsers, or "none"',
     default: '127.0.0.1:9472',
     reloadable: true,
   },

@@ -7,6 +7,9 @@ export interface NetworkConfig {
   /** Canonical CIDR (network address and prefix); undefined if overlayd does not manage the network's addresses. */
   readonly subnet: string | undefined;
   readonly gateway: string | undefined;
+  /** The IPv6 subnet beside one of IPv4. */
+  readonly subnet6?: string | undefined;
+  readonly gateway6?: string | undefined;
   /** Addresses that Docker on this host may allocate, inside `subnet`. */
   readonly ipRange: string | undefined;
   readonly tap: string;
@@ -69,14 +72,18 @@ export interface RunConfig {
   readonly isRelay: boolean;
   /** This host is the gateway of its containers. */
   readonly hasHostLink: boolean;
+  /** Published ports of `mesh` networks are open on this host, whose kernel has the host link for them. */
+  readonly isIngress: boolean;
   /** Highest version of the tunnel protocol to speak. */
   readonly wireVersion: number;
   /** File that lists the hosts that may join; undefined: the first key seen under a name is accepted. */
   readonly identitiesFile: string | undefined;
   readonly workers: number;
   /** Undefined: batch. */
-  readonly io: 'batch' | 'dgram' | undefined;
+  readonly io: 'batch' | 'uring' | 'read' | 'dgram' | undefined;
   readonly socket: string;
+  /** Undefined: the default one, if it exists. */
+  readonly socketGroup: string | undefined;
   readonly stateDir: string;
   /** Undefined: off. */
   readonly metricsAddr: { readonly host: string; readonly port: number } | undefined;

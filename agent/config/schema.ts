@@ -70,7 +70,12 @@ const BASE64_KEY = /^([\w+/]{22}==|[\w+/]{43}=)$/;
 const keyringPath = z.string().refine((text) => /^\/[^\0]+$/.test(text) && !BASE64_KEY.test(text), {
   error: 'expected an absolute path of a file with keys (not shown here: it may be a key)',
 });
-const pathOrNone = textOf('an absolute path or "none"', matching(/^(\/[^\0]+|none)$/));
+const groupName = textOf('the name or number of a group', matching(/^([A-Za-z_][\w.-]*\$?|\d{1,9})$/));
+const pathOrNone = textOf('an absolute path or "none"', (text) => {
+  if (['none', 'off'].includes(text.toLowerCase())) return 'none';
+  // As DOCKER_HOST has it.
+  return matching(/^\/[^\0]+$/)(text.replace(/^unix:\/\//, ''));
+});
 const hostPort = textOf('HOST or HOST:PORT', (text) => (parseHostPort(text, 1) ? text : undefined));
 const metricsAddr = textOf('IP:PORT or "none"', (text) => {
   if (['none', 'off'].includes(text.toLowerCase())) return 'none';
@@ -123,6 +128,9 @@ export const networkSchema = z.strictObject({
   vni: integer(1, VNI_MAX),
   subnet: cidr.optional(),
   gateway: ip.optional(),
+  /** One of each family. */
+  subnets: z.array(cidr, 'expected a list of subnets').max(2).optional(),
+  gateways: z.array(ip, 'expected a list of addresses').max(2).optional(),
   'ip-range': cidr.optional(),
   tap: interfaceName.optional(),
   mtu: integer(MTU_MIN, MTU_MAX).optional(),
@@ -171,10 +179,12 @@ export const configSchema = z.strictObject({
   'static-peers': z.array(staticPeerSchema, 'expected a list of static peers').optional(),
   relay: z.enum(['on', 'off'], 'expected on or off').optional(),
   'host-link': z.enum(['on', 'off'], 'expected on or off').optional(),
+  ingress: z.enum(['on', 'off'], 'expected on or off').optional(),
   'wire-version': integer(TUNNEL_VERSIONS.min, TUNNEL_VERSIONS.max).optional(),
   workers: integer(1, 64).optional(),
-  io: z.enum(['batch', 'dgram'], 'expected batch or dgram').optional(),
+  io: z.enum(['batch', 'uring', 'read', 'dgram'], 'expected batch, uring, read or dgram').optional(),
   socket: absolutePath.optional(),
+  'socket-group': groupName.optional(),
   'state-dir': absolutePath.optional(),
   'metrics-addr': metricsAddr.optional(),
   'docker-socket': pathOrNone.optional(),

@@ -1,7 +1,7 @@
 /**
  * Parses the comma-separated text of `--network` and `--static-peer` into the structure used in the file.
  *
- *   SPEC = name=NAME,vni=N[,subnet=CIDR][,gateway=IP][,ip-range=CIDR][,tap=IFNAME][,mtu=N][,encrypted]
+ *   SPEC = name=NAME,vni=N[,subnet=CIDR]...[,gateway=IP]...[,ip-range=CIDR][,tap=IFNAME][,mtu=N][,encrypted]
  *   PEER = IP,network=NAME[,mac=MAC]...
  *
  * Only the grammar is checked here, the values by the schema. Throws SyntaxError with a user-readable message.
@@ -9,7 +9,9 @@
 import { didYouMean } from './nearest.ts';
 import { networkSchema } from './schema.ts';
 
-const NETWORK_KEYS = Object.keys(networkSchema.shape);
+/** Lists of the file, which a spec gives one by one. */
+const PLURALS: Readonly<Record<string, string>> = { subnet: 'subnets', gateway: 'gateways' };
+const NETWORK_KEYS = Object.keys(networkSchema.shape).filter((key) => !Object.values(PLURALS).includes(key));
 export const NUMBERS = new Set(['vni', 'mtu']);
 
 /** Fields of a spec, before validation. */
@@ -21,6 +23,11 @@ export function parseNetworkSpec(spec: string): SpecFields {
     const [key, value] = keyAndValue(part, spec);
     if (!NETWORK_KEYS.includes(key)) {
       throw new SyntaxError(`unknown key "${key}" in "${spec}"${didYouMean(key, NETWORK_KEYS)}`);
+    }
+    const plural = PLURALS[key];
+    if (plural !== undefined && value !== undefined && key in fields) {
+      fields[plural] = [...((fields[plural] as string[] | undefined) ?? []), value];
+      continue;
     }
     if (key in fields) throw new SyntaxError(`"${key}" is given twice in "${spec}"`);
     if (key === 'encrypted') {

@@ -7,6 +7,8 @@ import { NUMBERS, numberIfDigits } from './spec.ts';
 
 type Values = Readonly<Record<string, unknown>>;
 
+/** Keys of networks that take a list, by the one for a single item. */
+const LISTS: Readonly<Record<string, string>> = { subnet: 'subnets', gateway: 'gateways' };
 const YES = ['1', 'true', 'yes', 'on'];
 const NO = ['0', 'false', 'no', 'off'];
 const SYNONYMS: Readonly<Record<string, string>> = { warning: 'warn' };
@@ -26,8 +28,25 @@ function spell({ key, kind }: OptionRow, value: unknown): unknown {
   if (kind === 'integer') return numberOf(value);
   if (kind === 'switch') return switchOf(value);
   if (kind === 'text') return wordOf(choicesOf(configSchema.shape[key]), value);
-  const list = Array.isArray(value) || value === null ? (value as unknown) : [value];
-  return key === 'networks' && Array.isArray(list) ? list.map(spellNetwork) : list;
+  const list = listOf(key === 'networks' ? withNames(value) : value);
+  if (!Array.isArray(list)) return list;
+  if (key === 'networks') return list.map(spellNetwork);
+  return key === 'join' ? list.flatMap(partsOf) : list;
+}
+
+/** `{ blue: { vni: 1 } }`, as in a compose file, is a network called blue. */
+function withNames(value: unknown): unknown {
+  if (typeof value !== 'object' || value === null || Array.isArray(value)) return value;
+  const entries: [string, unknown][] = Object.entries(value);
+  const isNamed =
+    entries.length > 0 && entries.every(([, each]) => typeof each === 'object' && each !== null);
+  return isNamed ? entries.map(([name, network]) => ({ name, ...(network as object) })) : value;
+}
+
+/** No name of a host has a comma or a space in it. */
+function partsOf(item: unknown): unknown[] {
+  const parts = typeof item === 'string' ? item.split(/[\s,]+/).filter((part) => part !== '') : [];
+  return parts.length === 0 ? [item] : parts;
 }
 
 function spellNetwork(network: unknown): unknown {
@@ -35,9 +54,18 @@ function spellNetwork(network: unknown): unknown {
   return Object.fromEntries(
     Object.entries(network).map(([key, value]: [string, unknown]) => {
       if (NUMBERS.has(key)) return [key, numberOf(value)];
+      const plural = LISTS[key];
+      const several = typeof value === 'string' && value.includes(',') ? partsOf(value) : value;
+      if (plural !== undefined && Array.isArray(several)) return [plural, several];
+      if (Object.values(LISTS).includes(key)) return [key, listOf(value)];
       return [key, key === 'encrypted' ? switchOf(value) : value];
     }),
   );
+}
+
+/** A single item is a list of one. */
+function listOf(value: unknown): unknown {
+  return Array.isArray(value) || value === null ? value : [value];
 }
 
 function numberOf(value: unknown): unknown {

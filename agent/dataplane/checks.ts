@@ -4,6 +4,7 @@ import { holdsCapability } from '../io/system-error.ts';
 import type { Capability } from '../io/system-error.ts';
 import type { Finding } from '../base/finding.ts';
 import type { Dataplane } from './dataplane.ts';
+import { uringCure } from './uring-choice.ts';
 
 const TUN_DEVICE = '/dev/net/tun';
 const PRIVILEGED_PORTS = 1024;
@@ -58,7 +59,7 @@ export function checkLimits(limits: string = textOf('/proc/self/limits')): Findi
   ];
 }
 
-/** `io` as in the start-up report: "batch (FFI, TSO, USO, GRO)". */
+/** `io` as in the start-up report: "batch (FFI, io_uring, TSO, USO, GRO)". */
 export function checkOffloads(io: string, release: string): Finding[] {
   if (io.startsWith('dgram')) {
     return [
@@ -89,6 +90,20 @@ export function checkOffloads(io: string, release: string): Finding[] {
       severity: 'info',
       what: `kernel ${release} lacks ${missing.map(([name]) => name).join(' and ')}: slower, otherwise the same`,
       cure: `Linux ${missing.map(([, version]) => version).sort()[missing.length - 1]} or newer has it.`,
+    },
+  ];
+}
+
+/** `io` as above. Without io_uring because --io says so is as wanted. */
+export function checkUring(io: string): Finding[] {
+  const problem = /no io_uring: (\w+)/.exec(io)?.[1];
+  if (problem === undefined) return [];
+  return [
+    {
+      check: 'kernel',
+      severity: 'info',
+      what: `the kernel refuses io_uring (${problem}): small packets take more CPU, otherwise the same`,
+      cure: uringCure(problem),
     },
   ];
 }

@@ -82,16 +82,25 @@ class OpenSslCipher implements Cipher {
     const stride = words[(job + SEAL.stride) >>> 2] as number;
     const bytes = words[(job + SEAL.bytes) >>> 2] as number;
     const last = (words[(job + SEAL.count) >>> 2] as number) - 1;
-    const aad = this.#base + job + SEAL.aad;
+    this.#setAad(job + SEAL.aad);
     let at = this.#base + (words[(job + SEAL.at) >>> 2] as number);
     for (let i = 0; i < last; i++) {
-      if (!this.#openSsl.run(context, at, bytes, aad)) throw new Error('OpenSSL did not seal');
+      if (!this.#openSsl.run(context, at, bytes)) throw new Error('OpenSSL did not seal');
       at += stride;
     }
     const lastBytes = words[(job + SEAL.lastBytes) >>> 2] as number;
-    if (!this.#openSsl.run(context, at, lastBytes, this.#base + job + SEAL.lastAad)) {
-      throw new Error('OpenSSL did not seal');
-    }
+    if (lastBytes !== bytes) this.#setAad(job + SEAL.lastAad);
+    if (!this.#openSsl.run(context, at, lastBytes)) throw new Error('OpenSSL did not seal');
+  }
+
+  /** 13 bytes of the core's memory, in words. */
+  #setAad(at: number): void {
+    const { aad } = this.#openSsl;
+    const word = at >>> 2;
+    aad[0] = this.#words[word] as number;
+    aad[1] = this.#words[word + 1] as number;
+    aad[2] = this.#words[word + 2] as number;
+    aad[3] = this.#words[word + 3] as number;
   }
 
   open(jobs: number): void {
@@ -102,7 +111,8 @@ class OpenSslCipher implements Cipher {
       if (context === 0) continue;
       const at = this.#base + (words[(job + OPEN.at) >>> 2] as number);
       const bytes = words[(job + OPEN.bytes) >>> 2] as number;
-      if (this.#openSsl.run(context, at, bytes, this.#base + job + OPEN.aad)) {
+      this.#setAad(job + OPEN.aad);
+      if (this.#openSsl.run(context, at, bytes)) {
         words[(job + this.#status) >>> 2] = this.#ok;
       }
     }

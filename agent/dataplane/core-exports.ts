@@ -63,6 +63,10 @@ export interface CoreExports {
   /** Table look-ups for audits and dumps; safe from another instance over the same memory. 0 = not there. */
   fdbFind(network: number, macHigh16: number, macLow32: number): number;
   fdbCount(): number;
+  /** Whether the flow table's row at this address stands for a connection. */
+  flowIsAlive(row: number): number;
+  /** Counts the open flows of each service anew, into SERVICE_OPEN of its row; for an instance beside the one that runs. */
+  countFlows(): void;
   /** 1 when the port has its row: what it sends is not dropped for want of it. */
   portExists(port: number): number;
 
@@ -115,6 +119,9 @@ export interface CoreExports {
  *                   not answered
  *   OP_GATEWAY_PUT  a=network b=prefix length ip=subnet and gateway, 4 bytes each; flags GATEWAY_x
  *   OP_GATEWAY_DEL  a=network
+ *   OP_SERVICE_PUT  a=service b=network, or HOST_NETWORK c=protocol << 16 | port, 0: all ip   OP_SERVICE_DEL  a=service
+ *   OP_MEMBER_PUT   a=service b=member c=its network d=port, 0: the one asked for ip; flag MEMBER_DRAINING: no new flows
+ *   OP_MEMBER_DEL   a=service b=member
  *   OP_SESSION_PUT  a=session b=local index c=remote index d=peer ip=two f64: handles to open and to seal
  *   OP_SESSION_USE  a=session: its peer is sent by it from now   OP_SESSION_DEL  a=session
  *   OP_BINDING_IP   a=port b=place ip: lays an address ready for OP_BINDING_PUT a=port b=addresses mac: from now the port may

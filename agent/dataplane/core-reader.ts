@@ -3,6 +3,7 @@
  * may be wrong until the next read. A row that moves during a scan may be missed or seen twice; the next audit corrects
  * that.
  */
+import { bytesToIp } from '../../proto/address.ts';
 import { constant, readU64 } from './core.ts';
 import type { Core } from './core.ts';
 import type { FdbRow } from './dataplane.ts';
@@ -36,6 +37,18 @@ export function readSession({ constants, view }: Core, place: number): { sealed:
   };
 }
 
+/** All rows of all workers; of a local MAC that of the worker that learnt it, which knows best. */
+export function readFdbs(cores: readonly Core[]): FdbRow[] {
+  const rows = new Map<string, FdbRow>();
+  for (const core of cores) {
+    for (const row of readFdb(core)) {
+      const key = `${row.network} ${row.mac}`;
+      if (rows.get(key)?.learned !== true) rows.set(key, row);
+    }
+  }
+  return [...rows.values()];
+}
+
 /** All rows of the forwarding table. Stops after as many as the core counts. */
 export function readFdb({ constants, exports, memory }: Core): FdbRow[] {
   const rows: FdbRow[] = [];
@@ -60,4 +73,26 @@ export function readFdb({ constants, exports, memory }: Core): FdbRow[] {
     });
   }
   return rows;
+}
+
+/** Of a row of the flow table (core-wasm/tables/balanced.ts), in bytes. */
+const FLOW = { vni: 36, member: 40, state: 60 } as const;
+
+/** Answered connections to services, by `VNI ADDRESS` of the member. All workers share one table. */
+export function readMemberFlows([core]: readonly Core[]): Map<string, number> {
+  const counts = new Map<string, number>();
+  if (core === undefined) return counts;
+  const { constants, exports, memory, view } = core;
+  const size = constant(constants, 'FLOW_ROW_SIZE');
+  const wanted = constant(constants, 'FLOW_BALANCED') | constant(constants, 'FLOW_ANSWERED');
+  const end = constant(constants, 'LAYOUT_END');
+  let row = constant(constants, 'FLOW_BASE') + constant(constants, 'FLOW_HEADER_SIZE');
+  for (; row < end; row += size) {
+    if ((view.getUint32(row + FLOW.state, true) & wanted) !== wanted || exports.flowIsAlive(row) === 0)
+      continue;
+    const vni = view.getUint32(row + FLOW.vni, true) & 0xff_ffff;
+    const key = `${vni} ${bytesToIp(new Uint8Array(memory.buffer, row + FLOW.member, 16))}`;
+    counts.set(key, (counts.get(key) ?? 0) + 1);
+  }
+  return counts;
 }

@@ -7,6 +7,7 @@
  */
 import { readFileSync } from 'node:fs';
 import { OverlaydError } from '../base/errors.ts';
+import { PROGRAM_ROOT } from '../base/program-root.ts';
 import type { CoreConstants, CoreExports } from './core-exports.ts';
 
 /** 64 KiB pages, as in asconfig.json: shared memories must match in initial and maximum. */
@@ -53,7 +54,7 @@ const LAYOUT_NAMES = new Set([
 /** The compiled core, for worker threads or this one. */
 export function compileCore(build: 'release' | 'debug' = 'release'): WebAssembly.Module {
   const file = build === 'release' ? 'core.wasm' : 'core.debug.wasm';
-  return new WebAssembly.Module(readFileSync(new URL(`../../core-wasm/${file}`, import.meta.url)));
+  return new WebAssembly.Module(readFileSync(new URL(`build/core-wasm/${file}`, PROGRAM_ROOT)));
 }
 
 export function createCoreMemory(): WebAssembly.Memory {
@@ -93,6 +94,11 @@ export function constant(constants: CoreConstants, name: string): number {
 /** The u64 at a multiple of 8, as a number: exact below 2^53. */
 export function readU64(view: DataView, at: number): number {
   return view.getUint32(at, true) + view.getUint32(at + 4, true) * 0x1_0000_0000;
+}
+
+/** One of the counters, by its constant. */
+export function readCounter({ constants, view }: Core, name: string): number {
+  return readU64(view, constant(constants, 'COUNTER_BASE') + constant(constants, name) * 8);
 }
 
 /** All counters by name. */

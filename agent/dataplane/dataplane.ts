@@ -6,7 +6,9 @@
 import type { Address } from '../../proto/env.ts';
 import type { RowChange } from '../../proto/view/rows.ts';
 import type { DescriptorStore } from '../io/descriptor-store.ts';
+import type { Captures } from './captures.ts';
 import type { NewSession } from './sessions.ts';
+import type { Trial } from './trial.ts';
 
 /** An open TAP. */
 export interface OpenedTap {
@@ -73,7 +75,8 @@ export interface TapSpec {
 }
 
 export interface DataplaneOptions {
-  readonly io: 'batch' | 'dgram';
+  /** "uring" and "read" are "batch" with io_uring for TAPs, or without; "batch" chooses. */
+  readonly io: 'batch' | 'uring' | 'read' | 'dgram';
   readonly workers: number;
   /** Underlay address to bind, textual IPv4 or IPv6. */
   readonly dataPathAddr: string;
@@ -87,7 +90,7 @@ export interface DataplaneOptions {
 }
 
 /** Table rows. MACs are numbers (48 bits), IPs textual; adding a row twice has no effect. */
-export type TableChange = RowChange | RelayChange | GatewayChange;
+export type TableChange = RowChange | RelayChange | GatewayChange | ServiceChange | MemberChange;
 
 /** The router that this host is for the containers of a network (core-wasm/pipeline/route.ts). */
 export type GatewayChange =
@@ -107,6 +110,40 @@ export type GatewayChange =
     }
   /** Removes the rows of both families. */
   | { readonly op: 'gateway-del'; readonly network: number };
+
+/** An address that stands for many containers, on all hosts. */
+export type ServiceChange =
+  | {
+      readonly op: 'service-put';
+      /** 0 to 16,383, chosen by the caller. */
+      readonly service: number;
+      /** Whose containers reach it; that of `hostLink`: clients that come by this host's kernel. */
+      readonly network: number;
+      readonly ip: string;
+      /** IANA's number; 0: all. */
+      readonly protocol: number;
+      /** 0: all. */
+      readonly port: number;
+    }
+  /** Removes its members, too. */
+  | { readonly op: 'service-del'; readonly service: number };
+
+/** A container among which a service's connections are shared. Without any that takes them, they are refused. */
+export type MemberChange =
+  | {
+      readonly op: 'member-put';
+      readonly service: number;
+      /** 0 to 255, within the service. All services have 65,536 at most. */
+      readonly member: number;
+      readonly network: number;
+      readonly ip: string;
+      /** 0: the one that the client asked for. */
+      readonly port: number;
+      /** It keeps its connections and gets no new ones. */
+      readonly isDraining: boolean;
+    }
+  /** Its connections end. */
+  | { readonly op: 'member-del'; readonly service: number; readonly member: number };
 
 /** How peers take part in relaying (core-wasm/stages/relay.ts), and this host's limit as a relay. */
 export type RelayChange =
@@ -187,6 +224,14 @@ export interface FdbRow {
   readonly learned: boolean;
 }
 
+/** Connections of clients on this host, and of those that came in by it. */
+export interface ServiceFlows {
+  /** Now; of UDP those that were used in the last minutes. */
+  readonly open: number;
+  /** Since the service is known here; it begins anew when a worker does. */
+  readonly total: number;
+}
+
 export interface HostLinkPlace {
   readonly network: number;
   readonly port: number;
@@ -203,8 +248,10 @@ export interface Dataplane {
   readonly limits: { readonly ports: number; readonly networks: number; readonly bindingIps: number };
   /** Where a TAP is opened that leads to this host's own kernel, and the MACs at its two ends, 48 bits. */
   readonly hostLink: HostLinkPlace;
-  /** The I/O path for the start-up report: "batch (FFI, TSO, USO, GRO)". */
+  /** The I/O path for the start-up report: "batch (FFI, io_uring, TSO, USO, GRO)". */
   readonly ioDescription: string;
+  /** TAPs are read and written by io_uring. */
+  readonly hasUring: boolean;
   /** The encryption engine, for people. */
   readonly cipherDescription: string;
   /** Queues rows for every worker, in order. */
@@ -229,6 +276,8 @@ export interface Dataplane {
   /** Expires a local MAC that is certainly gone. It is learnt again if it sends. */
   forgetMac(network: number, mac: number): void;
   onEvent(listener: (event: DataplaneEvent) => void): void;
+  /** Calls the listener a few times a second while frames go to other hosts. */
+  onTraffic(listener: () => void): void;
   /** Installs a session for receiving. Returns false if the table is full or the index is in use. */
   addSession(session: NewSession): boolean;
   /** Uses the session for sending to its peer. */
@@ -250,6 +299,14 @@ export interface Dataplane {
   counters(): DataplaneCounters;
   /** Reads the core's table: for `fdb`, audits and resynchronisation after lost events. */
   fdb(): FdbRow[];
+  /** Frames as they pass. */
+  readonly captures: Pick<Captures, 'read'>;
+  /** Tells what would become of a packet. `sealed`: peers with an encrypted session. */
+  trial(sealed: readonly number[]): Trial;
+  /** By service index. Cheap enough for each request and scrape: counted at most once a second. */
+  serviceFlows(): ReadonlyMap<number, ServiceFlows>;
+  /** Connections of clients here to services, by `VNI ADDRESS` of the container that has them. */
+  memberFlows(): ReadonlyMap<string, number>;
   peerCounters(peer: number): { rxFrames: number; rxBytes: number; txFrames: number; txBytes: number };
   /** Longest pause between two loop iterations since the last call, seconds. */
   takeStallSeconds(): number;

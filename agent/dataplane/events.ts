@@ -16,7 +16,8 @@ export type CoreEvent =
       { type: 'mac-learned' | 'mac-expired' | 'ip-learned' | 'refused' | 'command-failed' }
     >
   | { readonly type: 'session-heard'; readonly place: number }
-  | { readonly type: 'punted' };
+  | { readonly type: 'punted' }
+  | { readonly type: 'traffic' };
 
 const RECORD = { type: 0, network: 4, port: 8, c: 12, mac: 16, ip: 24, d: 40 } as const;
 const CLAIMS = ['none', 'stated', 'announced'] as const;
@@ -104,6 +105,8 @@ export class EventRing {
         return { type: 'session-heard', place: c };
       case 'punted':
         return { type: 'punted' };
+      case 'traffic':
+        return { type: 'traffic' };
       case 'command-failed':
         return { type: 'command-failed', op: this.#ops[c] ?? `op ${c}` };
       default:

@@ -4,7 +4,7 @@ import type { Finding } from '../base/finding.ts';
 import type { Log } from '../base/log.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import type { CloseOptions, Feature } from '../feature/feature.ts';
-import { checkLimits, checkLoop, checkOffloads, checkRights, checkTun } from './checks.ts';
+import { checkLimits, checkLoop, checkOffloads, checkRights, checkTun, checkUring } from './checks.ts';
 import type { Dataplane, DataplaneOptions } from './dataplane.ts';
 import { dataplaneMetrics } from './metrics.ts';
 import { openDataplane } from './supervisor.ts';
@@ -32,6 +32,7 @@ export async function openDataplaneFeature(
       ...checkTun(),
       ...checkLimits(),
       ...checkOffloads(dataplane.ioDescription, release()),
+      ...checkUring(dataplane.ioDescription),
       ...checkLoop(dataplane),
     ],
     close: (closing?: CloseOptions): Promise<void> => {

@@ -1,19 +1,27 @@
 /** Describes the data path's I/O for status and doctor. */
 import type { UdpSockets } from '../io/udp.ts';
-import type { OpenedTap } from './dataplane.ts';
+import type { DataplaneOptions, OpenedTap } from './dataplane.ts';
 
-/** "batch (FFI, TSO, USO, GRO)". `isRunRefused`: to some peer the kernel does not segment datagrams (UDP_SEGMENT). */
-export function describeIo(
-  io: 'batch' | 'dgram',
-  taps: readonly OpenedTap[],
-  sockets: UdpSockets,
-  isRunRefused: boolean,
-): string {
+export interface IoFacts {
+  readonly taps: readonly OpenedTap[];
+  readonly sockets: UdpSockets;
+  /** io_uring is used for TAPs. */
+  readonly hasUring: boolean;
+  /** Why it is not, though it was asked for. */
+  readonly uringProblem: string | undefined;
+  /** To some peer the kernel does not segment datagrams (UDP_SEGMENT). */
+  readonly isRunRefused: boolean;
+}
+
+/** "batch (FFI, io_uring, TSO, USO, GRO)". */
+export function describeIo(io: DataplaneOptions['io'], facts: IoFacts): string {
   if (io === 'dgram') return 'dgram (one packet a call, no offloads)';
   const parts = ['FFI'];
-  if (taps.every((tap) => tap.offload)) parts.push('TSO');
-  if (taps.every((tap) => tap.udpOffload)) parts.push('USO');
-  if (sockets.gro) parts.push('GRO');
-  if (isRunRefused) parts.push('no UDP_SEGMENT');
+  if (facts.hasUring) parts.push('io_uring');
+  if (facts.taps.every((tap) => tap.offload)) parts.push('TSO');
+  if (facts.taps.every((tap) => tap.udpOffload)) parts.push('USO');
+  if (facts.sockets.gro) parts.push('GRO');
+  if (facts.isRunRefused) parts.push('no UDP_SEGMENT');
+  if (facts.uringProblem !== undefined) parts.push(`no io_uring: ${facts.uringProblem}`);
   return `batch (${parts.join(', ')})`;
 }

@@ -5,3 +5,8 @@ export interface Log {
   warn(fields: object, message: string): void;
   error(fields: object, message: string): void;
 }
+
+/** Each of them in a line. */
+export function warn(log: Log, notes: readonly string[]): void {
+  for (const note of notes) log.warn({}, note);
+}

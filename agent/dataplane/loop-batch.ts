@@ -2,16 +2,17 @@
  * One worker's breath, the fast way: the kernel reads and writes the core's memory, JavaScript only loops over calls.
  *
  *   1 tick      time to the core; heartbeat
- *   2 pull      read each active TAP (tap-set.ts) until it is empty or its batch is full → core.fromTap
- *   3 push      seal what is to be sealed, sendmmsg every transmit table, writev every out record
- *   4 receive   recvmmsg → open what is sealed → core.fromTunnel → writev every out record, sendmmsg what is relayed
+ *   2 pull      read each active TAP (tap-set.ts, tap-reads.ts) until it is empty or its batch is full → core.fromTap
+ *   3 push      seal what is to be sealed, sendmmsg every transmit table, write every out record (tap-writes.ts)
+ *   4 receive   recvmmsg → open what is sealed → core.fromTunnel → write every out record, sendmmsg what is relayed
  *   5 obey      commands of the control plane, and the TAPs that it gives or takes (port-board.ts); ring the doorbell when
  *               events wait
- *   6 sleep     poll, when 2 and 4 found little; the breath after it looks only at what poll named
+ *   6 sleep     poll, when 2 and 4 found little; the breath after it looks only at what poll named. While small frames flood
+ *               in, a fixed time instead (gathering.ts)
  *
  * Measured: under load, draining first and polling last beats acting on poll's answer by 8–14 %; more than 4 messages
- * a recvmmsg gains nothing; separate sending and receiving threads lose. A lone small frame (a request, an answer) is
- * the other case: polling right behind it saves three calls that find nothing, on every hop of a round trip.
+ * a recvmmsg gains nothing; separate sending and receiving threads lose. Small packets that leave nothing waiting are
+ * the other case: polling right behind them saves calls that find nothing, on every hop of a round trip.
  * Fairness: a TAP gives way after a batch of frames, or when its frames have led to as many writes (a broadcast to
  * 2,000 ports is 2,000 writes); the tunnel's turn comes after each such batch; the next breath goes on where this ended.
  * Hot path: no allocation, closure, BigInt, promise, exception or log line per packet. The thread's event loop never
@@ -20,49 +21,56 @@
 import { monotonicMs } from '../base/clock.ts';
 import {
   EAGAIN,
-  EBADFD,
   EINTR,
   MSG_DONTWAIT,
   POLLOUT,
   errno,
   poll,
   read,
-  readAt,
   recvmmsgAt,
   sendmmsgAt,
-  writevAt,
 } from '../io/libc.ts';
+import { Ring } from '../io/uring.ts';
 import { openSealed, sealListed } from './cipher.ts';
 import type { Cipher } from './cipher.ts';
 import type { ControlBlock } from './control-block.ts';
 import { constant } from './core.ts';
 import type { Core } from './core.ts';
 import type { CoreExports } from './core-exports.ts';
+import { Gathering } from './gathering.ts';
 import type { PortBoard } from './port-board.ts';
 import { PortFollower } from './port-board.ts';
 import { SingleSends } from './single-sends.ts';
+import { GONE, RingReads, TapReads } from './tap-reads.ts';
 import { TapSet } from './tap-set.ts';
+import { RingWrites, TapWrites } from './tap-writes.ts';
 import type { WorkerMessage, WorkerOptions } from './worker-options.ts';
 
 const MMSGHDR_SIZE = 64;
 const RECEIVE_MESSAGES = 4;
 const COMMANDS_PER_BREATH = 256;
-const SLEEP_MS = 250; // idle heartbeat, ageing
+const SLEEP_MS = 1000; // idle heartbeat, ageing
 const EVENT_SLEEP_MS = 5; // while events wait for the doorbell's pause to pass
 const DOORBELL_PAUSE_MS = 4;
 const SEND_WAIT_MS = 1;
+/** At a million frames a second this fills a quarter of the shortest queue that a TAP of ours has. */
+const GATHER_MS = 0.5;
 const SENDS_PER_CALL = 1024; // UIO_MAXIOV, the kernel's own limit
-const OUT_IOVECS = 2;
 /** A breath takes no more from TAPs, so that time, commands and the heartbeat get their turn. */
 const FRAMES_PER_BREATH = 1024;
 const WRITES_PER_VISIT = 1024;
+/** So much is sent on at once: what lies in the buffers is used while it is in the cache, and they stay small. */
+const PUSH_BYTES = 256 * 1024;
 /**
- * After so many breaths in a row that moved no more than so many bytes, the traffic is taken for requests and answers.
+ * After so many breaths in a row that moved no more than so many bytes, the traffic is taken for small packets.
  * The streak matters: a single light breath is often a TCP acknowledgement amid bulk.
  */
-const LIGHT_BYTES = 2048;
+const LIGHT_BYTES = 8192;
 const LIGHT_STREAK = 16;
+/** Such frames cost more to copy than to ask for: each is handled while it is in the cache. */
+const LARGE_BYTES = 4096;
 const MSG_LENGTH_WORD = 14; // msg_len in struct mmsghdr
+const MMSGHDR_WORDS = MMSGHDR_SIZE / 4;
 
 export class BatchLoop {
   readonly #core: CoreExports;
@@ -72,6 +80,10 @@ export class BatchLoop {
   readonly #base: number;
   readonly #words: Int32Array;
   readonly #taps: TapSet;
+  readonly #tapReads: TapReads;
+  readonly #tapWrites: TapWrites;
+  /** How many frames a TAP is asked for at once, by port: what it had last time, and some more. Asking in vain costs little. */
+  readonly #wanted: Uint8Array;
   readonly #ports: PortFollower;
   readonly #fdOfPort: Int32Array;
   readonly #transmitFds: Int32Array;
@@ -84,8 +96,6 @@ export class BatchLoop {
   readonly #slots: number;
   readonly #receiveTable: number;
   readonly #firstLength: number; // word index of message 0's msg_len
-  readonly #outWords: number;
-  readonly #outRecordWords: number;
   readonly #tapBatch: number;
   readonly #spin: number;
   readonly #commandHead: number;
@@ -96,9 +106,16 @@ export class BatchLoop {
   #slot = 0;
   /** Which active TAP is next. */
   #turn = 0;
+  /** Nothing that this breath has looked at had more. */
+  #isDrained = false;
+  /** Bytes read since the last push. */
+  #held = 0;
   /** Frames read, and frames written, in this breath. */
   #read = 0;
   #written = 0;
+  readonly #gathering = new Gathering();
+  #isGathering = false;
+  readonly #never = new Int32Array(new SharedArrayBuffer(4));
   readonly #singles: SingleSends;
   #wasRunRefused = false;
   #sendWaited = false;
@@ -137,10 +154,20 @@ export class BatchLoop {
     this.#slotBase = number('TAP_SLOT_BASE');
     this.#slotSize = number('TAP_SLOT_SIZE');
     this.#slots = number('TAP_SLOTS');
+    const slots = { address: base + this.#slotBase, size: this.#slotSize };
+    const records = {
+      words: this.#words,
+      at: number('OUT_TABLE') >>> 2,
+      size: number('OUT_RECORD_SIZE') >>> 2,
+      address: base,
+      fdOfPort: this.#fdOfPort,
+    };
+    const ring = options.ring === undefined ? undefined : new Ring(options.ring);
+    this.#tapReads = ring === undefined ? new TapReads(slots) : new RingReads(slots, ring);
+    this.#tapWrites = ring === undefined ? new TapWrites(records) : new RingWrites(records, ring);
+    this.#wanted = new Uint8Array(number('PORT_MAX')).fill(1);
     this.#receiveTable = base + number('RX_TABLE');
     this.#firstLength = (number('RX_TABLE') >>> 2) + MSG_LENGTH_WORD;
-    this.#outWords = number('OUT_TABLE') >>> 2;
-    this.#outRecordWords = number('OUT_RECORD_SIZE') >>> 2;
     this.#tapBatch = options.tuning.tapBatch;
     this.#spin = options.tuning.spin;
     this.#commandHead = number('COMMAND_HEAD') >>> 2;
@@ -175,7 +202,10 @@ export class BatchLoop {
       if (bytes > LIGHT_BYTES) light = 0;
       else if (bytes > 0) light++;
       idle = bytes > 0 ? 0 : idle + 1;
-      if (idle > this.#spin || (bytes > 0 && light > LIGHT_STREAK)) {
+      if (this.#isGathering && this.#isDrained) {
+        idle = 0;
+        this.#gather();
+      } else if (idle > this.#spin || (bytes > 0 && this.#isDrained && light > LIGHT_STREAK)) {
         idle = 0;
         this.#sleep();
         all = light <= LIGHT_STREAK;
@@ -194,7 +224,9 @@ export class BatchLoop {
       this.#core.tick(tick);
       this.#control.beat(tick);
     }
+    this.#isDrained = true;
     let bytes = this.#pull(all);
+    this.#isGathering = this.#gathering.note(this.#read, bytes, this.#isDrained);
     if (all || this.#taps.isReceiveReady) bytes += this.#receive();
     this.#obey(now);
     return bytes;
@@ -238,28 +270,50 @@ export class BatchLoop {
     return Math.max(0, bytes);
   }
 
-  /** Returns the bytes read, or -1 when the interface is gone. */
+  /** Returns the bytes read, or GONE. */
   #pullTap(port: number): number {
-    const core = this.#core;
     const fd = this.#fdOfPort[port] as number;
+    const wanted = this.#wanted[port] as number;
     let bytes = 0;
-    for (let frames = 0; frames < this.#tapBatch && this.#written < WRITES_PER_VISIT; frames++) {
-      const slot = this.#slotBase + this.#slot * this.#slotSize;
-      const length = readAt(fd, this.#base + slot, this.#slotSize);
-      if (length < 0) return errno() === EBADFD ? -1 : bytes;
-      bytes += length;
-      this.#read++;
-      // A slot may be sent or written from in place: it is free again only after a push.
-      this.#slot++;
-      if (core.fromTap(port, slot, length) !== 0 || this.#slot === this.#slots) this.#push();
+    let frames = 0;
+    let isEmpty = false;
+    while (!isEmpty && frames < this.#tapBatch && this.#written < WRITES_PER_VISIT) {
+      const asked = Math.min(wanted, this.#tapBatch - frames, this.#slots - this.#slot);
+      const count = this.#tapReads.read(fd, this.#slot, asked);
+      if (count === GONE) return GONE;
+      for (let i = 0; i < count; i++) bytes += this.#take(port, i, i + 1 === count);
+      frames += count;
+      isEmpty = count < asked;
     }
+    if (!isEmpty) this.#isDrained = false;
+    const isSlow = this.#written >= WRITES_PER_VISIT || bytes > frames * LARGE_BYTES;
+    this.#wanted[port] = isSlow ? 1 : Math.min(this.#tapReads.most, frames + (frames >> 2) + 2);
     return bytes;
   }
 
+  /** Hands the core a frame that was read; returns its length. */
+  #take(port: number, index: number, isLast: boolean): number {
+    const slot = this.#tapReads.slots[index] as number;
+    const length = this.#tapReads.lengths[index] as number;
+    this.#read++;
+    this.#slot = slot + 1;
+    this.#held += length;
+    const isFull = this.#core.fromTap(port, this.#slotBase + slot * this.#slotSize, length) !== 0;
+    // A slot may be sent or written from in place: it is free again only after a push.
+    if (isLast && (isFull || this.#slot === this.#slots || this.#held >= PUSH_BYTES)) this.#push();
+    else if (isFull) this.#flush();
+    return length;
+  }
+
   #push(): void {
+    this.#flush();
+    this.#slot = 0;
+    this.#held = 0;
+  }
+
+  #flush(): void {
     this.#transmit();
     this.#deliver();
-    this.#slot = 0;
   }
 
   #transmit(): void {
@@ -326,15 +380,15 @@ export class BatchLoop {
     const count = core.outCount();
     if (count === 0) return;
     this.#written += count;
-    const words = this.#words;
-    let at = this.#outWords;
-    for (let i = 0; i < count; i++) {
-      const fd = this.#fdOfPort[words[at] as number] as number;
-      const iov = this.#base + ((words[at + 3] as number) >>> 0);
-      if (writevAt(fd, iov, OUT_IOVECS) < 0) {
-        core.outFailed(i, errno() === EAGAIN ? this.#reason.writeBusy : this.#reason.writeFailed);
+    const writes = this.#tapWrites;
+    for (let done = 0; done < count;) {
+      const tried = writes.write(done, count - done);
+      for (let i = 0; i < tried; i++) {
+        const error = writes.errors[i];
+        if (error === 0) continue;
+        core.outFailed(done + i, error === EAGAIN ? this.#reason.writeBusy : this.#reason.writeFailed);
       }
-      at += this.#outRecordWords;
+      done += tried;
     }
     core.outReset();
   }
@@ -342,7 +396,9 @@ export class BatchLoop {
   #receive(): number {
     const count = recvmmsgAt(this.#receiveFd, this.#receiveTable, RECEIVE_MESSAGES, MSG_DONTWAIT);
     if (count <= 0) return 0;
-    const bytes = count > 1 ? LIGHT_BYTES + 1 : (this.#words[this.#firstLength] as number) + 1;
+    if (count === RECEIVE_MESSAGES) this.#isDrained = false;
+    let bytes = 1; // an empty datagram is one, too
+    for (let i = 0; i < count; i++) bytes += this.#words[this.#firstLength + i * MMSGHDR_WORDS] as number;
     openSealed(this.#core, this.#cipher, count);
     let left = this.#core.fromTunnel(count);
     for (; left === 1; left = this.#core.fromTunnel(count)) this.#deliver();
@@ -367,6 +423,12 @@ export class BatchLoop {
 
   #eventsWait(): boolean {
     return this.#words[this.#eventHead] !== Atomics.load(this.#words, this.#eventTail);
+  }
+
+  #gather(): void {
+    const before = monotonicMs();
+    Atomics.wait(this.#never, 0, 0, GATHER_MS);
+    this.#awakeSince = before + GATHER_MS; // what it overslept is a gap
   }
 
   #sleep(): void {

@@ -10,13 +10,14 @@ import type { RemoteInfo, Socket } from 'node:dgram';
 import { monotonicMs } from '../base/clock.ts';
 import { EAGAIN, EBADFD, dup, errno, read, readAt, watchReadable, writevAt } from '../io/libc.ts';
 import { numericSocket, sendDatagram } from '../io/numeric-socket.ts';
-import { ipText, sockaddr } from '../io/sockaddr.ts';
+import { ipText } from '../io/sockaddr.ts';
 import { openSealed, sealListed } from './cipher.ts';
 import type { Cipher } from './cipher.ts';
 import type { ControlBlock } from './control-block.ts';
 import { constant } from './core.ts';
 import type { Core } from './core.ts';
 import type { CoreExports } from './core-exports.ts';
+import { layDatagram } from './lay-datagram.ts';
 import { MessageReader } from './message-reader.ts';
 import type { PortBoard } from './port-board.ts';
 import { PortFollower } from './port-board.ts';
@@ -26,10 +27,10 @@ const BEAT_MS = 250;
 const COMMANDS_PER_TURN = 256;
 const OUT_IOVECS = 2;
 const SEND_QUEUE_MAX_BYTES = 4 << 20;
-const MSGHDR = { nameLength: 8, controlLength: 40, flags: 48, length: 56 } as const;
 
 export class DgramLoop {
   readonly #options: WorkerOptions;
+  readonly #loaded: Core;
   readonly #core: CoreExports;
   readonly #cipher: Cipher;
   readonly #control: ControlBlock;
@@ -38,7 +39,6 @@ export class DgramLoop {
   readonly #failed: (error: unknown) => void;
   readonly #constant: (name: string) => number;
   readonly #view: DataView;
-  readonly #bytes: Uint8Array;
   readonly #words: Int32Array;
   readonly #messages: MessageReader;
   #socket: Socket;
@@ -62,6 +62,7 @@ export class DgramLoop {
     failed: (error: unknown) => void,
   ) {
     this.#options = options;
+    this.#loaded = core;
     this.#core = core.exports;
     this.#cipher = cipher;
     this.#control = control;
@@ -70,7 +71,6 @@ export class DgramLoop {
     this.#failed = failed;
     this.#constant = (name) => constant(core.constants, name);
     this.#view = core.view;
-    this.#bytes = core.bytes;
     this.#words = new Int32Array(options.memory.buffer);
     this.#messages = new MessageReader(options.memory.buffer, base);
     this.#ports = new PortFollower(board, this.#constant('PORT_MAX'), {
@@ -142,14 +142,7 @@ export class DgramLoop {
   }
 
   #receive(datagram: Buffer, from: RemoteInfo): void {
-    const table = this.#constant('RX_TABLE');
-    const name = sockaddr(from.address, from.port);
-    this.#bytes.set(datagram, this.#constant('RX_DATA_BASE'));
-    this.#bytes.set(name, this.#constant('RX_NAME_BASE'));
-    this.#view.setUint32(table + MSGHDR.nameLength, name.length, true);
-    this.#view.setUint32(table + MSGHDR.controlLength, 0, true);
-    this.#view.setUint32(table + MSGHDR.flags, 0, true);
-    this.#view.setUint32(table + MSGHDR.length, datagram.length, true);
+    layDatagram(this.#loaded, datagram, from);
     openSealed(this.#core, this.#cipher, 1);
     while (this.#core.fromTunnel(1) === 1) this.#push();
     this.#push();

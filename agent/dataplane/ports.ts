@@ -73,7 +73,7 @@ export class Ports {
   open(spec: TapSpec, isFixed: boolean): OpenPort {
     this.#check(spec);
     const { name, mtu, persist } = spec;
-    const offloads = this.#io === 'batch';
+    const offloads = this.#io !== 'dgram';
     const request = { name, mtu, queues: this.boards.length, offload: offloads, persist };
     const tap = spec.reflect
       ? openTap(request)

@@ -26,11 +26,26 @@ export function bestCipher(): CipherName {
   return loadOpenSsl() === undefined ? 'node' : 'openssl';
 }
 
+/** The first that uses the wide AES instructions of newer processors. */
+const FAST_OPENSSL = '3.1';
+
+export function openSslDescription(version: string): string {
+  const isFast = version.localeCompare(FAST_OPENSSL, 'en', { numeric: true }) >= 0;
+  return `AES-256-GCM by OpenSSL ${version}${isFast ? '' : ', which takes more CPU than that of Node.js 24'}`;
+}
+
 export class SessionKeys {
   readonly name: CipherName;
   readonly shared: SharedArrayBuffer;
   readonly #block: Uint8Array;
   readonly #contexts = new Map<number, Handles>();
+
+  /** For people. */
+  get description(): string {
+    return this.name === 'openssl'
+      ? openSslDescription(process.versions.openssl)
+      : 'AES-256-GCM by node:crypto, slower';
+  }
 
   /** `sessions`: size of the core's session table. */
   constructor(name: CipherName, sessions: number) {

@@ -6,6 +6,9 @@ import type { TableChange } from './dataplane.ts';
 import type { Rows } from './rows/kind.ts';
 import { KINDS } from './rows/kinds.ts';
 
+/** Whoever these remove has rows of other kinds. */
+const OWNERS: ReadonlySet<TableChange['op']> = new Set(['network-del', 'peer-del', 'service-del']);
+
 export class TableMirror {
   readonly #tables = KINDS.map((kind) => ({ kind, rows: new Map() as Rows<TableChange> }));
   readonly #byOp = new Map(
@@ -21,8 +24,7 @@ export class TableMirror {
     }
     rows.delete(key);
     if (kind.alsoRemoved) rows.delete(kind.alsoRemoved(change));
-    if (change.op === 'network-del' || change.op === 'peer-del')
-      for (const table of this.#tables) table.kind.follow?.(change, table.rows);
+    if (OWNERS.has(change.op)) for (const table of this.#tables) table.kind.follow?.(change, table.rows);
   }
 
   /** Every row, those that others refer to first. */

@@ -1,5 +1,6 @@
 /** Start options of a worker and the messages it sends. Plain data, because it crosses threads. */
 
+import type { RingShare } from '../io/uring.ts';
 import type { CipherName } from './session-keys.ts';
 
 /** Tuning values for latency, throughput and CPU, found by measuring; see loop-batch.ts. */
@@ -20,6 +21,8 @@ export interface WorkerOptions {
   readonly eventFd: number;
   /** For TAPs at rest; of the batch loop alone. */
   readonly epollFd: number;
+  /** For TAPs, of the batch loop alone; without it each frame is a system call. */
+  readonly ring?: RingShare | undefined;
   /** Of PortBoard: the TAPs. */
   readonly board: SharedArrayBuffer;
   readonly receiveFd: number;

@@ -5,8 +5,11 @@
 import { randomInt } from 'node:crypto';
 import { Worker } from 'node:worker_threads';
 import { OverlaydError } from '../base/errors.ts';
+import { PROGRAM_ROOT } from '../base/program-root.ts';
 import { EFD_CLOEXEC, EFD_NONBLOCK, EPOLL_CLOEXEC, close, epollCreate, eventfd, write } from '../io/libc.ts';
 import { systemError } from '../io/system-error.ts';
+import { openRing } from '../io/uring.ts';
+import type { RingShare } from '../io/uring.ts';
 import { CommandRing } from './commands.ts';
 import { ControlBlock } from './control-block.ts';
 import { createCoreMemory, loadCore } from './core.ts';
@@ -29,7 +32,13 @@ export interface WorkerListener {
   onDeath(worker: WorkerThread, error: Error): void;
 }
 
-export type Birth = Omit<WorkerOptions, 'memory' | 'control' | 'eventFd' | 'epollFd' | 'seed'>;
+export interface Birth extends Omit<
+  WorkerOptions,
+  'memory' | 'control' | 'eventFd' | 'epollFd' | 'seed' | 'ring'
+> {
+  /** Use io_uring for TAPs; not, if the kernel has come to refuse it. */
+  readonly withUring: boolean;
+}
 
 export class WorkerThread {
   /** A read-only instance over the worker's memory. */
@@ -41,6 +50,7 @@ export class WorkerThread {
   readonly #worker: Worker;
   readonly #eventFd: number;
   readonly #epollFd: number;
+  readonly #ring: RingShare | undefined;
   readonly #exited: Promise<void>;
   #born = false;
   #stopping = false;
@@ -61,17 +71,27 @@ export class WorkerThread {
     this.commands = new CommandRing(this.core, () => this.#wake());
     this.events = new EventRing(this.core);
     this.punts = new PuntRing(this.core);
+    this.#ring = birth.withUring ? openRing() : undefined;
     const workerData: WorkerOptions = {
       ...birth,
       memory,
       control: this.control.buffer,
       eventFd: this.#eventFd,
       epollFd: this.#epollFd,
+      ring: this.#ring,
       seed: randomInt(SEED_LIMIT),
     };
-    this.#worker = new Worker(new URL('./worker.js', import.meta.url), { workerData, name: 'dataplane' });
+    this.#worker = new Worker(new URL('build/agent/dataplane/worker.js', PROGRAM_ROOT), {
+      workerData,
+      name: 'dataplane',
+    });
     this.#exited = new Promise((resolve) => this.#worker.once('exit', () => resolve()));
     this.#listen(listener);
+  }
+
+  /** It uses io_uring for TAPs. */
+  get hasRing(): boolean {
+    return this.#ring !== undefined;
   }
 
   /** Resolves when the worker runs; rejects if it fails before that. */
@@ -104,6 +124,7 @@ export class WorkerThread {
     clearTimeout(patience);
     close(this.#eventFd);
     close(this.#epollFd);
+    if (this.#ring !== undefined) close(this.#ring.fd);
   }
 
   /**

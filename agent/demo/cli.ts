@@ -8,11 +8,12 @@ export function demoCommand(context: CliContext): Command {
   return verb(
     'demo',
     'run a cluster in network namespaces of this machine, with traffic between containers',
-    ['sudo overlayd demo', 'sudo overlayd demo --hosts 5'],
+    ['sudo overlayd demo', 'sudo overlayd demo --hosts 5', 'sudo overlayd demo --services'],
   )
     .option('--hosts <N>', 'number of hosts', parseCount, 3)
     .option('--encrypted', 'use an encrypted network', false)
-    .action(async (options: { hosts: number; encrypted: boolean }) => {
+    .option('--services', 'show a port that answers on every host, while containers and hosts fail', false)
+    .action(async (options: { hosts: number; encrypted: boolean; services: boolean }) => {
       const { runDemo } = await import('./demo.ts');
       context.exitCode = await runDemo({ ...options, out: (line) => context.out(`${line}\n`) });
     });

@@ -8,6 +8,7 @@ import { fileURLToPath } from 'node:url';
 import { join } from 'node:path';
 import { ApiClient } from '../api/client.ts';
 import { OverlaydError } from '../base/errors.ts';
+import { PROGRAM_ROOT } from '../base/program-root.ts';
 import { Background, run, until } from './process.ts';
 import type { Finished } from './process.ts';
 import { networksApi } from '../networks/api.ts';
@@ -34,7 +35,7 @@ export interface DaemonOptions {
 /** Generous: on a busy machine a dozen daemons may start at once. */
 const READY_MS = 90_000;
 
-const MAIN = fileURLToPath(new URL('../main.js', import.meta.url));
+const MAIN = fileURLToPath(new URL('build/agent/main.js', PROGRAM_ROOT));
 
 export class Daemon {
   readonly host: Host;

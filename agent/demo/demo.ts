@@ -13,12 +13,14 @@ import type { Daemon } from './daemon.ts';
 import type { Container } from './hosts.ts';
 import { Ping } from './ping.ts';
 import { runNow, sleep, until } from './process.ts';
+import { demoServices } from './services.ts';
 import { Testbed } from './testbed.ts';
 import { transfer } from './transfer.ts';
 
 export interface DemoOptions {
   readonly hosts: number;
   readonly encrypted: boolean;
+  readonly services: boolean;
   readonly out: (line: string) => void;
 }
 
@@ -39,7 +41,9 @@ export async function runDemo(options: DemoOptions): Promise<number> {
   const testbed = new Testbed();
   const daemons: Daemon[] = [];
   try {
-    const allWell = await perform(testbed, daemons, options);
+    const allWell = await (options.services
+      ? demoServices(testbed, daemons, options.out)
+      : perform(testbed, daemons, options));
     const seconds = ((performance.now() - begin) / 1000).toFixed(0);
     options.out('');
     options.out(`${allWell ? 'All steps succeeded' : 'Some steps FAILED'} in ${seconds} s. Cleaning up.`);

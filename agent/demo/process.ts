@@ -9,12 +9,14 @@ import type { ChildProcess } from 'node:child_process';
 import { closeSync, openSync, readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { OverlaydError } from '../base/errors.ts';
+import { reasonOf } from '../base/reason.ts';
 
 /**
  * By how much every limit of waiting is longer than on a quiet machine. Test runs set it: their limits are there to end
  * a test that hangs, and say nothing of how fast things should be.
  */
 const PATIENCE = Math.max(1, Number(process.env['OVERLAYD_PATIENCE'] ?? 1)) || 1;
+const POLL_MS = 50;
 
 /** Output of a command that has ended. `status` is undefined when a signal ended it. */
 export interface Finished {
@@ -127,12 +129,15 @@ export async function until<T>(
   const limitMs = timeoutMs * PATIENCE;
   const deadline = performance.now() + limitMs;
   for (;;) {
+    const began = performance.now();
     const value = await probe();
     if (value !== undefined && value !== false) return value;
-    if (performance.now() > deadline) {
+    const now = performance.now();
+    if (now > deadline) {
       throw new OverlaydError('OVL_TIMEOUT', `not within ${limitMs / 1000} s: ${what}`);
     }
-    await sleep(50);
+    // Many a probe starts a program, and what is awaited needs the processors, too.
+    await sleep(Math.max(POLL_MS, now - began));
   }
 }
 
@@ -156,7 +161,7 @@ const cleanEnvironment = (): NodeJS.ProcessEnv =>
   Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('OVERLAYD_')));
 
 function commandMissing(file: string, cause: Error): OverlaydError {
-  return new OverlaydError('OVL_COMMAND_MISSING', `cannot run ${file}: ${cause.message}`, {
+  return new OverlaydError('OVL_COMMAND_MISSING', `cannot run ${file}: ${reasonOf(cause)}`, {
     hint: `Install ${file}; on Debian: apt-get install iproute2 util-linux iputils-ping.`,
     cause,
   });

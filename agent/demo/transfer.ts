@@ -1,10 +1,11 @@
 /** A TCP transfer between two containers: starts both ends and gives their reports. */
 import { fileURLToPath } from 'node:url';
 import { OverlaydError } from '../base/errors.ts';
+import { PROGRAM_ROOT } from '../base/program-root.ts';
 import type { Background } from './process.ts';
 import { until } from './process.ts';
 
-const CHILD = fileURLToPath(new URL('transfer-child.js', import.meta.url));
+const CHILD = fileURLToPath(new URL('build/agent/demo/transfer-child.js', PROGRAM_ROOT));
 
 export const TRANSFER_PORT = 5201;
 

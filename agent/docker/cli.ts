@@ -67,16 +67,18 @@ function subnetOf({ name, subnet }: NetworkDetail): string {
 /** The range given by the operator, or one of this host's own, reserved for Docker from then on; per family. */
 async function rangesOf(
   client: ApiClient,
-  { name, ipRange, subnet6, gateway6 }: NetworkDetail,
-): Promise<Pick<DockerNetwork, 'ipRange' | 'second'>> {
+  { name, ipRange, subnet6, gateway, gateway6 }: NetworkDetail,
+): Promise<Pick<DockerNetwork, 'gateway' | 'ipRange' | 'second'>> {
   const first = ipRange ?? (await rangeOf(client, name));
-  if (subnet6 === undefined) return { ipRange: first };
+  if (subnet6 === undefined) return { gateway, ipRange: first };
+  // A network with one gateway has it as `gateway`, of either family.
+  const isOfIpv6 = gateway?.includes(':') === true;
   const second = {
     subnet: subnet6,
-    gateway: gateway6,
+    gateway: isOfIpv6 ? gateway : gateway6,
     ipRange: await rangeOf(client, name, 6),
   };
-  return { ipRange: first, second };
+  return { gateway: isOfIpv6 ? undefined : gateway, ipRange: first, second };
 }
 
 async function rangeOf(client: ApiClient, name: string, family?: 6): Promise<string> {

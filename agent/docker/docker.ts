@@ -4,12 +4,13 @@
  * starts, so that it is there for containers that start with the host.
  */
 import { basename } from 'node:path';
+import { everySeconds } from '../base/beat.ts';
 import { wallMs } from '../base/clock.ts';
 import { systemRng } from '../base/entropy.ts';
 import type { AddressHolder } from '../ipam/interface.ts';
 import type { Log } from '../base/log.ts';
 import type { Networks } from '../networks/interface.ts';
-import type { NamedContainer } from '../names/feature.ts';
+import type { NamedContainer, NamingNetwork } from '../names/feature.ts';
 import { DockerApi } from './client/api.ts';
 import { EventStream } from './client/events.ts';
 import type { Attachment, DockerNetwork } from './client/schemas.ts';
@@ -26,10 +27,12 @@ import { startPlugin } from './driver/server.ts';
 import { ContainerStarter } from './failed-starts.ts';
 import { isNetAdmin } from './net-admin.ts';
 import { publishedRanges } from './published-ranges.ts';
+import { watchSwarmVips } from './swarm-vips.ts';
+import type { SwarmVip } from './swarm-vips.ts';
 import { DockerWatcher } from './watcher/watcher.ts';
 
 /** Interval of reconciliation without a trigger. */
-const RECONCILE_MS = 60_000;
+const RECONCILE_SECONDS = 60;
 /** Retry interval for the default socket. */
 const RETRY_MS = 10_000;
 
@@ -48,7 +51,11 @@ export interface DockerOptions {
   tapNetwork(interfaceName: string): string | undefined;
   /** Address families by which this host, as the gateway of the network, by id, leads out of it; by default none. */
   exitsOf?(network: string): Promise<readonly (4 | 6)[]>;
+  /** A container that may be about to start joins a network, in this network namespace. */
+  onJoin?(sandbox: string, network: NamingNetwork): Promise<void>;
   readonly ports: PortPublisher;
+  /** Virtual addresses of swarm's services on overlayd networks. */
+  onSwarmVips?(vips: readonly SwarmVip[]): void;
   /** All containers on overlayd networks. */
   onContainers?(containers: readonly NamedContainer[]): void;
   readonly log: Log;
@@ -90,7 +97,18 @@ export async function openDocker(options: DockerOptions): Promise<DockerSide> {
   const events = api && watcher && new EventStream(api, watcher, log);
   networks.onChange(() => watcher?.refresh());
   driver?.pluginSocket.onOpen(() => watcher?.refresh());
-  const timer = setInterval(() => watcher?.refresh(), RECONCILE_MS);
+  const stopLooking = everySeconds(RECONCILE_SECONDS, () => watcher?.refresh());
+  const stopVips =
+    api && options.scope === 'global'
+      ? watchSwarmVips({
+          api,
+          networks: () =>
+            Array.from(store.networks.values()).flatMap(({ id: docker, overlay }) =>
+              overlay === undefined ? [] : { docker, id: overlay.id },
+            ),
+          onVips: (vips) => options.onSwarmVips?.(vips),
+        })
+      : undefined;
   const { plugin } = options;
   return {
     get driver() {
@@ -103,7 +121,8 @@ export async function openDocker(options: DockerOptions): Promise<DockerSide> {
       return api !== undefined && network !== undefined && isNetAdmin(api, network, endpoint);
     },
     async close() {
-      clearInterval(timer);
+      stopLooking();
+      stopVips?.();
       starter?.close();
       // Stops accepting calls, and finishes those in progress.
       await driver?.pluginSocket.close();
@@ -111,7 +130,7 @@ export async function openDocker(options: DockerOptions): Promise<DockerSide> {
       await events?.close();
       driver?.resolver.close();
       driver?.networks.close();
-      await api?.close();
+      api?.close();
     },
   };
 }
@@ -146,6 +165,7 @@ async function openDriver(
   const deps: DriverDeps = {
     store,
     exitsOf: async (network) => (await options.exitsOf?.(network)) ?? [],
+    onJoin: (sandbox, network) => options.onJoin?.(sandbox, network) ?? Promise.resolve(),
     networks,
     addresses,
     docker,

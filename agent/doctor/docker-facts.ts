@@ -64,7 +64,7 @@ export async function readDocker(socketPath: string): Promise<DockerFacts> {
     }
     return { swarmDataPort, networks, endpoints };
   } finally {
-    await docker.close();
+    docker.close();
   }
 }
 

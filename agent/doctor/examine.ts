@@ -14,7 +14,7 @@ import type { RunConfig } from '../config/run-config.ts';
 import { thisMachine } from '../config/underlay.ts';
 import { hasWayOut } from '../docker/driver/idle-gateway.ts';
 import { OverlaydError } from '../base/errors.ts';
-import { NOT_READY } from '../gossip/readiness.ts';
+import { notReadyFinding } from '../gossip/readiness.ts';
 import type { FdbEntry } from '../networks/schemas.ts';
 import type { Status } from '../status/schemas.ts';
 import { checkConfigFile, findingsOf } from './config-checks.ts';
@@ -128,9 +128,7 @@ function valueIn(configFile: string | undefined, key: 'docker-socket' | 'docker-
 }
 
 function readiness({ ready, notReady = 'alone' }: Status): Finding[] {
-  if (ready) return [];
-  const { what, cure } = NOT_READY[notReady];
-  return [{ check: 'daemon', severity: 'error', what: `the daemon is up but not ready: ${what}`, cure }];
+  return ready ? [] : [notReadyFinding(notReady)];
 }
 
 async function factsOf(client: ApiClient, status: Status): Promise<OwnFacts> {

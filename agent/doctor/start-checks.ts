@@ -20,7 +20,7 @@ export async function checkStarts(socket: string, context: StartContext): Promis
   } catch {
     return [];
   } finally {
-    await docker.close();
+    docker.close();
   }
 }
 

@@ -4,19 +4,20 @@
  */
 import type { StateChange } from '../../proto/state/interface.ts';
 import type { Route } from '../api/route.ts';
+import { everySeconds } from '../base/beat.ts';
 import { findingOf, sorted } from '../base/finding.ts';
 import type { Finding } from '../base/finding.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import type { Metric } from '../metrics/metric.ts';
 import type { CloseOptions, Feature, ReloadStep } from './feature.ts';
 
-const TICK_MS = 2_000;
+const TICK_SECONDS = 2;
 
 export class FeatureStack {
   readonly #features: Feature[] = [];
-  readonly #ticks = setInterval(() => {
+  readonly #stopTicks = everySeconds(TICK_SECONDS, () => {
     for (const feature of this.#features) feature.tick?.();
-  }, TICK_MS);
+  });
 
   /** Returns the feature. */
   add<T extends Feature>(feature: T): T {
@@ -69,7 +70,7 @@ export class FeatureStack {
 
   /** Closes all features even if some fail, then throws the first error. */
   async close(options?: CloseOptions): Promise<void> {
-    clearInterval(this.#ticks);
+    this.#stopTicks();
     const errors: unknown[] = [];
     for (let feature = this.#features.pop(); feature !== undefined; feature = this.#features.pop()) {
       try {

@@ -4,6 +4,7 @@
 import type { StateChange, StateNode } from '../../proto/state/interface.ts';
 import { headersOf } from '../../proto/pmtu/paths.ts';
 import type { RestoredEndpoint } from '../../proto/view/endpoints.ts';
+import { afterChange } from '../base/beat.ts';
 import type { Log } from '../base/log.ts';
 import type { Notices } from '../base/notices.ts';
 import type { RunConfig } from '../config/run-config.ts';
@@ -13,6 +14,8 @@ import type { Feature, ReloadStep } from '../feature/feature.ts';
 import { EndpointFile } from './endpoint-file.ts';
 import { forwardingMetrics } from './metrics.ts';
 import { Reconciler } from './reconciler.ts';
+
+const AUDIT_SECONDS = 5;
 
 export interface ForwardingOptions {
   readonly config: RunConfig;
@@ -27,6 +30,7 @@ export class Forwarding implements Feature {
   readonly metrics = forwardingMetrics(() => this.reconciler.repairs);
   readonly #taps: Dataplane['taps'];
   readonly #file: EndpointFile;
+  readonly #stopAudits: () => void;
   /** Endpoints of an earlier run. The file is not overwritten before they have been announced again. */
   #restored: readonly RestoredEndpoint[] | undefined;
 
@@ -45,6 +49,11 @@ export class Forwarding implements Feature {
       log,
     };
     this.reconciler = new Reconciler(options, state, dataplane);
+    this.#stopAudits = afterChange(
+      () => this.reconciler.version,
+      () => this.reconciler.audit(),
+      AUDIT_SECONDS,
+    );
   }
 
   /**
@@ -74,6 +83,7 @@ export class Forwarding implements Feature {
 
   close(): void {
     this.tick();
+    this.#stopAudits();
     this.reconciler.close();
   }
 }

@@ -19,8 +19,6 @@ import type { Notices } from '../base/notices.ts';
  * regularly compares wanted with actual rows, repairs differences and counts them.
  */
 
-const AUDIT_INTERVAL_MS = 5_000;
-
 type LocalEndpoint = AnnouncedEndpoint & { readonly mac: number };
 
 export interface ReconcilerOptions {
@@ -29,8 +27,6 @@ export interface ReconcilerOptions {
   readonly staticPeers: readonly StaticPeer[];
   /** Initial maximum UDP payload to a peer, bytes. */
   readonly maxPayload: number;
-  /** Interval of the audit. */
-  readonly auditIntervalMs?: number;
   readonly notices?: Notices;
   readonly log: Log;
 }
@@ -50,7 +46,7 @@ export class Reconciler {
     this.#announcer.handleDeadline(now);
     this.#settle();
   });
-  readonly #audit: NodeJS.Timeout;
+  #version = 0;
   #repairs = 0;
 
   constructor(options: ReconcilerOptions, state: StateNode, dataplane: Dataplane) {
@@ -66,9 +62,6 @@ export class Reconciler {
     dataplane.onEvent((event) => {
       this.#handleEvent(event);
     });
-    this.#audit = setInterval(() => {
-      this.#compare();
-    }, options.auditIntervalMs ?? AUDIT_INTERVAL_MS);
     this.#settle();
   }
 
@@ -177,6 +170,11 @@ export class Reconciler {
     return this.#announcer.announced();
   }
 
+  /** Another number after each change of the records, networks and peers that rows follow from. */
+  get version(): number {
+    return this.#version;
+  }
+
   /** Rows corrected by the audit since the start. */
   get repairs(): number {
     return this.#repairs;
@@ -184,7 +182,6 @@ export class Reconciler {
 
   close(): void {
     this.#timer.stop();
-    clearInterval(this.#audit);
   }
 
   #handleEvent(event: DataplaneEvent): void {
@@ -216,6 +213,7 @@ export class Reconciler {
   }
 
   #settle(): void {
+    this.#version++;
     const changes = this.view.takeChanges();
     if (changes.length > 0) this.#dataplane.apply(changes);
     for (let event = this.view.pollEvent(); event !== undefined; event = this.view.pollEvent()) {
@@ -238,8 +236,10 @@ export class Reconciler {
     );
   }
 
-  /** Compares wanted with actual forwarding rows. Local and learned rows belong to the data path. */
-  #compare(): void {
+  /**
+   * Compares wanted with actual forwarding rows, and corrects and counts what differs. Local and learned rows belong to the data path.
+   */
+  audit(): void {
     const actual = new Map<string, FdbRow>();
     for (const row of this.#dataplane.fdb()) actual.set(rowKey(row.network, row.mac), row);
     const repairs: TableChange[] = [];

@@ -14,6 +14,8 @@ import { forwardingCure, isIpv6Off } from './kernel-settings.ts';
 import { chainsFor } from './rules.ts';
 import type { Link } from './wanted.ts';
 
+const IPV6_OFF = 'OVL_IPV6_OFF';
+
 export interface ExitOptions {
   readonly family: 4 | 6;
   readonly link: HostLink;
@@ -39,6 +41,14 @@ export class Exit {
     this.#firewall = new Firewall(options.family);
   }
 
+  /** Everything stands as it should, and the kernel tells when somebody changes that. */
+  get isSettled(): boolean {
+    if (this.#refused !== undefined) return false;
+    if (this.#failure !== undefined)
+      return this.#failure instanceof OverlaydError && this.#failure.code === IPV6_OFF;
+    return !this.#hasLinks || this.#firewall.isTold;
+  }
+
   /** Never rejects. Returns those that stand; those of other families are left out. */
   async keep(links: readonly Link[]): Promise<readonly Link[]> {
     const own = links.filter(({ family }) => family === this.#options.family);
@@ -61,7 +71,7 @@ export class Exit {
     this.#isDirty = true;
     link.open();
     if (family === 6 && isIpv6Off(HOST_LINK))
-      throw new OverlaydError('OVL_IPV6_OFF', 'IPv6 is switched off on this host');
+      throw new OverlaydError(IPV6_OFF, 'IPv6 is switched off on this host');
     const { isRepaired, refused } = await this.#firewall.keep(chainsFor(links), chains());
     if (refused !== undefined && refused.message !== this.#refused?.message)
       log.warn({ err: refused }, `firewall rules of published ports were refused for IPv${family}`);
@@ -90,7 +100,7 @@ export class Exit {
       const { message } = this.#failure;
       const [code, hint] =
         this.#failure instanceof OverlaydError ? [this.#failure.code, this.#failure.hint] : [];
-      const severity = code === 'OVL_IPV6_OFF' ? 'info' : 'warn';
+      const severity = code === IPV6_OFF ? 'info' : 'warn';
       const what = `containers have no way out${withIpv6}: ${message}`;
       return [{ check: 'host-link', severity, what, ...(hint !== undefined && { cure: hint }) }];
     }

@@ -1,9 +1,10 @@
 /**
  * This host as the gateway of its containers: rows for the core, and in the kernel the host link, its routes and firewall rules.
  *
- * All of it follows from the networks that this host takes part in. It is compared every five seconds, for others may take rules
- * away: `iptables -F`, a restart of dockerd.
+ * All of it follows from the networks that this host takes part in. Others may take rules away: `iptables -F`, a restart of dockerd. So it
+ * is compared within five seconds after any change in the kernel, and each minute.
  */
+import { everySeconds } from '../base/beat.ts';
 import type { Finding } from '../base/finding.ts';
 import type { Log } from '../base/log.ts';
 import type { RunningConfig } from '../config/running.ts';
@@ -17,8 +18,9 @@ import type { Chain } from './chains.ts';
 import { contacts } from './contacts.ts';
 import { Exit } from './exit.ts';
 import { HostLink, isLinkThere } from './host-link.ts';
+import { KernelWatch } from './kernel-watch.ts';
 import { wantedGateways } from './wanted.ts';
-import type { GatewayNetwork, GatewayRow, Reached, Wanted } from './wanted.ts';
+import type { GatewayNetwork, GatewayRow, Link, Reached, Wanted } from './wanted.ts';
 
 export interface GatewayOptions {
   readonly running: RunningConfig;
@@ -29,18 +31,26 @@ export interface GatewayOptions {
   readonly hosts: () => readonly string[];
   /** Further ones that stand while there is a host link; after a change: `refresh`. */
   readonly chains?: (family: 4 | 6) => readonly Chain[];
+  /** Further addresses that this host's kernel leads to the packet core. */
+  readonly addresses?: () => readonly string[];
   readonly log: Log;
 }
 
-const AUDIT_MS = 5_000;
+const AUDIT_SECONDS = 5;
+const QUIET_AUDITS = 12;
 const FAMILIES = [4, 6] as const;
+const NO_NETWORK = -1;
 
 export class GatewayFeature implements Feature {
   readonly #options: GatewayOptions;
   readonly #link: HostLink;
   readonly #exits: readonly Exit[];
   readonly #isOn: boolean;
-  #timer: NodeJS.Timeout | undefined;
+  #stopAudits: () => void = () => undefined;
+  #watch: KernelWatch | undefined;
+  /** Of what was compared last, and how often nothing had changed since. */
+  #version = '';
+  #quiet = 0;
   /** The last turn, and one that has not begun: whoever wants another one gets that. */
   #last: Promise<void> = Promise.resolve();
   #next: Promise<void> | undefined;
@@ -71,7 +81,11 @@ export class GatewayFeature implements Feature {
         }),
     );
     if (!hasHostLink) return;
-    this.#timer = setInterval(() => void this.refresh(), AUDIT_MS);
+    const watch = new KernelWatch();
+    this.#watch = watch;
+    this.#stopAudits = everySeconds(AUDIT_SECONDS, () => {
+      if (this.#mayDiffer(watch)) void this.refresh();
+    });
     dataplane.onEvent((event) => {
       if (event.type !== 'tap-gone' || event.port !== dataplane.hostLink.port) return;
       this.#link.letGo().then(
@@ -113,11 +127,22 @@ export class GatewayFeature implements Feature {
   }
 
   async close(options?: CloseOptions): Promise<void> {
-    clearInterval(this.#timer);
+    this.#stopAudits();
+    this.#watch?.close();
     this.#isClosed = true;
     await this.#last;
     if (options?.removeTaps !== true) return;
     for (const exit of this.#exits) await exit.keep([]);
+  }
+
+  /** What could not be had is tried each time. */
+  #mayDiffer({ version, isTold }: KernelWatch): boolean {
+    const now = [version, ...this.#options.hosts()].join();
+    const isSettled = isTold && this.#refused.length === 0 && this.#exits.every((exit) => exit.isSettled);
+    if (isSettled && now === this.#version && ++this.#quiet < QUIET_AUDITS) return false;
+    this.#version = now;
+    this.#quiet = 0;
+    return true;
   }
 
   async #follow(): Promise<void> {
@@ -130,7 +155,8 @@ export class GatewayFeature implements Feature {
       : { rows: [], links: [], refused: [] };
     this.#refused = wanted.refused;
     const links = [];
-    for (const exit of this.#exits) links.push(...(await exit.keep(wanted.links)));
+    const all = this.#isOn ? [...wanted.links, ...(this.#options.addresses?.() ?? []).map(linkTo)] : [];
+    for (const exit of this.#exits) links.push(...(await exit.keep(all)));
     this.#links = links;
     if (!this.#isOn && isLinkThere()) await this.#removeLeftover();
     this.#tell(wanted.rows);
@@ -166,4 +192,16 @@ export class GatewayFeature implements Feature {
     ]);
     this.#told = rows;
   }
+}
+
+/** To an address of no network. */
+function linkTo(ip: string): Link {
+  const family = ipFamily(ip);
+  return {
+    network: NO_NETWORK,
+    id: '',
+    family,
+    subnet: `${ip}/${family === 4 ? 32 : 128}`,
+    masquerade: false,
+  };
 }

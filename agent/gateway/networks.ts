@@ -36,7 +36,8 @@ export function gatewayNetworks(
     const definition = isConfigured ? undefined : networks.find(id);
     if (definition !== undefined) return ofBoth(index, definition);
     const none = { gateway: undefined, isReserved: true, masquerade: true, isRouted: false };
-    return [{ index, id, name, subnet, ...none }];
+    const subnets = new Set([subnet, networks.find(id)?.subnet6]);
+    return Array.from(subnets, (each) => ({ index, id, name, subnet: each, ...none }));
   });
   const read = passive.flatMap(({ index, definition }) => {
     const now = networks.find(definition.id);

@@ -1,4 +1,5 @@
 import { OverlaydError } from '../base/errors.ts';
+import { reasonOf } from '../base/reason.ts';
 import { describeHolders, tcpPortHolders, udpPortHolders } from '../io/holders.ts';
 
 /** Explains to the user why the gossip port could not be bound. */
@@ -7,7 +8,7 @@ export function gossipBindError(
   transport: 'UDP' | 'TCP',
   { bindAddr, port }: { readonly bindAddr: string; readonly port: number },
 ): OverlaydError {
-  const { code, message } = cause as NodeJS.ErrnoException;
+  const { code } = cause as NodeJS.ErrnoException;
   const details = { bindAddr, port, transport };
   if (code === 'EADDRINUSE') {
     const holder = describeHolders((transport === 'UDP' ? udpPortHolders : tcpPortHolders)(port));
@@ -23,19 +24,15 @@ export function gossipBindError(
     );
   }
   if (code === 'EADDRNOTAVAIL') {
-    return new OverlaydError(
-      'OVL_ADDRESS_UNAVAILABLE',
-      `this host has no address ${bindAddr} (EADDRNOTAVAIL)`,
-      {
-        hint: 'Set --advertise-addr to an address that "ip address" shows.',
-        details,
-        cause,
-      },
-    );
+    return new OverlaydError('OVL_ADDRESS_UNAVAILABLE', `this host has no address ${bindAddr}`, {
+      hint: 'Set --advertise-addr to an address that "ip address" shows.',
+      details,
+      cause,
+    });
   }
   return new OverlaydError(
     'OVL_GOSSIP_BIND',
-    `cannot bind gossip to ${bindAddr}:${port}/${transport}: ${message}`,
+    `cannot bind gossip to ${bindAddr}:${port}/${transport}: ${reasonOf(cause)}`,
     {
       hint: 'Ports below 1024 need CAP_NET_BIND_SERVICE; see the cause for anything else.',
       details,

@@ -21,8 +21,9 @@ export function joinCommand(context: CliContext): Command {
     );
     if (options.output === 'json') printJson(context, result);
     else context.out(`joined through ${result.joined} of ${addresses.length}\n`);
-    for (const { addr, error } of result.errors) {
+    for (const { addr, error, hint } of result.errors) {
       context.err(`overlayd: ${printable(addr)}: ${printable(error)}\n`);
+      if (hint !== undefined) context.err(`  ${printable(hint)}\n`);
     }
     if (result.errors.length > 0) context.exitCode = EXIT.failed;
   });

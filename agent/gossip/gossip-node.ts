@@ -1,5 +1,4 @@
 import type { Address } from '../../proto/env.ts';
-import { isRangeMessage } from '../../proto/ipam/ask.ts';
 import type { Member, SwimEvent, SwimNode } from '../../proto/swim/interface.ts';
 import type { StateChange, StateNode } from '../../proto/state/interface.ts';
 import { answerBanned, feedState, sendState } from '../../proto/state/replica/over-swim.ts';
@@ -41,6 +40,12 @@ export interface GossipNodeOptions {
 /** Receives changed records, to look them up again. */
 export type ChangeListener = (changes: readonly StateChange[]) => void;
 
+/** Receives the messages of other features that hosts send each other. */
+export interface MessageListener {
+  isTheirs(bytes: Uint8Array): boolean;
+  handle(from: string, bytes: Uint8Array): void;
+}
+
 export class GossipNode {
   readonly swim: SwimNode;
   readonly state: StateNode;
@@ -50,7 +55,7 @@ export class GossipNode {
   readonly #gate: VersionGate;
   readonly #log: Log;
   #listener: ChangeListener | undefined;
-  #onRangeMessage: ((from: string, bytes: Uint8Array) => void) | undefined;
+  readonly #messageListeners: MessageListener[] = [];
   readonly #joinWaiters = new Map<string, ((error: string | undefined) => void)[]>();
   #transport: GossipTransport | undefined;
   #leaveDone: (() => void) | undefined;
@@ -101,9 +106,8 @@ export class GossipNode {
     this.touch();
   }
 
-  /** Requests for address ranges and their answers (proto/ipam/ask.ts). */
-  onRangeMessages(listener: (from: string, bytes: Uint8Array) => void): void {
-    this.#onRangeMessage = listener;
+  onMessages(listener: MessageListener): void {
+    this.#messageListeners.push(listener);
   }
 
   /** Sends one packet to a member, if it is known. */
@@ -175,9 +179,11 @@ export class GossipNode {
 
   #handle(event: SwimEvent): void {
     const now = monotonicMs();
-    if (event.type === 'user' && isRangeMessage(event.bytes)) {
+    const listener =
+      event.type === 'user' && this.#messageListeners.find((each) => each.isTheirs(event.bytes));
+    if (listener) {
       const from = event.node;
-      if (from !== undefined && !this.#gate.isRefused(from)) this.#onRangeMessage?.(from, event.bytes);
+      if (from !== undefined && !this.#gate.isRefused(from)) listener.handle(from, event.bytes);
       return this.touch();
     }
     feedState(now, this.state, event, this.#gate);

@@ -5,6 +5,7 @@ import { decodeMeta, encodeMeta } from '../../proto/swim/meta.ts';
 import type { OverlaydMeta } from '../../proto/swim/meta.ts';
 import { isSameAddress } from '../../proto/swim/peer.ts';
 import type { Swim } from '../../proto/swim/swim.ts';
+import { afterChange } from '../base/beat.ts';
 import { monotonicMs, wallMs } from '../base/clock.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { Log } from '../base/log.ts';
@@ -16,7 +17,7 @@ import type { Feature, ReloadStep } from '../feature/feature.ts';
 import type { KnownPeers } from '../store/known-peers.ts';
 import { gossipRoutes } from './api.ts';
 import { GossipNode } from './gossip-node.ts';
-import type { ChangeListener } from './gossip-node.ts';
+import type { ChangeListener, MessageListener } from './gossip-node.ts';
 import { JoinProblems } from './join-problems.ts';
 import { otherMembers } from './members.ts';
 import { gossipMetrics } from './metrics.ts';
@@ -25,6 +26,7 @@ import type { JoinResult } from './schemas.ts';
 import { SeedKeeper, resolveSeeds } from './seeds.ts';
 
 const LEAVE_DEADLINE_MS = 2_000;
+const NOTE_SECONDS = 2;
 /** Number of other hosts' addresses used to determine our own. */
 const OTHERS_MAX = 16;
 
@@ -53,6 +55,7 @@ export class Gossip implements Feature {
   /** No address was configured, so every address of this machine may be ours. */
   readonly #isAddrChosen: boolean;
   readonly #family: 4 | 6;
+  readonly #stopNoting: () => void;
 
   private constructor(options: GossipOptions, node: GossipNode, joinProblems: JoinProblems) {
     const { config, swim, state, known, log } = options;
@@ -79,6 +82,11 @@ export class Gossip implements Feature {
       isAlone: () => this.isAlone(),
       log,
     });
+    this.#stopNoting = afterChange(
+      () => swim.version,
+      () => this.#noteMembers(),
+      NOTE_SECONDS,
+    );
     const others = known.addresses.filter((address) => !isSameAddress(address, swim.self.addr));
     swim.setKnown(monotonicMs(), others);
     node.touch();
@@ -98,14 +106,20 @@ export class Gossip implements Feature {
     this.#node.onChanges(listener);
   }
 
-  /** Requests for address ranges and their answers. */
-  onRangeMessages(listener: (from: string, bytes: Uint8Array) => void): void {
-    this.#node.onRangeMessages(listener);
+  onMessages(listener: MessageListener): void {
+    this.#node.onMessages(listener);
   }
 
   /** Sends one packet to a member, if it is known. */
   send(to: string, bytes: Uint8Array): void {
     this.#node.send(to, bytes);
+  }
+
+  /** Pings a member at once. */
+  ping(name: string, waitMs: number, onAnswer: (rttMs: number) => void): void {
+    const sentMs = monotonicMs();
+    this.swim.ping(sentMs, name, waitMs, (now) => onAnswer(now - sentMs));
+    this.touch();
   }
 
   /** Call after any command on `swim`. */
@@ -160,7 +174,7 @@ export class Gossip implements Feature {
     const results = await this.#node.join(addresses);
     const failures = results.flatMap((error, index) => {
       const { ip, port } = addresses[index] as Address;
-      return error === undefined ? [] : [{ addr: formatHostPort(ip, port), error }];
+      return error === undefined ? [] : [this.joinProblems.describe(formatHostPort(ip, port), error)];
     });
     return {
       joined: results.length - failures.length,
@@ -199,14 +213,15 @@ export class Gossip implements Feature {
     return { commit: () => this.#seeds.setSeeds(join) };
   }
 
-  tick(): void {
-    if (this.swim.self.state !== 'left') this.#known.note(wallMs(), this.swim.members(), this.swim.self.name);
-  }
-
   async close(): Promise<void> {
     this.#seeds.close();
-    this.tick();
+    this.#stopNoting();
+    this.#noteMembers();
     await this.#node.close();
+  }
+
+  #noteMembers(): void {
+    if (this.swim.self.state !== 'left') this.#known.note(wallMs(), this.swim.members(), this.swim.self.name);
   }
 
   /** If our address is configured, other daemons may use other addresses of this machine. */

@@ -1,6 +1,8 @@
 import { dropOldest } from '../../proto/maps.ts';
 import type { Finding } from '../base/finding.ts';
 import type { Log } from '../base/log.ts';
+import { reasonOf } from '../base/reason.ts';
+import type { JoinResult } from './schemas.ts';
 
 /**
  * Explains why reachable hosts refuse to let this one join: mostly different keys, for which the other side sends no
@@ -57,6 +59,17 @@ export class JoinProblems {
       severity: 'error',
       ...this.#explain(addr, error),
     }));
+  }
+
+  /** For somebody who asked to join there. */
+  describe(addr: string, error: string): JoinResult['errors'][number] {
+    if (!UNREACHABLE.test(error)) {
+      const { what, cure } = this.#explain(addr, error);
+      return { addr, error: what.replace(`${addr} `, 'it '), hint: cure };
+    }
+    const port = addr.slice(addr.lastIndexOf(':') + 1);
+    const hint = `Check the address, that overlayd runs there, and that TCP and UDP ${port} are open between the hosts.`;
+    return { addr, error: reasonOf(new Error(error)), hint };
   }
 
   #explain(addr: string, error: string): { what: string; cure: string } {

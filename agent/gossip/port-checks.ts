@@ -8,6 +8,7 @@ import { formatHostPort, ipFamily } from '../config/address.ts';
 import type { Seed } from '../config/run-config.ts';
 import { describeHolders, tcpPortHolders, udpPortHolders } from '../io/holders.ts';
 import type { Finding } from '../base/finding.ts';
+import { reasonOf } from '../base/reason.ts';
 
 const SEED_PATIENCE_MS = 2_000;
 const SEEDS_MAX = 16;
@@ -54,7 +55,7 @@ function portFinding(
     return {
       check: 'port',
       severity: 'error',
-      what: `${transport} port ${port} cannot be bound: ${code}`,
+      what: `${transport} port ${port} cannot be bound: ${reasonOf({ code })}`,
       cure:
         code === 'EADDRNOTAVAIL'
           ? `Set an address of this host with ${isOfHostAlone ? flag : '--advertise-addr or --data-path-addr'}.`
@@ -112,7 +113,7 @@ export async function checkSeeds(seeds: readonly Seed[]): Promise<Finding[]> {
       {
         check: 'seed',
         severity: 'error' as const,
-        what: `the seed ${where} accepts no TCP connection: ${trouble}`,
+        what: `the seed ${where} accepts no TCP connection: ${reasonOf({ code: trouble })}`,
         cure: blocked
           ? `Open TCP and UDP ${port} to ${host} in firewalls and security groups, or correct --join.`
           : `Start overlayd on ${host}, or correct --join. If it already runs there, check its address with "overlayd status" and start it with --advertise-addr ${host}.`,

@@ -1,4 +1,6 @@
 /** Reasons why a running daemon is not ready, for status, `/readyz` and the doctor. */
+import type { Finding } from '../base/finding.ts';
+
 export const NOT_READY = {
   alone: {
     what: 'no other host has been found yet',
@@ -15,3 +17,8 @@ export const NOT_READY = {
 } as const;
 
 export type NotReady = keyof typeof NOT_READY;
+
+export function notReadyFinding(why: NotReady): Finding {
+  const { what, cure } = NOT_READY[why];
+  return { check: 'daemon', severity: 'error', what: `the daemon is up but not ready: ${what}`, cure };
+}

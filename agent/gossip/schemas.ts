@@ -8,7 +8,7 @@ export const memberStateSchema = z.enum(memberStates);
 
 export const joinResultSchema = z.object({
   joined: count,
-  errors: z.array(z.object({ addr: z.string(), error: z.string() })),
+  errors: z.array(z.object({ addr: z.string(), error: z.string(), hint: z.string().optional() })),
 });
 
 export type JoinResult = z.infer<typeof joinResultSchema>;

@@ -1,6 +1,7 @@
 import { lookup } from 'node:dns/promises';
 import ipaddr from 'ipaddr.js';
 import type { Address } from '../../proto/env.ts';
+import { reasonOf } from '../base/reason.ts';
 import { formatHostPort } from '../config/address.ts';
 import type { Seed } from '../config/run-config.ts';
 import type { Log } from '../base/log.ts';
@@ -12,17 +13,22 @@ import type { Log } from '../base/log.ts';
 export interface ResolvedSeeds {
   readonly addresses: readonly Address[];
   /** Names that could not be resolved, with the reason. */
-  readonly errors: readonly { readonly addr: string; readonly error: string }[];
+  readonly errors: readonly {
+    readonly addr: string;
+    readonly error: string;
+    readonly hint: string;
+  }[];
 }
 
 export async function resolveSeeds(seeds: readonly Seed[], family: 4 | 6): Promise<ResolvedSeeds> {
   const addresses = new Map<string, Address>();
-  const errors: { addr: string; error: string }[] = [];
+  const errors: { addr: string; error: string; hint: string }[] = [];
   const found = await Promise.allSettled(seeds.map((seed) => addressesOf(seed, family)));
   found.forEach((result, index) => {
     const seed = seeds[index] as Seed;
     if (result.status === 'rejected') {
-      errors.push({ addr: formatHostPort(seed.host, seed.port), error: (result.reason as Error).message });
+      const hint = 'Give its IP address, or have its name resolved on this host (DNS, /etc/hosts).';
+      errors.push({ addr: formatHostPort(seed.host, seed.port), error: reasonOf(result.reason), hint });
       return;
     }
     for (const address of result.value) addresses.set(`${address.ip} ${address.port}`, address);

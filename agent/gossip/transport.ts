@@ -6,6 +6,7 @@ import type { Address } from '../../proto/env.ts';
 import { bytesToIp, ipToBytes } from '../../proto/address.ts';
 import type { SwimEvent, SwimNode } from '../../proto/swim/interface.ts';
 import { numericSocket, sendDatagram } from '../io/numeric-socket.ts';
+import { DeadlineTimer } from '../base/deadline-timer.ts';
 import type { Log } from '../base/log.ts';
 import { gossipBindError } from './bind-error.ts';
 import { GossipStreams } from './streams.ts';
@@ -35,8 +36,6 @@ export interface GossipTransportOptions {
 const RECEIVE_BUFFER_BYTES = 2 << 20;
 /** More than the number of streams: some are still flushing, and excess ones must be accepted to be refused. */
 const MAX_CONNECTIONS = 256;
-/** Limit of setTimeout is far higher; no deadline needs more. */
-const MAX_SLEEP_MS = 60_000;
 const SEND_WARNING_EVERY_MS = 60_000;
 
 /** Binds both sockets. Throws OverlaydError: OVL_PORT_TAKEN with the holder if known, or OVL_GOSSIP_BIND. */
@@ -60,7 +59,7 @@ export class GossipTransport {
   /** By address; always contains `#bindAddr`. */
   readonly #servers = new Map<string, Server>();
   readonly #streams: GossipStreams;
-  #timer: NodeJS.Timeout | undefined;
+  readonly #timer = new DeadlineTimer(() => this.kick());
   #isPumping = false;
   #isClosed = false;
   #lastSendWarningMs = -Infinity;
@@ -126,14 +125,14 @@ export class GossipTransport {
     } finally {
       this.#isPumping = false;
     }
-    this.#sleep();
+    if (!this.#isClosed) this.#timer.arm(swim.nextDeadline());
   }
 
   /** Closes everything immediately; announce the leave first. */
   async close(): Promise<void> {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    clearTimeout(this.#timer);
+    this.#timer.stop();
     this.#streams.closeAll();
     const sockets = [this.#udp, ...this.#servers.values()];
     await Promise.all(sockets.map((socket) => new Promise<void>((done) => void socket.close(() => done()))));
@@ -183,15 +182,6 @@ export class GossipTransport {
     const event = swim.pollEvent();
     if (event !== undefined) onEvent(event);
     return transmit !== undefined || action !== undefined || event !== undefined;
-  }
-
-  #sleep(): void {
-    clearTimeout(this.#timer);
-    if (this.#isClosed) return;
-    const waitMs = this.#options.swim.nextDeadline() - this.#options.clock.now();
-    // Rounded up, because waking a fraction of a millisecond early would spin until the deadline.
-    const sleepMs = Math.min(MAX_SLEEP_MS, Math.max(0, Math.ceil(waitMs)));
-    this.#timer = setTimeout(() => this.kick(), sleepMs);
   }
 
   #handleDatagram(bytes: Uint8Array, { address, port }: RemoteInfo): void {

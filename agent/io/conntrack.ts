@@ -20,6 +20,7 @@ import {
 } from './libc.ts';
 import {
   AF_NETLINK,
+  NETLINK_NETFILTER,
   NLMSG_ERROR,
   attributeOf,
   bytesAttribute,
@@ -28,7 +29,6 @@ import {
   u32Bytes,
 } from './rtnetlink.ts';
 
-const NETLINK_NETFILTER = 12;
 const [CT_GET, CT_DELETE] = [0x101, 0x102];
 const NLM_F_DUMP = 0x300;
 const NLMSG_DONE = 3;

@@ -1,10 +1,16 @@
-/** Loads koffi, which all TAPs, sockets and the data path need, whatever --io is set to. */
+/**
+ * Loads koffi, which all TAPs, sockets and the data path need, whatever --io is set to.
+ *
+ * Without `await`: a module that waits makes those that import it asynchronous, and Node 22 and 24 end the whole process when a
+ * worker is terminated inside such a module, as the packet loop is.
+ */
+import { createRequire } from 'node:module';
 import type Koffi from 'koffi';
 import { OverlaydError } from '../base/errors.ts';
 
-async function load(): Promise<typeof Koffi> {
+function load(): typeof Koffi {
   try {
-    return (await import('koffi')).default;
+    return createRequire(import.meta.url)('koffi') as typeof Koffi;
   } catch (cause) {
     throw new OverlaydError('OVL_FFI', `the module koffi cannot be loaded: ${(cause as Error).message}`, {
       hint: `Install overlayd for this machine (${process.arch}, Node ${process.version}): run "npm ci" where it was built, and build again.`,
@@ -13,4 +19,4 @@ async function load(): Promise<typeof Koffi> {
   }
 }
 
-export const koffi = await load();
+export const koffi = load();

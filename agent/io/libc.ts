@@ -131,6 +131,18 @@ export function epollWaitAt(epoll: number, events: number, count: number, timeou
   return noted(epollWaitAtNative(epoll, events, count, timeoutMs));
 }
 
+const ringSetupNative = native('int64 syscall(int64, uint, void *)');
+/** io_uring_setup(2); `params` is struct io_uring_params. */
+export function ringSetup(entries: number, params: Bytes): number {
+  return noted(ringSetupNative(SYS_IO_URING_SETUP, entries, params));
+}
+
+const ringEnterNative = native('int64 syscall(int64, int, uint, uint, uint, uintptr_t, size_t)');
+/** io_uring_enter(2): hands over `submit` entries, and returns when `complete` are done. */
+export function ringEnter(ring: number, submit: number, complete: number): number {
+  return noted(ringEnterNative(SYS_IO_URING_ENTER, ring, submit, complete, IORING_ENTER_GETEVENTS, 0, 0));
+}
+
 const memmove: (to: Bytes, from: Bytes, length: number) => number | bigint = library.func(
   'uintptr_t memmove(void *, void *, size_t)',
 );
@@ -204,6 +216,10 @@ export const {
 /** Descriptor of a TAP that was deleted; Node has no name for it. */
 export const EBADFD = 77;
 
+// The C library has no function for these. They have the same number everywhere.
+const SYS_IO_URING_SETUP = 425;
+const SYS_IO_URING_ENTER = 426;
+const IORING_ENTER_GETEVENTS = 1;
 const MFD_CLOEXEC = 1;
 const PROT_READ = 1;
 const PROT_WRITE = 2;

@@ -4,14 +4,17 @@
  * rtnetlink(7), IFLA_GSO_MAX_SEGS (if_link.h).
  */
 import {
+  ENOBUFS,
   MSG_DONTWAIT,
   SOCK_CLOEXEC,
   SOCK_NONBLOCK,
   SOCK_RAW,
   bind,
   close,
+  errno,
   errnoName,
   recv,
+  sendTo,
   socket,
   watchReadable,
   write,
@@ -19,6 +22,7 @@ import {
 
 export const AF_NETLINK = 16;
 export const NETLINK_ROUTE = 0;
+export const NETLINK_NETFILTER = 12;
 export const RTM_NEWLINK = 16;
 const NLM_F_REQUEST = 1;
 export const NLM_F_ACK = 4;
@@ -27,6 +31,7 @@ export const NLMSG_HEADER_SIZE = 16;
 export const IFINFOMSG_SIZE = 16;
 const ATTRIBUTE_HEADER_SIZE = 4;
 export const IFLA_GSO_MAX_SEGS = 40;
+export const RTMGRP_LINK = 1;
 /** RTMGRP_IPV4_IFADDR, RTMGRP_IPV4_ROUTE, RTMGRP_IPV6_IFADDR, RTMGRP_IPV6_ROUTE. */
 export const RTMGRP_ADDRESSES_AND_ROUTES = 0x10 | 0x40 | 0x100 | 0x400;
 const ACK_SIZE = 256;
@@ -46,6 +51,22 @@ export function askNetlink(request: Uint8Array): string | undefined {
   return typeof answer === 'string' ? answer : acknowledgement(answer);
 }
 
+/**
+ * The same by a NETLINK_ROUTE socket that may have been opened by another process and in another namespace.
+ */
+export function askKernel(netlink: number, request: Uint8Array): string | undefined {
+  if (!sendToKernel(netlink, request)) return 'netlink write failed';
+  const answer = new Uint8Array(ACK_SIZE);
+  return acknowledgement(answer.subarray(0, Math.max(0, recv(netlink, answer, answer.length, MSG_DONTWAIT))));
+}
+
+/** With an address: then our own right counts, and not that of the process which opened the socket. */
+export function sendToKernel(netlink: number, bytes: Uint8Array): boolean {
+  const kernel = new Uint8Array(SOCKADDR_NL_SIZE);
+  new DataView(kernel.buffer).setUint16(0, AF_NETLINK, true);
+  return sendTo(netlink, bytes, bytes.length, 0, kernel, kernel.length) === bytes.length;
+}
+
 /** The first messages that answer a request, or what went wrong. */
 export function answerTo(request: Uint8Array, maxBytes: number): Uint8Array | string {
   const fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_ROUTE);
@@ -60,26 +81,30 @@ export function answerTo(request: Uint8Array, maxBytes: number): Uint8Array | st
 }
 
 /**
- * Hands over what the kernel tells the multicast `groups` (a mask of RTMGRP_…) of; the bytes are not kept. Messages may be
- * lost under load. Returns what ends the watch; does nothing where there is no netlink.
+ * Hands over what the kernel tells the multicast `groups` (a mask, for NETLINK_ROUTE of RTMGRP_…) of; the bytes are not kept. None at
+ * all: messages were lost under load. Returns what ends the watch; undefined where the kernel tells nothing.
  */
-export function watchNetlink(groups: number, onBytes: (bytes: Uint8Array) => void): () => void {
-  const fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK, NETLINK_ROUTE);
-  if (fd < 0) return () => undefined;
+export function watchNetlink(
+  groups: number,
+  onBytes: (bytes: Uint8Array) => void,
+  protocol = NETLINK_ROUTE,
+): (() => void) | undefined {
+  const fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK, protocol);
+  if (fd < 0) return undefined;
   const address = new DataView(new ArrayBuffer(SOCKADDR_NL_SIZE));
   address.setUint16(0, AF_NETLINK, true);
   address.setUint32(8, groups, true);
   if (bind(fd, new Uint8Array(address.buffer), SOCKADDR_NL_SIZE) < 0) {
     close(fd);
-    return () => undefined;
+    return undefined;
   }
   const buffer = new Uint8Array(WATCH_BUFFER_SIZE);
   const stopWatching = watchReadable(fd, () => {
     for (let i = 0; i < READS_PER_TURN; i++) {
       const length = recv(fd, buffer, buffer.length, MSG_DONTWAIT);
-      // ENOBUFS, too: messages were lost.
-      if (length <= 0) return;
-      onBytes(buffer.subarray(0, length));
+      if (length > 0) onBytes(buffer.subarray(0, length));
+      else if (length < 0 && errno() === ENOBUFS) onBytes(buffer.subarray(0, 0));
+      else return;
     }
   });
   return () => {

@@ -1,6 +1,7 @@
-/** Turns a failed system call into an OverlaydError with the kernel's error name and a hint. */
+/** Turns a failed system call into an OverlaydError: the reason in words, with the kernel's name for searching, and a hint. */
 import { readFileSync } from 'node:fs';
 import { OverlaydError } from '../base/errors.ts';
+import { reasonOf } from '../base/reason.ts';
 import { EACCES, EMFILE, ENFILE, EPERM, errno, errnoName } from './libc.ts';
 
 const EXIT_FAILED = 1;
@@ -17,7 +18,8 @@ const DESCRIPTORS_HINT = 'Raise the limit of open files: systemd LimitNOFILE=, u
 export function systemError(code: string, what: string, hint?: string, number = errno()): OverlaydError {
   const name = errnoName(number);
   const cure = number === EMFILE || number === ENFILE ? DESCRIPTORS_HINT : hint;
-  return new OverlaydError(code, `${what}: ${name}`, {
+  const reason = reasonOf({ code: name });
+  return new OverlaydError(code, `${what}: ${reason === name ? name : `${reason} (${name})`}`, {
     ...(cure === undefined ? {} : { hint: cure }),
     details: { errno: name },
     exitCode: number === EPERM || number === EACCES ? EXIT_NOT_PERMITTED : EXIT_FAILED,

@@ -13,6 +13,7 @@
 import {
   IFINFOMSG_SIZE,
   IFLA_GSO_MAX_SEGS,
+  RTMGRP_LINK,
   RTM_NEWLINK,
   netlinkMessages,
   setGsoMaxSegs,
@@ -20,7 +21,6 @@ import {
   watchNetlink,
 } from './rtnetlink.ts';
 
-const RTMGRP_LINK = 1;
 const IFLA_LINK = 5;
 const IFI_INDEX = 4;
 
@@ -34,9 +34,10 @@ export interface Child {
 /** `limits`: segments by interface index of the TAP. Returns what ends the watch; does nothing where there is no netlink. */
 export function limitTapChildren(limits: ReadonlyMap<number, number>): () => void {
   // A message that was lost: a child keeps its own limit.
-  return watchNetlink(RTMGRP_LINK, (bytes) => {
+  const end = watchNetlink(RTMGRP_LINK, (bytes) => {
     for (const child of childrenIn(bytes)) limit(child, limits);
   });
+  return end ?? (() => undefined);
 }
 
 function limit(child: Child, limits: ReadonlyMap<number, number>): void {

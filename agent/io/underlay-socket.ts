@@ -14,6 +14,7 @@ export interface UnderlaySocketOptions {
 export class UnderlaySocket {
   readonly #options: UnderlaySocketOptions;
   #socket: Socket;
+  #port: number | undefined;
 
   /** Throws OverlaydError where DF is wanted and no such socket can be had. */
   constructor(addr: string, options: UnderlaySocketOptions = {}) {
@@ -26,6 +27,7 @@ export class UnderlaySocket {
     const next = this.#open(addr);
     this.#socket.close();
     this.#socket = next;
+    this.#port = undefined;
   }
 
   /** What is lost is repeated by the protocols above; `done` hears why, where somebody wants to know. */
@@ -36,7 +38,7 @@ export class UnderlaySocket {
   /** That it sends from; undefined: not bound yet. */
   get port(): number | undefined {
     try {
-      return this.#socket.address().port;
+      return (this.#port ??= this.#socket.address().port);
     } catch {
       return undefined;
     }

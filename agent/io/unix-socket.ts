@@ -7,6 +7,7 @@ import { chmod, lstat, mkdir, unlink } from 'node:fs/promises';
 import { connect } from 'node:net';
 import { dirname } from 'node:path';
 import { OverlaydError } from '../base/errors.ts';
+import { reasonOf } from '../base/reason.ts';
 
 /** sun_path of unix(7), less the terminating zero. */
 const PATH_MAX_BYTES = 107;
@@ -93,9 +94,9 @@ export async function listenOn(app: Listener, path: string, mode: number, flag =
 
 /** What went wrong with making, claiming or binding the socket, for people. */
 function socketError(path: string, error: unknown, flag = '--socket'): OverlaydError {
-  const { code, message } = error as NodeJS.ErrnoException;
+  const { code } = error as NodeJS.ErrnoException;
   const denied = code === 'EACCES' || code === 'EPERM';
-  return new OverlaydError('OVL_SOCKET_FAILED', `cannot listen on ${path}: ${message}`, {
+  return new OverlaydError('OVL_SOCKET_FAILED', `cannot listen on ${path}: ${reasonOf(error)}`, {
     hint: denied ? `Run as root, or set a writable path with ${flag}.` : `Set another path with ${flag}.`,
     cause: error,
     exitCode: denied ? 4 : 1,

@@ -1,12 +1,12 @@
 /**
  * Implements `Addresses` with the pools of all networks (pool-set.ts). One timer drives them: it sends, requests and
- * saves what is due, and updates live hosts and addresses in use each second.
+ * saves what is due. Live hosts and addresses in use are updated after changes.
  */
 import { WireError } from '../../proto/bytes.ts';
 import type { StateChange } from '../../proto/state/interface.ts';
 import { decodeRangeMessage, encodeRefuse } from '../../proto/ipam/ask.ts';
-import { total } from '../../proto/ipam/block.ts';
-import { without } from '../../proto/ipam/space.ts';
+import { total, without } from '../../proto/ipam/block.ts';
+import { afterChange, everySeconds } from '../base/beat.ts';
 import { monotonicMs, wallMs } from '../base/clock.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { CollisionLog } from './collision-log.ts';
@@ -30,10 +30,12 @@ import { reclaim } from './reclaiming.ts';
 
 export interface AddressPoolsOptions extends PoolSetOptions {
   readonly endpoints: (vni: number) => Iterable<EndpointSeen>;
+  /** Another one after each change of hosts, endpoints or ranges. */
+  readonly version: () => string;
 }
 
-const LOOK_MS = 1_000;
 const SOON_MS = 20;
+const RETRY_SECONDS = 10;
 const PUMP_MAX_MS = 60_000;
 /** If the wall clock gains more than that on the monotonic one, the machine was suspended. */
 const SLEPT_MS = 5_000;
@@ -44,7 +46,7 @@ export class AddressPools implements Addresses {
   readonly #handOut: HandOut;
   readonly #collisionLog: CollisionLog;
   readonly #clock = { now: (): number => this.#now(), soon: (): void => this.#soon() };
-  readonly #look: NodeJS.Timeout;
+  readonly #ends: readonly (() => void)[];
   #timer: NodeJS.Timeout | undefined;
   #isClosed = false;
   /** Waiters that a pump wakes must not start another one. */
@@ -61,12 +63,17 @@ export class AddressPools implements Addresses {
     this.#collisionLog = new CollisionLog(log);
     networks.onChange(() => this.#sync());
     this.#sync();
-    this.#look = setInterval(() => this.#tick(), LOOK_MS);
+    // A new pool is told who is there, too.
+    const version = (): string => `${options.version()} ${this.#pools.opened}`;
+    this.#ends = [
+      afterChange(version, () => this.#look()),
+      everySeconds(RETRY_SECONDS, () => this.#pools.retry(this.#now())),
+    ];
   }
 
   close(): void {
     this.#isClosed = true;
-    clearInterval(this.#look);
+    for (const end of this.#ends) end();
     clearTimeout(this.#timer);
   }
 
@@ -110,13 +117,12 @@ export class AddressPools implements Addresses {
     return now;
   }
 
-  #tick(): void {
+  #look(): void {
     const now = this.#now();
     const alive = [...this.#options.alive()].sort();
     const isSettled = this.#options.isSettled();
     const isNews = alive.join('\n') !== this.#alive;
     this.#alive = alive.join('\n');
-    this.#pools.retry(now);
     for (const pool of this.#pools) {
       if (isNews) pool.pool.setAlive(new Set(alive));
       pool.pool.setSettled(now, isSettled);

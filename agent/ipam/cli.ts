@@ -21,7 +21,7 @@ const COLUMNS: readonly Column<Row>[] = [
   { title: 'RANGES', value: ({ range }) => range.cidrs.join(' ') },
   { title: 'DOCKER', value: ({ range }) => range.docker.join(' ') },
   { title: 'FREE', align: 'right', value: ({ range }) => range.free },
-  { title: 'COPY AT', value: ({ range }) => printable(range.guardians.join(' ')) },
+  { title: 'COPY AT', spare: true, value: ({ range }) => printable(range.guardians.join(' ')) },
   {
     title: 'MOVING',
     wide: true,
@@ -48,7 +48,7 @@ export function rangesCommand(context: CliContext): Command {
       });
       if (options.output === 'json') return printJson(context, all);
       const rows = all.flatMap(({ network, ranges }) => ranges.map((range): Row => ({ network, range })));
-      context.out(renderTable(rows, COLUMNS, options));
+      context.out(renderTable(rows, COLUMNS, options, context.width));
       for (const { network, collisions } of all) {
         for (const collision of collisions) context.err(`${printable(describe(network, collision))}\n`);
       }

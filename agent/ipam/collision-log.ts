@@ -1,4 +1,4 @@
-/** Logs each address collision once. */
+/** Logs each address collision once, as long as it lasts; of many, the first. */
 import type { Log } from '../base/log.ts';
 import type { AddressCollision } from './interface.ts';
 
@@ -16,13 +16,16 @@ export class CollisionLog {
     network: { readonly id: string; readonly name: string },
     collisions: readonly AddressCollision[],
   ): void {
+    const current = new Map<string, AddressCollision>();
     for (const collision of collisions) {
       const { address, hosts, kind } = collision;
-      // Already logged when the range was lost.
-      if (kind === 'reclaimed') continue;
-      const key = `${network.id} ${address} ${kind} ${hosts.join()}`;
-      if (this.#reported.has(key)) continue;
-      if (this.#reported.size >= REPORTED_MAX) this.#reported.delete(this.#reported.values().next().value!);
+      // Those were logged when the range was lost.
+      if (kind !== 'reclaimed') current.set(`${network.id} ${address} ${kind} ${hosts.join()}`, collision);
+    }
+    for (const key of this.#reported)
+      if (key.startsWith(network.id) && !current.has(key)) this.#reported.delete(key);
+    for (const [key, collision] of current) {
+      if (this.#reported.has(key) || this.#reported.size >= REPORTED_MAX) continue;
       this.#reported.add(key);
       this.#write(network.name, collision);
     }

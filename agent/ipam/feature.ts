@@ -4,6 +4,7 @@ import type { Log } from '../base/log.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import type { Feature } from '../feature/feature.ts';
 import type { Reconciler } from '../forwarding/reconciler.ts';
+import { isRangeMessage } from '../../proto/ipam/ask.ts';
 import type { Gossip } from '../gossip/gossip.ts';
 import type { NetworkDefinitions } from '../networks/definitions.ts';
 import { AddressPools } from './address-pools.ts';
@@ -13,8 +14,8 @@ import { ipamMetrics } from './metrics.ts';
 export interface AddressesOptions {
   readonly config: RunConfig;
   readonly state: StateNode;
-  readonly gossip: Pick<Gossip, 'swim' | 'isSettled' | 'send' | 'onRangeMessages'>;
-  readonly reconciler: Pick<Reconciler, 'view'>;
+  readonly gossip: Pick<Gossip, 'swim' | 'isSettled' | 'send' | 'onMessages'>;
+  readonly reconciler: Pick<Reconciler, 'view' | 'version'>;
   readonly definitions: NetworkDefinitions;
   /** Whether the network is in this host's configuration. */
   readonly isConfigured: (name: string) => boolean;
@@ -46,10 +47,14 @@ export class AddressesFeature implements Feature {
           .flatMap(({ name, state: is }) => (is === 'alive' || is === 'suspect' ? [name] : [])),
       isSettled: () => gossip.isSettled(),
       endpoints: (vni) => reconciler.view.endpoints(vni),
+      version: () => `${gossip.swim.version} ${reconciler.version}`,
       send: (to, bytes) => gossip.send(to, bytes),
       log,
     });
-    gossip.onRangeMessages((from, bytes) => pools.handleMessage(from, bytes));
+    gossip.onMessages({
+      isTheirs: isRangeMessage,
+      handle: (from, bytes) => pools.handleMessage(from, bytes),
+    });
     this.pools = pools;
     this.routes = ipamRoutes(pools, options.nameOf);
     this.metrics = ipamMetrics(pools);

@@ -43,6 +43,7 @@ export class PoolSet {
   readonly #broken = new Map<string, { readonly network: PoolNetwork; readonly error: unknown }>();
   /** Authors of the known records, to detect withdrawals. */
   readonly #authors = new Map<string, Set<string>>();
+  #opened = 0;
 
   constructor(options: PoolSetOptions) {
     this.#options = options;
@@ -73,6 +74,11 @@ export class PoolSet {
     for (const owner of before) if (!now.has(owner)) pool.learn(table, owner, keyHex, undefined);
     if (now.size === 0) this.#authors.delete(id);
     else this.#authors.set(id, now);
+  }
+
+  /** Number of pools opened so far. */
+  get opened(): number {
+    return this.#opened;
   }
 
   /** Opens and removes pools to match the networks. */
@@ -120,6 +126,7 @@ export class PoolSet {
       const pool = new NetworkPool(now, network, this.#options);
       this.#broken.delete(key);
       this.#pools.set(key, pool);
+      this.#opened++;
       this.#feed(now, pool, keys());
     } catch (err) {
       const isNews = !this.#broken.has(key);
@@ -127,7 +134,7 @@ export class PoolSet {
       if (isNews)
         this.#options.log.error(
           { err, network: network.name },
-          'the address ranges of this network cannot be saved, so none is allocated; retrying each second',
+          'the address ranges of this network cannot be saved, so none is allocated; retrying every ten seconds',
         );
     }
   }

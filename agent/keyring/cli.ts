@@ -4,8 +4,10 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import type { Command } from 'commander';
 import { readKeyringFile } from '../config/keyring-file.ts';
 import { OverlaydError } from '../base/errors.ts';
+import { reasonOf } from '../base/reason.ts';
 import type { KeyringEntry } from './schemas.ts';
 import { clientVerb, withClient } from '../cli/client-command.ts';
+import { forEachName } from '../cli/several.ts';
 import type { ClientOptions } from '../cli/client-command.ts';
 import type { CliContext } from '../cli/context.ts';
 import { printJson, printRows, printable } from '../cli/output.ts';
@@ -29,9 +31,9 @@ export function keyringCommand(context: CliContext): Command {
   keyring.addCommand(listCommand(context), { isDefault: true });
   keyring.addCommand(addCommand(context));
   const use = 'encrypt with this key once all hosts have it';
-  keyring.addCommand(keyCommand(context, 'use', use, 'overlayd keyring use 3f1c'));
+  keyring.addCommand(keyCommand(context, 'use', use, 'overlayd keyring use 3f1c', '<KEY>'));
   const remove = 'remove this key from all hosts once none encrypts with it';
-  keyring.addCommand(keyCommand(context, 'remove', remove, 'overlayd keyring remove a9d0'));
+  keyring.addCommand(keyCommand(context, 'remove', remove, 'overlayd keyring remove a9d0 0b77', '<KEY...>'));
   return keyring;
 }
 
@@ -72,15 +74,21 @@ function addCommand(context: CliContext): Command {
 }
 
 /** A command on one key: `use` or `remove`. */
-function keyCommand(context: CliContext, verb: 'use' | 'remove', what: string, example: string): Command {
+function keyCommand(
+  context: CliContext,
+  verb: 'use' | 'remove',
+  what: string,
+  example: string,
+  keys: '<KEY>' | '<KEY...>',
+): Command {
   return clientVerb(verb, what, [example])
-    .argument('<FINGERPRINT>', 'fingerprint from "overlayd keyring ls", or its first digits')
-    .action(async (fingerprint: string, _: unknown, command: Command) => {
+    .argument(keys, 'fingerprint from "overlayd keyring ls", or its first digits')
+    .action(async (fingerprints: string | string[], _: unknown, command: Command) => {
       const options: ClientOptions = command.optsWithGlobals();
-      const entry = await withClient(options.socket, (client) =>
-        client.ask(keyringApi[verb], { body: { fingerprint } }),
-      );
-      tell(context, options, entry, `to be ${verb}d`);
+      await forEachName(context, options, [fingerprints].flat(), {
+        ask: (client, fingerprint) => client.ask(keyringApi[verb], { body: { fingerprint } }),
+        show: (entry) => tell(context, options, entry, `to be ${verb}d`),
+      });
     });
 }
 
@@ -105,7 +113,7 @@ function writeNew(file: string, key: string): void {
   try {
     writeFileSync(file, `${key}\n`, { mode: 0o600, flag: 'wx' });
   } catch (cause) {
-    throw new OverlaydError('OVL_KEYRING_UNWRITABLE', `cannot write ${file}: ${(cause as Error).message}`, {
+    throw new OverlaydError('OVL_KEYRING_UNWRITABLE', `cannot write ${file}: ${reasonOf(cause)}`, {
       hint: 'Choose a new file in a folder that you can write to.',
       exitCode: 2,
       cause,

@@ -5,7 +5,7 @@ import { gauge } from './metric.ts';
 import type { Metric } from './metric.ts';
 
 /** The default of 10 ms would wake an idle daemon a hundred times a second. */
-const EVENT_LOOP_PRECISION_MS = 200;
+const EVENT_LOOP_PRECISION_MS = 1_000;
 
 export const PREFIX = 'overlayd_';
 

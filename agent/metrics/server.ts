@@ -1,5 +1,5 @@
 /**
- * HTTP listener for `/metrics`, `/healthz` and `/readyz`; GET and HEAD only.
+ * HTTP listener for `/metrics`, `/healthz`, `/readyz` and the page; GET and HEAD only.
  *
  * Unlike the admin socket it may be reachable by any user (loopback by default), so it is read-only.
  */
@@ -7,6 +7,7 @@ import { createServer } from 'node:http';
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import { formatHostPort } from '../config/address.ts';
 import { OverlaydError } from '../base/errors.ts';
+import { reasonOf } from '../base/reason.ts';
 import { describeHolders, tcpPortHolders } from '../io/holders.ts';
 import type { Log } from '../base/log.ts';
 import type { Metrics } from './registry.ts';
@@ -34,13 +35,21 @@ export interface MetricsServerOptions {
   readonly metrics: Metrics;
   /** undefined during the start, when all responses are 503. */
   readonly health: () => Health | undefined;
+  /** For all other paths. */
+  readonly site?: () => Site | undefined;
   readonly log: Log;
 }
 
-interface Answer {
+export interface Answer {
   readonly status: number;
   readonly type: string;
   readonly body: string;
+  readonly headers?: Readonly<Record<string, string>>;
+}
+
+export interface Site {
+  /** undefined: there is nothing at this path. */
+  answer(request: IncomingMessage): Promise<Answer | undefined>;
 }
 
 /** Throws OverlaydError if the address cannot be bound. */
@@ -80,7 +89,7 @@ function listenError(error: NodeJS.ErrnoException, host: string, port: number): 
   if (error.code !== 'EADDRINUSE') {
     return new OverlaydError(
       'OVL_METRICS_ADDR_FAILED',
-      `cannot listen on ${where} for metrics: ${error.message}`,
+      `cannot listen on ${where} for metrics: ${reasonOf(error)}`,
       options,
     );
   }
@@ -95,16 +104,17 @@ function listenError(error: NodeJS.ErrnoException, host: string, port: number): 
 async function serve(
   request: IncomingMessage,
   response: ServerResponse,
-  { metrics, health, log }: MetricsServerOptions,
+  options: MetricsServerOptions,
 ): Promise<void> {
   let answer: Answer;
   try {
-    answer = await answerTo(request, health(), metrics);
+    answer = await answerTo(request, options);
   } catch (err) {
-    log.error({ err }, 'metrics request failed');
+    options.log.error({ err }, 'metrics request failed');
     answer = text(500, 'failed');
   }
   response.writeHead(answer.status, {
+    ...answer.headers,
     'content-type': answer.type,
     'content-length': Buffer.byteLength(answer.body),
     ...(answer.status === 405 && { allow: 'GET, HEAD' }),
@@ -114,10 +124,10 @@ async function serve(
 
 async function answerTo(
   request: IncomingMessage,
-  health: Health | undefined,
-  metrics: Metrics,
+  { metrics, health: healthNow, site }: MetricsServerOptions,
 ): Promise<Answer> {
   if (request.method !== 'GET' && request.method !== 'HEAD') return text(405, 'only GET and HEAD');
+  const health = healthNow();
   if (health === undefined) return text(503, 'starting');
   switch (request.url?.split('?', 1)[0]) {
     case '/metrics':
@@ -131,7 +141,7 @@ async function answerTo(
       return notReady === undefined ? text(200, 'ready') : text(503, `not ready: ${notReady}`);
     }
     default:
-      return text(404, 'not found');
+      return (await site?.()?.answer(request)) ?? text(404, 'not found');
   }
 }
 

@@ -60,7 +60,7 @@ export class ContainerResolver {
 
   /** The sockets are its own from now on, also when it throws OverlaydError. */
   static async open(
-    [questionsFd, dockerFd, netlink]: NamespaceSockets,
+    [questionsFd, dockerFd, netlink]: NamespaceSockets['names'],
     options: ResolverOptions,
   ): Promise<ContainerResolver> {
     const opened: Socket[] = [];

@@ -3,10 +3,10 @@
  *
  * Whatever ends this process takes the rules along (redirection.ts), so Docker's resolver answers while overlayd is down.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Verdict } from '../../proto/names/answer.ts';
 import { answerQuestion } from '../../proto/names/answer.ts';
-import { endpointAddresses } from '../../proto/names/endpoint-addresses.ts';
-import type { ForwardingView } from '../../proto/view/forwarding.ts';
+import { monotonicMs } from '../base/clock.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { Finding } from '../base/finding.ts';
 import type { Log } from '../base/log.ts';
@@ -17,6 +17,15 @@ import type { Outcome } from './container-resolver.ts';
 import { namesMetrics } from './metrics.ts';
 import { SocketSource } from './socket-source.ts';
 
+/** A network of ours that a container is on. */
+export interface NamingNetwork {
+  readonly overlay: string;
+  /** Docker's name for it here. */
+  readonly name: string;
+  /** Docker's ID of the container's endpoint on it. */
+  readonly endpoint: string;
+}
+
 /** A container that runs, with Docker's resolver in its network namespace. */
 export interface NamedContainer {
   readonly id: string;
@@ -25,8 +34,7 @@ export interface NamedContainer {
   readonly namespace: string;
   /** Another one after each start of Docker: its resolver has another port then. */
   readonly run: number;
-  /** Networks of ours that it is on, with the names that Docker has for them here. */
-  readonly networks: readonly { readonly overlay: string; readonly name: string }[];
+  readonly networks: readonly NamingNetwork[];
   /** Names on its other networks, in lower case: these are Docker's to answer. */
   readonly elsewhere: ReadonlySet<string>;
   /** It is on networks of other drivers too. */
@@ -34,19 +42,26 @@ export interface NamedContainer {
 }
 
 export interface NamesOptions {
-  readonly view: Pick<ForwardingView, 'named'>;
-  /** VNI of a network that this host takes part in. */
-  readonly vniOf: (network: string) => number | undefined;
+  /** What a name, in lower case, stands for to a container on this network; undefined: nobody has it. */
+  readonly resolve: (network: NamingNetwork, name: string) => readonly string[] | undefined;
   readonly log: Log;
 }
 
 const RETRY_TICKS = 5;
+/** A container that Docker starts is listed by then. */
+const EXPECTED_MS = 60_000;
+/** Docker waits for it; the helper takes a moment to start. */
+const EXPECTING_MS = 2_000;
+const INSIST_MS = 10_000;
+const INSIST_PAUSE_MS = 5;
 
 interface Served {
   container: NamedContainer;
   /** Undefined while it is opened, or when it cannot be. */
   resolver?: ContainerResolver;
   failure?: Error;
+  /** Docker has not listed it yet. */
+  expectedMs?: number;
 }
 
 export class NamesFeature implements Feature {
@@ -68,11 +83,54 @@ export class NamesFeature implements Feature {
     this.metrics = namesMetrics({ counts: this.#counts, containers: () => this.#open });
   }
 
+  /** A container joins a network, and may be about to start: its first process may ask at once. */
+  async expect(namespace: string, network: NamingNetwork): Promise<void> {
+    if (this.#isClosed) return;
+    const known = [...this.#served.values()].find(({ container }) => container.namespace === namespace);
+    if (known !== undefined) {
+      const { container, expectedMs } = known;
+      // Docker tells of a container that runs.
+      if (expectedMs !== undefined)
+        known.container = { ...container, networks: [...container.networks, network] };
+      return;
+    }
+    const container = { id: namespace, name: '', namespace, run: 0, networks: [network] };
+    const served = {
+      container: { ...container, elsewhere: new Set<string>(), isElsewhere: false },
+      expectedMs: monotonicMs(),
+    };
+    const limit = sleep(EXPECTING_MS, undefined, { ref: false });
+    await Promise.race([this.#serve(namespace, served), limit]);
+    void this.#insist(served);
+  }
+
+  /** Before Docker 28 the namespace is made after this call, and some 50 ms before the process. */
+  async #insist(served: Served): Promise<void> {
+    const { id, namespace } = served.container;
+    const until = monotonicMs() + INSIST_MS;
+    while (served.failure !== undefined && monotonicMs() < until) {
+      await sleep(INSIST_PAUSE_MS, undefined, { ref: false });
+      if (this.#served.get(namespace) !== served) return;
+      delete served.failure;
+      await this.#serve(id, served);
+    }
+  }
+
   /** All containers of this host that are on networks of ours. */
   setContainers(containers: readonly NamedContainer[]): void {
     if (this.#isClosed) return;
     const wanted = new Map(containers.map((container) => [container.id, container]));
+    for (const [id, container] of wanted) {
+      const expected = this.#served.get(container.namespace);
+      if (expected === undefined || this.#served.has(id)) continue;
+      this.#served.delete(container.namespace);
+      if (expected.failure !== undefined) continue;
+      delete expected.expectedMs;
+      expected.container = container;
+      this.#served.set(id, expected);
+    }
     for (const [id, served] of this.#served) {
+      if (served.expectedMs !== undefined) continue;
       const next = wanted.get(id);
       const { namespace, run } = served.container;
       if (next?.namespace === namespace && next.run === run) served.container = next;
@@ -83,13 +141,17 @@ export class NamesFeature implements Feature {
 
   /** What failed may have been a matter of the moment. */
   tick(): void {
+    for (const [id, served] of this.#served)
+      if (monotonicMs() - (served.expectedMs ?? Infinity) > EXPECTED_MS) this.#end(id, served);
     if (++this.#ticks % RETRY_TICKS !== 0) return;
     for (const [id, { container, failure }] of this.#served)
       if (failure !== undefined) void this.#serve(id, { container });
   }
 
   findings(): Finding[] {
-    const failed = [...this.#served.values()].flatMap(({ failure }) => failure ?? []);
+    const failed = [...this.#served.values()].flatMap(({ failure, expectedMs }) =>
+      expectedMs === undefined ? (failure ?? []) : [],
+    );
     const [first] = failed;
     if (first === undefined) return [];
     const cure = first instanceof OverlaydError ? first.hint : undefined;
@@ -123,7 +185,7 @@ export class NamesFeature implements Feature {
     const { log } = this.#options;
     const { name, namespace } = served.container;
     try {
-      const resolver = await ContainerResolver.open(await this.#sockets.open(namespace), {
+      const resolver = await ContainerResolver.open(await this.#sockets.open(namespace, 'names'), {
         answer: (question) => this.#answer(served.container, question),
         count: (outcome) => this.#counts.set(outcome, this.#counts.get(outcome)! + 1),
         onFailure: (err) => {
@@ -133,22 +195,21 @@ export class NamesFeature implements Feature {
           served.failure = err;
         },
       });
-      // It may have ended meanwhile.
-      if (this.#served.get(id) === served) served.resolver = resolver;
+      // It may have ended meanwhile, or been listed.
+      if ([...this.#served.values()].includes(served)) served.resolver = resolver;
       else resolver.close();
     } catch (error) {
       served.failure = error as Error;
+      if (served.expectedMs !== undefined) return;
       log.debug({ err: error, container: name }, 'names of other hosts cannot be answered in a container');
     }
   }
 
   #answer({ networks, elsewhere }: NamedContainer, question: Uint8Array): Verdict {
-    const { view, vniOf } = this.#options;
-    const known = networks.flatMap(({ overlay, name }) => {
-      const vni = vniOf(overlay);
-      if (vni === undefined) return [];
-      return { name, addresses: (asked: string) => endpointAddresses(view.named(vni, asked)) };
-    });
+    const known = networks.map((network) => ({
+      name: network.name,
+      addresses: (asked: string) => this.#options.resolve(network, asked),
+    }));
     return answerQuestion(question, known, Math.random(), elsewhere);
   }
 }

@@ -5,8 +5,8 @@
  * The table belongs to that socket (NFT_TABLE_F_OWNER, Linux 5.12): when it is closed, or its process is killed, the kernel takes
  * the table away in the same moment, and questions go to Docker's resolver again. No rule can outlive who serves it.
  */
-import { AF_INET, MSG_DONTWAIT, recv, sendTo } from '../io/libc.ts';
-import { AF_NETLINK, NLM_F_ACK, NLMSG_HEADER_SIZE, acknowledgement, attributeOf } from '../io/rtnetlink.ts';
+import { AF_INET, MSG_DONTWAIT, recv } from '../io/libc.ts';
+import { NLM_F_ACK, NLMSG_HEADER_SIZE, acknowledgement, attributeOf, sendToKernel } from '../io/rtnetlink.ts';
 
 /** On sockets whose questions are for Docker's resolver. */
 export const PAST_US_MARK = 0x6f76_6c64;
@@ -63,11 +63,7 @@ export function redirectQuestions(netlink: number, port: number): string | undef
     ]),
     message(BATCH_END, 0, 0, [], 10),
   ];
-  const batch = joined(messages);
-  // With an address: then our own right counts, and not that of the process which opened the socket.
-  const kernel = new Uint8Array(12);
-  new DataView(kernel.buffer).setUint16(0, AF_NETLINK, true);
-  if (sendTo(netlink, batch, batch.length, 0, kernel, kernel.length) !== batch.length) return 'not sent';
+  if (!sendToKernel(netlink, joined(messages))) return 'not sent';
   // Each message has one; the first that failed says why.
   const answer = new Uint8Array(16_384);
   for (let left = messages.length - 2; left > 0; left--) {

@@ -17,15 +17,14 @@ import {
 import { isOutOfReach } from '../io/netns.ts';
 import { closeAll, receiveDescriptors } from '../io/passed-descriptors.ts';
 import { socketAddress } from '../io/service-manager.ts';
-import { openSockets } from './namespace-sockets.ts';
-import type { NamespaceSockets } from './namespace-sockets.ts';
+import { countSockets, openSockets } from './namespace-sockets.ts';
+import type { NamespaceSockets, Purpose } from './namespace-sockets.ts';
 
 export const HELPER_SOCKET = '/run/overlayd-names.sock';
 const IDLE_MS = 5_000;
 /** A Node program starts in that time on a busy machine. */
 const ANSWER_MS = 20_000;
 const TEXT_MAX_BYTES = 4_096;
-const SOCKETS = 3;
 
 export class SocketSource {
   readonly #path: string;
@@ -39,13 +38,13 @@ export class SocketSource {
   }
 
   /** The caller closes them. Throws OverlaydError. */
-  async open(namespace: string): Promise<NamespaceSockets> {
+  async open<P extends Purpose>(namespace: string, purpose: P): Promise<NamespaceSockets[P]> {
     try {
-      return openSockets(namespace);
+      return openSockets(namespace, purpose);
     } catch (error) {
       if (!isOutOfReach(error) && !isHidden(error)) throw error;
     }
-    const answer = this.#turn.then(() => this.#ask(namespace));
+    const answer = this.#turn.then(() => this.#ask(namespace, purpose));
     this.#turn = answer.catch(() => undefined);
     return answer;
   }
@@ -57,18 +56,19 @@ export class SocketSource {
     this.#connection = undefined;
   }
 
-  async #ask(namespace: string): Promise<NamespaceSockets> {
+  async #ask<P extends Purpose>(namespace: string, purpose: P): Promise<NamespaceSockets[P]> {
     clearTimeout(this.#idle);
     const { fd } = (this.#connection ??= this.#connect());
-    const question = new TextEncoder().encode(namespace);
+    const question = new TextEncoder().encode(purpose === 'names' ? namespace : `${namespace} ${purpose}`);
+    const count = countSockets(purpose);
     const isAnswered = write(fd, question, question.length) === question.length && (await this.#readable());
-    const answer = isAnswered ? receiveDescriptors(fd, TEXT_MAX_BYTES, SOCKETS) : undefined;
+    const answer = isAnswered ? receiveDescriptors(fd, TEXT_MAX_BYTES, count) : undefined;
     if (answer === undefined || answer.message.length === 0) {
       this.close();
       throw absent(this.#path, 'it ended without an answer');
     }
     this.#idle = setTimeout(() => this.close(), IDLE_MS);
-    if (answer.fds.length === SOCKETS) return answer.fds as unknown as NamespaceSockets;
+    if (answer.fds.length === count) return answer.fds as unknown as NamespaceSockets[P];
     closeAll(answer.fds);
     throw new OverlaydError('OVL_NAMES', new TextDecoder().decode(answer.message));
   }

@@ -22,12 +22,13 @@ export function announceHost(
 /** For a network in the configuration: that this host takes part, and the definition. */
 export function announceConfigured(
   now: number,
-  { name, vni, subnet = '', gateway = '', encrypted }: NetworkConfig,
+  { name, vni, subnet = '', gateway = '', subnet6, gateway6 = '', encrypted }: NetworkConfig,
   mtu: number,
   state: Pick<StateNode, 'put'>,
 ): void {
   state.put(now, 0, TABLE.interest, interestKey(vni), encodeInterest());
-  const definition = encodeNetwork({ name, vni, subnet, gateway, mtu, encrypted });
+  const second = subnet6 === undefined ? {} : { subnet6, gateway6 };
+  const definition = encodeNetwork({ name, vni, subnet, gateway, mtu, encrypted, ...second });
   state.put(now, 0, TABLE.network, networkKey(name), definition);
 }
 

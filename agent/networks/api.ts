@@ -101,13 +101,34 @@ export function networkRoutes(networks: NetworkCommands): Route[] {
     route(networksApi.show, ({ parameters: { name = '' } }) => knownNetwork(networks, name)),
     route(networksApi.create, ({ body }) => networks.create(specOf(body))),
     route(networksApi.remove, ({ parameters: { name = '' }, query: { force } }) =>
-      networks.remove(name, isTrue('force', force)),
+      networks.remove(wholeId(networks, name), isTrue('force', force)),
     ),
-    route(networksApi.attach, ({ parameters: { name = '' }, body }) => networks.attach(name, body.tap)),
+    route(networksApi.attach, ({ parameters: { name = '' }, body }) =>
+      networks.attach(wholeId(networks, name), body.tap),
+    ),
     route(networksApi.detach, ({ parameters: { name = '' }, body }) =>
-      networks.detach(name, body.force ?? false),
+      networks.detach(wholeId(networks, name), body.force ?? false),
     ),
   ];
+}
+
+/** Shorter ones are more likely names with a typing error. */
+const SHORT_ID_MIN = 4;
+
+/** A name or id as it is, and the beginning of an id completed. Throws OverlaydError if several begin so. */
+function wholeId(networks: Pick<NetworkCommands, 'list'>, text: string): string {
+  const known = networks.list();
+  if (text.length < SHORT_ID_MIN || known.some(({ name }) => name === text)) return text;
+  const found = known.filter(({ id }) => id?.startsWith(text.toLowerCase()));
+  if (found.length < 2) return found[0]?.id ?? text;
+  throw new OverlaydError(
+    'OVL_NETWORK_AMBIGUOUS',
+    `the ids of ${found.length} networks begin with "${text}"`,
+    {
+      hint: `Give more of it: ${found.map(({ id, name }) => `${id} is ${name}`).join(', ')}.`,
+      exitCode: 2,
+    },
+  );
 }
 
 /** `nameOf` resolves a network's name or id. Throws OverlaydError. */
@@ -132,7 +153,7 @@ export function knownNetwork(
   networks: Pick<NetworkCommands, 'list' | 'find'>,
   nameOrId: string,
 ): NetworkDetail {
-  const network = networks.find(nameOrId);
+  const network = networks.find(wholeId(networks, nameOrId));
   if (network !== undefined) return network;
   throw networkNotFound(
     nameOrId,

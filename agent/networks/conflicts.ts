@@ -55,7 +55,7 @@ export function isHalfSealed({ rejected, standing }: NetworkConflict): boolean {
 }
 
 function differing(rejected: NetworkValue, standing: NetworkValue): string {
-  const fields = ['vni', 'subnet', 'gateway', 'mtu', 'encrypted'] as const;
+  const fields = ['vni', 'subnet', 'subnet6', 'gateway', 'mtu', 'encrypted'] as const;
   const differ = fields.filter((field) => rejected[field] !== standing[field]);
   const texts = differ.map((field) => `${field} ${rejected[field] || '-'} and ${standing[field] || '-'}`);
   return texts.join(', ') || 'labels, IPv6 or what it is for';

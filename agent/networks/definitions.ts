@@ -21,8 +21,9 @@ import { networkNotFound } from './not-found.ts';
 import { logOverlaps, overlapText } from './route-overlaps.ts';
 import { checkSpec, differences } from './network-spec.ts';
 import type { SpecLimits } from './network-spec.ts';
-import { isRouted } from './routed.ts';
-import { describeRefused, readable, routingOf } from './routing.ts';
+import { needsHostGateway } from './host-gateway.ts';
+import { isMesh } from './mesh.ts';
+import { describeRefused, olderFirst, readable, routingOf } from './routing.ts';
 import type { Routing } from './routing.ts';
 import { AwayHosts, describeUse } from './uses.ts';
 
@@ -31,6 +32,8 @@ export interface DefinitionsOptions {
   readonly state: StateNode;
   readonly limits: SpecLimits;
   readonly file: { read(): SavedNetworks | undefined; write(networks: SavedNetworks): void };
+  /** Published ports of `mesh` networks are open on this host. */
+  readonly isIngress?: boolean;
   /** Whether a host failed without leaving. */
   readonly isAway: (host: string) => boolean;
   readonly log: Log;
@@ -97,13 +100,20 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     return this.routing.networks.some((network) => network.id === id || network.aliases.includes(id));
   }
 
+  /** Networks whose published ports answer on every host, older ones first. */
+  get mesh(): readonly ResolvedNetwork[] {
+    const { networks } = this.resolution;
+    return networks.filter(({ made }) => made !== undefined && isMesh(made.made)).sort(olderFirst);
+  }
+
   /** For JoinedNetworks. */
   toRead(
     members: ReadonlySet<string>,
     reading: ReadonlySet<string>,
     most: number,
   ): { readonly read: readonly NetworkDefinition[]; readonly left: readonly NetworkDefinition[] } {
-    const { read, left } = readable(this.routing, members, reading, this.#keeper.uses, most);
+    const mesh = this.#options.isIngress === true ? this.mesh : [];
+    const { read, left } = readable(this.routing, members, reading, this.#keeper.uses, most, mesh);
     return { read: read.map(definitionOf), left: left.map(definitionOf) };
   }
 
@@ -239,8 +249,8 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
       ? this.#choose('subnet', this.#keeper.chooseSubnet(name), '--subnet')
       : (spec.subnet ?? '');
     // Its hosts are its gateway, so it needs an address for them, and keeps its subnet.
-    const routed = isRouted({ labels });
-    const gatewayIn = (cidr: string): string => (routed ? firstAddress(cidr) : '');
+    const isGateway = needsHostGateway({ labels });
+    const gatewayIn = (cidr: string): string => (isGateway ? firstAddress(cidr) : '');
     return {
       name,
       vni: vni ?? this.#choose('VNI', this.#keeper.chooseVni(name), '--vni'),
@@ -257,7 +267,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
         gateway6: spec.gateway6 ?? gatewayIn(subnet6 ?? ''),
         internal: spec.internal ?? false,
         labels,
-        chosen: { vni: vni === undefined, subnet: choosesSubnet && !routed, mtu: spec.mtu === undefined },
+        chosen: { vni: vni === undefined, subnet: choosesSubnet && !isGateway, mtu: spec.mtu === undefined },
       },
     };
   }
@@ -309,7 +319,7 @@ export function definitionOf({ id, value, made }: ResolvedNetwork): NetworkDefin
   const { ipv4, ipv6 } = subnetsOf(value);
   const origin = value.made ?? made?.made;
   const [gateway, gateway6] = value.gateway.includes(':') ? ['', value.gateway] : [value.gateway, ''];
-  const other6 = value.made?.gateway6 ?? '';
+  const other6 = value.made?.gateway6 ?? value.gateway6 ?? '';
   return {
     id,
     name: value.name,

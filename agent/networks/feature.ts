@@ -17,6 +17,7 @@ import { NetworkView } from './network-view.ts';
 import type { NetworkViewParts } from './network-view.ts';
 import { openNetworks } from './open-networks.ts';
 import type { NetworkParts, OpenNetworks } from './open-networks.ts';
+import { isRouted } from './routed.ts';
 import type { NetworkDetail } from './schemas.ts';
 
 /** Limit of compared endpoints, so that the doctor does not block the daemon. */
@@ -96,7 +97,7 @@ export class NetworksFeature implements Feature {
       ...checkDefinitions(this.open.definitions.resolution.conflicts),
       ...checkRouting(
         this.open.definitions.routing.refused,
-        this.open.joined.unread.map(({ name }) => name),
+        this.open.joined.unread.filter(isRouted).map(({ name }) => name),
       ),
       ...checkRoutes(this.view.list()),
       ...checkMtu(await this.#mtuFacts(running.now)),

@@ -4,7 +4,7 @@
  * Every host knows all definitions, but takes part in a network only while it has an endpoint or a TAP on it. All
  * functions throw OverlaydError and then leave nothing behind.
  */
-import type { PublishedPorts } from '../../proto/state/values/endpoint.ts';
+import type { PublishedPorts, ServiceRole } from '../../proto/state/values/endpoint.ts';
 import type { OpenedTap } from '../dataplane/dataplane.ts';
 
 export interface NetworkDefinition {
@@ -75,6 +75,7 @@ export interface MacInfo {
   readonly aliases?: readonly string[];
   /** Ports of this host that lead to it. */
   readonly ports?: readonly PublishedPorts[];
+  readonly role?: Omit<ServiceRole, 'sinceMs'>;
 }
 
 export interface Networks {

@@ -1,6 +1,6 @@
 /**
  * Keeps the networks that this host takes part in, each with its index in the data path: configured ones always, others
- * while something on this host uses them. Those that they are routed to are read (passive.ts).
+ * while something on this host uses them. Those that they are routed to are read (passive.ts), and those whose ports answer on all hosts.
  *
  * Joining updates the cluster's records, the forwarding view and the data path; leaving undoes that. Endpoints are
  * announced when they are created, not when they first send. Indexes are reused only after a pause. TAPs are opened
@@ -302,7 +302,17 @@ export class JoinedNetworks {
     const { read, left } = this.#options.toRead(new Set(joined.map(({ id }) => id)), reading, most);
     this.#unread = left;
     const vnis = new Set(joined.map(({ vni }) => vni));
-    return read.filter(({ vni }) => !vnis.has(vni));
+    return read.filter(({ vni, encrypted, name }) => !vnis.has(vni) && (!encrypted || this.#canSeal(name)));
+  }
+
+  #canSeal(network: string): boolean {
+    try {
+      this.#options.prepareSealing(network);
+      return true;
+    } catch (error) {
+      if (error instanceof OverlaydError) return false;
+      throw error;
+    }
   }
 }
 

@@ -23,7 +23,7 @@ export interface LocalEndpointOptions {
   readonly described: (
     network: string,
     mac: string,
-  ) => Pick<MacInfo, 'name' | 'aliases' | 'ports'> | undefined;
+  ) => Pick<MacInfo, 'name' | 'aliases' | 'ports' | 'role'> | undefined;
 }
 
 interface Endpoint {

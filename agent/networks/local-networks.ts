@@ -4,6 +4,7 @@
  */
 import { vniResolverOf } from '../../proto/networks/vni-resolver.ts';
 import { parseMac } from '../../proto/state/values/mac.ts';
+import { afterChange, everySeconds } from '../base/beat.ts';
 import { canonicalMac } from '../config/address.ts';
 import type { Reconciler } from '../forwarding/reconciler.ts';
 import type { Dataplane, OpenedTap } from '../dataplane/dataplane.ts';
@@ -37,7 +38,7 @@ export interface LocalOptions {
   readonly dataplane: Pick<Dataplane, 'onEvent'>;
   readonly reconciler: Pick<
     Reconciler,
-    'announce' | 'withdraw' | 'remove' | 'restoreIp' | 'setVniResolver' | 'locals'
+    'announce' | 'withdraw' | 'remove' | 'restoreIp' | 'setVniResolver' | 'locals' | 'version'
   >;
   /** Create a TAP for every network. */
   readonly joinAll: boolean;
@@ -47,8 +48,6 @@ export interface LocalOptions {
   readonly retryMs?: number;
 }
 
-/** Interval for announcing the number of endpoints on our networks. */
-const TELL_MS = 1_000;
 /** Interval for retrying failed work. */
 const RETRY_MS = 5_000;
 /** Key for messages that concern no single network. */
@@ -61,7 +60,7 @@ export class LocalNetworks implements Networks {
   readonly #mutex = new KeyedMutex();
   /** Names by describeMac, by network and MAC. */
   readonly #described = new Map<string, MacInfo>();
-  readonly #teller: NodeJS.Timeout;
+  readonly #ends: readonly (() => void)[];
   /** Failures of --join-all, restored TAPs and removed networks that were logged. */
   #toldOf = new Set<string>();
   #retry: NodeJS.Timeout | undefined;
@@ -78,10 +77,13 @@ export class LocalNetworks implements Networks {
       if (event.type === 'tap-gone') this.#tapGone(event.port);
     });
     options.definitions.onChange(() => void this.#followAll());
-    this.#teller = setInterval(() => {
-      options.joined.announce();
-      options.joined.read();
-    }, TELL_MS);
+    this.#ends = [
+      afterChange(
+        () => options.reconciler.version,
+        () => options.joined.announce(),
+      ),
+      everySeconds(1, () => options.joined.read()),
+    ];
   }
 
   /** Restores TAPs and endpoints of an earlier run. Failures are logged and retried later. */
@@ -95,7 +97,7 @@ export class LocalNetworks implements Networks {
   close(): void {
     this.#isClosed = true;
     clearTimeout(this.#retry);
-    clearInterval(this.#teller);
+    for (const end of this.#ends) end();
   }
 
   // Definitions
@@ -450,7 +452,7 @@ function notAttached(name: string, here: JoinedNetwork | undefined): OverlaydErr
   const isConfigured = here?.isConfigured === true;
   return new OverlaydError('OVL_NETWORK_NOT_ATTACHED', `network "${name}" is not attached here`, {
     hint: isConfigured
-      ? 'It is in the configuration: take it out there.'
+      ? 'It is of the configuration, or the default without one: set other networks there (--network, networks:).'
       : '"overlayd networks ls" shows TAPs.',
   });
 }

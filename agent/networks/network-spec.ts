@@ -5,7 +5,9 @@ import { networkCreateSchema } from '../config/schema.ts';
 import type { NetworkCreate } from '../config/schema.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { NetworkDefinition, NetworkSpec } from './interface.ts';
-import { checkRouted, isRouted } from './routed.ts';
+import { checkHostGateway } from './host-gateway.ts';
+import { isMesh } from './mesh.ts';
+import { isRouted } from './routed.ts';
 
 /** RFC 8200 section 5: IPv6 does not run on a link below it. */
 const IPV6_MTU_MIN = 1_280;
@@ -21,7 +23,9 @@ export function specOf({ subnets = [], gateways = [], ...rest }: NetworkCreate):
   const [subnet, subnet6] = byFamily('subnet', subnets);
   const [gateway, gateway6] = byFamily('gateway', gateways);
   const { name, internal = false, labels = {} } = rest;
-  if (isRouted({ labels })) checkRouted(name, internal, gateways.length > 0);
+  const hasOwnGateway = gateways.length > 0;
+  if (isRouted({ labels })) checkHostGateway('routed', name, internal, hasOwnGateway);
+  if (isMesh({ labels })) checkHostGateway('mesh', name, internal, hasOwnGateway);
   const given = { ...rest, subnet, subnet6, gateway, gateway6 };
   return Object.fromEntries(
     Object.entries(given).filter(([, value]) => value !== undefined),

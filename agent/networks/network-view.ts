@@ -8,6 +8,7 @@ import { conflictsOf } from './conflicts.ts';
 import { definitionOf } from './definitions.ts';
 import type { NetworkDefinitions } from './definitions.ts';
 import type { JoinedNetwork } from './joined.ts';
+import { isMesh } from './mesh.ts';
 import { isRouted } from './routed.ts';
 import { describeRefused } from './routing.ts';
 import { overlapText, routeOverlaps } from './route-overlaps.ts';
@@ -124,6 +125,7 @@ export class NetworkView {
       id,
       internal,
       routed: isRouted({ labels }),
+      mesh: isMesh({ labels }),
       status: isBad ? 'conflict' : 'ok',
       peers: this.#participants(vni, network).length,
     };

@@ -8,9 +8,19 @@
  * by `networkctl`.
  */
 import { execFile } from 'node:child_process';
-import { chmodSync, existsSync, mkdirSync, readFileSync, readlinkSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  chmodSync,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  readlinkSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { dirname } from 'node:path';
 import { promisify } from 'node:util';
+import { afterChange } from '../base/beat.ts';
 import type { Finding } from '../base/finding.ts';
 import { interfaceIndex } from '../io/ifreq.ts';
 import type { Log } from '../base/log.ts';
@@ -25,26 +35,28 @@ const LINKS = '/run/systemd/netif/links';
 const FILE = '/run/systemd/network/05-overlayd.network';
 /** TAPs that `networks attach` names, those of containers before Docker moves them, and the host link. */
 const NAMES = 'ov[0-9]* ovl???????????? overlayd0';
-const LOOK_MS = 1_000;
 const RELOAD_LIMIT_MS = 10_000;
 const run = promisify(execFile);
 
 export class Networkd {
   readonly #options: NetworkdOptions;
-  readonly #timer: NodeJS.Timeout;
+  readonly #stopLooking: () => void;
   #isBusy = false;
   /** TAPs that it still configures despite our file. */
   readonly #refused = new Set<string>();
 
   constructor(options: NetworkdOptions) {
     this.#options = options;
-    this.#timer = setInterval(() => void this.#look(), LOOK_MS);
-    this.#timer.unref();
+    this.#stopLooking = afterChange(
+      // networkd replaces an interface's file whenever it does something to it.
+      () => `${statSync(LINKS, { throwIfNoEntry: false })?.mtimeMs} ${options.taps().join()}`,
+      () => void this.#look(),
+    );
   }
 
   /** `removeFile`: the TAPs are removed too, and other interfaces may reuse their names. */
   async close(removeFile: boolean): Promise<void> {
-    clearInterval(this.#timer);
+    this.#stopLooking();
     if (!removeFile || !isOurNetworkd() || !existsSync(FILE)) return;
     rmSync(FILE, { force: true });
     await reload().catch(() => undefined);

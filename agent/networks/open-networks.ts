@@ -61,6 +61,7 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     state,
     limits: { largestMtu, hasKeyring: config.keyringFile !== undefined },
     file: new NetworkFile(config.stateDir, log),
+    isIngress: config.isIngress,
     isAway: (host) => swim.member(host)?.state === 'dead',
     log,
   });

@@ -1,6 +1,6 @@
 /**
- * Networks that this host only reads, to send to their containers from its own networks. Each has an index in the data path and an
- * interest record, but no interface.
+ * Networks that this host only reads, to send to their containers from its own networks, or what comes by their published ports. Each
+ * has an index in the data path and an interest record, but no interface.
  */
 import type { StateNode } from '../../proto/state/interface.ts';
 import { TABLE } from '../../proto/state/interface.ts';

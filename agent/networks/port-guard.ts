@@ -7,6 +7,7 @@
  * all hosts, and the other port loses the binding.
  */
 import { macText } from '../../proto/state/values/mac.ts';
+import { everySeconds } from '../base/beat.ts';
 import { monotonicMs } from '../base/clock.ts';
 import type { Finding } from '../base/finding.ts';
 import type { Log } from '../base/log.ts';
@@ -28,7 +29,6 @@ export interface PortGuardOptions {
 /** Whether the container of an endpoint has CAP_NET_ADMIN. May throw. */
 export type IsNetAdmin = (endpoint: string) => Promise<boolean>;
 
-const LOOK_MS = 1_000;
 /** How long Docker's answer about a container is cached. */
 const ANSWER_MS = 5_000;
 /** Limit of concurrent decisions; containers announce the others again. */
@@ -37,7 +37,7 @@ const DECIDING_MAX = 256;
 export class PortGuard {
   readonly #options: PortGuardOptions;
   readonly #refusals: Refusals;
-  readonly #timer: NodeJS.Timeout;
+  readonly #stopLooking: () => void;
   readonly #deciding = new Set<string>();
   /** Answers of Docker, by endpoint. */
   readonly #answers = new Map<string, { readonly isNetAdmin: Promise<boolean>; readonly untilMs: number }>();
@@ -49,8 +49,7 @@ export class PortGuard {
     options.dataplane.onEvent((event) => {
       if (event.type === 'refused') this.#refused(event);
     });
-    this.#timer = setInterval(() => this.#look(), LOOK_MS);
-    this.#timer.unref();
+    this.#stopLooking = everySeconds(1, () => this.#look());
   }
 
   /** Call when Docker's API is available. */
@@ -63,7 +62,7 @@ export class PortGuard {
   }
 
   close(): void {
-    clearInterval(this.#timer);
+    this.#stopLooking();
   }
 
   #refused(event: RefusedFrame): void {

@@ -1,7 +1,11 @@
-/** Finds networks whose subnet overlaps addresses that this host reaches otherwise: its LAN, a VPN, another bridge. */
+/**
+ * Finds networks whose subnet overlaps addresses that this host reaches otherwise: its LAN, a VPN, another bridge, the
+ * Internet.
+ */
 import { readdirSync } from 'node:fs';
 import { cidrsOverlap, parsePrefix } from '../../proto/networks/cidr.ts';
 import type { Log } from '../base/log.ts';
+import { ipKind } from '../config/address.ts';
 import type { LocalRoute } from './local-routes.ts';
 import { localRoutes } from './local-routes.ts';
 
@@ -25,6 +29,8 @@ export interface RouteOverlap {
 }
 
 const OVERLAPS_MAX = 20;
+const CURE =
+  'Remove the network and create it with another --subnet; one of the configuration gets another subnet= on all hosts.';
 
 /** Tests pass `routes` and `uppersOf`. */
 export function routeOverlaps(
@@ -32,8 +38,31 @@ export function routeOverlaps(
   routes: readonly LocalRoute[] = localRoutes(),
   uppersOf: (device: string) => readonly string[] = upperDevices,
 ): RouteOverlap[] {
-  const { name, subnet, subnet6, tap } = network;
-  const subnets = [subnet, subnet6].filter((text) => text !== undefined);
+  const subnets = [network.subnet, network.subnet6].filter((text) => text !== undefined);
+  const isPublic = (cidr: string): boolean => ipKind(cidr.split('/', 1)[0]!) === 'unicast';
+  return [
+    ...subnets.filter(isPublic).map((cidr) => ofInternet(network.name, cidr)),
+    ...localOverlaps(network, subnets, routes, uppersOf),
+  ];
+}
+
+function ofInternet(network: string, cidr: string): RouteOverlap {
+  return {
+    network,
+    message:
+      `subnet ${cidr} of network "${network}" has public addresses: ` +
+      'its containers cannot reach the hosts of the Internet that have them, and have no way out',
+    hint: CURE,
+    isCertain: true,
+  };
+}
+
+function localOverlaps(
+  { name, tap }: AddressedNetwork,
+  subnets: readonly string[],
+  routes: readonly LocalRoute[],
+  uppersOf: (device: string) => readonly string[],
+): RouteOverlap[] {
   const found = subnets.flatMap((cidr) =>
     routes.filter((route) => cidrsOverlap(cidr, route.cidr)).map((route) => ({ cidr, route })),
   );
@@ -50,7 +79,7 @@ export function routeOverlaps(
         message:
           `subnet ${cidr} of network "${name}" overlaps ${route.cidr}, which this host reaches through ${route.device}: ` +
           `containers on the network cannot reach ${lost} there`,
-        hint: 'Remove the network and create it with another --subnet; one of the configuration gets another subnet= on all hosts.',
+        hint: CURE,
         isCertain: route.isConnected || !isWider,
       };
     });

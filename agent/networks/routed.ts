@@ -2,8 +2,6 @@
  * Whether containers of a network reach those of all other routed networks. Said to all hosts by a label of the network: hosts that do
  * not know it keep it.
  */
-import { OverlaydError } from '../base/errors.ts';
-
 const LABEL = 'overlayd.routed';
 /** Of docker-drouter, whose networks are taken over as they are. */
 const DROUTER_LABEL = 'drouter';
@@ -17,14 +15,4 @@ export function routedLabels(wanted: boolean | undefined): Labels {
 
 export function isRouted({ labels }: { readonly labels: Labels }): boolean {
   return labels[LABEL] === ON || labels[DROUTER_LABEL] === ON;
-}
-
-/** Throws OverlaydError where overlayd would not be the gateway of the containers. */
-export function checkRouted(network: string, isInternal: boolean, hasOwnGateway: boolean): void {
-  if (!isInternal && !hasOwnGateway) return;
-  const [flag, why] = isInternal ? ['--internal', 'is internal'] : ['--gateway', 'has a gateway of yours'];
-  throw new OverlaydError('OVL_ROUTED', `network "${network}" cannot be routed to others: it ${why}`, {
-    hint: `Omit ${flag}, or --opt routed.`,
-    exitCode: 2,
-  });
 }

@@ -52,7 +52,7 @@ export function routingOf({ networks }: Pick<NetworkResolution, 'networks'>): Ro
 
 /**
  * `members`: ids of the networks that this host takes part in; `reading`: of those that it reads now. `networksMax`: how many it can
- * read.
+ * read. `first`: those that it reads whether or not its own are routed to them.
  */
 export function readable(
   { networks }: Routing,
@@ -60,12 +60,14 @@ export function readable(
   reading: ReadonlySet<string>,
   uses: readonly HostUse[],
   networksMax: number,
+  first: readonly ResolvedNetwork[] = [],
 ): Readable {
   const isEncrypted = ({ value }: ResolvedNetwork): boolean => value.encrypted;
   const kinds = new Set(networks.filter(({ id }) => members.has(id)).map(isEncrypted));
   const read: ResolvedNetwork[] = [];
   const left: ResolvedNetwork[] = [];
-  const wanted = networks.filter((network) => !members.has(network.id) && kinds.has(isEncrypted(network)));
+  const routed = networks.filter((network) => kinds.has(isEncrypted(network)));
+  const wanted = [...new Set([...first, ...routed])].filter(({ id }) => !members.has(id));
   if (wanted.length === 0) return { read, left };
   const counts = new Map<string, number>();
   for (const { id = '', endpoints } of uses) counts.set(id, (counts.get(id) ?? 0) + endpoints);
@@ -92,7 +94,7 @@ export function describeRefused({ network, by }: RefusedRouting): { message: str
   };
 }
 
-function olderFirst(a: ResolvedNetwork, b: ResolvedNetwork): number {
+export function olderFirst(a: ResolvedNetwork, b: ResolvedNetwork): number {
   const [first, second] = [a.made!.made, b.made!.made];
   if (first.hlc !== second.hlc) return first.hlc < second.hlc ? -1 : 1;
   return first.id < second.id ? -1 : 1;

@@ -18,6 +18,8 @@ export const networkSummarySchema = z.object({
   internal: z.boolean().optional(),
   /** Its containers reach those of other routed networks. */
   routed: z.boolean().optional(),
+  /** Ports that its containers publish answer on every host. */
+  mesh: z.boolean().optional(),
   /**
    * `conflict`: hosts defined the network or its numbers differently; `networks inspect` shows details and the cure.
    */

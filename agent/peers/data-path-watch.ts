@@ -3,6 +3,7 @@ import type { SwimNode } from '../../proto/swim/interface.ts';
 import { CAPABILITY, decodeMeta } from '../../proto/swim/meta.ts';
 import { DataPathEcho, isEcho } from '../../proto/tunnel/echo.ts';
 import type { EchoChange, EchoPeer, EchoStatus } from '../../proto/tunnel/echo.ts';
+import { afterChange } from '../base/beat.ts';
 import { monotonicMs, wallMs } from '../base/clock.ts';
 import { formatHostPort } from '../config/address.ts';
 import type { RunConfig } from '../config/run-config.ts';
@@ -31,8 +32,6 @@ export interface DataPathWatchOptions {
   readonly log: Log;
 }
 
-/** Interval for updating peers and keys. */
-const LOOK_MS = 1_000;
 /**
  * After a change of address: hosts of earlier releases need that long to learn it, and don't answer unknown addresses.
  */
@@ -42,7 +41,7 @@ export class DataPathWatch {
   readonly #options: DataPathWatchOptions;
   #echo = newEcho();
   readonly #socket: UnderlaySocket;
-  readonly #look: NodeJS.Timeout;
+  readonly #stopLooking: () => void;
   readonly #timer = new DeadlineTimer(() => {
     this.#echo.handleDeadline(monotonicMs());
     this.#settle();
@@ -60,12 +59,22 @@ export class DataPathWatch {
       },
     });
     options.dataplane.onEvent((event) => this.#handle(event));
-    this.#look = setInterval(() => this.#refresh(), LOOK_MS);
+    this.#stopLooking = afterChange(
+      () => this.#version(),
+      () => this.#refresh(),
+    );
     this.#refresh();
   }
 
   status(): EchoStatus[] {
     return this.#echo.status(monotonicMs());
+  }
+
+  /** Asks a peer's data port at once. `onAnswer`: see DataPathEcho. */
+  ping(peer: string, onAnswer: (rttMs: number, aside: boolean) => void): boolean {
+    const isAsked = this.#echo.ping(monotonicMs(), peer, onAnswer);
+    this.#settle();
+    return isAsked;
   }
 
   /** Source port of its messages; undefined if not known yet. */
@@ -85,9 +94,16 @@ export class DataPathWatch {
   close(): void {
     if (this.#closed) return;
     this.#closed = true;
-    clearInterval(this.#look);
+    this.#stopLooking();
     this.#timer.stop();
     this.#socket.close();
+  }
+
+  /** Of the peers and keys. */
+  #version(): string {
+    const { keyring, swim, reconciler } = this.#options;
+    const isQuiet = monotonicMs() < this.#quietUntilMs;
+    return [keyring?.version, swim.version, reconciler.version, isQuiet].join();
   }
 
   #refresh(): void {

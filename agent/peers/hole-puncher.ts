@@ -1,4 +1,5 @@
 import { decodeMeta } from '../../proto/swim/meta.ts';
+import { everySeconds } from '../base/beat.ts';
 import { monotonicMs } from '../base/clock.ts';
 import type { Dataplane } from '../dataplane/dataplane.ts';
 import type { Gossip } from '../gossip/gossip.ts';
@@ -19,7 +20,6 @@ export interface HolePuncherOptions {
   readonly senders: () => readonly ({ readonly sourcePort: number | undefined } | undefined)[];
 }
 
-const LOOK_MS = 1_000;
 /** Firewalls forget a flow without answers after about 30 s. */
 const REPEAT_MS = 10_000;
 /** Limit of what a host can announce. With more than five workers it announces none. */
@@ -31,22 +31,18 @@ export class HolePuncher {
   readonly #options: HolePuncherOptions;
   /** Next time to send to each peer whose datagrams did not arrive at some time. */
   readonly #due = new Map<string, number>();
-  readonly #timer: NodeJS.Timeout;
+  readonly close: () => void;
+  /** The ports of our own senders when ports were announced last. */
+  #announced = '';
 
   constructor(options: HolePuncherOptions) {
     this.#options = options;
-    this.#timer = setInterval(() => this.#look(), LOOK_MS);
-  }
-
-  close(): void {
-    clearInterval(this.#timer);
+    this.close = everySeconds(1, () => this.#look());
   }
 
   #look(): void {
-    const { gossip, dataplane, watch, senders } = this.#options;
-    const others = senders().flatMap((sender) => sender?.sourcePort ?? []);
-    const ports = [...dataplane.sourcePorts(), ...others];
-    gossip.setSourcePorts(ports.length > PORTS_MAX ? [] : ports);
+    this.#announcePorts();
+    const { dataplane, watch } = this.#options;
     const now = monotonicMs();
     const echoes = watch.status();
     for (const { peer, addr, state } of echoes) {
@@ -57,6 +53,16 @@ export class HolePuncher {
     }
     const there = new Set(echoes.map(({ peer }) => peer));
     for (const peer of this.#due.keys()) if (!there.has(peer)) this.#due.delete(peer);
+  }
+
+  /** With this host's address all its sockets change, those of the data path before the others. */
+  #announcePorts(): void {
+    const { gossip, dataplane, senders } = this.#options;
+    const others = senders().flatMap((sender) => sender?.sourcePort ?? []);
+    if (others.join() === this.#announced) return;
+    this.#announced = others.join();
+    const ports = [...dataplane.sourcePorts(), ...others];
+    gossip.setSourcePorts(ports.length > PORTS_MAX ? [] : ports);
   }
 
   #portsOf(peer: string): readonly number[] {

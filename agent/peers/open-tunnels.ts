@@ -58,7 +58,10 @@ export function openTunnels(parts: TunnelParts): TunnelKeeper {
     dataPathAddr: config.dataPathAddr,
     psks: () => psksOf(keyring),
     keyVersion: () => keyring.version,
-    route: (bytes, to) => parts.relays.route(bytes, to),
+    route(bytes, to) {
+      parts.relays.noteMessage(to);
+      return parts.relays.route(bytes, to);
+    },
     log,
   });
 }

@@ -1,6 +1,7 @@
 import { Paths, headersOf } from '../../proto/pmtu/paths.ts';
 import type { PathStatus } from '../../proto/pmtu/paths.ts';
 import type { ForwardingView } from '../../proto/view/forwarding.ts';
+import { afterChange, everySeconds } from '../base/beat.ts';
 import { monotonicMs } from '../base/clock.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import type { Dataplane, DataplaneEvent } from '../dataplane/dataplane.ts';
@@ -31,8 +32,8 @@ export interface PathKeeperOptions {
   readonly log: Log;
 }
 
-/** Interval for updating peers, traffic and rows. */
-const LOOK_MS = 500;
+/** What is sent in this time makes a path one with traffic or not. */
+const TRAFFIC_MS = 500;
 
 type Participants = ReturnType<ForwardingView['participants']> extends Iterable<infer T> ? T : never;
 
@@ -54,7 +55,8 @@ export class PathKeeper {
   #networks: readonly Participants[] = [];
   #wanted: ReadonlyMap<string, boolean> = new Map();
   #refused = 0;
-  readonly #look: NodeJS.Timeout;
+  readonly #ends: readonly (() => void)[];
+  #trafficMs = 0;
   readonly #timer = new DeadlineTimer(() => {
     this.#paths.handleDeadline(monotonicMs());
     this.#settle();
@@ -69,7 +71,14 @@ export class PathKeeper {
     this.#paths = new Paths({ rng: systemRng(), seal: () => options.tunnels()?.seal });
     this.#socket = new UnderlaySocket(options.config.dataPathAddr, { neverFragments: true });
     options.dataplane.onEvent((event) => this.#handle(event));
-    this.#look = setInterval(() => this.#refresh(), LOOK_MS);
+    options.dataplane.onTraffic(() => this.#noteTraffic());
+    this.#ends = [
+      afterChange(
+        () => `${options.reconciler.version} ${this.#underlayMtu}`,
+        () => this.#refresh(),
+      ),
+      everySeconds(1, () => options.tapMtus.look(monotonicMs(), this.#pathsOfNetworks())),
+    ];
     this.#refresh();
   }
 
@@ -108,20 +117,16 @@ export class PathKeeper {
   close(): void {
     if (this.#closed) return;
     this.#closed = true;
-    clearInterval(this.#look);
+    for (const end of this.#ends) end();
     this.#timer.stop();
     this.#socket.close();
   }
 
   #refresh(): void {
     if (this.#closed) return;
-    const now = monotonicMs();
-    this.#comparePeers(now);
-    const isRefused = this.#isSendingRefused();
-    for (const [name, known] of this.#known) this.#noteTraffic(now, name, known, isRefused);
+    this.#comparePeers(monotonicMs());
     this.#settle();
     this.#writeRows();
-    this.#options.tapMtus.look(now, this.#pathsOfNetworks());
   }
 
   #comparePeers(now: number): void {
@@ -161,11 +166,18 @@ export class PathKeeper {
     this.#paths.removePeer(name);
   }
 
-  #noteTraffic(now: number, name: string, known: Known, isRefused: boolean): void {
-    const { txBytes } = this.#options.dataplane.peerCounters(known.peer);
-    // Datagrams that our own kernel refused don't count as sent, because they may be the large ones.
-    this.#paths.noteTraffic(now, name, isRefused ? Infinity : txBytes - known.sent);
-    known.sent = txBytes;
+  #noteTraffic(): void {
+    const now = monotonicMs();
+    if (this.#closed || now - this.#trafficMs < TRAFFIC_MS) return;
+    this.#trafficMs = now;
+    const isRefused = this.#isSendingRefused();
+    for (const [name, known] of this.#known) {
+      const { txBytes } = this.#options.dataplane.peerCounters(known.peer);
+      // Datagrams that our own kernel refused don't count as sent, because they may be the large ones.
+      this.#paths.noteTraffic(now, name, isRefused ? Infinity : txBytes - known.sent);
+      known.sent = txBytes;
+    }
+    this.#settle();
   }
 
   /** Whether the kernel refused a datagram since the last call. */

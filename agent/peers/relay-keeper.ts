@@ -3,6 +3,7 @@ import { relayIdOf } from '../../proto/relay/id.ts';
 import { wrapForRelay } from '../../proto/relay/messages.ts';
 import { Routes } from '../../proto/relay/routes.ts';
 import type { ForwardingView } from '../../proto/view/forwarding.ts';
+import { afterChange } from '../base/beat.ts';
 import { monotonicMs } from '../base/clock.ts';
 import type { Dataplane, DataplaneEvent, RelayChange } from '../dataplane/dataplane.ts';
 import { systemRng } from '../base/entropy.ts';
@@ -23,18 +24,17 @@ export interface RelayPeer {
 
 export interface RelayKeeperOptions {
   readonly view: Pick<ForwardingView, 'vtep' | 'peerRow'>;
-  readonly dataplane: Pick<Dataplane, 'apply' | 'onEvent' | 'peerCounters'>;
+  readonly dataplane: Pick<Dataplane, 'apply' | 'onEvent' | 'onTraffic' | 'peerCounters'>;
   /** Live hosts that support relaying. */
   readonly peers: () => Iterable<RelayPeer>;
+  /** Another one after each change of them. */
+  readonly version: () => string;
   readonly dataPathAddr: string;
   /** Announces whether this host relays. */
   readonly announce: (isRelay: boolean) => void;
   readonly log: Log;
 }
 
-/** Interval for checking traffic; the list of peers is checked every fifth time. */
-const LOOK_MS = 200;
-const PEERS_EVERY = 5;
 /** Limit for relaying: about 6 Gbit/s with full datagrams. */
 const DATAGRAMS_PER_SECOND = 500_000;
 
@@ -55,12 +55,13 @@ export class RelayKeeper {
   readonly #byIp = new Map<string, Known>();
   /** Current rows of the data path. */
   readonly #rows = new Map<number, PeerRelay>();
-  readonly #look: NodeJS.Timeout;
+  readonly #stopLooking: () => void;
   readonly #timer = new DeadlineTimer(() => {
     this.#routes.handleDeadline(monotonicMs());
     this.#settle();
   });
-  #looks = 0;
+  /** Of the peers known. */
+  #version = '';
   #closed = false;
 
   constructor(options: RelayKeeperOptions, isRelay: boolean) {
@@ -68,8 +69,9 @@ export class RelayKeeper {
     this.#socket = new UnderlaySocket(options.dataPathAddr);
     options.dataplane.onEvent((event) => this.#handle(event));
     this.setRelaying(isRelay);
-    this.#look = setInterval(() => this.#refresh(), LOOK_MS);
-    this.#refresh();
+    options.dataplane.onTraffic(() => this.#noteTraffic());
+    this.#stopLooking = afterChange(options.version, () => this.#comparePeers());
+    this.#comparePeers();
   }
 
   /** Turns relaying for other hosts on or off. */
@@ -99,10 +101,15 @@ export class RelayKeeper {
   /** Returns what to send, and where, so that a message reaches the data port at `to`, through a relay if necessary. */
   route(bytes: Uint8Array, to: Address): { readonly bytes: Uint8Array; readonly to: Address } {
     const known = this.#byIp.get(to.ip);
-    if (known === undefined) return { bytes, to };
+    return (known && this.#wrap(bytes, known, this.#routes.relayOf(known.name))) ?? { bytes, to };
+  }
+
+  /** Something that needs an answer is sent there: if the path is broken, a relay is searched, as for frames. */
+  noteMessage(to: Address): void {
+    const known = this.#byIp.get(to.ip);
+    if (known === undefined) return;
     this.#routes.noteTraffic(monotonicMs(), known.name);
     this.#settle();
-    return this.#wrap(bytes, known, this.#routes.relayOf(known.name)) ?? { bytes, to };
   }
 
   counters(): ReadonlyMap<string, number> {
@@ -112,14 +119,13 @@ export class RelayKeeper {
   close(): void {
     if (this.#closed) return;
     this.#closed = true;
-    clearInterval(this.#look);
+    this.#stopLooking();
     this.#timer.stop();
     this.#socket.close();
   }
 
-  #refresh(): void {
+  #noteTraffic(): void {
     const now = monotonicMs();
-    if (this.#looks++ % PEERS_EVERY === 0) this.#comparePeers(now);
     for (const known of this.#known.values()) {
       const { txFrames } = this.#options.dataplane.peerCounters(known.peer);
       if (txFrames > known.sentFrames) this.#routes.noteTraffic(now, known.name);
@@ -128,8 +134,10 @@ export class RelayKeeper {
     this.#settle();
   }
 
-  #comparePeers(now: number): void {
-    const { view, dataplane } = this.#options;
+  #comparePeers(): void {
+    const now = monotonicMs();
+    const { view, dataplane, version } = this.#options;
+    this.#version = version();
     const gone = new Set(this.#known.keys());
     this.#byIp.clear();
     for (const peer of this.#options.peers()) {
@@ -148,6 +156,7 @@ export class RelayKeeper {
     }
     for (const name of gone) this.#forget(now, name);
     this.#writeRows();
+    this.#settle();
   }
 
   #forget(now: number, name: string): void {
@@ -179,11 +188,10 @@ export class RelayKeeper {
 
   #handle(event: DataplaneEvent): void {
     if (event.type !== 'relay' || this.#closed) return;
+    // A new peer, most likely.
+    if (!this.#byIp.has(event.ip) && this.#version !== this.#options.version()) this.#comparePeers();
     const from = this.#byIp.get(event.ip);
-    if (from === undefined) {
-      this.#looks = 0; // a new peer, most likely
-      return;
-    }
+    if (from === undefined) return;
     const via = event.relay === undefined ? undefined : this.#nameOf(event.relay);
     if (event.relay !== undefined && via === undefined) return;
     this.#routes.handleMessage(monotonicMs(), event.bytes, from.name, via);

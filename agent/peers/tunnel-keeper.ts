@@ -4,6 +4,7 @@ import { isEcho } from '../../proto/tunnel/echo.ts';
 import type { SessionEvent, TunnelStatus } from '../../proto/tunnel/interface.ts';
 import type { TunnelPsk } from '../../proto/tunnel/psk.ts';
 import type { Tunnels } from '../../proto/tunnel/tunnels.ts';
+import { everySeconds } from '../base/beat.ts';
 import { monotonicMs } from '../base/clock.ts';
 import type { Dataplane, DataplaneEvent } from '../dataplane/dataplane.ts';
 import { UnderlaySocket } from '../io/underlay-socket.ts';
@@ -45,9 +46,6 @@ export interface TunnelKeeperOptions {
   readonly log: Log;
 }
 
-/** Interval for updating peers, keys and counters. */
-const LOOK_MS = 1_000;
-
 interface Known extends Address {
   readonly peer: number;
   readonly identity: string;
@@ -61,7 +59,7 @@ export class TunnelKeeper {
   readonly #known = new Map<string, Known>();
   /** Sessions installed in the data path, with the highest counter received. */
   readonly #standing = new Map<number, number>();
-  readonly #look: NodeJS.Timeout;
+  readonly #stopLooking: () => void;
   readonly #timer = new DeadlineTimer(() => {
     this.#tunnels.handleDeadline(monotonicMs());
     this.#settle();
@@ -74,7 +72,7 @@ export class TunnelKeeper {
     this.#tunnels = options.tunnels;
     this.#socket = new UnderlaySocket(options.dataPathAddr);
     options.dataplane.onEvent((event) => this.#handle(event));
-    this.#look = setInterval(() => this.refresh(), LOOK_MS);
+    this.#stopLooking = everySeconds(1, () => this.refresh());
     this.refresh();
   }
 
@@ -127,7 +125,7 @@ export class TunnelKeeper {
 
   close(): void {
     this.#closed = true;
-    clearInterval(this.#look);
+    this.#stopLooking();
     this.#timer.stop();
     this.#socket.close();
   }

@@ -1,8 +1,11 @@
-/** Published ports (`docker run -p`) of containers on this host. */
+/** Published ports: those of containers on this host (`docker run -p`), and those that all hosts open. */
+import { TABLE } from '../../proto/state/interface.ts';
+import type { StateChange } from '../../proto/state/interface.ts';
 import type { Route } from '../api/route.ts';
 import type { Finding } from '../base/finding.ts';
 import type { Feature } from '../feature/feature.ts';
 import type { Chain } from '../gateway/chains.ts';
+import { savedRules } from '../gateway/firewall.ts';
 import { isForwarding } from '../gateway/kernel-settings.ts';
 import type { Metric } from '../metrics/metric.ts';
 import type { NamedContainer } from '../names/feature.ts';
@@ -13,16 +16,34 @@ import { portsFindings } from './findings.ts';
 import { portsMetrics } from './metrics.ts';
 import { Publisher } from './publisher.ts';
 import type { PublisherOptions } from './publisher.ts';
+import type { SharedPorts } from '../services/listing.ts';
+import { obstacle } from './firewall.ts';
+import type { Obstacle } from './firewall.ts';
+import type { Mesh } from './mesh.ts';
+import { portKey } from './mesh-ports.ts';
+import { MESH_IPS } from './mesh-places.ts';
 import { portChains } from './rules.ts';
+import type { ServicePublisherOptions } from './service-publisher.ts';
+import { ServicePublisher } from './service-publisher.ts';
+import type { KeptServicePorts } from './service-ports.ts';
 import { unpublished } from './unpublished.ts';
 import type { Unpublished } from './unpublished.ts';
 
-export interface PortsOptions extends PublisherOptions {
+export interface PortsOptions extends PublisherOptions, Pick<ServicePublisherOptions, 'othersWith'> {
+  readonly mesh: Pick<Mesh, 'shares' | 'follow' | 'places' | 'choose' | 'networks' | 'ports'>;
+  readonly services: Pick<KeptServicePorts, 'change' | 'list' | 'handleChanges' | 'close'>;
+  /** Networks whose ports all hosts open, but not this one, for it cannot read them. */
+  readonly unread: () => readonly { readonly name: string; readonly encrypted: boolean }[];
+  /** This host's address for others. */
+  readonly source: () => string;
   readonly network: (
     id: string,
   ) => Pick<NetworkDefinition, 'name' | 'internal' | 'subnet' | 'subnet6'> | undefined;
   readonly hasHostLink: boolean;
 }
+
+/** Changes come in bursts. */
+const SOON_MS = 50;
 
 export class PortsFeature implements Feature {
   readonly metrics: readonly Metric[];
@@ -33,6 +54,7 @@ export class PortsFeature implements Feature {
   #containers: readonly NamedContainer[] = [];
   /** Endpoints whose unpublished ports were logged. */
   readonly #said = new Set<string>();
+  #soon: NodeJS.Timeout | undefined;
 
   constructor(options: PortsOptions) {
     this.#options = options;
@@ -41,7 +63,19 @@ export class PortsFeature implements Feature {
       published: () => this.published().length,
       slots: () => this.publisher.slots,
     });
-    this.routes = portsRoutes(() => this.published());
+    const { mesh, services: kept, othersWith } = options;
+    const services = new ServicePublisher({
+      networks: () => mesh.networks,
+      ports: () => mesh.ports,
+      othersWith,
+      kept,
+      publisher: this.publisher,
+    });
+    this.routes = portsRoutes({
+      list: () => this.published(),
+      publish: (service, ports) => services.publish(service, ports),
+      unpublish: (service, ports) => services.unpublish(service, ports),
+    });
   }
 
   published(): readonly OpenPort[] {
@@ -68,7 +102,46 @@ export class PortsFeature implements Feature {
       const { subnet, subnet6 } = network(id) ?? {};
       return (family === 4 ? subnet : subnet6) ?? [];
     });
-    return portChains(family, this.publisher.endpoints(), subnets);
+    return portChains(family, this.publisher.reserved(), subnets, this.#options.source());
+  }
+
+  /** For the gateway, which has the kernel lead them to the packet core. */
+  addresses(): string[] {
+    const ips = new Set(this.#options.mesh.places().flatMap((place) => place.ips));
+    return Object.values(MESH_IPS).filter((ip) => ips.has(ip));
+  }
+
+  /** For `overlayd services`; undefined: ports of this network open on single hosts. */
+  sharedPorts(network: string): SharedPorts | undefined {
+    const { networks, ports } = this.#options.mesh;
+    const services = networks.find(({ name }) => name === network)?.services;
+    if (services === undefined) return undefined;
+    const sharing: SharedPorts['sharing'] = ({ protocol, hostPort, hostAddress }) => {
+      if (protocol === 'sctp' || hostAddress !== undefined) return {};
+      const holder = ports.get(portKey(protocol, hostPort))?.network.name ?? network;
+      return { everywhere: true, ...(holder !== network && { conflict: holder }) };
+    };
+    const opened: SharedPorts['opened'] = (name) =>
+      services
+        .filter((service) => service.name === name)
+        .map(({ protocol, hostPort, port }) => {
+          const range = { protocol, hostPort, port, count: 1 };
+          return { ...range, ...sharing(range) };
+        });
+    return { opened, sharing };
+  }
+
+  /** Containers, networks or their ports may have changed. */
+  touch(): void {
+    this.#soon ??= setTimeout(() => {
+      this.#soon = undefined;
+      void this.publisher.follow();
+    }, SOON_MS);
+  }
+
+  handleChanges(changes: readonly StateChange[]): void {
+    this.#options.services.handleChanges(changes);
+    if (changes.some(({ table }) => table === TABLE.endpoint)) this.touch();
   }
 
   tick(): void {
@@ -92,15 +165,34 @@ export class PortsFeature implements Feature {
     const unlinked: string[] = [];
     for (const id of new Set(endpoints.map(({ overlay }) => overlay)))
       if ((await gateway.exitsOf(id)).length === 0) unlinked.push(network(id)?.name ?? id);
+    const { mesh, unread } = this.#options;
     return portsFindings({
       unpublished: this.#unpublished(),
       unreserved: this.publisher.unreserved,
+      unopened: this.publisher.unopened,
       unlinked,
-      isForwarding: endpoints.length === 0 || isForwarding(4),
+      isForwarding: this.publisher.places().length === 0 || isForwarding(4),
+      mesh: [...mesh.ports.values()],
+      unread: unread(),
+      obstacles: await this.#obstacles(),
     });
   }
 
+  async #obstacles(): Promise<(Obstacle & { readonly port: string })[]> {
+    const places = this.publisher.reserved();
+    if (places.length === 0) return [];
+    const rules = await savedRules(4);
+    return places.flatMap(({ published }) =>
+      published.flatMap(({ protocol, hostPort, port }) => {
+        const found = obstacle(rules, protocol, port || hostPort);
+        return found === undefined ? [] : { ...found, port: portKey(protocol, hostPort) };
+      }),
+    );
+  }
+
   close(): Promise<void> {
+    clearTimeout(this.#soon);
+    this.#options.services.close();
     return this.publisher.close();
   }
 

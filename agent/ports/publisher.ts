@@ -12,6 +12,8 @@ import type { PortPublisher } from '../docker/driver/deps.ts';
 import type { DriverStore, EndpointRecord, PublishedPort } from '../docker/driver/driver-store.ts';
 import type { PortMapping } from '../docker/driver/messages.ts';
 import { forgetUdpFlows } from '../io/conntrack.ts';
+import type { Mesh } from './mesh.ts';
+import type { PublishedPlace } from './mesh-places.ts';
 import type { RelaySlots } from './relay.ts';
 import { RelayThread } from './relay-thread.ts';
 import { Reservations } from './reservations.ts';
@@ -28,6 +30,7 @@ export interface PublisherOptions {
     /** Address families by which this host leads out of the network. */
     exitsOf(network: string): Promise<readonly (4 | 6)[]>;
   };
+  readonly mesh: Pick<Mesh, 'shares' | 'follow' | 'places' | 'choose'>;
   readonly log: Log;
 }
 
@@ -54,13 +57,37 @@ export class Publisher implements PortPublisher {
     );
   }
 
+  /** All that ports of this host lead to. */
+  places(): PublishedPlace[] {
+    const { mesh } = this.#options;
+    const own = this.endpoints().map(({ id, ips, overlay, published }) => {
+      return { id, ips, published: published.filter((port) => !mesh.shares(overlay, port)) };
+    });
+    return [...own, ...mesh.places()];
+  }
+
+  /** Those that firewall rules may lead to: what other programs of this host serve stays theirs. */
+  reserved(): PublishedPlace[] {
+    const shared = new Set(this.#options.mesh.places().map(({ id }) => id));
+    return this.places().map((place) => {
+      const isOurs = (port: PublishedPort): boolean =>
+        !shared.has(place.id) || this.#reservations.has(place.id, port);
+      return { ...place, published: place.published.filter(isOurs) };
+    });
+  }
+
   get slots(): RelaySlots {
     return this.#relay.slots;
   }
 
   /** Ports that lead to a container, but are not reserved, and why. */
   get unreserved(): readonly string[] {
-    return this.#reservations.failures;
+    return this.#reservations.failuresOf(new Set(this.endpoints().map(({ id }) => id)));
+  }
+
+  /** Ports of all hosts that others have on this one. */
+  get unopened(): readonly string[] {
+    return this.#reservations.failuresOf(new Set(this.#options.mesh.places().map(({ id }) => id)));
   }
 
   want(id: string, ports: readonly PortMapping[]): void {
@@ -89,15 +116,33 @@ export class Publisher implements PortPublisher {
       if (endpoint?.published === undefined) return undefined;
       const { published, ...rest } = endpoint;
       store.putEndpoint(rest);
-      await this.#reservations.follow(this.endpoints());
-      return published;
+      return [...published, ...(await this.#followAll())];
     });
     if (revoked !== undefined) await this.#lead(revoked);
   }
 
-  /** Listeners for what is published, also by an earlier run. */
-  follow(): Promise<void> {
-    return this.#inTurn(() => this.#reservations.follow(this.endpoints()));
+  /** Listeners for what is published, also by an earlier run, and on other hosts. */
+  async follow(): Promise<void> {
+    const changed = await this.#inTurn(() => this.#followAll());
+    if (changed.length > 0) await this.#lead(changed);
+  }
+
+  /** A port that all hosts open for the network, with a container or not: `record` has them know. Throws OverlaydError. */
+  async share(network: string, port: PortMapping, record: () => void): Promise<void> {
+    const changed = await this.#inTurn(async () => {
+      const before = await this.#followAll();
+      await this.#choose(network, port);
+      record();
+      return [...before, ...(await this.#followAll())];
+    });
+    await this.#lead(changed);
+  }
+
+  /** Returns the ports of all hosts that came or went. */
+  async #followAll(): Promise<readonly PublishedPort[]> {
+    const changed = this.#options.mesh.follow();
+    await this.#reservations.follow(this.places());
+    return changed;
   }
 
   /** The firewall rules stay, and with them the connections from outside. */
@@ -108,15 +153,15 @@ export class Publisher implements PortPublisher {
   async #open(id: string, ports: readonly PortMapping[]): Promise<readonly PublishedPort[]> {
     const { store, log } = this.#options;
     // Containers that are gone may have had these ports.
-    await this.#reservations.follow(this.endpoints());
+    const changed = await this.#followAll();
     const endpoint = store.endpoints.get(id);
-    if (endpoint === undefined || endpoint.published !== undefined) return [];
+    if (endpoint === undefined || endpoint.published !== undefined) return changed;
     const count = this.endpoints().reduce((sum, { published }) => sum + published.length, ports.length);
     if (count > PORTS_MAX)
       throw new OverlaydError('OVL_PORTS_MAX', `this host publishes at most ${PORTS_MAX} ports`, {
         hint: 'Publish fewer ports (-p), or run the container with --network host.',
       });
-    const published = await this.#reservations.open(endpoint, ports);
+    const published = await this.#reserve(endpoint, ports);
     // Other calls may have changed the record meanwhile.
     const now = store.endpoints.get(id);
     if (now !== undefined) store.putEndpoint({ ...now, published });
@@ -124,7 +169,30 @@ export class Publisher implements PortPublisher {
       const said = `port ${port}/${protocol} of a container is published as ${hostPort}`;
       log.info({ ip: endpoint.ips.join(',') }, said);
     }
-    return published;
+    return [...changed, ...published, ...(await this.#followAll())];
+  }
+
+  /** In the same order; all ports or none. */
+  async #reserve(endpoint: EndpointRecord, ports: readonly PortMapping[]): Promise<PublishedPort[]> {
+    const { mesh } = this.#options;
+    const isShared = (port: PortMapping): boolean => mesh.shares(endpoint.overlay, port);
+    try {
+      const own = await this.#reservations.open(
+        endpoint,
+        ports.filter((port) => !isShared(port)),
+      );
+      const published: PublishedPort[] = [];
+      for (const port of ports)
+        published.push(isShared(port) ? await this.#choose(endpoint.overlay, port) : own.shift()!);
+      return published;
+    } catch (error) {
+      await this.#followAll();
+      throw error;
+    }
+  }
+
+  #choose(network: string, port: PortMapping): Promise<PublishedPort> {
+    return this.#options.mesh.choose(network, port, (place) => this.#reservations.openIfFree(place));
   }
 
   /** Clients follow to where these ports lead now. */

@@ -10,6 +10,7 @@ const RELAYED_MAX = 4_096;
 export interface Target {
   /** One of each family at most. */
   readonly ips: readonly string[];
+  /** 0: that of the listener. */
   readonly port: number;
 }
 

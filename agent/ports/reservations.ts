@@ -1,28 +1,31 @@
 /** The listeners of all published ports, kept equal to what is published. */
-import type { EndpointRecord, PublishedPort } from '../docker/driver/driver-store.ts';
+import { OverlaydError } from '../base/errors.ts';
+import type { PublishedPort } from '../docker/driver/driver-store.ts';
 import type { PortMapping } from '../docker/driver/messages.ts';
 import type { RelayThread } from './relay-thread.ts';
-import { reserve, tryReserve } from './reserve.ts';
+import type { PublishedPlace } from './mesh-places.ts';
+import { PORT_TAKEN, reserve, tryReserve } from './reserve.ts';
 import type { Reservation, ReserveOptions } from './reserve.ts';
-
-type Publishing = Pick<EndpointRecord, 'id' | 'ips' | 'published'>;
 
 export class Reservations {
   readonly #relay: RelayThread;
   readonly #open = new Map<string, Reservation>();
-  /** Ports that lead to a container, but are not reserved, and why. */
+  /** Ports of places that are not reserved, and why. */
   readonly #failed = new Map<string, string>();
 
   constructor(relay: RelayThread) {
     this.#relay = relay;
   }
 
-  get failures(): readonly string[] {
-    return [...this.#failed.values()];
+  failuresOf(ids: ReadonlySet<string>): readonly string[] {
+    return [...this.#failed].flatMap(([key, why]) => (ids.has(placeOf(key)) ? why : []));
   }
 
   /** All ports or none. Throws OverlaydError. */
-  async open({ id, ips }: Publishing, mappings: readonly PortMapping[]): Promise<PublishedPort[]> {
+  async open(
+    { id, ips }: Omit<PublishedPlace, 'published'>,
+    mappings: readonly PortMapping[],
+  ): Promise<PublishedPort[]> {
     const opened: Reservation[] = [];
     try {
       for (const mapping of mappings) {
@@ -37,10 +40,29 @@ export class Reservations {
     return opened.map(({ published }) => published);
   }
 
+  /** False: another program or container has it. Throws OverlaydError. */
+  async openIfFree(place: PublishedPlace): Promise<boolean> {
+    const mappings = place.published.map(({ protocol, hostPort, port }) => {
+      return { protocol, port, hostPort, hostPortEnd: hostPort };
+    });
+    try {
+      await this.open(place, mappings);
+      return true;
+    } catch (error) {
+      if (error instanceof OverlaydError && error.code === PORT_TAKEN) return false;
+      throw error;
+    }
+  }
+
+  /** Whether the port is reserved for the place. */
+  has(id: string, port: PublishedPort): boolean {
+    return this.#open.get(keyOf(id, port))?.isOpen() === true;
+  }
+
   /** Closes what is not published any more, and opens what was published by an earlier run. */
-  async follow(endpoints: readonly Publishing[]): Promise<void> {
+  async follow(places: readonly PublishedPlace[]): Promise<void> {
     const wanted = new Map(
-      endpoints.flatMap(({ id, ips, published = [] }) =>
+      places.flatMap(({ id, ips, published }) =>
         published.map((port) => [keyOf(id, port), { ips, port }] as const),
       ),
     );
@@ -80,6 +102,11 @@ export class Reservations {
         (hostIp === undefined || other.hostIp === undefined || hostIp === other.hostIp),
     );
   }
+}
+
+/** Of a key. */
+function placeOf(key: string): string {
+  return key.split(' ').slice(0, -3).join(' ');
 }
 
 function keyOf(endpoint: string, { protocol, hostIp = '', hostPort }: PublishedPort): string {

@@ -10,11 +10,12 @@ import type { PortMapping } from '../docker/driver/messages.ts';
 import type { Address, Listener } from './relay.ts';
 import type { RelayThread } from './relay-thread.ts';
 
+export const PORT_TAKEN = 'OVL_PORT_TAKEN';
 const ALL = ['0.0.0.0', '::'] as const;
 /** A free port of one address may be taken on the other. */
-const TRIES = 20;
+export const TRIES = 20;
 /** IANA's dynamic ports. */
-const DYNAMIC = [49_152, 65_536] as const;
+export const DYNAMIC = [49_152, 65_536] as const;
 
 /** Node has no SCTP: such a port is reserved among those that overlayd publishes. */
 function listenNowhere({ port }: Address): Listener {
@@ -51,8 +52,12 @@ export async function reserve(mapping: PortMapping, options: ReserveOptions): Pr
     const reserved = await tryReserve(published, options);
     if (reserved !== undefined) return reserved;
   }
-  const place = formatHostPort(hostIp ?? ALL[0], first);
-  throw new OverlaydError('OVL_PORT_TAKEN', `Bind for ${place} failed: port is already allocated`);
+  throw taken(mapping);
+}
+
+export function taken({ hostIp, hostPort }: Pick<PortMapping, 'hostIp' | 'hostPort'>): OverlaydError {
+  const place = formatHostPort(hostIp ?? ALL[0], hostPort);
+  return new OverlaydError(PORT_TAKEN, `Bind for ${place} failed: port is already allocated`);
 }
 
 /** Undefined: it is taken. Throws OverlaydError. */

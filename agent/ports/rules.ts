@@ -6,6 +6,7 @@ import { ipFamily, ipKind } from '../config/address.ts';
 import { HOST_LINK } from '../config/defaults.ts';
 import type { PublishedPort } from '../docker/driver/driver-store.ts';
 import type { Chain } from '../gateway/chains.ts';
+import { MESH_IPS } from './mesh-places.ts';
 
 interface PublishedPlace {
   readonly ips: readonly string[];
@@ -15,17 +16,21 @@ interface PublishedPlace {
 const LOOPBACK = { 4: '127.0.0.0/8', 6: '::1/128' } as const;
 const HOST_BITS = { 4: 32, 6: 128 } as const;
 
-/** None for no port. `subnets`: of all containers on this host. */
+/** None for no port. `subnets`: of all containers on this host. `source`: its address for others. */
 export function portChains(
   family: 4 | 6,
   endpoints: readonly PublishedPlace[],
   subnets: readonly string[],
+  source: string,
 ): Chain[] {
   const rules = endpoints.flatMap(({ ips, published }) => {
     const ip = ips.find((each) => ipFamily(each) === family);
     return ip === undefined ? [] : published.flatMap((port) => ruleFor(family, ip, port));
   });
   if (rules.length === 0) return [];
+  // All hosts have the same address on the link. Containers elsewhere must know them apart, to answer the right one.
+  const isMesh = ipFamily(source) === family && endpoints.some(({ ips }) => ips.includes(MESH_IPS[family]));
+  const toMesh = `-d ${MESH_IPS[family]}/${HOST_BITS[family]} -o ${HOST_LINK}`;
   return [
     {
       table: 'nat',
@@ -44,9 +49,10 @@ export function portChains(
       table: 'nat',
       name: 'OVERLAYD-BACK',
       hook: 'POSTROUTING',
-      rules: subnets.map(
-        (subnet) => `-s ${subnet} -o ${HOST_LINK} -m conntrack --ctstate DNAT -j MASQUERADE`,
-      ),
+      rules: [
+        ...(isMesh ? subnets.map((subnet) => `-s ${subnet} ${toMesh} -j SNAT --to-source ${source}`) : []),
+        ...subnets.map((subnet) => `-s ${subnet} -o ${HOST_LINK} -m conntrack --ctstate DNAT -j MASQUERADE`),
+      ],
     },
   ];
 }
@@ -56,6 +62,6 @@ function ruleFor(family: 4 | 6, ip: string, { protocol, hostIp, hostPort, port }
   const isAny = hostIp === undefined || hostIp === '0.0.0.0' || hostIp === '::';
   if (!isAny && ipKind(hostIp) === 'loopback') return [];
   const to = isAny ? '' : `-d ${hostIp}/${HOST_BITS[family]} `;
-  const place = family === 4 ? ip : `[${ip}]`;
-  return [`${to}-p ${protocol} -m ${protocol} --dport ${hostPort} -j DNAT --to-destination ${place}:${port}`];
+  const place = port === 0 ? ip : `${family === 4 ? ip : `[${ip}]`}:${port}`;
+  return [`${to}-p ${protocol} -m ${protocol} --dport ${hostPort} -j DNAT --to-destination ${place}`];
 }

@@ -13,15 +13,18 @@ const OPTIONS = { allowHalfOpen: true, noDelay: true, keepAlive: true, keepAlive
 export const listenTcp: Listen = (at, target, slots) => {
   const family = ipFamily(at.ip);
   const open = new Set<Socket>();
-  const server = createServer(OPTIONS, (client) => pass(client, target, family, slots, open));
+  let { port } = target;
+  const server = createServer(OPTIONS, (client) => pass(client, { ...target, port }, family, slots, open));
   return new Promise((resolve, reject) => {
     server.once('error', reject);
     server.listen({ host: at.ip, port: at.port, ipv6Only: family === 6 }, () => {
       server.off('error', reject);
       // Of single connections that could not be accepted: too many open files.
       server.on('error', () => slots.refuse());
+      const own = (server.address() as AddressInfo).port;
+      port ||= own;
       resolve({
-        port: (server.address() as AddressInfo).port,
+        port: own,
         isOpen: () => server.listening,
         close: () => {
           server.close();

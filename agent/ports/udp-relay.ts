@@ -18,7 +18,6 @@ interface Flow {
 export const listenUdp: Listen = (at, target, slots) => {
   const family = ipFamily(at.ip);
   const socket = numericSocket(family, { ipv6Only: family === 6 });
-  const flows = new Flows(socket, target, family, slots);
   return new Promise((resolve, reject) => {
     socket.once('error', (error) => {
       socket.close();
@@ -26,9 +25,11 @@ export const listenUdp: Listen = (at, target, slots) => {
     });
     socket.bind({ address: at.ip, port: at.port }, () => {
       socket.removeAllListeners('error').on('error', () => undefined);
+      const { port } = socket.address();
+      const flows = new Flows(socket, { ...target, port: target.port || port }, family, slots);
       socket.on('message', (bytes, client) => flows.pass(bytes, client));
       resolve({
-        port: socket.address().port,
+        port,
         isOpen: () => true,
         close: () => {
           socket.close();

@@ -4,7 +4,7 @@ import { EXIT } from '../cli/context.ts';
 import { buildProgram } from '../program.ts';
 import { table } from './markdown.ts';
 
-const EXIT_CODES: Readonly<Record<keyof typeof EXIT, string>> = {
+export const EXIT_CODES: Readonly<Record<keyof typeof EXIT, string>> = {
   good: 'good',
   failed: 'failed, or degraded',
   usage: 'wrong usage',
@@ -38,6 +38,8 @@ export async function cliPage(): Promise<string> {
   return [
     '# Command line',
     '`overlayd run` is the daemon; the other commands talk to it through its socket, or work without it. Data goes to standard output, messages to standard error.',
+    'On a terminal, tables fit its width: less important columns are left out, lists are wrapped, and a long word ends in an ellipsis. `-o wide` shows everything; so does a pipe, but for the columns that only `-o wide` has.',
+    '`overlayd help networks create` and `overlayd networks create --help` are the same.',
     table(
       ['Command', 'What it does'],
       program.commands.map((command) => [

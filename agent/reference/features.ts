@@ -18,6 +18,7 @@ import { networkMetrics } from '../networks/metrics.ts';
 import { linkMetrics } from '../peers/metrics.ts';
 import { configApi } from '../run/config-api.ts';
 import { servicesApi } from '../services/api.ts';
+import { servicesMetrics } from '../services/metrics.ts';
 import { statusApi } from '../status/api.ts';
 import { peerMetrics } from '../status/metrics.ts';
 
@@ -45,6 +46,7 @@ export const METRICS: readonly Metric[] = [
   ...networkMetrics(NOTHING),
   ...ipamMetrics(NOTHING),
   ...namesMetrics(NOTHING),
+  ...servicesMetrics(NOTHING),
   ...portsMetrics(NOTHING),
   ...gossipMetrics(NOTHING, NOTHING),
   ...peerMetrics(NOTHING),

@@ -1,23 +1,23 @@
 /** All files that are made from the code, by path in the repository. write.ts writes them; a test says when one is stale. */
 import { readFileSync } from 'node:fs';
+import { PROGRAM_ROOT } from '../base/program-root.ts';
 import { renderReference } from '../config/reference.ts';
 import { cliPage } from './cli.ts';
 import { configurationPage } from './configuration.ts';
 import { metricsPage } from './metrics.ts';
-import { troubleshootingPage } from './troubleshooting.ts';
+import { dropReasonsModule, troubleshootingPage } from './troubleshooting.ts';
 
-/** From build/agent/reference/ to the sources. */
-export const ROOT = new URL('../../../', import.meta.url);
 const NOTE = '<!-- Made from the code by "npm run docs". -->\n\n';
 
 export async function renderPages(): Promise<ReadonlyMap<string, string>> {
   const page = (text: string): string => `${NOTE}${text}\n`;
-  const reasons = readFileSync(new URL('core-wasm/memory/reason.ts', ROOT), 'utf8');
+  const reasons = readFileSync(new URL('core-wasm/memory/reason.ts', PROGRAM_ROOT), 'utf8');
   return new Map([
     ['docs/cli.md', page(await cliPage())],
     ['docs/configuration.md', page(configurationPage())],
     ['docs/metrics.md', page(metricsPage())],
     ['docs/troubleshooting.md', page(troubleshootingPage(reasons))],
+    ['agent/base/drop-reasons.ts', dropReasonsModule(reasons)],
     ['packaging/overlayd.yaml', renderReference()],
   ]);
 }

@@ -1,5 +1,6 @@
 /** `npm run docs`: renews the files that are made from the code. */
 import { writeFileSync } from 'node:fs';
-import { ROOT, renderPages } from './pages.ts';
+import { PROGRAM_ROOT } from '../base/program-root.ts';
+import { renderPages } from './pages.ts';
 
-for (const [path, text] of await renderPages()) writeFileSync(new URL(path, ROOT), text);
+for (const [path, text] of await renderPages()) writeFileSync(new URL(path, PROGRAM_ROOT), text);

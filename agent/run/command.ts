@@ -7,7 +7,8 @@ import { verb } from '../cli/client-command.ts';
 import type { CliContext } from '../cli/context.ts';
 
 const SPEC_HELP = `
-SPEC = name=NAME,vni=N[,subnet=CIDR][,gateway=IP][,ip-range=CIDR][,tap=IFNAME][,mtu=N][,encrypted]
+SPEC = name=NAME,vni=N[,subnet=CIDR]...[,gateway=IP]...[,ip-range=CIDR][,tap=IFNAME][,mtu=N][,encrypted]
+       subnet and gateway twice: one of IPv4 and one of IPv6
 Flags beat environment (OVERLAYD_ADVERTISE_ADDR, …; lists parted by spaces) beats file beats default.
 SIGTERM and SIGINT leave the cluster and keep the TAPs; a second one ends at once. SIGHUP reloads.`;
 

@@ -19,13 +19,17 @@ import type { RunningConfig } from '../config/running.ts';
 import { SEAL_BYTES } from '../config/underlay.ts';
 import { verifier } from '../crypto/ed25519.ts';
 import type { DataplaneOptions } from '../dataplane/dataplane.ts';
+import { CaptureFeature } from '../capture/feature.ts';
 import { openDataplaneFeature } from '../dataplane/feature.ts';
 import { openDocker } from '../docker/docker.ts';
 import { openDriverStore } from '../docker/driver/driver-store.ts';
 import { doctorRoutes } from '../doctor/api.ts';
+import { ExplainFeature } from '../explain/feature.ts';
+import { explainNetworks } from '../explain/networks.ts';
 import { FeatureStack } from '../feature/stack.ts';
 import { Forwarding } from '../forwarding/feature.ts';
 import { GatewayFeature } from '../gateway/feature.ts';
+import { SourceRouting } from '../gateway/source-routing.ts';
 import { gatewayNetworks } from '../gateway/networks.ts';
 import { Gossip } from '../gossip/gossip.ts';
 import { liveAddresses } from '../gossip/members.ts';
@@ -35,21 +39,26 @@ import { IdentityFeature } from '../identity/feature.ts';
 import { PinFile } from '../identity/pin-file.ts';
 import { RevocationFile } from '../identity/revocation-file.ts';
 import type { DescriptorStore } from '../io/descriptor-store.ts';
+import { openToGroup, socketGroup } from '../io/socket-group.ts';
 import { AddressesFeature } from '../ipam/feature.ts';
 import { KeyringFeature } from '../keyring/feature.ts';
 import { openGossipKeys } from '../keyring/gossip-keys.ts';
 import { Metrics } from '../metrics/registry.ts';
-import type { Health } from '../metrics/server.ts';
+import type { Health, Site } from '../metrics/server.ts';
 import { announceHost } from '../networks/announce.ts';
 import { NamesFeature } from '../names/feature.ts';
 import { NetworksFeature } from '../networks/feature.ts';
 import { MAC_QUOTA } from '../networks/open-networks.ts';
-import { PortsFeature } from '../ports/feature.ts';
+import { Page } from '../page/page.ts';
+import type { PortsFeature } from '../ports/feature.ts';
+import { openPorts } from '../ports/open-ports.ts';
 import { PeerLinks } from '../peers/links.ts';
 import type { PeerLinksOptions } from '../peers/links.ts';
 import { openTapMtus } from '../peers/tap-mtus.ts';
 import type { TapMtus } from '../peers/tap-mtus.ts';
 import { ServicesFeature } from '../services/feature.ts';
+import { guestRoutes } from '../services/guests-api.ts';
+import { Guests } from '../services/guests.ts';
 import { StatusFeature } from '../status/feature.ts';
 import { nextEpoch } from '../store/epoch.ts';
 import { claimStateFolder } from './state-folder.ts';
@@ -89,6 +98,7 @@ async function start(
   const running: RunningConfig = { now: config };
   const notices = new Notices();
   features.add({ findings: () => notices.recent(monotonicMs()) });
+  const group = socketGroup(config.socketGroup);
   features.add(claimStateFolder(config.stateDir));
   // Read first, so that an unreadable file does not leave the host half started.
   const keys = openGossipKeys(config, log);
@@ -101,8 +111,11 @@ async function start(
   const { dataplane } = features.add(await openDataplaneFeature(config, options, fail, log));
   // Bound before other hosts learn of this one; otherwise a port conflict would look to them like a crash.
   const metrics = new Metrics();
-  let health: () => Health | undefined = () => undefined;
-  features.add(await MetricsListener.open(config.metricsAddr, { metrics, health: () => health(), log }));
+  let health: Health | undefined = undefined;
+  let page: Site | undefined = undefined;
+  features.add(
+    await MetricsListener.open(config.metricsAddr, { metrics, health: () => health, site: () => page, log }),
+  );
 
   const epoch = nextEpoch(config.stateDir, wallMs());
   const pins = new PinFile(config.stateDir, log);
@@ -217,19 +230,46 @@ async function start(
   );
   // Leave the cluster while everything else still runs. Calls from Docker have ended by then.
   features.add({ close: (closing) => (closing === undefined ? undefined : gossip.leave(clone.isCopy)) });
+  const services = features.add(
+    new ServicesFeature({
+      view: reconciler.view,
+      version: () => reconciler.version,
+      networks: () => joined.list(),
+      others: () => {
+        const mesh = new Set(definitions.mesh.map(({ id }) => id));
+        return joined.passive().flatMap(({ definition }) => (mesh.has(definition.id) ? definition : []));
+      },
+      sharedPorts: (network) => ports.sharedPorts(network),
+      nameOf,
+      dataplane,
+    }),
+  );
+  joined.onChange(() => services.refresh());
   const names = features.add(
     new NamesFeature({
-      view: reconciler.view,
-      vniOf: (name) => joined.list().find((network) => network.name === name)?.vni,
+      resolve: ({ overlay, endpoint }, name) =>
+        services.resolve(overlay, name, driverStore.endpoints.get(endpoint)?.servicesVni),
       log,
     }),
   );
-  features.add(new ServicesFeature({ view: reconciler.view, networks: () => joined.list(), nameOf }));
-  const ports = new PortsFeature({
+  const guests = new Guests({
+    self: config.nodeName,
+    stateDir: config.stateDir,
+    view: reconciler.view,
+    networks: local,
+    joined: () => joined.list(),
+    log,
+  });
+  features.add({ routes: guestRoutes(guests) });
+  joined.onChange(() => guests.announce());
+  const ports: PortsFeature = openPorts({
+    running,
+    state,
+    networks: networks.open,
+    view: reconciler.view,
     store: driverStore,
+    dataplane,
     gateway: { refresh: () => gateway.refresh(), exitsOf: (network) => gateway.exitsOf(network) },
-    network: (id) => local.find(id),
-    hasHostLink: config.hasHostLink,
     log,
   });
   const gateway = features.add(
@@ -239,14 +279,25 @@ async function start(
       networks: () => gatewayNetworks(joined.list(), joined.passive(), definitions),
       hosts: () => [...liveAddresses(swim).values()],
       chains: (family) => ports.chains(family),
+      addresses: () => ports.addresses(),
       log,
     }),
   );
   features.add(ports);
   await ports.publisher.follow();
   exitsOf = (network) => gateway.exitsNow(network);
-  joined.onChange(() => void gateway.refresh());
+  joined.onChange(() => {
+    void gateway.refresh();
+    ports.touch();
+  });
   await gateway.refresh();
+  const sourceRouting = features.add(
+    new SourceRouting({
+      endpoints: driverStore.endpoints,
+      network: (id) => definitions.find(id),
+      exitsOf: (network) => gateway.exitsNow(network),
+    }),
+  );
   const docker = features.add(
     await openDocker({
       plugin: config.dockerPlugin,
@@ -262,9 +313,18 @@ async function start(
         return gateway.exitsOf(network);
       },
       ports: ports.publisher,
+      onJoin: (sandbox, network) => names.expect(sandbox, network),
+      onSwarmVips: (vips) =>
+        services.setVips(
+          vips.flatMap(({ network, ...vip }) => {
+            const vni = definitions.find(network)?.vni;
+            return vni === undefined ? [] : { vni, ...vip };
+          }),
+        ),
       onContainers: (containers) => {
         names.setContainers(containers);
         ports.setContainers(containers);
+        sourceRouting.setContainers(containers);
       },
       log,
     }),
@@ -272,12 +332,27 @@ async function start(
   guard.askBy((endpoint) => docker.isNetAdmin(endpoint));
   networks.dropForgotten();
 
+  features.add(new CaptureFeature({ dataplane, networks: () => joined.list(), nameOf }));
+  features.add(
+    new ExplainFeature({
+      self: config.nodeName,
+      dataplane,
+      view: reconciler.view,
+      networks: () => explainNetworks(joined.list(), joined.passive(), definitions),
+      hosts: () => [...liveAddresses(swim).keys()],
+      sealed: () => links.sessions().flatMap(({ peer, ageMs }) => (ageMs === undefined ? [] : peer)),
+      relayOf: (host) => links.relays.relayOf(host),
+      gossip,
+    }),
+  );
+
   const notReady = (): NotReady | undefined =>
     identities.revokedSelf() === undefined ? gossip.notReady() : 'revoked';
   features.add(
     new StatusFeature({
       running,
       swim,
+      gossip,
       state,
       dataplane,
       reconciler,
@@ -300,8 +375,10 @@ async function start(
   features.add({ routes: [route(configApi.show, () => running.now.settings)] });
   features.add({ routes: doctorRoutes(() => features.findings()) });
   metrics.add(features.metrics);
-  health = () => ({ heartbeatAgeMs: () => dataplane.heartbeatAgeMs(), notReady });
+  health = { heartbeatAgeMs: () => dataplane.heartbeatAgeMs(), notReady };
+  page = new Page(features.routes, features.metrics);
   features.add(await startApi(features.routes, config.socket, log));
+  if (group !== undefined) await openToGroup(config.socket, group, log);
   return {
     failed,
     heartbeatAgeMs: () => dataplane.heartbeatAgeMs(),

@@ -1,31 +1,22 @@
 /** The metrics server as a feature: it can move to another address while the daemon runs. */
-import type { Log } from '../base/log.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import type { Feature, ReloadStep } from '../feature/feature.ts';
-import type { Metrics } from '../metrics/registry.ts';
 import { startMetrics } from '../metrics/server.ts';
-import type { Health, MetricsServer } from '../metrics/server.ts';
+import type { MetricsServer, MetricsServerOptions } from '../metrics/server.ts';
 
 type Address = RunConfig['metricsAddr'];
 
-export interface MetricsListenerOptions {
-  readonly metrics: Metrics;
-  /** undefined while the daemon starts. */
-  readonly health: () => Health | undefined;
-  readonly log: Log;
-}
-
 export class MetricsListener implements Feature {
-  readonly #options: MetricsListenerOptions;
+  readonly #options: MetricsServerOptions;
   #address: Address;
   #server: MetricsServer | undefined;
 
-  private constructor(options: MetricsListenerOptions) {
+  private constructor(options: MetricsServerOptions) {
     this.#options = options;
   }
 
   /** Throws OverlaydError when the address cannot be had. */
-  static async open(address: Address, options: MetricsListenerOptions): Promise<MetricsListener> {
+  static async open(address: Address, options: MetricsServerOptions): Promise<MetricsListener> {
     const listener = new MetricsListener(options);
     listener.#server = await listener.#listen(address);
     listener.#address = address;

@@ -9,6 +9,7 @@ export interface StartupNetwork {
   readonly tapExisted: boolean;
   readonly mtu: number;
   readonly subnet: string | undefined;
+  readonly subnet6?: string | undefined;
   readonly gateway: string | undefined;
   readonly ipRange: string | undefined;
   readonly encrypted: boolean;
@@ -22,7 +23,7 @@ export interface StartupReport {
   readonly dataPathAddr: string;
   readonly gossipPort: number;
   readonly dataPort: number;
-  /** In words: "batch (FFI, TSO, USO, GRO)". */
+  /** In words: "batch (FFI, io_uring, TSO, USO, GRO)". */
   readonly io: string;
   readonly workers: number;
   /** In words; undefined without an encrypted network. */

@@ -18,6 +18,7 @@ export function renderReport(report: StartupReport): string {
     `  socket      ${report.socket}`,
     `  docker      ${dockerText(report)}`,
     `  metrics     ${report.metricsAddr === undefined ? 'off' : `http://${report.metricsAddr}/metrics`}`,
+    ...(report.metricsAddr === undefined ? [] : [`  page        http://${report.metricsAddr}/`]),
     '',
     indent(networkTable(networks)),
     'To attach containers to a network, run on every host:',
@@ -47,7 +48,7 @@ function networkTable(networks: readonly StartupNetwork[]): string {
       { title: 'VNI', value: ({ vni }) => vni },
       { title: 'TAP', value: ({ tap, tapExisted }) => (tapExisted ? `${tap} (was there)` : tap) },
       { title: 'MTU', value: ({ mtu }) => mtu },
-      { title: 'SUBNET', value: ({ subnet }) => subnet },
+      { title: 'SUBNET', value: ({ subnet, subnet6 = '' }) => [subnet, subnet6].join(' ').trim() },
       { title: 'ENCRYPTION', value: ({ encrypted }) => (encrypted ? 'sealed' : 'none') },
     ],
     { output: 'table', header: true },
@@ -59,13 +60,13 @@ function networkTable(networks: readonly StartupNetwork[]): string {
  * used, as where there is no driver; nor does Docker before 28 make networks of IPv6 alone by one.
  */
 export function dockerHelp(
-  { name, subnet }: StartupNetwork,
+  { name, subnet, subnet6 }: StartupNetwork,
   { dockerDriver }: Pick<StartupReport, 'dockerDriver'>,
 ): string {
   if (subnet === undefined) return `network "${name}" has no subnet; set one with subnet=CIDR`;
   if (dockerDriver === undefined || subnet.includes(':'))
     return `sh -c "$(overlayd docker-command ${quoted(name)})"`;
-  return driverLine(dockerDriver.name, name, [subnet]);
+  return driverLine(dockerDriver.name, name, [subnet, ...(subnet6 === undefined ? [] : [subnet6])]);
 }
 
 function indent(text: string): string {

@@ -13,6 +13,7 @@ import { thisMachine } from '../config/underlay.ts';
 import { StandbyFiles } from '../docker/standby.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { createLog } from '../base/log.ts';
+import { keepHeapCompact } from '../base/small-heap.ts';
 import type { ChangeableLog, Log } from '../base/log.ts';
 import type { ServiceManager } from '../io/service-manager.ts';
 import type { Daemon, StartupReport } from './report-schema.ts';
@@ -22,12 +23,14 @@ import { dockerHelp, renderReport } from './report.ts';
 import { StopSignals } from './signals.ts';
 import { feedWatchdog } from './watchdog.ts';
 
+/** By then the first peers are known, and what their arrival needed is done. */
+const SETTLED_MS = 10_000;
 /** Time to announce the leave. Peers that miss it detect it themselves. */
 const STOP_DEADLINE_MS = 15_000;
 
 /** Resolves with the exit code when the daemon has ended. Throws OverlaydError when it cannot start. */
 export async function serve(sources: Sources, context: CliContext): Promise<number> {
-  // First: a signal that comes while this starts is not to end it in the middle.
+  // A signal that comes while this starts is not to end it in the middle.
   const signals = new StopSignals(context.err);
   const standby = new StandbyFiles(context.environment);
   try {
@@ -41,6 +44,7 @@ export async function serve(sources: Sources, context: CliContext): Promise<numb
     standby.prepare(config.dockerPlugin?.path);
     const { ServiceManager } = await import('../io/service-manager.ts');
     const { openDescriptorStore } = await import('../io/descriptor-store.ts');
+    const { releaseMemory } = await import('../io/release-memory.ts');
     const { startDaemon } = await import('./daemon.ts');
     const manager = new ServiceManager(context.environment);
     const daemon = await startDaemon(config, openDescriptorStore(context.environment, manager), log);
@@ -49,11 +53,19 @@ export async function serve(sources: Sources, context: CliContext): Promise<numb
     log.info({ addr: config.advertiseAddr }, `${config.nodeName} is up`);
     standby.up(daemon.report().dockerDriver?.path);
     manager.ready(`${config.nodeName} is up`);
+    let stopCompacting: (() => void) | undefined;
+    const settled = setTimeout(() => {
+      const err = releaseMemory();
+      if (err !== undefined) log.debug({ err }, 'memory of the start is kept');
+      stopCompacting = keepHeapCompact();
+    }, SETTLED_MS);
     const unwatch = feedWatchdog(manager, () => daemon.heartbeatAgeMs());
     signals.onReload(reloader(sources, daemon, log, manager));
     const failure = await Promise.race([signals.stop, daemon.failed]);
     if (failure === undefined) log.info({}, 'stopping');
     else log.error({ err: failure }, 'stopping after a fatal error');
+    clearTimeout(settled);
+    stopCompacting?.();
     manager.stopping();
     const stopped = await stopInTime(daemon, daemon.config().removeTapsOnExit, log);
     unwatch();

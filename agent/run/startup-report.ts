@@ -37,10 +37,10 @@ export function startupReport(parts: ReportParts): StartupReport {
     seeds: config.join.map(({ host, port }) => formatHostPort(host, port)),
     gossipEncryption,
     warnings: config.networks.flatMap((network) => routeOverlaps(network).map(overlapText)),
-    networks: config.networks.map(({ name, vni, tap, mtu, subnet, gateway, ipRange, encrypted }) => {
+    networks: config.networks.map(({ name, vni, tap, mtu, subnet, subnet6, gateway, ipRange, encrypted }) => {
       const opened = tapOf(name);
-      const tapExisted = opened?.existed ?? false;
-      return { name, vni, tap, tapExisted, mtu: opened?.mtu ?? mtu, subnet, gateway, ipRange, encrypted };
+      const facts = { tapExisted: opened?.existed ?? false, mtu: opened?.mtu ?? mtu };
+      return { name, vni, tap, ...facts, subnet, subnet6, gateway, ipRange, encrypted };
     }),
   };
 }

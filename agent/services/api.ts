@@ -13,4 +13,12 @@ export const servicesApi = {
     response: z.array(serviceSchema),
     query: { network: 'Only this network: its name or id' },
   }),
+  show: defineRoute({
+    method: 'GET',
+    path: '/v1/services/:name',
+    summary: 'What a name stands for on each network, with connections from this host',
+    response: z.array(serviceSchema),
+    parameters: { name: 'A name of containers' },
+    query: { network: 'Only this network: its name or id' },
+  }),
 };

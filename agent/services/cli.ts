@@ -1,22 +1,30 @@
-/** `overlayd services`: names on all hosts, with addresses and published ports. */
+/** `overlayd services [ls|inspect]`: names on all hosts, with addresses and published ports. */
 import type { Command } from 'commander';
+import { OverlaydError } from '../base/errors.ts';
 import { clientVerb, withClient } from '../cli/client-command.ts';
 import type { ClientOptions } from '../cli/client-command.ts';
 import type { CliContext } from '../cli/context.ts';
-import { printRows, printable } from '../cli/output.ts';
+import { printJson, printRows, printable, renderTable } from '../cli/output.ts';
 import type { Column } from '../cli/output.ts';
+import { didYouMean } from '../config/nearest.ts';
 import { servicesApi } from './api.ts';
 import type { Service, ServiceMember, ServicePorts } from './schemas.ts';
+
+type ServicesOptions = ClientOptions & { readonly network?: string };
 
 const COLUMNS: readonly Column<Service>[] = [
   { title: 'NETWORK', value: ({ network }) => printable(network) },
   { title: 'NAME', value: ({ name }) => printable(name) },
+  { title: 'MODE', value: ({ mode }) => mode },
+  { title: 'ADDRESSES', value: (service) => list(addressesOf(service)) },
   { title: 'HOSTS', value: ({ members }) => list(members.map(hostOf)) },
-  { title: 'ADDRESSES', value: ({ members }) => list(members.flatMap(({ addresses }) => addresses)) },
   {
     title: 'PORTS',
-    value: ({ members }) =>
-      list(members.flatMap(({ host, ports }) => ports.map((each) => portText(host, each)))),
+    value: ({ members, ports: opened = [] }) =>
+      list([
+        ...opened.map((each) => portText('', each)),
+        ...members.flatMap(({ host, ports }) => ports.map((each) => portText(host, each))),
+      ]),
   },
   {
     title: 'CONTAINERS',
@@ -25,19 +33,93 @@ const COLUMNS: readonly Column<Service>[] = [
   },
 ];
 
-export function servicesCommand(context: CliContext): Command {
-  return clientVerb('services', 'names that containers find each other by, and published ports', [
+const MEMBER_COLUMNS: readonly Column<ServiceMember>[] = [
+  { title: 'CONTAINER', value: ({ container }) => printable(container) },
+  { title: 'HOST', value: ({ host }) => printable(host) },
+  { title: 'STATE', value: ({ state }) => state && printable(state) },
+  { title: 'CONNECTIONS', align: 'right', value: ({ connections }) => connections },
+  { title: 'ADDRESSES', value: ({ addresses }) => list(addresses) },
+  { title: 'PORTS', value: ({ host, ports }) => list(ports.map((each) => portText(host, each))) },
+];
+
+const VERBS = ['ls', 'inspect'];
+
+/** `further`: subcommands of other features. */
+export function servicesCommand(context: CliContext, further: readonly Command[] = []): Command {
+  const verbs = [...VERBS, ...further.map((command) => command.name())];
+  const services = clientVerb('services', 'names that containers find each other by, and published ports', [
     'overlayd services',
     'overlayd services --network blue -o json',
-  ])
+    'overlayd services inspect web',
+  ]);
+  const show = async (options: ServicesOptions): Promise<void> =>
+    printRows(context, options, await ask(options), COLUMNS);
+  services
+    .usage(`[options] [${verbs.join('|')}]`)
     .option('--network <NAME>', 'only this network')
-    .action(async (options: ClientOptions & { network?: string }) => {
-      const { network } = options;
-      const services = await withClient(options.socket, (client) =>
-        client.ask(servicesApi.list, { query: network === undefined ? {} : { network } }),
-      );
-      printRows(context, options, services, COLUMNS);
+    .allowExcessArguments()
+    .action(async (options: ServicesOptions) => {
+      const [unknown] = services.args;
+      if (unknown === undefined) return show(options);
+      return services.error(`error: unknown command '${unknown}'${didYouMean(unknown, verbs)}`);
     });
+  services.addCommand(
+    clientVerb('ls', 'list names', ['overlayd services ls -o json']).action((_: unknown, command: Command) =>
+      show(command.optsWithGlobals()),
+    ),
+  );
+  services.addCommand(inspectCommand(context));
+  for (const command of further) services.addCommand(command);
+  return services;
+}
+
+function inspectCommand(context: CliContext): Command {
+  return clientVerb('inspect', 'the containers behind a name, with host and health', [
+    'overlayd services inspect web',
+    'overlayd services inspect web --network blue -o json',
+  ])
+    .argument('<NAME>', 'name of a service or container')
+    .action(async (name: string, _: unknown, command: Command) => {
+      const options: ServicesOptions = command.optsWithGlobals();
+      const found = await withClient(options.socket, (client) =>
+        client.ask(servicesApi.show, { parameters: { name }, query: queryOf(options) }),
+      );
+      if (found.length === 0)
+        throw new OverlaydError(
+          'OVL_SERVICE_UNKNOWN',
+          `no container on the networks of this host is named "${name}"`,
+          {
+            hint: '"overlayd services" lists the names.',
+          },
+        );
+      if (options.output === 'json') printJson(context, found);
+      else context.out(found.map((service) => render(service, options)).join('\n'));
+    });
+}
+
+function ask(options: ServicesOptions): Promise<Service[]> {
+  return withClient(options.socket, (client) => client.ask(servicesApi.list, { query: queryOf(options) }));
+}
+
+function queryOf({ network }: ServicesOptions): Record<string, string> {
+  return network === undefined ? {} : { network };
+}
+
+function render(service: Service, options: ServicesOptions): string {
+  const { name, network, mode, members } = service;
+  const rows: [string, string][] = [
+    ['name', name],
+    ['network', network],
+    ['mode', mode ?? ''],
+    ['addresses', addressesOf(service).join(', ')],
+  ];
+  const head = rows.map(([title, value]) => `${title.padEnd(12)} ${printable(value) || '-'}\n`).join('');
+  return `${head}\n${renderTable(members, MEMBER_COLUMNS, options)}`;
+}
+
+/** What its name gives. */
+function addressesOf({ addresses = [], members }: Service): string[] {
+  return addresses.length > 0 ? addresses : members.flatMap((member) => member.addresses);
 }
 
 function list(texts: readonly string[]): string {
@@ -48,9 +130,12 @@ function hostOf({ host, alive }: ServiceMember): string {
   return alive ? host : `${host} (gone)`;
 }
 
-/** Like Docker's, with the host in front. */
-function portText(host: string, { hostAddress, hostPort, port, count, protocol }: ServicePorts): string {
+/** Like Docker's, with the host in front; `*`: all hosts. */
+function portText(host: string, ports: ServicePorts): string {
+  const { hostAddress, hostPort, port, count, protocol, everywhere, conflict } = ports;
   const range = (first: number): string => (count > 1 ? `${first}-${first + count - 1}` : `${first}`);
   const address = hostAddress?.includes(':') === true ? `[${hostAddress}]` : hostAddress;
-  return `${address ?? host}:${range(hostPort)}->${range(port)}/${protocol}`;
+  const place = everywhere === true ? '*' : (address ?? host);
+  const note = conflict === undefined ? '' : ` (conflict: "${conflict}" has it)`;
+  return `${place}:${range(hostPort)}->${range(port)}/${protocol}${note}`;
 }

@@ -1,30 +1,149 @@
-/** Shows what runs on the networks of this host: names on all hosts, with their containers and published ports. */
+/** Services: what names of containers stand for on all hosts, and their rows in the packet core. */
+import { TABLE } from '../../proto/state/interface.ts';
+import type { StateChange } from '../../proto/state/interface.ts';
 import type { ForwardingView } from '../../proto/view/forwarding.ts';
 import { route } from '../api/route.ts';
 import type { Route } from '../api/route.ts';
+import { afterChange } from '../base/beat.ts';
+import { monotonicMs } from '../base/clock.ts';
+import type { Finding } from '../base/finding.ts';
+import type { Dataplane } from '../dataplane/dataplane.ts';
 import type { Feature } from '../feature/feature.ts';
+import type { Metric } from '../metrics/metric.ts';
 import { servicesApi } from './api.ts';
-import { servicesOf } from './listing.ts';
+import { servicesFindings } from './findings.ts';
+import type { NetworkService } from './findings.ts';
+import { KnownServices } from './known-services.ts';
+import type { ServedNetwork, VirtualAddress } from './known-services.ts';
+import { listServices } from './listing.ts';
+import type { SharedPorts } from './listing.ts';
+import { servicesMetrics } from './metrics.ts';
+import type { Service } from './schemas.ts';
+import { ServiceRows } from './service-rows.ts';
 
 export interface ServicesOptions {
-  readonly view: Pick<ForwardingView, 'winners'>;
+  readonly view: Pick<ForwardingView, 'winners' | 'named'>;
+  /** Another one after each change of what the view shows. */
+  readonly version: () => number;
   /** Those that this host takes part in. */
-  readonly networks: () => readonly { readonly name: string; readonly vni: number }[];
+  readonly networks: () => readonly ServedNetwork[];
+  /** Those that it only reads, to open their ports. */
+  readonly others: () => readonly Pick<ServedNetwork, 'name' | 'vni'>[];
+  readonly sharedPorts: (network: string) => SharedPorts | undefined;
   /** Throws OverlaydError if there is none. */
   readonly nameOf: (nameOrId: string) => string;
+  readonly dataplane: Pick<Dataplane, 'apply' | 'memberFlows' | 'serviceFlows'>;
 }
+
+/** Of the core's 16,384 and 65,536. The others are for published ports. */
+const SERVICES_MAX = 8_192;
+const MEMBERS_MAX = 32_768;
+const LOOK_SECONDS = 2;
+/** Reading all services may take no larger share of the time. */
+const REST = 4;
 
 export class ServicesFeature implements Feature {
   readonly routes: readonly Route[];
+  readonly metrics: readonly Metric[];
+  readonly #options: ServicesOptions;
+  readonly #rows: ServiceRows;
+  readonly #known: KnownServices;
+  /** Which hosts are on a network may change without a word of their containers. */
+  readonly #stopLooking: () => void;
+  #timer: NodeJS.Timeout | undefined;
+  #restUntilMs = 0;
 
-  constructor({ view, networks, nameOf }: ServicesOptions) {
+  constructor(options: ServicesOptions) {
+    const { view, networks, others, sharedPorts, nameOf, dataplane } = options;
+    const limits = { firstIndex: 0, servicesMax: SERVICES_MAX, membersMax: MEMBERS_MAX };
+    this.#options = options;
+    this.#rows = new ServiceRows({ dataplane, ...limits });
+    this.#known = new KnownServices({ view, networks, rows: this.#rows });
+    this.metrics = servicesMetrics({
+      services: () => this.#all(),
+      refused: () => this.#rows.refused,
+      flows: () => dataplane.serviceFlows(),
+    });
+    const list = (network: string | undefined): { vni: number; services: Service[] }[] => {
+      const only = network === undefined ? undefined : nameOf(network);
+      return [...networks(), ...others()]
+        .filter(({ name }) => only === undefined || name === only)
+        .map(({ name, vni }) => ({
+          vni,
+          services: listServices(name, view.winners(vni), this.#known.of(vni), sharedPorts(name)),
+        }));
+    };
     this.routes = [
-      route(servicesApi.list, ({ query: { network } }) => {
-        const only = network === undefined ? undefined : nameOf(network);
-        return networks()
-          .filter(({ name }) => only === undefined || name === only)
-          .flatMap(({ name, vni }) => servicesOf(name, view.winners(vni)));
+      route(servicesApi.list, ({ query: { network } }) => list(network).flatMap(({ services }) => services)),
+      route(servicesApi.show, ({ parameters, query: { network } }) => {
+        const connections = dataplane.memberFlows();
+        const wanted = parameters['name']?.toLowerCase();
+        return list(network).flatMap(({ vni, services }) =>
+          services
+            .filter(({ name }) => name === wanted)
+            .map((service) => withConnections(service, vni, connections)),
+        );
       }),
     ];
+    this.#stopLooking = afterChange(options.version, () => this.refresh(), LOOK_SECONDS);
+    this.refresh();
   }
+
+  /** Networks may have changed. */
+  refresh(): void {
+    this.#known.follow();
+  }
+
+  setVips(vips: readonly VirtualAddress[]): void {
+    this.#known.setVips(vips);
+  }
+
+  /** What a name on a network stands for; undefined: nobody has it. `reaches`: see KnownServices. */
+  resolve(network: string, name: string, reaches: number | undefined): readonly string[] | undefined {
+    const vni = this.#options.networks().find((each) => each.name === network)?.vni;
+    return vni === undefined ? undefined : this.#known.resolve(vni, name, reaches);
+  }
+
+  handleChanges(changes: readonly StateChange[]): void {
+    if (!changes.some(({ table }) => table === TABLE.endpoint)) return;
+    const waitMs = Math.max(0, this.#restUntilMs - monotonicMs());
+    this.#timer ??= setTimeout(() => this.#follow(), waitMs);
+  }
+
+  findings(): Finding[] {
+    return servicesFindings(this.#all(), this.#rows.refused);
+  }
+
+  close(): void {
+    this.#stopLooking();
+    clearTimeout(this.#timer);
+  }
+
+  #follow(): void {
+    const began = monotonicMs();
+    this.#timer = undefined;
+    this.#known.follow();
+    const now = monotonicMs();
+    this.#restUntilMs = now + REST * (now - began);
+  }
+
+  #all(): NetworkService[] {
+    return this.#options.networks().flatMap((network) =>
+      Array.from(this.#known.of(network.vni).values(), (service) => ({
+        network: network.name,
+        service,
+        indexes: this.#known.indexesOf(network, service),
+      })),
+    );
+  }
+}
+
+function withConnections(service: Service, vni: number, counts: ReadonlyMap<string, number>): Service {
+  if (service.mode !== 'vip') return service;
+  const connections = (addresses: readonly string[]): number =>
+    addresses.reduce((sum, ip) => sum + (counts.get(`${vni} ${ip}`) ?? 0), 0);
+  return {
+    ...service,
+    members: service.members.map((member) => ({ ...member, connections: connections(member.addresses) })),
+  };
 }

@@ -1,6 +1,7 @@
 /** The names on a network, each with the endpoints that it stands for. A pure function of the endpoint records. */
-import { endpointAddresses } from '../../proto/names/endpoint-addresses.ts';
 import type { PublishedPorts } from '../../proto/state/values/endpoint.ts';
+import { memberOf } from '../../proto/services/members.ts';
+import type { Service as KnownService } from '../../proto/services/services.ts';
 import type { Winner } from '../../proto/view/network-table.ts';
 import { PROTOCOL_NAMES } from '../base/ip-protocols.ts';
 import { sortBy } from '../base/sort-by.ts';
@@ -9,35 +10,51 @@ import type { Service, ServiceMember, ServicePorts } from './schemas.ts';
 /** Docker's short container IDs are names too, but nobody's choice. */
 const SHORT_ID = /^[0-9a-f]{12}$/;
 
-export function servicesOf(network: string, endpoints: Iterable<Winner>): Service[] {
+/** Ports of a network that all hosts open. */
+export interface SharedPorts {
+  /** While containers run, for those of a name. */
+  opened(name: string): readonly ServicePorts[];
+  /** Whether they open this one, and which network has it if it is not this. */
+  sharing(port: ServicePorts): Pick<ServicePorts, 'everywhere' | 'conflict'>;
+}
+
+/** `known`: which of the names are services. */
+export function listServices(
+  network: string,
+  endpoints: Iterable<Winner>,
+  known: ReadonlyMap<string, KnownService>,
+  shared: SharedPorts | undefined,
+): Service[] {
   const members = new Map<string, ServiceMember[]>();
   for (const endpoint of endpoints) {
     const names = new Set([endpoint.name.toLowerCase(), ...(endpoint.aliases ?? [])]);
-    const member = memberOf(endpoint);
+    const member = shown(endpoint, shared);
     for (const name of names) {
       if (name === '' || SHORT_ID.test(name)) continue;
       members.set(name, [...(members.get(name) ?? []), member]);
     }
   }
   return sortBy(
-    Array.from(members, ([name, of]) => ({
-      network,
-      name,
-      members: sortBy(of, ({ container }) => container),
-    })),
+    Array.from(members, ([name, of]) => {
+      const { mode, addresses } = known.get(name) ?? {};
+      const ports = shared?.opened(name) ?? [];
+      return {
+        network,
+        name,
+        ...(mode && { mode }),
+        ...(addresses && { addresses: [...addresses] }),
+        ...(ports.length > 0 && { ports: [...ports] }),
+        members: sortBy(of, ({ container }) => container),
+      };
+    }),
     ({ name }) => name,
   );
 }
 
-function memberOf(endpoint: Winner): ServiceMember {
-  const { name, owner, held, ports = [] } = endpoint;
-  return {
-    container: name,
-    host: owner,
-    alive: !held,
-    addresses: [...(endpointAddresses([endpoint]) ?? [])],
-    ports: ports.map(portsOf),
-  };
+function shown(endpoint: Winner, shared: SharedPorts | undefined): ServiceMember {
+  const { container, host, state, addresses } = memberOf(endpoint);
+  const ports = (endpoint.ports ?? []).map(portsOf).map((port) => ({ ...port, ...shared?.sharing(port) }));
+  return { container, host, alive: state !== 'gone', state, addresses: [...addresses], ports };
 }
 
 function portsOf({ protocol, hostPort, port, count, hostIp }: PublishedPorts): ServicePorts {

@@ -3,11 +3,12 @@ import { z } from 'zod';
 import { defineRoute, named, route } from '../api/route.ts';
 import { sortBy } from '../base/sort-by.ts';
 import type { Route } from '../api/route.ts';
-import { peerSchema, statusSchema } from './schemas.ts';
-import type { Peer, Status } from './schemas.ts';
+import { peerSchema, pingSchema, statusSchema } from './schemas.ts';
+import type { Peer, Ping, Status } from './schemas.ts';
 
 named('Status', statusSchema);
 named('Peer', peerSchema);
+named('Ping', pingSchema);
 
 export const statusApi = {
   status: defineRoute({
@@ -22,16 +23,26 @@ export const statusApi = {
     summary: 'All known hosts except this one',
     response: z.array(peerSchema),
   }),
+  ping: defineRoute({
+    method: 'POST',
+    path: '/v1/peers/:name/ping',
+    summary: 'Ping a host once, by the data path and by gossip',
+    response: pingSchema,
+    parameters: { name: 'Name or address of the host' },
+  }),
 };
 
 export interface StatusReaders {
   status(): Status;
   peers(): readonly Peer[];
+  /** Throws OverlaydError. */
+  ping(nameOrAddress: string): Promise<Ping>;
 }
 
 export function statusRoutes(view: StatusReaders): Route[] {
   return [
     route(statusApi.status, () => view.status()),
     route(statusApi.peers, () => sortBy(view.peers(), ({ name }) => name)),
+    route(statusApi.ping, ({ parameters: { name = '' } }) => view.ping(name)),
   ];
 }

@@ -11,12 +11,15 @@ import { statusRoutes } from './api.ts';
 import { peerMetrics } from './metrics.ts';
 import { checkPathMtus, checkPeers } from './peer-checks.ts';
 import { PeerView } from './peer-view.ts';
+import { pingHost } from './ping.ts';
+import type { PingParts } from './ping.ts';
 import type { PeerViewParts } from './peer-view.ts';
 import { statusOf } from './status-view.ts';
 import type { StatusParts } from './status-view.ts';
 
-export interface StatusFeatureOptions extends Omit<StatusParts, 'uptimeMs'>, PeerViewParts {
+export interface StatusFeatureOptions extends Omit<StatusParts, 'uptimeMs'>, PeerViewParts, PingParts {
   readonly swim: SwimNode;
+  readonly links: PeerViewParts['links'] & PingParts['links'];
   readonly echoes: () => readonly EchoStatus[];
   readonly joinProblems: Pick<JoinProblems, 'findings'>;
   readonly hostAddress: { findings(): Promise<readonly Finding[]> };
@@ -40,6 +43,7 @@ export class StatusFeature implements Feature {
     this.routes = statusRoutes({
       status: () => statusOf({ ...options, uptimeMs: () => monotonicMs() - startedAtMs }),
       peers: () => this.#peers.list(),
+      ping: (nameOrAddress) => pingHost(options, nameOrAddress),
     });
   }
 

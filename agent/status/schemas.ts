@@ -29,6 +29,8 @@ export const statusSchema = z.object({
   dataPort: z.int(),
   /** I/O path in use. */
   io: z.enum(['batch', 'dgram']),
+  /** Containers' frames are read and written by io_uring; absent from older daemons. */
+  ioUring: z.boolean().optional(),
   workers: z.int(),
   /** How encrypted networks are encrypted here; absent without any. */
   sealing: z.string().optional(),
@@ -58,6 +60,23 @@ export const peerSessionSchema = z.object({
   /** Why there is no session. */
   error: z.string().optional(),
 });
+
+/** Answer to one ping, on both ways between two hosts. */
+export const pingSchema = z.object({
+  name: z.string(),
+  gossip: z.object({
+    addr: z.string().describe('HOST:PORT'),
+    rttMs: z.number().min(0).optional().describe('Absent: no answer'),
+  }),
+  data: z.object({
+    addr: z.string().optional().describe('HOST:PORT; absent: not known yet'),
+    rttMs: z.number().min(0).optional().describe('Absent: no answer'),
+    /** shut-here: it answers, but the answer does not reach the data port of this host. */
+    state: z.enum(['open', 'silent', 'shut-here', 'unknown']),
+  }),
+  relay: z.string().optional().describe('Traffic goes through this host'),
+});
+export type Ping = z.infer<typeof pingSchema>;
 
 export const peerSchema = z.object({
   name: z.string(),

@@ -40,6 +40,7 @@ export function statusOf(parts: StatusParts): Status {
     gossipPort: config.gossipPort,
     dataPort: config.dataPort,
     io: dataplane.ioDescription.startsWith('dgram') ? 'dgram' : 'batch',
+    ioUring: dataplane.hasUring,
     workers: config.workers,
     ...(parts.isSealing() ? { sealing: dataplane.cipherDescription } : {}),
     peers: membersByState(parts.swim),

@@ -2,6 +2,7 @@ import { closeSync, fsyncSync, mkdirSync, openSync, readFileSync, renameSync, wr
 import { dirname, resolve } from 'node:path';
 import type { z } from 'zod';
 import { OverlaydError } from '../base/errors.ts';
+import { reasonOf } from '../base/reason.ts';
 
 /**
  * Writes a file of the state folder (mode 0600) and renames it into place, so that a crash leaves the old or the new
@@ -124,8 +125,10 @@ export function keepDurably(path: string, what: string, text: string): void {
 
 /** For state that overlayd requires; `what` follows "cannot store". */
 export function stateFolderError(what: string, cause: unknown): OverlaydError {
-  return new OverlaydError('OVL_STATE_DIR', `cannot store ${what}: ${(cause as Error).message}`, {
-    hint: 'Make the folder writable for overlayd, or set another one with --state-dir.',
+  const isFull = ['ENOSPC', 'EDQUOT'].includes((cause as NodeJS.ErrnoException).code ?? '');
+  const cure = isFull ? 'Free some space' : 'Make the folder writable for overlayd';
+  return new OverlaydError('OVL_STATE_DIR', `cannot store ${what}: ${reasonOf(cause)}`, {
+    hint: `${cure}, or set another one with --state-dir.`,
     cause,
   });
 }

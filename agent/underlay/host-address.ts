@@ -3,6 +3,7 @@ import { ipFamily, ipKind } from '../config/address.ts';
 import { chooseAddress } from '../config/own-address.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import type { LocalAddress, Machine } from '../config/underlay.ts';
+import { everySeconds } from '../base/beat.ts';
 import type { Finding } from '../base/finding.ts';
 import type { Log } from '../base/log.ts';
 
@@ -37,7 +38,7 @@ export interface HostAddressOptions {
 }
 
 /** Polling interval, for changes without a notification and while waiting. */
-const LOOK_MS = 5_000;
+const LOOK_SECONDS = 5;
 /** One change causes several notifications. */
 const SETTLE_MS = 300;
 /** An address may return quickly: a renewed lease, or an interface that is reconfigured. */
@@ -62,7 +63,7 @@ export class HostAddress {
   readonly #options: HostAddressOptions;
   readonly #backoff = new Backoff(BACKOFF_MS.min, BACKOFF_MS.max);
   readonly #unwatch: () => void;
-  readonly #interval: NodeJS.Timeout;
+  readonly #stopLooking: () => void;
   #soon: NodeJS.Timeout | undefined;
   /** Serializes checks and changes. */
   #last: Promise<void> = Promise.resolve();
@@ -76,7 +77,7 @@ export class HostAddress {
   constructor(options: HostAddressOptions) {
     this.#options = options;
     this.#unwatch = options.watch(() => this.#lookIn(SETTLE_MS));
-    this.#interval = setInterval(() => this.#lookIn(0), LOOK_MS);
+    this.#stopLooking = everySeconds(LOOK_SECONDS, () => void this.look());
     this.#lookIn(0);
   }
 
@@ -114,7 +115,7 @@ export class HostAddress {
   async close(): Promise<void> {
     this.#closed = true;
     this.#unwatch();
-    clearInterval(this.#interval);
+    this.#stopLooking();
     clearTimeout(this.#soon);
     await this.#last;
   }

@@ -50,7 +50,7 @@ export function openHostAddress(parts: HostAddressParts): HostAddress {
     },
     announce: (ip) => announce(parts, ip),
     listenAlso: (ips) => gossip.listenAlso(ips),
-    watch: (onChange) => watchNetlink(RTMGRP_ADDRESSES_AND_ROUTES, onChange),
+    watch: (onChange) => watchNetlink(RTMGRP_ADDRESSES_AND_ROUTES, onChange) ?? (() => undefined),
     now: monotonicMs,
     log,
   });

@@ -8,11 +8,13 @@ import { KILLED, MOMENTS, PluginProxy } from './plugin-proxy.ts';
 import type { Moment } from './plugin-proxy.ts';
 
 // The machine may be busy.
-tap.setTimeout(600_000);
+tap.setTimeout(1_200_000);
 
 /** Docker repeats a call whose connection broke, but without its content. */
 const AGAIN = /without its content.*Try again/;
 const IP = '10.55.0.77';
+/** Docker 28 and newer starts the container all the same, and it works. */
+const OPER_INFO = 'NetworkDriver.EndpointOperInfo';
 
 interface Scene {
   readonly hosts: DriverHosts;
@@ -33,6 +35,7 @@ async function make(
     t.equal(said, '', `${moment} ${call}: it goes on with the next overlayd`);
     return;
   }
+  if (call === OPER_INFO && said === '') return;
   t.match(said, AGAIN, `${moment} ${call}: the user is told`);
   await undo();
   await work();
@@ -70,7 +73,7 @@ const CONNECTIONS: readonly Pair[] = [
   ['NetworkDriver.Join', 'IpamDriver.ReleaseAddress'],
 ];
 /** Of whole containers: of these Docker asks once more. */
-const STARTS: readonly Pair[] = [...CONNECTIONS, ['NetworkDriver.EndpointOperInfo', 'NetworkDriver.Leave']];
+const STARTS: readonly Pair[] = [...CONNECTIONS, [OPER_INFO, 'NetworkDriver.Leave']];
 
 async function createAndRemove(t: Test, scene: Scene): Promise<void> {
   const engine = scene.hosts.engine(KILLED);

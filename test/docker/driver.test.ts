@@ -281,7 +281,7 @@ async function wayOutStays(t: Test, hosts: DriverHosts): Promise<void> {
 
 /** The network of the configuration, on its TAP, without an --ip-range for each host. */
 async function macvlanAddresses(t: Test, hosts: DriverHosts): Promise<void> {
-  const macvlan = ['-d', 'macvlan', '-o', 'parent=tap0', '--subnet', '10.42.0.1/16'];
+  const macvlan = ['-d', 'macvlan', '-o', 'parent=tap0', '--subnet', '10.42.0.0/16'];
   const kept = '10.42.0.9';
   const fixed = '10.42.0.77';
   const made = await Promise.all(

@@ -6,6 +6,7 @@ import { fileURLToPath } from 'node:url';
 import type { Test } from 'tap';
 import { until } from '../../agent/demo/process.ts';
 import { DriverHosts, dockerTest } from './driver-hosts.ts';
+import { IMAGE } from './engine.ts';
 import type { DockerContainer, Engine } from './engine.ts';
 
 interface Kind {
@@ -75,6 +76,14 @@ dockerTest('names of containers on other hosts resolve', async (t) => {
       await engine.docker('network', 'create', ...create.split(' '), network);
     await t.test(network, async (sub) => void askers.push(await resolvesOn(sub, hosts, kind)));
   }
+  const first = ['run', '--rm', '--network', 'blue', IMAGE, 'ping', '-c1', '-W3', 'db-blue'];
+  for (let run = 0; run < 3; run++)
+    t.match(
+      await hosts.engine(0).docker(...first),
+      / 0% packet loss/,
+      "a container's first process finds it",
+    );
+
   const outside = askers.map((asker) => asker.spawn([process.execPath, RESOLVER]));
   await until('the outside resolvers listen', 10_000, () => outside.every((one) => one.log() !== ''));
   const resolveOutside = async (what: string): Promise<void> => {

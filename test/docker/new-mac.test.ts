@@ -24,7 +24,7 @@ const KINDS: readonly Kind[] = [
   },
   {
     network: 'lan',
-    create: ['-d', 'macvlan', '-o', 'parent=tap0', '--subnet', '10.42.0.1/16'],
+    create: ['-d', 'macvlan', '-o', 'parent=tap0', '--subnet', '10.42.0.0/16'],
     ipv4: '10.42.0.77',
   },
 ];

@@ -18,7 +18,7 @@ for suite in sid stable; do
   rm -rf unpacked ./*.deb
   echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/debian $suite main" >apt/sources.list
   apt_here update
-  apt_here download docker.io docker-cli containerd
+  apt_here download docker.io docker-cli containerd docker-compose
   for package in ./*.deb; do dpkg-deb -x "$package" unpacked; done
   rm -f ./*.deb
   if unpacked/usr/sbin/dockerd --version && unpacked/usr/bin/containerd --version; then

@@ -9,15 +9,13 @@ import { runNow, until } from '../../agent/demo/process.ts';
 import { Testbed, testbedProblem } from '../../agent/demo/testbed.ts';
 import { missing, rootTest } from '../netns/guard.ts';
 import { systemdProblem } from '../netns/systemd-host.ts';
-import { SystemdService } from '../netns/systemd-service.ts';
+import { SystemdService, UNIT_RIGHTS } from '../netns/systemd-service.ts';
 import { NumberStream } from '../netns/traffic.ts';
 import { failures } from './driver-hosts.ts';
 import { Engine, engineProblem } from './engine.ts';
 
 tap.setTimeout(600_000);
 
-/** CAP_NET_ADMIN and CAP_NET_BIND_SERVICE. */
-const RIGHTS = (1n << 12n) | (1n << 10n);
 const PLUGIN = 'overlayd.sock';
 
 rootTest(
@@ -67,7 +65,7 @@ rootTest(
     }
     t.equal(stream.problem(), undefined, 'the connection never broke');
     t.strictSame(await failures([one, two]), []);
-    t.strictSame(new Set(await service.capabilities()), new Set([RIGHTS]));
+    t.strictSame(new Set(await service.capabilities()), new Set([UNIT_RIGHTS]));
     await stream.close();
 
     await engine.docker('restart', '-t', '0', 'two');

@@ -26,6 +26,7 @@ async function install(engine: Engine, folder: string, join_: string): Promise<v
     `OVERLAYD_NODE_NAME=${engine.host.name}`,
     `OVERLAYD_JOIN=${join_}`,
     'OVERLAYD_METRICS_ADDR=none',
+    'OVERLAYD_HOST_LINK=on',
   ];
   await engine.docker('plugin', 'set', 'overlayd', ...settings);
   await engine.docker('plugin', 'enable', 'overlayd');
@@ -53,11 +54,15 @@ async function replicas(manager: Engine, engines: readonly Engine[], service: st
   );
 }
 
-async function createService(manager: Engine, name: string): Promise<void> {
-  // A VIP takes IPVS in the kernel.
-  const service = ['--name', name, '--replicas', '2', '--network', 'mesh', '--endpoint-mode', 'dnsrr'];
+async function createService(
+  manager: Engine,
+  name: string,
+  mode: 'vip' | 'dnsrr',
+  ...options: readonly string[]
+): Promise<void> {
+  const service = ['--name', name, '--replicas', '2', '--network', 'mesh', '--endpoint-mode', mode];
   const more = ['--no-resolve-image', '--detach', '--replicas-max-per-node', '1', '--stop-signal', 'KILL'];
-  await manager.docker('service', 'create', ...service, ...more, IMAGE, 'sh', '-c', SERVE);
+  await manager.docker('service', 'create', ...service, ...more, ...options, IMAGE, 'sh', '-c', SERVE);
 }
 
 /** Each fetches a page from each other one. */
@@ -70,6 +75,20 @@ async function allReach(t: Test, all: readonly Replica[], what: string): Promise
       );
       t.ok(served.length > 0);
     }
+  }
+}
+
+/** From each of these, the service's virtual address leads to both of its replicas. */
+async function balances(t: Test, from: readonly Replica[], service: string): Promise<void> {
+  const page = ['timeout', '5', 'wget', '-qO-', `http://${service}/`];
+  for (const { engine, id } of from) {
+    const answers = new Set<string>();
+    await until(`${engine.host.name} reaches both replicas of ${service}`, 30_000, async () => {
+      answers.add(await engine.docker('exec', id, ...page).catch(() => ''));
+      answers.delete('');
+      return answers.size === 2;
+    });
+    t.pass(`${[...answers].join(' and ')} answered`);
   }
 }
 
@@ -122,6 +141,7 @@ dockerTest(
     const [manager, worker] = engines;
     if (manager === undefined || worker === undefined) throw new Error('two engines');
     await Promise.all([install(manager, folder, ''), install(worker, folder, a.ipv4)]);
+    for (const host of [a, b]) await host.exec(['sysctl', '-qw', 'net.ipv4.ip_forward=1']);
 
     await manager.docker('swarm', 'init', '--advertise-addr', a.ipv4);
     const token = await manager.docker('swarm', 'join-token', '-q', 'worker');
@@ -129,7 +149,7 @@ dockerTest(
 
     const driver = ['-d', PLUGIN, '--ipam-driver', PLUGIN, '--subnet', '10.60.0.0/16'];
     await manager.docker('network', 'create', ...driver, 'mesh');
-    await createService(manager, 'web');
+    await createService(manager, 'web', 'dnsrr');
     const before = await replicas(manager, engines, 'web');
     t.equal(new Set(before.map(({ address }) => address)).size, 2, 'two addresses');
     await allReach(t, before, 'at first');
@@ -140,7 +160,7 @@ dockerTest(
       before,
       'the containers are the same, with their addresses',
     );
-    await createService(worker, 'more');
+    await createService(worker, 'more', 'vip', '--publish', 'mode=host,published=8090,target=80');
     const all = [...before, ...(await replicas(worker, engines, 'more'))];
     t.equal(
       new Set(all.map(({ address }) => address)).size,
@@ -148,6 +168,14 @@ dockerTest(
       `no two have one address: ${all.map(({ address }) => address).join()}`,
     );
     await allReach(t, all, 'under the new leader');
+    await balances(t, before, 'more');
+    const outside = testbed.addHost();
+    for (const { ipv4, name } of [a, b]) {
+      const page = ['timeout', '3', 'busybox', 'wget', '-qO-', `http://${ipv4}:8090/`];
+      await until(`${name} leads its port to its replica`, 20_000, async () => {
+        return (await outside.exec(page)).status === 0;
+      });
+    }
 
     const dockerd = `${worker.host.scratch}/docker/dockerd.log`;
     const failed = await run(worker.inside(['grep', 'failed allocating task', dockerd]));

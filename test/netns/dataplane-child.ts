@@ -18,6 +18,7 @@ import type {
 import { OverlaydError } from '../../agent/base/errors.ts';
 import { openDescriptorStore } from '../../agent/io/descriptor-store.ts';
 import { ServiceManager } from '../../agent/io/service-manager.ts';
+import { refuseUring } from './refuse-uring.ts';
 
 export type Request =
   | {
@@ -26,6 +27,8 @@ export type Request =
       readonly tuning?: object;
       readonly cipher?: CipherName;
     }
+  /** Before it is opened. */
+  | { readonly call: 'refuse-uring' }
   | { readonly call: 'apply'; readonly changes: readonly TableChange[] }
   | { readonly call: 'counters' | 'fdb' | 'events' | 'health' | 'namespaces' | 'notes' | 'poison' }
   | { readonly call: 'peer'; readonly peer: number }
@@ -100,6 +103,7 @@ function openPorts(on: Dataplane, specs: readonly TapSpec[]): OpenedPorts {
 }
 
 async function answer(request: Request): Promise<unknown> {
+  if (request.call === 'refuse-uring') return refuseUring();
   if (request.call === 'open') {
     const log = { debug: note, info: note, warn: note, error: note };
     const descriptors = openDescriptorStore(process.env, new ServiceManager(process.env));

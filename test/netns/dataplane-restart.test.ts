@@ -2,11 +2,14 @@
  * The data plane dies in every way it can, and the containers keep their interfaces.
  */
 import type { Test } from 'tap';
+import type { DataplaneOptions } from '../../agent/dataplane/dataplane.ts';
 import { Testbed } from '../../agent/demo/testbed.ts';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { DataplaneHost } from './dataplane-host.ts';
 import { netnsTest } from './guard.ts';
+
+type Io = DataplaneOptions['io'];
 
 interface Side {
   readonly host: Host;
@@ -14,7 +17,7 @@ interface Side {
   dataplane: DataplaneHost;
 }
 
-async function startPair(t: Test, io: 'batch' | 'dgram'): Promise<[Side, Side]> {
+async function startPair(t: Test, io: Io): Promise<[Side, Side]> {
   const testbed = new Testbed();
   t.teardown(() => testbed.close());
   const start = async (): Promise<Side> => {
@@ -34,7 +37,7 @@ async function ping(from: Container, to: Container, count = 3): Promise<string> 
   return (await from.exec(['ping', '-n', '-c', `${count}`, '-i', '0.2', '-w', '5', to.ipv4])).stdout;
 }
 
-for (const io of ['batch', 'dgram'] as const) {
+for (const io of ['batch', 'read', 'dgram'] as const) {
   netnsTest(`kill -9 keeps the containers' interfaces, ${io}`, ['ping'], async (t) => {
     const [a, b] = await startPair(t, io);
     t.match(await ping(a.container, b.container), ' 3 received');

@@ -1,6 +1,7 @@
 /** Two data planes with static tables carry an Ethernet between two hosts, on every I/O path and underlay. */
 import tap from 'tap';
 import type { Test } from 'tap';
+import type { DataplaneOptions } from '../../agent/dataplane/dataplane.ts';
 import { Testbed } from '../../agent/demo/testbed.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
 import type { Finished } from '../../agent/demo/process.ts';
@@ -20,7 +21,7 @@ const SEAL_OVERHEAD = 32;
 const UNDERLAY_MTU = 1500;
 
 interface Setting {
-  readonly io: 'batch' | 'dgram';
+  readonly io: DataplaneOptions['io'];
   readonly underlay: 'ipv4' | 'ipv6';
   readonly workers: number;
   /** By which cipher. */
@@ -31,6 +32,7 @@ const SETTINGS: readonly Setting[] = [
   { io: 'batch', underlay: 'ipv4', workers: 1 },
   { io: 'batch', underlay: 'ipv6', workers: 1 },
   { io: 'batch', underlay: 'ipv4', workers: 2 },
+  { io: 'read', underlay: 'ipv4', workers: 1 },
   { io: 'dgram', underlay: 'ipv4', workers: 1 },
   { io: 'dgram', underlay: 'ipv6', workers: 1 },
   { io: 'batch', underlay: 'ipv4', workers: 1, sealed: 'openssl' },

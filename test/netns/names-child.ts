@@ -1,14 +1,22 @@
-/** Answers the name `db` in the network namespace that the argument names, as the daemon does. */
+/**
+ * Answers the name `db` in the network namespace that the first argument names, as the daemon does; and what leaves from the address of
+ * the second takes the gateway of the third.
+ */
 import { answerQuestion } from '../../proto/names/answer.ts';
 import { ContainerResolver } from '../../agent/names/container-resolver.ts';
+import { setSourceRoute } from '../../agent/io/source-route.ts';
 import { SocketSource } from '../../agent/names/socket-source.ts';
 
-const [, , namespace = '', path] = process.argv;
+const [, , namespace = '', ip = '', gateway = ''] = process.argv;
 const blue = { name: 'blue', addresses: (name: string) => (name === 'db' ? ['10.0.0.2'] : undefined) };
 const counts: Record<string, number> = {};
 
 try {
-  const sockets = await new SocketSource(path).open(namespace);
+  const source = new SocketSource();
+  const [netlink] = await source.open(namespace, 'routes');
+  const failure = setSourceRoute(netlink, { ip, gateway, table: 1 << 24 });
+  if (failure !== undefined) throw new Error(failure);
+  const sockets = await source.open(namespace, 'names');
   await ContainerResolver.open(sockets, {
     answer: (question) => answerQuestion(question, [blue], 0),
     count: (outcome) => {

@@ -16,6 +16,7 @@ const PACKAGING = new URL('../../../packaging/', import.meta.url);
 const HELPER = fileURLToPath(new URL('../../agent/names/helper.js', import.meta.url));
 const CHILD = fileURLToPath(new URL('./names-child.js', import.meta.url));
 const SANDBOX = '/run/docker/netns/0123456789ab';
+const GATEWAY = '10.42.255.254';
 const RIGHTS = [
   'setpriv',
   '--pdeathsig=KILL',
@@ -114,7 +115,7 @@ rootTest(
     const { systemd, container } = await start(t);
     let served = 0;
     const serve = async (namespace: string): Promise<{ child: Background; said: string }> => {
-      const argv = [...systemd.inside(RIGHTS), process.execPath, CHILD, namespace];
+      const argv = [...systemd.inside(RIGHTS), process.execPath, CHILD, namespace, container.ipv4, GATEWAY];
       const child = new Background(argv, `${container.host.scratch}/names-${++served}.log`);
       t.teardown(() => child.stop('SIGKILL'));
       await until('it says something', 20_000, () => child.log() !== '');
@@ -124,6 +125,8 @@ rootTest(
     const { child, said } = await serve(SANDBOX);
     t.match(said, /^serving/, 'by the helper');
     t.equal(await resolve(container), '10.0.0.2', 'the name is answered');
+    const route = ['ip', 'route', 'get', '192.0.2.1', 'from', container.ipv4];
+    t.match((await container.exec(route)).stdout, `via ${GATEWAY}`, 'its address has a gateway of its own');
 
     const pairs = await container.exec([process.execPath, '-e', ASK_PAIRS], 120_000);
     t.equal(Number(pairs.stdout), PAIRS, 'no question is lost');

@@ -1,5 +1,6 @@
 /** Ports that come and go at run time (5.3): one TAP for each container, its descriptor held here, the interface there. */
 import type { Test } from 'tap';
+import type { DataplaneOptions } from '../../agent/dataplane/dataplane.ts';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { Testbed } from '../../agent/demo/testbed.ts';
@@ -9,11 +10,12 @@ import { netnsTest } from './guard.ts';
 import { iperf, iperfServer } from './iperf.ts';
 
 interface Setting {
-  readonly io: 'batch' | 'dgram';
+  readonly io: DataplaneOptions['io'];
   readonly workers: number;
 }
 
 const ONE: Setting = { io: 'batch', workers: 1 };
+const WITHOUT_URING: Setting = { io: 'read', workers: 1 };
 const TWO: Setting = { io: 'batch', workers: 2 };
 const PORTABLE: Setting = { io: 'dgram', workers: 1 };
 
@@ -51,7 +53,7 @@ function rxPackets(container: Container): number {
   return link.stats64.rx.packets;
 }
 
-for (const setting of [ONE, TWO, PORTABLE]) {
+for (const setting of [ONE, WITHOUT_URING, TWO, PORTABLE]) {
   netnsTest(
     `5.3 ports come, go, and come back under their number: ${nameOf(setting)}`,
     ['ping'],
@@ -100,7 +102,7 @@ for (const setting of [ONE, TWO, PORTABLE]) {
   );
 }
 
-for (const setting of [ONE, PORTABLE]) {
+for (const setting of [ONE, WITHOUT_URING, PORTABLE]) {
   netnsTest(
     `5.3 the interface of one port is deleted, the others go on: ${nameOf(setting)}`,
     ['ping'],

@@ -6,6 +6,7 @@ import type { Daemon } from '../../agent/demo/daemon.ts';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { transfer } from '../../agent/demo/transfer.ts';
+import type { Explanation } from '../../agent/explain/schemas.ts';
 import { CAPTURE_PROGRAMS, Capture } from './capture.ts';
 import { startCluster } from './cluster.ts';
 import type { Cluster } from './cluster.ts';
@@ -58,44 +59,85 @@ async function ttl(from: Container, address: string): Promise<number> {
   return Number(/ttl=(\d+)/.exec(stdout)?.[1] ?? 0);
 }
 
-netnsTest('three networks on three hosts, two of them routed', ['ping', 'iptables', 'sysctl'], async (t) => {
-  const cluster = await startCluster(t, { hosts: 3 });
-  const [first, second] = cluster.daemons as [Daemon, Daemon, Daemon];
-  // As Docker leaves a host: its kernel would forward.
-  const forwarding = ['net.ipv4.ip_forward=1', 'net.ipv6.conf.all.forwarding=1'];
-  for (const host of cluster.testbed.hosts) await host.exec(['sysctl', '-qw', ...forwarding]);
-  const red = await addMember(cluster, 0, RED, ROUTED);
-  const blue = await addMember(cluster, 1, BLUE, ROUTED);
-  const plains = [await addMember(cluster, 2, PLAIN, OPEN), await addMember(cluster, 0, PLAIN, OPEN)];
-  for (const [from, to] of [
-    [red, blue],
-    [blue, red],
-  ] as const) {
-    for (const address of to.addresses) {
-      await until(`${from.name} reaches ${address}`, 20_000, () => pings(from.place, address));
-      t.equal(await ttl(from.place, address), 63, 'one hop');
-      const { sent, received } = await transfer(from.place, to.place, address, { bytes: BYTES, hash: true });
-      t.same([received.bytes, received.sha256], [BYTES, sent.sha256], address);
-    }
-  }
-  for (const plain of plains) {
-    for (const routed of [red, blue]) {
-      for (const address of plain.addresses) t.notOk(await pings(routed.place, address), `to ${plain.name}`);
-      for (const address of routed.addresses) t.notOk(await pings(plain.place, address), `to ${routed.name}`);
-    }
-  }
-  const shown = await first.json('networks', 'inspect', 'blue');
-  t.match(shown, { routed: true, members: ['h2'], macs: undefined }, 'a reader is no member');
-  const line = (await first.client('docker-command', 'red')).stdout;
-  t.match(line, /-d macvlan .*--gateway 10\.80\.0\.1 /);
-  t.notMatch(line, /--internal/);
-  const taking = (await first.peers()).map(({ networks }) => networks.join());
-  t.same(taking, ['blue,overlay', 'overlay,plain']);
+/** `overlayd explain`, in short: whether it arrives, and what each host does. */
+async function explained(
+  daemon: Daemon,
+  from: Member,
+  to: string,
+  ...more: readonly string[]
+): Promise<string> {
+  const { arrives, legs } = (await daemon.json('explain', from.addresses[0]!, to, ...more)) as Explanation;
+  const texts = legs.map(({ host, outcome, encrypted, reason }) =>
+    [
+      host,
+      outcome,
+      ...(encrypted === true ? ['encrypted'] : []),
+      ...(reason === undefined ? [] : [reason]),
+    ].join(' '),
+  );
+  return [arrives, ...texts].join(', ');
+}
 
-  red.place.remove();
-  t.equal((await first.client('networks', 'detach', 'red', '--force')).status, 0);
-  t.equal((await second.client('networks', 'rm', 'red')).status, 0, 'readers keep none alive');
-});
+netnsTest(
+  'three networks on three hosts, two of them routed',
+  ['ping', 'iptables', 'sysctl', 'tshark'],
+  async (t) => {
+    const cluster = await startCluster(t, { hosts: 3 });
+    const [first, second] = cluster.daemons as [Daemon, Daemon, Daemon];
+    // As Docker leaves a host: its kernel would forward.
+    const forwarding = ['net.ipv4.ip_forward=1', 'net.ipv6.conf.all.forwarding=1'];
+    for (const host of cluster.testbed.hosts) await host.exec(['sysctl', '-qw', ...forwarding]);
+    const red = await addMember(cluster, 0, RED, ROUTED);
+    const blue = await addMember(cluster, 1, BLUE, ROUTED);
+    const plains = [await addMember(cluster, 2, PLAIN, OPEN), await addMember(cluster, 0, PLAIN, OPEN)];
+    for (const [from, to] of [
+      [red, blue],
+      [blue, red],
+    ] as const) {
+      for (const address of to.addresses) {
+        await until(`${from.name} reaches ${address}`, 20_000, () => pings(from.place, address));
+        t.equal(await ttl(from.place, address), 63, 'one hop');
+        const { sent, received } = await transfer(from.place, to.place, address, {
+          bytes: BYTES,
+          hash: true,
+        });
+        t.same([received.bytes, received.sha256], [BYTES, sent.sha256], address);
+      }
+    }
+    for (const plain of plains) {
+      for (const routed of [red, blue]) {
+        for (const address of plain.addresses)
+          t.notOk(await pings(routed.place, address), `to ${plain.name}`);
+        for (const address of routed.addresses)
+          t.notOk(await pings(plain.place, address), `to ${routed.name}`);
+      }
+    }
+    for (const asked of [first, second]) {
+      t.equal(await explained(asked, red, blue.addresses[0]!, '--port', '80'), 'true, h1 sent, h2 delivered');
+      t.match(await explained(asked, red, plains[0]!.addresses[0]!), /^false, h1 refused not-routed$/);
+    }
+
+    const file = join(cluster.testbed.hosts[0]!.scratch, 'red.pcapng');
+    const capture = first.client('capture', '--network', 'red', '--count', '4', '-w', file);
+    while (!(await Promise.race([capture.then(() => true), pings(red.place, plains[0]!.addresses[0]!)])));
+    t.match((await capture).stderr, /^4 frames/);
+    const fields = ['frame.interface_name', 'frame.comment', 'ip.dst'].flatMap((field) => ['-e', field]);
+    const read = await cluster.testbed.hosts[0]!.exec(['tshark', '-r', file, '-T', 'fields', ...fields]);
+    t.match(read.stdout, /^red\tdropped: not-routed\t10\.82\.0\.1[01]$/m, read.stderr);
+
+    const shown = await first.json('networks', 'inspect', 'blue');
+    t.match(shown, { routed: true, members: ['h2'], macs: undefined }, 'a reader is no member');
+    const line = (await first.client('docker-command', 'red')).stdout;
+    t.match(line, /-d macvlan .*--gateway 10\.80\.0\.1 /);
+    t.notMatch(line, /--internal/);
+    const taking = (await first.peers()).map(({ networks }) => networks.join());
+    t.same(taking, ['blue,overlay', 'overlay,plain']);
+
+    red.place.remove();
+    t.equal((await first.client('networks', 'detach', 'red', '--force')).status, 0);
+    t.equal((await second.client('networks', 'rm', 'red')).status, 0, 'readers keep none alive');
+  },
+);
 
 netnsTest(
   'encrypted networks are routed to encrypted ones, and nothing goes in clear',
@@ -117,13 +159,21 @@ netnsTest(
       const { sent, received } = await transfer(blue.place, red.place, address, { bytes: BYTES, hash: true });
       t.same([received.bytes, received.sha256], [BYTES, sent.sha256]);
     }
+    const [, second] = cluster.daemons as [Daemon, Daemon];
+    const way = 'true, h1 sent encrypted, h2 delivered';
+    t.equal(await explained(second, red, blue.addresses[0]!, '--port', '53', '--udp'), way);
     for (const address of clear.addresses) t.notOk(await pings(red.place, address));
     for (const address of red.addresses) t.notOk(await pings(clear.place, address));
     const payloads = (await Promise.all(captures.map((capture) => capture.payloads()))).flat();
     t.ok(payloads.filter((payload) => payload.startsWith(SEALED)).length > 50);
     const addresses = ['0a500009', '0a51000a'];
+    // In so much ciphertext a single address is there by chance: MACs, and both ends of an IPv4 header, are not.
+    const macs = [red, blue].map(({ place }) => place.mac.replaceAll(':', ''));
+    const long = [...macs, addresses.join(''), addresses.toReversed().join('')];
     t.notOk(
-      payloads.some((payload) => addresses.some((address) => payload.includes(address))),
+      payloads.some((payload) =>
+        (payload.startsWith(SEALED) ? long : addresses).some((clue) => payload.includes(clue)),
+      ),
       'no address can be read',
     );
   },

@@ -13,13 +13,11 @@ import { DockerSpeaker } from '../../bench/endpoints/docker-speaker.ts';
 import type { SpokenEndpoint } from '../../bench/endpoints/docker-speaker.ts';
 import { missing, rootTest } from './guard.ts';
 import { systemdProblem } from './systemd-host.ts';
-import { SystemdService } from './systemd-service.ts';
+import { SystemdService, UNIT_RIGHTS } from './systemd-service.ts';
 
 tap.setTimeout(600_000);
 
-/** CAP_NET_ADMIN and CAP_NET_BIND_SERVICE. */
-const RIGHTS = (1n << 12n) | (1n << 10n);
-const ALL_SETS = [RIGHTS, RIGHTS, RIGHTS, RIGHTS];
+const ALL_SETS = Array.from({ length: 4 }, () => UNIT_RIGHTS);
 const ROUNDS = 3;
 
 interface Inside extends SpokenEndpoint {
@@ -130,5 +128,6 @@ rootTest(
     t.equal(carrier(two), version >= 254);
     const status = await api.ask(statusApi.status);
     t.equal(status.node, host.name);
+    t.ok(status.ioUring, 'its filter of system calls lets io_uring through');
   },
 );

@@ -45,6 +45,11 @@ function byQuota(daemon: Daemon): Starving {
   };
 }
 
+/** How long the main thread of a process has waited for a processor. */
+function waitedMs(pid: number): number {
+  return Number(readFileSync(`/proc/${pid}/schedstat`, 'utf8').split(' ')[1]) / 1e6;
+}
+
 function byStops({ process: { pid } }: Daemon): Starving {
   const ended = new AbortController();
   let stops = 0;
@@ -53,7 +58,9 @@ function byStops({ process: { pid } }: Daemon): Starving {
       process.kill(pid, 'SIGSTOP');
       await sleep(STOP_PERIOD_MS * (1 - SHARE));
       process.kill(pid, 'SIGCONT');
-      await sleep(STOP_PERIOD_MS * SHARE);
+      // The time that it waits for a processor, which other tests have, is not part of its share.
+      const end = Date.now() + STOP_PERIOD_MS * SHARE - waitedMs(pid);
+      for (let left = 1; left > 0; left = end + waitedMs(pid) - Date.now()) await sleep(left);
     }
   })();
   return async () => {

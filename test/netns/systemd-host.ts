@@ -1,6 +1,7 @@
 /**
  * A real systemd on a host of the test bed, in namespaces of its own: PIDs, mounts, control groups, names. It has no
- * units but those that it is given, and what it writes (/run, /var/lib) goes with it; all else it may only read.
+ * units but those that it is given, and what it writes (/run, /var/lib) goes with it; all else it may only read. Or it has a disk of its
+ * own, which begins as a copy of this machine's, so that packages can be installed there.
  */
 import { existsSync, mkdirSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -12,6 +13,11 @@ const SYSTEMD = '/lib/systemd/systemd';
 const UP_MS = 60_000;
 /** What units that are not told otherwise stand on. */
 const TARGETS = ['sysinit', 'basic', 'shutdown'];
+
+function boot(unitPath: string): string {
+  return `exec env -i PATH="$PATH" container=overlayd-test SYSTEMD_UNIT_PATH="${unitPath}" ${SYSTEMD} --system \\
+  --unit=test.target --log-target=console --show-status=no`;
+}
 
 // Mounts of others must go from here as well when they unmount them: a network namespace lives as long as one is left.
 // $1 is the scratch folder, $2 the control group. The first half is outside, the second in the new namespaces.
@@ -36,8 +42,34 @@ umount -R /sys/fs/cgroup
 mount -t cgroup2 cgroup2 /sys/fs/cgroup
 mount --bind "$1" "$1"
 mount -o remount,bind,ro /
-exec env -i PATH="$PATH" container=overlayd-test SYSTEMD_UNIT_PATH="$1/units" ${SYSTEMD} --system \\
-  --unit=test.target --log-target=console --show-status=no
+${boot('$1/units')}
+`;
+/** What is written to the disk is in this folder, too. */
+export const WRITTEN = '/run/written';
+const INNER_WITH_DISK = `
+set -e
+cd "$1"
+mkdir -p disk
+mount -t tmpfs tmpfs disk
+mkdir disk/upper disk/work disk/root
+mount -t overlay overlay -o "lowerdir=/,upperdir=$1/disk/upper,workdir=$1/disk/work" disk/root
+root=$1/disk/root
+mount --rbind /dev "$root/dev"
+mount --rbind /sys "$root/sys"
+mount -t proc proc "$root/proc"
+mount -t tmpfs tmpfs "$root/run"
+mkdir "$root/run/netns" "$root${WRITTEN}"
+mount --rbind /run/netns "$root/run/netns"
+mount --bind disk/upper "$root${WRITTEN}"
+mount --bind "$1" "$root$1"
+cd "$root"
+# What this machine starts is not for here.
+find etc/systemd/system usr/lib/systemd/system -name '*.wants' -prune -exec rm -r {} +
+pivot_root . mnt
+umount -l /mnt
+umount -R /sys/fs/cgroup
+mount -t cgroup2 cgroup2 /sys/fs/cgroup
+${boot('$1/units:')}
 `;
 
 /** Why it cannot run here, if it cannot. */
@@ -64,6 +96,7 @@ export class SystemdHost {
   static async start(
     host: Host,
     units: (folder: string) => Readonly<Record<string, string>>,
+    hasDisk = false,
   ): Promise<SystemdHost> {
     const folder = join(host.scratch, 'systemd');
     const unitFolder = join(folder, 'units');
@@ -91,7 +124,7 @@ export class SystemdHost {
       'sh',
       folder,
       group,
-      INNER,
+      hasDisk ? INNER_WITH_DISK : INNER,
     ]);
     host.testbed.record.addProcess(process.pid);
     const systemd = new SystemdHost(host, folder, process);

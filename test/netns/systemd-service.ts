@@ -41,6 +41,9 @@ const STANDBY = {
   'overlayd-standby@.service.d/test.conf': `[Service]\nExecStart=\nExecStart=${PACKAGING}standby.sh\n`,
 };
 
+/** Rights of the shipped unit: CAP_NET_ADMIN, CAP_NET_BIND_SERVICE and CAP_CHOWN. */
+export const UNIT_RIGHTS = (1n << 12n) | (1n << 10n) | 1n;
+
 export class SystemdService {
   readonly systemd: SystemdHost;
   #mainPid = '0';

@@ -1,4 +1,5 @@
-/** Links in the documents lead somewhere, also in the package, and the tests that they name exist. */
+/** Links in the documents lead somewhere, also in the package that npm makes, and the tests that they name exist. */
+import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync, readdirSync } from 'node:fs';
 import { dirname, join, normalize } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -10,7 +11,11 @@ const documentsIn = (folder: string): string[] =>
   readdirSync(join(ROOT, folder)).flatMap((name) => (name.endsWith('.md') ? [join(folder, name)] : []));
 
 const DOCUMENTS = [...documentsIn('.'), ...documentsIn('docs')];
-const { files: PACKED } = JSON.parse(read('package.json')) as { files: string[] };
+const PACK = ['pack', '--dry-run', '--json', '--ignore-scripts'];
+const [PACKAGE] = JSON.parse(
+  execFileSync('npm', PACK, { cwd: ROOT, encoding: 'utf8', stdio: ['ignore', 'pipe', 'ignore'] }),
+) as [{ files: { path: string }[] }];
+const PACKED = PACKAGE.files.map(({ path }) => path);
 
 const withoutCode = (text: string): string => text.replaceAll(/^```.*?^```/gms, '');
 
@@ -25,7 +30,7 @@ function anchors(path: string): string[] {
 }
 
 function isPacked(path: string): boolean {
-  return PACKED.some((entry) => path === entry || path.startsWith(`${entry}/`));
+  return PACKED.some((file) => file === path || file.startsWith(`${path}/`));
 }
 
 for (const path of DOCUMENTS) {
@@ -40,6 +45,15 @@ for (const path of DOCUMENTS) {
     }
   });
 }
+
+void tap.test('what the package has, and has not', async (t) => {
+  for (const path of ['build/agent/main.js', 'build/core-wasm/core.wasm', 'packaging/install.sh'])
+    t.ok(PACKED.includes(path), path);
+  t.strictSame(
+    PACKED.filter((path) => /\.map$|debug|^build\/(test|bench)/.test(path)),
+    [],
+  );
+});
 
 void tap.test('files that the documents mention', async (t) => {
   const folders = /`((?:agent|proto|core-wasm|packaging|bench|test)\/[\w./-]*)`/g;

@@ -1,6 +1,16 @@
 /** What `npm run install-host` puts on a host: the command that README and unit call, and the files that they name. */
-import { execFileSync } from 'node:child_process';
-import { accessSync, constants, existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { execFileSync, spawnSync } from 'node:child_process';
+import {
+  accessSync,
+  constants,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  readlinkSync,
+  readdirSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import tap from 'tap';
@@ -10,27 +20,52 @@ const INSTALL = fileURLToPath(new URL('../../../packaging/install.sh', import.me
 const mode = (path: string): number => statSync(path).mode & 0o777;
 
 void tap.test('5.7 a host where it is installed', async (t) => {
-  const root = t.testdir({});
+  // Units of an earlier version, which systemd would take before those of now.
+  const root = t.testdir({
+    etc: {
+      systemd: {
+        system: {
+          'overlayd.service': '# Installed by packaging/install.sh (npm run install-host)\n',
+          'multi-user.target.wants': { 'overlayd.service': t.fixture('symlink', '../overlayd.service') },
+        },
+      },
+    },
+  });
+  const units = join(root, 'usr/lib/systemd/system');
+  const enabled = (target: string, unit: string): string =>
+    readFileSync(
+      join(root, readlinkSync(join(root, `etc/systemd/system/${target}.target.wants`, unit))),
+      'utf8',
+    );
   const install = (): string => execFileSync(INSTALL, [root], { encoding: 'utf8' });
   t.match(install(), /^installed: overlayd \d/m);
 
-  const unit = readFileSync(join(root, 'etc/systemd/system/overlayd.service'), 'utf8');
+  const unit = enabled('multi-user', 'overlayd.service');
+  t.notOk(existsSync(join(root, 'etc/systemd/system/overlayd.service')));
   const [, program = '', config = ''] = /^ExecStart=(\S+) run --config (\S+)$/m.exec(unit) ?? [];
   accessSync(join(root, program), constants.X_OK);
-  const enabled = join(root, 'etc/systemd/system/sockets.target.wants/overlayd-standby.socket');
-  const needed = /^ConditionPathExists=(\S+)$/m.exec(readFileSync(enabled, 'utf8'))?.[1] ?? '';
+  const standby = enabled('sockets', 'overlayd-standby.socket');
+  const needed = /^ConditionPathExists=(\S+)$/m.exec(standby)?.[1] ?? '';
   accessSync(join(root, needed), constants.X_OK);
-  t.match(
-    readFileSync(join(root, 'etc/systemd/system/overlayd-standby@.service'), 'utf8'),
-    `ExecStart=${needed}\n`,
-  );
+  t.match(readFileSync(join(units, 'overlayd-standby@.service'), 'utf8'), `ExecStart=${needed}\n`);
   accessSync(join(root, 'opt/overlayd/names-helper'), constants.X_OK);
   accessSync(join(root, 'opt/overlayd/build/agent/names/helper.js'));
-  accessSync(join(root, 'etc/systemd/system/sockets.target.wants/overlayd-names.socket'));
+  t.match(
+    enabled('sockets', 'overlayd-names.socket'),
+    /^ConditionPathExists=\/opt\/overlayd\/names-helper$/m,
+  );
   t.match(execFileSync(join(root, program), ['--help'], { encoding: 'utf8' }), /docker-command/);
   // All that the daemon is made of, and the packages that it needs.
   const daemon = join(root, 'opt/overlayd/build/agent/run/daemon.js');
   execFileSync(process.execPath, ['-e', `await import(${JSON.stringify(daemon)})`, '--input-type=module']);
+
+  for (const file of [
+    'share/bash-completion/completions/overlayd',
+    'share/zsh/vendor-completions/_overlayd',
+    'share/fish/vendor_completions.d/overlayd.fish',
+    'share/man/man1/overlayd.1.gz',
+  ])
+    t.not(statSync(join(root, 'usr', file)).size, 0, file);
 
   t.equal(mode(join(root, 'etc/overlayd')), 0o700);
   writeFileSync(join(root, config), 'node-name: a\n');
@@ -43,6 +78,30 @@ void tap.test('5.7 a host where it is installed', async (t) => {
   t.match(readFileSync(join(root, 'usr/lib/NetworkManager/conf.d/overlayd.conf'), 'utf8'), /^managed=0$/m);
   mkdirSync(join(root, 'etc/systemd/network'));
   writeFileSync(join(root, 'etc/systemd/network/50-host.network'), '[Match]\nName=eth1 tap0\n');
-  t.match(install(), /tap0 is configured by .*50-host\.network: left as it is/);
+  const edited = join(root, 'etc/systemd/system/overlayd.service');
+  writeFileSync(edited, '[Service]\n');
+  const added = execFileSync(join(root, 'opt/overlayd/host'), ['added', root], { encoding: 'utf8' });
+  t.match(added, /tap0 is configured by .*50-host\.network: left as it is/);
   t.notOk(existsSync(networkd), 'tap0 is how the operator wants it');
+  t.ok(existsSync(edited), 'and so is the unit');
+
+  const manifest = join(root, 'opt/overlayd/package.json');
+  writeFileSync(manifest, readFileSync(manifest, 'utf8').replace(/>=[\d.]+/, '>=999.1.0'));
+  const { status, stderr } = spawnSync(join(root, program), ['status'], { encoding: 'utf8' });
+  t.equal(status, 1);
+  t.match(
+    stderr,
+    /^overlayd: needs Node\.js 999\.1\.0 or newer; \S+ is [\d.]+\n$/,
+    'no stack of a missing import',
+  );
+
+  execFileSync(join(root, 'opt/overlayd/uninstall'), [root]);
+  const left = readdirSync(root, { recursive: true, withFileTypes: true }).filter(
+    (entry) => !entry.isDirectory(),
+  );
+  t.strictSame(left.map(({ name }) => name).toSorted(), [
+    '50-host.network',
+    'overlayd.service',
+    'overlayd.yaml',
+  ]);
 });

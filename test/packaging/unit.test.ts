@@ -16,7 +16,7 @@ const values = (key: string): string[] =>
 void tap.test('5.7 what the daemon relies on', async (t) => {
   t.strictSame(values('Type'), ['notify']);
   t.strictSame(values('Before'), ['docker.service'], 'the TAPs are there before dockerd');
-  const rights = 'CAP_NET_ADMIN CAP_NET_BIND_SERVICE';
+  const rights = 'CAP_NET_ADMIN CAP_NET_BIND_SERVICE CAP_CHOWN';
   t.strictSame(values('CapabilityBoundingSet'), [rights], 'no other capability');
   t.strictSame(values('AmbientCapabilities'), [rights]);
   t.strictSame(values('Restart'), ['always']);

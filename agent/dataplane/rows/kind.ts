@@ -14,7 +14,7 @@ export interface RowKind<Op extends TableChange['op'] = TableChange['op']> {
   key(change: ChangeOf<Op>): string | number;
   /** Where a removal is about two rows: the other one. */
   alsoRemoved?(change: ChangeOf<Op>): string | number;
-  /** Changes these rows as the core does when a network or a peer is removed. */
+  /** Changes these rows as the core does when a network, a peer or a service is removed. */
   follow?(removed: TableChange, rows: Rows<ChangeOf<Op>>): void;
   /** The rows in the order in which a core takes them; by default as they came. */
   order?(rows: Rows<ChangeOf<Op>>): Iterable<TableChange>;
@@ -22,17 +22,21 @@ export interface RowKind<Op extends TableChange['op'] = TableChange['op']> {
 
 export type ChangeOf<Op extends TableChange['op']> = Extract<TableChange, { readonly op: Op }>;
 
-/** Removes the rows that belong to a removed network or, if they name one, to a removed peer. */
-export function dropRowsOf<Change extends { readonly network: number; readonly peer?: number }>(
-  removed: TableChange,
-  rows: Rows<Change>,
-): void {
-  for (const [key, { network, peer }] of rows) {
+/** Removes the rows that name the removed network, peer or service. */
+export function dropRowsOf<Change extends Owned>(removed: TableChange, rows: Rows<Change>): void {
+  for (const [key, { network, peer, service }] of rows as Rows<Owned>) {
     if (
-      removed.op === 'network-del'
-        ? network === removed.network
-        : removed.op === 'peer-del' && peer === removed.peer
+      (removed.op === 'network-del' && network === removed.network) ||
+      (removed.op === 'peer-del' && peer === removed.peer) ||
+      (removed.op === 'service-del' && service === removed.service)
     )
       rows.delete(key);
   }
+}
+
+interface Owned {
+  readonly op: string;
+  readonly network?: number;
+  readonly peer?: number;
+  readonly service?: number;
 }

@@ -5,10 +5,12 @@ import { fdbRows } from './fdb.ts';
 import { floodRows } from './flood.ts';
 import { gatewayRows } from './gateway.ts';
 import type { Code, RowKind } from './kind.ts';
+import { memberRows } from './member.ts';
 import { neighbourRows } from './neighbour.ts';
 import { networkRows } from './network.ts';
 import { peerRows } from './peer.ts';
 import { relayRate, relayRows } from './relay.ts';
+import { serviceRows } from './service.ts';
 
 export const KINDS = [
   networkRows,
@@ -19,6 +21,8 @@ export const KINDS = [
   fdbRows,
   neighbourRows,
   gatewayRows,
+  serviceRows,
+  memberRows,
 ] as unknown as readonly RowKind[];
 
 const ENCODERS: RowKind['encode'] = Object.assign({}, ...KINDS.map(({ encode }) => encode));

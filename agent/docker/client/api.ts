@@ -7,20 +7,28 @@
  * while answering a call from Docker: Docker locks a container while it starts, so both sides would wait for each
  * other.
  */
-import { Pool } from 'undici';
 import { z } from 'zod';
 import { OverlaydError } from '../../base/errors.ts';
+import { reasonOf } from '../../base/reason.ts';
 import { checkSocketPath } from '../../io/unix-socket.ts';
+import { Requests } from './requests.ts';
 import {
   containerSchema,
   existingSchema,
   infoSchema,
   messageSchema,
   networkSchema,
+  swarmNetworkSchema,
   listedSchema,
   versionSchema,
 } from './schemas.ts';
-import type { DockerContainer, DockerInfo, DockerNetwork, ExistingContainer } from './schemas.ts';
+import type {
+  DockerContainer,
+  DockerInfo,
+  DockerNetwork,
+  ExistingContainer,
+  SwarmService,
+} from './schemas.ts';
 
 /**
  * Older versions have no network scopes. Newer ones keep the fields that are read here, or raise their minimum version.
@@ -32,26 +40,19 @@ const ANSWER_MS = 10_000;
 const START_MS = 60_000;
 /** 1,000 containers on a network are 300 kB. */
 const ANSWER_MAX_BYTES = 32 << 20;
-const CONNECTIONS = 8;
 
 /** A byte stream that ends when `signal` aborts or Docker stops. */
 export type ByteStream = AsyncIterable<Uint8Array>;
 
 export class DockerApi {
   readonly socket: string;
-  readonly #pool: Pool;
+  readonly #requests: Requests;
   #version: Promise<string> | undefined;
 
   constructor(socket: string, answerMs = ANSWER_MS) {
     checkSocketPath(socket, '--docker-socket');
     this.socket = socket;
-    this.#pool = new Pool('http://docker', {
-      socketPath: socket,
-      connections: CONNECTIONS,
-      headersTimeout: answerMs,
-      bodyTimeout: answerMs,
-      connect: { timeout: answerMs },
-    });
+    this.#requests = new Requests(socket, answerMs);
   }
 
   /** `1.41`. Requested again after `forget`, because dockerd may have been replaced. */
@@ -84,6 +85,12 @@ export class DockerApi {
     }
   }
 
+  /** Services of swarm on a network, as this node knows them. */
+  async swarmServices(network: string): Promise<SwarmService[]> {
+    const path = `/networks/${encodeURIComponent(network)}?verbose=true`;
+    return Object.values((await this.#get(path, swarmNetworkSchema)).Services);
+  }
+
   info(): Promise<DockerInfo> {
     return this.#get('/info', infoSchema);
   }
@@ -103,12 +110,9 @@ export class DockerApi {
   async start(id: string): Promise<void> {
     const path = `/v${await this.version()}/containers/${encodeURIComponent(id)}/start`;
     try {
-      const { statusCode, body } = await this.#pool.request({
-        method: 'POST',
-        path,
-        headersTimeout: START_MS,
-      });
-      const text = await readBounded(body);
+      const answer = await this.#requests.send(path, { method: 'POST', silenceMs: START_MS });
+      const { statusCode } = answer;
+      const text = await readBounded(answer);
       // 304: already running.
       if (statusCode !== 204 && statusCode !== 304) throw refused(path, statusCode, text);
     } catch (error) {
@@ -139,16 +143,16 @@ export class DockerApi {
     const path = `/v${await this.version()}/events?filters=${filters}`;
     try {
       // Docker sends the headers at once, then nothing until the first event.
-      const { statusCode, body } = await this.#pool.request({ method: 'GET', path, signal, bodyTimeout: 0 });
-      if (statusCode === 200) return body as ByteStream;
-      throw refused(path, statusCode, await readBounded(body));
+      const answer = await this.#requests.send(path, { signal, isEndless: true });
+      if (answer.statusCode === 200) return answer;
+      throw refused(path, answer.statusCode, await readBounded(answer));
     } catch (error) {
       throw this.#asError(error);
     }
   }
 
-  async close(): Promise<void> {
-    await this.#pool.destroy();
+  close(): void {
+    this.#requests.close();
   }
 
   async #negotiate(): Promise<string> {
@@ -172,12 +176,12 @@ export class DockerApi {
     return this.#exchange(`/v${await this.version()}${path}`, schema, signal);
   }
 
-  async #exchange<T>(path: string, schema: z.ZodType<T>, signal: AbortSignal | null = null): Promise<T> {
+  async #exchange<T>(path: string, schema: z.ZodType<T>, signal?: AbortSignal): Promise<T> {
     let text: string;
     try {
-      const { statusCode, body } = await this.#pool.request({ method: 'GET', path, signal });
-      text = await readBounded(body);
-      if (statusCode !== 200) throw refused(path, statusCode, text);
+      const answer = await this.#requests.send(path, { signal });
+      text = await readBounded(answer);
+      if (answer.statusCode !== 200) throw refused(path, answer.statusCode, text);
     } catch (error) {
       throw this.#asError(error);
     }
@@ -194,11 +198,11 @@ export class DockerApi {
 
   #asError(error: unknown): OverlaydError {
     if (error instanceof OverlaydError) return error;
-    const { code = '', message } = error as NodeJS.ErrnoException;
+    const { code = '' } = error as NodeJS.ErrnoException;
     const denied = code === 'EACCES' || code === 'EPERM';
     return new OverlaydError(
       'OVL_DOCKER_ABSENT',
-      `Docker does not answer on ${this.socket}: ${message || code}`,
+      `Docker does not answer on ${this.socket}: ${reasonOf(error)}`,
       {
         hint: denied
           ? 'Run as root, or as a member of the group "docker".'
@@ -230,7 +234,7 @@ async function readBounded(body: AsyncIterable<Uint8Array>): Promise<string> {
   return Buffer.concat(chunks).toString('utf8');
 }
 
-function refused(path: string, status: number, text: string): OverlaydError {
+function refused(path: string, status: number | undefined, text: string): OverlaydError {
   const said = messageSchema.safeParse(parseJson(text));
   const why = said.success ? said.data.message : `HTTP ${status}`;
   return new OverlaydError('OVL_DOCKER_REFUSED', `Docker refused ${path}: ${why}`, { details: { status } });

@@ -73,6 +73,24 @@ export const networkSchema = z.object({
 });
 export type DockerNetwork = z.infer<typeof networkSchema>;
 
+/** `GET /networks/{id}?verbose=true` of a network in swarm mode. */
+export const swarmNetworkSchema = z.object({
+  Services: z
+    .record(
+      z.string(),
+      z.object({
+        VIP: text,
+        Tasks: z
+          .array(z.object({ EndpointIP: text }))
+          .nullish()
+          .transform((value) => value ?? []),
+      }),
+    )
+    .nullish()
+    .transform((value) => value ?? {}),
+});
+export type SwarmService = z.infer<typeof swarmNetworkSchema>['Services'][string];
+
 const names = z
   .array(z.string())
   .nullish()
@@ -99,7 +117,13 @@ export const containerSchema = z.object({
     ExitCode: z.number().default(0),
     /** Error of the last failed start. */
     Error: text,
+    /** Absent if nobody checks it. */
+    Health: z.object({ Status: text }).nullish(),
   }),
+  Config: z
+    .object({ Labels: texts, StopSignal: text })
+    .nullish()
+    .transform((value) => value ?? { Labels: {}, StopSignal: '' }),
   RestartCount: z.number().default(0),
   HostConfig: z
     .object({

@@ -3,6 +3,7 @@ import type { Rng } from '../../../proto/env.ts';
 import type { Askers } from '../../../proto/ipam/holders.ts';
 import type { AddressHolder } from '../../ipam/interface.ts';
 import type { Log } from '../../base/log.ts';
+import type { NamingNetwork } from '../../names/feature.ts';
 import type { Networks } from '../../networks/interface.ts';
 import type { DockerApi } from '../client/api.ts';
 import type { DriverStore } from './driver-store.ts';
@@ -52,6 +53,8 @@ export interface DriverDeps {
   readonly docker: Pick<DockerApi, 'network' | 'networks' | 'existing' | 'container'> | undefined;
   /** Address families by which this host, as the gateway of the network, by id, leads out of it. */
   readonly exitsOf: (network: string) => Promise<readonly (4 | 6)[]>;
+  /** A container is about to start in this network namespace. */
+  readonly onJoin?: (sandbox: string, network: NamingNetwork) => Promise<void>;
   /** The driver's name in Docker: the name of the socket file, or of the managed plugin. */
   readonly driverName: string;
   /** Global: Docker's swarm manager allocates networks and addresses for all its nodes. */

@@ -11,10 +11,11 @@ import type { NetworkDefinition } from '../../networks/interface.ts';
 import { specOf } from './driver-store.ts';
 import type { EndpointRecord, NetworkRecord } from './driver-store.ts';
 import type { DriverDeps } from './deps.ts';
-import { liveGateway } from './idle-gateway.ts';
+import { gatewayFor } from './idle-gateway.ts';
 import { interfacePrefix } from './interface-prefix.ts';
 import type { Resolver } from './resolver.ts';
-import { addressOf, gatewayOf } from './subnets.ts';
+import { hasServicePrefix, serviceRoutes } from './service-routes.ts';
+import { addressOf } from './subnets.ts';
 
 /** Interface names have 15 characters. */
 const IF_PREFIX = 'ovl';
@@ -93,23 +94,30 @@ export class DockerEndpoints {
 
   async join(request: EndpointKey & { readonly SandboxKey: string }): Promise<object> {
     const { store, networks } = this.#deps;
-    const { isLeft: _, ...endpoint } = this.#known(request);
-    store.putEndpoint({ ...endpoint, sandbox: request.SandboxKey });
-    const definition = networks.find(endpoint.overlay);
+    const { isLeft: _, servicesVni: _vni, ...known } = this.#known(request);
+    const definition = networks.find(known.overlay);
+    const { SandboxKey: sandbox, EndpointID: id } = request;
+    const others = [...store.endpoints.values()].filter((each) => each.id !== id);
+    const hasServices = definition !== undefined && !hasServicePrefix(others, sandbox, definition.vni);
+    const endpoint = { ...known, sandbox, ...(hasServices && { servicesVni: definition.vni }) };
+    store.putEndpoint(endpoint);
+    if (definition !== undefined) {
+      const name = store.networks.get(endpoint.network)?.name ?? definition.name;
+      await this.#deps.onJoin?.(sandbox, { overlay: definition.name, name, endpoint: id });
+    }
     const isInternal =
       definition?.internal === true || store.networks.get(endpoint.network)?.internal === true;
     const exits = isInternal ? [] : await this.#deps.exitsOf(endpoint.overlay);
     const gateway = (family: 4 | 6): string => {
       const isThere = endpoint.ips.some((ip) => ipFamily(ip) === family);
       if (!isThere || isInternal || definition === undefined) return '';
-      const own = exits.includes(family) ? gatewayOf(definition, family) : undefined;
-      return own ?? liveGateway(definition, family) ?? '';
+      return gatewayFor(definition, family, exits) ?? '';
     };
     return {
       InterfaceName: { SrcName: endpoint.ifName, DstPrefix: endpoint.prefix ?? 'eth' },
       Gateway: gateway(4),
       GatewayIPv6: gateway(6),
-      StaticRoutes: [],
+      StaticRoutes: serviceRoutes(endpoint),
       // Otherwise Docker gives the container a second interface, on a bridge of its own.
       DisableGatewayService: true,
     };

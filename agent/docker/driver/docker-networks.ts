@@ -14,7 +14,8 @@ import { ADDRESS_SPACES, spaceOf } from './ipam-driver.ts';
 import type { IpamDriver } from './ipam-driver.ts';
 import type { PoolData } from './messages.ts';
 import { readOptions } from './options.ts';
-import { DOCKER_LABEL, refuseDifferences, refuseUnroutable } from './resolver.ts';
+import { refuseDifferences, refuseUnroutable } from './network-refusals.ts';
+import { DOCKER_LABEL } from './resolver.ts';
 import type { Resolver } from './resolver.ts';
 import { addressOf } from './subnets.ts';
 

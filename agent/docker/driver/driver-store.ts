@@ -63,6 +63,7 @@ const networkSchema = z.object({
     guard: z.enum(['off', 'strict']).optional(),
     masquerade: z.boolean().optional(),
     routed: z.boolean().optional(),
+    mesh: z.boolean().optional(),
   }),
   internal: z.boolean(),
   /** A label in Docker says that it is routed; known with its name. */
@@ -87,6 +88,7 @@ const networkSchema = z.object({
       guard: z.enum(['off', 'strict']).optional(),
       masquerade: z.boolean().optional(),
       routed: z.boolean().optional(),
+      mesh: z.boolean().optional(),
     })
     .optional(),
   sinceMs: z.number(),
@@ -126,6 +128,8 @@ const endpointSchema = z.object({
    * then stay in the container.
    */
   isLeft: z.boolean().optional(),
+  /** VNI of the network whose services the container has a route to. */
+  servicesVni: z.number().optional(),
   /** Ports that the container wants published (`-p`), as text for people. */
   wantedPorts: z.string().optional(),
   /** Ports of this host that lead to it. */

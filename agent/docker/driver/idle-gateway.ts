@@ -3,7 +3,7 @@
  * network only where the host is the gateway (agent/gateway). Elsewhere a default route to it could replace a working one. A
  * label of the network tells all hosts.
  */
-import { isRouted } from '../../networks/routed.ts';
+import { needsHostGateway } from '../../networks/host-gateway.ts';
 import type { NetworkRecord } from './driver-store.ts';
 import { gatewayOf } from './subnets.ts';
 
@@ -37,10 +37,10 @@ interface Gateways {
   readonly gateway6?: string | undefined;
 }
 
-/** No user requested the gateway of this family. Routed networks have none but ours. */
+/** No user requested the gateway of this family. Some networks have none but ours. */
 export function isIdle(network: Gateways, family: 4 | 6): boolean {
   const { labels = {} } = network;
-  return isRouted({ labels }) || [BOTH, String(family)].includes(idleOf(network));
+  return needsHostGateway({ labels }) || [BOTH, String(family)].includes(idleOf(network));
 }
 
 /** The gateway that a user requested. */
@@ -49,12 +49,22 @@ export function liveGateway(network: Gateways, family: 4 | 6): string | undefine
   return gatewayOf(network, family);
 }
 
+/** Where containers send what is for outside; `exits`: the families by which their host leads there. */
+export function gatewayFor(
+  network: Gateways & { readonly internal?: boolean | undefined },
+  family: 4 | 6,
+  exits: readonly (4 | 6)[],
+): string | undefined {
+  if (network.internal === true) return undefined;
+  return exits.includes(family) ? gatewayOf(network, family) : liveGateway(network, family);
+}
+
 /**
  * Whether containers may have their default route in the network: it has a gateway that leads out, and is not internal.
  */
 export function hasWayOut(network: Gateways & { readonly internal?: boolean | undefined }): boolean {
   const { internal = false, labels = {} } = network;
   if (internal) return false;
-  if (isRouted({ labels })) return (network.gateway ?? network.gateway6) !== undefined;
+  if (needsHostGateway({ labels })) return (network.gateway ?? network.gateway6) !== undefined;
   return liveGateway(network, 4) !== undefined || liveGateway(network, 6) !== undefined;
 }

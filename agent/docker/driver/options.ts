@@ -18,6 +18,8 @@ export interface NetworkOptions {
   readonly masquerade?: boolean;
   /** Containers reach those of other routed networks. */
   readonly routed?: boolean;
+  /** Published ports answer on every host. */
+  readonly mesh?: boolean;
 }
 
 const VNI_MAX = 0xff_ffff;
@@ -27,7 +29,7 @@ const MTU_MAX = 65_485;
 const DOCKER_MTU = 'com.docker.network.driver.mtu';
 /** docker-drouter's name for it. */
 const DROUTER = 'drouter';
-const KNOWN = ['name', 'vni', 'mtu', 'encrypted', 'guard', 'masquerade', 'routed'] as const;
+const KNOWN = ['name', 'vni', 'mtu', 'encrypted', 'guard', 'masquerade', 'routed', 'mesh'] as const;
 export const NAME_PATTERN = /^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$/;
 
 /** Throws OverlaydError. */
@@ -55,6 +57,9 @@ export function readOptions(given: Readonly<Record<string, unknown>>): NetworkOp
       case 'routed':
       case DROUTER:
         options.routed = truth(key, value);
+        break;
+      case 'mesh':
+        options.mesh = truth(key, value);
         break;
       case 'guard':
         options.guard = readGuard(value);

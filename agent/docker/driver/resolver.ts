@@ -14,22 +14,26 @@ import { ipFamily } from '../../config/address.ts';
 import { OverlaydError } from '../../base/errors.ts';
 import { guardLabels, guardOf } from '../../networks/guard-mode.ts';
 import { isMasqueraded, masqueradeLabels } from '../../networks/masquerade.ts';
-import { checkRouted, isRouted, routedLabels } from '../../networks/routed.ts';
+import { isMesh, meshLabels } from '../../networks/mesh.ts';
+import { isRouted, routedLabels } from '../../networks/routed.ts';
 import type { NetworkDefinition, NetworkSpec } from '../../networks/interface.ts';
 import { isAbsent } from '../client/api.ts';
 import type { AddressPlan, NetworkRecord } from './driver-store.ts';
 import { isDriver } from './deps.ts';
 import type { DriverDeps } from './deps.ts';
-import { idleLabels, idleOf, liveGateway, plannedIdle } from './idle-gateway.ts';
+import { idleLabels, idleOf, plannedIdle } from './idle-gateway.ts';
+import { hasOwnGateway, refuseDifferences, refuseUnroutable } from './network-refusals.ts';
 import { readName, readOptions } from './options.ts';
 import { canonical } from './pool-users.ts';
 import { refused } from './refused.ts';
-import { addressOf, freeSubnet, gatewayOf, subnetOf } from './subnets.ts';
+import { addressOf, freeSubnet, subnetOf } from './subnets.ts';
 
 /** Docker stores the network milliseconds after our answer. */
 const LOOKS_MS = [1, 5, 20, 100, 500, 2000] as const;
 /** Marks networks that were created for Docker and are removed with the last Docker that has them. */
 export const DOCKER_LABEL = 'overlayd.docker';
+
+type Snapshot = NonNullable<NetworkRecord['overlay']>;
 
 export class Resolver {
   readonly #deps: DriverDeps;
@@ -187,21 +191,17 @@ export class Resolver {
 
   #specOf(record: NetworkRecord, name: string): NetworkSpec {
     const { overlay, options, internal } = record;
-    const idle = overlay?.idleGateway ?? plannedIdle(record);
-    const guard = overlay === undefined ? options.guard : overlay.guard;
-    const { masquerade, routed = isRoutedByLabel(record) } = overlay ?? options;
+    const { guard, masquerade, mesh, routed = isRoutedByLabel(record) } = overlay ?? options;
     const labels = {
       [DOCKER_LABEL]: 'true',
-      ...idleLabels(idle),
+      ...idleLabels(overlay?.idleGateway ?? plannedIdle(record)),
       ...guardLabels(guard),
       ...masqueradeLabels(masquerade),
       ...routedLabels(routed),
+      ...meshLabels(mesh),
     };
     // It existed before, so it is created with the same settings.
-    if (overlay !== undefined) {
-      const { id: _, idleGateway: __, guard: ___, masquerade: ____, routed: _____, ...rest } = overlay;
-      return { ...(rest as Omit<NetworkDefinition, 'id'>), labels };
-    }
+    if (overlay !== undefined) return { ...settingsOf(overlay), labels };
     const { vni, mtu, encrypted } = options;
     const plan4 = this.#unused(record, 4);
     const plan6 = this.#unused(record, 6);
@@ -242,10 +242,22 @@ function unknown(id: string): OverlaydError {
   );
 }
 
-function snapshotOf(definition: NetworkDefinition): NonNullable<NetworkRecord['overlay']> {
-  const { id, name, vni, subnet, subnet6, gateway, gateway6, mtu, encrypted, internal } = definition;
+function snapshotOf(definition: NetworkDefinition): Snapshot {
   return {
-    id,
+    id: definition.id,
+    ...settingsOf(definition),
+    idleGateway: idleOf(definition),
+    guard: guardOf(definition),
+    masquerade: isMasqueraded(definition),
+    routed: isRouted(definition),
+    mesh: isMesh(definition),
+  };
+}
+
+/** What it takes to create the network again, but for its labels. */
+function settingsOf(network: NetworkDefinition | Snapshot) {
+  const { name, vni, subnet, subnet6, gateway, gateway6, mtu, encrypted, internal } = network;
+  return {
     name,
     vni,
     mtu,
@@ -255,74 +267,9 @@ function snapshotOf(definition: NetworkDefinition): NonNullable<NetworkRecord['o
     ...(subnet6 !== undefined && { subnet6 }),
     ...(gateway !== undefined && { gateway }),
     ...(gateway6 !== undefined && { gateway6 }),
-    idleGateway: idleOf(definition),
-    guard: guardOf(definition),
-    masquerade: isMasqueraded(definition),
-    routed: isRouted(definition),
   };
-}
-
-/** Throws OverlaydError. */
-export function refuseUnroutable(record: NetworkRecord, name: string): void {
-  if (record.options.routed === true) checkRouted(name, record.internal, hasOwnGateway(record));
 }
 
 function isRoutedByLabel(record: NetworkRecord): boolean {
   return record.hasRoutedLabel === true && !record.internal && !hasOwnGateway(record);
-}
-
-function hasOwnGateway({ plan4, plan6 }: NetworkRecord): boolean {
-  return [plan4, plan6].some((plan) => plan?.isGatewayGiven === true);
-}
-
-/**
- * Options given on this host must match the existing network; others are taken from it. In swarm mode (`scope` global)
- * nodes get the manager's gateway whether the user gave one or not.
- */
-export function refuseDifferences(
-  record: Pick<NetworkRecord, 'options' | 'plan4' | 'plan6'>,
-  there: NetworkDefinition,
-  scope: DriverDeps['scope'],
-): void {
-  const { options, plan4, plan6 } = record;
-  const differences: string[] = [];
-  const compare = (
-    what: string,
-    asked: string | number | undefined,
-    has: string | number | undefined,
-  ): void => {
-    if (asked !== undefined && asked !== has)
-      differences.push(`${what} ${asked} was asked for, it has ${has ?? 'none'}`);
-  };
-  compare('VNI', options.vni, there.vni);
-  compare('MTU', options.mtu, there.mtu);
-  compare('guard', options.guard, guardOf(there));
-  if (options.masquerade !== undefined && options.masquerade !== isMasqueraded(there))
-    differences.push(isMasqueraded(there) ? 'it is masqueraded' : 'it is not masqueraded');
-  if (options.routed !== undefined && options.routed !== isRouted(there))
-    differences.push(isRouted(there) ? 'it is routed' : 'it is not routed');
-  if (options.encrypted !== undefined && options.encrypted !== there.encrypted) {
-    differences.push(there.encrypted ? 'it is encrypted' : 'encryption was asked for, it is in clear');
-  }
-  for (const [plan, family] of [
-    [plan4, 4],
-    [plan6, 6],
-  ] as const) {
-    if (plan === undefined) continue;
-    const subnet = subnetOf(there, family);
-    if (subnet === undefined && plan === plan6) differences.push('IPv6 was asked for, it has no IPv6 subnet');
-    else if (plan.isGiven) compare('subnet', plan.cidr, subnet);
-    if (!plan.isGatewayGiven) continue;
-    const [gateway, live] = [gatewayOf(there, family), liveGateway(there, family)];
-    if (scope === 'local') compare('gateway', plan.gateway, live);
-    else if (gateway !== undefined) compare('gateway', plan.gateway, gateway);
-  }
-  if (differences.length === 0) return;
-  throw new OverlaydError(
-    'OVL_NETWORK_DIFFERS',
-    `network "${there.name}" already exists with other settings: ${differences.join('; ')}`,
-    {
-      hint: `Remove this Docker network and create it without these options, or with another name (--opt name=NAME).`,
-    },
-  );
 }

@@ -6,8 +6,10 @@
  */
 import type { Log } from '../../base/log.ts';
 import type { NamedContainer } from '../../names/feature.ts';
+import type { MacInfo } from '../../networks/interface.ts';
 import type { DockerApi } from '../client/api.ts';
-import type { Attachment, DockerContainer } from '../client/schemas.ts';
+import type { Attachment, DockerContainer, DockerEvent } from '../client/schemas.ts';
+import { isEnd, labelProblems, labelledService, roleOf } from './service-role.ts';
 
 export interface DetailsDeps {
   readonly api: Pick<DockerApi, 'container'>;
@@ -37,6 +39,12 @@ interface Watched {
   askedAs: string;
   run: number;
   details?: DockerContainer;
+  /** As Docker has it; empty: nobody checks it. */
+  health: string;
+  /** It was told to end. */
+  isEnding: boolean;
+  /** Those of its health. */
+  events: number;
 }
 
 const QUESTIONS_AT_ONCE = 4;
@@ -72,7 +80,15 @@ export class ContainerDetails {
     for (const [id, { Name: name, EndpointID: endpoint }] of Object.entries(containers)) {
       // While a container starts, Docker shows its endpoint without it.
       if (id.startsWith('ep-')) continue;
-      const watched = this.#containers.get(id) ?? { name, attached: new Map(), askedAs: '', run: 0 };
+      const watched = this.#containers.get(id) ?? {
+        name,
+        attached: new Map(),
+        askedAs: '',
+        run: 0,
+        health: '',
+        isEnding: false,
+        events: 0,
+      };
       watched.name = name;
       watched.attached.set(network, { ...seen, endpoint });
       this.#containers.set(id, watched);
@@ -85,17 +101,52 @@ export class ContainerDetails {
     this.#ask();
   }
 
+  /** The container's networks changed, perhaps to one that is not overlayd's. */
+  renew(id: string): void {
+    const watched = this.#containers.get(id);
+    if (watched?.details === undefined) return;
+    watched.askedAs = '';
+    this.#queue.add(id);
+    this.#ask();
+  }
+
   /** Other networks of the same containers. Docker resolves the names on them. */
   beside(): Set<string> {
     return new Set([...this.#containers.values()].flatMap(besides));
   }
 
+  /** The service of its label first. */
   aliases(id: string, network: string): readonly string[] {
-    const { NetworkSettings } = this.#containers.get(id)?.details ?? {};
+    const { NetworkSettings, Config } = this.#containers.get(id)?.details ?? {};
     const found = Object.values(NetworkSettings?.Networks ?? {}).find(
       ({ NetworkID }) => NetworkID === network,
     );
-    return found === undefined ? [] : [...found.Aliases, ...found.DNSNames, id.slice(0, 12)];
+    const service = labelledService(Config?.Labels ?? {});
+    const names = service === undefined ? [] : [service];
+    return found === undefined ? [] : [...names, ...found.Aliases, ...found.DNSNames, id.slice(0, 12)];
+  }
+
+  /** Undefined: not known yet. */
+  role(id: string): MacInfo['role'] {
+    const { details, health = '', isEnding = false } = this.#containers.get(id) ?? {};
+    return details && roleOf(details.Config.Labels, health, isEnding);
+  }
+
+  /** Takes its health and its end from an event. True: that may have changed its role. */
+  handleEvent({ Action, Actor: { ID, Attributes } }: DockerEvent): boolean {
+    const watched = this.#containers.get(ID);
+    const [, health] = /^health_status: (\w+)$/.exec(Action) ?? [];
+    const stopSignal = watched?.details?.Config.StopSignal ?? '';
+    if (watched === undefined) return false;
+    if (Action === 'start') {
+      watched.isEnding = false;
+      if (watched.health !== '') watched.health = 'starting';
+    } else if (Action === 'kill' && isEnd(Attributes['signal'] ?? '', stopSignal)) watched.isEnding = true;
+    else if (health !== undefined) {
+      watched.health = health;
+      watched.events++;
+    } else return false;
+    return true;
   }
 
   close(): void {
@@ -121,9 +172,16 @@ export class ContainerDetails {
     this.#asking++;
     const signature = this.#signature(watched);
     const run = this.#run;
+    const { events } = watched;
     watched.askedAs = signature;
     try {
       const details = await this.#deps.api.container(id);
+      if (watched.details?.State.Pid !== details.State.Pid) {
+        watched.isEnding &&= watched.details === undefined;
+        this.#sayProblems(watched, details);
+      }
+      // An event may have overtaken the answer.
+      if (watched.events === events) watched.health = details.State.Health?.Status ?? '';
       Object.assign(watched, { details, run });
       this.#deps.onDetails([...new Set([...watched.attached.keys(), ...besides(watched)])]);
       this.#tell();
@@ -135,6 +193,12 @@ export class ContainerDetails {
       this.#asking--;
       this.#ask();
     }
+  }
+
+  #sayProblems({ name, attached }: Watched, { Config }: DockerContainer): void {
+    if ([...attached.values()].every(({ overlay }) => overlay === undefined)) return;
+    for (const problem of labelProblems(Config.Labels))
+      this.#deps.log.warn({ container: name }, `a label of a container is ignored: ${problem}`);
   }
 
   /** Networks without containers of overlayd networks. */
@@ -160,7 +224,9 @@ export class ContainerDetails {
     const known = [...this.#containers].flatMap(([id, { name, attached, details, run }]) => {
       const namespace = details?.NetworkSettings.SandboxKey ?? '';
       const networks = [...attached.values()].flatMap((network) =>
-        network.overlay === undefined ? [] : [{ name: network.name, overlay: network.overlay }],
+        network.overlay === undefined
+          ? []
+          : [{ name: network.name, overlay: network.overlay, endpoint: network.endpoint }],
       );
       if (namespace === '' || networks.length === 0) return [];
       const isElsewhere = Object.keys(details?.NetworkSettings.Networks ?? {}).length > networks.length;

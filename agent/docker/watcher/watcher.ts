@@ -44,7 +44,8 @@ interface Said {
 }
 
 interface Watched {
-  readonly containers: ReadonlySet<string>;
+  readonly overlay: string;
+  readonly containers: DockerNetwork['Containers'];
   readonly macs: ReadonlyMap<string, Said>;
 }
 
@@ -89,17 +90,36 @@ export class DockerWatcher implements EventListener {
   }
 
   event(event: DockerEvent): void {
-    if (event.Type === 'network' && NETWORK_ACTIONS.has(event.Action)) {
-      if (event.Action === 'connect' || event.Action === 'disconnect') this.#dirty.add(event.Actor.ID);
-      else this.#relist = true;
-    } else if (event.Type === 'container' && ['start', 'rename', 'die'].includes(event.Action)) {
-      for (const [id, { containers }] of this.#watched) {
-        // While a container starts, Docker shows its endpoint without it.
-        const isStarting = event.Action === 'start' && [...containers].some((each) => each.startsWith('ep-'));
-        if (isStarting || containers.has(event.Actor.ID)) this.#dirty.add(id);
-      }
-      for (const id of this.#details.beside()) this.#dirty.add(id);
-    } else return;
+    if (event.Type === 'network') this.#networkEvent(event);
+    else if (event.Type === 'container') this.#containerEvent(event);
+  }
+
+  #networkEvent({ Action, Actor: { ID, Attributes } }: DockerEvent): void {
+    if (!NETWORK_ACTIONS.has(Action)) return;
+    if (Action === 'connect' || Action === 'disconnect') {
+      this.#dirty.add(ID);
+      this.#details.renew(Attributes['container'] ?? '');
+    } else this.#relist = true;
+    this.#arm();
+  }
+
+  #containerEvent(event: DockerEvent): void {
+    const {
+      Action,
+      Actor: { ID },
+    } = event;
+    const on = [...this.#watched].filter(([, { containers }]) => containers[ID] !== undefined);
+    // Without a question to Docker: others are to know it before the container ends.
+    if (this.#details.handleEvent(event))
+      for (const [id, { overlay, containers }] of on) this.#describe(id, overlay, containers);
+    if (!['start', 'rename', 'die'].includes(Action)) return;
+    for (const [id] of on) this.#dirty.add(id);
+    if (Action === 'start') {
+      // While a container starts, Docker shows its endpoint without it.
+      for (const [id, { containers }] of this.#watched)
+        if (Object.keys(containers).some((each) => each.startsWith('ep-'))) this.#dirty.add(id);
+    }
+    for (const id of this.#details.beside()) this.#dirty.add(id);
     this.#arm();
   }
 
@@ -168,13 +188,22 @@ export class DockerWatcher implements EventListener {
     if (network === undefined || overlay === undefined) return false;
     this.#deps.onContainers?.(overlay, Object.values(network.Containers));
     this.#details.see(id, { overlay, name: network.Name }, network.Containers);
+    this.#describe(id, overlay, network.Containers);
+    return true;
+  }
+
+  /** Says what is new of a network's containers. */
+  #describe(id: string, overlay: string, containers: DockerNetwork['Containers']): void {
     const macs = new Map<string, Said>();
     const before = this.#watched.get(id)?.macs ?? new Map<string, Said>();
-    for (const [container, attachment] of Object.entries(network.Containers)) {
+    for (const [container, attachment] of Object.entries(containers)) {
       const mac = canonicalMac(attachment.MacAddress);
       if (mac === undefined) continue;
-      const ports = this.#deps.portsOf(attachment.EndpointID);
-      const info = infoOf(attachment, this.#details.aliases(container, id), ports);
+      const info = infoOf(attachment, {
+        aliases: this.#details.aliases(container, id),
+        ports: this.#deps.portsOf(attachment.EndpointID),
+        role: this.#details.role(container),
+      });
       const said = { network: overlay, info: JSON.stringify([attachment.EndpointID, info]) };
       macs.set(mac, said);
       const last = before.get(mac);
@@ -184,8 +213,7 @@ export class DockerWatcher implements EventListener {
     for (const [mac, last] of before) {
       if (macs.get(mac)?.network !== last.network) this.#deps.describeMac(last.network, mac, undefined);
     }
-    this.#watched.set(id, { containers: new Set(Object.keys(network.Containers)), macs });
-    return true;
+    this.#watched.set(id, { overlay, containers, macs });
   }
 
   #forget(id: string, network?: DockerNetwork): void {
@@ -200,10 +228,15 @@ export class DockerWatcher implements EventListener {
 
 function infoOf(
   { Name: name, IPv4Address, IPv6Address }: Attachment,
-  aliases: readonly string[],
-  ports: NonNullable<MacInfo['ports']>,
+  { aliases = [], ports = [], role }: { readonly [K in 'aliases' | 'ports' | 'role']: MacInfo[K] },
 ): MacInfo {
   const ips = [IPv4Address, IPv6Address].flatMap((address) => address.split('/')[0] || []);
   if (name === '') return { ips };
-  return { ips, name, ...(aliases.length > 0 && { aliases }), ...(ports.length > 0 && { ports }) };
+  return {
+    ips,
+    name,
+    ...(aliases.length > 0 && { aliases }),
+    ...(ports.length > 0 && { ports }),
+    ...(role && { role }),
+  };
 }

@@ -4,6 +4,7 @@ import { OverlaydError } from '../../base/errors.ts';
 import type { Identity } from '../schemas.ts';
 import { clientVerb, withClient } from '../../cli/client-command.ts';
 import type { ClientOptions } from '../../cli/client-command.ts';
+import { EXIT } from '../../cli/context.ts';
 import type { CliContext } from '../../cli/context.ts';
 import { printJson, printRows, printable } from '../../cli/output.ts';
 import type { Column } from '../../cli/output.ts';
@@ -45,30 +46,32 @@ function listCommand(context: CliContext): Command {
 }
 
 function showCommand(context: CliContext): Command {
-  return clientVerb('show', 'show the keys of one host; without a name, of this host', [
+  return clientVerb('show', 'show the keys of hosts; without a name, of this host', [
     'overlayd identities show',
     'overlayd identities show host-c',
   ])
-    .argument('[NODE]', 'name of the host')
-    .action(async (node: string | undefined, _: unknown, command: Command) => {
+    .argument('[HOST...]', 'name of the host, or the first digits of a fingerprint')
+    .action(async (hosts: string[], _: unknown, command: Command) => {
       const options: ClientOptions = command.optsWithGlobals();
       const all = await withClient(options.socket, (client) => client.ask(identityApi.list));
-      const entries = all.filter(({ name, known }) =>
-        node === undefined ? known === 'self' : name === node,
-      );
-      if (entries.length === 0) {
-        throw new OverlaydError(
-          'OVL_IDENTITY_NOT_FOUND',
-          `no key is known for host ${JSON.stringify(node)}`,
-          {
-            hint: 'List the known hosts with "overlayd identities ls".',
-            exitCode: 5,
-          },
-        );
-      }
+      const entries =
+        hosts.length === 0
+          ? all.filter(({ known }) => known === 'self')
+          : [...new Set(hosts.flatMap((host) => identitiesOf(all, host)))];
       if (options.output === 'json') printJson(context, entries);
       else context.out(entries.map(textOf).join('\n'));
     });
+}
+
+/** By name, else by fingerprint. Throws OverlaydError. */
+function identitiesOf(all: readonly Identity[], host: string): readonly Identity[] {
+  const named = all.filter(({ name }) => name === host);
+  const found = named.length > 0 ? named : all.filter(({ fingerprint }) => fingerprint.startsWith(host));
+  if (found.length > 0) return found;
+  throw new OverlaydError('OVL_IDENTITY_NOT_FOUND', `no key is known for host ${JSON.stringify(host)}`, {
+    hint: 'List the known hosts with "overlayd identities ls".',
+    exitCode: EXIT.notFound,
+  });
 }
 
 function forgetCommand(context: CliContext): Command {
@@ -77,7 +80,7 @@ function forgetCommand(context: CliContext): Command {
     'revoke the key of a host everywhere, and accept the next key seen under its name',
     ['overlayd identities forget host-c'],
   )
-    .argument('<NODE>', 'name of the host')
+    .argument('<HOST>', 'name of the host')
     .action(async (name: string, _: unknown, command: Command) => {
       const options: ClientOptions = command.optsWithGlobals();
       const result = await withClient(options.socket, (client) =>
@@ -114,9 +117,9 @@ const wordOf = ({ by, at }: NonNullable<Identity['revoked']>): string => `by ${p
 const COLUMNS: readonly Column<Identity>[] = [
   { title: 'NODE', value: ({ name }) => printable(name) },
   { title: 'FINGERPRINT', value: ({ fingerprint }) => fingerprint },
-  { title: 'KNOWN BY', value: ({ known }) => known },
+  { title: 'KNOWN BY', spare: true, value: ({ known }) => known },
   { title: 'STATE', value: ({ state, disputed }) => (disputed === undefined ? state : `${state}, disputed`) },
   { title: 'REVOKED BY', value: ({ revoked }) => revoked && printable(revoked.by) },
-  { title: 'AT', value: ({ revoked }) => revoked?.at },
+  { title: 'AT', spare: true, value: ({ revoked }) => revoked?.at },
   { title: 'KEY', wide: true, value: ({ key }) => key },
 ];

@@ -23,7 +23,7 @@ export function revokeCommand(context: CliContext): Command {
       'overlayd identities forget host-c                after a reinstallation: accept its next key',
     ],
   )
-    .argument('<NODE>', 'name of the host')
+    .argument('<HOST>', 'name of the host')
     .option('--fingerprint <FINGERPRINT>', 'which of its keys: "overlayd identities ls", 8 digits or more')
     .option('--undo', 'undo the revocation')
     .action(async (node: string, options: RevokeOptions) => {

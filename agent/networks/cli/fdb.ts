@@ -14,9 +14,9 @@ const COLUMNS: readonly Column<FdbEntry>[] = [
   { title: 'MAC', value: ({ mac }) => printable(mac) },
   { title: 'IPS', value: ({ ips }) => printable(ips.join(',')) },
   { title: 'OWNER', value: ({ owner }) => owner && printable(owner) },
-  { title: 'VTEP', value: ({ vtep }) => vtep && printable(vtep) },
+  { title: 'VTEP', spare: true, value: ({ vtep }) => vtep && printable(vtep) },
   { title: 'NAME', wide: true, value: ({ name }) => name && printable(name) },
-  { title: 'LOCAL', value: ({ local }) => local },
+  { title: 'LOCAL', spare: true, value: ({ local }) => local },
 ];
 
 export function fdbCommand(context: CliContext): Command {
@@ -24,7 +24,7 @@ export function fdbCommand(context: CliContext): Command {
     'overlayd fdb',
     'overlayd fdb --network overlay -o json',
   ])
-    .option('--network <NAME>', 'only this network')
+    .option('--network <NETWORK>', 'only this network')
     .action(async (options: ClientOptions & { network?: string }) => {
       const entries = await withClient(options.socket, (client) =>
         client.ask(networksApi.fdb, {

@@ -7,9 +7,11 @@ import type { NetworkCreate } from '../../config/schema.ts';
 import { numberIfDigits } from '../../config/spec.ts';
 import { OverlaydError } from '../../base/errors.ts';
 import { guardLabels, readGuard } from '../guard-mode.ts';
+import { meshLabels } from '../mesh.ts';
 import { routedLabels } from '../routed.ts';
 import { describeUse } from '../uses.ts';
 import { clientVerb, withClient } from '../../cli/client-command.ts';
+import { forEachName } from '../../cli/several.ts';
 import type { ClientOptions } from '../../cli/client-command.ts';
 import type { CliContext } from '../../cli/context.ts';
 import { printJson, printable } from '../../cli/output.ts';
@@ -38,11 +40,11 @@ export function createCommand(context: CliContext): Command {
     .addOption(
       new Option(
         '--subnet <CIDR>',
-        'its addresses; once for IPv4, once for IPv6 (default: a free /20 from 10.43.0.0 on)',
+        'its addresses; once for IPv4, once for IPv6 (default: a free /20 in 10.0.0.0/8)',
       ).argParser(collect),
     )
     .addOption(new Option('--gateway <IP>', 'its gateway, in the subnet; once per subnet').argParser(collect))
-    .option('--vni <N>', 'VXLAN network identifier (default: a free one from 4097 on)')
+    .option('--vni <N>', 'VXLAN network identifier (default: a free one)')
     .option('--mtu <N>', 'MTU of interfaces on it (default: what the underlay of this host carries)')
     .option('--encrypted', 'encrypt traffic between hosts; all need a keyring')
     .option('--internal', 'internal network without external connectivity')
@@ -50,7 +52,7 @@ export function createCommand(context: CliContext): Command {
     .addOption(
       new Option(
         '--opt <KEY=VALUE>',
-        'routed: its containers reach those of all other routed networks; guard=off: containers of the Docker driver may send anything, such as answers of a DHCP server; guard=strict: only from addresses that Docker gave them',
+        'routed: its containers reach those of all other routed networks; mesh: published ports answer on every host; guard=off: containers of the Docker driver may send anything, such as answers of a DHCP server; guard=strict: only from addresses that Docker gave them',
       ).argParser(collect),
     )
     .action(async (name: string, _: unknown, command: Command) => {
@@ -73,22 +75,21 @@ export function createCommand(context: CliContext): Command {
 
 export function removeCommand(context: CliContext): Command {
   return clientVerb('rm', 'remove a network from all hosts; refused while something uses it', [
-    'overlayd networks rm blue',
+    'overlayd networks rm blue green',
     'overlayd networks rm blue --force    cuts containers off it, on every host',
   ])
-    .argument('<NAME>', 'name or id of the network')
+    .argument('<NETWORK...>', 'name or id of the network; several in turn')
     .option('--force', 'even if it is in use; containers lose their interfaces on it, on every host')
-    .action(async (name: string, _: unknown, command: Command) => {
+    .action(async (names: string[], _: unknown, command: Command) => {
       const options: ClientOptions & { readonly force?: true } = command.optsWithGlobals();
-      const { force = false } = options;
-      const removal = await withClient(options.socket, (client) =>
-        client.ask(networksApi.remove, { parameters: { name }, query: { force: String(force) } }),
-      );
-      if (options.output === 'json') printJson(context, removal);
-      else {
-        context.out(`network ${printable(removal.name)} removed\n`);
-        for (const use of removal.cut) context.err(`cut: ${printable(describeUse(use))}\n`);
-      }
+      const query = { force: String(options.force ?? false) };
+      await forEachName(context, options, names, {
+        ask: (client, name) => client.ask(networksApi.remove, { parameters: { name }, query }),
+        show: ({ name, cut }) => {
+          context.out(`network ${printable(name)} removed\n`);
+          for (const use of cut) context.err(`cut: ${printable(describeUse(use))}\n`);
+        },
+      });
     });
 }
 
@@ -98,7 +99,7 @@ export function attachCommand(context: CliContext): Command {
     'overlayd networks attach blue --tap blue0',
     'sh -c "$(overlayd docker-command blue)"    then: a Docker network on it',
   ])
-    .argument('<NAME>', 'name or id of the network')
+    .argument('<NETWORK>', 'name or id of the network')
     .option('--tap <IFNAME>', 'its interface (default: "ov" and the VNI)')
     .action(async (name: string, _: unknown, command: Command) => {
       const options: ClientOptions & { readonly tap?: string } = command.optsWithGlobals();
@@ -121,7 +122,7 @@ export function detachCommand(context: CliContext): Command {
     'overlayd networks detach blue',
     'overlayd networks detach blue --force    containers on it lose their interface',
   ])
-    .argument('<NAME>', 'name or id of the network')
+    .argument('<NETWORK>', 'name or id of the network')
     .option('--force', 'also when containers are on it')
     .action(async (name: string, _: unknown, command: Command) => {
       const options: ClientOptions & { readonly force?: true } = command.optsWithGlobals();
@@ -169,9 +170,14 @@ function labelsOf(opts: readonly string[]): Readonly<Record<string, string>> {
 function labelsOfOption(key: string, value: string): Readonly<Record<string, string>> {
   if (key === 'guard') return guardLabels(readGuard(value));
   if (key === 'routed' && ['', 'true'].includes(value)) return routedLabels(true);
-  throw new OverlaydError('OVL_USAGE', `--opt ${key}: there is only routed, guard=off and guard=strict`, {
-    exitCode: 2,
-  });
+  if (key === 'mesh' && ['', 'true'].includes(value)) return meshLabels(true);
+  throw new OverlaydError(
+    'OVL_USAGE',
+    `--opt ${key}: there is only routed, mesh, guard=off and guard=strict`,
+    {
+      exitCode: 2,
+    },
+  );
 }
 
 function pairOf(text: string): [string, string] {

@@ -3,12 +3,12 @@ import type { Command } from 'commander';
 import { didYouMean } from '../../config/nearest.ts';
 import type { NetworkDetail, NetworkSummary } from '../schemas.ts';
 import { clientVerb, withClient } from '../../cli/client-command.ts';
+import { forEachName } from '../../cli/several.ts';
 import type { ClientOptions } from '../../cli/client-command.ts';
 import { attachCommand, createCommand, detachCommand, removeCommand } from './networks-change.ts';
-import { EXIT } from '../../cli/context.ts';
 import type { CliContext } from '../../cli/context.ts';
 import { describeUse } from '../uses.ts';
-import { printJson, printRows, printable } from '../../cli/output.ts';
+import { printRows, printable } from '../../cli/output.ts';
 import type { Column } from '../../cli/output.ts';
 import { networksApi } from '../api.ts';
 
@@ -16,12 +16,12 @@ export const NETWORK_COLUMNS: readonly Column<NetworkSummary>[] = [
   { title: 'NETWORK', value: ({ name }) => printable(name) },
   { title: 'VNI', value: ({ vni }) => vni },
   { title: 'TAP', value: ({ tap }) => tap },
-  { title: 'MTU', value: ({ mtu }) => mtu },
+  { title: 'MTU', spare: true, value: ({ mtu }) => mtu },
   { title: 'SUBNET', value: ({ subnet }) => subnet && printable(subnet) },
   { title: 'SUBNET6', wide: true, value: ({ subnet6 }) => subnet6 && printable(subnet6) },
   { title: 'ENCRYPTED', value: ({ encrypted }) => encrypted },
   { title: 'PEERS', value: ({ peers }) => peers },
-  { title: 'MACS', value: ({ macs }) => macs },
+  { title: 'MACS', spare: true, value: ({ macs }) => macs },
   { title: 'STATUS', value: ({ status }) => status },
   { title: 'ID', wide: true, value: ({ id }) => id },
 ];
@@ -66,15 +66,16 @@ function inspectCommand(context: CliContext): Command {
     'overlayd networks inspect overlay',
     'overlayd networks inspect overlay -o json',
   ])
-    .argument('<NAME>', 'name or id of the network')
-    .action(async (name: string, _: unknown, command: Command) => {
-      const options: ClientOptions = command.optsWithGlobals();
-      const network = await withClient(options.socket, (client) =>
-        client.ask(networksApi.show, { parameters: { name } }),
-      );
-      if (options.output === 'json') printJson(context, network);
-      else context.out(renderNetwork(network));
-      context.exitCode = EXIT.good;
+    .argument('<NETWORK...>', 'name or id of the network; several in turn')
+    .action(async (names: string[], _: unknown, command: Command) => {
+      let gap = '';
+      await forEachName(context, command.optsWithGlobals(), names, {
+        ask: (client, name) => client.ask(networksApi.show, { parameters: { name } }),
+        show: (network) => {
+          context.out(gap + renderNetwork(network));
+          gap = '\n';
+        },
+      });
     });
 }
 
@@ -94,6 +95,7 @@ function renderNetwork(network: NetworkDetail): string {
     ['encrypted', encrypted ? 'yes' : 'no'],
     ...(network.internal === true ? [['internal', 'yes'] as [string, string]] : []),
     ...(network.routed === true ? [['routed', 'yes'] as [string, string]] : []),
+    ...(network.mesh === true ? [['mesh', 'yes'] as [string, string]] : []),
     ...Object.entries(network.labels ?? {}).map(([key, text]): [string, string] => [
       'label',
       `${key}=${text}`,

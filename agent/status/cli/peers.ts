@@ -51,6 +51,6 @@ function columns(context: CliContext): Column<Peer>[] {
       wide: true,
       value: ({ loss }) => (loss === undefined ? undefined : `${(loss * 100).toFixed(1)} %`),
     },
-    { title: 'NETWORKS', value: ({ networks }) => printable(networks.join(',')) },
+    { title: 'NETWORKS', spare: true, value: ({ networks }) => printable(networks.join(',')) },
   ];
 }

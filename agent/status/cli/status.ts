@@ -1,34 +1,53 @@
 /** `overlayd status`: a summary on one screen. Exit code 0 when ready, 1 when degraded. */
 import type { Command } from 'commander';
+import { OverlaydError } from '../../base/errors.ts';
 import { formatHostPort } from '../../config/address.ts';
 import { NOT_READY } from '../../gossip/readiness.ts';
 import type { Status } from '../schemas.ts';
 import { clientVerb, withClient } from '../../cli/client-command.ts';
 import type { ClientOptions } from '../../cli/client-command.ts';
-import { EXIT } from '../../cli/context.ts';
+import { EXIT, renderError } from '../../cli/context.ts';
 import type { CliContext } from '../../cli/context.ts';
-import {
-  STATE_COLOUR,
-  colourer,
-  humanDuration,
-  printJson,
-  printable,
-  renderTable,
-} from '../../cli/output.ts';
+import { STATE_COLOUR, colourer, humanDuration, jsonText, printable, renderTable } from '../../cli/output.ts';
+import { repeat } from '../../cli/repeat.ts';
 import { NETWORK_COLUMNS } from '../../networks/cli/networks.ts';
 import { statusApi } from '../api.ts';
 
 export function statusCommand(context: CliContext): Command {
   return clientVerb('status', 'show node, uptime, peers by state, networks, and drops by reason', [
     'overlayd status',
+    'overlayd status --watch',
     'overlayd status -o json | jq .peers.alive',
-  ]).action(async (options: ClientOptions) => {
-    const status = await withClient(options.socket, (client) => client.ask(statusApi.status));
-    if (options.output === 'json') printJson(context, status);
-    else context.out(renderStatus(context, status, options));
-    if (!status.ready) context.exitCode = EXIT.failed;
-  });
+  ])
+    .option('-w, --watch', 'show it anew every two seconds, until Ctrl-C')
+    .action(async (options: ClientOptions & { readonly watch?: true }) => {
+      if (options.watch !== true) return context.out(await statusText(context, options));
+      let count = 0;
+      await repeat(WATCH_MS, async () => {
+        const text = await statusText(context, options).catch(textOfError);
+        context.out(context.width === undefined ? `${count++ === 0 ? '' : '\n'}${text}` : redrawn(text));
+        return true;
+      });
+    });
 }
+
+const WATCH_MS = 2_000;
+
+/** Sets the exit code, too. */
+async function statusText(context: CliContext, options: ClientOptions): Promise<string> {
+  const status = await withClient(options.socket, (client) => client.ask(statusApi.status));
+  context.exitCode = status.ready ? EXIT.good : EXIT.failed;
+  return options.output === 'json' ? jsonText(status) : renderStatus(context, status, options);
+}
+
+/** The daemon may come back: a restart takes a second. */
+function textOfError(error: unknown): string {
+  if (error instanceof OverlaydError) return renderError(error);
+  throw error;
+}
+
+/** In place of what a terminal shows, without a blank screen in between. */
+const redrawn = (text: string): string => `\u001B[H${text.replaceAll('\n', '\u001B[K\n')}\u001B[J`;
 
 function sealingText(gossip: Status['gossipEncryption']): string {
   if (gossip === undefined || gossip.mode === 'off') return 'none, gossip is not encrypted';
@@ -41,6 +60,10 @@ function sealingText(gossip: Status['gossipEncryption']): string {
 function revokedLine({ revoked }: Status): string[] {
   if (revoked === undefined) return [];
   return [`REVOKED    by ${printable(revoked.by)}, ${revoked.at}: other hosts reject this one`];
+}
+
+function ioText({ io, ioUring }: Status): string {
+  return ioUring === true ? `${io} with io_uring` : io;
 }
 
 /** Why the host is not ready. A revoked host has a separate line. */
@@ -66,11 +89,11 @@ function renderStatus(context: CliContext, status: Status, options: ClientOption
     ...notReadyLine(status),
     `gossip     ${formatHostPort(status.advertiseAddr, status.gossipPort)}`,
     `sealing    ${sealingText(status.gossipEncryption)}`,
-    `data       ${formatHostPort(status.dataPathAddr, status.dataPort)}, ${status.io}, ${workers}`,
+    `data       ${formatHostPort(status.dataPathAddr, status.dataPort)}, ${ioText(status)}, ${workers}`,
     `peers      ${peers.join(', ')}`,
     `frames     from TAP ${fromTap}, to TAP ${toTap}, from tunnel ${fromTunnel}, to tunnel ${toTunnel}`,
     `drops      ${drops.length === 0 ? 'none' : drops.map(([reason, count]) => `${reason} ${count}`).join(', ')}`,
     '',
-    renderTable(status.networks, NETWORK_COLUMNS, options),
+    renderTable(status.networks, NETWORK_COLUMNS, options, context.width),
   ].join('\n');
 }

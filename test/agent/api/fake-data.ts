@@ -4,7 +4,7 @@ import type { Identity } from '../../../agent/identity/schemas.ts';
 import type { KeyringEntry } from '../../../agent/keyring/schemas.ts';
 import type { FdbEntry, NetworkDetail, NetworkUse } from '../../../agent/networks/schemas.ts';
 import { networkSummarySchema } from '../../../agent/networks/schemas.ts';
-import type { Peer, Status } from '../../../agent/status/schemas.ts';
+import type { Peer, Ping, Status } from '../../../agent/status/schemas.ts';
 import type { Winner } from '../../../proto/view/network-table.ts';
 
 export const OVERLAY: NetworkDetail = {
@@ -122,6 +122,7 @@ export const FDB: FdbEntry[] = [
     owner: 'host-b',
     vtep: '198.51.100.2',
     local: false,
+    name: 'web',
   },
   { network: 'overlay', vni: 4096, mac: '02:00:00:00:00:09', ips: [], vtep: '192.0.2.9', local: false },
   {
@@ -199,6 +200,7 @@ export const STATUS: Status = {
   gossipPort: 7946,
   dataPort: 4789,
   io: 'batch',
+  ioUring: true,
   workers: 1,
   peers: { alive: 1, suspect: 1, dead: 1, left: 0 },
   networks: NETWORKS.map((network) => networkSummarySchema.parse(network)),
@@ -246,5 +248,21 @@ export const NAMED: readonly Winner[] = [
     aliases: ['web'],
     ports: [{ protocol: 17, hostPort: 5000, port: 6000, count: 3, hostIp: '2001:db8::1' }],
   },
+  {
+    owner: 'host-c',
+    held: false,
+    ips: [{ ip: '10.42.2.2', ...CLAIMED }],
+    name: 'shop-web-3',
+    aliases: ['web'],
+    role: { health: 'draining', isRoundRobin: false, isLabelled: false, sinceMs: 0 },
+  },
   { owner: 'host-b', held: false, ips: [], name: '\u001b[31mred' },
 ];
+
+/** Its data port is blocked. */
+export const PING: Ping = {
+  name: 'host-b',
+  gossip: { addr: '192.0.2.2:7946', rttMs: 0.4 },
+  data: { addr: '192.0.2.2:4789', state: 'silent' },
+  relay: 'host-c',
+};

@@ -37,6 +37,7 @@ import {
   NETWORKS,
   OVERLAY,
   PEERS,
+  PING,
   STATUS,
   USES,
 } from './fake-data.ts';
@@ -99,9 +100,21 @@ export function routesOf(view: FakeView): Route[] {
     ...networkRoutes(networks),
     ...fdbRoutes({ entries: (network) => view.fdb(network) }, nameOf),
     ...new ServicesFeature({
-      view: { winners: () => NAMED },
-      networks: () => [{ name: 'overlay', vni: 1 }],
+      view: {
+        winners: () => NAMED,
+        named: (_vni, name) =>
+          NAMED.filter((each) => each.name === name || each.aliases?.includes(name) === true),
+      },
+      version: () => 0,
+      networks: () => [{ name: 'overlay', vni: 1, index: 0, encrypted: false }],
+      others: () => [],
+      sharedPorts: () => undefined,
       nameOf,
+      dataplane: {
+        apply: () => undefined,
+        memberFlows: () => new Map([['1 10.42.0.2', 3]]),
+        serviceFlows: () => new Map(),
+      },
     }).routes,
     ...ipamRoutes(addresses, nameOf),
     ...gossipRoutes(view),
@@ -116,7 +129,7 @@ export function routesOf(view: FakeView): Route[] {
       revoke: (request) => view.revoke(request),
       forget: (name) => view.identityForget(name),
     }),
-    ...portsRoutes(() => []),
+    ...portsRoutes({ list: () => [], publish: async () => undefined, unpublish: async () => undefined }),
     ...doctorRoutes(() => view.doctor()),
     route(configApi.show, () => [
       { key: 'join', value: ['192.0.2.1', 'host-b:7946'], from: '--join' },
@@ -144,6 +157,7 @@ export function fakeView(): FakeView {
       return { ...STATUS, ready, notReady: view.notReadyBy, peers: { ...STATUS.peers, alive } };
     },
     peers: () => PEERS,
+    ping: (name) => Promise.resolve({ ...PING, name }),
     networks: () => [...STATUS.networks, ...view.moreNetworks],
     network: (name) =>
       [...NETWORKS, ...view.moreNetworks].find(({ name: its, id }) => its === name || id === name),

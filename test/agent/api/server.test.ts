@@ -18,6 +18,8 @@ const BODIES: Readonly<Record<string, object>> = {
   '/v1/networks/overlay/attach': { tap: 'blue0' },
   '/v1/networks/overlay/detach': { force: true },
   '/v1/networks/overlay/docker-range': { size: 256 },
+  '/v1/services/overlay/publish': { ports: [{ protocol: 'tcp', hostPort: 8080, port: 80 }] },
+  '/v1/services/overlay/unpublish': { ports: [{ protocol: 'tcp', hostPort: 8080, port: 80 }] },
   '/v1/reclaim': { host: 'host-x' },
   '/v1/keyring/add': { key: 'AAAA' },
   '/v1/keyring/use': { fingerprint: 'a9d0' },

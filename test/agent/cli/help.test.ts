@@ -1,5 +1,4 @@
 /** Help, completion and version: no daemon needed. */
-import { spawnSync } from 'node:child_process';
 import tap from 'tap';
 import type { CliContext } from '../../../agent/cli/context.ts';
 import { buildProgram } from '../../../agent/program.ts';
@@ -21,9 +20,13 @@ void tap.test('help of every verb, examples first', async (t) => {
     'run',
     'status',
     'peers',
+    'ping',
     'networks',
     'services',
+    'containers',
     'fdb',
+    'capture',
+    'explain',
     'join',
     'leave',
     'keyring',
@@ -44,6 +47,7 @@ void tap.test('help of every verb, examples first', async (t) => {
     ['networks', 'attach'],
     ['networks', 'detach'],
     ['networks', 'rm'],
+    ['services', 'inspect'],
     ['keyring', 'add'],
     ['keyring', 'use'],
   ];
@@ -57,14 +61,12 @@ void tap.test('help of every verb, examples first', async (t) => {
 void tap.test('a verb that is called is built alone, and under its name', async (t) => {
   const { commands } = await buildProgram(SILENT);
   for (const name of commands.map((command) => command.name())) {
-    if (name === 'completion') continue;
     const alone = await buildProgram(SILENT, name);
     t.strictSame(
       alone.commands.map((command) => command.name()),
       [name],
     );
   }
-  t.equal((await buildProgram(SILENT, 'completion')).commands.length, commands.length);
   t.equal((await buildProgram(SILENT, 'toString')).commands.length, commands.length);
 });
 
@@ -73,34 +75,20 @@ void tap.test('no verb at all is a usage error, with help', async (t) => {
   t.match(await inProcess(['help', 'peers']), { status: 0, stdout: /list all known hosts/ });
 });
 
+void tap.test('help, as people ask for it', async (t) => {
+  const expected = await inProcess(['networks', 'create', '--help']);
+  t.match(expected, { status: 0, stdout: /Usage: overlayd networks create/ });
+  t.strictSame(await inProcess(['help', 'networks', 'create']), expected);
+  t.strictSame(await inProcess(['networks', 'help']), await inProcess(['help', 'networks']));
+  t.match(await inProcess(['status', 'help']), { status: 0, stdout: /Usage: overlayd status/ });
+  t.match(await inProcess(['help']), { status: 0, stdout: /Usage: overlayd \[options\] \[command\]/ });
+  const unknown = { status: 2, stderr: /unknown command 'creat' \(did you mean "create"\?\)/ };
+  t.match(await inProcess(['help', 'networks', 'creat']), unknown);
+});
+
 void tap.test('version', async (t) => {
   t.match(await inProcess(['version']), { status: 0, stdout: /^overlayd \d+\.\d+\.\d+ \(node v/ });
   const long = /^overlayd .*\nkernel \d.*\nprotocols: state \d+-\d+, tunnel \d+-\d+\n$/;
   t.match(await inProcess(['version', '--long']), { status: 0, stdout: long });
   t.match(await overlayd(['--version']), { status: 0, stdout: /^overlayd \d+\.\d+\.\d+\n$/, stderr: '' });
-});
-
-void tap.test('completion', async (t) => {
-  const bash = await inProcess(['completion', 'bash']);
-  const complete = (words: string): string[] => {
-    const list = words.split(' ');
-    const script = `${bash.stdout}
-COMP_WORDS=(${list.map((word) => `"${word}"`).join(' ')}); COMP_CWORD=${list.length - 1}; _overlayd
-printf '%s\\n' "\${COMPREPLY[@]}"`;
-    const { stdout, stderr } = spawnSync('bash', ['-c', script], { encoding: 'utf8' });
-    t.equal(stderr, '');
-    return stdout.trim().split('\n');
-  };
-  t.strictSame(complete('overlayd st'), ['status']);
-  t.strictSame(complete('overlayd networks in'), ['inspect']);
-  t.strictSame(complete('overlayd run --adv'), ['--advertise-addr']);
-  t.match((await inProcess(['completion', 'zsh'])).stdout, /^#compdef overlayd\n/);
-  t.match(
-    (await inProcess(['completion', 'fish'])).stdout,
-    /complete -c overlayd .* -a docker-command -d 'print the exact/,
-  );
-  t.match(await inProcess(['completion', 'tcsh']), {
-    status: 2,
-    stderr: /Allowed choices are bash, zsh, fish/,
-  });
 });

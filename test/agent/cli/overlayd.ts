@@ -47,14 +47,19 @@ export function finished(child: ChildProcess): Promise<Finished> {
 }
 
 /** The same command line inside this process, for cases that need no process of their own. */
-export async function inProcess(args: readonly string[]): Promise<Finished> {
+export async function inProcess(
+  args: readonly string[],
+  environment: Record<string, string> = {},
+  width?: number,
+): Promise<Finished> {
   let stdout = '';
   let stderr = '';
   const status = await runCli(args, {
     out: (text) => void (stdout += text),
     err: (text) => void (stderr += text),
-    environment: {},
+    environment,
     colour: false,
+    width,
     exitCode: 0,
   });
   return { status, stdout, stderr };

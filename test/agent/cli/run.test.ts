@@ -2,7 +2,6 @@
 import { spawn } from 'node:child_process';
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { pathToFileURL } from 'node:url';
 import tap from 'tap';
 import { lockFolder } from '../../../agent/store/folder-lock.ts';
 import { macvlanLine } from '../../../agent/docker/command-line.ts';
@@ -37,7 +36,7 @@ void tap.test('what cannot be kept is refused before anything is touched', async
       2,
       /203\.0\.113\.99 is not an address of this machine\n {2}Set --data-path/,
     ],
-    [['--data-prot', '1'], 2, /Did you mean --data-port\?/],
+    [['--data-prot', '1'], 2, /did you mean "--data-port"\?/],
     [['--config', '/nowhere/o.yaml'], 2, /no file \/nowhere\/o\.yaml/],
   ];
   for (const [args, status, message] of cases) {
@@ -86,17 +85,18 @@ void tap.test('another daemon with the same --state-dir', async (t) => {
 
 void tap.test('a machine where koffi does not load', async (t) => {
   const folder = t.testdir({
-    'without.mjs': `export const resolve = async (name, context, next) => {
-      if (name === 'koffi') throw new Error('no such binding');
-      return next(name, context);
-    };`,
-    'block.mjs': `import { register } from 'node:module'; register('./without.mjs', import.meta.url);`,
+    'without.cjs': `const { Module } = require('node:module');
+      const load = Module._load;
+      Module._load = (name, ...rest) => {
+        if (name === 'koffi') throw new Error('no such binding');
+        return load(name, ...rest);
+      };`,
   });
   const scratch = scratchDirectory();
   t.teardown(() => rmSync(scratch, { recursive: true }));
   const flags = ['--socket', join(scratch, 's'), '--state-dir', scratch, '--advertise-addr', '127.0.0.1'];
   const done = await overlayd(['run', ...flags], {
-    NODE_OPTIONS: `--import=${pathToFileURL(join(folder, 'block.mjs')).href}`,
+    NODE_OPTIONS: `--require=${join(folder, 'without.cjs')}`,
   });
   t.match(done, { status: 1, stderr: /koffi cannot be loaded: no such binding\n.*npm ci.*\(OVL_FFI\)/s });
   t.notMatch(done.stderr, /^\s+at /m, 'no bare stack');

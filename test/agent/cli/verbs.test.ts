@@ -16,7 +16,7 @@ import {
 import { routesOf, silentLog, startFakeDaemon } from '../api/fake-view.ts';
 import type { FakeDaemon } from '../api/fake-view.ts';
 import { golden } from '../golden.ts';
-import { PROCESS_TEST_TIMEOUT_MS, inProcess, overlayd, start } from './overlayd.ts';
+import { PROCESS_TEST_TIMEOUT_MS, finished, inProcess, overlayd, start } from './overlayd.ts';
 import type { Finished } from './overlayd.ts';
 
 tap.setTimeout(PROCESS_TEST_TIMEOUT_MS);
@@ -55,7 +55,16 @@ void tap.test('tables are as they are written down', async (t) => {
     'networks rm green',
     'networks rm blue',
     'networks rm blue --force',
+    'networks rm green nope blue',
+    'networks inspect overlay nope bare',
     'services',
+    'services inspect Web',
+    'services inspect nobody',
+    'services inpsect web',
+    'containers',
+    'containers -o wide --host host-b',
+    'containers 10.42.2.2 nobody',
+    'ping host-b --count 1',
     'fdb',
     'fdb -o wide --network overlay',
     'join 192.0.2.2',
@@ -118,6 +127,7 @@ void tap.test('words that people know from elsewhere', async (t) => {
     ['networks remove blue --force', 'networks rm blue --force'],
     ['identity inspect host-b', 'identities show host-b'],
     ['peer', 'peers'],
+    ['networks ls --json', 'networks ls -o json'],
     ['service', 'services'],
   ] as const)
     t.strictSame(await here(line), await here(same), line);
@@ -134,6 +144,7 @@ void tap.test('JSON is what the schemas say', async (t) => {
     'networks create green': networkDetailSchema,
     'networks rm blue --force': networkRemovalSchema,
     services: z.array(serviceSchema),
+    'services inspect web': z.array(serviceSchema),
     fdb: z.array(fdbEntrySchema),
     'identities ls': z.array(identitySchema),
     'identities show host-c': z.array(identitySchema),
@@ -169,7 +180,7 @@ void tap.test('exit codes', async (t) => {
     ['docker-command elsewhere', 1, /takes no part in network "elsewhere"/],
     ['join down-host ok-host', 1, /down-host: connection refused/],
     ['status --socket /nowhere/x.sock', 3, /cannot reach the daemon.*\n {2}Start it with "overlayd run"/],
-    ['statsu', 2, /unknown command 'statsu'\n\(Did you mean status\?\)/],
+    ['statsu', 2, /unknown command 'statsu' \(did you mean "status"\?\)\n {2}Usage: overlayd \[/],
     ['networks lss', 2, /unknown command 'lss' \(did you mean "ls"\?\)/],
     ['networks creat', 2, /unknown command 'creat' \(did you mean "create"\?\)/],
     ['networks create', 2, /missing required argument 'NAME'/],
@@ -177,11 +188,11 @@ void tap.test('exit codes', async (t) => {
     ['networks create a/b', 2, /NAME: expected a name of 1 to 63 letters/],
     ['networks create x --vni 0', 2, /--vni: expected a whole number, 1 to 16777215, got 0/],
     ['networks create x --opt guard=on', 2, /--opt guard is off or strict, not "on"/],
-    ['networks create x --opt mtu=9', 2, /--opt mtu: there is only routed, guard=off and guard=strict/],
+    ['networks create x --opt mtu=9', 2, /--opt mtu: there is only routed, mesh, guard=off and guard=strict/],
     ['networks create x --vni many', 2, /--vni: expected a whole number/],
     ['networks create x --subnet 10.1.2.3/16', 2, /--subnet: .*the subnet is 10.1.0.0\/16/],
     ['networks create x --gateway here', 2, /--gateway: expected an IP address/],
-    ['networks attach', 2, /missing required argument 'NAME'/],
+    ['networks attach', 2, /missing required argument 'NETWORK'\n {2}Usage: .*\n {2}\(OVL_USAGE\)/],
     ['networks create x --label =', 2, /--label/],
     ['peers --wide', 2, /unknown option '--wide'/],
     ['peers -o xml', 2, /Allowed choices are table, wide, json/],
@@ -268,4 +279,40 @@ void tap.test('a reader that has seen enough', async (t) => {
     child.once('close', resolve);
   });
   t.equal(status, 0);
+});
+
+void tap.test('tables fit the terminal, and are whole where there is none', async (t) => {
+  for (const name of [
+    'networks',
+    'peers',
+    'fdb',
+    'identities',
+    'services',
+    'containers',
+    'config',
+    'status',
+  ]) {
+    const lines = async (width: number | undefined, more: string[] = []): Promise<string[]> =>
+      (await inProcess([name, '--socket', daemon.socket, ...more], {}, width)).stdout.split('\n');
+    const [whole, narrow] = [await lines(undefined), await lines(80)];
+    t.strictSame(await lines(400), whole, `${name}: nothing is left out of a wide one`);
+    t.strictSame(await lines(80, ['-o', 'wide']), await lines(undefined, ['-o', 'wide']));
+    const table = name === 'status' ? narrow.slice(narrow.indexOf('')) : narrow;
+    t.ok(Math.max(...table.map(({ length }) => length)) <= 80, `${name}: ${table.join('\n')}`);
+  }
+});
+
+void tap.test('status --watch', async (t) => {
+  const child = start(['status', '--watch'], { OVERLAYD_SOCKET: daemon.socket });
+  let shown = 0;
+  child.stdout?.on('data', (chunk: Buffer) => {
+    shown += chunk.toString().split('node    ').length - 1;
+    if (shown === 2) child.kill('SIGINT');
+  });
+  const { status, stdout, stderr } = await finished(child);
+  t.match({ status, stderr }, { status: 0, stderr: '' }, 'ends cleanly');
+  t.match(stdout, /^node .*\n\nnode /s, 'again and again');
+  const deaf = start(['status', '-w'], { OVERLAYD_SOCKET: daemon.socket });
+  deaf.stdout?.once('data', () => deaf.stdout?.destroy());
+  t.equal((await finished(deaf)).status, 0, 'until nobody reads it');
 });

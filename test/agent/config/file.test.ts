@@ -76,7 +76,7 @@ void tap.test('wrong values say where and what was expected, all at once', async
     messageOf('gossip-port: 70000\nio: fast\njoin: {a: b}\nworkers: 1.5\n'),
     [
       'o.yaml:1:1: gossip-port: expected a whole number, 1 to 65535, got 70000',
-      'o.yaml:2:1: io: expected batch or dgram, got "fast"',
+      'o.yaml:2:1: io: expected batch, uring, read or dgram, got "fast"',
       'o.yaml:3:1: join[0]: expected HOST or HOST:PORT',
       'o.yaml:4:1: workers: expected a whole number, 1 to 64, got 1.5',
     ].join('\n'),
@@ -174,4 +174,40 @@ void tap.test('files that cannot be read', async (t) => {
   const file = join(directory, 'good.yaml');
   writeFileSync(file, 'workers: 1\n');
   t.strictSame(readConfigFile(file).values, { workers: 1 });
+});
+
+void tap.test('as people write it', async (t) => {
+  const read = (text: string): unknown => parseConfigFile(text, 'o.yaml').values;
+  t.strictSame(read('join: host-a, host-b:7946\n'), { join: ['host-a', 'host-b:7946'] });
+  t.strictSame(read('join: ["a,b", c]\n'), { join: ['a', 'b', 'c'] });
+  t.match(
+    messageOf('join: ""\n'),
+    /expected HOST or HOST:PORT/,
+    'a variable that was empty starts no cluster',
+  );
+  t.strictSame(read('node-name: 007\n'), { 'node-name': '007' });
+  t.strictSame(read('gossip-rekey-interval: 0\n'), { 'gossip-rekey-interval': 'off' });
+  t.strictSame(read('range-lease: 24 hours\nrekey-interval: 90 sec\n'), {
+    'range-lease': '24 hours',
+    'rekey-interval': '90 sec',
+  });
+  t.match(messageOf('range-lease: 24 moons\n'), /expected a time from 5s to 720h, got "24 moons"/);
+  t.strictSame(read('docker-socket: unix:///run/docker.sock\ndocker-plugin: off\n'), {
+    'docker-socket': '/run/docker.sock',
+    'docker-plugin': 'none',
+  });
+  const subnets = ['10.1.0.0/16', 'fd00::/64'];
+  t.strictSame(read('networks:\n  blue: { vni: 1, subnet: [10.1.0.0/16, "fd00::/64"] }\n  7: { vni: 2 }\n'), {
+    networks: [
+      { name: '7', vni: 2 },
+      { name: 'blue', vni: 1, subnets },
+    ],
+  });
+  t.strictSame(read('networks: [{ name: 7, vni: 2, subnets: 10.1.0.0/16 }]\n'), {
+    networks: [{ name: '7', vni: 2, subnets: ['10.1.0.0/16'] }],
+  });
+  t.strictSame(read('networks: [{ name: blue, vni: 1, subnet: "10.1.0.0/16, fd00::/64" }]\n'), {
+    networks: [{ name: 'blue', vni: 1, subnets }],
+  });
+  t.match(messageOf('networks:\n  blue: { vni: 0 }\n'), /networks\[0\]\.vni: expected a whole number/);
 });

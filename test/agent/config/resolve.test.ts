@@ -86,6 +86,15 @@ void tap.test('networks fit together', async (t) => {
       'name=a,vni=1,subnet=10.0.0.0/16,gateway=fd00::1',
     ],
     'network "a": a gateway needs a subnet': ['name=a,vni=1,gateway=10.0.0.1'],
+    'network "a": two of one family: at most one subnet of IPv4 and one of IPv6': [
+      'name=a,vni=1,subnet=10.0.0.0/16,subnet=10.1.0.0/16',
+    ],
+    'network "a": two gateways need two subnets': [
+      'name=a,vni=1,subnet=10.0.0.0/16,gateway=10.0.0.1,gateway=fd00::1',
+    ],
+    'network "a": gateway fd01::1 is not in subnet fd00::/64': [
+      'name=a,vni=1,subnet=fd00::/64,subnet=10.0.0.0/16,gateway=fd01::1',
+    ],
     'network "a": an ip-range needs a subnet': ['name=a,vni=1,ip-range=10.0.0.0/24'],
     'network "a": ip-range 10.0.0.0/8 is not in subnet 10.0.0.0/16': [
       'name=a,vni=1,subnet=10.0.0.0/16,ip-range=10.0.0.0/8',

@@ -97,3 +97,13 @@ void tap.test('static peers', async (t) => {
   t.throws(() => parseStaticPeer('192.0.2.9,netwrok=web'), /did you mean "network"/);
   t.throws(() => parseStaticPeer('192.0.2.9,network=a,network=b'), /given twice/);
 });
+
+void tap.test('a subnet of each family', async (t) => {
+  t.strictSame(parseNetworkSpec('name=a,vni=1,subnet=10.0.0.0/16,subnet=fd00::/64,gateway=fd00::1'), {
+    name: 'a',
+    vni: 1,
+    subnet: '10.0.0.0/16',
+    subnets: ['fd00::/64'],
+    gateway: 'fd00::1',
+  });
+});

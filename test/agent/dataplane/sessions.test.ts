@@ -1,7 +1,7 @@
 /** Places of sessions: as many as there are, whatever was refused (agent/dataplane/sessions.ts). */
 import tap from 'tap';
 import type { CoreConstants } from '../../../agent/dataplane/core-exports.ts';
-import { SessionKeys } from '../../../agent/dataplane/session-keys.ts';
+import { SessionKeys, openSslDescription } from '../../../agent/dataplane/session-keys.ts';
 import type { SessionKeyPair } from '../../../agent/dataplane/session-keys.ts';
 import { Sessions } from '../../../agent/dataplane/sessions.ts';
 
@@ -35,5 +35,12 @@ void tap.test('nor does one whose keys could not be had', (t) => {
   for (let i = 0; i <= PLACES; i++) t.throws(() => sessions.add(session(i)), /no memory/);
   keys.isBroken = false;
   for (let i = 0; i < PLACES; i++) t.ok(sessions.add(session(i)));
+  t.end();
+});
+
+void tap.test('an OpenSSL without the wide AES instructions is named, with the cure', (t) => {
+  t.match(openSslDescription('3.0.19'), /OpenSSL 3\.0\.19, .* Node\.js 24$/);
+  for (const version of ['3.1.0', '3.5.10', '3.10.0'])
+    t.equal(openSslDescription(version), `AES-256-GCM by OpenSSL ${version}`);
   t.end();
 });

@@ -54,6 +54,38 @@ void tap.test('a network has a gateway of each family, removed together', async 
   t.same([...mirror.rows()], [network, other]);
 });
 
+void tap.test('a service takes its members along, a network both', async (t) => {
+  const mirror = new TableMirror();
+  const service: TableChange = {
+    op: 'service-put',
+    service: 4,
+    network: 1,
+    ip: '240.7.0.9',
+    protocol: 6,
+    port: 80,
+  };
+  const member: TableChange = {
+    op: 'member-put',
+    service: 4,
+    member: 0,
+    network: 1,
+    ip: '10.42.0.5',
+    port: 8080,
+    isDraining: false,
+  };
+  const others: TableChange[] = [
+    { ...service, service: 5, network: 1023 },
+    { ...member, service: 5 },
+  ];
+  for (const change of [member, { ...member, member: 1 }, ...others, service, network]) mirror.apply(change);
+  t.same([...mirror.rows()], [network, others[0], service, member, { ...member, member: 1 }, others[1]]);
+  mirror.apply({ op: 'member-del', service: 4, member: 1 });
+  mirror.apply({ op: 'service-del', service: 4 });
+  t.same([...mirror.rows()], [network, ...others]);
+  mirror.apply({ op: 'network-del', network: 1 });
+  t.same([...mirror.rows()], [others[0]]);
+});
+
 function local(at: number, mac: number, port: number): FdbRow {
   return { network: at, mac, local: true, destination: port, learned: true };
 }

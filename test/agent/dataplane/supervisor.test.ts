@@ -25,7 +25,7 @@ void t.test('a stop waits for the worker that is being started, and closes nothi
   const released = new Promise<void>((resolve) => (release = resolve));
   let receiveFd = -1;
   const dataplane = await openDataplane(
-    { io: 'dgram', workers: 1, dataPathAddr: '127.0.0.1', dataPort: 0, taps: [] },
+    { io: 'batch', workers: 1, dataPathAddr: '127.0.0.1', dataPort: 0, taps: [] },
     silentLog,
     {
       startWorker: async (birth, listener) => {

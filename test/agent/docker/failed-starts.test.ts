@@ -22,7 +22,7 @@ async function setUp(
   await docker.start();
   const api = new DockerApi(docker.socket);
   t.teardown(async () => {
-    await api.close();
+    api.close();
     await docker.stop();
   });
   docker.networks.set('n1', { Id: 'n1', Name: 'blue', Driver: 'overlayd', Containers: {} });

@@ -9,7 +9,7 @@ void tap.test('CAP_NET_ADMIN of a container, or of one in its network namespace'
   await docker.start();
   const api = new DockerApi(docker.socket);
   t.teardown(async () => {
-    await api.close();
+    api.close();
     await docker.stop();
   });
   const attachment = { Name: 'web', EndpointID: 'e1', MacAddress: '', IPv4Address: '', IPv6Address: '' };

@@ -18,7 +18,13 @@ import { checkDefinitions, checkDuplicates } from '../../../agent/networks/check
 import { checkPathMtus, checkPeers } from '../../../agent/status/peer-checks.ts';
 import type { PeerFacts } from '../../../agent/status/peer-checks.ts';
 import { checkPortsFree, checkSeeds } from '../../../agent/gossip/port-checks.ts';
-import { checkLimits, checkOffloads, checkRights, checkTun } from '../../../agent/dataplane/checks.ts';
+import {
+  checkLimits,
+  checkOffloads,
+  checkRights,
+  checkTun,
+  checkUring,
+} from '../../../agent/dataplane/checks.ts';
 import type { Peer } from '../../../agent/status/schemas.ts';
 import type { EchoStatus } from '../../../proto/tunnel/echo.ts';
 
@@ -95,6 +101,13 @@ void tap.test('/dev/net/tun, limits, kernel', async (t) => {
     severity: 'warn',
     what: /one by one/,
   });
+  t.strictSame(checkUring('batch (FFI, io_uring, TSO, USO, GRO)'), []);
+  t.strictSame(checkUring('batch (FFI, TSO, USO, GRO)'), [], '--io read');
+  for (const [problem, cure] of [
+    ['EPERM', /io_uring_disabled=0.*seccomp/],
+    ['EINVAL', /Linux 6\.5/],
+  ] as const)
+    only(t, checkUring(`batch (FFI, TSO, USO, GRO, no io_uring: ${problem})`), { severity: 'info', cure });
   only(t, checkOffloads('dgram (one packet a call)', '6.18'), { severity: 'warn', what: /slow I\/O/ });
 });
 
@@ -153,7 +166,7 @@ void tap.test('T3 ports taken, and by whom; seeds that do not answer', async (t)
   t.strictSame(await checkPortsFree(ports), []);
   only(t, await checkSeeds([{ host: '127.0.0.1', port: tcpPort }]), {
     check: 'seed',
-    what: /ECONNREFUSED/,
+    what: /: nothing listens there/,
     cure: /Start overlayd on 127\.0\.0\.1/,
   });
 });

@@ -54,7 +54,7 @@ class FakeDataplane {
 }
 
 /** Two states that hear each other at once and without loss, and the reconciler of the first. */
-function pair(t: Test, auditIntervalMs = 3_600_000) {
+function pair(t: Test) {
   const make = (node: string, seed: number): State =>
     new State(
       { node, epoch: 1n },
@@ -75,7 +75,6 @@ function pair(t: Test, auditIntervalMs = 3_600_000) {
       networks: [{ network: 0, vni: VNI, suppress: true, sealed: false }],
       staticPeers: [],
       maxPayload: 1_472,
-      auditIntervalMs,
       log,
     },
     here,
@@ -188,8 +187,8 @@ void t.test('what an earlier run had is announced again, for our networks only',
   t.end();
 });
 
-void t.test('the auditor puts right what differs, and leaves local and learnt rows alone', async (t) => {
-  const { there, dataplane, reconciler, settle, lines } = pair(t, 5);
+void t.test('the auditor puts right what differs, and leaves local and learnt rows alone', (t) => {
+  const { there, dataplane, reconciler, settle, lines } = pair(t);
   there.put(0, VNI, TABLE.endpoint, macKey(MAC), endpoint(0, []));
   settle();
   const right = dataplane.rows.get(MAC) as FdbRow;
@@ -198,9 +197,10 @@ void t.test('the auditor puts right what differs, and leaves local and learnt ro
   const learnt = { network: 0, mac: 79, local: false, destination: 5, learned: true };
   for (const row of [stray, local, learnt]) dataplane.rows.set(row.mac, row);
   dataplane.rows.set(MAC, { ...right, destination: 1_000 });
-  while (reconciler.repairs === 0) await new Promise((resolve) => setImmediate(resolve));
+  reconciler.audit();
   t.strictSame(dataplane.rows.get(MAC), right);
   t.strictSame(new Set(dataplane.rows.keys()), new Set([MAC, 78, 79]));
   t.equal(reconciler.repairs, 2);
   t.ok(lines.some(({ level, fields }) => level === 'warn' && fields['rows'] === 2));
+  t.end();
 });

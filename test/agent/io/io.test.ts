@@ -137,7 +137,12 @@ void tap.test('errors of system calls', async (t) => {
   t.equal(libc.errnoName(4095), 'errno 4095');
   t.equal(libc.open('/no/such/file', 0), -1);
   const error = systemError('OVL_X', 'cannot open it', 'Make it.');
-  t.match(error, { code: 'OVL_X', message: 'cannot open it: ENOENT', hint: 'Make it.', exitCode: 1 });
+  t.match(error, {
+    code: 'OVL_X',
+    message: 'cannot open it: it does not exist (ENOENT)',
+    hint: 'Make it.',
+    exitCode: 1,
+  });
   t.notOk(existsSync('/proc/self/stat/none'), 'what Node does in between changes nothing');
   writeSync(1, '# to wherever the output goes\n');
   t.equal(libc.errno(), libc.ENOENT);

@@ -39,6 +39,7 @@ async function nextRun(test: Test, use: (opened: Opened) => Promise<void> | void
     isConfigured: () => false,
     alive: () => ['a'],
     isSettled: () => true,
+    version: () => '',
     endpoints: (vni) => (vni === BLUE.vni ? cluster.endpoints : []),
     send: (to, bytes) => sent.push({ to, bytes }),
     log: recordingLog().log,

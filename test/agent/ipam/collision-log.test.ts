@@ -44,14 +44,13 @@ void t.test('once each; another host, kind or network is another one', (test) =>
   test.end();
 });
 
-void t.test('the oldest are forgotten, so that memory has an end', (test) => {
+void t.test('of many, the first 256; what is over makes room', (test) => {
   const { log, lines } = recordingLog();
   const told = new CollisionLog(log);
-  const all = Array.from({ length: 257 }, (_, i) => collision('duplicate', `10.42.${i >> 8}.${i & 255}`));
-  told.report(network, all);
-  told.report(network, [all[256]!]);
+  const all = Array.from({ length: 300 }, (_, i) => collision('foreign', `10.42.${i >> 8}.${i & 255}`));
+  for (let i = 0; i < 3; i++) told.report(network, all);
+  test.equal(lines.length, 256);
+  told.report(network, [all[299]!]);
   test.equal(lines.length, 257);
-  told.report(network, [all[0]!]);
-  test.equal(lines.length, 258);
   test.end();
 });

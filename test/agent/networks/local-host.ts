@@ -1,4 +1,5 @@
 /** Networks on one host over a data path that only remembers; state, reconciler and files are real. */
+import { rmSync } from 'node:fs';
 import type { Test } from 'tap';
 import { monotonicMs, wallMs } from '../../../agent/base/clock.ts';
 import type { RunConfig } from '../../../agent/config/run-config.ts';
@@ -31,7 +32,24 @@ import { encodeInterest, interestKey } from '../../../proto/state/values/interes
 import { encodeNetwork, networkKey } from '../../../proto/state/values/network.ts';
 import { SeededRng } from '../../../proto/rng.ts';
 import { fakeSigner, fakeVerifier } from '../../proto/state/fake-identity.ts';
+import { scratchDirectory } from '../api/fake-view.ts';
 import { recordingLog, type Line } from '../recording-log.ts';
+
+export const WEB: EndpointSpec = {
+  id: 'e1',
+  network: 'blue',
+  ifName: 'ovd-test-e1',
+  mac: '02:42:0a:2b:00:02',
+  ips: ['10.43.0.2'],
+  name: 'web',
+};
+
+/** Of state, removed with the test. */
+export function folderOf(test: Test): string {
+  const folder = scratchDirectory();
+  test.teardown(() => rmSync(folder, { recursive: true }));
+  return folder;
+}
 
 export class FakeDataplane {
   readonly limits = { ports: 8, networks: 4, bindingIps: 4 };
@@ -152,6 +170,7 @@ export async function localHost(
   more: {
     readonly joinAll?: boolean;
     readonly seals?: boolean;
+    readonly isIngress?: boolean;
     readonly paths?: (number | undefined)[];
     readonly descriptors?: DescriptorStore;
     /** Endpoints of an earlier run. */
@@ -177,6 +196,7 @@ export async function localHost(
     state,
     limits: { largestMtu: () => 1_450, hasKeyring: true },
     file: new NetworkFile(folder, log),
+    isIngress: more.isIngress ?? false,
     isAway: () => false,
     log,
   });

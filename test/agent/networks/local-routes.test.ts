@@ -52,6 +52,10 @@ void t.test('a network in the addresses of the LAN is named, with the interface 
       isCertain,
     ]);
   test.same(overlapsOf('10.78.0.0/16'), []);
+  test.match(routeOverlaps({ name: 'blue', subnet: '8.8.8.0/24', subnet6: '2a00::/64' }, routes), [
+    { message: /^subnet 8\.8\.8\.0\/24 of network "blue" has public addresses/ },
+    { message: /^subnet 2a00::\/64 / },
+  ]);
   test.same(overlapsOf('10.0.0.0/8'), [['eth0 10.77.0.0/24', true]], 'the LAN is inside');
   test.same(overlapsOf('10.77.0.128/25'), [['eth0 10.77.0.128/25', true]], 'inside the LAN');
   test.same(overlapsOf('172.17.3.0/24'), [['wg0 172.17.3.0/24', false]], 'a wide route may be unused there');

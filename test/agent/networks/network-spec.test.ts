@@ -27,6 +27,8 @@ void t.test('families are told apart, and there is one of each', async (test) =>
   const labels = { 'overlayd.routed': 'true' };
   test.throws(() => specOf({ name: 'blue', labels, internal: true }), { message: /internal/ });
   test.throws(() => specOf({ ...given, labels }), { message: /gateway of yours/ });
+  const mesh = { 'overlayd.mesh': 'true' };
+  test.throws(() => specOf({ name: 'blue', labels: mesh, internal: true }), { code: 'OVL_MESH' });
   test.throws(() => specOf({ name: 'blue', subnets: ['10.1.0.0/16', '10.2.0.0/16'] }), {
     code: 'OVL_NETWORK_INVALID',
   });

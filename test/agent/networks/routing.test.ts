@@ -56,15 +56,14 @@ void t.test('of two networks with common addresses the older one is routed', asy
 });
 
 void t.test('a host reads what its own networks are routed to', async (test) => {
-  const routing = routingOf(
-    resolved(
-      network('a1', '10.1.0.0/16'),
-      network('b2', '10.2.0.0/16'),
-      network('sealed3', '10.3.0.0/16', { encrypted: true }),
-      network('sealed4', '10.4.0.0/16', { encrypted: true }),
-      network('plain5', '10.5.0.0/16', { isRouted: false }),
-    ),
+  const resolution = resolved(
+    network('a1', '10.1.0.0/16'),
+    network('b2', '10.2.0.0/16'),
+    network('sealed3', '10.3.0.0/16', { encrypted: true }),
+    network('sealed4', '10.4.0.0/16', { encrypted: true }),
+    network('plain5', '10.5.0.0/16', { isRouted: false }),
   );
+  const routing = routingOf(resolution);
   const read = (...members: number[]): string[] =>
     names(readable(routing, new Set(members.map(id)), NOBODY, [], 9).read);
   test.same(read(), [], 'it has none');
@@ -72,6 +71,18 @@ void t.test('a host reads what its own networks are routed to', async (test) => 
   test.same(read(1), ['b2'], 'in clear');
   test.same(read(3), ['sealed4']);
   test.same(read(1, 3), ['b2', 'sealed4']);
+  const first = resolution.networks.filter(({ value: { name } }) => ['b2', 'plain5'].includes(name));
+  const always = (member: number): string[] =>
+    names(readable(routing, new Set([id(member)]), NOBODY, [], 9, first).read);
+  test.same(
+    [always(9), always(1)],
+    [
+      ['b2', 'plain5'],
+      ['b2', 'plain5'],
+    ],
+    'and what it always reads',
+  );
+  test.same(always(5), ['b2'], 'but where it takes part');
 });
 
 void t.test(

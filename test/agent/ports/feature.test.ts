@@ -2,6 +2,9 @@
 import t from 'tap';
 import type { EndpointRecord } from '../../../agent/docker/driver/driver-store.ts';
 import { PortsFeature } from '../../../agent/ports/feature.ts';
+import type { PortsOptions } from '../../../agent/ports/feature.ts';
+import { meshPorts } from '../../../agent/ports/mesh-ports.ts';
+import type { MeshNetwork } from '../../../agent/ports/mesh-ports.ts';
 import { portsFindings } from '../../../agent/ports/findings.ts';
 import { wantedText } from '../../../agent/ports/wanted-text.ts';
 import { recordingLog } from '../recording-log.ts';
@@ -18,7 +21,7 @@ function endpoint(id: string, overlay: string): EndpointRecord {
   return { ...own, ifName: `ovl${id}`, mac: '02:42:0a:37:00:02', claimed: [], sinceMs: 0 };
 }
 
-function setUp(exits: readonly (4 | 6)[], hasHostLink: boolean) {
+function setUp(exits: readonly (4 | 6)[], hasHostLink: boolean, mesh: Partial<PortsOptions['mesh']> = {}) {
   const endpoints = new Map<string, EndpointRecord>();
   const { log, lines } = recordingLog();
   const feature = new PortsFeature({
@@ -29,6 +32,24 @@ function setUp(exits: readonly (4 | 6)[], hasHostLink: boolean) {
     },
     gateway: { refresh: async () => undefined, exitsOf: async () => exits },
     network: (id) => NETWORKS[id],
+    mesh: {
+      networks: [],
+      ports: new Map(),
+      shares: () => false,
+      follow: () => [],
+      places: () => [],
+      choose: () => Promise.reject(new Error('no network has ports on all hosts')),
+      ...mesh,
+    },
+    services: {
+      list: () => [],
+      change: () => undefined,
+      handleChanges: () => undefined,
+      close: () => undefined,
+    },
+    othersWith: () => [],
+    unread: () => [],
+    source: () => '192.0.2.1',
     hasHostLink,
     log,
   });
@@ -84,7 +105,16 @@ void t.test('calls that come late, twice or for what is gone', async (sub) => {
 });
 
 void t.test('what else the doctor finds', async (sub) => {
-  const fine = { unpublished: [], unreserved: [], unlinked: [], isForwarding: true };
+  const none = {
+    unpublished: [],
+    unreserved: [],
+    unopened: [],
+    unlinked: [],
+    mesh: [],
+    unread: [],
+    obstacles: [],
+  };
+  const fine = { ...none, isForwarding: true };
   sub.same(portsFindings(fine), []);
   const all = {
     ...fine,
@@ -96,6 +126,36 @@ void t.test('what else the doctor finds', async (sub) => {
     { what: /not reserved.*: 80\/tcp is used by another program/ },
     { what: /network "blue" do not lead to their containers/ },
     { severity: 'info', cure: /ip_forward=1/ },
+  ]);
+});
+
+void t.test('ports of all hosts: shown, and what is wrong with them', async (sub) => {
+  const http80 = { protocol: 6, hostPort: 8080, port: 80, count: 1 };
+  const network = (name: string, services: MeshNetwork['services'] = []): MeshNetwork => {
+    const endpoints = [{ ips: ['10.1.0.2'], names: ['web'], ports: [http80], isServing: name === 'new' }];
+    return { ids: new Set([name]), name, index: 1, families: [4], endpoints, services };
+  };
+  const db = { name: 'db', protocol: 'tcp', hostPort: 5432, port: 5432 } as const;
+  const networks = [network('old', [db]), network('new')];
+  const ports = meshPorts(networks);
+  const { feature } = setUp([4], true, { networks, ports });
+  const shown = { protocol: 'tcp', hostPort: 8080, port: 80, count: 1 };
+  sub.equal(feature.sharedPorts('blue'), undefined);
+  sub.same(feature.sharedPorts('old')?.sharing(shown), { everywhere: true });
+  sub.same(feature.sharedPorts('new')?.sharing(shown), { everywhere: true, conflict: 'old' });
+  sub.same(feature.sharedPorts('new')?.sharing({ ...shown, hostAddress: '192.0.2.1' }), {});
+  sub.match(feature.sharedPorts('old')?.opened('db'), [{ hostPort: 5432, everywhere: true }]);
+  const obstacles = [{ port: '80/tcp', rule: '-A DOCKER-USER -j DROP', isForSome: false }];
+  const unread = [{ name: 'sealed', encrypted: true }];
+  const facts = { unpublished: [], unreserved: [], unlinked: [], isForwarding: true };
+  const unopened = ['8080/tcp is used by another program'];
+  sub.match(portsFindings({ ...facts, unopened, mesh: [...ports.values()], unread, obstacles }), [
+    { what: /^conflict: port 8080\/tcp is published on the networks "old" and "new"/ },
+    { what: /^port 5432\/tcp refuses clients: .* none runs/ },
+    { what: /^port 8080\/tcp refuses clients: .* none is healthy/ },
+    { what: /network "sealed" do not answer on this host: it has no keys/ },
+    { what: /firewall of this host keeps others from the published port 80\/tcp: -A DOCKER-USER -j DROP/ },
+    { what: /is not open on this one: 8080\/tcp is used by another program/ },
   ]);
 });
 

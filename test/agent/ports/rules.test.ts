@@ -1,11 +1,18 @@
 /** Published ports as firewall rules. */
 import t from 'tap';
+import { MESH_IPS } from '../../../agent/ports/mesh-places.ts';
 import { portChains } from '../../../agent/ports/rules.ts';
 
 const SUBNETS = ['10.55.0.0/16', '10.56.0.0/16'];
 const web = { protocol: 'tcp', port: 80, hostPort: 8080 } as const;
-const rulesOf = (...args: Parameters<typeof portChains>): string[] =>
-  portChains(...args).flatMap(({ name, rules }) => rules.map((rule) => `${name} ${rule}`));
+const rulesOf = (
+  family: 4 | 6,
+  places: Parameters<typeof portChains>[1],
+  subnets: readonly string[],
+): string[] =>
+  portChains(family, places, subnets, '192.0.2.1').flatMap(({ name, rules }) =>
+    rules.map((rule) => `${name} ${rule}`),
+  );
 
 void t.test('a port of all addresses, for others, the host and containers', async (sub) => {
   sub.same(rulesOf(4, [{ ips: ['10.55.0.2'], published: [web] }], SUBNETS), [
@@ -38,6 +45,24 @@ void t.test('each family leads to the address that the container has of it', asy
     '-p sctp -m sctp --dport 8080 -j DNAT --to-destination [fd55::2]:80',
     '-d fd77::1/128 -p tcp -m tcp --dport 8080 -j DNAT --to-destination [fd55::2]:80',
   ]);
+});
+
+void t.test('ports of all hosts lead to one address, with the port kept', async (sub) => {
+  const place = {
+    ips: [MESH_IPS[4], MESH_IPS[6]],
+    published: [{ protocol: 'udp', hostPort: 53, port: 0 }],
+  } as const;
+  const rules = rulesOf(4, [place], ['10.55.0.0/16']);
+  sub.ok(rules.includes('OVERLAYD-PORTS -p udp -m udp --dport 53 -j DNAT --to-destination 240.0.0.1'));
+  sub.same(
+    rules.filter((rule) => rule.startsWith('OVERLAYD-BACK')),
+    [
+      'OVERLAYD-BACK -s 10.55.0.0/16 -d 240.0.0.1/32 -o overlayd0 -j SNAT --to-source 192.0.2.1',
+      'OVERLAYD-BACK -s 10.55.0.0/16 -o overlayd0 -m conntrack --ctstate DNAT -j MASQUERADE',
+    ],
+    'hosts elsewhere must know the containers of this one apart',
+  );
+  sub.match(rulesOf(6, [place], ['fd55::/64']).join('\n'), /--to-destination fd8e:6f76:6c64::f001\n/);
 });
 
 void t.test('no rule for what only a listener serves', async (sub) => {

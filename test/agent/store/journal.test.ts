@@ -29,7 +29,7 @@ void tap.test('of a line that did not fit nothing stays, and the next one is rea
   });
   journal.put('pool', 'a', 1);
   room = 5;
-  t.throws(() => journal.put('pool', 'b', 2), { message: /no space left/ });
+  t.throws(() => journal.put('pool', 'b', 2), { message: /the disk is full/ });
   room = 1000;
   journal.put('pool', 'c', 3);
   journal.close();

@@ -8,7 +8,7 @@ async function setUp(t: Test): Promise<{ docker: FakeDocker; api: DockerApi }> {
   await docker.start();
   const api = new DockerApi(docker.socket);
   t.teardown(async () => {
-    await api.close();
+    api.close();
     await docker.stop();
   });
   return { docker, api };

@@ -1,5 +1,6 @@
 /** What containers are told of their interface, their way out and their published ports. */
 import tap from 'tap';
+import { isMesh } from '../../../../agent/networks/mesh.ts';
 import { isRouted } from '../../../../agent/networks/routed.ts';
 import { setUp } from './plugin.ts';
 import type { CreateOptions } from './plugin.ts';
@@ -68,6 +69,19 @@ void tap.test('a routed network, by option or label, also as docker-drouter has 
     ['inner', 'plain'],
     'a label alone refuses nothing that earlier versions take',
   );
+});
+
+void tap.test('a network whose ports answer on every host', async (t) => {
+  const scene = setUp(t);
+  const given = { options: { mesh: '' }, subnet: '10.55.0.0/24' };
+  await scene.startContainer(await scene.createNetwork('front', given));
+  t.ok(isMesh(scene.networks.find('front')!));
+  await t.rejects(scene.createNetwork('x', { options: { name: 'front', mesh: 'false' } }), {
+    message: /it has --opt mesh/,
+  });
+  await t.rejects(scene.createNetwork('y', { ...given, internal: true }), {
+    message: /ports that answer on every host: it is internal.*or --opt mesh/s,
+  });
 });
 
 void tap.test('a gateway that the user gave is the way out', async (t) => {

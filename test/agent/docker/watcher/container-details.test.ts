@@ -54,19 +54,89 @@ void tap.test('aliases and namespaces of containers, and names on their other ne
   t.teardown(async () => {
     watcher.close();
     await stream.close();
-    await api.close();
+    api.close();
     await docker.stop();
   });
   await until('its aliases are known', 5_000, () => said.get('02:42:0a:2a:00:01')?.aliases !== undefined);
-  t.strictSame(said.get('02:42:0a:2a:00:01'), { ips: ['10.42.0.1'], name: 'app', aliases: ['Web', 'c1'] });
+  const role = { health: 'running', isRoundRobin: false, isLabelled: false };
+  const app = { ips: ['10.42.0.1'], name: 'app', aliases: ['Web', 'c1'], role };
+  t.strictSame(said.get('02:42:0a:2a:00:01'), app);
   await until('the other network was read', 5_000, () => containers[0]?.elsewhere.has('db') === true);
   t.match(containers, [
     { id: 'c1', namespace: '/run/docker/netns/1', networks: [{ name: 'lan', overlay: 'overlay' }] },
   ]);
   t.equal(containers.length, 1, 'one that is on none of our networks is left alone');
 
+  const cache = { c1: attachment('app', 4), c3: attachment('cache', 5) };
+  docker.networks.set('n3', { Id: 'n3', Name: 'later', Driver: 'bridge', Containers: cache });
+  docker.others.set(
+    '/containers/c1/json',
+    details('/run/docker/netns/1', { n1: 'Web', n2: 'app', n3: 'app' }),
+  );
+  docker.emit('network', 'connect', 'n3', { container: 'c1' });
+  await until(
+    'a network that it joins later was read',
+    5_000,
+    () => containers[0]?.elsewhere.has('cache') === true,
+  );
+
   docker.networks.get('n1')!.Containers = {};
   docker.emit('network', 'disconnect', 'n1', { container: 'c1' });
   await until('it is forgotten', 5_000, () => containers.length === 0);
   t.equal(watcher.isConnected, true);
+});
+
+void tap.test('health, labels and the end of a container are told at once', async (t) => {
+  const docker = new FakeDocker();
+  const { log, lines } = recordingLog();
+  const api = new DockerApi(docker.socket);
+  const said: (MacInfo | undefined)[] = [];
+  const network = { Driver: 'macvlan', Options: { parent: 'tap0' } };
+  docker.networks.set('n1', { Id: 'n1', Name: 'lan', ...network, Containers: { c1: attachment('app', 1) } });
+  const labels = { 'overlayd.service': 'Shop', 'overlayd.endpoint': 'dns' };
+  docker.others.set('/containers/c1/json', {
+    ...details('/run/docker/netns/1', { n1: 'web' }),
+    State: { Pid: 7, Health: { Status: 'starting' } },
+    Config: { Labels: labels, StopSignal: 'SIGRTMIN+3' },
+  });
+  await docker.start();
+  const watcher = new DockerWatcher({
+    api,
+    tapNetwork: () => 'overlay',
+    driverNetwork: () => undefined,
+    describeMac: (_network, _mac, info) => void said.push(info),
+    portsOf: () => [],
+    log,
+  });
+  const stream = new EventStream(api, watcher, log);
+  t.teardown(async () => {
+    watcher.close();
+    await stream.close();
+    api.close();
+    await docker.stop();
+  });
+  const isNow = (health: string): Promise<unknown> =>
+    until(health, 5_000, () => said.at(-1)?.role?.health === health);
+  await isNow('starting');
+  t.match(said.at(-1), { aliases: ['Shop', 'web', 'c1'], role: { isLabelled: true, isRoundRobin: false } });
+  t.match(
+    lines.find(({ level }) => level === 'warn')?.message,
+    'a label of a container is ignored: overlayd.endpoint="dns" is neither vip nor dnsrr',
+  );
+  const asked = docker.asked.length;
+  for (const health of ['healthy', 'unhealthy', 'healthy']) {
+    docker.emit('container', `health_status: ${health}`, 'c1');
+    await isNow(health);
+  }
+  docker.emit('container', 'kill', 'c1', { signal: '15' });
+  docker.emit('container', 'kill', 'c1', { signal: '37' });
+  await isNow('draining');
+  t.equal(docker.asked.length, asked, 'without a question to Docker');
+  t.strictSame(
+    said.slice(-4).map((info) => info?.role?.health),
+    ['healthy', 'unhealthy', 'healthy', 'draining'],
+    'another signal than its own means no end',
+  );
+  docker.emit('container', 'start', 'c1');
+  await isNow('starting');
 });

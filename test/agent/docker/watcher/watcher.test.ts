@@ -50,7 +50,7 @@ function setUp(t: Test): Scene {
   t.teardown(async () => {
     watcher.close();
     await stream.close();
-    await api.close();
+    api.close();
     await docker.stop();
   });
   return { docker, watcher, said, lines, setTap: (network) => (tapNetwork = network) };

@@ -1,0 +1,10 @@
+/** The folder that overlayd is installed in, wherever in it this code has been compiled to. Also an old Node must be able to load this. */
+import { existsSync } from 'node:fs';
+
+function rootAbove(folder: URL): URL {
+  if (existsSync(new URL('package.json', folder))) return folder;
+  const above = new URL('../', folder);
+  return above.href === folder.href ? folder : rootAbove(above);
+}
+
+export const PROGRAM_ROOT = rootAbove(new URL('./', import.meta.url));

@@ -1,0 +1,46 @@
+/** Keeps V8's heaps small. */
+import { getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+import { everySeconds } from './beat.ts';
+
+/**
+ * For new objects: it would grow while modules are loaded, from 1 MiB to 16 MiB and more, and not shrink for long. Hardly
+ * anything that is made there lives on.
+ */
+const NO_GROWTH = '--semi-space-growth-factor=1';
+
+/** To be called before modules are loaded. */
+export function keepHeapSmall(): void {
+  const keep = (): void => setFlagsFromString(NO_GROWTH);
+  keep();
+  // V8 resets it when it makes the heap of a thread.
+  process.on('worker', (worker) => worker.once('online', keep));
+}
+
+/** Garbage on the heap that is let be; V8 would let it become several times as much. */
+const GARBAGE_BYTES = 3 << 20;
+const GARBAGE_SHARE = 1 / 16;
+const LOOK_SECONDS = 60;
+
+/**
+ * Closes the gaps between the objects of this thread, which V8 hardly does by itself, and from then on has garbage collected whenever the
+ * heap has grown, until the returned function is called. Takes a tenth of a second of CPU time, then about half.
+ */
+export function keepHeapCompact(): () => void {
+  setFlagsFromString('--compact-on-every-full-gc');
+  let limit = collected();
+  // It copies what is in use, and needs room for that.
+  setFlagsFromString('--no-compact-on-every-full-gc');
+  return everySeconds(LOOK_SECONDS, () => {
+    if (getHeapStatistics().used_heap_size > limit) limit = collected();
+  });
+}
+
+/** Collects garbage. Returns the size at which it is worth the time again. */
+function collected(): number {
+  setFlagsFromString('--expose-gc');
+  (runInNewContext('gc') as () => void)();
+  setFlagsFromString('--no-expose-gc');
+  const { used_heap_size: used } = getHeapStatistics();
+  return used + Math.max(GARBAGE_BYTES, used * GARBAGE_SHARE);
+}

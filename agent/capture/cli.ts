@@ -1,0 +1,97 @@
+/** `overlayd capture`: frames as they pass, as text or as a pcapng file. */
+import { randomUUID } from 'node:crypto';
+import { closeSync, openSync, writeSync } from 'node:fs';
+import { InvalidArgumentError } from 'commander';
+import type { Command } from 'commander';
+import { OverlaydError } from '../base/errors.ts';
+import { reasonOf } from '../base/reason.ts';
+import { socketOption, verb, withClient } from '../cli/client-command.ts';
+import type { CliContext } from '../cli/context.ts';
+import { printable } from '../cli/output.ts';
+import { repeat } from '../cli/repeat.ts';
+import { captureApi } from './api.ts';
+import { PcapngWriter } from './pcapng.ts';
+import type { CapturedFrame } from './schemas.ts';
+import { summaryOf } from './summary.ts';
+
+const PAUSE_MS = 200;
+
+interface CaptureFlags {
+  readonly socket: string;
+  readonly network?: string;
+  readonly write?: string;
+  readonly count?: number;
+}
+
+export function captureCommand(context: CliContext): Command {
+  return verb('capture', 'show frames as they pass through this host, with network and what became of them', [
+    'overlayd capture',
+    'overlayd capture --network blue --count 100 -w blue.pcapng',
+    'overlayd capture -w - | wireshark -k -i -',
+  ])
+    .addOption(socketOption())
+    .option('--network <NAME>', 'only this network')
+    .option('-c, --count <N>', 'end after so many frames', wholeNumber)
+    .option(
+      '-w, --write <FILE>',
+      'write them as pcapng, "-" for standard output; the first 240 bytes of each',
+    )
+    .action((options: CaptureFlags) => run(context, options));
+}
+
+async function run(
+  context: CliContext,
+  { socket, network, write, count = Infinity }: CaptureFlags,
+): Promise<void> {
+  const query = { watcher: randomUUID(), ...(network !== undefined && { network }) };
+  const file = write === undefined || write === '-' ? undefined : openFile(write);
+  const pcapng =
+    write === undefined
+      ? undefined
+      : new PcapngWriter(
+          (bytes) => void (file === undefined ? process.stdout.write(bytes) : writeSync(file, bytes)),
+        );
+  let [taken, lost] = [0, 0];
+  await repeat(PAUSE_MS, async () => {
+    const captured = await withClient(socket, (client) => client.ask(captureApi.read, { query }));
+    const frames = captured.frames.slice(0, count - taken);
+    for (const frame of frames) {
+      if (pcapng === undefined) context.out(lineOf(frame));
+      else pcapng.add(frame);
+    }
+    taken += frames.length;
+    lost = captured.lost;
+    return taken < count;
+  });
+  if (file !== undefined) closeSync(file);
+  context.err(
+    `${taken} frames${lost > 0 ? `; ${lost} more came too fast, --network leaves less out` : ''}\n`,
+  );
+}
+
+function lineOf({ timeMs, network, fromPeer, reason, length, bytes }: CapturedFrame): string {
+  const time = new Date(timeMs).toISOString().slice(11, 23);
+  const fate = reason === undefined ? '' : `  dropped: ${reason}`;
+  const way = fromPeer ? 'in ' : 'out';
+  return (
+    printable(
+      `${time} ${network} ${way} ${summaryOf(Buffer.from(bytes, 'base64'))}, ${length} bytes${fate}`,
+    ) + '\n'
+  );
+}
+
+function openFile(path: string): number {
+  try {
+    return openSync(path, 'w');
+  } catch (error) {
+    throw new OverlaydError('OVL_FILE', `cannot write ${path}: ${reasonOf(error)}`, {
+      hint: 'Give a file in a folder that you may write to.',
+      cause: error,
+    });
+  }
+}
+
+function wholeNumber(text: string): number {
+  if (/^[1-9]\d{0,8}$/.test(text)) return Number(text);
+  throw new InvalidArgumentError('Give a whole number from 1.');
+}

@@ -1,0 +1,28 @@
+/** Repeats something until Ctrl-C, or until nobody reads it any more. */
+
+/** `step` is called every `everyMs`, and never while it still runs; false: that was the last time. */
+export async function repeat(everyMs: number, step: () => Promise<boolean>): Promise<void> {
+  let end: () => void = () => undefined;
+  const ended = new Promise<boolean>((resolve) => {
+    end = () => resolve(false);
+  });
+  let timer: NodeJS.Timeout | undefined;
+  const pause = (ms: number): Promise<boolean> =>
+    new Promise((resolve) => {
+      timer = setTimeout(resolve, ms, true);
+    });
+  process.on('SIGINT', end).on('SIGTERM', end);
+  // A closed pipe: `overlayd status --watch | head`.
+  process.stdout.on('error', end);
+  try {
+    for (let dueMs = performance.now() + everyMs; ; dueMs += everyMs) {
+      if (!(await Promise.race([step(), ended]))) return;
+      dueMs = Math.max(dueMs, performance.now());
+      if (!(await Promise.race([pause(dueMs - performance.now()), ended]))) return;
+    }
+  } finally {
+    clearTimeout(timer);
+    process.off('SIGINT', end).off('SIGTERM', end);
+    process.stdout.off('error', end);
+  }
+}

@@ -1,0 +1,102 @@
+/** Frames that the cores copy while somebody watches (layout: core-wasm/rings/capture.ts). */
+import { constant } from './core.ts';
+import type { Core } from './core.ts';
+
+export interface CapturedFrame {
+  /** On the monotonic clock, the last 32 bits of its milliseconds. */
+  readonly atMs: number;
+  /** In the data path. */
+  readonly network: number;
+  readonly isFromPeer: boolean;
+  /** Why it was dropped; undefined: it went on. */
+  readonly reason: string | undefined;
+  readonly length: number;
+  /** The first ones. */
+  readonly bytes: Uint8Array;
+}
+
+const RECORD = { length: 4, bytes: 8, reason: 10, network: 12, isFromPeer: 14, frame: 16 } as const;
+const NOTHING = 0;
+const ALL = 1;
+const FIRST_NETWORK = 2;
+
+export interface Captured {
+  readonly frames: readonly CapturedFrame[];
+  /** Frames that were not read in time, since the capture began. */
+  readonly lost: number;
+}
+
+/** Whoever watches reads several times a second; else nobody does any more. */
+const LEASE_MS = 3_000;
+
+/** One watcher at a time. */
+export class Captures {
+  readonly #cores: () => readonly Core[];
+  #watcher: string | undefined;
+  #lostBefore = 0;
+  #lease: NodeJS.Timeout | undefined;
+
+  constructor(cores: () => readonly Core[]) {
+    this.#cores = cores;
+  }
+
+  /** Frames since the watcher's last call, of one network or all. Undefined: somebody else watches. */
+  read(watcher: string, network: number | undefined): Captured | undefined {
+    this.#watcher ??= watcher;
+    if (this.#watcher !== watcher) return undefined;
+    const cores = this.#cores();
+    if (this.#lease === undefined) {
+      for (const core of cores) drain(core);
+      this.#lostBefore = lostBy(cores);
+    }
+    clearTimeout(this.#lease);
+    this.#lease = setTimeout(() => this.stop(), LEASE_MS);
+    this.#lease.unref();
+    // Also those that were started since.
+    for (const core of cores) watch(core, network === undefined ? ALL : network + FIRST_NETWORK);
+    const frames = cores.flatMap(drain).sort((a, b) => (a.atMs - b.atMs) | 0);
+    return { frames, lost: lostBy(cores) - this.#lostBefore };
+  }
+
+  stop(): void {
+    clearTimeout(this.#lease);
+    this.#lease = undefined;
+    this.#watcher = undefined;
+    for (const core of this.#cores()) watch(core, NOTHING);
+  }
+}
+
+function watch({ memory, constants }: Core, wanted: number): void {
+  Atomics.store(new Int32Array(memory.buffer), constant(constants, 'STATE_CAPTURE') >>> 2, wanted);
+}
+
+function lostBy(cores: readonly Core[]): number {
+  return cores.reduce(
+    (sum, { constants, view }) => sum + view.getUint32(constant(constants, 'CAPTURE_LOST'), true),
+    0,
+  );
+}
+
+/** Oldest first. */
+function drain({ memory, constants, bytes, view, reasons }: Core): CapturedFrame[] {
+  const words = new Int32Array(memory.buffer);
+  const at = (name: string): number => constant(constants, name) >>> 2;
+  const head = Atomics.load(words, at('CAPTURE_HEAD')) >>> 0;
+  const frames: CapturedFrame[] = [];
+  for (let tail = Atomics.load(words, at('CAPTURE_TAIL')) >>> 0; tail !== head; tail = (tail + 1) >>> 0) {
+    const slot = tail & (constant(constants, 'CAPTURE_SLOTS') - 1);
+    const record = constant(constants, 'CAPTURE_RING') + slot * constant(constants, 'CAPTURE_SIZE');
+    const frame = record + RECORD.frame;
+    const reason = view.getUint16(record + RECORD.reason, true);
+    frames.push({
+      atMs: view.getUint32(record, true),
+      network: view.getUint16(record + RECORD.network, true),
+      isFromPeer: view.getUint8(record + RECORD.isFromPeer) === 1,
+      reason: reason === 0 ? undefined : reasons[reason],
+      length: view.getUint32(record + RECORD.length, true),
+      bytes: bytes.slice(frame, frame + view.getUint16(record + RECORD.bytes, true)),
+    });
+  }
+  Atomics.store(words, at('CAPTURE_TAIL'), head | 0);
+  return frames;
+}

@@ -1,0 +1,97 @@
+/**
+ * MACs and IPs that a worker learns behind ports of this host: the other workers are told, and the control plane, each once. What
+ * lost events said is found by comparing tables.
+ */
+import type { Command } from './command.ts';
+import type { CommandEncoder } from './commands.ts';
+import type { DataplaneEvent, FdbRow, TableChange } from './dataplane.ts';
+import { LocalMacs } from './local-macs.ts';
+import type { Ports } from './ports.ts';
+import type { WorkerThread } from './worker-thread.ts';
+
+/** The core's ageing time and the duration of a table scan. */
+const RELEARN_MS = 360_000;
+const COMPARE_MS = 1_000;
+
+type Learnt = Extract<DataplaneEvent, { type: 'mac-learned' | 'mac-expired' | 'ip-learned' }>;
+
+export interface LearningOptions {
+  readonly ports: Ports;
+  readonly encoder: CommandEncoder;
+  readonly workers: () => readonly WorkerThread[];
+  readonly rows: () => readonly FdbRow[];
+  readonly emit: (event: DataplaneEvent) => void;
+}
+
+export class Learning {
+  readonly #options: LearningOptions;
+  readonly #macs = new LocalMacs();
+  #compareSoon: NodeJS.Timeout | undefined;
+  #isStopped = false;
+
+  constructor(options: LearningOptions) {
+    this.#options = options;
+  }
+
+  /** Of a port that is open. */
+  take(event: Learnt, from: WorkerThread): void {
+    const { encoder, emit } = this.#options;
+    if (event.type === 'mac-learned') {
+      // Already known: another worker saw it at the same time, or it was learnt again after a restart.
+      if (this.#macs.port(event.network, event.mac) === event.port) return;
+      this.#macs.set(event.network, event.mac, event.port);
+      this.#tell(encoder.localMac(event.network, event.mac, event.port), from);
+    } else if (event.type === 'mac-expired') {
+      this.#macs.delete(event.network, event.mac);
+      this.#tell(encoder.localMacGone(event.network, event.mac), from);
+    } else this.#tell(encoder.localIp(event.network, event.ip, event.mac, event.port), from);
+    emit(event);
+  }
+
+  /** The MAC is elsewhere. */
+  forget(network: number, mac: number): void {
+    const port = this.#macs.port(network, mac);
+    if (port === undefined) return;
+    this.#macs.delete(network, mac);
+    this.#tell(this.#options.encoder.localMacGone(network, mac));
+    this.#options.emit({ type: 'mac-expired', network, port, mac });
+  }
+
+  portGone(network: number, port: number): void {
+    for (const mac of this.#macs.takePort(network, port))
+      this.#options.emit({ type: 'mac-expired', network, port, mac });
+  }
+
+  /** What control changes in the tables by itself. */
+  follow(change: TableChange): void {
+    if (change.op === 'fdb-put') this.#macs.delete(change.network, change.mac);
+    if (change.op !== 'network-del') return;
+    this.#macs.deleteNetwork(change.network);
+    const isInUse = [...this.#options.ports.all()].some(({ spec }) => spec.network === change.network);
+    // Events may still arrive for rows that were just removed.
+    if (!isInUse) return;
+    clearTimeout(this.#compareSoon);
+    this.#compareSoon = setTimeout(() => this.compare(), COMPARE_MS);
+  }
+
+  /** MACs that have expired meanwhile have no row whose expiry could be reported. */
+  workerReplaced(): void {
+    setTimeout(() => this.compare(), RELEARN_MS).unref();
+  }
+
+  compare(): void {
+    if (this.#isStopped) return;
+    const { ports, rows, emit } = this.#options;
+    const here = rows().filter((row) => !row.local || ports.isIn(row.destination, row.network));
+    for (const event of this.#macs.resync(here)) emit(event);
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    clearTimeout(this.#compareSoon);
+  }
+
+  #tell(command: Command, from?: WorkerThread): void {
+    for (const worker of this.#options.workers()) if (worker !== from) worker.commands.push([command]);
+  }
+}

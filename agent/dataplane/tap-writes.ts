@@ -1,0 +1,65 @@
+/** How a batch worker writes the core's out records (core-wasm/rings/out.ts) to TAPs: by io_uring many with a system call, or else one. */
+import { errno, writevAt } from '../io/libc.ts';
+import { RING_ENTRIES } from '../io/uring.ts';
+import type { Ring } from '../io/uring.ts';
+
+export interface OutRecords {
+  readonly words: Int32Array;
+  /** Of the first one and of each, in words. */
+  readonly at: number;
+  readonly size: number;
+  /** Of the core's memory. */
+  readonly address: number;
+  /** Descriptor of each port, or -1. */
+  readonly fdOfPort: Int32Array;
+}
+
+const PORT = 0;
+const IOVECS = 3;
+const IOVEC_COUNT = 2;
+
+export class TapWrites {
+  /** Of the records that the last call wrote: an error number, or 0. */
+  readonly errors = new Int32Array(RING_ENTRIES);
+  readonly #records: OutRecords;
+
+  constructor(records: OutRecords) {
+    this.#records = records;
+  }
+
+  /** Writes records from `first` on, `count` at most. Returns how many it has tried. */
+  write(first: number, _count: number): number {
+    this.errors[0] = writevAt(this.fdOf(first), this.iovecsOf(first), IOVEC_COUNT) < 0 ? errno() : 0;
+    return 1;
+  }
+
+  protected fdOf(record: number): number {
+    const { words, at, size, fdOfPort } = this.#records;
+    return fdOfPort[words[at + record * size + PORT] as number] as number;
+  }
+
+  protected iovecsOf(record: number): number {
+    const { words, at, size, address } = this.#records;
+    return address + ((words[at + record * size + IOVECS] as number) >>> 0);
+  }
+}
+
+export class RingWrites extends TapWrites {
+  readonly #ring: Ring;
+
+  constructor(records: OutRecords, ring: Ring) {
+    super(records);
+    this.#ring = ring;
+  }
+
+  override write(first: number, count: number): number {
+    if (count === 1) return super.write(first, count); // cheaper than a ring of one
+    const ring = this.#ring;
+    const batch = Math.min(count, RING_ENTRIES);
+    for (let record = first; record < first + batch; record++)
+      ring.queueWritev(this.fdOf(record), this.iovecsOf(record), IOVEC_COUNT);
+    const done = ring.submit();
+    for (let i = 0; i < done; i++) this.errors[i] = Math.max(0, -(ring.results[i] as number));
+    return done === 0 ? super.write(first, count) : done;
+  }
+}

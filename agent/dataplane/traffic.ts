@@ -1,0 +1,48 @@
+/**
+ * Tells while frames go to other hosts, so that nobody looks at counters in silence. The core reports the first frame after a pause
+ * (core-wasm/rings/transmit.ts).
+ */
+import { monotonicMs } from '../base/clock.ts';
+import { readCounter } from './core.ts';
+import type { Core } from './core.ts';
+
+const LOOK_MS = 200;
+/** Longer than the core's pause: no frame falls between the two. */
+const QUIET_MS = 2_000;
+
+export class Traffic {
+  readonly #cores: () => readonly Core[];
+  readonly #listeners: (() => void)[] = [];
+  #timer: NodeJS.Timeout | undefined;
+  #seen = 0;
+  #seenMs = 0;
+
+  constructor(cores: () => readonly Core[]) {
+    this.#cores = cores;
+  }
+
+  onTraffic(listener: () => void): void {
+    this.#listeners.push(listener);
+  }
+
+  /** Frames go out again. */
+  begin(): void {
+    if (this.#timer !== undefined) return;
+    this.#seenMs = monotonicMs();
+    this.#look();
+  }
+
+  end(): void {
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+  }
+
+  #look(): void {
+    const sent = this.#cores().reduce((sum, core) => sum + readCounter(core, 'COUNTER_TO_TUNNEL'), 0);
+    const now = monotonicMs();
+    if (sent !== this.#seen) this.#seenMs = now;
+    this.#seen = sent;
+    this.#timer = now - this.#seenMs > QUIET_MS ? undefined : setTimeout(() => this.#look(), LOOK_MS);
+    for (const listener of this.#listeners) listener();
+  }
+}

@@ -1,0 +1,155 @@
+/**
+ * A packet core with the rows of the running one, but without its flows and its traffic: tells what would become of the first packet
+ * of a connection.
+ */
+import { monotonicMs } from '../base/clock.ts';
+import { ipText } from '../io/sockaddr.ts';
+import { CommandRing } from './commands.ts';
+import type { Command } from './command.ts';
+import { constant, loadCore, readDrops } from './core.ts';
+import type { Core } from './core.ts';
+import { layDatagram } from './lay-datagram.ts';
+import { MessageReader } from './message-reader.ts';
+
+export interface SentFrame {
+  /** The underlay address that it is sent to: of the other host, or of a relay. */
+  readonly ip: string;
+  readonly vni: number;
+  readonly frame: Uint8Array;
+}
+
+export interface TrialOutcome {
+  /** Name of the drop reason. */
+  readonly reason?: string;
+  readonly sent: readonly SentFrame[];
+  /** To ports of this host; also answers to the sender. */
+  readonly written: readonly { readonly port: number; readonly frame: Uint8Array }[];
+}
+
+const VNET_BYTES = 12;
+const VXLAN = { bytes: 8, flag: 8, vni: 4 } as const;
+const SEALED = { type: 4, lead: 16, tag: 16 } as const;
+/** Bits of the first byte that are for relays. */
+const RELAY_BITS = 0x60;
+const UNDERLAY_PORT = 4789;
+
+export class Trial {
+  readonly #core: Core;
+  readonly #sessions = new Map<number, number>();
+
+  /** `sealed`: peers with an encrypted session. */
+  constructor(rows: readonly Command[], sealed: readonly number[]) {
+    this.#core = loadCore({ seed: 1 });
+    this.#core.exports.tick(Math.floor(monotonicMs()));
+    sealed.forEach((peer, place) => this.#sessions.set(peer, place + 1));
+    this.#run([...rows, ...sealed.flatMap((peer, place) => this.#session(peer, place))]);
+  }
+
+  fromPort(port: number, frame: Uint8Array): TrialOutcome {
+    const { bytes, exports } = this.#core;
+    const slot = this.#constant('TAP_SLOT_BASE');
+    bytes.fill(0, slot, slot + VNET_BYTES);
+    bytes.set(frame, slot + VNET_BYTES);
+    return this.#watch(() => exports.fromTap(port, slot, VNET_BYTES + frame.length));
+  }
+
+  fromPeer({ ip, vni, frame }: SentFrame, peer: number, isSealed: boolean): TrialOutcome {
+    const { view, exports } = this.#core;
+    const plain = new Uint8Array(VXLAN.bytes + frame.length);
+    plain[0] = VXLAN.flag;
+    new DataView(plain.buffer).setUint32(VXLAN.vni, vni * 256);
+    plain.set(frame, VXLAN.bytes);
+    const datagram = isSealed ? this.#seal(plain, peer) : plain;
+    layDatagram(this.#core, datagram, { address: ip, port: UNDERLAY_PORT });
+    return this.#watch(() => {
+      if (exports.queueSealed(1) > 0) {
+        const status = this.#constant('OPEN_TABLE') + this.#constant('OPEN_STATUS');
+        if (view.getUint32(status, true) === 0) view.setUint32(status, this.#constant('OPEN_OK'), true);
+      }
+      exports.fromTunnel(1);
+    });
+  }
+
+  /** As it would arrive; the contents are in clear, for nobody decrypts them here. */
+  #seal(plain: Uint8Array, peer: number): Uint8Array {
+    const datagram = new Uint8Array(SEALED.lead + plain.length + SEALED.tag);
+    const view = new DataView(datagram.buffer);
+    datagram[0] = SEALED.type;
+    view.setUint32(4, this.#sessions.get(peer) ?? 0);
+    view.setBigUint64(8, 1n);
+    datagram.set(plain, SEALED.lead);
+    return datagram;
+  }
+
+  #session(peer: number, place: number): Command[] {
+    const index = place + 1;
+    return [
+      { op: this.#constant('OP_SESSION_PUT'), a: place, b: index, c: index, d: peer },
+      { op: this.#constant('OP_SESSION_USE'), a: place },
+    ];
+  }
+
+  #run(commands: readonly Command[]): void {
+    const ring = new CommandRing(this.#core, () => undefined);
+    const slots = this.#constant('COMMAND_SLOTS');
+    for (let at = 0; at < commands.length; at += slots) {
+      ring.push(commands.slice(at, at + slots));
+      while (this.#core.exports.runCommands(slots) > 0) this.#reset();
+    }
+    ring.close();
+  }
+
+  #watch(work: () => void): TrialOutcome {
+    const before = readDrops(this.#core);
+    work();
+    const after = readDrops(this.#core);
+    const reason = Object.keys(after).find((name) => after[name] !== before[name]);
+    const outcome = { ...(reason !== undefined && { reason }), sent: this.#sent(), written: this.#written() };
+    this.#reset();
+    return outcome;
+  }
+
+  #reset(): void {
+    const { exports } = this.#core;
+    exports.sealReset();
+    exports.txReset();
+    exports.outReset();
+  }
+
+  #sent(): SentFrame[] {
+    const { exports, memory } = this.#core;
+    const messages = new MessageReader(memory.buffer, 0);
+    const sent: SentFrame[] = [];
+    for (let table = 0; table < this.#constant('TX_SOCKETS'); table++) {
+      for (let index = 0; index < exports.txCount(table); index++) {
+        const { ip, datagrams } = messages.read(exports.txTable(table), index);
+        for (const datagram of datagrams) sent.push({ ip: ipText(ip), ...frameOf(datagram) });
+      }
+    }
+    return sent;
+  }
+
+  #written(): { port: number; frame: Uint8Array }[] {
+    const { exports, view, bytes } = this.#core;
+    return Array.from({ length: exports.outCount() }, (_, index) => {
+      const at = this.#constant('OUT_TABLE') + index * this.#constant('OUT_RECORD_SIZE');
+      const iov = view.getUint32(at + 12, true) + 16;
+      const start = view.getUint32(iov, true);
+      return {
+        port: view.getUint32(at, true),
+        frame: bytes.slice(start, start + view.getUint32(iov + 8, true)),
+      };
+    });
+  }
+
+  #constant(name: string): number {
+    return constant(this.#core.constants, name);
+  }
+}
+
+function frameOf(datagram: Uint8Array): { vni: number; frame: Uint8Array } {
+  const isSealed = ((datagram[0] as number) & ~RELAY_BITS) === SEALED.type;
+  const plain = isSealed ? datagram.slice(SEALED.lead, -SEALED.tag) : datagram;
+  const vni = new DataView(plain.buffer, plain.byteOffset).getUint32(VXLAN.vni) >>> 8;
+  return { vni, frame: plain.slice(VXLAN.bytes) };
+}

@@ -1,0 +1,26 @@
+/** Whether io_uring is used for TAPs: chosen when the data path starts, by --io and what the kernel allows. */
+import { OverlaydError } from '../base/errors.ts';
+import { uringProblem } from '../io/uring.ts';
+import type { DataplaneOptions } from './dataplane.ts';
+
+export interface UringChoice {
+  readonly isUsed: boolean;
+  /** Why not, though it was wanted: the name of an error. */
+  readonly problem: string | undefined;
+}
+
+/** Throws OverlaydError if it was asked for and is refused. */
+export function chooseUring(io: DataplaneOptions['io']): UringChoice {
+  if (io === 'read' || io === 'dgram') return { isUsed: false, problem: undefined };
+  const problem = uringProblem();
+  if (problem === undefined || io === 'batch') return { isUsed: problem === undefined, problem };
+  throw new OverlaydError('OVL_URING', `the kernel refuses io_uring (${problem}), which --io uring needs`, {
+    hint: `${uringCure(problem)} With "--io batch" it is used only where it is allowed.`,
+  });
+}
+
+export function uringCure(problem: string): string {
+  return problem === 'EPERM'
+    ? 'Allow it: "sysctl kernel.io_uring_disabled=0"; in a container also by a seccomp profile with io_uring_setup and io_uring_enter.'
+    : 'Linux 6.5 or newer has what it takes.';
+}

@@ -1,0 +1,121 @@
+/** The workers at their places: starts them, ends those that hang, and puts a new one in the place of one that died. */
+import { monotonicMs } from '../base/clock.ts';
+import type { Command } from './command.ts';
+import type { Core } from './core.ts';
+import type { Log } from './log.ts';
+import { Pulse } from './pulse.ts';
+import { RestartPause } from './restart-pause.ts';
+import type { WorkerThread } from './worker-thread.ts';
+
+export interface WorkersOptions {
+  readonly count: number;
+  readonly start: (place: number) => Promise<WorkerThread>;
+  /** What a core without a past has to know. */
+  readonly rows: () => readonly Command[];
+  readonly onReplaced: () => void;
+  /** A dead one could not be replaced. */
+  readonly onFailure: (error: Error) => void;
+  readonly log: Log;
+}
+
+/** A loop iteration takes microseconds; a worker without a heartbeat for this long hangs. */
+const HANG_MS = 5000;
+
+export class Workers {
+  readonly #options: WorkersOptions;
+  readonly #places: (WorkerThread | undefined)[] = [];
+  readonly #pulse = new Pulse();
+  readonly #pause = new RestartPause();
+  /** Replacements that are still starting. */
+  readonly #starting = new Set<Promise<void>>();
+  #restarts = 0;
+  #isStopped = false;
+
+  constructor(options: WorkersOptions) {
+    this.#options = options;
+  }
+
+  /** Since the start. */
+  get restarts(): number {
+    return this.#restarts;
+  }
+
+  /** All or none. */
+  async start(): Promise<void> {
+    try {
+      for (let place = 0; place < this.#options.count; place++) await this.#start(place);
+    } catch (error) {
+      await Promise.all(this.live().map((worker) => worker.stop()));
+      throw error;
+    }
+  }
+
+  live(): WorkerThread[] {
+    return this.#places.filter((worker) => worker !== undefined);
+  }
+
+  cores(): Core[] {
+    return this.live().map((worker) => worker.core);
+  }
+
+  has(worker: WorkerThread): boolean {
+    return this.#places.includes(worker);
+  }
+
+  /** Another one follows a dead one, after a pause. Returns their place. */
+  replace(dead: WorkerThread): number {
+    const place = this.#places.indexOf(dead);
+    this.#places[place] = undefined;
+    this.#restarts++;
+    const now = monotonicMs();
+    this.#pulse.died(place, now);
+    setTimeout(() => this.#revive(place), this.#pause.next(now));
+    return place;
+  }
+
+  endHung(): void {
+    const now = monotonicMs();
+    for (const worker of this.live()) {
+      if (!worker.isHung(now, HANG_MS)) continue;
+      this.#options.log.error({}, 'a data plane worker hangs; ending it');
+      worker.terminate();
+    }
+  }
+
+  heartbeatAgeMs(): number {
+    const now = monotonicMs();
+    const alive = this.live().map((worker) => worker.control.heartbeatAgeMs(now));
+    return this.#pulse.ageMs(now, alive);
+  }
+
+  /** A worker that is still starting stops when it is ready, and is waited for. */
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    await Promise.all([...this.live().map((worker) => worker.stop()), ...this.#starting]);
+  }
+
+  async #start(place: number): Promise<void> {
+    const worker = await this.#options.start(place);
+    if (this.#isStopped) return worker.stop();
+    worker.commands.push(this.#options.rows());
+    this.#places[place] = worker;
+    this.#pulse.revived(place);
+  }
+
+  #revive(place: number): void {
+    if (this.#isStopped) return;
+    const starting = this.#startAgain(place);
+    this.#starting.add(starting);
+    void starting.finally(() => this.#starting.delete(starting));
+  }
+
+  async #startAgain(place: number): Promise<void> {
+    try {
+      await this.#start(place);
+      this.#options.onReplaced();
+    } catch (error) {
+      if (this.#isStopped) return;
+      this.#options.onFailure(error instanceof Error ? error : new Error(String(error)));
+    }
+  }
+}

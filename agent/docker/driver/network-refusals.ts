@@ -1,0 +1,77 @@
+/** Refuses networks that cannot be as `docker network create` asks: options that exclude each other, or differ from the live network. */
+import { OverlaydError } from '../../base/errors.ts';
+import { guardOf } from '../../networks/guard-mode.ts';
+import { checkHostGateway } from '../../networks/host-gateway.ts';
+import type { NetworkDefinition } from '../../networks/interface.ts';
+import { isMasqueraded } from '../../networks/masquerade.ts';
+import { isMesh } from '../../networks/mesh.ts';
+import { isRouted } from '../../networks/routed.ts';
+import type { DriverDeps } from './deps.ts';
+import type { NetworkRecord } from './driver-store.ts';
+import { liveGateway } from './idle-gateway.ts';
+import { gatewayOf, subnetOf } from './subnets.ts';
+
+/** Throws OverlaydError. */
+export function refuseUnroutable(record: NetworkRecord, name: string): void {
+  for (const option of ['routed', 'mesh'] as const)
+    if (record.options[option] === true)
+      checkHostGateway(option, name, record.internal, hasOwnGateway(record));
+}
+
+export function hasOwnGateway({ plan4, plan6 }: NetworkRecord): boolean {
+  return [plan4, plan6].some((plan) => plan?.isGatewayGiven === true);
+}
+
+/**
+ * Options given on this host must match the existing network; others are taken from it. In swarm mode (`scope` global)
+ * nodes get the manager's gateway whether the user gave one or not.
+ */
+export function refuseDifferences(
+  record: Pick<NetworkRecord, 'options' | 'plan4' | 'plan6'>,
+  there: NetworkDefinition,
+  scope: DriverDeps['scope'],
+): void {
+  const { options, plan4, plan6 } = record;
+  const differences: string[] = [];
+  const compare = (
+    what: string,
+    asked: string | number | undefined,
+    has: string | number | undefined,
+  ): void => {
+    if (asked !== undefined && asked !== has)
+      differences.push(`${what} ${asked} was asked for, it has ${has ?? 'none'}`);
+  };
+  compare('VNI', options.vni, there.vni);
+  compare('MTU', options.mtu, there.mtu);
+  compare('guard', options.guard, guardOf(there));
+  if (options.masquerade !== undefined && options.masquerade !== isMasqueraded(there))
+    differences.push(isMasqueraded(there) ? 'it is masqueraded' : 'it is not masqueraded');
+  if (options.routed !== undefined && options.routed !== isRouted(there))
+    differences.push(isRouted(there) ? 'it is routed' : 'it is not routed');
+  if (options.mesh !== undefined && options.mesh !== isMesh(there))
+    differences.push(isMesh(there) ? 'it has --opt mesh' : 'it does not have --opt mesh');
+  if (options.encrypted !== undefined && options.encrypted !== there.encrypted) {
+    differences.push(there.encrypted ? 'it is encrypted' : 'encryption was asked for, it is in clear');
+  }
+  for (const [plan, family] of [
+    [plan4, 4],
+    [plan6, 6],
+  ] as const) {
+    if (plan === undefined) continue;
+    const subnet = subnetOf(there, family);
+    if (subnet === undefined && plan === plan6) differences.push('IPv6 was asked for, it has no IPv6 subnet');
+    else if (plan.isGiven) compare('subnet', plan.cidr, subnet);
+    if (!plan.isGatewayGiven) continue;
+    const [gateway, live] = [gatewayOf(there, family), liveGateway(there, family)];
+    if (scope === 'local') compare('gateway', plan.gateway, live);
+    else if (gateway !== undefined) compare('gateway', plan.gateway, gateway);
+  }
+  if (differences.length === 0) return;
+  throw new OverlaydError(
+    'OVL_NETWORK_DIFFERS',
+    `network "${there.name}" already exists with other settings: ${differences.join('; ')}`,
+    {
+      hint: `Remove this Docker network and create it without these options, or with another name (--opt name=NAME).`,
+    },
+  );
+}

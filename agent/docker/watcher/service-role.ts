@@ -1,0 +1,53 @@
+/** How a container takes part in services: from its labels, its health, and the signals that it gets. */
+import { constants } from 'node:os';
+import type { Health } from '../../../proto/state/values/endpoint.ts';
+import type { MacInfo } from '../../networks/interface.ts';
+
+const SERVICE = 'overlayd.service';
+const ENDPOINT = 'overlayd.endpoint';
+/** A label of a host name: RFC 1123, section 2.1, and the underscore, which containers' names have. */
+const NAME = /^[a-z0-9_]([a-z0-9_.-]{0,61}[a-z0-9_])?$/i;
+const CHECKED: readonly string[] = ['healthy', 'starting', 'unhealthy'] satisfies Health[];
+const KILL = 9;
+/** The C library keeps two of the kernel's for itself. */
+const SIGRTMIN = 34;
+
+type Labels = Readonly<Record<string, string>>;
+
+/** The service that a container is labelled for; undefined: none. */
+export function labelledService(labels: Labels): string | undefined {
+  const name = labels[SERVICE];
+  return name !== undefined && NAME.test(name) ? name : undefined;
+}
+
+export function roleOf(labels: Labels, health: string, isEnding: boolean): NonNullable<MacInfo['role']> {
+  return {
+    health: isEnding ? 'draining' : CHECKED.includes(health) ? (health as Health) : 'running',
+    isRoundRobin: labels[ENDPOINT] === 'dnsrr',
+    isLabelled: labelledService(labels) !== undefined,
+  };
+}
+
+/** What is wrong with its labels, for people. */
+export function labelProblems(labels: Labels): string[] {
+  const { [SERVICE]: service, [ENDPOINT]: endpoint = 'vip' } = labels;
+  return [
+    ...(service === undefined || NAME.test(service)
+      ? []
+      : [`${SERVICE}="${service}" is no name: use up to 63 letters, digits, dots, dashes and underscores`]),
+    ...(['vip', 'dnsrr'].includes(endpoint) ? [] : [`${ENDPOINT}="${endpoint}" is neither vip nor dnsrr`]),
+  ];
+}
+
+/** Whether a signal (its number) means the end of a container with that stop signal: `SIGTERM`, `TERM`, `15`, `SIGRTMIN+3`. */
+export function isEnd(signal: string, stopSignal: string): boolean {
+  return [KILL, signalNumber(stopSignal === '' ? 'TERM' : stopSignal)].includes(Number(signal));
+}
+
+function signalNumber(name: string): number | undefined {
+  if (/^\d+$/.test(name)) return Number(name);
+  const plain = name.toUpperCase().replace(/^SIG/, '');
+  const [, more] = /^RTMIN(?:\+(\d+))?$/.exec(plain) ?? [];
+  if (plain.startsWith('RTMIN')) return SIGRTMIN + Number(more ?? 0);
+  return (constants.signals as Readonly<Record<string, number>>)[`SIG${plain}`];
+}

@@ -1,0 +1,41 @@
+/**
+ * Notes that interfaces, addresses, routes or firewall rules of this host have changed, so that they need not be read again and again.
+ * The kernel tells of rules of nf_tables only, not of those of the older iptables.
+ */
+import {
+  NETLINK_NETFILTER,
+  NETLINK_ROUTE,
+  RTMGRP_ADDRESSES_AND_ROUTES,
+  RTMGRP_LINK,
+  watchNetlink,
+} from '../io/rtnetlink.ts';
+
+/** NFNLGRP_NFTABLES (nfnetlink.h), as a bit. */
+const NF_TABLES = 1 << 6;
+
+export class KernelWatch {
+  #version = 0;
+  readonly #ends: readonly ((() => void) | undefined)[];
+
+  constructor() {
+    const noted = (): void => void this.#version++;
+    this.#ends = [
+      watchNetlink(RTMGRP_LINK | RTMGRP_ADDRESSES_AND_ROUTES, noted, NETLINK_ROUTE),
+      watchNetlink(NF_TABLES, noted, NETLINK_NETFILTER),
+    ];
+  }
+
+  /** Another number after each change. */
+  get version(): number {
+    return this.#version;
+  }
+
+  /** False where the kernel tells nothing. */
+  get isTold(): boolean {
+    return this.#ends.every((end) => end !== undefined);
+  }
+
+  close(): void {
+    for (const end of this.#ends) end?.();
+  }
+}

@@ -1,0 +1,67 @@
+/**
+ * Source-based routing, ip-rule(8): what leaves from an address takes a gateway of its own instead of the default route. The other routes
+ * of the main table hold for it as well.
+ */
+import { AF_INET } from './libc.ts';
+import { NLM_F_ACK, askKernel, attributeOf, netlinkRequestOf, u32Bytes } from './rtnetlink.ts';
+import { addressFamily, ipBytes } from './sockaddr.ts';
+
+export interface SourceRoute {
+  readonly ip: string;
+  readonly gateway: string;
+  /** Its routing table, with nothing else in it. */
+  readonly table: number;
+}
+
+const [RTM_NEWROUTE, RTM_NEWRULE] = [24, 32];
+const [NLM_F_REPLACE, NLM_F_EXCL, NLM_F_CREATE] = [0x100, 0x200, 0x400];
+const [RTA_GATEWAY, RTA_TABLE] = [5, 15];
+const [FRA_SRC, FRA_PRIORITY, FRA_SUPPRESS_PREFIXLEN, FRA_TABLE] = [2, 6, 14, 15];
+const [RTPROT_STATIC, RTN_UNICAST, FR_ACT_TO_TBL] = [4, 1, 1];
+const RT_TABLE_MAIN = 254;
+/** Right before the kernel's own rule for the main table, which is at 32766. */
+const [MAIN_PRIORITY, OWN_PRIORITY] = [32_764, 32_765];
+
+/**
+ * By a NETLINK_ROUTE socket of the namespace that it is for. What is there stays. Returns undefined, or the kernel's name for what is
+ * wrong.
+ */
+export function setSourceRoute(netlink: number, { ip, gateway, table }: SourceRoute): string | undefined {
+  const family = addressFamily(ip);
+  const head = Uint8Array.of(family, 0, 0, 0, 0, RTPROT_STATIC, 0, RTN_UNICAST, 0, 0, 0, 0);
+  const route = [head, attributeOf(RTA_TABLE, u32Bytes(table)), attributeOf(RTA_GATEWAY, bytesOf(gateway))];
+  const failure = askKernel(
+    netlink,
+    netlinkRequestOf(RTM_NEWROUTE, NLM_F_ACK | NLM_F_CREATE | NLM_F_REPLACE, route),
+  );
+  if (failure !== undefined) return failure;
+  const besideDefault = attributeOf(FRA_SUPPRESS_PREFIXLEN, u32Bytes(0));
+  return (
+    addRule(netlink, ip, MAIN_PRIORITY, RT_TABLE_MAIN, besideDefault) ??
+    addRule(netlink, ip, OWN_PRIORITY, table)
+  );
+}
+
+function addRule(
+  netlink: number,
+  ip: string,
+  priority: number,
+  table: number,
+  ...more: readonly Uint8Array[]
+): string | undefined {
+  const source = bytesOf(ip);
+  const rule = [
+    Uint8Array.of(addressFamily(ip), 0, source.length * 8, 0, 0, 0, 0, FR_ACT_TO_TBL, 0, 0, 0, 0),
+    attributeOf(FRA_SRC, source),
+    attributeOf(FRA_PRIORITY, u32Bytes(priority)),
+    attributeOf(FRA_TABLE, u32Bytes(table)),
+    ...more,
+  ];
+  const flags = NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL;
+  const failure = askKernel(netlink, netlinkRequestOf(RTM_NEWRULE, flags, rule));
+  return failure === 'EEXIST' ? undefined : failure;
+}
+
+function bytesOf(address: string): Uint8Array {
+  return ipBytes(address).subarray(addressFamily(address) === AF_INET ? 12 : 0);
+}

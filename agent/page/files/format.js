@@ -1,0 +1,44 @@
+/** Numbers as people read them. */
+
+const COUNT = new Intl.NumberFormat('en');
+const STEPS = ['', 'k', 'M', 'G', 'T'];
+
+/** @param {number} value */
+export const count = (value) => COUNT.format(value);
+
+/**
+ * @param {number} number
+ * @param {string} one
+ */
+export const counted = (number, one, many = `${one}s`) => `${count(number)} ${number === 1 ? one : many}`;
+
+/** Three digits: `1.24 Gb/s`. @param {number} bits */
+export function bitRate(bits) {
+  const [number, prefix] = scaled(bits);
+  return `${number} ${prefix}b/s`;
+}
+
+/** `53.9k frames/s`. @param {number} frames */
+export const frameRate = (frames) => `${scaled(frames).join('')} frames/s`;
+
+/** @param {number} value @returns {[number: string, prefix: string]} */
+function scaled(value) {
+  const step = Math.min(STEPS.length - 1, Math.floor(Math.log10(Math.max(value, 1)) / 3));
+  const number = value / 1000 ** step;
+  const digits = number >= 100 || number === 0 ? 0 : number >= 10 || step === 0 ? 1 : 2;
+  return [number.toFixed(digits), STEPS[step] ?? ''];
+}
+
+/** @param {number} seconds */
+export function duration(seconds) {
+  const units = /** @type {const} */ ([
+    ['d', 86_400],
+    ['h', 3_600],
+    ['min', 60],
+  ]);
+  const at = units.findIndex(([, size]) => seconds >= size);
+  if (at === -1) return `${Math.floor(seconds)} s`;
+  const [[unit, size] = ['s', 1], next] = units.slice(at);
+  const rest = next === undefined ? '' : ` ${Math.floor((seconds % size) / next[1])} ${next[0]}`;
+  return `${Math.floor(seconds / size)} ${unit}${rest}`;
+}

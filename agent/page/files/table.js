@@ -1,0 +1,84 @@
+/**
+ * A table whose rows stay where they are while their texts change: a selection, the scroll position and a screen reader keep
+ * their place.
+ */
+import { element, setText } from './element.js';
+
+/**
+ * @typedef {{ text: string, kind?: string }} Cell `kind` becomes the class.
+ */
+/**
+ * @template Row
+ * @typedef {{ title: string, kind?: string, cell: (row: Row) => string | Cell }} Column
+ */
+
+/** Characters; a longer text is broken into lines. */
+const LONG = 28;
+
+/** @template Row */
+export class Table {
+  /** @type {Map<string, HTMLTableRowElement>} */
+  #rows = new Map();
+  #body = element('tbody');
+  #titles;
+  #columns;
+  #keyOf;
+
+  /**
+   * @param {readonly Column<Row>[]} columns
+   * @param {(row: Row) => string} keyOf
+   */
+  constructor(columns, keyOf) {
+    this.#columns = columns;
+    this.#keyOf = keyOf;
+    const titles = columns.map(({ title, kind }) => {
+      const cell = element('th', kind, title);
+      cell.scope = 'col';
+      return cell;
+    });
+    this.#titles = element('tr', '', ...titles);
+    this.element = element('table', '', element('thead', '', this.#titles), this.#body);
+  }
+
+  /** @param {readonly Row[]} rows */
+  show(rows) {
+    const before = this.#rows;
+    this.#rows = new Map();
+    let next = this.#body.firstElementChild;
+    for (const row of rows) {
+      const key = this.#keyOf(row);
+      const line = before.get(key) ?? element('tr', '', ...this.#columns.map(() => element('td')));
+      before.delete(key);
+      this.#rows.set(key, line);
+      if (line === next) next = next.nextElementSibling;
+      else this.#body.insertBefore(line, next);
+      this.#fill(line, row);
+    }
+    for (const line of before.values()) line.remove();
+    this.#hideEmptyColumns();
+  }
+
+  #hideEmptyColumns() {
+    const lines = [...this.#rows.values()];
+    for (const i of this.#columns.keys()) {
+      const isEmpty = lines.every((line) => line.cells[i]?.textContent === '');
+      for (const line of [this.#titles, ...lines]) line.cells[i]?.toggleAttribute('hidden', isEmpty);
+    }
+  }
+
+  /**
+   * @param {HTMLTableRowElement} line
+   * @param {Row} row
+   */
+  #fill(line, row) {
+    for (const [i, { cell, kind = '' }] of this.#columns.entries()) {
+      const made = cell(row);
+      const { text, kind: own = '' } = typeof made === 'string' ? { text: made } : made;
+      const target = line.cells[i];
+      if (target === undefined) continue;
+      setText(target, text);
+      target.className = `${kind} ${own}`.trim();
+      target.classList.toggle('long', text.length > LONG);
+    }
+  }
+}

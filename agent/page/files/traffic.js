@@ -1,0 +1,47 @@
+/** Rates from counters: what went to other hosts, what came from them, what was dropped. */
+import { Chart } from './chart.js';
+import { bitRate, frameRate } from './format.js';
+
+/** @import { Traffic } from '../view.ts' */
+
+/** Answers to a search come sooner; so short a time gives no steady rate. */
+const BETWEEN_MS = 1_000;
+const REASONS = 2;
+
+export function openTraffic() {
+  const sent = new Chart('sent', 1e6);
+  const received = new Chart('received', 1e6);
+  const dropped = new Chart('dropped', 10);
+  /** @type {Traffic | undefined} */
+  let last;
+
+  return {
+    /** @param {Traffic} now */
+    show(now) {
+      const before = last;
+      if (before !== undefined && now.atMs >= before.atMs && now.atMs - before.atMs < BETWEEN_MS) return;
+      last = now;
+      // A daemon that was started again counts from zero.
+      if (before === undefined || now.atMs < before.atMs || now.sentBytes < before.sentBytes) return;
+      const seconds = (now.atMs - before.atMs) / 1_000;
+      const { atMs } = now;
+      /** @type {(chart: Chart, bytes: number, frames: number) => void} */
+      const flow = (chart, bytes, frames) => {
+        const bits = (bytes * 8) / seconds;
+        chart.add({ atMs, value: bits }, bitRate(bits), frameRate(frames / seconds));
+      };
+      flow(sent, now.sentBytes - before.sentBytes, now.sentFrames - before.sentFrames);
+      flow(received, now.receivedBytes - before.receivedBytes, now.receivedFrames - before.receivedFrames);
+      const reasons = Object.entries(now.drops)
+        .map(
+          ([reason, count]) =>
+            /** @type {const} */ ([reason, (count - (before.drops[reason] ?? 0)) / seconds]),
+        )
+        .filter(([, rate]) => rate > 0)
+        .sort(([, a], [, b]) => b - a);
+      const rate = reasons.reduce((sum, [, each]) => sum + each, 0);
+      const why = reasons.slice(0, REASONS).map(([reason]) => reason);
+      dropped.add({ atMs, value: rate }, frameRate(rate), why.join(', '));
+    },
+  };
+}

@@ -1,0 +1,23 @@
+/** Frames between this host and the others, and drops, from the metrics of the packet core. */
+import { monotonicMs } from '../base/clock.ts';
+import type { Metric } from '../metrics/metric.ts';
+import type { Traffic } from './view.ts';
+
+/** Only the counters asked for are read: some gauges start anew with each scrape. */
+export function trafficOf(metrics: readonly Metric[]): Traffic {
+  const values = (name: string): Record<string, number> => {
+    const samples = metrics.find((metric) => metric.name === name)?.samples() ?? [];
+    return Object.fromEntries(
+      Array.from(samples, ([labels, value]) => [Object.values(labels)[0] ?? '', value]),
+    );
+  };
+  const [bytes, frames] = [values('bytes_total'), values('frames_total')];
+  return {
+    atMs: Math.round(monotonicMs()),
+    sentBytes: bytes['to_tunnel'] ?? 0,
+    receivedBytes: bytes['from_tunnel'] ?? 0,
+    sentFrames: frames['to_tunnel'] ?? 0,
+    receivedFrames: frames['from_tunnel'] ?? 0,
+    drops: Object.fromEntries(Object.entries(values('drops_total')).filter(([, count]) => count > 0)),
+  };
+}

@@ -1,0 +1,82 @@
+/** Reads the networks whose ports all hosts open, and the containers on them, from what this host knows of the cluster. */
+import type { ServicePortRecord } from '../../proto/networks/service-ports.ts';
+import type { ResolvedNetwork } from '../../proto/networks/resolve.ts';
+import { isServing, memberOf } from '../../proto/services/members.ts';
+import type { ForwardingView } from '../../proto/view/forwarding.ts';
+import type { Winner } from '../../proto/view/network-table.ts';
+import { PROTOCOL_NUMBERS } from '../base/ip-protocols.ts';
+import type { EndpointRecord } from '../docker/driver/driver-store.ts';
+import { publishedRanges } from '../docker/published-ranges.ts';
+import { definitionOf } from '../networks/definitions.ts';
+import type { JoinedNetworks } from '../networks/joined.ts';
+import type { MeshEndpoint, MeshNetwork } from './mesh-ports.ts';
+
+export interface MeshSources {
+  readonly self: string;
+  /** Older ones first. */
+  readonly networks: readonly ResolvedNetwork[];
+  readonly joined: Pick<JoinedNetworks, 'list' | 'passive'>;
+  readonly view: Pick<ForwardingView, 'winners'>;
+  readonly services: readonly ServicePortRecord[];
+  /** Of containers here: their records follow. */
+  readonly endpoints: ReadonlyMap<string, EndpointRecord>;
+}
+
+export function meshNetworks(sources: MeshSources): MeshNetwork[] {
+  const { networks, joined, services } = sources;
+  const here = [
+    ...joined.list(),
+    ...joined.passive().map(({ index, definition: { id, vni } }) => ({ id, vni, index })),
+  ];
+  return networks.flatMap((network) => {
+    const ids = new Set([network.id, ...network.aliases]);
+    const place = here.find(({ id }) => ids.has(id));
+    if (place === undefined) return [];
+    const { name, subnet, subnet6 } = definitionOf(network);
+    return {
+      ids,
+      name,
+      index: place.index,
+      families: [
+        ...(subnet === undefined ? [] : [4 as const]),
+        ...(subnet6 === undefined ? [] : [6 as const]),
+      ],
+      endpoints: endpointsOf(ids, place.vni, sources),
+      services: services
+        .filter((port) => ids.has(port.network))
+        .map(({ protocol, ...port }) => ({
+          ...port,
+          protocol: protocol === PROTOCOL_NUMBERS.udp ? 'udp' : 'tcp',
+        })),
+    };
+  });
+}
+
+function endpointsOf(
+  network: ReadonlySet<string>,
+  vni: number,
+  { self, view, endpoints }: MeshSources,
+): MeshEndpoint[] {
+  const own = new Map(
+    [...endpoints.values()].flatMap(({ overlay, ips, published = [] }) =>
+      network.has(overlay) ? ips.map((ip) => [ip, published] as const) : [],
+    ),
+  );
+  const found: MeshEndpoint[] = [];
+  for (const endpoint of view.winners(vni)) {
+    const member = memberOf(endpoint);
+    if (member.state === 'gone') continue;
+    const published = endpoint.owner === self ? own.get(endpoint.ips[0]?.ip ?? '') : undefined;
+    found.push({
+      ips: member.addresses,
+      names: namesOf(endpoint),
+      ports: published === undefined ? (endpoint.ports ?? []) : publishedRanges(published),
+      isServing: isServing(member),
+    });
+  }
+  return found;
+}
+
+function namesOf({ name, aliases = [] }: Winner): string[] {
+  return [...new Set([name.toLowerCase(), ...aliases])];
+}

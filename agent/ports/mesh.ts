@@ -1,0 +1,102 @@
+/** The ports that all hosts open, as this host knows them now: which network has each, and what leads there. */
+import { randomInt } from 'node:crypto';
+import { monotonicMs } from '../base/clock.ts';
+import type { PublishedPort } from '../docker/driver/driver-store.ts';
+import type { PortMapping } from '../docker/driver/messages.ts';
+import { isShared, meshPorts, portKey } from './mesh-ports.ts';
+import type { MeshNetwork, MeshPort } from './mesh-ports.ts';
+import { meshPlace, placesOf } from './mesh-places.ts';
+import type { MeshFile, MeshPlace, PublishedPlace } from './mesh-places.ts';
+import { DYNAMIC, TRIES, taken } from './reserve.ts';
+
+export interface MeshOptions {
+  /** Those with `--opt mesh`, older ones first. */
+  readonly networks: () => readonly MeshNetwork[];
+  /** The containers of these ports. */
+  readonly setPorts: (ports: Iterable<MeshPort>) => void;
+  readonly isIngress: boolean;
+  readonly file: Pick<MeshFile, 'read' | 'write'>;
+}
+
+/** Time after a start in which the records of other hosts come. */
+const RECORDS_MS = 10_000;
+
+export class Mesh {
+  readonly #options: MeshOptions;
+  readonly #keptUntilMs = monotonicMs() + RECORDS_MS;
+  /** Of the run before. */
+  readonly #kept: readonly MeshPlace[];
+  #networks: readonly MeshNetwork[] = [];
+  #ports: ReadonlyMap<string, MeshPort> = new Map();
+  #open = new Map<string, MeshPlace>();
+
+  constructor(options: MeshOptions) {
+    this.#options = options;
+    this.#kept = options.isIngress ? options.file.read() : [];
+  }
+
+  /** With what is on them. */
+  get networks(): readonly MeshNetwork[] {
+    return this.#networks;
+  }
+
+  get ports(): ReadonlyMap<string, MeshPort> {
+    return this.#ports;
+  }
+
+  /** Whether all hosts open this port of a container on the network. */
+  shares(network: string, port: Pick<PublishedPort, 'protocol' | 'hostIp'>): boolean {
+    return isShared(port) && this.#networks.some(({ ids }) => ids.has(network));
+  }
+
+  /** Call when anything may have changed. Returns the ports that came or went on this host. */
+  follow(): readonly PublishedPort[] {
+    const { networks, setPorts, isIngress, file } = this.#options;
+    this.#networks = networks();
+    this.#ports = meshPorts(this.#networks);
+    if (!isIngress) return [];
+    setPorts(this.#ports.values());
+    const before = this.#open;
+    const kept = monotonicMs() < this.#keptUntilMs ? this.#kept : [];
+    this.#open = new Map(
+      [...kept, ...Array.from(this.#ports.values(), meshPlace)].map((place) => [
+        portKey(place.protocol, place.hostPort),
+        place,
+      ]),
+    );
+    file.write([...this.#open.values()]);
+    const came = [...this.#open].filter(([key]) => !before.has(key));
+    const went = [...before].filter(([key]) => !this.#open.has(key));
+    return [...came, ...went].map(([, { protocol, hostPort }]) => ({ protocol, hostPort, port: 0 }));
+  }
+
+  places(): PublishedPlace[] {
+    return placesOf(this.#open.values());
+  }
+
+  /**
+   * The port of all hosts that a container of the network gets: one that the network has, or one that `isFree`. Throws OverlaydError.
+   */
+  async choose(
+    network: string,
+    mapping: PortMapping,
+    isFree: (place: PublishedPlace) => Promise<boolean>,
+  ): Promise<PublishedPort> {
+    const { protocol, port, hostPort: first, hostPortEnd: last } = mapping;
+    const families = this.#networks.find(({ ids }) => ids.has(network))?.families ?? [];
+    const wanted =
+      first === 0
+        ? Array.from({ length: TRIES }, () => randomInt(...DYNAMIC))
+        : Array.from({ length: last - first + 1 }, (_, i) => first + i);
+    for (const hostPort of wanted) {
+      const holder = this.#ports.get(portKey(protocol, hostPort))?.network;
+      if (holder?.ids.has(network) === true && first !== 0) return { protocol, port, hostPort };
+      if (holder !== undefined) continue;
+      const [place] = placesOf([
+        { protocol: protocol === 'udp' ? 'udp' : 'tcp', hostPort, families: [...families] },
+      ]);
+      if (!this.#options.isIngress || (await isFree(place!))) return { protocol, port, hostPort };
+    }
+    throw taken(mapping);
+  }
+}

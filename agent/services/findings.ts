@@ -1,0 +1,57 @@
+/** What the doctor says of services. */
+import { isServing } from '../../proto/services/members.ts';
+import type { MemberState } from '../../proto/services/members.ts';
+import type { Service } from '../../proto/services/services.ts';
+import { limited } from '../base/finding.ts';
+import type { Finding } from '../base/finding.ts';
+
+export interface NetworkService {
+  readonly network: string;
+  readonly service: Service;
+  /** Of its addresses, in the core. */
+  readonly indexes: readonly number[];
+}
+
+const check = 'services';
+
+export function servicesFindings(
+  services: readonly NetworkService[],
+  refused: { readonly services: number; readonly members: number },
+): Finding[] {
+  const down = services.filter(({ service: { members } }) => !members.some(isServing));
+  const lacking = [
+    ...(refused.services > 0
+      ? [`for ${refused.services} services, whose names give the addresses of their containers`]
+      : []),
+    ...(refused.members > 0
+      ? [`for ${refused.members} members of services, which get no connections from here`]
+      : []),
+  ];
+  return [
+    ...limited(
+      down.map(({ network, service: { name, members } }) => ({
+        check,
+        severity: 'warn',
+        what: `nobody serves "${name}" on network "${network}": ${statesOf(members)}`,
+        cure: `"overlayd services inspect ${name}" names its containers and their hosts; "docker inspect" there says why a health check fails.`,
+      })),
+    ),
+    ...(lacking.length === 0
+      ? []
+      : [
+          {
+            check,
+            severity: 'warn',
+            what: `this host has no room ${lacking.join(', and ')}`,
+            cure: 'Have fewer containers share names on the networks of this host.',
+          } as const,
+        ]),
+  ];
+}
+
+/** `2 unhealthy, 1 starting`. */
+function statesOf(members: readonly { readonly state: MemberState }[]): string {
+  const counts = new Map<MemberState, number>();
+  for (const { state } of members) counts.set(state, (counts.get(state) ?? 0) + 1);
+  return Array.from(counts, ([state, count]) => `${count} ${state}`).join(', ');
+}

@@ -1,0 +1,164 @@
+/**
+ * The services of the networks that this host takes part in: who serves them, and what their names give. Their rows in the core follow.
+ */
+import { getOrInsert } from '../../proto/maps.ts';
+import { endpointAddresses } from '../../proto/names/endpoint-addresses.ts';
+import { isServing, membersOf } from '../../proto/services/members.ts';
+import type { Member } from '../../proto/services/members.ts';
+import { NetworkServices } from '../../proto/services/services.ts';
+import type { Service } from '../../proto/services/services.ts';
+import type { ForwardingView } from '../../proto/view/forwarding.ts';
+import type { CoreService, ServiceRows } from './service-rows.ts';
+
+export interface ServedNetwork {
+  /** In the data path. */
+  readonly index: number;
+  readonly name: string;
+  readonly vni: number;
+  readonly encrypted: boolean;
+}
+
+export interface KnownServicesOptions {
+  readonly view: Pick<ForwardingView, 'winners' | 'named'>;
+  readonly networks: () => readonly ServedNetwork[];
+  readonly rows: ServiceRows;
+}
+
+/** An address that somebody else gave a service. */
+export interface VirtualAddress {
+  readonly vni: number;
+  readonly ip: string;
+  /** Addresses of its containers. */
+  readonly tasks: readonly string[];
+}
+
+interface OfNetwork {
+  readonly network: ServedNetwork;
+  readonly source: NetworkServices;
+  /** As the core has them. */
+  readonly rows: WeakMap<Service, readonly CoreService[]>;
+  readonly services: ReadonlyMap<string, Service>;
+  /** Were services. One container is left, and clients that have the address stay connected. */
+  readonly former: ReadonlyMap<string, Service>;
+}
+
+const TASKS = 'tasks.';
+/** A whole address: every protocol and port. */
+const WHOLE = { protocol: 0, port: 0 } as const;
+
+export class KnownServices {
+  readonly #options: KnownServicesOptions;
+  /** By VNI. */
+  #known = new Map<number, OfNetwork>();
+  #vips: readonly VirtualAddress[] = [];
+
+  constructor(options: KnownServicesOptions) {
+    this.#options = options;
+  }
+
+  of(vni: number): ReadonlyMap<string, Service> {
+    return this.#known.get(vni)?.services ?? new Map();
+  }
+
+  /** Records or networks have changed. */
+  follow(): void {
+    const { networks, rows } = this.#options;
+    const before = this.#known;
+    this.#known = new Map(
+      networks().map((network) => {
+        const known = before.get(network.vni);
+        const isSame =
+          known?.network.index === network.index && known.network.encrypted === network.encrypted;
+        // The core dropped its rows with it.
+        if (!isSame) rows.forget(network.index);
+        return [network.vni, this.#read(network, isSame ? known : undefined)];
+      }),
+    );
+    rows.follow([...[...this.#known.values()].flatMap(coreServices), ...this.#vipRows()]);
+  }
+
+  /** Services of others, such as swarm's, that are to be served by this host too. */
+  setVips(vips: readonly VirtualAddress[]): void {
+    this.#vips = vips;
+    this.follow();
+  }
+
+  #vipRows(): CoreService[] {
+    const { view } = this.#options;
+    return this.#vips.flatMap(({ vni, ip, tasks }) => {
+      const network = this.#known.get(vni)?.network;
+      if (network === undefined) return [];
+      const wanted = new Set(tasks);
+      const members = membersOf(view.winners(vni)).filter(({ addresses }) =>
+        addresses.some((address) => wanted.has(address)),
+      );
+      return rowsOf(network.index, { addresses: [ip], members });
+    });
+  }
+
+  /** What a name stands for; undefined: nobody has it. `reaches`: VNI of the network whose services the asking container has a route to. */
+  resolve(vni: number, name: string, reaches: number | undefined): readonly string[] | undefined {
+    const { view } = this.#options;
+    const known = this.#known.get(vni);
+    const service = known?.services.get(name);
+    if (known === undefined || service === undefined) {
+      const named = view.named(vni, name);
+      return endpointAddresses(
+        named.length === 0 && name.startsWith(TASKS) ? view.named(vni, name.slice(TASKS.length)) : named,
+      );
+    }
+    const { addresses, members } = service;
+    const isThere =
+      addresses.length > 0 && this.indexesOf(known.network, service).length === addresses.length;
+    return reaches === vni && isThere ? addresses : memberAddresses(members);
+  }
+
+  /** Of its addresses, in the core. */
+  indexesOf({ index: network }: Pick<ServedNetwork, 'index'>, { addresses }: Service): number[] {
+    return addresses.flatMap((ip) => this.#options.rows.indexOf({ network, ip, ...WHOLE }) ?? []);
+  }
+
+  #read(network: ServedNetwork, before: OfNetwork | undefined): OfNetwork {
+    const { view } = this.#options;
+    const { vni } = network;
+    const source = before?.source ?? new NetworkServices(vni, view);
+    const services = source.read();
+    const taken = new Set([...services.values()].flatMap(({ addresses }) => addresses));
+    const former = new Map<string, Service>();
+    for (const [name, service] of [...(before?.former ?? []), ...(before?.services ?? [])]) {
+      if (services.has(name) || service.addresses.some((ip) => taken.has(ip))) continue;
+      const members = membersOf(view.named(vni, name));
+      if (members.length > 0) former.set(name, { ...service, members });
+    }
+    return { network, source, rows: before?.rows ?? new WeakMap(), services, former };
+  }
+}
+
+function coreServices({ network, rows, services, former }: OfNetwork): CoreService[] {
+  return [...services.values(), ...former.values()].flatMap((service) =>
+    getOrInsert(rows, service, () => rowsOf(network.index, service)),
+  );
+}
+
+function rowsOf(
+  network: number,
+  { addresses, members }: Pick<Service, 'addresses' | 'members'>,
+): CoreService[] {
+  return addresses.map((ip) => ({
+    network,
+    ip,
+    ...WHOLE,
+    members: members.flatMap((member) => {
+      const own = member.addresses.find((each) => each.includes(':') === ip.includes(':'));
+      if (own === undefined || member.state === 'gone') return [];
+      return [{ network, ip: own, port: 0, isDraining: !isServing(member) }];
+    }),
+  }));
+}
+
+/** Those that serve, or else whoever is there. */
+function memberAddresses(members: readonly Member[]): string[] {
+  const live = members.filter(({ state }) => state !== 'gone');
+  const [best = members] = [live.filter(isServing), live].filter(({ length }) => length > 0);
+  return best.flatMap(({ addresses }) => addresses);
+}

@@ -1,0 +1,63 @@
+import { isServing } from '../../proto/services/members.ts';
+import type { ServiceFlows } from '../dataplane/dataplane.ts';
+import { by, counter, gauge } from '../metrics/metric.ts';
+import type { Metric, Sample } from '../metrics/metric.ts';
+import type { NetworkService } from './findings.ts';
+
+interface Source {
+  readonly services: () => readonly NetworkService[];
+  readonly refused: () => { readonly services: number; readonly members: number };
+  /** By index in the core. */
+  readonly flows: () => ReadonlyMap<number, ServiceFlows>;
+}
+
+/** Those beyond it are counted together, without a name. */
+const NAMED_MAX = 200;
+
+export function servicesMetrics(source: Source): Metric[] {
+  return [
+    gauge(
+      'service_members',
+      `Containers of each service, by whether they get new connections (\`serving\`: yes, no); without a name: those of services beyond the first ${NAMED_MAX}.`,
+      ['network', 'service', 'serving'],
+      () => membersOf(source.services()),
+    ),
+    counter(
+      'service_connections_total',
+      `Connections and UDP flows of clients on this host to each of the first ${NAMED_MAX} services.`,
+      ['network', 'service'],
+      () => connectionsTo(source.services().slice(0, NAMED_MAX), source.flows()),
+    ),
+    gauge(
+      'services_refused',
+      'What this host has no room for: `services`, and `members` of others.',
+      ['kind'],
+      () => by('kind', Object.entries(source.refused())),
+    ),
+  ];
+}
+
+function* connectionsTo(
+  services: readonly NetworkService[],
+  flows: ReadonlyMap<number, ServiceFlows>,
+): Generator<Sample> {
+  for (const { network, service, indexes } of services) {
+    const total = indexes.reduce((sum, index) => sum + (flows.get(index)?.total ?? 0), 0);
+    yield [{ network, service: service.name }, total];
+  }
+}
+
+function* membersOf(services: readonly NetworkService[]): Generator<Sample> {
+  const rest = { yes: 0, no: 0 };
+  for (const [index, { network, service }] of services.entries()) {
+    const { name, members } = service;
+    const yes = members.filter(isServing).length;
+    const counts = { yes, no: members.length - yes };
+    for (const serving of ['yes', 'no'] as const) {
+      if (index < NAMED_MAX) yield [{ network, service: name, serving }, counts[serving]];
+      else rest[serving] += counts[serving];
+    }
+  }
+  if (services.length <= NAMED_MAX) return;
+  for (const serving of ['yes', 'no'] as const) yield [{ network: '', service: '', serving }, rest[serving]];
+}

@@ -1,0 +1,54 @@
+/** Names for shell completion, from the daemon. Without one there are none, and nobody is told. */
+import type { ApiClient } from '../../api/client.ts';
+import { LOG_LEVELS } from '../../base/log-options.ts';
+import type { Candidate, Sources } from '../../cli/candidates.ts';
+import { withClient } from '../../cli/client-command.ts';
+
+/** Somebody has pressed a key and waits. */
+const PATIENCE_MS = 1_000;
+
+/** By placeholder of the help. Only what is asked for is loaded. */
+const NAMES: Readonly<Record<string, (client: ApiClient) => Promise<readonly Candidate[]>>> = {
+  async NETWORK(client) {
+    const { networksApi } = await import('../../networks/api.ts');
+    const networks = await client.ask(networksApi.list);
+    return networks.map(({ name, subnet }) => ({ word: name, description: subnet }));
+  },
+  async HOST(client) {
+    const { statusApi } = await import('../api.ts');
+    const peers = await client.ask(statusApi.peers);
+    return peers.map(({ name, addr }) => ({ word: name, description: addr }));
+  },
+  async KEY(client) {
+    const { keyringApi } = await import('../../keyring/api.ts');
+    const keys = await client.ask(keyringApi.list);
+    return keys.map(({ fingerprint, state }) => ({ word: fingerprint, description: state }));
+  },
+  async FINGERPRINT(client) {
+    const { identityApi } = await import('../../identity/api.ts');
+    const identities = await client.ask(identityApi.list);
+    return identities.map(({ fingerprint, name }) => ({ word: fingerprint, description: name }));
+  },
+  async SERVICE(client) {
+    const { servicesApi } = await import('../../services/api.ts');
+    const services = await client.ask(servicesApi.list);
+    return services.map(({ name, network }) => ({ word: name, description: network }));
+  },
+  async CONTAINER(client) {
+    const { networksApi } = await import('../../networks/api.ts');
+    const entries = await client.ask(networksApi.fdb);
+    return entries.flatMap(({ name, owner }) =>
+      name === undefined ? [] : [{ word: name, description: owner }],
+    );
+  },
+};
+
+/** `defaultSocket`: where none is given on the line. */
+export function knownNames(defaultSocket: string): Sources {
+  const asked = Object.entries(NAMES).map(([place, names]) => [
+    place,
+    (socket = defaultSocket): Promise<readonly Candidate[]> =>
+      withClient(socket, (client) => names(client.within(PATIENCE_MS))).catch(() => []),
+  ]);
+  return { ...Object.fromEntries(asked), LEVEL: () => LOG_LEVELS.map((word) => ({ word })) } as Sources;
+}

@@ -1,0 +1,80 @@
+/** Pings another host on both ways that lead to it: the data port, and gossip. */
+import type { Member, SwimNode } from '../../proto/swim/interface.ts';
+import { OverlaydError } from '../base/errors.ts';
+import { formatHostPort } from '../config/address.ts';
+import type { Gossip } from '../gossip/gossip.ts';
+import { otherMembers } from '../gossip/members.ts';
+import type { PeerLinks } from '../peers/links.ts';
+import type { Reconciler } from '../forwarding/reconciler.ts';
+import type { Ping } from './schemas.ts';
+
+const WAIT_MS = 1_000;
+
+export interface PingParts {
+  readonly swim: Pick<SwimNode, 'self' | 'members'>;
+  readonly gossip: Pick<Gossip, 'ping'>;
+  readonly links: Pick<PeerLinks, 'watch' | 'relays'>;
+  readonly reconciler: Pick<Reconciler, 'view'>;
+}
+
+/** Ends once both ways have answered, or after a second. Throws OverlaydError for an unknown host. */
+export function pingHost(parts: PingParts, nameOrAddress: string): Promise<Ping> {
+  const { gossip, links, reconciler } = parts;
+  const { name, addr } = memberOf(parts, nameOrAddress);
+  const vtep = reconciler.view.vtep(name);
+  const relay = links.relays.relayOf(name);
+  let gossipMs: number | undefined;
+  let dataMs: number | undefined;
+  let isAnswered = false;
+  return new Promise((resolve) => {
+    const end = (): void => {
+      clearTimeout(timer);
+      const silent = isAnswered ? 'shut-here' : 'silent';
+      resolve({
+        name,
+        gossip: { addr: formatHostPort(addr.ip, addr.port), ...rounded(gossipMs) },
+        data: {
+          ...(vtep !== undefined && { addr: formatHostPort(vtep.ip, vtep.port) }),
+          ...rounded(dataMs),
+          state: dataMs === undefined ? (isAsked ? silent : 'unknown') : 'open',
+        },
+        ...(relay !== undefined && { relay }),
+      });
+    };
+    const timer = setTimeout(end, WAIT_MS);
+    const endIfDone = (): void => {
+      if (gossipMs !== undefined && (dataMs !== undefined || !isAsked)) end();
+    };
+    const isAsked = links.watch.ping(name, (rttMs, aside) => {
+      if (aside) isAnswered = true;
+      else dataMs = rttMs;
+      endIfDone();
+    });
+    gossip.ping(name, WAIT_MS, (rttMs) => {
+      gossipMs = rttMs;
+      endIfDone();
+    });
+  });
+}
+
+function memberOf({ swim, reconciler }: PingParts, text: string): Member {
+  const others = otherMembers(swim);
+  const found =
+    others.find(({ name }) => name === text) ??
+    others.find(({ name, addr }) => [addr.ip, reconciler.view.vtep(name)?.ip].includes(text));
+  if (found !== undefined) return found;
+  if (text === swim.self.name) {
+    throw new OverlaydError('OVL_HOST_IS_SELF', `${text} is this host`, {
+      hint: 'Name another one: "overlayd peers" lists them.',
+      exitCode: 2,
+    });
+  }
+  throw new OverlaydError('OVL_HOST_NOT_FOUND', `there is no host ${JSON.stringify(text)}`, {
+    hint: 'List the known hosts with "overlayd peers". For a container, ping it from another container.',
+    exitCode: 5,
+  });
+}
+
+function rounded(rttMs: number | undefined): { rttMs?: number } {
+  return rttMs === undefined ? {} : { rttMs: Math.round(rttMs * 1_000) / 1_000 };
+}

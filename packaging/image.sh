@@ -1,0 +1,48 @@
+#!/usr/bin/env bash
+# image.sh FILE: a Docker image of this build, for "docker load -i FILE". After the build; needs no Docker.
+#
+# In it are overlayd, its Node.js (agent/docker/managed/pack.sh), and iptables as it is on this machine, with the libraries that they are linked to, and nothing else.
+set -euo pipefail
+[ $# -eq 1 ] || { echo "usage: $0 FILE" >&2; exit 2; }
+here=$(cd "$(dirname "$0")" && pwd)
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+"$here/../agent/docker/managed/pack.sh" "$work" >/dev/null
+root=$work/rootfs
+
+add() { # PROGRAM, with its libraries
+  install -D -m 755 "$(readlink -f "$1")" "$root$1"
+  ldd "$1" | grep -oE '/[^ ]+' | while read -r library; do
+    [ -e "$root$library" ] || install -D -m 755 "$(readlink -f "$library")" "$root$library"
+  done
+}
+PATH=$PATH:/usr/sbin:/sbin
+# How it is called tells iptables what it is.
+for family in iptables ip6tables; do
+  for program in "$family" "$family-save" "$family-restore"; do add "/usr/sbin/$program"; done
+done
+extensions=$(dirname "$(find /usr/lib -name libxt_standard.so -print -quit)")
+mkdir -p "$root$extensions"
+cp -rL "$extensions/." "$root$extensions/"
+add /usr/bin/env
+ln -s /overlayd/build/agent/main.js "$root/usr/local/bin/overlayd"
+
+cd "$work"
+tar -C rootfs --owner=0 --group=0 --sort=name -cf layer.tar .
+version=$("$(command -v node)" -p "require('$here/../package.json').version")
+architecture=$(uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/')
+cat >config.json <<END
+{
+  "architecture": "$architecture", "os": "linux",
+  "config": {
+    "Env": ["PATH=/usr/local/bin:/usr/sbin:/usr/bin"],
+    "Entrypoint": ["overlayd"], "Cmd": ["run"], "StopSignal": "SIGTERM"
+  },
+  "rootfs": { "type": "layers", "diff_ids": ["sha256:$(sha256sum layer.tar | cut -d' ' -f1)"] }
+}
+END
+echo "[{ \"Config\": \"config.json\", \"RepoTags\": [\"overlayd:$version\"], \"Layers\": [\"layer.tar\"] }]" >manifest.json
+tar -cf image.tar manifest.json config.json layer.tar
+cd "$OLDPWD"
+mv "$work/image.tar" "$1"
+echo "overlayd:$version in $1"

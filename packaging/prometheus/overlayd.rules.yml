@@ -1,0 +1,72 @@
+# Alerts for Prometheus: put this file where rule_files of prometheus.yml finds it. They expect a scrape job named "overlayd".
+groups:
+  - name: overlayd
+    rules:
+      - alert: OverlaydDown
+        expr: up{job="overlayd"} == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: overlayd on {{ $labels.instance }} does not answer
+          description: Containers there may be cut off. See "systemctl status overlayd" and its log.
+
+      - alert: OverlaydHostDead
+        expr: max by (job) (overlayd_members{state="dead"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $value }} hosts of the cluster are dead'
+          description: '"overlayd peers" on any other host names them.'
+
+      - alert: OverlaydClusterSplit
+        expr: |
+          max by (job) (overlayd_members{state="alive"}) - min by (job) (overlayd_members{state="alive"}) > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: Hosts disagree on who is alive
+          description: Some hosts see {{ $value }} fewer than others. Run "overlayd doctor" on the one that sees the fewest.
+
+      - alert: OverlaydFramesDropped
+        # Left out: what is dropped in normal operation.
+        expr: |
+          sum by (job, instance, reason) (
+            rate(overlayd_drops_total{reason!~"no-destination|link-local|same-port|unknown-vni|split-horizon|no-peer"}[5m])
+          ) > 10
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} drops {{ $value | humanize }} frames a second: {{ $labels.reason }}'
+          description: docs/troubleshooting.md says what "{{ $labels.reason }}" means, and what to do.
+
+      - alert: OverlaydPathLossy
+        expr: overlayd_peer_loss_ratio > 0.05
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $value | humanizePercentage }} of packets from {{ $labels.instance }} to {{ $labels.peer }} are lost'
+          description: The underlay loses them, not overlayd. Look at interfaces and switches between the two.
+
+      - alert: OverlaydPathRelayed
+        expr: overlayd_relayed_peers > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} reaches {{ $value }} hosts only through others'
+          description: '"overlayd doctor" there names the firewall port to open.'
+
+      - alert: OverlaydAddressesShort
+        expr: |
+          sum by (job, network) (overlayd_addresses_free) / sum by (job, network) (overlayd_addresses_owned) < 0.1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Network {{ $labels.network }} has {{ $value | humanizePercentage }} of its addresses left'
+          description: New containers will soon get none. Remove unused ones, or make a network with a larger subnet.
+
+      - alert: OverlaydStateDiverged
+        expr: increase(overlayd_state_divergences_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} had to repair records of the cluster'
+          description: This is a fault of overlayd. Please report it with the logs of that host.

@@ -1,0 +1,78 @@
+# promtool test rules overlayd.test.yml: each alert fires in its case, and in no other.
+rule_files: [overlayd.rules.yml]
+evaluation_interval: 1m
+
+tests:
+  - name: all is well
+    interval: 1m
+    input_series:
+      - { series: 'up{job="overlayd", instance="a"}', values: '1x60' }
+      - { series: 'overlayd_members{job="overlayd", instance="a", state="alive"}', values: '2x60' }
+      - { series: 'overlayd_members{job="overlayd", instance="b", state="alive"}', values: '2x60' }
+      - { series: 'overlayd_members{job="overlayd", instance="a", state="dead"}', values: '0x60' }
+      - {
+          series: 'overlayd_drops_total{job="overlayd", instance="a", reason="no-destination"}',
+          values: '0+6000x60',
+        }
+      - { series: 'overlayd_drops_total{job="overlayd", instance="a", reason="guard-ip"}', values: '0+60x60' }
+      - { series: 'overlayd_peer_loss_ratio{job="overlayd", instance="a", peer="b"}', values: '0.01x60' }
+      - { series: 'overlayd_relayed_peers{job="overlayd", instance="a"}', values: '0x60' }
+      - { series: 'overlayd_addresses_free{job="overlayd", instance="a", network="blue"}', values: '0x60' }
+      - { series: 'overlayd_addresses_free{job="overlayd", instance="b", network="blue"}', values: '100x60' }
+      - { series: 'overlayd_addresses_owned{job="overlayd", instance="a", network="blue"}', values: '128x60' }
+      - { series: 'overlayd_addresses_owned{job="overlayd", instance="b", network="blue"}', values: '128x60' }
+      - { series: 'overlayd_state_divergences_total{job="overlayd", instance="a"}', values: '3x60' }
+    promql_expr_test:
+      - expr: ALERTS
+        eval_time: 60m
+        exp_samples: []
+
+  - name: a daemon that does not answer
+    interval: 1m
+    input_series:
+      - { series: 'up{job="overlayd", instance="a"}', values: '1x10 0x10' }
+    alert_rule_test:
+      - { alertname: OverlaydDown, eval_time: 10m, exp_alerts: [] }
+      - alertname: OverlaydDown
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: overlayd, instance: a }
+            exp_annotations:
+              summary: overlayd on a does not answer
+              description: Containers there may be cut off. See "systemctl status overlayd" and its log.
+
+  - name: troubles of the cluster
+    interval: 1m
+    input_series:
+      - { series: 'overlayd_members{job="overlayd", instance="a", state="alive"}', values: '3x60' }
+      - { series: 'overlayd_members{job="overlayd", instance="b", state="alive"}', values: '1x60' }
+      - { series: 'overlayd_members{job="overlayd", instance="a", state="dead"}', values: '0x60' }
+      - { series: 'overlayd_members{job="overlayd", instance="b", state="dead"}', values: '2x60' }
+      - {
+          series: 'overlayd_drops_total{job="overlayd", instance="a", reason="no-session"}',
+          values: '0+6000x60',
+        }
+      - { series: 'overlayd_peer_loss_ratio{job="overlayd", instance="a", peer="b"}', values: '0.25x60' }
+      - { series: 'overlayd_relayed_peers{job="overlayd", instance="a"}', values: '2x60' }
+      - { series: 'overlayd_addresses_free{job="overlayd", instance="a", network="blue"}', values: '8x60' }
+      - { series: 'overlayd_addresses_owned{job="overlayd", instance="a", network="blue"}', values: '256x60' }
+      - { series: 'overlayd_state_divergences_total{job="overlayd", instance="a"}', values: '0x29 1x30' }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="OverlaydHostDead"}', value: 1 }
+          - { labels: '{alertname="OverlaydClusterSplit"}', value: 1 }
+          - { labels: '{alertname="OverlaydFramesDropped"}', value: 1 }
+          - { labels: '{alertname="OverlaydPathLossy"}', value: 1 }
+          - { labels: '{alertname="OverlaydPathRelayed"}', value: 1 }
+          - { labels: '{alertname="OverlaydAddressesShort"}', value: 1 }
+          - { labels: '{alertname="OverlaydStateDiverged"}', value: 1 }
+    alert_rule_test:
+      - alertname: OverlaydFramesDropped
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: overlayd, instance: a, reason: no-session }
+            exp_annotations:
+              summary: 'a drops 100 frames a second: no-session'
+              description: docs/troubleshooting.md says what "no-session" means, and what to do.

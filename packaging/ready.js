@@ -1,0 +1,110 @@
+/**
+ * Makes a clone ready to run: installs its packages and compiles it, only where something has changed. What takes time is said first.
+ * Any version of Node has to understand this file, to be told which one is needed.
+ */
+import { spawn } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import * as fs from 'node:fs';
+import { fileURLToPath } from 'node:url';
+
+/** What is compiled, from what, and a file that comes out of it each time. */
+const PARTS = [
+  {
+    name: 'the packet core',
+    from: ['core-wasm', 'asconfig.json'],
+    into: 'build/core-wasm/core.wasm',
+    command: ['asc', '--config', 'asconfig.json', '--target', 'release'],
+  },
+  {
+    name: 'the daemon',
+    from: [
+      'agent',
+      'proto',
+      'package.json',
+      'packaging/bundle.js',
+      'packaging/tsconfig.json',
+      'tsconfig.json',
+    ],
+    into: 'build/agent/main.js',
+    command: ['tsc', '-p', 'packaging/tsconfig.json'],
+  },
+];
+const STAMPS = 'build/ready.json';
+
+const say = (text) => process.stderr.write(`overlayd: ${text}\n`);
+const read = (path) => JSON.parse(fs.readFileSync(path, 'utf8'));
+
+/** The output goes to stderr: stdout is that of "npm pack". */
+function run(command, args, env = process.env) {
+  return new Promise((resolve, reject) => {
+    const child = spawn(command, args, { env, stdio: ['ignore', 2, 2] });
+    child.on('error', reject);
+    child.on('exit', (code) => (code === 0 ? resolve() : reject(new Error(`${command} failed`))));
+  });
+}
+
+/** Those of the lock file, but for other platforms. */
+function arePackagesThere() {
+  if (!fs.existsSync('node_modules/.package-lock.json')) return false;
+  const { packages: there } = read('node_modules/.package-lock.json');
+  return Object.entries(read('package-lock.json').packages).every(
+    ([path, { version, optional }]) =>
+      path === '' || (there[path] === undefined ? optional === true : there[path].version === version),
+  );
+}
+
+async function installPackages() {
+  // A link leads to the packages of another clone.
+  if (arePackagesThere() || fs.lstatSync('node_modules', { throwIfNoEntry: false })?.isSymbolicLink()) return;
+  say('installing packages ...');
+  // What the npm that called this was told is about another folder.
+  const env = Object.entries(process.env).filter(
+    ([name]) => !/^npm_config_(global|location|prefix|local_prefix|omit|dry_run)$/i.test(name),
+  );
+  await run('npm', ['ci', '--ignore-scripts', '--loglevel=error'], Object.fromEntries(env));
+}
+
+function filesIn(path) {
+  if (!fs.statSync(path).isDirectory()) return [path];
+  return fs
+    .readdirSync(path)
+    .sort()
+    .flatMap((name) => filesIn(`${path}/${name}`));
+}
+
+/** Of what goes in, and of when it came out: somebody may have compiled something else since. */
+function stampOf({ from, into }) {
+  const hash = createHash('sha1');
+  for (const file of from.flatMap(filesIn)) hash.update(`${file}\0`).update(fs.readFileSync(file));
+  return `${hash.digest('hex')} ${fs.statSync(into, { throwIfNoEntry: false })?.mtimeMs}`;
+}
+
+async function compile() {
+  const before = fs.existsSync(STAMPS) ? read(STAMPS) : {};
+  const stale = PARTS.filter((part) => before[part.into] !== stampOf(part));
+  if (stale.length === 0) return say('nothing has changed since the last build');
+  say(`compiling ${stale.map(({ name }) => name).join(' and ')} ...`);
+  await Promise.all(stale.map(({ command: [name, ...args] }) => run(`node_modules/.bin/${name}`, args)));
+  for (const file of ['agent', 'proto'].flatMap((folder) => filesIn(`build/${folder}`)))
+    if (!fs.existsSync(file.replace(/^build\/(.*)\.js(\.map)?$/, '$1.ts'))) fs.rmSync(file);
+  await run(process.execPath, ['packaging/bundle.js']);
+  await run(process.execPath, ['build/agent/reference/man.js', 'build/overlayd.1']);
+  fs.writeFileSync(
+    STAMPS,
+    JSON.stringify(Object.fromEntries(PARTS.map((part) => [part.into, stampOf(part)]))),
+  );
+}
+
+process.chdir(fileURLToPath(new URL('..', import.meta.url)));
+const needed = read('package.json').engines.node.replace('>=', '');
+if (needed.localeCompare(process.versions.node, 'en', { numeric: true }) > 0) {
+  say(`needs Node.js ${needed} or newer; ${process.execPath} is ${process.versions.node}`);
+  process.exit(1);
+}
+try {
+  await installPackages();
+  await compile();
+} catch (error) {
+  say(error.message);
+  process.exitCode = 1;
+}

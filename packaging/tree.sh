@@ -1,0 +1,48 @@
+#!/usr/bin/env bash
+# tree.sh FOLDER NODE: overlayd's files as they are on a host, below FOLDER, where the command NODE runs them. After the build.
+#
+#   /opt/overlayd             the program, readable to all: the units see no home folder
+#   /usr/bin/overlayd         the command
+#   /etc/overlayd             every key of the configuration, none set; 0700, for keys will be beside it
+#   /usr/lib/systemd/system   the service; what answers Docker while that is down; what opens sockets in containers, for names
+#   /usr/share, /usr/lib      manual page, completion for bash, zsh and fish, dissector for Wireshark
+set -euo pipefail
+here=$(cd "$(dirname "$0")" && pwd)
+out=$1 node=$2
+umask 022
+program=$out/opt/overlayd
+"$(command -v node)" "$here/copy-program.js" "$program"
+
+launcher() { # NAME SCRIPT ARGUMENTS
+  cat >"$program/$1" <<END
+#!/bin/sh
+command -v $node >/dev/null || { echo 'overlayd: Node.js is missing: $node' >&2; exit 1; }
+exec $node $2
+END
+  chmod 755 "$program/$1"
+}
+launcher overlayd '"$(dirname "$(readlink -f "$0")")/build/agent/main.js" "$@"'
+launcher names-helper /opt/overlayd/build/agent/names/helper.js
+install -m 755 "$here/standby.sh" "$program/standby"
+install -m 755 "$here/host.sh" "$program/host"
+cp -r "$here/network" "$program/"
+install -d "$out/usr/bin"
+ln -s ../../opt/overlayd/overlayd "$out/usr/bin/overlayd"
+
+install -d -m 700 "$out/etc/overlayd"
+install -m 600 "$here/overlayd.yaml" "$out/etc/overlayd/"
+install -D -m 644 -t "$out/usr/lib/systemd/system" "$here"/overlayd*.{service,socket}
+
+install -D -m 644 "$here/../build/overlayd.1" "$out/usr/share/man/man1/overlayd.1"
+gzip -9n "$out/usr/share/man/man1/overlayd.1"
+completion() { # SHELL FILE
+  install -d "$out/usr/share/$(dirname "$2")"
+  "$program/overlayd" completion "$1" >"$out/usr/share/$2"
+}
+completion bash bash-completion/completions/overlayd
+completion zsh zsh/vendor-completions/_overlayd
+completion fish fish/vendor_completions.d/overlayd.fish
+for library in "/usr/lib/$(uname -m)-linux-gnu" /usr/lib64 /usr/lib; do
+  [ -d "$library" ] && break
+done
+install -D -m 644 "$here/../agent/dissector/overlayd.lua" "$out$library/wireshark/plugins/overlayd.lua"

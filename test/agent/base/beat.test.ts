@@ -1,0 +1,42 @@
+/** One timer for all regular work. */
+import { mock } from 'node:test';
+import t from 'tap';
+import { afterChange, everySeconds } from '../../../agent/base/beat.ts';
+
+t.beforeEach(() => mock.timers.enable({ apis: ['setInterval'] }));
+t.afterEach(() => mock.timers.reset());
+
+void t.test('each at its own pace, until it is ended', (test) => {
+  const seen: string[] = [];
+  const ends = [everySeconds(1, () => seen.push('each')), everySeconds(2, () => seen.push('second'))];
+  mock.timers.tick(4_000);
+  test.equal(seen.filter((what) => what === 'each').length, 4);
+  test.equal(seen.filter((what) => what === 'second').length, 2);
+  ends[0]!();
+  mock.timers.tick(2_000);
+  test.equal(seen.length, 7);
+  ends[1]!();
+  mock.timers.tick(2_000);
+  test.equal(seen.length, 7);
+  test.end();
+});
+
+void t.test('after a change, and every minute without one', (test) => {
+  let version = 0;
+  let looks = 0;
+  const end = afterChange(
+    () => version,
+    () => looks++,
+  );
+  mock.timers.tick(5_000);
+  test.equal(looks, 1, 'the first look');
+  version = 1;
+  mock.timers.tick(5_000);
+  test.equal(looks, 2);
+  mock.timers.tick(55_000);
+  test.equal(looks, 2);
+  mock.timers.tick(1_000);
+  test.equal(looks, 3, 'nothing changed');
+  end();
+  test.end();
+});

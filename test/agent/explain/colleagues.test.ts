@@ -1,0 +1,57 @@
+/** Questions between hosts about a packet: answered once, refused in words, and never a way to harm the one who is asked. */
+import tap from 'tap';
+import { Colleagues } from '../../../agent/explain/colleagues.ts';
+import type { Question } from '../../../agent/explain/schemas.ts';
+import { OverlaydError } from '../../../agent/base/errors.ts';
+import { encodeExplain } from '../../../proto/explain/messages.ts';
+
+const QUESTION: Question = { arrival: { from: 'a', vni: 7, isSealed: false, frame: '00ff' } };
+
+function pair(
+  answer: (question: Question) => ReturnType<ConstructorParameters<typeof Colleagues>[0]['answer']>,
+) {
+  const sent: string[] = [];
+  const asker: Colleagues = new Colleagues({
+    send: (_, bytes) => answerer.handle('a', bytes),
+    answer: () => ({ error: 'not asked' }),
+  });
+  const answerer: Colleagues = new Colleagues({
+    send(to, bytes) {
+      sent.push(to);
+      asker.handle('b', bytes);
+    },
+    answer,
+  });
+  return { asker, answerer, sent };
+}
+
+void tap.test('a question gets its answer', async (t) => {
+  const { asker } = pair(() => ({ leg: { host: 'b', outcome: 'delivered', to: 'db' } }));
+  t.same(await asker.ask('b', QUESTION), { leg: { host: 'b', outcome: 'delivered', to: 'db' } });
+});
+
+void tap.test('a refusal comes in words', async (t) => {
+  const { asker } = pair(() => {
+    throw new OverlaydError('OVL_EXPLAIN', 'there is no container "x"');
+  });
+  await t.rejects(asker.ask('b', QUESTION), { message: 'b: there is no container "x"' });
+});
+
+void tap.test('malformed, endless and unasked messages', (t) => {
+  const { answerer, sent } = pair(() => ({ leg: { host: 'b', outcome: 'dropped' } }));
+  const texts = [
+    '',
+    '{',
+    'null',
+    '{"arrival":{"vni":-1}}',
+    '{"arrival":{"from":"a","vni":1,"isSealed":1,"frame":"zz"}}',
+  ];
+  for (const text of texts) answerer.handle('a', encodeExplain({ kind: 'question', id: 1, text }));
+  answerer.handle('a', Uint8Array.of(0xd7, 1, 18));
+  answerer.handle('a', encodeExplain({ kind: 'answer', id: 9, text: '{}' }));
+  t.same(sent, []);
+  const good = encodeExplain({ kind: 'question', id: 1, text: JSON.stringify(QUESTION) });
+  for (let i = 0; i < 1000; i++) answerer.handle('a', good);
+  t.ok(sent.length < 30, `${sent.length} answers to a flood`);
+  t.end();
+});

@@ -1,0 +1,119 @@
+/** What a run of the daemon finds of the one before, however that ended. */
+import { rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { NO_DESCRIPTORS } from '../../../agent/io/descriptor-store.ts';
+import { WEB, folderOf, localHost } from './local-host.ts';
+
+void t.test(
+  '5.1 the next run finds what was on this host, and takes it up when it is told where it is',
+  async (test) => {
+    const folder = folderOf(test);
+    const first = await localHost(test, folder);
+    const { vni } = await first.networks.create({ name: 'blue' });
+    await first.networks.addEndpoint(WEB);
+    await first.networks.attach('blue', 'ovd-test-blue');
+    first.close();
+    const second = await localHost(test, folder, { kept: first.networks.endpoints() });
+    test.match(second.networks.endpoints(), [{ id: 'e1', ifName: WEB.ifName }]);
+    test.same(second.interests(), [4_096, vni], 'the network is joined again');
+    test.same(
+      [...second.dataplane.open.values()].map(({ name }) => name),
+      ['ovd-test-blue'],
+      'its TAP is open; that of the endpoint is not on this host',
+    );
+    const netns = join(folder, 'netns');
+    writeFileSync(netns, '');
+    await second.networks.addEndpoint({ ...WEB, netns });
+    test.match([...second.dataplane.open.values()][1], { name: WEB.ifName, netns });
+    test.same(second.records(vni), ['02420a2b0002 web 10.43.0.2']);
+    second.close();
+    const third = await localHost(test, folder, { kept: second.networks.endpoints() });
+    test.match([...third.dataplane.open.values()][1], { netns }, 'which the next run remembers');
+    third.dataplane.emit({ type: 'tap-gone', port: [...third.dataplane.open.keys()][1]!, name: WEB.ifName });
+    await new Promise((resolve) => setImmediate(resolve));
+    test.same(
+      [third.records(vni), third.dataplane.open.size],
+      [[], 1],
+      'an interface that vanished is announced no more',
+    );
+    await third.networks.addEndpoint(WEB);
+    test.equal(third.dataplane.open.size, 2, 'and can be made again');
+    await third.networks.addEndpoint({ ...WEB, netns });
+    third.close();
+    rmSync(netns);
+    const fourth = await localHost(test, folder, { kept: third.networks.endpoints() });
+    test.equal(fourth.dataplane.open.size, 1, 'it is not looked for after its container ended');
+  },
+);
+
+void t.test('killed between two steps: what was begun is known, and goes', async (test) => {
+  const folder = folderOf(test);
+  const first = await localHost(test, folder);
+  const { id } = await first.networks.create({ name: 'blue' });
+  first.close();
+  // It was written down, the TAP not yet made.
+  const second = await localHost(test, folder, { kept: [{ ...WEB, network: id }] });
+  test.match(second.networks.endpoints(), [{ id: 'e1' }]);
+  await second.networks.removeEndpoint('e1');
+  test.same([second.interests(), second.dataplane.open.size], [[4_096], 0]);
+  // The network was removed, and the daemon killed before it had cut everything off.
+  await second.networks.addEndpoint(WEB);
+  second.definitions.remove('blue', true);
+  second.close();
+  const third = await localHost(test, folder, { kept: [{ ...WEB, network: id }] });
+  test.same([third.interests(), third.networks.endpoints()], [[4_096], []]);
+});
+
+void t.test('what an earlier run left open is taken up without being told where it is', async (test) => {
+  const folder = folderOf(test);
+  const first = await localHost(test, folder);
+  await first.networks.create({ name: 'blue' });
+  for (const id of ['e1', 'e2'])
+    await first.networks.addEndpoint({
+      ...WEB,
+      id,
+      ifName: `ovd-test-${id}`,
+      mac: `02:42:0a:2b:00:0${id[1]}`,
+    });
+  first.close();
+  const held = new Set(['ovd-test-e1']);
+  const descriptors = {
+    ...NO_DESCRIPTORS,
+    holds: (name: string) => held.has(name),
+    drop: (name: string) => void held.delete(name),
+  };
+  const next = await localHost(test, folder, { descriptors, kept: first.networks.endpoints() });
+  const names = (): string[] => Array.from(next.dataplane.open.values(), ({ name }) => name);
+  test.same(names(), ['ovd-test-e1'], 'the other is in a container, or was never made');
+  await next.networks.addEndpoint({
+    ...WEB,
+    id: 'e2',
+    ifName: 'ovd-test-e2',
+    mac: '02:42:0a:2b:00:02',
+    netns: '/n',
+  });
+  test.same(names(), ['ovd-test-e1', 'ovd-test-e2']);
+});
+
+void t.test('what was left open of an endpoint that goes is let go', async (test) => {
+  const folder = folderOf(test);
+  const first = await localHost(test, folder);
+  await first.networks.create({ name: 'blue' });
+  await first.networks.addEndpoint(WEB);
+  first.close();
+  rmSync(join(folder, 'networks.json'));
+  const dropped: string[] = [];
+  const descriptors = {
+    ...NO_DESCRIPTORS,
+    holds: () => true,
+    drop: (name: string) => void dropped.push(name),
+  };
+  const next = await localHost(test, folder, { descriptors, kept: first.networks.endpoints() });
+  const again = next.networks.addEndpoint({ ...WEB, network: next.networks.endpoints()[0]!.network });
+  await test.rejects(again, { code: 'OVL_NETWORK_NOT_FOUND' });
+  test.match(next.networks.endpoints(), [{ id: 'e1' }], 'it still waits for its network');
+  await next.networks.removeEndpoint('e1');
+  test.same(dropped, [WEB.ifName]);
+  test.same(next.networks.endpoints(), []);
+});

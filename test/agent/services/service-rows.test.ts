@@ -1,0 +1,83 @@
+import t from 'tap';
+import type { TableChange } from '../../../agent/dataplane/dataplane.ts';
+import { ServiceRows } from '../../../agent/services/service-rows.ts';
+import type { CoreMember, CoreService } from '../../../agent/services/service-rows.ts';
+
+const member = (last: number, isDraining = false): CoreMember => {
+  return { network: 1, ip: `10.0.0.${last}`, port: 0, isDraining };
+};
+const service = (last: number, members: readonly CoreMember[]): CoreService => {
+  return { network: 1, ip: `240.1.0.${last}`, protocol: 0, port: 0, members };
+};
+
+function scene(limits: { readonly servicesMax?: number; readonly membersMax?: number } = {}): {
+  rows: ServiceRows;
+  /** What the core is told now, as text. */
+  follow: (wanted: readonly CoreService[]) => string[];
+} {
+  let told: string[] = [];
+  const apply = (changes: readonly TableChange[]): void => {
+    told = changes.map((change) => {
+      if (!('service' in change)) return change.op;
+      const { op, service: index } = change;
+      const at = 'member' in change ? `${index}/${change.member}` : `${index}`;
+      const ip = 'ip' in change ? ` ${change.ip}` : '';
+      return `${op} ${at}${ip}${'isDraining' in change && change.isDraining ? ' draining' : ''}`;
+    });
+  };
+  const options = { firstIndex: 10, servicesMax: 100, membersMax: 1_000, ...limits };
+  const rows = new ServiceRows({ dataplane: { apply }, ...options });
+  return {
+    rows,
+    follow(wanted) {
+      told = [];
+      rows.follow(wanted);
+      return told;
+    },
+  };
+}
+
+void t.test('the core is told what changed, and no more', async (test) => {
+  const { rows, follow } = scene();
+  test.strictSame(follow([service(1, [member(1), member(2)]), service(2, [])]), [
+    'service-put 10 240.1.0.1',
+    'member-put 10/0 10.0.0.1',
+    'member-put 10/1 10.0.0.2',
+    'service-put 11 240.1.0.2',
+  ]);
+  test.strictSame(follow([service(2, []), service(1, [member(2), member(1)])]), []);
+  test.strictSame(follow([service(1, [member(3), member(2, true)]), service(2, [member(1)])]), [
+    'member-del 10/0',
+    'member-put 10/0 10.0.0.3',
+    'member-put 10/1 10.0.0.2 draining',
+    'member-put 11/0 10.0.0.1',
+  ]);
+  test.strictSame(follow([service(2, [member(1)])]), ['service-del 10']);
+  rows.forget(2);
+  test.strictSame(follow([service(2, [member(1)])]), []);
+  rows.forget(1);
+  test.strictSame(follow([service(2, [member(1)])]), [
+    'service-put 10 240.1.0.2',
+    'member-put 10/0 10.0.0.1',
+  ]);
+});
+
+void t.test('what has no room waits, and what is there stays', async (test) => {
+  const { rows, follow } = scene({ servicesMax: 2, membersMax: 3 });
+  follow([service(5, [member(5)]), service(6, [member(5), member(6)])]);
+  const all = [1, 5, 6].map((last) => service(last, [member(1), member(5), member(6)]));
+  test.strictSame(follow(all), []);
+  test.strictSame(rows.refused, { services: 1, members: 3 });
+  test.equal(rows.indexOf(service(1, [])), undefined);
+  test.strictSame(follow([service(1, [member(1)]), service(6, [member(5)])]), [
+    'service-del 10',
+    'member-del 11/1',
+    'service-put 10 240.1.0.1',
+    'member-put 10/0 10.0.0.1',
+  ]);
+  test.strictSame(rows.refused, { services: 0, members: 0 });
+  const crowd = Array.from({ length: 300 }, (_, i) => ({ ...member(1), ip: `10.0.${i >> 8}.${i & 255}` }));
+  const large = scene();
+  test.equal(large.follow([service(1, crowd)]).length, 257);
+  test.strictSame(large.rows.refused, { services: 0, members: 44 }, 'a service has 256');
+});

@@ -1,0 +1,55 @@
+/** What metrics and doctor say of services. */
+import t from 'tap';
+import type { NetworkService } from '../../../agent/services/findings.ts';
+import { servicesFindings } from '../../../agent/services/findings.ts';
+import { servicesMetrics } from '../../../agent/services/metrics.ts';
+import type { MemberState } from '../../../proto/services/members.ts';
+
+const NONE = { services: 0, members: 0 };
+const service = (name: string, index: number, ...states: MemberState[]): NetworkService => ({
+  network: 'blue',
+  service: {
+    name,
+    mode: 'vip',
+    addresses: [`240.1.0.${index}`],
+    members: states.map((state, i) => ({ container: `${name}-${i}`, host: 'a', state, addresses: [] })),
+  },
+  indexes: [index],
+});
+
+void t.test('the doctor names services that nobody serves, and what has no room', async (test) => {
+  const services = [
+    service('web', 0, 'healthy', 'unhealthy'),
+    service('api', 1, 'unhealthy', 'gone', 'unhealthy'),
+  ];
+  const [finding, ...others] = servicesFindings(services, NONE);
+  test.match(finding, {
+    check: 'services',
+    severity: 'warn',
+    what: 'nobody serves "api" on network "blue": 2 unhealthy, 1 gone',
+  });
+  test.strictSame(others, []);
+  test.match(servicesFindings([], { services: 2, members: 3 }), [
+    { what: /^this host has no room for 2 services, .*, and for 3 members of services/ },
+  ]);
+});
+
+void t.test('metrics of many services have a bounded number of names', async (test) => {
+  const services = Array.from({ length: 250 }, (_, i) => service(`s${i}`, i, 'running', 'draining'));
+  const flows = new Map([[1, { open: 2, total: 7 }]]);
+  const metrics = servicesMetrics({ services: () => services, refused: () => NONE, flows: () => flows });
+  const samples = (name: string): (readonly [object, number])[] => [
+    ...metrics.find((metric) => metric.name === name)!.samples(),
+  ];
+  const members = samples('service_members');
+  test.equal(members.length, 402);
+  test.equal(
+    members.reduce((sum, [, value]) => sum + value, 0),
+    500,
+    'all are counted',
+  );
+  test.strictSame(members.at(-1), [{ network: '', service: '', serving: 'no' }, 50]);
+  const connections = samples('service_connections_total');
+  test.equal(connections.length, 200);
+  test.strictSame(connections[1], [{ network: 'blue', service: 's1' }, 7]);
+});

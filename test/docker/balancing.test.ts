@@ -1,0 +1,197 @@
+/**
+ * Services by real engines: a rolling update under load, health checks, `docker stop`, a host that dies, internal networks and
+ * containers on several.
+ */
+import { fileURLToPath } from 'node:url';
+import type { Test } from 'tap';
+import { ApiClient } from '../../agent/api/client.ts';
+import { until } from '../../agent/demo/process.ts';
+import { doctorApi } from '../../agent/doctor/api.ts';
+import type { Background } from '../../agent/demo/process.ts';
+import { servicesApi } from '../../agent/services/api.ts';
+import { serviceAddress } from '../../proto/services/address.ts';
+import { DriverHosts, dockerTest } from './driver-hosts.ts';
+import { IMAGE } from './engine.ts';
+import type { DockerContainer, Engine } from './engine.ts';
+
+const MEMBERS = 10;
+const CONNECTIONS_PER_SECOND = 200;
+const CLIENT = fileURLToPath(new URL('connections-child.js', import.meta.url));
+const SERVER = fileURLToPath(new URL('graceful-server-child.js', import.meta.url));
+const ASK = `
+const { Resolver } = require('node:dns').promises;
+const resolver = new Resolver({ timeout: 2000, tries: 2 });
+resolver.setServers(['127.0.0.11']);
+resolver.resolve4(process.argv[1]).catch((error) => [error.code]).then((all) => console.log(all.sort().join(' ')));
+`;
+/** With the Node of this machine, for the image has none. */
+const MOUNTS = ['/usr:/usr:ro', '/lib:/lib:ro', '/lib64:/lib64:ro', `${SERVER}:/server.mjs:ro`].flatMap(
+  (mount) => ['-v', mount],
+);
+
+interface Connections {
+  readonly begun: number;
+  readonly over: number;
+  readonly slowestMs: number;
+  readonly failed: Readonly<Record<string, number>>;
+  readonly answers: Readonly<Record<string, number>>;
+}
+
+async function serve(engine: Engine, name: string, network: string, ...args: string[]): Promise<void> {
+  const options = ['--name', name, '--network', network, ...MOUNTS, ...args];
+  await engine.docker('run', '-d', ...options, IMAGE, process.execPath, '/server.mjs', name);
+}
+
+async function resolve(from: DockerContainer, name: string): Promise<string> {
+  return (await from.exec([process.execPath, '-e', ASK, name])).stdout.trim();
+}
+
+function connect(from: DockerContainer, address: string, perSecond = CONNECTIONS_PER_SECOND): Background {
+  return from.spawn([process.execPath, CLIENT, address, `${perSecond}`]);
+}
+
+function soFar(client: Background): Connections {
+  const last = client.log().trimEnd().split('\n').at(-1);
+  if (last === undefined || last === '') return { begun: 0, over: 0, slowestMs: 0, failed: {}, answers: {} };
+  return JSON.parse(last) as Connections;
+}
+
+/** Once those are over that have begun by now. */
+async function settled(client: Background): Promise<Connections> {
+  const { begun } = soFar(client);
+  return until('connections are over', 30_000, () => {
+    const now = soFar(client);
+    return now.over >= begun && now.begun > begun && now;
+  });
+}
+
+/** Containers behind a name, with their states, as a host sees them. */
+async function statesOn(hosts: DriverHosts, index: number, name: string): Promise<Record<string, string>> {
+  const services = await new ApiClient(hosts.daemon(index).socket).ask(servicesApi.list);
+  const members = services.find((service) => service.name === name)?.members ?? [];
+  return Object.fromEntries(members.map(({ container, state = '' }) => [container, state]));
+}
+
+async function isSeen(hosts: DriverHosts, name: string, container: string, state: string): Promise<number> {
+  const began = performance.now();
+  await until(`${container} is ${state}`, 20_000, async () => {
+    return (await statesOn(hosts, 0, name))[container] === state;
+  });
+  return Math.round(performance.now() - began);
+}
+
+async function rollingUpdate(t: Test, hosts: DriverHosts, client: DockerContainer): Promise<Background> {
+  const [a, b] = [hosts.engine(0), hosts.engine(1)];
+  const engineOf = (i: number): Engine => (i % 2 === 0 ? a : b);
+  const run = (i: number, version: number): Promise<void> =>
+    serve(engineOf(i), `web-${i}-v${version}`, 'blue', '--network-alias', 'web');
+  const all = Array.from({ length: MEMBERS }, (_, i) => i);
+  await Promise.all(
+    [0, 1].map(async (half) => {
+      for (const i of all.filter((each) => each % 2 === half)) await run(i, 1);
+    }),
+  );
+  await until(
+    'all are known',
+    20_000,
+    async () => Object.keys(await statesOn(hosts, 0, 'web')).length === MEMBERS,
+  );
+  const address = await resolve(client, 'web');
+  const { vni } = (await hosts.daemon(0).status()).networks.find(({ name }) => name === 'blue')!;
+  t.equal(address, serviceAddress(vni, 4, 'web'), 'one address for all');
+  const connections = connect(client, address);
+  await until('all answer', 20_000, () => Object.keys(soFar(connections).answers).length === MEMBERS);
+  let stopped: Promise<unknown> = Promise.resolve();
+  for (const i of all) {
+    await run(i, 2);
+    await stopped;
+    stopped = engineOf(i).docker('stop', '-t', '60', `web-${i}-v1`);
+  }
+  await stopped;
+  await until('all new ones have answered', 20_000, () => {
+    const { answers } = soFar(connections);
+    return all.every((i) => answers[`web-${i}-v2`] !== undefined);
+  });
+  const { begun, slowestMs, failed } = await settled(connections);
+  t.strictSame(failed, {}, `of ${begun} connections, the slowest after ${slowestMs} ms`);
+  t.equal(await resolve(client, 'web'), address, 'the address is the same');
+  return connections;
+}
+
+dockerTest('services stay while containers come and go', async (t) => {
+  const hosts = await DriverHosts.start(t, { hosts: 2 });
+  const [a, b] = [hosts.engine(0), hosts.engine(1)];
+  await hosts.createNetwork('blue', ['--subnet', '10.55.0.0/16']);
+  await hosts.createNetwork('inner', ['--subnet', '10.56.0.0/16'], ['--internal']);
+  const client = await a.run('client', 'blue');
+  await a.docker('network', 'connect', 'inner', 'client');
+
+  let connections: Background | undefined;
+  await t.test('ten members replaced one by one under new connections', async (sub) => {
+    connections = await rollingUpdate(sub, hosts, client);
+  });
+
+  await t.test('an internal network, for a container on two', async (sub) => {
+    for (const [i, engine] of hosts.engines.entries())
+      await serve(engine, `api-${i}`, 'inner', '--network-alias', 'api');
+    await until(
+      'both are known',
+      20_000,
+      async () => Object.keys(await statesOn(hosts, 0, 'api')).length === 2,
+    );
+    const address = await resolve(client, 'api');
+    sub.match(address, /^2[45]\d\.\d+\.\d+\.\d+$/);
+    const asked = connect(client, address, 20);
+    await until('both answer', 20_000, () => Object.keys(soFar(asked).answers).length === 2);
+    sub.strictSame((await settled(asked)).failed, {});
+    await asked.stop();
+  });
+
+  await t.test('a health check that fails, and docker stop', async (sub) => {
+    const check = [
+      '--health-cmd',
+      '[ ! -e /tmp/sick ]',
+      '--health-interval',
+      '500ms',
+      '--health-retries',
+      '1',
+    ];
+    await serve(b, 'sick', 'blue', '--label', 'overlayd.service=checked', ...check);
+    await serve(b, 'well', 'blue', '--label', 'overlayd.service=checked');
+    await isSeen(hosts, 'checked', 'sick', 'healthy');
+    const address = await resolve(client, 'checked');
+    const asked = connect(client, address, 20);
+    await until('both answer', 20_000, () => Object.keys(soFar(asked).answers).length === 2);
+    await b.docker('exec', 'sick', 'mkdir', '/tmp/sick');
+    await isSeen(hosts, 'checked', 'sick', 'unhealthy');
+    await asked.stop();
+    const later = connect(client, address, 50);
+    await until('it is answered', 20_000, () => soFar(later).over > 50);
+    sub.strictSame(Object.keys(soFar(later).answers), ['well'], 'none but who is well gets connections');
+    sub.strictSame(soFar(later).failed, {});
+    await later.stop();
+    const stopped = b.docker('stop', 'well');
+    const ms = await isSeen(hosts, 'checked', 'well', 'draining');
+    sub.comment(`the other host knew ${ms} ms after docker stop`);
+    await stopped;
+    await until('the doctor says that nobody serves it', 20_000, async () => {
+      const findings = await new ApiClient(hosts.daemon(0).socket).ask(doctorApi.findings);
+      return findings.some(({ check: name, what }) => name === 'services' && what.includes('"checked"'));
+    });
+  });
+
+  await t.test('a host that dies', async (sub) => {
+    await b.cutPower();
+    const ms = await isSeen(hosts, 'web', 'web-1-v2', 'gone');
+    await connections!.stop();
+    const later = connect(client, await resolve(client, 'web'));
+    await until('it is answered', 20_000, () => soFar(later).over > 200);
+    const { failed, answers } = await settled(later);
+    sub.strictSame(failed, {}, `known after ${ms} ms`);
+    sub.strictSame(
+      Object.keys(answers).sort(),
+      [0, 2, 4, 6, 8].map((i) => `web-${i}-v2`),
+    );
+    await later.stop();
+  });
+});

@@ -1,0 +1,75 @@
+/** examples/compose.yaml on two hosts, as a bridge network would serve it, by the Compose that belongs to the engine. */
+import { fileURLToPath } from 'node:url';
+import { run, until } from '../../agent/demo/process.ts';
+import { missing } from '../netns/guard.ts';
+import { DriverHosts, dockerTest } from './driver-hosts.ts';
+import type { Engine } from './engine.ts';
+import { IMAGE } from './engine.ts';
+
+const exampleAt = (name: string): string =>
+  fileURLToPath(new URL(`../../../examples/${name}`, import.meta.url));
+const FILE = exampleAt('compose.yaml');
+const SERVICES = exampleAt('services.yaml');
+const PAGE = 'in stock';
+const UP_MS = 120_000;
+
+const compose = (engine: Engine, ...words: readonly string[]): Promise<string> =>
+  composeFile(engine, FILE, words);
+
+async function composeFile(engine: Engine, file: string, words: readonly string[]): Promise<string> {
+  const environment = [`DOCKER_HOST=unix://${engine.socket}`, 'COMPOSE_PROJECT_NAME=example'];
+  const argv = ['env', ...environment, 'docker-compose', '-f', file, ...words];
+  const done = await run(argv, UP_MS);
+  if (done.status !== 0) throw new Error(`docker-compose ${words.join(' ')}: ${done.stderr}`);
+  return done.stdout;
+}
+
+dockerTest('a Compose file for two hosts', async (t) => {
+  const lacking = missing(['docker-compose']);
+  if (lacking !== undefined) throw new Error(lacking);
+  const hosts = await DriverHosts.start(t, { hosts: 2, dockerd: { iptables: true } });
+  const [a, b] = hosts.engines as [Engine, Engine];
+  for (const { host } of hosts.engines) await host.exec(['sysctl', '-qw', 'net.ipv4.ip_forward=1']);
+  for (const engine of hosts.engines) await engine.docker('tag', IMAGE, 'busybox');
+  await compose(a, 'up', '-d', 'db');
+  await compose(b, 'up', '-d', '--scale', 'web=2', 'web');
+
+  const healthy = async (engine: Engine): Promise<number> =>
+    (await engine.docker('ps', '-q', '--filter', 'health=healthy')).split('\n').filter(Boolean).length;
+  await until('all are healthy', 60_000, async () => (await healthy(a)) === 1 && (await healthy(b)) === 2);
+  for (const port of [8080, 8081]) {
+    const page = await a.host.exec(['busybox', 'wget', '-qO-', `http://${b.host.ipv4}:${port}/`]);
+    t.equal(page.stdout.trim(), PAGE, `port ${port}: web found db on the other host by its alias`);
+  }
+  t.match(await compose(a, 'exec', '-T', 'db', 'wget', '-qO-', 'http://web/'), PAGE, 'db finds a web');
+
+  await compose(b, 'up', '-d', '--scale', 'web=1', 'web');
+  await until('it is found when it is one alone', 10_000, async () =>
+    compose(a, 'exec', '-T', 'db', 'timeout', '3', 'wget', '-qO-', 'http://web/').then(
+      (page) => page.includes(PAGE),
+      () => false,
+    ),
+  );
+  for (const engine of [b, a]) await compose(engine, 'down');
+
+  await composeFile(a, SERVICES, ['up', '-d', '--scale', 'web=2']);
+  await composeFile(b, SERVICES, ['up', '-d']);
+  for (const { host } of hosts.engines) {
+    const answers = new Set<string>();
+    await until(`all three answer by ${host.name}`, 60_000, async () => {
+      const page = await a.host.exec([
+        'timeout',
+        '3',
+        'busybox',
+        'wget',
+        '-qO-',
+        `http://${host.ipv4}:8080/`,
+      ]);
+      if (page.status === 0) answers.add(page.stdout);
+      return answers.size === 3;
+    });
+    t.equal(answers.size, 3, `by ${host.name}`);
+  }
+  for (const engine of [b, a]) await composeFile(engine, SERVICES, ['down']);
+  t.equal(await a.docker('network', 'ls', '-q', '--filter', 'driver=overlayd'), '');
+});

@@ -1,0 +1,22 @@
+/**
+ * Serves its name on port 80, and loses nobody when it is told to end: it goes on until no new connections have come for a second.
+ * Runs in a container, where nothing but Node is.
+ */
+import { createServer } from 'node:http';
+
+const [name] = process.argv.slice(2);
+const QUIET_MS = 1_000;
+let lastMs = 0;
+const server = createServer((_, response) => {
+  lastMs = performance.now();
+  response.end(name);
+}).listen(80);
+
+process.on('SIGTERM', () => {
+  lastMs = performance.now();
+  const timer = setInterval(() => {
+    if (performance.now() - lastMs < QUIET_MS) return;
+    clearInterval(timer);
+    server.close(() => process.exit());
+  }, 50);
+});

@@ -1,0 +1,68 @@
+/** overlayd as a container of the Docker that it serves: packaging/image.sh, and the lines of docs/install.md. */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { run, runNow, until } from '../../agent/demo/process.ts';
+import type { Status } from '../../agent/status/schemas.ts';
+import { testbedFor } from '../netns/cluster.ts';
+import { dockerTest } from './driver-hosts.ts';
+import { Engine } from './engine.ts';
+
+const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
+const [, STARTED = ''] =
+  /^docker (run -d --name overlayd .*?) +#/m.exec(readFileSync(join(ROOT, 'docs/install.md'), 'utf8')) ?? [];
+const SEED = ' --join 192.0.2.10';
+const IMAGE_MS = 120_000;
+
+/** As on a host under systemd: /run is shared with the containers that ask for it, and Docker's socket is there. */
+async function startEngine(engine: Engine): Promise<void> {
+  runNow(engine.inside(['sh', '-c', 'mount -t tmpfs tmpfs /var/lib; mount --make-rshared /run']));
+  await engine.host.exec(['sysctl', '-qw', 'net.ipv4.ip_forward=1']);
+  await engine.startDockerd({ iptables: true });
+  const script = `touch /run/docker.sock; mount --bind ${engine.socket} /run/docker.sock`;
+  runNow(engine.inside(['sh', '-c', script]));
+}
+
+dockerTest('overlayd from its image', async (t) => {
+  const { testbed } = testbedFor(t);
+  const engines = await Promise.all([testbed.addHost(), testbed.addHost()].map((host) => Engine.hold(host)));
+  const [a, b] = engines as [Engine, Engine];
+  const file = join(testbed.scratch, 'image.tar');
+  const made = await run([join(ROOT, 'packaging/image.sh'), file], IMAGE_MS);
+  t.equal(made.status, 0, made.stderr);
+  await Promise.all(engines.map(startEngine));
+  for (const engine of engines) await engine.docker('load', '-i', file);
+
+  t.match(STARTED, SEED);
+  const start = (engine: Engine, line: string): Promise<string> => engine.docker(...line.split(/ +/));
+  await start(a, STARTED.replace(SEED, ''));
+  await start(b, STARTED.replace(SEED, ` --join ${a.host.ipv4}`));
+  await until('they know each other', 60_000, async () => {
+    const { stdout } = await b.tryDocker('exec', 'overlayd', 'overlayd', 'status', '-o', 'json');
+    return stdout !== '' && (JSON.parse(stdout) as Status).peers.alive === 1;
+  });
+
+  const driver = ['-d', 'overlayd', '--ipam-driver', 'overlayd', '--subnet', '10.55.0.0/16'];
+  for (const engine of engines) await engine.docker('network', 'create', ...driver, 'blue');
+  await a.run('one', 'blue');
+  const two = await b.run('two', 'blue');
+  const finds = async (): Promise<boolean> =>
+    (await two.docker('timeout', '3', 'wget', '-qO-', 'http://one/').catch(() => '')) === 'one';
+  await until('two finds one by name', 20_000, finds);
+  t.equal((await two.exec(['ping', '-n', '-c1', '-W3', a.host.ipv4])).status, 0, 'and has a way out');
+
+  await b.docker('restart', 'overlayd');
+  await until('two finds one after a restart of overlayd', 20_000, finds);
+
+  await b.docker('rm', '-f', 'two', 'overlayd');
+  await b.docker('network', 'rm', 'blue').catch(() => undefined);
+  await start(b, STARTED.replace(SEED, ' --remove-taps-on-exit'));
+  await until('it is up', 60_000, async () => /is up/.test((await b.tryDocker('logs', 'overlayd')).stderr));
+  await b.docker('stop', 'overlayd');
+  const { stdout: rules } = await b.host.exec(['sh', '-c', 'iptables-save; ip6tables-save']);
+  t.notMatch(
+    `${b.host.ip('link')}${b.host.ip('route')}${rules}`,
+    /tap0|overlayd0|OVERLAYD/,
+    'nothing is left',
+  );
+});

@@ -1,0 +1,51 @@
+/**
+ * The page of a host shows what runs in Docker, by name. With OVERLAYD_PICTURES=FOLDER it also takes the pictures of the
+ * documentation.
+ */
+import { randomBytes } from 'node:crypto';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { sleep } from '../../agent/demo/process.ts';
+import { Browser } from '../netns/browser.ts';
+import { DriverHosts, dockerTest } from './driver-hosts.ts';
+
+const PICTURES = process.env['OVERLAYD_PICTURES'];
+/** So long is the curve in the picture. */
+const PICTURE_MS = 55_000;
+
+dockerTest('containers and services by name', async (t) => {
+  const keyring = join(t.testdir({}), 'keyring');
+  writeFileSync(keyring, `${randomBytes(32).toString('base64')}\n`, { mode: 0o600 });
+  const hosts = await DriverHosts.start(t, { hosts: 3, args: ['--keyring', keyring] });
+  await hosts.createNetwork('shop', ['--subnet', '10.55.0.0/16', '--opt', 'encrypted'], []);
+  const web = ['--network-alias', 'web'];
+  const [first, second, third] = [hosts.engine(0), hosts.engine(1), hosts.engine(2)];
+  const here = await first.run('web-1', 'shop', { args: [...web, '-p', '8080:80'] });
+  const there = await second.run('web-2', 'shop', { args: web });
+  await third.run('web-3', 'shop', { args: web });
+  await first.run('cache', 'shop');
+  await third.run('orders-db', 'shop');
+
+  const browser = new Browser((argv) => hosts.host(0).inside(argv));
+  t.teardown(() => browser.close());
+  const tab = await browser.open('http://127.0.0.1:9472/');
+  await tab.look({ width: 1_180, height: 860 });
+  await tab.shows('#containers tbody', /cache\s+h1\s+shop[^]*orders-db\s+h3[^]*web-2\s+h2\s+shop\s+10\.55\./);
+  await tab.shows('#services tbody', /web\s+shop\s+3\s+h1, h2, h3\s+8080→80\/tcp/);
+  await tab.shows('#hosts tbody', /h2\s+alive[^]*yes\s+direct/);
+  if (PICTURES === undefined) return;
+
+  const server = there.spawn(['iperf3', '-s']);
+  await sleep(500);
+  const client = here.spawn(['iperf3', '-c', there.ipv4, '-b', '30M', '-t', '120', '--bidir']);
+  await sleep(PICTURE_MS);
+  const picture = async (name: string, options: object = {}): Promise<void> =>
+    writeFileSync(join(PICTURES, name), await tab.screenshot({ format: 'webp', quality: 85, ...options }));
+  await picture('see.webp');
+  await hosts.killDaemon(2);
+  await tab.shows('#problems', 'h3 (10.77.0.3) is down');
+  await tab.look({ width: 1_180, height: 860, dark: true });
+  await picture('see-trouble.webp', { clip: { x: 0, y: 0, width: 1_180, height: 500, scale: 1 } });
+  await client.stop();
+  await server.stop();
+});

@@ -1,0 +1,208 @@
+/** Services between real kernels: two hosts, three members, clients in containers and on the hosts themselves. */
+import { join } from 'node:path';
+import tap from 'tap';
+import type { Test } from 'tap';
+import type { TableChange } from '../../agent/dataplane/dataplane.ts';
+import type { Container, Host } from '../../agent/demo/hosts.ts';
+import { until } from '../../agent/demo/process.ts';
+import { Testbed } from '../../agent/demo/testbed.ts';
+import { DATA_PORT, DataplaneHost, VNI, settledBalance } from './dataplane-host.ts';
+import { netnsTest } from './guard.ts';
+import { serve, traffic } from './traffic.ts';
+
+// The machine may be busy.
+tap.setTimeout(600_000);
+
+const NETWORK = 0;
+/** Where the core has the link to its host's kernel. */
+const [HOST_PORT, HOST_NETWORK] = [4095, 1023];
+const [ROUTER, HOST_MAC] = ['02:4f:56:00:00:01', '02:4f:56:00:00:02'];
+const [HERE, THERE] = ['169.254.77.2', '169.254.77.1'];
+const [GATEWAY, GATEWAY6] = ['10.42.0.1', 'fd42::1'];
+const [VIP, VIP6, PUBLISHED] = ['240.7.0.9', 'fd8e:6f76:6c64:1:7::9', '240.0.0.1'];
+const [ECHO, WHO, GIVE] = [7007, 7009, 7008];
+const CONNECTIONS = 60;
+
+interface Side {
+  readonly host: Host;
+  readonly containers: readonly Container[];
+  dataplane: DataplaneHost;
+}
+
+/** A host whose containers each have a TAP of their own, as with Docker's driver. */
+async function start(testbed: Testbed, containers: number, workers: number): Promise<Side> {
+  const host = testbed.addHost();
+  const dataplane = new DataplaneHost(host);
+  await open(dataplane, host, containers, workers);
+  return {
+    host,
+    dataplane,
+    containers: Array.from({ length: containers }, (_, i) => addContainer(host, i + 1)),
+  };
+}
+
+async function open(
+  dataplane: DataplaneHost,
+  host: Host,
+  containers: number,
+  workers: number,
+): Promise<void> {
+  await dataplane.open({ workers, flowFile: join(host.scratch, 'flows') });
+  await dataplane.apply([
+    { op: 'network-put', network: NETWORK, vni: VNI, suppress: true, sealed: false },
+    ...(['10.42.0.0/16', 'fd42::/64'] as const).map((subnet, i): TableChange => {
+      const address = [GATEWAY, GATEWAY6][i] ?? '';
+      return { op: 'gateway-put', network: NETWORK, subnet, address, isReserved: true, hasExit: true };
+    }),
+  ]);
+  for (let port = 1; port <= containers; port++) {
+    await dataplane.openPort(port);
+    host.ip('link', 'set', `ov${port}`, 'up');
+  }
+  await dataplane.openPort(HOST_PORT, { network: HOST_NETWORK, name: 'overlayd0' });
+}
+
+function addContainer(host: Host, port: number): Container {
+  const container = host.addContainer({ parent: `ov${port}` });
+  container.ip('route', 'add', 'default', 'via', GATEWAY);
+  container.ip('route', 'add', 'default', 'via', GATEWAY6);
+  container.ip('route', 'add', '240.7.0.0/16', 'dev', 'eth0');
+  container.ip('route', 'add', `${VIP6}/80`.replace('::9', '::'), 'dev', 'eth0');
+  return container;
+}
+
+function linkHost({ host }: Side): void {
+  host.ip('link', 'set', 'overlayd0', 'address', HOST_MAC, 'up');
+  host.ip('addr', 'add', HERE, 'dev', 'overlayd0');
+  host.ip('neigh', 'replace', THERE, 'lladdr', ROUTER, 'dev', 'overlayd0', 'nud', 'permanent');
+  host.ip('route', 'add', PUBLISHED, 'via', THERE, 'dev', 'overlayd0', 'onlink');
+}
+
+const macOf = ({ mac }: Container): number => Number.parseInt(mac.replaceAll(':', ''), 16);
+
+/** What a host knows of the containers of another one. */
+const remote = ({ host, containers }: Side): TableChange[] => [
+  { op: 'peer-put', peer: 0, addr: host.ipv4, port: DATA_PORT, maxPayload: 1472, learn: false },
+  { op: 'flood-put', network: NETWORK, peer: 0 },
+  ...containers.flatMap((container): TableChange[] => {
+    const row = { network: NETWORK, mac: macOf(container) };
+    return [
+      { op: 'fdb-put', ...row, peer: 0, pinned: false },
+      { op: 'neighbour-put', ...row, ip: container.ipv4, isSure: true },
+      { op: 'neighbour-put', ...row, ip: container.ipv6, isSure: true },
+    ];
+  }),
+];
+
+function services(members: readonly Container[]): TableChange[] {
+  const put = (service: number, network: number, ip: string, of: 'ipv4' | 'ipv6'): TableChange[] => [
+    { op: 'service-put', service, network, ip, protocol: 0, port: 0 },
+    ...members.map((container, member): TableChange => {
+      const to = { network: NETWORK, ip: container[of], port: 0, isDraining: false };
+      return { op: 'member-put', service, member, ...to };
+    }),
+  ];
+  return [
+    ...put(0, NETWORK, VIP, 'ipv4'),
+    ...put(1, NETWORK, VIP6, 'ipv6'),
+    ...put(2, HOST_NETWORK, PUBLISHED, 'ipv4'),
+  ];
+}
+
+/** Tells each client its address, and who answers. */
+async function announce(member: Container): Promise<void> {
+  const script = `require('net').createServer((s) => s.end('${member.name} ' + s.remoteAddress.replace('::ffff:', '')))
+    .listen(${WHO}, '::', () => console.log('ready'));`;
+  const server = member.spawn([process.execPath, '-e', script]);
+  await until(`${member.name} serves`, 10_000, () => server.log().includes('ready'));
+}
+
+/** Who has answered how often, of connections one after the other; and as whom they saw the client. */
+async function ask(
+  from: Host | Container,
+  address: string,
+): Promise<{ who: Set<string>; as: Set<string>; count: number }> {
+  const script = `const { connect } = require('net'); let left = ${CONNECTIONS};
+    const next = () => { if (left-- === 0) return;
+      const s = connect(${WHO}, '${address}'); let all = '';
+      s.on('data', (d) => (all += d)).on('error', (e) => console.log(e.code, e.code))
+        .on('close', () => { if (all) console.log(all); next(); }); };
+    next();`;
+  const { stdout } = await from.exec([process.execPath, '-e', script], 60_000);
+  const lines = stdout.trim().split('\n');
+  const part = (index: number): Set<string> => new Set(lines.map((line) => line.split(' ')[index] ?? ''));
+  return { who: part(0), as: part(1), count: lines.length };
+}
+
+async function carriesAll(t: Test, from: Host | Container, to: string): Promise<void> {
+  const load = await traffic(from, 'tcp-load', to, `${ECHO}`, '16');
+  t.match(load.stdout, '"isWhole":true', '16 MiB there and back');
+  for (const size of [10, 1400, 3000, 60_000]) {
+    // Of those that are too large for the path, the first one is lost: its sender is told.
+    await traffic(from, 'udp-count', to, `${ECHO}`, '1', `${size}`);
+    const done = await traffic(from, 'udp-count', to, `${ECHO}`, '50', `${size}`);
+    t.same(JSON.parse(done.stdout), { sent: 50, echoed: 50, corrupt: 0 }, `datagrams of ${size} bytes`);
+  }
+}
+
+for (const workers of [1, 2])
+  netnsTest(`a service with members on two hosts, workers ${workers}`, ['ping'], (t) => balance(t, workers));
+
+async function balance(t: Test, workers: number): Promise<void> {
+  const testbed = new Testbed();
+  t.teardown(() => testbed.close());
+  const [a, b] = [await start(testbed, 2, workers), await start(testbed, 2, workers)];
+  const [client, ...members] = [...a.containers, ...b.containers] as [Container, ...Container[]];
+  linkHost(a);
+  for (const [side, other] of [
+    [a, b],
+    [b, a],
+  ] as const)
+    await side.dataplane.apply([...remote(other), ...services(members)]);
+  for (const member of members) {
+    await announce(member);
+    await serve(member, 'tcp-echo', '::', `${ECHO}`);
+    for (const address of [member.ipv4, member.ipv6]) await serve(member, 'udp-echo', address, `${ECHO}`);
+    await serve(member, 'tcp-give', '0.0.0.0', `${GIVE}`, '16', '2');
+  }
+  // Everybody has spoken, as with Docker's driver, which binds each port to its addresses.
+  for (const container of [client, ...members]) await container.exec(['ping', '-n', '-c1', '-W1', GATEWAY]);
+  for (const container of [client, ...members]) await container.exec(['ping', '-n', '-c1', '-W1', GATEWAY6]);
+
+  const names = new Set(members.map(({ name }) => name));
+  for (const [address, own] of [
+    [VIP, client.ipv4],
+    [VIP6, client.ipv6],
+  ] as const) {
+    t.same(await ask(client, address), { who: names, as: new Set([own]), count: CONNECTIONS }, address);
+    t.match((await client.exec(['ping', '-n', '-c1', '-W2', address])).stdout, ' 1 received');
+    await carriesAll(t, client, address);
+  }
+  t.same(
+    await ask(a.host, PUBLISHED),
+    { who: names, as: new Set([HERE]), count: CONNECTIONS },
+    'by the host',
+  );
+  await carriesAll(t, a.host, PUBLISHED);
+  const [member] = members as [Container];
+  t.same((await ask(member, VIP)).who, names, 'a member gets itself, too');
+
+  // The client says nothing by which its way could be learnt again.
+  const running = [
+    await serve(client, 'tcp-take', VIP, `${GIVE}`),
+    await serve(a.host, 'tcp-take', PUBLISHED, `${GIVE}`),
+  ];
+  await a.dataplane.kill();
+  a.dataplane = new DataplaneHost(a.host);
+  await open(a.dataplane, a.host, 2, workers);
+  await a.dataplane.apply([...remote(b), ...services(members)]);
+  for (const process of running) {
+    await until('its bytes have come', 60_000, () => !process.running);
+    t.match(process.log(), '"isWhole":true', 'through a kill -9 of the data plane');
+  }
+  for (const { dataplane } of [a, b]) {
+    const { in: taken, out } = await settledBalance(dataplane);
+    t.equal(taken, out, 'every frame ended in exactly one way');
+    t.equal(await dataplane.stop(true), 0);
+  }
+}

@@ -1,0 +1,154 @@
+/** The page at the metrics address in a real browser: of real daemons, and with names that somebody chose to do harm. */
+import type { Test } from 'tap';
+import type { Container, Host } from '../../agent/demo/hosts.ts';
+import { Metrics } from '../../agent/metrics/registry.ts';
+import { startMetrics } from '../../agent/metrics/server.ts';
+import type { MetricsServer } from '../../agent/metrics/server.ts';
+import { Page } from '../../agent/page/page.ts';
+import { fakeView, routesOf, silentLog } from '../agent/api/fake-view.ts';
+import type { FakeView } from '../agent/api/fake-view.ts';
+import { SOURCES, metricsOf } from '../agent/metrics/fake-sources.ts';
+import { Browser } from './browser.ts';
+import type { Tab } from './browser.ts';
+import { allLearnt, startCluster } from './cluster.ts';
+import { netnsTest } from './guard.ts';
+
+const metrics = new Metrics();
+const HERE = 'http://127.0.0.1:9472/';
+
+function browserFor(t: Test, inside?: (argv: readonly string[]) => readonly string[]): Browser {
+  const browser = new Browser(inside);
+  t.teardown(() => browser.close());
+  return browser;
+}
+
+/** The page of a daemon that is not there. */
+async function serve(t: Test, view: FakeView): Promise<MetricsServer> {
+  const page = new Page(
+    routesOf(view),
+    metricsOf(() => SOURCES),
+  );
+  const health = { heartbeatAgeMs: () => 0, notReady: () => undefined };
+  const options = { metrics, health: () => health, site: () => page, log: silentLog };
+  const server = await startMetrics({ host: '127.0.0.1', port: 0 }, options);
+  t.teardown(() => server.close());
+  return server;
+}
+
+/** Whether everything fits beside each other. */
+const fits = (tab: Tab): Promise<boolean> =>
+  tab.value('document.documentElement.scrollWidth <= document.documentElement.clientWidth');
+
+netnsTest('three hosts, one of which goes down', ['chromium'], async (t) => {
+  const { testbed, daemons } = await startCluster(t, {
+    hosts: 3,
+    metrics: 'of the file',
+    args: ['--metrics-addr', '0.0.0.0:9472'],
+  });
+  const [first, second, third] = testbed.hosts as [Host, Host, Host];
+  const containers = testbed.hosts.map((host) => host.addContainer());
+  const [pinging, pinged, last] = containers as [Container, Container, Container];
+  const ping = pinging.spawn(['ping', '-n', '-i', '0.01', '-s', '1000', pinged.ipv4]);
+  // Addresses are known of containers that have used them.
+  await last.exec(['ping', '-n', '-c1', pinged.ipv4]);
+  await allLearnt(daemons, containers);
+
+  const tab = await browserFor(t, (argv) => first.inside(argv)).open(HERE);
+  await tab.look({ width: 1_240, height: 900 });
+  await tab.shows('#headline', /well|warning/);
+  await tab.shows('#totals', '3 hosts · 1 network · 3 containers');
+  await tab.shows('#hosts tbody', /h1\s+alive[^]*h2\s+alive\s+10\.77\.0\.2\s+[\d.]+ ms[^]*direct\s+1/);
+  await tab.shows('#containers tbody', last.ipv4);
+  await tab.shows('#sent strong', /\d+ kb\/s/);
+
+  await tab.press('/');
+  await tab.type(`h3 ${last.ipv4}`);
+  await tab.shows('#containers .count', '1 of 3');
+  t.equal(await tab.value('location.search'), `?find=h3+${last.ipv4}`);
+
+  const outside = await browserFor(t, (argv) => second.inside(argv)).open(`http://${first.ipv4}:9472/`);
+  await outside.shows('#hosts tbody', /h3\s+alive/);
+  await outside.shows('#note', 'shown on h1 itself');
+  t.notMatch(await outside.text('main'), /10\.42\.|10\.77\.0\.[23]/);
+
+  await daemons[2]!.stop('SIGKILL');
+  await tab.value('document.getElementById("find").select()');
+  await tab.type('h3');
+  await tab.shows('#hosts tbody', /^h3\s+dead/);
+  await tab.shows('#problems', `${third.name} (${third.ipv4}) is down`);
+  t.equal(await tab.value('document.getElementById("verdict").dataset.level'), 'warn');
+  t.match(await tab.value('document.title'), /^\d warnings? – h1$/);
+
+  await ping.stop();
+  await daemons[0]!.stop();
+  await tab.shows('#headline', 'No answer from overlayd');
+  t.ok(
+    tab.requests.every((url) => url.startsWith(HERE)),
+    'nothing is fetched from elsewhere',
+  );
+});
+
+netnsTest('names are text, and a page for every width', ['chromium'], async (t) => {
+  const names = [
+    '<img src=x onerror="window.hit=1">',
+    '</td><script>window.hit=1</script>',
+    '\'"--><svg onload=window.hit=1>',
+    'javascript:window.hit=1',
+    '\u202Egnp.exe',
+    '__proto__',
+    'x'.repeat(5_000),
+  ];
+  const view = fakeView();
+  const [peer, entry, network] = [view.peers()[1]!, view.fdb()[1]!, view.networks()[0]!];
+  const [finding] = view.findings;
+  Object.assign(view, {
+    peers: () => names.map((name) => ({ ...peer, name, path: `relay:${name}` })),
+    fdb: () =>
+      names.map((name, i) => ({ ...entry, name, owner: name, network: name, mac: `02:00:00:00:00:0${i}` })),
+    moreNetworks: names.map((name) => ({ ...network, name })),
+    findings: names.map((name) => ({ ...finding, what: name, cure: `Run "overlayd ${name}".` })),
+  });
+  const server = await serve(t, view);
+  const tab = await browserFor(t).open(`http://127.0.0.1:${server.port}/`);
+  await tab.shows('#headline', '7 errors');
+  for (const list of ['hosts', 'containers', 'problems']) {
+    const text = await tab.text(`#${list}`);
+    for (const name of names.slice(0, 4)) t.ok(text.includes(name), `${list}: ${name}`);
+    t.notMatch(text, '\u202E');
+  }
+  t.equal(await tab.value('document.querySelectorAll("img, main script, main svg[onload]").length'), 0);
+  t.equal(await tab.value('typeof window.hit'), 'undefined');
+  t.strictSame(tab.complaints, []);
+  await t.rejects(tab.value('document.body.innerHTML = "<b>markup</b>"'), /TrustedHTML/);
+
+  for (const width of [1_240, 700, 360]) {
+    await tab.look({ width, height: 800 });
+    t.ok(await fits(tab), `${width} px`);
+  }
+  const { nodes } = await tab.send<{ nodes: { role?: { value: string }; name?: { value: string } }[] }>(
+    'Accessibility.getFullAXTree',
+  );
+  const named = (role: string): string[] =>
+    nodes.flatMap(({ role: its, name }) => (its?.value === role ? [name?.value ?? ''] : []));
+  t.strictSame(named('table'), ['Hosts', 'Networks', 'Services', 'Containers']);
+  t.strictSame(named('searchbox'), ['Search hosts, networks, containers and addresses']);
+});
+
+netnsTest('a page that nobody sees asks nothing', ['chromium'], async (t) => {
+  const server = await serve(t, fakeView());
+  const tab = await browserFor(t).open(`http://127.0.0.1:${server.port}/`);
+  await tab.shows('#headline', 'error');
+  const questions = (): number => tab.requests.filter((url) => url.includes('state.json')).length;
+  const before = questions();
+  await tab.pass(60_000);
+  t.ok(questions() >= before + 20, 'every two seconds');
+
+  await tab.value(`Object.defineProperty(document, 'hidden', { value: true, configurable: true }),
+    document.dispatchEvent(new Event('visibilitychange'))`);
+  const hidden = questions();
+  await tab.pass(60_000);
+  t.equal(questions(), hidden);
+  await tab.value("delete document.hidden, document.dispatchEvent(new Event('visibilitychange'))");
+  await tab.pass(1_000);
+  t.ok(questions() > hidden, 'it goes on when it is seen again');
+});
