@@ -13,11 +13,13 @@ import { CleanupStack } from './harness/cleanup.ts';
 import { which } from './harness/command.ts';
 import { CpuGroup } from './harness/cpu-group.ts';
 import { BenchError, messageOf } from './harness/errors.ts';
+import { abortedBySignals } from './harness/interruption.ts';
 import { METRICS } from './metrics/index.ts';
 import { SERIES } from './metrics/metric.ts';
 import { parseOptions } from './options.ts';
 import type { BenchOptions } from './options.ts';
 import { PEERS, REFERENCE } from './peers/index.ts';
+import { overlaydOnNode } from './peers/overlayd.ts';
 import { describeMachine } from './report/machine.ts';
 import { renderPicture } from './report/picture.ts';
 import { figuresOf } from './report/result.ts';
@@ -41,20 +43,17 @@ const options = parseOptions(process.argv.slice(2), {
 process.exitCode = await main(options);
 
 async function main(given: BenchOptions): Promise<number> {
-  const interrupted = new AbortController();
+  const signal = abortedBySignals();
   const cleanup = new CleanupStack(progress);
-  for (const name of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
-    process.on(name, () => interrupted.abort(new BenchError(`ended by ${name}`)));
-  }
   try {
     checkMachine();
-    const result = await measure(given, cleanup, interrupted.signal);
-    publish(result, given.out);
+    const result = await measure(given, cleanup, signal);
+    publish(result, given.out, given.quick ? 'quick' : 'latest');
     return result.figures.length > 0 ? 0 : EXIT_FAILED;
   } catch (error) {
-    progress(messageOf(interrupted.signal.aborted ? interrupted.signal.reason : error));
+    progress(messageOf(signal.aborted ? signal.reason : error));
     if (error instanceof BenchError && error.hint !== undefined) progress(error.hint);
-    return interrupted.signal.aborted ? EXIT_INTERRUPTED : EXIT_FAILED;
+    return signal.aborted ? EXIT_INTERRUPTED : EXIT_FAILED;
   } finally {
     await cleanup.run();
   }
@@ -81,14 +80,15 @@ async function measure(
   cleanup.defer('the control group', () => cpu.leave());
   const awake = keepCpusAwake();
   cleanup.defer('the CPU latency request', () => awake?.release());
+  const peers = [...PEERS, ...given.node.flatMap(overlaydOnNode)];
   const isMatch = (peer: { id: string }, metric: { id: string }): boolean =>
     given.filter.test(`${peer.id}/${metric.id}`);
-  const metrics = METRICS.filter((metric) => PEERS.some((peer) => isMatch(peer, metric)));
+  const metrics = METRICS.filter((metric) => peers.some((peer) => isMatch(peer, metric)));
   if (metrics.length === 0) throw new BenchError(`--filter ${given.filter.source} matches no peer/metric`);
   const { notes, samples, failures } = await runCampaign(
     {
       ...given,
-      peers: PEERS,
+      peers,
       metrics,
       isWanted: (peer, metric) => peer === REFERENCE || isMatch(peer, metric),
     },
@@ -124,12 +124,12 @@ async function measure(
   };
 }
 
-function publish(result: BenchResult, folder: string): void {
+function publish(result: BenchResult, folder: string, name: string): void {
   mkdirSync(folder, { recursive: true });
-  writeFileSync(join(folder, 'latest.json'), `${JSON.stringify(result, undefined, 2)}\n`);
-  writeFileSync(join(folder, 'latest.svg'), renderPicture(result));
+  writeFileSync(join(folder, `${name}.json`), `${JSON.stringify(result, undefined, 2)}\n`);
+  writeFileSync(join(folder, `${name}.svg`), renderPicture(result));
   process.stdout.write(renderTable(result));
-  progress(`written: ${join(folder, 'latest.json')}, latest.svg`);
+  progress(`written: ${join(folder, name)}.json, ${name}.svg`);
 }
 
 function progress(line: string): void {

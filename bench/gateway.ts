@@ -1,5 +1,5 @@
 /**
- * Bench of the gateway: TCP and round trip on the ways that it is on, each beside a plain one. Needs root.
+ * Bench of the gateway and of services: TCP, round trip and new connections on their ways, each beside a plain one. Needs root.
  *
  *   node build/bench/gateway.js [--runs N] [--seconds N] [--filter TEXT]
  *
@@ -11,19 +11,21 @@ import { Testbed } from '../agent/demo/testbed.ts';
 import { buildWays } from './gateway/ways.ts';
 import type { Comparison, Way } from './gateway/ways.ts';
 import { keepCpusAwake } from './harness/awake-cpus.ts';
-import { cpuSeconds } from './harness/daemon-usage.ts';
+import { cpuSecondsDuring } from './harness/daemon-usage.ts';
 import { messageOf } from './harness/errors.ts';
 import { ratioToReference, summarize } from './harness/statistics.ts';
+import { CONNECT_PORTS, runConnects } from './metrics/connect-rate.ts';
 import { runPingPong } from './metrics/round-trip.ts';
 import { runIperf } from './metrics/tcp.ts';
 
-/** No run begins later, so that the bench ends within four minutes. */
-const LAST_RUN_MS = 170_000;
+/** No run begins later, so that the bench ends within five minutes. */
+const LAST_RUN_MS = 210_000;
 const GIGA = 1e9;
 
 interface Sample {
   readonly gigabits: number;
   readonly roundTripUs: number;
+  readonly connects: number;
   /** Of both daemons, for a GB. */
   readonly cpuSeconds: number;
 }
@@ -31,6 +33,7 @@ interface Sample {
 const COLUMNS: readonly { title: string; field: keyof Sample; digits: number; hasRatio: boolean }[] = [
   { title: 'TCP, Gb/s', field: 'gigabits', digits: 2, hasRatio: true },
   { title: 'round trip, µs', field: 'roundTripUs', digits: 0, hasRatio: true },
+  { title: 'connections/s', field: 'connects', digits: 0, hasRatio: true },
   { title: "daemons' CPU, s/GB", field: 'cpuSeconds', digits: 2, hasRatio: false },
 ];
 
@@ -67,7 +70,8 @@ async function measureAll(
   for (const { endpoints } of ways) await runIperf({ endpoints, signal }, { seconds: 1 }, 1);
   for (let run = 0; run < Number(values.runs) && performance.now() - began < LAST_RUN_MS; run++) {
     for (const way of run % 2 === 0 ? ways : ways.toReversed()) {
-      const sample = await measure(way, pids).catch((error: unknown) => {
+      const port = CONNECT_PORTS[ways.indexOf(way)] ?? '';
+      const sample = await measure(way, port, pids).catch((error: unknown) => {
         process.stderr.write(`run ${run + 1}, ${way.title}: ${messageOf(error)}\n`);
         process.exitCode = 1;
         return undefined;
@@ -78,13 +82,13 @@ async function measureAll(
   return samples;
 }
 
-async function measure({ endpoints }: Way, pids: readonly number[]): Promise<Sample> {
-  const used = (): number => pids.reduce((sum, pid) => sum + cpuSeconds(pid), 0);
-  const before = used();
-  const { bitsPerSecond, bytes } = await runIperf({ endpoints, signal }, settings, 1);
-  const cpu = used() - before;
+async function measure({ endpoints }: Way, connectPort: string, pids: readonly number[]): Promise<Sample> {
+  const [{ bitsPerSecond, bytes }, cpu] = await cpuSecondsDuring(pids, () =>
+    runIperf({ endpoints, signal }, settings, 1),
+  );
   const { p50 } = await runPingPong({ endpoints, signal }, { seconds: 1 });
-  return { gigabits: bitsPerSecond / GIGA, roundTripUs: p50, cpuSeconds: cpu / (bytes / GIGA) };
+  const connects = await runConnects({ endpoints, signal }, { seconds: 1 }, connectPort);
+  return { gigabits: bitsPerSecond / GIGA, roundTripUs: p50, connects, cpuSeconds: cpu / (bytes / GIGA) };
 }
 
 function table(chosen: readonly Comparison[], samples: ReadonlyMap<Way, (Sample | undefined)[]>): string {

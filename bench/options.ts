@@ -9,11 +9,20 @@ export interface BenchOptions {
   readonly seconds: number;
   readonly out: string;
   readonly endpoint: EndpointKind;
+  readonly quick: boolean;
+  /** Versions of Node.js. */
+  readonly node: readonly string[];
 }
 
 const DEFAULT_RUNS = 3;
 const DEFAULT_SECONDS = 3;
 const EXIT_USAGE = 2;
+/** What answers most questions in less than three minutes. */
+const QUICK = {
+  filter: /^(overlayd-(batch|sealed)(-node\d+)?|wireguard-go)\/(rtt|tcp1|pps)$/,
+  runs: 2,
+  seconds: 1,
+};
 
 /** Ends the process for --help (0) and wrong flags (2). */
 export function parseOptions(
@@ -32,18 +41,32 @@ export function parseOptions(
         .argParser(regex)
         .default(/./, 'all'),
     )
+    .option(
+      '--quick',
+      'overlayd and wireguard-go, the most important metrics, short runs: less than 3 minutes',
+      false,
+    )
     .option('--runs <n>', 'alternating runs of every pair', atLeastOne, DEFAULT_RUNS)
     .option('--seconds <n>', 'length of a throughput run', atLeastOne, DEFAULT_SECONDS)
-    .option('--out <dir>', 'folder for latest.json and latest.svg', 'bench/results')
+    .option('--out <dir>', 'folder for latest.json and latest.svg (quick.* with --quick)', 'bench/results')
     .addOption(
       new Option('--endpoint <kind>', 'where addresses are, for peers that carry Ethernet')
         .choices(['macvlan', 'device'])
         .default('macvlan'),
     )
+    .option(
+      '--node <version...>',
+      'overlayd on these versions of Node.js, too, such as 22 24: fetched by npm',
+      [],
+    )
     .addHelpText('after', `\nPeers:   ${names.peers.join(' ')}\nMetrics: ${names.metrics.join(' ')}`)
     .allowExcessArguments(false)
     .exitOverride((error) => process.exit(error.exitCode === 0 ? 0 : EXIT_USAGE));
-  return program.parse([...argv], { from: 'user' }).opts<BenchOptions>();
+  const options = program.parse([...argv], { from: 'user' }).opts<BenchOptions>();
+  if (!options.quick) return options;
+  const isGiven = (name: string): boolean => program.getOptionValueSource(name) === 'cli';
+  const quick = Object.entries(QUICK).filter(([name]) => !isGiven(name));
+  return { ...options, ...Object.fromEntries(quick) };
 }
 
 function regex(text: string): RegExp {

@@ -5,7 +5,8 @@
  *   b        containers on "red" and "blue"
  *   outside  no daemon
  *
- * Both networks are routed and have a way out. The ports of the load programs lead from a and b to the "red" container on b.
+ * Both networks are routed and have a way out. The ports of the load programs lead from a and b to the "red" container on b; at further
+ * addresses of b, by a service that it is alone in, and to a container on a plain bridge, as Docker publishes it.
  */
 import type { Daemon } from '../../agent/demo/daemon.ts';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
@@ -14,6 +15,7 @@ import type { Testbed } from '../../agent/demo/testbed.ts';
 import { run } from '../harness/command.ts';
 import { BenchError } from '../harness/errors.ts';
 import type { Route } from '../metrics/metric.ts';
+import { CONNECT_PORTS } from '../metrics/connect-rate.ts';
 import { ROUND_TRIP_PORT } from '../metrics/round-trip.ts';
 import { TCP_PORT } from '../metrics/tcp.ts';
 
@@ -29,6 +31,10 @@ export interface Comparison {
 }
 
 const READY_MS = 20_000;
+const SERVICE = 'load';
+const PORTS = [TCP_PORT, ROUND_TRIP_PORT, ...CONNECT_PORTS];
+/** Of b. */
+const ADDRESSES = { docker: '10.77.0.201', mesh: '10.77.0.202' };
 const BRIDGE = { subnet: '172.31.9.0/24', gateway: '172.31.9.1', container: '172.31.9.2' };
 
 export async function buildWays(testbed: Testbed): Promise<{ comparisons: Comparison[]; daemons: Daemon[] }> {
@@ -45,9 +51,14 @@ export async function buildWays(testbed: Testbed): Promise<{ comparisons: Compar
   const red = await addContainer(ofB, 'red', 80);
   const blue = await addContainer(ofB, 'blue', 81);
   const bridged = await addBridged(a);
-  const ports = `-p tcp -m multiport --dports ${TCP_PORT},${ROUND_TRIP_PORT}`;
-  for (const host of [a, b])
-    await on(host, `iptables -w -t nat -A PREROUTING -d ${host.ipv4} ${ports} -j DNAT --to ${red.ipv4}`);
+  const published = await addBridged(b);
+  const ports = `-p tcp -m multiport --dports ${PORTS.join(',')}`;
+  const lead = (host: Host, from: string, to: string): Promise<string> =>
+    on(host, `iptables -w -t nat -A PREROUTING -d ${from} ${ports} -j DNAT --to ${to}`);
+  for (const host of [a, b]) await lead(host, host.ipv4, red.ipv4);
+  for (const address of [ADDRESSES.docker, ADDRESSES.mesh]) await on(b, `ip addr add ${address}/24 dev eth0`);
+  await lead(b, ADDRESSES.docker, BRIDGE.container);
+  const service = await addService(ofB, red);
 
   const way = (title: string, from: string, to: Host | Container, address = to.ipv4): Way => ({
     title,
@@ -72,6 +83,22 @@ export async function buildWays(testbed: Testbed): Promise<{ comparisons: Compar
       way: way('of another host', outside.namespace, red, a.ipv4),
       beside: way("of the container's host", outside.namespace, red, b.ipv4),
     },
+    {
+      title: 'container to a service on another host',
+      way: way("by the service's address", sender.namespace, red, service),
+      beside: way('to the container itself', sender.namespace, red),
+    },
+    {
+      title: "machine outside to a service's port",
+      way: way('as all hosts have it', outside.namespace, red, ADDRESSES.mesh),
+      beside: {
+        title: 'as Docker publishes it, on a bridge',
+        endpoints: [
+          { netns: outside.namespace, address: '' },
+          { netns: published, address: ADDRESSES.docker },
+        ],
+      },
+    },
   ];
   const inner = [blue, red].map(({ ipv4 }) => ipv4);
   for (const address of [...inner, outside.ipv4])
@@ -81,8 +108,24 @@ export async function buildWays(testbed: Testbed): Promise<{ comparisons: Compar
   return { comparisons, daemons };
 }
 
+/** Returns its address. */
+async function addService(daemon: Daemon, member: Container): Promise<string> {
+  const ports = PORTS.map((port) => `${port}:${port}`);
+  for (const words of [
+    ['join', SERVICE, member.ipv4],
+    ['publish', SERVICE, ...ports],
+  ])
+    await until(`services ${words[0]}`, READY_MS, async () => {
+      return (await daemon.client('services', ...words)).status === 0;
+    });
+  return until('the service has an address', READY_MS, async () => {
+    const found = (await daemon.json('services', 'inspect', SERVICE)) as { addresses?: string[] }[];
+    return found[0]?.addresses?.find((address) => address.includes('.'));
+  });
+}
+
 async function createNetwork(daemon: Daemon, name: string, number: number): Promise<void> {
-  const options = ['--subnet', `10.${number}.0.0/16`, '--opt', 'routed'];
+  const options = ['--subnet', `10.${number}.0.0/16`, '--opt', 'routed', '--opt', 'mesh'];
   const made = await daemon.client('networks', 'create', name, ...options);
   if (made.status !== 0) throw new BenchError(made.stderr);
 }

@@ -34,7 +34,10 @@ export interface BisectionResult {
 /** Rate at which a trial is unpaced: as fast as the sender can. */
 export const UNPACED = 0;
 
-/** A sender below this share of the asked rate has met its own limit: asking for more would tell nothing. */
+/**
+ * A sender below this share of the asked rate has met its own limit: asking for more would tell nothing. Not if it sent more
+ * when it was asked for more: then another job took its time.
+ */
 const SENDER_LIMITED = 0.97;
 
 export async function bisectRate(
@@ -65,7 +68,9 @@ export async function bisectRate(
       high = next;
     } else {
       low = Math.max(low, next);
-      if (passed.offeredPps < SENDER_LIMITED * next) break;
+      const { offeredPps } = passed;
+      const isLimit = !trials.some((each) => each.askedPps > next && each.offeredPps > offeredPps);
+      if (isLimit && offeredPps < SENDER_LIMITED * next) break;
     }
     next = (low + high) / 2;
   }

@@ -19,6 +19,17 @@ export function cpuSeconds(pid: number): number {
   return threads.reduce((sum, thread) => sum + scheduledSeconds(`/proc/${pid}/task/${thread}/schedstat`), 0);
 }
 
+/** Resolves with the CPU seconds that the daemons together took meanwhile. */
+export async function cpuSecondsDuring<T>(
+  pids: readonly number[],
+  work: () => Promise<T>,
+): Promise<[T, number]> {
+  const used = (): number => pids.reduce((sum, pid) => sum + cpuSeconds(pid), 0);
+  const before = used();
+  const done = await work();
+  return [done, used() - before];
+}
+
 /** Watches the daemons while `work` runs; resolves with the highest VmRSS seen in any of them, MiB. */
 export async function peakRssDuring<T>(
   pids: readonly number[],

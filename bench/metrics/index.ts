@@ -5,13 +5,14 @@ import { edgeMetric } from './mtu-edge.ts';
 import type { Metric } from './metric.ts';
 import { packetsMetric } from './packets.ts';
 import { roundTripMetric } from './round-trip.ts';
-import { tcp1Metric, tcp4Metric } from './tcp.ts';
+import { tcp1Metric, tcp4Metric, tcpBothMetric } from './tcp.ts';
 
 export const METRICS: readonly Metric[] = [
   idleMetric,
   roundTripMetric,
   tcp1Metric,
   tcp4Metric,
+  tcpBothMetric,
   packetsMetric,
   edgeMetric,
 ];

@@ -10,6 +10,7 @@ import type { Endpoint } from '../harness/testbed.ts';
 export type SeriesId =
   | 'tcp1'
   | 'tcp4'
+  | 'tcp-both'
   | 'pps'
   | 'edge-tcp'
   | 'edge-udp'
@@ -34,6 +35,7 @@ export interface Series {
 export const SERIES: readonly Series[] = [
   series('tcp1', 'TCP, 1 stream', 'Gb/s', true, true, 2),
   series('tcp4', 'TCP, 4 streams', 'Gb/s', true, true, 2),
+  series('tcp-both', 'TCP, both ways at once', 'Gb/s', true, true, 2),
   series('pps', '64-byte UDP without loss', 'kpps', true, true, 0),
   series('edge-tcp', 'TCP, writes of 1,500 over 1,400 bytes', '%', true, true, 0),
   series('edge-udp', 'UDP, datagrams of 1,500 over 1,400 bytes', '%', true, true, 0),

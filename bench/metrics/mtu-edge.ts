@@ -16,8 +16,8 @@ export const edgeMetric: Metric = {
   title: '1,400 and 1,500 bytes',
   needsDaemon: false,
   async measure(subject, settings) {
-    const below = await runIperf(subject, settings, 1, BELOW_BYTES);
-    const above = await runIperf(subject, settings, 1, ABOVE_BYTES);
+    const below = await runIperf(subject, settings, 1, ['-l', `${BELOW_BYTES}`]);
+    const above = await runIperf(subject, settings, 1, ['-l', `${ABOVE_BYTES}`]);
     const small = BELOW_BYTES * (await packetsWithoutLoss(subject, settings, BELOW_BYTES));
     const large = ABOVE_BYTES * (await packetsWithoutLoss(subject, settings, ABOVE_BYTES));
     return {

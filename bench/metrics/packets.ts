@@ -8,7 +8,7 @@ import type { Trial } from '../harness/bisection.ts';
 import { Service } from '../harness/command.ts';
 import { BenchError } from '../harness/errors.ts';
 import { loadProgram } from './load-program.ts';
-import type { Metric, MetricSettings, Subject } from './metric.ts';
+import type { Metric, MetricSettings, Route } from './metric.ts';
 
 const PORT = '5301';
 const BYTES = 64;
@@ -26,23 +26,29 @@ export const packetsMetric: Metric = {
 
 /** A second, of that many bytes of payload each. */
 export async function packetsWithoutLoss(
-  subject: Subject,
+  route: Route,
   settings: MetricSettings,
-  bytes: number,
+  bytes = BYTES,
 ): Promise<number> {
   const seconds = Math.min(MAX_TRIAL_SECONDS, settings.seconds);
-  const { pps } = await bisectRate((asked) => runTrial(subject, asked, seconds, String(bytes)), SEARCH);
+  const { pps } = await bisectRate((asked) => sendAt(asked, route, seconds, String(bytes)), SEARCH);
   return pps;
 }
 
-async function runTrial(subject: Subject, askedPps: number, seconds: number, bytes: string): Promise<Trial> {
-  const [from, to] = subject.endpoints;
+/** `beside` runs with it, and gets the processes that send and receive. */
+export async function sendAt(
+  askedPps: number,
+  { endpoints: [from, to], signal }: Route,
+  seconds: number,
+  bytes = String(BYTES),
+  beside?: (sender: number, receiver: number) => Promise<void>,
+): Promise<Trial> {
   const receiver = new Service(loadProgram('udp-receiver', { on: to.address, port: PORT, bytes }), {
     netns: to.netns,
-    signal: subject.signal,
+    signal,
   });
   try {
-    await receiver.waitUntil(() => receiver.output.includes('ready\n'), 5_000, subject.signal);
+    await receiver.waitUntil(() => receiver.output.includes('ready\n'), 5_000, signal);
     const asked = {
       to: to.address,
       port: PORT,
@@ -52,8 +58,9 @@ async function runTrial(subject: Subject, askedPps: number, seconds: number, byt
     };
     const sender = new Service(loadProgram('udp-sender', asked), {
       netns: from.netns,
-      signal: subject.signal,
+      signal,
     });
+    await beside?.(sender.pid, receiver.pid);
     const sent = JSON.parse(await sender.finish((seconds + 10) * 1000)) as { sent: number; seconds: number };
     if (sent.sent === 0) throw new BenchError('the sender could send nothing');
     const counted = JSON.parse((await receiver.finish(20_000)).split('ready\n')[1] ?? '') as {

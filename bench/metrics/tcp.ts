@@ -1,6 +1,6 @@
 /**
  * TCP throughput by iperf3, zero-copy off, congestion control named: the machine's default may be another one, and
- * kernel VXLAN itself differs by a third between bbr and cubic. One direction, first endpoint to second.
+ * kernel VXLAN itself differs by a third between bbr and cubic. From the first endpoint to the second, if nothing else is said.
  */
 
 import { Service, run } from '../harness/command.ts';
@@ -39,16 +39,32 @@ export const tcp4Metric: Metric = {
   },
 };
 
-interface IperfReport {
-  readonly end?: { readonly sum_received?: { readonly bits_per_second: number; readonly bytes: number } };
+/** One stream each way at the same time, as both together carry it. */
+export const tcpBothMetric: Metric = {
+  id: 'tcp-both',
+  title: 'TCP both ways',
+  needsDaemon: false,
+  async measure(subject, settings) {
+    const { bitsPerSecond } = await runIperf(subject, settings, 1, ['--bidir']);
+    return { 'tcp-both': bitsPerSecond / BITS_PER_GIGABIT };
+  },
+};
+
+interface Received {
+  readonly bits_per_second: number;
+  readonly bytes: number;
 }
 
-/** `writeBytes`: what the sender hands to the kernel at a time. */
+interface IperfReport {
+  readonly end?: { readonly sum_received?: Received; readonly sum_received_bidir_reverse?: Received };
+}
+
+/** `more`: options of the client. */
 export async function runIperf(
   route: Route,
   settings: MetricSettings,
   streams: number,
-  writeBytes?: number,
+  more: readonly string[] = [],
 ): Promise<{ bitsPerSecond: number; bytes: number }> {
   const [from, to] = route.endpoints;
   const server = new Service(['iperf3', '-s', '-1', '-p', TCP_PORT, '--forceflush'], {
@@ -58,15 +74,19 @@ export async function runIperf(
   try {
     await server.waitUntil(() => server.output.includes('Server listening'), 5_000, route.signal);
     const what = ['-c', to.address, '-p', TCP_PORT, '-P', String(streams), '-t', String(settings.seconds)];
-    const write = writeBytes === undefined ? [] : ['-l', String(writeBytes)];
-    const text = await run(['iperf3', ...what, ...write, '-C', CONGESTION_CONTROL, '-J'], {
+    const text = await run(['iperf3', ...what, ...more, '-C', CONGESTION_CONTROL, '-J'], {
       netns: from.netns,
       signal: route.signal,
       timeoutMs: (settings.seconds + 20) * 1000,
     });
-    const received = (JSON.parse(text) as IperfReport).end?.sum_received;
-    if (!received || received.bytes === 0) throw new BenchError('iperf3 received nothing');
-    return { bitsPerSecond: received.bits_per_second, bytes: received.bytes };
+    const { end } = JSON.parse(text) as IperfReport;
+    const ways = [end?.sum_received, end?.sum_received_bidir_reverse].filter((way) => way !== undefined);
+    if (ways.length === 0 || ways.some(({ bytes }) => bytes === 0))
+      throw new BenchError('iperf3 received nothing');
+    return {
+      bitsPerSecond: ways.reduce((sum, way) => sum + way.bits_per_second, 0),
+      bytes: ways.reduce((sum, way) => sum + way.bytes, 0),
+    };
   } finally {
     await server.stop();
   }

@@ -1,10 +1,11 @@
 /** All peers, in the order of the tables. */
 
+import { cTunnelPeer } from './c-tunnel.ts';
 import { fastdPeer } from './fastd.ts';
 import { kernelVxlanPeer } from './kernel-vxlan.ts';
 import { nebulaPeer } from './nebula.ts';
 import { openvpnPeer } from './openvpn.ts';
-import { overlaydBatchPeer, overlaydDgramPeer, overlaydSealedPeer } from './overlayd.ts';
+import { overlaydBatchPeer, overlaydDgramPeer, overlaydReadPeer, overlaydSealedPeer } from './overlayd.ts';
 import type { Peer } from './peer.ts';
 import { tincPeer } from './tinc.ts';
 import { vethPeer } from './veth.ts';
@@ -16,7 +17,9 @@ export const REFERENCE = kernelVxlanPeer;
 export const PEERS: readonly Peer[] = [
   vethPeer,
   kernelVxlanPeer,
+  cTunnelPeer,
   overlaydBatchPeer,
+  overlaydReadPeer,
   overlaydSealedPeer,
   overlaydDgramPeer,
   wireguardGoPeer,

@@ -7,57 +7,92 @@ import { randomBytes } from 'node:crypto';
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { run } from '../harness/command.ts';
 import type { Service } from '../harness/command.ts';
 import { BenchError, PeerUnavailable, messageOf } from '../harness/errors.ts';
 import { SIDES } from '../harness/testbed.ts';
 import type { Side, Testbed } from '../harness/testbed.ts';
 import type { Peer, RunningPeer } from './peer.ts';
 
-const MAIN = fileURLToPath(new URL('../../agent/main.js', import.meta.url));
+export const MAIN = fileURLToPath(new URL('../../agent/main.js', import.meta.url));
+const FETCH_NODE = fileURLToPath(new URL('../../../packaging/node.sh', import.meta.url));
+const FETCH_TIMEOUT_MS = 180_000;
 const TAP = 'tap0';
 const KEY_BYTES = 32;
-const READY_WITHIN_MS = 20_000;
+const READY_WITHIN_MS = 60_000;
 
-export const overlaydBatchPeer: Peer = {
-  id: 'overlayd-batch',
-  title: 'overlayd --io batch',
-  up: (bed) => upOverlayd(bed, 'batch', false),
-};
+interface Setting {
+  readonly io: 'batch' | 'read' | 'dgram';
+  readonly isSealed?: boolean;
+  /** The program; absent: the one that runs the bench. */
+  readonly node?: (bed: Testbed) => Promise<string>;
+  /** The agent/main.js of another build. */
+  readonly main?: string;
+}
 
-export const overlaydSealedPeer: Peer = {
-  id: 'overlayd-sealed',
-  title: 'overlayd, encrypted',
-  up: (bed) => upOverlayd(bed, 'batch', true),
-};
+const peer = (id: string, title: string, setting: Setting): Peer => ({
+  id,
+  title,
+  up: (bed) => upOverlayd(bed, setting),
+});
 
-export const overlaydDgramPeer: Peer = {
-  id: 'overlayd-dgram',
-  title: 'overlayd --io dgram',
-  up: (bed) => upOverlayd(bed, 'dgram', false),
-};
+export const overlaydBatchPeer = peer('overlayd-batch', 'overlayd --io batch', { io: 'batch' });
+/** Without io_uring. */
+export const overlaydReadPeer = peer('overlayd-read', 'overlayd --io read', { io: 'read' });
+export const overlaydSealedPeer = peer('overlayd-sealed', 'overlayd, encrypted', {
+  io: 'batch',
+  isSealed: true,
+});
+export const overlaydDgramPeer = peer('overlayd-dgram', 'overlayd --io dgram', { io: 'dgram' });
 
-async function upOverlayd(bed: Testbed, io: 'batch' | 'dgram', isSealed: boolean): Promise<RunningPeer> {
-  if (!existsSync(MAIN)) throw new PeerUnavailable('overlayd is not built (npm run build)');
+export const overlaydOfBuild = (main: string): Peer => peer(main, main, { io: 'batch', main });
+
+/** Its daemons run on another version of Node.js, which is fetched once for both. */
+export function overlaydOnNode(version: string): Peer[] {
+  let fetched: Promise<string> | undefined;
+  const node = (bed: Testbed): Promise<string> => (fetched ??= fetchNode(bed, version));
+  const [batch, sealed] = [overlaydBatchPeer, overlaydSealedPeer];
+  const on = ({ id, title }: Peer, isSealed: boolean): Peer =>
+    peer(`${id}-node${version}`, `${title}, Node ${version}`, { io: 'batch', isSealed, node });
+  return [on(batch, false), on(sealed, true)];
+}
+
+async function fetchNode(bed: Testbed, version: string): Promise<string> {
+  const folder = bed.scratch(`Node ${version}`);
+  try {
+    await run([FETCH_NODE, version, folder], { signal: bed.signal, timeoutMs: FETCH_TIMEOUT_MS });
+  } catch (error) {
+    bed.signal.throwIfAborted();
+    throw new PeerUnavailable(`Node ${version} could not be fetched: ${messageOf(error)}`);
+  }
+  return join(folder, 'node');
+}
+
+async function upOverlayd(bed: Testbed, setting: Setting): Promise<RunningPeer> {
+  const { io, isSealed = false, main = MAIN } = setting;
+  if (!existsSync(main)) throw new PeerUnavailable('overlayd is not built (npm run build)');
+  const node = (await setting.node?.(bed)) ?? process.execPath;
   const scratch = bed.scratch('state of overlayd');
   const daemons: Service[] = [];
   const sealing = isSealed ? sealingOptions(scratch) : {};
-  for (const side of SIDES) daemons.push(startDaemon(bed, side, scratch, { '--io': io, ...sealing }));
-  const version = await waitForCluster(bed, daemons, scratch, io);
+  for (const side of SIDES)
+    daemons.push(startDaemon(bed, [node, main], side, scratch, { '--io': io, ...sealing }));
+  await waitForCluster(bed, daemons, scratch, io);
   return {
     devices: [TAP, TAP],
     isLayer2: true,
     daemonPids: daemons.map((daemon) => daemon.pid),
-    version,
+    version: (await run([node, main, 'version'])).trim(),
   };
 }
 
-/** Resolves with the version once both see each other; a failure carries what the daemons said as its hint. */
+/** Resolves once both see each other; a failure carries what the daemons said as its hint. */
 async function waitForCluster(
   bed: Testbed,
   daemons: readonly Service[],
   scratch: string,
   io: string,
-): Promise<string> {
+): Promise<void> {
   try {
     for (const side of SIDES) {
       await daemons[side]!.waitUntil(() => existsSync(socketIn(scratch, side)), READY_WITHIN_MS, bed.signal);
@@ -71,10 +106,9 @@ async function waitForCluster(
     }
     const status = JSON.parse(await client(bed, 0, scratch, ['status', '-o', 'json'])) as {
       io: string;
-      version: string;
     };
-    if (status.io === io) return status.version;
-    throw new PeerUnavailable(`overlayd was asked for --io ${io} and runs ${status.io}`);
+    if (status.io !== (io === 'read' ? 'batch' : io))
+      throw new PeerUnavailable(`overlayd was asked for --io ${io} and runs ${status.io}`);
   } catch (error) {
     throw new BenchError(messageOf(error), {
       cause: error,
@@ -93,7 +127,13 @@ function sealingOptions(scratch: string): Record<string, string> {
   };
 }
 
-function startDaemon(bed: Testbed, side: Side, scratch: string, more: Record<string, string>): Service {
+function startDaemon(
+  bed: Testbed,
+  program: readonly [node: string, main: string],
+  side: Side,
+  scratch: string,
+  more: Record<string, string>,
+): Service {
   const options = {
     '--node-name': `bench-${side}`,
     '--advertise-addr': bed.underlay[side],
@@ -105,7 +145,7 @@ function startDaemon(bed: Testbed, side: Side, scratch: string, more: Record<str
     '--docker-plugin': 'none',
     ...(side === 1 && { '--join': bed.underlay[0] }),
   };
-  return bed.start(side, [process.execPath, MAIN, 'run', ...Object.entries(options).flat()]);
+  return bed.start(side, [...program, 'run', ...Object.entries(options).flat()]);
 }
 
 /** A client verb against the daemon of a host; resolves with its stdout. */

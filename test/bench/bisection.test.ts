@@ -72,6 +72,17 @@ void t.test('loss up to the bound passes', async (test) => {
   test.equal((await bisectRate(lossOf(0.0011), OPTIONS)).pps, 0);
 });
 
+void t.test('a sender that fell behind does not end the search if it has sent more before', async (test) => {
+  const held = async (askedPps: number): Promise<Trial> => {
+    if (askedPps === UNPACED) return { offeredPps: 900_000, receivedPps: 600_000, loss: 1 / 3 };
+    if (askedPps > 500_000) return { offeredPps: askedPps, receivedPps: 0.9 * askedPps, loss: 0.1 };
+    const offeredPps = askedPps < 400_000 ? 0.9 * askedPps : askedPps;
+    return { offeredPps, receivedPps: offeredPps, loss: 0 };
+  };
+  const { pps } = await bisectRate(held, OPTIONS);
+  test.ok(pps > 480_000 && pps <= 500_000, `${pps}`);
+});
+
 void t.test('a disturbed trial is tried again', async (test) => {
   const steady = lossyPath({ capacity: 100_000, sender: 400_000 });
   let count = 0;

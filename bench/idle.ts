@@ -1,0 +1,108 @@
+/**
+ * What a daemon costs while nothing is sent, among many hosts: CPU time and wake-ups of each thread, memory. Needs root.
+ *
+ *   node build/bench/idle.js [--peers N] [--endpoints N] [--seconds N] [--main FILE,FILE]
+ *
+ * With several builds of agent/main.js there is a daemon of each, measured in the same minute.
+ */
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { parseArgs } from 'node:util';
+import { ApiClient } from '../agent/api/client.ts';
+import type { Host } from '../agent/demo/hosts.ts';
+import { until } from '../agent/demo/process.ts';
+import { Testbed } from '../agent/demo/testbed.ts';
+import { statusApi } from '../agent/status/api.ts';
+import { memoryMib } from './harness/daemon-usage.ts';
+import { datagrams, loadSince, snapshot } from './idle/threads.ts';
+
+const CHILD = fileURLToPath(new URL('idle/crowd-child.js', import.meta.url));
+const MAIN = fileURLToPath(new URL('../agent/main.js', import.meta.url));
+const READY_MS = 300_000;
+const SHOWN = 0.005;
+
+const { values } = parseArgs({
+  options: {
+    peers: { type: 'string', default: '1' },
+    endpoints: { type: 'string', default: '10' },
+    seconds: { type: 'string', default: '60' },
+    settle: { type: 'string', default: '20' },
+    main: { type: 'string', default: MAIN },
+  },
+});
+
+interface Subject {
+  readonly main: string;
+  readonly pid: number;
+  readonly api: ApiClient;
+}
+
+function start(host: Host, main: string, first: Host): Subject {
+  const socket = join(host.scratch, 'overlayd.sock');
+  const options = {
+    '--node-name': host.name,
+    '--advertise-addr': host.ipv4,
+    '--socket': socket,
+    '--state-dir': join(host.scratch, 'state'),
+    '--docker-socket': 'none',
+    '--docker-plugin': 'none',
+    ...(host !== first && { '--join': first.ipv4 }),
+  };
+  const { pid } = host.spawn([process.execPath, main, 'run', ...Object.entries(options).flat()]);
+  testbed.record.addProcess(pid);
+  return { main, pid, api: new ApiClient(socket) };
+}
+
+const testbed = new Testbed();
+try {
+  const mains = values.main.split(',');
+  const hosts = mains.map(() => testbed.addHost());
+  const first = hosts[0]!;
+  const subjects = hosts.map((host, index) => start(host, mains[index]!, first));
+  const peers = Number(values.peers);
+  const crowd = testbed.addHost();
+  const ips = Array.from({ length: peers }, (_, i) => `10.77.${1 + Math.floor(i / 250)}.${1 + (i % 250)}`);
+  for (const ip of ips) crowd.ip('addr', 'add', `${ip}/32`, 'dev', 'eth0');
+  for (const host of hosts) host.ip('route', 'add', '10.77.0.0/16', 'dev', 'eth0');
+  crowd.spawn([
+    'nice',
+    '-n',
+    '-5',
+    process.execPath,
+    CHILD,
+    '--ips',
+    ips.join(),
+    '--daemons',
+    hosts.map(({ ipv4 }) => ipv4).join(),
+    '--endpoints',
+    values.endpoints,
+  ]);
+  for (const { main, api } of subjects) {
+    await until(`${main} sees all others`, READY_MS, async () => {
+      const status = await api.ask(statusApi.status).catch(() => undefined);
+      return status !== undefined && status.peers.alive + status.peers.suspect >= peers + subjects.length - 1;
+    });
+  }
+  await new Promise((resolve) => setTimeout(resolve, Number(values.settle) * 1000));
+  const before = subjects.map(({ pid }) => ({ threads: snapshot(pid), datagrams: datagrams(pid) }));
+  const began = performance.now();
+  await new Promise((resolve) => setTimeout(resolve, Number(values.seconds) * 1000));
+  for (const [index, { main, pid }] of subjects.entries()) {
+    const seconds = (performance.now() - began) / 1000;
+    const threads = loadSince(pid, before[index]!.threads, seconds);
+    const perSecond = (datagrams(pid) - before[index]!.datagrams) / seconds;
+    const sum = (of: 'percent' | 'wakesPerSecond'): number =>
+      threads.reduce((total, thread) => total + thread[of], 0);
+    process.stdout.write(
+      `${main}\n  ${sum('percent').toFixed(3)} % of a core, ${sum('wakesPerSecond').toFixed(1)} wake-ups/s, ${perSecond.toFixed(0)} datagrams/s, ${memoryMib(pid).now.toFixed(0)} MiB\n`,
+    );
+    for (const { name, percent, wakesPerSecond } of threads) {
+      if (percent >= SHOWN || wakesPerSecond >= 0.1)
+        process.stdout.write(
+          `    ${name.padEnd(16)} ${percent.toFixed(3)} %  ${wakesPerSecond.toFixed(1)}/s\n`,
+        );
+    }
+  }
+} finally {
+  testbed.close();
+}

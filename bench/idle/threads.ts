@@ -1,0 +1,47 @@
+/** CPU time and wake-ups of each thread of a process, and datagrams of its network namespace, from /proc. */
+import { readFileSync, readdirSync } from 'node:fs';
+import { scheduledSeconds } from '../harness/cpu-group.ts';
+
+interface Usage {
+  readonly seconds: number;
+  /** Voluntary context switches: each ends with a wake-up. */
+  readonly wakes: number;
+}
+
+export interface ThreadLoad {
+  readonly name: string;
+  /** Of a core. */
+  readonly percent: number;
+  readonly wakesPerSecond: number;
+}
+
+export type Snapshot = ReadonlyMap<string, Usage>;
+
+export function snapshot(pid: number): Snapshot {
+  const folder = `/proc/${pid}/task`;
+  return new Map(
+    readdirSync(folder).map((thread) => {
+      const status = readFileSync(`${folder}/${thread}/status`, 'utf8');
+      const wakes = Number(/^voluntary_ctxt_switches:\s+(\d+)/m.exec(status)?.[1]);
+      return [thread, { wakes, seconds: scheduledSeconds(`${folder}/${thread}/schedstat`) }];
+    }),
+  );
+}
+
+/** Busiest first. */
+export function loadSince(pid: number, before: Snapshot, elapsedSeconds: number): ThreadLoad[] {
+  return [...snapshot(pid)]
+    .map(([thread, { seconds, wakes }]) => ({
+      name: readFileSync(`/proc/${pid}/task/${thread}/comm`, 'utf8').trim(),
+      percent: ((seconds - (before.get(thread)?.seconds ?? 0)) / elapsedSeconds) * 100,
+      wakesPerSecond: (wakes - (before.get(thread)?.wakes ?? 0)) / elapsedSeconds,
+    }))
+    .sort((a, b) => b.percent - a.percent);
+}
+
+/** UDP datagrams that the namespace of a process has received and sent. */
+export function datagrams(pid: number): number {
+  const lines = readFileSync(`/proc/${pid}/net/snmp`, 'utf8').split('\n');
+  const [, received, , , sent] = (lines.findLast((line) => line.startsWith('Udp:')) ?? '').split(' ');
+  return Number(received) + Number(sent);
+}
