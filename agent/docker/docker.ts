@@ -74,14 +74,17 @@ export interface DockerSide {
 export async function openDocker(options: DockerOptions): Promise<DockerSide> {
   const { store, networks, log, socket } = options;
   const api = socket === undefined ? undefined : new DockerApi(socket);
-  const driver = options.plugin === undefined ? undefined : await openDriver(options, options.plugin, api);
+  // Docker may call the driver before there is a watcher.
+  let watcher: DockerWatcher | undefined = undefined;
+  const isDockerUp = (): boolean => watcher?.isConnected === true;
+  const driver = options.plugin && (await openDriver(options, options.plugin, { docker: api, isDockerUp }));
   const starter = api && options.plugin && new ContainerStarter(api, driverName(options.plugin.path), log);
   const reconcile = async (found: readonly DockerNetwork[]): Promise<void> => {
     if (driver?.pluginSocket.isOpen !== true) return;
     await driver.reconciler.reconcile(found);
     void starter?.startFailed(found);
   };
-  const watcher =
+  watcher =
     api &&
     new DockerWatcher({
       api,
@@ -158,7 +161,7 @@ interface Driver {
 async function openDriver(
   options: DockerOptions,
   plugin: NonNullable<DockerOptions['plugin']>,
-  docker: DockerApi | undefined,
+  client: Pick<DriverDeps, 'docker' | 'isDockerUp'>,
 ): Promise<Driver | undefined> {
   const { store, networks, addresses, scope, sealingProblem, log } = options;
   addresses.restore?.(store.claimed());
@@ -168,7 +171,7 @@ async function openDriver(
     onJoin: (sandbox, network) => options.onJoin?.(sandbox, network) ?? Promise.resolve(),
     networks,
     addresses,
-    docker,
+    ...client,
     driverName: driverName(plugin.path),
     scope,
     sealingProblem,

@@ -12,18 +12,23 @@ import type { DockerNetwork, ExistingContainer } from '../client/schemas.ts';
 import type { DriverDeps } from './deps.ts';
 import { candidates, foreignUsers } from './pool-users.ts';
 
-/** If Docker answers at all, it does so at once. */
+/** Timeout while Docker sends events: it will answer, however busy the host is. */
+const BUSY_LIST_MS = 5_000;
+/** Timeout without events, if Docker answered last time. It may have been restarted since. */
 const LIST_MS = 1_000;
 /** Timeout before the first answer. Docker is probably starting then, and its containers wait. */
 const FIRST_LIST_MS = 200;
 /** Pause after a timeout, because every container start would wait for it. */
 const SILENT_MS = 5_000;
-/** Timeout for one container: a multiple of the time that the list took, with a minimum. */
+/** Timeout for one container: a multiple of the time that the list took, within limits. */
 const PATIENCE = 5;
 const PATIENCE_MIN_MS = 50;
+const PATIENCE_MAX_MS = 1_000;
 /** Concurrent requests; the client has eight connections. */
 const BATCH = 4;
 const ASKED_MAX = 64;
+
+type Docker = NonNullable<DriverDeps['docker']>;
 
 export class AskingContainers {
   readonly #deps: DriverDeps;
@@ -42,7 +47,7 @@ export class AskingContainers {
     if (docker === undefined || Math.abs(startMs - this.#silentAtMs) < SILENT_MS) return 'any';
     let found: readonly Existing[];
     try {
-      found = await this.keepFixed(overlay, family, this.#isHeard ? LIST_MS : FIRST_LIST_MS);
+      found = await this.keepFixed(overlay, family, this.#listMs());
     } catch {
       this.#isHeard = false;
       this.#silentAtMs = now();
@@ -51,7 +56,13 @@ export class AskingContainers {
     const isStopped = new Set(found.flatMap(({ name, isRunning }) => (isRunning ? [] : [name])));
     const former = addresses.formerHolders?.(overlay, family) ?? new Set();
     const stopped = [...former].filter((name) => isStopped.has(name));
-    return unanswered(docker, stopped, Math.max(PATIENCE_MIN_MS, PATIENCE * (now() - startMs)));
+    const patienceMs = Math.min(Math.max(PATIENCE_MIN_MS, PATIENCE * (now() - startMs)), PATIENCE_MAX_MS);
+    return starting(docker, stopped, patienceMs);
+  }
+
+  #listMs(): number {
+    if (this.#deps.isDockerUp()) return BUSY_LIST_MS;
+    return this.#isHeard ? LIST_MS : FIRST_LIST_MS;
   }
 
   /** Reserves the fixed addresses of containers on that network, and returns all of them. Throws. */
@@ -66,11 +77,7 @@ export class AskingContainers {
     return found;
   }
 
-  async #existing(
-    docker: NonNullable<DriverDeps['docker']>,
-    overlay: string,
-    signal: AbortSignal,
-  ): Promise<Existing[]> {
+  async #existing(docker: Docker, overlay: string, signal: AbortSignal): Promise<Existing[]> {
     const on = this.#on(overlay, await docker.networks());
     // A container that never ran has its network by name only.
     const keys = new Set(on.flatMap(({ Id, Name }) => [Id, Name]));
@@ -115,25 +122,39 @@ function readExisting(
   };
 }
 
-/** Containers about which Docker does not answer in time: none, one, or some of those that start at once. */
-async function unanswered(
-  docker: NonNullable<DriverDeps['docker']>,
+/** Of these containers none, one, or some of those that start at once. */
+async function starting(
+  docker: Docker,
   containers: readonly string[],
   patienceMs: number,
 ): Promise<string[]> {
-  const silent: string[] = [];
-  for (let i = 0; i < Math.min(containers.length, ASKED_MAX) && silent.length < 2; i += BATCH) {
-    const asked = containers.slice(i, i + BATCH).map(async (name) => {
-      let isLate = false;
-      await within(patienceMs, (signal) => {
-        signal.addEventListener('abort', () => (isLate = true));
-        return docker.container(name, signal);
-      }).catch(() => undefined);
-      if (isLate) silent.push(name);
-    });
-    await Promise.all(asked);
+  const found: string[] = [];
+  for (let i = 0; i < Math.min(containers.length, ASKED_MAX) && found.length < 2; i += BATCH) {
+    const silent = await unanswered(docker, containers.slice(i, i + BATCH), patienceMs);
+    // One late answer must not give a stopped container's address to another.
+    found.push(...(await unanswered(docker, silent, patienceMs)));
   }
-  return silent;
+  return found;
+}
+
+/** Containers about which Docker says nothing in time, although it answers a later question. */
+async function unanswered(
+  docker: Docker,
+  containers: readonly string[],
+  patienceMs: number,
+): Promise<string[]> {
+  const silent = new Set(containers);
+  const abort = new AbortController();
+  const answers = containers.map(async (name) => {
+    await docker.container(name, abort.signal).catch(() => undefined);
+    silent.delete(name);
+  });
+  await within(patienceMs, () => Promise.all(answers)).catch(() => undefined);
+  // On a busy host the time may have passed while neither Docker nor this process ran.
+  if (silent.size > 0) await within(LIST_MS, () => docker.networks()).catch(() => undefined);
+  const found = [...silent];
+  abort.abort();
+  return found;
 }
 
 /** Rejects after the timeout, even if the work ignores the signal. */

@@ -51,6 +51,8 @@ export interface DriverDeps {
   readonly addresses: DriverAddresses;
   /** Undefined if Docker's API is not available. */
   readonly docker: Pick<DockerApi, 'network' | 'networks' | 'existing' | 'container'> | undefined;
+  /** Docker has started, and sends its events. */
+  readonly isDockerUp: () => boolean;
   /** Address families by which this host, as the gateway of the network, by id, leads out of it. */
   readonly exitsOf: (network: string) => Promise<readonly (4 | 6)[]>;
   /** A container is about to start in this network namespace. */

@@ -46,6 +46,9 @@ for (const driver of [undefined, 'macvlan']) {
         ],
         'kept for containers that exist, whether they ever ran or not',
       );
+      scene.lateOnce.add('web');
+      await ask();
+      t.strictSame(addresses.askers, [], 'a late answer of a busy Docker is no start');
       scene.starting.add('web');
       await ask();
       t.strictSame(addresses.askers, ['web']);

@@ -53,6 +53,8 @@ export class PluginScene {
   /** Containers that Docker's API lists, and names of those that it is starting. */
   containers: ExistingContainer[] = [];
   readonly starting = new Set<string>();
+  /** Containers about which the next answer doesn't come. */
+  readonly lateOnce = new Set<string>();
   isDockerThere = true;
   /** Docker answers a question about a network after this. */
   pace: () => Promise<void> = () => Promise.resolve();
@@ -93,10 +95,11 @@ export class PluginScene {
         networks: () => ask([...this.shown.values()]),
         existing: () => ask(this.containers),
         container: (name) =>
-          this.starting.has(name)
+          this.starting.has(name) || this.lateOnce.delete(name)
             ? new Promise(() => undefined)
             : ask(containerSchema.parse({ State: {}, NetworkSettings: { Networks: {} } })),
       },
+      isDockerUp: () => this.isDockerThere,
       exitsOf: async () => this.exits,
       driverName: 'overlayd',
       scope: this.scope,
