@@ -3,6 +3,7 @@
  * outside asks, who prints which of them answered, and as whom they saw it.
  */
 import { sortBy } from '../base/sort-by.ts';
+import type { Service } from '../services/schemas.ts';
 import type { Daemon } from './daemon.ts';
 import type { Container, Host } from './hosts.ts';
 import { until } from './process.ts';
@@ -56,7 +57,7 @@ export async function demoServices(testbed: Testbed, daemons: Daemon[], out: Out
   });
   await until('all hosts lead to all containers', LIMIT_MS, async () => {
     const seen = await Promise.all(hosts.map((host) => ask(outside, host)));
-    return seen.every((counts) => counts.size === HOSTS);
+    return seen.every((counts) => counts.size === HOSTS && allSaw(counts, outside));
   });
   const well = [await show(outside, hosts, out)];
 
@@ -68,11 +69,12 @@ export async function demoServices(testbed: Testbed, daemons: Daemon[], out: Out
   out(`5. ${last.container.host.name} is cut off, with its container`);
   last.container.host.ip('link', 'set', 'eth0', 'down');
   const others = hosts.filter((host) => host !== last.container.host);
-  await until('the others know', LIMIT_MS, async () => {
-    return (await first.peers()).some(
-      ({ name, state }) => name === last.container.host.name && state === 'dead',
-    );
-  });
+  for (const daemon of daemons.filter(({ host }) => others.includes(host))) {
+    await until(`${daemon.host.name} knows it`, LIMIT_MS, async () => {
+      const services = await daemon.json<Service[]>('services');
+      return services.some((service) => service.members.some(({ state }) => state === 'gone'));
+    });
+  }
   well.push(await show(outside, others, out));
   return !well.includes(false);
 }
@@ -111,11 +113,15 @@ async function ask(outside: Host, host: Host): Promise<Map<string, number>> {
   return counts;
 }
 
+function allSaw(counts: Iterable<readonly [string, number]>, client: Host): boolean {
+  return [...counts].every(([answer]) => answer.endsWith(` ${client.ipv4}`));
+}
+
 async function show(outside: Host, hosts: readonly Host[], out: Out): Promise<boolean> {
   let isWell = true;
   for (const host of hosts) {
     const counts = sortBy([...(await ask(outside, host))], ([answer]) => answer);
-    isWell &&= counts.every(([answer]) => answer.endsWith(` ${outside.ipv4}`));
+    isWell &&= allSaw(counts, outside);
     const texts = counts.map(([answer, count]) => `${count} × ${answer.replace(' ', ' (saw ')})`);
     out(`   http://${host.ipv4}:${PORT} on ${host.name}: ${texts.join(', ')}`);
   }

@@ -13,7 +13,7 @@ import {
   BALANCED_HOST,
   BALANCED_OPENING,
   BALANCED_REFUSED,
-  BALANCED_RETRIED,
+  BALANCED_REFUSED_ONCE,
   BALANCED_SELF,
   balancedByMember,
   balancedByService,
@@ -136,7 +136,7 @@ function begin(network: u32, port: u32, row: usize, isFirst: bool, frame: usize,
     return REASON_NO_MEMBER;
   }
   let state: u32 = isFirst || kind != PROTOCOL_TCP ? BALANCED_OPENING : 0;
-  if (isRefused) state |= BALANCED_RETRIED;
+  if (isRefused && balancedHas(row, BALANCED_REFUSED_ONCE)) state |= BALANCED_REFUSED_ONCE;
   if (port == HOST_PORT) state |= BALANCED_HOST;
   else if (isClient(member)) state |= BALANCED_SELF;
   const asked = memberPort(member);

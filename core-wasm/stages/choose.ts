@@ -3,9 +3,11 @@
  * Ravishankar 1998). All hosts choose alike, and who comes or goes concerns no flow of the others.
  */
 import {
-  BALANCED_RETRIED,
+  BALANCED_REFUSED,
+  BALANCED_REFUSED_ONCE,
   balancedByMember,
   balancedHas,
+  balancedMark,
   balancedMemberIs,
   memberPort as portOfMember,
 } from '../tables/balanced';
@@ -105,5 +107,9 @@ export function passOver(service: usize, row: usize): bool {
       memberMarkRefused(member, portOfMember(row));
     }
   }
-  return hasOther && !(isStaying && balancedHas(row, BALANCED_RETRIED));
+  // The same member may refuse several packets before the client's next one is led elsewhere.
+  if (!isStaying || balancedHas(row, BALANCED_REFUSED)) return hasOther;
+  if (balancedHas(row, BALANCED_REFUSED_ONCE)) return false;
+  balancedMark(row, BALANCED_REFUSED_ONCE);
+  return hasOther;
 }

@@ -29,10 +29,10 @@ import { FLOW_PORTS, FLOW_SET_SIZE, STATE_FLOW_KEY } from '../memory/layout';
 export const BALANCED_SELF: u32 = 64;
 /** The client came by the host link. */
 export const BALANCED_HOST: u32 = 128;
-/** The member has refused what the flow began with: the next packet goes to another, */
+/** The member has refused what the flow began with: the next packet goes to another. */
 export const BALANCED_REFUSED: u32 = 256;
-/** as this one did. */
-export const BALANCED_RETRIED: u32 = 512;
+/** A member that stays has refused it, this one or an earlier one. Silence doesn't count. */
+export const BALANCED_REFUSED_ONCE: u32 = 512;
 /** It began with this row, by a SYN or a datagram. */
 export const BALANCED_OPENING: u32 = 1024;
 

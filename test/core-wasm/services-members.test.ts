@@ -218,6 +218,16 @@ void t.test('a member that says nothing is passed over when the client repeats i
   }
 });
 
+void t.test('after a member that says nothing, a refusal is the first', async (sub) => {
+  const h = served(4);
+  askedOf(h);
+  h.pass(1000);
+  const second = askedOf(h);
+  sub.equal(answered(h, second, { flags: RST | ACK }), undefined, 'the client does not hear it');
+  sub.equal(answered(h, second, { flags: RST | ACK }), undefined, 'nor the same one again');
+  sub.equal(answered(h, askedOf(h), { flags: RST | ACK }), RST | ACK, 'that of the next member counts');
+});
+
 void t.test('a closed port of UDP: the next datagram goes to another member', async (sub) => {
   const h = served(4);
   const frame = udp(asks(4)).frame;
