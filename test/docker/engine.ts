@@ -181,14 +181,10 @@ export class Engine {
 
   /** A container as it is now. */
   async container(name: string, network: string): Promise<DockerContainer> {
-    const field = (format: string): Promise<string> => this.docker('inspect', '-f', format, name);
     const settings = `(index .NetworkSettings.Networks "${network}")`;
-    return new DockerContainer(this, {
-      name,
-      ipv4: await field(`{{${settings}.IPAddress}}`),
-      mac: await field(`{{${settings}.MacAddress}}`),
-      pid: await field('{{.State.Pid}}'),
-    });
+    const format = `{{${settings}.IPAddress}},{{${settings}.MacAddress}},{{.State.Pid}}`;
+    const [ipv4 = '', mac = '', pid = ''] = (await this.docker('inspect', '-f', format, name)).split(',');
+    return new DockerContainer(this, { name, ipv4, mac, pid });
   }
 
   async #hold(): Promise<void> {

@@ -16,6 +16,10 @@ async function pings(from: DockerContainer, address: string, source?: string): P
   return (await from.exec(['ping', '-n', '-c1', '-W1', ...by, address])).status === 0;
 }
 
+function reaches(from: DockerContainer, address: string): Promise<boolean> {
+  return until(`${from.name} reaches ${address}`, SOON_MS, () => pings(from, address));
+}
+
 /** As keepalived does when it becomes master: all at once, and no more for seconds. */
 async function take(container: DockerContainer, ip: string, device = 'eth0'): Promise<void> {
   await container.exec(['ip', 'addr', 'add', `${ip}/32`, 'dev', device]);
@@ -70,7 +74,7 @@ async function floating(t: Test, hosts: DriverHosts): Promise<void> {
   );
 
   await take(k2, client.ipv4);
-  t.ok(await pings(k1, client.ipv4));
+  await reaches(k1, client.ipv4);
   const seen = (await k1.exec(['ip', 'neigh', 'show', client.ipv4])).stdout;
   t.match(seen, client.mac, 'the address of a living container stays its own');
   await take(client, '10.57.9.10');
@@ -102,7 +106,12 @@ async function lease(hosts: DriverHosts, network: string, device: string): Promi
   ];
   writeFileSync(file, lines.join('\n'));
   writeFileSync(`${file}.leases`, '');
-  const running = server.spawn(['busybox', 'udhcpd', '-f', file]);
+  // By default it looks for two seconds whether an address is free, of the three that the client waits.
+  const running = server.spawn(['busybox', 'udhcpd', '-f', '-a', '50', file]);
+  await until('the server listens', SOON_MS, async () => {
+    return (await server.exec(['ss', '-Hlun', 'sport = :67'])).stdout !== '';
+  });
+  await reaches(client, server.ipv4);
   // It uses what it is given, as the script of a distribution does, and is reached there.
   const script = join(two.host.scratch, 'bound.sh');
   writeFileSync(script, '#!/bin/sh\n[ "$1" != bound ] || ip addr add "$ip/32" dev "$interface"\n', {
@@ -114,7 +123,8 @@ async function lease(hosts: DriverHosts, network: string, device: string): Promi
   );
   await running.stop('SIGKILL');
   const [, leased] = /lease of (\S+) obtained/.exec(asked.stdout + asked.stderr) ?? [];
-  return leased !== undefined && (await pings(server, leased)) ? leased : undefined;
+  if (leased !== undefined) await reaches(server, leased);
+  return leased;
 }
 
 dockerTest('floating addresses and DHCP servers in containers', async (t) => {

@@ -70,9 +70,18 @@ async function allReach(t: Test, all: readonly Replica[], what: string): Promise
   for (const { engine, id } of all) {
     for (const { address } of all.filter((other) => other.id !== id)) {
       const page = ['exec', id, 'timeout', '5', 'wget', '-qO-', `http://${address}/`];
-      const served = await until(`${what}: a replica on ${engine.host.name} reaches ${address}`, 10_000, () =>
-        engine.docker(...page).catch(() => false as const),
-      );
+      let why = '';
+      const served = await until(
+        `${what}: a replica on ${engine.host.name} reaches ${address}`,
+        10_000,
+        async () => {
+          const done = await engine.tryDocker(...page);
+          why = done.stderr;
+          return done.status === 0 && done.stdout;
+        },
+      ).catch((error: Error) => {
+        throw new Error(`${error.message}: ${why}`);
+      });
       t.ok(served.length > 0);
     }
   }
@@ -143,7 +152,8 @@ dockerTest(
     await Promise.all([install(manager, folder, ''), install(worker, folder, a.ipv4)]);
     for (const host of [a, b]) await host.exec(['sysctl', '-qw', 'net.ipv4.ip_forward=1']);
 
-    await manager.docker('swarm', 'init', '--advertise-addr', a.ipv4);
+    // A demoted manager looks for the new leader by chance; after a few heartbeats swarm would replace its containers.
+    await manager.docker('swarm', 'init', '--advertise-addr', a.ipv4, '--dispatcher-heartbeat', '1m');
     const token = await manager.docker('swarm', 'join-token', '-q', 'worker');
     await worker.docker('swarm', 'join', '--token', token, '--advertise-addr', b.ipv4, `${a.ipv4}:2377`);
 
