@@ -72,11 +72,6 @@ build() {
   fi
   say 'build'
   npm run --silent build || fail 'the build'
-  # The first tap run after an install still holds the plugin that .taprc removes, and fails; this rebuilds its class.
-  if [ ! .tap/plugins-built -nt node_modules/.package-lock.json ] || [ ! .tap/plugins-built -nt .taprc ]; then
-    npx tap build >"$results/tap-build.log" 2>&1 || { cat "$results/tap-build.log"; fail 'tap build'; }
-    mkdir -p .tap && touch .tap/plugins-built
-  fi
 }
 
 # Compiled test files of the sources there are now, so that the output of a removed source is not run.
@@ -97,9 +92,9 @@ tier() {
     return 0
   fi
   say "$name: $# files"
-  npx tap run --disable-coverage --reporter=tap --jobs="$jobs" --timeout="$timeout" "$@" |
-    tee "$results/$name.tap" | grep --line-buffered -E '^(not )?ok '
-  echo "${PIPESTATUS[0]}" >"$results/$name.exit"
+  echo "1..$#" >"$results/$name.tap"
+  printf '%s\n' "$@" | xargs -n 1 -P "$jobs" test/run-file.sh "$results/$name.tap" "$timeout"
+  echo $? >"$results/$name.exit"
 }
 
 yielding_tier() {

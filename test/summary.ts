@@ -2,7 +2,7 @@
  * Last step of `npm test`: reads the raw TAP of every tier, prints what failed or was skipped, and the totals as the
  * last line. Exit code 1 when anything failed, a tier broke off, or no test ran.
  *
- * Usage: summary.js FOLDER, which holds TIER.tap (raw TAP) and TIER.exit (tap's exit code) for each tier that ran.
+ * Usage: summary.js FOLDER, which holds TIER.tap (raw TAP) and TIER.exit (the runner's exit code) for each tier that ran.
  */
 import { readFileSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
@@ -30,7 +30,9 @@ for (const file of readdirSync(folder)
   skipped += count.skipped;
   // A runner that failed for a reason that no test point names must not look green.
   if (count.failed === 0 && (exit !== '0' || !count.complete)) {
-    say(`  FAILED: tap ended with exit code ${exit}${count.complete ? '' : ' before all files were run'}`);
+    say(
+      `  FAILED: the tier ended with exit code ${exit}${count.complete ? '' : ' before all files were run'}`,
+    );
     failed++;
   }
 }

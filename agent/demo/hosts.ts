@@ -36,7 +36,16 @@ class Namespace {
 
   /** The argv that runs `argv` in here. Not `ip netns exec`: that remounts /sys. */
   inside(argv: readonly string[]): string[] {
-    return ['nsenter', `--net=/run/netns/${this.namespace}`, '--', ...argv];
+    // Nothing in there speaks TLS, and reading certificates makes each start of Node several times as costly.
+    return [
+      'nsenter',
+      `--net=/run/netns/${this.namespace}`,
+      '--',
+      'env',
+      '-u',
+      'NODE_EXTRA_CA_CERTS',
+      ...argv,
+    ];
   }
 
   exec(argv: readonly string[], timeoutMs?: number, input?: string): Promise<Finished> {

@@ -4,7 +4,7 @@
  * exactly the ports and peers that a model of the tables names. At the end everything is deleted, and the tables must be
  * all zeros: nothing of an old network or port is left to be met by the next one with its number.
  *
- *   CHURN_STEPS=1000000 npx tap run build/test/property/core-churn.test.js     longer than CI has patience for
+ *   CHURN_STEPS=1000000 TAP_TIMEOUT=0 node build/test/property/core-churn.test.js     longer than CI has patience for
  */
 import t from 'tap';
 import { concat, ip, must } from '../model/bytes.ts';

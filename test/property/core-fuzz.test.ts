@@ -5,7 +5,7 @@
  * and every pointer handed to the kernel inside the buffers meant for it. The seed is printed with a failure, along
  * with the input, to be added to test/golden/core-corpus as `name hex` or `name segment hex`.
  *
- *   FUZZ_INPUTS=1000000 npx tap run build/test/property/core-fuzz.test.js     longer than CI has patience for
+ *   FUZZ_INPUTS=1000000 TAP_TIMEOUT=0 node build/test/property/core-fuzz.test.js     longer than CI has patience for
  */
 import { readFileSync } from 'node:fs';
 import t from 'tap';
