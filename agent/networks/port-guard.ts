@@ -68,7 +68,8 @@ export class PortGuard {
   #refused(event: RefusedFrame): void {
     const { port, ip, reason } = event;
     if (reason !== 'guard-ip' || ip === undefined) return this.#note(event);
-    const key = `${port} ${ip}`;
+    // An announcement may come once only, and must not be lost behind a mere use of the address.
+    const key = `${port} ${ip} ${event.claim}`;
     if (this.#deciding.has(key) || this.#deciding.size >= DECIDING_MAX) return;
     this.#deciding.add(key);
     void this.#decide(event, ip).finally(() => this.#deciding.delete(key));

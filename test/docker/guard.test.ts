@@ -60,6 +60,8 @@ async function floating(t: Test, hosts: DriverHosts): Promise<void> {
   t.comment(`reachable after ${await movedTo(client, k1)} ms`);
   await take(k2, FLOATING);
   t.comment(`on the other host after ${await movedTo(client, k2)} ms`);
+  // As keepalived does when it has lost. Else it may rightly have the address again while the other host is away.
+  await k1.exec(['ip', 'addr', 'del', `${FLOATING}/32`, 'dev', 'eth0']);
 
   await hosts.killDaemon(1);
   await hosts.restartDaemon(1);

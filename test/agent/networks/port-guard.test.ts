@@ -95,6 +95,17 @@ void tap.test('a free address is taken, announced, and kept over a restart', asy
   t.match(second.records(7)[0], '10.55.9.9');
 });
 
+void tap.test('an announcement right behind a mere use of the address takes it over', async (t) => {
+  const host = await scene(t, t.testdir({}));
+  await host.refuse({ port: WEB_PORT + 1, mac: WEB_MAC + 1 });
+  for (let change = host.state.pollChange(); change !== undefined; change = host.state.pollChange())
+    host.reconciler.handleChanges([change]);
+  await host.refuse({ claim: 'stated' });
+  t.same(host.ips(), ['10.55.0.2']);
+  await Promise.all([host.refuse({ claim: 'stated' }), host.refuse({})]);
+  t.same(host.ips(), ['10.55.0.2', '10.55.9.9']);
+});
+
 void tap.test('what is not to be taken', async (t) => {
   const host = await scene(t, t.testdir({}));
   const refused = async (ip: string): Promise<string | undefined> => {
