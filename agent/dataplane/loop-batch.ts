@@ -121,6 +121,8 @@ export class BatchLoop {
   #sendWaited = false;
   #lastTick = 0;
   #lastDoorbell = 0;
+  /** Head of the event ring at the last ring of the doorbell: the main thread will read at least so far. */
+  #rungFor = 0;
   #awakeSince = 0;
 
   /** `base` is the address of the core's memory. */
@@ -415,10 +417,11 @@ export class BatchLoop {
       this.#push();
     }
     this.#ports.follow(isTold);
-    if (this.#eventsWait() && now - this.#lastDoorbell >= DOORBELL_PAUSE_MS && this.#control.ringDoorbell()) {
-      this.#lastDoorbell = now;
-      this.#post({ type: 'events' });
-    }
+    if (!this.#eventsWait() || now - this.#lastDoorbell < DOORBELL_PAUSE_MS) return;
+    this.#rungFor = words[this.#eventHead] as number;
+    if (!this.#control.ringDoorbell()) return;
+    this.#lastDoorbell = now;
+    this.#post({ type: 'events' });
   }
 
   #eventsWait(): boolean {
@@ -436,7 +439,8 @@ export class BatchLoop {
     if (Atomics.load(words, this.#commandHead) !== Atomics.load(words, this.#commandTail)) return;
     const before = monotonicMs();
     this.#control.noteGap((before - this.#awakeSince) * 1000);
-    const timeout = this.#eventsWait() ? EVENT_SLEEP_MS : SLEEP_MS;
+    const isToRing = this.#eventsWait() && words[this.#eventHead] !== this.#rungFor;
+    const timeout = isToRing ? EVENT_SLEEP_MS : SLEEP_MS;
     const ready = this.#taps.poll(timeout);
     if (ready > 0 && this.#taps.isEventReady) read(this.#eventFd, this.#eventCount, 8);
     this.#awakeSince = monotonicMs();
