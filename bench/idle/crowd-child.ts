@@ -23,7 +23,7 @@ import { macKey } from '../../proto/state/values/mac.ts';
 import { encodeVtep, vtepKey } from '../../proto/state/values/vtep.ts';
 import { CAPABILITY, encodeMeta } from '../../proto/swim/meta.ts';
 import { Swim } from '../../proto/swim/swim.ts';
-import { DataPathEcho, isEcho } from '../../proto/tunnel/echo.ts';
+import { DataPathEcho, echoPeriodMs, isEcho } from '../../proto/tunnel/echo.ts';
 
 const GOSSIP_PORT = 7946;
 const DATA_PORT = 4789;
@@ -34,9 +34,7 @@ const PATIENT = { probeTimeoutMs: 900, suspicionMult: 60 };
 const TURN_MS = 50;
 const PAUSE_MS = 50;
 const LATE_MS = 20;
-/** A host among so many asks each peer so much more rarely than one that has a single peer (proto/tunnel/echo.ts, proto/pmtu). */
-const ECHO_MS = 4_000;
-const ECHO_PER_PEER_MS = 250;
+/** A host among so many asks each peer so much more rarely than one that has a single peer (proto/pmtu). */
 const CONFIRM_MS = 30_000;
 const CONFIRM_PER_PEER_MS = 2_000;
 
@@ -117,7 +115,7 @@ function answerAtDataPort(ip: string): void {
   });
   socket.bind(DATA_PORT, ip);
   let askedMs = -Infinity;
-  const everyMs = Math.max(ECHO_MS, ips.length * ECHO_PER_PEER_MS) * 0.95;
+  const everyMs = echoPeriodMs(ips.length, true) * 0.95;
   setInterval(() => {
     const now = monotonicMs();
     if (echo.nextDeadline() <= now && now - askedMs >= everyMs) {

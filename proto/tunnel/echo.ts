@@ -39,6 +39,9 @@ const ANSWER_TIMEOUT_MS = 1_500;
 /** Small clusters find a blocked port within ten seconds. In large ones the probes must not become a load. */
 const PERIOD_MS = 4_000;
 const PERIOD_PER_PEER_MS = 250;
+/** Ports that answer are asked less often: each request wakes both hosts, and paths with traffic are watched by proto/relay. */
+const OPEN_PER_PEER_MS = 1_000;
+const OPEN_STRETCHED_MAX_MS = 120_000;
 /** Peers that are due within this time are asked together, so that a host wakes once for many. */
 const TOGETHER_MS = 1_000;
 /** Consecutive losses until a port counts as blocked. */
@@ -108,6 +111,12 @@ interface Asked {
 interface EchoKey {
   readonly id: number;
   readonly mac: Uint8Array;
+}
+
+/** Longest time between two requests to one of so many peers. */
+export function echoPeriodMs(peers: number, isOpen: boolean): number {
+  const stretchedMs = isOpen ? Math.min(peers * OPEN_PER_PEER_MS, OPEN_STRETCHED_MAX_MS) : 0;
+  return Math.max(PERIOD_MS, peers * PERIOD_PER_PEER_MS, stretchedMs);
 }
 
 export class DataPathEcho {
@@ -293,7 +302,7 @@ export class DataPathEcho {
       }
       watched.sent = [];
       watched.failures = 0;
-      watched.nextMs = now + this.#periodMs();
+      watched.nextMs = now + this.#periodMs(true);
       this.#become(watched, 'open');
       return;
     }
@@ -312,9 +321,8 @@ export class DataPathEcho {
     return undefined;
   }
 
-  #periodMs(): number {
-    const { rng } = this.#options;
-    return Math.max(PERIOD_MS, this.#watched.size * PERIOD_PER_PEER_MS) * (0.9 + 0.1 * rng.float());
+  #periodMs(isOpen = false): number {
+    return echoPeriodMs(this.#watched.size, isOpen) * (0.9 + 0.1 * this.#options.rng.float());
   }
 
   #keyOf(id: number): EchoKey | undefined {

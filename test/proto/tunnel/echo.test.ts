@@ -226,3 +226,30 @@ void t.test('a ping is answered at once, and says which way is blocked', (test) 
   test.notOk(pair.echoes[0]!.ping(pair.now, 'nobody', () => test.fail()));
   test.end();
 });
+
+void t.test('among a hundred peers: one request a second, and a port that closes is found', async (test) => {
+  const [asking, answering] = new Pair().echoes as [DataPathEcho, DataPathEcho];
+  const peers = Array.from({ length: 100 }, (_, i) => ({ ip: `10.0.1.${i}`, port: PORT }));
+  asking.setPeers(0, new Map(peers.map((addr) => [addr.ip, { addr, keyed: false }])));
+  const requestsUntil = (endMs: number, closed?: string): number => {
+    let requests = 0;
+    for (let now = asking.nextDeadline(); now < endMs; now = asking.nextDeadline()) {
+      asking.handleDeadline(now);
+      for (let out = asking.pollTransmit(); out !== undefined; out = asking.pollTransmit()) {
+        requests++;
+        if (out.to.ip === closed) continue;
+        answering.handleDatagram(now, out.bytes, { ip: '10.0.0.1', port: 50_000 }, false);
+        asking.handleDatagram(now, answering.pollTransmit()!.bytes, out.to, false);
+      }
+    }
+    return requests;
+  };
+  const notOpen = (): string[] =>
+    asking.status(0).flatMap(({ peer, state }) => (state === 'open' ? [] : peer));
+  test.equal(requestsUntil(1_000), 100, 'new ones are asked at once');
+  test.equal(requestsUntil(501_000), 500);
+  requestsUntil(606_000, '10.0.1.7');
+  test.same(notOpen(), ['10.0.1.7']);
+  requestsUntil(631_000);
+  test.same(notOpen(), [], 'a closed one is asked more often');
+});
