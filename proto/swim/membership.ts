@@ -183,17 +183,19 @@ export class Membership {
   suspect(now: number, accusation: Accusation): void {
     const known = this.#accused(now, accusation);
     if (known === undefined) return;
-    if (known.suspicion !== undefined) {
+    if (known.suspicion !== undefined && accusation.incarnation === known.incarnation) {
       // Already suspected. A confirmation by a new member may shorten the suspicion, so others need it too.
       if (this.#suspicions.confirm(now, known.suspicion, accusation.from))
         this.#broadcastAccusation('suspect', accusation);
       return;
     }
-    if (known.state !== 'alive') return;
+    if (!isUp(known)) return;
     if (known === this.self) {
       this.#refute(accusation.incarnation);
       return;
     }
+    // A newer incarnation shows that it refuted the suspicion that runs here, although we missed that.
+    this.#suspicions.cancel(known.suspicion);
     const peer = this.#table.edit(known);
     // Broadcast unchanged: confirmations are independent only if they name the original accuser.
     this.#broadcastAccusation('suspect', accusation);

@@ -133,6 +133,18 @@ void t.test('confirmations from before a stall are kept', (test) => {
   test.end();
 });
 
+void t.test('a suspicion of a newer incarnation does not confirm one that was refuted unheard', (test) => {
+  const bench = new Bench({ indirectChecks: 0 });
+  for (const [i, name] of ['a', 'b', 'c', 'd'].entries()) bench.alive(name, i + 2);
+  bench.hear('10.0.0.3', suspect('a', 1, 'x'));
+  const againMs = bench.now + 3000;
+  until(bench, () => bench.now >= againMs);
+  for (const from of ['b', 'c', 'd']) bench.hear('10.0.0.3', suspect('a', 2, from));
+  until(bench, () => bench.stateOf('a') === 'dead');
+  test.ok(Math.abs(bench.now - againMs - 4000) <= 2, `it had ${bench.now - againMs} ms to refute again`);
+  test.end();
+});
+
 void t.test('without Lifeguard all of this is off', (test) => {
   const bench = new Bench({ lifeguard: false });
   bench.alive('a', 2);
