@@ -26,6 +26,6 @@ flock 3
 } >&3
 echo "$point"
 if [ "$verdict" != ok ]; then
-  { grep -a -m 3 -A 25 '^ *not ok' "$out"; tail -n 100 "$out.err"; } | sed 's/^/#   /'
+  { grep -a -m 3 -A 35 '^ *not ok' "$out"; tail -n 100 "$out.err"; } | sed 's/^/#   /'
   exit 1
 fi

@@ -31,6 +31,12 @@ export async function ask(from: Pick<Host, 'exec'>, ...question: Question): Prom
   return answered(stdout + stderr);
 }
 
+/** Waits until a host has opened the port; it sets the rules of one address family after the other. */
+export async function opened(from: Host, host: Host, port: number): Promise<void> {
+  await ask(from, 'tcp', host.ipv4, port, 1, from.ipv4);
+  await ask(from, 'tcp', host.ipv6, port, 1, from.ipv6);
+}
+
 /** Starts a container on the network `front` that serves port 81. */
 export async function serve(
   hosts: DriverHosts,

@@ -20,6 +20,7 @@ const FAULTS = ['truncated', 'oversize', 'bad-offload', 'bad-source', 'arp-misma
   'write-failed',
   'fdb-full',
 ]);
+const UNRELAYED = ['relay-unknown', 'relay-refused', 'relay-loop'];
 /** In which a second copy of a datagram would have come. */
 const SECOND_COPY_MS = 300;
 const IPV4_ICMP_HEADERS = 28;
@@ -50,10 +51,15 @@ async function accounts({ daemons }: Cluster): Promise<[sent: number, taken: num
   const get = "fetch('http://127.0.0.1:9472/metrics').then((got) => got.text()).then(console.log)";
   const texts = await Promise.all(daemons.map((daemon) => daemon.host.exec([process.execPath, '-e', get])));
   const sum = (metric: string): number =>
-    texts.reduce((all, { stdout }) => all + Number(stdout.split(`${metric} `)[1]?.split('\n')[0]), 0);
+    texts.reduce((all, { stdout }) => all + Number(stdout.split(`${metric} `)[1]?.split('\n')[0] ?? 0), 0);
   const taken = sum('overlayd_frames_total{direction="from_tunnel"}');
   const punted = sum('overlayd_verdicts_total{verdict="punted"}');
-  return [sum('overlayd_frames_total{direction="to_tunnel"}'), taken - punted];
+  // After a late answer control probes by other hosts, which may not relay yet.
+  const unrelayed = UNRELAYED.reduce(
+    (all, reason) => all + sum(`overlayd_drops_total{reason="${reason}"}`),
+    0,
+  );
+  return [sum('overlayd_frames_total{direction="to_tunnel"}'), taken - punted - unrelayed];
 }
 
 /** The same when nothing is on its way: what was sent, but not counted as taken in yet, would be missed for good. */
@@ -82,7 +88,8 @@ async function checkAccounts(t: Test, cluster: Cluster, work: () => Promise<void
     return sums[0] === sums[1];
   }).catch(() => undefined);
   t.ok((sums[0] ?? 0) > 0, 'the traffic went through the tunnel');
-  t.equal(sums[1], sums[0], 'datagrams taken in by all hosts = datagrams sent by all hosts');
+  const drops = await Promise.all(cluster.daemons.map(async (daemon) => (await daemon.status()).drops));
+  t.equal(sums[1], sums[0], 'datagrams taken in by all hosts = datagrams sent by all hosts', { drops });
 }
 
 /** Healthy traffic is never dropped for being broken, refused, or failed to be written. */
