@@ -49,9 +49,10 @@ export function serviceCount(row: usize): void {
   store<u64>(row, load<u64>(row, SERVICE_FLOWS) + 1, SERVICE_FLOWS);
 }
 
-/** Where the list begins that the key is in. */
+/** Where the list begins that the key is in. Lists of addresses are linked by another field, so they have the odd buckets to themselves. */
 function listOf(high: u64, low: u64, port: u32): usize {
-  const bucket = (hashMore(hashMore(hash(port), high), low) >> 40) as u32;
+  const pair = (hashMore(hashMore(hash(port), high), low) >> 40) as u32;
+  const bucket = (pair << 1) | (port == ANY_PORT ? 1 : 0);
   return SERVICE_BUCKET_BASE + ((bucket & (SERVICE_BUCKETS - 1)) << 2);
 }
 

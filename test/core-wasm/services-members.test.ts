@@ -286,6 +286,26 @@ void t.test('kill -9: the next run knows the flows before it knows the service',
   sub.equal(askedOf(after, { flags: ACK }), first);
 });
 
+void t.test('each of thousands of services is found, also after others have gone', async (sub) => {
+  const h = served(4, []);
+  const all = Array.from({ length: 4000 }, (_, i) => i + 1);
+  const addressOfService = (service: number): string => `240.9.${service >> 8}.${service & 255}`;
+  const unserved = (firstPort: number): number[] =>
+    all.filter((service) => {
+      if (service % 500 === 0) h.pass(250);
+      const fields = { destination: addressOfService(service), sourcePort: firstPort + service };
+      return askedOf(h, fields) !== REMOTES[4][0];
+    });
+  for (const service of all) {
+    putService(h, { service, address: addressOfService(service) });
+    putMember(h, 0, REMOTES[4][0], { service, port: PORT });
+  }
+  sub.same(unserved(10_000), []);
+  const gone = all.filter((service) => service % 2 === 0);
+  for (const service of gone) h.command('SERVICE_DEL', { a: service });
+  sub.same(unserved(20_000), gone);
+});
+
 void t.test('two services with one member: no two flows look the same to it', async (sub) => {
   const h = served(4, [REMOTES[4][0], REMOTES[4][1]]);
   const other = '240.7.0.10';
