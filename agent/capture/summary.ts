@@ -1,4 +1,5 @@
 /** A frame in a few words. */
+import { formatHostPort } from '../config/address.ts';
 import { ipText } from '../io/sockaddr.ts';
 
 const ETHERNET_BYTES = 14;
@@ -42,8 +43,7 @@ function packet(
   const hasPorts = WITH_PORTS.has(protocol) && frame.length >= body + 4;
   const place = (index: number): string => {
     const ip = ipText(frame.subarray(at + index * size, at + (index + 1) * size));
-    if (!hasPorts) return ip;
-    return `${ip.includes(':') ? `[${ip}]` : ip}:${view.getUint16(body + index * 2)}`;
+    return hasPorts ? formatHostPort(ip, view.getUint16(body + index * 2)) : ip;
   };
   return `${PROTOCOLS[protocol] ?? `protocol ${protocol}`} ${place(0)} > ${place(1)}`;
 }

@@ -3,12 +3,10 @@ import { z } from 'zod';
 import { OPTIONS } from './options.ts';
 import type { OptionRow } from './options.ts';
 import { configSchema } from './schema.ts';
-import { NUMBERS, numberIfDigits } from './spec.ts';
+import { NUMBERS, PLURALS, numberIfDigits } from './spec.ts';
 
 type Values = Readonly<Record<string, unknown>>;
 
-/** Keys of networks that take a list, by the one for a single item. */
-const LISTS: Readonly<Record<string, string>> = { subnet: 'subnets', gateway: 'gateways' };
 const YES = ['1', 'true', 'yes', 'on'];
 const NO = ['0', 'false', 'no', 'off'];
 const SYNONYMS: Readonly<Record<string, string>> = { warning: 'warn' };
@@ -54,10 +52,10 @@ function spellNetwork(network: unknown): unknown {
   return Object.fromEntries(
     Object.entries(network).map(([key, value]: [string, unknown]) => {
       if (NUMBERS.has(key)) return [key, numberOf(value)];
-      const plural = LISTS[key];
+      const plural = PLURALS[key];
       const several = typeof value === 'string' && value.includes(',') ? partsOf(value) : value;
       if (plural !== undefined && Array.isArray(several)) return [plural, several];
-      if (Object.values(LISTS).includes(key)) return [key, listOf(value)];
+      if (Object.values(PLURALS).includes(key)) return [key, listOf(value)];
       return [key, key === 'encrypted' ? switchOf(value) : value];
     }),
   );

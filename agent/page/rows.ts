@@ -1,4 +1,5 @@
 /** The rows of the page's lists, from the answers of the admin API. Pure functions. */
+import { sortBy } from '../base/sort-by.ts';
 import type { FdbEntry, NetworkSummary } from '../networks/schemas.ts';
 import type { Service, ServicePorts } from '../services/schemas.ts';
 import type { Peer, Status } from '../status/schemas.ts';
@@ -127,6 +128,5 @@ function inOrder<T>(rows: readonly T[], keyOf: (row: T) => string): T[] {
     row,
     key: keyOf(row).replaceAll(/\d+/g, (digits) => digits.padStart(DIGITS, '0')),
   }));
-  keyed.sort((a, b) => (a.key < b.key ? -1 : Number(a.key > b.key)));
-  return keyed.map(({ row }) => row);
+  return sortBy(keyed, ({ key }) => key).map(({ row }) => row);
 }

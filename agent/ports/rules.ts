@@ -2,7 +2,7 @@
  * The firewall's part of published ports: the kernel leads outside clients, and those of this host, straight to the container, which
  * sees their own addresses. Containers that use such a port appear with the host's: their answers would else go past the host.
  */
-import { ipFamily, ipKind } from '../config/address.ts';
+import { formatHostPort, ipFamily, ipKind } from '../config/address.ts';
 import { HOST_LINK } from '../config/defaults.ts';
 import type { PublishedPort } from '../docker/driver/driver-store.ts';
 import type { Chain } from '../gateway/chains.ts';
@@ -62,6 +62,6 @@ function ruleFor(family: 4 | 6, ip: string, { protocol, hostIp, hostPort, port }
   const isAny = hostIp === undefined || hostIp === '0.0.0.0' || hostIp === '::';
   if (!isAny && ipKind(hostIp) === 'loopback') return [];
   const to = isAny ? '' : `-d ${hostIp}/${HOST_BITS[family]} `;
-  const place = port === 0 ? ip : `${family === 4 ? ip : `[${ip}]`}:${port}`;
+  const place = port === 0 ? ip : formatHostPort(ip, port);
   return [`${to}-p ${protocol} -m ${protocol} --dport ${hostPort} -j DNAT --to-destination ${place}`];
 }

@@ -25,7 +25,7 @@ import {
   isUnanswered,
 } from '../tables/balanced';
 import { BALANCED_PACKET, isBalanced, restore } from '../stages/restore';
-import { chooseMember, isClient } from '../stages/choose';
+import { chooseMember, isClient, portAsked } from '../stages/choose';
 import { classify } from '../stages/classify';
 import { clearOffload } from '../stages/offload';
 import { deliver } from '../stages/deliver';
@@ -63,7 +63,7 @@ import {
 import { fragmentNext, fragmentPut } from '../tables/fragment';
 import { HOST_PORT } from '../memory/layout';
 import { loadMac, storeMac } from '../memory/bytes';
-import { memberHigh, memberLow, memberNetwork, memberPort } from '../tables/member';
+import { memberHigh, memberLow, memberNetwork } from '../tables/member';
 import { nowSeconds } from '../memory/config';
 import { destinationHigh, destinationLow, isHost, sourceHigh, sourceLow } from '../stages/packet';
 import { PROTOCOL_TCP } from '../formats/tcp';
@@ -139,7 +139,6 @@ function begin(network: u32, port: u32, row: usize, isFirst: bool, frame: usize,
   if (isRefused && balancedHas(row, BALANCED_REFUSED_ONCE)) state |= BALANCED_REFUSED_ONCE;
   if (port == HOST_PORT) state |= BALANCED_HOST;
   else if (isClient(member)) state |= BALANCED_SELF;
-  const asked = memberPort(member);
   const vni = networkVni(memberNetwork(member));
   seekFlow(network, frame, length, false);
   chosen = balancedPut(
@@ -148,7 +147,7 @@ function begin(network: u32, port: u32, row: usize, isFirst: bool, frame: usize,
     vni,
     memberHigh(member),
     memberLow(member),
-    asked ? asked : ports >> 16,
+    portAsked(member, ports),
     state,
   );
   if (!chosen) {

@@ -57,7 +57,7 @@ export function chooseMember(service: usize, port: u32, ports: u32, row: usize, 
 }
 
 /** As in packets. */
-function portAsked(member: usize, ports: u32): u32 {
+export function portAsked(member: usize, ports: u32): u32 {
   return memberPort(member) ? memberPort(member) : ports >> 16;
 }
 

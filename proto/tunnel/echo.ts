@@ -1,5 +1,6 @@
 import type { Address, Rng } from '../env.ts';
 import { Counters } from '../counters.ts';
+import { dropOldest } from '../maps.ts';
 import { TokenBucket } from '../token-bucket.ts';
 import { isSameAddress } from '../swim/peer.ts';
 import { concat, label, random } from './crypto.ts';
@@ -181,7 +182,7 @@ export class DataPathEcho {
     if (watched === undefined) return false;
     for (const aside of [false, true])
       this.#asked.set(this.#ask(watched, aside), { ms: now, aside, onAnswer });
-    for (const nonce of this.#asked.keys()) if (this.#asked.size > ASKED_MAX) this.#asked.delete(nonce);
+    dropOldest(this.#asked, ASKED_MAX);
     return true;
   }
 
