@@ -2,7 +2,7 @@
  * When a worker lets small frames gather on its TAPs, as network cards do with interrupts.
  *
  * It would otherwise sleep and be woken for every few frames. That takes more time than the frames do, and the worker falls
- * behind: a TAP makes no sender wait, and what finds its queue full is lost. So a backlog starts it, and it ends when an
+ * behind: what finds a TAP's queue full makes its sender wait, or is lost. So a backlog starts it, and it ends when an
  * interval brings few. Large frames never cause it, nor do a few hundred that wait for answers.
  */
 const BACKLOG = 256;

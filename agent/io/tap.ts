@@ -156,7 +156,9 @@ export function closeQueues(fds: readonly number[], remove: boolean): void {
 
 function attachQueue(request: TapRequest, existed: boolean): number {
   const fd = openTunDevice();
-  if (tun.attach(fd, request.name, tun.tapMode(request.queues))) return fd;
+  // A container's own TAP may stay open without a reader (held-tap.ts): its programs would hang until we are back.
+  const backpressure = request.endpoint === undefined ? tun.IFF_BACKPRESSURE : 0;
+  if (tun.attach(fd, request.name, tun.tapMode(request.queues) | backpressure)) return fd;
   const number = libc.errno();
   try {
     throw attachError(request, existed, number, fd);

@@ -16,6 +16,11 @@ const TUNGETFEATURES = 0x800454cf;
 const TUNGETIFF = 0x800454d2;
 const TUNGETDEVNETNS = 0x54e3;
 const IFF_TAP = 0x0002;
+/**
+ * With a full queue the kernel leaves frames to the interface's qdisc, where they count against their socket's buffer: senders
+ * wait, as on a network card, instead of losing them. Linux 7.2; older kernels ignore the bit.
+ */
+export const IFF_BACKPRESSURE = 0x0080;
 const IFF_MULTI_QUEUE = 0x0100;
 const IFF_DETACH_QUEUE = 0x0400;
 const IFF_NO_PI = 0x1000;

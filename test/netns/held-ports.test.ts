@@ -67,7 +67,8 @@ for (const setting of SETTINGS) {
     t.notMatch(a.ip('link', 'show', 'eth0'), 'NO-CARRIER', 'the carrier stays');
     // More than its queue holds, to be thrown away.
     a.ip('neigh', 'replace', b.ipv4, 'lladdr', b.mac, 'dev', 'eth0', 'nud', 'permanent');
-    await a.exec(['ping', '-n', '-q', '-l', '3000', '-c', '3000', '-W', '1', b.ipv4]);
+    const flood = await a.exec(['ping', '-n', '-q', '-l', '3000', '-c', '3000', '-W', '1', b.ipv4]);
+    t.match(flood.stdout, '3000 packets transmitted', 'a full queue makes no sender hang');
 
     const next = await open(host, manager, setting);
     t.equal((await next.openPort(1)).existed, true);
