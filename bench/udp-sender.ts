@@ -5,7 +5,7 @@
  *
  * Paced traffic leaves in bursts of about 100 µs of the rate, 64 datagrams at most. A sender that was not scheduled
  * forgets what it missed beyond 2 ms: catching up would be a burst the rate does not stand for. The rate that counts
- * is the one in the output.
+ * is the one in the output. The socket has the default buffer, as in a container: a device that is behind may make it wait.
  */
 
 import { programArguments } from './generator/arguments.ts';
@@ -17,11 +17,8 @@ import {
   PR_SET_TIMERSLACK,
   SOCKADDR_BYTES,
   SOCK_DGRAM,
-  SOL_SOCKET,
-  SO_SNDBUFFORCE,
   SO_SNDTIMEO,
   checked,
-  setOption,
   setTimeoutOption,
   sys,
 } from './generator/sockets.ts';
@@ -29,7 +26,6 @@ import {
 const MAX_BURST = 64;
 const BURST_SECONDS = 100e-6;
 const FORGIVEN_MS = 2;
-const SEND_BUFFER_BYTES = 8 << 20;
 const SCRATCH = 0;
 const SLEEP = 32;
 const HEADERS = 64;
@@ -45,7 +41,6 @@ process.stdout.write(`${JSON.stringify(send(Number(given.seconds) * 1000))}\n`);
 
 function openSocket(): number {
   const socket = checked('socket', sys.socket(AF_INET, SOCK_DGRAM, 0));
-  setOption(arena, SCRATCH, socket, SOL_SOCKET, SO_SNDBUFFORCE, SEND_BUFFER_BYTES);
   // A device that stops draining must not hang the trial: the rest is then simply not sent.
   setTimeoutOption(arena, SCRATCH, socket, SO_SNDTIMEO, 200);
   arena.writeAddress(SCRATCH, given.to, Number(given.port));

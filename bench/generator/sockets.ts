@@ -63,7 +63,6 @@ export const SOL_SOCKET = 1;
 export const SO_REUSEADDR = 2;
 export const SO_SNDTIMEO = 21;
 export const SO_RCVTIMEO = 20;
-export const SO_SNDBUFFORCE = 32;
 export const SO_RCVBUFFORCE = 33;
 export const MSG_WAITFORONE = 0x10000;
 export const PR_SET_TIMERSLACK = 29;
