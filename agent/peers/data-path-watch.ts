@@ -48,6 +48,7 @@ export class DataPathWatch {
   });
   #keyVersion: number | undefined;
   #quietUntilMs = 0;
+  #changes = 0;
   #closed = false;
 
   constructor(options: DataPathWatchOptions) {
@@ -59,6 +60,10 @@ export class DataPathWatch {
       },
     });
     options.dataplane.onEvent((event) => this.#handle(event));
+    options.relays.onSilence((peer) => {
+      this.#echo.doubt(monotonicMs(), peer);
+      this.#settle();
+    });
     this.#stopLooking = afterChange(
       () => this.#version(),
       () => this.#refresh(),
@@ -68,6 +73,11 @@ export class DataPathWatch {
 
   status(): EchoStatus[] {
     return this.#echo.status(monotonicMs());
+  }
+
+  /** How often the state of a peer has changed. */
+  get changes(): number {
+    return this.#changes;
   }
 
   /** Asks a peer's data port at once. `onAnswer`: see DataPathEcho. */
@@ -103,7 +113,7 @@ export class DataPathWatch {
   #version(): string {
     const { keyring, swim, reconciler } = this.#options;
     const isQuiet = monotonicMs() < this.#quietUntilMs;
-    return [keyring?.version, swim.version, reconciler.version, isQuiet].join();
+    return `${keyring?.version} ${swim.version} ${reconciler.version} ${isQuiet}`;
   }
 
   #refresh(): void {
@@ -145,8 +155,10 @@ export class DataPathWatch {
     if (this.#closed) return;
     for (let out = this.#echo.pollTransmit(); out !== undefined; out = this.#echo.pollTransmit())
       this.#socket.send(out.bytes, out.to);
-    for (let change = this.#echo.pollChange(); change !== undefined; change = this.#echo.pollChange())
+    for (let change = this.#echo.pollChange(); change !== undefined; change = this.#echo.pollChange()) {
+      this.#changes++;
       this.#tell(change);
+    }
     this.#timer.arm(this.#echo.nextDeadline());
   }
 

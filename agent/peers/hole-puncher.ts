@@ -15,7 +15,7 @@ import type { DataPathWatch } from './data-path-watch.ts';
 export interface HolePuncherOptions {
   readonly gossip: Pick<Gossip, 'swim' | 'setSourcePorts'>;
   readonly dataplane: Pick<Dataplane, 'sourcePorts' | 'sendFromDataPort'>;
-  readonly watch: Pick<DataPathWatch, 'status'>;
+  readonly watch: Pick<DataPathWatch, 'status' | 'changes'>;
   /** Parts of the main thread that send to data ports. */
   readonly senders: () => readonly ({ readonly sourcePort: number | undefined } | undefined)[];
 }
@@ -34,6 +34,7 @@ export class HolePuncher {
   readonly close: () => void;
   /** The ports of our own senders when ports were announced last. */
   #announced = '';
+  #changesSeen = 0;
 
   constructor(options: HolePuncherOptions) {
     this.#options = options;
@@ -43,6 +44,8 @@ export class HolePuncher {
   #look(): void {
     this.#announcePorts();
     const { dataplane, watch } = this.#options;
+    if (this.#due.size === 0 && watch.changes === this.#changesSeen) return;
+    this.#changesSeen = watch.changes;
     const now = monotonicMs();
     const echoes = watch.status();
     for (const { peer, addr, state } of echoes) {

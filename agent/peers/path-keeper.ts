@@ -57,6 +57,8 @@ export class PathKeeper {
   #refused = 0;
   readonly #ends: readonly (() => void)[];
   #trafficMs = 0;
+  /** Of the paths that the TAPs' MTUs were compared with; undefined after a change of hosts or networks. */
+  #provenVersion: number | undefined;
   readonly #timer = new DeadlineTimer(() => {
     this.#paths.handleDeadline(monotonicMs());
     this.#settle();
@@ -77,7 +79,7 @@ export class PathKeeper {
         () => `${options.reconciler.version} ${this.#underlayMtu}`,
         () => this.#refresh(),
       ),
-      everySeconds(1, () => options.tapMtus.look(monotonicMs(), this.#pathsOfNetworks())),
+      everySeconds(1, () => this.#adaptTaps()),
     ];
     this.#refresh();
   }
@@ -127,6 +129,14 @@ export class PathKeeper {
     this.#comparePeers(monotonicMs());
     this.#settle();
     this.#writeRows();
+    this.#provenVersion = undefined;
+  }
+
+  #adaptTaps(): void {
+    const { tapMtus } = this.#options;
+    if (this.#provenVersion === this.#paths.provenVersion && !tapMtus.isPending) return;
+    this.#provenVersion = this.#paths.provenVersion;
+    tapMtus.look(monotonicMs(), this.#pathsOfNetworks());
   }
 
   #comparePeers(now: number): void {

@@ -62,6 +62,7 @@ export class RelayKeeper {
   });
   /** Of the peers known. */
   #version = '';
+  #onSilence: (peer: string) => void = () => undefined;
   #closed = false;
 
   constructor(options: RelayKeeperOptions, isRelay: boolean) {
@@ -72,6 +73,11 @@ export class RelayKeeper {
     options.dataplane.onTraffic(() => this.#noteTraffic());
     this.#stopLooking = afterChange(options.version, () => this.#comparePeers());
     this.#comparePeers();
+  }
+
+  /** Sets who is told, repeatedly, while a path with traffic does not answer. */
+  onSilence(listener: (peer: string) => void): void {
+    this.#onSilence = listener;
   }
 
   /** Turns relaying for other hosts on or off. */
@@ -218,6 +224,7 @@ export class RelayKeeper {
     for (let out = routes.pollTransmit(); out !== undefined; out = routes.pollTransmit()) {
       const known = this.#known.get(out.to);
       if (known === undefined) continue;
+      if (out.via === undefined && routes.isSearching(out.to)) this.#onSilence(out.to);
       const sent =
         out.via === undefined ? { bytes: out.bytes, to: known } : this.#wrap(out.bytes, known, out.via);
       if (sent !== undefined) this.#socket.send(sent.bytes, sent.to);

@@ -139,7 +139,13 @@ export class TapMtus {
     for (const taps of this.#taps.values()) this.#sayIfLower(taps);
   }
 
-  /** Call regularly with the proven path MTU of each network. */
+  /** An MTU waits for its delay to pass. */
+  get isPending(): boolean {
+    for (const { wanted, current } of this.#taps.values()) if (wanted !== current) return true;
+    return false;
+  }
+
+  /** Call with the proven path MTU of each network: after a change, and regularly while `isPending`. */
   look(
     now: number,
     paths: Iterable<{ readonly network: number; readonly proven: readonly (number | undefined)[] }>,

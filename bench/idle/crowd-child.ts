@@ -13,7 +13,9 @@ import { GossipNode } from '../../agent/gossip/gossip-node.ts';
 import { numericSocket, sendDatagram } from '../../agent/io/numeric-socket.ts';
 import type { Address } from '../../proto/env.ts';
 import { isProbe } from '../../proto/pmtu/messages.ts';
+import { DEFAULT_TIMING } from '../../proto/pmtu/options.ts';
 import { Paths } from '../../proto/pmtu/paths.ts';
+import { ProbeBudget } from '../../proto/pmtu/probe-budget.ts';
 import { readRouteProbe, writeRouteProbe } from '../../proto/relay/messages.ts';
 import { TABLE } from '../../proto/state/interface.ts';
 import { State } from '../../proto/state/replica/state.ts';
@@ -34,9 +36,7 @@ const PATIENT = { probeTimeoutMs: 900, suspicionMult: 60 };
 const TURN_MS = 50;
 const PAUSE_MS = 50;
 const LATE_MS = 20;
-/** A host among so many asks each peer so much more rarely than one that has a single peer (proto/pmtu). */
-const CONFIRM_MS = 30_000;
-const CONFIRM_PER_PEER_MS = 2_000;
+const SEARCHED_MS = 20_000;
 
 const { values } = parseArgs({
   options: {
@@ -50,6 +50,11 @@ const daemons = values.daemons.split(',');
 const log = pino({ level: 'silent' });
 /** A hundred replicas in one process would take minutes to check each other's signatures. */
 const trusting = { ...verifier, verify: () => true };
+
+/** Each host here probes the daemons alone, and is to do it as rarely as one that has all others for peers. */
+const budget = new ProbeBudget(1);
+ips.forEach(() => budget.countPath(1));
+const confirmIdleMs = budget.confirmMs(false, DEFAULT_TIMING.confirmIdleMs);
 
 async function openHost(ip: string, number: number): Promise<void> {
   const epoch = BigInt(wallMs());
@@ -91,12 +96,15 @@ function answerAtDataPort(ip: string): void {
     ]),
   );
   const echo = new DataPathEcho({ crypto: tunnelCrypto, rng: systemRng(), wall: wallMs });
-  const confirmIdleMs = Math.max(CONFIRM_MS, ips.length * CONFIRM_PER_PEER_MS);
   const paths = new Paths({ rng: systemRng(), seal: () => undefined, timing: { confirmIdleMs } });
   echo.setKeys([], true);
   echo.setPeers(monotonicMs(), peers);
   for (const [name, { addr }] of peers)
     paths.setPeer(monotonicMs(), name, { addr, linkBytes: LINK_BYTES, isSealed: false });
+  // In a cluster of some age, hosts don't confirm their paths in the same minutes.
+  let aheadMs = 0;
+  setTimeout(() => (aheadMs = Math.random() * confirmIdleMs), SEARCHED_MS);
+  const pathsNow = (): number => monotonicMs() + aheadMs;
   const socket = numericSocket(4);
   const settle = (): void => {
     for (let out = echo.pollTransmit(); out !== undefined; out = echo.pollTransmit())
@@ -107,22 +115,22 @@ function answerAtDataPort(ip: string): void {
   socket.on('message', (bytes, { address, port }) => {
     const from = { ip: address, port };
     if (isEcho(bytes)) echo.handleDatagram(monotonicMs(), bytes, from, false);
-    else if (isProbe(bytes)) paths.handleDatagram(monotonicMs(), bytes, bytes.length, from);
+    else if (isProbe(bytes)) paths.handleDatagram(pathsNow(), bytes, bytes.length, from);
     const route = readRouteProbe(bytes);
     if (route?.kind === 'request')
       sendDatagram(socket, writeRouteProbe({ ...route, kind: 'answer' }), { ip: address, port: DATA_PORT });
     settle();
   });
   socket.bind(DATA_PORT, ip);
-  let askedMs = -Infinity;
   const everyMs = echoPeriodMs(ips.length, true) * 0.95;
+  let askedMs = monotonicMs() - Math.random() * everyMs;
   setInterval(() => {
     const now = monotonicMs();
     if (echo.nextDeadline() <= now && now - askedMs >= everyMs) {
       askedMs = now;
       echo.handleDeadline(now);
     }
-    if (paths.nextDeadline() <= now) paths.handleDeadline(now);
+    if (paths.nextDeadline() <= pathsNow()) paths.handleDeadline(pathsNow());
     settle();
   }, TURN_MS);
 }

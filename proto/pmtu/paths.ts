@@ -83,8 +83,8 @@ interface Path extends PathPeer {
   readonly answers: TokenBucket;
   readonly headers: number;
   timer: Timer | undefined;
-  /** The last reported MTU. */
-  reported: number;
+  /** The last reported values. */
+  reported: Pick<PathStatus, 'mtu' | 'proven'>;
 }
 
 export class Paths {
@@ -98,6 +98,7 @@ export class Paths {
   readonly #byIp = new Map<string, Set<Path>>();
   readonly #transmits: PathTransmit[] = [];
   readonly #changed = new Set<string>();
+  #provenVersion = 0;
 
   constructor(options: PathsOptions) {
     this.#options = options;
@@ -126,7 +127,7 @@ export class Paths {
       }),
       answers: new TokenBucket(ANSWERS_PER_SECOND_AND_PEER, ANSWERS_PER_SECOND_AND_PEER),
       timer: undefined,
-      reported: peer.linkBytes,
+      reported: { mtu: peer.linkBytes, proven: undefined },
     };
     this.#paths.set(name, path);
     getOrInsert(this.#byIp, peer.addr.ip, () => new Set()).add(path);
@@ -207,6 +208,11 @@ export class Paths {
     return undefined;
   }
 
+  /** Another number after `proven` of a path has changed. */
+  get provenVersion(): number {
+    return this.#provenVersion;
+  }
+
   path(name: string): PathStatus | undefined {
     const search = this.#paths.get(name)?.search;
     if (search === undefined) return undefined;
@@ -273,11 +279,10 @@ export class Paths {
       this.#counters.add('out:probe');
       this.#transmit({ to: path.addr, bytes, probe: { peer: path.name, token: probe.token } });
     }
-    const { mtu } = path.search;
-    if (mtu !== path.reported) {
-      path.reported = mtu;
-      this.#changed.add(path.name);
-    }
+    const { mtu, proven } = path.search;
+    if (mtu !== path.reported.mtu) this.#changed.add(path.name);
+    if (proven !== path.reported.proven) this.#provenVersion++;
+    path.reported = { mtu, proven };
     path.timer?.cancel();
     path.timer = this.#timers.at(path.search.nextDeadline(), (later) => {
       path.search.handleDeadline(later);

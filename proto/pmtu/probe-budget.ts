@@ -12,7 +12,7 @@ const CONFIRMATION = 2;
 /** Share of the budget for confirmations of active paths. */
 const ACTIVE_SHARE = 0.6;
 /** For confirmations of all idle paths: whoever begins to send has his path confirmed at once. */
-const IDLE_PER_SECOND = 1;
+const IDLE_PER_SECOND = 0.2;
 
 export class ProbeBudget {
   readonly #perSecond: number;

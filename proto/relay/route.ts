@@ -76,6 +76,11 @@ export class Route {
     return this.#activeUntilMs !== -Infinity;
   }
 
+  /** The current path has not answered in time. */
+  get isSearching(): boolean {
+    return this.#search !== undefined;
+  }
+
   nextDeadline(): number {
     return this.#dueMs;
   }

@@ -139,6 +139,11 @@ export class Routes {
     return this.#transmits.shift();
   }
 
+  /** The path to the peer has not answered in time, and no other is chosen yet. */
+  isSearching(name: string): boolean {
+    return this.#peers.get(name)?.route.isSearching === true;
+  }
+
   /** Name of a peer whose relay changed. */
   pollChange(): string | undefined {
     for (const name of this.#changed) {

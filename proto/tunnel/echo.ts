@@ -40,9 +40,12 @@ const ANSWER_TIMEOUT_MS = 1_500;
 /** Small clusters find a blocked port within ten seconds. In large ones the probes must not become a load. */
 const PERIOD_MS = 4_000;
 const PERIOD_PER_PEER_MS = 250;
-/** Ports that answer are asked less often: each request wakes both hosts, and paths with traffic are watched by proto/relay. */
-const OPEN_PER_PEER_MS = 1_000;
-const OPEN_STRETCHED_MAX_MS = 120_000;
+/**
+ * Beyond a few, ports that answer take turns, one in PERIOD_MS: each request wakes both hosts. A sign of trouble has them asked
+ * out of turn.
+ */
+const FEW_PEERS = 3;
+const OPEN_PERIOD_MAX_MS = 400_000;
 /** Peers that are due within this time are asked together, so that a host wakes once for many. */
 const TOGETHER_MS = 1_000;
 /** Consecutive losses until a port counts as blocked. */
@@ -86,9 +89,12 @@ interface Watched {
   peer: EchoPeer;
   state: EchoState;
   nextMs: number;
+  /** `nextMs` is its regular time. */
+  isInTurn: boolean;
   failures: number;
   /** The latest requests of both kinds, because answers may be late. */
   sent: { readonly nonce: string; readonly ms: number; readonly aside: boolean }[];
+  answeredMs: number;
   asideMs: number;
   rttMs: number | undefined;
   clockAheadMs: number | undefined;
@@ -116,7 +122,7 @@ interface EchoKey {
 
 /** Longest time between two requests to one of so many peers. */
 export function echoPeriodMs(peers: number, isOpen: boolean): number {
-  const stretchedMs = isOpen ? Math.min(peers * OPEN_PER_PEER_MS, OPEN_STRETCHED_MAX_MS) : 0;
+  const stretchedMs = isOpen ? Math.min((peers - FEW_PEERS) * PERIOD_MS, OPEN_PERIOD_MAX_MS) : 0;
   return Math.max(PERIOD_MS, peers * PERIOD_PER_PEER_MS, stretchedMs);
 }
 
@@ -186,10 +192,15 @@ export class DataPathEcho {
     return true;
   }
 
+  /** Something else that was sent to the peer got no answer: it is asked out of turn. */
+  doubt(now: number, name: string): void {
+    const watched = this.#watched.get(name);
+    if (watched !== undefined) askBy(watched, now);
+  }
+
   handleDeadline(now: number): void {
     for (const watched of this.#watched.values()) {
-      const isAnswered = watched.state === 'open' && watched.sent.length === 0;
-      if (watched.nextMs <= (isAnswered ? now + TOGETHER_MS : now)) this.#turn(now, watched);
+      if (watched.nextMs <= (isAnswered(watched) ? now + TOGETHER_MS : now)) this.#turn(now, watched);
     }
   }
 
@@ -227,8 +238,10 @@ export class DataPathEcho {
       peer,
       state: 'unknown',
       nextMs: now + this.#options.rng.float() * FIRST_WITHIN_MS,
+      isInTurn: false,
       failures: 0,
       sent: [],
+      answeredMs: -Infinity,
       asideMs: -Infinity,
       rttMs: undefined,
       clockAheadMs: undefined,
@@ -242,6 +255,7 @@ export class DataPathEcho {
       watched.failures += 1;
       if (watched.failures >= FAILURES_MAX) {
         const asideLately = now - watched.asideMs < ANSWER_TIMEOUT_MS + 1.5 * this.#periodMs();
+        if (watched.state === 'open') this.#doubtAll(now);
         this.#become(watched, asideLately ? 'shut-here' : 'silent');
       }
     }
@@ -249,6 +263,14 @@ export class DataPathEcho {
     this.#request(now, watched, false);
     if (watched.failures > 0) this.#request(now, watched, true);
     watched.nextMs = now + (isSettled ? this.#periodMs() : ANSWER_TIMEOUT_MS);
+  }
+
+  /** What has closed one way, such as a new firewall here, has often closed more. */
+  #doubtAll(now: number): void {
+    const periodMs = echoPeriodMs(this.#watched.size, false);
+    for (const watched of this.#watched.values()) {
+      if (watched.nextMs > now + periodMs) askBy(watched, now + this.#options.rng.float() * periodMs);
+    }
   }
 
   #request(now: number, watched: Watched, aside: boolean): void {
@@ -275,6 +297,8 @@ export class DataPathEcho {
     const asker = this.#askerAt(from.ip);
     if (asker !== undefined) asker.heardAtMs = now;
     const isAside = ((bytes[1] as number) & FLAG_ASIDE) !== 0;
+    // It has missed an answer.
+    if (isAside && asker !== undefined) askBy(asker, now);
     const to = isAside ? from : asker?.peer.addr;
     if (to === undefined) return;
     const nonce = bytes.subarray(NONCE_AT, WALL_AT);
@@ -303,7 +327,9 @@ export class DataPathEcho {
       }
       watched.sent = [];
       watched.failures = 0;
-      watched.nextMs = now + this.#periodMs(true);
+      watched.nextMs = now + this.#pauseMs(watched);
+      watched.isInTurn = true;
+      watched.answeredMs = now;
       this.#become(watched, 'open');
       return;
     }
@@ -320,6 +346,13 @@ export class DataPathEcho {
   #askerAt(ip: string): Watched | undefined {
     for (const watched of this.#watched.values()) if (watched.peer.addr.ip === ip) return watched;
     return undefined;
+  }
+
+  /** After an answer. Peers that were new or asked out of turn together are spread over the period again. */
+  #pauseMs({ isInTurn }: Watched): number {
+    const periodMs = this.#periodMs(true);
+    const leastMs = Math.min(periodMs, PERIOD_MS);
+    return isInTurn ? periodMs : leastMs + this.#options.rng.float() * (periodMs - leastMs);
   }
 
   #periodMs(isOpen = false): number {
@@ -353,6 +386,16 @@ export class DataPathEcho {
     this.#counters.add(type === ECHO_TYPE.request ? 'out:request' : 'out:answer');
     this.#transmits.push({ to, bytes: concat(head, this.#mac(key, head)) });
   }
+}
+
+const isAnswered = ({ state, sent }: Watched): boolean => state === 'open' && sent.length === 0;
+
+/** Brings the next request to an open port forward; whoever causes that, a period after the last one at the earliest. */
+function askBy(watched: Watched, ms: number): void {
+  const atMs = Math.max(ms, watched.answeredMs + PERIOD_MS);
+  if (!isAnswered(watched) || atMs >= watched.nextMs) return;
+  watched.nextMs = atMs;
+  watched.isInTurn = false;
 }
 
 const CLEAR_KEY: EchoKey = { id: 0, mac: NO_KEY };

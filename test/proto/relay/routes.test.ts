@@ -135,3 +135,12 @@ void t.test('messages and ids', async (sub) => {
   sub.equal(networkBits([4096]) & networkBits([7, 4096]), networkBits([4096]));
   sub.equal(networkBits([]), 0);
 });
+
+void t.test('a cut path with traffic is told of, also without a relay', async (sub) => {
+  const mesh = new Mesh({ hosts: 2 });
+  const isSearching = (): boolean => mesh.at('h1').isSearching('h2');
+  mesh.talk('h1', 'h2');
+  sub.equal(when(mesh, 4_000, isSearching), Infinity);
+  mesh.cut('h1', 'h2');
+  sub.ok(when(mesh, 2_000, isSearching) < FOUND_MS);
+});

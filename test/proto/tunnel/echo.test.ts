@@ -227,29 +227,89 @@ void t.test('a ping is answered at once, and says which way is blocked', (test) 
   test.end();
 });
 
-void t.test('among a hundred peers: one request a second, and a port that closes is found', async (test) => {
-  const [asking, answering] = new Pair().echoes as [DataPathEcho, DataPathEcho];
-  const peers = Array.from({ length: 100 }, (_, i) => ({ ip: `10.0.1.${i}`, port: PORT }));
-  asking.setPeers(0, new Map(peers.map((addr) => [addr.ip, { addr, keyed: false }])));
-  const requestsUntil = (endMs: number, closed?: string): number => {
+/** One host and a hundred peers, which answer at once unless they are `closed`. */
+class Hundred {
+  readonly #pair = new Pair();
+  readonly echo = this.#pair.echoes[0]!;
+  readonly names = Array.from({ length: 100 }, (_, i) => `10.0.1.${i}`);
+  closed: string[] = [];
+  now = 0;
+
+  constructor() {
+    this.echo.setPeers(0, new Map(this.names.map((ip) => [ip, { addr: { ip, port: PORT }, keyed: false }])));
+  }
+
+  /** Returns the number of requests. */
+  run(ms: number): number {
+    const [echo, peer] = [this.echo, this.#pair.echoes[1]!];
     let requests = 0;
-    for (let now = asking.nextDeadline(); now < endMs; now = asking.nextDeadline()) {
-      asking.handleDeadline(now);
-      for (let out = asking.pollTransmit(); out !== undefined; out = asking.pollTransmit()) {
+    this.now += ms;
+    for (let now = echo.nextDeadline(); now < this.now; now = echo.nextDeadline()) {
+      echo.handleDeadline(now);
+      for (let out = echo.pollTransmit(); out !== undefined; out = echo.pollTransmit()) {
+        if (out.bytes[0] !== ECHO_TYPE.request) continue;
         requests++;
-        if (out.to.ip === closed) continue;
-        answering.handleDatagram(now, out.bytes, { ip: '10.0.0.1', port: 50_000 }, false);
-        asking.handleDatagram(now, answering.pollTransmit()!.bytes, out.to, false);
+        if (this.closed.includes(out.to.ip)) continue;
+        peer.handleDatagram(now, out.bytes, { ip: '10.0.0.1', port: 50_000 }, false);
+        echo.handleDatagram(now, peer.pollTransmit()!.bytes, out.to, false);
       }
     }
     return requests;
-  };
-  const notOpen = (): string[] =>
-    asking.status(0).flatMap(({ peer, state }) => (state === 'open' ? [] : peer));
-  test.equal(requestsUntil(1_000), 100, 'new ones are asked at once');
-  test.equal(requestsUntil(501_000), 500);
-  requestsUntil(606_000, '10.0.1.7');
-  test.same(notOpen(), ['10.0.1.7']);
-  requestsUntil(631_000);
-  test.same(notOpen(), [], 'a closed one is asked more often');
+  }
+
+  /** As a peer asks that has missed an answer. */
+  askAside(ip: string): void {
+    const peer = this.#pair.echoes[1]!;
+    peer.ping(this.now, 'h0', () => undefined);
+    peer.pollTransmit();
+    this.echo.handleDatagram(this.now, peer.pollTransmit()!.bytes, { ip, port: 50_000 }, false);
+  }
+
+  notOpen(): string[] {
+    return this.echo.status(this.now).flatMap(({ peer, state }) => (state === 'open' ? [] : peer));
+  }
+}
+
+void t.test('a hundred peers take turns, and a port that closes is found', async (test) => {
+  const host = new Hundred();
+  test.equal(host.run(1_000), 100, 'new ones are asked at once');
+  const perMinute = Array.from({ length: 20 }, () => host.run(60_000));
+  test.ok(
+    perMinute.every((requests) => requests >= 5 && requests <= 30),
+    `a minute: ${perMinute.join(' ')}`,
+  );
+  host.closed = ['10.0.1.7'];
+  host.run(393_000);
+  test.same(host.notOpen(), host.closed);
+  host.closed = [];
+  host.run(25_000);
+  test.same(host.notOpen(), [], 'a closed one is asked more often');
 });
+
+void t.test('one port that closes has all others asked', async (test) => {
+  const host = new Hundred();
+  host.run(500_000);
+  host.closed = host.names;
+  host.run(60_000);
+  test.same(host.notOpen(), host.names);
+});
+
+for (const [sign, give] of [
+  ['traffic without answers', (host: Hundred) => host.echo.doubt(host.now, '10.0.1.7')],
+  ['a peer that missed an answer', (host: Hundred) => host.askAside('10.0.1.7')],
+] as const) {
+  void t.test(`${sign}: the port is asked out of turn, but not without end`, async (test) => {
+    const host = new Hundred();
+    host.run(500_000);
+    let requests = 0;
+    for (let i = 0; i < 1_000; i++) {
+      give(host);
+      requests += host.run(20);
+    }
+    test.ok(requests <= 20, `${requests} requests`);
+    host.closed = ['10.0.1.7'];
+    give(host);
+    host.run(9_000);
+    test.same(host.notOpen(), host.closed);
+  });
+}
