@@ -4,7 +4,7 @@
  */
 const BEAT_MS = 1_000;
 /** Seconds after which `afterChange` looks although nothing seems to have changed. */
-const AUDIT_SECONDS = 60;
+const AUDIT_SECONDS = 600;
 
 const looks = new Map<() => void, number>();
 let timer: NodeJS.Timeout | undefined;
@@ -28,7 +28,7 @@ export function everySeconds(seconds: number, look: () => void): () => void {
   };
 }
 
-/** Calls `look` within so many seconds after the value of `version` has changed, and every minute in any case. */
+/** Calls `look` within so many seconds after the value of `version` has changed, and every ten minutes in any case. */
 export function afterChange(version: () => string | number, look: () => void, seconds = 1): () => void {
   let before: string | number | undefined;
   let quiet = 0;

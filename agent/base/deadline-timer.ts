@@ -1,33 +1,39 @@
 import { monotonicMs } from './clock.ts';
 
-/**
- * Timer for a protocol object that reports its own next deadline. Re-arm it after anything that may change the
- * deadline.
- */
 /** setTimeout takes 24 days at most. Firing early is harmless: nothing is due yet, and the caller re-arms. */
 const LONGEST_MS = 60_000;
 /** setTimeout counts whole milliseconds from a moment ago, and would fire too early each time. */
 const LATE_MS = 1;
 
+/**
+ * Timer for a protocol object that reports its own next deadline. Re-arm it after anything that may change the
+ * deadline.
+ */
 export class DeadlineTimer {
   readonly #due: () => void;
   #timer: NodeJS.Timeout | undefined;
+  #deadlineMs = Infinity;
 
   /** `due` must re-arm the timer. */
   constructor(due: () => void) {
-    this.#due = due;
+    this.#due = () => {
+      this.#deadlineMs = Infinity;
+      due();
+    };
   }
 
   /** Deadline on the monotonic clock; Infinity disarms the timer. */
   arm(deadlineMs: number): void {
+    if (deadlineMs === this.#deadlineMs) return;
     this.stop();
     const delayMs = deadlineMs - monotonicMs();
     if (!Number.isFinite(delayMs)) return;
+    this.#deadlineMs = deadlineMs;
     this.#timer = setTimeout(this.#due, Math.min(LONGEST_MS, Math.max(0, Math.ceil(delayMs)) + LATE_MS));
   }
 
   stop(): void {
     clearTimeout(this.#timer);
-    this.#timer = undefined;
+    this.#deadlineMs = Infinity;
   }
 }

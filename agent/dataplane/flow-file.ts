@@ -70,11 +70,9 @@ export class FlowFile {
    * Once there are flows, gives the table all its memory. What the kernel cannot provide while the core writes would end this process
    * by SIGBUS.
    */
-  reserve(): void {
-    if (this.#isReserved || this.fd < 0) return;
-    const lastSeen = new Uint32Array(1);
-    readSync(this.fd, lastSeen, 0, 4, this.#lastSeenAt);
-    if (lastSeen[0] !== 0) this.#isReserved = fallocate(this.fd, this.#size) === 0;
+  reserve({ view }: Core): void {
+    if (this.#isReserved || this.fd < 0 || view.getUint32(this.#lastSeenAt) === 0) return;
+    this.#isReserved = fallocate(this.fd, this.#size) === 0;
   }
 
   close(): void {
@@ -86,6 +84,7 @@ interface Table {
   readonly header: Uint8Array;
   readonly size: number;
   readonly secretsAt: number;
+  /** In the memory of a core that has mapped the file. */
   readonly lastSeenAt: number;
 }
 
@@ -96,7 +95,8 @@ function tableOf(core: CoreConstants): Table {
   header.writeUInt32LE(constant(core, 'FLOW_VERSION'), VERSION_AT);
   header.writeUInt32LE(size, SIZE_AT);
   header.write(readFileSync(BOOT_ID, 'latin1').replaceAll('-', ''), BOOT_AT, 'hex');
-  const [secretsAt, lastSeenAt] = [constant(core, 'FLOW_SECRETS'), constant(core, 'FLOW_LAST_SEEN')];
+  const secretsAt = constant(core, 'FLOW_SECRETS');
+  const lastSeenAt = constant(core, 'FLOW_BASE') + constant(core, 'FLOW_LAST_SEEN');
   return { header, size, secretsAt, lastSeenAt };
 }
 

@@ -430,8 +430,10 @@ class Supervisor implements Dataplane, WorkerListener {
 
   /** Checks without a signal: remaining events, and workers that hang. */
   #check(): void {
-    this.#flows.reserve();
-    for (const worker of this.#workers.live()) this.onEvents(worker);
+    for (const worker of this.#workers.live()) {
+      this.#flows.reserve(worker.core);
+      this.onEvents(worker);
+    }
     this.#workers.endHung();
   }
 

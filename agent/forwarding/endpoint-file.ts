@@ -37,15 +37,16 @@ export class EndpointFile {
     return file?.endpoints ?? [];
   }
 
-  /** Writes if something changed. */
-  write(endpoints: Iterable<RestoredEndpoint>): void {
+  /** Writes if something changed. False: it failed. */
+  write(endpoints: Iterable<RestoredEndpoint>): boolean {
     const text = JSON.stringify({ version: 1, endpoints: [...endpoints] });
-    if (text === this.#written) return;
+    if (text === this.#written) return true;
     try {
       replaceFile(this.#path, text);
       this.#written = text;
     } catch (error) {
       this.#log.warn({ error: (error as Error).message }, 'the list of endpoints could not be written');
     }
+    return text === this.#written;
   }
 }

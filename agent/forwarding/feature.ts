@@ -33,6 +33,7 @@ export class Forwarding implements Feature {
   readonly #stopAudits: () => void;
   /** Endpoints of an earlier run. The file is not overwritten before they have been announced again. */
   #restored: readonly RestoredEndpoint[] | undefined;
+  #writtenVersion: number | undefined;
 
   constructor({ config, state, dataplane, notices, log }: ForwardingOptions) {
     this.#taps = dataplane.taps;
@@ -78,7 +79,9 @@ export class Forwarding implements Feature {
   }
 
   tick(): void {
-    if (this.#restored === undefined) this.#file.write(this.reconciler.announced());
+    const { reconciler } = this;
+    if (this.#restored !== undefined || reconciler.version === this.#writtenVersion) return;
+    if (this.#file.write(reconciler.announced())) this.#writtenVersion = reconciler.version;
   }
 
   close(): void {

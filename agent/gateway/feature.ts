@@ -29,6 +29,8 @@ export interface GatewayOptions {
   readonly networks: () => readonly GatewayNetwork[];
   /** Underlay addresses of the others. */
   readonly hosts: () => readonly string[];
+  /** Another number after each change of them. */
+  readonly hostsVersion: () => number;
   /** Further ones that stand while there is a host link; after a change: `refresh`. */
   readonly chains?: (family: 4 | 6) => readonly Chain[];
   /** Further addresses that this host's kernel leads to the packet core. */
@@ -137,7 +139,7 @@ export class GatewayFeature implements Feature {
 
   /** What could not be had is tried each time. */
   #mayDiffer({ version, isTold }: KernelWatch): boolean {
-    const now = [version, ...this.#options.hosts()].join();
+    const now = `${version} ${this.#options.hostsVersion()}`;
     const isSettled = isTold && this.#refused.length === 0 && this.#exits.every((exit) => exit.isSettled);
     if (isSettled && now === this.#version && ++this.#quiet < QUIET_AUDITS) return false;
     this.#version = now;

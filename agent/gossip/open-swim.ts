@@ -1,4 +1,5 @@
 /** Creates the membership object with this host's name, address and capabilities. */
+import { getOrInsert } from '../../proto/maps.ts';
 import type { State } from '../../proto/state/replica/state.ts';
 import { refusal } from '../../proto/state/wire/version-gate.ts';
 import { CAPABILITY, encodeMeta, isOverlaydMeta } from '../../proto/swim/meta.ts';
@@ -20,6 +21,13 @@ export interface SwimParts {
   readonly onReached: (ip: string) => void;
 }
 
+/** By a member's Meta: it is asked for with each packet. */
+const takers = new WeakMap<Uint8Array, boolean>();
+
+function takesUserData(meta: Uint8Array): boolean {
+  return getOrInsert(takers, meta, () => isOverlaydMeta(meta) && refusal(STATE_VERSIONS, meta) === undefined);
+}
+
 export function openSwim({ config, state, epoch, sealing, onReached }: SwimParts): Swim {
   const vtep = { ip: config.dataPathAddr, port: config.dataPort };
   const versions = { stateProtocolMin: STATE_VERSIONS.min, stateProtocolMax: STATE_VERSIONS.max };
@@ -33,7 +41,7 @@ export function openSwim({ config, state, epoch, sealing, onReached }: SwimParts
       addr: { ip: config.advertiseAddr, port: config.gossipPort },
       meta: encodeMeta({ ...versions, epoch, vtep, capabilities, ...keys }),
       // Serf would log every state message, as it cannot read them.
-      takesUserData: (meta) => isOverlaydMeta(meta) && refusal(STATE_VERSIONS, meta) === undefined,
+      takesUserData,
     },
     {
       rng: systemRng(),

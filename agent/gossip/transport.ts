@@ -192,7 +192,7 @@ export class GossipTransport {
   }
 
   #send({ ip, port }: Address, bytes: Uint8Array): void {
-    const isMapped = isIPv6(this.#bindAddr) && !isIPv6(ip);
+    const isMapped = this.#bindAddr.includes(':') && !ip.includes(':');
     sendDatagram(this.#udp, bytes, { ip: isMapped ? `::ffff:${ip}` : ip, port }, (error) => {
       if (error !== null) this.#warnOfSend(error, `${ip}:${port}`);
     });
@@ -230,6 +230,7 @@ async function openUdp({ port }: GossipTransportOptions, bindAddr: string): Prom
 
 /** Protocol form of an address: without zone, and IPv4 instead of IPv4-mapped IPv6. */
 function canonicalIp(text: string): string {
+  if (!text.includes(':')) return text;
   const bytes = ipToBytes(text.split('%')[0] ?? '');
   return (bytes && bytesToIp(bytes)) ?? text;
 }

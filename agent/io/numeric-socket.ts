@@ -1,13 +1,10 @@
 /** UDP sockets for numeric addresses only, and a send function that never throws. */
 import { createSocket } from 'node:dgram';
 import type { Socket, SocketOptions } from 'node:dgram';
-import { isIPv6 } from 'node:net';
-
-/** Avoids the resolver and its extra turn of the event loop. */
-const lookup: SocketOptions['lookup'] = (host, _options, callback) =>
-  callback(null, host, isIPv6(host) ? 6 : 4);
 
 export function numericSocket(family: 4 | 6, options: Omit<SocketOptions, 'type' | 'lookup'> = {}): Socket {
+  // Avoids the resolver and its extra turn of the event loop.
+  const lookup: SocketOptions['lookup'] = (host, _options, callback) => callback(null, host, family);
   return createSocket({ ...options, type: family === 4 ? 'udp4' : 'udp6', lookup });
 }
 

@@ -14,7 +14,7 @@ import { ipamMetrics } from './metrics.ts';
 export interface AddressesOptions {
   readonly config: RunConfig;
   readonly state: StateNode;
-  readonly gossip: Pick<Gossip, 'swim' | 'isSettled' | 'send' | 'onMessages'>;
+  readonly gossip: Pick<Gossip, 'swim' | 'isAlone' | 'isSettled' | 'send' | 'onMessages'>;
   readonly reconciler: Pick<Reconciler, 'view' | 'version'>;
   readonly definitions: NetworkDefinitions;
   /** Whether the network is in this host's configuration. */
@@ -47,7 +47,8 @@ export class AddressesFeature implements Feature {
           .flatMap(({ name, state: is }) => (is === 'alive' || is === 'suspect' ? [name] : [])),
       isSettled: () => gossip.isSettled(),
       endpoints: (vni) => reconciler.view.endpoints(vni),
-      version: () => `${gossip.swim.version} ${reconciler.version}`,
+      // A reload may take the seeds of a lone host away.
+      version: () => `${gossip.swim.version} ${reconciler.version} ${gossip.isAlone() && gossip.isSettled()}`,
       send: (to, bytes) => gossip.send(to, bytes),
       log,
     });

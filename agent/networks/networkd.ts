@@ -35,6 +35,7 @@ const LINKS = '/run/systemd/netif/links';
 const FILE = '/run/systemd/network/05-overlayd.network';
 /** TAPs that `networks attach` names, those of containers before Docker moves them, and the host link. */
 const NAMES = 'ov[0-9]* ovl???????????? overlayd0';
+const LOOK_SECONDS = 2;
 const RELOAD_LIMIT_MS = 10_000;
 const run = promisify(execFile);
 
@@ -51,6 +52,7 @@ export class Networkd {
       // networkd replaces an interface's file whenever it does something to it.
       () => `${statSync(LINKS, { throwIfNoEntry: false })?.mtimeMs} ${options.taps().join()}`,
       () => void this.#look(),
+      LOOK_SECONDS,
     );
   }
 

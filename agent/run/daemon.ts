@@ -278,6 +278,7 @@ async function start(
       dataplane,
       networks: () => gatewayNetworks(joined.list(), joined.passive(), definitions),
       hosts: () => [...liveAddresses(swim).values()],
+      hostsVersion: () => swim.version,
       chains: (family) => ports.chains(family),
       addresses: () => ports.addresses(),
       log,

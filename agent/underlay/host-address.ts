@@ -3,7 +3,7 @@ import { ipFamily, ipKind } from '../config/address.ts';
 import { chooseAddress } from '../config/own-address.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import type { LocalAddress, Machine } from '../config/underlay.ts';
-import { everySeconds } from '../base/beat.ts';
+import { afterChange } from '../base/beat.ts';
 import type { Finding } from '../base/finding.ts';
 import type { Log } from '../base/log.ts';
 
@@ -31,13 +31,13 @@ export interface HostAddressOptions {
   readonly announce: (ip: string) => void;
   /** Also accepts joining hosts at these addresses. */
   readonly listenAlso: (ips: readonly string[]) => Promise<void>;
-  /** Calls back when addresses or routes of this machine may have changed; returns a function that stops it. */
+  /** Calls back when links, addresses or routes of this machine may have changed; returns a function that stops it. */
   readonly watch: (onChange: () => void) => () => void;
   readonly now: () => number;
   readonly log: Log;
 }
 
-/** Polling interval, for changes without a notification and while waiting. */
+/** Polling interval while this host is alone or lacks an address. */
 const LOOK_SECONDS = 5;
 /** One change causes several notifications. */
 const SETTLE_MS = 300;
@@ -77,7 +77,10 @@ export class HostAddress {
   constructor(options: HostAddressOptions) {
     this.#options = options;
     this.#unwatch = options.watch(() => this.#lookIn(SETTLE_MS));
-    this.#stopLooking = everySeconds(LOOK_SECONDS, () => void this.look());
+    // A loss without a notification leaves this host alone, and is found then.
+    const version = (): string | number =>
+      options.isAlone() || this.#losses.size > 0 ? options.now() : 'well';
+    this.#stopLooking = afterChange(version, () => void this.look(), LOOK_SECONDS);
     this.#lookIn(0);
   }
 

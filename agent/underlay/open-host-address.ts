@@ -9,7 +9,7 @@ import type { RunConfig } from '../config/run-config.ts';
 import type { RunningConfig } from '../config/running.ts';
 import { thisMachine } from '../config/underlay.ts';
 import type { Dataplane } from '../dataplane/dataplane.ts';
-import { RTMGRP_ADDRESSES_AND_ROUTES, watchNetlink } from '../io/rtnetlink.ts';
+import { RTMGRP_ADDRESSES_AND_ROUTES, RTMGRP_LINK, watchNetlink } from '../io/rtnetlink.ts';
 import type { Log } from '../base/log.ts';
 import type { Gossip } from '../gossip/gossip.ts';
 import { HostAddress } from './host-address.ts';
@@ -50,7 +50,8 @@ export function openHostAddress(parts: HostAddressParts): HostAddress {
     },
     announce: (ip) => announce(parts, ip),
     listenAlso: (ips) => gossip.listenAlso(ips),
-    watch: (onChange) => watchNetlink(RTMGRP_ADDRESSES_AND_ROUTES, onChange) ?? (() => undefined),
+    watch: (onChange) =>
+      watchNetlink(RTMGRP_LINK | RTMGRP_ADDRESSES_AND_ROUTES, onChange) ?? (() => undefined),
     now: monotonicMs,
     log,
   });

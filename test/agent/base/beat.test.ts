@@ -21,7 +21,7 @@ void t.test('each at its own pace, until it is ended', (test) => {
   test.end();
 });
 
-void t.test('after a change, and every minute without one', (test) => {
+void t.test('after a change, and every ten minutes without one', (test) => {
   let version = 0;
   let looks = 0;
   const end = afterChange(
@@ -33,7 +33,7 @@ void t.test('after a change, and every minute without one', (test) => {
   version = 1;
   mock.timers.tick(5_000);
   test.equal(looks, 2);
-  mock.timers.tick(55_000);
+  mock.timers.tick(595_000);
   test.equal(looks, 2);
   mock.timers.tick(1_000);
   test.equal(looks, 3, 'nothing changed');

@@ -67,11 +67,11 @@ void t.test('it is where the core has its table, and takes memory once it is use
   const { file } = open(path);
   const usedBytes = (): number => statSync(path).blocks * 512;
   mapFlows(core, addressOf(core.bytes), file.fd);
-  file.reserve();
+  file.reserve(core);
   sub.ok(usedBytes() < 1 << 16, 'an idle host pays nothing');
   core.view.setUint32(at('FLOW_BASE') + at('FLOW_LAST_SEEN'), 7, true);
   sub.equal(readFileSync(path).readUInt32LE(at('FLOW_LAST_SEEN')), 7);
-  file.reserve();
+  file.reserve(core);
   sub.ok(usedBytes() >= 32 << 20, 'no write can fail for want of it');
   file.close();
 });
