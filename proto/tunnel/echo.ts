@@ -41,8 +41,8 @@ const ANSWER_TIMEOUT_MS = 1_500;
 const PERIOD_MS = 4_000;
 const PERIOD_PER_PEER_MS = 250;
 /**
- * Beyond a few, ports that answer take turns, one in PERIOD_MS: each request wakes both hosts. A sign of trouble has them asked
- * out of turn.
+ * Beyond a few, ports that answer take turns, and each adds PERIOD_MS to the pause: a request wakes both hosts.
+ * A sign of trouble has them asked out of turn.
  */
 const FEW_PEERS = 3;
 const OPEN_PERIOD_MAX_MS = 400_000;
