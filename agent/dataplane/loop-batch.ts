@@ -82,7 +82,7 @@ export class BatchLoop {
   readonly #taps: TapSet;
   readonly #tapReads: TapReads;
   readonly #tapWrites: TapWrites;
-  /** How many frames a TAP is asked for at once, by port: what it had last time, and some more. Asking in vain costs little. */
+  /** How many frames a TAP is asked for at once, by port: what it had last time, and some more, unless that was a single one. */
   readonly #wanted: Uint8Array;
   readonly #ports: PortFollower;
   readonly #fdOfPort: Int32Array;
@@ -108,6 +108,8 @@ export class BatchLoop {
   #turn = 0;
   /** Nothing that this breath has looked at had more. */
   #isDrained = false;
+  /** This breath follows a sleep amid small packets. */
+  #isLight = false;
   /** Bytes read since the last push. */
   #held = 0;
   /** Frames read, and frames written, in this breath. */
@@ -227,6 +229,7 @@ export class BatchLoop {
       this.#control.beat(tick);
     }
     this.#isDrained = true;
+    this.#isLight = !all;
     let bytes = this.#pull(all);
     this.#isGathering = this.#gathering.note(this.#read, bytes, this.#isDrained);
     if (all || this.#taps.isReceiveReady) bytes += this.#receive();
@@ -256,7 +259,7 @@ export class BatchLoop {
       }
       bytes += this.#visit(this.#turn);
     }
-    if (this.#read > 0) this.#push();
+    if (this.#slot > 0) this.#push();
     return bytes;
   }
 
@@ -286,10 +289,13 @@ export class BatchLoop {
       for (let i = 0; i < count; i++) bytes += this.#take(port, i, i + 1 === count);
       frames += count;
       isEmpty = count < asked;
+      // Somebody likely waits for it: it leaves before the read that finds no other.
+      if (this.#isLight && this.#read === 1 && count === 1) this.#push();
     }
     if (!isEmpty) this.#isDrained = false;
     const isSlow = this.#written >= WRITES_PER_VISIT || bytes > frames * LARGE_BYTES;
-    this.#wanted[port] = isSlow ? 1 : Math.min(this.#tapReads.most, frames + (frames >> 2) + 2);
+    this.#wanted[port] =
+      isSlow || frames <= 1 ? 1 : Math.min(this.#tapReads.most, frames + (frames >> 2) + 2);
     return bytes;
   }
 
