@@ -4,7 +4,7 @@
  *   1 tick      time to the core; heartbeat
  *   2 pull      read each active TAP (tap-set.ts, tap-reads.ts) until it is empty or its batch is full → core.fromTap
  *   3 push      seal what is to be sealed, sendmmsg every transmit table, write every out record (tap-writes.ts)
- *   4 receive   recvmmsg → open what is sealed → core.fromTunnel → write every out record, sendmmsg what is relayed
+ *   4 receive   recvmmsg → commands that wait → open what is sealed → core.fromTunnel → write every out record, sendmmsg what is relayed
  *   5 obey      commands of the control plane, and the TAPs that it gives or takes (port-board.ts); ring the doorbell when
  *               events wait
  *   6 sleep     poll, when 2 and 4 found little; the breath after it looks only at what poll named. While small frames flood
@@ -245,7 +245,7 @@ export class BatchLoop {
     this.#written = 0;
     let bytes = 0;
     let batchEnd = this.#tapBatch;
-    for (let visits = taps.count; visits > 0 && this.#read < FRAMES_PER_BREATH; visits--) {
+    for (let visits = taps.count; visits > 0 && taps.count > 0 && this.#read < FRAMES_PER_BREATH; visits--) {
       if (this.#turn >= taps.count) this.#turn = 0;
       if (!whole && !taps.isReady(this.#turn)) {
         this.#turn++;
@@ -256,6 +256,7 @@ export class BatchLoop {
         bytes += this.#receive();
         batchEnd = this.#read + this.#tapBatch;
         this.#written = 0;
+        if (this.#turn >= taps.count) continue; // a command has taken TAPs away
       }
       bytes += this.#visit(this.#turn);
     }
@@ -407,6 +408,8 @@ export class BatchLoop {
     if (count === RECEIVE_MESSAGES) this.#isDrained = false;
     let bytes = 1; // an empty datagram is one, too
     for (let i = 0; i < count; i++) bytes += this.#words[this.#firstLength + i * MMSGHDR_WORDS] as number;
+    // They may need what was told just before they were sent, such as a new session.
+    this.#runCommands();
     openSealed(this.#core, this.#cipher, count);
     let left = this.#core.fromTunnel(count);
     for (; left === 1; left = this.#core.fromTunnel(count)) this.#deliver();
@@ -415,7 +418,7 @@ export class BatchLoop {
     return bytes;
   }
 
-  #obey(now: number): void {
+  #runCommands(): void {
     const words = this.#words;
     const isTold = Atomics.load(words, this.#commandHead) !== Atomics.load(words, this.#commandTail);
     if (isTold) {
@@ -423,8 +426,12 @@ export class BatchLoop {
       this.#push();
     }
     this.#ports.follow(isTold);
+  }
+
+  #obey(now: number): void {
+    this.#runCommands();
     if (!this.#eventsWait() || now - this.#lastDoorbell < DOORBELL_PAUSE_MS) return;
-    this.#rungFor = words[this.#eventHead] as number;
+    this.#rungFor = this.#words[this.#eventHead] as number;
     if (!this.#control.ringDoorbell()) return;
     this.#lastDoorbell = now;
     this.#post({ type: 'events' });

@@ -142,6 +142,8 @@ export class DgramLoop {
   }
 
   #receive(datagram: Buffer, from: RemoteInfo): void {
+    // It may need what was told just before it was sent, such as a new session.
+    if (this.#runCommands()) this.#ports.follow(true);
     layDatagram(this.#loaded, datagram, from);
     openSealed(this.#core, this.#cipher, 1);
     while (this.#core.fromTunnel(1) === 1) this.#push();
@@ -214,6 +216,13 @@ export class DgramLoop {
     this.#obey();
   }
 
+  /** False: there were none. */
+  #runCommands(): boolean {
+    let isTold = false;
+    for (; this.#core.runCommands(COMMANDS_PER_TURN) > 0; isTold = true) this.#push();
+    return isTold;
+  }
+
   #obey(): void {
     if (this.#control.stopRequested) {
       this.#close();
@@ -224,7 +233,7 @@ export class DgramLoop {
       this.#socket.close();
       this.#socket = this.#openSocket();
     }
-    while (this.#core.runCommands(COMMANDS_PER_TURN) > 0) this.#push();
+    this.#runCommands();
     this.#ports.follow(true);
     this.#ring();
   }

@@ -9,6 +9,7 @@ import type { CipherName } from '../../agent/dataplane/session-keys.ts';
 import { DataplaneHost, settledBalance } from './dataplane-host.ts';
 import { netnsTest } from './guard.ts';
 import { iperf } from './iperf.ts';
+import { withStalledWorker } from './stall-worker.ts';
 
 // The machine may be busy.
 tap.setTimeout(600_000);
@@ -54,6 +55,24 @@ for (const setting of SETTINGS) {
     },
   );
 }
+
+netnsTest('a datagram does not overtake the session that it needs', ['ping'], async (t) => {
+  const { sides } = await startPair(t, { io: 'batch', underlay: 'ipv4', workers: 1, sealed: 'openssl' });
+  const [a, b] = sides;
+  const ping = ['ping', '-n', '-c', '1', b.ipv4];
+  t.equal((await a.host.exec([...ping, '-w', '10'])).status, 0);
+  const refused = async (): Promise<number> => (await b.dataplane.counters()).drops['no-session'] ?? 0;
+  const before = await refused();
+  await withStalledWorker(b.dataplane.pid, async () => {
+    const session = { call: 'session', peer: 0 } as const;
+    await b.dataplane.call({ ...session, localIndex: 44, remoteIndex: 33, sealWith: 4, openWith: 3 });
+    await a.dataplane.call({ ...session, localIndex: 33, remoteIndex: 44, sealWith: 3, openWith: 4 });
+    await a.host.exec([...ping, '-W', '0.2']);
+  });
+  t.equal((await a.host.exec([...ping, '-w', '10'])).status, 0);
+  t.equal(await refused(), before);
+  for (const { dataplane } of sides) await dataplane.stop(true);
+});
 
 interface Side {
   readonly host: Host;
