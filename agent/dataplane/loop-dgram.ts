@@ -143,7 +143,7 @@ export class DgramLoop {
 
   #receive(datagram: Buffer, from: RemoteInfo): void {
     // It may need what was told just before it was sent, such as a new session.
-    if (this.#runCommands()) this.#ports.follow(true);
+    this.#runCommands();
     layDatagram(this.#loaded, datagram, from);
     openSealed(this.#core, this.#cipher, 1);
     while (this.#core.fromTunnel(1) === 1) this.#push();
@@ -216,11 +216,13 @@ export class DgramLoop {
     this.#obey();
   }
 
-  /** False: there were none. */
-  #runCommands(): boolean {
+  #runCommands(): void {
     let isTold = false;
-    for (; this.#core.runCommands(COMMANDS_PER_TURN) > 0; isTold = true) this.#push();
-    return isTold;
+    while (this.#core.runCommands(COMMANDS_PER_TURN) > 0) {
+      isTold = true;
+      this.#push();
+    }
+    this.#ports.follow(isTold);
   }
 
   #obey(): void {
@@ -234,7 +236,6 @@ export class DgramLoop {
       this.#socket = this.#openSocket();
     }
     this.#runCommands();
-    this.#ports.follow(true);
     this.#ring();
   }
 
