@@ -148,7 +148,7 @@ for name in $tiers; do
     docker) mapfile -t files < <(test_files test/docker); tier docker 2 1200 "${files[@]}" & ;;
     newest) mapfile -t files < <(test_files test/docker); newest_engine "${files[@]}" & ;;
     node22 | node24)
-      mapfile -t files < <(test_files test/agent/{io,crypto,dataplane} test/core-wasm/rings/sealed.test.ts test/netns/node.test.ts)
+      mapfile -t files < <(test_files test/agent/{io,crypto,dataplane} test/agent/base/small-heap.test.ts test/core-wasm/rings/sealed.test.ts test/netns/node.test.ts)
       other_node "$name" "${files[@]}"
       ;;
     *) fail "no such tier: $name" ;;

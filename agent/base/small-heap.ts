@@ -21,6 +21,12 @@ export function keepHeapSmall(): void {
 const GARBAGE_BYTES = 3 << 20;
 const GARBAGE_SHARE = 1 / 16;
 const LOOK_SECONDS = 60;
+/**
+ * From Node.js 22 on, V8 keeps the pages that a collection has emptied, 20 MiB after a compacting one, unless it is of this kind.
+ * Node.js 20 would collect new objects only.
+ */
+const LAST_RESORT = { type: 'major', execution: 'sync', flavor: 'last-resort' };
+const KEEPS_EMPTY_PAGES = parseInt(process.versions.node) >= 22;
 
 /**
  * Closes the gaps between the objects of this thread, which V8 hardly does by itself, and from then on has garbage collected whenever the
@@ -39,7 +45,9 @@ export function keepHeapCompact(): () => void {
 /** Collects garbage. Returns the size at which it is worth the time again. */
 function collected(): number {
   setFlagsFromString('--expose-gc');
-  (runInNewContext('gc') as () => void)();
+  const gc = runInNewContext('gc') as (options?: typeof LAST_RESORT) => void;
+  if (KEEPS_EMPTY_PAGES) gc(LAST_RESORT);
+  else gc();
   setFlagsFromString('--no-expose-gc');
   const { used_heap_size: used } = getHeapStatistics();
   return used + Math.max(GARBAGE_BYTES, used * GARBAGE_SHARE);

@@ -3,6 +3,7 @@ import { mock } from 'node:test';
 import { getHeapStatistics } from 'node:v8';
 import t from 'tap';
 import { keepHeapCompact } from '../../../agent/base/small-heap.ts';
+import { until } from '../../../agent/demo/process.ts';
 
 const MIB = 1 << 20;
 
@@ -23,4 +24,14 @@ void t.test('the heap is compacted once it has grown', (test) => {
   stop();
   mock.timers.reset();
   test.end();
+});
+
+void t.test('the pages that compacting has emptied go back to the system', async (test) => {
+  const kept = Array.from({ length: 2_000_000 }, (_, i) => ({ i }));
+  const before = process.memoryUsage.rss() / MIB;
+  keepHeapCompact()();
+  const grownMib = (): number => process.memoryUsage.rss() / MIB - before;
+  // Node.js 20 has other threads unmap them.
+  await test.resolves(until('the process is as small as before', 5_000, () => grownMib() < 20));
+  test.comment(`${grownMib().toFixed(0)} MiB more with ${kept.length} objects`);
 });
