@@ -19,6 +19,9 @@ await build({
   platform: 'node',
   target: 'node20.18',
   packages: 'external',
+  // V8 keeps the text in memory, and with two bytes a character if one comment has a sign such as →.
+  minifyWhitespace: true,
+  lineLimit: 120,
   sourcemap: true,
   logLevel: 'warning',
 });
