@@ -1,9 +1,10 @@
 /**
  * What a daemon costs while nothing is sent, among many hosts: CPU time and wake-ups of each thread, memory. Needs root.
  *
- *   node build/bench/idle.js [--peers N] [--endpoints N] [--seconds N] [--main FILE,FILE]
+ *   node build/bench/idle.js [--daemons N] [--encrypted] [--peers N] [--endpoints N] [--settle N] [--seconds N] [--main FILE,FILE]
  *
- * With several builds of agent/main.js there is a daemon of each, measured in the same minute.
+ * There are `--daemons` of each build of agent/main.js, all measured in the same minutes. `--peers` are further hosts, all in one
+ * process; they cannot encrypt.
  */
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -15,21 +16,26 @@ import { Testbed } from '../agent/demo/testbed.ts';
 import { statusApi } from '../agent/status/api.ts';
 import { memoryMib } from './harness/daemon-usage.ts';
 import { datagrams, loadSince, snapshot } from './idle/threads.ts';
+import { MAIN, sealingOptions } from './peers/overlayd.ts';
 
 const CHILD = fileURLToPath(new URL('idle/crowd-child.js', import.meta.url));
-const MAIN = fileURLToPath(new URL('../agent/main.js', import.meta.url));
 const READY_MS = 300_000;
 const SHOWN = 0.005;
 
 const { values } = parseArgs({
   options: {
-    peers: { type: 'string', default: '1' },
+    daemons: { type: 'string', default: '1' },
+    encrypted: { type: 'boolean', default: false },
+    peers: { type: 'string' },
     endpoints: { type: 'string', default: '10' },
     seconds: { type: 'string', default: '60' },
     settle: { type: 'string', default: '20' },
     main: { type: 'string', default: MAIN },
   },
 });
+const daemons = Number(values.daemons);
+const peers = Number(values.peers ?? (daemons === 1 ? 1 : 0));
+if (values.encrypted && peers > 0) throw new Error('--encrypted needs --daemons 2 or more, and no --peers');
 
 interface Subject {
   readonly main: string;
@@ -37,7 +43,7 @@ interface Subject {
   readonly api: ApiClient;
 }
 
-function start(host: Host, main: string, first: Host): Subject {
+function start(host: Host, main: string, first: Host, more: Record<string, string>): Subject {
   const socket = join(host.scratch, 'overlayd.sock');
   const options = {
     '--node-name': host.name,
@@ -46,6 +52,7 @@ function start(host: Host, main: string, first: Host): Subject {
     '--state-dir': join(host.scratch, 'state'),
     '--docker-socket': 'none',
     '--docker-plugin': 'none',
+    ...more,
     ...(host !== first && { '--join': first.ipv4 }),
   };
   const { pid } = host.spawn([process.execPath, main, 'run', ...Object.entries(options).flat()]);
@@ -53,13 +60,7 @@ function start(host: Host, main: string, first: Host): Subject {
   return { main, pid, api: new ApiClient(socket) };
 }
 
-const testbed = new Testbed();
-try {
-  const mains = values.main.split(',');
-  const hosts = mains.map(() => testbed.addHost());
-  const first = hosts[0]!;
-  const subjects = hosts.map((host, index) => start(host, mains[index]!, first));
-  const peers = Number(values.peers);
+function startCrowd(hosts: readonly Host[]): void {
   const crowd = testbed.addHost();
   const ips = Array.from({ length: peers }, (_, i) => `10.77.${1 + Math.floor(i / 250)}.${1 + (i % 250)}`);
   for (const ip of ips) crowd.ip('addr', 'add', `${ip}/32`, 'dev', 'eth0');
@@ -77,6 +78,16 @@ try {
     '--endpoints',
     values.endpoints,
   ]);
+}
+
+const testbed = new Testbed();
+try {
+  const mains = values.main.split(',').flatMap((main) => Array.from({ length: daemons }, () => main));
+  const hosts = mains.map(() => testbed.addHost());
+  const first = hosts[0]!;
+  const sealing = values.encrypted ? sealingOptions(first.scratch) : {};
+  const subjects = hosts.map((host, index) => start(host, mains[index]!, first, sealing));
+  if (peers > 0) startCrowd(hosts);
   for (const { main, api } of subjects) {
     await until(`${main} sees all others`, READY_MS, async () => {
       const status = await api.ask(statusApi.status).catch(() => undefined);

@@ -1,7 +1,7 @@
 /**
  * Memory of a daemon under full load, and whether it stays the same. Needs root.
  *
- *   node build/bench/memory.js [--minutes N] [--seconds N] [--main FILE,FILE]
+ *   node build/bench/memory.js [--minutes N] [--seconds N] [--encrypted] [--main FILE,FILE]
  *
  * With several builds of agent/main.js there are two hosts of each, and they are loaded in turns of `--seconds`.
  */
@@ -39,6 +39,7 @@ const { values } = parseArgs({
   options: {
     minutes: { type: 'string', default: '1' },
     seconds: { type: 'string', default: '10' },
+    encrypted: { type: 'boolean', default: false },
     main: { type: 'string', default: MAIN },
   },
 });
@@ -48,7 +49,7 @@ const say = (line: string): boolean => process.stdout.write(`${line}\n`);
 async function bringUp(main: string, index: number): Promise<Build> {
   const bed = new Testbed(index, cleanup, signal);
   await bed.create();
-  const { devices, daemonPids } = await overlaydOfBuild(main).up(bed);
+  const { devices, daemonPids } = await overlaydOfBuild(main, values.encrypted).up(bed);
   const endpoints = await bed.attachEndpoints(devices, 'macvlan');
   return { main, endpoints, signal, pids: daemonPids, turns: [] };
 }

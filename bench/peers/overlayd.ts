@@ -45,7 +45,8 @@ export const overlaydSealedPeer = peer('overlayd-sealed', 'overlayd, encrypted',
 });
 export const overlaydDgramPeer = peer('overlayd-dgram', 'overlayd --io dgram', { io: 'dgram' });
 
-export const overlaydOfBuild = (main: string): Peer => peer(main, main, { io: 'batch', main });
+export const overlaydOfBuild = (main: string, isSealed = false): Peer =>
+  peer(main, main, { io: 'batch', main, isSealed });
 
 /** Its daemons run on another version of Node.js, which is fetched once for both. */
 export function overlaydOnNode(version: string): Peer[] {
@@ -118,7 +119,7 @@ async function waitForCluster(
 }
 
 /** The default network, encrypted. */
-function sealingOptions(scratch: string): Record<string, string> {
+export function sealingOptions(scratch: string): Record<string, string> {
   const keyring = join(scratch, 'keyring');
   writeFileSync(keyring, `${randomBytes(KEY_BYTES).toString('base64')}\n`, { mode: 0o600 });
   return {
