@@ -22,6 +22,7 @@ export interface TunnelContext {
   readonly indexes: IndexTable<PeerTunnel>;
   /** Limits our own initiations, since starting all peers at once would block everything else. */
   readonly initiations: TokenBucket;
+  readonly peerCount: () => number;
   /** Newest first. */
   readonly psks: () => readonly TunnelPsk[];
   /** The timestamp for an initiation, greater than all previous ones. */

@@ -15,7 +15,7 @@ export interface TunnelTiming {
   readonly retryMaxMs: number;
   /** How long a replaced session still receives after the new one is confirmed by both sides. */
   readonly graceMs: number;
-  /** After this much silence, check whether the session is still alive. */
+  /** After this much silence, check whether the session is still alive. With many peers, unused sessions wait longer. */
   readonly probeAfterMs: number;
   readonly macsPerSecond: number;
   readonly dhPerSecond: number;

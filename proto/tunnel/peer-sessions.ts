@@ -18,6 +18,9 @@ const CONFIRM_TRIES = 6;
 const UNCONFIRMED_MS = 15_000;
 const PROBE_EVERY_MS = 1_000;
 const PROBE_TRIES = 4;
+/** Sessions on which nothing is sent take turns, because each check wakes both hosts. */
+const REST_PER_PEER_MS = 5_000;
+const REST_MAX_MS = 500_000;
 const SUPERSEDED_MAX = 4;
 
 export interface SessionsDelegate {
@@ -92,6 +95,13 @@ export class PeerSessions {
     this.#delegate.onReceived();
   }
 
+  /** The data path has sent so many datagrams on this session. */
+  sent(now: number, session: Session, count: number): void {
+    if (count === session.sent) return;
+    session.sent = count;
+    if (session.isResting && session === this.#current) this.#watch(now, session);
+  }
+
   handleKeepalive(now: number, session: Session, bytes: Uint8Array): boolean {
     const keepalive = session.openKeepalive(this.#context.crypto, bytes);
     if (keepalive === undefined) return false;
@@ -153,18 +163,27 @@ export class PeerSessions {
     this.#after(now, session, wait, (later) => this.#confirm(later, session));
   }
 
-  /** Monitors the session in use for age and silence. */
-  #watch(now: number, session: Session): void {
+  /** Monitors the session in use for age and silence. `isUnused`: nothing was sent on it since the last look. */
+  #watch(now: number, session: Session, isUnused = false): void {
     if (this.#endIfTooOld(now, session)) return;
-    const { timing, rng } = this.#context;
-    const dueMs = session.receivedMs + jittered(rng, timing.probeAfterMs);
+    const { timing, rng, peerCount } = this.#context;
+    const restMs = isUnused ? Math.min(peerCount() * REST_PER_PEER_MS, REST_MAX_MS) : 0;
+    session.isResting = restMs > timing.probeAfterMs;
+    const silenceMs = Math.max(timing.probeAfterMs, restMs);
+    const dueMs = Math.min(
+      session.receivedMs + jittered(rng, silenceMs),
+      session.createdMs + rejectAfterMs(timing),
+    );
+    const { sent } = session;
     this.#after(now, session, Math.max(dueMs - now, PROBE_EVERY_MS), (later) => {
-      if (later - session.receivedMs >= timing.probeAfterMs * 0.8) this.#probe(later, session);
-      else this.#watch(later, session);
+      if (later - session.receivedMs >= silenceMs * 0.8) this.#probe(later, session);
+      else this.#watch(later, session, session.sent === sent);
     });
   }
 
   #probe(now: number, session: Session): void {
+    const { sent } = session;
+    session.isResting = false;
     if (session.unanswered >= PROBE_TRIES) {
       this.#context.counters.add('session:silent');
       this.#delegate.onNeed(now);
@@ -174,7 +193,7 @@ export class PeerSessions {
     session.unanswered += 1;
     this.#send(session, true);
     this.#after(now, session, PROBE_EVERY_MS, (later) => {
-      if (session.unanswered === 0) this.#watch(later, session);
+      if (session.unanswered === 0) this.#watch(later, session, session.sent === sent);
       else this.#probe(later, session);
     });
   }

@@ -197,6 +197,7 @@ export class PeerTunnel {
       // Both directions usually have similar traffic. The responder waits, so that the initiator is first.
       this.#schedule(now, session.role === 'initiator' ? 0 : jittered(this.#context.rng, YIELD_MS));
     }
+    this.sessions.sent(now, session, counter);
   }
 
   status(now: number): TunnelStatus {

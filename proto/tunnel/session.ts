@@ -38,6 +38,10 @@ export class Session {
   /** A new session has been requested. */
   isRekeyDue = false;
   receivedMs: number;
+  /** Datagrams that the data path has sent on it. */
+  sent = 0;
+  /** Its next check is a late one, unless something is sent before. */
+  isResting = false;
   /** Consecutive keepalives without an answer. */
   unanswered = 0;
   /** The next action for this session. */

@@ -79,6 +79,7 @@ export class Tunnels {
       timers: this.#timers,
       indexes: new IndexTable(rng),
       initiations: new TokenBucket(INITIATIONS_PER_SECOND, INITIATIONS_PER_SECOND),
+      peerCount: () => this.#peers.size,
       psks: () => this.#psks.map(({ psk }) => psk),
       nextTimestamp: (now) => {
         const wanted = Math.floor((wallMs + now - nowMs) * 1_000);

@@ -11,6 +11,8 @@ await tunnelCryptoReady;
 
 const ADDR_A: Address = { ip: '10.0.0.1', port: 4789 };
 const ADDR_B: Address = { ip: '10.0.0.2', port: 4789 };
+/** Start of the addresses of peers that never answer. */
+const AWAY = '10.99.0.';
 
 /** Two hosts on a line with a latency of a millisecond. Only A starts, so that the roles are certain. */
 class Line {
@@ -52,7 +54,8 @@ class Line {
         [this.a, this.b],
         [this.b, this.a],
       ] as const) {
-        for (const { bytes } of from.poll()) {
+        for (const { bytes, to: addr } of from.poll()) {
+          if (addr.ip.startsWith(AWAY)) continue;
           wasIdle = false;
           this.seen.push({ from, bytes });
           this.now += 1;
@@ -346,3 +349,39 @@ function touch(test: Test, type: number, kinds: Map<number, number>): void {
   line.run(20_000);
   test.ok(agree(line.a, line.b), `type ${type}`);
 }
+
+/** The two hosts have nineteen further peers each. */
+function lineAmongTwenty(): Line {
+  const line = new Line();
+  for (let i = 10; i < 29; i++) {
+    const peer = { staticKey: staticKeysOf(i).publicKey, addr: { ip: `${AWAY}${i}`, port: 4789 } };
+    for (const host of [line.a, line.b]) host.tunnels.setPeer(0, `away-${i}`, peer);
+  }
+  line.run(60_000);
+  return line;
+}
+
+void t.test(
+  'among many peers an unused session is checked rarely, and its silence is found',
+  async (test) => {
+    const line = lineAmongTwenty();
+    const before = line.a.count('out:keepalive');
+    line.run(500_000);
+    const keepalives = line.a.count('out:keepalive') - before;
+    test.ok(keepalives >= 4 && keepalives <= 7, `${keepalives} keepalives`);
+    line.filter = () => false;
+    line.run(125_000);
+    test.equal(line.a.status(line.now, 'b').state, 'silent');
+  },
+);
+
+void t.test('a session that is used again is checked at once', async (test) => {
+  const line = lineAmongTwenty();
+  line.filter = () => false;
+  line.a.seal(line.now, 'b', 'lost');
+  line.run(6_000);
+  test.same(
+    [line.a.status(line.now, 'b').state, line.b.status(line.now, 'a').state],
+    ['silent', 'established'],
+  );
+});
