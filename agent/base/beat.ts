@@ -6,19 +6,19 @@ const BEAT_MS = 1_000;
 /** Seconds after which `afterChange` looks although nothing seems to have changed. */
 const AUDIT_SECONDS = 600;
 
-const looks = new Map<() => void, number>();
+const looks = new Set<{ readonly seconds: number; readonly look: () => void }>();
 let timer: NodeJS.Timeout | undefined;
 let beats = 0;
 
 function beat(): void {
   beats++;
-  for (const [look, seconds] of looks) if (beats % seconds === 0) look();
+  for (const { seconds, look } of looks) if (beats % seconds === 0) look();
 }
 
 /** Calls `look` every so many seconds until the returned function is called. Keeps no process alive. */
 export function everySeconds(seconds: number, look: () => void): () => void {
-  const own = (): void => look();
-  looks.set(own, seconds);
+  const own = { seconds, look };
+  looks.add(own);
   timer ??= setInterval(beat, BEAT_MS).unref();
   return () => {
     looks.delete(own);
@@ -28,14 +28,30 @@ export function everySeconds(seconds: number, look: () => void): () => void {
   };
 }
 
-/** Calls `look` within so many seconds after the value of `version` has changed, and every ten minutes in any case. */
-export function afterChange(version: () => string | number, look: () => void, seconds = 1): () => void {
-  let before: string | number | undefined;
-  let quiet = 0;
+export interface Pace {
+  /** From one comparison to the next. */
+  readonly seconds?: number;
+  /** After which it looks in any case. */
+  readonly auditSeconds?: number;
+  /** While this holds it looks each time: something is to be tried again, or waits for its time. */
+  readonly isPending?: () => boolean;
+}
+
+/**
+ * Calls `look` on the next beat after the value of `version` has changed. For several counters that only rise, give their sum: making
+ * a text of them each second is much of what an idle daemon does.
+ */
+export function afterChange(
+  version: () => unknown,
+  look: () => void,
+  { seconds = 1, auditSeconds = AUDIT_SECONDS, isPending }: Pace = {},
+): () => void {
+  let before: unknown;
+  let quiet = auditSeconds;
   return everySeconds(seconds, () => {
     const now = version();
     quiet += seconds;
-    if (now === before && quiet < AUDIT_SECONDS) return;
+    if (now === before && quiet < auditSeconds && isPending?.() !== true) return;
     before = now;
     quiet = 0;
     look();

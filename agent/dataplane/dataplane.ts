@@ -285,6 +285,8 @@ export interface Dataplane {
   removeSession(localIndex: number): void;
   /** Datagrams encrypted in a session so far, and the highest counter received. */
   sessionCounters(localIndex: number): { readonly sealed: number; readonly highest: number };
+  /** Encrypted and decrypted ones together: while it stays the same, so do the counters of all sessions. */
+  sealedDatagrams(): number;
   /** Changes the underlay address, within the same family. Throws OverlaydError. */
   setAddress(addr: string): void;
   /** Source ports of its datagrams. */

@@ -27,32 +27,40 @@ const RECORD = { length: 0, nameLength: 2, name: 4, message: 32 } as const;
 export class PuntRing {
   readonly #core: Core;
   readonly #words: Int32Array;
-  readonly #constant: (name: string) => number;
+  readonly #base: number;
+  readonly #slots: number;
+  readonly #size: number;
+  readonly #head: number;
+  readonly #tail: number;
 
   constructor(core: Core) {
     this.#core = core;
     this.#words = new Int32Array(core.memory.buffer);
-    this.#constant = (name) => constant(core.constants, name);
+    this.#base = constant(core.constants, 'PUNT_RING');
+    this.#slots = constant(core.constants, 'PUNT_SLOTS');
+    this.#size = constant(core.constants, 'PUNT_SIZE');
+    this.#head = constant(core.constants, 'PUNT_HEAD') >>> 2;
+    this.#tail = constant(core.constants, 'PUNT_TAIL') >>> 2;
   }
 
   /** Takes all waiting messages, oldest first. */
   drain(): Punt[] {
     const punts: Punt[] = [];
-    let tail = this.#load('PUNT_TAIL');
+    let tail = this.#load(this.#tail);
     // The core signals only if the ring was empty. Everything it wrote before we stored the tail is visible here.
-    for (let head = this.#load('PUNT_HEAD'); tail !== head; head = this.#load('PUNT_HEAD')) {
+    for (let head = this.#load(this.#head); tail !== head; head = this.#load(this.#head)) {
       for (; tail !== head; tail = (tail + 1) >>> 0) {
-        const slot = tail & (this.#constant('PUNT_SLOTS') - 1);
-        const punt = this.#read(this.#constant('PUNT_RING') + slot * this.#constant('PUNT_SIZE'));
+        const slot = tail & (this.#slots - 1);
+        const punt = this.#read(this.#base + slot * this.#size);
         if (punt !== undefined) punts.push(punt);
       }
-      Atomics.store(this.#words, this.#constant('PUNT_TAIL') >>> 2, tail | 0);
+      Atomics.store(this.#words, this.#tail, tail | 0);
     }
     return punts;
   }
 
-  #load(name: 'PUNT_HEAD' | 'PUNT_TAIL'): number {
-    return Atomics.load(this.#words, this.#constant(name) >>> 2) >>> 0;
+  #load(word: number): number {
+    return Atomics.load(this.#words, word) >>> 0;
   }
 
   #read(at: number): Punt | undefined {
@@ -61,7 +69,7 @@ export class PuntRing {
     const from = readSockaddr(bytes.slice(name, name + view.getUint16(at + RECORD.nameLength, true)));
     if (from === undefined) return undefined;
     const message = at + RECORD.message;
-    const end = at + this.#constant('PUNT_SIZE') - END_BYTES;
+    const end = at + this.#size - END_BYTES;
     const relay = view.getUint16(end + 2, true);
     return {
       ...from,

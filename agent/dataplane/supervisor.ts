@@ -17,7 +17,7 @@ import { Announcements } from './announcements.ts';
 import { Captures } from './captures.ts';
 import { CommandEncoder } from './commands.ts';
 import type { Command } from './command.ts';
-import { constant, loadCore } from './core.ts';
+import { constant, loadCore, readCounter } from './core.ts';
 import type { CoreConstants } from './core-exports.ts';
 import { readFdb, readFdbs, readMemberFlows, readSession } from './core-reader.ts';
 import type { PeerCounters } from './core-reader.ts';
@@ -312,6 +312,11 @@ class Supervisor implements Dataplane, WorkerListener {
     const [worker] = this.#workers.live(); // sealed networks have one
     if (place === undefined || worker === undefined) return { sealed: 0, highest: 0 };
     return readSession(worker.core, place);
+  }
+
+  sealedDatagrams(): number {
+    const [core] = this.#workers.cores();
+    return core === undefined ? 0 : readCounter(core, 'COUNTER_SEALED') + readCounter(core, 'COUNTER_OPENED');
   }
 
   #command(command: Command | undefined): boolean {

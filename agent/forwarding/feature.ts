@@ -53,7 +53,7 @@ export class Forwarding implements Feature {
     this.#stopAudits = afterChange(
       () => this.reconciler.version,
       () => this.reconciler.audit(),
-      AUDIT_SECONDS,
+      { seconds: AUDIT_SECONDS },
     );
   }
 

@@ -4,7 +4,7 @@
  * All of it follows from the networks that this host takes part in. Others may take rules away: `iptables -F`, a restart of dockerd. So it
  * is compared within five seconds after any change in the kernel, and each minute.
  */
-import { everySeconds } from '../base/beat.ts';
+import { afterChange } from '../base/beat.ts';
 import type { Finding } from '../base/finding.ts';
 import type { Log } from '../base/log.ts';
 import type { RunningConfig } from '../config/running.ts';
@@ -38,8 +38,7 @@ export interface GatewayOptions {
   readonly log: Log;
 }
 
-const AUDIT_SECONDS = 5;
-const QUIET_AUDITS = 12;
+const PACE = { seconds: 5, auditSeconds: 60 };
 const FAMILIES = [4, 6] as const;
 const NO_NETWORK = -1;
 
@@ -50,9 +49,6 @@ export class GatewayFeature implements Feature {
   readonly #isOn: boolean;
   #stopAudits: () => void = () => undefined;
   #watch: KernelWatch | undefined;
-  /** Of what was compared last, and how often nothing had changed since. */
-  #version = '';
-  #quiet = 0;
   /** The last turn, and one that has not begun: whoever wants another one gets that. */
   #last: Promise<void> = Promise.resolve();
   #next: Promise<void> | undefined;
@@ -85,9 +81,11 @@ export class GatewayFeature implements Feature {
     if (!hasHostLink) return;
     const watch = new KernelWatch();
     this.#watch = watch;
-    this.#stopAudits = everySeconds(AUDIT_SECONDS, () => {
-      if (this.#mayDiffer(watch)) void this.refresh();
-    });
+    this.#stopAudits = afterChange(
+      () => `${watch.version} ${options.hostsVersion()}`,
+      () => void this.refresh(),
+      { ...PACE, isPending: () => !watch.isTold || !this.#isSettled() },
+    );
     dataplane.onEvent((event) => {
       if (event.type !== 'tap-gone' || event.port !== dataplane.hostLink.port) return;
       this.#link.letGo().then(
@@ -137,14 +135,9 @@ export class GatewayFeature implements Feature {
     for (const exit of this.#exits) await exit.keep([]);
   }
 
-  /** What could not be had is tried each time. */
-  #mayDiffer({ version, isTold }: KernelWatch): boolean {
-    const now = `${version} ${this.#options.hostsVersion()}`;
-    const isSettled = isTold && this.#refused.length === 0 && this.#exits.every((exit) => exit.isSettled);
-    if (isSettled && now === this.#version && ++this.#quiet < QUIET_AUDITS) return false;
-    this.#version = now;
-    this.#quiet = 0;
-    return true;
+  /** Nothing is to be tried again. */
+  #isSettled(): boolean {
+    return this.#refused.length === 0 && this.#exits.every((exit) => exit.isSettled);
   }
 
   async #follow(): Promise<void> {
@@ -171,7 +164,7 @@ export class GatewayFeature implements Feature {
   }
 
   #reached(): Reached {
-    return { routes: localRoutes(), hosts: this.#options.hosts(), contacts: contacts() };
+    return { routes: localRoutes(), hosts: this.#options.hosts(), contacts };
   }
 
   /** All rows each time: the core drops them with a network that gets another number. */

@@ -45,8 +45,8 @@ export interface Reached {
   readonly routes: readonly LocalRoute[];
   /** Other hosts of the cluster. */
   readonly hosts: readonly string[];
-  /** Whom it talks to now. Containers of networks that have a link are among them. */
-  readonly contacts: readonly string[];
+  /** Whom it talks to now. Containers of networks that have a link are among them. Slow on a host with many connections. */
+  readonly contacts: () => readonly string[];
 }
 
 /** Else whoever defines a network could have this host's traffic to anywhere. */
@@ -73,6 +73,7 @@ export function wantedGateways(
     taken.push({ subnet: cidr, by: `${cidr}, which this host reaches through ${device}` });
   for (const ip of hosts) taken.push({ subnet: hostRoute(ip), by: `the address ${ip} of another host` });
   const order = [...networks].sort((a, b) => Number(isLinked(b)) - Number(isLinked(a)) || a.index - b.index);
+  let talking: readonly string[] | undefined;
   for (const network of order) {
     const { index, id, name, subnet, gateway: address, isReserved, masquerade, isRouted } = network;
     if (subnet === undefined || address === undefined || !cidrsOverlap(subnet, hostRoute(address))) continue;
@@ -80,7 +81,7 @@ export function wantedGateways(
     if (network.isPassive === true) continue;
     const talksTo = known.has(subnet)
       ? undefined
-      : contacts.find((ip) => cidrsOverlap(subnet, hostRoute(ip)));
+      : (talking ??= contacts()).find((ip) => cidrsOverlap(subnet, hostRoute(ip)));
     const by = isPrivate(subnet)
       ? (taken.find((each) => cidrsOverlap(subnet, each.subnet))?.by ??
         (talksTo && `${talksTo}, which this host talks to`))

@@ -85,7 +85,7 @@ export class Gossip implements Feature {
     this.#stopNoting = afterChange(
       () => swim.version,
       () => this.#noteMembers(),
-      NOTE_SECONDS,
+      { seconds: NOTE_SECONDS },
     );
     const others = known.addresses.filter((address) => !isSameAddress(address, swim.self.addr));
     swim.setKnown(monotonicMs(), others);

@@ -16,11 +16,11 @@ export function sendDatagram(
   socket: Socket,
   bytes: Uint8Array,
   { ip, port }: { readonly ip: string; readonly port: number },
-  done: (error: Error | null) => void = () => undefined,
+  done?: (error: Error | null) => void,
 ): void {
   try {
     socket.send(bytes, port, ip, done);
   } catch (error) {
-    done(error instanceof Error ? error : new Error(String(error)));
+    done?.(error instanceof Error ? error : new Error(String(error)));
   }
 }

@@ -12,9 +12,10 @@ export interface UnderlaySocketOptions {
 }
 
 export class UnderlaySocket {
+  /** How often any of them has got a port. */
+  static binds = 0;
   readonly #options: UnderlaySocketOptions;
   #socket: Socket;
-  #port: number | undefined;
 
   /** Throws OverlaydError where DF is wanted and no such socket can be had. */
   constructor(addr: string, options: UnderlaySocketOptions = {}) {
@@ -27,7 +28,6 @@ export class UnderlaySocket {
     const next = this.#open(addr);
     this.#socket.close();
     this.#socket = next;
-    this.#port = undefined;
   }
 
   /** What is lost is repeated by the protocols above; `done` hears why, where somebody wants to know. */
@@ -38,7 +38,7 @@ export class UnderlaySocket {
   /** That it sends from; undefined: not bound yet. */
   get port(): number | undefined {
     try {
-      return (this.#port ??= this.#socket.address().port);
+      return this.#socket.address().port;
     } catch {
       return undefined;
     }
@@ -54,7 +54,7 @@ export class UnderlaySocket {
     const socket = numericSocket(isIPv6(addr) ? 6 : 4);
     socket.on('error', () => undefined);
     socket.on('message', (bytes, { address, port }) => onMessage?.(bytes, { ip: address, port }));
-    socket.bind(fd === undefined ? { address: addr, port: 0 } : { fd });
+    socket.bind(fd === undefined ? { address: addr, port: 0 } : { fd }, () => UnderlaySocket.binds++);
     return socket;
   }
 }

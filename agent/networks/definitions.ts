@@ -54,6 +54,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   #isClosed = false;
   #isSoon = false;
   #told = '';
+  #version = 0;
   #routing: { readonly of: NetworkResolution; readonly routing: Routing } | undefined;
 
   constructor(options: DefinitionsOptions) {
@@ -83,6 +84,11 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
 
   onChange(listener: () => void): void {
     this.#listeners.push(listener);
+  }
+
+  /** Rises when networks, or how hosts use them, may have changed. */
+  get version(): number {
+    return this.#version;
   }
 
   get resolution(): NetworkResolution {
@@ -297,6 +303,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   }
 
   #afterStep(): void {
+    this.#version++;
     this.#reporter.check(this.resolution);
     this.#away.note(this.#keeper.uses, monotonicMs());
     this.#sleep();

@@ -4,7 +4,7 @@
  */
 import { vniResolverOf } from '../../proto/networks/vni-resolver.ts';
 import { parseMac } from '../../proto/state/values/mac.ts';
-import { afterChange, everySeconds } from '../base/beat.ts';
+import { afterChange } from '../base/beat.ts';
 import { canonicalMac } from '../config/address.ts';
 import type { Reconciler } from '../forwarding/reconciler.ts';
 import type { Dataplane, OpenedTap } from '../dataplane/dataplane.ts';
@@ -82,7 +82,10 @@ export class LocalNetworks implements Networks {
         () => options.reconciler.version,
         () => options.joined.announce(),
       ),
-      everySeconds(1, () => options.joined.read()),
+      afterChange(
+        () => options.definitions.version + options.reconciler.version,
+        () => options.joined.read(),
+      ),
     ];
   }
 

@@ -52,7 +52,7 @@ export class Networkd {
       // networkd replaces an interface's file whenever it does something to it.
       () => `${statSync(LINKS, { throwIfNoEntry: false })?.mtimeMs} ${options.taps().join()}`,
       () => void this.#look(),
-      LOOK_SECONDS,
+      { seconds: LOOK_SECONDS },
     );
   }
 

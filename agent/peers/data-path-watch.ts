@@ -67,6 +67,7 @@ export class DataPathWatch {
     this.#stopLooking = afterChange(
       () => this.#version(),
       () => this.#refresh(),
+      { isPending: () => this.#quietUntilMs > 0 },
     );
     this.#refresh();
   }
@@ -110,10 +111,9 @@ export class DataPathWatch {
   }
 
   /** Of the peers and keys. */
-  #version(): string {
+  #version(): number {
     const { keyring, swim, reconciler } = this.#options;
-    const isQuiet = monotonicMs() < this.#quietUntilMs;
-    return `${keyring?.version} ${swim.version} ${reconciler.version} ${isQuiet}`;
+    return (keyring?.version ?? 0) + swim.version + reconciler.version;
   }
 
   #refresh(): void {
@@ -127,7 +127,10 @@ export class DataPathWatch {
       );
     }
     const now = monotonicMs();
-    if (now >= this.#quietUntilMs) this.#echo.setPeers(now, this.#peers());
+    if (now >= this.#quietUntilMs) {
+      this.#quietUntilMs = 0;
+      this.#echo.setPeers(now, this.#peers());
+    }
     this.#settle();
   }
 
@@ -147,7 +150,9 @@ export class DataPathWatch {
 
   #handle(event: DataplaneEvent): void {
     if (this.#closed || event.type !== 'handshake' || !isEcho(event.bytes)) return;
-    this.#echo.handleDatagram(monotonicMs(), event.bytes, event, false);
+    const now = monotonicMs();
+    this.#echo.handleDatagram(now, event.bytes, event, false);
+    this.#echo.askEarly(now);
     this.#settle();
   }
 

@@ -1,8 +1,9 @@
 import { decodeMeta } from '../../proto/swim/meta.ts';
-import { everySeconds } from '../base/beat.ts';
+import { afterChange } from '../base/beat.ts';
 import { monotonicMs } from '../base/clock.ts';
 import type { Dataplane } from '../dataplane/dataplane.ts';
 import type { Gossip } from '../gossip/gossip.ts';
+import { UnderlaySocket } from '../io/underlay-socket.ts';
 import type { DataPathWatch } from './data-path-watch.ts';
 
 /**
@@ -31,21 +32,30 @@ export class HolePuncher {
   readonly #options: HolePuncherOptions;
   /** Next time to send to each peer whose datagrams did not arrive at some time. */
   readonly #due = new Map<string, number>();
-  readonly close: () => void;
-  /** The ports of our own senders when ports were announced last. */
-  #announced = '';
-  #changesSeen = 0;
+  readonly #ends: readonly (() => void)[];
 
   constructor(options: HolePuncherOptions) {
     this.#options = options;
-    this.close = everySeconds(1, () => this.#look());
+    this.#ends = [
+      // With this host's address all its sockets change, those of the data path before the others.
+      afterChange(
+        () => UnderlaySocket.binds,
+        () => this.#announcePorts(),
+      ),
+      afterChange(
+        () => options.watch.changes,
+        () => this.#punch(),
+        { isPending: () => this.#due.size > 0 },
+      ),
+    ];
   }
 
-  #look(): void {
-    this.#announcePorts();
+  close(): void {
+    for (const end of this.#ends) end();
+  }
+
+  #punch(): void {
     const { dataplane, watch } = this.#options;
-    if (this.#due.size === 0 && watch.changes === this.#changesSeen) return;
-    this.#changesSeen = watch.changes;
     const now = monotonicMs();
     const echoes = watch.status();
     for (const { peer, addr, state } of echoes) {
@@ -58,12 +68,9 @@ export class HolePuncher {
     for (const peer of this.#due.keys()) if (!there.has(peer)) this.#due.delete(peer);
   }
 
-  /** With this host's address all its sockets change, those of the data path before the others. */
   #announcePorts(): void {
     const { gossip, dataplane, senders } = this.#options;
     const others = senders().flatMap((sender) => sender?.sourcePort ?? []);
-    if (others.join() === this.#announced) return;
-    this.#announced = others.join();
     const ports = [...dataplane.sourcePorts(), ...others];
     gossip.setSourcePorts(ports.length > PORTS_MAX ? [] : ports);
   }

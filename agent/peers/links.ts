@@ -69,13 +69,14 @@ export class PeerLinks implements Feature {
 
   /** Starts encrypted sessions; false if there are no keys. */
   startSealing(): boolean {
-    const { running, reconciler, keyring, networks } = this.#options;
+    const { running, gossip, reconciler, keyring, networks } = this.#options;
     if (keyring === undefined) return false;
     this.#tunnels ??= openTunnels({
       ...this.#options,
       config: running.now,
       relays: this.relays,
       view: reconciler.view,
+      version: () => gossip.swim.version + reconciler.version,
       keyring,
       sealedVnis: () => networks().flatMap(({ vni, encrypted }) => (encrypted ? [vni] : [])),
     });

@@ -42,7 +42,7 @@ export function openRelays({ config, state, gossip, reconciler, dataplane, log }
       yield { name, canRelay, networks: networkBits(vnis.get(name) ?? []) };
     }
   }
-  const version = (): string => `${swim.version} ${reconciler.version}`;
+  const version = (): number => swim.version + reconciler.version;
   const announce = (isRelay: boolean): void => gossip.setCapability(CAPABILITY.relay, isRelay && takesPart);
   const { dataPathAddr, isRelay } = config;
   return new RelayKeeper(

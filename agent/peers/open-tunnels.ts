@@ -20,6 +20,8 @@ export interface TunnelParts {
   readonly config: RunConfig;
   readonly state: Pick<State, 'interested' | 'identities'>;
   readonly view: Pick<ForwardingView, 'vtep'>;
+  /** Rises when members, their records or this host's networks may have changed. */
+  readonly version: () => number;
   readonly dataplane: Dataplane;
   readonly keyring: Keyring;
   /** X25519 key of this host's identity. */
@@ -46,6 +48,7 @@ export function openTunnels(parts: TunnelParts): TunnelKeeper {
   return new TunnelKeeper({
     tunnels,
     peers: {
+      version: () => parts.version() + state.identities.version + state.identities.rulesVersion,
       *wanted() {
         for (const vni of parts.sealedVnis())
           for (const name of state.interested(vni)) if (name !== config.nodeName) yield name;

@@ -1,7 +1,7 @@
 import { Paths, headersOf } from '../../proto/pmtu/paths.ts';
 import type { PathStatus } from '../../proto/pmtu/paths.ts';
 import type { ForwardingView } from '../../proto/view/forwarding.ts';
-import { afterChange, everySeconds } from '../base/beat.ts';
+import { afterChange } from '../base/beat.ts';
 import { monotonicMs } from '../base/clock.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import type { Dataplane, DataplaneEvent } from '../dataplane/dataplane.ts';
@@ -57,8 +57,9 @@ export class PathKeeper {
   #refused = 0;
   readonly #ends: readonly (() => void)[];
   #trafficMs = 0;
-  /** Of the paths that the TAPs' MTUs were compared with; undefined after a change of hosts or networks. */
-  #provenVersion: number | undefined;
+  /** How often this host's address was set, and how often hosts and networks were compared. */
+  #moves = 0;
+  #refreshes = 0;
   readonly #timer = new DeadlineTimer(() => {
     this.#paths.handleDeadline(monotonicMs());
     this.#settle();
@@ -76,10 +77,14 @@ export class PathKeeper {
     options.dataplane.onTraffic(() => this.#noteTraffic());
     this.#ends = [
       afterChange(
-        () => `${options.reconciler.version} ${this.#underlayMtu}`,
+        () => options.reconciler.version + this.#moves,
         () => this.#refresh(),
       ),
-      everySeconds(1, () => this.#adaptTaps()),
+      afterChange(
+        () => this.#paths.provenVersion + this.#refreshes,
+        () => options.tapMtus.look(monotonicMs(), this.#pathsOfNetworks()),
+        { isPending: () => options.tapMtus.isPending },
+      ),
     ];
     this.#refresh();
   }
@@ -114,6 +119,7 @@ export class PathKeeper {
   setAddress(addr: string, underlayMtu: number): void {
     this.#socket.setAddress(addr);
     this.#underlayMtu = underlayMtu;
+    this.#moves++;
   }
 
   close(): void {
@@ -129,14 +135,7 @@ export class PathKeeper {
     this.#comparePeers(monotonicMs());
     this.#settle();
     this.#writeRows();
-    this.#provenVersion = undefined;
-  }
-
-  #adaptTaps(): void {
-    const { tapMtus } = this.#options;
-    if (this.#provenVersion === this.#paths.provenVersion && !tapMtus.isPending) return;
-    this.#provenVersion = this.#paths.provenVersion;
-    tapMtus.look(monotonicMs(), this.#pathsOfNetworks());
+    this.#refreshes++;
   }
 
   #comparePeers(now: number): void {

@@ -28,7 +28,7 @@ export interface RelayKeeperOptions {
   /** Live hosts that support relaying. */
   readonly peers: () => Iterable<RelayPeer>;
   /** Another one after each change of them. */
-  readonly version: () => string;
+  readonly version: () => number;
   readonly dataPathAddr: string;
   /** Announces whether this host relays. */
   readonly announce: (isRelay: boolean) => void;
@@ -61,7 +61,7 @@ export class RelayKeeper {
     this.#settle();
   });
   /** Of the peers known. */
-  #version = '';
+  #version = -1;
   #onSilence: (peer: string) => void = () => undefined;
   #closed = false;
 

@@ -4,7 +4,7 @@ import { isEcho } from '../../proto/tunnel/echo.ts';
 import type { SessionEvent, TunnelStatus } from '../../proto/tunnel/interface.ts';
 import type { TunnelPsk } from '../../proto/tunnel/psk.ts';
 import type { Tunnels } from '../../proto/tunnel/tunnels.ts';
-import { everySeconds } from '../base/beat.ts';
+import { afterChange } from '../base/beat.ts';
 import { monotonicMs } from '../base/clock.ts';
 import type { Dataplane, DataplaneEvent } from '../dataplane/dataplane.ts';
 import { UnderlaySocket } from '../io/underlay-socket.ts';
@@ -21,6 +21,8 @@ import type { RelayKeeper } from './relay-keeper.ts';
  * traffic.
  */
 export interface TunnelPeers {
+  /** Rises when any of the following may have changed. */
+  version(): number;
   /** Names of the hosts in our encrypted networks. */
   wanted(): Iterable<string>;
   /** A host's data port address, and its index in the data path's tables. */
@@ -59,12 +61,14 @@ export class TunnelKeeper {
   readonly #known = new Map<string, Known>();
   /** Sessions installed in the data path, with the highest counter received. */
   readonly #standing = new Map<number, number>();
-  readonly #stopLooking: () => void;
+  readonly #ends: readonly (() => void)[];
   readonly #timer = new DeadlineTimer(() => {
     this.#tunnels.handleDeadline(monotonicMs());
     this.#settle();
   });
   #keyVersion: number | undefined;
+  /** Number of peers that are to be known. */
+  #wanted = 0;
   #closed = false;
 
   constructor(options: TunnelKeeperOptions) {
@@ -72,7 +76,17 @@ export class TunnelKeeper {
     this.#tunnels = options.tunnels;
     this.#socket = new UnderlaySocket(options.dataPathAddr);
     options.dataplane.onEvent((event) => this.#handle(event));
-    this.#stopLooking = everySeconds(1, () => this.refresh());
+    this.#ends = [
+      afterChange(
+        () => options.peers.version() + options.keyVersion(),
+        () => this.refresh(),
+        { isPending: () => this.#known.size < this.#wanted },
+      ),
+      afterChange(
+        () => options.dataplane.sealedDatagrams(),
+        () => this.#noteCounters(),
+      ),
+    ];
     this.refresh();
   }
 
@@ -86,7 +100,6 @@ export class TunnelKeeper {
       this.#tunnels.setPsks(now, psks());
     }
     this.#comparePeers(now);
-    this.#noteCounters(now);
     this.#settle();
   }
 
@@ -125,7 +138,7 @@ export class TunnelKeeper {
 
   close(): void {
     this.#closed = true;
-    this.#stopLooking();
+    for (const end of this.#ends) end();
     this.#timer.stop();
     this.#socket.close();
   }
@@ -133,6 +146,7 @@ export class TunnelKeeper {
   #comparePeers(now: number): void {
     const { peers } = this.#options;
     const wanted = new Set(peers.wanted());
+    this.#wanted = wanted.size;
     for (const name of this.#known.keys()) if (!wanted.has(name)) this.#forget(name);
     for (const name of wanted) {
       const vtep = peers.vtep(name);
@@ -172,7 +186,8 @@ export class TunnelKeeper {
     this.#settle();
   }
 
-  #noteCounters(now: number): void {
+  #noteCounters(): void {
+    const now = monotonicMs();
     const { dataplane } = this.#options;
     for (const [localIndex, before] of this.#standing) {
       const { sealed, highest } = dataplane.sessionCounters(localIndex);
@@ -181,6 +196,7 @@ export class TunnelKeeper {
       this.#standing.set(localIndex, highest);
       this.#tunnels.noteReceived(now, localIndex);
     }
+    this.#settle();
   }
 
   #handle(event: DataplaneEvent): void {

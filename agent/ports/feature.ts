@@ -2,6 +2,7 @@
 import { TABLE } from '../../proto/state/interface.ts';
 import type { StateChange } from '../../proto/state/interface.ts';
 import type { Route } from '../api/route.ts';
+import { afterChange } from '../base/beat.ts';
 import type { Finding } from '../base/finding.ts';
 import type { Feature } from '../feature/feature.ts';
 import type { Chain } from '../gateway/chains.ts';
@@ -30,7 +31,9 @@ import { unpublished } from './unpublished.ts';
 import type { Unpublished } from './unpublished.ts';
 
 export interface PortsOptions extends PublisherOptions, Pick<ServicePublisherOptions, 'othersWith'> {
-  readonly mesh: Pick<Mesh, 'shares' | 'follow' | 'places' | 'choose' | 'networks' | 'ports'>;
+  readonly mesh: Pick<Mesh, 'shares' | 'follow' | 'places' | 'choose' | 'networks' | 'ports' | 'isRestoring'>;
+  /** Rises when networks, or the containers on them, may have changed. */
+  readonly version: () => number;
   readonly services: Pick<KeptServicePorts, 'change' | 'list' | 'handleChanges' | 'close'>;
   /** Networks whose ports all hosts open, but not this one, for it cannot read them. */
   readonly unread: () => readonly { readonly name: string; readonly encrypted: boolean }[];
@@ -44,6 +47,7 @@ export interface PortsOptions extends PublisherOptions, Pick<ServicePublisherOpt
 
 /** Changes come in bursts. */
 const SOON_MS = 50;
+const PACE = { seconds: 2, auditSeconds: 60 };
 
 export class PortsFeature implements Feature {
   readonly metrics: readonly Metric[];
@@ -54,6 +58,7 @@ export class PortsFeature implements Feature {
   #containers: readonly NamedContainer[] = [];
   /** Endpoints whose unpublished ports were logged. */
   readonly #said = new Set<string>();
+  readonly #stopLooking: () => void;
   #soon: NodeJS.Timeout | undefined;
 
   constructor(options: PortsOptions) {
@@ -75,6 +80,10 @@ export class PortsFeature implements Feature {
       list: () => this.published(),
       publish: (service, ports) => services.publish(service, ports),
       unpublish: (service, ports) => services.unpublish(service, ports),
+    });
+    this.#stopLooking = afterChange(options.version, () => void this.publisher.follow(), {
+      ...PACE,
+      isPending: () => mesh.isRestoring || this.publisher.isPending,
     });
   }
 
@@ -144,10 +153,6 @@ export class PortsFeature implements Feature {
     if (changes.some(({ table }) => table === TABLE.endpoint)) this.touch();
   }
 
-  tick(): void {
-    void this.publisher.follow();
-  }
-
   /** All containers of this host that are on networks of ours. */
   setContainers(containers: readonly NamedContainer[]): void {
     this.#containers = containers;
@@ -191,6 +196,7 @@ export class PortsFeature implements Feature {
   }
 
   close(): Promise<void> {
+    this.#stopLooking();
     clearTimeout(this.#soon);
     this.#options.services.close();
     return this.publisher.close();

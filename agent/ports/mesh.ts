@@ -25,7 +25,7 @@ export class Mesh {
   readonly #options: MeshOptions;
   readonly #keptUntilMs = monotonicMs() + RECORDS_MS;
   /** Of the run before. */
-  readonly #kept: readonly MeshPlace[];
+  #kept: readonly MeshPlace[];
   #networks: readonly MeshNetwork[] = [];
   #ports: ReadonlyMap<string, MeshPort> = new Map();
   #open = new Map<string, MeshPlace>();
@@ -44,6 +44,11 @@ export class Mesh {
     return this.#ports;
   }
 
+  /** Ports of the run before are still open for want of records. */
+  get isRestoring(): boolean {
+    return this.#kept.length > 0;
+  }
+
   /** Whether all hosts open this port of a container on the network. */
   shares(network: string, port: Pick<PublishedPort, 'protocol' | 'hostIp'>): boolean {
     return isShared(port) && this.#networks.some(({ ids }) => ids.has(network));
@@ -57,9 +62,9 @@ export class Mesh {
     if (!isIngress) return [];
     setPorts(this.#ports.values());
     const before = this.#open;
-    const kept = monotonicMs() < this.#keptUntilMs ? this.#kept : [];
+    if (monotonicMs() >= this.#keptUntilMs) this.#kept = [];
     this.#open = new Map(
-      [...kept, ...Array.from(this.#ports.values(), meshPlace)].map((place) => [
+      [...this.#kept, ...Array.from(this.#ports.values(), meshPlace)].map((place) => [
         portKey(place.protocol, place.hostPort),
         place,
       ]),

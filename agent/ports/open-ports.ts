@@ -1,12 +1,12 @@
 /** Connects published ports to the cluster's records, the packet core and Docker's containers. */
 import type { StateNode } from '../../proto/state/interface.ts';
-import type { ForwardingView } from '../../proto/view/forwarding.ts';
 import { PROTOCOL_NUMBERS } from '../base/ip-protocols.ts';
 import type { Log } from '../base/log.ts';
 import { ipFamily } from '../config/address.ts';
 import type { RunningConfig } from '../config/running.ts';
 import type { Dataplane } from '../dataplane/dataplane.ts';
 import type { DriverStore } from '../docker/driver/driver-store.ts';
+import type { Reconciler } from '../forwarding/reconciler.ts';
 import type { OpenNetworks } from '../networks/open-networks.ts';
 import { ServiceRows } from '../services/service-rows.ts';
 import type { CoreService } from '../services/service-rows.ts';
@@ -22,7 +22,7 @@ export interface PortsParts {
   readonly running: RunningConfig;
   readonly state: StateNode;
   readonly networks: Pick<OpenNetworks, 'definitions' | 'joined' | 'local'>;
-  readonly view: ForwardingView;
+  readonly reconciler: Pick<Reconciler, 'view' | 'version'>;
   readonly store: DriverStore;
   readonly dataplane: Pick<Dataplane, 'apply' | 'hostLink'>;
   readonly gateway: PublisherOptions['gateway'];
@@ -34,7 +34,8 @@ const ROWS = { firstIndex: 8_192, servicesMax: 8_192, membersMax: 32_768 } as co
 
 /** Throws OverlaydError. */
 export function openPorts(parts: PortsParts): PortsFeature {
-  const { running, state, networks, view, store, dataplane, gateway, log } = parts;
+  const { running, state, networks, reconciler, store, dataplane, gateway, log } = parts;
+  const { view } = reconciler;
   const { nodeName: self, stateDir, isIngress, hasHostLink } = running.now;
   const { definitions, joined, local } = networks;
   const services = new KeptServicePorts({
@@ -66,6 +67,7 @@ export function openPorts(parts: PortsParts): PortsFeature {
     gateway,
     mesh,
     services,
+    version: () => definitions.version + reconciler.version,
     network: (id) => local.find(id),
     othersWith: (name) =>
       joined.list().flatMap(({ name: network, vni }) => (view.named(vni, name).length > 0 ? network : [])),

@@ -42,6 +42,8 @@ export class Publisher implements PortPublisher {
   readonly #reservations = new Reservations(this.#relay);
   /** One change at a time. */
   #turn: Promise<unknown> = Promise.resolve();
+  /** Number of `endpoints` at the last `follow`. */
+  #followed = 0;
 
   constructor(options: PublisherOptions) {
     this.#options = options;
@@ -55,6 +57,11 @@ export class Publisher implements PortPublisher {
         endpoint.published !== undefined &&
         (!store.isInherited(endpoint) || existsSync(endpoint.sandbox ?? '')),
     );
+  }
+
+  /** There is work for `follow`, whatever the other hosts do. */
+  get isPending(): boolean {
+    return this.endpoints().length !== this.#followed || this.#reservations.isPending;
   }
 
   /** All that ports of this host lead to. */
@@ -141,6 +148,7 @@ export class Publisher implements PortPublisher {
   /** Returns the ports of all hosts that came or went. */
   async #followAll(): Promise<readonly PublishedPort[]> {
     const changed = this.#options.mesh.follow();
+    this.#followed = this.endpoints().length;
     await this.#reservations.follow(this.places());
     return changed;
   }

@@ -12,9 +12,18 @@ export class Reservations {
   readonly #open = new Map<string, Reservation>();
   /** Ports of places that are not reserved, and why. */
   readonly #failed = new Map<string, string>();
+  /** Number of ports at the last `follow`. */
+  #wanted = 0;
 
   constructor(relay: RelayThread) {
     this.#relay = relay;
+  }
+
+  /** A port could not be opened, has closed by itself, or was opened since the last `follow`. */
+  get isPending(): boolean {
+    if (this.#failed.size > 0 || this.#open.size !== this.#wanted) return true;
+    for (const reservation of this.#open.values()) if (!reservation.isOpen()) return true;
+    return false;
   }
 
   failuresOf(ids: ReadonlySet<string>): readonly string[] {
@@ -66,6 +75,7 @@ export class Reservations {
         published.map((port) => [keyOf(id, port), { ips, port }] as const),
       ),
     );
+    this.#wanted = wanted.size;
     for (const key of this.#open.keys()) if (!wanted.has(key)) await this.#close(key);
     for (const key of this.#failed.keys()) if (!wanted.has(key)) this.#failed.delete(key);
     for (const [key, { ips, port }] of wanted) {

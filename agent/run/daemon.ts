@@ -266,7 +266,7 @@ async function start(
     running,
     state,
     networks: networks.open,
-    view: reconciler.view,
+    reconciler,
     store: driverStore,
     dataplane,
     gateway: { refresh: () => gateway.refresh(), exitsOf: (network) => gateway.exitsOf(network) },

@@ -85,7 +85,7 @@ export class ServicesFeature implements Feature {
         );
       }),
     ];
-    this.#stopLooking = afterChange(options.version, () => this.refresh(), LOOK_SECONDS);
+    this.#stopLooking = afterChange(options.version, () => this.refresh(), { seconds: LOOK_SECONDS });
     this.refresh();
   }
 

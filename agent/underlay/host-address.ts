@@ -78,9 +78,11 @@ export class HostAddress {
     this.#options = options;
     this.#unwatch = options.watch(() => this.#lookIn(SETTLE_MS));
     // A loss without a notification leaves this host alone, and is found then.
-    const version = (): string | number =>
-      options.isAlone() || this.#losses.size > 0 ? options.now() : 'well';
-    this.#stopLooking = afterChange(version, () => void this.look(), LOOK_SECONDS);
+    const isInDoubt = (): boolean => options.isAlone() || this.#losses.size > 0;
+    this.#stopLooking = afterChange(isInDoubt, () => void this.look(), {
+      seconds: LOOK_SECONDS,
+      isPending: isInDoubt,
+    });
     this.#lookIn(0);
   }
 

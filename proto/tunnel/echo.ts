@@ -46,8 +46,8 @@ const PERIOD_PER_PEER_MS = 250;
  */
 const FEW_PEERS = 3;
 const OPEN_PERIOD_MAX_MS = 400_000;
-/** Peers that are due within this time are asked together, so that a host wakes once for many. */
-const TOGETHER_MS = 1_000;
+/** How much a request may come before its time, to go with others. */
+const TOGETHER_MS = PERIOD_MS / 2;
 /** Consecutive losses until a port counts as blocked. */
 const FAILURES_MAX = 3;
 const ANSWERS_PER_SECOND = 500;
@@ -199,8 +199,17 @@ export class DataPathEcho {
   }
 
   handleDeadline(now: number): void {
+    for (const watched of this.#watched.values()) if (watched.nextMs <= now) this.#turn(now, watched);
+    this.askEarly(now);
+  }
+
+  /**
+   * Asks the open ports whose turn comes soon. Call when a datagram has woken this host: the hosts of a small cluster then fall
+   * into step, and each wakes once in a period for all requests and answers.
+   */
+  askEarly(now: number): void {
     for (const watched of this.#watched.values()) {
-      if (watched.nextMs <= (isAnswered(watched) ? now + TOGETHER_MS : now)) this.#turn(now, watched);
+      if (watched.nextMs <= now + TOGETHER_MS && isAnswered(watched)) this.#turn(now, watched);
     }
   }
 

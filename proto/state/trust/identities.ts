@@ -54,6 +54,8 @@ export class Identities {
   readonly #revokedKeys = new Set<string>();
   /** Increases with every change that must be stored. */
   version = 0;
+  /** Rises when the operator's list, or what is revoked, may have changed. */
+  rulesVersion = 0;
   /** Called when a name used a wrong or unlisted key, once for each pair. */
   onRefusedKey: (name: string, keyHex: string, why: 'other-key' | 'unlisted') => void = () => {};
   readonly #refusedKeys = new Map<string, Set<string>>();
@@ -130,6 +132,7 @@ export class Identities {
 
   /** Sets the operator's list; undefined: the first key seen is valid. */
   setListed(listed: IdentityList | undefined): void {
+    this.rulesVersion++;
     this.#listed = listed;
     this.#hasAdmins = listed !== undefined && [...listed.values()].some(({ isAdmin }) => isAdmin);
     // Refused keys may be listed now. Otherwise they are reported again.
@@ -148,6 +151,7 @@ export class Identities {
 
   /** Marks a key as revoked or restored. */
   setRevoked(keyHex: string, isRevoked: boolean): void {
+    this.rulesVersion++;
     if (isRevoked) this.#revokedKeys.add(canonicalHex(keyHex));
     else this.#revokedKeys.delete(canonicalHex(keyHex));
   }

@@ -40,3 +40,19 @@ void t.test('after a change, and every ten minutes without one', (test) => {
   end();
   test.end();
 });
+
+void t.test('each time while something is pending, else at its own audits', async (test) => {
+  let isPending = true;
+  let looks = 0;
+  const end = afterChange(
+    () => 0,
+    () => looks++,
+    { seconds: 5, auditSeconds: 60, isPending: () => isPending },
+  );
+  mock.timers.tick(20_000);
+  test.equal(looks, 4);
+  isPending = false;
+  mock.timers.tick(120_000);
+  test.equal(looks, 6);
+  end();
+});

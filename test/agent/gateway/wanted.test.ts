@@ -8,7 +8,7 @@ function network(index: number, subnet: string, gateway?: string): GatewayNetwor
   const name = `n${index}`;
   return { index, id: name, name, subnet, gateway, isReserved: true, masquerade: true, isRouted: false };
 }
-const NOTHING = { routes: [], hosts: [], contacts: [] };
+const NOTHING = { routes: [], hosts: [], contacts: () => [] };
 const idsOf = (links: readonly { id: string }[]): string[] => links.map(({ id }) => id);
 
 void t.test('one without a gateway has neither', async (sub) => {
@@ -53,7 +53,7 @@ void t.test('what the host reaches another way stays so', async (sub) => {
 void t.test('nor is the host cut off from whom it talks to by its default route', async (sub) => {
   const networks = [network(1, '10.1.0.0/16', '10.1.0.1')];
   const there = new Set(['10.1.0.0/16']);
-  const talking = { ...NOTHING, contacts: ['10.1.5.5'] };
+  const talking = { ...NOTHING, contacts: () => ['10.1.5.5'] };
   sub.match(wantedGateways(networks, talking, new Set()).refused, [{ by: /10\.1\.5\.5/ }]);
   sub.same(
     idsOf(wantedGateways(networks, talking, there).links),
@@ -91,7 +91,7 @@ void t.test('each address family has a row and a link of its own', async (sub) =
   for (const reached of [
     { ...NOTHING, routes: [{ cidr: 'fd01::/32', device: 'vpn0', isConnected: false }] },
     { ...NOTHING, hosts: ['fd01::99'] },
-    { ...NOTHING, contacts: ['fd01::99'] },
+    { ...NOTHING, contacts: () => ['fd01::99'] },
   ])
     sub.match(wantedGateways([four, six], reached, new Set()), {
       links: [{ family: 4 }],

@@ -33,6 +33,7 @@ function setUp(exits: readonly (4 | 6)[], hasHostLink: boolean, mesh: Partial<Po
     gateway: { refresh: async () => undefined, exitsOf: async () => exits },
     network: (id) => NETWORKS[id],
     mesh: {
+      isRestoring: false,
       networks: [],
       ports: new Map(),
       shares: () => false,
@@ -47,6 +48,7 @@ function setUp(exits: readonly (4 | 6)[], hasHostLink: boolean, mesh: Partial<Po
       handleChanges: () => undefined,
       close: () => undefined,
     },
+    version: () => 0,
     othersWith: () => [],
     unread: () => [],
     source: () => '192.0.2.1',

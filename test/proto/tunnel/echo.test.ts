@@ -45,8 +45,10 @@ class Pair {
     for (const end = this.now + ms; this.now < end; this.now++) {
       for (const datagram of this.#flying.splice(0)) {
         if (datagram.at > this.now) this.#flying.push(datagram);
-        else
+        else {
           this.echoes[datagram.to]!.handleDatagram(this.now, datagram.bytes, datagram.from, datagram.aside);
+          if (!datagram.aside) this.echoes[datagram.to]!.askEarly(this.now);
+        }
       }
       this.echoes.forEach((echo, i) => {
         if (echo.nextDeadline() <= this.now) echo.handleDeadline(this.now);
@@ -93,6 +95,17 @@ void t.test(
     t.equal(pair.echoes[0]!.pollChange(), undefined);
   },
 );
+
+void t.test('two hosts fall into step', async (test) => {
+  const pair = new Pair();
+  pair.run(20_000);
+  const apartMs = Array.from({ length: 20 }, () => {
+    pair.run(3_001);
+    const [a, b] = pair.echoes.map((echo) => echo.status(pair.now)[0]!.heardMs!);
+    return Math.abs(a! - b!);
+  });
+  test.ok(Math.max(...apartMs) <= DELAY_MS, apartMs.join());
+});
 
 void t.test('a blocked port is reported within ten seconds', async (t) => {
   const pair = new Pair();
