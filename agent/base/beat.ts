@@ -37,10 +37,7 @@ export interface Pace {
   readonly isPending?: () => boolean;
 }
 
-/**
- * Calls `look` on the next beat after the value of `version` has changed. For several counters that only rise, give their sum: making
- * a text of them each second is much of what an idle daemon does.
- */
+/** Calls `look` soon after the value of `version` has changed. For several counters that only rise, give their sum. */
 export function afterChange(
   version: () => unknown,
   look: () => void,

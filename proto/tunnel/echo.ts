@@ -399,7 +399,7 @@ export class DataPathEcho {
 
 const isAnswered = ({ state, sent }: Watched): boolean => state === 'open' && sent.length === 0;
 
-/** Brings the next request to an open port forward; whoever causes that, a period after the last one at the earliest. */
+/** Brings the next request to an open port forward; whoever causes that, it is due a period after the last one at the earliest. */
 function askBy(watched: Watched, ms: number): void {
   const atMs = Math.max(ms, watched.answeredMs + PERIOD_MS);
   if (!isAnswered(watched) || atMs >= watched.nextMs) return;

@@ -106,6 +106,17 @@ void t.test('calls that come late, twice or for what is gone', async (sub) => {
   sub.notOk(endpoints.get('a1')?.published);
 });
 
+void t.test('ports are worked out again only when there is a reason', async (sub) => {
+  const { feature, endpoints } = setUp([4], true);
+  const { publisher } = feature;
+  endpoints.set('a1', { ...endpoint('a1', 'blue'), published: [] });
+  sub.ok(publisher.isPending, 'a container came');
+  await publisher.follow();
+  sub.notOk(publisher.isPending);
+  endpoints.delete('a1');
+  sub.ok(publisher.isPending, 'it went without a word');
+});
+
 void t.test('what else the doctor finds', async (sub) => {
   const none = {
     unpublished: [],
