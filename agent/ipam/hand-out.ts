@@ -27,6 +27,8 @@ export interface HandOutOptions {
 }
 
 const REQUEST_MS = 10_000;
+/** A container that moves may start here before its former host has withdrawn its record. */
+const WITHDRAWAL_MS = 500;
 /** Default size of a block for Docker, as a power of two. */
 const DOCKER_BITS = 8;
 const DOCKER_MIN_BITS = 3;
@@ -47,6 +49,8 @@ export class HandOut {
     const suffix = `/${widthOf(pool.family) - block.bits}`;
     if (options.purpose === 'gateway') return `${gatewayOf(pool, options.address)}${suffix}`;
     const address = options.address === undefined ? undefined : readAddress(pool, options.address);
+    if (address !== undefined && this.#isAnnounced(pool, address))
+      await pool.until(() => (this.#isAnnounced(pool, address) ? undefined : true), WITHDRAWAL_MS);
     const found = await pool.until(() => this.#take(pool, address, options), REQUEST_MS);
     if (found !== undefined) return `${pool.text(found)}${suffix}`;
     // The network was created on several hosts at once, and another host's definition won: its pool replaces this one.
@@ -99,6 +103,12 @@ export class HandOut {
   #refuseSeen(pool: NetworkPool, address: bigint): void {
     const seen = this.#seenOn(pool, address);
     if (seen !== undefined && seen.held !== true) throw takenOn(pool, address, seen.owner);
+  }
+
+  /** By another host that is alive. */
+  #isAnnounced(pool: NetworkPool, address: bigint): boolean {
+    const seen = this.#seenOn(pool, address);
+    return seen !== undefined && seen.held !== true;
   }
 
   #seenOn(pool: NetworkPool, address: bigint): EndpointSeen | undefined {
