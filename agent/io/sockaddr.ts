@@ -28,7 +28,7 @@ export function readSockaddr(bytes: Uint8Array): { readonly ip: string; readonly
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
   const family = view.getUint16(0, true);
   const port = view.getUint16(2);
-  if (family === AF_INET) return { ip: `${bytes[4]}.${bytes[5]}.${bytes[6]}.${bytes[7]}`, port };
+  if (family === AF_INET) return { ip: ipText(bytes.subarray(4, 8)), port };
   if (family !== AF_INET6 || bytes.length < SOCKADDR_IN6_SIZE) return undefined;
   return { ip: ipText(bytes.subarray(8, 24)), port };
 }

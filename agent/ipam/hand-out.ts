@@ -49,8 +49,11 @@ export class HandOut {
     const suffix = `/${widthOf(pool.family) - block.bits}`;
     if (options.purpose === 'gateway') return `${gatewayOf(pool, options.address)}${suffix}`;
     const address = options.address === undefined ? undefined : readAddress(pool, options.address);
-    if (address !== undefined && this.#isAnnounced(pool, address))
-      await pool.until(() => (this.#isAnnounced(pool, address) ? undefined : true), WITHDRAWAL_MS);
+    if (address !== undefined && this.#liveOwner(pool, address) !== undefined)
+      await pool.until(
+        () => (this.#liveOwner(pool, address) === undefined ? true : undefined),
+        WITHDRAWAL_MS,
+      );
     const found = await pool.until(() => this.#take(pool, address, options), REQUEST_MS);
     if (found !== undefined) return `${pool.text(found)}${suffix}`;
     // The network was created on several hosts at once, and another host's definition won: its pool replaces this one.
@@ -101,14 +104,14 @@ export class HandOut {
    * does not block it, because its container is probably being restarted here.
    */
   #refuseSeen(pool: NetworkPool, address: bigint): void {
-    const seen = this.#seenOn(pool, address);
-    if (seen !== undefined && seen.held !== true) throw takenOn(pool, address, seen.owner);
+    const owner = this.#liveOwner(pool, address);
+    if (owner !== undefined) throw takenOn(pool, address, owner);
   }
 
-  /** By another host that is alive. */
-  #isAnnounced(pool: NetworkPool, address: bigint): boolean {
+  /** Another host that announces the address, and is alive. */
+  #liveOwner(pool: NetworkPool, address: bigint): string | undefined {
     const seen = this.#seenOn(pool, address);
-    return seen !== undefined && seen.held !== true;
+    return seen?.held === true ? undefined : seen?.owner;
   }
 
   #seenOn(pool: NetworkPool, address: bigint): EndpointSeen | undefined {
