@@ -55,9 +55,10 @@ export async function serve(sources: Sources, context: CliContext): Promise<numb
     manager.ready(`${config.nodeName} is up`);
     let stopCompacting: (() => void) | undefined;
     const settled = setTimeout(() => {
+      // First: what compacting has needed is given back, too.
+      stopCompacting = keepHeapCompact();
       const err = releaseMemory();
       if (err !== undefined) log.debug({ err }, 'memory of the start is kept');
-      stopCompacting = keepHeapCompact();
     }, SETTLED_MS);
     const unwatch = feedWatchdog(manager, () => daemon.heartbeatAgeMs());
     signals.onReload(reloader(sources, daemon, log, manager));
