@@ -4,7 +4,6 @@
  * A worker that traps is replaced without closing interfaces or the port. The new one gets the same tables and the open
  * ports. Local MACs learnt by one worker are given to the others. Counters are sums over all workers (tally.ts).
  */
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Address } from '../../proto/env.ts';
 import { everySeconds } from '../base/beat.ts';
 import { OverlaydError } from '../base/errors.ts';
@@ -41,7 +40,6 @@ import { FlowFile } from './flow-file.ts';
 import { warn } from './log.ts';
 import type { Log } from './log.ts';
 import { Ports } from './ports.ts';
-import type { OpenPort } from './ports.ts';
 import { eventOf } from './punts.ts';
 import { SessionKeys, bestCipher } from './session-keys.ts';
 import type { CipherName } from './session-keys.ts';
@@ -56,11 +54,10 @@ import type { UringChoice } from './uring-choice.ts';
 import { Trial } from './trial.ts';
 import { DEFAULT_TUNING } from './worker-options.ts';
 import type { LoopTuning } from './worker-options.ts';
+import { WorkerPorts } from './worker-ports.ts';
 import { WorkerThread } from './worker-thread.ts';
 import type { Birth, WorkerListener } from './worker-thread.ts';
 import { Workers } from './workers.ts';
-
-const LET_GO_CHECK_MS = 1;
 
 /** For benches and tests. */
 export interface Internals {
@@ -119,7 +116,7 @@ class Supervisor implements Dataplane, WorkerListener {
   readonly #ports: Ports;
   readonly #announcements: Announcements;
   readonly #traffic = new Traffic(() => this.#workers.cores());
-  readonly #closing = new Set<Promise<void>>();
+  readonly #workerPorts: WorkerPorts;
   readonly #sockets: UdpSockets;
   #request: UdpRequest;
   readonly #mirror = new TableMirror();
@@ -134,8 +131,6 @@ class Supervisor implements Dataplane, WorkerListener {
   #stopChecks: () => void = () => undefined;
   #stopped = false;
   #isRunRefused = false;
-  /** After a stop: resolves when all workers have ended. */
-  #ended: Promise<void> | undefined;
   #unwatchChildren: () => void = () => undefined;
 
   constructor(
@@ -178,6 +173,14 @@ class Supervisor implements Dataplane, WorkerListener {
       workers: () => this.#workers.live(),
       rows: () => this.fdb(),
       emit: (event) => this.#emit(event),
+    });
+    this.#workerPorts = new WorkerPorts({
+      ports,
+      workers: this.#workers,
+      encoder: this.#encoder,
+      learning: this.#learning,
+      drainEvents: (worker) => this.onEvents(worker),
+      log,
     });
     this.cipherDescription = this.#keys.description;
   }
@@ -224,16 +227,11 @@ class Supervisor implements Dataplane, WorkerListener {
   }
 
   openPort(spec: TapSpec): OpenedTap {
-    if (this.#stopped) throw new OverlaydError('OVL_PORT', 'the data path has been stopped');
-    const port = this.#ports.open(spec, spec.isNeeded === true);
-    warn(this.#log, port.tap.notes);
-    this.#tell(this.#portRows(port));
-    return port.opened;
+    return this.#workerPorts.open(spec);
   }
 
   updateBinding(port: number, binding: PortBinding | undefined): void {
-    this.#ports.bind(port, binding);
-    this.#tell(this.#encoder.binding(port, binding));
+    this.#workerPorts.bind(port, binding);
   }
 
   announceFrom(port: number, ip: string): void {
@@ -245,31 +243,8 @@ class Supervisor implements Dataplane, WorkerListener {
     this.#learning.forget(network, mac);
   }
 
-  async closePort(port: number, removeTap: boolean): Promise<void> {
-    const closing = this.#closePort(this.#ports.withdraw(port), removeTap);
-    this.#closing.add(closing);
-    await closing.finally(() => this.#closing.delete(closing));
-  }
-
-  async #closePort(port: OpenPort, removeTap: boolean): Promise<void> {
-    const { spec } = port;
-    this.#tell([this.#encoder.portGone(spec.port)]);
-    const told = this.#workers.live().map((worker) => ({ worker, sequence: worker.commands.last }));
-    this.#learning.portGone(spec.network, spec.port);
-    const isDone = ({ worker, sequence }: (typeof told)[number]): boolean =>
-      !this.#workers.has(worker) || worker.commands.hasTaken(sequence);
-    while (!this.#stopped && (this.#ports.isHeld(spec.port) || !told.every(isDone))) {
-      await sleep(LET_GO_CHECK_MS);
-    }
-    await this.#ended;
-    // Late events of the port's last user must not be attributed to the next one.
-    for (const { worker } of told) if (this.#workers.has(worker)) this.onEvents(worker);
-    await this.#ports.close(port, removeTap);
-  }
-
-  #portRows({ spec, opened, binding }: OpenPort): Command[] {
-    const bound = binding === undefined ? [] : this.#encoder.binding(spec.port, binding);
-    return [...bound, this.#encoder.port(spec, opened.offload, opened.udpOffload)];
+  closePort(port: number, removeTap: boolean): Promise<void> {
+    return this.#workerPorts.close(port, removeTap);
   }
 
   apply(changes: readonly TableChange[]): void {
@@ -280,7 +255,7 @@ class Supervisor implements Dataplane, WorkerListener {
       this.#learning.follow(change);
       if (change.op === 'peer-del') this.#tally.forgetPeer(change.peer);
     }
-    this.#tell(commands);
+    this.#workers.tell(commands);
   }
 
   announce(network: number, ip: string, mac: number): void {
@@ -321,12 +296,8 @@ class Supervisor implements Dataplane, WorkerListener {
 
   #command(command: Command | undefined): boolean {
     if (command === undefined) return false;
-    this.#tell([command]);
+    this.#workers.tell([command]);
     return true;
-  }
-
-  #tell(commands: readonly Command[]): void {
-    for (const worker of this.#workers.live()) worker.commands.push(commands);
   }
 
   setTapMtu(port: number, mtu: number): void {
@@ -374,9 +345,8 @@ class Supervisor implements Dataplane, WorkerListener {
     this.#unwatchChildren();
     this.#announcements.close();
     // A worker that is still starting may use until then what is closed below.
-    this.#ended = this.#workers.stop();
-    await this.#ended;
-    await Promise.all(this.#closing);
+    await this.#workers.stop();
+    await this.#workerPorts.settled();
     closeUdp(this.#sockets);
     await this.#ports.closeAll(() => removeTaps);
     this.#sessions.drop();
@@ -463,7 +433,7 @@ class Supervisor implements Dataplane, WorkerListener {
   /** What a core without a past has to know. */
   #allRows(): Command[] {
     return [
-      ...[...this.#ports.all()].flatMap((port) => this.#portRows(port)),
+      ...this.#workerPorts.rows(),
       ...[...this.#mirror.rows()].map((row) => this.#encoder.change(row)),
       ...this.#workers
         .live()

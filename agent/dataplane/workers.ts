@@ -29,7 +29,7 @@ export class Workers {
   /** Replacements that are still starting. */
   readonly #starting = new Set<Promise<void>>();
   #restarts = 0;
-  #isStopped = false;
+  #ended: Promise<unknown> | undefined;
 
   constructor(options: WorkersOptions) {
     this.#options = options;
@@ -38,6 +38,11 @@ export class Workers {
   /** Since the start. */
   get restarts(): number {
     return this.#restarts;
+  }
+
+  /** From `stop` on: resolves when all have ended. */
+  get ended(): Promise<unknown> | undefined {
+    return this.#ended;
   }
 
   /** All or none. */
@@ -60,6 +65,10 @@ export class Workers {
 
   has(worker: WorkerThread): boolean {
     return this.#places.includes(worker);
+  }
+
+  tell(commands: readonly Command[]): void {
+    for (const worker of this.live()) worker.commands.push(commands);
   }
 
   /** Another one follows a dead one, after a pause. Returns their place. */
@@ -90,20 +99,20 @@ export class Workers {
 
   /** A worker that is still starting stops when it is ready, and is waited for. */
   async stop(): Promise<void> {
-    this.#isStopped = true;
-    await Promise.all([...this.live().map((worker) => worker.stop()), ...this.#starting]);
+    this.#ended = Promise.all([...this.live().map((worker) => worker.stop()), ...this.#starting]);
+    await this.#ended;
   }
 
   async #start(place: number): Promise<void> {
     const worker = await this.#options.start(place);
-    if (this.#isStopped) return worker.stop();
+    if (this.#ended !== undefined) return worker.stop();
     worker.commands.push(this.#options.rows());
     this.#places[place] = worker;
     this.#pulse.revived(place);
   }
 
   #revive(place: number): void {
-    if (this.#isStopped) return;
+    if (this.#ended !== undefined) return;
     const starting = this.#startAgain(place);
     this.#starting.add(starting);
     void starting.finally(() => this.#starting.delete(starting));
@@ -114,7 +123,7 @@ export class Workers {
       await this.#start(place);
       this.#options.onReplaced();
     } catch (error) {
-      if (this.#isStopped) return;
+      if (this.#ended !== undefined) return;
       this.#options.onFailure(error instanceof Error ? error : new Error(String(error)));
     }
   }
