@@ -150,9 +150,7 @@ export class DataPathWatch {
 
   #handle(event: DataplaneEvent): void {
     if (this.#closed || event.type !== 'handshake' || !isEcho(event.bytes)) return;
-    const now = monotonicMs();
-    this.#echo.handleDatagram(now, event.bytes, event, false);
-    this.#echo.askEarly(now);
+    this.#echo.handleDatagram(monotonicMs(), event.bytes, event, false);
     this.#settle();
   }
 

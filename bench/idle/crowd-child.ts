@@ -25,7 +25,7 @@ import { macKey } from '../../proto/state/values/mac.ts';
 import { encodeVtep, vtepKey } from '../../proto/state/values/vtep.ts';
 import { CAPABILITY, encodeMeta } from '../../proto/swim/meta.ts';
 import { Swim } from '../../proto/swim/swim.ts';
-import { DataPathEcho, echoPeriodMs, isEcho } from '../../proto/tunnel/echo.ts';
+import { DataPathEcho, ECHO_TYPE, echoPeriodMs, isEcho } from '../../proto/tunnel/echo.ts';
 
 const GOSSIP_PORT = 7946;
 const DATA_PORT = 4789;
@@ -95,10 +95,15 @@ function answerAtDataPort(ip: string): void {
       { addr: { ip: daemon, port: DATA_PORT } satisfies Address, keyed: false },
     ]),
   );
-  const echo = new DataPathEcho({ crypto: tunnelCrypto, rng: systemRng(), wall: wallMs });
+  const openEcho = (): DataPathEcho => {
+    const echo = new DataPathEcho({ crypto: tunnelCrypto, rng: systemRng(), wall: wallMs });
+    echo.setKeys([], true);
+    echo.setPeers(monotonicMs(), peers);
+    return echo;
+  };
+  // Apart: one with so few peers would ask back after each request, which a host among many does not.
+  const [asking, answering] = [openEcho(), openEcho()];
   const paths = new Paths({ rng: systemRng(), seal: () => undefined, timing: { confirmIdleMs } });
-  echo.setKeys([], true);
-  echo.setPeers(monotonicMs(), peers);
   for (const [name, { addr }] of peers)
     paths.setPeer(monotonicMs(), name, { addr, linkBytes: LINK_BYTES, isSealed: false });
   // In a cluster of some age, hosts don't confirm their paths in the same minutes.
@@ -107,13 +112,13 @@ function answerAtDataPort(ip: string): void {
   const pathsNow = (): number => monotonicMs() + aheadMs;
   const socket = numericSocket(4);
   const settle = (): void => {
-    for (let out = echo.pollTransmit(); out !== undefined; out = echo.pollTransmit())
-      sendDatagram(socket, out.bytes, out.to);
-    for (let out = paths.pollTransmit(); out !== undefined; out = paths.pollTransmit())
-      sendDatagram(socket, out.bytes, out.to);
+    for (const sender of [asking, answering, paths])
+      for (let out = sender.pollTransmit(); out !== undefined; out = sender.pollTransmit())
+        sendDatagram(socket, out.bytes, out.to);
   };
   socket.on('message', (bytes, { address, port }) => {
     const from = { ip: address, port };
+    const echo = bytes[0] === ECHO_TYPE.request ? answering : asking;
     if (isEcho(bytes)) echo.handleDatagram(monotonicMs(), bytes, from, false);
     else if (isProbe(bytes)) paths.handleDatagram(pathsNow(), bytes, bytes.length, from);
     const route = readRouteProbe(bytes);
@@ -126,9 +131,9 @@ function answerAtDataPort(ip: string): void {
   let askedMs = monotonicMs() - Math.random() * everyMs;
   setInterval(() => {
     const now = monotonicMs();
-    if (echo.nextDeadline() <= now && now - askedMs >= everyMs) {
+    if (asking.nextDeadline() <= now && now - askedMs >= everyMs) {
       askedMs = now;
-      echo.handleDeadline(now);
+      asking.handleDeadline(now);
     }
     if (paths.nextDeadline() <= pathsNow()) paths.handleDeadline(pathsNow());
     settle();

@@ -177,6 +177,7 @@ export class DataPathEcho {
     }
     if (type === ECHO_TYPE.answer) this.#handleAnswer(now, bytes, aside);
     else if (!aside) this.#handleRequest(now, bytes, from, key);
+    this.#askEarly(now);
   }
 
   /**
@@ -200,17 +201,7 @@ export class DataPathEcho {
 
   handleDeadline(now: number): void {
     for (const watched of this.#watched.values()) if (watched.nextMs <= now) this.#turn(now, watched);
-    this.askEarly(now);
-  }
-
-  /**
-   * Asks the open ports whose turn comes soon. Call when a datagram has woken this host: the hosts of a small cluster then fall
-   * into step, and each wakes once in a period for all requests and answers.
-   */
-  askEarly(now: number): void {
-    for (const watched of this.#watched.values()) {
-      if (watched.nextMs <= now + TOGETHER_MS && isAnswered(watched)) this.#turn(now, watched);
-    }
+    this.#askEarly(now);
   }
 
   /** Infinity without peers. */
@@ -256,6 +247,17 @@ export class DataPathEcho {
       clockAheadMs: undefined,
       heardAtMs: undefined,
     };
+  }
+
+  /**
+   * Asks the open ports whose turn comes soon, since this host is awake: the hosts of a small cluster then fall into step, and
+   * each wakes once in a period for all requests and answers.
+   */
+  #askEarly(now: number): void {
+    for (const watched of this.#watched.values()) {
+      const isSoon = watched.isInTurn && watched.nextMs <= now + TOGETHER_MS;
+      if (isSoon && isAnswered(watched)) this.#turn(now, watched);
+    }
   }
 
   /** The last request timed out, or the next one is due. */

@@ -45,10 +45,8 @@ class Pair {
     for (const end = this.now + ms; this.now < end; this.now++) {
       for (const datagram of this.#flying.splice(0)) {
         if (datagram.at > this.now) this.#flying.push(datagram);
-        else {
+        else
           this.echoes[datagram.to]!.handleDatagram(this.now, datagram.bytes, datagram.from, datagram.aside);
-          if (!datagram.aside) this.echoes[datagram.to]!.askEarly(this.now);
-        }
       }
       this.echoes.forEach((echo, i) => {
         if (echo.nextDeadline() <= this.now) echo.handleDeadline(this.now);
