@@ -1,6 +1,7 @@
 /** Addresses handed out on a host, and what is left of them after a restart. */
 import { chmodSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { mock } from 'node:test';
 import t from 'tap';
 import type { Refusal } from '../../../proto/ipam/ask.ts';
 import { parseAddress } from '../../../proto/ipam/block.ts';
@@ -9,6 +10,15 @@ import type { HandOut } from '../../../agent/ipam/hand-out.ts';
 import { BLUE, PoolHosts, twoHosts } from './pool-hosts.ts';
 
 const ipv4 = { family: 4 } as const;
+
+/** Asks for an address that another host announces, and lets the time pass in which that could withdraw it. */
+function unwithdrawn(ask: () => Promise<string>): Promise<string> {
+  mock.timers.enable({ apis: ['setTimeout'] });
+  const asked = ask();
+  mock.timers.tick(500);
+  mock.timers.reset();
+  return asked;
+}
 
 void t.test('after a restart what is held stays held, and the rest is free again', async (test) => {
   const { cluster, a } = await twoHosts(test.testdir());
@@ -59,23 +69,29 @@ void t.test('an address that is in use elsewhere is refused, with the host that 
   cluster.run(3_000);
   await asked;
   cluster.endpoint('c', 1, '10.42.0.201');
-  await test.rejects(a.handOut.request('blue', { family: 4, address: '10.42.0.201' }), {
-    message: /in use on c$/,
-  });
+  await test.rejects(
+    unwithdrawn(() => a.handOut.request('blue', { family: 4, address: '10.42.0.201' })),
+    {
+      message: /in use on c$/,
+    },
+  );
 });
 
 void t.test('an address of one’s own range that another host is seen to use is refused too', async (test) => {
   const { cluster, a } = await twoHosts(test.testdir());
   const address = '10.42.0.9';
   const ask = (purpose: 'endpoint' | 'reserved' | 'restored' = 'endpoint'): Promise<string> =>
-    a.handOut.request('blue', { family: 4, address, purpose });
+    unwithdrawn(() => a.handOut.request('blue', { family: 4, address, purpose }));
   cluster.endpoint('c', 1, address);
   await test.rejects(ask(), {
     code: 'OVL_ADDRESS_TAKEN',
     message: `${address} of "blue" is taken: it is in use on c`,
     hint: /first stop its container on c/,
   });
-  await test.rejects(a.handOut.request('blue', { family: 4, address }), { message: /in use on c$/ });
+  await test.rejects(
+    unwithdrawn(() => a.handOut.request('blue', { family: 4, address })),
+    { message: /in use on c$/ },
+  );
   test.strictSame([...a.pool.pool.space.used], [], 'nothing is left of it');
   for (const purpose of ['reserved', 'restored'] as const) {
     test.equal(await ask(purpose), `${address}/24`, purpose);
@@ -87,6 +103,21 @@ void t.test('an address of one’s own range that another host is seen to use is
   cluster.endpoints = [{ owner: 'a', mac: 1, ips: [address] }];
   test.equal(await ask(), `${address}/24`, 'a container that is started again here');
 });
+
+void t.test(
+  'a container that moves gets its address as soon as its former host withdraws it',
+  async (test) => {
+    const { cluster, a } = await twoHosts(test.testdir());
+    cluster.endpoint('c', 1, '10.42.0.9');
+    // No timer ends the wait.
+    mock.timers.enable({ apis: ['setTimeout'] });
+    test.teardown(() => mock.timers.reset());
+    const asked = a.handOut.request('blue', { family: 4, address: '10.42.0.9' });
+    cluster.endpoints = [];
+    cluster.run(100);
+    test.equal(await asked, '10.42.0.9/24');
+  },
+);
 
 void t.test(
   'an address that was seen on no other host than the one that asks comes over, too',
