@@ -5,6 +5,7 @@ import type { RouteTiming } from './timing.ts';
  * Decides whether one peer is reached directly or through a relay.
  *
  *   steady      While there is traffic, the current path is probed a few times a second. Without traffic it is not probed.
+ *               For a lone message, such as a keepalive, one answer of the direct path is enough.
  *   searching   An answer is overdue. The current path is probed every 40 ms, relays from the second probe on. If the current
  *               path answers, it stays in use; otherwise the relay with the shortest round trip is used.
  *   waiting     Nothing answered. The search is repeated with other relays and longer pauses while there is traffic.
@@ -45,6 +46,9 @@ export class Route {
   readonly #pending = new Map<number, Request>();
   #relay: string | undefined;
   #activeUntilMs = -Infinity;
+  #trafficMs = -Infinity;
+  /** The last traffic came after a pause. */
+  #isLone = false;
   #dueMs = Infinity;
   /** Token of the last probe of the current path, until it is answered. */
   #waiting: number | undefined;
@@ -88,7 +92,10 @@ export class Route {
   /** Something was sent to the peer. */
   noteTraffic(now: number): void {
     const wasActive = this.isActive;
-    this.#activeUntilMs = now + this.#context.timing.activeForMs;
+    const { activeForMs } = this.#context.timing;
+    this.#isLone = now - this.#trafficMs >= activeForMs;
+    this.#trafficMs = now;
+    this.#activeUntilMs = now + activeForMs;
     if (!wasActive) this.#dueMs = Math.min(this.#dueMs, now);
   }
 
@@ -135,6 +142,7 @@ export class Route {
     this.#search = undefined;
     this.#waiting = undefined;
     this.#searches = 0;
+    if (this.#isLone && this.#relay === undefined) this.#activeUntilMs = -Infinity;
     this.#dueMs = Math.max(now, this.#sentMs + this.#pauseMs());
   }
 

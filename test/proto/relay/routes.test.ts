@@ -35,6 +35,30 @@ void t.test('a relay replaces a broken path until that works again', async (sub)
   sub.equal(mesh.at('h2').relayOf('h1'), undefined);
 });
 
+void t.test('a lone message costs one probe, and still finds a relay', async (sub) => {
+  const mesh = new Mesh({ hosts: 3 });
+  const send = (thenMs: number): void => {
+    mesh.at('h1').noteTraffic(mesh.now, 'h2');
+    mesh.run(mesh.now + thenMs);
+  };
+  send(15_000);
+  send(15_000);
+  sub.equal(mesh.sent, 4, 'two requests and their answers');
+  mesh.cut('h1', 'h2');
+  send(FOUND_MS);
+  sub.equal(mesh.at('h1').relayOf('h2'), 'h3');
+});
+
+void t.test('a path with one message a second is watched between them', async (sub) => {
+  const mesh = new Mesh({ hosts: 3 });
+  for (const ms of [1_000, 100]) {
+    mesh.at('h1').noteTraffic(mesh.now, 'h2');
+    mesh.run(mesh.now + ms);
+  }
+  mesh.cut('h1', 'h2');
+  sub.ok(when(mesh, 900, () => mesh.reaches('h1', 'h2')) < FOUND_MS);
+});
+
 void t.test('a path that works in one direction alone is a cut one', async (sub) => {
   const mesh = new Mesh({ hosts: 3 });
   mesh.talk('h1', 'h2');
