@@ -38,6 +38,8 @@ const AVOID_SILENT_MS = 10_000;
 const QUIET_MS = 1_000;
 const SPACING_MS = 1_000;
 const NO_PEER_MS = 1_000;
+/** Roots leave out the logs of dead owners, so they stand in for only so many exchanges in a row. */
+const SKIPPED_MAX = 10;
 
 export class SyncClient {
   readonly #store: Store;
@@ -92,6 +94,14 @@ export class SyncClient {
     if (peer !== undefined) clock.hint = peer;
     clock.isWanted = true;
     clock.dueMs = Math.min(clock.dueMs, Math.max(now + delayMs, clock.sentMs + SPACING_MS));
+  }
+
+  /** A peer has the same root: that is what the regular exchange would find out, on two more connections. */
+  handleEqualRoot(now: number, scope: number): void {
+    const clock = this.#clocks.get(scope);
+    if (clock === undefined || clock.toJoin > 0 || clock.isWanted) return;
+    const intervalMs = this.#interval(scope);
+    if (now - clock.sentMs < SKIPPED_MAX * intervalMs) clock.dueMs = Math.max(clock.dueMs, now + intervalMs);
   }
 
   /** Requested data is arriving, so the sender has not finished. */

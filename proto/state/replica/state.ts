@@ -167,11 +167,12 @@ export class State implements StateNode {
   handleRemoteState(now: number, from: string, bytes: Uint8Array): void {
     this.#handle(now, () => {
       if (this.#isFromVoidName(from)) return;
-      // One side of a push/pull needs to sync, so the lower name does. A joining host doesn't wait for the other.
+      const { store, client } = this.#parts;
       for (const { scope, root } of decodeRoots(bytes) ?? []) {
-        if (!this.#parts.store.serves(scope) || root === this.#parts.store.root(scope)) continue;
-        if (this.#node < from || this.#parts.client.isJoining(scope))
-          this.#parts.client.trigger(now, scope, from);
+        if (!store.serves(scope)) continue;
+        if (root === store.root(scope)) client.handleEqualRoot(now, scope);
+        // One side of a push/pull needs to sync, so the lower name does. A joining host doesn't wait for the other.
+        else if (this.#node < from || client.isJoining(scope)) client.trigger(now, scope, from);
       }
     });
   }
