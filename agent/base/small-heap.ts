@@ -8,9 +8,15 @@ import { everySeconds } from './beat.ts';
  * anything that is made there lives on.
  */
 const NO_GROWTH = '--semi-space-growth-factor=1';
+/**
+ * From Node.js 22 on, V8 queues a task before each collection of new objects. The packet loop never returns to the event loop that
+ * would take them, so under load they would pile up without end.
+ */
+const NO_TASKS = '--no-minor-gc-task';
 
 /** To be called before modules are loaded. */
 export function keepHeapSmall(): void {
+  setFlagsFromString(NO_TASKS);
   const keep = (): void => setFlagsFromString(NO_GROWTH);
   keep();
   // V8 resets it when it makes the heap of a thread.
