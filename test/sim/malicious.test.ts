@@ -132,14 +132,13 @@ function playCluster(test: Test, seed: number, isEvil: boolean): string[] {
   if (isEvil) tellLies(mallory, honest);
   for (let i = 0; i < 12; i++) {
     const victim = honest[i % 4]!;
+    const leavesBefore = leavesHeard(honest);
     if (isEvil) tellOfMember(sim, mallory, honest, victim);
-    let heard = 0;
     for (let j = 0; j < 400; j++) {
       sim.run(5);
-      heard = Math.max(heard, left(honest, victim));
       if (rowsOf(honest) !== before) test.fail(`rows changed after lie ${i}`);
     }
-    test.equal(heard > 0, isEvil, 'a lie is heard');
+    test.equal(leavesHeard(honest) > leavesBefore, isEvil, 'a lie is heard');
     test.equal(left(honest, victim), 0, 'it was refuted');
   }
   honest[1]!.crash();
@@ -158,6 +157,10 @@ function playCluster(test: Test, seed: number, isEvil: boolean): string[] {
   }
   return viewOf(honest);
 }
+
+/** By events, not by state: a lie that overtakes another can undo it at once. */
+const leavesHeard = (honest: readonly SimNode[]): number =>
+  honest.flatMap(({ events }) => events).filter(({ type }) => type === 'left').length;
 
 /** How many of the others hold the victim to be gone. */
 const left = (honest: readonly SimNode[], victim: SimNode): number =>
