@@ -17,8 +17,10 @@ import { retransmitLimit } from './timing.ts';
 import { MIN_PROTOCOL, maxProtocol } from './versions.ts';
 
 /**
- * Builds UDP packets: the message itself, then as many broadcasts as fit, those about members first. Adds a CRC where
- * Go does.
+ * Builds UDP packets: the message itself, then as many broadcasts as fit, those about members first.
+ *
+ * Go adds a CRC to gossip and direct messages. Here probes and their answers get one, too, if broadcasts ride on them:
+ * a damaged alive message would be believed, and its intact copies ignored as having the same incarnation.
  */
 export class PacketSender {
   readonly #context: SwimContext;
@@ -40,8 +42,7 @@ export class PacketSender {
 
   /**
    * Sends one message, followed by broadcasts if `to` is the address of the member `peer`. Other receivers get none:
-   * they could use up the transmissions meant for members, or abuse us to amplify traffic. Without CRC, as Go sends
-   * these.
+   * they could use up the transmissions meant for members, or abuse us to amplify traffic.
    */
   send(now: number, to: Address, message: Message, peer: Peer | undefined): void {
     const first = encodeMessage(message);
@@ -50,7 +51,8 @@ export class PacketSender {
       return;
     }
     const left = this.budgetBytes - first.length - COMPOUND_HEADER_BYTES - COMPOUND_PART_BYTES;
-    this.#transmit(to, [first, ...this.#broadcasts(now, left, peer)], false);
+    const broadcasts = this.#broadcasts(now, left, peer);
+    this.#transmit(to, [first, ...broadcasts], broadcasts.length > 0 && supportsCrc(peer));
   }
 
   /** No broadcasts are waiting. */

@@ -131,6 +131,32 @@ void t.test('a ping tells a suspect of the suspicion', (test) => {
   test.end();
 });
 
+void t.test('a flipped bit in a broadcast that rides on an ack changes no member', (test) => {
+  const meta = Uint8Array.of(1, 2, 3);
+  const ackFor = (sourceNode: string): Uint8Array => {
+    const sender = new Bench({ name: 'sender', addr: { ip: '10.0.0.5', port: 7946 } });
+    sender.alive('new', 2);
+    sender.alive('old', 3, { vsn: Uint8Array.of(1, 4, 2, 0, 0, 0) });
+    sender.alive('a', 4, { meta });
+    sender.forget();
+    sender.hear(sender.swim.member(sourceNode)!.addr.ip, ping('sender', 7, { sourceNode }));
+    return sender.sent[0]!.bytes;
+  };
+  const metaAfter = (bytes: Uint8Array): string | undefined => {
+    const bench = new Bench();
+    bench.swim.handleDatagram(bench.now, bytes, { ip: '10.0.0.5', port: 7946 });
+    return bench.swim.member('a')?.meta.join();
+  };
+  const ack = ackFor('new');
+  test.equal(metaAfter(ack), meta.join());
+  const flipped = Array.from({ length: ack.length * 8 }, (_, bit) =>
+    metaAfter(ack.with(bit >> 3, ack[bit >> 3]! ^ (1 << (bit & 7)))),
+  );
+  test.same([...new Set(flipped)], [undefined]);
+  test.not(ackFor('old')[0], 12, 'no CRC for a member that would not understand it');
+  test.end();
+});
+
 void t.test('relaying: ack in time, nack when late, nothing after', (test) => {
   const bench = new Bench();
   const ask = (seqNo: number, nack: boolean): Message =>
