@@ -6,11 +6,18 @@ import { Worker } from 'node:worker_threads';
 import t from 'tap';
 import { keepHeapCompact, keepHeapSmall } from '../../../agent/base/small-heap.ts';
 import { until } from '../../../agent/demo/process.ts';
+import { releaseMemory } from '../../../agent/io/release-memory.ts';
 
 const MIB = 1 << 20;
 
 function usedMib(): number {
   return getHeapStatistics().used_heap_size / MIB;
+}
+
+/** As in a daemon, malloc first gives back what the collector has freed: by chance that is up to 40 MiB. */
+function residentMib(): number {
+  releaseMemory();
+  return process.memoryUsage.rss() / MIB;
 }
 
 /** Has its new objects collected thousands of times a round, and reports by how many bytes the process grew in each. */
@@ -48,9 +55,9 @@ void t.test('the heap is compacted once it has grown', (test) => {
 
 void t.test('the pages that compacting has emptied go back to the system', async (test) => {
   const kept = Array.from({ length: 2_000_000 }, (_, i) => ({ i }));
-  const before = process.memoryUsage.rss() / MIB;
+  const before = residentMib();
   keepHeapCompact()();
-  const grownMib = (): number => process.memoryUsage.rss() / MIB - before;
+  const grownMib = (): number => residentMib() - before;
   // Node.js 20 has other threads unmap them.
   await test.resolves(until('the process is as small as before', 5_000, () => grownMib() < 20));
   test.comment(`${grownMib().toFixed(0)} MiB more with ${kept.length} objects`);
