@@ -132,13 +132,13 @@ function playCluster(test: Test, seed: number, isEvil: boolean): string[] {
   if (isEvil) tellLies(mallory, honest);
   for (let i = 0; i < 12; i++) {
     const victim = honest[i % 4]!;
-    const leavesBefore = leavesHeard(honest);
+    const leavesBefore = leavesHeard(honest, victim);
     if (isEvil) tellOfMember(sim, mallory, honest, victim);
     for (let j = 0; j < 400; j++) {
       sim.run(5);
       if (rowsOf(honest) !== before) test.fail(`rows changed after lie ${i}`);
     }
-    test.equal(leavesHeard(honest) > leavesBefore, isEvil, 'a lie is heard');
+    test.equal(leavesHeard(honest, victim) > leavesBefore, isEvil, 'a lie is heard');
     test.equal(left(honest, victim), 0, 'it was refuted');
   }
   honest[1]!.crash();
@@ -159,8 +159,10 @@ function playCluster(test: Test, seed: number, isEvil: boolean): string[] {
 }
 
 /** By events, not by state: a lie that overtakes another can undo it at once. */
-const leavesHeard = (honest: readonly SimNode[]): number =>
-  honest.flatMap(({ events }) => events).filter(({ type }) => type === 'left').length;
+const leavesHeard = (honest: readonly SimNode[], victim: SimNode): number =>
+  honest
+    .flatMap(({ events }) => events)
+    .filter((event) => event.type === 'left' && event.member.name === victim.name).length;
 
 /** How many of the others hold the victim to be gone. */
 const left = (honest: readonly SimNode[], victim: SimNode): number =>
