@@ -12,7 +12,7 @@ async function reaches(from: DockerContainer, address: string, port = 80): Promi
 }
 
 dockerTest('bridge and overlay containers are apart', async (t) => {
-  const dockerd = { iptables: true, liveRestore: true };
+  const dockerd = { liveRestore: true };
   const hosts = await DriverHosts.start(t, { hosts: 1, dockerd });
   const [engine, host] = [hosts.engine(0), hosts.host(0)];
   await host.exec(['sysctl', '-qw', 'net.ipv4.ip_forward=1', 'net.ipv6.conf.all.forwarding=1']);

@@ -27,7 +27,7 @@ async function composeFile(engine: Engine, file: string, words: readonly string[
 dockerTest('a Compose file for two hosts', async (t) => {
   const lacking = missing(['docker-compose']);
   if (lacking !== undefined) throw new Error(lacking);
-  const hosts = await DriverHosts.start(t, { hosts: 2, dockerd: { iptables: true } });
+  const hosts = await DriverHosts.start(t, { hosts: 2 });
   const [a, b] = hosts.engines as [Engine, Engine];
   for (const { host } of hosts.engines) await host.exec(['sysctl', '-qw', 'net.ipv4.ip_forward=1']);
   for (const engine of hosts.engines) await engine.docker('tag', IMAGE, 'busybox');

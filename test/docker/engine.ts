@@ -1,5 +1,5 @@
 /**
- * A real Docker engine on a host of the test bed.
+ * A real Docker engine on a host of the test bed, with Docker's default network settings: iptables rules and docker0.
  *
  * Each has its own network, mount, PID and host-name namespaces. The PID namespace is what makes cleaning up certain:
  * when its first process (the holder) dies, the kernel ends dockerd, containerd, every shim and every container.
@@ -55,8 +55,6 @@ function isStatic(file: string): boolean {
 export interface DockerdOptions {
   /** Containers run on while dockerd is not there. */
   readonly liveRestore?: boolean;
-  /** It has firewall rules of its own, as on users' machines; costs time at each start. */
-  readonly iptables?: boolean;
 }
 
 export interface RunOptions {
@@ -226,10 +224,6 @@ export class Engine {
         '--host',
         `unix://${this.socket}`,
         `--cgroup-parent=/${cgroup}`,
-        '--bridge=none',
-        `--iptables=${this.#options.iptables === true}`,
-        '--ip6tables=false',
-        '--ip-forward=false',
         ...(this.#options.liveRestore === true ? ['--live-restore'] : []),
       ]),
       join(this.#scratch, 'dockerd.log'),

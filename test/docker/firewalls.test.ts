@@ -15,7 +15,7 @@ async function staysOpen(
   start: (run: Run, engine: Engine) => Promise<unknown>,
   changes: readonly (readonly string[])[],
 ): Promise<void> {
-  const hosts = await DriverHosts.start(t, { hosts: 2, dockerd: { iptables: true } });
+  const hosts = await DriverHosts.start(t, { hosts: 2 });
   const [engine, host, outside] = [hosts.engine(0), hosts.host(0), hosts.host(1)];
   await host.exec(['sysctl', '-qw', 'net.ipv4.ip_forward=1']);
   const run: Run = async (...argv) => {

@@ -13,7 +13,7 @@ async function defaultRoute(container: DockerContainer, family: 4 | 6 = 4): Prom
 }
 
 dockerTest('containers get out, and their host reaches them', async (t) => {
-  const hosts = await DriverHosts.start(t, { hosts: 2, dockerd: { iptables: true } });
+  const hosts = await DriverHosts.start(t, { hosts: 2 });
   const [engine, host, outside] = [hosts.engine(0), hosts.host(0), hosts.host(1)];
   // As dockerd does, but for one that is told not to.
   await host.exec(['sysctl', '-qw', 'net.ipv4.ip_forward=1', 'net.ipv6.conf.all.forwarding=1']);

@@ -18,7 +18,7 @@ const IMAGE_MS = 120_000;
 async function startEngine(engine: Engine): Promise<void> {
   runNow(engine.inside(['sh', '-c', 'mount -t tmpfs tmpfs /var/lib; mount --make-rshared /run']));
   await engine.host.exec(['sysctl', '-qw', 'net.ipv4.ip_forward=1']);
-  await engine.startDockerd({ iptables: true });
+  await engine.startDockerd();
   const script = `touch /run/docker.sock; mount --bind ${engine.socket} /run/docker.sock`;
   runNow(engine.inside(['sh', '-c', script]));
 }

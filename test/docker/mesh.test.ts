@@ -17,7 +17,7 @@ const MANY = 10_000;
 const HELD = 12;
 
 dockerTest('a port of three containers answers on five hosts, two of them without Docker', async (t) => {
-  const hosts = await DriverHosts.start(t, { hosts: 3, dockerd: { iptables: true } });
+  const hosts = await DriverHosts.start(t, { hosts: 3 });
   for (let made = 0; made < 2; made++) hosts.daemons.push(hosts.testbed.addHost().startDaemon());
   await Promise.all(hosts.daemons.map((daemon) => allKnown(daemon, 5)));
   const all = hosts.daemons.map(({ host }) => host);

@@ -52,7 +52,7 @@ async function publish(
 }
 
 async function start(t: Test, dockerd: DockerdOptions): Promise<DriverHosts> {
-  const hosts = await DriverHosts.start(t, { hosts: 2, dockerd: { iptables: true, ...dockerd } });
+  const hosts = await DriverHosts.start(t, { hosts: 2, dockerd });
   await hosts.host(0).exec(['sysctl', '-qw', 'net.ipv4.ip_forward=1', 'net.ipv6.conf.all.forwarding=1']);
   await hosts.createNetwork('blue', ['--subnet', '10.55.0.0/16', '--subnet', 'fd55::/64'], ['--ipv6']);
   return hosts;

@@ -11,7 +11,7 @@ async function answer(from: DockerContainer, to: DockerContainer): Promise<strin
 }
 
 dockerTest('networks with --opt routed, and with the label of docker-drouter', async (t) => {
-  const hosts = await DriverHosts.start(t, { hosts: 3, dockerd: { iptables: true } });
+  const hosts = await DriverHosts.start(t, { hosts: 3 });
   await hosts.createNetwork('front', ['--subnet', '10.55.0.0/16'], ['--opt', 'routed']);
   await hosts.createNetwork('back', ['--subnet', '10.56.0.0/16'], ['--label', 'drouter=true']);
   await hosts.createNetwork('plain', ['--subnet', '10.57.0.0/16']);

@@ -7,7 +7,7 @@ import { DriverHosts, dockerTest } from './driver-hosts.ts';
 const WHO_ASKS = fileURLToPath(new URL('ports-child.js', import.meta.url));
 
 dockerTest('a network, a name and a port', async (t) => {
-  const hosts = await DriverHosts.start(t, { hosts: 2, dockerd: { iptables: true } });
+  const hosts = await DriverHosts.start(t, { hosts: 2 });
   const [a, b] = [hosts.engine(0), hosts.engine(1)];
   const outside = hosts.testbed.addHost();
   // As dockerd does, but for one that is told not to.

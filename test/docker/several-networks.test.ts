@@ -13,7 +13,7 @@ const defaultRoute = async (container: DockerContainer): Promise<string> =>
   (await container.exec(['ip', 'route', 'show', 'default'])).stdout;
 
 dockerTest('clients outside are answered by the network that they came by', async (t) => {
-  const hosts = await DriverHosts.start(t, { hosts: 1, dockerd: { iptables: true } });
+  const hosts = await DriverHosts.start(t, { hosts: 1 });
   hosts.daemons.push(hosts.testbed.addHost().startDaemon());
   await Promise.all(hosts.daemons.map((daemon) => allKnown(daemon, 2)));
   const all = hosts.daemons.map(({ host }) => host);
