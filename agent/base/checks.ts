@@ -109,6 +109,10 @@ export const CHECKS = {
     'systemd-networkd configures a TAP, and could take a default route from a DHCP server in a container.',
     'Leave the TAP out of the `.network` file that it names.',
   ],
+  'open-cluster': [
+    'No gossip key is required, so any machine that reaches port 7946 can join and control the cluster.',
+    'Give all hosts a [keyring](encryption.md), or accept the risk with `--open`.',
+  ],
   'path-mtu': [
     'The path to a host carries smaller packets than the interface sends.',
     'No traffic is lost. Lower the MTU of the interface, or fix the path, for more throughput.',

@@ -93,6 +93,13 @@ export const OPTIONS: readonly OptionRow[] = [
       'file (mode 0600) of gossip keys, one base64 key of 16, 24 or 32 bytes a line, the primary first',
   },
   {
+    key: 'open',
+    flag: 'open',
+    kind: 'switch',
+    description: 'do not warn that, without a keyring, any machine can join and control the cluster',
+    reloadable: true,
+  },
+  {
     key: 'gossip-encryption',
     flag: 'gossip-encryption',
     kind: 'text',

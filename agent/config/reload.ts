@@ -17,6 +17,7 @@ const FIELDS: Readonly<Record<string, keyof RunConfig>> = {
   'join-all': 'joinAll',
   'static-peers': 'staticPeers',
   keyring: 'keyringFile',
+  open: 'isOpen',
   'gossip-encryption': 'gossipEncryption',
   'gossip-rekey-interval': 'gossipRekeyMs',
   'rekey-interval': 'rekeyMs',

@@ -66,6 +66,7 @@ export async function resolveConfig(
       locate('static-peers'),
     ),
     ...gossipSealing(raw, locate),
+    isOpen: raw.open ?? false,
     rangeLeaseMs: parseInterval(raw['range-lease'] ?? DEFAULT_RANGE_LEASE) ?? Infinity,
     rekeyMs: parseInterval(raw['rekey-interval'] ?? DEFAULT_REKEY_INTERVAL) ?? Infinity,
     isRelay: raw.relay !== 'off',

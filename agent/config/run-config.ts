@@ -62,6 +62,8 @@ export interface RunConfig {
   /** File of the gossip keys; undefined: gossip is not encrypted. */
   readonly keyringFile: string | undefined;
   readonly gossipEncryption: 'off' | 'required' | 'transition';
+  /** The operator accepts that machines without a key can join, and wants no warning. */
+  readonly isOpen: boolean;
   /** Infinity: never. */
   readonly gossipRekeyMs: number;
   /** Age at which sessions of encrypted networks are replaced, ms. */

@@ -170,6 +170,7 @@ export const configSchema = z.strictObject({
   join: z.array(hostPort, 'expected a list of HOST[:PORT]').optional(),
   networks: z.array(networkSchema, 'expected a list of networks').optional(),
   keyring: keyringPath.optional(),
+  open: z.boolean('expected true or false').optional(),
   'gossip-encryption': z.enum(['required', 'transition'], 'expected required or transition').optional(),
   'gossip-rekey-interval': rekeyInterval.optional(),
   'rekey-interval': sessionRekeyInterval.optional(),

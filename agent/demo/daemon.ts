@@ -28,6 +28,8 @@ export interface DaemonOptions {
   readonly advertise?: 'by itself';
   /** Where the metrics are is said elsewhere, not by a flag. */
   readonly metrics?: 'of the file';
+  /** false: do not pass `--open`, which silences the warning about a cluster without a keyring. */
+  readonly open?: false;
   /** Words before the node command, such as setpriv to take a capability away. */
   readonly wrapper?: readonly string[];
 }
@@ -125,6 +127,7 @@ function daemonCommand(host: Host, socket: string, options: DaemonOptions): stri
     'none',
     '--docker-plugin',
     'none',
+    ...(options.open === false ? [] : ['--open']),
     ...seeds.flatMap((seed) => ['--join', address(seed)]),
     ...(options.args ?? []),
   ];

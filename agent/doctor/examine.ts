@@ -22,6 +22,7 @@ import { checkDocker } from './docker-checks.ts';
 import type { OwnFacts } from './docker-checks.ts';
 import { checkIdentitiesFile } from '../identity/checks.ts';
 import { checkKeyringFile } from '../keyring/checks.ts';
+import { checkOpenCluster } from '../keyring/open-cluster.ts';
 import { checkStateDir } from '../store/checks.ts';
 import type { Finding } from '../base/finding.ts';
 import { findingOf, sorted } from '../base/finding.ts';
@@ -184,6 +185,7 @@ async function withoutDaemon(
   findings.push(
     ...checkRights([config.dataPort, config.gossipPort]),
     ...checkStateDir(config.stateDir),
+    ...checkOpenCluster(config),
     ...checkKeyringFile(config.keyringFile),
     ...checkIdentitiesFile(config.identitiesFile),
     ...(await checkPortsFree(config)),

@@ -13,6 +13,8 @@ import { keyringRoutes } from './api.ts';
 import { checkKeyringFile, checkKeys } from './checks.ts';
 import type { GossipKeys } from './gossip-keys.ts';
 import { KeyringControl } from './keyring-control.ts';
+import { checkOpenCluster } from './open-cluster.ts';
+import type { Admission } from './open-cluster.ts';
 import type { GossipEncryption } from './schemas.ts';
 
 export interface KeyringOptions {
@@ -31,6 +33,7 @@ export class KeyringFeature implements Feature {
   readonly #control: KeyringControl | undefined;
   readonly #keyringFile: string | undefined;
   readonly #log: Log;
+  #admission: Admission;
   /** Fingerprints of the keys in the operator's file when it was last read. */
   #fingerprints: ReadonlySet<string>;
 
@@ -38,6 +41,7 @@ export class KeyringFeature implements Feature {
     this.#control = keys && new KeyringControl({ keys, swim, state, onAnnounce, log });
     this.#keyringFile = config.keyringFile;
     this.#log = log;
+    this.#admission = config;
     this.#fingerprints = fingerprintsOf(keysOf(config));
   }
 
@@ -51,7 +55,11 @@ export class KeyringFeature implements Feature {
   }
 
   findings(): Finding[] {
-    return [...checkKeyringFile(this.#keyringFile), ...checkKeys(this.#control?.list() ?? [])];
+    return [
+      ...checkOpenCluster(this.#admission),
+      ...checkKeyringFile(this.#keyringFile),
+      ...checkKeys(this.#control?.list() ?? []),
+    ];
   }
 
   /** Reads the file again, even if its path is unchanged, and distributes new keys to the whole cluster. */
@@ -76,6 +84,7 @@ export class KeyringFeature implements Feature {
               'this key is no longer in the keyring file; "overlayd keyring remove" removes it from all hosts',
             );
         this.#fingerprints = there;
+        this.#admission = next;
         this.#control?.setInterval(next.gossipRekeyMs);
       },
     };

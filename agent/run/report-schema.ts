@@ -36,7 +36,7 @@ export interface StartupReport {
   readonly seeds: readonly string[];
   readonly gossipEncryption: GossipEncryption;
   readonly networks: readonly StartupNetwork[];
-  /** What will hurt its networks on this host, with the cure. */
+  /** Problems of the configuration, each with its fix. */
   readonly warnings: readonly string[];
 }
 

@@ -4,6 +4,7 @@ import { formatHostPort } from '../config/address.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import type { Dataplane, OpenedTap } from '../dataplane/dataplane.ts';
 import type { DockerSide } from '../docker/docker.ts';
+import { openClusterWarnings } from '../keyring/open-cluster.ts';
 import type { GossipEncryption } from '../keyring/schemas.ts';
 import { overlapText, routeOverlaps } from '../networks/route-overlaps.ts';
 import type { StartupReport } from './report-schema.ts';
@@ -36,7 +37,10 @@ export function startupReport(parts: ReportParts): StartupReport {
     metricsAddr: metricsAddr === undefined ? undefined : formatHostPort(metricsAddr.host, metricsAddr.port),
     seeds: config.join.map(({ host, port }) => formatHostPort(host, port)),
     gossipEncryption,
-    warnings: config.networks.flatMap((network) => routeOverlaps(network).map(overlapText)),
+    warnings: [
+      ...config.networks.flatMap((network) => routeOverlaps(network).map(overlapText)),
+      ...openClusterWarnings(config),
+    ],
     networks: config.networks.map(({ name, vni, tap, mtu, subnet, subnet6, gateway, ipRange, encrypted }) => {
       const opened = tapOf(name);
       const facts = { tapExisted: opened?.existed ?? false, mtu: opened?.mtu ?? mtu };

@@ -37,6 +37,7 @@ void tap.test('defaults', async (t) => {
       staticPeers: [],
       keyringFile: undefined,
       gossipEncryption: 'off',
+      isOpen: false,
       gossipRekeyMs: 43_200_000,
       rangeLeaseMs: 86_400_000,
       rekeyMs: 43_200_000,
