@@ -11,6 +11,7 @@ import { Firewall } from './firewall.ts';
 import { isLinkThere } from './host-link.ts';
 import type { HostLink } from './host-link.ts';
 import { forwardingCure, isIpv6Off } from './kernel-settings.ts';
+import type { NatListener } from './nat-changes.ts';
 import { chainsFor } from './rules.ts';
 import type { Link } from './wanted.ts';
 
@@ -23,6 +24,7 @@ export interface ExitOptions {
   readonly source: () => string;
   /** Further ones than ours. */
   readonly chains: () => readonly Chain[];
+  readonly onNatChange: NatListener;
   readonly log: Log;
 }
 
@@ -38,7 +40,7 @@ export class Exit {
 
   constructor(options: ExitOptions) {
     this.#options = options;
-    this.#firewall = new Firewall(options.family);
+    this.#firewall = new Firewall(options.family, options.onNatChange);
   }
 
   /** Everything stands as it should, and the kernel tells when somebody changes that. */

@@ -19,6 +19,7 @@ import { contacts } from './contacts.ts';
 import { Exit } from './exit.ts';
 import { HostLink, isLinkThere } from './host-link.ts';
 import { KernelWatch } from './kernel-watch.ts';
+import type { NatListener } from './nat-changes.ts';
 import { wantedGateways } from './wanted.ts';
 import type { GatewayNetwork, GatewayRow, Link, Reached, Wanted } from './wanted.ts';
 
@@ -35,6 +36,8 @@ export interface GatewayOptions {
   readonly chains?: (family: 4 | 6) => readonly Chain[];
   /** Further addresses that this host's kernel leads to the packet core. */
   readonly addresses?: () => readonly string[];
+  /** Receives every NAT rule that is added, removed or repaired on this host. `refresh` waits for it. */
+  readonly onNatChange?: NatListener;
   readonly log: Log;
 }
 
@@ -75,6 +78,7 @@ export class GatewayFeature implements Feature {
           link: this.#link,
           source: () => running.now.advertiseAddr,
           chains: () => options.chains?.(family) ?? [],
+          onNatChange: (change) => options.onNatChange?.(change),
           log: options.log,
         }),
     );

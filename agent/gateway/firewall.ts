@@ -3,6 +3,8 @@ import { execFile } from 'node:child_process';
 import { OverlaydError } from '../base/errors.ts';
 import { readRules, repairsFor } from './chains.ts';
 import type { Chain, Saved } from './chains.ts';
+import { activeNatRules, natDifference, natRulesOf } from './nat-changes.ts';
+import type { NatListener, NatRule } from './nat-changes.ts';
 
 const LIMIT_MS = 10_000;
 /** The others' rules stay; whoever changes them in this moment is waited for. */
@@ -26,7 +28,14 @@ export class Firewall {
   /** How the kernel's rules were spelled when they had just been written, by how we spell them. */
   readonly #spelled = new Map<string, string>();
 
-  constructor(family: 4 | 6) {
+  readonly #family: 4 | 6;
+  readonly #onNatChange: NatListener | undefined;
+  /** The states of the NAT rules since the last report to the listener. */
+  #natStates: NatRule[][] = [];
+
+  constructor(family: 4 | 6, onNatChange?: NatListener) {
+    this.#family = family;
+    this.#onNatChange = onNatChange;
     this.#program = PROGRAMS[family];
   }
 
@@ -46,9 +55,17 @@ export class Firewall {
   async #put(chains: readonly Chain[], untouched: readonly Chain[] = []): Promise<boolean> {
     const isSame = (chain: Chain, there: readonly string[]): boolean =>
       (this.#spelled.get(keyOf(chain)) ?? chain.rules.join('\n')) === there.join('\n');
-    const repairs = repairsFor(await this.#save(), chains, isSame, untouched);
+    const saved = await this.#save();
+    const repairs = repairsFor(saved, chains, isSame, untouched);
+    const before = activeNatRules(readRules(saved));
+    if (repairs !== '') await run(`${this.#program}-restore`, RESTORE, repairs);
+    const kept = before.filter(({ chain }) => untouched.some(({ name }) => name === chain));
+    const after = [...natRulesOf(chains), ...kept];
+    const change = natDifference([...this.#natStates, repairs === '' ? after : before], after);
+    this.#natStates = [after];
+    if (change.added.length + change.removed.length > 0)
+      await this.#onNatChange?.({ family: this.#family, ...change });
     if (repairs === '') return false;
-    await run(`${this.#program}-restore`, RESTORE, repairs);
     const rules = readRules(await this.#save());
     this.#spelled.clear();
     for (const chain of chains) {
