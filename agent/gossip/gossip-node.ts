@@ -1,5 +1,5 @@
 import type { Address } from '../../proto/env.ts';
-import type { Member, SwimEvent, SwimNode } from '../../proto/swim/interface.ts';
+import type { LeaveReason, Member, SwimEvent, SwimNode } from '../../proto/swim/interface.ts';
 import type { StateChange, StateNode } from '../../proto/state/interface.ts';
 import { answerBanned, feedState, sendState } from '../../proto/state/replica/over-swim.ts';
 import { VersionGate } from '../../proto/state/wire/version-gate.ts';
@@ -146,13 +146,22 @@ export class GossipNode {
    * Announces that this host leaves. Resolves when the message has been sent often enough, or after `deadlineMs`.
    * `keepsRecords`: the records under its name stay valid, because another host has the same name.
    */
-  async leave(deadlineMs: number, keepsRecords = false): Promise<void> {
+  leave(deadlineMs: number, keepsRecords = false): Promise<void> {
+    // Sent first, so that it arrives wherever the unsigned membership message does.
+    if (!keepsRecords) this.state.announceLeave(monotonicMs());
+    return this.#endMembership('leave', deadlineMs);
+  }
+
+  /** Announces that this host is down. Other hosts hold its records, as they do after a crash. Resolves like `leave`. */
+  announceStop(deadlineMs: number): Promise<void> {
+    return this.#endMembership('stop', deadlineMs);
+  }
+
+  async #endMembership(reason: LeaveReason, deadlineMs: number): Promise<void> {
     const said = new Promise<void>((resolve) => {
       this.#leaveDone = resolve;
     });
-    // Sent first, so that it arrives wherever the unsigned membership message does.
-    if (!keepsRecords) this.state.announceLeave(monotonicMs());
-    this.swim.leave(monotonicMs());
+    this.swim.leave(monotonicMs(), reason);
     this.touch();
     let timer: NodeJS.Timeout | undefined;
     const deadline = new Promise<void>((resolve) => {

@@ -209,6 +209,15 @@ export class Gossip implements Feature {
     return this.#node.leave(LEAVE_DEADLINE_MS, keepsRecords);
   }
 
+  /** Announces that this host is down but remains a member of the cluster. */
+  announceStop(): Promise<void> {
+    this.#seeds.close();
+    // A host that has left stays out, and has nothing more to announce.
+    if (this.swim.self.state === 'left') return Promise.resolve();
+    this.#noteMembers();
+    return this.#node.announceStop(LEAVE_DEADLINE_MS);
+  }
+
   prepareReload({ join }: RunConfig): ReloadStep {
     return { commit: () => this.#seeds.setSeeds(join) };
   }

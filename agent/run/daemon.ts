@@ -66,6 +66,7 @@ import { KnownPeers } from '../store/known-peers.ts';
 import type { HostAddress } from '../underlay/host-address.ts';
 import { openHostAddress } from '../underlay/open-host-address.ts';
 import { configApi } from './config-api.ts';
+import { announceDeparture } from './departure.ts';
 import { MetricsListener } from './metrics-listener.ts';
 import type { Daemon } from './report-schema.ts';
 import { startupReport } from './startup-report.ts';
@@ -228,8 +229,9 @@ async function start(
       log,
     }),
   );
-  // Leave the cluster while everything else still runs. Calls from Docker have ended by then.
-  features.add({ close: (closing) => (closing === undefined ? undefined : gossip.leave(clone.isCopy)) });
+  // The stop is announced while gossip and the data path still run. Calls from Docker have ended by then.
+  const hasMeshPorts = (): boolean => ports.addresses().length > 0;
+  features.add(announceDeparture({ gossip, joined, reconciler, hasMeshPorts, isCopy: () => clone.isCopy }));
   const services = features.add(
     new ServicesFeature({
       view: reconciler.view,

@@ -83,8 +83,11 @@ import { serviceCount, serviceFind } from '../tables/service';
 import { takeReturnPath } from '../stages/return-path';
 import { word } from '../formats/checksum';
 
-/** Until then control may not have said yet where all members are. */
-const YOUNG_SECONDS: u32 = 30;
+/**
+ * For this long after the start, a connection to an unknown backend is not reset. The backend's host may be restarting
+ * too, and gets as much time as other hosts hold its records (DEAD_HOLD_MS).
+ */
+const YOUNG_SECONDS: u32 = 60;
 
 /** A classified, checked packet to the address of a service; `network`: that of its client. Returns are as in forward.ts. */
 export function serve(network: u32, port: u32, frame: usize, length: u32): u32 {

@@ -124,7 +124,7 @@ export interface SwimNode {
   setSeeds(now: number, seeds: readonly Address[]): void;
   /** Addresses of members known from earlier runs. Tried after the seeds while this host is alone. */
   setKnown(now: number, known: readonly Address[]): void;
-  leave(now: number): void;
+  leave(now: number, reason?: LeaveReason): void;
   /** Ignores these hosts from now on. Calling it again with the same list has no effect. */
   setBans(now: number, bans: readonly Banned[]): void;
   setMeta(now: number, meta: Uint8Array): void;
@@ -146,3 +146,6 @@ export interface SwimNode {
   member(name: string): Member | undefined;
   counters(): SwimCounters;
 }
+
+/** After `leave`, other members list the node as `left`. After `stop`, they list it as `dead` and expect it back. */
+export type LeaveReason = 'leave' | 'stop';

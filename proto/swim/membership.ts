@@ -8,7 +8,7 @@ import type { Awareness } from './awareness.ts';
 import type { BroadcastQueue } from './broadcast-queue.ts';
 import type { SwimContext } from './context.ts';
 import type { MemberCheck } from './member-checks.ts';
-import type { Member, SwimEvent } from './interface.ts';
+import type { LeaveReason, Member, SwimEvent } from './interface.ts';
 import type { Members } from './member-table.ts';
 import { incarnationOrder, nextIncarnation } from './incarnation.ts';
 import { addressKey, isSameAddress, isUp } from './peer.ts';
@@ -246,12 +246,20 @@ export class Membership {
     this.#table.startRound(({ name }) => name !== this.self.name && bans.hasName(name));
   }
 
-  /** Announces that this node leaves. `onSent` is called when the message was sent for the last time. */
-  leave(now: number, onSent: () => void): void {
+  /**
+   * Announces that this node leaves or stops. `onSent` is called when the message was sent for the last time.
+   * Receivers read a `dead` message as a leave only if it names the node itself as its sender.
+   */
+  leave(now: number, reason: LeaveReason, onSent: () => void): void {
     const { name, incarnation } = this.self;
     this.#hasLeft = true;
     this.#table.setState(now, this.self, 'left');
-    const bytes = encodeMessage({ type: 'dead', node: name, from: name, incarnation });
+    const bytes = encodeMessage({
+      type: 'dead',
+      node: name,
+      from: reason === 'leave' ? name : '',
+      incarnation,
+    });
     this.#queue.add(name, bytes, onSent);
   }
 

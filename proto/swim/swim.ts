@@ -14,6 +14,7 @@ import type { SwimContext } from './context.ts';
 import { MemberChecks } from './member-checks.ts';
 import { Exchange } from './exchange.ts';
 import type {
+  LeaveReason,
   Member,
   ReachedListener,
   StreamAction,
@@ -247,7 +248,7 @@ export class Swim implements SwimNode {
     }
   }
 
-  leave(now: number): void {
+  leave(now: number, reason: LeaveReason = 'leave'): void {
     this.#enter(now);
     if (this.#membership.hasLeft) return;
     // Done when the message was sent often enough, when there is no other member, or after the time-out.
@@ -256,7 +257,7 @@ export class Swim implements SwimNode {
       if (!isDone) this.#events.push({ type: 'leave-done' });
       isDone = true;
     };
-    this.#membership.leave(now, done);
+    this.#membership.leave(now, reason, done);
     // A member that has left doesn't report failures.
     this.#prober.abandon();
     if (this.#table.upCount === 0) done();

@@ -89,8 +89,8 @@ async function leaveAndReturn(t: Test, cluster: Cluster, host: Host): Promise<vo
     { status: 0, signal: undefined },
     'SIGTERM: it ends with exit code 0',
   );
-  await seenAs(others, host, ['left']);
-  t.pass('everybody sees that it left, not that it died');
+  await seenAs(others, host, ['dead']);
+  t.pass('it has a container, so everybody sees that it is down, not that it left');
   await restart(cluster, host);
 }
 

@@ -79,7 +79,7 @@ scenario('kill -9 and a restart change no row of others', [1, 2], (test, sim) =>
 });
 
 scenario(
-  'a dead host is held for 30 s, then forgotten; one that leaves is gone at once',
+  'a dead host is held for 60 s, then forgotten; one that leaves is gone at once',
   [1, 2],
   (test, sim) => {
     const nodes = addHosts(sim, 4);
@@ -91,7 +91,7 @@ scenario(
     const isDead = (): boolean =>
       rest.every((node) => node.stateOf('n2') !== 'alive' && node.stateOf('n2') !== 'suspect');
     test.ok(sim.runUntil(isDead, 60_000));
-    sim.run(25_000);
+    sim.run(55_000);
     test.equal(layerOf(nodes[0]!).route(MAC), nodes[1]!.addr.ip, 'held');
     sim.run(10_000);
     test.ok(rest.every((node) => layerOf(node).route(MAC) === undefined));

@@ -1,7 +1,7 @@
 /**
  * Life cycle of owners, driven by membership.
  *
- *   alive ── dead ──► held (30 s, loses to any live claim) ──► hidden (24 h) ──► removed
+ *   alive ── dead ──► held (60 s, loses to any live claim) ──► hidden (24 h) ──► removed
  *   alive ── left ──► removed; its epoch is remembered for 48 h, so that late deltas can't restore it
  *
  * Owners that membership has not reported yet are `unknown`: their records are kept, but not visible.

@@ -40,6 +40,9 @@ export interface StateDeps {
   readonly revocations?: readonly SavedRevocation[];
 }
 
+/** Long enough for a daemon that is down for 30 s and then starts slowly on a loaded host. */
+export const DEAD_HOLD_MS = 60_000;
+
 export type StateConfig = Required<StateOptions>;
 
 export function withDefaults(options: StateOptions): StateConfig {
@@ -48,7 +51,7 @@ export function withDefaults(options: StateOptions): StateConfig {
     rateBytes: 256 * 1_024,
     burstBytes: 256 * 1_024,
     settleMs: 30_000,
-    deadHoldMs: 30_000,
+    deadHoldMs: DEAD_HOLD_MS,
     syncIntervalMs: 30_000,
     recordsPerLog: 131_072,
     ownersPerScope: 16_384,

@@ -59,7 +59,7 @@ void t.test('a host that left without a leave record is removed like a dead one'
   const cluster = three();
   cluster.hosts.get('a')!.alive = false;
   cluster.sayLeft('a');
-  cluster.run(29_000);
+  cluster.run(59_000);
   test.same(owners(cluster.state('b')), ['a held']);
   cluster.run(2_000);
   test.same(owners(cluster.state('b')), []);

@@ -113,7 +113,7 @@ void t.test('claims: mobility, then time, then name; held loses to live', async 
   test.same(owners(cluster.state('a'), MAC), ['c', 'b', 'a'], 'same mobility: the later');
   cluster.crash('c');
   test.same(owners(cluster.state('a'), MAC), ['b', 'a', 'c held']);
-  cluster.run(29_000);
+  cluster.run(59_000);
   test.same(owners(cluster.state('a'), MAC), ['b', 'a', 'c held']);
   cluster.run(2_000);
   test.same(owners(cluster.state('a'), MAC), ['b', 'a'], 'hidden after the hold');
