@@ -15,7 +15,7 @@ import { reasonOf } from '../base/reason.ts';
  * By how much every limit of waiting is longer than on a quiet machine. Test runs set it: their limits are there to end
  * a test that hangs, and say nothing of how fast things should be.
  */
-const PATIENCE = Math.max(1, Number(process.env['OVERLAYD_PATIENCE'] ?? 1)) || 1;
+export const PATIENCE = Math.max(1, Number(process.env['OVERLAYD_PATIENCE'] ?? 1)) || 1;
 const POLL_MS = 50;
 
 /** Output of a command that has ended. `status` is undefined when a signal ended it. */
@@ -108,11 +108,11 @@ export class Background {
     return readFileSync(this.#logFile, 'utf8');
   }
 
-  /** Sends the signal and waits for the end; after `timeoutMs` kills it for good. */
+  /** Sends the signal and waits for the end; after `timeoutMs`, stretched, kills it for good. */
   async stop(signal: NodeJS.Signals = 'SIGTERM', timeoutMs = 10_000): Promise<void> {
     if (!this.#running) return;
     this.#child.kill(signal);
-    const timer = setTimeout(() => this.#child.kill('SIGKILL'), timeoutMs);
+    const timer = setTimeout(() => this.#child.kill('SIGKILL'), timeoutMs * PATIENCE);
     await this.exited;
     clearTimeout(timer);
   }

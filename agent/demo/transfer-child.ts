@@ -1,8 +1,8 @@
 /**
  * One end of a TCP transfer, run inside a container of the test bed:
  *
- *   transfer-child.js sink ADDRESS PORT [hash]           prints `listening`, then a report
- *   transfer-child.js source ADDRESS PORT BYTES [hash]   prints a report
+ *   transfer-child.js IDLE-MS sink ADDRESS PORT [hash]           prints `listening`, then a report
+ *   transfer-child.js IDLE-MS source ADDRESS PORT BYTES [hash]   prints a report
  *
  * The report is one JSON line, `{"bytes":N,"seconds":S,"sha256":"…"}`; hashing is left out unless asked for, since it
  * costs more than the transfer.
@@ -12,9 +12,8 @@ import { connect, createServer } from 'node:net';
 import type { Socket } from 'node:net';
 
 const CHUNK_BYTES = 256 * 1024;
-const IDLE_MS = 20_000;
 
-const [role = '', address = '', port = '0', ...rest] = process.argv.slice(2);
+const [idleMs = '0', role = '', address = '', port = '0', ...rest] = process.argv.slice(2);
 const hash = rest.at(-1) === 'hash' ? createHash('sha256') : undefined;
 let begin = 0;
 let bytes = 0;
@@ -27,7 +26,9 @@ function report(): void {
 
 /** A dead path must end the program with an error, not hang it. */
 function watch(socket: Socket): void {
-  socket.setTimeout(IDLE_MS, () => socket.destroy(new Error(`no progress for ${IDLE_MS / 1000} s`)));
+  socket.setTimeout(Number(idleMs), () =>
+    socket.destroy(new Error(`no progress for ${Number(idleMs) / 1000} s`)),
+  );
   socket.once('error', (error) => {
     process.stderr.write(`${error.message}\n`);
     process.exit(1);

@@ -3,11 +3,13 @@ import { fileURLToPath } from 'node:url';
 import { OverlaydError } from '../base/errors.ts';
 import { PROGRAM_ROOT } from '../base/program-root.ts';
 import type { Background } from './process.ts';
-import { until } from './process.ts';
+import { PATIENCE, until } from './process.ts';
 
 const CHILD = fileURLToPath(new URL('build/agent/demo/transfer-child.js', PROGRAM_ROOT));
 
 export const TRANSFER_PORT = 5201;
+/** A transfer that makes no progress for so long has failed. */
+const IDLE_MS = 20_000 * PATIENCE;
 
 export interface TransferReport {
   readonly bytes: number;
@@ -35,12 +37,13 @@ export async function transfer(
 ): Promise<{ sent: TransferReport; received: TransferReport }> {
   const port = `${TRANSFER_PORT}`;
   const hash = options.hash === true ? ['hash'] : [];
-  const sink = to.spawn([process.execPath, CHILD, 'sink', address, port, ...hash]);
+  const sink = to.spawn([process.execPath, CHILD, `${IDLE_MS}`, 'sink', address, port, ...hash]);
   try {
     await until(`${to.name} listens`, 10_000, () => sink.log().includes('listening') || !sink.running);
     const source = from.spawn([
       process.execPath,
       CHILD,
+      `${IDLE_MS}`,
       'source',
       address,
       port,

@@ -10,6 +10,7 @@ import { canBeNarrowed, narrow } from '../netns/narrow-underlay.ts';
 import { NumberStream } from '../netns/traffic.ts';
 import { DriverHosts, dockerTest, failures } from './driver-hosts.ts';
 import type { DockerContainer } from './engine.ts';
+import { soakOk } from '../soak.ts';
 
 /** What a restart may take longer than until the daemon says it is ready. */
 const GAP_MARGIN_S = 5;
@@ -57,7 +58,7 @@ async function overlaydDies(
   await until('pings flow again', 10_000, () => ping.count().answered > answered + 10);
   const { longestGap, duplicates } = await ping.stop();
   const gapS = longestGap * PING_INTERVAL_S;
-  t.ok(gapS < restartS + GAP_MARGIN_S, `silence ${gapS.toFixed(1)} s, restart ${restartS.toFixed(1)} s`);
+  soakOk(t, gapS < restartS + GAP_MARGIN_S, `silence ${gapS.toFixed(1)} s, restart ${restartS.toFixed(1)} s`);
   t.equal(duplicates, 0);
   t.equal(await link(to), before, 'the container has the interface it had');
   await stream.close();

@@ -13,6 +13,7 @@ import { NumberStream } from '../netns/traffic.ts';
 import { dockerTest, failures } from './driver-hosts.ts';
 import type { DockerContainer } from './engine.ts';
 import { Engine } from './engine.ts';
+import { soakOk } from '../soak.ts';
 
 const NETWORK = 'overlay';
 /** Docker gives out addresses per host: every host needs its own range of the subnet, and all the same gateway. */
@@ -90,7 +91,8 @@ async function containersOutliveRestart(
   await until('pings flow again', 10_000, () => ping.count().answered > answered + 10);
   const { longestGap, duplicates } = await ping.stop();
   const gap = longestGap * PING_INTERVAL_S;
-  t.ok(
+  soakOk(
+    t,
     gap < restartSeconds + GAP_MARGIN_S,
     `silence ${gap.toFixed(1)} s, restart ${restartSeconds.toFixed(1)} s`,
   );

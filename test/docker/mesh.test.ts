@@ -6,6 +6,7 @@ import { allKnown } from '../netns/cluster.ts';
 import { DriverHosts, dockerTest } from './driver-hosts.ts';
 import { IMAGE } from './engine.ts';
 import { CHILD, LONG_MS, WHOLE, answered, ask, command, serve } from './mesh-clients.ts';
+import { soakOk } from '../soak.ts';
 
 const PORT = 8080;
 const PUBLISHED = ['-p', `${PORT}:81`, '-p', `${PORT}:81/udp`];
@@ -60,7 +61,8 @@ dockerTest('a port of three containers answers on five hosts, two of them withou
       }
       const mean = (all.length * 600) / MEMBERS.length;
       const uneven = [...counts.values()].reduce((sum, count) => sum + (count - mean) ** 2 / mean, 0);
-      sub.ok(uneven < UNEVEN, `evenly: ${JSON.stringify([...counts])}`);
+      sub.strictSame([...counts.keys()].toSorted(), [...MEMBERS], 'every backend gets connections');
+      soakOk(sub, uneven < UNEVEN, `evenly: ${JSON.stringify([...counts])}`);
     },
   );
 

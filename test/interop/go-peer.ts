@@ -12,7 +12,7 @@ import { createInterface } from 'node:readline';
 const SOURCE = 'test/interop/go/peer.go';
 const GOPATH = '/usr/share/gocode';
 const LIBRARY = `${GOPATH}/src/github.com/hashicorp/memberlist`;
-const BUILD_MS = 120_000;
+const BUILD_MS = 500_000;
 
 /** Why there is no Go peer here; undefined when it can be built. */
 export function whyNoGo(): string | undefined {

@@ -10,6 +10,7 @@ import type { SwimOptions } from '../../proto/swim/options.ts';
 import { relocatedMeta } from '../../proto/swim/relocation.ts';
 import type { SwimDeps } from '../../proto/swim/swim.ts';
 import { Swim } from '../../proto/swim/swim.ts';
+import { PATIENCE } from '../../agent/demo/process.ts';
 
 /** A member of ours on real sockets, quicker at gossip and suspicion than by default, and no state layer above. */
 export class RealMember {
@@ -17,6 +18,7 @@ export class RealMember {
   readonly events: SwimEvent[] = [];
   readonly errors: Error[] = [];
   #transport: GossipTransport | undefined;
+  #skippedMs = 0;
 
   private constructor(swim: Swim) {
     this.swim = swim;
@@ -46,7 +48,7 @@ export class RealMember {
       bindAddr: ip,
       port,
       swim,
-      clock: { now: monotonicMs },
+      clock: { now: () => member.#now() },
       onEvent: (event) => member.events.push(event),
       onError: (error) => member.errors.push(error),
       log: pino({ level: 'silent' }),
@@ -55,7 +57,13 @@ export class RealMember {
   }
 
   do(run: (swim: Swim, now: number) => void): void {
-    run(this.swim, monotonicMs());
+    run(this.swim, this.#now());
+    this.#transport?.kick();
+  }
+
+  /** Sets this member's clock forward, so that its time-outs expire without a wait. */
+  skip(ms: number): void {
+    this.#skippedMs += ms;
     this.#transport?.kick();
   }
 
@@ -75,6 +83,10 @@ export class RealMember {
   async close(): Promise<void> {
     await this.#transport?.close();
   }
+
+  #now(): number {
+    return monotonicMs() + this.#skippedMs;
+  }
 }
 
 const NO_BYTES = new Uint8Array(0);
@@ -84,9 +96,9 @@ const NO_DELEGATE: SwimDelegate = {
   ackPayload: () => NO_BYTES,
 };
 
-/** Looks every 100 ms; false when it did not come about within `ms`. */
+/** Looks every 100 ms; false when it did not come about within `ms`, stretched by OVERLAYD_PATIENCE. */
 export async function eventually(isReached: () => boolean | Promise<boolean>, ms: number): Promise<boolean> {
-  const endMs = monotonicMs() + ms;
+  const endMs = monotonicMs() + ms * PATIENCE;
   for (;;) {
     if (await isReached()) return true;
     if (monotonicMs() > endMs) return false;

@@ -9,6 +9,8 @@ import type { SwimOptions } from '../../proto/swim/options.ts';
 import type { SwimDeps } from '../../proto/swim/swim.ts';
 import { GoPeer, buildGoPeer, whyNoGo } from './go-peer.ts';
 import { RealMember, eventually } from './member.ts';
+import { rootTest } from '../netns/guard.ts';
+import { sleep } from '../../agent/demo/process.ts';
 
 /**
  * Members of ours beside HashiCorp's memberlist (Go, LZW on) with a delegate of the tests: what carries user data, and
@@ -19,9 +21,6 @@ t.setTimeout(600_000);
 t.jobs = 8;
 
 const reason = whyNoGo();
-const isRequired = process.env['OVERLAYD_TEST'] === 'required';
-const skip = reason !== undefined && !isRequired && reason;
-if (isRequired) t.equal(reason, undefined, 'Go and its memberlist are there');
 
 const go = reason === undefined ? buildGoPeer() : undefined;
 t.teardown(() => go?.remove());
@@ -78,9 +77,7 @@ const has = (ours: RealMember, type: string, name: string): boolean =>
 
 const count = (ours: RealMember, name: string): number => ours.swim.counters().counts.get(name) ?? 0;
 
-const quiet = { buffered: true, skip };
-
-void t.test('what the delegates carry: user state, ack payloads, messages, meta', quiet, async (test) => {
+rootTest('what the delegates carry: user state, ack payloads, messages, meta', reason, async (test) => {
   const net = new Network(test, 1);
   const peer = await net.goPeer('go1', 1);
   const [theirState, theirAck] = [hex(randomBytes(5_000)), hex(randomBytes(18))];
@@ -150,7 +147,7 @@ void t.test('what the delegates carry: user state, ack payloads, messages, meta'
   test.notOk(has(ours, 'dead', 'go1'));
 });
 
-void t.test('our leave; speakers of protocol 1 and 5', quiet, async (test) => {
+rootTest('our leave; speakers of protocol 1 and 5', reason, async (test) => {
   const net = new Network(test, 2);
   const first = await net.goPeer('go1', 1, '-protocol', '1');
   const second = await net.goPeer('go5', 3, '-protocol', '5', '-compress=false');
@@ -179,7 +176,7 @@ void t.test('our leave; speakers of protocol 1 and 5', quiet, async (test) => {
   test.same([...first.complaints, ...second.complaints], []);
 });
 
-void t.test('a name that is taken stays where it is', quiet, async (test) => {
+rootTest('a name that is taken stays where it is', reason, async (test) => {
   const net = new Network(test, 3);
   const peer = await net.goPeer('go1', 1);
   const ours = await net.ours('ours', 2);
@@ -189,7 +186,7 @@ void t.test('a name that is taken stays where it is', quiet, async (test) => {
   test.ok(await eventually(() => peer.has('conflict', { addr: `${net.ip(3)}:7946` }), SOON_MS), 'Go says so');
   // The thief's word about our name comes to us as a push/pull or as gossip: we say it louder.
   await thief.do(`join ${net.ip(2)}`);
-  await eventually(() => false, 3_000);
+  await sleep(3_000);
   const ourAddress = peer.events.findLast(({ type, name }) => type === 'join' && name === 'ours');
   test.equal(ourAddress?.addr, `${net.ip(2)}:7946`);
   test.notOk(peer.has('leave', { name: 'ours' }));
@@ -206,7 +203,7 @@ void t.test('a name that is taken stays where it is', quiet, async (test) => {
   );
 });
 
-void t.test('a suspicion is refuted, on both sides', quiet, async (test) => {
+rootTest('a suspicion is refuted, on both sides', reason, async (test) => {
   // Time enough to refute on a busy machine.
   const net = new Network(test, 4);
   const peer = await net.goPeer('go1', 1, '-suspicion', '10');
@@ -225,7 +222,7 @@ void t.test('a suspicion is refuted, on both sides', quiet, async (test) => {
   await peer.do('deaf udp');
   await peer.do('deaf tcp');
   test.ok(await eventually(() => ours.swim.self.incarnation > before, SOON_MS), 'we refute');
-  await eventually(() => false, 5_000);
+  await sleep(5_000);
   test.equal(await peer.members(), 'go1 ours');
   test.notOk(peer.has('leave', { name: 'ours' }));
   const isProvoked = /Failed fallback ping|Push\/Pull with ours failed|Failed to send|timed? ?out/i;
@@ -235,7 +232,7 @@ void t.test('a suspicion is refuted, on both sides', quiet, async (test) => {
   );
 });
 
-void t.test('probes by way of others, and by TCP', quiet, async (test) => {
+rootTest('probes by way of others, and by TCP', reason, async (test) => {
   const net = new Network(test, 5);
   const [first, second] = [await net.goPeer('go1', 1), await net.goPeer('go2', 3)];
   await second.do(`join ${first.ip}`);
@@ -247,7 +244,7 @@ void t.test('probes by way of others, and by TCP', quiet, async (test) => {
   await first.do(`deaf tcp ${net.ip(2)}`);
   const asked = count(ours, 'indirectPing:out');
   test.ok(await eventually(() => count(ours, 'indirectPing:out') >= asked + 3, SOON_MS), 'we ask the second');
-  await eventually(() => false, 3_000);
+  await sleep(3_000);
   test.ok(await eventually(() => ours.stateOf('go1') === 'alive', SOON_MS));
   test.equal(await first.members(), 'go1 go2 ours');
 
@@ -258,7 +255,7 @@ void t.test('probes by way of others, and by TCP', quiet, async (test) => {
   await first.do(`deaf tcp ${second.ip}`);
   const served = count(ours, 'indirectPing:in');
   test.ok(await eventually(() => count(ours, 'indirectPing:in') >= served + 3, SOON_MS), 'we are asked');
-  await eventually(() => false, 2_000);
+  await sleep(2_000);
   for (const peer of [first, second]) {
     test.equal(await peer.members(), 'go1 go2 ours');
     for (const name of ['go1', 'go2', 'ours']) test.notOk(peer.has('leave', { name }), `${name} stayed`);
@@ -269,7 +266,7 @@ void t.test('probes by way of others, and by TCP', quiet, async (test) => {
   );
 });
 
-void t.test('TCP pings stand in for lost datagrams', quiet, async (test) => {
+rootTest('TCP pings stand in for lost datagrams', reason, async (test) => {
   const net = new Network(test, 6);
   const peer = await net.goPeer('go1', 1);
   const ours = await net.ours('ours', 2);
@@ -277,7 +274,7 @@ void t.test('TCP pings stand in for lost datagrams', quiet, async (test) => {
   await peer.do(`deaf udp ${net.ip(2)}`);
   const isWarned = /Was able to (connect to|reach) ours/;
   test.ok(await eventually(() => isWarned.test(peer.log), SOON_MS), 'Go reached us by TCP');
-  await eventually(() => false, 6_000);
+  await sleep(6_000);
   test.equal(await peer.members(), 'go1 ours');
   test.ok(await eventually(() => ours.stateOf('go1') === 'alive', SOON_MS));
   test.notOk(has(ours, 'dead', 'go1'), 'nor did we ever give it up');
@@ -301,7 +298,7 @@ async function talk(test: Test, ours: RealMember, peer: GoPeer, step: string): P
   }
 }
 
-void t.test('sealed: keys of all lengths, both versions, and their rotation', quiet, async (test) => {
+rootTest('sealed: keys of all lengths, both versions, and their rotation', reason, async (test) => {
   const net = new Network(test, 8);
   const [short, middle, long] = [16, 24, 32].map((length) => randomBytes(length)) as [Buffer, Buffer, Buffer];
   const key = (bytes: Buffer): SecretKey => new SecretKey(bytes, sha256);
@@ -350,7 +347,7 @@ void t.test('sealed: keys of all lengths, both versions, and their rotation', qu
   }
 });
 
-void t.test('a label keeps us apart from a cluster without one', quiet, async (test) => {
+rootTest('a label keeps us apart from a cluster without one', reason, async (test) => {
   // Debian's memberlist 0.2.2 knows no labels: to it the first byte of ours is a message type that there is not.
   const net = new Network(test, 7);
   const peer = await net.goPeer('go1', 1);

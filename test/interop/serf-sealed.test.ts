@@ -9,6 +9,8 @@ import { SecretKey } from '../../proto/secret-key.ts';
 import { announcedKeys } from '../../proto/swim/meta.ts';
 import { RealMember, eventually } from './member.ts';
 import { SerfAgent, whyNoSerf } from './serf-agent.ts';
+import { rootTest } from '../netns/guard.ts';
+import { sleep } from '../../agent/demo/process.ts';
 
 /**
  * Three encrypted Serf agents and one of ours, through a rotation with Serf's own tools (ours in step), a pause, a leave and a
@@ -16,9 +18,6 @@ import { SerfAgent, whyNoSerf } from './serf-agent.ts';
  */
 t.setTimeout(600_000);
 const reason = whyNoSerf();
-const isRequired = process.env['OVERLAYD_TEST'] === 'required';
-const skip = reason !== undefined && !isRequired && reason;
-if (isRequired) t.equal(reason, undefined, 'serf is there');
 
 const run = promisify(execFile);
 const OLD = Buffer.alloc(16, 0x11);
@@ -40,7 +39,7 @@ async function keys(agent: SerfAgent, ...args: string[]): Promise<void> {
   await run('serf', ['keys', `-rpc-addr=${agent.ip}:7373`, ...args]).catch(() => undefined);
 }
 
-void t.test('an encrypted Serf cluster with ours in it', { skip }, async (test) => {
+rootTest('an encrypted Serf cluster with ours in it', reason, async (test) => {
   const dir = test.testdir({});
   const agents = [1, 2, 3].map((i) => {
     const file = join(dir, `keyring-${i}.json`);
@@ -86,14 +85,14 @@ void t.test('an encrypted Serf cluster with ours in it', { skip }, async (test) 
   test.ok(await rotate(`-use=${newKey}`, ([primary]) => primary === newKey), 'Serf uses it');
   keyring.use(keyOf(NEW).fingerprint);
   test.ok(await eventually(isWhole, 60_000), 'used');
-  await eventually(() => false, 4000);
+  await sleep(4000);
   test.ok(await rotate(`-remove=${oldKey}`, (ring) => !ring.includes(oldKey)), 'Serf forgot the old one');
   keyring.remove(keyOf(OLD).fingerprint);
-  await eventually(() => false, 3000);
+  await sleep(3000);
   test.ok(await eventually(isWhole, 60_000), 'and the old one removed');
   const count = (key: string): number => ours.swim.counters().counts.get(key) ?? 0;
   test.equal(count('drop:packet-undecryptable') + count('drop:stream-undecryptable'), 0);
-  test.ok(count('ack:in') > 5, 'our pings are answered');
+  test.ok(await eventually(() => count('ack:in') > 5, 60_000), 'our pings are answered');
   test.same(
     ours.events.filter(({ type }) => type === 'dead'),
     [],

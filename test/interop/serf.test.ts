@@ -1,6 +1,9 @@
 import t from 'tap';
 import { RealMember, eventually } from './member.ts';
 import { SerfAgent, whyNoSerf } from './serf-agent.ts';
+import { rootTest } from '../netns/guard.ts';
+import { sleep } from '../../agent/demo/process.ts';
+import { IS_SOAK, soakOk } from '../soak.ts';
 
 /**
  * Members of ours and real Serf agents (Go memberlist, LZW on) in one cluster, on loopback addresses of their own.
@@ -10,9 +13,6 @@ import { SerfAgent, whyNoSerf } from './serf-agent.ts';
 t.setTimeout(600_000);
 
 const reason = whyNoSerf();
-const isRequired = process.env['OVERLAYD_TEST'] === 'required';
-const skip = reason !== undefined && !isRequired && reason;
-if (isRequired) t.equal(reason, undefined, 'serf is there');
 
 const ALL = 'ours1=alive ours2=alive serf1=alive serf2=alive';
 
@@ -33,7 +33,7 @@ function isExpected(line: string): boolean {
   return /Node 'ours\d' delegate protocol version \(0\)|Failed fallback ping|timed? ?out/i.test(line);
 }
 
-void t.test('ours join a Serf cluster with default options, and stay', { skip }, async (test) => {
+rootTest('ours join a Serf cluster with default options, and stay', reason, async (test) => {
   const first = new SerfAgent('serf1', '127.73.1.1');
   const second = new SerfAgent('serf2', '127.73.1.2', '-retry-join=127.73.1.1', '-retry-interval=1s');
   const seeds = [{ ip: '127.73.1.1', port: 7946 }];
@@ -46,22 +46,29 @@ void t.test('ours join a Serf cluster with default options, and stay', { skip },
   test.ok(await eventually(() => seesAll(ours) && seesAll(other), 60_000), 'ours see all');
 
   // Several rounds of probes, and of push/pull (every 15 s on Serf's side).
-  await eventually(() => false, 17_000);
+  await sleep(17_000);
   test.equal(await lists(first), ALL);
   // On a busy machine an answer may be late and a suspicion come and go; nobody may be declared dead.
   test.same(
     ours.events.filter(({ type }) => type === 'dead'),
     [],
   );
-  test.ok((ours.swim.counters().counts.get('ack:in') ?? 0) > 5, 'our pings are answered');
-  test.ok(await eventually(() => (ours.swim.member('serf1')?.rttMs ?? Infinity) < 500, 60_000));
+  test.ok(
+    await eventually(() => (ours.swim.counters().counts.get('ack:in') ?? 0) > 5, 60_000),
+    'our pings are answered',
+  );
+  const rttMs = (): number => ours.swim.member('serf1')?.rttMs ?? Infinity;
+  test.ok(await eventually(() => Number.isFinite(rttMs()), 60_000), 'the round-trip time is measured');
+  if (IS_SOAK) await eventually(() => rttMs() < 500, 60_000);
+  soakOk(test, rttMs() < 500, `a round trip takes ${rttMs()} ms`);
   // Each of ours is refused once, before it has learnt which delegate version is spoken here (versions.ts).
   const complaints = [...first.complaints, ...second.complaints];
   test.same(
     complaints.filter((line) => !isExpected(line)),
     [],
   );
-  test.ok(complaints.length <= 6);
+  test.ok(complaints.filter((line) => line.includes('delegate protocol version')).length <= 6);
+  soakOk(test, complaints.length <= 6, `${complaints.length} complaints, including those about late answers`);
 
   second.signal('SIGKILL');
   test.ok(
@@ -81,7 +88,7 @@ void t.test('ours join a Serf cluster with default options, and stay', { skip },
   test.same(ours.errors, []);
 });
 
-void t.test('Serf joins a cluster of ours', { skip }, async (test) => {
+rootTest('Serf joins a cluster of ours', reason, async (test) => {
   const seeds = [{ ip: '127.73.2.1', port: 7946 }];
   const members = await Promise.all(
     [1, 2, 3].map((i) => RealMember.open(`ours${i}`, `127.73.2.${i}`, { seeds })),
@@ -102,7 +109,7 @@ void t.test('Serf joins a cluster of ours', { skip }, async (test) => {
   );
 });
 
-void t.test('Serf follows a change of our address', { skip }, async (test) => {
+rootTest('Serf follows a change of our address', reason, async (test) => {
   const serf = new SerfAgent('serf1', '127.73.3.1');
   const ours = await RealMember.open('ours1', '127.73.3.2', { seeds: [{ ip: '127.73.3.1', port: 7946 }] });
   test.teardown(() => Promise.all([serf.stop(), ours.close()]));

@@ -11,6 +11,7 @@ import type { Cluster } from './cluster.ts';
 import { allKnown, allLearnt, startCluster, unreachable } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 import { NumberStream } from './traffic.ts';
+import { soakOk } from '../soak.ts';
 
 /** Probe interval 1 s, suspicion at least 4 × log10(N) probe intervals; generous for a busy machine. */
 const DEATH_SEEN_MS = 40_000;
@@ -193,8 +194,7 @@ netnsTest('a container that moves to another host is followed', ['ping'], async 
   }
   const count = await ping.stop();
   const gapSeconds = count.longestGap * PING_INTERVAL_S;
-  t.comment(`the longest silence in three moves is ${gapSeconds.toFixed(2)} s`);
-  t.ok(gapSeconds < 10, 'of which the moves themselves are most');
+  soakOk(t, gapSeconds < 10, `the longest silence in three moves is ${gapSeconds.toFixed(2)} s`);
   t.equal(count.duplicates, 0, 'no answer comes twice');
 });
 

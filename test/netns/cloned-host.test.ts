@@ -12,7 +12,7 @@ import type { NetworkRanges } from '../../agent/ipam/schemas.ts';
 import { allKnown, allLearnt, startCluster } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 
-tap.setTimeout(300_000);
+tap.setTimeout(600_000);
 
 const KEY = randomBytes(32).toString('base64');
 const NETWORKS = ['overlay', 'plain'];

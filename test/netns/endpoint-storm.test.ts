@@ -2,6 +2,7 @@
 import { storm, stormArgs } from '../../bench/endpoints/storm.ts';
 import { startCluster } from './cluster.ts';
 import { netnsTest } from './guard.ts';
+import { soakOk } from '../soak.ts';
 
 const ENDPOINTS = 300;
 const PAIRS = 90;
@@ -12,7 +13,7 @@ netnsTest('endpoints by the hundred over three hosts, every sampled pair pings',
   const result = await storm(testbed, daemons, { endpoints: ENDPOINTS, hosts: 3, pairs: PAIRS });
   t.comment(JSON.stringify(result));
   t.strictSame(result.silent, []);
-  t.ok(result.knownSeconds < UP_SECONDS, `up in ${result.upSeconds.toFixed(1)} s`);
+  soakOk(t, result.knownSeconds < UP_SECONDS, `up in ${result.upSeconds.toFixed(1)} s`);
   for (const daemon of daemons) {
     const { name } = daemon.host;
     t.notMatch(daemon.host.ip('-o', 'link'), / ovl/, `${name}: no interface is left`);

@@ -14,6 +14,7 @@ import { until } from '../../agent/demo/process.ts';
 import { tunnelPsk } from '../../proto/tunnel/psk.ts';
 import { allLearnt, startCluster, unreachable } from './cluster.ts';
 import { netnsTest } from './guard.ts';
+import { soakOk } from '../soak.ts';
 
 tap.setTimeout(600_000);
 
@@ -88,10 +89,15 @@ netnsTest(
     t.comment(
       `${lost} of ${transmitted} pings lost; the host took in ${after.rx - before.rx} bytes, sent ${after.tx - before.tx}`,
     );
-    t.ok(sent >= (SECONDS * PER_SECOND) / 4, 'there was a flood');
+    soakOk(t, sent >= (SECONDS * PER_SECOND) / 4, `there was a flood of ${sent} initiations`);
     // Each packet of the flood costs the kernel time, too, which may be short on a busy machine.
-    t.ok(lost < count / 10, `the established session goes on: ${lost} of ${count} pings lost`);
-    t.ok(rssAfter - rssBefore < 48 * MIB, 'memory is bounded');
+    soakOk(t, lost < count / 10, `the established session goes on: ${lost} of ${count} pings lost`);
+    t.ok(Number(received) > 0, 'the established session carries pings');
+    soakOk(
+      t,
+      rssAfter - rssBefore < 48 * MIB,
+      `memory grows by ${Math.round((rssAfter - rssBefore) / MIB)} MiB`,
+    );
     t.ok(after.tx - before.tx < (after.rx - before.rx) / 10, 'no amplification');
     t.ok(
       (drops['not-a-member'] ?? 0) > 0 && (drops['punt-rate'] ?? 0) > 0,

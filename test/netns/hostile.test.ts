@@ -8,6 +8,7 @@ import { Ping } from '../../agent/demo/ping.ts';
 import { until } from '../../agent/demo/process.ts';
 import { allLearnt, metricsOf, startCluster, unreachable } from './cluster.ts';
 import { netnsTest } from './guard.ts';
+import { soakOk } from '../soak.ts';
 
 const CHILD = fileURLToPath(new URL('hostile-child.js', import.meta.url));
 const DATAGRAMS = 2000;
@@ -104,7 +105,7 @@ for (const [io, frames, refused] of [
       const { networks } = await each.status();
       const macs = networks[0]?.macs ?? Infinity;
       t.ok(macs <= MACS_MAX, `${each.host.name} holds ${macs} MACs`);
-      t.ok(rssKib(each) < RSS_MAX_KIB, `and ${rssKib(each) >> 10} MiB of memory`);
+      soakOk(t, rssKib(each) < RSS_MAX_KIB, `and ${rssKib(each) >> 10} MiB of memory`);
     }
     const sofar = bystander.count().answered;
     await until(
@@ -113,7 +114,11 @@ for (const [io, frames, refused] of [
       () => bystander.count().answered > sofar + 20,
     );
     const count = await bystander.stop();
-    t.equal(count.lost, 0, `the other containers lost none of ${count.answered} pings meanwhile`);
+    soakOk(
+      t,
+      count.lost === 0,
+      `the other containers lost ${count.lost} pings and got ${count.answered} answers`,
+    );
     t.strictSame(await unreachable(containers), [], 'the attacker too still reaches all under its own MAC');
   });
 }

@@ -9,7 +9,7 @@ import { until } from '../../agent/demo/process.ts';
 import { allLearnt, startCluster } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 
-tap.setTimeout(180_000);
+tap.setTimeout(600_000);
 
 const FLOATING = ['10.42.9.9/16', 'fd42::909/64'] as const;
 

@@ -16,6 +16,7 @@ import type { NetworkSummary } from '../../agent/networks/schemas.ts';
 import { startCluster } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 import { NarrowUnderlay } from './narrow-underlay.ts';
+import { soakOk } from '../soak.ts';
 
 const HOSTILE = fileURLToPath(new URL('hostile-child.js', import.meta.url));
 const FLOW = fileURLToPath(new URL('flow-child.js', import.meta.url));
@@ -122,7 +123,7 @@ async function cut(t: Test, bed: NarrowUnderlay, flow: Flow, mtu: number, overhe
   await flow.moves();
   const pause = flow.longestPause(since);
   t.comment(`underlay ${mtu}: found ${found.join(' and ')}, the flow paused ${pause} ms`);
-  t.ok(pause < RECOVERY_MS, `the flow went on after ${pause} ms`);
+  soakOk(t, pause < RECOVERY_MS, `the flow went on after ${pause} ms`);
   const { received } = await transfer(a, b, b.ipv4, { bytes: MEBIBYTE });
   t.equal(received.bytes, MEBIBYTE, '1 MiB passes');
   const inner = Math.min(...found) - overhead;

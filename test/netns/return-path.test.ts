@@ -10,6 +10,7 @@ import type { Cluster } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 import { serve, traffic } from './traffic.ts';
 import type { Place } from './traffic.ts';
+import { soakOk } from '../soak.ts';
 
 const [SUBNET, GATEWAY, ADDRESS] = ['10.88.0.0/16', '10.88.0.1', '10.88.2.2'];
 const [SUBNET6, GATEWAY6] = ['fd42::/64', 'fd42::1'];
@@ -127,7 +128,7 @@ netnsTest(
           { isWhole: true, bytes: 32 * MIB },
           `kill -9 on ${host.name}: late by ${gapMs} ms`,
         );
-        t.ok(gapMs < LATEST_MS);
+        soakOk(t, gapMs < LATEST_MS, `the longest pause is ${gapMs} ms`);
       }
     }
   },

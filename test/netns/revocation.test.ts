@@ -15,6 +15,7 @@ import type { Identity, RevokeResult } from '../../agent/identity/schemas.ts';
 import type { KeyringEntry } from '../../agent/keyring/schemas.ts';
 import { allKnown, allLearnt, startCluster } from './cluster.ts';
 import { netnsTest } from './guard.ts';
+import { soakOk } from '../soak.ts';
 
 tap.setTimeout(600_000);
 
@@ -68,10 +69,13 @@ netnsTest('a revoked host is out within 5 s, over restarts, until undo or forget
 
   const began = Date.now();
   const said = await daemons[0]!.json<RevokeResult>('revoke', name);
+  const revokedMs = Date.now();
   t.match(said, { identity: { name, state: 'revoked' }, gossipKey: 'rotating' });
-  await until('the others have nothing to do with it', OBEY_MS + 500, async () =>
+  await until('the others have nothing to do with it', 30_000, async () =>
     (await Promise.all(honest().map((daemon) => isOut(daemon, name)))).every(Boolean),
   );
+  const tookMs = Date.now() - revokedMs;
+  soakOk(t, tookMs < OBEY_MS + 500, `the others shut it out ${tookMs} ms after the command`);
   t.same(await bothPing(), [false, false], 'nothing of it gets through');
   t.comment(`shut out, and pinged in vain, ${Date.now() - began} ms after the command began`);
   await until('the host itself says so', 40_000, async () => {

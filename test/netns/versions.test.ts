@@ -1,4 +1,4 @@
-/** Checklist 3.7: hosts of two releases in one encrypted network; --wire-version makes one speak as the older one did. */
+/** Hosts that speak different wire versions in one encrypted network. All run this build; --wire-version limits one of them. */
 import { randomBytes } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

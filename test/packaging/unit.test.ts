@@ -4,6 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
 import { constant, loadCore } from '../../agent/dataplane/core.ts';
+import { missing, rootTest } from '../netns/guard.ts';
 
 const PACKAGING = new URL('../../../packaging/', import.meta.url);
 const UNIT = readFileSync(new URL('overlayd.service', PACKAGING), 'utf8');
@@ -14,6 +15,7 @@ const values = (key: string): string[] =>
   UNIT.split('\n').flatMap((line) => (line.startsWith(`${key}=`) ? [line.slice(key.length + 1)] : []));
 
 void tap.test('5.7 what the daemon relies on', async (t) => {
+  t.match(UNIT, /^\[Unit\]$[^]*^\[Service\]$[^]*^\[Install\]$/m);
   t.strictSame(values('Type'), ['notify']);
   t.strictSame(values('Before'), ['docker.service'], 'the TAPs are there before dockerd');
   const rights = 'CAP_NET_ADMIN CAP_NET_BIND_SERVICE CAP_CHOWN';
@@ -34,12 +36,7 @@ void tap.test('5.7 what the daemon relies on', async (t) => {
   t.ok('LISTEN_FDNAMES='.length + held * 16 < 128 * 1024);
 });
 
-void tap.test('5.7 systemd-analyze verify', async (t) => {
-  if (spawnSync('systemd-analyze', ['--version']).error !== undefined) {
-    t.comment('systemd-analyze is not installed: the unit was read by this test alone');
-    t.match(UNIT, /^\[Unit\]$[^]*^\[Service\]$[^]*^\[Install\]$/m);
-    return;
-  }
+rootTest('5.7 systemd-analyze verify', missing(['systemd-analyze']), async (t) => {
   const folder = t.testdir({});
   const sockets = ['standby', 'names'].flatMap((name) => [
     `overlayd-${name}.socket`,

@@ -3,8 +3,9 @@ import * as fc from 'fast-check';
 import t from 'tap';
 import { must } from '../model/bytes.ts';
 import { Harness } from '../model/harness.ts';
+import { testSeed } from '../seed.ts';
 
-const SEED = 4096;
+const SEED = testSeed(4096);
 const NETWORKS = 3;
 const PEERS = 5;
 const PORTS = 3;

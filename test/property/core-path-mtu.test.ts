@@ -8,10 +8,11 @@ import { concat, mac, read32, u32 } from '../model/bytes.ts';
 import { ACK, FIN, GSO, MAC_A, MAC_B, PSH, pattern, tcp, udp, vnet } from '../model/frame.ts';
 import { Harness } from '../model/harness.ts';
 import { isSound, layersOf } from '../model/segment.ts';
+import { testSeed } from '../seed.ts';
 
 const NET = 3;
 const VXLAN = 8;
-const SEED = 20261130;
+const SEED = testSeed(20261130);
 
 function bench(build: 'release' | 'debug'): Harness {
   const h = new Harness(build);

@@ -9,10 +9,11 @@ import { concat, mac, must, mustEqual } from '../model/bytes.ts';
 import { ACK, CWR, ECE, FIN, GSO, MAC_B, PSH, pattern, readVnet, tcp, udp, vnet } from '../model/frame.ts';
 import { Harness, vxlan } from '../model/harness.ts';
 import { isSound, segment } from '../model/segment.ts';
+import { testSeed } from '../seed.ts';
 
 const NET = 1;
 const VNI = 4096;
-const SEED = 20261122;
+const SEED = testSeed(20261122);
 const RUNS = 150;
 /** What the core keeps free for one frame; and what it counts around each segment: VXLAN header, counter and tag. */
 const TX_RESERVE = 512 * 1024;

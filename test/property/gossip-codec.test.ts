@@ -10,10 +10,11 @@ import { StreamParser } from '../../proto/memberlist/stream-parser.ts';
 import type { StreamMessage } from '../../proto/memberlist/stream-parser.ts';
 import { bytesToText, textToBytes } from '../../proto/memberlist/text.ts';
 import { toHex } from '../golden/memberlist-vectors.ts';
+import { testSeed } from '../seed.ts';
 
 /** What is written is read again, whatever it is and however it arrives. fast-check prints the seed of a failure. */
 // The machine may be busy: tap's own limit of 30 s is for a quiet one.
-t.setTimeout(180_000);
+t.setTimeout(600_000);
 
 const NO_LABEL = new Uint8Array(0);
 
@@ -92,7 +93,7 @@ void t.test('messages', (test) => {
     fc.property(message, (written) => {
       test.same(decodeMessage(encodeMessage(written)), written);
     }),
-    { numRuns: 300 },
+    { seed: testSeed(), numRuns: 300 },
   );
   test.end();
 });
@@ -104,7 +105,7 @@ void t.test('packets through every stage', (test) => {
       const packet = sealPacket(written.map(encodeMessage), crc, { label, compress });
       test.same(openPacket(packet, label).parts.map(decodeMessage), written);
     }),
-    { numRuns: 150 },
+    { seed: testSeed(), numRuns: 150 },
   );
   test.end();
 });
@@ -123,7 +124,7 @@ void t.test('streams cut anywhere', (test) => {
       }
       test.same(read, written);
     }),
-    { numRuns: 150 },
+    { seed: testSeed(), numRuns: 150 },
   );
   test.end();
 });
@@ -138,9 +139,15 @@ void t.test('LZW and text', (test) => {
       test.equal(toHex(lzwDecode(lzwEncode(input), input.length)), toHex(input));
       test.equal(toHex(unwrapCompressed(wrapCompressed(input), 10_000).inner), toHex(input));
     }),
-    { numRuns: 100 },
+    { seed: testSeed(), numRuns: 100 },
   );
-  fc.assert(fc.property(bytes(200), (input) => toHex(textToBytes(bytesToText(input))) === toHex(input)));
-  fc.assert(fc.property(fc.string({ unit: 'grapheme' }), (text) => bytesToText(textToBytes(text)) === text));
+  fc.assert(
+    fc.property(bytes(200), (input) => toHex(textToBytes(bytesToText(input))) === toHex(input)),
+    { seed: testSeed() },
+  );
+  fc.assert(
+    fc.property(fc.string({ unit: 'grapheme' }), (text) => bytesToText(textToBytes(text)) === text),
+    { seed: testSeed() },
+  );
   test.end();
 });

@@ -9,6 +9,7 @@ import { SeededRng, below } from '../../proto/rng.ts';
 import { decodeMeta } from '../../proto/swim/meta.ts';
 import { fromHex, plainVectors, toHex } from '../golden/memberlist-vectors.ts';
 import { Bench } from '../proto/swim/bench.ts';
+import { testSeed } from '../seed.ts';
 
 /**
  * Every gossip decoder against random bytes and broken captures: a value or a WireError, nothing else thrown, and what
@@ -17,10 +18,10 @@ import { Bench } from '../proto/swim/bench.ts';
  * An input that ever failed is kept in test/corpus/memberlist/NAME.udp.hex or NAME.tcp.hex and tried at each run.
  */
 // The machine may be busy: tap's own limit of 30 s is for a quiet one.
-t.setTimeout(180_000);
+t.setTimeout(600_000);
 
 const RUNS = Number(process.env['OVERLAYD_FUZZ_RUNS'] ?? 20_000);
-const SEED = Number(process.env['OVERLAYD_SEED'] ?? 7);
+const SEED = testSeed(7);
 const CORPUS_DIR = 'test/corpus/memberlist';
 const NO_LABEL = new Uint8Array(0);
 

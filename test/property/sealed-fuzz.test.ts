@@ -10,14 +10,15 @@ import { WireError } from '../../proto/memberlist/wire-error.ts';
 import { SeededRng, below } from '../../proto/rng.ts';
 import { fromHex, plainVectors, sealedVectors } from '../golden/memberlist-vectors.ts';
 import { keyOf } from '../proto/keyring/keys.ts';
+import { testSeed } from '../seed.ts';
 
 /**
  * Sealed packets and frames against broken captures: from outside, where nothing may open that was touched, and from
  * inside, as a member with the key would send nonsense. OVERLAYD_FUZZ_RUNS sets the number of inputs, OVERLAYD_SEED the seed.
  */
-t.setTimeout(180_000);
+t.setTimeout(600_000);
 const RUNS = Number(process.env['OVERLAYD_FUZZ_RUNS'] ?? 12_000);
-const SEED = Number(process.env['OVERLAYD_SEED'] ?? 11);
+const SEED = testSeed(11);
 const NO_LABEL = new Uint8Array(0);
 
 /** 'read', or the reason of the WireError. Anything else passes through, with the seed. */

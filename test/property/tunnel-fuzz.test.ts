@@ -3,14 +3,15 @@ import { tunnelCryptoReady } from '../../agent/crypto/tunnel-crypto.ts';
 import { SeededRng, below } from '../../proto/rng.ts';
 import { random } from '../../proto/tunnel/crypto.ts';
 import { TunnelHost, agree, pskOf } from '../proto/tunnel/host.ts';
+import { testSeed } from '../seed.ts';
 
 /**
  * Handshakes and keepalives of two hosts, broken, cut, mixed and noise: nothing throws, nothing is answered with more than
  * came, memory stays bounded, and both hosts still come together. OVERLAYD_FUZZ_RUNS, OVERLAYD_SEED.
  */
-t.setTimeout(180_000);
+t.setTimeout(600_000);
 const RUNS = Number(process.env['OVERLAYD_FUZZ_RUNS'] ?? 20_000);
-const SEED = Number(process.env['OVERLAYD_SEED'] ?? 17);
+const SEED = testSeed(17);
 await tunnelCryptoReady;
 
 void t.test('whatever comes', (test) => {

@@ -10,7 +10,7 @@ import { renderPicture, renderTable } from './report.ts';
 /** The shipped scenarios, small and in numbers; and the large clusters, briefly. Speeds are printed, not asserted. */
 const FOLDER = fileURLToPath(new URL('../../../test/sim/scenarios/', import.meta.url));
 const { OVERLAYD_SEED: only } = process.env;
-t.setTimeout(300_000);
+t.setTimeout(600_000);
 
 const scenarioOf = (name: string): Scenario =>
   scenarioSchema.parse(parse(readFileSync(`${FOLDER}${name}.yaml`, 'utf8')));

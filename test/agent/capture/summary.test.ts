@@ -3,6 +3,7 @@ import * as fc from 'fast-check';
 import tap from 'tap';
 import { summaryOf } from '../../../agent/capture/summary.ts';
 import { probeFrame } from '../../../agent/explain/probe-packet.ts';
+import { testSeed } from '../../seed.ts';
 
 void tap.test('frames in a few words', (t) => {
   const macs = { fromMac: 1, toMac: 2 };
@@ -25,6 +26,6 @@ void tap.test('any bytes', (t) => {
     if (frame.length >= 14) frame.set(type, 12);
     return summaryOf(frame).length > 0;
   });
-  fc.assert(property, { seed: 7, numRuns: 2_000 });
+  fc.assert(property, { seed: testSeed(7), numRuns: 2_000 });
   t.end();
 });

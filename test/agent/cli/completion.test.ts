@@ -1,11 +1,12 @@
 /** Completion in the shells themselves, on terminals: what a tab makes of a line, and that the line then runs. */
-import { spawn, spawnSync } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { chmodSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
 import { startFakeDaemon } from '../api/fake-view.ts';
 import type { FakeDaemon } from '../api/fake-view.ts';
 import { MAIN, PROCESS_TEST_TIMEOUT_MS, finished, inProcess, overlayd } from './overlayd.ts';
+import { missing, rootTest } from '../../netns/guard.ts';
 
 tap.setTimeout(PROCESS_TEST_TIMEOUT_MS);
 
@@ -91,12 +92,7 @@ const SHELLS = {
 } as const;
 
 for (const [shell, command] of Object.entries(SHELLS)) {
-  void tap.test(`a tab in ${shell}`, async (t) => {
-    if (spawnSync(shell, ['-c', 'true']).error !== undefined) {
-      if (process.env['OVERLAYD_TEST'] === 'required') t.fail(`${shell} is not installed`);
-      else t.comment(`${shell} is not installed`);
-      return;
-    }
+  rootTest(`a tab in ${shell}`, missing([shell]), async (t) => {
     const folder = t.testdir({});
     const bin = join(folder, 'bin');
     mkdirSync(bin);
@@ -111,7 +107,7 @@ for (const [shell, command] of Object.entries(SHELLS)) {
       PATH: `${bin}:${process.env['PATH']}`,
       OVERLAYD_SOCKET: daemon.socket,
     };
-    const { stdout, stderr } = await finished(spawn(file, args, { env, timeout: 60_000 }));
+    const { stdout, stderr } = await finished(spawn(file, args, { env, timeout: PROCESS_TEST_TIMEOUT_MS }));
     t.match(stdout, /^name +blue\r?\n/m, `the line was completed and run: ${stderr}`);
     if (shell === 'fish') t.match(stdout, /^\/etc\/hosts$/m, 'names of files');
   });

@@ -7,7 +7,7 @@ import { runCli } from '../../../agent/program.ts';
 export const MAIN = fileURLToPath(new URL('../../../agent/main.js', import.meta.url));
 
 /** Starting a process takes a second where many others run. */
-export const PROCESS_TEST_TIMEOUT_MS = 120_000;
+export const PROCESS_TEST_TIMEOUT_MS = 600_000;
 
 export interface Finished {
   readonly status: number | null;
@@ -24,7 +24,7 @@ export function start(args: readonly string[], environment: Record<string, strin
   return spawn(process.execPath, [MAIN, ...args], {
     env: { ...CLEAN, ...environment },
     stdio: ['ignore', 'pipe', 'pipe'],
-    timeout: 60_000,
+    timeout: PROCESS_TEST_TIMEOUT_MS,
   });
 }
 

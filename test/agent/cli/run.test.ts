@@ -1,5 +1,5 @@
 /** `overlayd run` up to the point where it would touch the machine, and what stands around the daemon. */
-import { spawn } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
@@ -10,6 +10,7 @@ import type { StartupNetwork } from '../../../agent/run/report-schema.ts';
 import { scratchDirectory, startFakeDaemon } from '../api/fake-view.ts';
 import { golden } from '../golden.ts';
 import { MAIN, PROCESS_TEST_TIMEOUT_MS, finished, inProcess, overlayd } from './overlayd.ts';
+import { missing, rootTest } from '../../netns/guard.ts';
 
 tap.setTimeout(PROCESS_TEST_TIMEOUT_MS);
 
@@ -44,10 +45,17 @@ void tap.test('what cannot be kept is refused before anything is touched', async
   }
 });
 
-void tap.test('no default route: says so, and which addresses there are', async (t) => {
-  // A network namespace of its own has none; who is not root gets one with a user namespace around it.
-  const flags = process.geteuid?.() === 0 ? ['-n'] : ['-rn'];
-  const child = spawn('unshare', [...flags, process.execPath, MAIN, 'run'], {
+/** A new network namespace has no default route. Other users than root need a user namespace around it. */
+const UNSHARE_FLAG = process.geteuid?.() === 0 ? '-n' : '-rn';
+
+function unshareProblem(): string | undefined {
+  const { status, stderr } = spawnSync('unshare', [UNSHARE_FLAG, 'true'], { encoding: 'utf8' });
+  if (status === 0) return undefined;
+  return missing(['unshare']) ?? `this user may not create namespaces (${stderr.trim()})`;
+}
+
+rootTest('no default route: says so, and which addresses there are', unshareProblem(), async (t) => {
+  const child = spawn('unshare', [UNSHARE_FLAG, process.execPath, MAIN, 'run'], {
     stdio: ['ignore', 'pipe', 'pipe'],
   });
   t.match(await finished(child), {

@@ -1,4 +1,5 @@
 /** The client verbs against a fake daemon, many of them as another process: tables, JSON, streams, exit codes. */
+import { mock } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createServer } from 'node:net';
 import tap from 'tap';
@@ -18,6 +19,8 @@ import type { FakeDaemon } from '../api/fake-view.ts';
 import { golden } from '../golden.ts';
 import { PROCESS_TEST_TIMEOUT_MS, finished, inProcess, overlayd, start } from './overlayd.ts';
 import type { Finished } from './overlayd.ts';
+import { soakOk } from '../../soak.ts';
+import { ApiClient } from '../../../agent/api/client.ts';
 
 tap.setTimeout(PROCESS_TEST_TIMEOUT_MS);
 
@@ -254,18 +257,31 @@ void tap.test('wait', async (t) => {
   t.match(await here('wait --for mac=02-42-0A-2A-02-02'), { status: 0 });
   daemon.view.aliveAfter = 4;
   t.match(await here('wait --for peers=1'), { status: 0 }, 'asks until it is true');
-  const tooLong = await here('wait --for peers=9 --timeout 300ms');
-  t.match(tooLong, { status: 1, stderr: /"peers=9" was not reached within 0\.3 s/ });
+  // The time runs out when the daemon has answered, however long that takes.
+  daemon.view.aliveAfter = 0;
+  const now = performance.now.bind(performance);
+  const clock = mock.method(performance, 'now', () => now() + (daemon.view.aliveAfter < 0 ? 301_000 : 0));
+  const tooLong = await here('wait --for peers=9 --timeout 300500ms');
+  clock.mock.restore();
+  t.match(tooLong, { status: 1, stderr: /"peers=9" was not reached within 300\.5 s/ });
   const later = `${daemon.socket}.later`;
   const never = await here(`wait --for ready --timeout 300ms --socket ${later}`);
   t.match(never, { status: 3, stderr: /cannot reach the daemon/ });
   const hung = createServer().listen(`${daemon.socket}.hung`);
+  const within = mock.method(ApiClient.prototype, 'within');
   const begin = performance.now();
   const silent = await here(`wait --for ready --timeout 300ms --socket ${daemon.socket}.hung`);
   hung.close();
+  const limits = within.mock.calls.map(({ arguments: [limitMs] }) => limitMs);
+  within.mock.restore();
+  t.ok(
+    limits.length > 0 && limits.every((limitMs) => limitMs <= 300),
+    'each request gets only the remaining time',
+  );
   t.match(silent, { status: 3, stderr: /does not answer/ });
-  t.ok(performance.now() - begin < 5_000, 'one that hangs takes no more of the time than there is');
-  const patient = here(`wait --for ready --timeout 30s --socket ${later}`);
+  const tookMs = performance.now() - begin;
+  soakOk(t, tookMs < 5_000, `a daemon that hangs does not extend the time limit: ${Math.round(tookMs)} ms`);
+  const patient = here(`wait --for ready --timeout 5m --socket ${later}`);
   await sleep(150); // a try or two that must fail
   const api = await startApi(routesOf(daemon.view), later, silentLog);
   t.match(await patient, { status: 0 }, 'a daemon that is not up yet is waited for');

@@ -10,6 +10,7 @@ import {
   parseCidr,
   parseHostPort,
 } from '../../../agent/config/address.ts';
+import { testSeed } from '../../seed.ts';
 
 void tap.test('addresses have one spelling', async (t) => {
   t.equal(canonicalIp('2001:DB8:0:0::0001'), '2001:db8::1');
@@ -66,6 +67,6 @@ void tap.test('HOST[:PORT]', async (t) => {
         t.strictSame(parseHostPort(formatHostPort(host, port), 9), { host, port });
       },
     ),
-    { numRuns: 100 },
+    { seed: testSeed(), numRuns: 100 },
   );
 });

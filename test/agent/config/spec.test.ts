@@ -1,6 +1,7 @@
 import * as fc from 'fast-check';
 import tap from 'tap';
 import { parseNetworkSpec, parseStaticPeer } from '../../../agent/config/spec.ts';
+import { testSeed } from '../../seed.ts';
 
 void tap.test('a full network spec', async (t) => {
   const text =
@@ -61,7 +62,7 @@ void tap.test('every spec that is written is read back, in any order of its part
       // A tap or a name of digits alone stays text.
       t.strictSame({ ...read }, { ...value });
     }),
-    { numRuns: 200 },
+    { seed: testSeed(), numRuns: 200 },
   );
 });
 
@@ -81,7 +82,7 @@ void tap.test('no text makes the readers do anything but answer or throw SyntaxE
         }
       }
     }),
-    { numRuns: 1000 },
+    { seed: testSeed(), numRuns: 1000 },
   );
 });
 

@@ -10,7 +10,7 @@ import type { SwimNode } from '../../../proto/swim/interface.ts';
 import { eventually } from '../../interop/member.ts';
 
 // The machine may be busy: tap's own limit of 30 s is for a quiet one.
-t.setTimeout(180_000);
+t.setTimeout(600_000);
 
 /** More than kernels keep for a reader that does not read. */
 const ANSWER_BYTES = 64 << 20;
@@ -50,14 +50,16 @@ async function served(test: Test): Promise<Served> {
 }
 
 void t.test('who reads slowly after the end is waited for, but not for long', async (test) => {
-  const { accepted, streams } = await served(test);
+  const { client, accepted, streams } = await served(test);
   streams.perform({ type: 'close', id: 2 });
   test.notOk(accepted.destroyed, 'what is in the buffers may still go');
-  test.ok(await eventually(() => accepted.destroyed, 5_000));
+  test.ok(await eventually(() => accepted.destroyed, 30_000));
+  test.ok(client.bytesRead < ANSWER_BYTES / 4, 'the socket is closed long before the client has read all');
 });
 
 void t.test('who ends its own side first is no longer waited for', async (test) => {
   const { client, accepted } = await served(test);
   client.end();
-  test.ok(await eventually(() => accepted.destroyed, 5_000));
+  test.ok(await eventually(() => accepted.destroyed, 30_000));
+  test.ok(client.bytesRead < ANSWER_BYTES / 4, 'the socket is closed long before the client has read all');
 });

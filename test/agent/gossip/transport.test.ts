@@ -8,7 +8,10 @@ import { RealMember, eventually } from '../../interop/member.ts';
 
 /** Real sockets on loopback: what the simulation cannot show of the membership object's edge to the world. */
 // The machine may be busy: tap's own limit of 30 s is for a quiet one.
-t.setTimeout(180_000);
+t.setTimeout(600_000);
+
+/** Longer than the test runs: streams time out only when the test sets the clock forward. */
+const STREAM_TIMEOUT_MS = 600_000;
 
 async function opening(ip: string, port: number): Promise<OverlaydError> {
   try {
@@ -31,7 +34,10 @@ void t.test(
       const otherPort = first === second ? port + 1 : port;
       const a = await RealMember.open('a', first, {}, port);
       const b = await RealMember.open('b', second, { seeds: [{ ip: first, port }] }, otherPort);
-      test.ok(await eventually(() => a.stateOf('b') === 'alive' && b.stateOf('a') === 'alive', 5000), first);
+      test.ok(
+        await eventually(() => a.stateOf('b') === 'alive' && b.stateOf('a') === 'alive', 30_000),
+        first,
+      );
       test.match(a.swim.member('b')?.addr, { ip: second, port: otherPort });
       const long = new Uint8Array(300_000).fill(5);
       a.do((swim, now) => swim.sendUserReliable(now, { ip: second, port: otherPort }, long));
@@ -39,11 +45,11 @@ void t.test(
       test.ok(
         await eventually(
           () => b.events.some((event) => event.type === 'user' && event.bytes.length === 300_000),
-          5000,
+          30_000,
         ),
       );
       test.ok(
-        await eventually(() => a.events.some((event) => event.type === 'user' && event.node === 'b'), 5000),
+        await eventually(() => a.events.some((event) => event.type === 'user' && event.node === 'b'), 30_000),
       );
       await b.close();
       test.ok(await eventually(() => a.stateOf('b') === 'dead', 30_000), 'gone without a word');
@@ -78,7 +84,7 @@ void t.test('a taken port is named with its holder, and nothing stays bound', as
 });
 
 void t.test('rubbish, half-open and too many streams do not stop the others', async (test) => {
-  const member = await RealMember.open('me', '127.74.3.1', { tcpTimeoutMs: 1500 });
+  const member = await RealMember.open('me', '127.74.3.1', { tcpTimeoutMs: STREAM_TIMEOUT_MS });
   const rubbish = createSocket('udp4');
   for (let i = 0; i < 200; i++) rubbish.send(Uint8Array.of(i, 0xff, 0xff), 7946, '127.74.3.1');
   rubbish.send(new Uint8Array(0), 7946, '127.74.3.1');
@@ -94,11 +100,16 @@ void t.test('rubbish, half-open and too many streams do not stop the others', as
   loud.end(new Uint8Array(100_000).fill(0x63));
   const open = (): number =>
     idle.filter((socket) => !socket.destroyed && socket.readyState !== 'closed').length;
-  test.ok(await eventually(() => open() === 8, 1000), 'one address has few');
+  test.ok(await eventually(() => open() === 8, 30_000), 'one address has few');
   const other = await RealMember.open('other', '127.74.3.2', { seeds: [{ ip: '127.74.3.1', port: 7946 }] });
-  test.ok(await eventually(() => member.stateOf('other') === 'alive', 1000), 'and does not keep others out');
   test.ok(
-    await eventually(() => idle.every((socket) => socket.destroyed || socket.readableEnded), 5000),
+    await eventually(() => member.stateOf('other') === 'alive', 30_000),
+    'and does not keep others out',
+  );
+  test.equal(open(), 8, 'while the idle streams are open');
+  member.skip(STREAM_TIMEOUT_MS);
+  test.ok(
+    await eventually(() => idle.every((socket) => socket.destroyed || socket.readableEnded), 30_000),
     'all let go',
   );
 
@@ -106,9 +117,14 @@ void t.test('rubbish, half-open and too many streams do not stop the others', as
   const unreachable = { ip: 'fd00::1', port: 7946 };
   member.do((swim, now) => swim.sendUser(now, unreachable, Uint8Array.of(1)));
   member.do((swim, now) => swim.sendUserReliable(now, unreachable, Uint8Array.of(1)));
-  test.ok(await eventually(() => member.swim.counters().counts.get('drop:user-undelivered') === 1, 3000));
+  test.ok(await eventually(() => member.swim.counters().counts.get('drop:user-undelivered') === 1, 30_000));
 
-  test.ok((member.swim.counters().counts.get('drop:message-unknown-type') ?? 0) > 100);
+  test.ok(
+    await eventually(
+      () => (member.swim.counters().counts.get('drop:message-unknown-type') ?? 0) > 100,
+      30_000,
+    ),
+  );
   test.same(member.errors, []);
   for (const socket of idle) socket.destroy();
   rubbish.close();

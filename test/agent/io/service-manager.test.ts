@@ -1,9 +1,8 @@
 /** sd_notify(3) by us, and the watchdog that the packet loop feeds. */
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { mock } from 'node:test';
 import tap from 'tap';
 import { feedWatchdog } from '../../../agent/run/watchdog.ts';
-import { until } from '../../../agent/demo/process.ts';
 import { ServiceManager } from '../../../agent/io/service-manager.ts';
 import { scratchDirectory } from '../api/fake-view.ts';
 import { UnixReceiver } from '../unix-receiver.ts';
@@ -14,6 +13,7 @@ for (const kind of ['a path', 'the abstract namespace'] as const) {
     const receiver = new UnixReceiver(name);
     t.teardown(() => receiver.close());
     const manager = new ServiceManager({ NOTIFY_SOCKET: name });
+    const before = Number(process.hrtime.bigint() / 1_000n);
     manager.ready('h1\nis up');
     manager.reloading();
     manager.alive();
@@ -22,7 +22,7 @@ for (const kind of ['a path', 'the abstract namespace'] as const) {
     t.equal(ready, 'READY=1\nSTATUS=h1 is up');
     const [, usec = '0'] = /^RELOADING=1\nMONOTONIC_USEC=(\d+)$/.exec(reloading ?? '') ?? [];
     const now = Number(process.hrtime.bigint() / 1_000n);
-    t.ok(Number(usec) <= now && Number(usec) > now - 60e6, 'the clock that systemd compares with');
+    t.ok(Number(usec) <= now && Number(usec) >= before, 'the clock that systemd compares with');
     t.equal(alive, 'WATCHDOG=1');
     t.equal(stopping, 'STOPPING=1');
   });
@@ -48,20 +48,22 @@ void tap.test('the watchdog is ours when its pid is', async (t) => {
 });
 
 void tap.test('fed while the packet loop beats, silent when it hangs', async (t) => {
+  mock.timers.enable({ apis: ['setInterval'] });
+  t.teardown(() => mock.timers.reset());
   let fed = 0;
   let ageMs = 5;
   const stop = feedWatchdog({ watchdogMs: 80, alive: () => fed++ }, () => ageMs);
-  await until('it is fed', 5_000, () => fed >= 3);
+  const feedsInOnePeriod = (): number => {
+    fed = 0;
+    for (let ms = 0; ms < 80; ms++) mock.timers.tick(1);
+    return fed;
+  };
+  t.equal(feedsInOnePeriod(), 4, 'a loop that beats');
   ageMs = 50;
-  await sleep(30);
-  const before = fed;
-  await sleep(200);
-  t.equal(fed, before, 'a loop that hangs');
+  t.equal(feedsInOnePeriod(), 0, 'a loop that hangs');
   ageMs = 5;
-  await until('it is fed again', 5_000, () => fed > before);
+  t.equal(feedsInOnePeriod(), 4, 'a loop that beats again');
   stop();
-  const end = fed;
-  await sleep(100);
-  t.equal(fed, end);
+  t.equal(feedsInOnePeriod(), 0, 'after the end');
   feedWatchdog({ watchdogMs: undefined, alive: () => t.fail('nobody watches') }, () => 0)();
 });

@@ -1,4 +1,5 @@
 /** 5.7: networks that come into the configuration and leave it while the daemon runs. */
+import { mock } from 'node:test';
 import t from 'tap';
 import type { Test } from 'tap';
 import type { NetworkConfig } from '../../../agent/config/run-config.ts';
@@ -22,8 +23,14 @@ function pictureOf(host: LocalHost): unknown {
   };
 }
 
+t.beforeEach(() => mock.timers.enable({ apis: ['setTimeout'] }));
+t.afterEach(() => mock.timers.reset());
+
+/** Definitions are updated in batches, by a timer. */
 async function settled(): Promise<void> {
-  await new Promise((resolve) => setTimeout(resolve, 80)); // definitions follow in crowds
+  await new Promise(setImmediate);
+  mock.timers.tick(80);
+  await new Promise(setImmediate);
 }
 
 const newHost = (test: Test): Promise<LocalHost> => localHost(test, test.testdir());

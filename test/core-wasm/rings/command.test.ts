@@ -3,6 +3,7 @@ import t from 'tap';
 import { ip, mac } from '../../model/bytes.ts';
 import { BROADCAST, MAC_A, MAC_B, arp, ethernet, pattern, vnet } from '../../model/frame.ts';
 import { Harness, vxlan } from '../../model/harness.ts';
+import { soakOk } from '../../soak.ts';
 
 const plain = (to: string, from = MAC_A): Uint8Array => ethernet(to, from, 0x88b5, pattern(46));
 
@@ -221,7 +222,8 @@ for (const build of ['release', 'debug'] as const) {
     const before = performance.now();
     h.command('NETWORK_DEL', { a: 0 });
     sub.equal(exports.fdbCount(), 0);
-    sub.ok(performance.now() - before < 5000, 'without a hang');
+    const tookMs = performance.now() - before;
+    soakOk(sub, tookMs < 5000, `without a hang: ${Math.round(tookMs)} ms`);
     sub.equal(view.getBigUint64(h.constant('FDB_BASE'), true), 0n);
   });
 }

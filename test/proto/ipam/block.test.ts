@@ -12,6 +12,7 @@ import {
   subtract,
   total,
 } from '../../../proto/ipam/block.ts';
+import { testSeed } from '../../seed.ts';
 
 /** Blocks within 64 addresses. */
 const blocks = fc.array(
@@ -42,7 +43,7 @@ void t.test('lists of blocks are sets of addresses', (test) => {
       );
       test.strictSame(merge([...subtract(x, gone), ...intersect(x, [gone])]), x, 'one form only');
     }),
-    { numRuns: 300 },
+    { seed: testSeed(), numRuns: 300 },
   );
   test.end();
 });

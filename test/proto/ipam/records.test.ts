@@ -21,6 +21,7 @@ import {
 } from '../../../proto/ipam/records.ts';
 import { WireError } from '../../../proto/bytes.ts';
 import { decodeMessage } from '../../../proto/state/wire/messages.ts';
+import { testSeed } from '../../seed.ts';
 
 /** Throws; property order and prototypes do not matter. */
 function isSame(found: object, wanted: object): void {
@@ -102,7 +103,7 @@ for (const family of [4, 6] as const) {
         isSame(decodeAllocationRecord(encodeAllocationRecord(record, family), family), record);
         isSame(decodeReplicaRecord(encodeReplicaRecord(answer, family), family), answer);
       }),
-      { numRuns: 200 },
+      { seed: testSeed(), numRuns: 200 },
     );
     const pool = allocationKey(new Uint8Array(16).fill(7), family);
     test.strictSame(poolOfKey(pool), pool);
@@ -159,7 +160,7 @@ void t.test('whatever comes, a decoder throws WireError or nothing', (test) => {
         }
       },
     ),
-    { numRuns: Number(process.env['OVERLAYD_FUZZ_RUNS'] ?? 5_000) },
+    { seed: testSeed(), numRuns: Number(process.env['OVERLAYD_FUZZ_RUNS'] ?? 5_000) },
   );
   test.ok(seen.good > 50 && seen.bad > 50, `${seen.good} read, ${seen.bad} refused`);
   test.end();

@@ -2,6 +2,7 @@ import t from 'tap';
 import { addressText, blockText, parseAddress, parseBlock } from '../../../proto/ipam/block.ts';
 import { Space } from '../../../proto/ipam/space.ts';
 import { SeededRng, below } from '../../../proto/rng.ts';
+import { testSeed } from '../../seed.ts';
 
 const subnet = parseBlock('10.9.0.0/24')!.block;
 const at = (text: string): bigint => parseAddress(text, 4)!;
@@ -99,7 +100,7 @@ void t.test('addresses that end in .0 or .255 are the last that are given', (tes
 });
 
 void t.test('property: whatever containers do, an address is where it should be', (test) => {
-  const seed = Number(process.env['OVERLAYD_SEED'] ?? 11);
+  const seed = testSeed(11);
   const rng = new SeededRng(seed);
   const small = block('10.9.0.0/28');
   const space = new Space({ subnet: small, family: 4, reserved: [at('10.9.0.1')] });

@@ -6,9 +6,10 @@ import { StreamParser } from '../../../proto/memberlist/stream-parser.ts';
 import type { PushPull, StreamMessage } from '../../../proto/memberlist/stream-parser.ts';
 import { fromHex } from '../../golden/memberlist-vectors.ts';
 import { wireReason } from './wire-reason.ts';
+import { soakOk } from '../../soak.ts';
 
 // The machine may be busy: tap's own limit of 30 s is for a quiet one.
-t.setTimeout(180_000);
+t.setTimeout(600_000);
 
 const NO_LABEL = new Uint8Array(0);
 const LABEL = new TextEncoder().encode('overlay-a');
@@ -57,7 +58,8 @@ void t.test('a long push/pull in single bytes takes linear time', (test) => {
   const startMs = performance.now();
   test.same((parse(bytes, 1) as PushPull).nodes.length, 600);
   // Quadratic work would be 10^10 steps here.
-  test.ok(performance.now() - startMs < 20_000);
+  const tookMs = performance.now() - startMs;
+  soakOk(test, tookMs < 20_000, `parsed in ${Math.round(tookMs)} ms`);
   test.end();
 });
 

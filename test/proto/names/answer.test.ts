@@ -4,8 +4,9 @@ import { answerQuestion } from '../../../proto/names/answer.ts';
 import type { NamedNetwork } from '../../../proto/names/answer.ts';
 import { readQuestion } from '../../../proto/names/message.ts';
 import { bytesToIp } from '../../../proto/address.ts';
+import { testSeed } from '../../seed.ts';
 
-const SEED = Number(process.env['OVERLAYD_SEED'] ?? Math.floor(Math.random() * 2 ** 31));
+const SEED = testSeed();
 const [A, MX, AAAA] = [1, 15, 28];
 
 const network = (name: string, known: Readonly<Record<string, readonly string[]>>): NamedNetwork => ({

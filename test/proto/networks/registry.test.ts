@@ -3,6 +3,7 @@ import { array, assert, boolean, nat, property, record } from 'fast-check';
 import { GONE_KEEP_MS, GONE_MAX, NETWORKS_MAX, NetworkRegistry } from '../../../proto/networks/registry.ts';
 import { RepublishPlanner } from '../../../proto/networks/republish-planner.ts';
 import type { MadeNetwork } from '../../../proto/state/values/network.ts';
+import { testSeed } from '../../seed.ts';
 
 const NOW = 1_700_000_000_000;
 const idOf = (i: number): string => i.toString(16).padStart(32, '0');
@@ -49,7 +50,7 @@ void t.test('a removed network does not come back, whatever the order of records
     );
     return run(steps) === run(shuffled) && run(steps) === run([...steps, ...steps]);
   });
-  test.doesNotThrow(() => assert(law));
+  test.doesNotThrow(() => assert(law, { seed: testSeed() }));
 });
 
 void t.test('limits: networks, removals, and how long removals are kept', async (test) => {

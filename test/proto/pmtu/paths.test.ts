@@ -11,8 +11,9 @@ import { Paths } from '../../../proto/pmtu/paths.ts';
 import { ProbeBudget } from '../../../proto/pmtu/probe-budget.ts';
 import { SeededRng } from '../../../proto/rng.ts';
 import { Link } from './link.ts';
+import { testSeed } from '../../seed.ts';
 
-const SEED = 20261130;
+const SEED = testSeed(20261130);
 const STEP = 8;
 
 void t.test('finds the path MTU, exactly for common link MTUs', async (sub) => {

@@ -11,8 +11,9 @@ import type { EndpointValue, Health } from '../../../proto/state/values/endpoint
 import { macKey } from '../../../proto/state/values/mac.ts';
 import { ForwardingView } from '../../../proto/view/forwarding.ts';
 import { FakeSource } from '../../proto/view/fake-source.ts';
+import { testSeed } from '../../seed.ts';
 
-t.setTimeout(180_000);
+t.setTimeout(600_000);
 
 const VNI = 100;
 
@@ -120,6 +121,7 @@ void t.test('addresses of services', async (test) => {
       const isOwn = first! >= 240 && (first! > 240 || second! > 0) && !(first === 255 && second === 255);
       return isOwn && !['0.0', '255.255'].includes(host.join('.'));
     }),
+    { seed: testSeed() },
   );
 });
 
@@ -191,6 +193,6 @@ void t.test('all hosts have the same services, in whatever order the records cam
         JSON.stringify([...services.values()].sort((a, b) => (a.name < b.name ? -1 : 1)));
       return sorted(seen(all)) === sorted(seen([...before, ...other]));
     }),
-    { numRuns: 500 },
+    { seed: testSeed(), numRuns: 500 },
   );
 });

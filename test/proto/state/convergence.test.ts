@@ -10,6 +10,7 @@ import { encodeEndpoint } from '../../../proto/state/values/endpoint.ts';
 import { macKey } from '../../../proto/state/values/mac.ts';
 import { toHex } from '../../../proto/bytes.ts';
 import { Cluster } from './cluster.ts';
+import { testSeed } from '../../seed.ts';
 
 const VNI = 7;
 const NAMES = ['a', 'b', 'c', 'd', 'e'];
@@ -144,7 +145,7 @@ void t.test("replicas converge to the owners' records despite network faults", a
     fc.array(step, { minLength: 5, maxLength: 60 }),
     converges,
   );
-  fc.assert(property, { seed: 20_261_122, numRuns: 60 });
+  fc.assert(property, { seed: testSeed(20_261_122), numRuns: 60 });
   test.pass();
 });
 

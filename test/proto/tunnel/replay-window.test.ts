@@ -1,6 +1,7 @@
 import { array, assert, integer, oneof, property } from 'fast-check';
 import t from 'tap';
 import { ReplayWindow, WINDOW } from './replay-window.ts';
+import { testSeed } from '../../seed.ts';
 
 /** The same rule, with a set of all counters. */
 class Slow {
@@ -65,7 +66,7 @@ void t.test('random sequences agree with a set of all counters', (test) => {
       }
       return true;
     }),
-    { numRuns: 300 },
+    { seed: testSeed(), numRuns: 300 },
   );
   test.end();
 });

@@ -10,6 +10,7 @@ import { ForwardingView } from '../../../proto/view/forwarding.ts';
 import type { OwnNetwork, StaticPeer } from '../../../proto/view/rows.ts';
 import { FakeSource } from './fake-source.ts';
 import { RowModel, canonicalLines } from './row-model.ts';
+import { testSeed } from '../../seed.ts';
 
 const VNI = 4096;
 const NETWORK: OwnNetwork = { network: 0, vni: VNI, suppress: true, sealed: false };
@@ -319,7 +320,7 @@ void t.test('incremental changes give the same rows as a new view', async (test)
       play.check();
     }
   });
-  fc.assert(property, { seed: 20_261_122, numRuns: 300 });
+  fc.assert(property, { seed: testSeed(20_261_122), numRuns: 300 });
   test.pass();
 });
 

@@ -10,6 +10,7 @@ import { EndpointAnnouncer } from '../../../proto/view/endpoints.ts';
 import { ForwardingView } from '../../../proto/view/forwarding.ts';
 import { Cluster } from '../state/cluster.ts';
 import { RowModel, canonicalLines } from './row-model.ts';
+import { testSeed } from '../../seed.ts';
 
 const VNI = 4096;
 const HOSTS = 25;
@@ -124,6 +125,6 @@ void t.test('25 hosts converge to one state and to the rows that follow from it'
       fleet.check();
     },
   );
-  fc.assert(property, { seed: 20_261_122, numRuns: 5, endOnFailure: true });
+  fc.assert(property, { seed: testSeed(20_261_122), numRuns: 5, endOnFailure: true });
   test.pass();
 });

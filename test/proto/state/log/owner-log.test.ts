@@ -8,6 +8,7 @@ import { Hlc } from '../../../../proto/state/records/hlc.ts';
 import { OwnerLog } from '../../../../proto/state/log/owner-log.ts';
 import type { LogRecord } from '../../../../proto/state/records/record.ts';
 import { recordHash } from '../../../../proto/state/records/record.ts';
+import { testSeed } from '../../../seed.ts';
 
 const NAME = { scope: 1, owner: 'a', epoch: 5n };
 const newLog = (capacity = 10_000): OwnerLog => new OwnerLog(NAME, capacity, () => {});
@@ -47,7 +48,7 @@ void t.test('coverage agrees with a set of numbers', async (test) => {
       }
       return true;
     }),
-    { seed: 1, numRuns: 300 },
+    { seed: testSeed(1), numRuns: 300 },
   );
   test.pass();
 });
@@ -82,7 +83,7 @@ void t.test('the digest is the sum over the live records', async (test) => {
         log.digest === sum && log.count === alive.length && log.tombstones === log.records.size - alive.length
       );
     }),
-    { seed: 2, numRuns: 200 },
+    { seed: testSeed(2), numRuns: 200 },
   );
   test.pass();
 });

@@ -10,6 +10,7 @@ import { HashTree, leafOf } from '../../../../proto/state/log/tree.ts';
 import type { TreePart } from '../../../../proto/state/wire/tree-wire.ts';
 import { macKey, macKeyHex } from '../../../../proto/state/values/mac.ts';
 import { Replicas, VNI, contents, copyOf } from '../replica.ts';
+import { testSeed } from '../../../seed.ts';
 
 t.setTimeout(600_000);
 
@@ -54,7 +55,7 @@ void t.test('an updated tree equals a new one, and its root is the digest', asyn
         throw new Error('leaf');
     }
   });
-  fc.assert(property, { seed: 20_261_122, numRuns: 100 });
+  fc.assert(property, { seed: testSeed(20_261_122), numRuns: 100 });
   // Evenly distributed: no leaf of 100,000 keys has many times its share of 24.
   const sizes = new Map<number, number>();
   for (let mac = 1; mac <= 100_000; mac++) {

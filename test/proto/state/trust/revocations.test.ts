@@ -19,6 +19,7 @@ import type { State } from '../../../../proto/state/replica/state.ts';
 import { encodeVtep, vtepKey } from '../../../../proto/state/values/vtep.ts';
 import { Cluster } from '../cluster.ts';
 import { fakeSigner, fakeVerifier } from '../fake-identity.ts';
+import { testSeed } from '../../../seed.ts';
 
 const ADDR = { ip: '192.0.2.7', port: 7946 };
 const YEAR_MS = 365 * 24 * 3_600_000;
@@ -91,7 +92,7 @@ void t.test('any input gives a revocation or a WireError', async (test) => {
       if (bytes.length > 0) bytes[0] = 1;
       return !isRead(bytes);
     }),
-    { numRuns: 2_000 },
+    { seed: testSeed(), numRuns: 2_000 },
   );
   test.pass();
 });
@@ -157,6 +158,7 @@ void t.test('the revocation in force does not depend on the order of arrival', a
         .sort((p, q) => p.at - q.at);
       return last(all) === last(shuffled.map(({ word }) => word));
     }),
+    { seed: testSeed() },
   );
   test.pass();
 });

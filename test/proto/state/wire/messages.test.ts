@@ -27,6 +27,7 @@ import { blockStatement, snapshotStatement } from '../../../../proto/signing.ts'
 import { State } from '../../../../proto/state/replica/state.ts';
 import type { TreeMessage, TreePart } from '../../../../proto/state/wire/tree-wire.ts';
 import { fakeSigner, fakeVerifier } from '../fake-identity.ts';
+import { testSeed } from '../../../seed.ts';
 
 function record(seq: number, fields: Partial<LogRecord> = {}): LogRecord {
   const key = fields.key ?? new Uint8Array([2, 0, 0, 0, 0, seq & 255]);
@@ -258,7 +259,7 @@ void t.test('varints round-trip', async (test) => {
         r.left === 0
       );
     }),
-    { seed: 1 },
+    { seed: testSeed(1) },
   );
   test.pass();
 });

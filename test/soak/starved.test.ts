@@ -14,8 +14,8 @@ import type { Test } from 'tap';
 import type { Daemon } from '../../agent/demo/daemon.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { sleep, until } from '../../agent/demo/process.ts';
-import { startCluster } from './cluster.ts';
-import { netnsTest } from './guard.ts';
+import { startCluster } from '../netns/cluster.ts';
+import { netnsTest } from '../netns/guard.ts';
 
 const HOSTS = 5;
 const STARVED_MS = 60_000;

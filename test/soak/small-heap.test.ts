@@ -4,9 +4,9 @@ import { mock } from 'node:test';
 import { getHeapStatistics } from 'node:v8';
 import { Worker } from 'node:worker_threads';
 import t from 'tap';
-import { keepHeapCompact, keepHeapSmall } from '../../../agent/base/small-heap.ts';
-import { until } from '../../../agent/demo/process.ts';
-import { releaseMemory } from '../../../agent/io/release-memory.ts';
+import { keepHeapCompact, keepHeapSmall } from '../../agent/base/small-heap.ts';
+import { until } from '../../agent/demo/process.ts';
+import { releaseMemory } from '../../agent/io/release-memory.ts';
 
 const MIB = 1 << 20;
 
