@@ -26,7 +26,9 @@ export const NETLINK_NETFILTER = 12;
 export const RTM_NEWLINK = 16;
 const NLM_F_REQUEST = 1;
 export const NLM_F_ACK = 4;
+export const NLM_F_DUMP = 0x300;
 export const NLMSG_ERROR = 2;
+export const NLMSG_DONE = 3;
 export const NLMSG_HEADER_SIZE = 16;
 export const IFINFOMSG_SIZE = 16;
 const ATTRIBUTE_HEADER_SIZE = 4;
@@ -65,6 +67,12 @@ export function sendToKernel(netlink: number, bytes: Uint8Array): boolean {
   const kernel = new Uint8Array(SOCKADDR_NL_SIZE);
   new DataView(kernel.buffer).setUint16(0, AF_NETLINK, true);
   return sendTo(netlink, bytes, bytes.length, 0, kernel, kernel.length) === bytes.length;
+}
+
+/** Empties the receive queue of a netlink socket, so that the next message is the answer to the next request. */
+export function discardMessages(netlink: number): void {
+  const byte = new Uint8Array(1);
+  while (recv(netlink, byte, byte.length, MSG_DONTWAIT) >= 0 || errno() === ENOBUFS);
 }
 
 /** The first messages that answer a request, or what went wrong. */

@@ -8,10 +8,19 @@ import type { Verdict } from '../../proto/names/answer.ts';
 import { TokenBucket } from '../../proto/token-bucket.ts';
 import { monotonicMs } from '../base/clock.ts';
 import { OverlaydError } from '../base/errors.ts';
+import { redirectAdded, redirectRemoved } from '../conntrack/redirect.ts';
+import type { Redirect } from '../conntrack/redirect.ts';
 import { AF_INET, SOL_SOCKET, bind, close, setsockopt } from '../io/libc.ts';
 import { systemError } from '../io/system-error.ts';
 import type { NamespaceSockets } from './namespace-sockets.ts';
-import { DNS_PORT, PAST_US_MARK, QUESTIONS_PER_SECOND, RESOLVER, redirectQuestions } from './redirection.ts';
+import {
+  DNS_PORT,
+  PAST_US_MARK,
+  QUESTIONS_PER_SECOND,
+  RESOLVER,
+  redirectQuestions,
+  removeRedirect,
+} from './redirection.ts';
 
 export type Outcome = 'answered' | 'forwarded' | 'malformed' | 'flood';
 
@@ -20,6 +29,8 @@ export interface ResolverOptions {
   readonly count: (outcome: Outcome) => void;
   /** A socket failed: it answers no more, and is to be opened anew. */
   onFailure(error: Error): void;
+  /** Stale conntrack entries could not be deleted. The resolver keeps working. */
+  onConntrackFailure(error: Error): void;
 }
 
 interface Asker {
@@ -41,6 +52,7 @@ export class ContainerResolver {
   readonly #questions: Socket;
   readonly #docker: Socket;
   readonly #netlink: number;
+  readonly #redirect: Redirect;
   readonly #waiting = new Map<number, Asker>();
   // The kernel lets twice as much through, so that a flood is seen here.
   readonly #allowance = new TokenBucket(QUESTIONS_PER_SECOND / 2, QUESTIONS_PER_SECOND / 2);
@@ -53,6 +65,7 @@ export class ContainerResolver {
     this.#questions = questions;
     this.#docker = docker;
     this.#netlink = netlink;
+    this.#redirect = { address: RESOLVER, port: DNS_PORT, toPort: questions.address().port };
     questions.on('message', (message, from) => this.#take(message, from));
     docker.on('message', (message) => this.#giveBack(message));
     for (const socket of [questions, docker]) socket.on('error', (error) => options.onFailure(error));
@@ -70,7 +83,11 @@ export class ContainerResolver {
       const [questions, docker] = opened as [Socket, Socket];
       const failure = redirectQuestions(netlink, questions.address().port);
       if (failure !== undefined) throw refusedRule(failure);
-      return new ContainerResolver(options, questions, docker, netlink);
+      const resolver = new ContainerResolver(options, questions, docker, netlink);
+      await redirectAdded(netlink, resolver.#redirect).catch((error: Error) =>
+        options.onConntrackFailure(error),
+      );
+      return resolver;
     } catch (error) {
       close(netlink);
       for (const [index, fd] of [questionsFd, dockerFd].entries()) {
@@ -81,12 +98,16 @@ export class ContainerResolver {
     }
   }
 
-  /** The rule goes first: no question is sent to a closed socket. */
-  close(): void {
+  /** Removes the rule before it returns, so another resolver can be opened at once. Never rejects. */
+  async close(): Promise<void> {
     clearTimeout(this.#timer);
-    close(this.#netlink);
+    removeRedirect(this.#netlink);
     this.#questions.close();
     this.#docker.close();
+    await redirectRemoved(this.#netlink, this.#redirect).catch((error: Error) =>
+      this.#options.onConntrackFailure(error),
+    );
+    close(this.#netlink);
   }
 
   #take(message: Uint8Array, from: RemoteInfo): void {

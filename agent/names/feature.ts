@@ -165,10 +165,12 @@ export class NamesFeature implements Feature {
     ];
   }
 
-  close(): void {
+  async close(): Promise<void> {
     this.#isClosed = true;
-    for (const [id, served] of this.#served) this.#end(id, served);
+    const closing = [...this.#served.values()].flatMap(({ resolver }) => resolver?.close() ?? []);
+    this.#served.clear();
     this.#sockets.close();
+    await Promise.all(closing);
   }
 
   get #open(): number {
@@ -177,7 +179,7 @@ export class NamesFeature implements Feature {
 
   #end(id: string, served: Served): void {
     this.#served.delete(id);
-    served.resolver?.close();
+    void served.resolver?.close();
   }
 
   async #serve(id: string, served: Served): Promise<void> {
@@ -190,14 +192,20 @@ export class NamesFeature implements Feature {
         count: (outcome) => this.#counts.set(outcome, this.#counts.get(outcome)! + 1),
         onFailure: (err) => {
           log.warn({ err, container: name }, 'a DNS socket in a container failed; it is opened anew');
-          served.resolver?.close();
+          void served.resolver?.close();
           delete served.resolver;
           served.failure = err;
         },
+        onConntrackFailure: (err) =>
+          log.warn(
+            { err, container: name },
+            'cannot delete the stale conntrack entries of DNS queries in a container',
+          ),
       });
       // It may have ended meanwhile, or been listed.
-      if ([...this.#served.values()].includes(served)) served.resolver = resolver;
-      else resolver.close();
+      if ([...this.#served.values()].includes(served) && served.failure === undefined)
+        served.resolver = resolver;
+      else await resolver.close();
     } catch (error) {
       served.failure = error as Error;
       if (served.expectedMs !== undefined) return;

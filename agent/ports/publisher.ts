@@ -11,7 +11,7 @@ import { thisMachine } from '../config/underlay.ts';
 import type { PortPublisher } from '../docker/driver/deps.ts';
 import type { DriverStore, EndpointRecord, PublishedPort } from '../docker/driver/driver-store.ts';
 import type { PortMapping } from '../docker/driver/messages.ts';
-import { forgetUdpFlows } from '../io/conntrack.ts';
+import { deleteHostEntries } from '../io/conntrack.ts';
 import type { Mesh } from './mesh.ts';
 import type { PublishedPlace } from './mesh-places.ts';
 import type { RelaySlots } from './relay.ts';
@@ -210,7 +210,11 @@ export class Publisher implements PortPublisher {
     if (udp.size === 0) return;
     const own = new Set(thisMachine.addresses().map(({ ip }) => ip));
     for (const family of [4, 6] as const)
-      await forgetUdpFlows(family, (ip, port) => udp.has(port) && own.has(ip));
+      await deleteHostEntries(
+        family,
+        ({ protocol, original }) =>
+          protocol === 17 && udp.has(original.destinationPort) && own.has(original.destination),
+      ).catch(() => 0);
   }
 
   #inTurn<T>(work: () => Promise<T>): Promise<T> {

@@ -22,6 +22,7 @@ try {
     count: (outcome) => {
       counts[outcome] = (counts[outcome] ?? 0) + 1;
     },
+    onConntrackFailure: (error) => process.stdout.write(`${error.message}\n`),
     onFailure: (error) => process.stdout.write(`${error.message}\n`),
   });
   process.stdout.write('serving\n');

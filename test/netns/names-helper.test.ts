@@ -83,6 +83,16 @@ setInterval(() => {
 }, 100);
 `;
 
+/** Stands in for Docker's resolver: it has a port of its own, and gives 10.9.9.9 for every query. */
+const DOCKER_RESOLVER = `
+const socket = require('node:dgram').createSocket('udp4');
+socket.on('message', (query, { port, address }) => socket.send(Buffer.concat([query, Buffer.of(10, 9, 9, 9)]), port, address));
+socket.bind(5353, '127.0.0.11', () => console.log('listening'));
+`;
+const DOCKER_RULE = 'iptables -t nat -A OUTPUT -d 127.0.0.11 -p udp --dport 53 -j DNAT --to 127.0.0.11:5353';
+/** To conntrack, all queries from one port come from one socket. */
+const ASK_FROM_ONE_PORT = ASK.replace('socket.connect(', 'socket.bind(5300).connect(');
+
 const units = (): Record<string, string> => ({
   'overlayd-names.socket': readFileSync(new URL('overlayd-names.socket', PACKAGING), 'utf8'),
   'overlayd-names@.service': readFileSync(new URL('overlayd-names@.service', PACKAGING), 'utf8'),
@@ -91,10 +101,12 @@ const units = (): Record<string, string> => ({
   'overlayd-names@.service.d/test.conf': `[Service]\nExecStart=\nExecStart=${process.execPath} ${HELPER}\nProtectHome=no\nPrivateTmp=no\n`,
 });
 
-const resolve = async (container: Container): Promise<string> =>
-  (await container.exec([process.execPath, '-e', ASK])).stdout.trim();
+const resolve = async (container: Container, script = ASK): Promise<string> =>
+  (await container.exec([process.execPath, '-e', script])).stdout.trim();
 
-async function start(t: Test): Promise<{ systemd: SystemdHost; container: Container }> {
+type Serve = (namespace: string) => Promise<{ child: Background; said: string }>;
+
+async function start(t: Test): Promise<{ serve: Serve; container: Container }> {
   const testbed = new Testbed();
   t.teardown(() => testbed.close());
   const host = testbed.addHost();
@@ -105,22 +117,22 @@ async function start(t: Test): Promise<{ systemd: SystemdHost; container: Contai
   const script = `mkdir -p /run/docker/netns && touch ${SANDBOX} && mount --bind ${netnsPath(container)} ${SANDBOX}`;
   t.equal(await systemd.run('sh', '-c', script), '');
   await systemd.run('systemctl', 'start', 'overlayd-names.socket');
-  return { systemd, container };
+  let served = 0;
+  const serve: Serve = async (namespace) => {
+    const argv = [...systemd.inside(RIGHTS), process.execPath, CHILD, namespace, container.ipv4, GATEWAY];
+    const child = new Background(argv, `${container.host.scratch}/names-${++served}.log`);
+    t.teardown(() => child.stop('SIGKILL'));
+    await until('it says something', 20_000, () => child.log() !== '');
+    return { child, said: child.log().trim() };
+  };
+  return { serve, container };
 }
 
 rootTest(
   'names with CAP_NET_ADMIN alone',
   testbedProblem()?.message ?? systemdProblem() ?? missing(['setpriv']),
   async (t) => {
-    const { systemd, container } = await start(t);
-    let served = 0;
-    const serve = async (namespace: string): Promise<{ child: Background; said: string }> => {
-      const argv = [...systemd.inside(RIGHTS), process.execPath, CHILD, namespace, container.ipv4, GATEWAY];
-      const child = new Background(argv, `${container.host.scratch}/names-${++served}.log`);
-      t.teardown(() => child.stop('SIGKILL'));
-      await until('it says something', 20_000, () => child.log() !== '');
-      return { child, said: child.log().trim() };
-    };
+    const { serve, container } = await start(t);
     t.equal(await resolve(container), 'ECONNREFUSED', 'no resolver of Docker here');
     const { child, said } = await serve(SANDBOX);
     t.match(said, /^serving/, 'by the helper');
@@ -145,5 +157,24 @@ rootTest(
     t.equal(await resolve(container), 'ECONNREFUSED', 'the rule went with it');
     const other = await serve(netnsPath(container));
     t.match(other.said, /no network namespace of a container/, 'the helper opens nothing else');
+  },
+);
+
+rootTest(
+  'a kept DNS socket follows the rule with CAP_NET_ADMIN alone',
+  testbedProblem()?.message ?? systemdProblem() ?? missing(['setpriv', 'iptables', 'conntrack']),
+  async (t) => {
+    const { serve, container } = await start(t);
+    const docker = container.spawn([process.execPath, '-e', DOCKER_RESOLVER]);
+    await container.exec(DOCKER_RULE.split(' '));
+    await until("Docker's resolver listens", 20_000, () => docker.log() !== '');
+    t.equal(await resolve(container, ASK_FROM_ONE_PORT), '10.9.9.9', 'a socket starts with Docker');
+    const restarted = await serve(SANDBOX);
+    t.match(restarted.said, /^serving/);
+    const stale = await container.exec(['conntrack', '-L', '--reply-src', '127.0.0.11']);
+    t.equal(stale.stdout, '', "its conntrack entry is deleted through the helper's socket");
+    t.equal(await resolve(container, ASK_FROM_ONE_PORT), '10.0.0.2', 'it follows the new rule');
+    await restarted.child.stop('SIGKILL');
+    t.equal(await resolve(container, ASK_FROM_ONE_PORT), '10.9.9.9', 'it returns to Docker after kill -9');
   },
 );
