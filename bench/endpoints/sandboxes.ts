@@ -4,7 +4,7 @@ import type { ChildProcess } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import type { Host } from '../../agent/demo/hosts.ts';
-import { run } from '../../agent/demo/process.ts';
+import { PATIENCE, run } from '../../agent/demo/process.ts';
 import type { Settings } from './sandbox-child.ts';
 
 const MOVE_MS = 60_000;
@@ -63,7 +63,7 @@ export class Sandboxes {
   }
 
   async pings(sandbox: number, address: string): Promise<boolean> {
-    const words = ['ping', '-n', '-c1', '-W3', address];
+    const words = ['ping', '-n', '-c1', `-W${Math.ceil(3 * PATIENCE)}`, address];
     return (await run(['nsenter', `--net=${this.path(sandbox)}`, '--', ...words])).status === 0;
   }
 

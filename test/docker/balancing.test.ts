@@ -13,6 +13,7 @@ import { serviceAddress } from '../../proto/services/address.ts';
 import { DriverHosts, dockerTest } from './driver-hosts.ts';
 import { IMAGE } from './engine.ts';
 import type { DockerContainer, Engine } from './engine.ts';
+import { IS_SOAK } from '../soak.ts';
 
 const MEMBERS = 10;
 const CONNECTIONS_PER_SECOND = 200;
@@ -20,7 +21,7 @@ const CLIENT = fileURLToPath(new URL('connections-child.js', import.meta.url));
 const SERVER = fileURLToPath(new URL('graceful-server-child.js', import.meta.url));
 const ASK = `
 const { Resolver } = require('node:dns').promises;
-const resolver = new Resolver({ timeout: 2000, tries: 2 });
+const resolver = new Resolver({ timeout: 5000, tries: 4 });
 resolver.setServers(['127.0.0.11']);
 resolver.resolve4(process.argv[1]).catch((error) => [error.code]).then((all) => console.log(all.sort().join(' ')));
 `;
@@ -80,6 +81,11 @@ async function isSeen(hosts: DriverHosts, name: string, container: string, state
   return Math.round(performance.now() - began);
 }
 
+/** Allows a server to exit once it is stopped and idle. Its exit may interrupt this command. */
+async function release(engine: Engine, container: string): Promise<void> {
+  await engine.tryDocker('exec', container, 'mkdir', '/tmp/drained');
+}
+
 async function rollingUpdate(t: Test, hosts: DriverHosts, client: DockerContainer): Promise<Background> {
   const [a, b] = [hosts.engine(0), hosts.engine(1)];
   const engineOf = (i: number): Engine => (i % 2 === 0 ? a : b);
@@ -101,11 +107,23 @@ async function rollingUpdate(t: Test, hosts: DriverHosts, client: DockerContaine
   t.equal(address, serviceAddress(vni, 4, 'web'), 'one address for all');
   const connections = connect(client, address);
   await until('all answer', 20_000, () => Object.keys(soFar(connections).answers).length === MEMBERS);
-  let stopped: Promise<unknown> = Promise.resolve();
+  // A server exits after one idle second. Only the soak suite relies on the client's host being quicker than that.
+  const stop = async (i: number): Promise<void> => {
+    const name = `web-${i}-v1`;
+    if (IS_SOAK) await release(engineOf(i), name);
+    const stopping = engineOf(i).docker('stop', '-t', '120', name);
+    if (!IS_SOAK) {
+      await isSeen(hosts, 'web', name, 'draining');
+      await settled(connections);
+      await release(engineOf(i), name);
+    }
+    await stopping;
+  };
+  let stopped = Promise.resolve();
   for (const i of all) {
     await run(i, 2);
     await stopped;
-    stopped = engineOf(i).docker('stop', '-t', '60', `web-${i}-v1`);
+    stopped = stop(i);
   }
   await stopped;
   await until('all new ones have answered', 20_000, () => {
@@ -170,9 +188,10 @@ dockerTest('services stay while containers come and go', async (t) => {
     sub.strictSame(Object.keys(soFar(later).answers), ['well'], 'none but who is well gets connections');
     sub.strictSame(soFar(later).failed, {});
     await later.stop();
-    const stopped = b.docker('stop', 'well');
+    const stopped = b.docker('stop', '-t', '120', 'well');
     const ms = await isSeen(hosts, 'checked', 'well', 'draining');
     sub.comment(`the other host knew ${ms} ms after docker stop`);
+    await release(b, 'well');
     await stopped;
     await until('the doctor says that nobody serves it', 20_000, async () => {
       const findings = await new ApiClient(hosts.daemon(0).socket).ask(doctorApi.findings);

@@ -2,12 +2,20 @@
 import { until } from '../../agent/demo/process.ts';
 import { DriverHosts, dockerTest, ipv6Of } from './driver-hosts.ts';
 import type { DockerContainer } from './engine.ts';
+import { ANSWER_SECONDS } from '../netns/answers.ts';
 
 const PORT = 8082;
 
-async function reaches(from: DockerContainer, address: string, port = 80): Promise<boolean> {
+async function reaches(from: DockerContainer, address: string, port = 80, seconds = 3): Promise<boolean> {
   const host = address.includes(':') ? `[${address}]` : address;
-  const page = await from.exec(['timeout', '3', 'busybox', 'wget', '-qO-', `http://${host}:${port}/`]);
+  const page = await from.exec([
+    'timeout',
+    `${seconds}`,
+    'busybox',
+    'wget',
+    '-qO-',
+    `http://${host}:${port}/`,
+  ]);
   return page.status === 0;
 }
 
@@ -28,7 +36,7 @@ dockerTest('bridge and overlay containers are apart', async (t) => {
     t.notOk(await reaches(web, lan6), 'with IPv6');
     t.notOk(await reaches(lan, web.ipv4), `${when}: from bridge to overlay`);
     t.notOk(await reaches(lan, web6), 'with IPv6');
-    t.ok(await reaches(lan, host.ipv4, PORT), 'and each reaches its host');
+    t.ok(await reaches(lan, host.ipv4, PORT, ANSWER_SECONDS), 'and each reaches its host');
   };
   await apart('at first');
   await engine.stopDockerd();
@@ -39,7 +47,10 @@ dockerTest('bridge and overlay containers are apart', async (t) => {
     host.exec([program, '-w', '-t', 'mangle', what, 'FORWARD', '-j', 'ACCEPT']);
   for (const [program, address] of Object.entries({ iptables: web.ipv4, ip6tables: web6 })) {
     await mangle(program, '-I');
-    t.ok(await reaches(lan, address), `nothing but the rules of ${program} is between them`);
+    t.ok(
+      await reaches(lan, address, 80, ANSWER_SECONDS),
+      `nothing but the rules of ${program} is between them`,
+    );
     await mangle(program, '-D');
     await host.exec([program, '-w', '-t', 'mangle', '-F', 'OVERLAYD']);
     await until('rules that were deleted are back', 6_000, async () => !(await reaches(lan, address)));

@@ -11,6 +11,7 @@ import { allKnown, testbedFor } from '../netns/cluster.ts';
 import { rootTest } from '../netns/guard.ts';
 import type { DockerContainer, DockerdOptions } from './engine.ts';
 import { Engine, engineProblem } from './engine.ts';
+import { ANSWER_SECONDS } from '../netns/answers.ts';
 
 const HTTP_SECONDS = '5';
 const HTTP_READY_MS = 10_000;
@@ -179,12 +180,15 @@ function readLines(file: string): [string, string, Record<string, unknown> | nul
 }
 
 /** Pairs of containers between which ping or HTTP fails for longer than servers take to start, as text. */
-export async function failures(containers: readonly DockerContainer[]): Promise<string[]> {
+export async function failures(
+  containers: readonly DockerContainer[],
+  pingSeconds = ANSWER_SECONDS,
+): Promise<string[]> {
   const failed: string[] = [];
   for (const from of containers) {
     for (const to of containers.filter((other) => other !== from)) {
       const pair = `${from.name} -> ${to.name} (${to.ipv4})`;
-      const ping = await from.exec(['ping', '-n', '-c1', '-W3', to.ipv4]);
+      const ping = await from.exec(['ping', '-n', '-c1', `-W${pingSeconds}`, to.ipv4]);
       if (ping.status !== 0) failed.push(`ping ${pair}`);
       const wget = ['timeout', HTTP_SECONDS, 'wget', '-qO-', `http://${to.ipv4}/`];
       let page = '';

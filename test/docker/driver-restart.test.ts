@@ -4,13 +4,14 @@
  */
 import type { Test } from 'tap';
 import { PING_INTERVAL_S, Ping } from '../../agent/demo/ping.ts';
-import { run, sleep, until } from '../../agent/demo/process.ts';
+import { run, until } from '../../agent/demo/process.ts';
 import { transfer } from '../../agent/demo/transfer.ts';
 import { canBeNarrowed, narrow } from '../netns/narrow-underlay.ts';
 import { NumberStream } from '../netns/traffic.ts';
 import { DriverHosts, dockerTest, failures } from './driver-hosts.ts';
 import type { DockerContainer } from './engine.ts';
 import { soakOk } from '../soak.ts';
+import { PING_WAIT } from '../netns/answers.ts';
 
 /** What a restart may take longer than until the daemon says it is ready. */
 const GAP_MARGIN_S = 5;
@@ -46,10 +47,8 @@ async function overlaydDies(
   const before = await link(to);
   const killed = performance.now();
   await hosts.killDaemon(1);
-  await sleep(500); // what was echoed before may be printed late
-  const cutOff = stream.last();
-  await sleep(500);
-  t.equal(stream.last(), cutOff, 'without its daemon the host is cut off');
+  const cutOff = await from.exec(['ping', '-n', '-c1', '-W1', to.ipv4]);
+  t.match(cutOff.stdout, ' 0 received', 'without its daemon the host is cut off');
   await hosts.restartDaemon(1);
   const restartS = (performance.now() - killed) / 1000;
   await stream.advance(50);
@@ -184,7 +183,7 @@ async function mtuFollows(
     [one, two],
     [two, one],
   ] as const) {
-    const whole = ['ping', '-n', '-c1', '-W3', '-M', 'do', '-s', `${(await mtuOf(from)) - 28}`, to.ipv4];
+    const whole = ['ping', '-n', '-c1', PING_WAIT, '-M', 'do', '-s', `${(await mtuOf(from)) - 28}`, to.ipv4];
     t.equal((await from.exec(whole)).status, 0, `the largest datagram of ${from.name} passes whole`);
     const { received } = await transfer(from, to, to.ipv4, { bytes: MEBIBYTE });
     t.equal(received.bytes, MEBIBYTE, `1 MiB from ${from.name} passes`);

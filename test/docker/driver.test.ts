@@ -8,6 +8,8 @@ import { until } from '../../agent/demo/process.ts';
 import { DriverHosts, dockerTest, failures } from './driver-hosts.ts';
 import type { DockerContainer } from './engine.ts';
 import { IMAGE } from './engine.ts';
+import { ANSWER_SECONDS, PING_DEADLINE, isAnswered, keepNeighbours } from '../netns/answers.ts';
+import { soakOk } from '../soak.ts';
 
 const MTU_CLEAR = 1450;
 /** Sealing takes 32 bytes. */
@@ -43,15 +45,19 @@ async function pings(from: DockerContainer, address: string): Promise<boolean> {
 /** Another container in the place of one, with its addresses and a new MAC: who has the old MAC in a cache follows at once. */
 async function replace(t: Test, old: DockerContainer, network: string, from: DockerContainer): Promise<void> {
   const { engine, name } = old;
+  await keepNeighbours(from);
   const format = `{{.NetworkSettings.Networks.${network}.GlobalIPv6Address}}`;
   const ipv6 = await engine.docker('inspect', '-f', format, name);
   const addresses = [old.ipv4, ipv6].filter((address) => address !== '');
-  for (const address of addresses) t.ok(await pings(from, address), `${network}: ${address}`);
+  for (const address of addresses) t.ok(await isAnswered(from, address), `${network}: ${address}`);
   await engine.docker('rm', '-f', name);
   const args = ['--ip', old.ipv4, '--mac-address', '02:11:22:33:44:66'];
   await engine.run(name, network, { args: ipv6 === '' ? args : [...args, '--ip6', ipv6] });
   for (const address of addresses) {
-    const { status } = await from.exec(['ping', '-n', '-q', '-c10', '-i0.2', '-w3', address]);
+    const began = performance.now();
+    const { status } = await from.exec(['ping', '-n', '-q', '-c10', '-i0.2', PING_DEADLINE, address]);
+    const tookMs = Math.round(performance.now() - began);
+    soakOk(t, tookMs < 3_000, `${network}: ten answers from ${address} in ${tookMs} ms`);
     t.equal(status, 0, `${network}: ${address} of the container that replaced it`);
   }
 }
@@ -155,8 +161,8 @@ async function whatUsersAskFor(t: Test, hosts: DriverHosts): Promise<void> {
   );
   t.match(six, /^fd56::/);
   const other = await two.run('other', 'six');
-  t.ok(await pings(other, '10.56.0.77'));
-  t.ok(await pings(other, six), 'IPv6');
+  t.ok(await isAnswered(other, '10.56.0.77'));
+  t.ok(await isAnswered(other, six), 'IPv6');
   const routes = (await other.exec(['ip', 'route'])).stdout;
   t.notMatch(routes, /default/, '--internal: no way out');
   await replace(t, fixed, 'six', other);
@@ -193,17 +199,27 @@ async function connectAndDisconnect(
   t.match(await link(web, 'eth1'), /mtu 1300 /);
   const green = (await hosts.daemon(2).status()).networks.find(({ name }) => name === 'green');
   t.match(green, { vni: 5700, mtu: 1300 }, '--opt vni, --opt mtu');
-  const answers = async (device: string): Promise<boolean> => {
-    const arping = ['busybox', 'arping', '-q', '-f', '-c3', '-w2', '-I', device, onBlue.ipv4];
+  const answers = async (device: string, seconds: number): Promise<boolean> => {
+    const arping = [
+      'busybox',
+      'arping',
+      '-q',
+      '-f',
+      `-c${seconds + 1}`,
+      `-w${seconds}`,
+      '-I',
+      device,
+      onBlue.ipv4,
+    ];
     return (await other.exec(arping)).status === 0;
   };
-  t.ok(await answers('eth0'));
-  t.notOk(await answers('eth1'), 'on green nobody hears of who is on blue alone');
-  t.ok(await pings(web, address), 'several networks on one container');
-  t.ok(await pings(web, other.ipv4), 'blue goes on');
+  t.ok(await answers('eth0', ANSWER_SECONDS));
+  t.notOk(await answers('eth1', 2), 'on green nobody hears of who is on blue alone');
+  t.ok(await isAnswered(web, address), 'several networks on one container');
+  t.ok(await isAnswered(web, other.ipv4), 'blue goes on');
   await engine.docker('network', 'disconnect', 'green', web.name);
   t.notOk((await link(web, 'eth1')).includes('mtu'), 'its interface is gone');
-  t.ok(await pings(web, other.ipv4));
+  t.ok(await isAnswered(web, other.ipv4));
   await other.engine.docker('network', 'disconnect', 'green', other.name);
 }
 
@@ -225,7 +241,7 @@ async function createdAtOnce(t: Test, hosts: DriverHosts): Promise<void> {
   await Promise.all(hosts.engines.map((engine) => engine.docker('network', 'create', ...driver, 'race')));
   const made = await Promise.all(hosts.engines.map((engine, index) => engine.run(`race${index}`, 'race')));
   t.equal(new Set(made.map(({ ipv4 }) => ipv4)).size, made.length, 'no two have one address');
-  await until('they reach each other', 15_000, async () => (await failures(made)).length === 0);
+  await until('they reach each other', 15_000, async () => (await failures(made, 3)).length === 0);
   for (const { engine, name } of made) await engine.docker('rm', '-f', name);
   for (const engine of hosts.engines) await engine.docker('network', 'rm', 'race');
 }

@@ -1,7 +1,9 @@
 /**
- * Serves its name on port 80, and loses nobody when it is told to end: it goes on until no new connections have come for a second.
+ * Serves its name on port 80, and loses nobody when it is told to end: it goes on until no new connections have come for a second
+ * and the test has created /tmp/drained.
  * Runs in a container, where nothing but Node is.
  */
+import { existsSync } from 'node:fs';
 import { createServer } from 'node:http';
 
 const [name] = process.argv.slice(2);
@@ -15,7 +17,7 @@ const server = createServer((_, response) => {
 process.on('SIGTERM', () => {
   lastMs = performance.now();
   const timer = setInterval(() => {
-    if (performance.now() - lastMs < QUIET_MS) return;
+    if (performance.now() - lastMs < QUIET_MS || !existsSync('/tmp/drained')) return;
     clearInterval(timer);
     server.close(() => process.exit());
   }, 50);

@@ -5,6 +5,7 @@ import type { Test } from 'tap';
 import { until } from '../../agent/demo/process.ts';
 import { DriverHosts, dockerTest } from './driver-hosts.ts';
 import type { DockerContainer } from './engine.ts';
+import { ANSWER_SECONDS } from '../netns/answers.ts';
 
 const NET_ADMIN = { args: ['--cap-add', 'NET_ADMIN'] };
 const FLOATING = '10.57.9.9';
@@ -31,7 +32,7 @@ async function movedTo(from: DockerContainer, to: DockerContainer): Promise<numb
   const startMs = performance.now();
   const url = `http://${FLOATING}/`;
   await until(`${from.name} reaches ${to.name} at ${FLOATING}`, SOON_MS, async () => {
-    const { stdout } = await from.exec(['timeout', '0.3', 'busybox', 'wget', '-qO-', url]);
+    const { stdout } = await from.exec(['timeout', '2', 'busybox', 'wget', '-qO-', url]);
     return stdout.trim() === to.name;
   });
   return Math.round(performance.now() - startMs);
@@ -92,7 +93,12 @@ async function floating(t: Test, hosts: DriverHosts): Promise<void> {
 }
 
 /** The address that a client in a container gets from a DHCP server in one on the other host, and is reached at. */
-async function lease(hosts: DriverHosts, network: string, device: string): Promise<string | undefined> {
+async function lease(
+  hosts: DriverHosts,
+  network: string,
+  device: string,
+  seconds: number,
+): Promise<string | undefined> {
   const [one, two] = [hosts.engine(0), hosts.engine(1)];
   await one.docker('network', 'connect', network, 'k1');
   await two.docker('network', 'connect', network, 'k2');
@@ -120,8 +126,8 @@ async function lease(hosts: DriverHosts, network: string, device: string): Promi
     mode: 0o755,
   });
   const asked = await client.exec(
-    ['busybox', 'udhcpc', '-i', device, '-n', '-q', '-t3', '-T1', '-s', script],
-    20_000,
+    ['busybox', 'udhcpc', '-i', device, '-n', '-q', `-t${seconds}`, '-T1', '-s', script],
+    60_000,
   );
   await running.stop('SIGKILL');
   const [, leased] = /lease of (\S+) obtained/.exec(asked.stdout + asked.stderr) ?? [];
@@ -135,14 +141,14 @@ dockerTest('floating addresses and DHCP servers in containers', async (t) => {
 
   const subnet = ['--subnet', '10.58.0.0/16'];
   await hosts.createNetwork('open', subnet, ['--opt', 'guard=off']);
-  t.match(await lease(hosts, 'open', 'eth1'), /^10\.58\.200\.\d$/);
+  t.match(await lease(hosts, 'open', 'eth1', ANSWER_SECONDS), /^10\.58\.200\.\d$/);
 
   const strict = ['--subnet', '10.59.0.0/16', '--opt', 'guard=strict'];
   const made = await hosts.daemon(0).client('networks', 'create', 'closed', ...strict);
   t.equal(made.status, 0, made.stderr);
   await hosts.networkKnown('closed');
   await hosts.createNetwork('closed', [], strict);
-  t.equal(await lease(hosts, 'closed', 'eth2'), undefined);
+  t.equal(await lease(hosts, 'closed', 'eth2', 3), undefined);
   t.match(
     (await findings(hosts, 0)).join('\n'),
     /container k1 on network "closed": answers of its DHCP server/,

@@ -3,6 +3,7 @@ import { until } from '../../agent/demo/process.ts';
 import type { NetworkDetail } from '../../agent/networks/schemas.ts';
 import { DriverHosts, dockerTest, ipv6Of } from './driver-hosts.ts';
 import type { DockerContainer } from './engine.ts';
+import { isAnswered } from '../netns/answers.ts';
 
 async function pings(from: { exec: DockerContainer['exec'] }, address: string): Promise<boolean> {
   return (await from.exec(['ping', '-n', '-c1', '-W3', address])).status === 0;
@@ -23,16 +24,16 @@ dockerTest('containers get out, and their host reaches them', async (t) => {
 
   const web = await engine.run('web', 'blue');
   t.match(await defaultRoute(web), /^default via 10\.55\.\S+ dev eth0/);
-  t.ok(await pings(web, outside.ipv4), 'the first packet finds its way');
-  t.ok(await pings(web, host.ipv4));
-  t.ok(await pings(host, web.ipv4));
+  t.ok(await isAnswered(web, outside.ipv4), 'the first packet finds its way');
+  t.ok(await isAnswered(web, host.ipv4));
+  t.ok(await isAnswered(host, web.ipv4));
   t.match(await defaultRoute(web, 6), /^default via fd55::\S+ dev eth0/);
-  t.ok(await pings(web, outside.ipv6), 'with IPv6, too');
-  t.ok(await pings(web, host.ipv6));
-  t.ok(await pings(host, await ipv6Of(web, 'blue')));
+  t.ok(await isAnswered(web, outside.ipv6), 'with IPv6, too');
+  t.ok(await isAnswered(web, host.ipv6));
+  t.ok(await isAnswered(host, await ipv6Of(web, 'blue')));
   const far = await hosts.engine(1).run('far', 'blue');
-  t.ok(await pings(web, far.ipv4), 'and the network is what it was');
-  t.ok(await pings(host, far.ipv4), 'a host reaches containers of other hosts');
+  t.ok(await isAnswered(web, far.ipv4), 'and the network is what it was');
+  t.ok(await isAnswered(host, far.ipv4), 'a host reaches containers of other hosts');
 
   const inner = await engine.run('inner', 'inner');
   t.equal(await defaultRoute(inner), '', '--internal');

@@ -7,6 +7,7 @@ import type { Status } from '../../agent/status/schemas.ts';
 import { testbedFor } from '../netns/cluster.ts';
 import { dockerTest } from './driver-hosts.ts';
 import { Engine } from './engine.ts';
+import { PING_WAIT } from '../netns/answers.ts';
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
 const [, STARTED = ''] =
@@ -49,7 +50,7 @@ dockerTest('overlayd from its image', async (t) => {
   const finds = async (): Promise<boolean> =>
     (await two.docker('timeout', '3', 'wget', '-qO-', 'http://one/').catch(() => '')) === 'one';
   await until('two finds one by name', 20_000, finds);
-  t.equal((await two.exec(['ping', '-n', '-c1', '-W3', a.host.ipv4])).status, 0, 'and has a way out');
+  t.equal((await two.exec(['ping', '-n', '-c1', PING_WAIT, a.host.ipv4])).status, 0, 'and has a way out');
 
   await b.docker('restart', 'overlayd');
   await until('two finds one after a restart of overlayd', 20_000, finds);

@@ -4,7 +4,7 @@
  */
 import type { Test } from 'tap';
 import { PING_INTERVAL_S, Ping } from '../../agent/demo/ping.ts';
-import { sleep, until } from '../../agent/demo/process.ts';
+import { until } from '../../agent/demo/process.ts';
 import type { Daemon } from '../../agent/demo/daemon.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { startCluster } from '../netns/cluster.ts';
@@ -76,10 +76,8 @@ async function containersOutliveRestart(
   const killed = performance.now();
   const host = to.engine.host;
   await cluster.daemons[2]?.stop('SIGKILL');
-  await sleep(500); // what was echoed before may be printed late
-  const cutOff = stream.last();
-  await sleep(500);
-  t.equal(stream.last(), cutOff, 'without its daemon the host is cut off');
+  const cutOff = await from.exec(['ping', '-n', '-c1', '-W1', to.ipv4]);
+  t.match(cutOff.stdout, ' 0 received', 'without its daemon the host is cut off');
   const daemon = host.startDaemon({ args: ['--network', networkOf(host)] });
   cluster.daemons[2] = daemon;
   await daemon.ready(2);

@@ -4,6 +4,7 @@
  *   serve NAME PORT                       answers each client, by TCP and UDP, "NAME ADDRESS": that which it sees; TCP goes on with an echo
  *   ask tcp|udp ADDRESS PORT COUNT SELF   asks so often, each time anew, and again where no answer comes. Prints "asked" at a fifth, two
  *                                         fifths …, and at last what came of it as JSON
+ *                                         A further argument is the time in milliseconds that it waits for each answer.
  *   hold ADDRESS PORT COUNT               keeps connections busy; twice a second prints who has answered on them since
  */
 import { createSocket } from 'node:dgram';
@@ -12,7 +13,7 @@ import { connect, createServer } from 'node:net';
 const AT_ONCE = 16;
 /** The kernel repeats what opens a connection after one second, and after two more. */
 const WAIT_MS = 5_000;
-const GIVE_UP_MS = 30_000;
+const GIVE_UP_MS = 120_000;
 const BUSY_MS = 100;
 const SAY_MS = 500;
 
@@ -51,12 +52,12 @@ function serve([name = '', port]: readonly string[]): void {
 }
 
 /** Rejects without an answer. */
-type Ask = (address: string, port: number) => Promise<string>;
+type Ask = (address: string, port: number, waitMs: number) => Promise<string>;
 
-const askTcp: Ask = (address, port) =>
+const askTcp: Ask = (address, port, waitMs) =>
   new Promise((resolve, reject) => {
     const socket = connect(port, address);
-    const timer = setTimeout(() => socket.destroy(new Error('silence')), WAIT_MS);
+    const timer = setTimeout(() => socket.destroy(new Error('silence')), waitMs);
     socket.on('error', reject).on('close', () => {
       clearTimeout(timer);
       reject(new Error('closed'));
@@ -68,7 +69,7 @@ const askTcp: Ask = (address, port) =>
     });
   });
 
-const askUdp: Ask = (address, port) =>
+const askUdp: Ask = (address, port, waitMs) =>
   new Promise((resolve, reject) => {
     const socket = createSocket(address.includes(':') ? 'udp6' : 'udp4');
     const end = (then: () => void): void => {
@@ -76,13 +77,13 @@ const askUdp: Ask = (address, port) =>
       socket.close();
       then();
     };
-    const timer = setTimeout(() => end(() => reject(new Error('silence'))), WAIT_MS);
+    const timer = setTimeout(() => end(() => reject(new Error('silence'))), waitMs);
     socket.on('error', (error) => end(() => reject(error)));
     socket.on('message', (answer) => end(() => resolve(String(answer))));
     socket.send('who', port, address);
   });
 
-async function ask([protocol, address = '', port, count, self]: readonly string[]): Promise<void> {
+async function ask([protocol, address = '', port, count, self, waitMs]: readonly string[]): Promise<void> {
   const by: Record<string, number> = {};
   const strangers: string[] = [];
   const all = Number(count);
@@ -93,7 +94,7 @@ async function ask([protocol, address = '', port, count, self]: readonly string[
     let refusedAtMs = Infinity;
     for (;;) {
       try {
-        const answer = await once(address, Number(port));
+        const answer = await once(address, Number(port), Number(waitMs ?? WAIT_MS));
         const [name = '', seen] = answer.split(' ');
         by[name] = (by[name] ?? 0) + 1;
         if (seen !== self) strangers.push(answer);

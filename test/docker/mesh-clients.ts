@@ -5,6 +5,7 @@ import { until } from '../../agent/demo/process.ts';
 import type { DriverHosts } from './driver-hosts.ts';
 import type { DockerContainer } from './engine.ts';
 import type { Asked } from './mesh-child.ts';
+import { ANSWER_MS } from '../netns/answers.ts';
 
 export const CHILD = fileURLToPath(new URL('mesh-child.js', import.meta.url));
 export const LONG_MS = 200_000;
@@ -28,6 +29,12 @@ export function answered(text: string): Asked {
 /** `from`: a host or container. */
 export async function ask(from: Pick<Host, 'exec'>, ...question: Question): Promise<Asked> {
   const { stdout, stderr } = await from.exec(command(question), LONG_MS);
+  return answered(stdout + stderr);
+}
+
+/** Like `ask`, for a test that allows no second try: a late answer does not count as silence. */
+export async function askPatiently(from: Pick<Host, 'exec'>, ...question: Question): Promise<Asked> {
+  const { stdout, stderr } = await from.exec([...command(question), `${ANSWER_MS}`], LONG_MS);
   return answered(stdout + stderr);
 }
 

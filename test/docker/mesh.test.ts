@@ -5,7 +5,7 @@ import { until } from '../../agent/demo/process.ts';
 import { allKnown } from '../netns/cluster.ts';
 import { DriverHosts, dockerTest } from './driver-hosts.ts';
 import { IMAGE } from './engine.ts';
-import { CHILD, LONG_MS, WHOLE, answered, ask, command, serve } from './mesh-clients.ts';
+import { CHILD, LONG_MS, WHOLE, answered, ask, askPatiently, command, serve } from './mesh-clients.ts';
 import { soakOk } from '../soak.ts';
 
 const PORT = 8080;
@@ -44,17 +44,17 @@ dockerTest('a port of three containers answers on five hosts, two of them withou
       const counts = new Map<string, number>();
       for (const host of all) {
         for (const protocol of ['tcp', 'udp'] as const) {
-          const { by, ...rest } = await ask(outside, protocol, host.ipv4, PORT, 300, outside.ipv4);
+          const { by, ...rest } = await askPatiently(outside, protocol, host.ipv4, PORT, 300, outside.ipv4);
           sub.match(rest, WHOLE, `${protocol} by ${host.name}`);
           for (const [name, count] of Object.entries(by)) counts.set(name, (counts.get(name) ?? 0) + count);
         }
         sub.match(
-          await ask(outside, 'tcp', host.ipv6, PORT, 30, outside.ipv6),
+          await askPatiently(outside, 'tcp', host.ipv6, PORT, 30, outside.ipv6),
           WHOLE,
           `IPv6 by ${host.name}`,
         );
         sub.match(
-          await ask(host, 'tcp', '127.0.0.1', PORT, 30, host.ipv4),
+          await askPatiently(host, 'tcp', '127.0.0.1', PORT, 30, host.ipv4),
           WHOLE,
           `${host.name} by 127.0.0.1`,
         );

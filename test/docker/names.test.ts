@@ -8,6 +8,7 @@ import { until } from '../../agent/demo/process.ts';
 import { DriverHosts, dockerTest } from './driver-hosts.ts';
 import { IMAGE } from './engine.ts';
 import type { DockerContainer, Engine } from './engine.ts';
+import { PING_WAIT } from '../netns/answers.ts';
 
 interface Kind {
   readonly network: string;
@@ -31,7 +32,7 @@ const KINDS: readonly Kind[] = [
 const RESOLVER = fileURLToPath(new URL('./outside-resolver-child.js', import.meta.url));
 const ASK = `
 const { Resolver } = require('node:dns').promises;
-const resolver = new Resolver({ timeout: 2000, tries: 2 });
+const resolver = new Resolver({ timeout: 5000, tries: 4 });
 resolver.setServers(['127.0.0.11']);
 const [name] = process.argv.slice(1);
 const ask = (type) => resolver.resolve(name, type).catch((error) => [error.code]);
@@ -76,7 +77,7 @@ dockerTest('names of containers on other hosts resolve', async (t) => {
       await engine.docker('network', 'create', ...create.split(' '), network);
     await t.test(network, async (sub) => void askers.push(await resolvesOn(sub, hosts, kind)));
   }
-  const first = ['run', '--rm', '--network', 'blue', IMAGE, 'ping', '-c1', '-W3', 'db-blue'];
+  const first = ['run', '--rm', '--network', 'blue', IMAGE, 'ping', '-c1', PING_WAIT, 'db-blue'];
   for (let run = 0; run < 3; run++)
     t.match(
       await hosts.engine(0).docker(...first),

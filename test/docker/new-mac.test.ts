@@ -7,6 +7,8 @@ import { until } from '../../agent/demo/process.ts';
 import { DriverHosts, dockerTest } from './driver-hosts.ts';
 import type { Engine } from './engine.ts';
 import { IMAGE } from './engine.ts';
+import { PING_WAIT } from '../netns/answers.ts';
+import { soakOk } from '../soak.ts';
 
 interface Kind {
   readonly network: string;
@@ -57,9 +59,10 @@ async function finds(t: Test, from: Engine, { network, ipv4, ipv6 }: Kind, what:
   const asker = await from.run(`asker${++serial}`, network);
   for (const address of ipv6 === undefined ? [ipv4] : [ipv4, ipv6]) {
     const began = performance.now();
-    const { status } = await asker.exec(['ping', '-c1', '-W4', address]);
+    const { status } = await asker.exec(['ping', '-c1', PING_WAIT, address]);
     t.equal(status, 0, `${what}: ${address}`);
-    t.comment(`${what}: ${address} after ${Math.round(performance.now() - began)} ms`);
+    const tookMs = Math.round(performance.now() - began);
+    soakOk(t, tookMs < 4_000, `${what}: ${address} after ${tookMs} ms`);
   }
   await from.docker('rm', '-f', asker.name);
 }

@@ -10,6 +10,7 @@ import { NumberStream } from '../netns/traffic.ts';
 import { DriverHosts, dockerTest } from './driver-hosts.ts';
 import { IMAGE } from './engine.ts';
 import type { DockerContainer, DockerdOptions } from './engine.ts';
+import { ANSWER_MS } from '../netns/answers.ts';
 
 const CHILD = fileURLToPath(new URL('ports-child.js', import.meta.url));
 
@@ -20,9 +21,9 @@ interface Place {
 }
 
 /** Which address the container sees; or the error. */
-async function seenByTcp(from: Place, address: string, port = 8080): Promise<string> {
+async function seenByTcp(from: Place, address: string, port = 8080, waitMs = ANSWER_MS): Promise<string> {
   const client = `const s = require('net').connect(${port}, '${address}');
-    s.setTimeout(2500, () => { console.log('silence'); s.destroy(); });
+    s.setTimeout(${waitMs}, () => { console.log('silence'); s.destroy(); });
     s.on('error', (e) => console.log(e.code)).on('connect', () => s.end()); s.pipe(process.stdout);`;
   return (await from.exec([process.execPath, '-e', client])).stdout.trim();
 }
@@ -31,7 +32,7 @@ async function seenByUdp(from: Place, address: string, port = 8080): Promise<str
   const client = `const s = require('dgram').createSocket('${address.includes(':') ? 'udp6' : 'udp4'}');
     s.on('message', (m, r) => { console.log(r.address === '${address}' ? String(m) : 'answered by ' + r.address); s.close(); });
     s.on('error', (e) => { console.log(e.code); s.close(); });
-    s.send('who', ${port}, '${address}'); setTimeout(() => process.exit(), 2500).unref();`;
+    s.send('who', ${port}, '${address}'); setTimeout(() => process.exit(), ${ANSWER_MS}).unref();`;
   return (await from.exec([process.execPath, '-e', client])).stdout.trim();
 }
 
@@ -136,7 +137,7 @@ dockerTest('published ports outlive restarts', async (t) => {
     await until(
       `${when}: others get in`,
       10_000,
-      async () => (await seenByTcp(outside, host.ipv4)) === outside.ipv4,
+      async () => (await seenByTcp(outside, host.ipv4, 8080, 2_500)) === outside.ipv4,
     );
     t.equal(await seenByTcp(outside, host.ipv4, free), outside.ipv4, `${when}: the free port is the same`);
     t.equal(await seenByTcp(outside, host.ipv4, 8082), outside.ipv4, 'a port of one address');

@@ -4,7 +4,7 @@ import { until } from '../../agent/demo/process.ts';
 import { allKnown } from '../netns/cluster.ts';
 import { DriverHosts, dockerTest } from './driver-hosts.ts';
 import type { DockerContainer } from './engine.ts';
-import { WHOLE, ask, opened, serve } from './mesh-clients.ts';
+import { WHOLE, askPatiently, opened, serve } from './mesh-clients.ts';
 
 const LIMIT_MS = 20_000;
 const PORT = 9000;
@@ -36,8 +36,12 @@ dockerTest('clients outside are answered by the network that they came by', asyn
   });
   for (const host of all) await opened(outside, host, PORT);
   const answers = async (host: Host): Promise<void> => {
-    t.match(await ask(outside, 'tcp', host.ipv4, PORT, 30, outside.ipv4), WHOLE, `by ${host.name}`);
-    t.match(await ask(outside, 'tcp', host.ipv6, PORT, 30, outside.ipv6), WHOLE, `IPv6 by ${host.name}`);
+    t.match(await askPatiently(outside, 'tcp', host.ipv4, PORT, 30, outside.ipv4), WHOLE, `by ${host.name}`);
+    t.match(
+      await askPatiently(outside, 'tcp', host.ipv6, PORT, 30, outside.ipv6),
+      WHOLE,
+      `IPv6 by ${host.name}`,
+    );
   };
   for (const host of all) await answers(host);
 

@@ -1,4 +1,5 @@
 /** Records a host's underlay traffic at the bridge and lets tshark judge every frame of it. */
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { Background, run, until } from '../../agent/demo/process.ts';
@@ -31,6 +32,7 @@ const ALL = ['udp', 'dst', 'port', '4789'];
 const FRAMES = [...ALL, ...['6', '16', '32'].flatMap((first) => `and udp[8] & 0xfe != ${first}`.split(' '))];
 const FRAMES_MAX = 20_000;
 const DUMPED_MAX = 3;
+const [PCAP_HEADER_BYTES, RECORD_HEADER_BYTES, RECORD_LENGTH_AT] = [24, 16, 8];
 
 export class Capture {
   readonly #file: string;
@@ -49,6 +51,15 @@ export class Capture {
     const process = new Background(host.testbed.inside(argv), join(host.scratch, 'tcpdump.log'));
     await until('tcpdump listens', 10_000, () => process.log().includes('listening on'));
     return new Capture(file, process);
+  }
+
+  /** The number of frames that tcpdump has written so far. */
+  count(): number {
+    const pcap = readFileSync(this.#file);
+    let frames = 0;
+    for (let at = PCAP_HEADER_BYTES; at + RECORD_HEADER_BYTES <= pcap.length; frames++)
+      at += RECORD_HEADER_BYTES + pcap.readUInt32LE(at + RECORD_LENGTH_AT);
+    return frames;
   }
 
   /** UDP payloads to 4789 so far, as hex. */

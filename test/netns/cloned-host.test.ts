@@ -11,6 +11,7 @@ import type { Identity } from '../../agent/identity/schemas.ts';
 import type { NetworkRanges } from '../../agent/ipam/schemas.ts';
 import { allKnown, allLearnt, startCluster } from './cluster.ts';
 import { netnsTest } from './guard.ts';
+import { lostPings } from './answers.ts';
 
 tap.setTimeout(600_000);
 
@@ -65,9 +66,7 @@ netnsTest('a cloned host: the original keeps identity, addresses and traffic', [
   const [h3, h4, h5] = [testbed.addHost(), testbed.addHost(), testbed.addHost()];
   for (const host of [h3, h4, h5]) copyState(h2, host);
 
-  const pings = [[from, to] as const, inClear].map(([a, b]) =>
-    a.exec(['ping', '-n', '-q', '-i', '0.05', '-c', '400', '-W', '2', b.ipv4]),
-  );
+  const pings = [[from, to] as const, inClear].map(([a, b]) => lostPings(a, b.ipv4, 400, 0.05));
   const refused = h3.startDaemon({ args: [...argsOf(h3), '--node-name', 'h2'] });
   await until('a clone with the name of the original ends', 20_000, () => !refused.process.running);
   t.match(refused.log(), /"h2" runs at 10\.77\.0\.2.*copy/);
@@ -84,7 +83,7 @@ netnsTest('a cloned host: the original keeps identity, addresses and traffic', [
     findings.find(({ check }) => check === 'clone'),
     { severity: 'info', what: /from "h2"/ },
   );
-  for (const { stdout } of await Promise.all(pings)) t.match(stdout, ' 0% packet loss');
+  t.strictSame(await Promise.all(pings), [0, 0], 'no ping is lost');
 
   await original.stop();
   const early = h4.startDaemon({ args: [...argsOf(h4), '--node-name', 'h2'] });

@@ -4,6 +4,7 @@ import type { Daemon, DaemonOptions } from '../../agent/demo/daemon.ts';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { Testbed } from '../../agent/demo/testbed.ts';
+import { ANSWER_SECONDS } from './answers.ts';
 
 export interface ClusterOptions extends DaemonOptions {
   readonly hosts: number;
@@ -92,13 +93,19 @@ export function pairs(containers: readonly Container[]): [Container, Container][
   );
 }
 
-/** One ping each for all pairs, IPv4 and IPv6; returns the pairs that had no answer, as text. */
-export async function unreachable(containers: readonly Container[]): Promise<string[]> {
+/**
+ * One ping each for all pairs, IPv4 and IPv6; returns the pairs that had no answer, as text.
+ * Give a short `waitSeconds` where silence is expected.
+ */
+export async function unreachable(
+  containers: readonly Container[],
+  waitSeconds = ANSWER_SECONDS,
+): Promise<string[]> {
   const silent: string[] = [];
   for (const [from, to] of pairs(containers)) {
     const targets = [to.ipv4, to.ipv6];
     const results = await Promise.all(
-      targets.map((target) => from.exec(['ping', '-n', '-c1', '-W3', target])),
+      targets.map((target) => from.exec(['ping', '-n', '-c1', `-W${waitSeconds}`, target])),
     );
     for (const [index, result] of results.entries()) {
       if (result.status !== 0) silent.push(`${from.name} -> ${targets[index]}`);

@@ -1,5 +1,6 @@
 /** What people do on the command line first, with real daemons: ping a host, mistype, look from another account. */
 import { until } from '../../agent/demo/process.ts';
+import type { Finished } from '../../agent/demo/process.ts';
 import type { NetworkDetail } from '../../agent/networks/schemas.ts';
 import { RIGHTS, startCluster } from './cluster.ts';
 import { netnsTest } from './guard.ts';
@@ -11,15 +12,19 @@ netnsTest('ping tells a blocked port from a dead host', ['iptables'], async (t) 
   const wrapper = RIGHTS.map((right) => right.replace('+net_admin', '+net_admin,+chown'));
   const { daemons } = await startCluster(t, { hosts: 2, args: ['--socket-group', GROUP], wrapper });
   const [a, b] = [daemons[0]!, daemons[1]!];
-  const once = async (): Promise<number | undefined> => (await a.client('ping', b.host.name, '-c1')).status;
-  await until('the data path is known', 20_000, async () => (await once()) === 0);
-  const good = await a.client('ping', b.host.name, '-c', '3', '-i', '50ms');
+  // The command counts an answer as lost after a second, which a busy machine may exceed.
+  const pingUntil = (shown: RegExp, ...args: string[]): Promise<Finished> =>
+    until(`ping shows ${shown}`, 20_000, async () => {
+      const done = await a.client('ping', ...args);
+      return shown.test(done.stdout) && done;
+    });
+  const good = await pingUntil(/(data path \d.* gossip \d.*\n.*){3}/, b.host.name, '-c', '3', '-i', '50ms');
   t.match(good, {
     status: 0,
     stdout:
       /seq=3 {2}data path \d+\.\d\d ms {2}gossip \d+\.\d\d ms\n\n--- h2 ---\ndata path: 3 sent, 3 answered, 0 % lost, min/,
   });
-  t.equal((await a.client('ping', b.host.ipv4, '-c1')).status, 0, 'by address');
+  t.equal((await pingUntil(/data path \d.* gossip \d/, b.host.ipv4, '-c1')).status, 0, 'by address');
   t.match(await a.client('ping', 'h1'), { status: 2, stderr: /h1 is this host/ });
   t.match(await a.client('ping', 'h9'), {
     status: 5,
@@ -28,7 +33,7 @@ netnsTest('ping tells a blocked port from a dead host', ['iptables'], async (t) 
   const shut = async (chain: string, port: string): Promise<unknown> =>
     b.host.exec(['iptables', '-w', '-A', chain, '-p', 'udp', port, '4789', '-j', 'DROP']);
   await shut('INPUT', '--dport');
-  const blocked = await a.client('ping', b.host.name, '-c1');
+  const blocked = await pingUntil(/gossip \d/, b.host.name, '-c1');
   t.match(blocked, {
     status: 1,
     stdout: /data path - {2}gossip \d.*\n {2}UDP 4789 of h2 does not answer: open it/,

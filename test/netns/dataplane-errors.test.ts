@@ -4,6 +4,7 @@ import { Testbed } from '../../agent/demo/testbed.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { DATA_PORT, DataplaneHost, settledBalance } from './dataplane-host.ts';
 import { netnsTest } from './guard.ts';
+import { until } from '../../agent/demo/process.ts';
 
 const SPARE_TAP = {
   network: 0,
@@ -59,6 +60,11 @@ for (const io of ['batch', 'dgram'] as const) {
     await dataplane.join(['192.0.2.1', '192.0.2.2', '192.0.2.3']);
     host.ip('addr', 'add', '10.42.0.1/16', 'dev', 'tap0');
     await host.exec(['ping', '-n', '-c', '2', '-i', '0.2', '-w', '1', '10.42.0.9']);
+    await until(
+      'a send has failed',
+      10_000,
+      async () => ((await dataplane.counters()).drops['send-failed'] ?? 0) > 0,
+    );
     host.ip('link', 'set', 'tap0', 'down');
     const { in: taken, out } = await settledBalance(dataplane);
     t.equal(taken, out);

@@ -12,7 +12,7 @@ import type {
   TableChange,
   TapSpec,
 } from '../../agent/dataplane/dataplane.ts';
-import { sleep } from '../../agent/demo/process.ts';
+import { until } from '../../agent/demo/process.ts';
 import type { CipherName } from '../../agent/dataplane/session-keys.ts';
 import type { FakeManager } from '../agent/fake-manager.ts';
 import type { Reply, Request } from './dataplane-child.ts';
@@ -197,10 +197,10 @@ function quietEnvironment(): NodeJS.ProcessEnv {
 /** Both sides of it once they are equal: counters are read while the worker goes on. What they were at last, if they never are. */
 export async function settledBalance(dataplane: DataplaneHost): Promise<{ in: number; out: number }> {
   let sides = balance(await dataplane.counters());
-  for (let looks = 0; looks < 50 && sides.in !== sides.out; looks++) {
-    await sleep(100);
+  await until('every frame is accounted for', 10_000, async () => {
     sides = balance(await dataplane.counters());
-  }
+    return sides.in === sides.out;
+  }).catch(() => undefined);
   return sides;
 }
 

@@ -8,6 +8,7 @@ import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { DataplaneHost } from './dataplane-host.ts';
 import { netnsTest } from './guard.ts';
+import { PING_DEADLINE, THREE_ANSWERS } from './answers.ts';
 
 type Io = DataplaneOptions['io'];
 
@@ -34,13 +35,13 @@ async function startPair(t: Test, io: Io): Promise<[Side, Side]> {
 
 /** Until `count` answers came: -W would end with twice the slowest round trip so far. */
 async function ping(from: Container, to: Container, count = 3): Promise<string> {
-  return (await from.exec(['ping', '-n', '-c', `${count}`, '-i', '0.2', '-w', '5', to.ipv4])).stdout;
+  return (await from.exec(['ping', '-n', '-c', `${count}`, '-i', '0.2', PING_DEADLINE, to.ipv4])).stdout;
 }
 
 for (const io of ['batch', 'read', 'dgram'] as const) {
   netnsTest(`kill -9 keeps the containers' interfaces, ${io}`, ['ping'], async (t) => {
     const [a, b] = await startPair(t, io);
-    t.match(await ping(a.container, b.container), ' 3 received');
+    t.match(await ping(a.container, b.container), THREE_ANSWERS);
     const before = a.host.ip('-o', 'link', 'show', 'tap0').split(':')[0];
     await a.dataplane.kill();
     t.match(a.host.ip('link', 'show', 'tap0'), 'NO-CARRIER', 'the TAP stays, without carrier');
@@ -54,7 +55,7 @@ for (const io of ['batch', 'read', 'dgram'] as const) {
     t.match((await a.dataplane.open({ io })).taps, [{ existed: true, mtu: 1450 }]);
     await a.dataplane.join([b.host.ipv4]);
     t.equal(a.host.ip('-o', 'link', 'show', 'tap0').split(':')[0], before, 'the same interface');
-    t.match(await ping(a.container, b.container), ' 3 received', 'and traffic as before');
+    t.match(await ping(a.container, b.container), THREE_ANSWERS, 'and traffic as before');
 
     t.equal(await a.dataplane.stop(), 0, 'a planned stop keeps it too');
     t.match(a.container.ip('link', 'show', 'eth0'), 'NO-CARRIER');
@@ -64,7 +65,7 @@ for (const io of ['batch', 'read', 'dgram'] as const) {
 
   netnsTest(`a trap of the core costs a moment, not the daemon, ${io}`, ['ping'], async (t) => {
     const [a, b] = await startPair(t, io);
-    t.match(await ping(a.container, b.container), ' 3 received');
+    t.match(await ping(a.container, b.container), THREE_ANSWERS);
     const before = await a.dataplane.counters();
     await a.dataplane.call({ call: 'poison' });
     a.container.ip('neigh', 'flush', 'all'); // the next ping asks by broadcast
@@ -72,7 +73,7 @@ for (const io of ['batch', 'read', 'dgram'] as const) {
     await until('the worker was replaced', 15_000, async () => {
       return ((await a.dataplane.counters()).counters['worker-restarts'] ?? 0) > 0;
     });
-    t.match(await ping(a.container, b.container), ' 3 received', 'tables and learning are back');
+    t.match(await ping(a.container, b.container), THREE_ANSWERS, 'tables and learning are back');
     const after = await a.dataplane.counters();
     t.ok((after.counters['from-tap'] ?? 0) > (before.counters['from-tap'] ?? 0), 'counters never step back');
     t.match(a.container.ip('link', 'show', 'eth0'), 'LOWER_UP');

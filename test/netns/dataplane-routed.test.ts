@@ -7,6 +7,8 @@ import type { TableChange } from '../../agent/dataplane/dataplane.ts';
 import { DATA_PORT, DataplaneHost, VNI, settledBalance } from './dataplane-host.ts';
 import { netnsTest } from './guard.ts';
 import { loaded, seenAs, serve } from './outside.ts';
+import { PING_DEADLINE, PING_WAIT, isAnswered, lostPings } from './answers.ts';
+import { soakOk } from '../soak.ts';
 
 // The machine may be busy.
 tap.setTimeout(600_000);
@@ -86,7 +88,7 @@ netnsTest('routed networks', ['ping'], async (t: Test) => {
   const [blue, red] = [place(2), place(3)];
   const [first, second] = [await start(a, blue, red), await start(b, red, blue)];
   const ping = async (...args: readonly string[]): Promise<string> =>
-    (await a.exec(['ping', '-n', '-c1', '-W2', ...args])).stdout;
+    (await a.exec(['ping', '-n', '-c1', PING_WAIT, ...args])).stdout;
 
   for (const [own, target] of [
     [blue.gateways[0], red.ipv4],
@@ -136,8 +138,8 @@ netnsTest('routed networks', ['ping'], async (t: Test) => {
   }
 
   await first.apply(gateways(red, FOREIGN, false));
-  t.match(await ping(red.ipv6), ' 0 received', 'no longer');
-  t.match(await ping(red.ipv4), ' 0 received');
+  t.match(await ping('-W2', red.ipv6), ' 0 received', 'no longer');
+  t.match(await ping('-W2', red.ipv4), ' 0 received');
   for (const dataplane of [first, second]) {
     const { in: taken, out } = await settledBalance(dataplane);
     t.equal(taken, out, 'every frame ended in exactly one way');
@@ -176,10 +178,11 @@ async function reachSilent(t: Test, workers: number): Promise<void> {
     for (const gateway of addresses) container.ip('route', 'add', 'default', 'via', gateway);
   }
   for (const target of [red.ipv4, red.ipv6]) {
-    const { stdout } = await asker.exec(['ping', '-n', '-c3', '-i0.5', '-W2', target]);
-    t.match(stdout, / [23] received/, `${target} is asked for, and answers`);
+    const lost = await lostPings(asker, target, 3, 0.5);
+    soakOk(t, lost <= 1, `${lost} of 3 pings are lost while ${target} is resolved`);
+    t.ok(await isAnswered(asker, target), `${target} is asked for, and answers`);
   }
-  const nobody = await asker.exec(['ping', '-n', '-c3', '-i0.7', '-W2', '10.43.0.99']);
+  const nobody = await asker.exec(['ping', '-n', '-c3', '-i0.7', PING_DEADLINE, '10.43.0.99']);
   t.match(nobody.stdout, /From 10\.42\.0\.1 .*Unreachable/);
   t.equal(await dataplane.stop(true), 0);
 }

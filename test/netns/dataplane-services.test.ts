@@ -9,6 +9,7 @@ import { Testbed } from '../../agent/demo/testbed.ts';
 import { DATA_PORT, DataplaneHost, VNI, settledBalance } from './dataplane-host.ts';
 import { netnsTest } from './guard.ts';
 import { serve, traffic } from './traffic.ts';
+import { isAnswered } from './answers.ts';
 
 // The machine may be busy.
 tap.setTimeout(600_000);
@@ -139,7 +140,7 @@ async function carriesAll(t: Test, from: Host | Container, to: string): Promise<
   t.match(load.stdout, '"isWhole":true', '16 MiB there and back');
   for (const size of [10, 1400, 3000, 60_000]) {
     // Of those that are too large for the path, the first one is lost: its sender is told.
-    await traffic(from, 'udp-count', to, `${ECHO}`, '1', `${size}`);
+    await traffic(from, 'udp-count', to, `${ECHO}`, '1', `${size}`, '500');
     const done = await traffic(from, 'udp-count', to, `${ECHO}`, '50', `${size}`);
     t.same(JSON.parse(done.stdout), { sent: 50, echoed: 50, corrupt: 0 }, `datagrams of ${size} bytes`);
   }
@@ -166,8 +167,8 @@ async function balance(t: Test, workers: number): Promise<void> {
     await serve(member, 'tcp-give', '0.0.0.0', `${GIVE}`, '16', '2');
   }
   // Everybody has spoken, as with Docker's driver, which binds each port to its addresses.
-  for (const container of [client, ...members]) await container.exec(['ping', '-n', '-c1', '-W1', GATEWAY]);
-  for (const container of [client, ...members]) await container.exec(['ping', '-n', '-c1', '-W1', GATEWAY6]);
+  for (const container of [client, ...members]) await isAnswered(container, GATEWAY);
+  for (const container of [client, ...members]) await isAnswered(container, GATEWAY6);
 
   const names = new Set(members.map(({ name }) => name));
   for (const [address, own] of [
@@ -175,7 +176,7 @@ async function balance(t: Test, workers: number): Promise<void> {
     [VIP6, client.ipv6],
   ] as const) {
     t.same(await ask(client, address), { who: names, as: new Set([own]), count: CONNECTIONS }, address);
-    t.match((await client.exec(['ping', '-n', '-c1', '-W2', address])).stdout, ' 1 received');
+    t.ok(await isAnswered(client, address));
     await carriesAll(t, client, address);
   }
   t.same(

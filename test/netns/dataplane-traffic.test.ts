@@ -11,6 +11,7 @@ import { netnsTest } from './guard.ts';
 import { iperf } from './iperf.ts';
 import { withStalledWorker } from './stall-worker.ts';
 import { soakOk } from '../soak.ts';
+import { PING_DEADLINE, THREE_ANSWERS } from './answers.ts';
 
 // The machine may be busy.
 tap.setTimeout(600_000);
@@ -61,7 +62,7 @@ netnsTest('a datagram does not overtake the session that it needs', ['ping'], as
   const { sides } = await startPair(t, { io: 'batch', underlay: 'ipv4', workers: 1, sealed: 'openssl' });
   const [a, b] = sides;
   const ping = ['ping', '-n', '-c', '1', b.ipv4];
-  t.equal((await a.host.exec([...ping, '-w', '10'])).status, 0);
+  t.equal((await a.host.exec([...ping, PING_DEADLINE])).status, 0);
   const refused = async (): Promise<number> => (await b.dataplane.counters()).drops['no-session'] ?? 0;
   const before = await refused();
   await withStalledWorker(b.dataplane.pid, async () => {
@@ -70,7 +71,7 @@ netnsTest('a datagram does not overtake the session that it needs', ['ping'], as
     await a.dataplane.call({ ...session, localIndex: 33, remoteIndex: 44, sealWith: 3, openWith: 4 });
     await a.host.exec([...ping, '-W', '0.2']);
   });
-  t.equal((await a.host.exec([...ping, '-w', '10'])).status, 0);
+  t.equal((await a.host.exec([...ping, PING_DEADLINE])).status, 0);
   t.equal(await refused(), before);
   for (const { dataplane } of sides) await dataplane.stop(true);
 });
@@ -118,14 +119,14 @@ async function startPair(t: Test, { io, underlay, workers, sealed }: Setting): P
 }
 
 async function checkPings(t: Test, { mtu, sides: [a, b] }: Pair): Promise<void> {
-  const ping = ['ping', '-n', '-c', '3', '-i', '0.2', '-w', '5', '-M', 'do', '-s'];
+  const ping = ['ping', '-n', '-c', '3', '-i', '0.2', PING_DEADLINE, '-M', 'do', '-s'];
   for (const [address, headers] of [
     [b.ipv4, IPV4_ICMP_HEADERS],
     [b.ipv6, IPV6_ICMP_HEADERS],
   ] as const) {
     for (const size of [0, 56, mtu - headers]) {
       const done = await a.host.exec([...ping, `${size}`, address]);
-      t.match(done.stdout, ' 3 received', `ping ${address}, ${size} bytes, DF`);
+      t.match(done.stdout, THREE_ANSWERS, `ping ${address}, ${size} bytes, DF`);
     }
   }
 }

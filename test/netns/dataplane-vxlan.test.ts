@@ -6,6 +6,7 @@ import { Testbed } from '../../agent/demo/testbed.ts';
 import { DATA_PORT, DataplaneHost, VNI, settledBalance } from './dataplane-host.ts';
 import { netnsTest } from './guard.ts';
 import { iperf } from './iperf.ts';
+import { PING_DEADLINE, THREE_ANSWERS } from './answers.ts';
 
 for (const [io, offload] of [
   ['batch', 'off'],
@@ -33,10 +34,10 @@ for (const [io, offload] of [
       kernel.ip('addr', 'add', 'fd42::2/64', 'dev', 'vx0', 'nodad');
       t.equal((await kernel.exec(['ethtool', '-K', 'eth0', 'tx', offload])).status, 0);
 
-      const ping = ['ping', '-n', '-c', '3', '-i', '0.2', '-w', '5', '-M', 'do', '-s'];
-      t.match((await ours.exec([...ping, '1422', '10.42.0.2'])).stdout, ' 3 received');
-      t.match((await kernel.exec([...ping, '1422', '10.42.0.1'])).stdout, ' 3 received');
-      t.match((await ours.exec([...ping, '1402', 'fd42::2'])).stdout, ' 3 received');
+      const ping = ['ping', '-n', '-c', '3', '-i', '0.2', PING_DEADLINE, '-M', 'do', '-s'];
+      t.match((await ours.exec([...ping, '1422', '10.42.0.2'])).stdout, THREE_ANSWERS);
+      t.match((await kernel.exec([...ping, '1422', '10.42.0.1'])).stdout, THREE_ANSWERS);
+      t.match((await ours.exec([...ping, '1402', 'fd42::2'])).stdout, THREE_ANSWERS);
 
       for (const address of ['10.42.0.1', 'fd42::1']) {
         for (const direction of [[], ['-R']]) {

@@ -3,6 +3,7 @@ import { until } from '../../agent/demo/process.ts';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { allKnown, testbedFor } from './cluster.ts';
 import { netnsTest } from './guard.ts';
+import { PING_WAIT, isAnswered } from './answers.ts';
 
 const PATIENCE_MS = 60_000;
 
@@ -17,6 +18,6 @@ netnsTest('a host behind a stateful firewall is reached', ['ping', 'iptables'], 
   const reaches = async (from: Container, to: Container): Promise<boolean> =>
     (await from.exec(['ping', '-n', '-c1', '-W1', to.ipv4])).status === 0;
   await until('it is reached from outside', PATIENCE_MS, () => reaches(c1, c2));
-  t.equal((await c1.exec(['ping', '-n', '-c20', '-i0.1', '-W1', c2.ipv4])).status, 0);
-  t.ok(await reaches(c2, c1));
+  t.equal((await c1.exec(['ping', '-n', '-c20', '-i0.1', PING_WAIT, c2.ipv4])).status, 0);
+  t.ok(await isAnswered(c2, c1.ipv4));
 });

@@ -6,7 +6,8 @@ import { until } from '../../agent/demo/process.ts';
 import { Engine } from '../docker/engine.ts';
 import { RIGHTS, allKnown, testbedFor } from './cluster.ts';
 import { netnsTest } from './guard.ts';
-import { pings, seenAs, serve } from './outside.ts';
+import { SILENCE_MS, pings, seenAs, serve } from './outside.ts';
+import { isAnswered } from './answers.ts';
 
 const BLUE = [
   '--subnet',
@@ -62,7 +63,10 @@ async function sceneFor(
 }
 
 async function getsOut({ host, outside, container }: Scene): Promise<boolean> {
-  const seen = [await seenAs(container, outside.ipv4), await seenAs(container, outside.ipv6)];
+  const seen = [
+    await seenAs(container, outside.ipv4, SILENCE_MS),
+    await seenAs(container, outside.ipv6, SILENCE_MS),
+  ];
   return seen.join() === `${host.ipv4},${host.ipv6}`;
 }
 
@@ -70,13 +74,17 @@ async function getsOut({ host, outside, container }: Scene): Promise<boolean> {
 async function survives(t: Test, scene: Scene, ...argv: string[]): Promise<void> {
   await scene.run(...argv);
   await until(`the way out is back after "${argv.join(' ')}"`, REPAIR_MS, () => getsOut(scene));
-  t.ok(await pings(scene.host, scene.container.ipv4));
+  t.ok(await isAnswered(scene.host, scene.container.ipv4));
 }
 
 netnsTest('ufw', ['ufw', 'ping', 'sysctl'], async (t) => {
   const scene = await sceneFor(t, '/etc/ufw', (run) => run('ufw', '--force', 'enable'));
   await until('it gets out', 10_000, () => getsOut(scene));
-  t.equal(await seenAs(scene.container, scene.host.ipv4), '', 'ports of the host are as closed as ufw says');
+  t.equal(
+    await seenAs(scene.container, scene.host.ipv4, SILENCE_MS),
+    '',
+    'ports of the host are as closed as ufw says',
+  );
   await scene.run('ufw', 'allow', '8099/tcp');
   t.equal(await seenAs(scene.container, scene.host.ipv4), scene.container.ipv4);
   await survives(t, scene, 'ufw', 'reload');

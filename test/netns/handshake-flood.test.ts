@@ -15,6 +15,7 @@ import { tunnelPsk } from '../../proto/tunnel/psk.ts';
 import { allLearnt, startCluster, unreachable } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 import { soakOk } from '../soak.ts';
+import { isAnswered } from './answers.ts';
 
 tap.setTimeout(600_000);
 
@@ -92,7 +93,7 @@ netnsTest(
     soakOk(t, sent >= (SECONDS * PER_SECOND) / 4, `there was a flood of ${sent} initiations`);
     // Each packet of the flood costs the kernel time, too, which may be short on a busy machine.
     soakOk(t, lost < count / 10, `the established session goes on: ${lost} of ${count} pings lost`);
-    t.ok(Number(received) > 0, 'the established session carries pings');
+    t.ok(await isAnswered(b, a.ipv4), 'the established session carries pings');
     soakOk(
       t,
       rssAfter - rssBefore < 48 * MIB,

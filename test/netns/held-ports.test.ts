@@ -7,6 +7,7 @@ import { FakeManager } from '../agent/fake-manager.ts';
 import { DataplaneHost, settledBalance } from './dataplane-host.ts';
 import { addEndpoint, moveIn, netnsPath } from './endpoints.ts';
 import { netnsTest } from './guard.ts';
+import { PING_DEADLINE, THREE_ANSWERS } from './answers.ts';
 
 interface Setting {
   readonly io: 'batch' | 'dgram';
@@ -43,7 +44,7 @@ async function open(host: Host, manager: FakeManager, setting: Setting): Promise
 }
 
 async function ping(from: Container, to: Container): Promise<string> {
-  return (await from.exec(['ping', '-n', '-c', '3', '-i', '0.2', '-w', '5', to.ipv4])).stdout;
+  return (await from.exec(['ping', '-n', '-c', '3', '-i', '0.2', PING_DEADLINE, to.ipv4])).stdout;
 }
 
 for (const setting of SETTINGS) {
@@ -52,7 +53,7 @@ for (const setting of SETTINGS) {
     const { host, manager } = begin(t);
     const first = await open(host, manager, setting);
     const [a, b] = [await addEndpoint(host, first, 1), await addEndpoint(host, first, 2)];
-    t.match(await ping(a, b), ' 3 received');
+    t.match(await ping(a, b), THREE_ANSWERS);
     const queues = Array.from({ length: setting.workers });
     t.strictSame(
       manager.stored,
@@ -78,8 +79,8 @@ for (const setting of SETTINGS) {
     t.match(notes.at(-1), /^ov2: MTU stays 1450 instead of 1399 until its container is restarted/);
     const { counters } = await next.counters();
     t.ok((counters['from-tap'] ?? NaN) < 100, `what is stale is gone: ${counters['from-tap']} frames came`);
-    t.match(await ping(a, b), ' 3 received');
-    t.match(await ping(b, a), ' 3 received');
+    t.match(await ping(a, b), THREE_ANSWERS);
+    t.match(await ping(b, a), THREE_ANSWERS);
     const { in: taken, out } = await settledBalance(next);
     t.equal(taken, out);
     t.notMatch(host.ip('link'), /ov[12]/, 'nothing was made on the host');

@@ -5,7 +5,8 @@ import type { Host } from '../../agent/demo/hosts.ts';
 import { ip, until } from '../../agent/demo/process.ts';
 import { RIGHTS, allKnown, testbedFor } from './cluster.ts';
 import { findProgram, netnsTest } from './guard.ts';
-import { NEIGHBOUR, addBridged, loaded, pings, seenAs, serve } from './outside.ts';
+import { NEIGHBOUR, SILENCE_MS, addBridged, loaded, pings, seenAs, serve } from './outside.ts';
+import { isAnswered } from './answers.ts';
 
 const [SUBNET, GATEWAY] = ['fd42::/64', 'fd42::1'];
 /** As the driver creates it: nobody chose the gateways. */
@@ -41,7 +42,7 @@ netnsTest('the way out with IPv6, and back', ['ping', 'ip6tables', 'sysctl'], as
 
   await until('the gateway answers', 10_000, () => pings(container, GATEWAY));
   await until('the host sees the container itself', 10_000, async () => {
-    return (await seenAs(container, host.ipv6)) === container.ipv6;
+    return (await seenAs(container, host.ipv6, SILENCE_MS)) === container.ipv6;
   });
   t.equal(await seenAs(host, container.ipv6), host.ipv6, 'and is seen by its own address');
   t.notOk(await pings(container, outside.ipv6), 'the host does not forward yet');
@@ -57,7 +58,7 @@ netnsTest('the way out with IPv6, and back', ['ping', 'ip6tables', 'sysctl'], as
   outside.ip('route', 'add', SUBNET, 'via', host.ipv6);
   t.notOk(await pings(outside, container.ipv6), 'a machine of the LAN does not get in');
   const bridged = addBridged(host);
-  t.ok(await pings(host, NEIGHBOUR[6]));
+  t.ok(await isAnswered(host, NEIGHBOUR[6]));
   t.notOk(await pings(container, NEIGHBOUR[6]), 'nor do containers reach those on bridges of Docker');
   t.throws(() => ip('netns', 'exec', bridged, 'ping', '-n', '-c1', '-W1', container.ipv6), 'nor those them');
 
@@ -66,7 +67,7 @@ netnsTest('the way out with IPv6, and back', ['ping', 'ip6tables', 'sysctl'], as
   await until('what "ip6tables -F" took away is back', REPAIR_MS, async () => {
     return (await rulesOf(host)).length === rules.length;
   });
-  t.ok(await pings(container, outside.ipv6));
+  t.ok(await isAnswered(container, outside.ipv6));
 
   container.remove();
   t.equal((await daemon.client('networks', 'detach', 'blue', '--force')).status, 0);

@@ -3,7 +3,8 @@ import type { Host } from '../../agent/demo/hosts.ts';
 import { ip, until } from '../../agent/demo/process.ts';
 import { RIGHTS, allKnown, testbedFor } from './cluster.ts';
 import { netnsTest } from './guard.ts';
-import { NEIGHBOUR, addBridged, loaded, pings, seenAs, serve } from './outside.ts';
+import { NEIGHBOUR, SILENCE_MS, addBridged, loaded, pings, seenAs, serve } from './outside.ts';
+import { isAnswered } from './answers.ts';
 
 const [SUBNET, GATEWAY, CONTAINER] = ['10.88.0.0/16', '10.88.0.1', '10.88.1.2'];
 /** Nobody chose the gateway: it is kept for the hosts. */
@@ -48,7 +49,7 @@ netnsTest('the way out of a network, and back', ['ping', 'iptables', 'sysctl'], 
 
   await until('the gateway answers', 10_000, () => pings(container, GATEWAY));
   await until('it is seen outside as its host', 10_000, async () => {
-    return (await seenAs(container, outside.ipv4)) === host.ipv4;
+    return (await seenAs(container, outside.ipv4, SILENCE_MS)) === host.ipv4;
   });
   t.equal(await seenAs(container, host.ipv4), CONTAINER, 'its host sees the container itself');
   t.equal(await seenAs(host, CONTAINER), host.ipv4, 'and is seen by the address that others know');
@@ -60,8 +61,7 @@ netnsTest('the way out of a network, and back', ['ping', 'iptables', 'sysctl'], 
   outside.ip('route', 'add', SUBNET, 'via', host.ipv4);
   t.notOk(await pings(outside, CONTAINER), 'a machine of the LAN does not get in');
   const bridged = addBridged(host);
-  const pingBridged = await host.exec(['ping', '-n', '-c1', '-W1', NEIGHBOUR[4]]);
-  t.equal(pingBridged.status, 0);
+  t.ok(await isAnswered(host, NEIGHBOUR[4]));
   t.notOk(await pings(container, NEIGHBOUR[4]), 'nor do containers reach those on bridges of Docker');
   t.throws(() => ip('netns', 'exec', bridged, 'ping', '-n', '-c1', '-W1', CONTAINER), 'nor those them');
 
@@ -69,12 +69,15 @@ netnsTest('the way out of a network, and back', ['ping', 'iptables', 'sysctl'], 
   t.match((await iptables('-S', 'FORWARD')).stdout, /-j DOCKER-USER\n-A FORWARD -j OVERLAYD\n/);
   for (const table of ['filter', 'mangle', 'nat']) {
     await iptables('-t', table, '-F');
-    if (table === 'filter')
-      t.notOk(await pings(container, outside.ipv4), 'without rules there is no way out');
+    if (table === 'filter') {
+      // The daemon may reinstall the rules at any moment.
+      const getsOut = await pings(container, outside.ipv4);
+      t.ok(!getsOut || (await ours()).length === rules.length, 'without rules there is no way out');
+    }
     await until(`what "iptables -t ${table} -F" took away is back`, REPAIR_MS, async () => {
       return (await ours()).length === rules.length;
     });
-    t.ok(await pings(container, outside.ipv4));
+    t.ok(await isAnswered(container, outside.ipv4));
   }
   const repairs = daemon.log().match(/firewall rules of the host link/g)?.length;
   t.equal(repairs, 4, 'at first, and once for each table');

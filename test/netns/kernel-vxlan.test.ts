@@ -6,6 +6,7 @@ import { CAPTURE_PROGRAMS, Capture } from './capture.ts';
 import { allKnown, pairs, startCluster, testbedFor, unreachable } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 import { KERNEL_PEER_PROGRAMS, addKernelVxlan, setOffloads } from './kernel-peer.ts';
+import { until } from '../../agent/demo/process.ts';
 
 const VNI = 4096;
 const TRANSFER_BYTES = 32 << 20;
@@ -67,6 +68,7 @@ for (const io of ['batch', 'dgram']) {
     for (const [from, to] of pairs(containers)) {
       for (const address of [to.ipv4, to.ipv6]) await transfer(from, to, address, { bytes: 2 << 20 });
     }
+    await until('tcpdump has written the frames', 10_000, () => capture.count() > 4000);
     const verdict = await capture.judge(VNI);
     t.ok(verdict.frames > 4000, `${verdict.frames} frames captured`);
     t.equal(verdict.vxlan, verdict.frames, 'every one is VXLAN with the VNI of the network');

@@ -7,6 +7,7 @@ import type { Cluster } from './cluster.ts';
 import { pairs, unreachable } from './cluster.ts';
 import { serve, traffic } from './traffic.ts';
 import { soakOk } from '../soak.ts';
+import { PING_DEADLINE, THREE_ANSWERS } from './answers.ts';
 
 const TRANSFER_BYTES = 32 << 20;
 const DATAGRAMS = 2000;
@@ -109,9 +110,9 @@ async function checkFullFrames(t: Test, containers: readonly Container[], mtu: n
       [to.ipv4, IPV4_ICMP_HEADERS],
       [to.ipv6, IPV6_ICMP_HEADERS],
     ] as const) {
-      const ping = ['ping', '-n', '-M', 'do', '-c', '3', '-i', '0.2', '-w', '5', '-s'];
+      const ping = ['ping', '-n', '-M', 'do', '-c', '3', '-i', '0.2', PING_DEADLINE, '-s'];
       const full = await from.exec([...ping, `${mtu - headers}`, address]);
-      t.match(full.stdout, '3 received', `${from.name} -> ${address}: ${mtu} bytes with DF`);
+      t.match(full.stdout, THREE_ANSWERS, `${from.name} -> ${address}: ${mtu} bytes with DF`);
     }
   }
   const [from, to] = containers;

@@ -11,6 +11,7 @@ import { ADDRESS_SPACES } from '../../agent/docker/driver/ipam-driver.ts';
 import type { Asked } from '../docker/mesh-child.ts';
 import { allKnown, testbedFor } from './cluster.ts';
 import { netnsTest } from './guard.ts';
+import { ANSWER_MS } from './answers.ts';
 
 const CHILD = fileURLToPath(new URL('../docker/mesh-child.js', import.meta.url));
 const [SUBNET, NETWORK] = ['10.55.0.0/16', 'a'.repeat(64)];
@@ -88,7 +89,7 @@ netnsTest('a port of two containers on one host', ['iptables', 'sysctl'], async 
 
   for (const protocol of ['tcp', 'udp'] as const) {
     const ask = async (inside: readonly string[], self: string): Promise<Asked> => {
-      const words = ['ask', protocol, host.ipv4, '8080', `${COUNT}`, self];
+      const words = ['ask', protocol, host.ipv4, '8080', `${COUNT}`, self, `${ANSWER_MS}`];
       const { stdout, stderr } = await run([...inside, process.execPath, CHILD, ...words], 60_000);
       return JSON.parse(/^\{.*$/m.exec(stdout)?.[0] ?? JSON.stringify(stderr)) as Asked;
     };

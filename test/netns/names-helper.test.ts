@@ -11,6 +11,7 @@ import { Testbed, testbedProblem } from '../../agent/demo/testbed.ts';
 import { netnsPath } from './endpoints.ts';
 import { missing, rootTest } from './guard.ts';
 import { SystemdHost, systemdProblem } from './systemd-host.ts';
+import { ANSWER_MS } from './answers.ts';
 
 const PACKAGING = new URL('../../../packaging/', import.meta.url);
 const HELPER = fileURLToPath(new URL('../../agent/names/helper.js', import.meta.url));
@@ -30,19 +31,18 @@ const socket = require('node:dgram').createSocket('udp4');
 socket.on('message', (answer) => { console.log(answer.subarray(-4).join('.')); socket.close(); });
 socket.on('error', (error) => { console.log(error.code); socket.close(); });
 socket.connect(53, '127.0.0.11', () => socket.send(Buffer.from('abcd010000010000000000000264620000010001', 'hex')));
-setTimeout(() => process.exit(), 3000).unref();
+setTimeout(() => process.exit(), Number(process.argv[1])).unref();
 `;
 
-/** A question that is cut short, and then as many as it can in two seconds; prints how many. */
+/** A question that is cut short, and then as many as it can until SIGTERM; prints how many. */
 const FLOOD = `
 const socket = require('node:dgram').createSocket('udp4');
 const question = Buffer.from('abcd010000010000000000000264620000010001', 'hex');
 let sent = 0;
-const end = performance.now() + 2000;
+process.on('SIGTERM', () => { console.log(sent); process.exit(); });
 const send = () => {
   for (let i = 0; i < 200; i++, sent++) socket.send(question);
-  if (performance.now() < end) setImmediate(send);
-  else { console.log(sent); process.exit(); }
+  setImmediate(send);
 };
 socket.connect(53, '127.0.0.11', () => socket.send(question.subarray(0, 15), send));
 `;
@@ -77,7 +77,7 @@ socket.on('message', (answer) => {
 });
 socket.connect(53, '127.0.0.11', () => { for (let i = 0; i < 8; i++) ask(); });
 setInterval(() => {
-  if (whole < ${PAIRS} && performance.now() - last < 5000) return;
+  if (whole < ${PAIRS} && performance.now() - last < ${ANSWER_MS}) return;
   console.log(whole);
   process.exit();
 }, 100);
@@ -101,8 +101,8 @@ const units = (): Record<string, string> => ({
   'overlayd-names@.service.d/test.conf': `[Service]\nExecStart=\nExecStart=${process.execPath} ${HELPER}\nProtectHome=no\nPrivateTmp=no\n`,
 });
 
-const resolve = async (container: Container, script = ASK): Promise<string> =>
-  (await container.exec([process.execPath, '-e', script])).stdout.trim();
+const resolve = async (container: Container, script = ASK, waitMs = ANSWER_MS): Promise<string> =>
+  (await container.exec([process.execPath, '-e', script, `${waitMs}`])).stdout.trim();
 
 type Serve = (namespace: string) => Promise<{ child: Background; said: string }>;
 
@@ -143,15 +143,20 @@ rootTest(
     const pairs = await container.exec([process.execPath, '-e', ASK_PAIRS], 120_000);
     t.equal(Number(pairs.stdout), PAIRS, 'no question is lost');
 
-    const flood = await container.exec([process.execPath, '-e', FLOOD]);
+    const flood = container.spawn([process.execPath, '-e', FLOOD]);
     await until('a flood is cut off', 20_000, () => child.log().includes('"flood":'));
+    await flood.stop();
     t.match(child.log(), /"malformed":1\b/);
     const { answered = 0 } = JSON.parse(child.log().trim().split('\n').at(-1) ?? '') as Record<
       string,
       number
     >;
-    t.ok(answered - 2 * PAIRS < Number(flood.stdout), `${answered} answered`);
-    await until('the name is answered again', 10_000, async () => (await resolve(container)) === '10.0.0.2');
+    t.ok(answered - 2 * PAIRS < Number(flood.log()), `${answered} answered`);
+    await until(
+      'the name is answered again',
+      10_000,
+      async () => (await resolve(container, ASK, 3_000)) === '10.0.0.2',
+    );
 
     await child.stop('SIGKILL');
     t.equal(await resolve(container), 'ECONNREFUSED', 'the rule went with it');

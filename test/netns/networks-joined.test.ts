@@ -147,6 +147,6 @@ netnsTest(
     await b.stop('SIGKILL');
     daemons[1] = testbed.hosts[1]!.startDaemon({ args: keyring(testbed.hosts[1]!) });
     await allKnown(daemons[1], 2);
-    await until('it works again', 30_000, async () => (await unreachable(containers)).length === 0);
+    await until('it works again', 30_000, async () => (await unreachable(containers, 3)).length === 0);
   },
 );

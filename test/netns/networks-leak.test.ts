@@ -6,6 +6,7 @@ import type { Container } from '../../agent/demo/hosts.ts';
 import type { NetworkSummary } from '../../agent/networks/schemas.ts';
 import { startCluster } from './cluster.ts';
 import { netnsTest } from './guard.ts';
+import { PING_WAIT } from './answers.ts';
 
 t.setTimeout(600_000);
 const NETWORKS = 10;
@@ -68,7 +69,7 @@ netnsTest('what is sent in one network is heard there alone', ['socat', 'ping'],
   );
   test.strictSame(foreign, [], 'and nothing of any other network');
   const [one, two] = listeners.filter(({ network }) => network === 3);
-  const ping = await one!.container.exec(['ping', '-n', '-c2', '-W3', two!.container.ipv4]);
+  const ping = await one!.container.exec(['ping', '-n', '-c2', PING_WAIT, two!.container.ipv4]);
   test.equal(ping.status, 0, 'unicast between the same addresses as everywhere');
   const { drops } = await daemons[0]!.status();
   test.equal(drops['unknown-vni'] ?? 0, 0, 'no frame came to a host that is not on its network');

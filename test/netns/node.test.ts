@@ -26,7 +26,7 @@ for (const [title, argsOf] of [
     const [, second] = testbed.hosts as [Host, Host];
     const containers = testbed.hosts.map((host) => host.addContainer()) as [Container, Container];
     const [from, to] = containers;
-    const bothReached = async (): Promise<boolean> => (await unreachable(containers)).length === 0;
+    const bothReached = async (): Promise<boolean> => (await unreachable(containers, 3)).length === 0;
     const check = async (): Promise<void> => {
       await until('both directions work', 20_000, bothReached);
       const { sent, received } = await transfer(from, to, to.ipv4, { bytes: BYTES, hash: true });

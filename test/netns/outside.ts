@@ -1,8 +1,11 @@
 /** Who containers talk to beyond their network: clients and servers, on hosts, in containers and behind a bridge. */
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { ip, until } from '../../agent/demo/process.ts';
+import { ANSWER_MS } from './answers.ts';
 
 const PORT = 8099;
+/** How long `seenAs` waits where silence is expected. */
+export const SILENCE_MS = 1_500;
 /** On the bridge of a host. */
 export const NEIGHBOUR = { 4: '172.31.9.2', 6: 'fd31:9::2' } as const;
 /** Says to each client what address it has; at the next port gives it 16 MiB. */
@@ -17,9 +20,10 @@ export async function serve(host: Host | Container): Promise<void> {
   await until(`${host.name} serves`, 10_000, () => server.log().includes('ready'));
 }
 
-export async function seenAs(from: Host | Container, address: string): Promise<string> {
+/** The source address that the server sees. Give a short `waitMs` where silence is expected. */
+export async function seenAs(from: Host | Container, address: string, waitMs = ANSWER_MS): Promise<string> {
   const client = `const s = require('net').connect(${PORT}, '${address}');
-    s.setTimeout(1500, () => s.destroy()); s.on('error', (e) => console.log(e.code)); s.pipe(process.stdout);`;
+    s.setTimeout(${waitMs}, () => s.destroy()); s.on('error', (e) => console.log(e.code)); s.pipe(process.stdout);`;
   return (await from.exec([process.execPath, '-e', client])).stdout.trim();
 }
 
@@ -31,6 +35,7 @@ export async function loaded(from: Host | Container, address: string): Promise<n
   return Number((await from.exec([process.execPath, '-e', client], 60_000)).stdout);
 }
 
+/** Gives up soon: for `until`, and for pings that must stay unanswered. */
 export async function pings(from: Host | Container, address: string): Promise<boolean> {
   return (await from.exec(['ping', '-n', '-c1', '-W1', address])).status === 0;
 }

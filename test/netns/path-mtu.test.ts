@@ -17,6 +17,7 @@ import { startCluster } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 import { NarrowUnderlay } from './narrow-underlay.ts';
 import { soakOk } from '../soak.ts';
+import { PING_WAIT } from './answers.ts';
 
 const HOSTILE = fileURLToPath(new URL('hostile-child.js', import.meta.url));
 const FLOW = fileURLToPath(new URL('flow-child.js', import.meta.url));
@@ -24,8 +25,6 @@ const FLOW_PORT = '5333';
 const RECOVERY_MS = 5_000;
 const MEBIBYTE = 1 << 20;
 const STEP = 8;
-/** Of the sink, one each 50 ms. */
-const SAMPLES = 10;
 const PROGRAMS = ['ping', 'ethtool'];
 const KEY = randomBytes(32).toString('base64');
 const OVERHEAD = { ipv4: 50, ipv6: 70, seal: 32 } as const;
@@ -54,14 +53,11 @@ class Flow {
     return flow;
   }
 
-  /** Waits until it has moved for a while without a pause. */
+  /** Waits until another mebibyte has arrived. */
   async moves(): Promise<void> {
-    await until('the flow goes on', 15_000, () => {
-      const last = this.#samples().slice(-SAMPLES);
-      return (
-        last.length === SAMPLES && last.every(({ bytes }, i) => i === 0 || bytes > (last[i - 1]?.bytes ?? 0))
-      );
-    });
+    const arrived = (): number => this.#samples().at(-1)?.bytes ?? 0;
+    const goal = arrived() + MEBIBYTE;
+    await until('the flow goes on', 30_000, () => arrived() >= goal);
   }
 
   /** Milliseconds of the longest pause that began after `since`, up to now. */
@@ -98,7 +94,7 @@ async function learnt(from: Container, to: string, tapMtu: number): Promise<numb
       'ping',
       '-n',
       '-c1',
-      '-W3',
+      PING_WAIT,
       '-M',
       'do',
       '-s',
@@ -229,7 +225,7 @@ netnsTest('an underlay narrow from the start: TAPs follow, forgeries change noth
     'nothing has changed',
   );
   await until('nor is anything lost', 10_000, async () => ((await first.peers())[0]?.loss ?? 1) < 0.2);
-  const answered = await a.exec(['ping', '-n', '-c1', '-W2', '-M', 'do', '-s', `${1350 - 28}`, b.ipv4]);
+  const answered = await a.exec(['ping', '-n', '-c1', PING_WAIT, '-M', 'do', '-s', `${1350 - 28}`, b.ipv4]);
   t.equal(answered.status, 0, 'and the largest datagram passes as before');
 
   const mtus = async (daemon: Daemon): Promise<string> => {

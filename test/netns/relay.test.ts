@@ -8,6 +8,7 @@ import { until } from '../../agent/demo/process.ts';
 import { transfer } from '../../agent/demo/transfer.ts';
 import { allLearnt, metricsOf, startCluster } from './cluster.ts';
 import { netnsTest } from './guard.ts';
+import { PING_WAIT, isAnswered } from './answers.ts';
 
 /** "Within a second" on a machine at rest; CI has two busy cores. */
 const PATIENCE_MS = 10_000;
@@ -61,7 +62,7 @@ netnsTest('a relay replaces a broken path between two hosts', ['ping', 'iptables
   const [d1, d2] = daemons as [Daemon, Daemon];
   const [c1, c2] = [h1.addContainer(), h2.addContainer()];
   await allLearnt(daemons, [c1, c2]);
-  t.ok(await answers(c1, c2));
+  t.ok(await isAnswered(c1, c2.ipv4));
   t.equal(await pathTo(d1, h2), 'direct');
 
   const running = transfer(c1, c2, c2.ipv4, { bytes: 300_000_000, hash: true });
@@ -69,8 +70,8 @@ netnsTest('a relay replaces a broken path between two hosts', ['ping', 'iptables
   await untilWith('both go through a relay', c1, c2, async () =>
     [await pathTo(d1, h2), await pathTo(d2, h1)].every((path) => path?.startsWith('relay:') === true),
   );
-  t.ok(await answers(c1, c2));
-  t.ok(await answers(c2, c1));
+  t.ok(await isAnswered(c1, c2.ipv4));
+  t.ok(await isAnswered(c2, c1.ipv4));
   const { sent, received } = await running;
   t.equal(received.sha256, sent.sha256, 'a transfer that was under way is whole');
 
@@ -90,7 +91,7 @@ netnsTest('a relay replaces a broken path between two hosts', ['ping', 'iptables
 
   await heal(h1, h2);
   await untilWith('the direct path is back', c1, c2, async () => (await pathTo(d1, h2)) === 'direct');
-  t.ok(await answers(c1, c2, 5));
+  t.equal((await c1.exec(['ping', '-n', '-c5', '-i0.1', PING_WAIT, c2.ipv4])).status, 0);
 });
 
 netnsTest('encrypted, and only through hosts that relay', ['ping', 'iptables'], async (t) => {

@@ -87,7 +87,7 @@ async function carriesAll(t: Test, from: Place, to: string): Promise<void> {
   t.same({ isWhole, bytes }, { isWhole: true, bytes: 64 * MIB }, '64 MiB there and back');
   for (const size of [10, 1400, 1472, 3000, 60_000]) {
     // Of those that are too large for the path, the first one is lost: its sender is told.
-    await traffic(from, 'udp-count', to, ECHO, '1', `${size}`);
+    await traffic(from, 'udp-count', to, ECHO, '1', `${size}`, '500');
     const done = await traffic(from, 'udp-count', to, ECHO, '50', `${size}`);
     t.same(JSON.parse(done.stdout), { sent: 50, echoed: 50, corrupt: 0 }, `datagrams of ${size} bytes`);
   }

@@ -12,6 +12,7 @@ import { startCluster } from './cluster.ts';
 import type { Cluster } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 import { pings } from './outside.ts';
+import { PING_WAIT } from './answers.ts';
 
 const BYTES = 8 << 20;
 const ROUTED = ['--opt', 'routed'];
@@ -55,7 +56,7 @@ async function addMember(
 
 /** TTL or hop limit of an answer. */
 async function ttl(from: Container, address: string): Promise<number> {
-  const { stdout } = await from.exec(['ping', '-n', '-c1', '-W2', address]);
+  const { stdout } = await from.exec(['ping', '-n', '-c1', PING_WAIT, address]);
   return Number(/ttl=(\d+)/.exec(stdout)?.[1] ?? 0);
 }
 

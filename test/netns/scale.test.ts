@@ -11,6 +11,7 @@ import type { OpenedPorts } from './dataplane-child.ts';
 import { DataplaneHost, settledBalance } from './dataplane-host.ts';
 import { moveIn } from './endpoints.ts';
 import { netnsTest } from './guard.ts';
+import { PING_WAIT } from './answers.ts';
 
 const ENDPOINTS = 2000;
 const SAMPLES = [1, 2, 250, 251, 999, 1000, 1500, 1999];
@@ -56,7 +57,7 @@ netnsTest(`${ENDPOINTS} endpoints on one host come up and reach each other`, ['p
 
   const pings = containers.map(async (from, i) => {
     const to = containers[(i + 1) % containers.length] ?? from;
-    const done = await from.exec(['ping', '-n', '-c', '3', '-i', '0.2', '-W', '5', to.ipv4]);
+    const done = await from.exec(['ping', '-n', '-c', '3', '-i', '0.2', PING_WAIT, to.ipv4]);
     t.match(done.stdout, / [123] received/, `${from.name} → ${to.name}`);
   });
   await Promise.all(pings);

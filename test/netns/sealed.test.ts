@@ -13,6 +13,7 @@ import { until } from '../../agent/demo/process.ts';
 import { CAPTURE_PROGRAMS, Capture } from './capture.ts';
 import { allKnown, allLearnt, startCluster, testbedFor, unreachable } from './cluster.ts';
 import { netnsTest } from './guard.ts';
+import { PING_DEADLINE, PING_WAIT, THREE_ANSWERS, lostPings } from './answers.ts';
 
 const HOSTILE = fileURLToPath(new URL('hostile-child.js', import.meta.url));
 const VNI = 4096;
@@ -47,21 +48,6 @@ async function drops(daemon: Daemon, reason: string): Promise<number> {
   return (await daemon.status()).drops[reason] ?? 0;
 }
 
-/** Pings for `seconds` while `work` runs; returns how many went unanswered. */
-async function lostDuring(
-  from: Container,
-  to: Container,
-  seconds: number,
-  work: () => Promise<void>,
-): Promise<{ sent: number; lost: number }> {
-  const count = seconds * 50;
-  const ping = from.exec(['ping', '-n', '-q', '-i', '0.02', '-c', `${count}`, '-W', '2', to.ipv4]);
-  await work();
-  const { stdout } = await ping;
-  const [, sent = '0', received = '0'] = /(\d+) packets transmitted, (\d+) received/.exec(stdout) ?? [];
-  return { sent: Number(sent), lost: Number(sent) - Number(received) };
-}
-
 netnsTest(
   'three hosts: all traffic is sealed, from the start of the daemons on',
   ['ping', ...CAPTURE_PROGRAMS],
@@ -87,7 +73,7 @@ netnsTest(
         'ping',
         '-n',
         '-c2',
-        '-W2',
+        PING_WAIT,
         '-M',
         'do',
         '-s',
@@ -152,11 +138,11 @@ netnsTest('keys are replaced under traffic, and no packet is lost to it', ['ping
   await allSealed(daemons);
   await allLearnt(daemons, [a, b]);
   const rekeys = async (): Promise<number> => (await daemons[0]?.peers())?.[0]?.session?.rekeys ?? 0;
-  const { sent, lost } = await lostDuring(a, b, 12, () =>
-    until('ten sessions follow each other', 30_000, async () => (await rekeys()) >= 10).then(() => undefined),
-  );
-  t.ok(sent >= 600);
-  t.equal(lost, 0, `of ${sent}`);
+  const [lost] = await Promise.all([
+    lostPings(a, b.ipv4, 600, 0.02),
+    until('ten sessions follow each other', 30_000, async () => (await rekeys()) >= 10),
+  ]);
+  t.equal(lost, 0, 'of 600');
 });
 
 for (const { mtu, underlay, inner } of [
@@ -179,8 +165,8 @@ for (const { mtu, underlay, inner } of [
       await allLearnt(daemons, [a, b]);
       t.equal((await daemons[0]?.status())?.networks[0]?.mtu, inner, 'and that is the MTU of the TAP');
       const ping = (size: number) =>
-        a.exec(['ping', '-n', '-c3', '-i0.2', '-w5', '-M', 'do', '-s', `${size}`, b.ipv4]);
-      t.match((await ping(inner - 28)).stdout, ' 3 received');
+        a.exec(['ping', '-n', '-c3', '-i0.2', PING_DEADLINE, '-M', 'do', '-s', `${size}`, b.ipv4]);
+      t.match((await ping(inner - 28)).stdout, THREE_ANSWERS);
       t.match((await ping(inner - 27)).stderr, /too long/);
     },
   );
@@ -195,7 +181,7 @@ netnsTest('a host that dies and comes back is sealed again', ['ping'], async (t)
   await daemons[1]?.stop('SIGKILL');
   daemons[1] = b.startDaemon({ args: sealed(b) });
   await allKnown(daemons[1], 2);
-  await until('both directions work', 20_000, async () => (await unreachable(containers)).length === 0);
+  await until('both directions work', 20_000, async () => (await unreachable(containers, 3)).length === 0);
   await allSealed(daemons);
 });
 
@@ -206,7 +192,7 @@ netnsTest('one host encrypted, the other not: an error on both, and no traffic',
   };
   const { testbed, daemons } = await startCluster(t, { hosts: 2, argsOf });
   const containers = testbed.hosts.map((host) => host.addContainer());
-  t.equal((await unreachable(containers)).length, 4, 'neither way');
+  t.equal((await unreachable(containers, 3)).length, 4, 'neither way');
   for (const daemon of daemons) {
     await until(`${daemon.host.name} says so`, 10_000, () => /"overlay".*encrypt/.test(daemon.log()));
   }

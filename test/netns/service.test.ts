@@ -88,7 +88,9 @@ netnsTest('the manager is told: ready, watchdog, reloading, stopping', [], async
   t.match(order[0], /^RELOADING=1\nMONOTONIC_USEC=\d+$/);
   // A process that does not run feeds no watchdog.
   process.kill(daemon.process.pid, 'SIGSTOP');
-  await new Promise((resolve) => setTimeout(resolve, 300));
+  await until('the daemon is stopped', 10_000, () =>
+    /^State:\s+T/m.test(readFileSync(`/proc/${daemon.process.pid}/status`, 'utf8')),
+  );
   receiver.take();
   await new Promise((resolve) => setTimeout(resolve, 1_500));
   t.strictSame(receiver.take(), []);

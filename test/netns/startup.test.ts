@@ -23,9 +23,8 @@ async function refused(
   options: DaemonOptions,
 ): Promise<Daemon> {
   const daemon = host.startDaemon(options);
-  const timer = setTimeout(() => void daemon.stop('SIGKILL'), 30_000);
+  await until('the daemon ends', 30_000, () => !daemon.process.running).catch(() => daemon.stop('SIGKILL'));
   const ended = await daemon.process.exited;
-  clearTimeout(timer);
   t.strictSame(ended, { status, signal: undefined }, `it ends by itself with exit code ${status}`);
   for (const pattern of patterns) t.match(daemon.log(), pattern);
   t.notMatch(daemon.log(), /\n\s+at .*\(.*:\d+:\d+\)/, 'without a stack trace');
@@ -136,7 +135,7 @@ netnsTest('a restart finds the TAP, and containers notice nothing but a pause', 
     daemons[1] = daemon;
     await daemon.ready(1);
     t.equal(link(), before, `${signal} and a start: the container has the same interface`);
-    await until('the path is back', 15_000, async () => (await unreachable(containers)).length === 0);
+    await until('the path is back', 15_000, async () => (await unreachable(containers, 3)).length === 0);
     t.pass('and answers again');
   }
 });

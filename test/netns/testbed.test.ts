@@ -16,13 +16,15 @@ interface Made {
 }
 
 /** Starts the child, ends it with `signal` once its test bed stands, and returns what it had made. */
-async function makeAndEnd(signal: NodeJS.Signals): Promise<Made> {
+async function makeAndEnd(signal: NodeJS.Signals): Promise<Made & { readonly parts: string[] }> {
   const child = spawn(process.execPath, [CHILD], { stdio: ['ignore', 'pipe', 'inherit'] });
   const [line] = (await once(child.stdout, 'data')) as [Buffer];
   const made = JSON.parse(line.toString()) as Made;
+  // Listed before the end, because the test bed of any other test removes what a killed run left.
+  const parts = leftOf(made);
   child.kill(signal);
   await once(child, 'exit');
-  return made;
+  return { ...made, parts };
 }
 
 /** Names of namespaces, records and folders of that test bed that are still there. */
@@ -42,7 +44,7 @@ netnsTest('Ctrl-C removes everything', [], async (t) => {
 
 netnsTest('what a killed run left is removed by the next', [], async (t) => {
   const made = await makeAndEnd('SIGKILL');
-  t.ok(leftOf(made).length >= 4, 'two namespaces, a record and a folder are left');
+  t.ok(made.parts.length >= 4, 'it was killed with two namespaces, a record and a folder');
   await until('its process died with it', 5000, () => !existsSync(`/proc/${made.pid}`));
   const other = new Testbed();
   t.teardown(() => other.close());

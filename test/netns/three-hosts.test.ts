@@ -37,7 +37,7 @@ netnsTest('the client verbs say the same', [], async (t) => {
   const container = first.addContainer();
   // Nobody is there to answer, but asking who has them tells who asks.
   for (const absent of ['10.42.2.2', 'fd42::a2a:202']) await container.exec(['ping', '-c1', '-W1', absent]);
-  const wait = await asked.client('wait', '--for', `mac=${container.mac}`, '--timeout', '30s');
+  const wait = await asked.client('wait', '--for', `mac=${container.mac}`, '--timeout', '2m');
   t.equal(wait.status, 0, 'wait --for mac ends once the MAC of a container on the other host is known');
   t.equal((await asked.client('wait', '--for', 'peers=1')).status, 0, 'wait --for peers');
   t.equal(

@@ -8,7 +8,7 @@
  *                                           {"isWhole":BOOL,"bytes":N,"gapMs":N}, the longest time without any coming in
  *   tcp-load ADDRESS PORT MIB [MIB/S]       both at once, with tcp-echo
  *   udp-echo ADDRESS PORT                   sends back every datagram; prints `ready`
- *   udp-count ADDRESS PORT COUNT BYTES      prints {"sent":N,"echoed":N,"corrupt":N}
+ *   udp-count ADDRESS PORT COUNT BYTES [MS] prints {"sent":N,"echoed":N,"corrupt":N}; gives up on an echo after MS of silence
  *   udp-listen PORT [GROUP INTERFACE]       prints every datagram as text; joins the multicast group
  *   udp-send ADDRESS PORT TEXT [INTERFACE]  one datagram, to a broadcast or multicast address too
  */
@@ -23,7 +23,7 @@ const MIB = 1 << 20;
 const LOAD_MS = 20;
 const LOAD_CHUNK = 1 << 15;
 const DIGEST_BYTES = 32;
-const UDP_IDLE_MS = 500;
+const UDP_IDLE_MS = 10_000;
 const UDP_WINDOW = 16;
 /** What a socket holds by default, of datagrams as large as they can be. */
 const UDP_BUFFER = 120_000;
@@ -133,7 +133,7 @@ function udpEcho([address = '', port]: readonly string[]): void {
  * Datagram i is filled with a pattern made of i, so that a mixed-up or cut one is told from a whole one. Only a few are
  * under way at once: what is lost then was lost on the path, not in a full socket buffer.
  */
-function udpCount([address = '', port, count, bytes]: readonly string[]): void {
+function udpCount([address = '', port, count, bytes, idleMs]: readonly string[]): void {
   const total = Number(count);
   const window = Math.min(UDP_WINDOW, Math.ceil(UDP_BUFFER / Number(bytes)));
   const socket = udpSocket(address);
@@ -150,12 +150,15 @@ function udpCount([address = '', port, count, bytes]: readonly string[]): void {
     while (sent < total && sent - settled < window) socket.send(fillOf(sent++), Number(port), address);
   };
   // Whatever is under way and silent for so long is lost.
-  const idle = setTimeout(() => {
-    if (sent === total) finish();
-    settled = sent;
-    pump();
-    idle.refresh();
-  }, UDP_IDLE_MS);
+  const idle = setTimeout(
+    () => {
+      if (sent === total) finish();
+      settled = sent;
+      pump();
+      idle.refresh();
+    },
+    Number(idleMs ?? UDP_IDLE_MS),
+  );
   const finish = (): void => {
     say(JSON.stringify({ sent, echoed: echoed.size, corrupt }));
     process.exit(0);

@@ -9,6 +9,7 @@ import { RING_ENTRIES, Ring, openRing, uringProblem } from '../../agent/io/uring
 import { DataplaneHost } from './dataplane-host.ts';
 import { addEndpoint } from './endpoints.ts';
 import { netnsTest } from './guard.ts';
+import { PING_DEADLINE, THREE_ANSWERS } from './answers.ts';
 
 const SLOT_BYTES = 2048;
 const FRAMES = 200;
@@ -70,7 +71,7 @@ netnsTest('io_uring takes all frames in order, never waits, and holds no TAP', [
 });
 
 async function pings(from: Container, to: Container): Promise<string> {
-  return (await from.exec(['ping', '-n', '-c', '3', '-i', '0.2', '-w', '5', to.ipv4])).stdout;
+  return (await from.exec(['ping', '-n', '-c', '3', '-i', '0.2', PING_DEADLINE, to.ipv4])).stdout;
 }
 
 netnsTest('where io_uring is refused, TAPs are read without it', ['ping'], async (t) => {
@@ -85,7 +86,7 @@ netnsTest('where io_uring is refused, TAPs are read without it', ['ping'], async
   t.match((await dataplane.open({ io: 'batch', taps: [] })).io, /^batch \(FFI, TSO.*, no io_uring: EPERM\)$/);
   await dataplane.join([]);
   const [a, b] = [await addEndpoint(host, dataplane, 1), await addEndpoint(host, dataplane, 2)];
-  t.match(await pings(a, b), ' 3 received');
+  t.match(await pings(a, b), THREE_ANSWERS);
   t.equal(await dataplane.stop(true), 0);
 });
 
