@@ -26,12 +26,19 @@ export function sorted(findings: readonly Finding[]): Finding[] {
   return [...findings].sort((a, b) => (key(a) < key(b) ? -1 : key(a) > key(b) ? 1 : 0));
 }
 
+const SEVERITY_ORDER = { error: 0, warn: 1, info: 2 } as const;
+
+function worstFirst(findings: readonly Finding[]): Finding[] {
+  return findings.toSorted((a, b) => SEVERITY_ORDER[a.severity] - SEVERITY_ORDER[b.severity]);
+}
+
 const SHOWN_MAX = 20;
 
-/** Limits many findings of one kind to the first ones and a count of the rest. */
+/** Limits many findings of one kind to the most severe ones and a count of the rest. */
 export function limited(findings: readonly Finding[]): Finding[] {
-  const shown = findings.slice(0, SHOWN_MAX);
-  const [first] = findings.slice(SHOWN_MAX);
+  const ordered = findings.length > SHOWN_MAX ? worstFirst(findings) : findings;
+  const shown = ordered.slice(0, SHOWN_MAX);
+  const first = ordered[SHOWN_MAX];
   if (first === undefined) return shown;
   const { check, severity } = first;
   const count = findings.length - SHOWN_MAX;

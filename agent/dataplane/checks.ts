@@ -3,6 +3,7 @@ import { accessSync, constants, readFileSync } from 'node:fs';
 import { holdsCapability } from '../io/system-error.ts';
 import type { Capability } from '../io/system-error.ts';
 import type { Finding } from '../base/finding.ts';
+import { aged } from '../base/notices.ts';
 import type { Dataplane } from './dataplane.ts';
 import { uringCure } from './uring-choice.ts';
 
@@ -71,16 +72,22 @@ export function checkOffloads(io: string, release: string): Finding[] {
       },
     ];
   }
-  if (io.includes('no UDP_SEGMENT')) {
-    return [
-      {
-        check: 'kernel',
-        severity: 'warn',
-        what: `kernel ${release} cuts no runs of datagrams on the way to a peer: they go one by one, slower`,
-        cure: 'With IPsec on the underlay that is so; otherwise "ethtool -K DEVICE tx on", or Linux 6.10 or newer.',
-      },
-    ];
-  }
+  return [...checkSegmentation(io, release), ...checkKernelOffloads(io, release)];
+}
+
+function checkSegmentation(io: string, release: string): Finding[] {
+  if (!io.includes('no UDP_SEGMENT')) return [];
+  return [
+    {
+      check: 'kernel',
+      severity: 'warn',
+      what: `kernel ${release} cuts no runs of datagrams on the way to a peer: they go one by one, slower`,
+      cure: 'With IPsec on the underlay that is so; otherwise "ethtool -K DEVICE tx on", or Linux 6.10 or newer.',
+    },
+  ];
+}
+
+function checkKernelOffloads(io: string, release: string): Finding[] {
   const wanted = { TSO: '3.0', USO: '6.2', GRO: '5.0' };
   const missing = Object.entries(wanted).filter(([name]) => !io.includes(name));
   if (missing.length === 0) return [];
@@ -118,7 +125,9 @@ function textOf(path: string): string {
 
 const STALL_MS = 1_000;
 
-export function checkLoop(dataplane: Dataplane): Finding[] {
+export function checkLoop(
+  dataplane: Pick<Dataplane, 'heartbeatAgeMs' | 'restartAgeMs' | 'counters'>,
+): Finding[] {
   const ageMs = dataplane.heartbeatAgeMs();
   const restarts = dataplane.counters().counters['worker-restarts'] ?? 0;
   const findings: Finding[] = [];
@@ -130,13 +139,11 @@ export function checkLoop(dataplane: Dataplane): Finding[] {
       cure: 'It is ended and started anew by itself; if this comes again, the machine is short of CPU.',
     });
   }
-  if (restarts > 0) {
-    findings.push({
-      check: 'workers',
-      severity: 'warn',
-      what: `data path workers died and were started anew ${restarts} times`,
-      cure: 'The log has the reason of each; please report it.',
-    });
-  }
-  return findings;
+  const restarted: Finding = {
+    check: 'workers',
+    severity: 'warn',
+    what: `a data path worker died and was restarted (restarts since the daemon started: ${restarts})`,
+    cure: 'The log has the reason; please report it.',
+  };
+  return [...findings, ...aged(restarted, dataplane.restartAgeMs())];
 }

@@ -314,6 +314,8 @@ export interface Dataplane {
   takeStallSeconds(): number;
   /** Milliseconds since the last heartbeat of the slowest worker. */
   heartbeatAgeMs(): number;
+  /** Time since a worker was last restarted; Infinity if none was. */
+  restartAgeMs(): number;
   /** Stops the workers and closes descriptors; TAPs stay when persistent unless `removeTaps`. */
   stop(removeTaps: boolean): Promise<void>;
 }

@@ -304,6 +304,10 @@ class Supervisor implements Dataplane, WorkerListener {
     this.#ports.setMtu(port, mtu);
   }
 
+  restartAgeMs(): number {
+    return this.#workers.restartAgeMs;
+  }
+
   counters(): DataplaneCounters {
     const { counters, drops } = this.#tally.counters(this.#workers.cores());
     return { counters: { ...counters, 'worker-restarts': this.#workers.restarts }, drops };

@@ -29,10 +29,15 @@ export class Workers {
   /** Replacements that are still starting. */
   readonly #starting = new Set<Promise<void>>();
   #restarts = 0;
+  #restartedMs = -Infinity;
   #ended: Promise<unknown> | undefined;
 
   constructor(options: WorkersOptions) {
     this.#options = options;
+  }
+
+  get restartAgeMs(): number {
+    return monotonicMs() - this.#restartedMs;
   }
 
   /** Since the start. */
@@ -76,6 +81,7 @@ export class Workers {
     const place = this.#places.indexOf(dead);
     this.#places[place] = undefined;
     this.#restarts++;
+    this.#restartedMs = monotonicMs();
     const now = monotonicMs();
     this.#pulse.died(place, now);
     setTimeout(() => this.#revive(place), this.#pause.next(now));

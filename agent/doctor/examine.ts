@@ -7,7 +7,6 @@ import { existsSync } from 'node:fs';
 import { basename } from 'node:path';
 import type { ApiClient } from '../api/client.ts';
 import type { Environment } from '../config/environment.ts';
-import { readConfigFile } from '../config/file.ts';
 import { loadConfig } from '../config/load.ts';
 import { DEFAULT_DOCKER_PLUGIN } from '../config/resolve.ts';
 import type { RunConfig } from '../config/run-config.ts';
@@ -17,7 +16,7 @@ import { OverlaydError } from '../base/errors.ts';
 import { notReadyFinding } from '../gossip/readiness.ts';
 import type { FdbEntry } from '../networks/schemas.ts';
 import type { Status } from '../status/schemas.ts';
-import { checkConfigFile, findingsOf } from './config-checks.ts';
+import { checkConfigFile, checkRefusedConfig, valueIn } from './config-checks.ts';
 import { checkDocker } from './docker-checks.ts';
 import type { OwnFacts } from './docker-checks.ts';
 import { checkIdentitiesFile } from '../identity/checks.ts';
@@ -56,35 +55,26 @@ export interface ExamineOptions {
 /** Configuration of the shipped systemd unit. */
 const UNIT_CONFIG = '/etc/overlayd/overlayd.yaml';
 
+const NO_FACTS: OwnFacts = { networks: [], known: [], ports: [], remote: [] };
+
+interface Examined {
+  readonly findings: Finding[];
+  readonly own: OwnFacts;
+  readonly isDaemonUp: boolean;
+}
+
 export async function examine(options: ExamineOptions): Promise<Finding[]> {
-  const { client } = options;
   const configFile = configFileOf(options);
-  let own: OwnFacts | undefined;
-  let isDaemonUp = false;
-  const findings: Finding[] = [];
-  try {
-    const status = await client.ask(statusApi.status);
-    isDaemonUp = true;
-    // One request at a time, so that a failure keeps the findings so far.
-    findings.push(...readiness(status));
-    findings.push(...(await client.ask(doctorApi.findings)));
-    // A file that was asked about is read, whatever the daemon runs with.
-    if (options.configFile !== undefined) findings.push(...(await checkConfigFile(options.configFile)));
-    own = await factsOf(client, status);
-  } catch (error) {
-    findings.push(findingOf('daemon', error));
-    if (error instanceof OverlaydError && error.code === 'OVL_DAEMON_UNREACHABLE') {
-      const local = await withoutDaemon(options.environment, configFile);
-      findings.push(...local.findings);
-      own = local.own;
-    }
-  }
+  const { findings, own, isDaemonUp } = await examineDaemon(options, configFile);
   const docker = dockerSocketOf(options, configFile);
   const plugin = options.environment['OVERLAYD_DOCKER_PLUGIN'] || valueIn(configFile, 'docker-plugin');
-  if (own !== undefined && docker !== undefined)
-    findings.push(
-      ...(await checkDockerAt(docker, own, plugin === undefined || plugin === DEFAULT_DOCKER_PLUGIN)),
-    );
+  if (docker !== undefined) {
+    const hasDriver = plugin === undefined || plugin === DEFAULT_DOCKER_PLUGIN;
+    findings.push(...(await checkDockerAt(docker, own)));
+    // Also while dockerd is down, unless the socket is not that of the system's Docker.
+    if (existsSync(docker.path) || docker.path === options.defaultDockerSocket)
+      findings.push(...(await checkUnits({ hasDriver, isDaemonUp })));
+  }
   // Independent of the configuration, even of docker-socket "none", which only applies to the daemon.
   const { checkStarts } = await import('./start-checks.ts');
   const driverName = basename(plugin ?? DEFAULT_DOCKER_PLUGIN, '.sock');
@@ -92,6 +82,32 @@ export async function examine(options: ExamineOptions): Promise<Finding[]> {
   findings.push(...(await checkStarts(socket, { driverName, isDaemonUp })));
   findings.push(...(await checkFirewalld()));
   return sorted(findings);
+}
+
+/** Each step runs even if an earlier one failed. */
+async function examineDaemon(options: ExamineOptions, configFile: string | undefined): Promise<Examined> {
+  const { client, environment } = options;
+  const findings: Finding[] = [];
+  let isUnreachable = false;
+  const report = (error: unknown): undefined => {
+    const finding = findingOf('daemon', error);
+    if (!findings.some(({ what }) => what === finding.what)) findings.push(finding);
+    isUnreachable = error instanceof OverlaydError && error.code === 'OVL_DAEMON_UNREACHABLE';
+    return undefined;
+  };
+  const status = await client.ask(statusApi.status).catch(report);
+  if (status === undefined && isUnreachable) {
+    const local = await withoutDaemon(environment, configFile);
+    return { findings: [...findings, ...local.findings], own: local.own, isDaemonUp: false };
+  }
+  // A file that was asked about is read, whatever the daemon runs with.
+  if (options.configFile !== undefined) findings.push(...(await checkConfigFile(options.configFile)));
+  // The daemon refuses this user, or has another version.
+  if (status === undefined) return { findings, own: NO_FACTS, isDaemonUp: true };
+  const reported = await client.ask(doctorApi.findings).catch(report);
+  findings.push(...readiness(status), ...(reported ?? []));
+  const own = await factsOf(client, status).catch(report);
+  return { findings, own: own ?? NO_FACTS, isDaemonUp: true };
 }
 
 function configFileOf({
@@ -117,15 +133,6 @@ function dockerSocketOf(
   const configured = environment['OVERLAYD_DOCKER_SOCKET'] || valueIn(configFile, 'docker-socket');
   if (configured === undefined) return { path: defaultDockerSocket, isConfigured: false };
   return configured === 'none' ? undefined : { path: configured, isConfigured: true };
-}
-
-/** Errors in the file are ignored here; loadConfig reports them. */
-function valueIn(configFile: string | undefined, key: 'docker-socket' | 'docker-plugin'): string | undefined {
-  try {
-    return configFile === undefined ? undefined : readConfigFile(configFile).values[key];
-  } catch {
-    return undefined;
-  }
 }
 
 function readiness({ ready, notReady = 'alone' }: Status): Finding[] {
@@ -179,8 +186,10 @@ async function withoutDaemon(
       findings.push({ check: 'config', severity: 'warn', what: warning });
   } catch (error) {
     // Docker can still be examined.
-    const own = { networks: [], known: [], ports: [], remote: [] };
-    return { findings: [...findings, ...checkRights([]), ...findingsOf(error)], own };
+    return {
+      findings: [...findings, ...checkRights([]), ...checkRefusedConfig(configFile, error)],
+      own: NO_FACTS,
+    };
   }
   findings.push(
     ...checkRights([config.dataPort, config.gossipPort]),
@@ -203,12 +212,12 @@ async function withoutDaemon(
   return { findings, own: { networks, known: [], ports: [config.dataPort, config.gossipPort], remote: [] } };
 }
 
-async function checkDockerAt(docker: DockerSocket, own: OwnFacts, hasDriver: boolean): Promise<Finding[]> {
+async function checkDockerAt(docker: DockerSocket, own: OwnFacts): Promise<Finding[]> {
   const { path: socket, isConfigured } = docker;
   // Loaded on demand: the Docker client takes longer to load than the rest of the doctor.
   const { readDocker } = await import('./docker-facts.ts');
   try {
-    return [...checkDocker(await readDocker(socket), own), ...(await checkUnits(hasDriver))];
+    return checkDocker(await readDocker(socket), own);
   } catch (error) {
     const { message, cause } = error as Error;
     const { code } = (cause ?? error) as NodeJS.ErrnoException;

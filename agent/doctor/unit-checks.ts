@@ -1,5 +1,5 @@
 /**
- * Checks the systemd units: overlayd must start before Docker, and the standby socket must answer Docker while
+ * Checks the systemd units: overlayd must start at boot before Docker, and the standby socket must answer Docker while
  * overlayd is down.
  */
 import { existsSync } from 'node:fs';
@@ -9,30 +9,27 @@ import { output } from './command.ts';
 const SYSTEMD = '/run/systemd/system';
 const UNITS = ['docker.service', 'overlayd.service', 'overlayd-standby.socket'];
 
-/** `hasDriver`: the Docker driver has the socket path that the units expect. */
-export async function checkUnits(hasDriver: boolean): Promise<Finding[]> {
+export interface UnitContext {
+  /** The Docker driver has the socket path that the units expect. */
+  readonly hasDriver: boolean;
+  readonly isDaemonUp: boolean;
+}
+
+export async function checkUnits(context: UnitContext): Promise<Finding[]> {
   if (!existsSync(SYSTEMD)) return [];
-  const properties = 'Id,LoadState,ActiveState,After';
-  return judgeUnits(await output('systemctl', ['show', `--property=${properties}`, ...UNITS]), hasDriver);
+  const properties = 'Id,LoadState,ActiveState,UnitFileState,After';
+  return judgeUnits(await output('systemctl', ['show', `--property=${properties}`, ...UNITS]), context);
 }
 
 /** `shown`: output of `systemctl show`, with an empty line between units. */
-export function judgeUnits(shown: string, hasDriver: boolean): Finding[] {
+export function judgeUnits(shown: string, { hasDriver, isDaemonUp }: UnitContext): Finding[] {
   const units = shown.split('\n\n');
   const [docker = '', own = '', standby = ''] = UNITS.map(
     (unit) => units.find((text) => text.includes(`Id=${unit}`)) ?? '',
   );
   if (!isLoaded(docker)) return [];
-  const findings: Finding[] = [];
-  if (!docker.includes('overlayd.service')) {
-    findings.push({
-      check: 'docker-t5',
-      severity: 'warn',
-      what: 'docker.service does not wait for overlayd, so at boot dockerd fails on networks whose TAP does not exist yet',
-      cure: 'Install packaging/overlayd.service (Before=docker.service), then: systemctl daemon-reload; systemctl enable overlayd.',
-    });
-  }
-  if (hasDriver && isLoaded(own) && !standby.includes('ActiveState=active')) {
+  const findings = checkStartOrder(docker, own, isDaemonUp);
+  if (hasDriver && isLoaded(own) && !isActive(standby)) {
     const install = isLoaded(standby) ? '' : 'npm run install-host; ';
     findings.push({
       check: 'docker-standby',
@@ -44,4 +41,37 @@ export function judgeUnits(shown: string, hasDriver: boolean): Finding[] {
   return findings;
 }
 
+function checkStartOrder(docker: string, own: string, isDaemonUp: boolean): Finding[] {
+  const finding = (cause: string, cure: string): Finding[] => [
+    {
+      check: 'docker-t5',
+      severity: 'warn',
+      what: `${cause}, so containers on overlayd's networks cannot start at boot`,
+      cure,
+    },
+  ];
+  if (own.includes('LoadState=masked'))
+    return finding(
+      'overlayd.service is masked',
+      'systemctl unmask overlayd; systemctl enable --now overlayd',
+    );
+  if (!isLoaded(own)) {
+    const cure =
+      'Install it with "npm run install-host" or the Debian package, then: systemctl enable overlayd';
+    return finding('overlayd.service is not installed', cure);
+  }
+  if (own.includes('UnitFileState=disabled')) {
+    // An operator who runs overlayd in the foreground has not asked for a start at boot.
+    if (isDaemonUp && !isActive(own)) return [];
+    const cure = `systemctl enable ${isActive(own) ? '' : '--now '}overlayd`;
+    return finding('overlayd.service is installed but not enabled', cure);
+  }
+  if (docker.includes('overlayd.service')) return [];
+  return finding(
+    'docker.service does not wait for overlayd.service',
+    'Run "systemctl edit overlayd" and add Before=docker.service to the section [Unit].',
+  );
+}
+
 const isLoaded = (unit: string): boolean => unit.includes('LoadState=loaded');
+const isActive = (unit: string): boolean => /^ActiveState=(active|reloading)$/m.test(unit);

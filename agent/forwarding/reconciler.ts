@@ -3,10 +3,12 @@ import { EndpointAnnouncer } from '../../proto/view/endpoints.ts';
 import type { RestoredEndpoint, AnnouncedEndpoint } from '../../proto/view/endpoints.ts';
 import { ForwardingView } from '../../proto/view/forwarding.ts';
 import type { DuplicateMac } from '../../proto/view/forwarding.ts';
+import { MOVE_WINDOW_MS } from '../../proto/view/move-damper.ts';
 import type { VniResolver, OwnNetwork, StaticPeer } from '../../proto/view/rows.ts';
 import { macText } from '../../proto/state/values/mac.ts';
 import { monotonicMs, wallMs } from '../base/clock.ts';
 import type { Dataplane, DataplaneEvent, FdbRow, TableChange } from '../dataplane/dataplane.ts';
+import type { Finding } from '../base/finding.ts';
 import type { Log } from '../base/log.ts';
 import { DeadlineTimer } from '../base/deadline-timer.ts';
 import type { Notices } from '../base/notices.ts';
@@ -224,12 +226,15 @@ export class Reconciler {
   }
 
   #tellDuplicate({ vni, mac, owners }: DuplicateMac): void {
-    this.#notices?.note(monotonicMs(), {
+    const isOver = (): boolean => !Array.from(this.view.endpoints(vni), (each) => each.mac).includes(mac);
+    const finding: Finding = {
       check: 'duplicate-mac',
       severity: 'error',
       what: `MAC ${macText(mac)} of VNI ${vni} moves back and forth between ${owners.join(' and ')}; it is pinned to the first`,
       cure: 'Docker derives MACs from IP addresses. Use a separate --ip-range on each host, and restart one of the containers.',
-    });
+    };
+    // A pinned MAC does not move, so the event repeats only after the window.
+    this.#notices?.note(monotonicMs(), finding, { isOver, quietMs: MOVE_WINDOW_MS + 60_000 });
     this.#log.warn(
       { vni, mac: macText(mac), owners },
       'duplicate MAC: several hosts claim it in turn, so it is pinned to the first',

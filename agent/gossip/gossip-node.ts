@@ -7,6 +7,7 @@ import { monotonicMs } from '../base/clock.ts';
 import { formatHostPort } from '../config/address.ts';
 import type { Log } from '../base/log.ts';
 import { DeadlineTimer } from '../base/deadline-timer.ts';
+import { isNameConflictOver } from './conflicts.ts';
 import type { JoinProblems } from './join-problems.ts';
 import type { Notices } from '../base/notices.ts';
 import { SharedAddresses } from './shared-addresses.ts';
@@ -72,7 +73,7 @@ export class GossipNode {
     this.state.onWrite = () => this.touch();
     this.#notices = options.notices;
     this.#joinProblems = options.joinProblems;
-    this.#sharedAddresses = new SharedAddresses(options.notices, options.log);
+    this.#sharedAddresses = new SharedAddresses(options.swim, options.notices, options.log);
     this.#log = options.log;
     this.#gate = new VersionGate((peer, reason) => {
       options.log.warn(
@@ -213,12 +214,16 @@ export class GossipNode {
       case 'ack-payload':
         break;
       case 'conflict':
-        this.#notices?.note(now, {
-          check: 'identity',
-          severity: 'error',
-          what: `two hosts use the node name "${event.existing.name}": ${event.existing.addr.ip} and ${event.other.ip}`,
-          cure: 'Set another --node-name on one of them.',
-        });
+        this.#notices?.note(
+          now,
+          {
+            check: 'identity',
+            severity: 'error',
+            what: `two hosts use the node name "${event.existing.name}": ${event.existing.addr.ip} and ${event.other.ip}`,
+            cure: 'Set another --node-name on one of them.',
+          },
+          { isOver: () => isNameConflictOver(this.swim, event.existing, event.other) },
+        );
         this.#log.warn(
           { peer: event.existing.name, addr: event.existing.addr.ip, other: event.other.ip },
           'two hosts use the same node name; set another --node-name on one of them',
@@ -228,12 +233,6 @@ export class GossipNode {
         this.#sharedAddresses.note(now, event, this.swim.self.name);
         break;
       case 'undecryptable':
-        this.#notices?.note(now, {
-          check: 'keyring',
-          severity: 'warn',
-          what: `gossip from ${event.addr.ip} cannot be decrypted with any key of this host`,
-          cure: 'Compare "overlayd keyring ls" on both hosts; add a common key with "overlayd keyring add".',
-        });
         this.#log.warn(
           { addr: event.addr.ip, count: event.count },
           'cannot decrypt gossip from another host; compare "overlayd keyring ls" on both hosts',

@@ -95,7 +95,7 @@ export class Gossip implements Feature {
   /** Binds the gossip port and joins the protocol. Throws OverlaydError if the port is taken. */
   static async open(options: GossipOptions): Promise<Gossip> {
     const { config, isSealed, log } = options;
-    const joinProblems = new JoinProblems(isSealed, log);
+    const joinProblems = new JoinProblems(isSealed, log, () => options.state.bans());
     const { advertiseAddr: bindAddr, gossipPort } = config;
     const node = await GossipNode.open({ ...options, bindAddr, gossipPort, joinProblems });
     return new Gossip(options, node, joinProblems);

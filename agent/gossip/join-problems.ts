@@ -1,7 +1,11 @@
 import { dropOldest } from '../../proto/maps.ts';
+import type { Banned } from '../../proto/swim/bans.ts';
+import { monotonicMs } from '../base/clock.ts';
 import type { Finding } from '../base/finding.ts';
 import type { Log } from '../base/log.ts';
 import { reasonOf } from '../base/reason.ts';
+import { parseHostPort } from '../config/address.ts';
+import { revokedCure, unlessRevoked } from '../keyring/key-mismatch.ts';
 import type { JoinResult } from './schemas.ts';
 
 /**
@@ -13,7 +17,11 @@ const MAX_PROBLEMS = 64;
 /** Connection errors of node:net and of the transport's own timeout; `bind`: our own address is gone. */
 const UNREACHABLE = /^(bind|connect) |timed out|no answer in time/;
 const CLOSED = /closed the stream|connection (closed|reset)|ECONNRESET/;
-const UNSEALED = /encryption is not configured/;
+const UNENCRYPTED = /encryption is not configured|stream is not encrypted/;
+/** The error of proto/swim/exchange.ts, which is about the other host. */
+const REVOKED = 'this host is revoked';
+/** A host that is alone repeats its attempts every few seconds. An older problem concerns an address that it no longer tries. */
+const CURRENT_MS = 60_000;
 
 /** A single failure is no problem: the other host may just have been stopped. */
 const PROVEN_TIMES = 2;
@@ -21,16 +29,19 @@ const PROVEN_TIMES = 2;
 interface Problem {
   readonly error: string;
   readonly times: number;
+  readonly atMs: number;
   toldMs: number;
 }
 
 export class JoinProblems {
   readonly #hasKeyring: boolean;
   readonly #log: Log;
+  readonly #revoked: () => readonly Banned[];
   /** By `IP:PORT`, oldest first. */
   readonly #problems = new Map<string, Problem>();
 
-  constructor(hasKeyring: boolean, log: Log) {
+  constructor(hasKeyring: boolean, log: Log, revoked: () => readonly Banned[] = () => []) {
+    this.#revoked = revoked;
     this.#hasKeyring = hasKeyring;
     this.#log = log;
   }
@@ -43,7 +54,7 @@ export class JoinProblems {
       return;
     }
     const same = before?.error === error ? before : { times: 0, toldMs: -Infinity };
-    const problem = { error, times: same.times + 1, toldMs: same.toldMs };
+    const problem = { error, times: same.times + 1, atMs: now, toldMs: same.toldMs };
     this.#problems.set(addr, problem);
     dropOldest(this.#problems, MAX_PROBLEMS);
     if (problem.times < PROVEN_TIMES || now - problem.toldMs < TOLD_EVERY_MS) return;
@@ -52,8 +63,10 @@ export class JoinProblems {
     this.#log.warn({ addr, error }, `${what}. ${cure}`);
   }
 
-  findings(): Finding[] {
-    const proven = [...this.#problems].filter(([, { times }]) => times >= PROVEN_TIMES);
+  findings(now: number = monotonicMs()): Finding[] {
+    const proven = [...this.#problems].filter(
+      ([, { times, atMs }]) => times >= PROVEN_TIMES && now - atMs < CURRENT_MS,
+    );
     return proven.map(([addr, { error }]) => ({
       check: 'seed',
       severity: 'error',
@@ -73,10 +86,17 @@ export class JoinProblems {
   }
 
   #explain(addr: string, error: string): { what: string; cure: string } {
-    if (UNSEALED.test(error))
+    const ip = parseHostPort(addr, 0)?.host ?? addr;
+    const revoked = this.#revoked();
+    if (error === REVOKED)
+      return {
+        what: `${addr} belongs to a revoked host, so this host does not join it`,
+        cure: revokedCure(revoked.find((host) => host.addr?.ip === ip)?.name ?? 'NAME'),
+      };
+    if (UNENCRYPTED.test(error))
       return {
         what: `${addr} gossips without encryption, but this host has a keyring`,
-        cure: 'Start that host with the same --keyring file.',
+        cure: unlessRevoked('Start that host with the same --keyring file.', ip, revoked),
       };
     if (!CLOSED.test(error))
       return {
@@ -86,7 +106,11 @@ export class JoinProblems {
     return this.#hasKeyring
       ? {
           what: `${addr} closes the connection: it probably knows none of the gossip keys of this host`,
-          cure: 'Compare "overlayd keyring ls" on both hosts, and start both with the same --keyring file.',
+          cure: unlessRevoked(
+            'Compare "overlayd keyring ls" on both hosts, and start both with the same --keyring file.',
+            ip,
+            revoked,
+          ),
         }
       : {
           what: `${addr} closes the connection: its gossip is probably encrypted, and this host has no keyring`,

@@ -4,7 +4,7 @@ import type { Finding } from '../base/finding.ts';
 export const NOT_READY = {
   alone: {
     what: 'no other host has been found yet',
-    cure: 'See the findings about seeds and peers. The first host of a cluster needs no --join.',
+    cure: 'Check that overlayd runs on the hosts given with --join, and that their gossip port is open. The first host of a cluster needs no --join.',
   },
   left: {
     what: 'it has left the cluster, so its view of other hosts is outdated',

@@ -4,6 +4,8 @@ import type { Member } from '../../proto/swim/interface.ts';
 import { formatHostPort } from '../config/address.ts';
 import type { Log } from '../base/log.ts';
 import type { Notices } from '../base/notices.ts';
+import { isAddressConflictOver } from './conflicts.ts';
+import type { MemberTable } from './conflicts.ts';
 
 /**
  * Detects hosts that announce the same address, such as that of a NAT interface that is the same on every machine.
@@ -27,11 +29,13 @@ interface Place {
 }
 
 export class SharedAddresses {
+  readonly #table: Pick<MemberTable, 'member'>;
   readonly #notices: Notices | undefined;
   readonly #log: Log;
   readonly #places = new Map<string, Place>();
 
-  constructor(notices: Notices | undefined, log: Log) {
+  constructor(table: Pick<MemberTable, 'member'>, notices: Notices | undefined, log: Log) {
+    this.#table = table;
     this.#notices = notices;
     this.#log = log;
   }
@@ -44,7 +48,7 @@ export class SharedAddresses {
     dropOldest(place.names, MAX_NAMES);
     const latest = self ?? [...place.names.keys()].at(-1);
     if (before === undefined || latest === undefined || latest === name) return;
-    if (incarnationOrder(incarnation, before) === 'newer') this.#tell(now, place, addr.ip, [name, latest]);
+    if (incarnationOrder(incarnation, before) === 'newer') this.#tell(now, place, addr, [name, latest]);
   }
 
   /** A host that left may come back under another name. */
@@ -61,11 +65,13 @@ export class SharedAddresses {
     return place;
   }
 
-  #tell(now: number, place: Place, ip: string, owners: string[]): void {
+  #tell(now: number, place: Place, addr: Sighting['addr'], owners: string[]): void {
+    const { ip } = addr;
     const names = owners.sort();
     const what = `${names.join(' and ')} both announce the address ${ip}, so other hosts can reach at most one of them`;
     const cure = 'Start each with --advertise-addr and the address at which the other hosts reach it.';
-    this.#notices?.note(now, { check: 'address', severity: 'error', what, cure });
+    const isOver = (): boolean => isAddressConflictOver(this.#table, names, addr);
+    this.#notices?.note(now, { check: 'address', severity: 'error', what, cure }, { isOver });
     if (now - place.toldMs < TOLD_EVERY_MS) return;
     place.toldMs = now;
     this.#log.warn({ addr: ip, owners: names }, `${what}. ${cure}`);

@@ -33,7 +33,7 @@ export class IdentityFeature implements Feature {
   }
 
   findings(): Finding[] {
-    return checkSharedIdentities(this.control.list(), this.#addresses());
+    return [...this.control.findings(), ...checkSharedIdentities(this.control.list(), this.#addresses())];
   }
 
   prepareReload({ identitiesFile }: RunConfig): ReloadStep {

@@ -7,10 +7,11 @@ import { TokenBucket } from '../../proto/token-bucket.ts';
 import type { SwimNode } from '../../proto/swim/interface.ts';
 import { monotonicMs } from '../base/clock.ts';
 import { OverlaydError } from '../base/errors.ts';
+import type { Finding } from '../base/finding.ts';
 import type { Log } from '../base/log.ts';
 import type { Identity, RevokeRequest, RevokeResult } from './schemas.ts';
 import { identityFingerprint, keyText } from './identity-names.ts';
-import type { Notices } from '../base/notices.ts';
+import { checkRejected, checkSelfListed, rejectedFinding, revokedSelfFinding } from './key-findings.ts';
 import type { RevocationFile } from './revocation-file.ts';
 
 /**
@@ -25,8 +26,6 @@ export interface IdentityControlOptions {
   readonly file: RevocationFile;
   /** Requests a new gossip key for the cluster. false: rotation is off; undefined: gossip is not encrypted. */
   readonly renewGossipKey: () => boolean | undefined;
-  /** For the doctor. */
-  readonly notices: Pick<Notices, 'note'>;
   readonly log: Log;
 }
 
@@ -47,7 +46,7 @@ export class IdentityControl {
     this.#options = options;
     this.#selfHex = toHex(options.selfKey);
     const { identities, revocations } = options.state;
-    identities.onRefusedKey = (name, keyHex, why) => this.#reportRejected(name, keyHex, why);
+    identities.onRefusedKey = (name, keyHex) => this.#reportRejected(name, keyHex);
     // Revocations from the last run are not logged again.
     this.#told = new Set(revocations.list().map((word) => idOf(word, true)));
     this.#checkListed();
@@ -94,6 +93,16 @@ export class IdentityControl {
   revokedSelf(): RevokedNote | undefined {
     const word = this.#options.state.revocations.ofSelf(monotonicMs());
     return word && noteOf(word);
+  }
+
+  findings(): Finding[] {
+    const { self, state, swim } = this.#options;
+    const revoked = this.revokedSelf();
+    return [
+      ...(revoked === undefined ? [] : [revokedSelfFinding(revoked.by)]),
+      ...checkSelfListed(state.identities, self, this.#selfHex),
+      ...checkRejected(state.identities, swim),
+    ];
   }
 
   /** Sorted by name. A name has several entries if several keys were seen under it. */
@@ -265,44 +274,24 @@ export class IdentityControl {
   #tellSelf(): void {
     const revoked = this.revokedSelf();
     const { log } = this.#options;
-    if (revoked !== undefined) {
-      const what = `this host was revoked by ${revoked.by}, so other hosts reject it`;
-      const cure = 'If this is a mistake, run "overlayd revoke --undo" on a host that is a member.';
-      this.#note(what, cure);
-      if (!this.#isSelfTold) log.error({ by: revoked.by }, `${what}. ${cure}`);
+    if (revoked !== undefined && !this.#isSelfTold) {
+      const { what, cure } = revokedSelfFinding(revoked.by);
+      log.error({ by: revoked.by }, `${what}. ${cure}`);
     }
     if (revoked === undefined && this.#isSelfTold) log.info({}, 'this host is no longer revoked');
     this.#isSelfTold = revoked !== undefined;
   }
 
-  #reportRejected(peer: string, keyHex: string, why: 'other-key' | 'unlisted'): void {
+  #reportRejected(peer: string, keyHex: string): void {
     const { log, state } = this.#options;
-    const isListed = state.identities.listed !== undefined;
-    const how = {
-      unlisted: 'which is not in the list of identities',
-      'other-key': `whose key differs from ${isListed ? 'the one in the list of identities' : 'the one first seen'}`,
-    }[why];
-    const what = `rejecting ${peer}, ${how}; its announcements are ignored`;
-    const cure = isListed
-      ? `To accept it, add the line "${peer} ${keyText(keyHex)}" to the file of --identities and send SIGHUP.`
-      : `If it was reinstalled, run: overlayd identities forget ${peer}`;
+    const { what, cure } = rejectedFinding(state.identities, peer, keyHex);
     log.warn({ peer, fingerprint: identityFingerprint(keyHex) }, `${what}. ${cure}`);
-    this.#note(what, cure);
   }
 
   #checkListed(): void {
     const { self, state, log } = this.#options;
-    const { listed } = state.identities;
-    if (listed === undefined || listed.get(self)?.keyHex === this.#selfHex) return;
-    const what =
-      'the list of identities does not contain this host with its current key, so hosts with such a list reject it';
-    const cure = `Add this line to the file of --identities: ${self} ${keyText(this.#selfHex)}`;
-    log.error({ fingerprint: this.fingerprint }, `${what}. ${cure}`);
-    this.#note(what, cure);
-  }
-
-  #note(what: string, cure: string): void {
-    this.#options.notices.note(monotonicMs(), { check: 'identity', severity: 'error', what, cure });
+    for (const { what, cure } of checkSelfListed(state.identities, self, this.#selfHex))
+      log.error({ fingerprint: this.fingerprint }, `${what}. ${cure}`);
   }
 }
 

@@ -3,6 +3,7 @@ import { TABLE } from '../../proto/state/interface.ts';
 import type { StateChange, StateNode } from '../../proto/state/interface.ts';
 import type { SecretKey } from '../../proto/secret-key.ts';
 import type { SwimNode } from '../../proto/swim/interface.ts';
+import { monotonicMs } from '../base/clock.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { Finding } from '../base/finding.ts';
 import type { Log } from '../base/log.ts';
@@ -12,6 +13,7 @@ import type { Feature, ReloadStep } from '../feature/feature.ts';
 import { keyringRoutes } from './api.ts';
 import { checkKeyringFile, checkKeys } from './checks.ts';
 import type { GossipKeys } from './gossip-keys.ts';
+import { checkUndecryptable } from './key-mismatch.ts';
 import { KeyringControl } from './keyring-control.ts';
 import { checkOpenCluster } from './open-cluster.ts';
 import type { Admission } from './open-cluster.ts';
@@ -33,6 +35,7 @@ export class KeyringFeature implements Feature {
   readonly #control: KeyringControl | undefined;
   readonly #keyringFile: string | undefined;
   readonly #log: Log;
+  readonly #checkSenders: () => Finding[];
   #admission: Admission;
   /** Fingerprints of the keys in the operator's file when it was last read. */
   #fingerprints: ReadonlySet<string>;
@@ -42,6 +45,7 @@ export class KeyringFeature implements Feature {
     this.#keyringFile = config.keyringFile;
     this.#log = log;
     this.#admission = config;
+    this.#checkSenders = () => checkUndecryptable(monotonicMs(), swim.undecryptableSenders(), state.bans());
     this.#fingerprints = fingerprintsOf(keysOf(config));
   }
 
@@ -58,6 +62,7 @@ export class KeyringFeature implements Feature {
     return [
       ...checkOpenCluster(this.#admission),
       ...checkKeyringFile(this.#keyringFile),
+      ...this.#checkSenders(),
       ...checkKeys(this.#control?.list() ?? []),
     ];
   }

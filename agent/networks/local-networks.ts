@@ -249,7 +249,7 @@ export class LocalNetworks implements Networks {
   }
 
   /** For the guard. */
-  get guarded(): Pick<LocalEndpoints, 'onPort' | 'withFloating' | 'setFloating'> {
+  get guarded(): Pick<LocalEndpoints, 'get' | 'onPort' | 'withFloating' | 'setFloating'> {
     return this.#endpoints;
   }
 

@@ -19,7 +19,7 @@ import type { NetworkDefinition } from './interface.ts';
 import { Refusals } from './refusals.ts';
 
 export interface PortGuardOptions {
-  readonly endpoints: Pick<LocalEndpoints, 'onPort' | 'withFloating' | 'setFloating'>;
+  readonly endpoints: Pick<LocalEndpoints, 'get' | 'onPort' | 'withFloating' | 'setFloating'>;
   readonly dataplane: Pick<Dataplane, 'onEvent' | 'announceFrom' | 'limits'>;
   readonly reconciler: Pick<Reconciler, 'takeIp' | 'hasIp' | 'view'>;
   readonly find: (network: string) => NetworkDefinition | undefined;
@@ -58,7 +58,7 @@ export class PortGuard {
   }
 
   findings(): Finding[] {
-    return this.#refusals.findings();
+    return this.#refusals.findings((id) => this.#options.endpoints.get(id));
   }
 
   close(): void {

@@ -3,6 +3,8 @@ import { cidrContains } from '../config/address.ts';
 import type { Log } from '../base/log.ts';
 import { limited } from '../base/finding.ts';
 import type { Finding } from '../base/finding.ts';
+import { aged } from '../base/notices.ts';
+import type { EndpointSpec } from './interface.ts';
 import type { OpenEndpoint } from './local-endpoints.ts';
 
 export interface Refusal {
@@ -15,11 +17,13 @@ export interface Refusal {
 }
 
 interface Entry {
+  readonly endpoint: string;
+  readonly ip: string | undefined;
   readonly finding: Finding;
   readonly atMs: number;
 }
 
-/** Ends after this time without drops. */
+/** After this time without drops, the next drop is logged again. */
 const KEPT_MS = 10 * 60_000;
 /** Limit for all containers; the oldest entry is removed first. */
 const ENTRIES_MAX = 1_024;
@@ -28,7 +32,7 @@ const ALLOW_ALL = 'If that is meant to be, create the network with --opt guard=o
 export class Refusals {
   readonly #log: Pick<Log, 'warn' | 'info'>;
   readonly #now: () => number;
-  /** By endpoint and kind. */
+  /** By endpoint and reason. */
   readonly #entries = new Map<string, Entry>();
 
   constructor(log: Pick<Log, 'warn' | 'info'>, now: () => number) {
@@ -38,16 +42,15 @@ export class Refusals {
 
   /** `subnets`: those of its network. */
   note(endpoint: OpenEndpoint, refusal: Refusal, subnets: readonly string[]): void {
+    const finding = findingOf(endpoint, refusal, subnets);
     const key = `${endpoint.spec.id} ${refusal.reason}`;
     const before = this.#entries.get(key);
-    const isNew = before === undefined || this.#isOver(before);
+    const earlier = before === undefined || this.#isOver(before) ? undefined : before.finding.severity;
+    // A harmless drop neither hides a harmful one nor prolongs its finding.
+    if (earlier === 'warn' && finding.severity === 'info') return;
     this.#entries.delete(key);
-    if (!isNew) {
-      this.#entries.set(key, { ...before, atMs: this.#now() });
-      return;
-    }
-    const finding = findingOf(endpoint, refusal, subnets);
-    this.#entries.set(key, { finding, atMs: this.#now() });
+    this.#entries.set(key, { endpoint: endpoint.spec.id, ip: refusal.ip, finding, atMs: this.#now() });
+    if (earlier === finding.severity) return;
     if (this.#entries.size > ENTRIES_MAX) this.#entries.delete(this.#entries.keys().next().value!);
     const { reason, mac, ip } = refusal;
     const fields = { network: endpoint.network.name, mac, reason, ...(ip !== undefined && { ip }) };
@@ -56,9 +59,14 @@ export class Refusals {
     else this.#log.info(fields, text);
   }
 
-  findings(): Finding[] {
-    const current = [...this.#entries.values()].filter((entry) => !this.#isOver(entry));
-    return limited(current.map(({ finding }) => finding));
+  /** Leaves out containers that are gone, or that have since been allowed to use the address. */
+  findings(endpointOf: (id: string) => Pick<EndpointSpec, 'floating'> | undefined): Finding[] {
+    const findings = [...this.#entries.values()].flatMap(({ endpoint, ip, finding, atMs }) => {
+      const spec = endpointOf(endpoint);
+      const isOver = spec === undefined || (ip !== undefined && spec.floating?.includes(ip) === true);
+      return isOver ? [] : aged(finding, this.#now() - atMs);
+    });
+    return limited(findings);
   }
 
   #isOver({ atMs }: Entry): boolean {

@@ -155,7 +155,6 @@ async function start(
       pins,
       addresses: () => liveAddresses(swim),
       renewGossipKey: () => keyring.renew(),
-      notices,
       log,
     }),
   );

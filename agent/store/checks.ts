@@ -1,43 +1,68 @@
-/** Checks the state folder. */
+/** Checks the state directory: its type, access rights, mode and free space. */
 import { accessSync, constants, statSync, statfsSync } from 'node:fs';
+import type { Stats } from 'node:fs';
+import { dirname } from 'node:path';
 import type { Finding } from '../base/finding.ts';
 
 const SPACE_MIN_BYTES = 1 << 20;
 const SPACE_SCARCE_BYTES = 64 << 20;
 
-/** A missing folder is fine: the daemon creates it. */
+/** A missing directory is fine, because the daemon creates it, but its file system must have space. */
 export function checkStateDir(path: string): Finding[] {
-  const finding = (severity: Finding['severity'], what: string, cure: string): Finding[] => [
-    { check: 'state-dir', severity, what, cure },
-  ];
-  let mode: number;
+  let stat: Stats;
   try {
-    const stat = statSync(path);
-    if (!stat.isDirectory())
-      return finding('error', `${path} is not a folder`, 'Remove it, or set another --state-dir.');
-    ({ mode } = stat);
-    accessSync(path, constants.W_OK | constants.X_OK);
+    stat = statSync(path);
   } catch (error) {
-    const { code, message } = error as NodeJS.ErrnoException;
-    if (code === 'ENOENT') return [];
-    return finding('error', `${path} is not writable: ${message}`, 'Run as its owner, or as root.');
+    return (error as NodeJS.ErrnoException).code === 'ENOENT' ? checkSpace(path) : notWritable(path, error);
   }
-  if ((mode & 0o077) !== 0) {
-    const shown = (mode & 0o777).toString(8).padStart(4, '0');
-    const what = `${path} is accessible to other users (mode ${shown}), but holds this host's identity and keys`;
-    return finding('warn', what, `chmod 700 ${path}`);
-  }
-  return checkSpace(path, finding);
+  if (!stat.isDirectory())
+    return finding('error', `${path} is not a directory`, 'Remove it, or set another --state-dir.');
+  return [...checkAccess(path), ...checkMode(path, stat.mode), ...checkSpace(path)];
 }
 
-function checkSpace(
-  path: string,
-  finding: (severity: Finding['severity'], what: string, cure: string) => Finding[],
-): Finding[] {
-  const { bavail, bsize } = statfsSync(path);
-  const free = bavail * bsize;
+function checkAccess(path: string): Finding[] {
+  try {
+    accessSync(path, constants.W_OK | constants.X_OK);
+    return [];
+  } catch (error) {
+    return notWritable(path, error);
+  }
+}
+
+function notWritable(path: string, error: unknown): Finding[] {
+  const { code, message } = error as NodeJS.ErrnoException;
+  const cure =
+    code === 'EROFS'
+      ? 'Mount its file system read-write, or set another --state-dir.'
+      : 'Run as its owner, or as root.';
+  return finding('error', `${path} is not writable: ${message}`, cure);
+}
+
+function checkMode(path: string, mode: number): Finding[] {
+  if ((mode & 0o077) === 0) return [];
+  const shown = (mode & 0o777).toString(8).padStart(4, '0');
+  const what = `${path} is accessible to other users (mode ${shown}), but holds this host's identity and keys`;
+  return finding('warn', what, `chmod 700 ${path}`);
+}
+
+function checkSpace(path: string): Finding[] {
+  const free = freeBytes(path);
   if (free >= SPACE_SCARCE_BYTES) return [];
   const what = `only ${Math.floor(free / 1024)} KiB are free on the file system of ${path}`;
   const cure = 'Free disk space: keys, identity and endpoints are stored there.';
   return finding(free < SPACE_MIN_BYTES ? 'error' : 'warn', what, cure);
+}
+
+/** Uses the nearest parent directory that can be examined. */
+function freeBytes(path: string): number {
+  try {
+    const { bavail, bsize } = statfsSync(path);
+    return bavail * bsize;
+  } catch {
+    return dirname(path) === path ? Infinity : freeBytes(dirname(path));
+  }
+}
+
+function finding(severity: Finding['severity'], what: string, cure: string): Finding[] {
+  return [{ check: 'state-dir', severity, what, cure }];
 }

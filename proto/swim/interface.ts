@@ -137,6 +137,9 @@ export interface SwimNode {
   /** Sends one user message over TCP. */
   sendUserReliable(now: number, to: Address, bytes: Uint8Array): void;
 
+  /** IP addresses whose latest message could not be decrypted, with the time of that message. */
+  undecryptableSenders(): ReadonlyMap<string, number>;
+
   readonly self: Member;
   /** Another number after each change of another member. */
   readonly version: number;

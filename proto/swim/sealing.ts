@@ -52,6 +52,7 @@ interface SealingParts {
 const NO_BYTES = new Uint8Array(0);
 /** Minimum time between two log events, however many packets fail. */
 const REPORT_EVERY_MS = 60_000;
+const UNDECRYPTABLE_SENDERS_MAX = 64;
 
 export class Sealing {
   readonly overheadBytes = SEAL_OVERHEAD_BYTES;
@@ -63,6 +64,7 @@ export class Sealing {
   readonly #lastKeys = new Map<string, string>();
   /** Chosen key by meta, valid for one version of the keyring. */
   readonly #choices = new WeakMap<Uint8Array, { version: number; key: SecretKey | undefined }>();
+  readonly #undecryptable = new Map<string, number>();
   #unreported = 0;
   #reportedMs = -Infinity;
 
@@ -76,6 +78,11 @@ export class Sealing {
 
   get isRequired(): boolean {
     return this.#deps.mode === 'required';
+  }
+
+  /** See SwimNode.undecryptableSenders. */
+  get undecryptableSenders(): ReadonlyMap<string, number> {
+    return this.#undecryptable;
   }
 
   /** undefined: send in clear. */
@@ -102,7 +109,9 @@ export class Sealing {
       if (!isMember && this.#packetFloods.isMuted(now, from.ip))
         throw new WireError('muted', 'too many undecryptable packets');
       try {
-        return this.#open(block, aad, addressKey(from)).plain;
+        const { plain } = this.#open(block, aad, addressKey(from));
+        this.#undecryptable.delete(from.ip);
+        return plain;
       } catch (error) {
         if (!(error instanceof WireError)) throw error;
         // Encrypted packets have no marker, so this one may be in clear.
@@ -137,6 +146,7 @@ export class Sealing {
 
   /** Reports undecryptable input from this address, at a limited rate. */
   reportUndecryptable(now: number, from: Address): void {
+    setNewest(this.#undecryptable, from.ip, now, UNDECRYPTABLE_SENDERS_MAX);
     this.#unreported += 1;
     if (now - this.#reportedMs < REPORT_EVERY_MS) return;
     this.#parts.events.push({ type: 'undecryptable', addr: from, count: this.#unreported });

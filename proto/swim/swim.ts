@@ -315,6 +315,10 @@ export class Swim implements SwimNode {
     this.#exchange.sendUser(now, to, bytes);
   }
 
+  undecryptableSenders(): ReadonlyMap<string, number> {
+    return this.#context.sealing?.undecryptableSenders ?? new Map();
+  }
+
   #sealing(deps: SealingDeps, rng: Rng): Sealing {
     const { label, maxMembers } = this.#settings;
     const shared = { counts: this.#counts, events: this.#events, table: this.#table };

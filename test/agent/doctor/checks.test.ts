@@ -135,7 +135,7 @@ void tap.test('the state folder', async (t) => {
   chmodSync(folder, 0o755);
   only(t, checkStateDir(folder), { severity: 'warn', what: /mode 0755/, cure: /chmod 700/ });
   const file = join(t.testdir({ file: '' }), 'file');
-  only(t, checkStateDir(file), { severity: 'error', what: /is not a folder/ });
+  only(t, checkStateDir(file), { severity: 'error', what: /is not a directory/ });
 });
 
 void tap.test('T3 ports taken, and by whom; seeds that do not answer', async (t) => {

@@ -16,10 +16,10 @@ void tap.test('who is reached and does not let us join is named, with the likely
     const { log, lines } = recordingLog();
     const problems = new JoinProblems(hasKeyring, log);
     for (let now = 0; now < 60_000; now += 6000) problems.note(now, SEED, error);
-    t.match(problems.findings(), [{ check: 'seed', severity: 'error', what: new RegExp(SEED), cure }]);
+    t.match(problems.findings(60_000), [{ check: 'seed', severity: 'error', what: new RegExp(SEED), cure }]);
     t.equal(lines.length, 1, 'told once');
     problems.note(70_000, SEED, undefined);
-    t.strictSame(problems.findings(), []);
+    t.strictSame(problems.findings(70_000), []);
   }
 });
 
@@ -33,5 +33,5 @@ void tap.test('connections that fail are none of its business', async (t) => {
     'no answer in time',
   ];
   for (const error of errors) for (let i = 0; i < 3; i++) problems.note(0, SEED, error);
-  t.strictSame([problems.findings(), lines], [[], []]);
+  t.strictSame([problems.findings(0), lines], [[], []]);
 });

@@ -13,7 +13,11 @@ const at = (name: string, incarnation: number, port = 7946): Sighting => ({
 function bench() {
   const { log, lines } = recordingLog();
   const notices = new Notices();
-  return { seen: new SharedAddresses(notices, log), lines, findings: () => notices.recent(0) };
+  return {
+    seen: new SharedAddresses({ member: () => undefined }, notices, log),
+    lines,
+    findings: () => notices.recent(0),
+  };
 }
 
 void tap.test('two hosts that live on at one address are named, once', async (t) => {

@@ -4,7 +4,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
 import { IdentityControl } from '../../../agent/identity/identity-control.ts';
-import { Notices } from '../../../agent/base/notices.ts';
 import { RevocationFile } from '../../../agent/identity/revocation-file.ts';
 import { monotonicMs } from '../../../agent/base/clock.ts';
 import type { OverlaydError } from '../../../agent/base/errors.ts';
@@ -36,7 +35,6 @@ function hosts(folder: string): { cluster: Cluster; control: IdentityControl } {
     swim: { member: () => undefined },
     file: new RevocationFile(folder, log),
     renewGossipKey: () => true,
-    notices: new Notices(),
     log,
   });
   return { cluster, control };

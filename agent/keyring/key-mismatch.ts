@@ -1,0 +1,38 @@
+/** Advice about a machine whose gossip keys differ from those of this host. A revoked machine must never get the keys. */
+import type { Banned } from '../../proto/swim/bans.ts';
+import { limited } from '../base/finding.ts';
+import type { Finding } from '../base/finding.ts';
+import { aged } from '../base/notices.ts';
+
+/** `senders`: when the last message from each IP address arrived, if it could not be decrypted. */
+export function checkUndecryptable(
+  now: number,
+  senders: ReadonlyMap<string, number>,
+  revoked: readonly Banned[],
+): Finding[] {
+  const cure =
+    'That host has no keyring, or other keys. Start it with the same --keyring file, or compare "overlayd keyring ls" on both hosts.';
+  const findings = [...senders].flatMap(([ip, atMs]) => {
+    const what = `gossip from ${ip} cannot be decrypted with any key of this host`;
+    return aged(
+      { check: 'keyring', severity: 'warn', what, cure: unlessRevoked(cure, ip, revoked) },
+      now - atMs,
+    );
+  });
+  return limited(findings);
+}
+
+/** `cure`: the advice to share keys with the machine at `ip`. */
+export function unlessRevoked(cure: string, ip: string, revoked: readonly Banned[]): string {
+  const known = revoked.find(({ addr }) => addr?.ip === ip);
+  if (known !== undefined) return revokedCure(known.name);
+  // A host that was down when it was revoked has no known address.
+  const names = revoked.filter(({ addr }) => addr === undefined).map(({ name }) => name);
+  if (names.length === 0) return cure;
+  const some = `${names.slice(0, 3).join(', ')}${names.length > 3 ? ', …' : ''}`;
+  return `If that machine is a revoked host (${some}), stop overlayd there and give it no keys. Otherwise: ${cure}`;
+}
+
+export function revokedCure(name: string): string {
+  return `That host is revoked: stop overlayd there, and remove it from --join. If it was reinstalled, run "overlayd identities forget ${name}".`;
+}
