@@ -186,10 +186,20 @@ export function errnoName(number: number): string {
   return NAMES.get(number) ?? `errno ${number}`;
 }
 
-/** Calls `ready` whenever `fd` is readable, on this thread's event loop; returns what ends that. */
+/**
+ * Calls `ready` on this thread's event loop whenever `fd` is readable or has an error. `ready` must read the error, or end the
+ * watch with the returned function.
+ */
 export function watchReadable(fd: number, ready: () => void): () => void {
-  const handle = koffi.node.poll(fd, { readable: true }, ready);
+  let isWatching = true;
+  const onPoll = (status: unknown): void => {
+    ready();
+    // libuv stops the poll when it reports POLLERR, which is how a netlink socket signals an overflow.
+    if (status !== 0 && isWatching) handle.start({ readable: true }, onPoll);
+  };
+  const handle = koffi.node.poll(fd, { readable: true }, onPoll);
   return () => {
+    isWatching = false;
     handle.close();
   };
 }

@@ -24,6 +24,7 @@ export const AF_NETLINK = 16;
 export const NETLINK_ROUTE = 0;
 export const NETLINK_NETFILTER = 12;
 export const RTM_NEWLINK = 16;
+export const RTM_GETLINK = 18;
 const NLM_F_REQUEST = 1;
 export const NLM_F_ACK = 4;
 export const NLM_F_DUMP = 0x300;
@@ -89,8 +90,31 @@ export function answerTo(request: Uint8Array, maxBytes: number): Uint8Array | st
 }
 
 /**
- * Hands over what the kernel tells the multicast `groups` (a mask, for NETLINK_ROUTE of RTMGRP_…) of; the bytes are not kept. None at
- * all: messages were lost under load. Returns what ends the watch; undefined where the kernel tells nothing.
+ * Lists all objects of a kind, such as RTM_GETLINK, whose fixed header has `headBytes`. `onPart` gets buffers of messages, which it
+ * must not keep. Returns whether the list is complete.
+ */
+export function dumpNetlink(type: number, headBytes: number, onPart: (bytes: Uint8Array) => void): boolean {
+  const fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_ROUTE);
+  if (fd < 0) return false;
+  try {
+    if (!sendToKernel(fd, netlinkRequestOf(type, NLM_F_DUMP, [new Uint8Array(headBytes)]))) return false;
+    const buffer = new Uint8Array(WATCH_BUFFER_SIZE);
+    for (;;) {
+      const part = buffer.subarray(0, Math.max(0, recv(fd, buffer, buffer.length, MSG_DONTWAIT)));
+      const last = netlinkMessages(part).messages.at(-1)?.type ?? NLMSG_ERROR;
+      if (last === NLMSG_ERROR) return false;
+      onPart(part);
+      if (last === NLMSG_DONE) return true;
+    }
+  } finally {
+    close(fd);
+  }
+}
+
+/**
+ * Passes the kernel's messages to the multicast `groups` (a mask, for NETLINK_ROUTE of RTMGRP_…) to `onBytes`, which must not keep
+ * the buffer. An empty buffer means that the socket overflowed: the caller must read the current state again. Returns a function
+ * that ends the watch, or undefined if the kernel refuses it.
  */
 export function watchNetlink(
   groups: number,
@@ -111,8 +135,11 @@ export function watchNetlink(
     for (let i = 0; i < READS_PER_TURN; i++) {
       const length = recv(fd, buffer, buffer.length, MSG_DONTWAIT);
       if (length > 0) onBytes(buffer.subarray(0, length));
-      else if (length < 0 && errno() === ENOBUFS) onBytes(buffer.subarray(0, 0));
-      else return;
+      else if (length < 0 && errno() === ENOBUFS) {
+        // The kernel drops further messages without another error until the queue is empty.
+        discardMessages(fd);
+        onBytes(buffer.subarray(0, 0));
+      } else return;
     }
   });
   return () => {

@@ -14,7 +14,9 @@ import {
   IFINFOMSG_SIZE,
   IFLA_GSO_MAX_SEGS,
   RTMGRP_LINK,
+  RTM_GETLINK,
   RTM_NEWLINK,
+  dumpNetlink,
   netlinkMessages,
   setGsoMaxSegs,
   u32Attribute,
@@ -33,9 +35,12 @@ export interface Child {
 
 /** `limits`: segments by interface index of the TAP. Returns what ends the watch; does nothing where there is no netlink. */
 export function limitTapChildren(limits: ReadonlyMap<number, number>): () => void {
-  // A message that was lost: a child keeps its own limit.
-  const end = watchNetlink(RTMGRP_LINK, (bytes) => {
+  const limitAll = (bytes: Uint8Array): void => {
     for (const child of childrenIn(bytes)) limit(child, limits);
+  };
+  const end = watchNetlink(RTMGRP_LINK, (bytes) => {
+    if (bytes.length > 0) limitAll(bytes);
+    else dumpNetlink(RTM_GETLINK, IFINFOMSG_SIZE, limitAll);
   });
   return end ?? (() => undefined);
 }
