@@ -53,6 +53,8 @@ export interface DockerOptions {
   exitsOf?(network: string): Promise<readonly (4 | 6)[]>;
   /** A container that may be about to start joins a network, in this network namespace. */
   onJoin?(sandbox: string, network: NamingNetwork): Promise<void>;
+  /** A container no longer uses these addresses. They are released when the promise resolves. */
+  onLeft?(ips: readonly string[]): Promise<void>;
   readonly ports: PortPublisher;
   /** Virtual addresses of swarm's services on overlayd networks. */
   onSwarmVips?(vips: readonly SwarmVip[]): void;
@@ -168,6 +170,7 @@ async function openDriver(
   const deps: DriverDeps = {
     store,
     exitsOf: async (network) => (await options.exitsOf?.(network)) ?? [],
+    onLeft: (ips) => options.onLeft?.(ips) ?? Promise.resolve(),
     onJoin: (sandbox, network) => options.onJoin?.(sandbox, network) ?? Promise.resolve(),
     networks,
     addresses,

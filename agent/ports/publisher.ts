@@ -7,11 +7,9 @@
 import { existsSync } from 'node:fs';
 import { OverlaydError } from '../base/errors.ts';
 import type { Log } from '../base/log.ts';
-import { thisMachine } from '../config/underlay.ts';
 import type { PortPublisher } from '../docker/driver/deps.ts';
 import type { DriverStore, EndpointRecord, PublishedPort } from '../docker/driver/driver-store.ts';
 import type { PortMapping } from '../docker/driver/messages.ts';
-import { deleteHostEntries } from '../io/conntrack.ts';
 import type { Mesh } from './mesh.ts';
 import type { PublishedPlace } from './mesh-places.ts';
 import type { RelaySlots } from './relay.ts';
@@ -25,7 +23,7 @@ const PORTS_MAX = 4_096;
 export interface PublisherOptions {
   readonly store: Pick<DriverStore, 'endpoints' | 'putEndpoint' | 'isInherited'>;
   readonly gateway: {
-    /** Puts the firewall rules in the kernel. */
+    /** Puts the firewall rules in the kernel, and deletes the conntrack entries that they make stale. */
     refresh(): Promise<void>;
     /** Address families by which this host leads out of the network. */
     exitsOf(network: string): Promise<readonly (4 | 6)[]>;
@@ -113,36 +111,38 @@ export class Publisher implements PortPublisher {
       });
     // The container starts all the same; unpublished.ts says why its ports are closed.
     if (ports.length === 0 || (await gateway.exitsOf(overlay)).length === 0) return;
-    await this.#lead(await this.#inTurn(() => this.#open(id, ports)));
+    await this.#inTurn(() => this.#open(id, ports));
+    await gateway.refresh();
   }
 
   async revoke(id: string): Promise<void> {
-    const { store } = this.#options;
-    const revoked = await this.#inTurn(async () => {
+    const { store, gateway } = this.#options;
+    const isRevoked = await this.#inTurn(async () => {
       const endpoint = store.endpoints.get(id);
-      if (endpoint?.published === undefined) return undefined;
-      const { published, ...rest } = endpoint;
+      if (endpoint?.published === undefined) return false;
+      const { published: _, ...rest } = endpoint;
       store.putEndpoint(rest);
-      return [...published, ...(await this.#followAll())];
+      await this.#followAll();
+      return true;
     });
-    if (revoked !== undefined) await this.#lead(revoked);
+    if (isRevoked) await gateway.refresh();
   }
 
   /** Listeners for what is published, also by an earlier run, and on other hosts. */
   async follow(): Promise<void> {
     const changed = await this.#inTurn(() => this.#followAll());
-    if (changed.length > 0) await this.#lead(changed);
+    if (changed.length > 0) await this.#options.gateway.refresh();
   }
 
   /** A port that all hosts open for the network, with a container or not: `record` has them know. Throws OverlaydError. */
   async share(network: string, port: PortMapping, record: () => void): Promise<void> {
-    const changed = await this.#inTurn(async () => {
-      const before = await this.#followAll();
+    await this.#inTurn(async () => {
+      await this.#followAll();
       await this.#choose(network, port);
       record();
-      return [...before, ...(await this.#followAll())];
+      await this.#followAll();
     });
-    await this.#lead(changed);
+    await this.#options.gateway.refresh();
   }
 
   /** Returns the ports of all hosts that came or went. */
@@ -158,12 +158,12 @@ export class Publisher implements PortPublisher {
     return this.#inTurn(() => this.#relay.close());
   }
 
-  async #open(id: string, ports: readonly PortMapping[]): Promise<readonly PublishedPort[]> {
+  async #open(id: string, ports: readonly PortMapping[]): Promise<void> {
     const { store, log } = this.#options;
     // Containers that are gone may have had these ports.
-    const changed = await this.#followAll();
+    await this.#followAll();
     const endpoint = store.endpoints.get(id);
-    if (endpoint === undefined || endpoint.published !== undefined) return changed;
+    if (endpoint === undefined || endpoint.published !== undefined) return;
     const count = this.endpoints().reduce((sum, { published }) => sum + published.length, ports.length);
     if (count > PORTS_MAX)
       throw new OverlaydError('OVL_PORTS_MAX', `this host publishes at most ${PORTS_MAX} ports`, {
@@ -177,7 +177,7 @@ export class Publisher implements PortPublisher {
       const said = `port ${port}/${protocol} of a container is published as ${hostPort}`;
       log.info({ ip: endpoint.ips.join(',') }, said);
     }
-    return [...changed, ...published, ...(await this.#followAll())];
+    await this.#followAll();
   }
 
   /** In the same order; all ports or none. */
@@ -201,20 +201,6 @@ export class Publisher implements PortPublisher {
 
   #choose(network: string, port: PortMapping): Promise<PublishedPort> {
     return this.#options.mesh.choose(network, port, (place) => this.#reservations.openIfFree(place));
-  }
-
-  /** Clients follow to where these ports lead now. */
-  async #lead(changed: readonly PublishedPort[]): Promise<void> {
-    await this.#options.gateway.refresh();
-    const udp = new Set(changed.flatMap(({ protocol, hostPort }) => (protocol === 'udp' ? [hostPort] : [])));
-    if (udp.size === 0) return;
-    const own = new Set(thisMachine.addresses().map(({ ip }) => ip));
-    for (const family of [4, 6] as const)
-      await deleteHostEntries(
-        family,
-        ({ protocol, original }) =>
-          protocol === 17 && udp.has(original.destinationPort) && own.has(original.destination),
-      ).catch(() => 0);
   }
 
   #inTurn<T>(work: () => Promise<T>): Promise<T> {

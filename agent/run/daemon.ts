@@ -17,6 +17,7 @@ import { HOST_LINK } from '../config/defaults.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import type { RunningConfig } from '../config/running.ts';
 import { SEAL_BYTES } from '../config/underlay.ts';
+import { HostConntrack } from '../conntrack/host.ts';
 import { verifier } from '../crypto/ed25519.ts';
 import type { DataplaneOptions } from '../dataplane/dataplane.ts';
 import { CaptureFeature } from '../capture/feature.ts';
@@ -29,6 +30,7 @@ import { explainNetworks } from '../explain/networks.ts';
 import { FeatureStack } from '../feature/stack.ts';
 import { Forwarding } from '../forwarding/feature.ts';
 import { GatewayFeature } from '../gateway/feature.ts';
+import { natRulesOf } from '../gateway/nat-changes.ts';
 import { SourceRouting } from '../gateway/source-routing.ts';
 import { gatewayNetworks } from '../gateway/networks.ts';
 import { Gossip } from '../gossip/gossip.ts';
@@ -48,6 +50,7 @@ import type { Health, Site } from '../metrics/server.ts';
 import { announceHost } from '../networks/announce.ts';
 import { NamesFeature } from '../names/feature.ts';
 import { NetworksFeature } from '../networks/feature.ts';
+import { hostLinkRoutes } from '../networks/local-routes.ts';
 import { MAC_QUOTA } from '../networks/open-networks.ts';
 import { Page } from '../page/page.ts';
 import type { PortsFeature } from '../ports/feature.ts';
@@ -273,6 +276,13 @@ async function start(
     gateway: { refresh: () => gateway.refresh(), exitsOf: (network) => gateway.exitsOf(network) },
     log,
   });
+  const conntrack = features.add(
+    new HostConntrack({
+      portRules: (family) => natRulesOf(ports.chains(family)),
+      linked: hostLinkRoutes,
+      log,
+    }),
+  );
   const gateway = features.add(
     new GatewayFeature({
       running,
@@ -282,6 +292,7 @@ async function start(
       hostsVersion: () => swim.version,
       chains: (family) => ports.chains(family),
       addresses: () => ports.addresses(),
+      onNatChange: (change) => conntrack.rulesChanged(change),
       log,
     }),
   );
@@ -293,6 +304,7 @@ async function start(
     ports.touch();
   });
   await gateway.refresh();
+  await conntrack.start();
   const sourceRouting = features.add(
     new SourceRouting({
       endpoints: driverStore.endpoints,
@@ -315,6 +327,7 @@ async function start(
         return gateway.exitsOf(network);
       },
       ports: ports.publisher,
+      onLeft: (ips) => conntrack.containerLeft(ips),
       onJoin: (sandbox, network) => names.expect(sandbox, network),
       onSwarmVips: (vips) =>
         services.setVips(

@@ -57,6 +57,8 @@ export interface DriverDeps {
   readonly exitsOf: (network: string) => Promise<readonly (4 | 6)[]>;
   /** A container is about to start in this network namespace. */
   readonly onJoin?: (sandbox: string, network: NamingNetwork) => Promise<void>;
+  /** A container no longer uses these addresses. They are released when the promise resolves. */
+  readonly onLeft?: (ips: readonly string[]) => Promise<void>;
   /** The driver's name in Docker: the name of the socket file, or of the managed plugin. */
   readonly driverName: string;
   /** Global: Docker's swarm manager allocates networks and addresses for all its nodes. */

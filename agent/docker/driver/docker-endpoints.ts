@@ -239,6 +239,7 @@ export class DockerEndpoints {
   }
 
   async #remove(endpoint: EndpointRecord): Promise<void> {
+    await this.#deps.onLeft?.(endpoint.ips);
     await this.#deps.networks.removeEndpoint(endpoint.id);
     await this.#releaseClaims(endpoint);
     this.#deps.store.deleteEndpoint(endpoint.id);

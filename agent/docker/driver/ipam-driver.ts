@@ -122,6 +122,8 @@ export class IpamDriver {
     if (pool?.network !== undefined && pool.space === 'local') {
       if (!(await this.#endpoints.giveUp(pool.network, ip))) return;
     }
+    // For a macvlan network, this call is the only sign that a container has left.
+    if (pool?.network === undefined && record.use === 'endpoint') await this.#deps.onLeft?.([ip]);
     // Removing a network releases all its addresses.
     const stands = record.claimedIn !== undefined && networks.find(record.claimedIn) !== undefined;
     if (record.claimedIn !== undefined && stands) await addresses.release(record.claimedIn, ip);

@@ -1,0 +1,123 @@
+/**
+ * Keeps the host's connection tracking in line with overlayd's NAT rules. It deletes the stale entries (stale-entries.ts) when
+ * rules change, when the host's addresses change, and when a container leaves. redirect.ts does the same inside containers.
+ */
+import { afterChange } from '../base/beat.ts';
+import { OverlaydError } from '../base/errors.ts';
+import type { Finding } from '../base/finding.ts';
+import type { Log } from '../base/log.ts';
+import { ipFamily } from '../config/address.ts';
+import { deleteHostEntries } from '../io/conntrack.ts';
+import { RTMGRP_ADDRESSES, hostAddresses } from '../io/host-addresses.ts';
+import { watchNetlink } from '../io/rtnetlink.ts';
+import { parseNatRule } from './nat-rule.ts';
+import type { NatRule } from './nat-rule.ts';
+import { isInAny, staleAfterAddresses, staleAfterContainers, staleAfterRules } from './stale-entries.ts';
+import type { IsStale } from './stale-entries.ts';
+
+/** Rules in the syntax of iptables, without `-A CHAIN`. */
+type RuleTexts = readonly { readonly rule: string }[];
+
+export interface HostConntrackOptions {
+  /** The NAT rules of the published ports. */
+  readonly portRules: (family: 4 | 6) => RuleTexts;
+  /** The subnets that this host routes to the host link. */
+  readonly linked: () => readonly string[];
+  readonly log: Log;
+}
+
+const FAMILIES = [4, 6] as const;
+
+export class HostConntrack {
+  readonly #options: HostConntrackOptions;
+  #stops: readonly ((() => void) | undefined)[] = [];
+  #addresses: ReadonlySet<string> = new Set();
+  #addressEvents = 0;
+  /** The error of the last sweep. */
+  #failure: Error | undefined;
+
+  constructor(options: HostConntrackOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Call when the rules are in the kernel. All addresses count as new at first, so the published ports are checked even if an
+   * earlier run died between a change and its sweep. Never rejects.
+   */
+  start(): Promise<void> {
+    this.#stops = [
+      watchNetlink(RTMGRP_ADDRESSES, () => void this.#addressEvents++),
+      afterChange(
+        () => this.#addressEvents,
+        () => void this.#followAddresses(),
+      ),
+    ];
+    return this.#followAddresses();
+  }
+
+  /** Call after the kernel has the new rules. A repaired rule counts as added. Never rejects. */
+  async rulesChanged(change: {
+    readonly family: 4 | 6;
+    readonly added: RuleTexts;
+    readonly removed: RuleTexts;
+  }): Promise<void> {
+    const [added, removed] = [parseAll(change.added), parseAll(change.removed)];
+    if (added.length + removed.length === 0) return;
+    const host = { addresses: hostAddresses() ?? this.#addresses, linked: this.#options.linked() };
+    await this.#sweep(change.family, staleAfterRules(added, removed, host));
+  }
+
+  /** Call when a container has stopped sending, and before its addresses are given to another one. Never rejects. */
+  async containerLeft(ips: readonly string[]): Promise<void> {
+    const linked = this.#options.linked();
+    // In a network without a route on this host, the same address can belong to another machine.
+    const routed = ips.filter((ip) => isInAny(linked, ip));
+    const isStale = staleAfterContainers(new Set(routed));
+    for (const family of new Set(routed.map(ipFamily))) await this.#sweep(family, isStale);
+  }
+
+  async findings(): Promise<Finding[]> {
+    // The cause may be gone since the last change.
+    if (this.#failure !== undefined) await this.#sweep(4, () => false);
+    const failure = this.#failure;
+    if (failure === undefined) return [];
+    const what = `UDP flows can keep an outdated NAT translation: ${failure.message}`;
+    const hint = failure instanceof OverlaydError ? failure.hint : undefined;
+    return [{ check: 'host-link', severity: 'warn', what, ...(hint !== undefined && { cure: hint }) }];
+  }
+
+  close(): void {
+    for (const stop of this.#stops) stop?.();
+  }
+
+  async #followAddresses(): Promise<void> {
+    const before = this.#addresses;
+    const now = (this.#addresses = hostAddresses() ?? before);
+    for (const family of FAMILIES) {
+      const only = (these: ReadonlySet<string>, others: ReadonlySet<string>): Set<string> =>
+        new Set([...these].filter((ip) => ipFamily(ip) === family && !others.has(ip)));
+      const [gained, lost] = [only(now, before), only(before, now)];
+      if (gained.size + lost.size === 0) continue;
+      const linked = this.#options.linked();
+      const rules = parseAll(this.#options.portRules(family));
+      if (rules.length === 0 && (lost.size === 0 || linked.length === 0)) continue;
+      await this.#sweep(family, staleAfterAddresses(rules, gained, lost, linked));
+    }
+  }
+
+  async #sweep(family: 4 | 6, isStale: IsStale): Promise<void> {
+    const { log } = this.#options;
+    try {
+      const count = await deleteHostEntries(family, isStale);
+      if (count > 0) log.debug({ count }, `deleted stale IPv${family} conntrack entries`);
+      this.#failure = undefined;
+    } catch (err) {
+      if (this.#failure === undefined) log.warn({ err }, 'cannot delete stale conntrack entries');
+      this.#failure = err as Error;
+    }
+  }
+}
+
+function parseAll(texts: RuleTexts): NatRule[] {
+  return texts.flatMap(({ rule }) => parseNatRule(rule) ?? []);
+}

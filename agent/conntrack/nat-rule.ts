@@ -1,0 +1,49 @@
+/** Reads the NAT rules that overlayd writes, in its own spelling or in that of `iptables-save`. */
+import { PROTOCOL_NUMBERS } from '../base/ip-protocols.ts';
+import { canonicalIp, parseHostPort } from '../config/address.ts';
+
+/** Sends the packets for a port of this host to a container. */
+export interface DnatRule {
+  readonly kind: 'dnat';
+  readonly protocol: number;
+  /** Undefined: every address of this host except the loopback addresses. */
+  readonly hostIp: string | undefined;
+  readonly hostPort: number;
+  readonly toIp: string;
+  readonly toPort: number;
+}
+
+/** Gives the packets of a subnet an address of this host as their source. */
+export interface SnatRule {
+  readonly kind: 'snat';
+  readonly subnet: string;
+  /** Undefined: any destination. */
+  readonly destination: string | undefined;
+  /** The rule is for packets that return to the host link after DNAT. Otherwise it is for packets that leave elsewhere. */
+  readonly isHairpin: boolean;
+  /** Undefined: the kernel chooses the address (MASQUERADE). */
+  readonly toIp: string | undefined;
+}
+
+export type NatRule = DnatRule | SnatRule;
+
+/** `text` is a rule without `-A CHAIN`. Returns undefined for a rule that translates nothing. */
+export function parseNatRule(text: string): NatRule | undefined {
+  const words = text.split(' ');
+  const option = (name: string): string | undefined =>
+    words.includes(name) ? words[words.indexOf(name) + 1] : undefined;
+  const address = (name: string): string | undefined => canonicalIp(option(name)?.split('/')[0] ?? '');
+  const target = option('-j');
+  if (target === 'DNAT') {
+    const protocol = Object.entries(PROTOCOL_NUMBERS).find(([name]) => name === option('-p'))?.[1];
+    const hostPort = Number(option('--dport'));
+    const to = parseHostPort(option('--to-destination') ?? '', hostPort);
+    const toIp = to && canonicalIp(to.host);
+    if (protocol === undefined || to === undefined || toIp === undefined) return undefined;
+    return { kind: 'dnat', protocol, hostIp: address('-d'), hostPort, toIp, toPort: to.port };
+  }
+  const subnet = option('-s');
+  if ((target !== 'SNAT' && target !== 'MASQUERADE') || subnet === undefined) return undefined;
+  const isHairpin = !text.includes('! -o ');
+  return { kind: 'snat', subnet, destination: address('-d'), isHairpin, toIp: address('--to-source') };
+}
