@@ -1,7 +1,7 @@
 /**
  * The OpenAPI 3.1 document of the admin API, generated from the routes and their zod schemas.
  *
- * A copy is checked in beside this file; a test compares both, so that every change of the API is seen in review.
+ * `npm run docs` writes a copy beside this file, so that every change of the API is seen in review.
  */
 import { z } from 'zod';
 import { PROBLEM_TYPE, problemSchema } from './problem.ts';

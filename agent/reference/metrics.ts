@@ -1,6 +1,6 @@
 /** docs/metrics.md: all metrics of the daemon's own. */
 import { BUILD_INFO, PREFIX } from '../metrics/registry.ts';
-import { METRICS } from './features.ts';
+import { METRICS } from './all-metrics.ts';
 import { code, table } from './markdown.ts';
 
 export function metricsPage(): string {

@@ -1,7 +1,9 @@
 /** All files that are made from the code, by path in the repository. write.ts writes them; a test says when one is stale. */
 import { readFileSync } from 'node:fs';
+import { openApiDocument } from '../api/openapi.ts';
 import { PROGRAM_ROOT } from '../base/program-root.ts';
 import { renderReference } from '../config/reference.ts';
+import { ROUTE_SPECS } from '../run/routes.ts';
 import { cliPage } from './cli.ts';
 import { configurationPage } from './configuration.ts';
 import { metricsPage } from './metrics.ts';
@@ -18,6 +20,7 @@ export async function renderPages(): Promise<ReadonlyMap<string, string>> {
     ['docs/metrics.md', page(metricsPage())],
     ['docs/troubleshooting.md', page(troubleshootingPage(reasons))],
     ['agent/base/drop-reasons.ts', dropReasonsModule(reasons)],
+    ['agent/api/openapi.json', `${JSON.stringify(openApiDocument(ROUTE_SPECS), null, 2)}\n`],
     ['packaging/overlayd.yaml', renderReference()],
   ]);
 }

@@ -72,6 +72,7 @@ import { configApi } from './config-api.ts';
 import { announceDeparture } from './departure.ts';
 import { MetricsListener } from './metrics-listener.ts';
 import type { Daemon } from './report-schema.ts';
+import { listedRoutes } from './routes.ts';
 import { startupReport } from './startup-report.ts';
 
 /** `descriptors`: left open by an earlier run. Throws OverlaydError after cleaning up. */
@@ -392,7 +393,7 @@ async function start(
   metrics.add(features.metrics);
   health = { heartbeatAgeMs: () => dataplane.heartbeatAgeMs(), notReady };
   page = new Page(features.routes, features.metrics);
-  features.add(await startApi(features.routes, config.socket, log));
+  features.add(await startApi(listedRoutes(features.routes), config.socket, log));
   if (group !== undefined) await openToGroup(config.socket, group, log);
   return {
     failed,

@@ -7,7 +7,9 @@ import type { Finding } from '../../../agent/base/finding.ts';
 import { createLog } from '../../../agent/base/log.ts';
 import { route } from '../../../agent/api/route.ts';
 import type { Route } from '../../../agent/api/route.ts';
+import { captureApi } from '../../../agent/capture/api.ts';
 import { doctorRoutes } from '../../../agent/doctor/api.ts';
+import { explainApi } from '../../../agent/explain/api.ts';
 import { gossipRoutes } from '../../../agent/gossip/api.ts';
 import type { MembershipCommands } from '../../../agent/gossip/api.ts';
 import { identityRoutes } from '../../../agent/identity/api.ts';
@@ -22,6 +24,7 @@ import type { FdbEntry } from '../../../agent/networks/schemas.ts';
 import { portsRoutes } from '../../../agent/ports/api.ts';
 import { configApi } from '../../../agent/run/config-api.ts';
 import { ServicesFeature } from '../../../agent/services/feature.ts';
+import { guestRoutes } from '../../../agent/services/guests-api.ts';
 import { statusRoutes } from '../../../agent/status/api.ts';
 import type { StatusReaders } from '../../../agent/status/api.ts';
 import type { NetworkDetail } from '../../../agent/networks/schemas.ts';
@@ -130,6 +133,17 @@ export function routesOf(view: FakeView): Route[] {
       forget: (name) => view.identityForget(name),
     }),
     ...portsRoutes({ list: () => [], publish: async () => undefined, unpublish: async () => undefined }),
+    ...guestRoutes({ join: () => undefined, leave: () => undefined }),
+    route(captureApi.read, () => ({
+      frames: [{ timeMs: 1, network: 'overlay', fromPeer: false, length: 60, bytes: 'AAAA' }],
+      lost: 0,
+    })),
+    route(explainApi.explain, () => ({
+      from: '10.42.0.2',
+      to: '10.42.0.3',
+      arrives: true,
+      legs: [{ host: 'host-a', network: 'overlay', outcome: 'delivered' as const, to: 'web' }],
+    })),
     ...doctorRoutes(() => view.doctor()),
     route(configApi.show, () => [
       { key: 'join', value: ['192.0.2.1', 'host-b:7946'], from: '--join' },

@@ -1,15 +1,23 @@
-import { chmodSync, existsSync, mkdirSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import {
+  chmodSync,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import tap from 'tap';
 import { Client } from 'undici';
-import { openApiDocument } from '../../../agent/api/openapi.ts';
 import { PROBLEM_TYPE, problemSchema } from '../../../agent/api/problem.ts';
 import { buildApi, startApi } from '../../../agent/api/server.ts';
 import { listenOn } from '../../../agent/io/unix-socket.ts';
+import { PROGRAM_ROOT } from '../../../agent/base/program-root.ts';
 import { OverlaydError } from '../../../agent/base/errors.ts';
-import { ROUTE_SPECS } from '../../../agent/reference/features.ts';
-import { golden } from '../golden.ts';
+import { ROUTE_SPECS, listedRoutes } from '../../../agent/run/routes.ts';
 import { fakeView, routesOf, scratchDirectory, silentLog, startFakeDaemon } from './fake-view.ts';
 
 const BODIES: Readonly<Record<string, object>> = {
@@ -20,6 +28,8 @@ const BODIES: Readonly<Record<string, object>> = {
   '/v1/networks/overlay/docker-range': { size: 256 },
   '/v1/services/overlay/publish': { ports: [{ protocol: 'tcp', hostPort: 8080, port: 80 }] },
   '/v1/services/overlay/unpublish': { ports: [{ protocol: 'tcp', hostPort: 8080, port: 80 }] },
+  '/v1/services/overlay/join': { address: '10.42.0.9', as: 'vm' },
+  '/v1/services/overlay/leave': { address: '10.42.0.9' },
   '/v1/reclaim': { host: 'host-x' },
   '/v1/keyring/add': { key: 'AAAA' },
   '/v1/keyring/use': { fingerprint: 'a9d0' },
@@ -55,14 +65,18 @@ void tap.test('every route answers what its schema says, sorted', async (t) => {
 });
 
 void tap.test('the OpenAPI document is the checked-in one', async (t) => {
-  const checkedIn = golden('agent/api/openapi.json', JSON.stringify(openApiDocument(ROUTE_SPECS), null, 2));
-  t.strictSame(
-    openApiDocument(ROUTE_SPECS),
-    JSON.parse(checkedIn),
-    'UPDATE_GOLDEN=1 and prettier write it anew',
+  const checkedIn: unknown = JSON.parse(
+    readFileSync(new URL('agent/api/openapi.json', PROGRAM_ROOT), 'utf8'),
   );
-  const served = await buildApi(routesOf(fakeView()), silentLog).inject('/v1/openapi.json');
-  t.strictSame(served.json(), openApiDocument(ROUTE_SPECS));
+  const served = await buildApi(listedRoutes(routesOf(fakeView())), silentLog).inject('/v1/openapi.json');
+  t.strictSame(served.json(), checkedIn, '"npm run docs" writes it');
+});
+
+void tap.test('the daemon refuses to serve other routes than the listed ones', async (t) => {
+  const routes = routesOf(fakeView());
+  const spec = { ...ROUTE_SPECS[0]!, path: '/v1/unlisted' };
+  t.throws(() => listedRoutes([...routes, { spec, handle: () => 1 }]), /GET \/v1\/unlisted is not in/);
+  t.throws(() => listedRoutes(routes.slice(1)), /no feature handles GET \/v1\/status/);
 });
 
 void tap.test('refusals are problem details with code and cure', async (t) => {

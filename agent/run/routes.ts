@@ -1,0 +1,47 @@
+/**
+ * The list of all routes of the admin API. The daemon serves exactly this list, and the OpenAPI file is generated from it,
+ * so the two cannot differ.
+ */
+import type { Route, RouteSpec } from '../api/route.ts';
+import { captureApi } from '../capture/api.ts';
+import { doctorApi } from '../doctor/api.ts';
+import { explainApi } from '../explain/api.ts';
+import { gossipApi } from '../gossip/api.ts';
+import { identityApi } from '../identity/api.ts';
+import { ipamApi } from '../ipam/api.ts';
+import { keyringApi } from '../keyring/api.ts';
+import { networksApi } from '../networks/api.ts';
+import { portsApi } from '../ports/api.ts';
+import { servicesApi } from '../services/api.ts';
+import { guestsApi } from '../services/guests-api.ts';
+import { statusApi } from '../status/api.ts';
+import { configApi } from './config-api.ts';
+
+const APIS = [
+  statusApi,
+  networksApi,
+  servicesApi,
+  ipamApi,
+  gossipApi,
+  keyringApi,
+  identityApi,
+  portsApi,
+  doctorApi,
+  configApi,
+  guestsApi,
+  captureApi,
+  explainApi,
+];
+
+export const ROUTE_SPECS = APIS.flatMap((api) => Object.values<RouteSpec>(api as Record<string, RouteSpec>));
+
+/** Pairs each listed route with its handler. Throws if the features have a route too many or too few. */
+export function listedRoutes(routes: readonly Route[]): Route[] {
+  const unlisted = routes.find(({ spec }) => !ROUTE_SPECS.includes(spec))?.spec;
+  if (unlisted !== undefined) throw new Error(`${unlisted.method} ${unlisted.path} is not in ROUTE_SPECS`);
+  return ROUTE_SPECS.map((spec) => {
+    const route = routes.find((each) => each.spec === spec);
+    if (route === undefined) throw new Error(`no feature handles ${spec.method} ${spec.path}`);
+    return route;
+  });
+}
