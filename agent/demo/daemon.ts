@@ -30,6 +30,8 @@ export interface DaemonOptions {
   readonly metrics?: 'of the file';
   /** false: do not pass `--open`, which silences the warning about a cluster without a keyring. */
   readonly open?: false;
+  /** The main.js of another build, such as a release. It does not get `--open`, which it may not know. */
+  readonly program?: string | undefined;
   /** Words before the node command, such as setpriv to take a capability away. */
   readonly wrapper?: readonly string[];
 }
@@ -112,7 +114,7 @@ function daemonCommand(host: Host, socket: string, options: DaemonOptions): stri
   return [
     ...(options.wrapper ?? []),
     process.execPath,
-    MAIN,
+    options.program ?? MAIN,
     'run',
     '--node-name',
     host.name,
@@ -127,7 +129,7 @@ function daemonCommand(host: Host, socket: string, options: DaemonOptions): stri
     'none',
     '--docker-plugin',
     'none',
-    ...(options.open === false ? [] : ['--open']),
+    ...(options.open === false || options.program !== undefined ? [] : ['--open']),
     ...seeds.flatMap((seed) => ['--join', address(seed)]),
     ...(options.args ?? []),
   ];

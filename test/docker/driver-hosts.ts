@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import type { Test } from 'tap';
 import type { Daemon } from '../../agent/demo/daemon.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
-import { until } from '../../agent/demo/process.ts';
+import { runNow, until } from '../../agent/demo/process.ts';
 import type { Testbed } from '../../agent/demo/testbed.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { allKnown, testbedFor } from '../netns/cluster.ts';
@@ -21,6 +21,8 @@ export interface DriverOptions {
   /** Further arguments of `overlayd run`. */
   readonly args?: readonly string[];
   readonly dockerd?: DockerdOptions;
+  /** By host, the main.js of its first daemon, if that is not the current build. */
+  readonly programs?: readonly string[];
   /** Where the driver of a host listens; default: where Docker looks. */
   readonly pluginOf?: (index: number) => string;
 }
@@ -54,7 +56,7 @@ export class DriverHosts {
     for (let made = 0; made < options.hosts; made++) testbed.addHost();
     const engines = await Promise.all(testbed.hosts.map((host) => Engine.hold(host)));
     const hosts = new DriverHosts(testbed, engines, daemons, options);
-    for (const index of engines.keys()) hosts.startDaemon(index);
+    for (const index of engines.keys()) hosts.startDaemon(index, options.programs?.[index]);
     await Promise.all(daemons.map((daemon) => allKnown(daemon, options.hosts)));
     await Promise.all(engines.map((engine) => engine.startDockerd(options.dockerd)));
     return hosts;
@@ -77,11 +79,11 @@ export class DriverHosts {
   }
 
   /** On first or again; a second one finds the state of the first. */
-  startDaemon(index: number): Daemon {
+  startDaemon(index: number, program?: string): Daemon {
     const engine = this.engine(index);
     const { pluginOf = () => '/run/docker/plugins/overlayd.sock', args: more = [] } = this.#options;
     const args = ['--docker-socket', engine.socket, '--docker-plugin', pluginOf(index), ...more];
-    const daemon = engine.host.startDaemon({ wrapper: engine.wrapper, args });
+    const daemon = engine.host.startDaemon({ wrapper: engine.wrapper, args, program });
     this.daemons[index] = daemon;
     return daemon;
   }
@@ -96,6 +98,13 @@ export class DriverHosts {
         () => true,
       );
     await until(`${daemon.host.name}: overlayd is gone`, 10_000, isGone);
+  }
+
+  /** SIGTERM to overlayd itself, which is the child of the nsenter that started it. */
+  async stopDaemon(index: number): Promise<void> {
+    const { process: nsenter, host } = this.daemon(index);
+    process.kill(Number(runNow(['ps', '--ppid', `${nsenter.pid}`, '-o', 'pid='])), 'SIGTERM');
+    await until(`${host.name}: overlayd ends`, 30_000, () => !nsenter.running);
   }
 
   async restartDaemon(index: number): Promise<void> {

@@ -1,0 +1,87 @@
+/** A daemon built from a released commit works beside the current one, and is upgraded under running containers. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { Test } from 'tap';
+import { until } from '../../agent/demo/process.ts';
+import { testbedProblem } from '../../agent/demo/testbed.ts';
+import { rootTest } from '../netns/guard.ts';
+import { NumberStream } from '../netns/traffic.ts';
+import { buildProblem, buildRelease } from '../released/build.ts';
+import { sample } from '../released/samples.ts';
+import { DriverHosts, failures } from './driver-hosts.ts';
+import { engineProblem } from './engine.ts';
+import type { DockerContainer } from './engine.ts';
+
+const RELEASE = '44cb0b2';
+const [OLD, NEW] = [0, 1];
+
+async function fetches(t: Test, from: DockerContainer, url: string, page: string): Promise<void> {
+  const what = `${from.name} gets ${page} at ${url}`;
+  const get = (): Promise<string> => from.docker('timeout', '5', 'wget', '-qO-', url).catch(() => '');
+  await t.resolves(
+    until(what, 20_000, async () => (await get()) === page),
+    what,
+  );
+}
+
+rootTest(
+  `an upgrade from ${RELEASE}`,
+  testbedProblem()?.message ?? engineProblem() ?? buildProblem(RELEASE),
+  async (t) => {
+    const released = buildRelease(RELEASE);
+    const keyring = join(t.testdir(), 'keyring');
+    writeFileSync(keyring, sample(RELEASE, 'keyring'), { mode: 0o600 });
+    const hosts = await DriverHosts.start(t, {
+      hosts: 2,
+      args: ['--keyring', keyring],
+      programs: [released],
+    });
+    const [old, current] = [hosts.engine(OLD), hosts.engine(NEW)];
+    t.ok(hosts.daemon(OLD).process.argv.includes(released), 'the first host runs the release');
+    await hosts.createNetwork('blue', ['--subnet', '10.61.0.0/16'], ['--opt', 'mesh']);
+    await hosts.createNetwork('red', ['--subnet', '10.62.0.0/16'], ['--opt', 'encrypted']);
+    const [web, oldVault] = [
+      await old.run('web', 'blue', { args: ['-p', '8080:80'] }),
+      await old.run('vault1', 'red'),
+    ];
+    const db = await current.run('db1', 'blue', {
+      args: ['--label', 'overlayd.service=db', '-p', '8081:80'],
+    });
+    const newVault = await current.run('vault2', 'red');
+
+    const allWork = async (sub: Test): Promise<void> => {
+      await fetches(sub, web, 'http://db/', 'db1');
+      await fetches(sub, db, 'http://web/', 'web');
+      await fetches(sub, oldVault, 'http://vault2/', 'vault2');
+      await fetches(sub, newVault, 'http://vault1/', 'vault1');
+      await fetches(sub, newVault, `http://${old.host.ipv4}:8080/`, 'web');
+      // A mesh port is also open on the host that does not run its container.
+      await fetches(sub, newVault, `http://${current.host.ipv4}:8080/`, 'web');
+      await fetches(sub, oldVault, `http://${old.host.ipv4}:8081/`, 'db1');
+    };
+    await t.test('names, services, mesh ports and encryption work between the two versions', allWork);
+
+    const [service] = await hosts.daemon(OLD).json<{ addresses: [string] }[]>('services', 'inspect', 'db');
+    const streams = {
+      direct: await NumberStream.open(db, web, web.ipv4),
+      encrypted: await NumberStream.open(newVault, oldVault, oldVault.ipv4),
+      // The upgraded host finds this connection in the flow file that the release wrote.
+      'load-balanced': await NumberStream.open(web, db, db.ipv4, 7007, service!.addresses[0]),
+    };
+    await hosts.stopDaemon(OLD);
+    await hosts.restartDaemon(OLD);
+    t.notOk(hosts.daemon(OLD).process.argv.includes(released), 'the first host runs the current build');
+
+    for (const [name, stream] of Object.entries(streams)) {
+      await t.resolves(stream.advance(20), `the ${name} connection survives the upgrade`);
+      await stream.close();
+    }
+    await t.test('they all work after the upgrade', allWork);
+    const later = await old.run('later', 'blue');
+    t.notOk([web.ipv4, db.ipv4].includes(later.ipv4), 'a new container gets an unused address');
+    t.strictSame(await failures([later, db]), []);
+    await old.docker('rm', '-f', 'web', 'vault1', 'later');
+    const isClean = async (): Promise<boolean> => (await hosts.leftovers(OLD)).length === 0;
+    await t.resolves(until('nothing is left', 10_000, isClean), "the release's containers can be removed");
+  },
+);

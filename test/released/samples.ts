@@ -1,0 +1,15 @@
+/** Reads the samples that released commits have written. fixtures/README.md describes them. */
+import { readFileSync } from 'node:fs';
+import { fileURLToPath } from 'node:url';
+import { PROGRAM_ROOT } from '../../agent/base/program-root.ts';
+
+export const RELEASES = ['b89a200', '44cb0b2'] as const;
+export type Release = (typeof RELEASES)[number];
+
+export function samplePath(release: Release, name: string): string {
+  return fileURLToPath(new URL(`test/released/fixtures/${release}/${name}`, PROGRAM_ROOT));
+}
+
+export function sample(release: Release, name: string): string {
+  return readFileSync(samplePath(release, name), 'utf8');
+}
