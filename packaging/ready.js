@@ -1,34 +1,38 @@
 /**
  * Makes a clone ready to run: installs its packages and compiles it, only where something has changed. What takes time is said first.
- * Any version of Node has to understand this file, to be told which one is needed.
+ * With --tests it also compiles what the tests need. Any version of Node has to understand this file, to be told which one is needed.
  */
 import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import * as fs from 'node:fs';
 import { fileURLToPath } from 'node:url';
 
-/** What is compiled, from what, and a file that comes out of it each time. */
-const PARTS = [
-  {
-    name: 'the packet core',
-    from: ['core-wasm', 'asconfig.json'],
-    into: 'build/core-wasm/core.wasm',
-    command: ['asc', '--config', 'asconfig.json', '--target', 'release'],
-  },
-  {
-    name: 'the daemon',
-    from: [
-      'agent',
-      'proto',
-      'package.json',
-      'packaging/bundle.js',
-      'packaging/tsconfig.json',
-      'tsconfig.json',
-    ],
-    into: 'build/agent/main.js',
-    command: ['tsc', '-p', 'packaging/tsconfig.json'],
-  },
-];
+/** Each part lists its sources, and a file that every compilation of it writes. */
+const CORE = {
+  name: 'the packet core',
+  from: ['core-wasm', 'asconfig.json'],
+  into: 'build/core-wasm/core.wasm',
+  command: ['asc', '--config', 'asconfig.json', '--target', 'release'],
+};
+const DEBUG_CORE = {
+  ...CORE,
+  name: 'its debug build',
+  into: 'build/core-wasm/core.debug.wasm',
+  command: ['asc', '--config', 'asconfig.json', '--target', 'debug'],
+};
+const DAEMON = {
+  name: 'the daemon',
+  from: ['agent', 'proto', 'package.json', 'packaging/bundle.js', 'packaging/tsconfig.json', 'tsconfig.json'],
+  into: 'build/agent/main.js',
+  command: ['tsc', '-p', 'packaging/tsconfig.json'],
+};
+const DAEMON_AND_TESTS = {
+  ...DAEMON,
+  name: 'the daemon with its tests',
+  from: [...DAEMON.from, 'bench', 'test'],
+  command: ['tsc', '-p', 'tsconfig.json'],
+};
+const PARTS = process.argv.includes('--tests') ? [CORE, DEBUG_CORE, DAEMON_AND_TESTS] : [CORE, DAEMON];
 const STAMPS = 'build/ready.json';
 
 const say = (text) => process.stderr.write(`overlayd: ${text}\n`);
@@ -81,7 +85,7 @@ function stampOf({ from, into }) {
 
 async function compile() {
   const before = fs.existsSync(STAMPS) ? read(STAMPS) : {};
-  const stale = PARTS.filter((part) => before[part.into] !== stampOf(part));
+  const stale = PARTS.filter((part) => before[part.name] !== stampOf(part));
   if (stale.length === 0) return say('nothing has changed since the last build');
   say(`compiling ${stale.map(({ name }) => name).join(' and ')} ...`);
   await Promise.all(stale.map(({ command: [name, ...args] }) => run(`node_modules/.bin/${name}`, args)));
@@ -89,10 +93,8 @@ async function compile() {
     if (!fs.existsSync(file.replace(/^build\/(.*)\.js(\.map)?$/, '$1.ts'))) fs.rmSync(file);
   await run(process.execPath, ['packaging/bundle.js']);
   await run(process.execPath, ['build/agent/reference/man.js', 'build/overlayd.1']);
-  fs.writeFileSync(
-    STAMPS,
-    JSON.stringify(Object.fromEntries(PARTS.map((part) => [part.into, stampOf(part)]))),
-  );
+  const stamps = [...PARTS, DAEMON].map((part) => [part.name, stampOf(part)]);
+  fs.writeFileSync(STAMPS, JSON.stringify({ ...before, ...Object.fromEntries(stamps) }));
 }
 
 process.chdir(fileURLToPath(new URL('..', import.meta.url)));

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { spawnSync } from 'node:child_process';
 import { ipBatch } from './process.ts';
 
-const RECORDS = '/run/overlayd-testbeds';
+export const RECORDS = '/run/overlayd-testbeds';
 
 interface ProcessName {
   readonly pid: number;

@@ -2,14 +2,12 @@
  * Tests that need root and the kernel's help. Where they cannot run they are skipped with the reason; with
  * OVERLAYD_TEST=required (CI) the same reason is a failure.
  */
-import { accessSync, constants } from 'node:fs';
-import { delimiter, join } from 'node:path';
 import tap from 'tap';
 import type { Test } from 'tap';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
+import { findProgram } from '../programs.ts';
 
-// Where daemons and tools are, whatever PATH the runner was given.
-process.env['PATH'] = `${process.env['PATH'] ?? ''}:/usr/sbin:/sbin`;
+export { findProgram };
 
 /** Runs `body` as a subtest when this machine can make a test bed and has the programs it needs. */
 export function netnsTest(name: string, programs: readonly string[], body: (t: Test) => Promise<void>): void {
@@ -27,18 +25,4 @@ export function rootTest(name: string, reason: string | undefined, body: (t: Tes
 export function missing(programs: readonly string[]): string | undefined {
   const lacking = programs.find((program) => findProgram(program) === undefined);
   return lacking === undefined ? undefined : `the program ${lacking} is not installed`;
-}
-
-export function findProgram(name: string): string | undefined {
-  const folders = (process.env['PATH'] ?? '').split(delimiter);
-  return folders.map((folder) => join(folder, name)).find(isExecutable);
-}
-
-function isExecutable(path: string): boolean {
-  try {
-    accessSync(path, constants.X_OK);
-    return true;
-  } catch {
-    return false;
-  }
 }

@@ -1,6 +1,10 @@
 import t from 'tap';
 import type { Test } from 'tap';
+import { IS_SOAK } from '../soak.ts';
 import { Simulation } from './simulation.ts';
+
+/** Only the soak suite runs more seeds of one scenario than this. */
+const GATING_SEEDS = 25;
 
 /**
  * Runs one scenario under several seeds, each as a subtest named after its seed, so that a failure tells what to repeat:
@@ -15,7 +19,8 @@ export function scenario(
   t.setTimeout(1_800_000);
   const { OVERLAYD_SEED: only } = process.env;
   void t.test(name, (test) => {
-    for (const seed of only === undefined ? seeds : [Number(only)]) {
+    const listed = IS_SOAK ? seeds : seeds.slice(0, GATING_SEEDS);
+    for (const seed of only === undefined ? listed : [Number(only)]) {
       void test.test(`seed ${seed}`, (subtest) => {
         const sim = new Simulation(seed);
         play(subtest, sim);

@@ -1,21 +1,22 @@
 import t from 'tap';
+import { testSeed } from '../seed.ts';
+import { IS_SOAK } from '../soak.ts';
 import { runStorm } from './storm.ts';
 import type { StormOptions, StormResult } from './storm.ts';
 
 /**
- * Storms by seed, 20 hosts over five virtual minutes each, spread over several files so that they run beside each other
- * (200 seeds). OVERLAYD_SEED=N runs one alone.
+ * Storms by seed, each with 20 hosts over five virtual minutes. Eight files share them, so that they run side by side: 32 fixed
+ * seeds in the full suite, and 200 new ones in the soak suite. OVERLAYD_SEED=N makes a file begin with seed N.
  */
-const SEEDS_PER_FILE = 25;
-const { OVERLAYD_SEED: only } = process.env;
+const SEEDS_PER_FILE = IS_SOAK ? 25 : 4;
 
 export function stormSuite(file: number): void {
-  // They run on what other tests leave of the machine.
   t.setTimeout(1_800_000);
-  const seeds = Array.from({ length: SEEDS_PER_FILE }, (_, i) => file * SEEDS_PER_FILE + i + 1);
+  const first = testSeed(file * SEEDS_PER_FILE + 1);
+  const seeds = Array.from({ length: SEEDS_PER_FILE }, (_, i) => first + i);
   void t.test(`seeds ${seeds[0]} to ${seeds.at(-1)}: all agree again, and nothing was ever wrong`, (test) => {
     const agreed: number[] = [];
-    for (const seed of only === undefined ? seeds : [Number(only)]) {
+    for (const seed of seeds) {
       const options = optionsOf(seed);
       const result = runStorm(options);
       test.equal(result.problem, undefined, sayStorm(seed, result));

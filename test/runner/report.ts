@@ -1,0 +1,60 @@
+/** Prints the progress and the summary of a test run. The last line is `N passed, N failed, N skipped`. */
+import { readFileSync } from 'node:fs';
+import { relative } from 'node:path';
+import type { FileResult } from './run-file.ts';
+import { jobName } from './suites.ts';
+import type { Job } from './suites.ts';
+
+export interface JobResult extends FileResult {
+  readonly job: Job;
+}
+
+const FAILURES_SHOWN = 3;
+const FAILURE_LINES = 40;
+const STDERR_LINES = 100;
+const SLOWEST_SHOWN = 10;
+
+export function say(line: string): void {
+  process.stdout.write(`${line}\n`);
+}
+
+/** One line for the file. After a failure, also what failed and its stderr, which contains the daemons' logs. */
+export function reportFile(
+  { job, passed, failures, seconds }: JobResult,
+  progress: string,
+  log?: string,
+): void {
+  const verdict = failures.length > 0 ? 'FAILED' : passed === 0 ? 'skipped' : 'ok';
+  say(`${progress} ${verdict} ${jobName(job)}, ${seconds.toFixed(1)} s`);
+  if (failures.length === 0) return;
+  const lines = failures.slice(0, FAILURES_SHOWN).flatMap((text) => text.split('\n').slice(0, FAILURE_LINES));
+  if (log !== undefined) {
+    lines.push(...readFileSync(`${log}.stderr`, 'utf8').trimEnd().split('\n').slice(-STDERR_LINES));
+    lines.push(`The whole output is in ${relative('.', log)}.tap and .stderr.`);
+  }
+  for (const line of lines) say(`    ${line}`);
+}
+
+/** Returns whether the run has passed. */
+export function reportRun(
+  results: readonly JobResult[],
+  seconds: number,
+  areSkipsFailures: boolean,
+): boolean {
+  if (results.length > SLOWEST_SHOWN) {
+    say('\nThe slowest files:');
+    for (const result of results.toSorted((a, b) => b.seconds - a.seconds).slice(0, SLOWEST_SHOWN))
+      say(`${result.seconds.toFixed(0).padStart(6)} s  ${jobName(result.job)}`);
+  }
+  const listed = (kind: 'skips' | 'failures'): string[] =>
+    results.flatMap((result) => result[kind].map((text) => `${jobName(result.job)}: ${text.split('\n')[0]}`));
+  const [skips, failures] = [listed('skips'), listed('failures')];
+  const passed = results.reduce((sum, result) => sum + result.passed, 0);
+  if (passed === 0 && failures.length === 0) failures.push('no test ran');
+  if (areSkipsFailures && skips.length > 0) failures.push('OVERLAYD_TEST=required does not allow skips');
+  if (skips.length > 0) say(['\nSkipped:', ...skips].join('\n  '));
+  if (failures.length > 0) say(['\nFailed:', ...failures].join('\n  '));
+  say(`\nThe run took ${Math.round(seconds)} s.`);
+  say(`${passed} passed, ${failures.length} failed, ${skips.length} skipped`);
+  return failures.length === 0;
+}

@@ -1,0 +1,91 @@
+/**
+ * Decides which test files each suite runs, and with which Docker engine and version of Node.js.
+ *
+ * The quick suite and the rest of the full suite have no job in common, so CI runs each job once.
+ */
+import { readFileSync, readdirSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+
+export type Suite = 'quick' | 'rest' | 'full' | 'soak';
+
+/** Programs that replace this machine's own for one job. */
+export type Variant = 'docker-newest' | 'docker-debian' | 'node22' | 'node24';
+
+export interface Job {
+  /** The source file, relative to the checkout. */
+  readonly file: string;
+  readonly variant?: Variant;
+}
+
+/** Besides the unit tests, the quick suite has a few storms and the main paths through real daemons. */
+const QUICK = [
+  /^test\/(agent|bench|core-wasm|model|property|proto|runner)\//,
+  /^test\/sim\/storm-1\./,
+  /^test\/released\/(interface|state)\./,
+  /^test\/netns\/(host-link|node|three-hosts)\./,
+];
+const DOCKER = /^test\/docker\//;
+const DEBIAN_DOCKER = /^test\/docker\/(driver|names|ports|swarm)\./;
+/** These files depend on the version of Node.js, through FFI, worker threads, OpenSSL or V8's flags. */
+const OTHER_NODE = [
+  /^test\/agent\/(io|crypto|dataplane)\//,
+  /^test\/(core-wasm\/rings\/sealed|netns\/node|soak\/(small-heap|release-memory))\./,
+];
+const SOAK_ONLY = /^test\/soak\//;
+const SOAK_MODULE = 'test/soak.ts';
+
+export function jobName({ file, variant }: Job): string {
+  return variant === undefined ? file : `${file} (${variant})`;
+}
+
+export function isQuick({ file, variant }: Job): boolean {
+  return variant === undefined && QUICK.some((pattern) => pattern.test(file));
+}
+
+/** The test sources, not the compiled files, which may remain after their source is gone. */
+export function testFiles(root: string): string[] {
+  return readdirSync(join(root, 'test'), { recursive: true, encoding: 'utf8' })
+    .filter((name) => name.endsWith('.test.ts'))
+    .map((name) => `test/${name}`)
+    .sort();
+}
+
+export function jobsOf(suite: Suite, root: string): Job[] {
+  const files = testFiles(root);
+  if (suite === 'soak') {
+    return files
+      .filter((file) => SOAK_ONLY.test(file) || DOCKER.test(file) || imports(root, file).has(SOAK_MODULE))
+      .flatMap((file) => variantsOf(file, true));
+  }
+  const full = files.filter((file) => !SOAK_ONLY.test(file)).flatMap((file) => variantsOf(file, false));
+  return suite === 'full' ? full : full.filter((job) => isQuick(job) === (suite === 'quick'));
+}
+
+/** A pattern is any part of a job's name, in which `*` stands for any text. */
+export function matches(job: Job, pattern: string): boolean {
+  const parts = pattern.replace(/^\.\//, '').split('*');
+  const escaped = parts.map((part) => part.replaceAll(/[^\w/]/g, '\\$&'));
+  return new RegExp(escaped.join('.*')).test(jobName(job));
+}
+
+function variantsOf(file: string, isSoak: boolean): Job[] {
+  if (DOCKER.test(file)) {
+    const newest: Job = { file, variant: 'docker-newest' };
+    return isSoak || DEBIAN_DOCKER.test(file) ? [newest, { file, variant: 'docker-debian' }] : [newest];
+  }
+  if (!OTHER_NODE.some((pattern) => pattern.test(file))) return [{ file }];
+  return [{ file }, { file, variant: 'node22' }, { file, variant: 'node24' }];
+}
+
+/** The modules under test/ that a file imports, directly or through others. */
+function imports(root: string, file: string): Set<string> {
+  const found = new Set([file]);
+  for (const each of found) {
+    const source = readFileSync(join(root, each), 'utf8');
+    for (const [, path = ''] of source.matchAll(/^(?:import|\}).* '(\.[^']+\.ts)';$/gm)) {
+      const imported = join(dirname(each), path);
+      if (imported.startsWith('test/')) found.add(imported);
+    }
+  }
+  return found;
+}

@@ -1,0 +1,131 @@
+/**
+ * Provides the programs that tests need. The quick suite's few tools, the newest Docker engine and other versions of
+ * Node.js are unpacked into the cache directory. Everything else has to be installed, which happens only on request.
+ */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync, renameSync, rmSync } from 'node:fs';
+import { delimiter, join } from 'node:path';
+import { findProgram } from '../programs.ts';
+import { say } from './report.ts';
+import type { Variant } from './suites.ts';
+
+/** The Debian package of each program, or of a file that it installs. */
+type Packages = Readonly<Record<string, string>>;
+
+const QUICK_PACKAGES: Packages = {
+  ip: 'iproute2',
+  iptables: 'iptables',
+  ping: 'iputils-ping',
+  sysctl: 'procps',
+};
+
+const ALL_PACKAGES: Packages = {
+  ...QUICK_PACKAGES,
+  busybox: 'busybox-static',
+  capsh: 'libcap2-bin',
+  chromium: 'chromium',
+  conntrack: 'conntrack',
+  'dbus-daemon': 'dbus',
+  dig: 'bind9-dnsutils',
+  'docker-compose': 'docker-compose',
+  dockerd: 'docker.io',
+  ethtool: 'ethtool',
+  firewalld: 'firewalld',
+  fish: 'fish',
+  git: 'git',
+  go: 'golang-go',
+  haproxy: 'haproxy',
+  iperf3: 'iperf3',
+  nft: 'nftables',
+  nginx: 'nginx',
+  promtool: 'prometheus',
+  serf: 'serf',
+  socat: 'socat',
+  tcpdump: 'tcpdump',
+  tshark: 'tshark',
+  ufw: 'ufw',
+  zsh: 'zsh',
+  '/lib/systemd/systemd': 'systemd',
+  '/usr/share/gocode/src/github.com/hashicorp/memberlist': 'golang-github-hashicorp-memberlist-dev',
+};
+
+export interface Toolchain {
+  readonly node: string;
+  readonly env: NodeJS.ProcessEnv;
+}
+
+/** Installs the missing packages if that is allowed, and otherwise prints the command that does. */
+export async function provideSystemPackages(mayInstall: boolean): Promise<void> {
+  const packages = missingOf(ALL_PACKAGES);
+  if (packages.length === 0) return;
+  if (mayInstall && process.getuid?.() === 0) {
+    say(`Installing ${packages.join(' ')}. Their services stay stopped and disabled.`);
+    if (await succeeds('test/runner/install-packages.sh', packages)) return;
+  }
+  say(
+    'Some tests need packages that are not installed. As root, run "npm run test:full -- --install", which',
+  );
+  say('keeps their services stopped and disabled, or install them yourself:');
+  say(`  apt-get install --no-install-recommends ${packages.join(' ')}`);
+}
+
+/** Unpacks the tools that the quick suite's real daemons need and this machine lacks, and adds them to PATH. */
+export async function provideQuickTools(cache: string): Promise<void> {
+  const packages = missingOf(QUICK_PACKAGES);
+  if (packages.length === 0 || process.getuid?.() !== 0) return;
+  const directory = join(cache, 'tools', packages.join('+'));
+  if (await fetched(directory, packages.join(', '), 'test/runner/unpack-packages.sh', packages))
+    process.env['PATH'] = `${process.env['PATH']}${delimiter}${directory}/bin`;
+}
+
+/** Returns undefined if the variant's programs could not be fetched. */
+export async function toolchainOf(
+  variant: Variant | undefined,
+  cache: string,
+): Promise<Toolchain | undefined> {
+  if (variant === undefined || variant === 'docker-debian') return { node: process.execPath, env: {} };
+  const directory = join(cache, variant);
+  const inFront = (...paths: string[]): string => [...paths, process.env['PATH']].join(delimiter);
+  if (variant === 'docker-newest') {
+    if (!(await fetched(directory, 'the newest Docker', 'test/runner/newest-engine.sh'))) return undefined;
+    const [bin, sbin] = [`${directory}/unpacked/usr/bin`, `${directory}/unpacked/usr/sbin`];
+    return {
+      node: process.execPath,
+      env: { PATH: inFront(bin, sbin), OVERLAYD_TEST_DOCKER: `${bin}/docker` },
+    };
+  }
+  const version = variant.replace('node', '');
+  if (!(await fetched(directory, `Node.js ${version}`, 'packaging/node.sh', [version]))) return undefined;
+  return { node: `${directory}/node`, env: { PATH: inFront(directory) } };
+}
+
+function missingOf(packages: Packages): string[] {
+  const isThere = (name: string): boolean =>
+    name.startsWith('/') ? existsSync(name) : findProgram(name) !== undefined;
+  return Object.entries(packages).flatMap(([name, debianPackage]) => (isThere(name) ? [] : debianPackage));
+}
+
+/** The script fills a temporary directory, its last argument, so that an interrupted download is never used. */
+async function fetched(
+  directory: string,
+  what: string,
+  script: string,
+  args: string[] = [],
+): Promise<boolean> {
+  if (existsSync(directory)) return true;
+  say(`Unpacking ${what} into ${directory}. Nothing is installed.`);
+  const partial = `${directory}.partial`;
+  rmSync(partial, { recursive: true, force: true });
+  if (!(await succeeds(script, [...args, partial]))) {
+    say(`Could not fetch ${what}, so the tests that depend on it are skipped.`);
+    return false;
+  }
+  renameSync(partial, directory);
+  return true;
+}
+
+async function succeeds(script: string, args: readonly string[]): Promise<boolean> {
+  const [status] = (await once(spawn(script, args, { stdio: ['ignore', 1, 2] }), 'exit')) as [number | null];
+  return status === 0;
+}
