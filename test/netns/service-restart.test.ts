@@ -122,6 +122,7 @@ rootTest(
 
     await service.stop();
     await service.systemctl('start');
+    t.equal(await flowTable(), table, 'connections are known over stop and start too');
     // FileDescriptorStorePreserve= is of systemd 254; before it, what is stopped keeps nothing.
     const version = Number(/systemd (\d+)/.exec(runNow(['systemctl', '--version']))?.[1]);
     t.equal(await service.held(), version >= 254 ? before : 0, `systemd ${version}`);
