@@ -88,6 +88,10 @@ export const CHECKS = {
     'The kernel, what it allows, or `--io dgram` makes the data path slower.',
     'Use the kernel version or the setting that it names.',
   ],
+  labels: [
+    'An overlayd label of a container is ignored, because it is invalid or comes from the image.',
+    'Correct the label, or [trust the labels of the image](services.md#labels).',
+  ],
   keyring: [
     'The keyring file cannot be used, or a host lacks a key.',
     'Compare the files, and `overlayd keyring ls` on the hosts.',

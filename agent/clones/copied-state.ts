@@ -19,6 +19,7 @@ import { wallMs } from '../base/clock.ts';
 import { ipFamily } from '../config/address.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import { DOCKER_FILE, forgetContainers } from '../docker/driver/driver-store.ts';
+import { CONTAINERS_FILE } from '../docker/watcher/container-file.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { Log } from '../base/log.ts';
 import type { GossipKeys } from '../keyring/gossip-keys.ts';
@@ -46,7 +47,7 @@ export const ASIDE_PREFIX = 'copied-from-';
 /**
  * Files that belong to one host only. The identity is moved last: while it is there, an interrupted start is repeated.
  */
-const HOST_FILES = ['ranges', 'endpoints', 'endpoints.json', 'epoch', 'identity'];
+const HOST_FILES = ['ranges', 'endpoints', 'endpoints.json', CONTAINERS_FILE, 'epoch', 'identity'];
 /** Long enough for a busy host. Only used if the folder leaves a doubt. */
 const ANSWER_MS = 2_000;
 const ASKED_MAX = 16;

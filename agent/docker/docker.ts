@@ -8,6 +8,7 @@ import { everySeconds } from '../base/beat.ts';
 import { wallMs } from '../base/clock.ts';
 import { systemRng } from '../base/entropy.ts';
 import type { AddressHolder } from '../ipam/interface.ts';
+import type { Finding } from '../base/finding.ts';
 import type { Log } from '../base/log.ts';
 import type { Networks } from '../networks/interface.ts';
 import type { NamedContainer, NamingNetwork } from '../names/feature.ts';
@@ -29,6 +30,7 @@ import { isNetAdmin } from './net-admin.ts';
 import { publishedRanges } from './published-ranges.ts';
 import { watchSwarmVips } from './swarm-vips.ts';
 import type { SwarmVip } from './swarm-vips.ts';
+import type { ContainerFile } from './watcher/container-file.ts';
 import { DockerWatcher } from './watcher/watcher.ts';
 
 /** Interval of reconciliation without a trigger. */
@@ -44,6 +46,7 @@ export interface DockerOptions {
   readonly scope: 'local' | 'global';
   /** Stays open. */
   readonly store: DriverStore;
+  readonly containerFile?: ContainerFile | undefined;
   readonly sealingProblem: string | undefined;
   readonly networks: Networks;
   readonly addresses: DriverAddresses;
@@ -69,6 +72,7 @@ export interface DockerSide {
   readonly driver: { readonly name: string; readonly path: string } | undefined;
   /** Whether an endpoint's container may change its own addresses. Throws OverlaydError if Docker does not answer. */
   isNetAdmin(endpoint: string): Promise<boolean>;
+  findings(): Finding[];
   close(): Promise<void>;
 }
 
@@ -90,6 +94,7 @@ export async function openDocker(options: DockerOptions): Promise<DockerSide> {
     api &&
     new DockerWatcher({
       api,
+      file: options.containerFile,
       tapNetwork: (name) => options.tapNetwork(name),
       driverNetwork: (id) => driver && store.networks.get(id)?.overlay?.name,
       describeMac: (network, mac, info) => networks.describeMac(network, mac, info),
@@ -125,6 +130,7 @@ export async function openDocker(options: DockerOptions): Promise<DockerSide> {
       const network = store.endpoints.get(endpoint)?.network;
       return api !== undefined && network !== undefined && isNetAdmin(api, network, endpoint);
     },
+    findings: () => watcher?.findings() ?? [],
     async close() {
       stopLooking();
       stopVips?.();

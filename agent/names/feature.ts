@@ -139,6 +139,11 @@ export class NamesFeature implements Feature {
     for (const [id, container] of wanted) if (!this.#served.has(id)) void this.#serve(id, { container });
   }
 
+  /** Whether the DNS socket of a container is still being opened. */
+  get isOpening(): boolean {
+    return [...this.#served.values()].some(({ resolver, failure }) => (resolver ?? failure) === undefined);
+  }
+
   /** What failed may have been a matter of the moment. */
   tick(): void {
     for (const [id, served] of this.#served)

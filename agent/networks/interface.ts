@@ -78,6 +78,14 @@ export interface MacInfo {
   readonly role?: Omit<ServiceRole, 'sinceMs'>;
 }
 
+/** The details of a MAC from an earlier run. */
+export interface MacDescription {
+  /** Name of the network. */
+  readonly network: string;
+  readonly mac: string;
+  readonly info: MacInfo;
+}
+
 export interface Networks {
   /** One for each name, sorted by it. */
   list(): readonly NetworkDefinition[];

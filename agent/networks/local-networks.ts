@@ -19,6 +19,7 @@ import type { HostPorts } from './host-ports.ts';
 import type {
   EndpointSpec,
   KeptEndpoints,
+  MacDescription,
   MacInfo,
   NetworkDefinition,
   Networks,
@@ -90,11 +91,19 @@ export class LocalNetworks implements Networks {
   }
 
   /** Restores TAPs and endpoints of an earlier run. Failures are logged and retried later. */
-  async start(): Promise<void> {
+  async start(described: readonly MacDescription[] = []): Promise<void> {
     const { attachmentFile, kept } = this.#options;
+    // Set before any endpoint is announced, so that its first record is complete.
+    for (const { network, mac, info } of described) this.describeMac(network, mac, info);
     this.#attachments.waiting = attachmentFile.read();
     this.#endpoints.waiting = kept.specs();
     await this.#followAll();
+    // The TAPs of attached networks are open only now, and their macvlan containers are not announced yet.
+    for (const { network, mac, info } of described) {
+      const definition = this.find(network);
+      if (definition && this.#joinedAs(definition.id)?.tap !== undefined)
+        this.describeMac(network, mac, info);
+    }
   }
 
   close(): void {

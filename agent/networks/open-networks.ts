@@ -15,7 +15,7 @@ import { AttachmentFile } from './attachment-file.ts';
 import { ConfiguredNetworks } from './configured-networks.ts';
 import { NetworkDefinitions } from './definitions.ts';
 import { HostPorts } from './host-ports.ts';
-import type { KeptEndpoints, NetworkDefinition } from './interface.ts';
+import type { KeptEndpoints, MacDescription, NetworkDefinition } from './interface.ts';
 import { JoinedNetworks } from './joined.ts';
 import { LocalNetworks } from './local-networks.ts';
 import { NetworkFile } from './network-file.ts';
@@ -33,6 +33,8 @@ export interface NetworkParts {
   readonly dataplane: Dataplane;
   readonly descriptors: DescriptorStore;
   readonly kept: KeptEndpoints;
+  /** The names, aliases and health of the containers of an earlier run. */
+  readonly described: readonly MacDescription[];
   readonly tapMtus: TapMtus;
   readonly paths: Pick<PathKeeper, 'takenBy'>;
   /** Starts encrypted sessions; false if there are no keys. */
@@ -112,7 +114,7 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     definitions.close();
   };
   try {
-    await local.start();
+    await local.start(parts.described);
   } catch (error) {
     close();
     throw error;

@@ -62,10 +62,10 @@ function endpointsOf(
       network.has(overlay) ? ips.map((ip) => [ip, published] as const) : [],
     ),
   );
+  // A container on a host that is down keeps its ports open, because its connections continue when the host returns.
   const found: MeshEndpoint[] = [];
   for (const endpoint of view.winners(vni)) {
     const member = memberOf(endpoint);
-    if (member.state === 'gone') continue;
     const published = endpoint.owner === self ? own.get(endpoint.ips[0]?.ip ?? '') : undefined;
     found.push({
       ips: member.addresses,

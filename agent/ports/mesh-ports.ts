@@ -122,6 +122,10 @@ class MeshTable {
   ): void {
     const members = this.open(network, protocol, hostPort)?.members;
     this.#members++;
-    for (const ip of ips) members?.set(`${ip} ${port}`, { ip, port, isServing });
+    for (const ip of ips) {
+      const key = `${ip} ${port}`;
+      // A container on a host that is down may still be listed with an address that another one has taken over.
+      if (members?.get(key)?.isServing !== true) members?.set(key, { ip, port, isServing });
+    }
   }
 }

@@ -22,7 +22,8 @@ export interface PortsParts {
   readonly running: RunningConfig;
   readonly state: StateNode;
   readonly networks: Pick<OpenNetworks, 'definitions' | 'joined' | 'local'>;
-  readonly reconciler: Pick<Reconciler, 'view' | 'version'>;
+  readonly reconciler: Pick<Reconciler, 'version'>;
+  readonly view: Pick<Reconciler['view'], 'winners' | 'named'>;
   readonly store: DriverStore;
   readonly dataplane: Pick<Dataplane, 'apply' | 'hostLink'>;
   readonly gateway: PublisherOptions['gateway'];
@@ -34,8 +35,7 @@ const ROWS = { firstIndex: 8_192, servicesMax: 8_192, membersMax: 32_768 } as co
 
 /** Throws OverlaydError. */
 export function openPorts(parts: PortsParts): PortsFeature {
-  const { running, state, networks, reconciler, store, dataplane, gateway, log } = parts;
-  const { view } = reconciler;
+  const { running, state, networks, reconciler, view, store, dataplane, gateway, log } = parts;
   const { nodeName: self, stateDir, isIngress, hasHostLink } = running.now;
   const { definitions, joined, local } = networks;
   const services = new KeptServicePorts({

@@ -128,6 +128,11 @@ export class Publisher implements PortPublisher {
     if (isRevoked) await gateway.refresh();
   }
 
+  /** Reserves the ports of an earlier run, without a change of the firewall rules. */
+  async restore(): Promise<void> {
+    await this.#inTurn(() => this.#followAll());
+  }
+
   /** Listeners for what is published, also by an earlier run, and on other hosts. */
   async follow(): Promise<void> {
     const changed = await this.#inTurn(() => this.#followAll());

@@ -24,6 +24,7 @@ import { CaptureFeature } from '../capture/feature.ts';
 import { openDataplaneFeature } from '../dataplane/feature.ts';
 import { openDocker } from '../docker/docker.ts';
 import { openDriverStore } from '../docker/driver/driver-store.ts';
+import { ContainerFile } from '../docker/watcher/container-file.ts';
 import { doctorRoutes } from '../doctor/api.ts';
 import { ExplainFeature } from '../explain/feature.ts';
 import { explainNetworks } from '../explain/networks.ts';
@@ -62,6 +63,7 @@ import type { TapMtus } from '../peers/tap-mtus.ts';
 import { ServicesFeature } from '../services/feature.ts';
 import { guestRoutes } from '../services/guests-api.ts';
 import { Guests } from '../services/guests.ts';
+import { RememberedNames } from '../services/remembered.ts';
 import { StatusFeature } from '../status/feature.ts';
 import { nextEpoch } from '../store/epoch.ts';
 import { claimStateFolder } from './state-folder.ts';
@@ -70,6 +72,7 @@ import type { HostAddress } from '../underlay/host-address.ts';
 import { openHostAddress } from '../underlay/open-host-address.ts';
 import { configApi } from './config-api.ts';
 import { announceDeparture } from './departure.ts';
+import { waitForFirstSync } from './first-sync.ts';
 import { MetricsListener } from './metrics-listener.ts';
 import type { Daemon } from './report-schema.ts';
 import { listedRoutes } from './routes.ts';
@@ -182,6 +185,8 @@ async function start(
   );
   const driverStore = openDriverStore(config.stateDir, log);
   features.add({ close: () => driverStore.close() });
+  const containerFile =
+    config.dockerSocket === undefined ? undefined : new ContainerFile(config.stateDir, log);
   let exitsOf: (network: string) => readonly (4 | 6)[] = () => [];
   const networks = features.add(
     await NetworksFeature.open({
@@ -194,6 +199,7 @@ async function start(
       dataplane,
       descriptors,
       kept: driverStore,
+      described: containerFile?.restored.macs ?? [],
       tapMtus,
       paths: links.paths,
       startSealing: () => links.startSealing(),
@@ -203,7 +209,6 @@ async function start(
   const { definitions, configured, guard, joined, local } = networks.open;
   networksHere = () => [...joined.list(), ...joined.passive().map(({ definition }) => definition)];
   links.refresh();
-  forwarding.restore(joined.list());
   const { signer } = identity;
   const hostAddress: HostAddress = features.add(
     openHostAddress({
@@ -235,9 +240,26 @@ async function start(
   // The stop is announced while gossip and the data path still run. Calls from Docker have ended by then.
   const hasMeshPorts = (): boolean => ports.addresses().length > 0;
   features.add(announceDeparture({ gossip, joined, reconciler, hasMeshPorts, isCopy: () => clone.isCopy }));
-  const services = features.add(
-    new ServicesFeature({
+  const remembered: RememberedNames = features.add(
+    new RememberedNames({
+      self: config.nodeName,
+      stateDir: config.stateDir,
       view: reconciler.view,
+      vnis: () => networksHere().map(({ vni }) => vni),
+      servicesOf: (vni) => services.balanced(vni),
+      hasRecordsOf: (vni, owner) => state.hasRecordsOf(vni, owner),
+      isAlive: (host) => swim.member(host)?.state === 'alive',
+      onChange: () => {
+        services.refresh();
+        ports.touch();
+      },
+      log,
+    }),
+  );
+  const services: ServicesFeature = features.add(
+    new ServicesFeature({
+      view: remembered.view,
+      restored: (vni) => remembered.restoredServices(vni),
       version: () => reconciler.version,
       networks: () => joined.list(),
       others: () => {
@@ -267,11 +289,15 @@ async function start(
   });
   features.add({ routes: guestRoutes(guests) });
   joined.onChange(() => guests.announce());
+  // These endpoints have no names, so they come after the containers and guests, whose first records must be complete.
+  forwarding.restore(joined.list());
+  services.refresh();
   const ports: PortsFeature = openPorts({
     running,
     state,
     networks: networks.open,
     reconciler,
+    view: remembered.view,
     store: driverStore,
     dataplane,
     gateway: { refresh: () => gateway.refresh(), exitsOf: (network) => gateway.exitsOf(network) },
@@ -284,6 +310,8 @@ async function start(
       log,
     }),
   );
+  // The gateway removes the rules of mesh ports that are not reserved, which would reset their connections.
+  await ports.publisher.restore();
   const gateway = features.add(
     new GatewayFeature({
       running,
@@ -319,6 +347,7 @@ async function start(
       socket: config.dockerSocket,
       scope: config.dockerScope,
       store: driverStore,
+      containerFile,
       sealingProblem: isSealed ? undefined : 'this host has no keyring',
       networks: local,
       addresses,
@@ -390,6 +419,7 @@ async function start(
   );
   features.add({ routes: [route(configApi.show, () => running.now.settings)] });
   features.add({ routes: doctorRoutes(() => features.findings()) });
+  if (containerFile?.restored.macs.length) await waitForFirstSync(gossip, state, names);
   metrics.add(features.metrics);
   health = { heartbeatAgeMs: () => dataplane.heartbeatAgeMs(), notReady };
   page = new Page(features.routes, features.metrics);

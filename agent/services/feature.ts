@@ -14,14 +14,14 @@ import { servicesApi } from './api.ts';
 import { servicesFindings } from './findings.ts';
 import type { NetworkService } from './findings.ts';
 import { KnownServices } from './known-services.ts';
-import type { ServedNetwork, VirtualAddress } from './known-services.ts';
+import type { KnownServicesOptions, ServedNetwork, ServiceName, VirtualAddress } from './known-services.ts';
 import { listServices } from './listing.ts';
 import type { SharedPorts } from './listing.ts';
 import { servicesMetrics } from './metrics.ts';
 import type { Service } from './schemas.ts';
 import { ServiceRows } from './service-rows.ts';
 
-export interface ServicesOptions {
+export interface ServicesOptions extends Pick<KnownServicesOptions, 'restored'> {
   readonly view: Pick<ForwardingView, 'winners' | 'named'>;
   /** Another one after each change of what the view shows. */
   readonly version: () => number;
@@ -58,7 +58,7 @@ export class ServicesFeature implements Feature {
     const limits = { firstIndex: 0, servicesMax: SERVICES_MAX, membersMax: MEMBERS_MAX };
     this.#options = options;
     this.#rows = new ServiceRows({ dataplane, ...limits });
-    this.#known = new KnownServices({ view, networks, rows: this.#rows });
+    this.#known = new KnownServices({ ...options, rows: this.#rows });
     this.metrics = servicesMetrics({
       services: () => this.#all(),
       refused: () => this.#rows.refused,
@@ -92,6 +92,11 @@ export class ServicesFeature implements Feature {
   /** Networks may have changed. */
   refresh(): void {
     this.#known.follow();
+  }
+
+  /** The names of a network that have a virtual IP. */
+  balanced(vni: number): ServiceName[] {
+    return this.#known.balanced(vni);
   }
 
   setVips(vips: readonly VirtualAddress[]): void {

@@ -3,11 +3,13 @@
  */
 import { getOrInsert } from '../../proto/maps.ts';
 import { endpointAddresses } from '../../proto/names/endpoint-addresses.ts';
+import { serviceAddress } from '../../proto/services/address.ts';
 import { isServing, membersOf } from '../../proto/services/members.ts';
 import type { Member } from '../../proto/services/members.ts';
 import { NetworkServices } from '../../proto/services/services.ts';
 import type { Service } from '../../proto/services/services.ts';
 import type { ForwardingView } from '../../proto/view/forwarding.ts';
+import { ipFamily } from '../config/address.ts';
 import type { CoreService, ServiceRows } from './service-rows.ts';
 
 export interface ServedNetwork {
@@ -22,6 +24,14 @@ export interface KnownServicesOptions {
   readonly view: Pick<ForwardingView, 'winners' | 'named'>;
   readonly networks: () => readonly ServedNetwork[];
   readonly rows: ServiceRows;
+  /** The services of the last run. They keep their virtual IPs even if only one backend is left. */
+  readonly restored?: (vni: number) => readonly ServiceName[];
+}
+
+/** The facts from which the virtual IPs of a service follow. */
+export interface ServiceName {
+  readonly name: string;
+  readonly families: (4 | 6)[];
 }
 
 /** An address that somebody else gave a service. */
@@ -58,6 +68,14 @@ export class KnownServices {
 
   of(vni: number): ReadonlyMap<string, Service> {
     return this.#known.get(vni)?.services ?? new Map();
+  }
+
+  /** The names that have a virtual IP, including those with a single backend left. */
+  balanced(vni: number): ServiceName[] {
+    const { services = [], former = [] } = this.#known.get(vni) ?? {};
+    return [...services, ...former]
+      .map(([name, { addresses }]) => ({ name, families: addresses.map(ipFamily) }))
+      .filter(({ families }) => families.length > 0);
   }
 
   /** Records or networks have changed. */
@@ -110,7 +128,9 @@ export class KnownServices {
     const { addresses, members } = service;
     const isThere =
       addresses.length > 0 && this.indexesOf(known.network, service).length === addresses.length;
-    return reaches === vni && isThere ? addresses : memberAddresses(members);
+    // While all hosts of its backends are down, the virtual IP refuses connections. One to a backend waits instead.
+    const isUp = members.some(({ state }) => state !== 'gone');
+    return reaches === vni && isThere && isUp ? addresses : memberAddresses(members);
   }
 
   /** Of its addresses, in the core. */
@@ -125,12 +145,19 @@ export class KnownServices {
     const services = source.read();
     const taken = new Set([...services.values()].flatMap(({ addresses }) => addresses));
     const former = new Map<string, Service>();
-    for (const [name, service] of [...(before?.former ?? []), ...(before?.services ?? [])]) {
+    for (const [name, service] of before ? [...before.former, ...before.services] : this.#restored(vni)) {
       if (services.has(name) || service.addresses.some((ip) => taken.has(ip))) continue;
       const members = membersOf(view.named(vni, name));
       if (members.length > 0) former.set(name, { ...service, members });
     }
     return { network, source, rows: before?.rows ?? new WeakMap(), services, former };
+  }
+
+  #restored(vni: number): [string, Service][] {
+    return (this.#options.restored?.(vni) ?? []).map(({ name, families }) => {
+      const addresses = families.map((family) => serviceAddress(vni, family, name));
+      return [name, { name, mode: 'vip', addresses, members: [] }];
+    });
   }
 }
 

@@ -107,8 +107,7 @@ function isOlder(a: Candidate, b: Candidate): boolean {
   return a.sinceMs === b.sinceMs ? a.service.name < b.service.name : a.sinceMs < b.sinceMs;
 }
 
+/** Backends on a host that is down count too, because their connections continue when the host returns. */
 function hasFamily(members: readonly Member[], family: 4 | 6): boolean {
-  return members.some(
-    ({ state, addresses }) => state !== 'gone' && addresses.some((ip) => ip.includes(':') === (family === 6)),
-  );
+  return members.some(({ addresses }) => addresses.some((ip) => ip.includes(':') === (family === 6)));
 }

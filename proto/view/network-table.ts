@@ -225,7 +225,8 @@ function rowOf({ network, vni, suppress, sealed }: OwnNetwork): WantedRow {
   return { op: 'network-put', network, vni, suppress, sealed };
 }
 
-function namesOf(winner: Winner | undefined): readonly string[] {
+/** The name and the aliases of an endpoint, in lower case. */
+export function namesOf(winner: Winner | undefined): readonly string[] {
   if (winner === undefined) return [];
   const { name, aliases = [] } = winner;
   return name === '' ? aliases : [name.toLowerCase(), ...aliases];

@@ -15,6 +15,7 @@ import { Requests } from './requests.ts';
 import {
   containerSchema,
   existingSchema,
+  imageSchema,
   infoSchema,
   messageSchema,
   networkSchema,
@@ -128,6 +129,11 @@ export class DockerApi {
 
   container(id: string, signal?: AbortSignal): Promise<DockerContainer> {
     return this.#get(`/containers/${encodeURIComponent(id)}/json`, containerSchema, signal);
+  }
+
+  async imageLabels(id: string): Promise<Readonly<Record<string, string>>> {
+    const path = `/images/${encodeURIComponent(id)}/json`;
+    return (await this.#get(path, imageSchema)).Config?.Labels ?? {};
   }
 
   /** IDs of running (or of stopped) containers that share this one's network namespace. */

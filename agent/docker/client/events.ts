@@ -28,6 +28,7 @@ export interface EventListener {
   /** The stream is open. If this throws, the connection is closed and retried. */
   connected(): Promise<void>;
   event(event: DockerEvent): void;
+  /** Called when a connection has ended, and when an attempt to connect has failed. */
   disconnected(): void;
 }
 
@@ -87,9 +88,9 @@ export class EventStream {
       } finally {
         one.abort();
         await reading.catch(() => undefined);
-        this.#listener.disconnected();
       }
     } finally {
+      this.#listener.disconnected();
       this.#abort.signal.removeEventListener('abort', stop);
     }
   }

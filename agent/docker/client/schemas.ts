@@ -111,6 +111,8 @@ const endpointSettingsSchema = z.object({
 export const containerSchema = z.object({
   /** With a slash before it. */
   Name: text,
+  /** ID of its image. */
+  Image: text,
   State: z.object({
     /** 0 if the container is not running. */
     Pid: z.number().default(0),
@@ -147,6 +149,9 @@ export const containerSchema = z.object({
   }),
 });
 export type DockerContainer = z.infer<typeof containerSchema>;
+
+/** `GET /images/{id}/json`. */
+export const imageSchema = z.object({ Config: z.object({ Labels: texts }).nullish() });
 
 /** A row of `GET /containers/json`. */
 export const listedSchema = z.object({

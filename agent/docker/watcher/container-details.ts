@@ -4,15 +4,18 @@
  *
  * Docker answers only when a container has started, so nothing waits for this: `onDetails` reports the result.
  */
+import type { Finding } from '../../base/finding.ts';
 import type { Log } from '../../base/log.ts';
 import type { NamedContainer } from '../../names/feature.ts';
 import type { MacInfo } from '../../networks/interface.ts';
 import type { DockerApi } from '../client/api.ts';
 import type { Attachment, DockerContainer, DockerEvent } from '../client/schemas.ts';
-import { isEnd, labelProblems, labelledService, roleOf } from './service-role.ts';
+import type { Attached, Details, StoredContainer } from './container-file.ts';
+import { ignoredLabels, labelFinding, readLabels } from './labels.ts';
+import { isEnd, labelledService, roleOf } from './service-role.ts';
 
 export interface DetailsDeps {
-  readonly api: Pick<DockerApi, 'container'>;
+  readonly api: Pick<DockerApi, 'container' | 'imageLabels'>;
   /** All containers on overlayd networks whose details are known. */
   onContainers(containers: readonly NamedContainer[]): void;
   /** The aliases on these Docker networks are now known. */
@@ -20,16 +23,8 @@ export interface DetailsDeps {
   readonly log: Log;
 }
 
-/** A Docker network. */
-interface SeenNetwork {
-  readonly name: string;
-  /** Undefined: not an overlayd network, but containers of one are on it too. */
-  readonly overlay?: string;
-}
-
-interface Attached extends SeenNetwork {
-  readonly endpoint: string;
-}
+/** An overlayd network, or another Docker network that containers of an overlayd network are attached to. */
+type SeenNetwork = Omit<Attached, 'endpoint'>;
 
 interface Watched {
   name: string;
@@ -38,7 +33,7 @@ interface Watched {
   /** The container's state when its details were requested; empty if they must be requested. */
   askedAs: string;
   run: number;
-  details?: DockerContainer;
+  details?: Details;
   /** As Docker has it; empty: nobody checks it. */
   health: string;
   /** It was told to end. */
@@ -65,9 +60,35 @@ export class ContainerDetails {
     this.#deps = deps;
   }
 
-  /** Docker was restarted, and its resolvers with it. */
-  connected(): void {
+  /** Restores the containers of an earlier run. Their details are requested again when Docker lists them. */
+  restore(containers: readonly StoredContainer[]): void {
+    for (const { id, attached, ...stored } of containers) {
+      const unasked = { askedAs: '', run: this.#run, events: 0 };
+      this.#containers.set(id, { ...stored, ...unasked, attached: new Map(Object.entries(attached)) });
+    }
+    if (containers.length > 0) this.#tell();
+  }
+
+  /** The containers to restore in the next run. */
+  stored(): StoredContainer[] {
+    return [...this.#containers].flatMap(([id, { name, attached, details, health, isEnding }]) =>
+      details === undefined
+        ? []
+        : { id, name, attached: Object.fromEntries(attached), details, health, isEnding },
+    );
+  }
+
+  /** Docker is down. When it returns, its resolvers have other ports. */
+  disconnected(): void {
     this.#run++;
+  }
+
+  findings(): Finding[] {
+    return [...this.#containers.values()].flatMap((watched) =>
+      watched.details === undefined || !isOnOverlay(watched)
+        ? []
+        : ignoredLabels(watched.details).map((ignored) => labelFinding(watched.name, ignored)),
+    );
   }
 
   /** Sets the containers on a Docker network. */
@@ -117,26 +138,24 @@ export class ContainerDetails {
 
   /** The service of its label first. */
   aliases(id: string, network: string): readonly string[] {
-    const { NetworkSettings, Config } = this.#containers.get(id)?.details ?? {};
-    const found = Object.values(NetworkSettings?.Networks ?? {}).find(
-      ({ NetworkID }) => NetworkID === network,
-    );
-    const service = labelledService(Config?.Labels ?? {});
+    const { networks = [], labels = {} } = this.#containers.get(id)?.details ?? {};
+    const found = networks.find((each) => each.id === network);
+    const service = labelledService(labels);
     const names = service === undefined ? [] : [service];
-    return found === undefined ? [] : [...names, ...found.Aliases, ...found.DNSNames, id.slice(0, 12)];
+    return found === undefined ? [] : [...names, ...found.aliases, id.slice(0, 12)];
   }
 
   /** Undefined: not known yet. */
   role(id: string): MacInfo['role'] {
     const { details, health = '', isEnding = false } = this.#containers.get(id) ?? {};
-    return details && roleOf(details.Config.Labels, health, isEnding);
+    return details && roleOf(details.labels, health, isEnding);
   }
 
   /** Takes its health and its end from an event. True: that may have changed its role. */
   handleEvent({ Action, Actor: { ID, Attributes } }: DockerEvent): boolean {
     const watched = this.#containers.get(ID);
     const [, health] = /^health_status: (\w+)$/.exec(Action) ?? [];
-    const stopSignal = watched?.details?.Config.StopSignal ?? '';
+    const stopSignal = watched?.details?.stopSignal ?? '';
     if (watched === undefined) return false;
     if (Action === 'start') {
       watched.isEnding = false;
@@ -175,13 +194,15 @@ export class ContainerDetails {
     const { events } = watched;
     watched.askedAs = signature;
     try {
-      const details = await this.#deps.api.container(id);
-      if (watched.details?.State.Pid !== details.State.Pid) {
+      const inspected = await this.#deps.api.container(id);
+      // The labels of a container never change, and its image may have been deleted since they were read.
+      const details = detailsOf(inspected, watched.details ?? (await readLabels(this.#deps.api, inspected)));
+      if (watched.details?.pid !== details.pid) {
         watched.isEnding &&= watched.details === undefined;
         this.#sayProblems(watched, details);
       }
       // An event may have overtaken the answer.
-      if (watched.events === events) watched.health = details.State.Health?.Status ?? '';
+      if (watched.events === events) watched.health = inspected.State.Health?.Status ?? '';
       Object.assign(watched, { details, run });
       this.#deps.onDetails([...new Set([...watched.attached.keys(), ...besides(watched)])]);
       this.#tell();
@@ -195,10 +216,13 @@ export class ContainerDetails {
     }
   }
 
-  #sayProblems({ name, attached }: Watched, { Config }: DockerContainer): void {
-    if ([...attached.values()].every(({ overlay }) => overlay === undefined)) return;
-    for (const problem of labelProblems(Config.Labels))
-      this.#deps.log.warn({ container: name }, `a label of a container is ignored: ${problem}`);
+  #sayProblems(watched: Watched, details: Details): void {
+    if (!isOnOverlay(watched) || details.pid === 0) return;
+    for (const { problem, fix } of ignoredLabels(details))
+      this.#deps.log.warn(
+        { container: watched.name },
+        `a label of a container is ignored: ${problem}. ${fix}`,
+      );
   }
 
   /** Networks without containers of overlayd networks. */
@@ -222,14 +246,14 @@ export class ContainerDetails {
 
   #tell(): void {
     const known = [...this.#containers].flatMap(([id, { name, attached, details, run }]) => {
-      const namespace = details?.NetworkSettings.SandboxKey ?? '';
+      const namespace = details?.namespace ?? '';
       const networks = [...attached.values()].flatMap((network) =>
         network.overlay === undefined
           ? []
           : [{ name: network.name, overlay: network.overlay, endpoint: network.endpoint }],
       );
       if (namespace === '' || networks.length === 0) return [];
-      const isElsewhere = Object.keys(details?.NetworkSettings.Networks ?? {}).length > networks.length;
+      const isElsewhere = (details?.networks.length ?? 0) > networks.length;
       return [{ id, name, namespace, run, networks, elsewhere: this.#namesBeside(attached), isElsewhere }];
     });
     this.#deps.onContainers(known);
@@ -249,9 +273,28 @@ export class ContainerDetails {
   }
 }
 
-function besides({ attached, details }: Watched): string[] {
-  if ([...attached.values()].every(({ overlay }) => overlay === undefined)) return [];
-  return Object.entries(details?.NetworkSettings.Networks ?? {}).flatMap(([name, { NetworkID }]) =>
-    NAMELESS.has(name) || attached.get(NetworkID)?.overlay !== undefined ? [] : [NetworkID],
+function detailsOf(
+  { State, Config, NetworkSettings }: DockerContainer,
+  { labels, imageLabels }: Pick<Details, 'labels' | 'imageLabels'>,
+): Details {
+  const networks = Object.entries(NetworkSettings.Networks).map(
+    ([name, { NetworkID, Aliases, DNSNames }]) => ({
+      id: NetworkID,
+      name,
+      aliases: [...Aliases, ...DNSNames],
+    }),
+  );
+  const namespace = NetworkSettings.SandboxKey;
+  return { pid: State.Pid, namespace, stopSignal: Config.StopSignal, labels, imageLabels, networks };
+}
+
+function isOnOverlay({ attached }: Watched): boolean {
+  return [...attached.values()].some(({ overlay }) => overlay !== undefined);
+}
+
+function besides(watched: Watched): string[] {
+  if (!isOnOverlay(watched)) return [];
+  return (watched.details?.networks ?? []).flatMap(({ id, name }) =>
+    NAMELESS.has(name) || watched.attached.get(id)?.overlay !== undefined ? [] : [id],
   );
 }

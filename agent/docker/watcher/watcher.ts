@@ -4,14 +4,18 @@
  * An event only causes its network to be read again, and each connection causes all to be read. While Docker is down
  * nothing is withdrawn, because containers may continue without it (live-restore).
  */
+import { getOrInsert } from '../../../proto/maps.ts';
 import { canonicalMac } from '../../config/address.ts';
 import type { MacInfo } from '../../networks/interface.ts';
+import { limited } from '../../base/finding.ts';
+import type { Finding } from '../../base/finding.ts';
 import type { Log } from '../../base/log.ts';
 import type { DockerApi } from '../client/api.ts';
 import type { EventListener } from '../client/events.ts';
 import type { Attachment, DockerEvent, DockerNetwork } from '../client/schemas.ts';
 import type { NamedContainer } from '../../names/feature.ts';
 import { ContainerDetails } from './container-details.ts';
+import type { ContainerFile, StoredContainers } from './container-file.ts';
 
 /** A container causes several events; its network is read once for all of them. */
 const SETTLE_MS = 25;
@@ -20,7 +24,9 @@ const REFRESH_MS = 500;
 const NETWORK_ACTIONS = new Set(['connect', 'disconnect', 'create', 'destroy', 'remove', 'update']);
 
 export interface WatcherDeps {
-  readonly api: Pick<DockerApi, 'network' | 'networks' | 'container'>;
+  readonly api: Pick<DockerApi, 'network' | 'networks' | 'container' | 'imageLabels'>;
+  /** Keeps the containers over a restart. The caller has announced the restored ones. */
+  readonly file?: Pick<ContainerFile, 'restored' | 'write'> | undefined;
   /** Name of the network that a TAP belongs to, if containers can be attached to it. */
   tapNetwork(interfaceName: string): string | undefined;
   /** The overlayd network behind a network of overlayd's Docker driver. */
@@ -40,13 +46,16 @@ export interface WatcherDeps {
 /** What was announced for a MAC. It must be announced again if the endpoint changes. */
 interface Said {
   readonly network: string;
-  readonly info: string;
+  readonly container: string;
+  readonly info: MacInfo;
+  /** The endpoint and `info` as text, for comparison. Empty if an earlier run announced the MAC. */
+  readonly text: string;
 }
 
 interface Watched {
   readonly overlay: string;
   readonly containers: DockerNetwork['Containers'];
-  readonly macs: ReadonlyMap<string, Said>;
+  readonly macs: Map<string, Said>;
 }
 
 export class DockerWatcher implements EventListener {
@@ -57,6 +66,7 @@ export class DockerWatcher implements EventListener {
   readonly #dirty = new Set<string>();
   #relist = false;
   #timer: NodeJS.Timeout | undefined;
+  #storing: NodeJS.Immediate | undefined;
   /** Sequential, because an older answer must not overwrite a newer one. */
   #reading: Promise<void> = Promise.resolve();
   #closed = false;
@@ -73,6 +83,12 @@ export class DockerWatcher implements EventListener {
       },
       log: deps.log,
     });
+    if (deps.file !== undefined) this.#restore(deps.file.restored);
+  }
+
+  /** Labels of containers that are ignored. */
+  findings(): Finding[] {
+    return limited(this.#details.findings());
   }
 
   get isConnected(): boolean {
@@ -80,13 +96,13 @@ export class DockerWatcher implements EventListener {
   }
 
   async connected(): Promise<void> {
-    this.#details.connected();
     await this.#inTurn(() => this.#readAll());
     this.#isConnected = true;
   }
 
   disconnected(): void {
     this.#isConnected = false;
+    this.#details.disconnected();
   }
 
   event(event: DockerEvent): void {
@@ -133,6 +149,31 @@ export class DockerWatcher implements EventListener {
     this.#closed = true;
     clearTimeout(this.#timer);
     this.#details.close();
+    if (this.#storing !== undefined) this.#store();
+  }
+
+  #restore({ containers, macs }: StoredContainers): void {
+    for (const { dockerNetwork, mac, ...said } of macs) {
+      const empty = (): Watched => ({ overlay: said.network, containers: {}, macs: new Map() });
+      getOrInsert(this.#watched, dockerNetwork, empty).macs.set(mac, { ...said, text: '' });
+    }
+    this.#details.restore(containers);
+  }
+
+  /** The file is written in this iteration of the event loop, which is before gossip sends the change. */
+  #storeSoon(): void {
+    if (!this.#closed) this.#storing ??= setImmediate(() => this.#store());
+  }
+
+  #store(): void {
+    clearImmediate(this.#storing);
+    this.#storing = undefined;
+    const macs = [...this.#watched].flatMap(([dockerNetwork, watched]) =>
+      Array.from(watched.macs, ([mac, { container, network, info }]) => {
+        return { container, dockerNetwork, network, mac, info };
+      }),
+    );
+    this.#deps.file?.write({ containers: this.#details.stored(), macs });
   }
 
   #arm(waitMs = SETTLE_MS): void {
@@ -204,16 +245,17 @@ export class DockerWatcher implements EventListener {
         ports: this.#deps.portsOf(attachment.EndpointID),
         role: this.#details.role(container),
       });
-      const said = { network: overlay, info: JSON.stringify([attachment.EndpointID, info]) };
+      const said = { network: overlay, container, info, text: JSON.stringify([attachment.EndpointID, info]) };
       macs.set(mac, said);
       const last = before.get(mac);
-      if (last?.network === said.network && last.info === said.info) continue;
+      if (last?.network === said.network && last.text === said.text) continue;
       this.#deps.describeMac(overlay, mac, info);
     }
     for (const [mac, last] of before) {
       if (macs.get(mac)?.network !== last.network) this.#deps.describeMac(last.network, mac, undefined);
     }
     this.#watched.set(id, { overlay, containers, macs });
+    this.#storeSoon();
   }
 
   #forget(id: string, network?: DockerNetwork): void {
@@ -223,6 +265,7 @@ export class DockerWatcher implements EventListener {
       this.#deps.describeMac(last.network, mac, undefined);
     }
     this.#watched.delete(id);
+    this.#storeSoon();
   }
 }
 

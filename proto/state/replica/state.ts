@@ -388,6 +388,24 @@ export class State implements StateNode {
     return this.#parts.store.interested(scope);
   }
 
+  /** Whether this host has received the records of an owner in a scope since its start, or knows that there are none. */
+  hasRecordsOf(scope: number, owner: string): boolean {
+    const { owners, store, client } = this.#parts;
+    const hasLog = (of: number): boolean => (store.log(of, owner)?.have ?? 0) > 0;
+    if (owners.isVoid(owner)) return true;
+    if (!owners.isVisible(owner) || !hasLog(0)) return false;
+    if (hasLog(scope)) return true;
+    // An empty log is never sent, so only the end of the initial sync shows that there is nothing to wait for.
+    return !client.isJoining(store.takesPart(owner, scope) ? scope : 0);
+  }
+
+  /** Whether this host has received the records of all live hosts, in all scopes that it keeps. */
+  hasAllRecords(): boolean {
+    return [0, ...this.interests()].every((scope) =>
+      this.interested(scope).every((owner) => owner === this.#node || this.hasRecordsOf(scope, owner)),
+    );
+  }
+
   root(scope: number): bigint {
     return this.#parts.store.root(scope);
   }

@@ -34,7 +34,7 @@ export interface PublishedPorts {
 }
 
 /** In the order of their numbers on the wire. */
-const HEALTH = ['running', 'healthy', 'starting', 'unhealthy', 'draining'] as const;
+export const HEALTH = ['running', 'healthy', 'starting', 'unhealthy', 'draining'] as const;
 /** `running`: nobody checks its health. `draining`: it is about to end. */
 export type Health = (typeof HEALTH)[number];
 

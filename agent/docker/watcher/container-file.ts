@@ -1,0 +1,92 @@
+/**
+ * Stores what Docker reported about the containers of this host: names, aliases, health and network namespaces. With
+ * this file a restarted daemon announces complete records and answers DNS queries before Docker answers, or while
+ * Docker is down.
+ *
+ * A stored container counts as running while its network namespace exists. Docker's first answer corrects the rest.
+ */
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { z } from 'zod';
+import type { Log } from '../../base/log.ts';
+import { portsSchema, roleSchema, textsSchema } from '../../networks/description-schemas.ts';
+import { MirrorFile } from '../../store/mirror-file.ts';
+
+export const CONTAINERS_FILE = 'containers.json';
+
+const detailsSchema = z.object({
+  pid: z.number(),
+  /** Path of the network namespace. */
+  namespace: z.string(),
+  stopSignal: z.string(),
+  /** The overlayd labels that apply to the container. */
+  labels: z.record(z.string(), z.string()).readonly(),
+  /** The overlayd labels that the image set, and that do not apply. */
+  imageLabels: z.record(z.string(), z.string()).readonly(),
+  networks: z.array(z.object({ id: z.string(), name: z.string(), aliases: textsSchema })),
+});
+export type Details = z.infer<typeof detailsSchema>;
+
+const attachedSchema = z.object({
+  /** Docker's name of the network. */
+  name: z.string(),
+  /** The overlayd network; absent for a network of another driver. */
+  overlay: z.string().exactOptional(),
+  endpoint: z.string(),
+});
+export type Attached = z.infer<typeof attachedSchema>;
+
+const containerSchema = z.object({
+  id: z.string(),
+  name: z.string(),
+  /** By Docker's ID of the network. */
+  attached: z.record(z.string(), attachedSchema),
+  details: detailsSchema,
+  health: z.string(),
+  isEnding: z.boolean(),
+});
+export type StoredContainer = z.infer<typeof containerSchema>;
+
+/** The announcement of one interface of a container. */
+const macSchema = z.object({
+  container: z.string(),
+  dockerNetwork: z.string(),
+  /** Name of the overlayd network. */
+  network: z.string(),
+  mac: z.string(),
+  info: z.object({
+    ips: textsSchema,
+    name: z.string().exactOptional(),
+    aliases: textsSchema.exactOptional(),
+    ports: portsSchema.exactOptional(),
+    role: roleSchema.exactOptional(),
+  }),
+});
+
+const fileSchema = z.object({
+  version: z.literal(1),
+  containers: z.array(containerSchema),
+  macs: z.array(macSchema),
+});
+export type StoredContainers = Omit<z.infer<typeof fileSchema>, 'version'>;
+
+export class ContainerFile {
+  /** The containers of the last run that are still running. */
+  readonly restored: StoredContainers;
+  readonly #file: MirrorFile<z.infer<typeof fileSchema>>;
+
+  constructor(stateDir: string, log: Pick<Log, 'warn'>) {
+    this.#file = new MirrorFile(join(stateDir, CONTAINERS_FILE), fileSchema, log);
+    const stored = this.#file.read();
+    const containers = stored?.containers.filter(({ details }) => existsSync(details.namespace)) ?? [];
+    const running = new Set(containers.map(({ id }) => id));
+    this.restored = {
+      containers,
+      macs: stored?.macs.filter(({ container }) => running.has(container)) ?? [],
+    };
+  }
+
+  write(stored: StoredContainers): void {
+    this.#file.write({ version: 1, ...stored });
+  }
+}

@@ -1,0 +1,104 @@
+/**
+ * The endpoints that names, services and mesh ports are computed from: the replicated records, plus the endpoints of
+ * other hosts that the last run knew, until the records of those hosts have arrived again.
+ *
+ * Without the remembered endpoints, a daemon that has just started would answer NXDOMAIN for running containers and
+ * refuse connections to their services. If another host is restarting at the same time, that would last until it is
+ * back. Remembered endpoints never become forwarding rows, so no packet is sent on their account.
+ */
+import { getOrInsert } from '../../proto/maps.ts';
+import { DEAD_HOLD_MS } from '../../proto/state/replica/options.ts';
+import type { ForwardingView } from '../../proto/view/forwarding.ts';
+import { namesOf } from '../../proto/view/network-table.ts';
+import type { Winner } from '../../proto/view/network-table.ts';
+import type { RememberedNetwork } from './remembered-file.ts';
+
+export interface RememberedOptions {
+  readonly self: string;
+  readonly view: Pick<ForwardingView, 'winners' | 'named' | 'ipOwner'>;
+  readonly restored: readonly RememberedNetwork[];
+  /** Whether the records that a host has in a network have arrived. */
+  readonly hasRecordsOf: (vni: number, owner: string) => boolean;
+  readonly isAlive: (host: string) => boolean;
+}
+
+/** The remembered endpoints of one host in one network. */
+interface Group {
+  readonly vni: number;
+  readonly owner: string;
+  endpoints: readonly Winner[];
+  /** The host's records had arrived at the last update. The view gets one interval to process them. */
+  hasArrived: boolean;
+}
+
+/** A host that membership has not reported by then counts as down, and its backends get no new connections. */
+const FIND_HOSTS_MS = 5_000;
+
+export class RememberedView {
+  readonly #options: RememberedOptions;
+  readonly #startedMs: number;
+  #groups: readonly Group[];
+  /** By VNI and name. */
+  #byName = new Map<string, Winner[]>();
+
+  constructor(now: number, options: RememberedOptions) {
+    this.#options = options;
+    this.#startedMs = now;
+    this.#groups = options.restored.flatMap(({ vni, endpoints }) => {
+      const byOwner = new Map<string, Winner[]>();
+      for (const endpoint of endpoints) getOrInsert(byOwner, endpoint.owner, () => []).push(endpoint);
+      byOwner.delete(options.self);
+      return Array.from(byOwner, ([owner, own]) => ({ vni, owner, endpoints: own, hasArrived: false }));
+    });
+    this.#index();
+  }
+
+  *winners(vni: number): Generator<Winner> {
+    yield* this.#options.view.winners(vni);
+    for (const group of this.#groups) if (group.vni === vni) yield* this.#current(vni, group.endpoints);
+  }
+
+  named(vni: number, name: string): readonly Winner[] {
+    const live = this.#options.view.named(vni, name);
+    const remembered = this.#byName.get(`${vni} ${name}`);
+    return remembered === undefined ? live : [...live, ...this.#current(vni, remembered)];
+  }
+
+  /** Call about once a second. Returns true if the endpoints have changed. */
+  update(now: number): boolean {
+    const { hasRecordsOf, isAlive } = this.#options;
+    const ageMs = now - this.#startedMs;
+    const kept = ageMs >= DEAD_HOLD_MS ? [] : this.#groups.filter(({ hasArrived }) => !hasArrived);
+    let hasChanged = kept.length < this.#groups.length;
+    for (const group of kept) {
+      group.hasArrived = hasRecordsOf(group.vni, group.owner);
+      if (ageMs < FIND_HOSTS_MS || isAlive(group.owner) || group.endpoints.every(({ held }) => held))
+        continue;
+      group.endpoints = group.endpoints.map((endpoint) => ({ ...endpoint, held: true }));
+      hasChanged = true;
+    }
+    this.#groups = kept;
+    if (hasChanged) this.#index();
+    return hasChanged;
+  }
+
+  /** Omits the endpoints that a record has replaced: one with the same address, or the same name on the same host. */
+  #current(vni: number, remembered: readonly Winner[]): Winner[] {
+    const { view } = this.#options;
+    return remembered.filter(
+      ({ owner, name, ips }) =>
+        !ips.some(({ ip }) => view.ipOwner(vni, ip) !== undefined) &&
+        !view.named(vni, name.toLowerCase()).some((live) => live.owner === owner && live.name === name),
+    );
+  }
+
+  #index(): void {
+    this.#byName = new Map();
+    for (const { vni, endpoints } of this.#groups) {
+      for (const endpoint of endpoints) {
+        for (const name of new Set(namesOf(endpoint)))
+          getOrInsert(this.#byName, `${vni} ${name}`, () => []).push(endpoint);
+      }
+    }
+  }
+}

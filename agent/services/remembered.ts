@@ -1,0 +1,77 @@
+/** Keeps names and services over a restart: restores them from the file, and keeps the file up to date. */
+import { TABLE } from '../../proto/state/interface.ts';
+import type { StateChange } from '../../proto/state/interface.ts';
+import { everySeconds } from '../base/beat.ts';
+import { monotonicMs } from '../base/clock.ts';
+import type { Log } from '../base/log.ts';
+import type { Feature } from '../feature/feature.ts';
+import type { ServiceName } from './known-services.ts';
+import { RememberedFile } from './remembered-file.ts';
+import { RememberedView } from './remembered-view.ts';
+import type { RememberedOptions } from './remembered-view.ts';
+
+export interface RememberedParts extends Omit<RememberedOptions, 'restored'> {
+  readonly stateDir: string;
+  /** The networks that this host is attached to or reads. */
+  readonly vnis: () => readonly number[];
+  readonly servicesOf: (vni: number) => ServiceName[];
+  /** Called when remembered endpoints were dropped or marked as down. */
+  readonly onChange: () => void;
+  readonly log: Log;
+}
+
+/** After a write, the next one waits this many times its duration, which limits the cost in large clusters. */
+const REST = 100;
+
+export class RememberedNames implements Feature {
+  readonly view: RememberedView;
+  readonly #parts: RememberedParts;
+  readonly #file: RememberedFile;
+  readonly #stopUpdates: () => void;
+  #isDirty = false;
+  #restUntilMs = 0;
+
+  constructor(parts: RememberedParts) {
+    this.#parts = parts;
+    this.#file = new RememberedFile(parts.stateDir, parts.log);
+    this.view = new RememberedView(monotonicMs(), { ...parts, restored: this.#file.restored });
+    this.#stopUpdates = everySeconds(1, () => this.#update());
+  }
+
+  /** The services that had a virtual IP in the last run. */
+  restoredServices(vni: number): readonly ServiceName[] {
+    return this.#file.restored.find((network) => network.vni === vni)?.services ?? [];
+  }
+
+  handleChanges(changes: readonly StateChange[]): void {
+    this.#isDirty ||= changes.some(({ table }) => table === TABLE.endpoint || table === TABLE.interest);
+  }
+
+  close(): void {
+    this.#stopUpdates();
+    if (this.#isDirty) this.#write();
+  }
+
+  #update(): void {
+    if (this.view.update(monotonicMs())) {
+      this.#isDirty = true;
+      this.#parts.onChange();
+    }
+    if (this.#isDirty && monotonicMs() >= this.#restUntilMs) this.#write();
+  }
+
+  #write(): void {
+    const { self, vnis, servicesOf } = this.#parts;
+    const began = monotonicMs();
+    this.#isDirty = false;
+    this.#file.write(
+      vnis().map((vni) => ({
+        vni,
+        endpoints: [...this.view.winners(vni)].filter(({ owner, name }) => owner !== self && name !== ''),
+        services: servicesOf(vni),
+      })),
+    );
+    const now = monotonicMs();
+    this.#restUntilMs = now + REST * (now - began);
+  }
+}
