@@ -214,7 +214,6 @@ export class Gossip implements Feature {
     this.#seeds.close();
     // A host that has left stays out, and has nothing more to announce.
     if (this.swim.self.state === 'left') return Promise.resolve();
-    this.#noteMembers();
     return this.#node.announceStop(LEAVE_DEADLINE_MS);
   }
 

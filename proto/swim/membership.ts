@@ -253,7 +253,8 @@ export class Membership {
   leave(now: number, reason: LeaveReason, onSent: () => void): void {
     const { name, incarnation } = this.self;
     this.#hasLeft = true;
-    this.#table.setState(now, this.self, 'left');
+    // A push/pull reports this state, and may reach a member before the message does.
+    this.#table.setState(now, this.self, reason === 'leave' ? 'left' : 'dead');
     const bytes = encodeMessage({
       type: 'dead',
       node: name,
