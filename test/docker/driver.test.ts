@@ -101,8 +101,10 @@ async function interfaces(
     t.match(features, /^tcp-segmentation-offload: on$/m);
   }
   for (const { host } of hosts.engines) {
-    for (const type of ['bridge', 'macvlan', 'vxlan'])
-      t.equal(host.ip('-o', 'link', 'show', 'type', type), '', `${host.name}: no ${type}`);
+    for (const type of ['bridge', 'macvlan', 'vxlan']) {
+      const links = host.ip('-o', 'link', 'show', 'type', type).replace(/^\d+: docker0: .*\n/m, '');
+      t.equal(links, '', `${host.name}: no ${type} besides Docker's own docker0`);
+    }
   }
   const toTap = async (): Promise<number> => (await hosts.daemon(0).status()).frames.toTap;
   const before = await toTap();
