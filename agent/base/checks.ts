@@ -84,6 +84,10 @@ export const CHECKS = {
     'Two hosts use one name, or a host has another key than before, or was revoked.',
     'Set a different `--node-name` on one; see [identities](identities.md).',
   ],
+  interface: [
+    'A running container has lost its interface on an overlayd network, so it sends and receives nothing there.',
+    'Run the command that the finding prints, usually `docker restart NAME`; see [restarts](docker.md#restarts-and-capabilities).',
+  ],
   kernel: [
     'The kernel, what it allows, or `--io dgram` makes the data path slower.',
     'Use the kernel version or the setting that it names.',
@@ -153,6 +157,10 @@ export const CHECKS = {
     'Correct owner and mode (0700), or free disk space.',
   ],
   tap: ['The TAP of a network is missing.', 'Start overlayd, then restart the containers of the network.'],
+  'tap-filter': [
+    'The kernel refused the filter that keeps containers from giving this host an IPv6 route.',
+    'Set `accept_ra=0` on the TAP, or use a newer kernel; see [the host on a TAP](macvlan.md#the-host-on-a-tap).',
+  ],
   'tap-mtu': [
     'The MTU of a TAP does not fit the underlay.',
     'Restart overlayd, which sets it, or remove `mtu=`.',

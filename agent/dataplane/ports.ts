@@ -76,7 +76,7 @@ export class Ports {
     const offloads = this.#io !== 'dgram';
     const request = { name, mtu, queues: this.boards.length, offload: offloads, persist };
     const tap = spec.reflect
-      ? openTap(request)
+      ? openTap({ ...request, isHostLink: spec.port === this.limits.ports })
       : openStoredTap({ ...request, endpoint: endpointTap(spec) }, this.#descriptors);
     const { offload, udpOffload, existed } = tap;
     const opened = { name: tap.name, mtu: tap.mtu, offload, udpOffload, existed };

@@ -26,8 +26,10 @@ import { addressOf } from './driver/subnets.ts';
 import { PluginSocket } from './driver/plugin-socket.ts';
 import { startPlugin } from './driver/server.ts';
 import { ContainerStarter } from './failed-starts.ts';
+import { LostInterfaces } from './lost-interfaces.ts';
 import { isNetAdmin } from './net-admin.ts';
 import { publishedRanges } from './published-ranges.ts';
+import type { LostInterface } from './schemas.ts';
 import { watchSwarmVips } from './swarm-vips.ts';
 import type { SwarmVip } from './swarm-vips.ts';
 import type { ContainerFile } from './watcher/container-file.ts';
@@ -59,6 +61,9 @@ export interface DockerOptions {
   /** A container no longer uses these addresses. They are released when the promise resolves. */
   onLeft?(ips: readonly string[]): Promise<void>;
   readonly ports: PortPublisher;
+  /** True if the TAP of the endpoint with this ID is open, which is the default. */
+  hasInterface?(endpoint: string): boolean;
+  readonly recoverTap?: DriverDeps['recoverTap'];
   /** Virtual addresses of swarm's services on overlayd networks. */
   onSwarmVips?(vips: readonly SwarmVip[]): void;
   /** All containers on overlayd networks. */
@@ -72,7 +77,10 @@ export interface DockerSide {
   readonly driver: { readonly name: string; readonly path: string } | undefined;
   /** Whether an endpoint's container may change its own addresses. Throws OverlaydError if Docker does not answer. */
   isNetAdmin(endpoint: string): Promise<boolean>;
+  /** Running containers that have lost their interface. */
+  lostInterfaces(): LostInterface[];
   findings(): Finding[];
+  tick(): void;
   close(): Promise<void>;
 }
 
@@ -85,6 +93,15 @@ export async function openDocker(options: DockerOptions): Promise<DockerSide> {
   const isDockerUp = (): boolean => watcher?.isConnected === true;
   const driver = options.plugin && (await openDriver(options, options.plugin, { docker: api, isDockerUp }));
   const starter = api && options.plugin && new ContainerStarter(api, driverName(options.plugin.path), log);
+  const lost =
+    driver &&
+    new LostInterfaces({
+      store,
+      isOpen: (endpoint) => options.hasInterface?.(endpoint) ?? true,
+      isDockerUp,
+      failureOf: (endpoint) => driver.reconciler.failureOf(endpoint),
+      reopen: (endpoint) => driver.reconciler.reopen(endpoint),
+    });
   const reconcile = async (found: readonly DockerNetwork[]): Promise<void> => {
     if (driver?.pluginSocket.isOpen !== true) return;
     await driver.reconciler.reconcile(found);
@@ -100,7 +117,10 @@ export async function openDocker(options: DockerOptions): Promise<DockerSide> {
       describeMac: (network, mac, info) => networks.describeMac(network, mac, info),
       portsOf: (endpoint) => publishedRanges(store.endpoints.get(endpoint)?.published ?? []),
       onContainers: (network, containers) => options.addresses.name?.(network, holdersOf(containers)),
-      onDetails: (containers) => options.onContainers?.(containers),
+      onDetails: (containers) => {
+        lost?.setContainers(containers);
+        options.onContainers?.(containers);
+      },
       onNetworks: reconcile,
       log,
     });
@@ -130,8 +150,11 @@ export async function openDocker(options: DockerOptions): Promise<DockerSide> {
       const network = store.endpoints.get(endpoint)?.network;
       return api !== undefined && network !== undefined && isNetAdmin(api, network, endpoint);
     },
-    findings: () => watcher?.findings() ?? [],
+    lostInterfaces: () => lost?.list() ?? [],
+    findings: () => [...(watcher?.findings() ?? []), ...(lost?.findings() ?? [])],
+    tick: () => lost?.tick(),
     async close() {
+      lost?.close();
       stopLooking();
       stopVips?.();
       starter?.close();
@@ -178,6 +201,7 @@ async function openDriver(
     exitsOf: async (network) => (await options.exitsOf?.(network)) ?? [],
     onLeft: (ips) => options.onLeft?.(ips) ?? Promise.resolve(),
     onJoin: (sandbox, network) => options.onJoin?.(sandbox, network) ?? Promise.resolve(),
+    ...(options.recoverTap && { recoverTap: options.recoverTap }),
     networks,
     addresses,
     ...client,

@@ -66,11 +66,11 @@ export class GatewayFeature implements Feature {
 
   constructor(options: GatewayOptions) {
     const { running, dataplane } = options;
-    const { underlayMtu, dataPathAddr, workers, hasHostLink } = running.now;
+    const { underlayMtu, dataPathAddr, hasHostLink } = running.now;
     const mtu = defaultTapMtu(underlayMtu, ipFamily(dataPathAddr), false);
     this.#options = options;
     this.#isOn = hasHostLink;
-    this.#link = new HostLink({ dataplane, mtu, workers });
+    this.#link = new HostLink({ dataplane, mtu });
     this.#exits = FAMILIES.map(
       (family) =>
         new Exit({

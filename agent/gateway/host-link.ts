@@ -8,9 +8,10 @@ import { HOST_LINK } from '../config/defaults.ts';
 import { thisMachine } from '../config/underlay.ts';
 import type { Dataplane } from '../dataplane/dataplane.ts';
 import { OverlaydError } from '../base/errors.ts';
-import { interfaceIndex, interfaceMac, setInterfaceMac, setInterfaceUp } from '../io/ifreq.ts';
+import { interfaceMac, setInterfaceMac, setInterfaceUp } from '../io/ifreq.ts';
 import { addRoute, removeRoute, setAddress, setForwarding, setNeighbour } from '../io/ip-netlink.ts';
-import { closeTap, openTap } from '../io/tap.ts';
+import { removeLeftoverTap } from '../io/tap.ts';
+import { ownTapIndex } from '../io/tap-ownership.ts';
 import { hostLinkRoutes } from '../networks/local-routes.ts';
 
 /** Nobody else is on this link. The host's IPv6 end is no link-local address: containers answer to it through their gateway. */
@@ -22,7 +23,6 @@ const ENDS = {
 export interface HostLinkOptions {
   readonly dataplane: Pick<Dataplane, 'openPort' | 'closePort' | 'hostLink' | 'taps'>;
   readonly mtu: number;
-  readonly workers: number;
 }
 
 export class HostLink {
@@ -60,7 +60,7 @@ export class HostLink {
 
   /** The interface stays. Throws OverlaydError. */
   removeRoutes(family: 4 | 6): void {
-    const index = interfaceIndex(HOST_LINK);
+    const index = ownTapIndex(HOST_LINK);
     if (index !== undefined) keepRoutes(index, family, [], undefined);
   }
 
@@ -71,14 +71,13 @@ export class HostLink {
 
   /** What an earlier run left, of a host that is to have no link any more. Throws OverlaydError. */
   async removeLeftover(): Promise<void> {
-    const { workers: queues, mtu } = this.#options;
-    await closeTap(openTap({ name: HOST_LINK, mtu, queues, offload: false, persist: true }), true);
+    await removeLeftoverTap(HOST_LINK);
   }
 }
 
 /** An earlier run may have left it. */
 export function isLinkThere(): boolean {
-  return interfaceIndex(HOST_LINK) !== undefined;
+  return ownTapIndex(HOST_LINK) !== undefined;
 }
 
 function keepRoutes(
@@ -93,7 +92,7 @@ function keepRoutes(
 }
 
 function indexOfLink(): number {
-  const index = interfaceIndex(HOST_LINK);
+  const index = ownTapIndex(HOST_LINK);
   if (index !== undefined) return index;
   throw new OverlaydError('OVL_HOST_LINK', `the interface ${HOST_LINK} was deleted`);
 }

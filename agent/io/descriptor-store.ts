@@ -4,7 +4,7 @@
  *
  * Opening a TAP inside a container's network namespace needs CAP_SYS_ADMIN, but an open descriptor keeps working. So
  * the service manager holds a duplicate of each and passes them to the next run, named after the interface at its
- * creation. Without such a manager, TAPs are opened again where they are.
+ * creation. Without such a manager, TAPs are opened again where they are, if necessary by the privileged helper.
  *
  * The descriptor is stored before anyone is told to move the TAP. So a TAP that the manager does not know, because
  * the daemon died in between, is still on this host.
@@ -20,6 +20,8 @@ export interface DescriptorStore {
   take(name: string): readonly number[];
   /** Stores descriptors for the next run. False if there is a manager, but storing failed. */
   keep(name: string, fds: readonly number[]): boolean;
+  /** Takes ownership of descriptors that were opened elsewhere, and treats them as left by an earlier run. */
+  add(name: string, fds: readonly number[]): void;
   /** Removes them from the store. The holder of a descriptor still has to close it. */
   drop(name: string): void;
   /** Closes and drops all descriptors that were not taken and are no longer wanted; returns their names. */
@@ -30,6 +32,7 @@ export const NO_DESCRIPTORS: DescriptorStore = {
   holds: () => false,
   take: () => [],
   keep: () => true,
+  add: () => undefined,
   drop: () => undefined,
   dropRest: () => [],
 };
@@ -98,6 +101,11 @@ class ManagedDescriptors implements DescriptorStore {
 
   keep(name: string, fds: readonly number[]): boolean {
     return isStorableName(name) && this.#manager.store(name, fds);
+  }
+
+  add(name: string, fds: readonly number[]): void {
+    this.#left.set(name, [...fds]);
+    this.keep(name, fds);
   }
 
   drop(name: string): void {

@@ -11,8 +11,9 @@ import { foreignLink } from './foreign-link.ts';
 import { interfaceIndex, interfaceMtu } from './ifreq.ts';
 import * as libc from './libc.ts';
 import { isOwnNamespace } from './netns.ts';
-import { ENDPOINT_QUEUE_FRAMES, closeQueues, openTap, prepareQueues, setTapMtu } from './tap.ts';
+import { closeQueues, openTap, prepareQueues, setTapMtu } from './tap.ts';
 import type { Tap, TapRequest } from './tap.ts';
+import { ENDPOINT_QUEUE_FRAMES } from './tap-ownership.ts';
 import * as tun from './tun.ts';
 
 /** Reading the start of a frame removes all of it from the queue. */
@@ -66,7 +67,7 @@ function adoptTap(request: TapRequest, fds: readonly number[]): Tap | undefined 
       );
     }
   }
-  return { name, index: link?.index ?? 0, mtu, fds, ...offloads, existed: true, notes };
+  return { name, index: link?.index ?? 0, mtu, fds, ...offloads, existed: true, isOwn: true, notes };
 }
 
 /** All queues of one TAP, and of the mode that is asked for. */

@@ -3,7 +3,6 @@
  *
  * Names are looked up in the network namespace of the calling thread; /sys would show the one it was mounted in.
  */
-import { readFileSync } from 'node:fs';
 import * as libc from './libc.ts';
 import { readMac, writeMac } from './mac.ts';
 import { systemError } from './system-error.ts';
@@ -53,13 +52,6 @@ export function isInterfaceName(name: string): boolean {
 export function interfaceIndex(name: string): number | undefined {
   const request = ifreq(name);
   return control(SIOCGIFINDEX, request) ? ifreqValue(request).getInt32(0, true) : undefined;
-}
-
-/** Name of the Ethernet interface that has this MAC (48 bits), or undefined. */
-export function interfaceOfMac(mac: number): string | undefined {
-  const lines = readFileSync('/proc/thread-self/net/dev', 'utf8').split('\n');
-  const names = lines.map((line) => /^\s*(\S+):/.exec(line)?.[1]).filter((name) => name !== undefined);
-  return names.find((name) => interfaceMac(name) === mac);
 }
 
 /** 48 bits; undefined when there is none, or no Ethernet interface. */

@@ -10,23 +10,20 @@
  * super-frames cost a second send each, nothing more. A TAP that is itself moved into a container has the limit: there
  * the sender sizes its super-frames by it. rtnetlink(7), RTMGRP_LINK.
  */
+import { linksIn } from './links.ts';
 import {
   IFINFOMSG_SIZE,
-  IFLA_GSO_MAX_SEGS,
   RTMGRP_LINK,
   RTM_GETLINK,
-  RTM_NEWLINK,
   dumpNetlink,
-  netlinkMessages,
   setGsoMaxSegs,
-  u32Attribute,
   watchNetlink,
 } from './rtnetlink.ts';
 
-const IFLA_LINK = 5;
-const IFI_INDEX = 4;
+/** Other kinds are not containers, and some, such as veth, use IFLA_LINK for an interface that is not their parent. */
+const CONTAINER_KINDS: ReadonlySet<string> = new Set(['macvlan', 'ipvlan']);
 
-/** A new or changed interface that stands on another one. */
+/** A new or changed macvlan or ipvlan interface whose parent is in this namespace. */
 export interface Child {
   readonly index: number;
   readonly parent: number;
@@ -52,16 +49,9 @@ function limit(child: Child, limits: ReadonlyMap<number, number>): void {
   setGsoMaxSegs(child.index, segments);
 }
 
-/** The stacked interfaces that a buffer of netlink messages tells of; a message cut short ends the walk. */
+/** The children in a buffer of netlink messages, up to the first truncated message. */
 export function childrenIn(bytes: Uint8Array): Child[] {
-  const found: Child[] = [];
-  for (const { type, body } of netlinkMessages(bytes).messages) {
-    if (type !== RTM_NEWLINK || body.length < IFINFOMSG_SIZE) continue;
-    const attributes = body.subarray(IFINFOMSG_SIZE);
-    const parent = u32Attribute(attributes, IFLA_LINK);
-    if (parent === undefined) continue;
-    const index = new DataView(body.buffer, body.byteOffset).getInt32(IFI_INDEX, true);
-    found.push({ index, parent, gsoMaxSegs: u32Attribute(attributes, IFLA_GSO_MAX_SEGS) });
-  }
-  return found;
+  return linksIn(bytes).flatMap(({ index, kind, parent, gsoMaxSegs }) =>
+    parent !== undefined && CONTAINER_KINDS.has(kind) ? { index, parent, gsoMaxSegs } : [],
+  );
 }

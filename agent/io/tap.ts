@@ -12,20 +12,16 @@
 import { close } from 'node:fs';
 import { promisify } from 'node:util';
 import { OverlaydError } from '../base/errors.ts';
-import { describeHolders, tapHolders } from './holders.ts';
-import {
-  interfaceIndex,
-  interfaceMtu,
-  interfaceOfMac,
-  isInterfaceName,
-  setInterfaceMtu,
-  setInterfaceUp,
-  setQueueLength,
-} from './ifreq.ts';
+import { interfaceMtu, isInterfaceName, setInterfaceMtu, setInterfaceUp, setQueueLength } from './ifreq.ts';
 import * as libc from './libc.ts';
+import { readLink } from './links.ts';
+import type { Link } from './links.ts';
 import { inNamespace, inNamespaceOf } from './netns.ts';
 import { setGsoMaxSegs } from './rtnetlink.ts';
-import { holdsCapability, missingCapability, systemError } from './system-error.ts';
+import { systemError } from './system-error.ts';
+import { attachQueues } from './tap-attach.ts';
+import { isolateExistingTap, isolateNewTap, keepIsolated, removeLinkLocal } from './tap-isolation.ts';
+import { ENDPOINT_QUEUE_FRAMES, QUEUE_FRAMES, findEndpointTap, isOwnTap, markTap } from './tap-ownership.ts';
 import * as tun from './tun.ts';
 
 const closeFd = promisify(close);
@@ -35,10 +31,6 @@ const VXLAN_HEADER_SIZE = 8;
 const UDP_PAYLOAD_MAX = 65_507;
 /** GSO_MAX_SEGS of the kernel: no limit. */
 const GSO_MAX_SEGS = 65_535;
-/** The default of 1,000 small frames is 5 ms of them: one pause of the scheduler, and some are lost. */
-const QUEUE_FRAMES = 8_192;
-/** One container's share: the kernel keeps 8 bytes for each, and a host may have thousands. */
-export const ENDPOINT_QUEUE_FRAMES = 2_048;
 
 export interface TapRequest {
   readonly name: string;
@@ -50,6 +42,8 @@ export interface TapRequest {
   readonly persist: boolean;
   /** Given: the interface of one container. It is brought up there; up on this host, the host itself would speak from it. */
   readonly endpoint?: EndpointTap;
+  /** True for the TAP between the host and the packet core, whose addresses and routes overlayd sets. */
+  readonly isHostLink?: boolean;
 }
 
 export interface EndpointTap {
@@ -60,7 +54,7 @@ export interface EndpointTap {
    * sends through it and sizes them by it. A TAP with children is another matter: tap-children.ts.
    */
   readonly gsoMaxSegs: number;
-  /** Path of the namespace that it has been moved to. It must be there; by its MAC if that is given, for movers rename. */
+  /** Path of the namespace that it has been moved to. It must be there, under any name. */
   readonly netns?: string;
 }
 
@@ -73,6 +67,8 @@ export interface Tap {
   readonly offload: boolean;
   readonly udpOffload: boolean;
   readonly existed: boolean;
+  /** False for a TAP that the operator created. overlayd never deletes such a TAP. */
+  readonly isOwn: boolean;
   /** What a person should know about how it was opened; for the log. */
   readonly notes: readonly string[];
 }
@@ -85,39 +81,69 @@ export function openTap(request: TapRequest): Tap {
       exitCode: 2,
     });
   }
-  const netns = request.endpoint?.netns;
-  if (netns === undefined) return open(request);
-  return inNamespace(netns, () => open({ ...request, name: nameThere(request, netns) }));
+  const { endpoint } = request;
+  const netns = endpoint?.netns;
+  if (netns === undefined) return open(request, readLink(request.name));
+  return inNamespace(netns, () => {
+    const link = endpointTapIn(netns, request.name, endpoint?.mac);
+    return open({ ...request, name: link.name }, link);
+  });
 }
 
-function nameThere({ name, endpoint }: TapRequest, netns: string): string {
-  const byMac = endpoint?.mac === undefined ? undefined : interfaceOfMac(endpoint.mac);
-  if (byMac !== undefined) return byMac;
-  if (interfaceIndex(name) !== undefined) return name;
+/**
+ * Attaches descriptors to the TAP that overlayd created as `name` and that is now in a container. It creates and configures
+ * nothing. Throws OverlaydError.
+ */
+export function attachEndpointTap(netns: string, name: string, mac: number, queues: number): number[] {
+  return inNamespace(netns, () => {
+    const link = endpointTapIn(netns, name, mac);
+    return attachQueues({ name: link.name, queues, isEndpoint: true }, link);
+  });
+}
+
+function endpointTapIn(netns: string, name: string, mac: number | undefined): Link {
+  const link = findEndpointTap(name, mac);
+  if (link !== undefined) return link;
   throw new OverlaydError('OVL_TAP_GONE', `TAP ${name} is not in the network namespace ${netns}`, {
     hint: 'Start the container again, or disconnect and connect it.',
     details: { tap: name, netns },
   });
 }
 
-function open(request: TapRequest): Tap {
-  const existed = interfaceIndex(request.name) !== undefined;
-  const fds: number[] = [];
+function open(request: TapRequest, existing: Link | undefined): Tap {
+  if (request.isHostLink === true && existing !== undefined && !isOwnTap(existing)) {
+    throw new OverlaydError(
+      'OVL_TAP_BUSY',
+      `interface ${request.name} exists, and overlayd did not create it`,
+      {
+        hint: 'Rename or delete that interface, or run overlayd with "--host-link off".',
+        details: { tap: request.name },
+      },
+    );
+  }
+  const fds = attachQueues({ ...request, isEndpoint: request.endpoint !== undefined }, existing);
   try {
-    for (let queue = 0; queue < request.queues; queue++) fds.push(attachQueue(request, existed));
-    return configure(request, existed, fds);
+    return configure(request, existing, fds);
   } catch (error) {
-    closeQueues(fds, !existed);
+    closeQueues(fds, existing === undefined);
     throw error;
   }
+}
+
+/** Deletes a TAP on this host that an earlier run created. Any other interface of that name stays. Throws OverlaydError. */
+export async function removeLeftoverTap(name: string): Promise<void> {
+  const link = readLink(name);
+  if (link === undefined || !isOwnTap(link)) return;
+  const queues = link.tap?.isMultiQueue === true ? 2 : 1;
+  await closeTap({ fds: attachQueues({ name, queues, isEndpoint: false }, link), isOwn: true }, true);
 }
 
 /**
  * Closes every queue, on threads of Node's: with the last one the kernel takes the interface down, which takes 20 ms on
  * a busy machine. A persistent TAP stays with its children unless `remove`.
  */
-export async function closeTap({ fds }: Tap, remove: boolean): Promise<void> {
-  if (remove && fds[0] !== undefined) tun.setPersistent(fds[0], false);
+export async function closeTap({ fds, isOwn }: Pick<Tap, 'fds' | 'isOwn'>, remove: boolean): Promise<void> {
+  if (remove && isOwn && fds[0] !== undefined) tun.setPersistent(fds[0], false);
   await Promise.all(fds.map((fd) => closeFd(fd)));
 }
 
@@ -131,16 +157,29 @@ export function setTapMtu({ name, fds }: Pick<Tap, 'name' | 'fds'>, mtu: number)
   const there = tun.attachedTo(fd);
   if (there === undefined) throw systemError('OVL_LINK', `cannot find TAP ${name}`);
   const namespace = tun.namespaceOf(fd);
-  // Where that cannot be told it is taken to be here.
   if (namespace === undefined) {
-    setInterfaceMtu(there.name, mtu);
+    // A container's TAP may have the name of one of the host's interfaces, such as eth0.
+    const link = readLink(there.name);
+    if (link?.tap === undefined || link.mac !== tun.macOf(fd))
+      throw new OverlaydError('OVL_NETNS_DENIED', `cannot find the network namespace of TAP ${name}`);
+    changeMtu(there.name, mtu);
     return;
   }
   try {
-    inNamespaceOf(namespace, `of TAP ${name}`, () => setInterfaceMtu(there.name, mtu));
+    inNamespaceOf(namespace, `of TAP ${name}`, () => changeMtu(there.name, mtu));
   } finally {
     libc.close(namespace);
   }
+}
+
+/** Returns the previous MTU. */
+function changeMtu(name: string, mtu: number): number {
+  const previousMtu = interfaceMtu(name);
+  if (previousMtu === mtu) return previousMtu;
+  setInterfaceMtu(name, mtu);
+  const link = readLink(name);
+  if (link !== undefined) keepIsolated(link, previousMtu);
+  return previousMtu;
 }
 
 /** Segments of a super-frame that still fit one UDP_SEGMENT send when every segment becomes a datagram; `seal`: bytes around it. */
@@ -154,96 +193,30 @@ export function closeQueues(fds: readonly number[], remove: boolean): void {
   for (const fd of fds) libc.close(fd);
 }
 
-function attachQueue(request: TapRequest, existed: boolean): number {
-  const fd = openTunDevice();
-  // A container's own TAP may stay open without a reader (held-tap.ts): its programs would hang until we are back.
-  const backpressure = request.endpoint === undefined ? tun.IFF_BACKPRESSURE : 0;
-  if (tun.attach(fd, request.name, tun.tapMode(request.queues) | backpressure)) return fd;
-  const number = libc.errno();
-  try {
-    throw attachError(request, existed, number, fd);
-  } finally {
-    libc.close(fd);
-  }
-}
-
-function openTunDevice(): number {
-  const fd = libc.open(tun.TUN_DEVICE, libc.O_RDWR | libc.O_NONBLOCK | libc.O_CLOEXEC);
-  if (fd >= 0) return fd;
-  const number = libc.errno();
-  if (number === libc.ENOENT || number === libc.ENODEV || number === libc.ENXIO) {
-    throw systemError(
-      'OVL_TUN_MISSING',
-      `cannot open ${tun.TUN_DEVICE}`,
-      'Load the driver with "modprobe tun"; in a container add "--device /dev/net/tun".',
-      number,
-    );
-  }
-  throw systemError(
-    'OVL_TUN_OPEN',
-    `cannot open ${tun.TUN_DEVICE}`,
-    'Run as root; in a container add "--device /dev/net/tun --cap-add NET_ADMIN".',
-    number,
-  );
-}
-
-function attachError(request: TapRequest, existed: boolean, number: number, fd: number): OverlaydError {
-  const { name, queues } = request;
-  if (number === libc.EBUSY) {
-    const holder = describeHolders(tapHolders(name));
-    return new OverlaydError(
-      'OVL_TAP_BUSY',
-      `TAP ${name} is busy: ${holder ?? 'another process'} has it open`,
-      {
-        hint:
-          request.endpoint === undefined
-            ? 'Stop that process, or set another TAP for this network (tap=IFNAME).'
-            : 'Stop that process. If systemd still holds it for a stopped unit, run "systemctl clean --what=fdstore overlayd".',
-        details: { tap: name, ...(holder === undefined ? {} : { holder }) },
-      },
-    );
-  }
-  if (number === libc.EPERM && !holdsCapability('CAP_NET_ADMIN')) {
-    return missingCapability('CAP_NET_ADMIN', `cannot ${existed ? 'attach to' : 'create'} TAP ${name}`);
-  }
-  if (number === libc.EINVAL && existed) {
-    const other = tun.tapMode(queues > 1 ? 1 : 2);
-    // The kernel says EINVAL for both causes; trying the other mode tells them apart (EBUSY: it fits, but is in use).
-    const otherMode = tun.attach(fd, name, other) || libc.errno() === libc.EBUSY;
-    return new OverlaydError(
-      'OVL_TAP_MODE',
-      otherMode
-        ? `TAP ${name} exists with ${queues > 1 ? 'one queue' : 'several queues'}, but --workers ${queues} needs ${queues > 1 ? 'several' : 'one'}`
-        : `interface ${name} exists and is not a TAP`,
-      {
-        hint: otherMode
-          ? `Restore the previous --workers, or "ip link delete ${name}" and restart the containers on it.`
-          : 'Set another TAP for this network (tap=IFNAME).',
-        details: { tap: name },
-      },
-    );
-  }
-  return systemError(
-    'OVL_TAP_ATTACH',
-    `cannot ${existed ? 'attach to' : 'create'} TAP ${name}`,
-    undefined,
-    number,
-  );
-}
-
-function configure(request: TapRequest, existed: boolean, fds: readonly number[]): Tap {
+function configure(request: TapRequest, existing: Link | undefined, fds: readonly number[]): Tap {
   const { name, mtu } = request;
+  const link = existing ?? readLink(name);
+  if (link === undefined)
+    throw new OverlaydError('OVL_TAP_ATTACH', `TAP ${name} vanished while it was opened`);
+  const { index } = link;
+  const existed = existing !== undefined;
+  const isInContainer = request.endpoint?.netns !== undefined;
+  const isOwn = !existed || isInContainer || isOwnTap(link);
+  // Docker has renamed a TAP that is in a container, so its alias would get the wrong name.
+  if (!isInContainer) markTap(link, isOwn);
   const notes: string[] = [];
   const accepted = prepareQueues(request, name, fds, notes);
 
-  const previousMtu = interfaceMtu(name);
-  if (previousMtu !== mtu) {
-    setInterfaceMtu(name, mtu);
-    if (existed) notes.push(`${name}: MTU changed from ${previousMtu} to ${mtu}`);
+  const previousMtu = changeMtu(name, mtu);
+  if (existed && previousMtu !== mtu) notes.push(`${name}: MTU changed from ${previousMtu} to ${mtu}`);
+  if (request.isHostLink === true) removeLinkLocal(link);
+  else if (request.endpoint === undefined) {
+    if (!existed) isolateNewTap(link);
+    else if (isolateExistingTap(link))
+      notes.push(
+        `${name}: this host has no configured address on it, so IPv6 autoconfiguration was turned off`,
+      );
   }
-  const index = interfaceIndex(name);
-  if (index === undefined)
-    throw new OverlaydError('OVL_TAP_ATTACH', `TAP ${name} vanished while it was opened`);
   // On a TAP with children a lower limit, left by somebody else, would cut their super-frames: see tap-children.ts.
   const gsoError = setGsoMaxSegs(index, request.endpoint?.gsoMaxSegs ?? GSO_MAX_SEGS);
   if (gsoError !== undefined) notes.push(`${name}: gso_max_segs not set (${gsoError})`);
@@ -255,7 +228,7 @@ function configure(request: TapRequest, existed: boolean, fds: readonly number[]
   if (request.persist && !tun.setPersistent(fds[0] as number, true)) {
     throw systemError('OVL_TAP_ATTACH', `cannot make ${name} persistent`);
   }
-  return { name, index, mtu, fds, ...accepted, existed, notes };
+  return { name, index, mtu, fds, ...accepted, existed, isOwn, notes };
 }
 
 /** What every queue of ours has, whoever opened it. */

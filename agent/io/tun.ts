@@ -89,10 +89,15 @@ export function setPersistent(fd: number, isPersistent: boolean): boolean {
   return libc.ioctlValue(fd, TUNSETPERSIST, isPersistent ? 1 : 0) === 0;
 }
 
+/** The MAC of the interface (48 bits); undefined if the interface is gone. */
+export function macOf(fd: number): number | undefined {
+  const request = ifreq('');
+  return libc.ioctl(fd, SIOCGIFHWADDR, request) === 0 ? ifreqMac(request) : undefined;
+}
+
 /** Gives the interface this MAC (48 bits), unless it has it. Throws OverlaydError. */
 export function setMac(fd: number, name: string, mac: number): void {
-  const request = ifreq(name);
-  if (libc.ioctl(fd, SIOCGIFHWADDR, request) === 0 && ifreqMac(request) === mac) return;
+  if (macOf(fd) === mac) return;
   if (libc.ioctl(fd, SIOCSIFHWADDR, ifreqOfMac(name, mac)) < 0)
     throw systemError('OVL_LINK', `cannot set the MAC of ${name}`);
 }

@@ -1,26 +1,43 @@
 /**
- * The program behind overlayd-names.socket, for a daemon that has no CAP_SYS_ADMIN: opens sockets in the network namespaces of
- * Docker's containers and passes them on. It does nothing else, and reads nothing but the path of a namespace.
+ * The program behind overlayd-names.socket, for a daemon that has no CAP_SYS_ADMIN. It opens descriptors in the network
+ * namespaces of Docker's containers and passes them to the daemon. It creates no interface and sets no rule.
  *
- * stdin is a connection (SOCK_SEQPACKET). Each message is a path, with " routes" behind it if the sockets are not for names; each answer
- * is "ok" with the sockets, or an error's text. The program ends with the connection.
+ * stdin is a connection (SOCK_SEQPACKET), and the program ends with it. Each message is one request:
+ *
+ *   PATH                        the sockets for DNS
+ *   PATH routes                 a netlink socket for routes
+ *   PATH tap NAME MAC QUEUES    the queues of the existing TAP that overlayd created as NAME
+ *
+ * Each response is "ok" with the descriptors, or the text of an error.
  */
+import { parseMac } from '../../proto/state/values/mac.ts';
 import { POLLIN, poll } from '../io/libc.ts';
 import { closeAll, receiveDescriptors, sendDescriptors } from '../io/passed-descriptors.ts';
+import { attachEndpointTap } from '../io/tap.ts';
 import { openSockets } from './namespace-sockets.ts';
 
 /** Docker's own namespaces alone; the host's is there as "default". */
-const QUESTION = /^(?<path>(\/var)?\/run\/(snap\.)?docker\/netns\/[0-9a-f]{12})(?<routes> routes)?$/;
+const NAMESPACE = /^(\/var)?\/run\/(snap\.)?docker\/netns\/[0-9a-f]{12}$/;
+const TAP_REQUEST = /^tap (ovl[0-9a-f]{12}) ((?:[0-9a-f]{2}:){5}[0-9a-f]{2}) ([1-9]|[1-5]\d|6[0-4])$/;
 const STDIN = 0;
 const PATH_MAX_BYTES = 256;
+
+function openRequested(request: string): readonly number[] {
+  const [path = '', ...words] = request.split(' ');
+  if (!NAMESPACE.test(path)) throw new Error('this is no network namespace of a container');
+  if (words.length === 0) return openSockets(path, 'names');
+  const purpose = words.join(' ');
+  if (purpose === 'routes') return openSockets(path, 'routes');
+  const [, name, mac, queues] = TAP_REQUEST.exec(purpose) ?? [];
+  if (name === undefined || mac === undefined) throw new Error('the helper does not know this request');
+  return attachEndpointTap(path, name, parseMac(mac), Number(queues));
+}
 
 function answer(question: string): void {
   let sockets: readonly number[] = [];
   let text = 'ok';
   try {
-    const { path, routes } = QUESTION.exec(question)?.groups ?? {};
-    if (path === undefined) throw new Error('this is no network namespace of a container');
-    sockets = openSockets(path, routes === undefined ? 'names' : 'routes');
+    sockets = openRequested(question);
   } catch (error) {
     text = (error as Error).message;
   }

@@ -1,5 +1,5 @@
 /**
- * Sockets in containers' network namespaces: opened here where this process may enter these, else by the helper that the unit
+ * Sockets and TAPs in containers' network namespaces: opened here where this process may enter these, else by the helper that the unit
  * overlayd-names.socket starts (helper.ts). One question at a time; the helper ends when there is none for a while.
  */
 import { OverlaydError } from '../base/errors.ts';
@@ -42,9 +42,19 @@ export class SocketSource {
     try {
       return openSockets(namespace, purpose);
     } catch (error) {
-      if (!isOutOfReach(error) && !isHidden(error)) throw error;
+      if (!needsHelper(error)) throw error;
     }
-    const answer = this.#turn.then(() => this.#ask(namespace, purpose));
+    const request = purpose === 'names' ? namespace : `${namespace} ${purpose}`;
+    return (await this.#askInTurn(request, countSockets(purpose))) as unknown as NamespaceSockets[P];
+  }
+
+  /** Has the helper attach to a container's TAP. The caller closes the descriptors. Throws OverlaydError. */
+  openTap(namespace: string, name: string, mac: string, queues: number): Promise<readonly number[]> {
+    return this.#askInTurn(`${namespace} tap ${name} ${mac} ${queues}`, queues);
+  }
+
+  #askInTurn(request: string, count: number): Promise<readonly number[]> {
+    const answer = this.#turn.then(() => this.#ask(request, count));
     this.#turn = answer.catch(() => undefined);
     return answer;
   }
@@ -56,11 +66,10 @@ export class SocketSource {
     this.#connection = undefined;
   }
 
-  async #ask<P extends Purpose>(namespace: string, purpose: P): Promise<NamespaceSockets[P]> {
+  async #ask(request: string, count: number): Promise<readonly number[]> {
     clearTimeout(this.#idle);
     const { fd } = (this.#connection ??= this.#connect());
-    const question = new TextEncoder().encode(purpose === 'names' ? namespace : `${namespace} ${purpose}`);
-    const count = countSockets(purpose);
+    const question = new TextEncoder().encode(request);
     const isAnswered = write(fd, question, question.length) === question.length && (await this.#readable());
     const answer = isAnswered ? receiveDescriptors(fd, TEXT_MAX_BYTES, count) : undefined;
     if (answer === undefined || answer.message.length === 0) {
@@ -68,7 +77,7 @@ export class SocketSource {
       throw absent(this.#path, 'it ended without an answer');
     }
     this.#idle = setTimeout(() => this.close(), IDLE_MS);
-    if (answer.fds.length === count) return answer.fds as unknown as NamespaceSockets[P];
+    if (answer.fds.length === count) return answer.fds;
     closeAll(answer.fds);
     throw new OverlaydError('OVL_NAMES', new TextDecoder().decode(answer.message));
   }
@@ -96,6 +105,16 @@ export class SocketSource {
   }
 }
 
+/** True for an error from entering a namespace that the helper may be able to enter. */
+export function needsHelper(error: unknown): boolean {
+  return isOutOfReach(error) || isHidden(error);
+}
+
+/** True if the helper could not be asked, rather than that it refused. */
+export function isHelperAbsent(error: unknown): boolean {
+  return error instanceof OverlaydError && error.details['helperSocket'] !== undefined;
+}
+
 /** The unit does not see what Docker mounts later. */
 function isHidden(error: unknown): boolean {
   return error instanceof OverlaydError && error.code === 'OVL_NETNS' && error.details['errno'] !== 'EMFILE';
@@ -104,5 +123,6 @@ function isHidden(error: unknown): boolean {
 function absent(path: string, why: string): OverlaydError {
   return new OverlaydError('OVL_NAMES', `the helper for names on ${path} does not serve: ${why}`, {
     hint: 'Install the units anew ("npm run install-host") and run "systemctl enable --now overlayd-names.socket"; or run overlayd with CAP_SYS_ADMIN.',
+    details: { helperSocket: path },
   });
 }

@@ -4,8 +4,7 @@ import { SEAL_BYTES } from '../config/underlay.ts';
 import type { Dataplane, OpenedTap, PortBinding, TapSpec } from '../dataplane/dataplane.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { DescriptorStore } from '../io/descriptor-store.ts';
-import { interfaceIndex } from '../io/ifreq.ts';
-import { closeQueues, closeTap, openTap } from '../io/tap.ts';
+import { closeQueues, removeLeftoverTap } from '../io/tap.ts';
 import type { Log } from '../base/log.ts';
 import { isOutOfReach } from '../io/netns.ts';
 import { IndexPool } from './index-pool.ts';
@@ -15,7 +14,6 @@ export interface HostPortOptions {
   readonly dataplane: Pick<Dataplane, 'openPort' | 'closePort' | 'updateBinding' | 'setTapMtu' | 'limits'>;
   /** Ports from here on are allocated at run time. Lower ones belong to the configured networks, by their index. */
   readonly firstPort: number;
-  readonly workers: number;
   /** TAPs that an earlier run left open; the data path takes them from there. */
   readonly descriptors: Pick<DescriptorStore, 'holds' | 'take' | 'drop'>;
   readonly log: Log;
@@ -26,8 +24,6 @@ export interface HostPort {
   readonly port: number;
   readonly opened: OpenedTap;
 }
-
-const LEFTOVER_MTU = 1_280;
 
 export class HostPorts {
   readonly #options: HostPortOptions;
@@ -120,19 +116,18 @@ export class HostPorts {
 
   /**
    * Removes a TAP of an earlier run that is not open. Works for TAPs that were left open or are on this host; others
-   * are removed with their container. An interface that is no TAP, or busy, is kept and logged. Returns false if it is
+   * are removed with their container. An interface that overlayd did not create stays. Returns false if the TAP is
    * busy; then try again.
    */
   async sweep(name: string): Promise<boolean> {
-    const { workers: queues, descriptors, log } = this.#options;
+    const { descriptors, log } = this.#options;
     if (descriptors.holds(name)) {
       descriptors.drop(name);
       closeQueues(descriptors.take(name), true);
       return true;
     }
-    if (interfaceIndex(name) === undefined) return true;
     try {
-      await closeTap(openTap({ name, mtu: LEFTOVER_MTU, queues, offload: false, persist: true }), true);
+      await removeLeftoverTap(name);
       return true;
     } catch (err) {
       log.warn({ err, tap: name }, 'a TAP of an earlier run could not be removed');

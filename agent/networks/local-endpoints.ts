@@ -70,6 +70,10 @@ export class LocalEndpoints {
     return this.#byId.get(id)?.spec;
   }
 
+  isOpen(id: string): boolean {
+    return this.#byId.get(id)?.tap !== undefined;
+  }
+
   isOn(index: number): boolean {
     return this.#byIndex.has(index);
   }

@@ -257,6 +257,11 @@ export class LocalNetworks implements Networks {
     });
   }
 
+  /** True if the TAP of the endpoint with this ID is open. */
+  hasInterface(id: string): boolean {
+    return this.#endpoints.isOpen(id);
+  }
+
   /** For the guard. */
   get guarded(): Pick<LocalEndpoints, 'get' | 'onPort' | 'withFloating' | 'setFloating'> {
     return this.#endpoints;

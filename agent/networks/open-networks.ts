@@ -81,7 +81,6 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
   const ports = new HostPorts({
     dataplane,
     firstPort: config.networks.length,
-    workers: config.workers,
     descriptors,
     log,
   });

@@ -25,6 +25,7 @@ import { openDataplaneFeature } from '../dataplane/feature.ts';
 import { openDocker } from '../docker/docker.ts';
 import { openDriverStore } from '../docker/driver/driver-store.ts';
 import { ContainerFile } from '../docker/watcher/container-file.ts';
+import { TapRecovery } from '../docker/tap-recovery.ts';
 import { doctorRoutes } from '../doctor/api.ts';
 import { ExplainFeature } from '../explain/feature.ts';
 import { explainNetworks } from '../explain/networks.ts';
@@ -53,6 +54,7 @@ import { NamesFeature } from '../names/feature.ts';
 import { NetworksFeature } from '../networks/feature.ts';
 import { hostLinkRoutes } from '../networks/local-routes.ts';
 import { MAC_QUOTA } from '../networks/open-networks.ts';
+import { TapFilter } from '../networks/tap-filter.ts';
 import { Page } from '../page/page.ts';
 import type { PortsFeature } from '../ports/feature.ts';
 import { openPorts } from '../ports/open-ports.ts';
@@ -114,6 +116,8 @@ async function start(
   const { identitiesFile } = config;
   const listed = identitiesFile === undefined ? undefined : readIdentitiesFile(identitiesFile);
 
+  let networkTaps = (): string[] => [];
+  features.add(new TapFilter({ dataPort: config.dataPort, taps: () => networkTaps(), log }));
   const tapMtus = openTapMtus(config, log);
   const options = { ...dataplaneOptions(config, tapMtus), descriptors };
   const { dataplane } = features.add(await openDataplaneFeature(config, options, fail, log));
@@ -124,6 +128,12 @@ async function start(
   features.add(
     await MetricsListener.open(config.metricsAddr, { metrics, health: () => health, site: () => page, log }),
   );
+
+  const driverStore = openDriverStore(config.stateDir, log);
+  features.add({ close: () => driverStore.close() });
+  // Before gossip starts, so that other hosts never see this run without its containers.
+  const tapRecovery = features.add(new TapRecovery({ descriptors, workers: config.workers, log }));
+  await tapRecovery.recoverAll(driverStore.specs());
 
   const epoch = nextEpoch(config.stateDir, wallMs());
   const pins = new PinFile(config.stateDir, log);
@@ -183,8 +193,6 @@ async function start(
       log,
     }),
   );
-  const driverStore = openDriverStore(config.stateDir, log);
-  features.add({ close: () => driverStore.close() });
   const containerFile =
     config.dockerSocket === undefined ? undefined : new ContainerFile(config.stateDir, log);
   let exitsOf: (network: string) => readonly (4 | 6)[] = () => [];
@@ -208,6 +216,7 @@ async function start(
   );
   const { definitions, configured, guard, joined, local } = networks.open;
   networksHere = () => [...joined.list(), ...joined.passive().map(({ definition }) => definition)];
+  networkTaps = () => joined.list().flatMap(({ tap }) => tap ?? []);
   links.refresh();
   const { signer } = identity;
   const hostAddress: HostAddress = features.add(
@@ -358,6 +367,8 @@ async function start(
       },
       ports: ports.publisher,
       onLeft: (ips) => conntrack.containerLeft(ips),
+      hasInterface: (endpoint) => local.hasInterface(endpoint),
+      recoverTap: (endpoint) => tapRecovery.recover(endpoint),
       onJoin: (sandbox, network) => names.expect(sandbox, network),
       onSwarmVips: (vips) =>
         services.setVips(
@@ -413,6 +424,7 @@ async function start(
         return { identity: identities.fingerprint, ...(revoked !== undefined && { revoked }) };
       },
       echoes: () => links.watch.status(),
+      lostInterfaces: () => docker.lostInterfaces(),
       joinProblems: gossip.joinProblems,
       hostAddress,
     }),

@@ -2,6 +2,7 @@
 import { z } from 'zod';
 import { count, countsByName } from '../api/schema.ts';
 import { memberStateSchema } from '../gossip/schemas.ts';
+import { lostInterfaceSchema } from '../docker/schemas.ts';
 import { revokedSchema } from '../identity/schemas.ts';
 import { gossipEncryptionSchema } from '../keyring/schemas.ts';
 import { networkSummarySchema } from '../networks/schemas.ts';
@@ -46,6 +47,8 @@ export const statusSchema = z.object({
   identity: z.string().optional(),
   /** Set if other hosts no longer accept this one as a member. */
   revoked: revokedSchema.optional(),
+  /** Running containers of this host that have lost their interface. Absent if there are none. */
+  lostInterfaces: z.array(lostInterfaceSchema).optional(),
 });
 
 export type Status = z.infer<typeof statusSchema>;

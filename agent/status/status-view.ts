@@ -21,6 +21,7 @@ export interface StatusParts {
   readonly gossipEncryption: () => GossipEncryption;
   /** This host's own key. */
   readonly identity: () => Pick<Status, 'identity' | 'revoked'>;
+  readonly lostInterfaces: () => NonNullable<Status['lostInterfaces']>;
   readonly uptimeMs: () => number;
 }
 
@@ -29,6 +30,7 @@ export function statusOf(parts: StatusParts): Status {
   const config = running.now;
   const { counters, drops } = dataplane.counters();
   const notReady = parts.notReady();
+  const lostInterfaces = parts.lostInterfaces();
   return {
     node: config.nodeName,
     version: VERSION,
@@ -53,6 +55,7 @@ export function statusOf(parts: StatusParts): Status {
     drops: { ...drops },
     gossipEncryption: parts.gossipEncryption(),
     ...parts.identity(),
+    ...(lostInterfaces.length > 0 && { lostInterfaces }),
   };
 }
 

@@ -145,6 +145,11 @@ export class Engine {
       this.host.ip('link', 'del', tap!);
   }
 
+  /** The path under which this process finds a file of the engine. */
+  path(file: string): string {
+    return `/proc/${this.#holder}/root${file}`;
+  }
+
   /** The argv that runs `argv` in the namespaces of this engine, as process of its PID namespace. */
   inside(argv: readonly string[]): string[] {
     return ['nsenter', '-t', `${this.#holder}`, '-m', '-n', '-p', '-u', '--', ...argv];

@@ -2,7 +2,6 @@
  * Names with the rights of the shipped units: a daemon with CAP_NET_ADMIN alone, and the helper that opens sockets for it in
  * Docker's network namespaces. The rule goes with the daemon, however that ends.
  */
-import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import type { Test } from 'tap';
 import type { Container } from '../../agent/demo/hosts.ts';
@@ -11,10 +10,9 @@ import { Testbed, testbedProblem } from '../../agent/demo/testbed.ts';
 import { netnsPath } from './endpoints.ts';
 import { missing, rootTest } from './guard.ts';
 import { SystemdHost, systemdProblem } from './systemd-host.ts';
+import { helperUnits } from './systemd-service.ts';
 import { ANSWER_MS } from './answers.ts';
 
-const PACKAGING = new URL('../../../packaging/', import.meta.url);
-const HELPER = fileURLToPath(new URL('../../agent/names/helper.js', import.meta.url));
 const CHILD = fileURLToPath(new URL('./names-child.js', import.meta.url));
 const SANDBOX = '/run/docker/netns/0123456789ab';
 const GATEWAY = '10.42.255.254';
@@ -93,14 +91,6 @@ const DOCKER_RULE = 'iptables -t nat -A OUTPUT -d 127.0.0.11 -p udp --dport 53 -
 /** To conntrack, all queries from one port come from one socket. */
 const ASK_FROM_ONE_PORT = ASK.replace('socket.connect(', 'socket.bind(5300).connect(');
 
-const units = (): Record<string, string> => ({
-  'overlayd-names.socket': readFileSync(new URL('overlayd-names.socket', PACKAGING), 'utf8'),
-  'overlayd-names@.service': readFileSync(new URL('overlayd-names@.service', PACKAGING), 'utf8'),
-  'overlayd-names.socket.d/test.conf': '[Unit]\nConditionPathExists=\n',
-  // The program may be in a home folder here.
-  'overlayd-names@.service.d/test.conf': `[Service]\nExecStart=\nExecStart=${process.execPath} ${HELPER}\nProtectHome=no\nPrivateTmp=no\n`,
-});
-
 const resolve = async (container: Container, script = ASK, waitMs = ANSWER_MS): Promise<string> =>
   (await container.exec([process.execPath, '-e', script, `${waitMs}`])).stdout.trim();
 
@@ -112,7 +102,7 @@ async function start(t: Test): Promise<{ serve: Serve; container: Container }> {
   const host = testbed.addHost();
   host.ip('tuntap', 'add', 'tap0', 'mode', 'tap');
   const container = host.addContainer();
-  const systemd = await SystemdHost.start(host, units);
+  const systemd = await SystemdHost.start(host, helperUnits);
   t.teardown(() => systemd.close());
   const script = `mkdir -p /run/docker/netns && touch ${SANDBOX} && mount --bind ${netnsPath(container)} ${SANDBOX}`;
   t.equal(await systemd.run('sh', '-c', script), '');

@@ -17,7 +17,7 @@ ExecStart=/usr/bin/dbus-daemon --system --nofork --nopidfile
   // Without udev, /sys must not be writable: networkd would wait for it.
   'networkd.service': `[Service]
 ExecStart=/lib/systemd/systemd-networkd
-ProtectKernelTunables=yes
+ReadOnlyPaths=/sys
 `,
 };
 
@@ -61,6 +61,9 @@ netnsTest('systemd-networkd leaves TAPs of overlayd alone, and no others', ['dbu
     green0: true,
   });
   t.match(host.ip('addr', 'show', 'dev', 'blue0'), '10.42.0.9/16', 'the address that it was given stays');
+  await until('networkd can configure IPv6 on a TAP that it manages', 20_000, () =>
+    host.ip('addr', 'show', 'dev', 'green0').includes('inet6 fe80:'),
+  );
   const socket = join(systemd.folder, 'sock');
   const doctor = [process.execPath, MAIN, 'doctor', '--socket', socket, '--docker-socket', '/nowhere'];
   const { stdout } = await host.exec(doctor);

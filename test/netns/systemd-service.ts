@@ -13,6 +13,7 @@ const shipped = (name: string): Readonly<Record<string, string>> => ({
   [name]: readFileSync(join(PACKAGING, name), 'utf8'),
 });
 const MAIN = fileURLToPath(new URL('../../agent/main.js', import.meta.url));
+const HELPER = fileURLToPath(new URL('../../agent/names/helper.js', import.meta.url));
 const UP_MS = 30_000;
 const SETS = ['CapEff', 'CapPrm', 'CapBnd', 'CapAmb'] as const;
 
@@ -40,6 +41,14 @@ const STANDBY = {
   'overlayd-standby.socket.d/test.conf': '[Unit]\nConditionPathExists=\n',
   'overlayd-standby@.service.d/test.conf': `[Service]\nExecStart=\nExecStart=${PACKAGING}standby.sh\n`,
 };
+
+/** The units of the privileged helper. Its program may be in a home directory here. */
+export const helperUnits = (): Record<string, string> => ({
+  ...shipped('overlayd-names.socket'),
+  ...shipped('overlayd-names@.service'),
+  'overlayd-names.socket.d/test.conf': '[Unit]\nConditionPathExists=\n',
+  'overlayd-names@.service.d/test.conf': `[Service]\nExecStart=\nExecStart=${process.execPath} ${HELPER}\nProtectHome=no\nPrivateTmp=no\n`,
+});
 
 /** Rights of the shipped unit: CAP_NET_ADMIN, CAP_NET_BIND_SERVICE and CAP_CHOWN. */
 export const UNIT_RIGHTS = (1n << 12n) | (1n << 10n) | 1n;

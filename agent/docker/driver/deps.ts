@@ -4,7 +4,7 @@ import type { Askers } from '../../../proto/ipam/holders.ts';
 import type { AddressHolder } from '../../ipam/interface.ts';
 import type { Log } from '../../base/log.ts';
 import type { NamingNetwork } from '../../names/feature.ts';
-import type { Networks } from '../../networks/interface.ts';
+import type { EndpointSpec, Networks } from '../../networks/interface.ts';
 import type { DockerApi } from '../client/api.ts';
 import type { DriverStore } from './driver-store.ts';
 import type { PortMapping } from './messages.ts';
@@ -59,6 +59,8 @@ export interface DriverDeps {
   readonly onJoin?: (sandbox: string, network: NamingNetwork) => Promise<void>;
   /** A container no longer uses these addresses. They are released when the promise resolves. */
   readonly onLeft?: (ips: readonly string[]) => Promise<void>;
+  /** Has the privileged helper open a TAP in a container. Returns false if that cannot help. Throws OverlaydError. */
+  readonly recoverTap?: (endpoint: EndpointSpec) => Promise<boolean>;
   /** The driver's name in Docker: the name of the socket file, or of the managed plugin. */
   readonly driverName: string;
   /** Global: Docker's swarm manager allocates networks and addresses for all its nodes. */

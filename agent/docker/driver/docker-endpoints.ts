@@ -180,7 +180,13 @@ export class DockerEndpoints {
       if (now === undefined || now.isLeft === true) return;
       const endpoint = { ...now, overlay };
       if (overlay !== now.overlay) store.putEndpoint(endpoint);
-      await networks.addEndpoint(specOf(endpoint));
+      const spec = specOf(endpoint);
+      try {
+        await networks.addEndpoint(spec);
+      } catch (error) {
+        if ((await this.#deps.recoverTap?.(spec)) !== true) throw error;
+        await networks.addEndpoint(spec);
+      }
     });
   }
 

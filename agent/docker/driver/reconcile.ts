@@ -44,8 +44,8 @@ export class DockerReconciler {
   readonly #deps: DriverDeps;
   readonly #parts: Parts;
   readonly #graceMs: number;
-  /** Endpoints whose TAP could not be reopened; logged once. */
-  readonly #lost = new Set<string>();
+  /** Endpoints whose TAP could not be reopened, with the last error. Each is logged once. */
+  readonly #lost = new Map<string, unknown>();
   /** Pools whose fixed addresses are known. */
   readonly #kept = new Set<string>();
 
@@ -63,11 +63,17 @@ export class DockerReconciler {
       // Docker is about to move it back to the host. A new TAP with its name would prevent that, and the old one would
       // stay in the container.
       if (endpoint.isLeft === true) continue;
-      await this.#reopen(endpoint);
+      await this.reopen(endpoint);
     }
   }
 
-  async #reopen(endpoint: EndpointRecord): Promise<void> {
+  /** Why the last attempt to reopen the TAP of an endpoint failed; undefined if it did not. */
+  failureOf(endpoint: string): unknown {
+    return this.#lost.get(endpoint);
+  }
+
+  /** Never rejects. */
+  async reopen(endpoint: EndpointRecord): Promise<void> {
     try {
       await this.#parts.endpoints.reopen(endpoint.id);
       this.#lost.delete(endpoint.id);
@@ -77,8 +83,9 @@ export class DockerReconciler {
   }
 
   #sayLost({ id, ifName: tap, ips }: EndpointRecord, err: unknown): void {
-    if (this.#lost.has(id)) return;
-    this.#lost.add(id);
+    const isLogged = this.#lost.has(id);
+    this.#lost.set(id, err);
+    if (isLogged) return;
     const cure = 'if the container runs, restart it';
     this.#deps.log.warn({ err, tap, ip: ips.join(',') }, `the interface of a container is lost; ${cure}`);
   }
@@ -90,6 +97,7 @@ export class DockerReconciler {
     for (const { Id, Driver } of found) {
       if (this.#isOurs(Driver) && !store.networks.has(Id)) await this.#parts.resolver.adopt(Id);
     }
+    for (const id of this.#lost.keys()) if (!store.endpoints.has(id)) this.#lost.delete(id);
     // Dependent objects are removed first.
     const endpoints = await this.#endpoints();
     const addresses = await this.#addresses(found);
@@ -126,7 +134,7 @@ export class DockerReconciler {
         if (live.has(endpoint.id)) {
           // A TAP that could not be opened before may be accessible now.
           const isOpen = open.has(endpoint.id) && !this.#lost.has(endpoint.id);
-          if (!isOpen && endpoint.isLeft !== true) await this.#reopen(endpoint);
+          if (!isOpen && endpoint.isLeft !== true) await this.reopen(endpoint);
           continue;
         }
         if (await this.#discard(endpoint)) count++;

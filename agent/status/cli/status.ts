@@ -62,6 +62,10 @@ function revokedLine({ revoked }: Status): string[] {
   return [`REVOKED    by ${printable(revoked.by)}, ${revoked.at}: other hosts reject this one`];
 }
 
+function lostInterfaceLines({ lostInterfaces = [] }: Status): string[] {
+  return lostInterfaces.map(({ what, fix }) => `error      ${printable(`${what}. ${fix}`)}`);
+}
+
 function ioText({ io, ioUring }: Status): string {
   return ioUring === true ? `${io} with io_uring` : io;
 }
@@ -86,6 +90,7 @@ function renderStatus(context: CliContext, status: Status, options: ClientOption
   return [
     `node       ${printable(status.node)} (overlayd ${status.version}), up ${humanDuration(status.uptimeSeconds)}, ${health}`,
     ...revokedLine(status),
+    ...lostInterfaceLines(status).map((line) => colour('red', line)),
     ...notReadyLine(status),
     `gossip     ${formatHostPort(status.advertiseAddr, status.gossipPort)}`,
     `sealing    ${sealingText(status.gossipEncryption)}`,

@@ -206,7 +206,6 @@ export async function localHost(
   const ports = new HostPorts({
     dataplane,
     firstPort: 1,
-    workers: 1,
     descriptors: more.descriptors ?? NO_DESCRIPTORS,
     log,
   });

@@ -1,0 +1,162 @@
+/**
+ * Reads and changes interfaces in the network namespace of the calling thread: rtnetlink(7), include/uapi/linux/if_link.h.
+ */
+import { OverlaydError } from '../base/errors.ts';
+import { AF_INET6 } from './libc.ts';
+import { readMac } from './mac.ts';
+import {
+  IFINFOMSG_SIZE,
+  IFLA_GSO_MAX_SEGS,
+  NLM_F_ACK,
+  RTM_GETLINK,
+  RTM_NEWLINK,
+  answerTo,
+  askNetlink,
+  attributeOf,
+  bytesAttribute,
+  dumpNetlink,
+  netlinkMessages,
+  netlinkRequestOf,
+  u32Attribute,
+  u32Bytes,
+} from './rtnetlink.ts';
+import { systemError } from './system-error.ts';
+
+const [IFLA_ADDRESS, IFLA_IFNAME, IFLA_LINK, IFLA_MASTER, IFLA_TXQLEN] = [1, 3, 5, 10, 13];
+const [IFLA_LINKINFO, IFLA_IFALIAS, IFLA_AF_SPEC, IFLA_GROUP, IFLA_LINK_NETNSID] = [18, 20, 26, 27, 37];
+const [IFLA_INFO_KIND, IFLA_INFO_DATA] = [1, 2];
+const [IFLA_TUN_OWNER, IFLA_TUN_TYPE, IFLA_TUN_PI, IFLA_TUN_VNET_HDR] = [1, 3, 4, 5];
+const [IFLA_TUN_MULTI_QUEUE, IFLA_TUN_NUM_QUEUES] = [7, 8];
+const IFF_TAP = 2;
+const IFLA_INET6_ADDR_GEN_MODE = 8;
+const IN6_ADDR_GEN_MODE_NONE = 1;
+const ANSWER_BYTES = 32 * 1024;
+
+export interface Link {
+  readonly index: number;
+  readonly name: string;
+  /** The driver's name for the type, such as "macvlan". Empty for hardware. */
+  readonly kind: string;
+  readonly mac: number | undefined;
+  readonly alias: string;
+  readonly group: number;
+  readonly queueLength: number | undefined;
+  readonly gsoMaxSegs: number | undefined;
+  /** The index of the lower interface. Undefined if there is none, or if it is in another namespace. */
+  readonly parent: number | undefined;
+  /** True for a port of a bridge, a bond or a VRF. */
+  readonly hasMaster: boolean;
+  /** Undefined unless the interface is a TAP. */
+  readonly tap: TapDetails | undefined;
+}
+
+export interface TapDetails {
+  /** The user that the TAP is reserved for. */
+  readonly owner: number | undefined;
+  /** True if frames have a virtio-net header and no packet information. */
+  readonly hasOnlyVnetHeader: boolean;
+  readonly isMultiQueue: boolean;
+  /** The number of attached descriptors. The kernel reports it for multi-queue TAPs only. */
+  readonly openQueues: number;
+}
+
+/** Returns undefined if there is no such interface. Throws OverlaydError. */
+export function readLink(name: string): Link | undefined {
+  const parts = [new Uint8Array(IFINFOMSG_SIZE), attributeOf(IFLA_IFNAME, cString(name))];
+  const answer = answerTo(netlinkRequestOf(RTM_GETLINK, 0, parts), ANSWER_BYTES);
+  if (typeof answer === 'string') throw systemError('OVL_LINK', `cannot read the interface ${name}`);
+  return linksIn(answer)[0];
+}
+
+/** Throws OverlaydError. */
+export function listLinks(): Link[] {
+  return dumpTable(RTM_GETLINK, IFINFOMSG_SIZE, () => true).map(linkOf);
+}
+
+/** The interfaces in a buffer of netlink messages, up to the first truncated message. */
+export function linksIn(bytes: Uint8Array): Link[] {
+  return netlinkMessages(bytes)
+    .messages.filter(({ type, body }) => type === RTM_NEWLINK && body.length >= IFINFOMSG_SIZE)
+    .map(({ body }) => linkOf(body));
+}
+
+/** Returns the bodies of the wanted entries of a kernel table, such as addresses or routes. Throws OverlaydError. */
+export function dumpTable(
+  type: number,
+  headerBytes: number,
+  isWanted: (body: Uint8Array) => boolean,
+): Uint8Array[] {
+  const bodies: Uint8Array[] = [];
+  const isComplete = dumpNetlink(type, headerBytes, (part) => {
+    for (const { body } of netlinkMessages(part).messages)
+      if (body.length >= headerBytes && isWanted(body)) bodies.push(body.slice());
+  });
+  if (isComplete) return bodies;
+  throw new OverlaydError('OVL_LINK', 'cannot list the interfaces, addresses or routes of the kernel');
+}
+
+/** Throws OverlaydError. */
+export function setLinkAlias(link: Link, alias: string): void {
+  change(link, 'alias', attributeOf(IFLA_IFALIAS, new TextEncoder().encode(alias)));
+}
+
+/** Throws OverlaydError. */
+export function setLinkGroup(link: Link, group: number): void {
+  change(link, 'group', attributeOf(IFLA_GROUP, u32Bytes(group)));
+}
+
+/** Stops the kernel from generating an IPv6 link-local address. Does nothing without IPv6. Throws OverlaydError. */
+export function disableAddressGeneration(link: Link): void {
+  const mode = attributeOf(IFLA_INET6_ADDR_GEN_MODE, Uint8Array.of(IN6_ADDR_GEN_MODE_NONE));
+  const attribute = attributeOf(IFLA_AF_SPEC, attributeOf(AF_INET6, mode));
+  change(link, 'IPv6 address generation mode', attribute, 'EAFNOSUPPORT');
+}
+
+function change({ index, name }: Link, setting: string, attribute: Uint8Array, harmless?: string): void {
+  const header = new Uint8Array(Int32Array.of(0, index, 0, 0).buffer);
+  const error = askNetlink(netlinkRequestOf(RTM_NEWLINK, NLM_F_ACK, [header, attribute]));
+  if (error === undefined || error === harmless) return;
+  throw new OverlaydError('OVL_LINK', `cannot set the ${setting} of ${name}: ${error}`);
+}
+
+function linkOf(body: Uint8Array): Link {
+  const attributes = body.subarray(IFINFOMSG_SIZE);
+  const info = bytesAttribute(attributes, IFLA_LINKINFO) ?? new Uint8Array();
+  const kind = textAttribute(info, IFLA_INFO_KIND);
+  const address = bytesAttribute(attributes, IFLA_ADDRESS);
+  const isParentElsewhere = bytesAttribute(attributes, IFLA_LINK_NETNSID) !== undefined;
+  return {
+    index: new DataView(body.buffer, body.byteOffset).getInt32(4, true),
+    name: textAttribute(attributes, IFLA_IFNAME),
+    kind,
+    mac: address?.length === 6 ? readMac(new DataView(address.buffer, address.byteOffset), 0) : undefined,
+    alias: textAttribute(attributes, IFLA_IFALIAS),
+    group: u32Attribute(attributes, IFLA_GROUP) ?? 0,
+    queueLength: u32Attribute(attributes, IFLA_TXQLEN),
+    gsoMaxSegs: u32Attribute(attributes, IFLA_GSO_MAX_SEGS),
+    parent: isParentElsewhere ? undefined : u32Attribute(attributes, IFLA_LINK),
+    hasMaster: u32Attribute(attributes, IFLA_MASTER) !== undefined,
+    tap: kind === 'tun' ? tapDetailsOf(bytesAttribute(info, IFLA_INFO_DATA) ?? new Uint8Array()) : undefined,
+  };
+}
+
+function tapDetailsOf(data: Uint8Array): TapDetails | undefined {
+  const byte = (type: number): number | undefined => bytesAttribute(data, type)?.[0];
+  if (byte(IFLA_TUN_TYPE) !== IFF_TAP) return undefined;
+  return {
+    owner: u32Attribute(data, IFLA_TUN_OWNER),
+    hasOnlyVnetHeader: byte(IFLA_TUN_VNET_HDR) === 1 && byte(IFLA_TUN_PI) === 0,
+    isMultiQueue: byte(IFLA_TUN_MULTI_QUEUE) === 1,
+    openQueues: u32Attribute(data, IFLA_TUN_NUM_QUEUES) ?? 0,
+  };
+}
+
+function textAttribute(attributes: Uint8Array, type: number): string {
+  const bytes = bytesAttribute(attributes, type) ?? new Uint8Array();
+  const end = bytes.indexOf(0);
+  return new TextDecoder().decode(end < 0 ? bytes : bytes.subarray(0, end));
+}
+
+function cString(text: string): Uint8Array {
+  return new TextEncoder().encode(`${text}\0`);
+}
