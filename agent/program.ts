@@ -26,7 +26,7 @@ const VERBS: Readonly<Record<string, (context: CliContext) => Promise<Command>>>
   },
   services: async (context) => {
     const { publishCommand, unpublishCommand } = await import('./ports/cli.ts');
-    const { servicesCommand } = await import('./services/cli.ts');
+    const { servicesCommand } = await import('./listings/cli/services.ts');
     const { joinServiceCommand, leaveServiceCommand } = await import('./services/guests-cli.ts');
     const more = [
       publishCommand(context),
@@ -36,7 +36,7 @@ const VERBS: Readonly<Record<string, (context: CliContext) => Promise<Command>>>
     ];
     return servicesCommand(context, more);
   },
-  containers: async (context) => (await import('./networks/cli/containers.ts')).containersCommand(context),
+  containers: async (context) => (await import('./listings/cli/containers.ts')).containersCommand(context),
   fdb: async (context) => (await import('./networks/cli/fdb.ts')).fdbCommand(context),
   capture: async (context) => (await import('./capture/cli.ts')).captureCommand(context),
   explain: async (context) => (await import('./explain/cli.ts')).explainCommand(context),

@@ -33,7 +33,7 @@ export function openSwim({ config, state, epoch, sealing, onReached }: SwimParts
   const versions = { stateProtocolMin: STATE_VERSIONS.min, stateProtocolMax: STATE_VERSIONS.max };
   const relaying = CAPABILITY.relayed | (config.isRelay ? CAPABILITY.relay : 0);
   const newer = config.wireVersion > TUNNEL_VERSIONS.min ? CAPABILITY.echo | relaying : 0;
-  const capabilities = CAPABILITY.relocation | newer;
+  const capabilities = CAPABILITY.relocation | CAPABILITY.listing | newer;
   const keys = sealing && { keys: sealing.keyring.fingerprints };
   return new Swim(
     {

@@ -47,6 +47,7 @@ import { openToGroup, socketGroup } from '../io/socket-group.ts';
 import { AddressesFeature } from '../ipam/feature.ts';
 import { KeyringFeature } from '../keyring/feature.ts';
 import { openGossipKeys } from '../keyring/gossip-keys.ts';
+import { ListingsFeature } from '../listings/feature.ts';
 import { Metrics } from '../metrics/registry.ts';
 import type { Health, Site } from '../metrics/server.ts';
 import { announceHost } from '../networks/announce.ts';
@@ -404,6 +405,9 @@ async function start(
 
   const notReady = (): NotReady | undefined =>
     identities.revokedSelf() === undefined ? gossip.notReady() : 'revoked';
+  features.add(
+    new ListingsFeature({ gossip, identities: state.identities, networks, services, notReady, log }),
+  );
   features.add(
     new StatusFeature({
       running,

@@ -1,6 +1,7 @@
 /** Services: what names of containers stand for on all hosts, and their rows in the packet core. */
 import { TABLE } from '../../proto/state/interface.ts';
 import type { StateChange } from '../../proto/state/interface.ts';
+import { NetworkServices } from '../../proto/services/services.ts';
 import type { ForwardingView } from '../../proto/view/forwarding.ts';
 import { route } from '../api/route.ts';
 import type { Route } from '../api/route.ts';
@@ -54,7 +55,7 @@ export class ServicesFeature implements Feature {
   #restUntilMs = 0;
 
   constructor(options: ServicesOptions) {
-    const { view, networks, others, sharedPorts, nameOf, dataplane } = options;
+    const { view, networks, dataplane } = options;
     const limits = { firstIndex: 0, servicesMax: SERVICES_MAX, membersMax: MEMBERS_MAX };
     this.#options = options;
     this.#rows = new ServiceRows({ dataplane, ...limits });
@@ -64,26 +65,11 @@ export class ServicesFeature implements Feature {
       refused: () => this.#rows.refused,
       flows: () => dataplane.serviceFlows(),
     });
-    const list = (network: string | undefined): { vni: number; services: Service[] }[] => {
-      const only = network === undefined ? undefined : nameOf(network);
-      return [...networks(), ...others()]
-        .filter(({ name }) => only === undefined || name === only)
-        .map(({ name, vni }) => ({
-          vni,
-          services: listServices(name, view.winners(vni), this.#known.of(vni), sharedPorts(name)),
-        }));
-    };
     this.routes = [
-      route(servicesApi.list, ({ query: { network } }) => list(network).flatMap(({ services }) => services)),
-      route(servicesApi.show, ({ parameters, query: { network } }) => {
-        const connections = dataplane.memberFlows();
-        const wanted = parameters['name']?.toLowerCase();
-        return list(network).flatMap(({ vni, services }) =>
-          services
-            .filter(({ name }) => name === wanted)
-            .map((service) => withConnections(service, vni, connections)),
-        );
-      }),
+      route(servicesApi.list, ({ query: { network } }) => this.list(network)),
+      route(servicesApi.show, ({ parameters: { name = '' }, query: { network } }) =>
+        this.show(name, network),
+      ),
     ];
     this.#stopLooking = afterChange(options.version, () => this.refresh(), { seconds: LOOK_SECONDS });
     this.refresh();
@@ -115,6 +101,21 @@ export class ServicesFeature implements Feature {
     this.#timer ??= setTimeout(() => this.#follow(), waitMs);
   }
 
+  /** The names on the networks that this host holds the records of, or on one of them. */
+  list(network?: string): Service[] {
+    return this.#listed(network).flatMap(({ services }) => services);
+  }
+
+  /** The same for one name, with the connections from this host. */
+  show(name: string, network?: string): Service[] {
+    const connections = this.#options.dataplane.memberFlows();
+    return this.#listed(network).flatMap(({ vni, services }) =>
+      services
+        .filter((service) => service.name === name.toLowerCase())
+        .map((service) => withConnections(service, vni, connections)),
+    );
+  }
+
   findings(): Finding[] {
     return servicesFindings(this.#all(), this.#rows.refused);
   }
@@ -122,6 +123,18 @@ export class ServicesFeature implements Feature {
   close(): void {
     this.#stopLooking();
     clearTimeout(this.#timer);
+  }
+
+  #listed(network: string | undefined): { vni: number; services: Service[] }[] {
+    const { view, networks, others, sharedPorts, nameOf } = this.#options;
+    const only = network === undefined ? undefined : nameOf(network);
+    const attached = new Set(networks().map(({ vni }) => vni));
+    return [...networks(), ...others()]
+      .filter(({ name }) => only === undefined || name === only)
+      .map(({ name, vni }) => {
+        const known = attached.has(vni) ? this.#known.of(vni) : new NetworkServices(vni, view).read();
+        return { vni, services: listServices(name, view.winners(vni), known, sharedPorts(name)) };
+      });
   }
 
   #follow(): void {

@@ -39,6 +39,8 @@ export const CAPABILITY = {
   relayed: 4,
   /** Relays datagrams for others. */
   relay: 8,
+  /** Lists its networks' containers for other hosts (proto/state/wire/listing.ts). */
+  listing: 16,
 } as const;
 
 const MAGIC_O = 0x4f;

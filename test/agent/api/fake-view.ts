@@ -23,6 +23,7 @@ import type { NetworkCommands } from '../../../agent/networks/api.ts';
 import type { FdbEntry } from '../../../agent/networks/schemas.ts';
 import { portsRoutes } from '../../../agent/ports/api.ts';
 import { configApi } from '../../../agent/run/config-api.ts';
+import { listingsApi } from '../../../agent/listings/api.ts';
 import { ServicesFeature } from '../../../agent/services/feature.ts';
 import { guestRoutes } from '../../../agent/services/guests-api.ts';
 import { statusRoutes } from '../../../agent/status/api.ts';
@@ -98,27 +99,36 @@ export function routesOf(view: FakeView): Route[] {
     dockerRange: (name: string, { size, family }: DockerRangeOptions = {}) =>
       view.dockerRange(name, size, family),
   };
+  const services = new ServicesFeature({
+    view: {
+      winners: () => NAMED,
+      named: (_vni, name) =>
+        NAMED.filter((each) => each.name === name || each.aliases?.includes(name) === true),
+    },
+    version: () => 0,
+    networks: () => [{ name: 'overlay', vni: 1, index: 0, encrypted: false }],
+    others: () => [],
+    sharedPorts: () => undefined,
+    nameOf,
+    dataplane: {
+      apply: () => undefined,
+      memberFlows: () => new Map([['1 10.42.0.2', 3]]),
+      serviceFlows: () => new Map(),
+    },
+  });
   return [
     ...statusRoutes(view),
     ...networkRoutes(networks),
     ...fdbRoutes({ entries: (network) => view.fdb(network) }, nameOf),
-    ...new ServicesFeature({
-      view: {
-        winners: () => NAMED,
-        named: (_vni, name) =>
-          NAMED.filter((each) => each.name === name || each.aliases?.includes(name) === true),
-      },
-      version: () => 0,
-      networks: () => [{ name: 'overlay', vni: 1, index: 0, encrypted: false }],
-      others: () => [],
-      sharedPorts: () => undefined,
-      nameOf,
-      dataplane: {
-        apply: () => undefined,
-        memberFlows: () => new Map([['1 10.42.0.2', 3]]),
-        serviceFlows: () => new Map(),
-      },
-    }).routes,
+    ...services.routes,
+    route(listingsApi.containers, ({ query: { network } }) => ({
+      rows: view.fdb(network && nameOf(network)),
+      missing: [],
+    })),
+    route(listingsApi.services, ({ query: { network, name } }) => ({
+      rows: name === undefined ? services.list(network) : services.show(name, network),
+      missing: [],
+    })),
     ...ipamRoutes(addresses, nameOf),
     ...gossipRoutes(view),
     ...keyringRoutes(() => ({

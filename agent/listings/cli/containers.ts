@@ -1,12 +1,18 @@
-/** `overlayd containers`: those of all hosts, on the networks that this host knows the endpoints of. */
+/** `overlayd containers`: the containers of all hosts. */
 import type { Command } from 'commander';
-import type { FdbEntry } from '../schemas.ts';
+import type { FdbEntry } from '../../networks/schemas.ts';
 import { clientVerb, withClient } from '../../cli/client-command.ts';
 import type { ClientOptions } from '../../cli/client-command.ts';
 import type { CliContext } from '../../cli/context.ts';
 import { printRows, printable } from '../../cli/output.ts';
 import type { Column } from '../../cli/output.ts';
-import { networksApi } from '../api.ts';
+import { networksApi } from '../../networks/api.ts';
+import { listingsApi } from '../api.ts';
+import { matchingContainers } from '../container-filter.ts';
+import { listingOrLocal, printGaps, queryOf } from './listing.ts';
+
+/** Keeps the request's URL short. */
+const NAMES_SENT_MAX = 32;
 
 const COLUMNS: readonly Column<FdbEntry>[] = [
   { title: 'CONTAINER', value: ({ name }) => name && printable(name) },
@@ -33,21 +39,18 @@ export function containersCommand(context: CliContext): Command {
     .option('--host <HOST>', 'only on this host')
     .action(async (wanted: string[], options: ContainersOptions) => {
       const { network, host } = options;
-      const entries = await withClient(options.socket, (client) =>
-        client.ask(networksApi.fdb, { query: network === undefined ? {} : { network } }),
+      // A very long list of names is applied here only.
+      const names = wanted.length === 0 || wanted.length > NAMES_SENT_MAX ? undefined : wanted.join(',');
+      const { rows, missing } = await withClient(options.socket, (client) =>
+        listingOrLocal(client.ask(listingsApi.containers, { query: queryOf({ network, host, names }) }), () =>
+          client.ask(networksApi.fdb, { query: queryOf({ network }) }),
+        ),
       );
-      const named = entries.filter(
-        ({ name, owner }) => name !== undefined && [undefined, owner].includes(host),
-      );
-      const found =
-        wanted.length === 0 ? named : named.filter((entry) => wanted.some((text) => isAbout(entry, text)));
+      const found = matchingContainers(rows, { names: wanted, host });
       const sorted = found.toSorted((a, b) => keyOf(a).localeCompare(keyOf(b), 'en', { numeric: true }));
       printRows(context, options, sorted, COLUMNS);
+      printGaps(context, missing);
     });
-}
-
-function isAbout({ name, ips, mac }: FdbEntry, text: string): boolean {
-  return name === text || [...ips, mac].includes(text.toLowerCase());
 }
 
 const keyOf = ({ name = '', owner = '', network }: FdbEntry): string => `${name} ${owner} ${network}`;

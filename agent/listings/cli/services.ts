@@ -1,14 +1,17 @@
 /** `overlayd services [ls|inspect]`: names on all hosts, with addresses and published ports. */
 import type { Command } from 'commander';
-import { OverlaydError } from '../base/errors.ts';
-import { clientVerb, withClient } from '../cli/client-command.ts';
-import type { ClientOptions } from '../cli/client-command.ts';
-import type { CliContext } from '../cli/context.ts';
-import { printJson, printRows, printable, renderTable } from '../cli/output.ts';
-import type { Column } from '../cli/output.ts';
-import { didYouMean } from '../config/nearest.ts';
-import { servicesApi } from './api.ts';
-import type { Service, ServiceMember, ServicePorts } from './schemas.ts';
+import { OverlaydError } from '../../base/errors.ts';
+import { clientVerb, withClient } from '../../cli/client-command.ts';
+import type { ClientOptions } from '../../cli/client-command.ts';
+import type { CliContext } from '../../cli/context.ts';
+import { printJson, printRows, printable, renderTable } from '../../cli/output.ts';
+import type { Column } from '../../cli/output.ts';
+import { didYouMean } from '../../config/nearest.ts';
+import { servicesApi } from '../../services/api.ts';
+import type { Service, ServiceMember, ServicePorts } from '../../services/schemas.ts';
+import { listingsApi } from '../api.ts';
+import type { Listing } from '../schemas.ts';
+import { listingOrLocal, printGaps, queryOf } from './listing.ts';
 
 type ServicesOptions = ClientOptions & { readonly network?: string };
 
@@ -52,8 +55,11 @@ export function servicesCommand(context: CliContext, further: readonly Command[]
     'overlayd services --network blue -o json',
     'overlayd services inspect web',
   ]);
-  const show = async (options: ServicesOptions): Promise<void> =>
-    printRows(context, options, await ask(options), COLUMNS);
+  const show = async (options: ServicesOptions): Promise<void> => {
+    const { rows, missing } = await ask(options);
+    printRows(context, options, rows, COLUMNS);
+    printGaps(context, missing);
+  };
   services
     .usage(`[options] [${verbs.join('|')}]`)
     .option('--network <NAME>', 'only this network')
@@ -81,28 +87,27 @@ function inspectCommand(context: CliContext): Command {
     .argument('<NAME>', 'name of a service or container')
     .action(async (name: string, _: unknown, command: Command) => {
       const options: ServicesOptions = command.optsWithGlobals();
-      const found = await withClient(options.socket, (client) =>
-        client.ask(servicesApi.show, { parameters: { name }, query: queryOf(options) }),
-      );
-      if (found.length === 0)
-        throw new OverlaydError(
-          'OVL_SERVICE_UNKNOWN',
-          `no container on the networks of this host is named "${name}"`,
-          {
-            hint: '"overlayd services" lists the names.',
-          },
-        );
-      if (options.output === 'json') printJson(context, found);
-      else context.out(found.map((service) => render(service, options)).join('\n'));
+      const { rows, missing } = await ask(options, name);
+      if (rows.length > 0 && options.output === 'json') printJson(context, rows);
+      else context.out(rows.map((service) => render(service, options)).join('\n'));
+      printGaps(context, missing);
+      if (rows.length > 0) return;
+      const none = missing.length === 0 ? 'no container' : 'no container that could be listed';
+      throw new OverlaydError('OVL_SERVICE_UNKNOWN', `${none} is named "${name}"`, {
+        hint: '"overlayd services" lists the names.',
+      });
     });
 }
 
-function ask(options: ServicesOptions): Promise<Service[]> {
-  return withClient(options.socket, (client) => client.ask(servicesApi.list, { query: queryOf(options) }));
-}
-
-function queryOf({ network }: ServicesOptions): Record<string, string> {
-  return network === undefined ? {} : { network };
+function ask({ socket, network }: ServicesOptions, name?: string): Promise<Listing<Service>> {
+  const query = queryOf({ network });
+  return withClient(socket, (client) =>
+    listingOrLocal(client.ask(listingsApi.services, { query: queryOf({ network, name }) }), () =>
+      name === undefined
+        ? client.ask(servicesApi.list, { query })
+        : client.ask(servicesApi.show, { parameters: { name }, query }),
+    ),
+  );
 }
 
 function render(service: Service, options: ServicesOptions): string {

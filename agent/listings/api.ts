@@ -1,0 +1,30 @@
+/** API routes that list the containers and services of the whole cluster. */
+import { defineRoute, named } from '../api/route.ts';
+import { containerListingSchema, gapSchema, serviceListingSchema } from './schemas.ts';
+
+named('ListingGap', gapSchema);
+named('ContainerListing', containerListingSchema);
+named('ServiceListing', serviceListingSchema);
+const network = 'Only this network: its name or id';
+
+export const listingsApi = {
+  containers: defineRoute({
+    method: 'GET',
+    path: '/v1/cluster/containers',
+    summary:
+      'Containers of all hosts. Other hosts are asked about networks that this host is not attached to',
+    response: containerListingSchema,
+    query: {
+      network,
+      host: 'Only this host',
+      names: 'Only these names, IP or MAC addresses, separated by commas',
+    },
+  }),
+  services: defineRoute({
+    method: 'GET',
+    path: '/v1/cluster/services',
+    summary: 'Names of all hosts. Other hosts are asked about networks that this host is not attached to',
+    response: serviceListingSchema,
+    query: { network, name: 'Only this name, with connections from this host' },
+  }),
+};
