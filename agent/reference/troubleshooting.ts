@@ -1,14 +1,30 @@
-/** docs/troubleshooting.md: the doctor's checks, and the drop reasons with the comments of their constants. */
+/** docs/troubleshooting.md: symptoms, the doctor's checks, and the drop reasons with the comments of their constants. */
 import { CHECKS } from '../base/checks.ts';
 import { code, table } from './markdown.ts';
+import { SYMPTOMS } from './symptoms.ts';
+import type { Symptom } from './symptoms.ts';
+
+const LOG_PLACES = [
+  ['as a service', '`journalctl -u overlayd`'],
+  ['in the foreground (`overlayd run`)', 'the terminal'],
+  ['as a container', '`docker logs overlayd`'],
+  ['as a managed plugin', "Docker's own log: `journalctl -u docker`"],
+];
 
 /** `source`: the text of core-wasm/memory/reason.ts. */
 export function troubleshootingPage(source: string): string {
   return [
     '# Troubleshooting',
-    'Start with `overlayd doctor`: it prints what is wrong and how to fix it, with the hosts, ports and files concerned.',
-    'If one container does not reach another, `overlayd explain web db --port 5432` sends the first packet of that connection through copies of the packet cores of both hosts, and says what each does with it and why. `overlayd capture` shows the frames that really pass through a host, with the reason of each drop; `-w FILE` writes them for Wireshark.',
+    'Run `overlayd doctor` first, as root, on each host involved. It prints what is wrong and how to fix it. Then look for your symptom:',
+    SYMPTOMS.map(({ title }) => `- [${title}](#${anchorOf(title)})`).join('\n'),
+    'The examples use the network `blue` and the containers `web` and `db`. The page ends with [where the log is](#where-the-log-is), the [findings of the doctor](#findings-of-the-doctor) and the reasons for [dropped frames](#dropped-frames).',
+    ...SYMPTOMS.flatMap(symptomSection),
+    '## Where the log is',
+    table(['overlayd runs', 'Log'], LOG_PLACES),
+    'Log lines are JSON, or text on a terminal; `--log-format` chooses. The journal gives all lines the same priority, so find problems with `journalctl -u overlayd | grep -E \'"level":"(warn|error)"\'`. For more detail, set `log-level: debug` in `/etc/overlayd/overlayd.yaml` and run `systemctl reload overlayd`.',
     '## Findings of the doctor',
+    'An `error` means that traffic does not pass, and a `warn` that something fails in part or may fail. With either, `overlayd doctor` exits with 1. An `info` is only a note.',
+    'A finding disappears when its cause is gone. Some causes show only as events, such as a refused frame or a restarted worker. When the events stop, the finding becomes a note that says when it was last seen, and it expires after ten minutes.',
     table(
       ['Check', 'What is wrong', 'What to do'],
       Object.entries(CHECKS).map(([check, texts]) => [code(check), ...texts]),
@@ -21,6 +37,14 @@ export function troubleshootingPage(source: string): string {
     ),
   ].join('\n\n');
 }
+
+function symptomSection({ title, seen, commands, causes }: Symptom): string[] {
+  const width = Math.max(...commands.map(([command]) => command.length));
+  const lines = commands.map(([command, purpose]) => `${command.padEnd(width)}   # ${purpose}`);
+  return [`## ${title}`, seen, ['```', ...lines, '```'].join('\n'), table(['Usual cause', 'Fix'], causes)];
+}
+
+const anchorOf = (title: string): string => title.toLowerCase().replaceAll(',', '').replaceAll(' ', '-');
 
 /** agent/base/drop-reasons.ts: the program has no sources to read them from. */
 export function dropReasonsModule(source: string): string {

@@ -1,0 +1,254 @@
+/** The symptoms that docs/troubleshooting.md starts from, each with the commands to run and the usual causes. */
+export interface Symptom {
+  readonly title: string;
+  /** What the user sees. */
+  readonly seen: string;
+  readonly commands: readonly (readonly [command: string, purpose: string])[];
+  readonly causes: readonly (readonly [cause: string, fix: string])[];
+}
+
+export const SYMPTOMS: readonly Symptom[] = [
+  {
+    title: 'Name not found',
+    seen: 'A container gets "bad address", "Name or service not known" or NXDOMAIN for the name of another container.',
+    commands: [
+      ['overlayd containers web db', 'are both listed, and on the same network?'],
+      ['overlayd services inspect db', 'which containers have this name?'],
+      ['docker exec web nslookup db 127.0.0.11', 'what does the container receive?'],
+    ],
+    causes: [
+      [
+        'The containers are on different networks. Names resolve only within a network.',
+        'Attach both to one network: `docker network connect blue web`.',
+      ],
+      [
+        'overlayd is down on the host of the client. Docker then resolves only the containers of that host.',
+        '`systemctl start overlayd`.',
+      ],
+      [
+        'The host of the other container is down, or has not joined.',
+        'See [a host does not join](#a-host-does-not-join-or-is-down).',
+      ],
+      [
+        'The service cannot open DNS sockets in containers (finding `names`).',
+        '`systemctl enable --now overlayd-names.socket`. Linux must be 5.12 or newer.',
+      ],
+      [
+        'The program sends its DNS queries over TCP, or not to 127.0.0.11.',
+        'Use 127.0.0.11 over UDP; see [names](names.md#where-names-do-not-work).',
+      ],
+    ],
+  },
+  {
+    title: 'No internet',
+    seen: 'A container reaches other containers, but outside addresses give "Network is unreachable", "No route to host" or a timeout.',
+    commands: [
+      ['docker exec web ip route', 'is there a default route?'],
+      ['overlayd networks inspect blue', 'is the network internal, and what is its gateway?'],
+      ['overlayd explain web 192.0.2.1 --port 443', 'where does the first packet go?'],
+    ],
+    causes: [
+      ['The network was created with `--internal`.', 'Recreate it without that option.'],
+      [
+        'The network was created with `--gateway`, or with `gateway:` in a Compose file. That option names a router of your own.',
+        'Recreate the network without it. Each host is then the gateway of its containers.',
+      ],
+      [
+        'The network is defined in the configuration, as the default network `overlay` is. Such networks have no outbound access.',
+        'Create a network with `docker network create -d overlayd --ipam-driver overlayd`, or run a router on it.',
+      ],
+      [
+        'The subnet is public, or overlaps a route of the host (findings `host-link` and `route`).',
+        'Recreate the network with another private `--subnet`.',
+      ],
+      [
+        'firewalld, another nftables chain or a routing rule blocks forwarding, or IP forwarding is off (finding `host-link`).',
+        'Apply the fix that `overlayd doctor` prints.',
+      ],
+      ['overlayd runs with `--host-link off`.', 'Remove that option and restart overlayd.'],
+    ],
+  },
+  {
+    title: 'Port closed',
+    seen: 'Connections to a port published with `-p` are refused or time out. `docker ps` never shows the ports of these networks, so that is no sign of a fault.',
+    commands: [
+      ['overlayd services', 'is the port listed, and on which host?'],
+      ['overlayd doctor', 'why is it not open on this host?'],
+      ['docker exec web netstat -ltn', 'does the server listen on 0.0.0.0?'],
+    ],
+    causes: [
+      ['The server listens on 127.0.0.1 inside the container.', 'Make it listen on `0.0.0.0`.'],
+      [
+        'The client connects to another host. A port opens only on the host of its container.',
+        'Connect to that host, or create the network with `--opt mesh`; see [published ports](ports.md).',
+      ],
+      [
+        'The network has no outbound access, which published ports need (finding `published-ports`).',
+        'See [no internet](#no-internet).',
+      ],
+      [
+        'Another program or network has the port (finding `published-ports`).',
+        'Stop that program, or publish another port.',
+      ],
+      [
+        'A rule in `DOCKER-USER` or a security group drops the packets. Connections that overlayd proxies are also subject to `INPUT`.',
+        'Allow the port there.',
+      ],
+    ],
+  },
+  {
+    title: 'Containers on two hosts do not reach each other',
+    seen: 'The name resolves, but pings and connections time out.',
+    commands: [
+      ['overlayd explain web db --port 5432', 'what does each host do with the first packet?'],
+      ['overlayd ping host-b', 'do the gossip port and the data port answer?'],
+      ['overlayd capture --network blue', 'which frames pass this host, and why are some dropped?'],
+    ],
+    causes: [
+      [
+        'A firewall or security group blocks the data port (finding `data-port`).',
+        'Open UDP 4789 between the hosts, in both directions.',
+      ],
+      [
+        'The containers are on different networks.',
+        'Attach both to one network, or [route](routing.md) the networks.',
+      ],
+      [
+        'The hosts define the network differently (finding `network`).',
+        'Follow the fix in `overlayd networks inspect blue`.',
+      ],
+      [
+        'The network is encrypted, and the hosts have no session (finding `session`).',
+        'Compare `overlayd keyring ls` on both hosts.',
+      ],
+      [
+        'Two containers have the same address (findings `duplicate-ip` and `docker-t8`).',
+        'Create the network with `--ipam-driver overlayd` on every host.',
+      ],
+      [
+        'A container sends from an address that Docker did not give it (finding `guard`).',
+        'See [containers that take addresses](networks.md#containers-that-take-addresses).',
+      ],
+      ['A container has lost its interface: `ip link` shows `NO-CARRIER` in it.', '`docker restart web`.'],
+    ],
+  },
+  {
+    title: 'A service refuses connections',
+    seen: 'Connections to a name that several containers share are refused, or reach only some of the containers.',
+    commands: [['overlayd services inspect web', 'what is the state of each backend?']],
+    causes: [
+      [
+        'No backend is `running` or `healthy` (finding `services`).',
+        'Run `docker inspect` on the host of a backend to see why its health check fails.',
+      ],
+      [
+        'The client is a host. Only containers of the network reach a virtual IP.',
+        'Publish a port: `overlayd services publish web 8080:80`.',
+      ],
+      [
+        'Unrelated containers share the name, for example two Compose projects with the same name.',
+        'Give the projects different names.',
+      ],
+    ],
+  },
+  {
+    title: 'Small packets pass, large transfers hang',
+    seen: 'Ping works, but TLS handshakes, downloads or large UDP datagrams do not.',
+    commands: [
+      ['overlayd peers -o wide', 'what is the path MTU to each host?'],
+      ['docker exec web ip link', 'what MTU does the container have?'],
+    ],
+    causes: [
+      [
+        'The MTU of the network is too large for the underlay (finding `tap-mtu`).',
+        'Remove the configured MTU and restart overlayd; see [MTU](mtu.md).',
+      ],
+      [
+        'The path is narrower than the interface (finding `path-mtu`), and the sender ignores ICMP.',
+        'Allow ICMP in the container, or lower the MTU of the underlay interface.',
+      ],
+    ],
+  },
+  {
+    title: 'A container does not start',
+    seen: '`docker run` fails with a network error, or containers stay down after a reboot.',
+    commands: [
+      ["docker inspect -f '{{.State.Error}}' web", 'what was the error?'],
+      ['systemctl status overlayd', 'does the daemon run?'],
+      ['overlayd networks ranges blue', 'does this host have free addresses?'],
+    ],
+    causes: [
+      [
+        '"overlayd is not running", or "plugin not found".',
+        '`systemctl enable --now overlayd`. overlayd then starts the containers that have a restart policy.',
+      ],
+      [
+        '"network blue not found": the network exists in the cluster, but not in Docker on this host.',
+        'Run the line that `overlayd docker-command blue --driver overlayd` prints.',
+      ],
+      [
+        'The network was created without `--ipam-driver overlayd`, so Docker chooses addresses of other hosts.',
+        'Recreate the network on this host with that option.',
+      ],
+      [
+        'The network "already exists with other settings".',
+        'Recreate it on this host with the options that the other hosts use.',
+      ],
+      [
+        'No address is free, or the free addresses belong to a host that is down.',
+        'Start that host. If it is gone for good, run `overlayd networks reclaim HOST`; see [addresses](addresses.md).',
+      ],
+      ['"port is already allocated".', 'Publish another port. `overlayd services` lists the ports in use.'],
+    ],
+  },
+  {
+    title: 'A host does not join, or is down',
+    seen: '`overlayd status` says "not ready", or `overlayd peers` lacks a host or shows it as dead.',
+    commands: [
+      ['overlayd doctor', 'run it on both hosts'],
+      ['overlayd join 192.0.2.10', 'tries once, and prints why it fails'],
+    ],
+    causes: [
+      [
+        'A firewall blocks the gossip port (findings `seed` and `gossip-port`).',
+        'Open TCP and UDP 7946 between the hosts, in both directions.',
+      ],
+      [
+        'Only one host has a keyring, or the keys differ (findings `seed` and `keyring`).',
+        'Start both with the same `--keyring` file; see [encryption](encryption.md).',
+      ],
+      [
+        'A host announces an address that the others cannot reach (finding `address`).',
+        'Set `--advertise-addr`.',
+      ],
+      ['Two hosts have the same name (finding `identity`).', 'Set another `--node-name` on one of them.'],
+      [
+        'The host was reinstalled, so its key has changed (finding `identity`).',
+        'Run `overlayd identities forget HOST` on another host.',
+      ],
+    ],
+  },
+  {
+    title: 'overlayd does not start',
+    seen: 'The daemon exits at once, or commands say "cannot reach the daemon".',
+    commands: [
+      ['journalctl -u overlayd -n 20', 'the last lines give the error and its fix'],
+      ['overlayd config check /etc/overlayd/overlayd.yaml', 'is the configuration valid?'],
+      ['overlayd doctor', 'checks ports, rights and files without a daemon'],
+    ],
+    causes: [
+      [
+        'A port is taken, often by Docker in swarm mode or by a second overlayd (finding `port`).',
+        'Stop that program, or set `--data-port` and `--gossip-port` on all hosts.',
+      ],
+      [
+        'The process lacks a capability or `/dev/net/tun` (findings `rights` and `tun`).',
+        'Run it as root or as the service; `modprobe tun`.',
+      ],
+      [
+        'The state directory is full or not writable (finding `state-dir`).',
+        'Free disk space, or correct its owner.',
+      ],
+    ],
+  },
+];
