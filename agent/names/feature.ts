@@ -6,8 +6,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Verdict } from '../../proto/names/answer.ts';
 import { answerQuestion } from '../../proto/names/answer.ts';
+import { getOrInsert } from '../../proto/maps.ts';
 import { monotonicMs } from '../base/clock.ts';
-import { OverlaydError } from '../base/errors.ts';
+import { findingOf, limited } from '../base/finding.ts';
 import type { Finding } from '../base/finding.ts';
 import type { Log } from '../base/log.ts';
 import type { Feature } from '../feature/feature.ts';
@@ -157,17 +158,14 @@ export class NamesFeature implements Feature {
     const failed = [...this.#served.values()].flatMap(({ failure, expectedMs }) =>
       expectedMs === undefined ? (failure ?? []) : [],
     );
-    const [first] = failed;
-    if (first === undefined) return [];
-    const cure = first instanceof OverlaydError ? first.hint : undefined;
-    return [
-      {
-        check: 'names',
-        severity: 'warn',
-        what: `containers do not find those of other hosts by name (${failed.length} here): ${first.message}`,
-        ...(cure !== undefined && { cure }),
-      },
-    ];
+    const byCause = new Map<string, Error[]>();
+    for (const failure of failed) getOrInsert(byCause, failure.message, () => []).push(failure);
+    const findings = Array.from(byCause, ([message, failures]): Finding => ({
+      ...findingOf('names', failures[0]),
+      severity: 'warn',
+      what: `containers do not find those of other hosts by name (${failures.length} here): ${message}`,
+    }));
+    return limited(findings);
   }
 
   async close(): Promise<void> {

@@ -10,6 +10,7 @@ import { gossipApi } from '../gossip/api.ts';
 import { identityApi } from '../identity/api.ts';
 import { ipamApi } from '../ipam/api.ts';
 import { keyringApi } from '../keyring/api.ts';
+import { listingsApi } from '../listings/api.ts';
 import { networksApi } from '../networks/api.ts';
 import { portsApi } from '../ports/api.ts';
 import { servicesApi } from '../services/api.ts';
@@ -31,6 +32,7 @@ const APIS = [
   guestsApi,
   captureApi,
   explainApi,
+  listingsApi,
 ];
 
 export const ROUTE_SPECS = APIS.flatMap((api) => Object.values<RouteSpec>(api as Record<string, RouteSpec>));
