@@ -55,7 +55,7 @@ export class ServicesFeature implements Feature {
   #restUntilMs = 0;
 
   constructor(options: ServicesOptions) {
-    const { view, networks, dataplane } = options;
+    const { dataplane } = options;
     const limits = { firstIndex: 0, servicesMax: SERVICES_MAX, membersMax: MEMBERS_MAX };
     this.#options = options;
     this.#rows = new ServiceRows({ dataplane, ...limits });

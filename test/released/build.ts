@@ -1,6 +1,6 @@
 /** Builds a released commit from the git history into the cache directory, once. */
 import { execFileSync, spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { closeSync, existsSync, mkdirSync, openSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { PROGRAM_ROOT } from '../../agent/base/program-root.ts';
@@ -16,8 +16,20 @@ export function buildProblem(release: Release): string | undefined {
   return `git does not find commit ${release}; this test needs a clone with its history`;
 }
 
-/** Returns the path of the release's main.js. */
+/** Returns the path of the release's main.js. Test files that run at the same time wait for one build. */
 export function buildRelease(release: Release): string {
+  mkdirSync(join(ROOT, '.cache'), { recursive: true });
+  const lock = openSync(join(ROOT, '.cache', `${release}.lock`), 'w');
+  try {
+    // The lock belongs to the open file, so it outlasts the flock program.
+    execFileSync('flock', ['3'], { stdio: ['ignore', 2, 2, lock] });
+    return build(release);
+  } finally {
+    closeSync(lock);
+  }
+}
+
+function build(release: Release): string {
   const directory = join(ROOT, '.cache', 'released', release);
   // The build writes this file last.
   if (!existsSync(join(directory, 'build/ready.json'))) {
