@@ -100,6 +100,7 @@ export {
   STATE_BOOT_SECONDS,
   STATE_SERVICES,
   STATE_CAPTURE,
+  SUBNET_MAX,
   TAP_SLOTS,
   TAP_SLOT_BASE,
   TAP_SLOT_SIZE,
@@ -162,6 +163,7 @@ export { OP_PEER_DEL, OP_PEER_PUT, OP_PEER_RELAY } from './rows/peer';
 export { OP_PORT_DEL, OP_PORT_PUT } from './rows/port';
 export { OP_SERVICE_DEL, OP_SERVICE_PUT } from './rows/service';
 export { OP_SESSION_DEL, OP_SESSION_PUT, OP_SESSION_USE } from './rows/session';
+export { OP_SUBNET_DEL, OP_SUBNET_PUT } from './rows/subnet';
 export {
   EVENT_COMMAND_FAILED,
   EVENT_IP_LEARNED,

@@ -44,7 +44,7 @@ export const DROP_REASONS: Readonly<Record<string, string>> = {
   "relay-loop": "The destination is the sender, or this host reaches it through another relay.",
   "relay-rate": "Above the number of datagrams that this host relays in a second.",
   "guard-gateway": "From the MAC of overlayd's gateways, or claiming the IP address of one, or of a service.",
-  "not-routed": "Sent to a gateway of overlayd, or by the host to a network, and there is no way on: to an address that nobody has, to another network unless both are routed, or out of a network that has no way out. The sender gets an ICMP error.",
+  "not-routed": "The gateway has no route for the packet: no container has the address, the two networks are not both routed, only one of them is encrypted, or the network has no outbound access. `overlayd explain` names the cause.",
   "flow-rate": "More than 10,000 new connections a second that came to one container by other hosts, or went from one client to services.",
   "no-member": "To a service, or port of one, that has no container to take connections. The client is refused at once.",
   "flows-full": "The table of connections has no room for another one of this client to a service. Those that stand go on.",

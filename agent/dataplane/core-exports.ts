@@ -119,6 +119,7 @@ export interface CoreExports {
  *                   not answered
  *   OP_GATEWAY_PUT  a=network b=prefix length ip=subnet and gateway, 4 bytes each; flags GATEWAY_x
  *   OP_GATEWAY_DEL  a=network
+ *   OP_SUBNET_PUT   a=index b=prefix length ip=subnet of an overlay network   OP_SUBNET_DEL  a=index
  *   OP_SERVICE_PUT  a=service b=network, or HOST_NETWORK c=protocol << 16 | port, 0: all ip   OP_SERVICE_DEL  a=service
  *   OP_MEMBER_PUT   a=service b=member c=its network d=port, 0: the one asked for ip; flag MEMBER_DRAINING: no new flows
  *   OP_MEMBER_DEL   a=service b=member

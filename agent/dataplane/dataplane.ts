@@ -90,7 +90,13 @@ export interface DataplaneOptions {
 }
 
 /** Table rows. MACs are numbers (48 bits), IPs textual; adding a row twice has no effect. */
-export type TableChange = RowChange | RelayChange | GatewayChange | ServiceChange | MemberChange;
+export type TableChange =
+  RowChange | RelayChange | GatewayChange | SubnetChange | ServiceChange | MemberChange;
+
+/** A subnet of any overlay network in the cluster, as CIDR. Packets from encrypted networks to it never go to the host link. */
+export type SubnetChange =
+  | { readonly op: 'subnet-put'; readonly index: number; readonly subnet: string }
+  | { readonly op: 'subnet-del'; readonly index: number };
 
 /** The router that this host is for the containers of a network (core-wasm/pipeline/route.ts). */
 export type GatewayChange =

@@ -52,6 +52,7 @@ import { Metrics } from '../metrics/registry.ts';
 import type { Health, Site } from '../metrics/server.ts';
 import { announceHost } from '../networks/announce.ts';
 import { NamesFeature } from '../names/feature.ts';
+import { ClusterSubnets } from '../networks/cluster-subnets.ts';
 import { NetworksFeature } from '../networks/feature.ts';
 import { hostLinkRoutes } from '../networks/local-routes.ts';
 import { MAC_QUOTA } from '../networks/open-networks.ts';
@@ -216,6 +217,7 @@ async function start(
     }),
   );
   const { definitions, configured, guard, joined, local } = networks.open;
+  features.add(new ClusterSubnets(definitions, dataplane, log));
   networksHere = () => [...joined.list(), ...joined.passive().map(({ definition }) => definition)];
   networkTaps = () => joined.list().flatMap(({ tap }) => tap ?? []);
   links.refresh();

@@ -46,6 +46,8 @@ export const EVENTS_LOST: u32 = STATE_BASE + 52;
 export const STATE_FDB_BITS: u32 = STATE_BASE + 56;
 /** One above the last network that has a gateway. */
 export const STATE_GATEWAYS: u32 = STATE_BASE + 60;
+/** One above the last row of subnet.ts that is in use. */
+export const STATE_SUBNETS: u32 = STATE_BASE + 64;
 /** u32[CONFIG_KEYS], indexed by CONFIG_x. */
 export const STATE_CONFIG: u32 = STATE_BASE + 128;
 /** Heads and tails on cache lines of their own: producer and consumer sit on different threads. */
@@ -236,8 +238,12 @@ export const MEMBER_SIZE: u32 = 32;
 export const CAPTURE_RING: u32 = MEMBER_BASE + MEMBER_MAX * MEMBER_SIZE;
 export const CAPTURE_SLOTS: u32 = 8192;
 export const CAPTURE_SIZE: u32 = 256;
+/** Subnets of all overlay networks: the rows of subnet.ts. */
+export const SUBNET_BASE: u32 = CAPTURE_RING + CAPTURE_SLOTS * CAPTURE_SIZE;
+export const SUBNET_MAX: u32 = 16384;
+export const SUBNET_SIZE: u32 = 40;
 /** A header and the rows of flow.ts. The host maps a file here, so it begins where a page of any size does. */
-export const FLOW_BASE: u32 = (CAPTURE_RING + CAPTURE_SLOTS * CAPTURE_SIZE + 65535) & ~65535;
+export const FLOW_BASE: u32 = (SUBNET_BASE + SUBNET_MAX * SUBNET_SIZE + 65535) & ~65535;
 export const FLOW_HEADER_SIZE: u32 = 8192;
 /** In it, u8[PORT_MAX]: 1 for ports behind which clients of services may be. */
 export const FLOW_PORTS: u32 = FLOW_BASE + 4096;

@@ -110,7 +110,7 @@ export const REASON_RELAY_RATE: u32 = 43;
 // Gateways (route.ts).
 /** From the MAC of overlayd's gateways, or claiming the IP address of one, or of a service. */
 export const REASON_GUARD_GATEWAY: u32 = 44;
-/** Sent to a gateway of overlayd, or by the host to a network, and there is no way on: to an address that nobody has, to another network unless both are routed, or out of a network that has no way out. The sender gets an ICMP error. */
+/** The gateway has no route for the packet: no container has the address, the two networks are not both routed, only one of them is encrypted, or the network has no outbound access. `overlayd explain` names the cause. */
 export const REASON_NOT_ROUTED: u32 = 45;
 /** More than 10,000 new connections a second that came to one container by other hosts, or went from one client to services. */
 export const REASON_FLOW_RATE: u32 = 46;

@@ -66,6 +66,7 @@ import { isServiceAddress, mayBeService } from '../tables/service';
 import { passOn } from '../stages/to-hop';
 import { portIsBalanced } from '../tables/balanced';
 import { serve } from './serve';
+import { subnetsContain } from '../tables/subnet';
 import { toPeer } from '../stages/to-peer';
 
 /** A container's classified, checked and learnt frame to the router's MAC. Returns are as in forward.ts. */
@@ -97,7 +98,7 @@ export function route(network: u32, port: u32, frame: usize, length: u32): u32 {
   const refusal = portIsBalanced(HOST_PORT) ? restore(network, true, frame, length) : 0;
   if (refusal) return refusal;
   const isKnown = portIsBalanced(HOST_PORT) && isRestored;
-  if (!isKnown && (!gatewayHasExit(gateway) || isOverlay()))
+  if (!isKnown && (!gatewayHasExit(gateway) || isOverlay(network)))
     return refuse(gateway, port, frame, length, PROHIBITED);
   storeMac(frame, HOST_MAC);
   storeMac(frame + ETHERNET_SOURCE, ROUTER_MAC);
@@ -119,8 +120,12 @@ function nextNetwork(network: u32, gateway: usize): u32 {
   return next != NO_NETWORK && networkIsSealed(next) == networkIsSealed(network) ? next : NO_NETWORK;
 }
 
-/** The packet is for some other network, which it may not reach by way of the host either. */
-function isOverlay(): bool {
+/**
+ * True if the packet is for another overlay network, which it must not reach through the host either. For an encrypted network that
+ * includes every network of the cluster, because the host would send the packet unencrypted.
+ */
+function isOverlay(network: u32): bool {
+  if (networkIsSealed(network) && subnetsContain(destinationHigh, destinationLow)) return true;
   findNetworks(isIpv6, destinationHigh, destinationLow);
   return routedNetwork != NO_NETWORK || exitNetwork != NO_NETWORK;
 }

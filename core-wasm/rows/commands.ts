@@ -23,6 +23,7 @@ import { OP_BINDING_DEL, OP_BINDING_IP, OP_BINDING_PUT, applyBinding } from './b
 import { OP_GATEWAY_DEL, OP_GATEWAY_PUT, applyGateway } from './gateway';
 import { OP_SERVICE_DEL, OP_SERVICE_PUT, applyService } from './service';
 import { OP_MEMBER_DEL, OP_MEMBER_PUT, applyMember } from './member';
+import { OP_SUBNET_DEL, OP_SUBNET_PUT, applySubnet } from './subnet';
 import { OP_ANNOUNCE, applyAnnounce } from './announce';
 
 /** Applies up to `max` waiting commands; returns how many. One that sends is the last: the tables are to be flushed then. */
@@ -94,6 +95,9 @@ function apply(at: usize): bool {
     case OP_MEMBER_PUT:
     case OP_MEMBER_DEL:
       return applyMember(op, at);
+    case OP_SUBNET_PUT:
+    case OP_SUBNET_DEL:
+      return applySubnet(op, at);
     case OP_ANNOUNCE:
       return applyAnnounce(op, at);
     default:

@@ -31,7 +31,7 @@ const GATEWAY_USED: u32 = 0x8000;
 
 const MASK: usize = 8;
 const ADDRESS: usize = 24;
-const MAPPED_BITS: u32 = 96;
+export const MAPPED_BITS: u32 = 96;
 
 function rowAt(network: u32, isIpv6: bool): usize {
   return GATEWAY_BASE + (network + (isIpv6 ? NETWORK_MAX : 0)) * GATEWAY_SIZE;
@@ -120,7 +120,7 @@ export function gatewayPut(network: u32, prefix: u32, address: usize, flags: u32
 }
 
 /** The first `bits` of eight bytes, as a little-endian load sees them. */
-function maskOf(bits: u32): u64 {
+export function maskOf(bits: u32): u64 {
   return bits ? bswap<u64>((-1 as u64) << ((64 - bits) as u64)) : 0;
 }
 

@@ -11,6 +11,7 @@ import { networkRows } from './network.ts';
 import { peerRows } from './peer.ts';
 import { relayRate, relayRows } from './relay.ts';
 import { serviceRows } from './service.ts';
+import { subnetRows } from './subnet.ts';
 
 export const KINDS = [
   networkRows,
@@ -20,6 +21,7 @@ export const KINDS = [
   floodRows,
   fdbRows,
   neighbourRows,
+  subnetRows,
   gatewayRows,
   serviceRows,
   memberRows,

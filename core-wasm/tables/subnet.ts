@@ -1,0 +1,68 @@
+/**
+ * The subnets of all overlay networks in the cluster, including networks for which this host has no other rows. The router uses
+ * them to keep traffic from an encrypted network to another overlay network away from the host link.
+ *
+ *   u64[2] mask @0 · u64[2] address @16 · u32 used @32: halves as in neighbour.ts, IPv4 mapped
+ */
+import { STATE_SUBNETS, SUBNET_BASE, SUBNET_MAX, SUBNET_SIZE } from '../memory/layout';
+import { MAPPED_BITS, maskOf } from './gateway';
+import { isMapped } from './neighbour';
+
+const ADDRESS: usize = 16;
+const USED: usize = 32;
+
+function rowAt(index: u32): usize {
+  return SUBNET_BASE + index * SUBNET_SIZE;
+}
+
+/** The last lookup. It scans all rows, so the result is kept for packets that arrive in runs. */
+let isCached: bool = false;
+let cachedHigh: u64 = 0;
+let cachedLow: u64 = 0;
+let cachedResult: bool = false;
+
+/** Whether any subnet contains the address, which is given as two halves. */
+export function subnetsContain(high: u64, low: u64): bool {
+  if (isCached && high == cachedHigh && low == cachedLow) return cachedResult;
+  isCached = true;
+  cachedHigh = high;
+  cachedLow = low;
+  cachedResult = false;
+  for (let index = load<u32>(STATE_SUBNETS); !cachedResult && index-- != 0;) {
+    const row = rowAt(index);
+    const differs =
+      ((high ^ load<u64>(row, ADDRESS)) & load<u64>(row)) |
+      ((low ^ load<u64>(row, ADDRESS + 8)) & load<u64>(row, 8));
+    cachedResult = differs == 0 && load<u32>(row, USED) != 0;
+  }
+  return cachedResult;
+}
+
+/** `address` has 16 bytes, and `prefix` counts bits of its own family. Returns false if an argument is out of range. */
+export function subnetPut(index: u32, prefix: u32, address: usize): bool {
+  const high = load<u64>(address);
+  const low = load<u64>(address, 8);
+  const isIpv6 = !isMapped(high, low);
+  if (index >= SUBNET_MAX || prefix > (isIpv6 ? 128 : 32)) return false;
+  const bits = isIpv6 ? prefix : prefix + MAPPED_BITS;
+  const row = rowAt(index);
+  isCached = false;
+  store<u64>(row, maskOf(min(bits, 64)));
+  store<u64>(row, maskOf(bits > 64 ? bits - 64 : 0), 8);
+  store<u64>(row, high, ADDRESS);
+  store<u64>(row, low, ADDRESS + 8);
+  store<u32>(row, 1, USED);
+  if (index >= load<u32>(STATE_SUBNETS)) store<u32>(STATE_SUBNETS, index + 1);
+  return true;
+}
+
+/** Returns false if the index is out of range. */
+export function subnetDelete(index: u32): bool {
+  if (index >= SUBNET_MAX) return false;
+  isCached = false;
+  store<u32>(rowAt(index), 0, USED);
+  let end = load<u32>(STATE_SUBNETS);
+  while (end && !load<u32>(rowAt(end - 1), USED)) end--;
+  store<u32>(STATE_SUBNETS, end);
+  return true;
+}
