@@ -40,20 +40,31 @@ export function explainCommand(context: CliContext): Command {
 }
 
 function render({ from, to, arrives, legs }: Explanation): string {
-  const lines = legs.map((leg) => `  ${leg.host}: ${says(leg)}`);
-  return `${printable(`${from} -> ${to}`)}\n${lines.map(printable).join('\n')}\n${arrives ? 'It arrives.' : 'It does not arrive.'}\n`;
+  const last = legs.at(-1);
+  const lines = [
+    `${from} -> ${to}`,
+    ...legs.map((leg) => `  ${leg.host}: ${describe(leg)}`),
+    [verdict(arrives, last), last?.detail ?? []].flat().join(' '),
+    ...(last?.fix === undefined ? [] : [`Fix: ${last.fix}`]),
+  ];
+  return `${lines.map(printable).join('\n')}\n`;
 }
 
-function says({ outcome, to, relay, encrypted, network, reason, detail }: Leg): string {
-  const by = relay === undefined ? '' : ` by way of ${relay}`;
+function verdict(arrives: boolean, last: Leg | undefined): string {
+  if (!arrives) return 'It does not arrive.';
+  if (last?.outcome !== 'to-host') return 'It arrives.';
+  return `It leaves the overlay network. The routes and the firewall of ${last.host} decide what happens next.`;
+}
+
+function describe({ outcome, to, relay, encrypted, network, reason }: Leg): string {
+  const via = relay === undefined ? '' : ` via ${relay}`;
   const what: Record<Leg['outcome'], string> = {
-    sent: `sends it to ${to}${by}, ${encrypted === true ? 'encrypted' : 'in clear'}`,
+    sent: `sends it to ${to}${via}, ${encrypted === true ? 'encrypted' : 'unencrypted'}`,
     delivered: `delivers it to ${to}`,
-    'to-host': 'hands it to its own kernel, which has it or sends it on',
+    'to-host': 'hands it to its own network stack',
     refused: 'refuses it, and tells the sender',
-    dropped: 'drops it',
+    dropped: reason === undefined ? 'cannot deliver it' : 'drops it',
   };
-  const on = network === undefined ? '' : ` (network ${network})`;
-  const why = [reason, detail].filter((text) => text !== undefined).join(': ');
-  return `${what[outcome]}${on}${why === '' ? '' : `. ${why}`}`;
+  const notes = [network && `network ${network}`, reason && `counted as ${reason}`].filter(Boolean);
+  return `${what[outcome]}${notes.length === 0 ? '' : ` (${notes.join(', ')})`}`;
 }

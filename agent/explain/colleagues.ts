@@ -3,21 +3,24 @@ import { decodeExplain, encodeExplain, isExplainMessage } from '../../proto/expl
 import { TokenBucket } from '../../proto/token-bucket.ts';
 import { monotonicMs } from '../base/clock.ts';
 import { OverlaydError } from '../base/errors.ts';
+import { reasonOf } from '../base/reason.ts';
 import type { MessageListener } from '../gossip/gossip-node.ts';
 import { questionSchema, replySchema } from './schemas.ts';
 import type { Question, Reply } from './schemas.ts';
 
-/** Packets get lost: each is asked twice. */
+/** Packets get lost, and a host that probes a blocked path needs 1.5 s for its answer. */
 const PATIENCE_MS = 1_000;
-const ATTEMPTS = 2;
+const ATTEMPTS = 3;
 /** Each question costs some milliseconds and a packet core. */
 const ANSWERS_PER_SECOND = 2;
 const ANSWERS_AT_ONCE = 10;
+/** A search for a container needs no packet core, so it costs a fraction of an answer. */
+const LOCATE_COST = 0.25;
 
 export interface ColleaguesOptions {
   readonly send: (to: string, bytes: Uint8Array) => void;
   /** Throws OverlaydError. */
-  readonly answer: (question: Question) => Reply;
+  readonly answer: (question: Question) => Reply | Promise<Reply>;
 }
 
 export class Colleagues implements MessageListener {
@@ -31,15 +34,18 @@ export class Colleagues implements MessageListener {
     this.#options = options;
   }
 
-  /** Throws OverlaydError if the host does not answer, or cannot. */
-  async ask(host: string, question: Question): Promise<Exclude<Reply, { readonly error: string }>> {
+  /** Returns undefined if the host does not answer. Throws OverlaydError if it reports an error. */
+  async ask(
+    host: string,
+    question: Question,
+  ): Promise<Exclude<Reply, { readonly error: string }> | undefined> {
     const text = await this.#answerOf(host, JSON.stringify(question));
-    if (text === undefined)
-      throw new OverlaydError('OVL_EXPLAIN_SILENT', `${host} does not say what it would do with the packet`, {
-        hint: `It does not answer, or runs an older version of overlayd. Run "overlayd doctor" on ${host}.`,
-      });
+    if (text === undefined) return undefined;
     const reply = replySchema.safeParse(JSON.parse(text));
-    if (!reply.success) throw new OverlaydError('OVL_EXPLAIN', `the answer of ${host} is of another version`);
+    if (!reply.success)
+      throw new OverlaydError('OVL_EXPLAIN', `the answer of ${host} has an unknown format`, {
+        hint: 'Run the same version of overlayd on both hosts.',
+      });
     if ('error' in reply.data) throw new OverlaydError('OVL_EXPLAIN', `${host}: ${reply.data.error}`);
     return reply.data;
   }
@@ -71,20 +77,30 @@ export class Colleagues implements MessageListener {
       const waiting = this.#waiting.get(id);
       if (kind === 'answer') {
         if (waiting?.host === from) waiting.resolve(text);
-      } else if (this.#bucket.take(monotonicMs(), 1)) {
-        const reply = JSON.stringify(this.#reply(questionSchema.parse(JSON.parse(text))));
-        this.#options.send(from, encodeExplain({ kind: 'answer', id, text: reply }));
+        return;
       }
+      const question = questionSchema.parse(JSON.parse(text));
+      if (this.#bucket.take(monotonicMs(), 'locate' in question ? LOCATE_COST : 1))
+        void this.#reply(from, id, question);
     } catch {
       // Malformed: nobody waits for an answer to that.
     }
   }
 
-  #reply(question: Question): Reply {
+  /** Never rejects. */
+  async #reply(to: string, id: number, question: Question): Promise<void> {
+    let reply: Reply;
     try {
-      return this.#options.answer(question);
+      reply = await this.#options.answer(question);
     } catch (error) {
-      return { error: error instanceof OverlaydError ? error.message : 'it failed' };
+      reply = {
+        error: error instanceof OverlaydError ? error.message : `internal error: ${reasonOf(error)}`,
+      };
+    }
+    try {
+      this.#options.send(to, encodeExplain({ kind: 'answer', id, text: JSON.stringify(reply) }));
+    } catch {
+      // The reply does not fit a packet. The other host reports that it got none.
     }
   }
 }

@@ -1,33 +1,48 @@
-/** `overlayd explain`: what would happen to a packet, host by host. */
+/** `overlayd explain`: follows the first packet of a connection from host to host, and names the cause if it does not arrive. */
+import type { SwimNode } from '../../proto/swim/interface.ts';
+import { isOverlaydMeta } from '../../proto/swim/meta.ts';
 import { route } from '../api/route.ts';
 import type { Route } from '../api/route.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { Feature } from '../feature/feature.ts';
 import type { Gossip } from '../gossip/gossip.ts';
+import { otherMembers } from '../gossip/members.ts';
 import { explainApi } from './api.ts';
+import { hostSilent, interfaceLost } from './causes.ts';
 import { Colleagues } from './colleagues.ts';
+import { Directory, labelOf } from './directory.ts';
+import type { Endpoint } from './directory.ts';
 import { Legs } from './legs.ts';
-import type { Answer, LegsOptions } from './legs.ts';
-import { connectionSchema } from './schemas.ts';
-import type { Connection, Explanation, Question } from './schemas.ts';
+import type { LegsOptions } from './legs.ts';
+import { Paths } from './paths.ts';
+import type { PathsOptions } from './paths.ts';
+import { TEXT_MAX, connectionSchema } from './schemas.ts';
+import type { Answer, Connection, Explanation, Leg, Location, Question, Reply } from './schemas.ts';
+import { notFound } from './target.ts';
 
-/** Longer ways are circles. */
+/** A longer path would be a loop. */
 const LEGS_MAX = 4;
+/** Hosts that are asked for a container at the same time. */
+const ASKED_AT_ONCE = 128;
 
-export interface ExplainOptions extends LegsOptions {
-  readonly gossip: Pick<Gossip, 'send' | 'onMessages'>;
-}
+export type ExplainOptions = LegsOptions &
+  PathsOptions & {
+    readonly gossip: Pick<Gossip, 'send' | 'onMessages'>;
+    readonly swim: Pick<SwimNode, 'self'>;
+  };
 
 export class ExplainFeature implements Feature {
   readonly routes: readonly Route[];
-  readonly #self: string;
+  readonly #options: ExplainOptions;
+  readonly #paths: Paths;
   readonly #legs: Legs;
   readonly #colleagues: Colleagues;
 
   constructor(options: ExplainOptions) {
-    const { gossip, self } = options;
-    this.#self = self;
-    this.#legs = new Legs(options);
+    const { gossip } = options;
+    this.#options = options;
+    this.#paths = new Paths(options);
+    this.#legs = new Legs(options, this.#paths);
     this.#colleagues = new Colleagues({
       send: (to, bytes) => gossip.send(to, bytes),
       answer: (question) => this.#answer(question),
@@ -37,25 +52,141 @@ export class ExplainFeature implements Feature {
   }
 
   async #explain(connection: Connection): Promise<Explanation> {
-    const first = await this.#ask(this.#legs.ownerOf(connection.from), { connection });
+    const sender = await this.#locate(connection.from, false);
+    if (sender === undefined) throw this.#notFound('container', connection.from);
+    const first = this.#unreachable(sender) ?? (await this.#firstLeg(sender.host, connection));
     const legs = [first.leg];
     for (let { leg, next } = first; next !== undefined && legs.length < LEGS_MAX;) {
       ({ leg, next } = await this.#ask(leg.to!, { arrival: next }));
       legs.push(leg);
     }
-    const arrives = ['delivered', 'to-host'].includes(legs.at(-1)!.outcome);
-    return { from: first.from ?? connection.from, to: first.to ?? connection.to, arrives, legs };
+    const { outcome, cause } = legs.at(-1)!;
+    const arrives = (outcome === 'delivered' || outcome === 'to-host') && cause === undefined;
+    return { from: first.from ?? sender.ip, to: first.to ?? connection.to, arrives, legs };
   }
 
-  #ask(host: string, question: Question): Promise<Answer> | Answer {
-    return host === this.#self ? this.#answer(question) : this.#colleagues.ask(host, question);
+  /** The sender's host knows only the containers of its own networks. If it does not know the destination, the cluster is searched. */
+  async #firstLeg(host: string, connection: Connection): Promise<Answer> {
+    const { to } = connection;
+    const answer = await this.#ask(host, { connection }).catch((error: unknown) => {
+      // Errors of other hosts arrive as text. All versions use these words.
+      if (error instanceof OverlaydError && error.message.includes('there is no container or service'))
+        return undefined;
+      throw error;
+    });
+    if (answer !== undefined && answer.leg.cause !== 'unknown-address') return answer;
+    const found = await this.#locate(to, true);
+    if (found === undefined) {
+      if (answer === undefined) throw this.#notFound('container or service', to);
+      return {
+        ...answer,
+        leg: { ...answer.leg, detail: [answer.leg.detail, ...this.#downRemark()].join(' ') },
+      };
+    }
+    const again =
+      answer ?? (await this.#ask(host, { connection: { ...connection, to: found.ip, toName: to } }));
+    const unreachable = again.leg.cause === 'unknown-address' ? this.#unreachable(found) : undefined;
+    return { ...again, ...unreachable };
   }
 
-  #answer(question: Question): Answer {
-    return 'connection' in question
-      ? this.#legs.first(question.connection)
-      : this.#legs.next(question.arrival);
+  /** The result if the container's host is down or its interface is lost. */
+  #unreachable({ name, ip, network, host, isLost }: Location): Answer | undefined {
+    const label = labelOf({ name, ips: [ip] });
+    const cause = isLost ? interfaceLost(label, network, name) : this.#paths.down(host, label);
+    return cause && { leg: { host, network, outcome: 'dropped', ...cause } };
   }
+
+  /** Looks on this host, then on the other hosts, then in the last records of hosts that are down. */
+  async #locate(nameOrIp: string, isDestination: boolean): Promise<Location | undefined> {
+    const directory = new Directory(this.#options);
+    const own = this.#locateHere(directory, nameOrIp, isDestination);
+    if (own !== undefined) return own;
+    const hosts = otherMembers(this.#options.swim).filter(
+      ({ state, meta }) => state === 'alive' && isOverlaydMeta(meta),
+    );
+    for (let at = 0; at < hosts.length; at += ASKED_AT_ONCE) {
+      const asked = hosts.slice(at, at + ASKED_AT_ONCE).map(async ({ name }) => {
+        const reply = await this.#colleagues.ask(name, { locate: nameOrIp, isDestination });
+        if (reply === undefined || !('location' in reply) || reply.location === null)
+          throw new Error('not found');
+        return reply.location;
+      });
+      const found = await Promise.any(asked).catch(() => undefined);
+      if (found !== undefined) return found;
+    }
+    const expired = directory.findExpired(nameOrIp);
+    return expired && this.#paths.down(expired.host) && locationOf(expired);
+  }
+
+  /** Only a destination can be a service or an alias. */
+  #locateHere(directory: Directory, nameOrIp: string, isDestination: boolean): Location | undefined {
+    const found = directory.find(nameOrIp);
+    const endpoint = found.find(({ isLost }) => !isLost) ?? found[0];
+    if (endpoint !== undefined) return locationOf(endpoint);
+    for (const network of isDestination ? directory.networks : []) {
+      const [ip] = directory.addressesOf(nameOrIp, network);
+      if (ip !== undefined)
+        return { name: nameOrIp, ip, network: network.name, host: this.#options.self, isLost: false };
+    }
+    return undefined;
+  }
+
+  #notFound(what: string, name: string): OverlaydError {
+    const { code, message, hint = '', exitCode } = notFound(what, name);
+    return new OverlaydError(code, message, { hint: [...this.#downRemark(), hint].join(' '), exitCode });
+  }
+
+  #downRemark(): string[] {
+    const [first, ...others] = this.#options.downHosts.list();
+    if (first === undefined) return [];
+    const hosts =
+      others.length === 0 ? `${first.name} is` : `${first.name} and ${others.length} more hosts are`;
+    return [`${hosts} down and could not be searched.`];
+  }
+
+  /** Throws OverlaydError if the host is up but cannot answer. */
+  async #ask(host: string, question: Exclude<Question, { readonly locate: string }>): Promise<Answer> {
+    const reply = await (host === this.#options.self
+      ? this.#answer(question)
+      : this.#colleagues.ask(host, question));
+    if (reply !== undefined && 'leg' in reply) return reply;
+    const isMember = this.#options.swim.member(host) !== undefined;
+    if (isMember && !(await this.#paths.answersGossip(host)))
+      return { leg: { host, outcome: 'dropped', ...(this.#paths.down(host) ?? hostSilent(host)) } };
+    const why = isMember
+      ? 'it answers gossip, but not requests of this command'
+      : 'it is not a member of the cluster';
+    throw new OverlaydError('OVL_EXPLAIN_SILENT', `the packet cannot be followed on ${host}: ${why}`, {
+      ...(isMember && { hint: `Upgrade overlayd on ${host} to the version of this host.` }),
+    });
+  }
+
+  async #answer(question: Question): Promise<Exclude<Reply, { readonly error: string }>> {
+    if ('locate' in question) {
+      const directory = new Directory(this.#options);
+      return { location: this.#locateHere(directory, question.locate, question.isDestination) ?? null };
+    }
+    const answer =
+      'connection' in question
+        ? await this.#legs.first(question.connection)
+        : this.#legs.next(question.arrival);
+    return { ...answer, leg: shortened(answer.leg) };
+  }
+}
+
+function locationOf({ name, ips, network, host, isLost }: Endpoint): Location {
+  return { name, ip: ips[0] ?? '', network: network.name, host, isLost };
+}
+
+/** Other hosts refuse longer texts. */
+function shortened(leg: Leg): Leg {
+  const cut = (text: string): string => (text.length > TEXT_MAX ? `${text.slice(0, TEXT_MAX - 3)}...` : text);
+  const { detail, fix } = leg;
+  return {
+    ...leg,
+    ...(detail !== undefined && { detail: cut(detail) }),
+    ...(fix !== undefined && { fix: cut(fix) }),
+  };
 }
 
 function connectionOf({
@@ -70,7 +201,7 @@ function connectionOf({
   if (checked.success && (checked.data.protocol === 'icmp') === (port === undefined)) return checked.data;
   throw new OverlaydError(
     'OVL_USAGE',
-    'a connection is from, to, and a port from 1 to 65535 with tcp or udp',
+    'explain needs a source, a destination and, for TCP or UDP, a port from 1 to 65535',
     {
       exitCode: 2,
     },

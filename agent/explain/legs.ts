@@ -1,227 +1,228 @@
-/** This host's part of a packet's way: the packet core itself decides, on a copy of its tables. */
-import { endpointAddresses } from '../../proto/names/endpoint-addresses.ts';
-import { NetworkServices } from '../../proto/services/services.ts';
-import type { EndpointEntry, ForwardingView } from '../../proto/view/forwarding.ts';
-import { DROP_REASONS } from '../base/drop-reasons.ts';
-import { OverlaydError } from '../base/errors.ts';
-import { canonicalIp, cidrContains, ipFamily } from '../config/address.ts';
+/**
+ * Explains this host's part of a packet's path. The packet core decides, on a copy of its tables. This file builds the packet, and
+ * turns the core's verdict into the one cause that applies.
+ */
+import { bytesToIp } from '../../proto/address.ts';
+import type { SwimNode } from '../../proto/swim/interface.ts';
+import type { ForwardingView } from '../../proto/view/forwarding.ts';
 import type { Dataplane } from '../dataplane/dataplane.ts';
-import type { TrialOutcome } from '../dataplane/trial.ts';
+import type { SentFrame, Trial, TrialOutcome } from '../dataplane/trial.ts';
 import { readMac } from '../io/mac.ts';
-import { probeFrame } from './probe-packet.ts';
-import type { Arrival, Connection, Leg, Reply } from './schemas.ts';
+import type { PeerLinks } from '../peers/links.ts';
+import * as causes from './causes.ts';
+import { Directory, labelOf } from './directory.ts';
+import type { DirectoryOptions, Endpoint } from './directory.ts';
+import { listenerRemark } from './listeners.ts';
+import { hasAddress, isVirtualIp, ofFamily } from './networks.ts';
+import type { Paths } from './paths.ts';
+import { destinationOf, probeFrame } from './probe-packet.ts';
+import type { Answer, Arrival, Cause, Connection, Leg } from './schemas.ts';
+import { notFound, separation, sourceOf, targetOf, whyHostCannotDeliver, whyNotRouted } from './target.ts';
+import type { Target } from './target.ts';
 
-export interface ExplainNetwork {
-  /** In the data path. */
-  readonly index: number;
-  readonly name: string;
-  readonly vni: number;
-  readonly encrypted: boolean;
-  readonly subnets: readonly string[];
-}
-
-export interface LegsOptions {
-  readonly self: string;
-  readonly dataplane: Pick<Dataplane, 'fdb' | 'trial' | 'hostLink'>;
+export interface LegsOptions extends DirectoryOptions {
+  readonly hasHostLink: boolean;
+  readonly dataplane: Pick<Dataplane, 'fdb' | 'taps' | 'trial' | 'hostLink'>;
   readonly view: Pick<ForwardingView, 'endpoints' | 'winners' | 'named' | 'ipOwner' | 'vtep'>;
-  /** Those that this host takes part in, or reads. */
-  readonly networks: () => readonly ExplainNetwork[];
-  /** All other members. */
-  readonly hosts: () => readonly string[];
-  /** Hosts with an encrypted session. */
-  readonly sealed: () => readonly string[];
-  readonly relayOf: (host: string) => string | undefined;
+  readonly swim: Pick<SwimNode, 'members'>;
+  readonly links: Pick<PeerLinks, 'sessions' | 'relays'>;
 }
 
-/** A container as the sender. */
-interface Sender {
-  readonly network: ExplainNetwork;
-  readonly owner: string;
-  readonly mac: number;
-  readonly ips: readonly string[];
-}
-
-export type Answer = Exclude<Reply, { readonly error: string }>;
+type Place = Pick<Leg, 'host' | 'network'>;
 
 export class Legs {
   readonly #options: LegsOptions;
+  readonly #paths: Paths;
 
-  constructor(options: LegsOptions) {
+  constructor(options: LegsOptions, paths: Paths) {
     this.#options = options;
+    this.#paths = paths;
   }
 
-  /** The host that the container runs on. Throws OverlaydError if there is none. */
-  ownerOf(from: string): string {
-    return this.#senders(from)[0]!.owner;
+  /** Explains a packet from a container on this host. Throws OverlaydError. */
+  async first(connection: Connection): Promise<Answer> {
+    const directory = new Directory(this.#options);
+    const senders = directory.find(connection.from).filter(({ host }) => host === this.#options.self);
+    if (senders.length === 0) throw notFound('container', connection.from);
+    const target = targetOf(directory, senders, connection.to, connection.toName);
+    const ends = { from: sourceOf(target), to: target.ip };
+    return { ...ends, ...(await this.#send(directory, target, { ...connection, ...ends })) };
   }
 
-  /** From a container here. Throws OverlaydError. */
-  first({ from, to, protocol, port }: Connection): Answer {
-    const senders = this.#senders(from);
-    const target = this.#target(to, senders);
-    const sender = target.sender;
-    const source = sender.ips.find((ip) => ipFamily(ip) === ipFamily(target.ip));
-    if (source === undefined)
-      throw new OverlaydError('OVL_EXPLAIN', `${from} has no IPv${ipFamily(target.ip)} address`, {
-        exitCode: 2,
-      });
-    const { network, mac } = sender;
-    const place = { host: this.#options.self, network: network.name };
-    const isNear = network.subnets.some((subnet) => cidrContains(subnet, target.ip));
-    const toMac = isNear
-      ? this.#options.view.ipOwner(network.vni, target.ip)?.mac
-      : this.#options.dataplane.hostLink.routerMac;
-    const ends = { from: source, to: target.ip };
-    if (toMac === undefined) {
-      const detail = `Nobody on the network has ${target.ip}.`;
-      return { ...ends, leg: { ...place, outcome: 'dropped', detail } };
-    }
-    const row = this.#options.dataplane
-      .fdb()
-      .find((each) => each.local && each.mac === mac && each.network === network.index);
-    if (row === undefined) {
-      const detail = 'It has no interface on this host now, or has not sent anything yet.';
-      return { ...ends, leg: { ...place, outcome: 'dropped', detail } };
-    }
-    const frame = probeFrame({ fromMac: mac, toMac, ...ends, protocol, port });
-    return {
-      ...ends,
-      ...this.#judge(place, this.#trial().fromPort(row.destination, frame), row.destination),
-    };
-  }
-
-  /** From another host. */
-  next({ from, vni, isSealed, frame }: Arrival): Answer {
-    const { self, view } = this.#options;
+  /** Explains a packet from another host. */
+  next({ from, vni, isSealed, frame: hex }: Arrival): Answer {
+    const { self, view, dataplane } = this.#options;
+    const directory = new Directory(this.#options);
     const vtep = view.vtep(from);
-    const network = this.#options.networks().find((each) => each.vni === vni)?.name;
-    const place = { host: self, ...(network !== undefined && { network }) };
-    const sent = { ip: vtep?.ip ?? '0.0.0.0', vni, frame: Buffer.from(frame, 'hex') };
-    return this.#judge(place, this.#trial().fromPeer(sent, vtep?.peer ?? 0, isSealed), undefined);
+    const network = directory.networks.find((each) => each.vni === vni && each.index !== undefined);
+    const place = { host: self, ...(network !== undefined && { network: network.name }) };
+    const frame = Buffer.from(hex, 'hex');
+    const receiver = directory.withMac(vni, macAt(frame));
+    if (receiver?.isLost === true) return dropped(place, lost(receiver));
+    if (isSealed && !this.#hasSession(from)) return dropped(place, this.#noSession(from), 'no-session');
+    const sent = { ip: vtep?.ip ?? '0.0.0.0', vni, frame };
+    const { reason, written } = this.#trial().fromPeer(sent, vtep?.peer ?? 0, isSealed);
+    const outdated = {
+      cause: 'unknown-address',
+      detail: `The container is not on this host. The records of ${from} are outdated.`,
+    };
+    if (reason !== undefined)
+      return dropped(
+        place,
+        reason === 'no-destination' ? outdated : causes.refusedArrival(reason, from),
+        reason,
+      );
+    if (written[0]?.port === dataplane.hostLink.port) return { leg: { ...place, outcome: 'to-host' } };
+    return receiver?.host === self ? this.#delivered(place, receiver, frame) : dropped(place, outdated);
   }
 
-  #trial(): ReturnType<Dataplane['trial']> {
-    const { dataplane, view, sealed } = this.#options;
-    return dataplane.trial(sealed().flatMap((host) => view.vtep(host)?.peer ?? []));
-  }
-
-  #judge(
-    place: Pick<Leg, 'host' | 'network'>,
-    { reason, sent, written }: TrialOutcome,
-    from: number | undefined,
-  ): Answer {
-    if (reason !== undefined) {
-      const isTold = written.some(({ port }) => port === from);
-      const detail = DROP_REASONS[reason];
-      const why = { reason, ...(detail !== undefined && { detail }) };
-      return { leg: { ...place, outcome: isTold ? 'refused' : 'dropped', ...why } };
+  async #send(directory: Directory, target: Target, connection: Connection): Promise<Answer> {
+    const { sender, ip } = target;
+    const place = { host: this.#options.self, network: sender.network.name };
+    const port = sender.isLost ? undefined : directory.portOf(sender);
+    if (port === undefined) return dropped(place, lost(sender));
+    const { routerMac } = this.#options.dataplane.hostLink;
+    const hop = this.#nextHop(directory, target);
+    // The virtual IP of a swarm service is in the subnet, and only the packet core knows it.
+    const mayBeVirtual =
+      typeof hop !== 'number' &&
+      hop.cause === 'unknown-address' &&
+      hasAddress(sender.network, ip) &&
+      ofFamily(sender.network.hostGateways, ip) !== undefined;
+    if (typeof hop !== 'number' && !mayBeVirtual) return dropped(place, hop);
+    const toMac = typeof hop === 'number' ? hop : routerMac;
+    const outcome = this.#trial().fromPort(port, probeFrame({ ...connection, fromMac: sender.mac, toMac }));
+    if (typeof hop !== 'number' && outcome.reason === 'not-routed') return dropped(place, hop);
+    const isAnswered = outcome.written.some((out) => out.port === port && macAt(out.frame) === sender.mac);
+    if (outcome.reason !== undefined) {
+      const { leg } = dropped(place, this.#whyDropped(directory, target, outcome.reason), outcome.reason);
+      return { leg: isAnswered ? { ...leg, outcome: 'refused' } : leg };
     }
-    const [first] = sent;
-    if (first !== undefined) {
-      const { host, relay } = this.#receiver(first.ip, first.frame, first.vni);
-      const isSealed = this.#options.networks().some(({ vni, encrypted }) => vni === first.vni && encrypted);
+    if (outcome.written.some((out) => out.port === this.#options.dataplane.hostLink.port))
+      return { leg: { ...place, outcome: 'to-host', ...whyHostCannotDeliver(target) } };
+    if (connection.protocol === 'icmp' && toMac === routerMac && isAnswered) {
+      const isGateway = sender.network.hostGateways.includes(ip);
+      const detail = 'overlayd answers the ping itself. Give --port to follow a connection.';
       return {
-        leg: {
-          ...place,
-          outcome: 'sent',
-          to: host,
-          ...(relay !== undefined && { relay }),
-          encrypted: isSealed,
-        },
-        next: { from: place.host, vni: first.vni, isSealed, frame: Buffer.from(first.frame).toString('hex') },
+        leg: { ...place, outcome: 'delivered', to: isGateway ? 'the gateway' : target.label, detail },
       };
     }
-    const [out] = written;
-    if (out === undefined) return { leg: { ...place, outcome: 'dropped', detail: 'It went nowhere.' } };
-    if (out.port === from)
-      return { leg: { ...place, outcome: 'refused', detail: 'The gateway answers it itself.' } };
-    if (out.port === this.#options.dataplane.hostLink.port) return { leg: { ...place, outcome: 'to-host' } };
-    return { leg: { ...place, outcome: 'delivered', to: this.#containerAt(out.port, out.frame) } };
+    return this.#forwarded(place, directory, target, outcome);
   }
 
-  /** A relay is sent to in place of the host that has the MAC. */
-  #receiver(ip: string, frame: Uint8Array, vni: number): { host: string; relay?: string } {
-    const { view, hosts, relayOf } = this.#options;
-    const host = hosts().find((name) => view.vtep(name)?.ip === ip) ?? ip;
-    const mac = macAt(frame);
-    const owner = this.#endpointAt(vni, mac)?.owner;
-    return owner !== undefined && owner !== host && relayOf(owner) === host
-      ? { host: owner, relay: host }
-      : { host };
-  }
-
-  #containerAt(port: number, frame: Uint8Array): string {
-    const { dataplane, networks } = this.#options;
-    const mac = macAt(frame);
-    const row = dataplane.fdb().find((each) => each.local && each.destination === port && each.mac === mac);
-    const vni = networks().find(({ index }) => index === row?.network)?.vni;
-    const endpoint = vni === undefined ? undefined : this.#endpointAt(vni, mac);
-    return endpoint?.name || endpoint?.ips[0] || 'a container';
-  }
-
-  #endpointAt(vni: number, mac: number): EndpointEntry | undefined {
-    return [...this.#options.view.endpoints(vni)].find((each) => each.mac === mac);
-  }
-
-  /** Its interfaces, one a network. */
-  #senders(from: string): readonly Sender[] {
-    const { view, networks, self } = this.#options;
-    const ip = canonicalIp(from);
-    const wanted = from.toLowerCase();
-    const found = networks().flatMap((network) =>
-      [...view.endpoints(network.vni)]
-        .filter(({ name, ips }) => (ip === undefined ? name.toLowerCase() === wanted : ips.includes(ip)))
-        .map(({ owner, mac, ips }) => ({ network, owner, mac, ips })),
-    );
-    // A name may be used on several hosts.
-    const near = found.filter(({ owner }) => owner === self);
-    if (found.length > 0) return near.length > 0 ? near : found;
-    throw new OverlaydError(
-      'OVL_EXPLAIN',
-      `there is no container ${JSON.stringify(from)} on the networks of this host`,
-      {
-        hint: '"overlayd fdb -o wide" lists those that there are. Or run this on the host of the container.',
-        exitCode: 5,
-      },
-    );
-  }
-
-  /** The address that the container would send to, and by which interface. */
-  #target(to: string, senders: readonly Sender[]): { ip: string; sender: Sender } {
-    const first = senders[0]!;
-    const ip = canonicalIp(to);
-    if (ip !== undefined) {
-      const near = senders.find(({ network }) => network.subnets.some((subnet) => cidrContains(subnet, ip)));
-      return { ip, sender: near ?? first };
+  /** The MAC that the container sends to, or the reason why it finds none. */
+  #nextHop(directory: Directory, target: Target): number | Cause {
+    const { view, dataplane, hasHostLink } = this.#options;
+    const { sender, ip } = target;
+    const { network } = sender;
+    const { routerMac } = dataplane.hostLink;
+    const destination = directory.find(ip).find((each) => each.network === target.network);
+    if (destination?.isLost === true) return separation(target) ?? lost(destination);
+    if (isVirtualIp(ip) && !hasAddress(network, ip)) {
+      if (directory.serviceAt(ip, network) !== undefined) return routerMac;
+      return separation(target) ?? causes.unknownAddress(ip, network);
     }
-    for (const sender of senders) {
-      const address = this.#addressOf(to, sender.network.vni);
-      if (address !== undefined) return { ip: address, sender };
-    }
-    for (const { vni } of this.#options.networks()) {
-      const address = this.#addressOf(to, vni);
-      if (address !== undefined) return { ip: address, sender: first };
-    }
-    throw new OverlaydError(
-      'OVL_EXPLAIN',
-      `there is no container or service ${JSON.stringify(to)} on the networks of this host`,
-      {
-        hint: 'Give its address.',
-        exitCode: 5,
-      },
-    );
+    if (network.hostGateways.includes(ip)) return routerMac;
+    if (hasAddress(network, ip))
+      return view.ipOwner(network.vni, ip)?.mac ?? causes.unknownAddress(ip, network);
+    if (ofFamily(network.hostGateways, ip) !== undefined) return routerMac;
+    const gateway = network.internal ? undefined : ofFamily(network.gateways, ip);
+    const userRouter = gateway === undefined ? undefined : view.ipOwner(network.vni, gateway);
+    return userRouter?.mac ?? separation(target) ?? causes.noGateway(network, ip, gateway, hasHostLink);
   }
 
-  #addressOf(name: string, vni: number): string | undefined {
-    const { view } = this.#options;
-    const wanted = name.toLowerCase();
-    const service = new NetworkServices(vni, view).read().get(wanted);
-    if (service !== undefined) return service.addresses[0] ?? service.members[0]?.addresses[0];
-    return endpointAddresses(view.named(vni, wanted))?.[0];
+  #whyDropped(directory: Directory, target: Target, reason: string): Cause {
+    if (reason === 'not-routed') return whyNotRouted(target);
+    const service =
+      reason === 'no-member' ? directory.serviceAt(target.ip, target.sender.network) : undefined;
+    return service === undefined ? causes.ofDropReason(reason) : causes.noBackend(service);
+  }
+
+  /** A frame to a container that has been silent is flooded, so the result is judged by the owner of its MAC. */
+  async #forwarded(
+    place: Place,
+    directory: Directory,
+    target: Target,
+    { sent, written }: TrialOutcome,
+  ): Promise<Answer> {
+    const networks = [target.sender.network, target.network ?? target.sender.network];
+    for (const { frame } of written) {
+      const receiver = networks.map(({ vni }) => directory.withMac(vni, macAt(frame))).find(Boolean);
+      if (receiver?.host !== place.host) continue;
+      return receiver.isLost ? dropped(place, lost(receiver)) : this.#delivered(place, receiver, frame);
+    }
+    const [first] = sent;
+    if (first === undefined) return dropped(place, causes.unknownAddress(target.ip, networks[1]!));
+    return this.#sent(place, directory, first);
+  }
+
+  async #sent(place: Place, directory: Directory, { ip, vni, frame }: SentFrame): Promise<Answer> {
+    const receiver = directory.withMac(vni, macAt(frame));
+    const to = receiver?.host ?? ip;
+    const relay = this.#options.links.relays.relayOf(to);
+    const encrypted = directory.networks.some(
+      (network) => network.vni === vni && network.index !== undefined && network.encrypted,
+    );
+    const cause = this.#paths.down(to) ?? (await this.#paths.blocked(to));
+    if (encrypted && !this.#hasSession(to)) return dropped(place, cause ?? this.#noSession(to), 'no-session');
+    const leg: Leg = {
+      ...place,
+      outcome: 'sent',
+      to,
+      ...(relay !== undefined && { relay }),
+      encrypted,
+      ...cause,
+    };
+    const next = { from: place.host, vni, isSealed: encrypted, frame: Buffer.from(frame).toString('hex') };
+    return cause === undefined ? { leg, next } : { leg };
+  }
+
+  #delivered(place: Place, receiver: Endpoint, frame: Uint8Array): Answer {
+    const leg: Leg = { ...place, outcome: 'delivered', to: labelOf(receiver) };
+    const { address, transport } = destinationOf(frame);
+    const ip = bytesToIp(address) ?? '';
+    if (!receiver.ips.includes(ip))
+      return {
+        leg: {
+          ...leg,
+          detail: 'That container is the gateway of the network, and decides what happens next.',
+        },
+      };
+    const pid = this.#options.containers().find(({ name }) => name === receiver.name)?.pid;
+    if (pid === undefined || transport === undefined) return { leg };
+    return { leg: { ...leg, ...listenerRemark(pid, { name: receiver.name, ip, ...transport }) } };
+  }
+
+  /** The trial has a session with every host, so that it shows where a packet would go. The real sessions are checked separately. */
+  #trial(): Trial {
+    const { dataplane, view, swim, networks } = this.#options;
+    const hosts = new Set(swim.members().map(({ name }) => name));
+    for (const { vni, encrypted } of networks())
+      if (encrypted) for (const { owner } of view.endpoints(vni)) hosts.add(owner);
+    return dataplane.trial([...new Set([...hosts].flatMap((host) => view.vtep(host)?.peer ?? []))]);
+  }
+
+  #hasSession(host: string): boolean {
+    return this.#options.links.sessions().some(({ peer, ageMs }) => peer === host && ageMs !== undefined);
+  }
+
+  #noSession(host: string): Cause {
+    return causes.noSession(
+      host,
+      this.#options.links.sessions().find(({ peer }) => peer === host)?.lastError,
+    );
   }
 }
 
-/** Where an Ethernet frame is sent to. */
+function dropped(place: Place, cause: Cause, reason?: string): Answer {
+  return { leg: { ...place, outcome: 'dropped', ...(reason !== undefined && { reason }), ...cause } };
+}
+
+function lost(endpoint: Endpoint): Cause {
+  return causes.interfaceLost(labelOf(endpoint), endpoint.network.name, endpoint.name);
+}
+
+/** The destination of an Ethernet frame. */
 function macAt(frame: Uint8Array): number {
-  return readMac(new DataView(frame.buffer, frame.byteOffset, frame.length), 0);
+  return frame.length < 6 ? 0 : readMac(new DataView(frame.buffer, frame.byteOffset, frame.length), 0);
 }

@@ -44,6 +44,21 @@ export function probeFrame(packet: ProbePacket): Uint8Array {
   return Buffer.concat([ethernetHeader(packet, isIpv4 ? 0x0800 : 0x86dd), ip, body.bytes]);
 }
 
+/** Reads the destination of a frame from `probeFrame`, which the packet core may have translated to a backend. */
+export function destinationOf(frame: Uint8Array): {
+  readonly address: Uint8Array;
+  readonly transport?: { readonly protocol: 'tcp' | 'udp'; readonly port: number };
+} {
+  const packet = frame.subarray(ETHERNET.bytes);
+  const [number, start, end] = (packet[0] ?? 0) >> 4 === 4 ? [packet[9], 16, 20] : [packet[6], 24, 40];
+  const protocol = (['tcp', 'udp'] as const).find((name) => NUMBERS[name] === number);
+  const port = (packet[end + 2] ?? 0) * 256 + (packet[end + 3] ?? 0);
+  return {
+    address: packet.subarray(start, end),
+    ...(protocol !== undefined && { transport: { protocol, port } }),
+  };
+}
+
 function ethernetHeader({ fromMac, toMac }: ProbePacket, type: number): Uint8Array {
   const header = new Uint8Array(ETHERNET.bytes);
   const view = new DataView(header.buffer);

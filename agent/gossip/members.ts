@@ -5,12 +5,6 @@ export function otherMembers(swim: Pick<SwimNode, 'self' | 'members'>): Member[]
   return swim.members().filter(({ name }) => name !== swim.self.name);
 }
 
-export function membersByState(swim: Pick<SwimNode, 'self' | 'members'>): Record<Member['state'], number> {
-  const counts = { alive: 0, suspect: 0, dead: 0, left: 0 };
-  for (const { state } of otherMembers(swim)) counts[state]++;
-  return counts;
-}
-
 /** Addresses of all live hosts by name, including this one. */
 export function liveAddresses(swim: Pick<SwimNode, 'members'>): Map<string, string> {
   return new Map(

@@ -1,9 +1,8 @@
 /** Metrics of membership and replicated state. */
 import type { StateNode } from '../../proto/state/interface.ts';
 import type { SwimNode } from '../../proto/swim/interface.ts';
-import { by, counter, gauge } from '../metrics/metric.ts';
+import { by, counter } from '../metrics/metric.ts';
 import type { Metric, Sample } from '../metrics/metric.ts';
-import { membersByState } from './members.ts';
 
 export function gossipMetrics(swim: SwimNode, state: Pick<StateNode, 'counters'>): Metric[] {
   /** Membership counts as `type:in`, `type:out`, `drop:reason` and `seal:[clear-]in|out`. */
@@ -21,9 +20,6 @@ export function gossipMetrics(swim: SwimNode, state: Pick<StateNode, 'counters'>
       ),
     );
   return [
-    gauge('members', 'Hosts of the cluster, by state', ['state'], () =>
-      by('state', Object.entries(membersByState(swim))),
-    ),
     counter('gossip_messages_total', 'Gossip messages, by type', ['type', 'direction'], () =>
       messages(
         (kind) => kind !== 'drop' && kind !== 'seal',

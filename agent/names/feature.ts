@@ -31,6 +31,8 @@ export interface NamingNetwork {
 export interface NamedContainer {
   readonly id: string;
   readonly name: string;
+  /** Its main process, in Docker's PID namespace. */
+  readonly pid?: number;
   /** Path of its network namespace. */
   readonly namespace: string;
   /** Another one after each start of Docker: its resolver has another port then. */

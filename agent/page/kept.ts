@@ -26,11 +26,12 @@ export class Kept<T> {
     return this.#reading;
   }
 
-  /** The last answer, however old; a new one is on its way where that is due. */
-  latest(): T | undefined {
+  /** The last answer, unless it expired more than `overdueMs` ago. Starts to read a new one if that is due. */
+  latest(overdueMs = Infinity): T | undefined {
     // Who waits for it gets the error.
     this.get().catch(() => undefined);
-    return this.#last?.value;
+    const last = this.#last;
+    return last !== undefined && this.#clock() - last.untilMs <= overdueMs ? last.value : undefined;
   }
 
   async #take(): Promise<T> {

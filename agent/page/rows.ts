@@ -2,6 +2,7 @@
 import { sortBy } from '../base/sort-by.ts';
 import type { FdbEntry, NetworkSummary } from '../networks/schemas.ts';
 import type { Service, ServicePorts } from '../services/schemas.ts';
+import { relayOf } from '../status/schemas.ts';
 import type { Peer, Status } from '../status/schemas.ts';
 import type { ContainerRow, HostRow, NetworkRow, OutsideHost, OutsideNetwork, ServiceRow } from './view.ts';
 
@@ -21,13 +22,16 @@ export function hostRows(status: Status, peers: readonly Peer[], endpoints: read
   return inOrder(rows, (row) => `${rank(row)} ${row.name}`);
 }
 
-function hostRow({ name, addr, state, rttMs, loss, pathMtu, sealed, session, path }: Peer): HostRow {
-  const relay = path?.startsWith('relay:') === true ? path.slice('relay:'.length) : undefined;
+function hostRow(peer: Peer): HostRow {
+  const { name, addr, state, downSince, rttMs, loss, pathMtu, sealed, session, blocked } = peer;
+  const relay = relayOf(peer);
   return {
     name,
     address: addr,
     state,
+    ...(downSince !== undefined && { downSince }),
     ...(state === 'alive' && {
+      ...(blocked !== undefined && { blocked }),
       ...(rttMs !== undefined && { rttMs }),
       ...(loss !== undefined && { loss }),
       ...(pathMtu !== undefined && { pathMtu }),
@@ -39,8 +43,8 @@ function hostRow({ name, addr, state, rttMs, loss, pathMtu, sealed, session, pat
 
 const STATES: readonly Peer['state'][] = ['dead', 'suspect', 'alive', 'left'];
 
-function rank({ state, encryption, relay, isSelf }: HostRow): number {
-  const isGood = encryption !== 'missing' && relay === undefined;
+function rank({ state, encryption, relay, blocked, isSelf }: HostRow): number {
+  const isGood = encryption !== 'missing' && relay === undefined && blocked === undefined;
   return STATES.indexOf(state) * 3 + (isSelf ? 1 : isGood ? 2 : 0);
 }
 
@@ -63,10 +67,13 @@ export function networkRows(
 }
 
 /** Without address and whereabouts of its containers. */
-export function outsideHost({ name, isSelf, state, rttMs, loss, pathMtu }: HostRow): OutsideHost {
+export function outsideHost(row: HostRow): OutsideHost {
+  const { name, isSelf, state, downSince, blocked, relay, rttMs, loss, pathMtu } = row;
   return {
     name,
     state,
+    ...(downSince !== undefined && { downSince }),
+    ...(blocked !== undefined && relay === undefined && { blocked }),
     ...(isSelf && { isSelf }),
     ...(rttMs !== undefined && { rttMs }),
     ...(loss !== undefined && { loss }),

@@ -48,6 +48,8 @@ interface Lists {
 const LISTS_MS = 1_500;
 /** The doctor may try connections, too. */
 const FINDINGS_MS = 10_000;
+/** Older findings are from an earlier visit, and must not be shown as the current verdict. */
+const FINDINGS_OVERDUE_MS = 20_000;
 const FINDINGS_MAX = 30;
 const SEVERITIES = ['error', 'warn', 'info'] as const;
 
@@ -87,7 +89,7 @@ export class PageState {
 
   /** Most severe first; undefined while they are looked for. */
   #findingsNow({ ready, notReady = 'alone' }: Status): Finding[] | undefined {
-    const found = this.#findings.latest();
+    const found = this.#findings.latest(FINDINGS_OVERDUE_MS);
     if (found === undefined) return undefined;
     const all = ready ? found : [notReadyFinding(notReady), ...found];
     return all.toSorted((a, b) => SEVERITIES.indexOf(a.severity) - SEVERITIES.indexOf(b.severity));

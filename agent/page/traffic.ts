@@ -1,5 +1,6 @@
 /** Frames between this host and the others, and drops, from the metrics of the packet core. */
 import { monotonicMs } from '../base/clock.ts';
+import { splitDrops } from '../base/harmless-drops.ts';
 import type { Metric } from '../metrics/metric.ts';
 import type { Traffic } from './view.ts';
 
@@ -18,6 +19,6 @@ export function trafficOf(metrics: readonly Metric[]): Traffic {
     receivedBytes: bytes['from_tunnel'] ?? 0,
     sentFrames: frames['to_tunnel'] ?? 0,
     receivedFrames: frames['from_tunnel'] ?? 0,
-    drops: Object.fromEntries(Object.entries(values('drops_total')).filter(([, count]) => count > 0)),
+    drops: splitDrops(values('drops_total'), values('transient_drops_total')).problems,
   };
 }

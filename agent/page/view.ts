@@ -14,6 +14,10 @@ export interface HostRow {
   readonly isSelf?: true;
   readonly address?: string;
   readonly state: Peer['state'];
+  /** ISO 8601. */
+  readonly downSince?: string;
+  /** The direct path is blocked. No traffic passes unless there is a `relay`. */
+  readonly blocked?: NonNullable<Peer['blocked']>;
   readonly rttMs?: number;
   /** Share of lost path probes, 0 to 1. */
   readonly loss?: number;
@@ -65,7 +69,7 @@ export interface Traffic {
   readonly receivedBytes: number;
   readonly sentFrames: number;
   readonly receivedFrames: number;
-  /** By reason. */
+  /** By reason, without the drops that occur in a correct installation. */
   readonly drops: Readonly<Record<string, number>>;
 }
 
@@ -93,7 +97,10 @@ export interface OutsideView extends Summary {
   readonly networks: Listed<OutsideNetwork>;
 }
 
-export type OutsideHost = Pick<HostRow, 'name' | 'isSelf' | 'state' | 'rttMs' | 'loss' | 'pathMtu'>;
+export type OutsideHost = Pick<
+  HostRow,
+  'name' | 'isSelf' | 'state' | 'downSince' | 'blocked' | 'rttMs' | 'loss' | 'pathMtu'
+>;
 export type OutsideNetwork = Pick<NetworkRow, 'name' | 'containers'>;
 
 export type View = InsideView | OutsideView;

@@ -9,19 +9,21 @@ import { portsMetrics } from '../ports/metrics.ts';
 import { networkMetrics } from '../networks/metrics.ts';
 import { linkMetrics } from '../peers/metrics.ts';
 import { servicesMetrics } from '../services/metrics.ts';
-import { peerMetrics } from '../status/metrics.ts';
+import { memberMetrics, peerMetrics, transientDropMetrics } from '../status/metrics.ts';
 
 /** Samples are read at a scrape only, so there is nothing to read them from. */
 const NOTHING = undefined as never;
 
 export const METRICS: readonly Metric[] = [
   ...dataplaneMetrics(NOTHING),
+  ...transientDropMetrics(NOTHING),
   ...forwardingMetrics(NOTHING),
   ...networkMetrics(NOTHING),
   ...ipamMetrics(NOTHING),
   ...namesMetrics(NOTHING),
   ...servicesMetrics(NOTHING),
   ...portsMetrics(NOTHING),
+  ...memberMetrics(NOTHING),
   ...gossipMetrics(NOTHING, NOTHING),
   ...peerMetrics(NOTHING),
   ...linkMetrics(NOTHING),

@@ -52,6 +52,7 @@ import { Metrics } from '../metrics/registry.ts';
 import type { Health, Site } from '../metrics/server.ts';
 import { announceHost } from '../networks/announce.ts';
 import { NamesFeature } from '../names/feature.ts';
+import type { NamedContainer } from '../names/feature.ts';
 import { ClusterSubnets } from '../networks/cluster-subnets.ts';
 import { NetworksFeature } from '../networks/feature.ts';
 import { hostLinkRoutes } from '../networks/local-routes.ts';
@@ -60,6 +61,7 @@ import { TapFilter } from '../networks/tap-filter.ts';
 import { Page } from '../page/page.ts';
 import type { PortsFeature } from '../ports/feature.ts';
 import { openPorts } from '../ports/open-ports.ts';
+import { openDownHosts } from '../peers/down-hosts.ts';
 import { PeerLinks } from '../peers/links.ts';
 import type { PeerLinksOptions } from '../peers/links.ts';
 import { openTapMtus } from '../peers/tap-mtus.ts';
@@ -353,6 +355,7 @@ async function start(
       exitsOf: (network) => gateway.exitsNow(network),
     }),
   );
+  let containersHere: readonly NamedContainer[] = [];
   const docker = features.add(
     await openDocker({
       plugin: config.dockerPlugin,
@@ -382,6 +385,7 @@ async function start(
         ),
       onContainers: (containers) => {
         names.setContainers(containers);
+        containersHere = containers;
         ports.setContainers(containers);
         sourceRouting.setContainers(containers);
       },
@@ -391,16 +395,22 @@ async function start(
   guard.askBy((endpoint) => docker.isNetAdmin(endpoint));
   networks.dropForgotten();
 
+  const downHosts = features.add(openDownHosts(config.stateDir, state, gossip, log));
   features.add(new CaptureFeature({ dataplane, networks: () => joined.list(), nameOf }));
   features.add(
     new ExplainFeature({
       self: config.nodeName,
       dataplane,
       view: reconciler.view,
-      networks: () => explainNetworks(joined.list(), joined.passive(), definitions),
-      hosts: () => [...liveAddresses(swim).keys()],
-      sealed: () => links.sessions().flatMap(({ peer, ageMs }) => (ageMs === undefined ? [] : peer)),
-      relayOf: (host) => links.relays.relayOf(host),
+      networks: () => explainNetworks(joined, definitions, config.hasHostLink),
+      containers: () => containersHere,
+      hasHostLink: config.hasHostLink,
+      dataPort: config.dataPort,
+      state,
+      swim,
+      local,
+      links,
+      downHosts,
       gossip,
     }),
   );
@@ -421,6 +431,7 @@ async function start(
       definitions,
       joined: () => joined.list(),
       links,
+      downHosts,
       networks: () => networks.view.list(),
       isSealing: () => joined.list().some(({ encrypted }) => encrypted),
       notReady,

@@ -1,5 +1,4 @@
 /** Status of this host and its peers: API routes, metrics and checks. */
-import type { EchoStatus } from '../../proto/tunnel/echo.ts';
 import type { SwimNode } from '../../proto/swim/interface.ts';
 import { monotonicMs } from '../base/clock.ts';
 import type { Finding } from '../base/finding.ts';
@@ -8,19 +7,20 @@ import type { Feature } from '../feature/feature.ts';
 import type { JoinProblems } from '../gossip/join-problems.ts';
 import { checkSeeds } from '../gossip/port-checks.ts';
 import { statusRoutes } from './api.ts';
-import { peerMetrics } from './metrics.ts';
+import { memberMetrics, peerMetrics, transientDropMetrics } from './metrics.ts';
 import { checkPathMtus, checkPeers } from './peer-checks.ts';
-import { PeerView } from './peer-view.ts';
+import { PeerView, countByState } from './peer-view.ts';
 import { pingHost } from './ping.ts';
 import type { PingParts } from './ping.ts';
 import type { PeerViewParts } from './peer-view.ts';
 import { statusOf } from './status-view.ts';
 import type { StatusParts } from './status-view.ts';
+import { TransientDrops } from './transient-drops.ts';
 
-export interface StatusFeatureOptions extends Omit<StatusParts, 'uptimeMs'>, PeerViewParts, PingParts {
+export interface StatusFeatureOptions
+  extends Omit<StatusParts, 'uptimeMs' | 'transientDrops'>, PeerViewParts, PingParts {
   readonly swim: SwimNode;
   readonly links: PeerViewParts['links'] & PingParts['links'];
-  readonly echoes: () => readonly EchoStatus[];
   readonly joinProblems: Pick<JoinProblems, 'findings'>;
   readonly hostAddress: { findings(): Promise<readonly Finding[]> };
 }
@@ -34,17 +34,35 @@ export class StatusFeature implements Feature {
   readonly metrics;
   readonly #options: StatusFeatureOptions;
   readonly #peers: PeerView;
+  readonly #transient = new TransientDrops();
 
   constructor(options: StatusFeatureOptions) {
     const startedAtMs = monotonicMs();
     this.#options = options;
     this.#peers = new PeerView(options);
-    this.metrics = peerMetrics(() => this.#peers.list());
+    const transientDrops = (): Record<string, number> => this.#transientDrops();
+    this.metrics = [
+      ...transientDropMetrics(transientDrops),
+      ...memberMetrics(() => countByState(this.#peers.list())),
+      ...peerMetrics(() => this.#peers.list()),
+    ];
     this.routes = statusRoutes({
-      status: () => statusOf({ ...options, uptimeMs: () => monotonicMs() - startedAtMs }),
+      status: () =>
+        statusOf(
+          { ...options, transientDrops, uptimeMs: () => monotonicMs() - startedAtMs },
+          this.#peers.list(),
+        ),
       peers: () => this.#peers.list(),
       ping: (nameOrAddress) => pingHost(options, nameOrAddress),
     });
+  }
+
+  tick(): void {
+    this.#transientDrops();
+  }
+
+  #transientDrops(): Record<string, number> {
+    return this.#transient.update(monotonicMs(), this.#options.dataplane.counters().drops);
   }
 
   async findings(): Promise<Finding[]> {

@@ -1,7 +1,20 @@
-/** Metrics per peer. */
-import { by, gauge } from '../metrics/metric.ts';
+/** Metrics of the other hosts, and of drops that are no problem. */
+import { by, counter, gauge } from '../metrics/metric.ts';
 import type { Metric } from '../metrics/metric.ts';
-import type { Peer } from './schemas.ts';
+import type { Peer, Status } from './schemas.ts';
+
+export function memberMetrics(counts: () => Status['peers']): Metric[] {
+  return [
+    gauge('members', 'Hosts of the cluster, by state', ['state'], () =>
+      by('state', Object.entries(counts())),
+    ),
+  ];
+}
+
+export function transientDropMetrics(drops: () => Record<string, number>): Metric[] {
+  const help = 'The part of the drops that came in short bursts, as when a host or container starts';
+  return [counter('transient_drops_total', help, ['reason'], () => by('reason', Object.entries(drops())))];
+}
 
 export function peerMetrics(peers: () => readonly Peer[]): Metric[] {
   const ofPeers = (read: (peer: Peer) => number | undefined) => () =>
@@ -30,6 +43,18 @@ export function peerMetrics(peers: () => readonly Peer[]): Metric[] {
       'Share of recent path probes to a host that were lost',
       ['peer'],
       ofPeers(({ loss }) => loss),
+    ),
+    gauge(
+      'peer_down_since_timestamp_seconds',
+      'Unix time since which a host is down; absent for other hosts',
+      ['peer'],
+      ofPeers(({ downSince }) => (downSince === undefined ? undefined : Date.parse(downSince) / 1_000)),
+    ),
+    gauge(
+      'peer_blocked',
+      '1 for a host with which no traffic passes because a data port is blocked; absent for other hosts',
+      ['peer'],
+      ofPeers(({ blocked, path }) => (blocked !== undefined && path === 'direct' ? 1 : undefined)),
     ),
   ];
 }

@@ -1,6 +1,9 @@
 /** Checks of the peers: unreachable hosts, blocked ports, missing sessions and clock offsets. */
 import type { EchoStatus } from '../../proto/tunnel/echo.ts';
 import { formatHostPort } from '../config/address.ts';
+import { downHostFix } from '../peers/down-hosts.ts';
+import { sessionCause } from '../peers/session-causes.ts';
+import { relayOf } from './schemas.ts';
 import type { Peer } from './schemas.ts';
 import type { Finding } from '../base/finding.ts';
 
@@ -49,18 +52,18 @@ export function checkPeers(facts: PeerFacts): Finding[] {
   return findings;
 }
 
-const dead = ({ name, addr }: Peer): Finding => ({
+const dead = ({ name, addr, downSince }: Peer): Finding => ({
   check: 'peer',
   severity: 'warn',
-  what: `${name} (${addr}) is down: it answers neither direct nor indirect probes`,
-  cure: `Check that the host is up and that "overlayd status" works there.`,
+  what: `${name} (${addr}) is down${downSince === undefined ? '' : ` since ${downSince}`}: it is stopped or cannot be reached`,
+  cure: downSince === undefined ? 'Check that the host is up.' : downHostFix(name),
 });
 
-const atOurAddress = ({ name, addr }: Peer): Finding => ({
+const atOurAddress = ({ name, addr, downSince }: Peer): Finding => ({
   check: 'address',
   severity: 'error',
   what: `${name} announces ${addr}, which is an address of this host too, so it cannot be reached there`,
-  cure: `Start ${name} with --advertise-addr and the address at which this host reaches it.`,
+  cure: `Start ${name} with --advertise-addr and the address at which this host reaches it.${downSince === undefined ? '' : ` If this host has replaced it, remove it with "overlayd revoke ${name}".`}`,
 });
 
 const incompatible = ({ name }: Peer, why: string): Finding => ({
@@ -77,9 +80,10 @@ const udpGossipShut = ({ name, addr }: Peer, port: number): Finding => ({
   cure: `Open UDP ${port} between the hosts, both ways.`,
 });
 
-function echoFindings({ name, path }: Peer, echo: EchoStatus | undefined, dataPort: number): Finding[] {
+function echoFindings(peer: Peer, echo: EchoStatus | undefined, dataPort: number): Finding[] {
   if (echo === undefined) return [];
-  const relay = path?.startsWith('relay:') === true ? path.slice('relay:'.length) : undefined;
+  const { name } = peer;
+  const relay = relayOf(peer);
   const severity = relay === undefined ? 'error' : 'warn';
   const where = formatHostPort(echo.addr.ip, echo.addr.port);
   const findings: Finding[] = [];
@@ -119,38 +123,6 @@ function clockFindings(name: string, { clockAheadMs, rttMs = 0 }: EchoStatus): F
   ];
 }
 
-/** Descriptions and fixes for the error texts of the handshake (proto/tunnel/interface.ts). */
-const SESSION_CAUSES: Readonly<Record<string, readonly [why: string, cure: string]>> = {
-  'no answer': [
-    'its handshakes get no answer',
-    'Open its data port (UDP) on the way there, and check that the network is encrypted there too.',
-  ],
-  'no common version': [
-    'the two hosts have no version of the tunnel protocol in common',
-    'Upgrade the older one, or remove --wire-version.',
-  ],
-  'no cluster key': [
-    'this host holds no cluster key',
-    'Set --keyring FILE with the keys of the other hosts; "overlayd keyring ls" shows which keys it has.',
-  ],
-  'no common cluster key': [
-    'the two hosts have no cluster key in common',
-    'Compare "overlayd keyring ls" on both; "overlayd keyring add" distributes a key to all hosts.',
-  ],
-  'identity unknown': [
-    'it does not accept the identity of this host',
-    'If this host was reinstalled, run "overlayd identities forget" with its name on the other host.',
-  ],
-  'unusable identity': [
-    'its identity key is unusable',
-    'Remove the file "identity" (not identities.json) in its --state-dir, restart it, and run "overlayd identities forget" with its name here.',
-  ],
-  'wrong address': [
-    'it sends from a different address than it announces',
-    'If there is NAT between the hosts, set --data-path-addr to the address that other hosts see.',
-  ],
-};
-
 function sessionFindings(
   peer: Peer,
   echo: EchoStatus | undefined,
@@ -182,7 +154,7 @@ function sessionFindings(
       },
     ];
   }
-  const [why, cure] = SESSION_CAUSES[error] ?? [error, 'See the logs of both hosts.'];
+  const [why, cure] = sessionCause(error);
   const isShut = echo?.state === 'silent' || echo?.state === 'shut-here';
   return [
     {

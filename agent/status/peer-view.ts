@@ -7,16 +7,22 @@ import { isReaderOnly, vniOfKeyHex } from '../../proto/state/values/interest.ts'
 import { refusal } from '../../proto/state/wire/version-gate.ts';
 import type { Member, SwimNode } from '../../proto/swim/interface.ts';
 import { decodeMeta } from '../../proto/swim/meta.ts';
+import type { EchoStatus } from '../../proto/tunnel/echo.ts';
 import type { TunnelStatus } from '../../proto/tunnel/interface.ts';
 import { STATE_VERSIONS, commonVersion } from '../../proto/versions.ts';
+import type { RunningConfig } from '../config/running.ts';
 import type { Reconciler } from '../forwarding/reconciler.ts';
 import { otherMembers } from '../gossip/members.ts';
 import type { NetworkDefinitions } from '../networks/definitions.ts';
 import type { JoinedNetwork } from '../networks/joined.ts';
+import type { DownHosts } from '../peers/down-hosts.ts';
 import type { PeerLinks } from '../peers/links.ts';
-import type { Peer } from './schemas.ts';
+import type { Peer, Status } from './schemas.ts';
 
 export interface PeerViewParts {
+  readonly running: RunningConfig;
+  readonly downHosts: Pick<DownHosts, 'list'>;
+  readonly echoes: () => readonly EchoStatus[];
   readonly swim: Pick<SwimNode, 'self' | 'members'>;
   readonly state: Pick<StateNode, 'records'>;
   readonly reconciler: Pick<Reconciler, 'view'>;
@@ -35,9 +41,28 @@ export class PeerView {
   list(): Peer[] {
     const networks = this.#networksByOwner();
     const sessions = new Map(this.#parts.links.sessions().map((session) => [session.peer, session]));
-    return otherMembers(this.#parts.swim).map((member) =>
-      this.#peer(member, networks.get(member.name) ?? [], sessions.get(member.name)),
-    );
+    const echoes = new Map(this.#parts.echoes().map((echo) => [echo.peer, echo]));
+    const peers = new Map<string, Peer>();
+    for (const member of otherMembers(this.#parts.swim)) {
+      const { name, state } = member;
+      const blocked = state === 'alive' ? this.#blocked(echoes.get(name)) : undefined;
+      peers.set(name, {
+        ...this.#peer(member, networks.get(name) ?? [], sessions.get(name)),
+        ...(blocked && { blocked }),
+      });
+    }
+    for (const { name, addr, since } of this.#parts.downHosts.list()) {
+      const peer = peers.get(name) ?? { name, addr, state: 'dead', sealed: false, networks: [] };
+      peers.set(name, { ...peer, downSince: since });
+    }
+    return [...peers.values()];
+  }
+
+  #blocked(echo: EchoStatus | undefined): Peer['blocked'] {
+    if (echo?.state === 'silent') return { direction: 'outbound', port: echo.addr.port };
+    return echo?.state === 'shut-here'
+      ? { direction: 'inbound', port: this.#parts.running.now.dataPort }
+      : undefined;
   }
 
   #peer(member: Member, networks: readonly string[], session: TunnelStatus | undefined): Peer {
@@ -80,6 +105,12 @@ export class PeerView {
     }
     return found;
   }
+}
+
+export function countByState(peers: readonly Pick<Peer, 'state'>[]): Status['peers'] {
+  const counts = { alive: 0, suspect: 0, dead: 0, left: 0 };
+  for (const { state } of peers) counts[state]++;
+  return counts;
 }
 
 function versionsOf(

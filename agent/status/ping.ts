@@ -4,6 +4,8 @@ import { OverlaydError } from '../base/errors.ts';
 import { formatHostPort } from '../config/address.ts';
 import type { Gossip } from '../gossip/gossip.ts';
 import { otherMembers } from '../gossip/members.ts';
+import { downHostFix } from '../peers/down-hosts.ts';
+import type { DownHosts } from '../peers/down-hosts.ts';
 import type { PeerLinks } from '../peers/links.ts';
 import type { Reconciler } from '../forwarding/reconciler.ts';
 import type { Ping } from './schemas.ts';
@@ -12,6 +14,7 @@ const WAIT_MS = 1_000;
 
 export interface PingParts {
   readonly swim: Pick<SwimNode, 'self' | 'members'>;
+  readonly downHosts: Pick<DownHosts, 'list'>;
   readonly gossip: Pick<Gossip, 'ping'>;
   readonly links: Pick<PeerLinks, 'watch' | 'relays'>;
   readonly reconciler: Pick<Reconciler, 'view'>;
@@ -57,12 +60,18 @@ export function pingHost(parts: PingParts, nameOrAddress: string): Promise<Ping>
   });
 }
 
-function memberOf({ swim, reconciler }: PingParts, text: string): Member {
+function memberOf({ swim, reconciler, downHosts }: PingParts, text: string): Member {
   const others = otherMembers(swim);
   const found =
     others.find(({ name }) => name === text) ??
     others.find(({ name, addr }) => [addr.ip, reconciler.view.vtep(name)?.ip].includes(text));
   if (found !== undefined) return found;
+  const down = downHosts.list().find(({ name, addr }) => name === text || addr === text);
+  if (down !== undefined) {
+    throw new OverlaydError('OVL_HOST_DOWN', `${down.name} is down since ${down.since}`, {
+      hint: downHostFix(down.name),
+    });
+  }
   if (text === swim.self.name) {
     throw new OverlaydError('OVL_HOST_IS_SELF', `${text} is this host`, {
       hint: 'Name another one: "overlayd peers" lists them.',

@@ -17,6 +17,16 @@ export const framesSchema = z.object({
 
 export type Frames = z.infer<typeof framesSchema>;
 
+const downSince = z.string().describe('ISO 8601 time since which the host is down');
+
+/** The data port that datagrams do not reach, although gossip works. */
+const blockedPortSchema = z.object({
+  direction: z
+    .enum(['outbound', 'inbound'])
+    .describe('outbound: to the port of the other host; inbound: to the port of this host'),
+  port: z.int().describe('UDP port'),
+});
+
 export const statusSchema = z.object({
   node: z.string(),
   version: z.string(),
@@ -37,10 +47,16 @@ export const statusSchema = z.object({
   sealing: z.string().optional(),
   /** Other hosts by state; this one is not counted. */
   peers: z.object({ alive: count, suspect: count, dead: count, left: count }),
+  /** Hosts that are down. Absent from older daemons, like the next field. */
+  down: z.array(z.object({ name: z.string(), addr: z.string(), since: downSince })).optional(),
+  /** Hosts whose direct path is blocked. Without a `relay`, no traffic passes. */
+  blocked: z.array(blockedPortSchema.extend({ name: z.string(), relay: z.string().optional() })).optional(),
   networks: z.array(networkSummarySchema),
   frames: framesSchema,
   /** Dropped frames and datagrams by reason. */
   drops: countsByName,
+  /** The part of `drops` that came in short bursts, as when a host or container starts. Absent from older daemons. */
+  transientDrops: countsByName.optional(),
   /** Absent from older daemons, without gossip encryption. */
   gossipEncryption: gossipEncryptionSchema.optional(),
   /** Fingerprint of this host's key; absent from older daemons, without revocation. */
@@ -86,6 +102,8 @@ export const peerSchema = z.object({
   addr: z.string(),
   dataPathAddr: z.string().optional(),
   state: memberStateSchema,
+  /** Only in the state `dead`, and only for hosts that run overlayd. */
+  downSince: downSince.optional(),
   /** A session is established, so traffic of encrypted networks passes. */
   sealed: z.boolean(),
   /** Absent when no encrypted network is shared. */
@@ -96,6 +114,8 @@ export const peerSchema = z.object({
   /** Share of recent small path probes without an answer, 0 to 1. */
   loss: z.number().min(0).max(1).optional(),
   path: z.union([z.literal('direct'), z.templateLiteral(['relay:', z.string()])]).optional(),
+  /** The direct path is blocked. No traffic passes unless `path` names a relay. */
+  blocked: blockedPortSchema.optional(),
   /** Versions in use with this host: of records, and of the established session. */
   protocol: z.object({ state: z.int(), tunnel: z.int().optional() }).optional(),
   /** Why no records are exchanged with it, though it is a member. */
@@ -104,3 +124,8 @@ export const peerSchema = z.object({
 });
 
 export type Peer = z.infer<typeof peerSchema>;
+
+/** The name of the relay through which a peer is reached, if there is one. */
+export function relayOf({ path }: Pick<Peer, 'path'>): string | undefined {
+  return path?.startsWith('relay:') === true ? path.slice('relay:'.length) : undefined;
+}

@@ -3,16 +3,15 @@ import { sortBy } from '../base/sort-by.ts';
 import { VERSION } from '../base/version.ts';
 import type { RunningConfig } from '../config/running.ts';
 import type { Dataplane } from '../dataplane/dataplane.ts';
-import { membersByState } from '../gossip/members.ts';
 import type { NotReady } from '../gossip/readiness.ts';
-import type { SwimNode } from '../../proto/swim/interface.ts';
 import type { GossipEncryption } from '../keyring/schemas.ts';
 import type { NetworkSummary } from '../networks/schemas.ts';
-import type { Frames, Status } from './schemas.ts';
+import { countByState } from './peer-view.ts';
+import { relayOf } from './schemas.ts';
+import type { Frames, Peer, Status } from './schemas.ts';
 
 export interface StatusParts {
   readonly running: RunningConfig;
-  readonly swim: SwimNode;
   readonly dataplane: Dataplane;
   readonly networks: () => NetworkSummary[];
   /** Whether this host takes part in an encrypted network. */
@@ -22,10 +21,11 @@ export interface StatusParts {
   /** This host's own key. */
   readonly identity: () => Pick<Status, 'identity' | 'revoked'>;
   readonly lostInterfaces: () => NonNullable<Status['lostInterfaces']>;
+  readonly transientDrops: () => Record<string, number>;
   readonly uptimeMs: () => number;
 }
 
-export function statusOf(parts: StatusParts): Status {
+export function statusOf(parts: StatusParts, peers: readonly Peer[]): Status {
   const { running, dataplane } = parts;
   const config = running.now;
   const { counters, drops } = dataplane.counters();
@@ -45,7 +45,8 @@ export function statusOf(parts: StatusParts): Status {
     ioUring: dataplane.hasUring,
     workers: config.workers,
     ...(parts.isSealing() ? { sealing: dataplane.cipherDescription } : {}),
-    peers: membersByState(parts.swim),
+    peers: countByState(peers),
+    ...troublesOf(sortBy(peers, ({ name }) => name)),
     networks: sortBy(
       parts.networks(),
       ({ name }) => name,
@@ -53,9 +54,24 @@ export function statusOf(parts: StatusParts): Status {
     ),
     frames: framesOf(counters, ''),
     drops: { ...drops },
+    transientDrops: parts.transientDrops(),
     gossipEncryption: parts.gossipEncryption(),
     ...parts.identity(),
     ...(lostInterfaces.length > 0 && { lostInterfaces }),
+  };
+}
+
+function troublesOf(peers: readonly Peer[]): Pick<Status, 'down' | 'blocked'> {
+  return {
+    down: peers.flatMap(({ name, addr, downSince }) =>
+      downSince === undefined ? [] : { name, addr, since: downSince },
+    ),
+    blocked: peers.flatMap((peer) => {
+      const relay = relayOf(peer);
+      return peer.blocked === undefined
+        ? []
+        : { name: peer.name, ...peer.blocked, ...(relay !== undefined && { relay }) };
+    }),
   };
 }
 

@@ -16,7 +16,15 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $value }} hosts of the cluster are dead'
-          description: '"overlayd peers" on any other host names them.'
+          description: '"overlayd peers" on any other host names them. Remove a host that is gone for good with "overlayd revoke HOST".'
+
+      - alert: OverlaydDataPortBlocked
+        expr: overlayd_peer_blocked == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: No container traffic passes between {{ $labels.instance }} and {{ $labels.peer }}
+          description: '"overlayd doctor" there names the firewall port to open.'
 
       - alert: OverlaydClusterSplit
         expr: |
@@ -31,7 +39,7 @@ groups:
         # Left out: what is dropped in normal operation.
         expr: |
           sum by (job, instance, reason) (
-            rate(overlayd_drops_total{reason!~"no-destination|link-local|same-port|unknown-vni|split-horizon|no-peer"}[5m])
+            rate(overlayd_drops_total{reason!~"no-destination|link-local|same-port|no-port|unknown-vni|split-horizon|no-peer|arp-no-address"}[5m])
           ) > 10
         for: 10m
         labels: { severity: warning }

@@ -41,6 +41,24 @@ tests:
               summary: overlayd on a does not answer
               description: Containers there may be cut off. See "systemctl status overlayd" and its log.
 
+  - name: a host dies, the observer restarts, and the host is revoked half an hour later
+    interval: 1m
+    input_series:
+      - {
+          series: 'overlayd_members{job="overlayd", instance="a", state="dead"}',
+          values: '0x9 1x9 _ 1x19 0x10',
+        }
+    alert_rule_test:
+      - { alertname: OverlaydHostDead, eval_time: 12m, exp_alerts: [] }
+      - alertname: OverlaydHostDead
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: overlayd }
+            exp_annotations:
+              summary: 1 hosts of the cluster are dead
+              description: '"overlayd peers" on any other host names them. Remove a host that is gone for good with "overlayd revoke HOST".'
+      - { alertname: OverlaydHostDead, eval_time: 45m, exp_alerts: [] }
+
   - name: troubles of the cluster
     interval: 1m
     input_series:
@@ -54,6 +72,7 @@ tests:
         }
       - { series: 'overlayd_peer_loss_ratio{job="overlayd", instance="a", peer="b"}', values: '0.25x60' }
       - { series: 'overlayd_relayed_peers{job="overlayd", instance="a"}', values: '2x60' }
+      - { series: 'overlayd_peer_blocked{job="overlayd", instance="a", peer="b"}', values: '1x60' }
       - { series: 'overlayd_addresses_free{job="overlayd", instance="a", network="blue"}', values: '8x60' }
       - { series: 'overlayd_addresses_owned{job="overlayd", instance="a", network="blue"}', values: '256x60' }
       - { series: 'overlayd_state_divergences_total{job="overlayd", instance="a"}', values: '0x29 1x30' }
@@ -62,6 +81,7 @@ tests:
         eval_time: 40m
         exp_samples:
           - { labels: '{alertname="OverlaydHostDead"}', value: 1 }
+          - { labels: '{alertname="OverlaydDataPortBlocked"}', value: 1 }
           - { labels: '{alertname="OverlaydClusterSplit"}', value: 1 }
           - { labels: '{alertname="OverlaydFramesDropped"}', value: 1 }
           - { labels: '{alertname="OverlaydPathLossy"}', value: 1 }

@@ -32,7 +32,7 @@ dockerTest('containers and services by name', async (t) => {
   await tab.look({ width: 1_180, height: 860 });
   await tab.shows('#containers tbody', /cache\s+h1\s+shop[^]*orders-db\s+h3[^]*web-2\s+h2\s+shop\s+10\.55\./);
   await tab.shows('#services tbody', /web\s+shop\s+3\s+h1, h2, h3\s+8080→80\/tcp/);
-  await tab.shows('#hosts tbody', /h2\s+alive[^]*yes\s+direct/);
+  await tab.shows('#hosts tbody', /h2\s+alive[^]*established\s+direct/);
   if (PICTURES === undefined) return;
 
   const server = there.spawn(['iperf3', '-s']);

@@ -55,7 +55,7 @@ netnsTest('three hosts, one of which goes down', ['chromium'], async (t) => {
 
   const tab = await browserFor(t, (argv) => first.inside(argv)).open(HERE);
   await tab.look({ width: 1_240, height: 900 });
-  await tab.shows('#headline', /well|warning/);
+  await tab.shows('#headline', /No problems found on h1|warning/);
   await tab.shows('#totals', '3 hosts · 1 network · 3 containers');
   await tab.shows('#hosts tbody', /h1\s+alive[^]*h2\s+alive\s+10\.77\.0\.2\s+[\d.]+ ms[^]*direct\s+1/);
   await tab.shows('#containers tbody', last.ipv4);

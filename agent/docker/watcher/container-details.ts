@@ -254,7 +254,10 @@ export class ContainerDetails {
       );
       if (namespace === '' || networks.length === 0) return [];
       const isElsewhere = (details?.networks.length ?? 0) > networks.length;
-      return [{ id, name, namespace, run, networks, elsewhere: this.#namesBeside(attached), isElsewhere }];
+      const pid = details?.pid ?? 0;
+      return [
+        { id, name, pid, namespace, run, networks, elsewhere: this.#namesBeside(attached), isElsewhere },
+      ];
     });
     this.#deps.onContainers(known);
   }

@@ -29,6 +29,17 @@ function scaled(value) {
   return [number.toFixed(digits), STEPS[step] ?? ''];
 }
 
+const TIME = new Intl.DateTimeFormat('en', {
+  month: 'short',
+  day: 'numeric',
+  hour: '2-digit',
+  minute: '2-digit',
+  hourCycle: 'h23',
+});
+
+/** `Mar 4, 17:05`, in the time zone of the browser. @param {string} iso */
+export const localTime = (iso) => TIME.format(new Date(iso));
+
 /** @param {number} seconds */
 export function duration(seconds) {
   const units = /** @type {const} */ ([

@@ -1,6 +1,6 @@
 /** The lists of the page: what stands in their columns. */
 import { byId, element, setText } from './element.js';
-import { count } from './format.js';
+import { count, localTime } from './format.js';
 import { Table } from './table.js';
 
 /**
@@ -13,7 +13,7 @@ import { Table } from './table.js';
 /** @type {readonly Column<HostRow>[]} */
 const HOSTS = [
   { title: 'Host', cell: ({ name, isSelf }) => ({ text: name, ...(isSelf && { kind: 'self' }) }) },
-  { title: 'State', cell: ({ state }) => ({ text: state, kind: `state ${state}` }) },
+  { title: 'State', cell: stateCell },
   { title: 'Address', kind: 'code extra', cell: ({ address = '' }) => address },
   {
     title: 'Round trip',
@@ -21,8 +21,8 @@ const HOSTS = [
     cell: ({ rttMs }) => (rttMs === undefined ? '' : `${rttMs.toFixed(rttMs < 10 ? 2 : 0)} ms`),
   },
   {
-    title: 'Loss',
-    kind: 'number',
+    title: 'Probe loss',
+    kind: 'number extra',
     cell: ({ loss = 0 }) => (loss === 0 ? '' : { text: `${(loss * 100).toFixed(1)} %`, kind: 'warn' }),
   },
   {
@@ -31,20 +31,16 @@ const HOSTS = [
     cell: ({ pathMtu }) => (pathMtu === undefined ? '' : `${pathMtu}`),
   },
   {
-    title: 'Encrypted',
+    title: 'Encrypted session',
     kind: 'extra',
     cell: ({ encryption }) =>
-      encryption === 'missing' ? { text: 'no session', kind: 'error' } : encryption === 'on' ? 'yes' : '',
+      encryption === 'missing'
+        ? { text: 'no session', kind: 'error' }
+        : encryption === 'on'
+          ? 'established'
+          : '',
   },
-  {
-    title: 'Path',
-    cell: ({ relay, state, isSelf }) =>
-      relay === undefined
-        ? state === 'alive' && !isSelf
-          ? 'direct'
-          : ''
-        : { text: `relayed by ${relay}`, kind: 'warn' },
-  },
+  { title: 'Path', cell: pathCell },
   { title: 'Containers', kind: 'number', cell: ({ containers }) => numberText(containers) },
 ];
 
@@ -61,7 +57,11 @@ const NETWORKS = [
   { title: 'State', kind: 'error', cell: ({ isConflict }) => (isConflict ? 'conflict' : '') },
   { title: 'VNI', kind: 'number extra', cell: ({ vni }) => (vni === undefined ? '' : `${vni}`) },
   { title: 'MTU', kind: 'number extra', cell: ({ mtu }) => (mtu === undefined ? '' : `${mtu}`) },
-  { title: 'Encrypted', kind: 'extra', cell: ({ encrypted }) => (encrypted ? 'yes' : '') },
+  {
+    title: 'Encrypted',
+    kind: 'extra',
+    cell: ({ encrypted }) => (encrypted === undefined ? '' : encrypted ? 'yes' : 'no'),
+  },
   { title: 'Hosts', kind: 'number', cell: ({ hosts }) => numberText(hosts) },
   { title: 'Containers', kind: 'number', cell: ({ containers }) => numberText(containers) },
 ];
@@ -91,6 +91,23 @@ const CONTAINERS = [
   { title: 'Addresses', kind: 'code', cell: ({ addresses }) => addresses.join(', ') },
   { title: 'MAC', kind: 'code extra', cell: ({ mac }) => mac },
 ];
+
+/** @param {HostRow} host */
+function stateCell({ state, downSince, blocked, relay }) {
+  const text = downSince === undefined ? state : `${state} since ${localTime(downSince)}`;
+  // A green dot would say that traffic passes.
+  return { text, kind: `state ${blocked !== undefined && relay === undefined ? 'dead' : state}` };
+}
+
+/** @param {HostRow} host */
+function pathCell({ state, isSelf, blocked, relay, address }) {
+  if (relay !== undefined) return { text: `relayed by ${relay}`, kind: 'warn' };
+  if (blocked !== undefined) {
+    return { text: `blocked (UDP ${blocked.port} ${blocked.direction})`, kind: 'error' };
+  }
+  // Visitors from other hosts are told neither addresses nor relays, so the path is unknown to them.
+  return state === 'alive' && !isSelf && address !== undefined ? 'direct' : '';
+}
 
 const SOME = 3;
 

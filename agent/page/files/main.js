@@ -72,6 +72,7 @@ function show(view) {
 function lost({ message }) {
   document.body.classList.add('lost');
   byId('verdict').dataset['level'] = 'error';
+  byId('note').hidden = true;
   setText(byId('headline'), 'No answer from overlayd');
   setText(byId('totals'), `${message}; what you see is old`);
 }

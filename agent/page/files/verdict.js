@@ -1,4 +1,4 @@
-/** The first glance: is everything well, and if not, what is wrong and how to mend it. */
+/** The verdict at the top of the page: the problems that this host's daemon has found, and their fixes. */
 import { byId, element, setText } from './element.js';
 import { count, counted } from './format.js';
 
@@ -18,10 +18,12 @@ export function showVerdict(view) {
   document.title = level === 'well' ? `${view.node} – overlayd` : `${headline} – ${view.node}`;
   if ('findings' in view) showFindings(view);
   const note = byId('note');
-  note.hidden = 'findings' in view;
+  note.hidden = 'findings' in view && level !== 'well';
   setText(
     note,
-    `Containers, addresses and findings are shown on ${view.node} itself, or through: ssh -L 9472:${location.host} ${location.hostname}`,
+    'findings' in view
+      ? 'This covers the daemon and its paths to other hosts. "overlayd doctor" also checks Docker. Other hosts report their own problems.'
+      : `Containers, addresses and findings are shown on ${view.node} itself, or through: ssh -L 9472:${location.host} ${location.hostname}`,
   );
 }
 
@@ -29,10 +31,14 @@ export function showVerdict(view) {
  * @param {View} view
  * @returns {{ level: 'busy' | 'well' | 'warn' | 'error', headline: string }}
  */
-function verdictOf({ problems }) {
+function verdictOf({ node, problems, states }) {
   if (problems === undefined) return { level: 'busy', headline: 'Examining this host…' };
   const { error, warn } = problems;
-  if (error + warn === 0) return { level: 'well', headline: 'Everything is well' };
+  // The states of the hosts are newer than the findings.
+  const silent = states.suspect + states.dead;
+  if (error + warn === 0 && silent > 0)
+    return { level: 'warn', headline: `No answer from ${counted(silent, 'host')}` };
+  if (error + warn === 0) return { level: 'well', headline: `No problems found on ${node}` };
   const parts = [error > 0 && counted(error, 'error'), warn > 0 && counted(warn, 'warning')].filter(Boolean);
   return { level: error > 0 ? 'error' : 'warn', headline: parts.join(', ') };
 }

@@ -1,5 +1,6 @@
 /** `overlayd peers`: lists all known hosts. */
 import type { Command } from 'commander';
+import { relayOf } from '../schemas.ts';
 import type { Peer } from '../schemas.ts';
 import { clientVerb, withClient } from '../../cli/client-command.ts';
 import type { ClientOptions } from '../../cli/client-command.ts';
@@ -22,13 +23,30 @@ function columns(context: CliContext): Column<Peer>[] {
   return [
     { title: 'NAME', value: ({ name }) => printable(name) },
     { title: 'ADDRESS', value: ({ addr }) => printable(addr) },
-    { title: 'STATE', value: ({ state }) => colour(STATE_COLOUR[state], state) },
+    {
+      title: 'STATE',
+      value: ({ state, downSince }) =>
+        colour(
+          STATE_COLOUR[state],
+          downSince === undefined ? state : `${state} since ${printable(downSince)}`,
+        ),
+    },
     { title: 'RTT', value: ({ rttMs }) => (rttMs === undefined ? undefined : `${rttMs.toFixed(2)} ms`) },
     {
       title: 'SEALED',
       value: ({ sealed, session }) => (sealed ? 'yes' : (session?.error ?? session?.state ?? 'no')),
     },
-    { title: 'PATH', value: ({ path }) => path && printable(path) },
+    {
+      title: 'PATH',
+      value: (peer) => {
+        const { path, blocked } = peer;
+        if (blocked === undefined) return path && printable(path);
+        const port = `UDP ${blocked.port} ${blocked.direction}`;
+        return relayOf(peer) === undefined
+          ? colour('red', `blocked (${port})`)
+          : colour('yellow', `${printable(path ?? '')} (${port} blocked)`);
+      },
+    },
     { title: 'DATA PATH', wide: true, value: ({ dataPathAddr }) => dataPathAddr && printable(dataPathAddr) },
     {
       title: 'SESSION',

@@ -1,6 +1,7 @@
 /** `overlayd status`: a summary on one screen. Exit code 0 when ready, 1 when degraded. */
 import type { Command } from 'commander';
 import { OverlaydError } from '../../base/errors.ts';
+import { splitDrops } from '../../base/harmless-drops.ts';
 import { formatHostPort } from '../../config/address.ts';
 import { NOT_READY } from '../../gossip/readiness.ts';
 import type { Status } from '../schemas.ts';
@@ -77,6 +78,43 @@ function notReadyLine({ ready, notReady }: Status): string[] {
   return [`not ready  ${what}. ${cure}`];
 }
 
+const HOSTS_SHOWN_MAX = 5;
+
+/** One labelled line for each of the first hosts, so that the summary fits one screen. */
+function hostLines(label: string, texts: readonly string[]): string[] {
+  const rest = texts.length - HOSTS_SHOWN_MAX;
+  const more = rest > 0 ? [`${rest} more; "overlayd peers" lists all`] : [];
+  return [...texts.slice(0, HOSTS_SHOWN_MAX), ...more].map((text) => `${label.padEnd(11)}${printable(text)}`);
+}
+
+function downLines({ down = [] }: Status): string[] {
+  return hostLines(
+    'down',
+    down.map(({ name, addr, since }) => `${name} (${addr}) since ${since}`),
+  );
+}
+
+function blockedLines({ blocked = [] }: Status): string[] {
+  const texts = blocked.map(({ name, direction, port, relay }) => {
+    const where = direction === 'inbound' ? `from ${name} to this host` : `from this host to ${name}`;
+    return `UDP ${port} ${where}: ${relay === undefined ? 'no traffic passes' : `traffic goes through ${relay}`}`;
+  });
+  return hostLines('blocked', texts);
+}
+
+function dropLines({ drops, transientDrops }: Status): string[] {
+  const { problems, harmless } = splitDrops(drops, transientDrops);
+  const textOf = (counts: Record<string, number>): string =>
+    Object.entries(counts)
+      .map(([reason, count]) => `${reason} ${count}`)
+      .join(', ');
+  const ignored = textOf(harmless);
+  return [
+    `drops      ${textOf(problems) || 'none'}`,
+    ...(ignored === '' ? [] : [`ignored    ${ignored} (normal)`]),
+  ];
+}
+
 function renderStatus(context: CliContext, status: Status, options: ClientOptions): string {
   const colour = colourer(context);
   const peers = Object.entries(status.peers).map(([state, count]) => {
@@ -84,7 +122,6 @@ function renderStatus(context: CliContext, status: Status, options: ClientOption
     return count === 0 ? text : colour(STATE_COLOUR[state as keyof Status['peers']], text);
   });
   const { fromTap, toTap, fromTunnel, toTunnel } = status.frames;
-  const drops = Object.entries(status.drops).filter(([, count]) => count > 0);
   const health = status.ready ? colour('green', 'ready') : colour('red', 'not ready');
   const workers = `${status.workers} ${status.workers === 1 ? 'worker' : 'workers'}`;
   return [
@@ -96,8 +133,10 @@ function renderStatus(context: CliContext, status: Status, options: ClientOption
     `sealing    ${sealingText(status.gossipEncryption)}`,
     `data       ${formatHostPort(status.dataPathAddr, status.dataPort)}, ${ioText(status)}, ${workers}`,
     `peers      ${peers.join(', ')}`,
+    ...downLines(status).map((line) => colour('red', line)),
+    ...blockedLines(status).map((line) => colour('red', line)),
     `frames     from TAP ${fromTap}, to TAP ${toTap}, from tunnel ${fromTunnel}, to tunnel ${toTunnel}`,
-    `drops      ${drops.length === 0 ? 'none' : drops.map(([reason, count]) => `${reason} ${count}`).join(', ')}`,
+    ...dropLines(status),
     '',
     renderTable(status.networks, NETWORK_COLUMNS, options, context.width),
   ].join('\n');

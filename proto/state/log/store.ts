@@ -126,9 +126,9 @@ export class Store {
     return orderClaims(table, claims);
   }
 
-  *records(scope: number, table: Table): Generator<StateRecord> {
+  *records(scope: number, table: Table, isVisible = true): Generator<StateRecord> {
     for (const log of this.logs(scope)) {
-      if (!this.#owners.isVisible(log.owner)) continue;
+      if (this.#owners.isVisible(log.owner) !== isVisible) continue;
       const { owner } = log;
       for (const { table: t, key, value, hlc, tombstone } of log.records.values()) {
         if (t === table && !tombstone) yield { scope, owner, table, key, value, hlc };

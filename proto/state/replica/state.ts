@@ -380,6 +380,11 @@ export class State implements StateNode {
     return this.#parts.store.records(scope, table);
   }
 
+  /** Records that are kept but not in force, such as those of hosts that have been down for a while. For diagnosis only. */
+  hiddenRecords(scope: number, table: Table): Iterable<StateRecord> {
+    return this.#parts.store.records(scope, table, false);
+  }
+
   interests(): ReadonlySet<number> {
     return this.#parts.store.interests();
   }

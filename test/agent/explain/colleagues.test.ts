@@ -1,4 +1,5 @@
 /** Questions between hosts about a packet: answered once, refused in words, and never a way to harm the one who is asked. */
+import { setImmediate as turn } from 'node:timers/promises';
 import tap from 'tap';
 import { Colleagues } from '../../../agent/explain/colleagues.ts';
 import type { Question } from '../../../agent/explain/schemas.ts';
@@ -37,7 +38,7 @@ void tap.test('a refusal comes in words', async (t) => {
   await t.rejects(asker.ask('b', QUESTION), { message: 'b: there is no container "x"' });
 });
 
-void tap.test('malformed, endless and unasked messages', (t) => {
+void tap.test('malformed, endless and unasked messages', async (t) => {
   const { answerer, sent } = pair(() => ({ leg: { host: 'b', outcome: 'dropped' } }));
   const texts = [
     '',
@@ -49,9 +50,10 @@ void tap.test('malformed, endless and unasked messages', (t) => {
   for (const text of texts) answerer.handle('a', encodeExplain({ kind: 'question', id: 1, text }));
   answerer.handle('a', Uint8Array.of(0xd7, 1, 18));
   answerer.handle('a', encodeExplain({ kind: 'answer', id: 9, text: '{}' }));
+  await turn();
   t.same(sent, []);
   const good = encodeExplain({ kind: 'question', id: 1, text: JSON.stringify(QUESTION) });
   for (let i = 0; i < 1000; i++) answerer.handle('a', good);
-  t.ok(sent.length < 30, `${sent.length} answers to a flood`);
-  t.end();
+  await turn();
+  t.ok(sent.length > 0 && sent.length < 30, `${sent.length} answers to a flood`);
 });

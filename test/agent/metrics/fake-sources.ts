@@ -8,7 +8,8 @@ import { ipamMetrics } from '../../../agent/ipam/metrics.ts';
 import type { Metric } from '../../../agent/metrics/metric.ts';
 import { networkMetrics } from '../../../agent/networks/metrics.ts';
 import { linkMetrics } from '../../../agent/peers/metrics.ts';
-import { peerMetrics } from '../../../agent/status/metrics.ts';
+import { memberMetrics, peerMetrics } from '../../../agent/status/metrics.ts';
+import { countByState } from '../../../agent/status/peer-view.ts';
 import type { Peer } from '../../../agent/status/schemas.ts';
 
 export interface Sources {
@@ -66,8 +67,6 @@ export const SOURCES: Sources = {
 /** `now` is asked at each scrape. */
 export function metricsOf(now: () => Sources): Metric[] {
   const swim = {
-    self: { name: 'host-a' },
-    members: () => [{ name: 'host-a' }, ...now().members.map((state, i) => ({ name: `host-${i}`, state }))],
     counters: () => ({ counts: now().gossip }),
   } as unknown as SwimNode;
   const sessions: Partial<TunnelStatus>[] = [{ ageMs: 1 }, {}];
@@ -78,6 +77,7 @@ export function metricsOf(now: () => Sources): Metric[] {
     }),
     ...networkMetrics(() => Object.entries(now().macs)),
     ...ipamMetrics({ totals: () => now().addresses }),
+    ...memberMetrics(() => countByState(now().members.map((state) => ({ state })))),
     ...gossipMetrics(swim, { counters: () => now().state }),
     ...peerMetrics(() => now().peers as Peer[]),
     ...linkMetrics({

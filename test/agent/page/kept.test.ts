@@ -48,5 +48,6 @@ void tap.test('the latest answer is there at once, and a failure is tried again'
   fails = false;
   t.equal(await kept.get(), 'well');
   now = 1_000;
+  t.equal(kept.latest(500), undefined, 'an outdated answer is withheld on request');
   t.equal(kept.latest(), 'well');
 });

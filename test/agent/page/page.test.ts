@@ -73,7 +73,7 @@ void tap.test('from the host itself: everything, what needs attention first', as
   );
   t.match(view.hosts.rows[3], { address: '192.0.2.2:7946', rttMs: 0.4321, loss: 0.025, containers: 1 });
   t.match(view.traffic, { sentBytes: 900, receivedBytes: 2100, sentFrames: 9, receivedFrames: 21 });
-  t.strictSame(view.traffic.drops, { 'unknown-vni': 3 });
+  t.strictSame(view.traffic.drops, {}, 'unknown-vni occurs in a correct installation');
   t.strictSame(
     view.services.rows.map(({ name, containers, away, ports }) => [name, containers, away, ports]),
     [

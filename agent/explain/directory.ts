@@ -1,0 +1,175 @@
+/** Finds containers and services by name or address, in what this host knows. */
+import { toHex } from '../../proto/bytes.ts';
+import { endpointAddresses } from '../../proto/names/endpoint-addresses.ts';
+import { NetworkServices } from '../../proto/services/services.ts';
+import type { Service } from '../../proto/services/services.ts';
+import { TABLE } from '../../proto/state/interface.ts';
+import type { State } from '../../proto/state/replica/state.ts';
+import { decodeEndpoint } from '../../proto/state/values/endpoint.ts';
+import { macOfKeyHex, parseMac } from '../../proto/state/values/mac.ts';
+import type { ForwardingView } from '../../proto/view/forwarding.ts';
+import { canonicalIp } from '../config/address.ts';
+import type { Dataplane } from '../dataplane/dataplane.ts';
+import type { NamedContainer } from '../names/feature.ts';
+import type { LocalNetworks } from '../networks/local-networks.ts';
+import type { ExplainNetwork } from './networks.ts';
+
+export interface DirectoryOptions {
+  readonly self: string;
+  readonly dataplane: Pick<Dataplane, 'fdb' | 'taps'>;
+  readonly view: Pick<ForwardingView, 'endpoints' | 'winners' | 'named'>;
+  readonly state: Pick<State, 'hiddenRecords'>;
+  readonly local: Pick<LocalNetworks, 'endpoints' | 'guarded'>;
+  /** The Docker containers of this host. */
+  readonly containers: () => readonly NamedContainer[];
+  readonly networks: () => readonly ExplainNetwork[];
+}
+
+/** One interface of a container. */
+export interface Endpoint {
+  readonly network: ExplainNetwork;
+  readonly host: string;
+  readonly mac: number;
+  readonly ips: readonly string[];
+  /** Empty if the name is not known. */
+  readonly name: string;
+  /** Only set for expired records. The view resolves the aliases of the others. */
+  readonly aliases?: readonly string[];
+  /** The container runs on this host, but overlayd has lost its interface. */
+  readonly isLost: boolean;
+}
+
+export function labelOf({ name, ips }: Pick<Endpoint, 'name' | 'ips'>): string {
+  return name || ips[0] || 'a container';
+}
+
+/** A snapshot for one request. */
+export class Directory {
+  readonly networks: readonly ExplainNetwork[];
+  readonly #options: DirectoryOptions;
+  /** The ports of containers that have a TAP of their own, by endpoint id. */
+  readonly #ports = new Map<string, { readonly port: number; readonly mac: number; readonly vni: number }>();
+  /** Without the endpoints of hosts whose records have expired. */
+  readonly #endpoints: readonly Endpoint[];
+
+  constructor(options: DirectoryOptions) {
+    const { dataplane, local, view } = options;
+    this.#options = options;
+    this.networks = options.networks();
+    for (const port of dataplane.taps.keys()) {
+      const open = local.guarded.onPort(port);
+      if (open !== undefined) this.#ports.set(open.spec.id, { port, mac: open.mac, vni: open.network.vni });
+    }
+    const announced = this.#knownNetworks().flatMap((network) =>
+      Array.from(view.endpoints(network.vni), ({ owner, mac, ips, name }) => ({
+        network,
+        host: owner,
+        mac,
+        ips,
+        name,
+        isLost: false,
+      })),
+    );
+    const lost = this.#lostEndpoints();
+    this.#endpoints = [
+      ...lost,
+      ...announced.filter(
+        ({ network, mac }) => !lost.some((each) => each.network === network && each.mac === mac),
+      ),
+    ];
+  }
+
+  /** The interfaces of a container. A name may be in use on several hosts; then this host's container is preferred. */
+  find(nameOrIp: string): readonly Endpoint[] {
+    const found = this.#endpoints.filter(matching(nameOrIp));
+    const own = found.filter(({ host }) => host === this.#options.self);
+    return own.length > 0 ? own : found;
+  }
+
+  /** A container in the last records of a host that has been down for a while, or is revoked. */
+  findExpired(nameOrIp: string): Endpoint | undefined {
+    const expired = this.#knownNetworks().flatMap((network) => this.#expiredOn(network));
+    return (
+      expired.find(matching(nameOrIp)) ??
+      expired.find(({ aliases }) => aliases?.includes(nameOrIp.toLowerCase()))
+    );
+  }
+
+  withMac(vni: number, mac: number): Endpoint | undefined {
+    return this.#endpoints.find((endpoint) => endpoint.network.vni === vni && endpoint.mac === mac);
+  }
+
+  /** The port of the data path behind which a container of this host is. */
+  portOf({ network, mac }: Endpoint): number | undefined {
+    const { dataplane } = this.#options;
+    const own = [...this.#ports.values()].find((each) => each.vni === network.vni && each.mac === mac);
+    const learnt = (): number | undefined =>
+      dataplane.fdb().find((row) => row.local && row.mac === mac && row.network === network.index)
+        ?.destination;
+    return own?.port ?? learnt() ?? [...dataplane.taps].find(([, { name }]) => name === network.tap)?.[0];
+  }
+
+  /** The addresses that a name or alias has on a network. */
+  addressesOf(name: string, network: ExplainNetwork): readonly string[] {
+    if (network.index === undefined) return [];
+    const wanted = name.toLowerCase();
+    const service = this.#services(network).get(wanted);
+    if (service === undefined) return endpointAddresses(this.#options.view.named(network.vni, wanted)) ?? [];
+    const backend = service.members.find(({ state }) => state !== 'gone') ?? service.members[0];
+    return service.addresses.length > 0 ? service.addresses : (backend?.addresses ?? []);
+  }
+
+  serviceAt(ip: string, network: ExplainNetwork): Service | undefined {
+    return [...this.#services(network).values()].find(({ addresses }) => addresses.includes(ip));
+  }
+
+  #services({ vni }: ExplainNetwork): ReadonlyMap<string, Service> {
+    return new NetworkServices(vni, this.#options.view).read();
+  }
+
+  #knownNetworks(): ExplainNetwork[] {
+    return this.networks.filter(({ index }) => index !== undefined);
+  }
+
+  #lostEndpoints(): Endpoint[] {
+    const { local, containers, self: host } = this.#options;
+    return local.endpoints().flatMap(({ id, network: networkId, mac: macText, ips, name }) => {
+      const network = this.networks.find((each) => each.id === networkId);
+      if (network === undefined || this.#ports.has(id)) return [];
+      const mac = parseMac(macText);
+      const known = containers().find(({ networks }) => networks.some(({ endpoint }) => endpoint === id));
+      return { network, host, mac, ips, name: name ?? known?.name ?? '', isLost: true };
+    });
+  }
+
+  #expiredOn(network: ExplainNetwork): Endpoint[] {
+    const endpoints: Endpoint[] = [];
+    for (const { owner: host, key, value } of this.#options.state.hiddenRecords(
+      network.vni,
+      TABLE.endpoint,
+    )) {
+      try {
+        const { name, aliases = [], ips } = decodeEndpoint(value);
+        endpoints.push({
+          network,
+          host,
+          mac: macOfKeyHex(toHex(key)) ?? 0,
+          ips,
+          name,
+          aliases,
+          isLost: false,
+        });
+      } catch {
+        // The forwarding view counted the malformed record while it was visible.
+      }
+    }
+    return endpoints;
+  }
+}
+
+function matching(nameOrIp: string): (endpoint: Endpoint) => boolean {
+  const ip = canonicalIp(nameOrIp);
+  const wanted = nameOrIp.toLowerCase();
+  return ({ name, ips }) =>
+    ip === undefined ? name !== '' && name.toLowerCase() === wanted : ips.includes(ip);
+}

@@ -1,0 +1,71 @@
+/** Checks the underlay path from this host to another one, which the tables of the packet core know nothing about. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { SwimNode } from '../../proto/swim/interface.ts';
+import type { ForwardingView } from '../../proto/view/forwarding.ts';
+import type { Gossip } from '../gossip/gossip.ts';
+import type { DownHosts } from '../peers/down-hosts.ts';
+import type { PeerLinks } from '../peers/links.ts';
+import { hostDown, portBlocked } from './causes.ts';
+import type { Cause } from './schemas.ts';
+
+/** Several probes, so that a lost one is no verdict. Together they take less time than another host waits for our answer. */
+const PROBES = 5;
+const PROBE_EVERY_MS = 300;
+
+export interface PathsOptions {
+  readonly self: string;
+  readonly dataPort: number;
+  readonly swim: Pick<SwimNode, 'member'>;
+  readonly gossip: Pick<Gossip, 'ping'>;
+  readonly links: Pick<PeerLinks, 'watch' | 'relays'>;
+  readonly view: Pick<ForwardingView, 'vtep'>;
+  readonly downHosts: Pick<DownHosts, 'list'>;
+}
+
+export class Paths {
+  readonly #options: PathsOptions;
+
+  constructor(options: PathsOptions) {
+    this.#options = options;
+  }
+
+  /** The cause if the host is down. `container` is the one that the user asked about. */
+  down(host: string, container?: string): Cause | undefined {
+    const { swim, downHosts } = this.#options;
+    const since = downHosts.list().find(({ name }) => name === host)?.since;
+    return since !== undefined || swim.member(host)?.state === 'dead'
+      ? hostDown(host, since, container)
+      : undefined;
+  }
+
+  /** The cause if the host answers gossip, but datagrams do not pass between the two data ports. */
+  async blocked(host: string): Promise<Cause | undefined> {
+    const { self, dataPort, gossip, links, view } = this.#options;
+    const port = view.vtep(host)?.port;
+    if (port === undefined || links.relays.relayOf(host) !== undefined) return undefined;
+    // The regular checks may be minutes old in a large cluster, so the path is probed again.
+    const answers = new Set<'data' | 'aside' | 'gossip'>();
+    let onOpen = (): void => undefined;
+    const opened = new Promise<void>((resolve) => (onOpen = resolve));
+    for (let probe = 0; probe < PROBES; probe++) {
+      const isSent = links.watch.ping(host, (_, aside) => {
+        answers.add(aside ? 'aside' : 'data');
+        if (!aside) onOpen();
+      });
+      if (!isSent) return undefined;
+      gossip.ping(host, PROBES * PROBE_EVERY_MS, () => answers.add('gossip'));
+      await Promise.race([opened, sleep(PROBE_EVERY_MS)]);
+      if (answers.has('data')) return undefined;
+    }
+    if (answers.has('aside')) return portBlocked(host, self, dataPort);
+    return answers.has('gossip') ? portBlocked(self, host, port) : undefined;
+  }
+
+  answersGossip(host: string): Promise<boolean> {
+    const waitMs = PROBES * PROBE_EVERY_MS;
+    const answered = new Promise<boolean>((resolve) =>
+      this.#options.gossip.ping(host, waitMs, () => resolve(true)),
+    );
+    return Promise.race([answered, sleep(waitMs, false)]);
+  }
+}
