@@ -28,6 +28,7 @@ tap.setTimeout(600_000);
 const MAIN = fileURLToPath(new URL('../../agent/main.js', import.meta.url));
 const HELPER_SOCKET = 'overlayd-names.socket';
 const WAIT_MS = 60_000;
+const READ_PAGE = "fetch('http://127.0.0.1:9472/state.json').then((r) => r.text()).then(console.log)";
 
 /** The daemon as a terminal runs it: with all of root's capabilities, and without a descriptor store. */
 const foregroundUnit = (folder: string): string => `[Service]
@@ -145,6 +146,10 @@ rootTest(
     t.match(await lost(), { length: 1, 0: /^error/ });
     const status = await run(systemd.inside([process.execPath, MAIN, 'status']));
     t.match(status, { stdout: report });
+    await until('the page shows the error', WAIT_MS, async () => {
+      const { stdout } = await host.exec([process.execPath, '-e', READ_PAGE]);
+      return stdout.includes('container two has lost its interface');
+    });
     await engine.docker('restart', '-t', '0', 'two');
     t.strictSame(await lost(), []);
     t.notOk((await api.ask(statusApi.status)).lostInterfaces);
