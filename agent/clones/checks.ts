@@ -18,7 +18,7 @@ export function checkCopiedState(stateDir: string): Finding[] {
       check: 'clone',
       severity: 'info',
       what: `this host was cloned from "${original}", and took an identity and addresses of its own; what was copied is in ${path}`,
-      cure: `Remove that folder. Only if this machine replaces "${original}" for good: stop overlayd, move the files in it back to ${stateDir}, and start with --node-name ${original}.`,
+      cure: `Remove that directory. Only if this machine replaces "${original}" for good: stop overlayd, move the files in it back to ${stateDir}, and start with --node-name ${original}.`,
     };
   });
 }

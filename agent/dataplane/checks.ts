@@ -136,7 +136,7 @@ export function checkLoop(
       check: 'workers',
       severity: 'error',
       what: `the packet loop has been silent for ${Math.round(ageMs / 1_000)} s`,
-      cure: 'It is ended and started anew by itself; if this comes again, the machine is short of CPU.',
+      cure: 'overlayd restarts the loop automatically. If this happens again, the machine is short of CPU.',
     });
   }
   const restarted: Finding = {

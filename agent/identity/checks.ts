@@ -30,8 +30,8 @@ export function checkSharedIdentities(
     .map((names): Finding => ({
       check: 'clone',
       severity: 'error',
-      what: `${names.map((name) => `${name} (${addresses.get(name)})`).join(' and ')} share one identity, because the state folder of one was copied to the other. They may allocate the same addresses`,
-      cure: 'On the copied machine: stop overlayd, move its state folder (/var/lib/overlayd) away, start overlayd, and restart the containers.',
+      what: `${names.map((name) => `${name} (${addresses.get(name)})`).join(' and ')} share one identity, because the state directory of one was copied to the other. They may allocate the same addresses`,
+      cure: 'On the copied machine: stop overlayd, move its state directory (/var/lib/overlayd) away, start overlayd, and restart the containers.',
     }));
   return limited(findings);
 }

@@ -129,7 +129,7 @@ export const SYMPTOMS: readonly Symptom[] = [
         'A container sends from an address that Docker did not give it (finding `guard`).',
         'See [containers that take addresses](networks.md#containers-that-take-addresses).',
       ],
-      ['A container has lost its interface: `ip link` shows `NO-CARRIER` in it.', '`docker restart web`.'],
+      ['A container has lost its interface (finding `interface`).', '`docker restart web`.'],
     ],
   },
   {
@@ -225,6 +225,10 @@ export const SYMPTOMS: readonly Symptom[] = [
       [
         'The host was reinstalled, so its key has changed (finding `identity`).',
         'Run `overlayd identities forget HOST` on another host.',
+      ],
+      [
+        'The host is gone for good, and stays listed as down (finding `peer`).',
+        'Remove it with `overlayd revoke HOST`.',
       ],
     ],
   },

@@ -33,10 +33,12 @@ export function checkPeers(facts: PeerFacts): Finding[] {
   const findings = facts.peers.flatMap((peer) => {
     if (peer.state === 'dead') return [facts.ownIps.has(peer.addr) ? atOurAddress(peer) : dead(peer)];
     if (peer.state !== 'alive') return [];
-    if (peer.incompatible !== undefined) return [incompatible(peer, peer.incompatible)];
     return [
       ...echoFindings(peer, echoes.get(peer.name), facts.dataPort),
-      ...sessionFindings(peer, echoes.get(peer.name), facts.encrypted),
+      // An incompatible version already explains a missing session.
+      ...(peer.incompatible === undefined
+        ? sessionFindings(peer, echoes.get(peer.name), facts.encrypted)
+        : [incompatible(peer, peer.incompatible)]),
       ...(facts.tcpOnly.includes(peer.name) ? [udpGossipShut(peer, facts.gossipPort)] : []),
     ];
   });
@@ -46,7 +48,7 @@ export function checkPeers(facts: PeerFacts): Finding[] {
       severity: 'error',
       what: 'no other host is reachable, though there are seeds',
       cure: facts.isCauseKnown
-        ? 'See the findings about seeds and addresses.'
+        ? 'Another finding of this host names the cause.'
         : `The seeds accept connections. Open UDP and TCP ${facts.gossipPort} between the hosts, both ways.`,
     });
   return findings;

@@ -229,7 +229,13 @@ void tap.test('peers: gone, shut ports by name, clocks', async (t) => {
     what: /b announces 10\.0\.2\.15, which is an address of this host too/,
   });
   only(t, checkPeers({ ...FACTS, peers: [] }), { severity: 'error', what: /no other host is reachable/ });
-  only(t, checkPeers({ ...FACTS, peers: [], isCauseKnown: true }), { cure: /findings about seeds/ });
+  only(t, checkPeers({ ...FACTS, peers: [], isCauseKnown: true }), { cure: /^Another finding/ });
+  const incompatible = FACTS.peers.slice(0, 1).map((each) => ({ ...each, incompatible: 'version 9' }));
+  t.match(
+    checkPeers({ ...FACTS, peers: incompatible, tcpOnly: incompatible.map(({ name }) => name) }),
+    [{ check: 'version' }, { check: 'gossip-port' }],
+    'another version does not hide a blocked port',
+  );
   only(t, checkPeers({ ...FACTS, tcpOnly: ['b'] }), {
     check: 'gossip-port',
     severity: 'error',
