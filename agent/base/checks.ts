@@ -88,8 +88,8 @@ export const CHECKS = {
     'Open UDP 7946 (`--gossip-port`) between the hosts, in both directions.',
   ],
   'host-link': [
-    'Containers of a network have no way out, and this host does not reach them.',
-    'See the cause that it names, and [the way out](networks.md#the-way-out).',
+    'Containers have no outbound access, or this host cannot reach them.',
+    'See the cause that it names, and [outbound access](networks.md#outbound-access).',
   ],
   identities: [
     'The file given with `--identities` is unreadable or invalid.',
@@ -102,6 +102,10 @@ export const CHECKS = {
   interface: [
     'A running container has lost its interface on an overlayd network, so it sends and receives nothing there.',
     'Run the command that the finding prints, usually `docker restart NAME`; see [restarts](docker.md#restarts-and-capabilities).',
+  ],
+  isolation: [
+    'The rules that keep containers away from the data and gossip ports of the hosts cannot be set.',
+    'See the cause that it names, and [isolation from the hosts](networks.md#isolation-from-the-hosts).',
   ],
   kernel: [
     'The data path is slower than it could be, because a kernel feature is missing or disabled, or because of `--io dgram`.',

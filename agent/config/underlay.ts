@@ -22,7 +22,7 @@ const IP_HEADER_BYTES = { 4: 20, 6: 40 } as const;
 const IP_MAX_BYTES = 65535;
 
 /** Any address behind the default route works, as no packet is sent. These are two of the DNS root servers. */
-const FAR_AWAY = { 4: '198.41.0.4', 6: '2001:503:ba3e::2:30' } as const;
+export const FAR_AWAY = { 4: '198.41.0.4', 6: '2001:503:ba3e::2:30' } as const;
 /** The start waits no longer than this for DNS; the daemon retries later. */
 const LOOKUP_PATIENCE_MS = 3000;
 

@@ -66,6 +66,8 @@ export interface DockerOptions {
   readonly recoverTap?: DriverDeps['recoverTap'];
   /** Virtual addresses of swarm's services on overlayd networks. */
   onSwarmVips?(vips: readonly SwarmVip[]): void;
+  /** All of Docker's networks, whenever they were read. */
+  onNetworks?(networks: readonly DockerNetwork[]): void;
   /** All containers on overlayd networks. */
   onContainers?(containers: readonly NamedContainer[]): void;
   readonly log: Log;
@@ -103,6 +105,7 @@ export async function openDocker(options: DockerOptions): Promise<DockerSide> {
       reopen: (endpoint) => driver.reconciler.reopen(endpoint),
     });
   const reconcile = async (found: readonly DockerNetwork[]): Promise<void> => {
+    options.onNetworks?.(found);
     if (driver?.pluginSocket.isOpen !== true) return;
     await driver.reconciler.reconcile(found);
     void starter?.startFailed(found);

@@ -16,8 +16,11 @@ export interface Chain {
 /** The rules of each chain, by table and chain. */
 export type Saved = ReadonlyMap<string, ReadonlyMap<string, readonly string[]>>;
 
-const OWN = /^OVERLAYD/;
 const OWN_JUMP = /^-j OVERLAYD/;
+
+export function isOwnChain(name: string): boolean {
+  return name.startsWith('OVERLAYD');
+}
 
 export function readRules(saved: string): Saved {
   const tables = new Map<string, Map<string, string[]>>();
@@ -33,21 +36,20 @@ export function readRules(saved: string): Saved {
 }
 
 /**
- * What makes our chains `wanted`, and no others but those `untouched`; empty where they are. `isSame`: whether rules that are there are
- * those that are wanted, which another version of iptables may spell otherwise.
+ * The changes that leave exactly the `wanted` chains of overlayd; empty if there are none. `isSame` compares a wanted chain with the
+ * kernel's rules, which another version of iptables may print differently.
  */
 export function repairsFor(
   saved: string,
   wanted: readonly Chain[],
   isSame: (chain: Chain, there: readonly string[]) => boolean = isEqual,
-  untouched: readonly Chain[] = [],
 ): string {
   const tables = readRules(saved);
   return [...new Set([...wanted.map(({ table }) => table), ...tables.keys()])]
     .map((table) => {
       const there = tables.get(table) ?? new Map<string, readonly string[]>();
       const own = wanted.filter((chain) => chain.table === table);
-      const names = [...own, ...untouched].map(({ name }) => name);
+      const names = own.map(({ name }) => name);
       // Removals last: before them, the places of rules are those that were read.
       const lines = [...own.flatMap((chain) => repairs(chain, there, isSame)), ...removals(there, names)];
       return lines.length === 0 ? '' : [`*${table}`, ...lines, 'COMMIT', ''].join('\n');
@@ -86,7 +88,7 @@ function jumpsFor({ name, hook, behind }: Chain, there: readonly string[]): stri
 
 /** Chains of ours that are not `kept`, and every rule that jumps to them. */
 function removals(there: ReadonlyMap<string, readonly string[]>, kept: readonly string[]): string[] {
-  const gone = [...there.keys()].filter((name) => OWN.test(name) && !kept.includes(name));
+  const gone = [...there.keys()].filter((name) => isOwnChain(name) && !kept.includes(name));
   const jumps = [...there]
     .filter(([name]) => !gone.includes(name))
     .flatMap(([name, rules]) =>

@@ -2,7 +2,7 @@
  * This host as the gateway of its containers: rows for the core, and in the kernel the host link, its routes and firewall rules.
  *
  * All of it follows from the networks that this host takes part in. Others may take rules away: `iptables -F`, a restart of dockerd. So it
- * is compared within five seconds after any change in the kernel, and each minute.
+ * is compared within five seconds after any change in the kernel, and each minute. A comparison without a change starts no program.
  */
 import { afterChange } from '../base/beat.ts';
 import type { Finding } from '../base/finding.ts';
@@ -14,9 +14,12 @@ import { HOST_LINK } from '../config/defaults.ts';
 import type { Dataplane } from '../dataplane/dataplane.ts';
 import type { CloseOptions, Feature } from '../feature/feature.ts';
 import { hostLinkRoutes, localRoutes } from '../networks/local-routes.ts';
+import { failureCause, noGatewayCause, overlapCause, userGatewayCause } from './causes.ts';
+import type { Cause } from './causes.ts';
 import type { Chain } from './chains.ts';
 import { contacts } from './contacts.ts';
 import { Exit } from './exit.ts';
+import { foreignFindings } from './foreign/findings.ts';
 import { HostLink, isLinkThere } from './host-link.ts';
 import { KernelWatch } from './kernel-watch.ts';
 import type { NatListener } from './nat-changes.ts';
@@ -36,6 +39,10 @@ export interface GatewayOptions {
   readonly chains?: (family: 4 | 6) => readonly Chain[];
   /** Further addresses that this host's kernel leads to the packet core. */
   readonly addresses?: () => readonly string[];
+  /** The endpoints of the Docker driver on this host, each with the ID of its network. */
+  readonly endpoints: ReadonlyMap<string, { readonly overlay: string }>;
+  /** Whether a container or machine may have the address on the network with this ID. */
+  readonly isHeld: (network: string, ip: string) => boolean;
   /** Receives every NAT rule that is added, removed or repaired on this host. `refresh` waits for it. */
   readonly onNatChange?: NatListener;
   readonly log: Log;
@@ -57,8 +64,6 @@ export class GatewayFeature implements Feature {
   #next: Promise<void> | undefined;
   /** Rows that the core has: network and subnet, by both. */
   #told = new Map<string, GatewayRow>();
-  /** Those that stand. */
-  #links: Wanted['links'] = [];
   #refused: Wanted['refused'] = [];
   /** Subnets that had a link since the start. */
   readonly #known = new Set<string>();
@@ -114,20 +119,55 @@ export class GatewayFeature implements Feature {
     return this.#links.filter((link) => link.id === id).map(({ family }) => family);
   }
 
-  /** The same after all changes until now. */
+  /** The address families for which a starting container gets its default route and its ports, after all changes until now. */
   async exitsOf(id: string): Promise<readonly (4 | 6)[]> {
     if (this.#isOn) await this.refresh();
-    return this.exitsNow(id);
+    return this.#exits
+      .flatMap((exit) => exit.expected)
+      .flatMap((link) => (link.id === id ? link.family : []));
   }
 
-  findings(): Finding[] {
-    const refused = this.#refused.map(({ network, subnet, by }): Finding => ({
+  /** Why this host is not the gateway of the network with this ID; undefined if it is. */
+  whyNoGateway(id: string): Cause | undefined {
+    if (this.exitsNow(id).length > 0) return undefined;
+    const { networks, isHeld } = this.#options;
+    const own = networks().filter((network) => network.id === id);
+    const name = own[0]?.name ?? id;
+    const refused = this.#refused.find(({ network }) => network === name);
+    if (refused !== undefined) return overlapCause(refused);
+    for (const network of own) {
+      const { gateway, userGateway } = network;
+      if (userGateway !== undefined) return userGatewayCause(network, isHeld(id, userGateway));
+      const failure =
+        gateway === undefined ? undefined : this.#exits[FAMILIES.indexOf(ipFamily(gateway))]?.failure;
+      if (failure !== undefined) return failureCause(network, failure);
+    }
+    return noGatewayCause(name);
+  }
+
+  async findings(): Promise<Finding[]> {
+    // Rules that were just lost would look like the fault of another program.
+    if (this.#isOn) await this.refresh();
+    const { networks, endpoints, isHeld, running } = this.#options;
+    const used = new Set(Array.from(endpoints.values(), ({ overlay }) => overlay));
+    const cutOff = (severity: Finding['severity'], { why, cure }: Cause): Finding => ({
       check: 'host-link',
-      severity: 'info',
-      what: `containers of network "${network}" have no way out of it here: its subnet ${subnet} overlaps ${by}`,
-      cure: 'Remove the network and create it with another --subnet.',
-    }));
-    return [...refused, ...this.#exits.flatMap((exit) => exit.findings())];
+      severity,
+      what: `containers on this host have no outbound access: ${why}`,
+      cure,
+    });
+    const unheld = networks().filter(
+      ({ id, userGateway }) => userGateway !== undefined && used.has(id) && !isHeld(id, userGateway),
+    );
+    const { advertiseAddr } = running.now;
+    return [
+      ...this.#refused.map((refused) => cutOff('info', overlapCause(refused))),
+      ...unheld.map((network) => cutOff('warn', userGatewayCause(network, false))),
+      ...this.#exits.flatMap((exit) => [
+        ...exit.findings(),
+        ...(exit.failure === undefined ? foreignFindings(exit.working, advertiseAddr) : []),
+      ]),
+    ];
   }
 
   async close(options?: CloseOptions): Promise<void> {
@@ -137,6 +177,10 @@ export class GatewayFeature implements Feature {
     await this.#last;
     if (options?.removeTaps !== true) return;
     for (const exit of this.#exits) await exit.keep([]);
+  }
+
+  get #links(): Link[] {
+    return this.#exits.flatMap((exit) => exit.working);
   }
 
   /** Nothing is to be tried again. */
@@ -153,10 +197,8 @@ export class GatewayFeature implements Feature {
       ? wantedGateways(networks(), this.#reached(), linked, this.#known)
       : { rows: [], links: [], refused: [] };
     this.#refused = wanted.refused;
-    const links = [];
     const all = this.#isOn ? [...wanted.links, ...(this.#options.addresses?.() ?? []).map(linkTo)] : [];
-    for (const exit of this.#exits) links.push(...(await exit.keep(all)));
-    this.#links = links;
+    for (const exit of this.#exits) await exit.keep(all);
     if (!this.#isOn && isLinkThere()) await this.#removeLeftover();
     this.#tell(wanted.rows);
   }

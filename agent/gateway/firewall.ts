@@ -1,128 +1,215 @@
-/** Keeps our chains in the kernel, for one address family, by the iptables that Docker needs too. */
-import { execFile } from 'node:child_process';
+/**
+ * Keeps overlayd's iptables chains in the kernel, for one address family.
+ *
+ * No program runs while neither the kernel's rules nor the wanted rules have changed. A port that is no longer published is closed
+ * even if other changes fail, because its address goes to the next container.
+ */
 import { OverlaydError } from '../base/errors.ts';
+import { nftDeleteRules, nftRules } from '../io/nft-ruleset.ts';
 import { readRules, repairsFor } from './chains.ts';
 import type { Chain, Saved } from './chains.ts';
+import { IPTABLES_MISSING, Iptables, nftTableOf } from './iptables.ts';
+import type { Listing, Variant } from './iptables.ts';
 import { activeNatRules, natDifference, natRulesOf } from './nat-changes.ts';
 import type { NatListener, NatRule } from './nat-changes.ts';
-
-const LIMIT_MS = 10_000;
-/** The others' rules stay; whoever changes them in this moment is waited for. */
-const RESTORE = ['--noflush', '--wait=5'];
-/** Hosts with thousands of published ports have as many rules. */
-const OUTPUT_MAX = 64 << 20;
-const MISSING = 'OVL_IPTABLES_MISSING';
-
-const PROGRAMS = { 4: 'iptables', 6: 'ip6tables' } as const;
+import { rulesVersion, variantsWithOwnChains } from './variants.ts';
+import type { RulesVersion } from './variants.ts';
 
 interface Kept {
-  /** Something was missing, or one too many. */
+  /** Rules were added or removed. */
   readonly isRepaired: boolean;
   readonly refused?: Error;
 }
 
-export class Firewall {
-  readonly #program: string;
-  /** The kernel tells when somebody changes rules of this kind (kernel-watch.ts). */
-  isTold = false;
-  /** How the kernel's rules were spelled when they had just been written, by how we spell them. */
-  readonly #spelled = new Map<string, string>();
+/** Chains of overlayd that remain in the variant of iptables that it does not use. */
+export interface Leftover {
+  readonly variant: Variant;
+  readonly error: Error;
+}
 
+export class Firewall {
   readonly #family: 4 | 6;
+  readonly #iptables: Iptables;
   readonly #onNatChange: NatListener | undefined;
+  #variant: Variant | undefined;
+  #leftover: Leftover | undefined;
+  /** How iptables printed rules that had just been written, where that differs from how overlayd writes them. */
+  readonly #printed = new Map<string, string>();
+  /** The chains of the last successful update. */
+  #written: readonly Chain[] | undefined;
+  /** The kernel's rules at this version were found equal to these chains. */
+  #verified: { readonly version: RulesVersion; readonly chains: string } | undefined;
   /** The states of the NAT rules since the last report to the listener. */
-  #natStates: NatRule[][] = [];
+  #natStates: (readonly NatRule[])[] = [];
 
   constructor(family: 4 | 6, onNatChange?: NatListener) {
     this.#family = family;
+    this.#iptables = new Iptables(family);
     this.#onNatChange = onNatChange;
-    this.#program = PROGRAMS[family];
+  }
+
+  /** The variant that the program `iptables` uses; undefined until a table exists. */
+  get variant(): Variant | undefined {
+    return this.#variant;
+  }
+
+  get leftover(): Leftover | undefined {
+    return this.#leftover;
   }
 
   /**
-   * The kernel may refuse one of the `further` rules, such as that of a protocol that it does not have: then those chains stay as they
-   * were. Throws OverlaydError.
+   * The kernel may refuse one of the `further` rules, such as one for a protocol that it lacks. Then those chains get no new rules.
+   * Throws OverlaydError.
    */
   async keep(chains: readonly Chain[], further: readonly Chain[] = []): Promise<Kept> {
+    const all = [...chains, ...further];
+    if (this.#isVerified(all)) return { isRepaired: false };
     try {
-      return { isRepaired: await this.#put([...chains, ...further]) };
+      // The first attempt may fail because another program changed the rules, or held their lock.
+      return { isRepaired: await this.#update(() => all).catch(() => this.#update(() => all)) };
     } catch (error) {
-      if (further.length === 0) throw error;
-      return { isRepaired: await this.#put(chains, further), refused: error as Error };
+      try {
+        if (further.length === 0) throw error;
+        const isRepaired = await this.#update((saved) => [...chains, ...this.#accepted(further, saved)]);
+        return { isRepaired, refused: error as Error };
+      } catch (lastError) {
+        await this.#closeStalePorts(all);
+        throw lastError;
+      }
     }
   }
 
-  async #put(chains: readonly Chain[], untouched: readonly Chain[] = []): Promise<boolean> {
-    const isSame = (chain: Chain, there: readonly string[]): boolean =>
-      (this.#spelled.get(keyOf(chain)) ?? chain.rules.join('\n')) === there.join('\n');
-    const saved = await this.#save();
-    const repairs = repairsFor(saved, chains, isSame, untouched);
-    const before = activeNatRules(readRules(saved));
-    if (repairs !== '') await run(`${this.#program}-restore`, RESTORE, repairs);
-    const kept = before.filter(({ chain }) => untouched.some(({ name }) => name === chain));
-    const after = [...natRulesOf(chains), ...kept];
-    const change = natDifference([...this.#natStates, repairs === '' ? after : before], after);
-    this.#natStates = [after];
-    if (change.added.length + change.removed.length > 0)
-      await this.#onNatChange?.({ family: this.#family, ...change });
-    if (repairs === '') return false;
-    const rules = readRules(await this.#save());
-    this.#spelled.clear();
-    for (const chain of chains) {
-      const there = rules.get(chain.table)?.get(chain.name);
-      // Else somebody took them away in this moment.
-      if (there?.length === chain.rules.length) this.#spelled.set(keyOf(chain), there.join('\n'));
-    }
-    return true;
-  }
-
-  /** Throws OverlaydError. Where the program is missing, nothing is there. */
+  /** Throws OverlaydError. Without the program, there is nothing to remove. */
   async remove(): Promise<void> {
     await this.keep([]).catch((error: unknown) => {
-      if (!(error instanceof OverlaydError) || error.code !== MISSING) throw error;
+      if (!(error instanceof OverlaydError) || error.code !== IPTABLES_MISSING) throw error;
     });
   }
 
-  async #save(): Promise<string> {
-    const saved = await run(`${this.#program}-save`, []);
-    this.isTold = /^# Generated by .*nf_tables/.test(saved);
-    return saved;
+  #isVerified(chains: readonly Chain[]): boolean {
+    if (this.#verified?.chains !== JSON.stringify(chains) || this.#variant === undefined) return false;
+    const [then, now] = [this.#verified.version, rulesVersion(this.#family)];
+    return now[this.#variant] !== undefined && now.nft === then.nft && now.legacy === then.legacy;
   }
+
+  /** Returns whether rules were changed. */
+  async #update(wanted: (saved: Saved) => readonly Chain[]): Promise<boolean> {
+    this.#verified = undefined;
+    let { listing, version } = await this.#list();
+    const saved = readRules(listing.text);
+    const chains = wanted(saved);
+    const repairs = this.#repairs(listing, chains);
+    if (repairs !== '') {
+      this.#noteNatRules(saved);
+      await this.#iptables.apply(repairs, listing);
+    }
+    await this.#noteWritten(chains);
+    if (repairs !== '') {
+      ({ listing, version } = await this.#list());
+      this.#learnPrinted(readRules(listing.text), chains);
+    }
+    if (this.#repairs(listing, chains) === '') this.#verified = { version, chains: JSON.stringify(chains) };
+    await this.#removeFromOtherVariant(chains);
+    return repairs !== '';
+  }
+
+  /** The version is read first, so that a change during the listing is noticed later. */
+  async #list(): Promise<{ listing: Listing; version: RulesVersion }> {
+    const version = rulesVersion(this.#family);
+    const listing = await this.#iptables.list();
+    this.#variant = listing.variant;
+    return { listing, version };
+  }
+
+  #repairs({ text }: Listing, chains: readonly Chain[]): string {
+    const isSame = ({ rules }: Chain, there: readonly string[]): boolean =>
+      rules.length === there.length &&
+      rules.every((rule, i) => (this.#printed.get(rule) ?? rule) === there[i]);
+    return repairsFor(text, chains, isSame);
+  }
+
+  #learnPrinted(saved: Saved, chains: readonly Chain[]): void {
+    this.#printed.clear();
+    for (const { table, name, rules } of chains) {
+      const there = saved.get(table)?.get(name);
+      // Otherwise another program has just changed the chain.
+      if (there?.length !== rules.length) continue;
+      for (const [i, rule] of rules.entries()) if (there[i] !== rule) this.#printed.set(rule, there[i]!);
+    }
+  }
+
+  /** The `further` chains as the kernel last accepted them, without the ports that are no longer published. */
+  #accepted(further: readonly Chain[], saved: Saved): Chain[] {
+    return further.flatMap((chain) => {
+      const { table, name } = chain;
+      const written = this.#written?.find((each) => each.table === table && each.name === name);
+      const rules = written?.rules ?? saved.get(table)?.get(name);
+      const isStale = stalePortTest(chain.rules);
+      return rules === undefined ? [] : { ...chain, rules: rules.filter((rule) => !isStale(rule)) };
+    });
+  }
+
+  /** The last resort while iptables fails: deletes stale DNAT rules through netlink, from chains that are as they were written. */
+  async #closeStalePorts(wanted: readonly Chain[]): Promise<void> {
+    if (this.#variant !== 'nft' || this.#written === undefined) return;
+    const table = nftTableOf(this.#family, 'nat');
+    const close = (chain: Chain): Chain => {
+      const isStale = stalePortTest(wanted.find(({ name }) => name === chain.name)?.rules ?? []);
+      if (!chain.rules.some(isStale)) return chain;
+      const there = nftRules(table, chain.name);
+      if (there.length !== chain.rules.length) return chain;
+      nftDeleteRules(
+        table,
+        there.filter((_, i) => isStale(chain.rules[i]!)),
+      );
+      return { ...chain, rules: chain.rules.filter((rule) => !isStale(rule)) };
+    };
+    const left = this.#written.map(close);
+    if (left.some((chain, i) => chain !== this.#written?.[i])) await this.#noteWritten(left);
+  }
+
+  /** After the host has switched between the variants, the old chains would keep their ports open. */
+  async #removeFromOtherVariant(chains: readonly Chain[]): Promise<void> {
+    this.#leftover = undefined;
+    const found = variantsWithOwnChains(this.#family);
+    if (chains.length > 0 && (found.length < 2 || this.#variant === undefined)) return;
+    for (const variant of found.filter((each) => each !== this.#variant)) {
+      try {
+        const iptables = new Iptables(this.#family, variant);
+        const listing = await iptables.list();
+        await iptables.apply(repairsFor(listing.text, []), listing);
+        this.#noteNatRules(readRules(listing.text));
+        await this.#noteWritten(chains);
+      } catch (error) {
+        this.#leftover = { variant, error: error as Error };
+      }
+    }
+  }
+
+  /** Remembers the NAT rules that the kernel has before a change. Repeated failures add no further states. */
+  #noteNatRules(saved: Saved): void {
+    const ours = new Map(Array.from(this.#printed, ([rule, printed]) => [printed, rule]));
+    const rules = activeNatRules(saved).map(({ chain, rule }) => ({ chain, rule: ours.get(rule) ?? rule }));
+    if (JSON.stringify(rules) !== JSON.stringify(this.#natStates.at(-1))) this.#natStates.push(rules);
+  }
+
+  async #noteWritten(chains: readonly Chain[]): Promise<void> {
+    const rules = natRulesOf(chains);
+    const change = natDifference(this.#natStates, rules);
+    this.#written = chains;
+    this.#natStates = [rules];
+    if (change.added.length + change.removed.length > 0)
+      await this.#onNatChange?.({ family: this.#family, ...change });
+  }
+}
+
+/** Returns a test for DNAT rules that are not among `wanted`. */
+function stalePortTest(wanted: readonly string[]): (rule: string) => boolean {
+  const kept = new Set(wanted);
+  return (rule) => rule.includes('-j DNAT ') && !kept.has(rule);
 }
 
 /** The rules of all programs. Throws OverlaydError. */
 export async function savedRules(family: 4 | 6): Promise<Saved> {
-  return readRules(await run(`${PROGRAMS[family]}-save`, []));
-}
-
-function keyOf({ table, name, rules }: Chain): string {
-  return [table, name, ...rules].join('\n');
-}
-
-function run(program: string, args: readonly string[], input = ''): Promise<string> {
-  return new Promise((resolve, reject) => {
-    const options = { timeout: LIMIT_MS, maxBuffer: OUTPUT_MAX };
-    const child = execFile(program, [...args], options, (error, stdout, stderr) => {
-      if (error === null) resolve(stdout);
-      else reject(failure(program, error, stderr));
-    });
-    // One that has ended says why by its exit code.
-    child.stdin?.on('error', () => undefined);
-    child.stdin?.end(input);
-  });
-}
-
-function failure(program: string, error: Error & { code?: unknown }, stderr: string): OverlaydError {
-  if (error.code === 'ENOENT') {
-    return new OverlaydError(MISSING, `the program ${program} is not installed`, {
-      hint: 'Install iptables, or start overlayd with --host-link off.',
-    });
-  }
-  const lines = stderr.split('\n').filter((line) => line !== '' && !/^(Error occurred|Try) /.test(line));
-  // Its own name and version come first, some say them twice.
-  const said = lines.join(' ').replace(/^(ip6?tables\S*( v\S+ \(\w+\))?: *)+/, '');
-  return new OverlaydError('OVL_IPTABLES', `${program} failed: ${said || error.message}`, {
-    hint: 'iptables must be the one that uses nf_tables ("iptables --version"); or start overlayd with --host-link off.',
-    cause: error,
-  });
+  return readRules((await new Iptables(family).list()).text);
 }

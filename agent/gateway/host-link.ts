@@ -1,7 +1,8 @@
 /**
  * The host link: the TAP `overlayd0` between this host's kernel and the packet core, with routes to the subnets of networks.
  *
- * Persistent, so that a restart takes no route away. Everything is put anew at each call: what is there stays as it is.
+ * Persistent, so that a restart takes no route away. Only settings that differ are written, because the kernel announces every write,
+ * and the announcement would start the next comparison.
  */
 import { ipFamily, parseCidr } from '../config/address.ts';
 import { HOST_LINK } from '../config/defaults.ts';
@@ -13,6 +14,7 @@ import { addRoute, removeRoute, setAddress, setForwarding, setNeighbour } from '
 import { removeLeftoverTap } from '../io/tap.ts';
 import { ownTapIndex } from '../io/tap-ownership.ts';
 import { hostLinkRoutes } from '../networks/local-routes.ts';
+import { isDeviceForwarding } from './kernel-settings.ts';
 
 /** Nobody else is on this link. The host's IPv6 end is no link-local address: containers answer to it through their gateway. */
 const ENDS = {
@@ -38,7 +40,7 @@ export class HostLink {
     const { host, router } = ENDS[family];
     setAddress(index, host);
     setNeighbour(index, router, this.#options.dataplane.hostLink.routerMac);
-    if (family === 4) setForwarding(index);
+    if (family === 4 && !isDeviceForwarding(HOST_LINK)) setForwarding(index);
     const isOwn = ipFamily(source) === family && thisMachine.addresses().some(({ ip }) => ip === source);
     keepRoutes(index, family, subnets, isOwn ? source : undefined);
   }

@@ -26,6 +26,11 @@ export function isForwarding(family: 4 | 6): boolean {
   return value !== undefined && value !== '0';
 }
 
+/** Whether IPv4 packets that arrive on the interface may be forwarded. */
+export function isDeviceForwarding(device: string): boolean {
+  return setting(`net.ipv4.conf.${device}.forwarding`, readFile) === '1';
+}
+
 export function isIpv6Off(device: string, read: Read = readFile): boolean {
   return setting(settingOf(device, 'disable_ipv6'), read) !== '0';
 }

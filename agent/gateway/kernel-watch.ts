@@ -12,6 +12,8 @@ import {
 
 /** NFNLGRP_NFTABLES (nfnetlink.h), as a bit. */
 const NF_TABLES = 1 << 6;
+/** RTNLGRP_IPV4_NETCONF and RTNLGRP_IPV6_NETCONF (rtnetlink.h), as bits. They announce that forwarding was switched on or off. */
+const NETCONF = (1 << 23) | (1 << 24);
 
 export class KernelWatch {
   #version = 0;
@@ -20,7 +22,7 @@ export class KernelWatch {
   constructor() {
     const noted = (): void => void this.#version++;
     this.#ends = [
-      watchNetlink(RTMGRP_LINK | RTMGRP_ADDRESSES_AND_ROUTES, noted, NETLINK_ROUTE),
+      watchNetlink(RTMGRP_LINK | RTMGRP_ADDRESSES_AND_ROUTES | NETCONF, noted, NETLINK_ROUTE),
       watchNetlink(NF_TABLES, noted, NETLINK_NETFILTER),
     ];
   }

@@ -2,6 +2,7 @@
  * Works out which NAT rules an update of the firewall added, removed or repaired. The kernel applies NAT rules to the first packet
  * of a flow only, so every such change can leave wrong entries in connection tracking.
  */
+import { isOwnChain } from './chains.ts';
 import type { Chain, Saved } from './chains.ts';
 
 export interface NatRule {
@@ -33,7 +34,7 @@ export function activeNatRules(saved: Saved): NatRule[] {
   const chains = [...(saved.get('nat') ?? [])];
   const jumps = new Set(chains.flatMap(([, rules]) => rules));
   return chains.flatMap(([chain, rules]) =>
-    chain.startsWith('OVERLAYD') && jumps.has(`-j ${chain}`) ? rules.map((rule) => ({ chain, rule })) : [],
+    isOwnChain(chain) && jumps.has(`-j ${chain}`) ? rules.map((rule) => ({ chain, rule })) : [],
   );
 }
 

@@ -4,7 +4,7 @@ import type { NetworkDefinitions } from '../networks/definitions.ts';
 import type { NetworkDefinition } from '../networks/interface.ts';
 import type { JoinedNetwork } from '../networks/joined.ts';
 import type { PassiveNetwork } from '../networks/passive.ts';
-import { isIdle } from '../docker/driver/idle-gateway.ts';
+import { isIdle, liveGateway } from '../docker/driver/idle-gateway.ts';
 import { gatewayOf, subnetOf } from '../docker/driver/subnets.ts';
 import type { GatewayNetwork } from './wanted.ts';
 
@@ -27,6 +27,7 @@ export function gatewayNetworks(
       name,
       subnet: subnetOf(definition, family),
       gateway: !internal && isIdle(definition, family) ? gatewayOf(definition, family) : undefined,
+      userGateway: internal ? undefined : liveGateway(definition, family),
       isReserved: true,
       masquerade: isMasqueraded(definition),
       isRouted: networks.isRouted(id),

@@ -13,6 +13,8 @@ export interface GatewayNetwork {
   readonly subnet: string | undefined;
   /** Undefined: containers of it have none. */
   readonly gateway: string | undefined;
+  /** The gateway address if the user chose it, and so runs the gateway. */
+  readonly userGateway?: string | undefined;
   /** Nobody but us may have the gateway's address. */
   readonly isReserved: boolean;
   readonly masquerade: boolean;

@@ -46,7 +46,7 @@ export interface Route {
 
 /**
  * The address alone, without a subnet. One of IPv6 is the host's source only where it has no other that fits (RFC 6724, rule 3: it is
- * deprecated). Throws OverlaydError.
+ * deprecated). An existing address is left alone, so that the kernel announces no change. Throws OverlaydError.
  */
 export function setAddress(index: number, address: string): void {
   const family = addressFamily(address);
@@ -59,7 +59,13 @@ export function setAddress(index: number, address: string): void {
       // Preferred, valid, created, changed.
       attributeOf(IFA_CACHEINFO, new Uint8Array(Uint32Array.of(0, FOREVER, 0, 0).buffer)),
     );
-  ask(RTM_NEWADDR, NLM_F_CREATE | NLM_F_REPLACE, [head, ...attributes], `give it the address ${address}`);
+  ask(
+    RTM_NEWADDR,
+    NLM_F_CREATE | NLM_F_EXCL,
+    [head, ...attributes],
+    `give it the address ${address}`,
+    'EEXIST',
+  );
 }
 
 /** Throws OverlaydError. */

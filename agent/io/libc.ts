@@ -69,6 +69,9 @@ export const connect: Call<[fd: number, address: Bytes, length: number]> = setUp
 export const setsockopt: Call<[fd: number, level: number, name: number, value: Bytes, length: number]> =
   setUp('int setsockopt(int, int, int, void *, uint)');
 /** One datagram to an address. */
+export const getsockopt: Call<[fd: number, level: number, name: number, value: Bytes, length: Bytes]> = setUp(
+  'int getsockopt(int, int, int, void *, void *)',
+);
 export const sendTo: Call<
   [fd: number, message: Bytes, length: number, flags: number, address: Bytes, addressLength: number]
 > = setUp('int64 sendto(int, void *, size_t, int, void *, uint)');

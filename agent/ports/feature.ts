@@ -4,9 +4,13 @@ import type { StateChange } from '../../proto/state/interface.ts';
 import type { Route } from '../api/route.ts';
 import { afterChange } from '../base/beat.ts';
 import type { Finding } from '../base/finding.ts';
+import { PROTOCOL_NUMBERS } from '../base/ip-protocols.ts';
+import { ipFamily } from '../config/address.ts';
 import type { Feature } from '../feature/feature.ts';
-import type { Chain } from '../gateway/chains.ts';
+import type { Cause } from '../gateway/causes.ts';
+import type { Chain, Saved } from '../gateway/chains.ts';
 import { savedRules } from '../gateway/firewall.ts';
+import { blockedPortFindings } from '../gateway/foreign/findings.ts';
 import { isForwarding } from '../gateway/kernel-settings.ts';
 import type { Metric } from '../metrics/metric.ts';
 import type { NamedContainer } from '../names/feature.ts';
@@ -23,7 +27,7 @@ import type { Obstacle } from './firewall.ts';
 import type { Mesh } from './mesh.ts';
 import { portKey } from './mesh-ports.ts';
 import { MESH_IPS } from './mesh-places.ts';
-import { portChains } from './rules.ts';
+import { isForwarded, portChains } from './rules.ts';
 import type { ServicePublisherOptions } from './service-publisher.ts';
 import { ServicePublisher } from './service-publisher.ts';
 import type { KeptServicePorts } from './service-ports.ts';
@@ -43,6 +47,8 @@ export interface PortsOptions extends PublisherOptions, Pick<ServicePublisherOpt
     id: string,
   ) => Pick<NetworkDefinition, 'name' | 'internal' | 'subnet' | 'subnet6'> | undefined;
   readonly hasHostLink: boolean;
+  /** Why this host is not the gateway of the network with this ID; undefined if it is. */
+  readonly whyNoGateway: (network: string) => Cause | undefined;
 }
 
 /** Changes come in bursts. */
@@ -81,10 +87,16 @@ export class PortsFeature implements Feature {
       publish: (service, ports) => services.publish(service, ports),
       unpublish: (service, ports) => services.unpublish(service, ports),
     });
-    this.#stopLooking = afterChange(options.version, () => void this.publisher.follow(), {
+    this.#stopLooking = afterChange(options.version, () => void this.#follow(), {
       ...PACE,
       isPending: () => mesh.isRestoring || this.publisher.isPending,
     });
+  }
+
+  /** The rules also depend on reservations and endpoints, whose changes the kernel does not announce. */
+  async #follow(): Promise<void> {
+    await this.publisher.follow();
+    await this.#options.gateway.refresh();
   }
 
   published(): readonly OpenPort[] {
@@ -167,11 +179,14 @@ export class PortsFeature implements Feature {
   async findings(): Promise<Finding[]> {
     const { gateway, network } = this.#options;
     const endpoints = this.publisher.endpoints();
-    const unlinked: string[] = [];
-    for (const id of new Set(endpoints.map(({ overlay }) => overlay)))
-      if ((await gateway.exitsOf(id)).length === 0) unlinked.push(network(id)?.name ?? id);
+    await gateway.refresh();
+    const unlinked = [...new Set(endpoints.map(({ overlay }) => overlay))].flatMap((id) => {
+      const cause = this.#whyClosed(id);
+      return cause === undefined ? [] : { network: network(id)?.name ?? id, ...cause };
+    });
+    const obstacles = await this.#obstacles();
     const { mesh, unread } = this.#options;
-    return portsFindings({
+    const found = portsFindings({
       unpublished: this.#unpublished(),
       unreserved: this.publisher.unreserved,
       unopened: this.publisher.unopened,
@@ -179,14 +194,40 @@ export class PortsFeature implements Feature {
       isForwarding: this.publisher.places().length === 0 || isForwarding(4),
       mesh: [...mesh.ports.values()],
       unread: unread(),
-      obstacles: await this.#obstacles(),
+      obstacles,
     });
+    const reported = new Set(obstacles.flatMap(({ port, isForSome }) => (isForSome ? [] : port)));
+    return [...found, ...this.#blockedPorts(4, reported), ...this.#blockedPorts(6, new Set())];
+  }
+
+  /** Ports that a chain of another program closes. `reported`: ports that already have such a finding. */
+  #blockedPorts(family: 4 | 6, reported: ReadonlySet<string>): Finding[] {
+    const ports = this.publisher.reserved().flatMap(({ ips, published }) => {
+      const ip = ips.find((each) => ipFamily(each) === family);
+      return published.flatMap((each) => {
+        const { protocol, hostPort, port } = each;
+        const name = portKey(protocol, hostPort);
+        if (ip === undefined || reported.has(name) || !isForwarded(family, each)) return [];
+        return { name, protocol: PROTOCOL_NUMBERS[protocol], ip, port: port || hostPort };
+      });
+    });
+    return blockedPortFindings(family, ports, this.#options.source());
+  }
+
+  #whyClosed(network: string): Cause | undefined {
+    const { hasHostLink, whyNoGateway } = this.#options;
+    if (hasHostLink) return whyNoGateway(network);
+    return {
+      why: 'this host runs with --host-link off',
+      cure: 'Start overlayd without that option and restart the container. Or start the container on a bridge network, and connect it to this one.',
+    };
   }
 
   async #obstacles(): Promise<(Obstacle & { readonly port: string })[]> {
     const places = this.publisher.reserved();
     if (places.length === 0) return [];
-    const rules = await savedRules(4);
+    // The gateway reports it if iptables fails.
+    const rules = await savedRules(4).catch((): Saved => new Map());
     return places.flatMap(({ published }) =>
       published.flatMap(({ protocol, hostPort, port }) => {
         const found = obstacle(rules, protocol, port || hostPort);
@@ -203,8 +244,9 @@ export class PortsFeature implements Feature {
   }
 
   #unpublished(): Unpublished[] {
-    const { store, network, hasHostLink } = this.#options;
+    const { store, network } = this.#options;
     const endpoints = store.endpoints.values();
-    return unpublished({ endpoints, containers: this.#containers, network, hasHostLink });
+    const whyClosed = (id: string): Cause | undefined => this.#whyClosed(id);
+    return unpublished({ endpoints, containers: this.#containers, network, whyClosed });
   }
 }

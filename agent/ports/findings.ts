@@ -1,6 +1,7 @@
 /** What the doctor says of published ports. */
 import { limited } from '../base/finding.ts';
 import type { Finding } from '../base/finding.ts';
+import type { Cause } from '../gateway/causes.ts';
 import type { Obstacle } from './firewall.ts';
 import { portKey } from './mesh-ports.ts';
 import type { MeshPort } from './mesh-ports.ts';
@@ -10,8 +11,8 @@ export interface PortsFacts {
   readonly unpublished: readonly Unpublished[];
   /** Why ports that are published are not reserved. */
   readonly unreserved: readonly string[];
-  /** Networks with published ports whose rules do not stand. */
-  readonly unlinked: readonly string[];
+  /** Networks with published ports whose gateway this host has stopped being. */
+  readonly unlinked: readonly (Cause & { readonly network: string })[];
   readonly isForwarding: boolean;
   /** Why ports that all hosts open are not open here. */
   readonly unopened: readonly string[];
@@ -57,11 +58,11 @@ export function portsFindings(facts: PortsFacts): Finding[] {
       })),
     ),
     ...limited(
-      unlinked.map((network) => ({
+      unlinked.map(({ network, why, cure }) => ({
         check,
         severity: 'warn',
-        what: `published ports of network "${network}" do not lead to their containers: this host has lost its link to the network`,
-        cure: 'See the finding host-link.',
+        what: `published ports of network "${network}" do not lead to their containers: ${why}`,
+        cure,
       })),
     ),
     ...(isForwarding

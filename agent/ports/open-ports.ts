@@ -11,6 +11,7 @@ import type { OpenNetworks } from '../networks/open-networks.ts';
 import { ServiceRows } from '../services/service-rows.ts';
 import type { CoreService } from '../services/service-rows.ts';
 import { PortsFeature } from './feature.ts';
+import type { PortsOptions } from './feature.ts';
 import { Mesh } from './mesh.ts';
 import { meshNetworks } from './mesh-networks.ts';
 import { MESH_IPS, MeshFile } from './mesh-places.ts';
@@ -27,6 +28,7 @@ export interface PortsParts {
   readonly store: DriverStore;
   readonly dataplane: Pick<Dataplane, 'apply' | 'hostLink'>;
   readonly gateway: PublisherOptions['gateway'];
+  readonly whyNoGateway: PortsOptions['whyNoGateway'];
   readonly log: Log;
 }
 
@@ -78,6 +80,7 @@ export function openPorts(parts: PortsParts): PortsFeature {
     },
     source: () => running.now.advertiseAddr,
     hasHostLink,
+    whyNoGateway: parts.whyNoGateway,
     log,
   });
   return feature;

@@ -57,10 +57,15 @@ export function portChains(
   ];
 }
 
-function ruleFor(family: 4 | 6, ip: string, { protocol, hostIp, hostPort, port }: PublishedPort): string[] {
-  if (hostIp !== undefined && ipFamily(hostIp) !== family) return [];
+/** Whether a DNAT rule of this address family forwards the port. Ports on a loopback address are proxied. */
+export function isForwarded(family: 4 | 6, { hostIp }: PublishedPort): boolean {
+  return hostIp === undefined || (ipFamily(hostIp) === family && ipKind(hostIp) !== 'loopback');
+}
+
+function ruleFor(family: 4 | 6, ip: string, published: PublishedPort): string[] {
+  if (!isForwarded(family, published)) return [];
+  const { protocol, hostIp, hostPort, port } = published;
   const isAny = hostIp === undefined || hostIp === '0.0.0.0' || hostIp === '::';
-  if (!isAny && ipKind(hostIp) === 'loopback') return [];
   const to = isAny ? '' : `-d ${hostIp}/${HOST_BITS[family]} `;
   const place = port === 0 ? ip : formatHostPort(ip, port);
   return [`${to}-p ${protocol} -m ${protocol} --dport ${hostPort} -j DNAT --to-destination ${place}`];

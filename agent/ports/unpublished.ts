@@ -1,5 +1,6 @@
 /** Containers whose published ports (`-p`) are closed, and why: Docker accepts the option on any network. */
 import type { EndpointRecord } from '../docker/driver/driver-store.ts';
+import type { Cause } from '../gateway/causes.ts';
 import type { NamedContainer } from '../names/feature.ts';
 
 export interface Unpublished {
@@ -15,15 +16,11 @@ export interface UnpublishedFacts {
   readonly endpoints: Iterable<EndpointRecord>;
   readonly containers: readonly NamedContainer[];
   readonly network: (id: string) => { readonly name: string; readonly internal: boolean } | undefined;
-  readonly hasHostLink: boolean;
+  /** Why this host does not forward ports to the network with this ID; undefined if it does. */
+  readonly whyClosed: (network: string) => Cause | undefined;
 }
 
-export function unpublished({
-  endpoints,
-  containers,
-  network,
-  hasHostLink,
-}: UnpublishedFacts): Unpublished[] {
+export function unpublished({ endpoints, containers, network, whyClosed }: UnpublishedFacts): Unpublished[] {
   const all = [...endpoints];
   return containers.flatMap(({ name: container, namespace, isElsewhere }) => {
     const own = all.filter(({ sandbox }) => sandbox === namespace);
@@ -33,14 +30,15 @@ export function unpublished({
     if (first?.wantedPorts === undefined || isElsewhere) return [];
     if (own.some(({ published }) => published !== undefined)) return [];
     const { name = first.overlay, internal = false } = network(first.overlay) ?? {};
-    const why = internal
-      ? `network "${name}" is internal`
-      : hasHostLink
-        ? `network "${name}" has no way in by this host`
-        : 'this host runs with --host-link off';
-    const cure = internal
-      ? 'Connect the container to a network that is not internal, and start it again.'
-      : 'See host-link in "overlayd doctor"; or start the container on a bridge network, and connect it to this one.';
+    const { why, cure } = internal
+      ? {
+          why: `network "${name}" is internal`,
+          cure: 'Connect the container to a network that is not internal, and start it again.',
+        }
+      : (whyClosed(first.overlay) ?? {
+          why: `Docker did not publish them, or this host was not the gateway of network "${name}" when the container started`,
+          cure: `docker restart ${container}`,
+        });
     return [{ endpoint: first.id, container, network: name, ports: first.wantedPorts, why, cure }];
   });
 }

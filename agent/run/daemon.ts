@@ -33,6 +33,7 @@ import { FeatureStack } from '../feature/stack.ts';
 import { Forwarding } from '../forwarding/feature.ts';
 import { GatewayFeature } from '../gateway/feature.ts';
 import { natRulesOf } from '../gateway/nat-changes.ts';
+import { IsolationFeature } from '../gateway/isolation/feature.ts';
 import { SourceRouting } from '../gateway/source-routing.ts';
 import { gatewayNetworks } from '../gateway/networks.ts';
 import { Gossip } from '../gossip/gossip.ts';
@@ -223,6 +224,7 @@ async function start(
   networksHere = () => [...joined.list(), ...joined.passive().map(({ definition }) => definition)];
   networkTaps = () => joined.list().flatMap(({ tap }) => tap ?? []);
   links.refresh();
+  const isolation = features.add(new IsolationFeature({ running, swim, known, joined, log }));
   const { signer } = identity;
   const hostAddress: HostAddress = features.add(
     openHostAddress({
@@ -315,6 +317,7 @@ async function start(
     store: driverStore,
     dataplane,
     gateway: { refresh: () => gateway.refresh(), exitsOf: (network) => gateway.exitsOf(network) },
+    whyNoGateway: (network) => gateway.whyNoGateway(network),
     log,
   });
   const conntrack = features.add(
@@ -336,6 +339,8 @@ async function start(
       chains: (family) => ports.chains(family),
       addresses: () => ports.addresses(),
       onNatChange: (change) => conntrack.rulesChanged(change),
+      endpoints: driverStore.endpoints,
+      isHeld: (network, ip) => reconciler.view.ipOwner(definitions.find(network)?.vni ?? 0, ip) !== undefined,
       log,
     }),
   );
@@ -376,6 +381,7 @@ async function start(
       hasInterface: (endpoint) => local.hasInterface(endpoint),
       recoverTap: (endpoint) => tapRecovery.recover(endpoint),
       onJoin: (sandbox, network) => names.expect(sandbox, network),
+      onNetworks: (found) => isolation.setDockerNetworks(found),
       onSwarmVips: (vips) =>
         services.setVips(
           vips.flatMap(({ network, ...vip }) => {
@@ -396,6 +402,7 @@ async function start(
   networks.dropForgotten();
 
   const downHosts = features.add(openDownHosts(config.stateDir, state, gossip, log));
+  isolation.includeDownHosts(downHosts);
   features.add(new CaptureFeature({ dataplane, networks: () => joined.list(), nameOf }));
   features.add(
     new ExplainFeature({

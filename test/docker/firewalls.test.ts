@@ -1,6 +1,7 @@
 /** Published ports beside the firewalls of Debian: as open as Docker's own. */
 import type { Test } from 'tap';
 import { until } from '../../agent/demo/process.ts';
+import { gatewayFindings } from '../netns/gateway-host.ts';
 import { DriverHosts, dockerTest } from './driver-hosts.ts';
 import type { Engine } from './engine.ts';
 
@@ -40,6 +41,12 @@ async function staysOpen(
   await engine.run('late', 'blue', { args: ['-p', '8081:80'], says: 'web' });
   await until('a port that is published later answers', 10_000, () => answers(8081));
   t.pass('all of them answered');
+  const findings = await gatewayFindings(hosts.daemon(0));
+  t.same(
+    findings.filter(({ check }) => check === 'published-ports'),
+    [],
+    'open ports cause no finding',
+  );
 }
 
 dockerTest('published ports beside ufw', (t) =>

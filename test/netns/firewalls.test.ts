@@ -5,6 +5,7 @@ import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { Engine } from '../docker/engine.ts';
 import { RIGHTS, allKnown, testbedFor } from './cluster.ts';
+import { gatewayFindings } from './gateway-host.ts';
 import { netnsTest } from './guard.ts';
 import { SILENCE_MS, pings, seenAs, serve } from './outside.ts';
 import { isAnswered } from './answers.ts';
@@ -75,6 +76,7 @@ async function survives(t: Test, scene: Scene, ...argv: string[]): Promise<void>
   await scene.run(...argv);
   await until(`the way out is back after "${argv.join(' ')}"`, REPAIR_MS, () => getsOut(scene));
   t.ok(await isAnswered(scene.host, scene.container.ipv4));
+  t.same(await gatewayFindings(scene.daemon), [], 'a working firewall causes no finding');
 }
 
 netnsTest('ufw', ['ufw', 'ping', 'sysctl'], async (t) => {
@@ -106,6 +108,12 @@ netnsTest('firewalld', ['firewalld', 'dbus-daemon', 'ping', 'sysctl'], async (t)
     /(firewall-cmd --permanent .*--reload)/.exec(doctor.replaceAll(/\s+/g, ' ')) ?? [];
   await survives(t, scene, 'sh', '-c', cure);
   await survives(t, scene, 'firewall-cmd', '--reload');
+  await run('firewall-cmd', '--zone=block', '--change-interface=overlayd0');
+  t.match(
+    await gatewayFindings(daemon),
+    [{ what: /no outbound access: firewalld drops/ }],
+    'a zone that does not forward',
+  );
 });
 
 netnsTest('iptables that does not use nf_tables', ['iptables-legacy', 'ping', 'sysctl'], async (t) => {

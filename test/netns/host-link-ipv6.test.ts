@@ -98,8 +98,8 @@ netnsTest('a host without IPv6 is a gateway for IPv4', ['ping', 'iptables', 'sys
     const container = host.addContainer({ parent: 'ov77', ipv4: '10.88.1.2' });
     container.ip('route', 'add', 'default', 'via', '10.88.0.1');
     await until('the host answers', 10_000, () => pings(container, host.ipv4));
-    const findings = (await daemon.client('doctor')).stdout.match(/no way out.*/g);
-    t.match(findings, [/no way out with IPv6: /]);
+    const findings = (await daemon.client('doctor')).stdout.match(/no outbound access.*/g);
+    t.match(findings, [/no outbound access with IPv6: /]);
     t.match(findings, [reasons[index]]);
     t.equal(findings?.length, 1);
   }

@@ -13,6 +13,7 @@ const NETWORKS: Readonly<Record<string, { name: string; internal: boolean }>> = 
   blue: { name: 'blue', internal: false },
   inner: { name: 'inner', internal: true },
 };
+const OVERLAP = { why: 'the subnet of network "blue" overlaps a route', cure: 'Choose another subnet.' };
 const http = { protocol: 'tcp', port: 80, hostPort: 8080, hostPortEnd: 8080 } as const;
 
 function endpoint(id: string, overlay: string): EndpointRecord {
@@ -53,6 +54,7 @@ function setUp(exits: readonly (4 | 6)[], hasHostLink: boolean, mesh: Partial<Po
     unread: () => [],
     source: () => '192.0.2.1',
     hasHostLink,
+    whyNoGateway: () => (exits.length === 0 ? OVERLAP : undefined),
     log,
   });
   const start = async (id: string, overlay: string, isElsewhere = false) => {
@@ -87,9 +89,13 @@ void t.test('a container starts without its ports, and log and doctor say why', 
 });
 
 void t.test('a network without a way in', async (sub) => {
-  const { lines, start } = setUp([], true);
+  const exits: (4 | 6)[] = [];
+  const { feature, lines, start } = setUp(exits, true);
   await start('a1', 'blue');
-  sub.match(lines.at(-1)?.message, /network "blue" has no way in by this host/);
+  sub.match(lines.at(-1)?.message, OVERLAP.why);
+  sub.match(await feature.findings(), [{ what: OVERLAP.why, cure: OVERLAP.cure }]);
+  exits.push(4);
+  sub.match(await feature.findings(), [{ what: /when the container started/, cure: 'docker restart c-a1' }]);
 });
 
 void t.test('calls that come late, twice or for what is gone', async (sub) => {
@@ -132,12 +138,12 @@ void t.test('what else the doctor finds', async (sub) => {
   const all = {
     ...fine,
     unreserved: ['80/tcp is used by another program'],
-    unlinked: ['blue'],
+    unlinked: [{ network: 'blue', ...OVERLAP }],
     isForwarding: false,
   };
   sub.match(portsFindings(all), [
     { what: /not reserved.*: 80\/tcp is used by another program/ },
-    { what: /network "blue" do not lead to their containers/ },
+    { what: /network "blue" do not lead to their containers: .* overlaps a route/, cure: OVERLAP.cure },
     { severity: 'info', cure: /ip_forward=1/ },
   ]);
 });

@@ -1,0 +1,47 @@
+/** Explains why this host is not the gateway of a network, for the findings about outbound access and published ports. */
+import { OverlaydError } from '../base/errors.ts';
+import type { GatewayNetwork, Wanted } from './wanted.ts';
+
+export interface Cause {
+  /** A clause that names the network. */
+  readonly why: string;
+  readonly cure: string;
+}
+
+const USE_A_BRIDGE = 'Or start the container on a bridge network, and connect it to this one.';
+
+export function overlapCause({ network, subnet, by }: Wanted['refused'][number]): Cause {
+  return {
+    why: `the subnet ${subnet} of network "${network}" overlaps ${by}`,
+    cure: 'Remove the network and create it with another --subnet.',
+  };
+}
+
+export function failureCause({ name }: GatewayNetwork, failure: Error): Cause {
+  const hint = failure instanceof OverlaydError ? failure.hint : undefined;
+  return {
+    why: `this host cannot set up the gateway of network "${name}": ${failure.message}`,
+    cure: hint ?? 'Fix that error. overlayd tries again every five seconds.',
+  };
+}
+
+/** For a network whose gateway address the user chose. */
+export function userGatewayCause({ name, userGateway }: GatewayNetwork, isHeld: boolean): Cause {
+  const cure = 'Create the network again without --gateway (in a Compose file: without "gateway:").';
+  return isHeld
+    ? {
+        why: `network "${name}" has your own gateway ${userGateway}, so this host does not forward its traffic`,
+        cure: `${cure} ${USE_A_BRIDGE}`,
+      }
+    : {
+        why: `no container or machine has the gateway address ${userGateway} that was given for network "${name}"`,
+        cure: `${cure} overlayd is then the gateway. Or run your own gateway at ${userGateway}.`,
+      };
+}
+
+export function noGatewayCause(name: string): Cause {
+  return {
+    why: `this host is not the gateway of network "${name}", which is defined in the configuration or has no gateway address`,
+    cure: `Use a network that "docker network create -d overlayd" creates. ${USE_A_BRIDGE}`,
+  };
+}

@@ -1,0 +1,147 @@
+/**
+ * The chains and rules of the nftables table `inet overlayd`, as netlink attributes. In the syntax of nft:
+ *
+ *   input    iifname @overlay_interfaces goto own_ports
+ *            meta iifkind bridge iifname != @other_bridges goto own_ports
+ *   forward  iifname @overlay_interfaces jump cluster_ports
+ *            meta iifkind bridge iifname != @other_bridges goto cluster_ports
+ *            iifname overlayd0 meta oifkind bridge oifname != @other_bridges goto container_bridges
+ *
+ * The rules name the bridges that are exempt, so a new bridge is covered from its first packet, even while the daemon is down. Both
+ * hooks come after DNAT, so a published port that leads to port 7946 of a container stays open.
+ */
+import { PROTOCOL_NUMBERS } from '../../base/ip-protocols.ts';
+import { HOST_LINK } from '../../config/defaults.ts';
+import {
+  NFT_HOOK,
+  NFT_VERDICT,
+  nftName,
+  nftNested,
+  nftText,
+  nftU32,
+  nftValue,
+} from '../../io/nft-ruleset.ts';
+import { EQUAL, NOT_EQUAL, expression } from '../../io/nftables.ts';
+import { u32Bytes } from '../../io/rtnetlink.ts';
+
+export interface RuleFacts {
+  readonly dataPort: number;
+  readonly gossipPort: number;
+  /** Rules for the host link need connection tracking, which would slow down a host that has no other use for it. */
+  readonly hasHostLink: boolean;
+}
+
+export interface IsolationChain {
+  readonly name: string;
+  readonly hook?: number;
+  /** Each rule is a list of expressions. */
+  readonly rules: readonly (readonly Uint8Array[])[];
+}
+
+export type SetName = 'overlay_interfaces' | 'other_bridges' | 'cluster_ports4' | 'cluster_ports6';
+
+const META = { iifname: 6, oifname: 7, nfproto: 15, l4proto: 16, iifkind: 26, oifkind: 27 } as const;
+const CT = { state: 0, status: 2 } as const;
+const [ESTABLISHED_OR_RELATED, DESTINATION_NAT] = [0x06, 0x20];
+const [NETWORK_HEADER, TRANSPORT_HEADER] = [1, 2];
+/** The first register, and the number of its first four bytes among the 32-bit registers. */
+const [REGISTER, REGISTER32] = [1, 8];
+
+/** Chains come before those that jump to them. */
+export function isolationChains({ dataPort, gossipPort, hasHostLink }: RuleFacts): IsolationChain[] {
+  const drop = [expression('counter', []), verdict(NFT_VERDICT.drop)];
+  const fromOverlay = [meta(META.iifname), lookup('overlay_interfaces')];
+  const fromBridge = containerBridge(META.iifkind, META.iifname);
+  const toBridge = [
+    meta(META.iifname),
+    equals(nftName(HOST_LINK)),
+    ...containerBridge(META.oifkind, META.oifname),
+  ];
+  const bridgeChain = {
+    name: 'container_bridges',
+    rules: [
+      [...connectionHas(CT.state, ESTABLISHED_OR_RELATED), verdict(NFT_VERDICT.accept)],
+      [...connectionHas(CT.status, DESTINATION_NAT), verdict(NFT_VERDICT.accept)],
+      drop,
+    ],
+  };
+  const { tcp, udp } = PROTOCOL_NUMBERS;
+  const ownPorts = [toPort(udp, dataPort), toPort(udp, gossipPort), toPort(tcp, gossipPort)];
+  return [
+    { name: 'own_ports', rules: ownPorts.map((port) => [...port, ...drop]) },
+    { name: 'cluster_ports', rules: [toClusterPort(4), toClusterPort(6)].map((port) => [...port, ...drop]) },
+    ...(hasHostLink ? [bridgeChain] : []),
+    {
+      name: 'input',
+      hook: NFT_HOOK.input,
+      rules: [fromOverlay, fromBridge].map((from) => [...from, verdict(NFT_VERDICT.goto, 'own_ports')]),
+    },
+    {
+      name: 'forward',
+      hook: NFT_HOOK.forward,
+      rules: [
+        [...fromOverlay, verdict(NFT_VERDICT.jump, 'cluster_ports')],
+        [...fromBridge, verdict(NFT_VERDICT.goto, 'cluster_ports')],
+        ...(hasHostLink ? [[...toBridge, verdict(NFT_VERDICT.goto, bridgeChain.name)]] : []),
+      ],
+    },
+  ];
+}
+
+function containerBridge(kind: number, name: number): Uint8Array[] {
+  return [meta(kind), equals(nftName('bridge')), meta(name), lookup('other_bridges', true)];
+}
+
+function toPort(protocol: number, port: number): Uint8Array[] {
+  const bytes = Uint8Array.of(port >> 8, port & 0xff);
+  return [
+    meta(META.l4proto),
+    equals(Uint8Array.of(protocol)),
+    payload(TRANSPORT_HEADER, 2, 2),
+    equals(bytes),
+  ];
+}
+
+/** Looks up the destination address, the protocol and the destination port as one key. */
+function toClusterPort(family: 4 | 6): Uint8Array[] {
+  const [protocolFamily, offset, length] = family === 4 ? [2, 16, 4] : [10, 24, 16];
+  const next = REGISTER32 + length / 4;
+  return [
+    meta(META.nfproto),
+    equals(Uint8Array.of(protocolFamily)),
+    payload(NETWORK_HEADER, offset, length),
+    meta(META.l4proto, next),
+    payload(TRANSPORT_HEADER, 2, 2, next + 1),
+    lookup(`cluster_ports${family}`),
+  ];
+}
+
+function connectionHas(key: number, bits: number): Uint8Array[] {
+  const mask = [nftU32(3, 4), nftValue(4, u32Bytes(bits)), nftValue(5, u32Bytes(0))];
+  return [
+    expression('ct', [nftU32(1, REGISTER), nftU32(2, key)]),
+    expression('bitwise', [nftU32(1, REGISTER), nftU32(2, REGISTER), ...mask]),
+    equals(u32Bytes(0), NOT_EQUAL),
+  ];
+}
+
+function meta(key: number, register = REGISTER): Uint8Array {
+  return expression('meta', [nftU32(1, register), nftU32(2, key)]);
+}
+
+function payload(base: number, offset: number, length: number, register = REGISTER): Uint8Array {
+  return expression('payload', [nftU32(1, register), nftU32(2, base), nftU32(3, offset), nftU32(4, length)]);
+}
+
+function equals(value: Uint8Array, operation = EQUAL): Uint8Array {
+  return expression('cmp', [nftU32(1, REGISTER), nftU32(2, operation), nftValue(3, value)]);
+}
+
+function lookup(set: SetName, isInverted = false): Uint8Array {
+  return expression('lookup', [nftText(1, set), nftU32(2, REGISTER), nftU32(5, Number(isInverted))]);
+}
+
+function verdict(code: number, chain?: string): Uint8Array {
+  const parts = [nftU32(1, code), ...(chain === undefined ? [] : [nftText(2, chain)])];
+  return expression('immediate', [nftU32(1, 0), nftNested(2, [nftNested(2, parts)])]);
+}

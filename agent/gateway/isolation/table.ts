@@ -1,0 +1,190 @@
+/**
+ * Keeps the nftables table `inet overlayd` in the kernel. The table outlives the daemon, and every change of it is atomic.
+ *
+ * It is a table of its own because nftables sets match thousands of hosts in constant time, and because a drop in it holds whatever
+ * Docker, ufw or firewalld accept in theirs.
+ */
+import { bytesToIp, ipToBytes } from '../../../proto/address.ts';
+import { textOf, viewOf } from '../../io/netlink-query.ts';
+import {
+  NFT_NAME_BYTES,
+  nftChains,
+  nftChange,
+  nftCommit,
+  nftGeneration,
+  nftName,
+  nftNested,
+  nftRules,
+  nftSetKeys,
+  nftText,
+  nftU32,
+  nftValue,
+} from '../../io/nft-ruleset.ts';
+import type { NftTable } from '../../io/nft-ruleset.ts';
+import { attributeOf } from '../../io/rtnetlink.ts';
+import { portKey } from './cluster-ports.ts';
+import type { PortKey } from './cluster-ports.ts';
+import { isolationChains } from './rules.ts';
+import type { IsolationChain, RuleFacts, SetName } from './rules.ts';
+
+export type Elements = Readonly<Record<SetName, ReadonlySet<string>>>;
+
+interface SetType {
+  /** The number by which the program nft knows the type of the key. The kernel only stores it. */
+  readonly type: number;
+  readonly length: number;
+  readonly encode: (element: string) => Uint8Array;
+  readonly decode: (key: Uint8Array) => string;
+}
+
+const TABLE: NftTable = { family: 'inet', table: 'overlayd' };
+/** Before the filter tables, whose accept rules would otherwise count packets that are dropped here. */
+const PRIORITY = -10;
+/** A list of elements is one netlink attribute, which holds at most 64 KiB. */
+const ELEMENTS_PER_MESSAGE = 1_000;
+const TYPES = { ipv4: 7, ipv6: 8, protocol: 12, port: 13, interfaceName: 41 } as const;
+/** User data that tells nft to print a key in the byte order of this machine, as names need. */
+const HOST_BYTE_ORDER = Uint8Array.of(0, 4, 1, 0, 0, 0);
+
+const NAMES: SetType = { type: TYPES.interfaceName, length: NFT_NAME_BYTES, encode: nftName, decode: textOf };
+const SETS: Readonly<Record<SetName, SetType>> = {
+  overlay_interfaces: NAMES,
+  other_bridges: NAMES,
+  cluster_ports4: portsType(TYPES.ipv4, 4),
+  cluster_ports6: portsType(TYPES.ipv6, 16),
+};
+const SET_NAMES = Object.keys(SETS) as SetName[];
+
+interface Written {
+  readonly facts: string;
+  /** Identifies the chains and rules as they were written. */
+  readonly structure: string;
+  readonly elements: Elements;
+  /** The generation of the rule set at which the table was known to be complete. */
+  readonly generation: number | undefined;
+}
+
+export class IsolationTable {
+  #written: Written | undefined;
+
+  /** The ports that the table closes at present. */
+  closedPorts(): PortKey[] {
+    return [...readSet('cluster_ports4'), ...readSet('cluster_ports6')];
+  }
+
+  /** Returns true if the whole table was written. Throws OverlaydError. */
+  keep(facts: RuleFacts, elements: Elements): boolean {
+    const generation = nftGeneration();
+    const there = this.#intactElements(JSON.stringify(facts), generation);
+    const changes = [
+      ...(there === undefined ? [...removal(), ...creation(isolationChains(facts))] : []),
+      ...SET_NAMES.flatMap((set) => elementChanges(set, there?.[set] ?? new Set(), elements[set])),
+    ];
+    const kept = there === undefined ? undefined : this.#written?.structure;
+    this.#written = undefined;
+    nftCommit(changes);
+    // A commit adds one to the generation, so any other value shows that another program has changed something as well.
+    const expected = generation === undefined ? undefined : generation + Number(changes.length > 0);
+    this.#written = {
+      facts: JSON.stringify(facts),
+      structure: kept ?? readStructure(),
+      elements,
+      generation: expected,
+    };
+    return there === undefined;
+  }
+
+  /** Throws OverlaydError. */
+  remove(): void {
+    this.#written = undefined;
+    if (nftSetKeys(TABLE, 'other_bridges') !== undefined) nftCommit(removal());
+  }
+
+  /** The elements in the kernel; undefined if the chains or rules must be written. */
+  #intactElements(facts: string, generation: number | undefined): Elements | undefined {
+    const written = this.#written;
+    if (written?.facts !== facts) return undefined;
+    if (generation !== undefined && generation === written.generation) return written.elements;
+    if (written.structure === '' || readStructure() !== written.structure) return undefined;
+    return Object.fromEntries(SET_NAMES.map((set) => [set, readSet(set)])) as Record<SetName, Set<string>>;
+  }
+}
+
+/** Empty without rules. A dormant table has no chains here. */
+function readStructure(): string {
+  const rules = nftRules(TABLE).map(({ chain, handle, expressions }) => [
+    chain,
+    [...handle],
+    expressions.map(({ name }) => name),
+  ]);
+  const chains = nftChains(TABLE.family).filter(({ table }) => table === TABLE.table);
+  return rules.length === 0 ? '' : JSON.stringify([chains, rules]);
+}
+
+function readSet(set: SetName): Set<string> {
+  const { length, decode } = SETS[set];
+  return new Set(nftSetKeys(TABLE, set)?.flatMap((key) => (key.length === length ? decode(key) : [])));
+}
+
+/** Creating the table first makes its deletion succeed whether or not it existed. */
+function removal(): Uint8Array[] {
+  return [nftChange('newTable', TABLE), nftChange('deleteTable', TABLE)];
+}
+
+function creation(chains: readonly IsolationChain[]): Uint8Array[] {
+  const sets = SET_NAMES.map((set, id) => {
+    const { type, length } = SETS[set];
+    const order = SETS[set] === NAMES ? [attributeOf(13, HOST_BYTE_ORDER)] : [];
+    return nftChange('newSet', TABLE, [
+      nftText(2, set),
+      nftU32(4, type),
+      nftU32(5, length),
+      nftU32(10, id),
+      ...order,
+    ]);
+  });
+  const chainsAndRules = chains.flatMap(({ name, hook, rules }) => {
+    const base =
+      hook === undefined ? [] : [nftNested(4, [nftU32(1, hook), nftU32(2, PRIORITY)]), nftText(7, 'filter')];
+    return [
+      nftChange('newChain', TABLE, [nftText(3, name), ...base]),
+      ...rules.map((rule) => nftChange('newRule', TABLE, [nftText(2, name), nftNested(4, rule)])),
+    ];
+  });
+  return [nftChange('newTable', TABLE), ...sets, ...chainsAndRules];
+}
+
+function elementChanges(set: SetName, there: ReadonlySet<string>, wanted: ReadonlySet<string>): Uint8Array[] {
+  const changes = (kind: 'newElements' | 'deleteElements', elements: readonly string[]): Uint8Array[] =>
+    Array.from({ length: Math.ceil(elements.length / ELEMENTS_PER_MESSAGE) }, (_, part) => {
+      const keys = elements
+        .slice(part * ELEMENTS_PER_MESSAGE, (part + 1) * ELEMENTS_PER_MESSAGE)
+        .map(SETS[set].encode);
+      const list = keys.map((key) => nftNested(1, [nftValue(1, key)]));
+      return nftChange(kind, TABLE, [nftText(2, set), nftNested(3, list)]);
+    });
+  const gone = [...there].filter((element) => !wanted.has(element));
+  const added = [...wanted].filter((element) => !there.has(element));
+  return [...changes('deleteElements', gone), ...changes('newElements', added)];
+}
+
+/** The key is an address, a protocol and a port, each padded to four bytes. nft packs the types of the parts in six bits each. */
+function portsType(addressType: number, addressBytes: number): SetType {
+  return {
+    type: (addressType << 12) | (TYPES.protocol << 6) | TYPES.port,
+    length: addressBytes + 8,
+    encode: (element) => {
+      const [ip = '', protocol, port] = element.split(' ');
+      const key = Buffer.concat([ipToBytes(ip) ?? new Uint8Array()], addressBytes + 8);
+      key.writeUInt8(Number(protocol), addressBytes);
+      key.writeUInt16BE(Number(port), addressBytes + 4);
+      return key;
+    },
+    decode: (key) =>
+      portKey(
+        bytesToIp(key.subarray(0, addressBytes)) ?? '',
+        key[addressBytes]!,
+        viewOf(key).getUint16(addressBytes + 4),
+      ),
+  };
+}

@@ -1,0 +1,224 @@
+/** Containers reach neither the data nor the gossip port of any host of the cluster, and nothing else is closed to them. */
+import type { Host } from '../../agent/demo/hosts.ts';
+import { ip, until } from '../../agent/demo/process.ts';
+import { clusterPorts } from '../../agent/gateway/isolation/cluster-ports.ts';
+import { IsolationTable } from '../../agent/gateway/isolation/table.ts';
+import * as libc from '../../agent/io/libc.ts';
+import { u32Bytes } from '../../agent/io/rtnetlink.ts';
+import { addressFamily, sockaddr } from '../../agent/io/sockaddr.ts';
+import { RIGHTS, allKnown, testbedFor } from './cluster.ts';
+import { enter } from './entered.ts';
+import { attachBlue, nft } from './gateway-host.ts';
+import { netnsTest } from './guard.ts';
+import { NEIGHBOUR, addBridged, pings } from './outside.ts';
+
+const PATIENCE_MS = 30_000;
+const PORTS = ['udp 4789', 'udp 7946', 'tcp 7946'];
+/** These are no ports of overlayd. Their packets are sent last, so their arrival shows that the others had their turn. */
+const OTHER_PORTS = ['tcp 4789', 'udp 7947'];
+const ALL_PORTS = [...PORTS, ...OTHER_PORTS];
+/** A hop limit that tells the packets of the test from the traffic of the daemons. */
+const HOPS = 20;
+const SOCK_STREAM = 1;
+
+/** Sends one packet to each port from a namespace: a datagram or a SYN. */
+function send(namespace: string, address: string): void {
+  const [home, there] = ['/proc/thread-self/ns/net', `/run/netns/${namespace}`].map((path) =>
+    libc.open(path, libc.O_RDONLY),
+  ) as [number, number];
+  if (libc.setns(there, libc.CLONE_NEWNET) < 0) throw new Error(`cannot enter ${namespace}`);
+  const [level, hopLimit] = address.includes(':') ? [41, 16] : [0, 2];
+  for (const [protocol, port] of ALL_PORTS.map((each) => each.split(' '))) {
+    const type = protocol === 'tcp' ? SOCK_STREAM : libc.SOCK_DGRAM;
+    const fd = libc.socket(addressFamily(address), type | libc.SOCK_NONBLOCK, 0);
+    const target = sockaddr(address, Number(port));
+    libc.setsockopt(fd, level, hopLimit, u32Bytes(HOPS), 4);
+    libc.connect(fd, target, target.length);
+    if (protocol === 'udp') libc.write(fd, Uint8Array.of(0), 1);
+    libc.close(fd);
+  }
+  if (libc.setns(home, libc.CLONE_NEWNET) < 0) process.abort();
+  for (const fd of [home, there]) libc.close(fd);
+}
+
+/** Records the ports at which packets of the test arrive, after all filters. */
+function recordArrivals(namespace: string): Promise<string> {
+  return nft(
+    namespace,
+    `table inet arrivals {
+      set ports { type inet_proto . inet_service; flags dynamic; }
+      chain input {
+        type filter hook input priority 1000
+        ip ttl <= ${HOPS} add @ports { meta l4proto . th dport }
+        ip6 hoplimit <= ${HOPS} add @ports { meta l4proto . th dport }
+      }
+    }`,
+  );
+}
+
+/** The ports of `address`, in the namespace `to`, that packets from the namespace `from` reach. */
+async function reached(from: string, to: string, address: string): Promise<string[]> {
+  await nft(to, 'flush set inet arrivals ports');
+  return until(`packets from ${from} reach ${address}`, PATIENCE_MS, async () => {
+    send(from, address);
+    const listed = await nft(to, 'list set inet arrivals ports');
+    const ports = ALL_PORTS.filter((port) => listed.includes(port.replace(' ', ' . ')));
+    return OTHER_PORTS.every((port) => ports.includes(port)) && ports;
+  });
+}
+
+/** A bridge as Docker makes it for a network with a name of its own: with a container, and with NAT. */
+async function addDockerBridge(host: Host): Promise<string> {
+  const container = addBridged(host);
+  host.ip('link', 'set', 'br-abc', 'name', 'shop');
+  await host.exec(['sysctl', '-qw', 'net.ipv4.ip_forward=1', 'net.ipv6.conf.all.forwarding=1']);
+  const chain = 'type nat hook postrouting priority 99; iifname shop oifname eth0 masquerade;';
+  await nft(host.namespace, `table inet docker { chain nat { ${chain} }; }`);
+  return container;
+}
+
+netnsTest(
+  'containers cannot reach the ports of cluster hosts',
+  ['nft', 'iptables', 'ping', 'sysctl'],
+  async (t) => {
+    const { testbed, daemons } = testbedFor(t);
+    const [a, b, stranger] = [testbed.addHost(), testbed.addHost(), testbed.addHost()] as [Host, Host, Host];
+    // Host b has its data port on a second address. It joins a, so a knows it through gossip alone.
+    const dataAddress = '10.77.0.102';
+    b.ip('addr', 'add', `${dataAddress}/24`, 'dev', 'eth0');
+    const first = a.startDaemon({ wrapper: RIGHTS });
+    daemons.push(first, b.startDaemon({ args: ['--data-path-addr', dataAddress] }));
+    await Promise.all(daemons.map((daemon) => allKnown(daemon, 2)));
+    const bridged = await addDockerBridge(a);
+    for (const namespace of [a.namespace, b.namespace, stranger.namespace, bridged])
+      await recordArrivals(namespace);
+    const table = (): Promise<string> => nft(a.namespace, 'list table inet overlayd').catch(() => '');
+    await until('a has closed the ports of b', PATIENCE_MS, async () =>
+      (await table()).includes(dataAddress),
+    );
+
+    const isKeptAway = async (from: string, when: string): Promise<void> => {
+      t.same(await reached(from, a.namespace, a.ipv4), OTHER_PORTS, `${when}: its own host`);
+      t.notMatch(
+        (await reached(from, b.namespace, b.ipv4)).join(),
+        '7946',
+        `${when}: gossip of another host`,
+      );
+      t.notMatch(
+        (await reached(from, b.namespace, dataAddress)).join(),
+        'udp 4789',
+        `${when}: data of another host`,
+      );
+    };
+    await isKeptAway(bridged, 'from a bridge, on a host without a gateway');
+    t.same(await reached(bridged, a.namespace, 'fd31:9::1'), OTHER_PORTS, 'its host at any other address');
+    t.same(await reached(bridged, stranger.namespace, stranger.ipv4), ALL_PORTS, 'another machine is open');
+    t.same(await reached(stranger.namespace, a.namespace, a.ipv4), ALL_PORTS, 'and reaches the host');
+
+    const container = await attachBlue(first);
+    await isKeptAway(container.namespace, 'from an overlay network');
+    t.same(await reached(container.namespace, stranger.namespace, stranger.ipv4), ALL_PORTS);
+    t.ok(await pings(a, NEIGHBOUR[4]));
+    t.notOk(
+      await pings(container, NEIGHBOUR[4]),
+      'a bridge is closed to overlay containers, whatever its name',
+    );
+    const dnat = `ip daddr 10.77.0.99 dnat ip to ${NEIGHBOUR[4]}`;
+    await nft(
+      a.namespace,
+      `table inet docker { chain ports { type nat hook prerouting priority -99; ${dnat}; }; }`,
+    );
+    t.same(
+      await reached(container.namespace, bridged, '10.77.0.99'),
+      ALL_PORTS,
+      'but not its published ports',
+    );
+
+    const onTap = a.addContainer();
+    a.ip('addr', 'add', '10.42.0.1/16', 'dev', 'tap0');
+    onTap.ip('route', 'add', 'default', 'via', '10.42.0.1');
+    t.same(await reached(onTap.namespace, a.namespace, a.ipv4), OTHER_PORTS, 'from a macvlan container');
+
+    const saved = await table();
+    for (const damage of ['delete table', 'flush table', 'flush set']) {
+      await nft(a.namespace, `${damage} inet overlayd ${damage === 'flush set' ? 'cluster_ports4' : ''}`);
+      await until(
+        `the table is back after "${damage}"`,
+        PATIENCE_MS,
+        async () => /goto own_ports/.test(await table()) && (await table()).includes(dataAddress),
+      );
+    }
+    await first.stop();
+    await daemons[1]!.stop();
+    await isKeptAway(bridged, 'while the daemons are down');
+    await nft(a.namespace, `delete table inet overlayd\n${saved}`);
+    const second = a.startDaemon();
+    daemons.push(second);
+    await allKnown(second, 1);
+    await isKeptAway(bridged, 'after a restart, before the other host is back');
+
+    await second.stop();
+    daemons.push(a.startDaemon({ args: ['--host-link', 'off'] }));
+    await allKnown(daemons.at(-1)!, 1);
+    t.equal(await table(), '', '--host-link off removes the table');
+  },
+);
+
+netnsTest('an IPv6 cluster with a host whose uplink is a bridge', ['nft', 'sysctl'], async (t) => {
+  const { testbed, daemons } = testbedFor(t);
+  const [a, b, stranger] = [testbed.addHost(), testbed.addHost(), testbed.addHost()] as [Host, Host, Host];
+  b.ip('link', 'add', 'br-lan', 'type', 'bridge');
+  b.ip('addr', 'flush', 'dev', 'eth0');
+  b.ip('link', 'set', 'eth0', 'master', 'br-lan');
+  b.ip('link', 'set', 'br-lan', 'up');
+  b.ip('addr', 'add', `${b.ipv6}/64`, 'dev', 'br-lan', 'nodad');
+  const args = ['--remove-taps-on-exit'];
+  daemons.push(a.startDaemon({ underlay: 'ipv6', args }), b.startDaemon({ underlay: 'ipv6' }));
+  await Promise.all(daemons.map((daemon) => allKnown(daemon, 2)));
+  const bridged = await addDockerBridge(a);
+  for (const { namespace } of [a, b, stranger]) await recordArrivals(namespace);
+  await until('a has closed the ports of b', PATIENCE_MS, async () =>
+    (await nft(a.namespace, 'list set inet overlayd cluster_ports6')).includes(`${b.ipv6} . udp . 4789`),
+  );
+  t.same(await reached(bridged, a.namespace, a.ipv6), OTHER_PORTS);
+  t.same(await reached(bridged, b.namespace, b.ipv6), OTHER_PORTS);
+  t.same(await reached(bridged, stranger.namespace, stranger.ipv6), ALL_PORTS);
+  t.same(
+    await reached(a.namespace, b.namespace, b.ipv6),
+    ALL_PORTS,
+    'hosts reach each other through the bridge',
+  );
+  await daemons[0]!.stop();
+  t.notMatch(ip('netns', 'exec', a.namespace, 'nft', 'list', 'tables'), /overlayd/, '--remove-taps-on-exit');
+});
+
+netnsTest('the number of rules does not grow with the number of hosts', ['nft'], async (t) => {
+  const host = testbedFor(t).testbed.addHost();
+  enter(t, host);
+  const facts = { dataPort: 4789, gossipPort: 7946, hasHostLink: true };
+  const table = new IsolationTable();
+  const keep = (first: number, count: number): { isRewritten: boolean; wanted: string[] } => {
+    const hosts = Array.from({ length: count }, (_, i) => ({
+      ip: `10.1.${(first + i) >> 8}.${(first + i) & 0xff}`,
+      port: 7946,
+    }));
+    const ports = clusterPorts([], hosts, { ...facts, join: [], staticPeers: [] });
+    const none = new Set<string>();
+    const elements = {
+      overlay_interfaces: none,
+      other_bridges: none,
+      cluster_ports4: ports,
+      cluster_ports6: none,
+    };
+    return { isRewritten: table.keep(facts, elements), wanted: [...ports].sort() };
+  };
+  const rules = (): Promise<string> => nft(host.namespace, 'list chain inet overlayd cluster_ports');
+  t.ok(keep(0, 1).isRewritten);
+  const before = await rules();
+  for (const first of [0, 2_000]) {
+    const { isRewritten, wanted } = keep(first, 5_000);
+    t.notOk(isRewritten, 'only elements are added and removed');
+    t.equal(table.closedPorts().sort().join(), wanted.join());
+  }
+  t.equal(await rules(), before);
+});
