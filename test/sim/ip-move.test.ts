@@ -45,7 +45,7 @@ scenario('claimed on both sides of a split, an IP is at the later one for all', 
   const ips = nodes.map(({ addr }) => addr.ip);
   sim.network.partition([ips.slice(0, 4), ips.slice(4)]);
   // Longer than the hold: each side forgets what the other has.
-  sim.run(60_000);
+  sim.run(90_000);
   const [earlier, later] = [nodes[2]!, nodes[6]!];
   learn(earlier, macOf(earlier), IP);
   sim.run(3_000);
