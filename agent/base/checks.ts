@@ -7,6 +7,10 @@ export const CHECKS = {
     'A configured address is missing on this host, or another host announces the same address.',
     'Correct `--advertise-addr` or `--data-path-addr`, as the finding says.',
   ],
+  addresses: [
+    'New containers get no address in a network, because this host needs a host that is down.',
+    'Bring that host back or reclaim its ranges; see [addresses](addresses.md#when-another-host-is-down).',
+  ],
   clock: [
     'The clocks of this host and another host differ by a second or more.',
     'Run a time service, such as chrony, on both hosts.',

@@ -9,9 +9,12 @@ import { total, without } from '../../proto/ipam/block.ts';
 import { afterChange, everySeconds } from '../base/beat.ts';
 import { monotonicMs, wallMs } from '../base/clock.ts';
 import { OverlaydError } from '../base/errors.ts';
+import { limited } from '../base/finding.ts';
+import type { Finding } from '../base/finding.ts';
 import { CollisionLog } from './collision-log.ts';
 import type { EndpointSeen } from './collisions.ts';
 import { findCollisions, seenAddresses } from './collisions.ts';
+import { addressFindings } from './findings.ts';
 import { HandOut } from './hand-out.ts';
 import type {
   AddressCollision,
@@ -220,6 +223,11 @@ export class AddressPools implements Addresses {
       .of(networkId)
       .flatMap((pool) => findCollisions(pool, [...endpoints(pool.network.vni)], self));
     return found.sort((a, b) => (a.address < b.address ? -1 : 1));
+  }
+
+  findings(): Finding[] {
+    const alive = new Set(this.#options.alive());
+    return limited([...this.#pools].flatMap((pool) => addressFindings(pool, this.#now(), alive)));
   }
 
   /** Totals for metrics, by network name, of both families. */

@@ -1,5 +1,6 @@
 /** Connects the address pools to gossip, replicated state and the API. */
 import type { StateChange, StateNode } from '../../proto/state/interface.ts';
+import type { Finding } from '../base/finding.ts';
 import type { Log } from '../base/log.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import type { Feature } from '../feature/feature.ts';
@@ -63,6 +64,10 @@ export class AddressesFeature implements Feature {
 
   handleChanges(changes: readonly StateChange[]): void {
     if (changes.some(({ scope }) => scope === 0)) this.pools.handleChanges(changes);
+  }
+
+  findings(): Finding[] {
+    return this.pools.findings();
   }
 
   close(): void {

@@ -12,6 +12,7 @@ import { systemRng } from '../base/entropy.ts';
 import { wallMs } from '../base/clock.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { Log } from '../base/log.ts';
+import { unconfirmed } from './findings.ts';
 import { RangeFile } from './range-file.ts';
 
 export interface PoolNetwork {
@@ -258,16 +259,7 @@ export class NetworkPool {
     const { name } = this.network;
     const { holding } = this.pool;
     const refusals = [...this.pool.refusals].map(([host, reason]) => `${host}: ${REASON_TEXTS[reason]}`);
-    if (holding.hasAllocation && !holding.isValid(now)) {
-      const backupHosts = holding.allocation.backupHosts.map((backupHost) => backupHost.name).join(', ');
-      return new OverlaydError(
-        'OVL_ADDRESSES_UNCONFIRMED',
-        `no ${what} in network "${name}": this host's range may have been taken over by ${backupHosts}, which has not answered yet`,
-        {
-          hint: `Bring ${backupHosts} back, or if it is gone for good, take over what it had: overlayd networks reclaim HOST.`,
-        },
-      );
-    }
+    if (holding.hasAllocation && !holding.isValid(now)) return unconfirmed(this, now, what);
     if (
       refusals.length > 0 &&
       [...this.pool.refusals.values()].every((reason) => reason === 'nothing-free')
@@ -306,7 +298,7 @@ export class NetworkPool {
     this.#isRemoved = true;
     const { options, holding } = this.pool;
     state.delete(now, 0, TABLE.range, options.pool);
-    for (const name of holding.replicas.keys())
+    for (const name of this.pool.answered)
       state.delete(now, 0, TABLE.rangeReplica, fromHex(holding.replicaKeyHex(name)));
     if (isGone || (!holding.hasAllocation && this.reclaimed.size === 0)) this.#file.remove();
     for (const wake of this.#waiters) wake();

@@ -72,6 +72,10 @@ export const holdingSchema = z
     isSettled: z.boolean(),
     retained: z.array(z.string()),
     wards: z.record(z.string(), ward),
+    lease: z
+      .object({ savedAtMs: count, untilMs: count, blocks: z.array(block), hadWitnesses: z.boolean() })
+      .exactOptional(),
+    inherited: z.array(block).exactOptional(),
   })
   .transform(({ ledger, life, lineage, estate: allocation, wards, ...rest }): SavedHolding => ({
     ...rest,

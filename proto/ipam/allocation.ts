@@ -80,6 +80,10 @@ export interface AllocationRecord {
   readonly committedRev: number;
   /** Free addresses as a power of two, rounded down; -1: none. */
   readonly freeBits: number;
+  /** The host wants to resume its lease, and asks all hosts whether they know of a takeover (resumption.ts). */
+  readonly needsWitnesses?: true;
+  /** The host answers that question. Earlier versions do not. */
+  readonly canWitness?: true;
   readonly allocation: Allocation;
 }
 

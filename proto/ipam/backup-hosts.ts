@@ -133,6 +133,7 @@ export function replaceBackupHosts(now: number, holding: Holding): void {
         continue;
       }
       const { incarnation, storeId } = holding.peers.get(newOwner)!.allocation!;
+      holding.setSavedLease(undefined);
       holding.isConfirmed = false;
       holding.leaseUntilMs = -Infinity;
       holding.setBackupHosts(now, [{ name: newOwner, incarnation, storeId }], [newOwner]);

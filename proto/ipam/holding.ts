@@ -29,6 +29,16 @@ export interface Replica {
   isReclaimRequested: boolean;
 }
 
+/** A lease as it is kept for the next run (resumption.ts). Times are of the wall clock. */
+export interface SavedLease {
+  readonly savedAtMs: number;
+  readonly untilMs: number;
+  /** The committed blocks. */
+  readonly blocks: readonly Block[];
+  /** A third host was alive, which would know of a takeover. */
+  readonly hadWitnesses: boolean;
+}
+
 export interface SavedHolding {
   readonly session: number;
   readonly storeId: number;
@@ -38,6 +48,8 @@ export interface SavedHolding {
   readonly isSettled: boolean;
   readonly retained: readonly string[];
   readonly replicas: ReadonlyMap<string, Readonly<Replica>>;
+  readonly lease?: SavedLease;
+  readonly inherited?: readonly Block[];
 }
 
 export interface HoldingOptions {
@@ -87,8 +99,14 @@ export class Holding {
   /** Backup hosts from before the last change. Until `isSettled`, only their answers extend our lease. */
   retained: readonly string[] = [];
   readonly replicas = new Map<string, Replica>();
+  savedLease: SavedLease | undefined;
+  /** Blocks that were taken over within the last lease. Their former owner may come back and resume its lease. */
+  inherited: readonly Block[] = [];
 
   // Not kept on disk.
+  inheritedMs: number;
+  resumedUntilMs = -Infinity;
+  needsWitnesses = false;
   committedRev = 0;
   committedOwn: readonly Block[] = [];
   isConfirmed = false;
@@ -114,6 +132,7 @@ export class Holding {
   constructor(now: number, options: HoldingOptions, saved: SavedHolding | undefined) {
     this.options = options;
     this.beatSentMs = now;
+    this.inheritedMs = now;
     this.storeId = saved?.storeId ?? this.random();
     this.session = Math.max(options.session, (saved?.session ?? 0) + 1);
     if (saved === undefined) return;
@@ -122,6 +141,8 @@ export class Holding {
     this.allocation = saved.allocation;
     this.isSettled = saved.isSettled;
     this.retained = saved.retained;
+    this.savedLease = saved.lease;
+    this.inherited = saved.inherited ?? [];
     if (this.hasAllocation && this.allocation.backupHosts.length === 0) this.#goUnbacked();
     for (const [name, replica] of saved.replicas) {
       this.replicas.set(name, { ...replica });
@@ -132,7 +153,9 @@ export class Holding {
   saved(): SavedHolding {
     const { session, storeId, incarnation, lineage, allocation, isSettled, retained } = this;
     const replicas = new Map([...this.replicas].map(([name, replica]) => [name, { ...replica }]));
-    return { session, storeId, incarnation, lineage, allocation, isSettled, retained, replicas };
+    const { savedLease: lease, inherited } = this;
+    const optional = { ...(lease !== undefined && { lease }), ...(inherited.length > 0 && { inherited }) };
+    return { session, storeId, incarnation, lineage, allocation, isSettled, retained, replicas, ...optional };
   }
 
   get self(): string {
@@ -163,18 +186,28 @@ export class Holding {
   }
 
   /**
-   * Whether no other host can have taken over our allocation. A root with one backup host needs no lease: after a split
-   * neither could tell which of them is gone, so its backup host never takes over by timeout.
+   * A root with one backup host needs no lease: after a split neither could tell which of them is gone, so its backup
+   * host never takes over by timeout.
    */
+  get isUnbound(): boolean {
+    return this.allocation.isRoot && this.allocation.backupHosts.length < 2 && this.isSettled;
+  }
+
+  /** Whether no other host can have taken over our allocation. */
   isValid(now: number): boolean {
-    if (!this.hasAllocation) return false;
-    const isUnbound = this.allocation.isRoot && this.allocation.backupHosts.length < 2 && this.isSettled;
-    return this.isConfirmed && (isUnbound || now < this.leaseUntilMs);
+    return this.hasAllocation && this.isConfirmed && (this.isUnbound || now < this.leaseUntilMs);
+  }
+
+  setSavedLease(lease: SavedLease | undefined): void {
+    this.savedLease = lease;
+    this.resumedUntilMs = -Infinity;
+    this.touch();
   }
 
   /** Blocks that this host may allocate from now. */
   usable(now: number): Block[] {
-    return this.isValid(now) ? intersect(this.allocation.own, this.committedOwn) : [];
+    if (this.isValid(now)) return intersect(this.allocation.own, this.committedOwn);
+    return now < this.resumedUntilMs ? intersect(this.allocation.own, this.savedLease?.blocks ?? []) : [];
   }
 
   /** The same without Docker's own blocks. */
@@ -340,6 +373,7 @@ export class Holding {
   #begin(incarnation: number, lineage: Lineage): void {
     this.incarnation = incarnation;
     this.lineage = lineage;
+    this.setSavedLease(undefined);
     this.isConfirmed = false;
     this.leaseUntilMs = -Infinity;
   }
@@ -356,6 +390,8 @@ export class Holding {
     this.retained = [];
     this.replicas.clear();
     this.lastSeenMs.clear();
+    this.setSavedLease(undefined);
+    this.inherited = [];
     this.committedRev = 0;
     this.committedOwn = [];
     this.isConfirmed = false;
@@ -387,7 +423,11 @@ export class Holding {
 
   record(freeBits = -1): AllocationRecord {
     const { session, storeId, incarnation, lineage, beat, committedRev, allocation } = this;
-    return { session, storeId, incarnation, lineage, beat, committedRev, freeBits, allocation };
+    const flags = {
+      canWitness: true,
+      ...(this.needsWitnesses && ({ needsWitnesses: true } as const)),
+    } as const;
+    return { session, storeId, incarnation, lineage, beat, committedRev, freeBits, allocation, ...flags };
   }
 
   /** Whether the changed allocation fits into our record and into the answers of our backup hosts. */

@@ -2,6 +2,7 @@
 import type { AllocationRecord, ReplicaRecord, ReplicaStatus } from './allocation.ts';
 import type { Holding, Replica } from './holding.ts';
 import { encodeAllocationRecord, encodeReplicaRecord, replicaKey } from './records.ts';
+import { witnessAnswer } from './resumption.ts';
 
 /** `value` undefined: withdraw the record. */
 export interface RecordWrite {
@@ -22,6 +23,11 @@ export class Publication {
     this.#pool = pool;
   }
 
+  /** The hosts for which an answer is published. */
+  get answered(): Iterable<string> {
+    return this.#answers.keys();
+  }
+
   /** Call only after the state was saved. */
   take(now: number, freeBits: number): RecordWrite[] {
     const { family } = this.#holding.options;
@@ -31,9 +37,13 @@ export class Publication {
       this.#allocation = record;
       writes.push({ table: 'allocation', key: this.#pool, value: encodeAllocationRecord(record, family) });
     }
-    for (const name of new Set([...this.#answers.keys(), ...this.#holding.replicas.keys()])) {
+    const names = new Set([...this.#answers.keys(), ...this.#holding.replicas.keys()]);
+    for (const [name, { allocation }] of this.#holding.peers) if (allocation?.needsWitnesses) names.add(name);
+    for (const name of names) {
       const replica = this.#holding.replicas.get(name);
-      const answer = replica && answerTo(now, this.#holding, name, replica);
+      const answer = replica
+        ? answerTo(now, this.#holding, name, replica)
+        : witnessAnswer(this.#holding, name);
       if (isSame(answer, this.#answers.get(name))) continue;
       if (answer === undefined) this.#answers.delete(name);
       else this.#answers.set(name, answer);
@@ -50,7 +60,9 @@ export class Publication {
  */
 function isSame<T extends AllocationRecord | ReplicaRecord>(a: T | undefined, b: T | undefined): boolean {
   if (a === undefined || b === undefined) return a === b;
-  return (Object.keys(a) as (keyof T)[]).every((part) => part === 'backupHost' || a[part] === b[part]);
+  return (Object.keys({ ...a, ...b }) as (keyof T)[]).every(
+    (part) => part === 'backupHost' || a[part] === b[part],
+  );
 }
 
 /** Our answer to the owner of a replica; none until its first transfer is committed. */

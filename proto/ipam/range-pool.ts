@@ -13,6 +13,7 @@
  *   after the host's lease has expired.
  * - A host that lost its disk restores its allocation from its backup hosts, and allocates nothing until they have
  *   answered.
+ * - A restarted host whose backup host is down continues with its saved lease (resumption.ts).
  * - Hosts that start alone with the same configuration create separate pools, told apart by their lineage. When they
  *   meet, the later pool is void.
  */
@@ -22,7 +23,7 @@ import type { Ask, Refusal, Refuse } from './ask.ts';
 import { encodeAsk, encodeRefuse } from './ask.ts';
 import { answerAsk } from './answering.ts';
 import type { Block, Family } from './block.ts';
-import { anyHolds, isInside } from './block.ts';
+import { anyHolds, isInside, without } from './block.ts';
 import type { AllocationRecord } from './allocation.ts';
 import {
   restoreOrAcceptRange,
@@ -42,6 +43,8 @@ import { Holding } from './holding.ts';
 import type { RecordWrite } from './publication.ts';
 import { Publication } from './publication.ts';
 import { decodeAllocationRecord, decodeReplicaRecord } from './records.ts';
+import { Resumption } from './resumption.ts';
+import type { Obstacle } from './resumption.ts';
 import { Space } from './space.ts';
 import { SILENT_MS, chooseBackupHosts, findNewerClaim, updateReplicas, takeOver } from './replicas.ts';
 
@@ -88,6 +91,7 @@ export class RangePool {
   readonly #publication: Publication;
   readonly #creation: Creation;
   readonly #demand: Demand;
+  readonly #resumption: Resumption;
   #alive: ReadonlySet<string> = new Set();
   #messages: { to: string; bytes: Uint8Array }[] = [];
   #ranVersion = -1;
@@ -103,6 +107,7 @@ export class RangePool {
     this.#publication = new Publication(this.#holding, options.pool);
     this.#creation = new Creation(options);
     this.#demand = new Demand(this.#holding, this.space);
+    this.#resumption = new Resumption(now, this.#holding, options.wall);
   }
 
   // Input
@@ -175,6 +180,7 @@ export class RangePool {
     };
     consider(this.#demand.nextDeadline());
     consider(this.#creation.nextDeadline());
+    consider(this.#resumption.nextDeadline());
     consider(nextBeatMs(this.#holding));
     for (const atMs of lastSeenMs.values()) consider(atMs + patienceMs);
     return next;
@@ -195,7 +201,10 @@ export class RangePool {
    */
   take(now: number, address?: bigint, { askers = [], isFixed = false }: TakeOptions = {}): Taking {
     if (address !== undefined) return this.#takeExactly(now, address, isFixed);
-    const found = this.space.next(this.#holding.forEndpoints(now), askers);
+    const blocks = this.#holding.forEndpoints(now);
+    const { inherited } = this.#holding;
+    const preferred = inherited.length > 0 ? this.space.next(without(blocks, inherited), askers) : undefined;
+    const found = preferred ?? this.space.next(blocks, askers);
     if (found === undefined) return this.#wait(now);
     const name = askers !== 'any' && askers.length === 1 ? askers[0]! : '';
     this.space.use(found, { name, isFixed: false });
@@ -281,9 +290,10 @@ export class RangePool {
 
   /**
    * After a suspend of the machine our allocation may have been taken over, so nothing is allocated until a backup host
-   * answers.
+   * answers or the saved lease is resumed.
    */
   invalidateLease(now: number): void {
+    this.#resumption.restart(now);
     this.#holding.invalidateLease(now);
     this.#run(now);
   }
@@ -320,6 +330,7 @@ export class RangePool {
       if (holding.version === version) break;
     }
     beat(now, holding);
+    this.#resumption.run(now, this.#alive);
     const request = this.#demand.poll(now, this.#alive);
     if (request !== undefined)
       this.#messages.push({ to: request.to, bytes: encodeAsk(request.ask, this.options.family) });
@@ -367,6 +378,16 @@ export class RangePool {
   /** Free addresses for endpoints. */
   free(now: number): bigint {
     return this.space.count(this.#holding.forEndpoints(now));
+  }
+
+  /** Why this host, without a valid lease from its backup hosts, cannot allocate. Undefined: it has resumed its saved lease. */
+  obstacle(now: number): Obstacle | undefined {
+    return now < this.#holding.resumedUntilMs ? undefined : this.#resumption.obstacle(now, this.#alive);
+  }
+
+  /** The hosts for which this host publishes a replica record. */
+  get answered(): Iterable<string> {
+    return this.#publication.answered;
   }
 
   get holding(): Holding {

@@ -3,8 +3,8 @@
  *
  * Allocation (table 13, key = network id 16 bytes, u8 family):
  *
- *     u8 version 1 · u8 flags (1 has lineage) · session varint · store id u32 · incarnation u32 ·
- *     [lineage: ms varint, origin text] · beat varint · committed revision varint · u8 free bits + 1 · allocation
+ *     u8 version 1 · u8 flags (1 has lineage, 2 needs witnesses, 4 can witness) · session varint · store id u32 ·
+ *     incarnation u32 · [lineage: ms varint, origin text] · beat varint · committed revision varint · u8 free bits + 1 · allocation
  *
  * Replica (table 14, key = the allocation's key, hash of the owner's name u64):
  *
@@ -62,7 +62,9 @@ export function poolOfKey(key: Uint8Array): Uint8Array | undefined {
 
 export function encodeAllocationRecord(record: AllocationRecord, family: Family): Uint8Array {
   const { lineage } = record;
-  const out = new ByteWriter(256).u8(VERSION).u8(lineage === undefined ? 0 : 1);
+  const flags =
+    (lineage === undefined ? 0 : 1) | (record.needsWitnesses ? 2 : 0) | (record.canWitness ? 4 : 0);
+  const out = new ByteWriter(256).u8(VERSION).u8(flags);
   out.varint(record.session).u32(record.storeId).u32(record.incarnation);
   if (lineage !== undefined) writeLineage(out, lineage);
   out
@@ -75,8 +77,11 @@ export function encodeAllocationRecord(record: AllocationRecord, family: Family)
 
 export function decodeAllocationRecord(bytes: Uint8Array, family: Family): AllocationRecord {
   const r = reader(bytes);
-  const hasLineage = (r.u8() & 1) !== 0;
-  const record = {
+  const flags = r.u8();
+  const hasLineage = (flags & 1) !== 0;
+  const record: AllocationRecord = {
+    ...((flags & 2) !== 0 && { needsWitnesses: true }),
+    ...((flags & 4) !== 0 && { canWitness: true }),
     session: r.varint(),
     storeId: r.u32(),
     incarnation: r.u32(),

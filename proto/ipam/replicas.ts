@@ -8,7 +8,7 @@
  *   successor takes over, but only once the observer has promised this one successor not to answer the root any more.
  *   The observer's replica may be the newer one.
  */
-import { intersect, isInside } from './block.ts';
+import { intersect, isInside, merge } from './block.ts';
 import type { Allocation, AllocationRecord, BackupHost } from './allocation.ts';
 import { inherit, isBackupHost, isSameBackupHost } from './allocation.ts';
 import { newOwnerOf } from './backup-hosts.ts';
@@ -83,6 +83,10 @@ function drop(holding: Holding, name: string): void {
 /** Takes over allocations whose owners are due. */
 export function takeOver(now: number, holding: Holding): void {
   if (!holding.hasAllocation) return;
+  if (holding.inherited.length > 0 && now >= holding.inheritedMs + holding.patienceMs) {
+    holding.inherited = [];
+    holding.touch();
+  }
   for (const [name, replica] of holding.replicas) {
     if (
       replica.fromRev > holding.committedRev &&
@@ -188,6 +192,8 @@ function close(now: number, holding: Holding, name: string, allocation: Allocati
   const inside = next.own.every((block) => isInside(block, holding.options.subnet));
   if (!inside || !holding.fits(next)) return;
   drop(holding, name);
+  holding.inherited = merge([...holding.inherited, ...allocation.own]);
+  holding.inheritedMs = now;
   holding.change({ own: next.own, transfers: next.transfers, accepted: next.accepted, closed: next.closed });
   if (isOurRoot) {
     holding.allocation = { ...holding.allocation, isRoot: true };

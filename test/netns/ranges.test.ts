@@ -1,8 +1,11 @@
 /** Addresses among real daemons (5.2; T8, 1.4, 3.33): disjoint ranges, kept over restarts, taken over from a dead host. */
-import { rmSync } from 'node:fs';
+import { readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
 import type { Test } from 'tap';
+import { ApiClient } from '../../agent/api/client.ts';
+import type { Finding } from '../../agent/base/finding.ts';
+import { doctorApi } from '../../agent/doctor/api.ts';
 import type { Daemon } from '../../agent/demo/daemon.ts';
 import { until } from '../../agent/demo/process.ts';
 import { intersect, parseBlock, total } from '../../proto/ipam/block.ts';
@@ -30,6 +33,12 @@ async function rangesOf(daemon: Daemon): Promise<NetworkRanges['ranges']> {
 }
 
 const blocks = (cidrs: readonly string[]): Block[] => cidrs.map((cidr) => parseBlock(cidr)!.block);
+
+/** Edits the files of a stopped host, as if it had been down for longer than its lease. */
+function expireLeases(directory: string): void {
+  for (const file of readdirSync(directory).map((name) => join(directory, name)))
+    writeFileSync(file, readFileSync(file, 'utf8').replace(/"untilMs":\d+/, '"untilMs":1'));
+}
 
 function expectDisjoint(t: Test, lists: readonly (readonly string[])[], what: string): void {
   for (const [i, a] of lists.entries())
@@ -127,14 +136,30 @@ netnsTest('of two hosts the founder is gone for good: an operator’s word', [],
     return ranges.length === 2 && ranges.every(({ guardians }) => guardians.length > 0);
   });
   await Promise.all(cluster.daemons.map((daemon) => daemon.stop('SIGKILL')));
-  const daemon = hosts[left]!.startDaemon({ join: [hosts[gone]!] });
-  await until('it answers', 30_000, () => daemon.status().catch(() => undefined));
+  const start = async (...args: string[]): Promise<Daemon> => {
+    const started = hosts[left]!.startDaemon({ join: [hosts[gone]!], args });
+    await until('it answers', 30_000, () => started.status().catch(() => undefined));
+    return started;
+  };
+  const addressFindings = async (of: Daemon): Promise<Finding[]> =>
+    (await new ApiClient(of.socket).ask(doctorApi.findings)).filter(({ check }) => check === 'addresses');
+  const resumed = await start();
+  t.equal(await dockerRange(resumed), given[left], 'within its lease it allocates without the other host');
+  t.same(await addressFindings(resumed), []);
+  await resumed.stop('SIGKILL');
+
+  expireLeases(join(hosts[left]!.scratch, 'state', 'ranges'));
+  const daemon = await start();
   const refused = await daemon.client('docker-command', 'overlay');
   t.match(refused, { status: 1, stderr: /may have been taken over by .*networks reclaim/s });
+  t.match(await addressFindings(daemon), [
+    { severity: 'error', what: /no valid lease/, cure: /Bring h1 back.*networks reclaim/ },
+  ]);
   await until('its word is taken', 60_000, async () => {
     return (await daemon.client('networks', 'reclaim', hosts[gone]!.name)).status === 0;
   });
   t.equal(await dockerRange(daemon), given[left], 'it keeps what it had');
+  t.same(await addressFindings(daemon), [], 'the finding is gone');
 
   rmSync(join(hosts[gone]!.scratch, 'state', 'ranges'), { recursive: true });
   const fresh = hosts[gone]!.startDaemon({ join: [hosts[left]!] });

@@ -67,6 +67,8 @@ export class RangeHost {
   /** What its containers have, whatever the daemon knows. */
   inUse = new Set<bigint>();
   hadDiskLoss = false;
+  /** The error of its wall clock. */
+  wallOffsetMs = 0;
   /** What it said once, of moments at which something of it was under way before others. */
   readonly old: Held[] = [];
 
@@ -145,7 +147,7 @@ export class RangeCluster {
         mayCreate: mayCreate || isSoleCreator,
         isSoleCreator,
         createAfterMs: 1_000,
-        wall: () => this.now,
+        wall: () => this.now + host.wallOffsetMs,
       },
       host.disk?.saved,
     );
@@ -187,6 +189,13 @@ export class RangeCluster {
     host.inUse.clear();
   }
 
+  /** As if the host stayed down until its saved lease has expired. */
+  expireLease(host: RangeHost): void {
+    if (host.disk === undefined) return;
+    const { lease: _, ...saved } = host.disk.saved;
+    host.disk = { ...host.disk, saved };
+  }
+
   partition(side: (host: RangeHost) => number): void {
     this.note('partition');
     this.#side = new Map(this.hosts.map((host) => [host.name, side(host)]));
@@ -215,6 +224,7 @@ export class RangeCluster {
     if (clash !== undefined)
       throw new Error(`${taking.address} is in use at ${clash.name}, not at ${host.name}`);
     host.inUse.add(taking.address);
+    if (!host.pool.holding.isConfirmed) this.events.set('resumed', (this.events.get('resumed') ?? 0) + 1);
     return true;
   }
 

@@ -130,6 +130,8 @@ function reclaim(cluster: RangeCluster, host: RangeHost, by: RangeHost): boolean
   const isWordAlone = by.pool.holding.backupHostsAre(host.name);
   if (!isGone || (isWordAlone && cluster.hosts.length > 2)) return false;
   if (isWordAlone) cluster.wipe(host);
+  // Partitions can hide the takeover from the host, so it must not return within its lease. See range-restarts.test.ts for a return.
+  else cluster.expireLease(host);
   by.pool.reclaim(cluster.clock(by), host.name);
   cluster.pump(by);
   return true;
@@ -233,7 +235,7 @@ void t.test('never two owners of one address, and none is lost by faults alone',
     `${RUNS} runs in ${Date.now() - started} ms, ${whole} of them whole again: ${JSON.stringify([...seen])}`,
   );
   if (ONLY === undefined)
-    for (const event of ['took-over', 'restored', 'lost'])
+    for (const event of ['took-over', 'restored', 'lost', 'resumed'])
       test.ok((seen.get(event) ?? 0) > RUNS / 100, event);
   test.end();
 });

@@ -32,7 +32,7 @@ void t.test(
   },
 );
 
-/** Two hosts; the creator's backup host was started anew while the creator was away. */
+/** Two hosts. The creator's backup host was restarted after its lease had expired, while the creator was away. */
 function leftAlone(): RangeCluster {
   const made = cluster(2);
   const [a, b] = made.hosts as [RangeHost, RangeHost];
@@ -41,6 +41,7 @@ function leftAlone(): RangeCluster {
   settle(made);
   made.crash(a, true);
   made.crash(b, true);
+  made.run(DAY_MS * 1.1);
   made.start(b);
   made.tellAlive(b);
   made.run(11_000);

@@ -1,0 +1,188 @@
+/**
+ * Lets a restarted host continue its lease while its backup host is down.
+ *
+ * A backup host takes an allocation over for one of two reasons, and the restarted host checks both:
+ *
+ * - The lease has expired. So the lease is saved with wall-clock times, and it ends when it would have ended without the restart.
+ * - An operator ran `reclaim`. So every live host is asked as a witness whether it knows of a takeover. A host that had witnesses
+ *   before its restart needs at least one.
+ *
+ * Without a witness, as in a cluster of two, a `reclaim` cannot be told from a plain failure of the backup host. The operator's word
+ * that the host is gone for good must then hold. As a safeguard, a host allocates addresses that it took over last (range-pool.ts).
+ *
+ * A resumed lease allows only the allocation of addresses that were usable before. Transfers and takeovers need `Holding.isValid`.
+ */
+import type { AllocationRecord, ReplicaRecord } from './allocation.ts';
+import { intersect } from './block.ts';
+import { renewalMs } from './heartbeat.ts';
+import type { Holding, SavedLease } from './holding.ts';
+
+/** The time for a restarted host to join the cluster, and for a live backup host to answer. */
+export const RESUME_AFTER_MS = 3_000;
+
+/** Why a host whose backup hosts have not answered cannot resume its lease. */
+export type Obstacle =
+  | { readonly reason: 'starting' | 'no-lease' | 'clock' | 'no-witness' }
+  | { readonly reason: 'unanswered' | 'overlap'; readonly host: string };
+
+export class Resumption {
+  readonly #holding: Holding;
+  readonly #wall: () => number;
+  #atMs: number;
+  /** The end of the saved lease on the monotonic clock. */
+  #savedUntilMs = -Infinity;
+
+  constructor(now: number, holding: Holding, wall: () => number) {
+    this.#holding = holding;
+    this.#wall = wall;
+    this.#atMs = now + RESUME_AFTER_MS;
+  }
+
+  /** The machine was suspended, which is like a restart. */
+  restart(now: number): void {
+    this.#atMs = now + RESUME_AFTER_MS;
+    this.#setWaiting(false);
+  }
+
+  nextDeadline(): number {
+    const { savedLease, isConfirmed, options } = this.#holding;
+    if (savedLease === undefined) return Infinity;
+    if (!isConfirmed && !this.#isResumed) return this.#atMs;
+    return hasEndlessLease(this.#holding)
+      ? this.#savedUntilMs - options.leaseMs + renewalMs(options.leaseMs)
+      : Infinity;
+  }
+
+  run(now: number, alive: ReadonlySet<string>): void {
+    const holding = this.#holding;
+    if (holding.isConfirmed) {
+      this.#setWaiting(false);
+      return this.#save(now, alive);
+    }
+    if (holding.savedLease !== undefined && this.#isTakeoverReported()) holding.setSavedLease(undefined);
+    if (holding.savedLease === undefined) return this.#setWaiting(false);
+    if (now < this.#atMs) return;
+    this.#setWaiting(true);
+    if (now >= holding.resumedUntilMs) {
+      if (this.obstacle(now, alive) !== undefined) return;
+      const remainingMs = Math.min(holding.savedLease.untilMs - this.#wall(), holding.options.leaseMs);
+      holding.resumedUntilMs = this.#savedUntilMs = now + remainingMs;
+      holding.version++;
+    }
+    if (!holding.isUnbound || now < this.nextDeadline()) return;
+    this.#write(now, now + holding.options.leaseMs, holding.savedLease);
+    holding.resumedUntilMs = this.#savedUntilMs;
+  }
+
+  get #isResumed(): boolean {
+    return this.#holding.resumedUntilMs !== -Infinity;
+  }
+
+  /** Undefined: the lease can be resumed. */
+  obstacle(now: number, alive: ReadonlySet<string>): Obstacle | undefined {
+    const holding = this.#holding;
+    const { savedLease: lease, isConfirmed } = holding;
+    if (!isConfirmed && now < this.#atMs) return { reason: 'starting' };
+    if (isConfirmed || lease === undefined || this.#wall() >= lease.untilMs) return { reason: 'no-lease' };
+    if (this.#wall() < lease.savedAtMs) return { reason: 'clock' };
+    const others = [...alive].filter((name) => name !== holding.self);
+    for (const host of others) {
+      const record = holding.peers.get(host)?.allocation;
+      if (record === undefined || !this.#hasAnswered(host, record)) return { reason: 'unanswered', host };
+      // Our state directory may come from a backup that is older than a transfer.
+      if (
+        holding.sharesLineage(record) &&
+        intersect(record.allocation.own, holding.allocation.own).length > 0
+      )
+        return { reason: 'overlap', host };
+    }
+    return lease.hadWitnesses && others.length === 0 ? { reason: 'no-witness' } : undefined;
+  }
+
+  /** A host of an earlier version answers only as a backup host. */
+  #hasAnswered(host: string, record: AllocationRecord): boolean {
+    const holding = this.#holding;
+    if (record.canWitness !== true && !isBackupHostName(holding, host)) return true;
+    const answer = holding.answerOf(host, holding.self);
+    return (
+      answer?.status === 'stored' &&
+      answer.session === holding.session &&
+      answer.incarnation === holding.incarnation &&
+      answer.beat === holding.beat
+    );
+  }
+
+  #isTakeoverReported(): boolean {
+    const holding = this.#holding;
+    if (holding.mayHaveEnded(holding.incarnation)) return true;
+    return [...holding.peers.keys()].some((host) => {
+      const answer = holding.answerOf(host, holding.self);
+      return answer?.status === 'promised' && answer.incarnation === holding.incarnation;
+    });
+  }
+
+  #setWaiting(needsWitnesses: boolean): void {
+    const holding = this.#holding;
+    if (!needsWitnesses) holding.resumedUntilMs = -Infinity;
+    if (holding.needsWitnesses === needsWitnesses) return;
+    holding.needsWitnesses = needsWitnesses;
+    holding.version++;
+  }
+
+  #save(now: number, alive: ReadonlySet<string>): void {
+    const holding = this.#holding;
+    const { savedLease: saved, committedOwn: blocks, options } = holding;
+    if (!holding.isValid(now) || holding.allocation.backupHosts.length === 0) {
+      if (saved !== undefined) holding.setSavedLease(undefined);
+      return;
+    }
+    // An endless lease is saved like a normal one, and this host renews it itself.
+    const isFresh = saved !== undefined && now < this.nextDeadline();
+    const renewedUntilMs = isFresh ? this.#savedUntilMs : now + options.leaseMs;
+    const untilMs = hasEndlessLease(holding) ? renewedUntilMs : holding.leaseUntilMs;
+    const hadWitnesses = [...alive].some((name) => name !== holding.self && !holding.backupHostsAre(name));
+    const isSame = saved?.blocks === blocks && untilMs === this.#savedUntilMs;
+    if (isSame && (saved.hadWitnesses || !hadWitnesses)) return;
+    this.#write(now, untilMs, { blocks, hadWitnesses });
+  }
+
+  #write(now: number, untilMs: number, lease: Pick<SavedLease, 'blocks' | 'hadWitnesses'>): void {
+    this.#savedUntilMs = untilMs;
+    const savedAtMs = Math.floor(this.#wall());
+    this.#holding.setSavedLease({ ...lease, savedAtMs, untilMs: savedAtMs + Math.floor(untilMs - now) });
+  }
+}
+
+/** No host takes over a root with a single backup host by timeout. */
+function hasEndlessLease({ isUnbound, leaseUntilMs }: Holding): boolean {
+  return isUnbound || leaseUntilMs === Infinity;
+}
+
+function isBackupHostName({ allocation }: Holding, host: string): boolean {
+  return allocation.backupHosts.some(({ name }) => name === host);
+}
+
+/**
+ * This host's answer to a host that asks for witnesses: `promised` if it knows of a takeover, else `stored`. Incarnation 0 of the
+ * author keeps the answer from counting as that of a backup host.
+ */
+export function witnessAnswer(holding: Holding, owner: string): ReplicaRecord | undefined {
+  const record = holding.peers.get(owner)?.allocation;
+  if (record?.needsWitnesses !== true || record.lineage === undefined) return undefined;
+  const { session, incarnation, lineage, beat } = record;
+  const isTakenOver =
+    holding.mayHaveEnded(incarnation) ||
+    [...holding.replicas.values()].some(({ allocation }) => allocation.closed.includes(incarnation));
+  return {
+    owner,
+    status: isTakenOver ? 'promised' : 'stored',
+    session,
+    incarnation,
+    lineage,
+    backupHost: { name: holding.self, incarnation: 0, storeId: 0 },
+    beat,
+    isReclaimRequested: false,
+    rev: 0,
+    allocation: undefined,
+  };
+}
