@@ -14,6 +14,8 @@ import { element, setText } from './element.js';
 
 /** Characters; a longer text is broken into lines. */
 const LONG = 28;
+/** On narrow screens only words of this length may be broken. */
+const LONG_WORD = /\S{11}/;
 
 /** @template Row */
 export class Table {
@@ -79,6 +81,7 @@ export class Table {
       setText(target, text);
       target.className = `${kind} ${own}`.trim();
       target.classList.toggle('long', text.length > LONG);
+      target.classList.toggle('long-word', LONG_WORD.test(text));
     }
   }
 }
