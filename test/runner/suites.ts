@@ -29,7 +29,7 @@ const DEBIAN_DOCKER = /^test\/docker\/(driver|names|ports|swarm)\./;
 /** These files depend on the version of Node.js, through FFI, worker threads, OpenSSL or V8's flags. */
 const OTHER_NODE = [
   /^test\/agent\/(io|crypto|dataplane)\//,
-  /^test\/(core-wasm\/rings\/sealed|netns\/node|soak\/(small-heap|release-memory))\./,
+  /^test\/(core-wasm\/rings\/sealed|netns\/node|soak\/small-heap)\./,
 ];
 const SOAK_ONLY = /^test\/soak\//;
 const SOAK_MODULE = 'test/soak.ts';
