@@ -32,6 +32,8 @@ export interface ExitOptions {
   /** The chains of published ports. */
   readonly chains: () => readonly Chain[];
   readonly onNatChange: NatListener;
+  /** Called when the host link exists, before its first rules and routes let packets through. */
+  readonly onLinkOpen: () => void;
   readonly log: Log;
 }
 
@@ -97,6 +99,7 @@ export class Exit {
     const subnets = links.map(({ subnet }) => subnet);
     this.#isDirty = true;
     link.open();
+    if (this.#working.length === 0) this.#options.onLinkOpen();
     if (family === 6 && isIpv6Off(HOST_LINK))
       throw new OverlaydError(IPV6_OFF, 'IPv6 is switched off on this host');
     const { isRepaired, refused } = await this.#firewall.keep(chainsFor(links), chains());

@@ -45,6 +45,8 @@ export interface GatewayOptions {
   readonly isHeld: (network: string, ip: string) => boolean;
   /** Receives every NAT rule that is added, removed or repaired on this host. `refresh` waits for it. */
   readonly onNatChange?: NatListener;
+  /** Called when the host link exists, before it carries traffic. */
+  readonly onLinkOpen: () => void;
   readonly log: Log;
 }
 
@@ -84,6 +86,7 @@ export class GatewayFeature implements Feature {
           source: () => running.now.advertiseAddr,
           chains: () => options.chains?.(family) ?? [],
           onNatChange: (change) => options.onNatChange?.(change),
+          onLinkOpen: options.onLinkOpen,
           log: options.log,
         }),
     );

@@ -16,10 +16,8 @@ import { readIdentitiesFile } from '../config/identities-file.ts';
 import { HOST_LINK } from '../config/defaults.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import type { RunningConfig } from '../config/running.ts';
-import { SEAL_BYTES } from '../config/underlay.ts';
 import { HostConntrack } from '../conntrack/host.ts';
 import { verifier } from '../crypto/ed25519.ts';
-import type { DataplaneOptions } from '../dataplane/dataplane.ts';
 import { CaptureFeature } from '../capture/feature.ts';
 import { openDataplaneFeature } from '../dataplane/feature.ts';
 import { openDocker } from '../docker/docker.ts';
@@ -57,7 +55,6 @@ import type { NamedContainer } from '../names/feature.ts';
 import { ClusterSubnets } from '../networks/cluster-subnets.ts';
 import { NetworksFeature } from '../networks/feature.ts';
 import { hostLinkRoutes } from '../networks/local-routes.ts';
-import { MAC_QUOTA } from '../networks/open-networks.ts';
 import { TapFilter } from '../networks/tap-filter.ts';
 import { Page } from '../page/page.ts';
 import type { PortsFeature } from '../ports/feature.ts';
@@ -66,7 +63,6 @@ import { openDownHosts } from '../peers/down-hosts.ts';
 import { PeerLinks } from '../peers/links.ts';
 import type { PeerLinksOptions } from '../peers/links.ts';
 import { openTapMtus } from '../peers/tap-mtus.ts';
-import type { TapMtus } from '../peers/tap-mtus.ts';
 import { ServicesFeature } from '../services/feature.ts';
 import { guestRoutes } from '../services/guests-api.ts';
 import { Guests } from '../services/guests.ts';
@@ -80,6 +76,7 @@ import { openHostAddress } from '../underlay/open-host-address.ts';
 import { configApi } from './config-api.ts';
 import { announceDeparture } from './departure.ts';
 import { waitForFirstSync } from './first-sync.ts';
+import { dataplaneOptions } from './dataplane-options.ts';
 import { MetricsListener } from './metrics-listener.ts';
 import type { Daemon } from './report-schema.ts';
 import { listedRoutes } from './routes.ts';
@@ -331,6 +328,7 @@ async function start(
   await ports.publisher.restore();
   const gateway = features.add(
     new GatewayFeature({
+      onLinkOpen: () => isolation.refresh(),
       running,
       dataplane,
       networks: () => gatewayNetworks(joined.list(), joined.passive(), definitions),
@@ -478,21 +476,5 @@ async function start(
         running.now = next;
       }),
     stop: (closing) => features.close(closing),
-  };
-}
-
-function dataplaneOptions(config: RunConfig, tapMtus: TapMtus): DataplaneOptions {
-  return {
-    io: config.io ?? 'batch',
-    workers: config.workers,
-    dataPathAddr: config.dataPathAddr,
-    dataPort: config.dataPort,
-    flowFile: `${config.socket.replace(/\.sock$/, '')}.flows`,
-    taps: config.networks.map(({ tap, encrypted }, index) => {
-      const sealBytes = encrypted ? SEAL_BYTES : 0;
-      const mtu = tapMtus.mtu(index);
-      const port = { network: index, port: index, name: tap, mtu, macQuota: MAC_QUOTA };
-      return { ...port, persist: true, reflect: true, sealBytes };
-    }),
   };
 }

@@ -16,6 +16,8 @@ const PATIENCE_MS = 30_000;
 const PORTS = ['udp 4789', 'udp 7946', 'tcp 7946'];
 /** These are no ports of overlayd. Their packets are sent last, so their arrival shows that the others had their turn. */
 const OTHER_PORTS = ['tcp 4789', 'udp 7947'];
+/** This packet is sent first, from the data port. */
+const FROM_DATA_PORT = 'udp 7948';
 const ALL_PORTS = [...PORTS, ...OTHER_PORTS];
 /** A hop limit that tells the packets of the test from the traffic of the daemons. */
 const HOPS = 20;
@@ -28,11 +30,13 @@ function send(namespace: string, address: string): void {
   ) as [number, number];
   if (libc.setns(there, libc.CLONE_NEWNET) < 0) throw new Error(`cannot enter ${namespace}`);
   const [level, hopLimit] = address.includes(':') ? [41, 16] : [0, 2];
-  for (const [protocol, port] of ALL_PORTS.map((each) => each.split(' '))) {
+  for (const [protocol, port] of [FROM_DATA_PORT, ...ALL_PORTS].map((each) => each.split(' '))) {
     const type = protocol === 'tcp' ? SOCK_STREAM : libc.SOCK_DGRAM;
     const fd = libc.socket(addressFamily(address), type | libc.SOCK_NONBLOCK, 0);
     const target = sockaddr(address, Number(port));
     libc.setsockopt(fd, level, hopLimit, u32Bytes(HOPS), 4);
+    const source = sockaddr(address.includes(':') ? '::' : '0.0.0.0', 4789);
+    if (FROM_DATA_PORT === `${protocol} ${port}`) libc.bind(fd, source, source.length);
     libc.connect(fd, target, target.length);
     if (protocol === 'udp') libc.write(fd, Uint8Array.of(0), 1);
     libc.close(fd);
@@ -65,6 +69,11 @@ async function reached(from: string, to: string, address: string): Promise<strin
     const ports = ALL_PORTS.filter((port) => listed.includes(port.replace(' ', ' . ')));
     return OTHER_PORTS.every((port) => ports.includes(port)) && ports;
   });
+}
+
+/** Whether the last call of `reached` has also delivered the packet from the data port. */
+async function isReachedFromDataPort(to: string): Promise<boolean> {
+  return (await nft(to, 'list set inet arrivals ports')).includes(FROM_DATA_PORT.replace(' ', ' . '));
 }
 
 /** A bridge as Docker makes it for a network with a name of its own: with a container, and with NAT. */
@@ -109,10 +118,12 @@ netnsTest(
         'udp 4789',
         `${when}: data of another host`,
       );
+      t.notOk(await isReachedFromDataPort(b.namespace), `${when}: no NAT mapping for the data port`);
     };
     await isKeptAway(bridged, 'from a bridge, on a host without a gateway');
     t.same(await reached(bridged, a.namespace, 'fd31:9::1'), OTHER_PORTS, 'its host at any other address');
     t.same(await reached(bridged, stranger.namespace, stranger.ipv4), ALL_PORTS, 'another machine is open');
+    t.ok(await isReachedFromDataPort(stranger.namespace), 'from any source port');
     t.same(await reached(stranger.namespace, a.namespace, a.ipv4), ALL_PORTS, 'and reaches the host');
 
     const container = await attachBlue(first);
@@ -182,6 +193,7 @@ netnsTest('an IPv6 cluster with a host whose uplink is a bridge', ['nft', 'sysct
   );
   t.same(await reached(bridged, a.namespace, a.ipv6), OTHER_PORTS);
   t.same(await reached(bridged, b.namespace, b.ipv6), OTHER_PORTS);
+  t.notOk(await isReachedFromDataPort(b.namespace));
   t.same(await reached(bridged, stranger.namespace, stranger.ipv6), ALL_PORTS);
   t.same(
     await reached(a.namespace, b.namespace, b.ipv6),

@@ -44,6 +44,7 @@ const META = { iifname: 6, oifname: 7, nfproto: 15, l4proto: 16, iifkind: 26, oi
 const CT = { state: 0, status: 2 } as const;
 const [ESTABLISHED_OR_RELATED, DESTINATION_NAT] = [0x06, 0x20];
 const [NETWORK_HEADER, TRANSPORT_HEADER] = [1, 2];
+const [SOURCE_PORT, DESTINATION_PORT] = [0, 2];
 /** The first register, and the number of its first four bytes among the 32-bit registers. */
 const [REGISTER, REGISTER32] = [1, 8];
 
@@ -66,10 +67,17 @@ export function isolationChains({ dataPort, gossipPort, hasHostLink }: RuleFacts
     ],
   };
   const { tcp, udp } = PROTOCOL_NUMBERS;
+  const toPort = (protocol: number, port: number): Uint8Array[] => hasPort(protocol, DESTINATION_PORT, port);
   const ownPorts = [toPort(udp, dataPort), toPort(udp, gossipPort), toPort(tcp, gossipPort)];
+  // NAT keeps a container's source port. If that is the data port, the other host's frames look like replies and go to the container.
+  const fromDataPort = hasPort(udp, SOURCE_PORT, dataPort);
+  const clusterPorts = ([4, 6] as const).flatMap((family) => [
+    isClusterPort(family, DESTINATION_PORT),
+    [...fromDataPort, ...isClusterPort(family, SOURCE_PORT)],
+  ]);
   return [
     { name: 'own_ports', rules: ownPorts.map((port) => [...port, ...drop]) },
-    { name: 'cluster_ports', rules: [toClusterPort(4), toClusterPort(6)].map((port) => [...port, ...drop]) },
+    { name: 'cluster_ports', rules: clusterPorts.map((port) => [...port, ...drop]) },
     ...(hasHostLink ? [bridgeChain] : []),
     {
       name: 'input',
@@ -92,18 +100,18 @@ function containerBridge(kind: number, name: number): Uint8Array[] {
   return [meta(kind), equals(nftName('bridge')), meta(name), lookup('other_bridges', true)];
 }
 
-function toPort(protocol: number, port: number): Uint8Array[] {
+function hasPort(protocol: number, portOffset: number, port: number): Uint8Array[] {
   const bytes = Uint8Array.of(port >> 8, port & 0xff);
   return [
     meta(META.l4proto),
     equals(Uint8Array.of(protocol)),
-    payload(TRANSPORT_HEADER, 2, 2),
+    payload(TRANSPORT_HEADER, portOffset, 2),
     equals(bytes),
   ];
 }
 
-/** Looks up the destination address, the protocol and the destination port as one key. */
-function toClusterPort(family: 4 | 6): Uint8Array[] {
+/** Looks up the destination address, the protocol and one of the ports as one key. */
+function isClusterPort(family: 4 | 6, portOffset: number): Uint8Array[] {
   const [protocolFamily, offset, length] = family === 4 ? [2, 16, 4] : [10, 24, 16];
   const next = REGISTER32 + length / 4;
   return [
@@ -111,7 +119,7 @@ function toClusterPort(family: 4 | 6): Uint8Array[] {
     equals(Uint8Array.of(protocolFamily)),
     payload(NETWORK_HEADER, offset, length),
     meta(META.l4proto, next),
-    payload(TRANSPORT_HEADER, 2, 2, next + 1),
+    payload(TRANSPORT_HEADER, portOffset, 2, next + 1),
     lookup(`cluster_ports${family}`),
   ];
 }
