@@ -6,7 +6,8 @@ import type { Finding } from '../../agent/base/finding.ts';
 import { run, until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { testbedFor } from '../netns/cluster.ts';
-import { findProgram, missing, rootTest } from '../netns/guard.ts';
+import { missing, rootTest } from '../netns/guard.ts';
+import { findProgram } from '../programs.ts';
 import { SystemdHost, systemdProblem } from '../netns/systemd-host.ts';
 import { IMAGE, engineProblem } from './engine.ts';
 

@@ -11,7 +11,8 @@ import { join } from 'node:path';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { Background, run, runNow, until } from '../../agent/demo/process.ts';
 import type { Finished } from '../../agent/demo/process.ts';
-import { findProgram, missing } from '../netns/guard.ts';
+import { missing } from '../netns/guard.ts';
+import { findProgram } from '../programs.ts';
 
 export const IMAGE = 'overlayd-test:1';
 const APPLETS = ['sh', 'ip', 'ping', 'wget', 'httpd', 'sleep', 'mkdir', 'timeout'] as const;

@@ -7,8 +7,6 @@ import type { Test } from 'tap';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { findProgram } from '../programs.ts';
 
-export { findProgram };
-
 /** Runs `body` as a subtest when this machine can make a test bed and has the programs it needs. */
 export function netnsTest(name: string, programs: readonly string[], body: (t: Test) => Promise<void>): void {
   rootTest(name, testbedProblem()?.message ?? missing(programs), body);

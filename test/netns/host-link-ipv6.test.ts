@@ -4,7 +4,8 @@ import { join } from 'node:path';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { ip, until } from '../../agent/demo/process.ts';
 import { RIGHTS, allKnown, testbedFor } from './cluster.ts';
-import { findProgram, netnsTest } from './guard.ts';
+import { netnsTest } from './guard.ts';
+import { findProgram } from '../programs.ts';
 import { NEIGHBOUR, SILENCE_MS, addBridged, loaded, pings, seenAs, serve } from './outside.ts';
 import { isAnswered } from './answers.ts';
 

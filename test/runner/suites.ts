@@ -25,7 +25,7 @@ const QUICK = [
   /^test\/netns\/(host-link|node|three-hosts)\./,
 ];
 const DOCKER = /^test\/docker\//;
-const DEBIAN_DOCKER = /^test\/docker\/(driver|names|ports|swarm)\./;
+const DEBIAN_DOCKER = /^test\/docker\/(driver|named-bridge|names|ports|swarm)\./;
 /** These files depend on the version of Node.js, through FFI, worker threads, OpenSSL or V8's flags. */
 const OTHER_NODE = [
   /^test\/agent\/(io|crypto|dataplane)\//,

@@ -26,6 +26,7 @@ const ALL_PACKAGES: Packages = {
   capsh: 'libcap2-bin',
   chromium: 'chromium',
   conntrack: 'conntrack',
+  curl: 'curl',
   'dbus-daemon': 'dbus',
   dig: 'bind9-dnsutils',
   'docker-compose': 'docker-compose',

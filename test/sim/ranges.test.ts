@@ -1,14 +1,15 @@
 /**
- * "Every address has exactly one owning host at any time", 10,000 times: scripts of
+ * "Every address has exactly one owning host at any time", 2,500 times, or 10,000 in the soak suite: scripts of
  * mishaps by seed, with the invariant checked after every step. OVERLAYD_SEED=N repeats one.
  */
 import t from 'tap';
 import { parseBlock, without } from '../../proto/ipam/block.ts';
+import { IS_SOAK } from '../soak.ts';
 import { RangeCluster } from './range-cluster.ts';
 import type { RangeHost } from './range-cluster.ts';
 
 t.setTimeout(1_800_000);
-const RUNS = Number(process.env['OVERLAYD_RANGE_RUNS'] ?? 10_000);
+const RUNS = Number(process.env['OVERLAYD_RANGE_RUNS'] ?? (IS_SOAK ? 10_000 : 2_500));
 const ONLY = process.env['OVERLAYD_SEED'];
 const LEASE_MS = 60_000;
 const STEPS = 28;
