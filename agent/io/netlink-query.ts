@@ -30,11 +30,16 @@ export function queryNetlink(protocol: number, request: Uint8Array): Uint8Array[
   const fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, protocol);
   if (fd < 0) return errnoName(errno());
   try {
-    if (request.length > BUFFER_BYTES) growSendBuffer(fd, request.length);
-    return sendToKernel(fd, request) ? readResponse(fd) : errnoName(errno());
+    return queryOn(fd, request);
   } finally {
     close(fd);
   }
+}
+
+/** Like `queryNetlink`, on an open socket. After an error, further messages may remain in the socket. */
+export function queryOn(fd: number, request: Uint8Array): Uint8Array[] | string {
+  if (request.length > BUFFER_BYTES) growSendBuffer(fd, request.length);
+  return sendToKernel(fd, request) ? readResponse(fd) : errnoName(errno());
 }
 
 /** Like `queryNetlink`, but throws OverlaydError. `what` completes "cannot …". */

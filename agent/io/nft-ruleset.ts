@@ -5,11 +5,12 @@ import {
   attributeMap,
   networkU32,
   queryNetlink,
+  queryOn,
   requireNetlink,
   textOf,
 } from './netlink-query.ts';
 import type { Attributes } from './netlink-query.ts';
-import { NETLINK_NETFILTER, attributeOf, netlinkRequestOf } from './rtnetlink.ts';
+import { NETLINK_NETFILTER, attributeOf, discardMessages, netlinkRequestOf } from './rtnetlink.ts';
 
 const FAMILY_NUMBERS = { inet: 1, ip: 2, ip6: 10 } as const;
 const SUBSYSTEM = 10;
@@ -37,7 +38,7 @@ const TABLE_DORMANT = 1;
 const ELEMENT_CATCH_ALL = 2;
 
 export const NFT_NAME_BYTES = 16;
-export const NFT_HOOK = { prerouting: 0, input: 1, forward: 2, postrouting: 4 } as const;
+export const NFT_HOOK = { prerouting: 0, input: 1, forward: 2, output: 3, postrouting: 4 } as const;
 export const NFT_VERDICT = { drop: 0, accept: 1, continue: -1, jump: -3, goto: -4, return: -5 } as const;
 
 export type NftFamily = keyof typeof FAMILY_NUMBERS;
@@ -156,9 +157,14 @@ export function nftChange(
 /** Applies all changes atomically, or none. Throws OverlaydError. */
 export function nftCommit(changes: readonly Uint8Array[]): void {
   if (changes.length === 0) return;
-  const mark = (type: number): Uint8Array => netlinkRequestOf(type, 0, [Uint8Array.of(0, 0, 0, SUBSYSTEM)]);
-  const batch = Buffer.concat([mark(BATCH_BEGIN), ...changes, mark(BATCH_END)]);
-  requireNetlink(NETLINK_NETFILTER, batch, 'change nftables rules');
+  requireNetlink(NETLINK_NETFILTER, batchOf(changes), 'change nftables rules');
+}
+
+/** Like `nftCommit`, through an open socket. Returns undefined, or the name of the first error. */
+export function nftCommitOn(netlink: number, changes: readonly Uint8Array[]): string | undefined {
+  const response = queryOn(netlink, batchOf(changes));
+  discardMessages(netlink);
+  return typeof response === 'string' ? response : undefined;
 }
 
 /** Deletes by handle, so a concurrent change cannot make it hit another rule. Throws OverlaydError. */
@@ -192,6 +198,11 @@ export function nftNested(type: number, attributes: readonly Uint8Array[]): Uint
 /** An nft_data attribute with a value. */
 export function nftValue(type: number, value: Uint8Array): Uint8Array {
   return nftNested(type, [attributeOf(1, value)]);
+}
+
+function batchOf(changes: readonly Uint8Array[]): Uint8Array {
+  const mark = (type: number): Uint8Array => netlinkRequestOf(type, 0, [Uint8Array.of(0, 0, 0, SUBSYSTEM)]);
+  return Buffer.concat([mark(BATCH_BEGIN), ...changes, mark(BATCH_END)]);
 }
 
 function dump(kind: keyof typeof MESSAGES, family: NftFamily, filter: readonly Uint8Array[]): Attributes[] {

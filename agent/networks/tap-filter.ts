@@ -9,29 +9,24 @@ import type { Log } from '../base/log.ts';
 import type { Feature } from '../feature/feature.ts';
 import { SOCK_CLOEXEC, SOCK_RAW, close, errno, errnoName, socket } from '../io/libc.ts';
 import {
-  ACCEPT,
-  DROP,
-  EQUAL,
-  NOT_EQUAL,
+  META,
   REGISTER,
-  compare,
-  createOwnedTable,
+  TRANSPORT_HEADER,
+  differs,
+  equals,
   expression,
   meta,
+  newOwnedTable,
   payload,
-  u32,
   verdict,
-} from '../io/nftables.ts';
-import type { BaseChain } from '../io/nftables.ts';
-import { AF_NETLINK, NETLINK_NETFILTER, attributeOf, u32Bytes } from '../io/rtnetlink.ts';
+} from '../io/nft-rules.ts';
+import type { NewChain } from '../io/nft-rules.ts';
+import { NFT_HOOK, NFT_VERDICT, nftCommitOn, nftU32 } from '../io/nft-ruleset.ts';
+import { AF_NETLINK, NETLINK_NETFILTER, u32Bytes } from '../io/rtnetlink.ts';
 import { ISOLATED_GROUP, acceptRaSetting } from '../io/tap-isolation.ts';
 
-const NFPROTO_INET = 1;
-const PREROUTING = 0;
 /** After the mangle table, where policy routing sets marks, and before NAT. */
 const PRIORITY = -140;
-const [META_L4PROTO, META_IIFGROUP] = [16, 21];
-const TRANSPORT_HEADER = 2;
 const ICMPV6 = 58;
 const [NEIGHBOUR_SOLICITATION, NEIGHBOUR_ADVERTISEMENT] = [135, 136];
 const FIB_RESULT_OIF = 1;
@@ -54,10 +49,8 @@ export class TapFilter implements Feature {
   constructor({ dataPort, taps, log }: TapFilterOptions) {
     this.#taps = taps;
     this.#netlink = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_NETFILTER);
-    this.#failure =
-      this.#netlink < 0
-        ? errnoName(errno())
-        : createOwnedTable(this.#netlink, NFPROTO_INET, `overlayd-taps-${dataPort}`, [filterChain()]);
+    const changes = newOwnedTable({ family: 'inet', table: `overlayd-taps-${dataPort}` }, [filterChain()]);
+    this.#failure = this.#netlink < 0 ? errnoName(errno()) : nftCommitOn(this.#netlink, changes);
     if (this.#failure !== undefined)
       log.debug({ reason: this.#failure }, 'the kernel refused the nftables filter for TAPs');
   }
@@ -79,23 +72,30 @@ export class TapFilter implements Feature {
   }
 }
 
-function filterChain(): BaseChain {
+function filterChain(): NewChain {
+  const accept = verdict(NFT_VERDICT.accept);
   // Containers use their link-local addresses for neighbour discovery, also towards a static address of the host.
   const acceptIcmpv6 = (type: number): Uint8Array[] => [
-    ...compare(meta(META_L4PROTO), EQUAL, Uint8Array.of(ICMPV6)),
-    ...compare(payload(TRANSPORT_HEADER, 0, 1), EQUAL, Uint8Array.of(type)),
-    verdict(ACCEPT),
+    meta(META.l4proto),
+    equals(Uint8Array.of(ICMPV6)),
+    payload(TRANSPORT_HEADER, 0, 1),
+    equals(Uint8Array.of(type)),
+    accept,
   ];
   const reversePath = expression('fib', [
-    attributeOf(1, REGISTER),
-    attributeOf(2, u32(FIB_RESULT_OIF)),
-    attributeOf(3, u32(FIB_SADDR | FIB_MARK | FIB_IIF)),
+    nftU32(1, REGISTER),
+    nftU32(2, FIB_RESULT_OIF),
+    nftU32(3, FIB_SADDR | FIB_MARK | FIB_IIF),
   ]);
   const rules = [
-    [...compare(meta(META_IIFGROUP), NOT_EQUAL, u32Bytes(ISOLATED_GROUP)), verdict(ACCEPT)],
+    [meta(META.iifgroup), differs(u32Bytes(ISOLATED_GROUP)), accept],
     acceptIcmpv6(NEIGHBOUR_SOLICITATION),
     acceptIcmpv6(NEIGHBOUR_ADVERTISEMENT),
-    [...compare(reversePath, EQUAL, u32Bytes(0)), verdict(DROP)],
+    [reversePath, equals(u32Bytes(0)), verdict(NFT_VERDICT.drop)],
   ];
-  return { name: 'reverse-path', type: 'filter', hook: PREROUTING, priority: PRIORITY, rules };
+  return {
+    name: 'reverse-path',
+    base: { type: 'filter', hook: NFT_HOOK.prerouting, priority: PRIORITY },
+    rules,
+  };
 }

@@ -13,15 +13,20 @@
 import { PROTOCOL_NUMBERS } from '../../base/ip-protocols.ts';
 import { HOST_LINK } from '../../config/defaults.ts';
 import {
-  NFT_HOOK,
-  NFT_VERDICT,
-  nftName,
-  nftNested,
-  nftText,
-  nftU32,
-  nftValue,
-} from '../../io/nft-ruleset.ts';
-import { EQUAL, NOT_EQUAL, expression } from '../../io/nftables.ts';
+  META,
+  NETWORK_HEADER,
+  REGISTER,
+  TRANSPORT_HEADER,
+  differs,
+  equals,
+  expression,
+  meta,
+  payload,
+  portBytes,
+  verdict,
+} from '../../io/nft-rules.ts';
+import type { NewChain } from '../../io/nft-rules.ts';
+import { NFT_HOOK, NFT_VERDICT, nftName, nftText, nftU32, nftValue } from '../../io/nft-ruleset.ts';
 import { u32Bytes } from '../../io/rtnetlink.ts';
 
 export interface RuleFacts {
@@ -31,25 +36,18 @@ export interface RuleFacts {
   readonly hasHostLink: boolean;
 }
 
-export interface IsolationChain {
-  readonly name: string;
-  readonly hook?: number;
-  /** Each rule is a list of expressions. */
-  readonly rules: readonly (readonly Uint8Array[])[];
-}
-
 export type SetName = 'overlay_interfaces' | 'other_bridges' | 'cluster_ports4' | 'cluster_ports6';
 
-const META = { iifname: 6, oifname: 7, nfproto: 15, l4proto: 16, iifkind: 26, oifkind: 27 } as const;
+/** Before the filter tables, whose accept rules would otherwise count packets that are dropped here. */
+const PRIORITY = -10;
 const CT = { state: 0, status: 2 } as const;
 const [ESTABLISHED_OR_RELATED, DESTINATION_NAT] = [0x06, 0x20];
-const [NETWORK_HEADER, TRANSPORT_HEADER] = [1, 2];
 const [SOURCE_PORT, DESTINATION_PORT] = [0, 2];
-/** The first register, and the number of its first four bytes among the 32-bit registers. */
-const [REGISTER, REGISTER32] = [1, 8];
+/** The number of the first four bytes of REGISTER among the 32-bit registers. */
+const REGISTER32 = 8;
 
 /** Chains come before those that jump to them. */
-export function isolationChains({ dataPort, gossipPort, hasHostLink }: RuleFacts): IsolationChain[] {
+export function isolationChains({ dataPort, gossipPort, hasHostLink }: RuleFacts): NewChain[] {
   const drop = [expression('counter', []), verdict(NFT_VERDICT.drop)];
   const fromOverlay = [meta(META.iifname), lookup('overlay_interfaces')];
   const fromBridge = containerBridge(META.iifkind, META.iifname);
@@ -81,12 +79,12 @@ export function isolationChains({ dataPort, gossipPort, hasHostLink }: RuleFacts
     ...(hasHostLink ? [bridgeChain] : []),
     {
       name: 'input',
-      hook: NFT_HOOK.input,
+      base: { type: 'filter', hook: NFT_HOOK.input, priority: PRIORITY },
       rules: [fromOverlay, fromBridge].map((from) => [...from, verdict(NFT_VERDICT.goto, 'own_ports')]),
     },
     {
       name: 'forward',
-      hook: NFT_HOOK.forward,
+      base: { type: 'filter', hook: NFT_HOOK.forward, priority: PRIORITY },
       rules: [
         [...fromOverlay, verdict(NFT_VERDICT.jump, 'cluster_ports')],
         [...fromBridge, verdict(NFT_VERDICT.goto, 'cluster_ports')],
@@ -101,12 +99,11 @@ function containerBridge(kind: number, name: number): Uint8Array[] {
 }
 
 function hasPort(protocol: number, portOffset: number, port: number): Uint8Array[] {
-  const bytes = Uint8Array.of(port >> 8, port & 0xff);
   return [
     meta(META.l4proto),
     equals(Uint8Array.of(protocol)),
     payload(TRANSPORT_HEADER, portOffset, 2),
-    equals(bytes),
+    equals(portBytes(port)),
   ];
 }
 
@@ -129,27 +126,10 @@ function connectionHas(key: number, bits: number): Uint8Array[] {
   return [
     expression('ct', [nftU32(1, REGISTER), nftU32(2, key)]),
     expression('bitwise', [nftU32(1, REGISTER), nftU32(2, REGISTER), ...mask]),
-    equals(u32Bytes(0), NOT_EQUAL),
+    differs(u32Bytes(0)),
   ];
-}
-
-function meta(key: number, register = REGISTER): Uint8Array {
-  return expression('meta', [nftU32(1, register), nftU32(2, key)]);
-}
-
-function payload(base: number, offset: number, length: number, register = REGISTER): Uint8Array {
-  return expression('payload', [nftU32(1, register), nftU32(2, base), nftU32(3, offset), nftU32(4, length)]);
-}
-
-function equals(value: Uint8Array, operation = EQUAL): Uint8Array {
-  return expression('cmp', [nftU32(1, REGISTER), nftU32(2, operation), nftValue(3, value)]);
 }
 
 function lookup(set: SetName, isInverted = false): Uint8Array {
   return expression('lookup', [nftText(1, set), nftU32(2, REGISTER), nftU32(5, Number(isInverted))]);
-}
-
-function verdict(code: number, chain?: string): Uint8Array {
-  const parts = [nftU32(1, code), ...(chain === undefined ? [] : [nftText(2, chain)])];
-  return expression('immediate', [nftU32(1, 0), nftNested(2, [nftNested(2, parts)])]);
 }

@@ -6,6 +6,8 @@
  */
 import { bytesToIp, ipToBytes } from '../../../proto/address.ts';
 import { textOf, viewOf } from '../../io/netlink-query.ts';
+import { newChain } from '../../io/nft-rules.ts';
+import type { NewChain } from '../../io/nft-rules.ts';
 import {
   NFT_NAME_BYTES,
   nftChains,
@@ -25,7 +27,7 @@ import { attributeOf } from '../../io/rtnetlink.ts';
 import { portKey } from './cluster-ports.ts';
 import type { PortKey } from './cluster-ports.ts';
 import { isolationChains } from './rules.ts';
-import type { IsolationChain, RuleFacts, SetName } from './rules.ts';
+import type { RuleFacts, SetName } from './rules.ts';
 
 export type Elements = Readonly<Record<SetName, ReadonlySet<string>>>;
 
@@ -38,8 +40,6 @@ interface SetType {
 }
 
 const TABLE: NftTable = { family: 'inet', table: 'overlayd' };
-/** Before the filter tables, whose accept rules would otherwise count packets that are dropped here. */
-const PRIORITY = -10;
 /** A list of elements is one netlink attribute, which holds at most 64 KiB. */
 const ELEMENTS_PER_MESSAGE = 1_000;
 const TYPES = { ipv4: 7, ipv6: 8, protocol: 12, port: 13, interfaceName: 41 } as const;
@@ -131,7 +131,7 @@ function removal(): Uint8Array[] {
   return [nftChange('newTable', TABLE), nftChange('deleteTable', TABLE)];
 }
 
-function creation(chains: readonly IsolationChain[]): Uint8Array[] {
+function creation(chains: readonly NewChain[]): Uint8Array[] {
   const sets = SET_NAMES.map((set, id) => {
     const { type, length } = SETS[set];
     const order = SETS[set] === NAMES ? [attributeOf(13, HOST_BYTE_ORDER)] : [];
@@ -143,15 +143,7 @@ function creation(chains: readonly IsolationChain[]): Uint8Array[] {
       ...order,
     ]);
   });
-  const chainsAndRules = chains.flatMap(({ name, hook, rules }) => {
-    const base =
-      hook === undefined ? [] : [nftNested(4, [nftU32(1, hook), nftU32(2, PRIORITY)]), nftText(7, 'filter')];
-    return [
-      nftChange('newChain', TABLE, [nftText(3, name), ...base]),
-      ...rules.map((rule) => nftChange('newRule', TABLE, [nftText(2, name), nftNested(4, rule)])),
-    ];
-  });
-  return [nftChange('newTable', TABLE), ...sets, ...chainsAndRules];
+  return [nftChange('newTable', TABLE), ...sets, ...chains.flatMap((chain) => newChain(TABLE, chain))];
 }
 
 function elementChanges(set: SetName, there: ReadonlySet<string>, wanted: ReadonlySet<string>): Uint8Array[] {

@@ -1,0 +1,95 @@
+/** Encodes nftables expressions, rules and chains as netlink attributes (linux/netfilter/nf_tables.h). */
+import { nftChange, nftNested, nftText, nftU32, nftValue } from './nft-ruleset.ts';
+import type { NftTable } from './nft-ruleset.ts';
+
+/** Expressions load a value into this register and compare it there. */
+export const REGISTER = 1;
+export const META = {
+  mark: 3,
+  iifname: 6,
+  oifname: 7,
+  nfproto: 15,
+  l4proto: 16,
+  iifgroup: 21,
+  iifkind: 26,
+  oifkind: 27,
+} as const;
+export const [NETWORK_HEADER, TRANSPORT_HEADER] = [1, 2];
+const [EQUAL, NOT_EQUAL] = [0, 1];
+const NFT_TABLE_F_OWNER = 2;
+
+export interface NewChain {
+  readonly name: string;
+  /** Only a base chain is attached to a hook. */
+  readonly base?: { readonly type: 'filter' | 'nat'; readonly hook: number; readonly priority: number };
+  /** Each rule is a list of expressions. */
+  readonly rules: readonly (readonly Uint8Array[])[];
+}
+
+/** The changes that add a chain with its rules. */
+export function newChain(table: NftTable, { name, base, rules }: NewChain): Uint8Array[] {
+  const hook = base && [
+    nftNested(4, [nftU32(1, base.hook), nftU32(2, base.priority)]),
+    nftText(7, base.type),
+  ];
+  return [
+    nftChange('newChain', table, [nftText(3, name), ...(hook ?? [])]),
+    ...rules.map((rule) => nftChange('newRule', table, [nftText(2, name), nftNested(4, rule)])),
+  ];
+}
+
+/**
+ * The changes that add a table which belongs to the socket that commits them (Linux 5.12). No other program can change or flush
+ * it, and the kernel removes it when the socket is closed or its process dies.
+ */
+export function newOwnedTable(table: NftTable, chains: readonly NewChain[]): Uint8Array[] {
+  const owned = nftChange('newTable', table, [nftU32(2, NFT_TABLE_F_OWNER)]);
+  return [owned, ...chains.flatMap((chain) => newChain(table, chain))];
+}
+
+export function expression(name: string, data: readonly Uint8Array[]): Uint8Array {
+  return nftNested(1, [nftText(1, name), nftNested(2, data)]);
+}
+
+/** Loads a property of the packet. */
+export function meta(key: number, register = REGISTER): Uint8Array {
+  return expression('meta', [nftU32(1, register), nftU32(2, key)]);
+}
+
+/** Loads bytes of a header. */
+export function payload(header: number, offset: number, length: number, register = REGISTER): Uint8Array {
+  return expression('payload', [
+    nftU32(1, register),
+    nftU32(2, header),
+    nftU32(3, offset),
+    nftU32(4, length),
+  ]);
+}
+
+/** Loads a constant. */
+export function constant(value: Uint8Array): Uint8Array {
+  return expression('immediate', [nftU32(1, REGISTER), nftValue(2, value)]);
+}
+
+export function equals(value: Uint8Array): Uint8Array {
+  return compare(EQUAL, value);
+}
+
+export function differs(value: Uint8Array): Uint8Array {
+  return compare(NOT_EQUAL, value);
+}
+
+/** `chain` is the target of a jump or goto. */
+export function verdict(code: number, chain?: string): Uint8Array {
+  const parts = [nftU32(1, code), ...(chain === undefined ? [] : [nftText(2, chain)])];
+  return expression('immediate', [nftU32(1, 0), nftNested(2, [nftNested(2, parts)])]);
+}
+
+/** A port in network byte order. */
+export function portBytes(port: number): Uint8Array {
+  return Uint8Array.of(port >> 8, port & 0xff);
+}
+
+function compare(operation: number, value: Uint8Array): Uint8Array {
+  return expression('cmp', [nftU32(1, REGISTER), nftU32(2, operation), nftValue(3, value)]);
+}
