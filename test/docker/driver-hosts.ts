@@ -100,10 +100,10 @@ export class DriverHosts {
     await until(`${daemon.host.name}: overlayd is gone`, 10_000, isGone);
   }
 
-  /** SIGTERM to overlayd itself, which is the child of the nsenter that started it. */
-  async stopDaemon(index: number): Promise<void> {
+  /** Signals overlayd itself. It is the child of nsenter, which does not forward signals. */
+  async stopDaemon(index: number, signal: NodeJS.Signals = 'SIGTERM'): Promise<void> {
     const { process: nsenter, host } = this.daemon(index);
-    process.kill(Number(runNow(['ps', '--ppid', `${nsenter.pid}`, '-o', 'pid='])), 'SIGTERM');
+    process.kill(Number(runNow(['ps', '--ppid', `${nsenter.pid}`, '-o', 'pid='])), signal);
     await until(`${host.name}: overlayd ends`, 30_000, () => !nsenter.running);
   }
 

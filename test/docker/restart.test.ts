@@ -11,7 +11,7 @@ import { fileURLToPath } from 'node:url';
 import type { Test } from 'tap';
 import { ApiClient } from '../../agent/api/client.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
-import { runNow, sleep, until } from '../../agent/demo/process.ts';
+import { sleep, until } from '../../agent/demo/process.ts';
 import type { Background } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { doctorApi } from '../../agent/doctor/api.ts';
@@ -104,11 +104,8 @@ class Scene {
   }
 
   async stop(index: number, signal: NodeJS.Signals): Promise<void> {
-    const wrapper = this.hosts.daemon(index).process;
     this.outages[index]!.push({ fromMs: Date.now(), toMs: Infinity });
-    // The daemon is the child of nsenter, which does not forward signals.
-    process.kill(Number(runNow(['ps', '--ppid', `${wrapper.pid}`, '-o', 'pid='])), signal);
-    await wrapper.exited;
+    await this.hosts.stopDaemon(index, signal);
   }
 
   /** Returns the time at which the daemon reported that it is up. */

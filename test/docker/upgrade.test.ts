@@ -68,14 +68,17 @@ rootTest(
       // The upgraded host finds this connection in the flow file that the release wrote.
       'load-balanced': await NumberStream.open(web, db, db.ipv4, 7007, service!.addresses[0]),
     };
-    await hosts.stopDaemon(OLD);
-    await hosts.restartDaemon(OLD);
+    const restart = async (index: number, what: string): Promise<void> => {
+      await hosts.stopDaemon(index);
+      await hosts.restartDaemon(index);
+      for (const [name, stream] of Object.entries(streams))
+        await t.resolves(stream.advance(20), `the ${name} connection survives ${what}`);
+    };
+    await restart(NEW, 'a restart beside the release');
+    await t.test('they all work after that restart', allWork);
+    await restart(OLD, 'the upgrade');
     t.notOk(hosts.daemon(OLD).process.argv.includes(released), 'the first host runs the current build');
-
-    for (const [name, stream] of Object.entries(streams)) {
-      await t.resolves(stream.advance(20), `the ${name} connection survives the upgrade`);
-      await stream.close();
-    }
+    await Promise.all(Object.values(streams).map((stream) => stream.close()));
     await t.test('they all work after the upgrade', allWork);
     const later = await old.run('later', 'blue');
     t.notOk([web.ipv4, db.ipv4].includes(later.ipv4), 'a new container gets an unused address');

@@ -22,7 +22,7 @@ const QUICK = [
   /^test\/(agent|bench|core-wasm|model|property|proto|runner)\//,
   /^test\/sim\/storm-1\./,
   /^test\/released\/(interface|state)\./,
-  /^test\/netns\/(host-link|node|three-hosts)\./,
+  /^test\/netns\/(host-link|node)\./,
 ];
 const DOCKER = /^test\/docker\//;
 const DEBIAN_DOCKER = /^test\/docker\/(driver|named-bridge|names|ports|swarm)\./;
