@@ -1,5 +1,7 @@
 /** A cluster of real daemons in a test bed, with what the tests wait for. */
+import { statSync } from 'node:fs';
 import type { Test } from 'tap';
+import { PROGRAM_ROOT } from '../../agent/base/program-root.ts';
 import type { Daemon, DaemonOptions } from '../../agent/demo/daemon.ts';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
@@ -20,11 +22,16 @@ export interface Cluster {
   readonly daemons: Daemon[];
 }
 
-/** For `DaemonOptions.wrapper`: what a way out needs of the rights that the shipped unit has. */
+/**
+ * For `DaemonOptions.wrapper`: the capability of the shipped unit that outbound access needs. Under sudo, the checkout may be in a
+ * home directory that is closed to others, and then the daemon also needs the right to read it.
+ */
+const CAPABILITIES =
+  statSync(PROGRAM_ROOT).uid === 0 ? '-all,+net_admin' : '-all,+net_admin,+dac_read_search';
 export const RIGHTS = [
   'setpriv',
-  '--bounding-set=-all,+net_admin',
-  '--inh-caps=-all,+net_admin',
+  `--bounding-set=${CAPABILITIES}`,
+  `--inh-caps=${CAPABILITIES}`,
   '--no-new-privs',
 ];
 const LOG_LINES = 25;
