@@ -24,6 +24,8 @@ const QUICK = [
   /^test\/released\/(interface|state)\./,
   /^test\/netns\/(host-link|node)\./,
 ];
+/** This unit test needs zsh and fish, which only the full suite provides. */
+const NEEDS_SHELLS = 'test/agent/cli/completion.test.ts';
 const DOCKER = /^test\/docker\//;
 const DEBIAN_DOCKER = /^test\/docker\/(driver|named-bridge|names|ports|swarm)\./;
 /** These files depend on the version of Node.js, through FFI, worker threads, OpenSSL or V8's flags. */
@@ -39,7 +41,7 @@ export function jobName({ file, variant }: Job): string {
 }
 
 export function isQuick({ file, variant }: Job): boolean {
-  return variant === undefined && QUICK.some((pattern) => pattern.test(file));
+  return variant === undefined && file !== NEEDS_SHELLS && QUICK.some((pattern) => pattern.test(file));
 }
 
 /** The test sources, not the compiled files, which may remain after their source is gone. */
