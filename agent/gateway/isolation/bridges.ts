@@ -24,7 +24,7 @@ export class Bridges {
     this.#compared = new Set(links.map(({ index }) => index));
   }
 
-  /** The names of the bridges without containers. `underlay`: interfaces through which other hosts reach this one, whoever uses them. */
+  /** The names of the bridges without containers. `underlay`: interfaces through which other hosts reach this one, even if containers use them too. */
   others(links: readonly ListedLink[], underlay: ReadonlySet<string>): string[] {
     const withOtherPorts = new Set(
       links.flatMap(({ kind, master }) => (kind === 'veth' ? [] : (master ?? []))),
