@@ -44,8 +44,8 @@ export interface Link {
   readonly gsoMaxSegs: number | undefined;
   /** The index of the lower interface. Undefined if there is none, or if it is in another namespace. */
   readonly parent: number | undefined;
-  /** True for a port of a bridge, a bond or a VRF. */
-  readonly hasMaster: boolean;
+  /** The index of the bridge, bond or VRF that the interface is a port of. */
+  readonly master: number | undefined;
   /** Undefined unless the interface is a TAP. */
   readonly tap: TapDetails | undefined;
 }
@@ -135,7 +135,7 @@ function linkOf(body: Uint8Array): Link {
     queueLength: u32Attribute(attributes, IFLA_TXQLEN),
     gsoMaxSegs: u32Attribute(attributes, IFLA_GSO_MAX_SEGS),
     parent: isParentElsewhere ? undefined : u32Attribute(attributes, IFLA_LINK),
-    hasMaster: u32Attribute(attributes, IFLA_MASTER) !== undefined,
+    master: u32Attribute(attributes, IFLA_MASTER),
     tap: kind === 'tun' ? tapDetailsOf(bytesAttribute(info, IFLA_INFO_DATA) ?? new Uint8Array()) : undefined,
   };
 }

@@ -42,7 +42,7 @@ export function isolateNewTap(link: Link): void {
  * and changes nothing if the TAP is isolated already, or if the operator has configured it. Throws OverlaydError.
  */
 export function isolateExistingTap(link: Link): boolean {
-  if (link.group !== 0 || link.hasMaster || acceptsAdvertisementsOnPurpose(link)) return false;
+  if (link.group !== 0 || link.master !== undefined || acceptsAdvertisementsOnPurpose(link)) return false;
   const addresses = addressesOf(link);
   const routes = routesOf(link);
   if (!addresses.every(isAutomaticAddress) || !routes.every(isAutomaticRoute)) return false;

@@ -10,7 +10,7 @@ import { ipFamily } from '../../config/address.ts';
 import { HOST_LINK } from '../../config/defaults.ts';
 import { FAR_AWAY, thisMachine } from '../../config/underlay.ts';
 import { interfaceIndex } from '../../io/ifreq.ts';
-import { listLinks } from '../../io/link-list.ts';
+import { listLinks } from '../../io/links.ts';
 import { nftRules } from '../../io/nft-ruleset.ts';
 import { lookUpRoute, routingRules } from '../../io/route-lookup.ts';
 import type { FoundRoute, RoutingRule } from '../../io/route-lookup.ts';

@@ -5,7 +5,9 @@
  * but veth ports counts as a container bridge until Docker has listed its networks without it.
  */
 import type { DockerNetwork } from '../../docker/client/schemas.ts';
-import type { ListedLink } from '../../io/link-list.ts';
+import type { Link } from '../../io/links.ts';
+
+type LinkFacts = Pick<Link, 'index' | 'name' | 'kind' | 'master'>;
 
 const NAME_OPTION = 'com.docker.network.bridge.name';
 const DOCKER_NAME = /^(docker0|docker_gwbridge|br-[0-9a-f]{12})$/;
@@ -17,7 +19,7 @@ export class Bridges {
 
   setDockerNetworks(
     networks: readonly Pick<DockerNetwork, 'Driver' | 'Options'>[],
-    links: readonly ListedLink[],
+    links: readonly LinkFacts[],
   ): void {
     const bridges = networks.filter(({ Driver }) => Driver === 'bridge');
     this.#dockers = new Set(bridges.flatMap(({ Options }) => Options[NAME_OPTION] ?? []));
@@ -25,11 +27,11 @@ export class Bridges {
   }
 
   /** The names of the bridges without containers. `underlay`: interfaces through which other hosts reach this one, even if containers use them too. */
-  others(links: readonly ListedLink[], underlay: ReadonlySet<string>): string[] {
+  others(links: readonly LinkFacts[], underlay: ReadonlySet<string>): string[] {
     const withOtherPorts = new Set(
       links.flatMap(({ kind, master }) => (kind === 'veth' ? [] : (master ?? []))),
     );
-    const hasContainers = ({ index, name }: ListedLink): boolean =>
+    const hasContainers = ({ index, name }: LinkFacts): boolean =>
       DOCKER_NAME.test(name) ||
       this.#dockers.has(name) ||
       !(this.#compared.has(index) || withOtherPorts.has(index));

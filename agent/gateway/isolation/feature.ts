@@ -17,8 +17,8 @@ import { FAR_AWAY, thisMachine } from '../../config/underlay.ts';
 import type { DockerNetwork } from '../../docker/client/schemas.ts';
 import type { CloseOptions, Feature } from '../../feature/feature.ts';
 import { otherMembers } from '../../gossip/members.ts';
-import { listLinks } from '../../io/link-list.ts';
-import type { ListedLink } from '../../io/link-list.ts';
+import { listLinks } from '../../io/links.ts';
+import type { Link } from '../../io/links.ts';
 import { lookUpRoute } from '../../io/route-lookup.ts';
 import type { JoinedNetworks } from '../../networks/joined.ts';
 import type { DownHosts } from '../../peers/down-hosts.ts';
@@ -117,7 +117,7 @@ export class IsolationFeature implements Feature {
     if (options?.removeTaps === true) this.#remove();
   }
 
-  #keep(links: readonly ListedLink[]): void {
+  #keep(links: readonly Link[]): void {
     const { running, swim, known, joined, log } = this.#options;
     const { dataPort, gossipPort } = running.now;
     const down = (this.#downHosts?.list() ?? []).map(({ addr }) => ({ ip: addr, port: gossipPort }));
@@ -138,7 +138,7 @@ export class IsolationFeature implements Feature {
   }
 
   /** The interfaces with this host's cluster addresses, or with a default route. */
-  #underlay(links: readonly ListedLink[]): Set<string> {
+  #underlay(links: readonly Link[]): Set<string> {
     const { advertiseAddr, dataPathAddr } = this.#options.running.now;
     const uplinks = Object.values(FAR_AWAY).map((to) => lookUpRoute({ to })?.device);
     const own = thisMachine.addresses().filter(({ ip }) => ip === advertiseAddr || ip === dataPathAddr);
