@@ -186,9 +186,10 @@ export class Engine {
   /** A container as it is now. */
   async container(name: string, network: string): Promise<DockerContainer> {
     const settings = `(index .NetworkSettings.Networks "${network}")`;
-    const format = `{{${settings}.IPAddress}},{{${settings}.MacAddress}},{{.State.Pid}}`;
-    const [ipv4 = '', mac = '', pid = ''] = (await this.docker('inspect', '-f', format, name)).split(',');
-    return new DockerContainer(this, { name, ipv4, mac, pid });
+    const format = `{{${settings}.IPAddress}},{{${settings}.GlobalIPv6Address}},{{${settings}.MacAddress}},{{.State.Pid}}`;
+    const fields = await this.docker('inspect', '-f', format, name);
+    const [ipv4 = '', ipv6 = '', mac = '', pid = ''] = fields.split(',');
+    return new DockerContainer(this, { name, ipv4, ipv6, mac, pid });
   }
 
   async #hold(): Promise<void> {
@@ -246,15 +247,18 @@ export class DockerContainer {
   readonly engine: Engine;
   readonly name: string;
   readonly ipv4: string;
+  /** Empty on a network without IPv6. */
+  readonly ipv6: string;
   readonly mac: string;
   /** As the engine sees it: a number of its own PID namespace. */
   readonly pid: string;
   #backgrounds = 0;
 
-  constructor(engine: Engine, parts: { name: string; ipv4: string; mac: string; pid: string }) {
+  constructor(engine: Engine, parts: { name: string; ipv4: string; ipv6: string; mac: string; pid: string }) {
     this.engine = engine;
     this.name = parts.name;
     this.ipv4 = parts.ipv4;
+    this.ipv6 = parts.ipv6;
     this.mac = parts.mac;
     this.pid = parts.pid;
   }

@@ -1,0 +1,23 @@
+/**
+ * The intended differences from a bridge network. Each has a row in the table of scenarios, and a line in the section
+ * "Differences from a bridge network" of docs/docker.md. `test/agent/docker/parity-docs.test.ts` keeps the three equal.
+ */
+export interface Difference {
+  readonly what: string;
+  readonly reason: string;
+}
+
+export const DIFFERENCES = {
+  virtualIp: {
+    what: 'A name that several containers share resolves to the virtual IP of a [service](services.md).',
+    reason: 'Clients that resolve a name only once are balanced too, and avoid unhealthy containers.',
+  },
+  ipRange: {
+    what: '`--ip-range` is refused.',
+    reason: 'overlayd divides the subnet [among the hosts](addresses.md).',
+  },
+  reportedPorts: {
+    what: '`docker ps`, `docker port`, `docker compose port` and `NetworkSettings.Ports` show no ports.',
+    reason: 'Docker does not accept this information from a plugin.',
+  },
+} as const satisfies Record<string, Difference>;

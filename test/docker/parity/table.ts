@@ -1,0 +1,13 @@
+/** All scenarios, by subject. */
+import { EVENTS } from './events.ts';
+import { NAMES } from './names.ts';
+import { PORTS } from './ports.ts';
+import type { Scenario } from './scenario.ts';
+import { SERVICES } from './services.ts';
+
+export const TABLE: Readonly<Record<string, readonly Scenario[]>> = {
+  names: NAMES,
+  events: EVENTS,
+  services: SERVICES,
+  ports: PORTS,
+};
