@@ -18,6 +18,8 @@ export const TABLE = {
   revocation: 12,
   range: 13,
   rangeReplica: 14,
+  admission: 15,
+  invitation: 16,
 } as const;
 export type Table = (typeof TABLE)[keyof typeof TABLE];
 

@@ -22,7 +22,7 @@ const MAC1_LABEL = label('overlayd tunnel mac1 v1');
 const COOKIE_LABEL = label('overlayd tunnel cookie v1');
 
 /** Derives the psk from a cluster key of 16 to 32 bytes. */
-export function tunnelPsk(crypto: TunnelCrypto, clusterKey: Uint8Array): TunnelPsk {
+export function tunnelPsk(crypto: Pick<TunnelCrypto, 'hmac'>, clusterKey: Uint8Array): TunnelPsk {
   const extracted = crypto.hmac(new Uint8Array(KEY_BYTES), clusterKey);
   const expand = (info: Uint8Array): Uint8Array => crypto.hmac(extracted, concat(info, Uint8Array.of(1)));
   const id = expand(ID_LABEL);

@@ -1,0 +1,257 @@
+/**
+ * The enrolment protocol as a pure object: which hosts are members of a closed cluster, how a new host is admitted,
+ * and how members hand gossip keys to each other. docs/protocol.md describes the formats.
+ *
+ * The agent opens one driver on every host, also in an open cluster, which may be adopted later. It calls `run` at
+ * `nextDeadline()` and after records of scope 0 have changed. Streams reach the driver through the membership object.
+ * Keys of hosts are lower-case hex of their 32-byte Ed25519 keys. `now` is monotonic milliseconds.
+ */
+import type { Address, Rng } from '../env.ts';
+import type { Signer, Verifier } from '../signing.ts';
+import type { State } from '../state/replica/state.ts';
+import type { RevocationContent } from '../state/trust/revocation.ts';
+import type { Swim } from '../swim/swim.ts';
+import type { KeyPair, TunnelCrypto } from '../tunnel/crypto.ts';
+
+/** The stored state, as plain JSON. It contains secrets. All strings except names and IP addresses are hex. */
+export interface SavedCluster {
+  readonly id: string;
+  readonly founder: string;
+  readonly isAdopting: boolean;
+  readonly admissions: readonly string[];
+  readonly revocations: readonly string[];
+  readonly invitations: readonly SavedInvitation[];
+  /** The last known gossip address of each other member. */
+  readonly addresses: readonly { readonly name: string; readonly ip: string; readonly port: number }[];
+}
+
+export interface SavedInvitation {
+  readonly record: string;
+  /** Present on the issuers of the token only. */
+  readonly secret?: string | undefined;
+  /** The key that is revoked when the token is used. */
+  readonly replaces?: string | undefined;
+}
+
+/** The driver transports gossip keys as opaque bytes, at most 60,000, and only between members that agree. */
+export interface GossipKeyPort {
+  /** The keys of this host, for another member. */
+  give(now: number): Uint8Array;
+  /**
+   * Takes and stores the keys that another member gave. With `isWelcome` this host has just been admitted, and must
+   * use these keys from now on. An exception fails the stream; a later SYNC repeats the transfer.
+   */
+  take(now: number, bytes: Uint8Array, from: { readonly name: string; readonly isWelcome: boolean }): void;
+}
+
+export interface EnrolmentDeps {
+  readonly signer: Signer;
+  readonly verifier: Verifier;
+  readonly crypto: TunnelCrypto;
+  /** The X25519 form of this host's identity. */
+  readonly staticKeys: KeyPair;
+  /** The X25519 form of an Ed25519 key; undefined if the key is invalid. */
+  readonly staticKeyOf: (publicKey: Uint8Array) => Uint8Array | undefined;
+  /** The source of secrets, so it must be cryptographically secure outside of tests. */
+  readonly rng: Rng;
+  /** Milliseconds since 1970. */
+  readonly wall: () => number;
+  readonly state: State;
+  /** Supplies this host's name and address, the live members, and the streams. */
+  readonly swim: Swim;
+  /** undefined: this host has not been admitted. The constructor throws WireError if the content is damaged. */
+  readonly saved: SavedCluster | undefined;
+  /** Stores the state durably before it returns, or throws. A command that cannot be stored changes nothing. */
+  readonly save: (saved: SavedCluster) => void;
+  readonly keys: GossipKeyPort;
+  /** Called synchronously, after the change has been stored. Never called by the constructor. */
+  readonly onEvent: (now: number, event: EnrolmentEvent) => void;
+  /** Called when `swim` may have output to poll, or `nextDeadline()` may be earlier. Must not call `run` directly. */
+  readonly onWake: () => void;
+}
+
+/**
+ * `none`: this host has not been admitted to a cluster. `adopting`: the running cluster is being closed,
+ * and hosts without an admission are not shut out yet. `member`: admitted. `excluded`: revoked, or admitted only by a
+ * revoked host.
+ */
+export type EnrolmentPhase = 'none' | 'adopting' | 'member' | 'excluded';
+
+export interface Host {
+  readonly name: string;
+  readonly keyHex: string;
+}
+
+export interface ClusterInfo {
+  /** 32 hex digits. Users see the first 8. */
+  readonly id: string;
+  readonly founder: Host;
+  readonly isEncryptedByDefault: boolean;
+}
+
+export interface AdmittedHost extends Host {
+  /** The host that first admitted this one, even if it has been revoked since; undefined for the founder. */
+  readonly invitedBy: Host | undefined;
+  /** undefined for the founder and for adopted hosts. */
+  readonly invitationId: string | undefined;
+  /** Milliseconds since 1970. */
+  readonly admittedMs: number;
+}
+
+export interface InvitationInfo {
+  /** 8 hex digits. */
+  readonly id: string;
+  readonly isReusable: boolean;
+  readonly state: 'open' | 'used' | 'expired' | 'cancelled';
+  /** Milliseconds since 1970. */
+  readonly expiresMs: number;
+  readonly inviter: string;
+  readonly issuers: readonly string[];
+  /** On the inviter: the issuers that have not confirmed the secret yet. Each `synced` event may shorten the list. */
+  readonly pendingIssuers: readonly string[];
+  readonly usedBy: readonly string[];
+}
+
+export interface InviteOptions {
+  /** At most 90 days. */
+  readonly ttlMs: number;
+  readonly isReusable?: boolean | undefined;
+  /** Written into the token instead of this host's gossip address. */
+  readonly addr?: Address | undefined;
+  /** The name of a member whose key is revoked and forgotten when the token is used. Single-use tokens only. */
+  readonly replace?: string | undefined;
+}
+
+/**
+ * Why a host refuses a stream. `detail` names the host that used the token (`used`) or issued the revocation
+ * (`revoked`). `unlisted`: the operator's list of identities lacks the key. `not-member` answers a SYNC only.
+ * `unavailable` is temporary, and the newcomer tries again.
+ */
+export interface Refusal {
+  readonly reason:
+    'used' | 'expired' | 'cancelled' | 'revoked' | 'name-taken' | 'unlisted' | 'not-member' | 'unavailable';
+  readonly detail: string;
+}
+
+/** The progress of `join`, until this host is admitted. */
+export interface JoinStatus {
+  readonly tokenId: string;
+  /** The latest error for each issuer of the token; undefined before the first attempt has ended. */
+  readonly issuers: readonly { readonly addr: Address; readonly error: string | undefined }[];
+  /** Set when an issuer has refused the token. No further attempts follow. */
+  readonly refusal: Refusal | undefined;
+}
+
+/** A member with which the last SYNC passed no keys, because the two hosts obey different revocations. */
+export interface Dispute {
+  readonly host: string;
+  /** `name` was revoked (or restored) by `byName`, and only one of the two hosts obeys that. */
+  readonly revocations: readonly {
+    readonly name: string;
+    readonly byName: string;
+    readonly obeyed: 'here' | 'there';
+  }[];
+  /** Set if the other host does not accept this one as a member at all. */
+  readonly refusal: Refusal | undefined;
+}
+
+export type EnrolmentEvent =
+  /** This host was admitted and has taken the keys. The driver joins the gossip at `addr` next. */
+  | { readonly type: 'joined'; readonly through: string; readonly addr: Address }
+  | { readonly type: 'join-refused'; readonly addr: Address; readonly refusal: Refusal }
+  /** This host, as an issuer, admitted or refused a newcomer. */
+  | { readonly type: 'admitted'; readonly host: Host; readonly invitationId: string; readonly addr: Address }
+  | {
+      readonly type: 'refused';
+      readonly host: Host;
+      readonly invitationId: string;
+      readonly addr: Address;
+      readonly refusal: Refusal;
+    }
+  /**
+   * The phase became `adopting`, because a pinned founder admitted this host. The driver fetches the keys with a SYNC.
+   * With `isSwitch` a founding with a lower cluster id replaced an earlier one, whose keys must not be given out.
+   */
+  | { readonly type: 'adopted'; readonly isSwitch: boolean }
+  /** The members, the revoked keys or the phase have changed. */
+  | { readonly type: 'members' }
+  /** A SYNC has ended, whichever side began it. Without an error both hosts have stored each other's keys. */
+  | { readonly type: 'synced'; readonly host: string; readonly error: string | undefined }
+  /** The state could not be stored. The driver tries again, and passes no keys until it succeeds. */
+  | { readonly type: 'save-failed'; readonly error: unknown };
+
+/** Thrown by commands, which then have changed nothing. The message is a sentence for users. */
+export class EnrolmentError extends Error {
+  readonly code:
+    | 'token-invalid'
+    | 'other-cluster'
+    | 'has-cluster'
+    | 'not-member'
+    | 'not-admin'
+    | 'no-such-host'
+    | 'no-such-invitation'
+    | 'bad-request'
+    | 'full';
+
+  constructor(code: EnrolmentError['code'], message: string) {
+    super(message);
+    this.name = 'EnrolmentError';
+    this.code = code;
+  }
+}
+
+export interface RevokeOutcome {
+  /** The members that the revoked host had invited. With `andInvited` also those that they invited, and so on. */
+  readonly invited: readonly Host[];
+  /** The ids of the open invitations that the revocation closed. */
+  readonly closedInvitations: readonly string[];
+}
+
+export interface EnrolmentNode {
+  run(now: number): void;
+  nextDeadline(): number;
+
+  /**
+   * Founds a cluster. With `adopt`, the other hosts of a running cluster, the phase becomes `adopting`. The caller
+   * creates the first gossip key.
+   */
+  found(now: number, options: { isEncryptedByDefault: boolean; adopt?: readonly Host[] | undefined }): void;
+  /** Ends the phase `adopting`: the cluster id is final, and hosts without an admission are shut out. */
+  finishAdoption(now: number): void;
+  /**
+   * Asks the issuers of the token until one answers, in place of any earlier token. Nothing is stored or changed before
+   * this host is admitted. The caller checks first that this host has no peers. A host of the token's cluster only
+   * synchronises with the issuers, and uses the secret if they do not know it as a member.
+   */
+  join(now: number, token: string): void;
+  stopJoining(): void;
+  invite(now: number, options: InviteOptions): { readonly token: string; readonly id: string };
+  cancelInvitation(now: number, id: string): void;
+  /**
+   * Replaces `State.revoke` in a closed cluster, for all three actions. The hosts that the revoked one admitted stay
+   * members, unless `andInvited` revokes them too.
+   */
+  revoke(now: number, content: Omit<RevocationContent, 'stamp'>, andInvited?: boolean): RevokeOutcome;
+  /**
+   * Starts a SYNC with a member, given by name or by its last known IP address. False if no such member is known, or
+   * a SYNC with it is running or began less than a second ago. A `synced` event follows otherwise.
+   *
+   * The driver itself synchronises at its start, with members that are down, after it has seen an unknown name or
+   * undecryptable gossip, and with a random member once a minute. It rejoins the gossip of a member that was down.
+   */
+  sync(now: number, target: { readonly name: string } | { readonly ip: string }): boolean;
+
+  readonly phase: EnrolmentPhase;
+  readonly cluster: ClusterInfo | undefined;
+  readonly joining: JoinStatus | undefined;
+  /** 16 hex digits: a hash of the revoked keys. */
+  readonly revokedHash: string;
+  /** By name, this host included. The same map is returned as long as nothing changes. */
+  members(): ReadonlyMap<string, AdmittedHost>;
+  /** Hosts that are neither members nor revoked: their inviter was revoked, or another key has their name. */
+  droppedHosts(): readonly AdmittedHost[];
+  invitations(): readonly InvitationInfo[];
+  disputes(): readonly Dispute[];
+  /** "join:admitted", "join:refused", "sync:agreed", "sync:disputed", "sync:refused" and "drop:REASON". */
+  counters(): ReadonlyMap<string, number>;
+}
