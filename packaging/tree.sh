@@ -24,6 +24,7 @@ END
 launcher overlayd '"$(dirname "$(readlink -f "$0")")/build/agent/main.js" "$@"'
 launcher names-helper /opt/overlayd/build/agent/names/helper.js
 install -m 755 "$here/standby.sh" "$program/standby"
+install -m 755 "$here/reload.sh" "$program/reload"
 install -m 755 "$here/host.sh" "$program/host"
 cp -r "$here/network" "$program/"
 install -d "$out/usr/bin"

@@ -9,6 +9,7 @@
 import { pino } from 'pino';
 import type { DestinationStream } from 'pino';
 import { OverlaydError } from './errors.ts';
+import { isJournal, withPriority } from './journal-priority.ts';
 import type { LogFormat, LogLevel } from './log-options.ts';
 
 /** The part of pino in use, restricted to the fields of the vocabulary. */
@@ -79,12 +80,18 @@ const SECRETS = ['key', 'keys', 'keyring', 'psk', 'secret', 'privateKey', 'sessi
 /** Default destination: stdout, written synchronously, so that nothing is lost at exit. */
 export function createLog(
   options: { readonly level: LogLevel; readonly format: LogFormat },
-  destination: DestinationStream = pino.destination({ fd: 1, sync: true }),
+  destination?: DestinationStream,
 ): ChangeableLog {
   let { format } = options;
-  const text = asText(destination);
+  const hasPriorities = destination === undefined && isJournal(1);
+  const output = destination ?? pino.destination({ fd: 1, sync: true });
   const chosen: DestinationStream = {
-    write: (line) => (format === 'text' ? text : destination).write(line),
+    write(json) {
+      const line = format === 'text' ? asText(json) : json;
+      output.write(
+        hasPriorities ? withPriority((JSON.parse(json) as { level: LogLevel }).level, line) : line,
+      );
+    },
   };
   const log = pino(
     {
@@ -116,17 +123,11 @@ function describeError(error: unknown): unknown {
 }
 
 /** `12:00:00.000 info  joined peer=b addr=192.0.2.2:7946` */
-function asText(destination: DestinationStream): DestinationStream {
-  return {
-    write(line) {
-      const { level, time, msg, ...fields } = JSON.parse(line) as Record<string, unknown>;
-      const clock = String(time).slice(11, 23);
-      const rest = Object.entries(fields).map(([name, value]) => ` ${name}=${fieldText(value)}`);
-      destination.write(
-        `${clock} ${String(level).padEnd(5)} ${typeof msg === 'string' ? oneLine(msg) : ''}${rest.join('')}\n`,
-      );
-    },
-  };
+function asText(json: string): string {
+  const { level, time, msg, ...fields } = JSON.parse(json) as Record<string, unknown>;
+  const clock = String(time).slice(11, 23);
+  const rest = Object.entries(fields).map(([name, value]) => ` ${name}=${fieldText(value)}`);
+  return `${clock} ${String(level).padEnd(5)} ${typeof msg === 'string' ? oneLine(msg) : ''}${rest.join('')}\n`;
 }
 
 /** Unquoted where unambiguous, otherwise as JSON, which escapes control characters. */

@@ -6,7 +6,7 @@ import { OperatorFile } from './operator-file.ts';
 
 /**
  * The operator's file of gossip keys: one base64 key of 16, 24 or 32 bytes a line, the primary first. Empty lines and
- * lines that begin with # are ignored. Only its owner may have read access.
+ * comments (#) are ignored. Only its owner may have read access.
  *
  * Errors name file and line, and never quote the contents.
  */

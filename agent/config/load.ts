@@ -18,7 +18,7 @@ import type { Machine } from './underlay.ts';
 export interface Sources {
   readonly flags: FlagValues;
   readonly environment: Environment;
-  /** Path of the YAML file; undefined: none, unless the environment names one. */
+  /** Path of the YAML file; empty: none; undefined: none, unless the environment names one. */
   readonly configFile: string | undefined;
 }
 

@@ -4,8 +4,8 @@ import { reasonOf } from '../base/reason.ts';
 import { decodeText } from './text.ts';
 
 /**
- * A file written by the operator that decides whom to trust: one entry a line; empty lines and lines that begin with
- * # are ignored. Mode and contents are read through one descriptor, so the file cannot be swapped in between.
+ * A file written by the operator that decides whom to trust: one entry a line; empty lines are ignored, and a word that
+ * begins with # starts a comment. Mode and contents are read through one descriptor, so the file cannot be swapped in between.
  */
 export interface OperatorFileRules {
   /** Errors are OVL_code_UNREADABLE, _PERMISSIONS and _INVALID. */
@@ -42,8 +42,11 @@ export class OperatorFile {
   lines(): OperatorLine[] {
     return this.#read()
       .split('\n')
-      .map((line, index) => ({ text: line.trim(), where: `${this.#path}:${index + 1}` }))
-      .filter(({ text }) => text !== '' && !text.startsWith('#'));
+      .map((line, index) => ({
+        text: line.replace(/(^|\s)#.*/s, '').trim(),
+        where: `${this.#path}:${index + 1}`,
+      }))
+      .filter(({ text }) => text !== '');
   }
 
   #read(): string {

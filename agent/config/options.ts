@@ -74,7 +74,7 @@ export const OPTIONS: readonly OptionRow[] = [
     flag: 'network',
     kind: 'list',
     value: 'SPEC',
-    description: 'a network to take part in, see below; repeatable',
+    description: 'a network to attach this host to, see below; repeatable',
     default: 'name=overlay,vni=4096,subnet=10.42.0.0/16,tap=tap0',
     reloadable: true,
   },
@@ -82,7 +82,7 @@ export const OPTIONS: readonly OptionRow[] = [
     key: 'join-all',
     flag: 'join-all',
     kind: 'switch',
-    description: 'take part in all networks of the cluster, with a TAP on each',
+    description: 'attach this host to all networks of the cluster, with a TAP on each',
   },
   {
     key: 'keyring',
@@ -104,7 +104,7 @@ export const OPTIONS: readonly OptionRow[] = [
     flag: 'gossip-encryption',
     kind: 'text',
     value: 'required|transition',
-    description: '"transition" also accepts and sends clear gossip, while the keyring is rolled out',
+    description: '"transition" also accepts and sends unencrypted gossip, while the keyring is rolled out',
     default: 'required with a keyring',
   },
   {
@@ -166,7 +166,7 @@ export const OPTIONS: readonly OptionRow[] = [
     kind: 'text',
     value: 'on|off',
     description:
-      'be the gateway of containers, with a way out and to this host; "off" leaves firewall and routes alone',
+      'be the gateway of containers, with outbound access and access to this host; "off" leaves firewall and routes alone',
     default: 'on',
   },
   {
@@ -223,7 +223,7 @@ export const OPTIONS: readonly OptionRow[] = [
     flag: 'state-dir',
     kind: 'text',
     value: 'DIR',
-    description: 'folder for state that must survive a restart (mode 0700)',
+    description: 'directory for state that must survive a restart (mode 0700)',
     default: '/var/lib/overlayd',
   },
   {

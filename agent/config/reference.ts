@@ -35,7 +35,7 @@ export const NETWORK: Readonly<Record<string, readonly [example: string, meaning
     'interface that containers are attached to; default: tap0 for the first network, tap1 for the next',
   ],
   mtu: ['1450', 'MTU of the TAP; default: the largest that fits the underlay'],
-  encrypted: ['true', 'encrypted between hosts; needs a keyring'],
+  encrypted: ['true', 'encrypted between hosts; needs a closed cluster or a keyring'],
 };
 
 export const STATIC_PEER: Readonly<Record<string, readonly [example: string, meaning: string]>> = {

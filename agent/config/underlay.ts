@@ -10,6 +10,7 @@ import { readFileSync } from 'node:fs';
 import { isIPv6 } from 'node:net';
 import { hostname, networkInterfaces } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { asInformation } from '../base/journal-priority.ts';
 import { membersBefore } from '../store/known-peers.ts';
 import { numericSocket } from '../io/numeric-socket.ts';
 import { canonicalIp } from './address.ts';
@@ -99,7 +100,7 @@ export const thisMachine: Machine = {
   pause: (ms) => sleep(ms),
   // systemd restarts the daemon, and delays Docker until the first attempt has ended.
   carrierMs: process.env['NOTIFY_SOCKET'] === undefined ? 30_000 : 10_000,
-  say: (line) => void process.stderr.write(`${line}\n`),
+  say: (line) => void process.stderr.write(asInformation(`${line}\n`)),
 };
 
 /** A socket can be bound to any local address, whatever the state of its interface. */

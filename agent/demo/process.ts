@@ -156,9 +156,11 @@ const guarded = (argv: readonly string[]): string[] => [
   ...argv,
 ];
 
-/** Without the caller's settings for overlayd. */
-const cleanEnvironment = (): NodeJS.ProcessEnv =>
-  Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('OVERLAYD_')));
+/** Without the caller's settings for overlayd, and without this machine's configuration file. */
+export const cleanEnvironment = (): NodeJS.ProcessEnv => ({
+  ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('OVERLAYD_'))),
+  OVERLAYD_CONFIG: '',
+});
 
 function commandMissing(file: string, cause: Error): OverlaydError {
   return new OverlaydError('OVL_COMMAND_MISSING', `cannot run ${file}: ${reasonOf(cause)}`, {

@@ -6,6 +6,7 @@
 import { existsSync } from 'node:fs';
 import { basename } from 'node:path';
 import type { ApiClient } from '../api/client.ts';
+import { chooseConfigFile } from '../config/default-file.ts';
 import type { Environment } from '../config/environment.ts';
 import { loadConfig } from '../config/load.ts';
 import { DEFAULT_DOCKER_PLUGIN } from '../config/resolve.ts';
@@ -52,9 +53,6 @@ export interface ExamineOptions {
   readonly unitConfig?: string;
 }
 
-/** Configuration of the shipped systemd unit. */
-const UNIT_CONFIG = '/etc/overlayd/overlayd.yaml';
-
 const NO_FACTS: OwnFacts = { networks: [], known: [], ports: [], remote: [] };
 
 interface Examined {
@@ -64,7 +62,7 @@ interface Examined {
 }
 
 export async function examine(options: ExamineOptions): Promise<Finding[]> {
-  const configFile = configFileOf(options);
+  const configFile = chooseConfigFile(options.configFile, options.environment, options.unitConfig).path;
   const { findings, own, isDaemonUp } = await examineDaemon(options, configFile);
   const docker = dockerSocketOf(options, configFile);
   const plugin = options.environment['OVERLAYD_DOCKER_PLUGIN'] || valueIn(configFile, 'docker-plugin');
@@ -101,21 +99,13 @@ async function examineDaemon(options: ExamineOptions, configFile: string | undef
     return { findings: [...findings, ...local.findings], own: local.own, isDaemonUp: false };
   }
   // A file that was asked about is read, whatever the daemon runs with.
-  if (options.configFile !== undefined) findings.push(...(await checkConfigFile(options.configFile)));
+  if (options.configFile) findings.push(...(await checkConfigFile(options.configFile)));
   // The daemon refuses this user, or has another version.
   if (status === undefined) return { findings, own: NO_FACTS, isDaemonUp: true };
   const reported = await client.ask(doctorApi.findings).catch(report);
   findings.push(...readiness(status), ...(reported ?? []));
   const own = await factsOf(client, status).catch(report);
   return { findings, own: own ?? NO_FACTS, isDaemonUp: true };
-}
-
-function configFileOf({
-  configFile,
-  environment,
-  unitConfig = UNIT_CONFIG,
-}: ExamineOptions): string | undefined {
-  return configFile ?? (environment['OVERLAYD_CONFIG'] || (existsSync(unitConfig) ? unitConfig : undefined));
 }
 
 interface DockerSocket {

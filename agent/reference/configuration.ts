@@ -1,16 +1,32 @@
 /** docs/configuration.md: the options of the daemon, from the table that its flags are made from. */
+import { DEFAULT_CONFIG } from '../config/defaults.ts';
 import { OPTIONS } from '../config/options.ts';
 import type { OptionRow } from '../config/options.ts';
 import { NETWORK, STATIC_PEER } from '../config/reference.ts';
 import { code, table } from './markdown.ts';
 
+const COMMANDS = [
+  ['`overlayd config check [FILE]`', 'finds mistakes before the daemon does'],
+  [
+    '`overlayd config check --other-host FILE`',
+    'the same for the file of another host, without looking for its addresses, keyring and identities',
+  ],
+  ['`overlayd config show`', 'prints the values that the daemon uses, and where each came from'],
+  ['`systemctl reload overlayd`', 'applies a changed file without a restart'],
+];
+
 export function configurationPage(): string {
   return [
     '# Configuration',
-    'Each option of `overlayd run` is a flag, an environment variable and a key of the configuration file. Flags override variables, variables override the file. [Install and run](install.md#configure) shows how to use them; [overlayd.yaml](../packaging/overlayd.yaml) is a file with all keys.',
+    'Each option of `overlayd run` is a flag, an environment variable and a key of the configuration file. Flags override variables, and variables override the file. A list replaces the list of a weaker source. [overlayd.yaml](../packaging/overlayd.yaml) is a file with all keys.',
     '| | Example |\n| --- | --- |\n| Flag | `--gossip-port 7956` |\n| Variable | `OVERLAYD_GOSSIP_PORT=7956`; items of a list are separated by spaces |\n| File | `gossip-port: 7956` |',
-    '`overlayd config check FILE` finds mistakes before the daemon does; `overlayd config show` prints what it runs with, and where each value came from. Times are written `30s`, `12h`, `1h 30m` or `7d`.',
-    '"Reload" marks options that `systemctl reload overlayd` (SIGHUP) applies without a restart.',
+    `The file is the one that ${code('--config')} or ${code('OVERLAYD_CONFIG')} names, or else ${code(DEFAULT_CONFIG)} if it exists. An empty name means no file. An unknown key is an error that names the line and the nearest known key.`,
+    'Times are written `30s`, `12h`, `1h 30m` or `7d`.',
+    '## Check and reload',
+    table(['Command', 'What it does'], COMMANDS),
+    'A reload applies everything or nothing. If it is refused, `systemctl reload` fails, and `systemctl status overlayd` and the log name the key and the reason. Without systemd, send SIGHUP and read the log.',
+    'A reload applies the keys marked below, and reads the keyring and identities files again. It adds and removes networks, and changes their `gateway` and `ip-range`, but not their `vni`, `tap`, `subnet`, `mtu` or `encrypted`. A removed network is deleted with the TAP that overlayd created for it, unless containers use it.',
+    '## Keys',
     table(['Key', 'Default', 'Reload', 'Meaning'], OPTIONS.map(optionRow)),
     '## networks',
     'A list in the file. As a flag: `--network name=blue,vni=100,subnet=10.50.0.0/16,encrypted`.',

@@ -1,6 +1,7 @@
 /** `overlayd run`: starts the daemon. Its flags are generated from the option table. */
 import { Option } from 'commander';
 import type { Command } from 'commander';
+import { DEFAULT_CONFIG } from '../config/defaults.ts';
 import type { FlagValues } from '../config/environment.ts';
 import { OPTIONS } from '../config/options.ts';
 import { verb } from '../cli/client-command.ts';
@@ -17,8 +18,13 @@ export function runCommand(context: CliContext): Command {
     'overlayd run',
     'overlayd run --join 192.0.2.1',
     'overlayd run --network name=web,vni=100,subnet=10.50.0.0/16 --network name=db,vni=101,subnet=10.51.0.0/16',
-    'overlayd run --config /etc/overlayd/overlayd.yaml',
-  ]).addOption(new Option('--config <FILE>', 'YAML file; its keys are the names of the flags'));
+    'overlayd run --config ./overlayd.yaml',
+  ]).addOption(
+    new Option(
+      '--config <FILE>',
+      `YAML file; its keys are the names of the flags (default: ${DEFAULT_CONFIG}, if it exists)`,
+    ),
+  );
   const keyOfAttribute = new Map<string, string>();
   for (const { flag, key, kind, value, description, default: fallback } of OPTIONS) {
     const text = fallback === undefined ? description : `${description} (default: ${fallback})`;

@@ -7,6 +7,7 @@ import { EXIT } from '../cli/context.ts';
 import type { CliContext } from '../cli/context.ts';
 import { printRows, printable } from '../cli/output.ts';
 import type { Column } from '../cli/output.ts';
+import { DEFAULT_CONFIG } from '../config/defaults.ts';
 import type { Setting } from '../config/run-config.ts';
 import { configApi } from './config-api.ts';
 
@@ -22,7 +23,7 @@ const COLUMNS: readonly Column<Setting>[] = [
 export function configCommand(context: CliContext): Command {
   const config = verb('config', 'show the configuration in use, or check a file', [
     'overlayd config show',
-    'overlayd config check /etc/overlayd/overlayd.yaml',
+    'overlayd config check',
   ]);
   config.addCommand(showCommand(context), { isDefault: true });
   config.addCommand(checkCommand(context));
@@ -41,12 +42,18 @@ function showCommand(context: CliContext): Command {
 
 function checkCommand(context: CliContext): Command {
   return verb('check', 'check a configuration file, and the keyring and identities that it names', [
-    'overlayd config check /etc/overlayd/overlayd.yaml',
+    'overlayd config check',
+    'overlayd config check --other-host host-b.yaml',
   ])
-    .argument('<FILE>', 'YAML file')
-    .action(async (file: string) => {
-      const { checkConfigFile } = await import('../doctor/config-checks.ts');
-      const findings = sorted(await checkConfigFile(file));
+    .argument('[FILE]', `YAML file (default: that of OVERLAYD_CONFIG, or ${DEFAULT_CONFIG})`)
+    .option(
+      '--other-host',
+      'the file is for another host: do not look for its addresses and files on this one',
+    )
+    .action(async (named: string | undefined, { otherHost }: { readonly otherHost?: true }) => {
+      const { checkConfigFile, checkConfigOfOtherHost } = await import('../doctor/config-checks.ts');
+      const file = named || context.environment['OVERLAYD_CONFIG'] || DEFAULT_CONFIG;
+      const findings = sorted(await (otherHost ? checkConfigOfOtherHost(file) : checkConfigFile(file)));
       for (const { what, cure } of findings)
         context.err(`${printable(what)}\n${cure === undefined ? '' : `  ${printable(cure)}\n`}`);
       if (findings.some(({ severity }) => severity === 'error')) context.exitCode = EXIT.usage;

@@ -5,6 +5,7 @@
  * a started daemon is always stopped here.
  */
 import { claimSocket } from '../io/unix-socket.ts';
+import { chooseConfigFile } from '../config/default-file.ts';
 import { loadConfig } from '../config/load.ts';
 import type { Sources } from '../config/load.ts';
 import { reloadableChanges, withRunningUnderlay } from '../config/reload.ts';
@@ -12,6 +13,7 @@ import type { NetworkConfig } from '../config/run-config.ts';
 import { thisMachine } from '../config/underlay.ts';
 import { StandbyFiles } from '../docker/standby.ts';
 import { OverlaydError } from '../base/errors.ts';
+import { asInformation } from '../base/journal-priority.ts';
 import { createLog } from '../base/log.ts';
 import { keepHeapCompact } from '../base/small-heap.ts';
 import type { ChangeableLog, Log } from '../base/log.ts';
@@ -19,6 +21,7 @@ import type { ServiceManager } from '../io/service-manager.ts';
 import type { Daemon, StartupReport } from './report-schema.ts';
 import { EXIT } from '../cli/context.ts';
 import type { CliContext } from '../cli/context.ts';
+import { writeReloadResult } from './reload-result.ts';
 import { dockerHelp, renderReport } from './report.ts';
 import { StopSignals } from './signals.ts';
 import { feedWatchdog } from './watchdog.ts';
@@ -29,7 +32,10 @@ const SETTLED_MS = 10_000;
 const STOP_DEADLINE_MS = 15_000;
 
 /** Resolves with the exit code when the daemon has ended. Throws OverlaydError when it cannot start. */
-export async function serve(sources: Sources, context: CliContext): Promise<number> {
+export async function serve(given: Sources, context: CliContext): Promise<number> {
+  // The file is chosen once, so that a reload fails if it has been deleted.
+  const file = chooseConfigFile(given.configFile, given.environment);
+  const sources = { ...given, configFile: file.path ?? '' };
   // A signal that comes while this starts is not to end it in the middle.
   const signals = new StopSignals(context.err);
   const standby = new StandbyFiles(context.environment);
@@ -39,6 +45,8 @@ export async function serve(sources: Sources, context: CliContext): Promise<numb
     if (loaded === undefined) return EXIT.good;
     const { config, warnings } = loaded;
     const log = createLog({ level: config.logLevel, format: config.logFormat });
+    if (file.path !== undefined) log.info({ path: file.path }, 'the configuration file was read');
+    if (file.warning !== undefined) log.warn({}, file.warning);
     for (const warning of warnings) log.warn({}, warning);
     await claimSocket(config.socket);
     standby.prepare(config.dockerPlugin?.path);
@@ -48,10 +56,11 @@ export async function serve(sources: Sources, context: CliContext): Promise<numb
     const { startDaemon } = await import('./daemon.ts');
     const manager = new ServiceManager(context.environment);
     const daemon = await startDaemon(config, openDescriptorStore(context.environment, manager), log);
-    context.err(renderReport(daemon.report()));
+    context.err(asInformation(renderReport(daemon.report())));
     warn(daemon, log);
     log.info({ addr: config.advertiseAddr }, `${config.nodeName} is up`);
     standby.up(daemon.report().dockerDriver?.path);
+    writeReloadResult(sources.environment, 'started', log);
     manager.ready(`${config.nodeName} is up`);
     let stopCompacting: (() => void) | undefined;
     const settled = setTimeout(() => {
@@ -144,7 +153,9 @@ function reloader(sources: Sources, daemon: Daemon, log: ChangeableLog, manager:
       log.error({ err }, 'reload refused; nothing was changed');
       outcome = `reload refused; nothing was changed: ${reasonOf(err)}`;
     }
+    // systemd must know that the reload has ended before its ExecReload command exits.
     manager.ready(outcome);
+    writeReloadResult(sources.environment, outcome, log);
   };
   return () => {
     last = last.then(reload);

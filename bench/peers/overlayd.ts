@@ -136,6 +136,8 @@ function startDaemon(
   more: Record<string, string>,
 ): Service {
   const options = {
+    // This machine's own configuration file must not apply.
+    '--config': '/dev/null',
     '--node-name': `bench-${side}`,
     '--advertise-addr': bed.underlay[side],
     ...more,

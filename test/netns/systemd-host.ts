@@ -65,6 +65,7 @@ mount --bind "$1" "$root$1"
 cd "$root"
 # What this machine starts is not for here.
 find etc/systemd/system usr/lib/systemd/system -name '*.wants' -prune -exec rm -r {} +
+rm -rf etc/overlayd var/lib/overlayd
 pivot_root . mnt
 umount -l /mnt
 umount -R /sys/fs/cgroup
@@ -84,9 +85,11 @@ export class SystemdHost {
   /** Its folder on this machine, which units may read and write under the same path. */
   readonly folder: string;
   readonly #process: Background;
+  readonly #hasDisk: boolean;
   #pid = 0;
 
-  private constructor(host: Host, folder: string, process: Background) {
+  private constructor(host: Host, folder: string, process: Background, hasDisk: boolean) {
+    this.#hasDisk = hasDisk;
     this.host = host;
     this.folder = folder;
     this.#process = process;
@@ -127,7 +130,7 @@ export class SystemdHost {
       hasDisk ? INNER_WITH_DISK : INNER,
     ]);
     host.testbed.record.addProcess(process.pid);
-    const systemd = new SystemdHost(host, folder, process);
+    const systemd = new SystemdHost(host, folder, process, hasDisk);
     await until('systemd is up', UP_MS, async () => {
       if (!process.running) throw new Error(`systemd ended: ${process.log()}`);
       systemd.#pid = systemdOf(process.pid) ?? 0;
@@ -145,7 +148,9 @@ export class SystemdHost {
   }
 
   inside(argv: readonly string[]): string[] {
-    return ['nsenter', '-t', `${this.#pid}`, '-m', '-n', '-p', '--', ...argv];
+    // With a disk of its own, the host also has its own configuration file, which commands are to read.
+    const environment = this.#hasDisk ? ['env', '-u', 'OVERLAYD_CONFIG'] : [];
+    return [...environment, 'nsenter', '-t', `${this.#pid}`, '-m', '-n', '-p', '--', ...argv];
   }
 
   /** Where a file of its is for us. */

@@ -25,6 +25,8 @@ function dropIn(folder: string): string {
   return `[Service]
 ExecStart=
 ExecStart=${process.execPath} ${MAIN} run --config ${folder}/overlayd.yaml
+ExecReload=
+ExecReload=${PACKAGING}reload.sh $MAINPID
 StandardOutput=append:${folder}/overlayd.log
 StandardError=inherit
 ReadWritePaths=${folder}

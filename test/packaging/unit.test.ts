@@ -25,7 +25,7 @@ void tap.test('5.7 what the daemon relies on', async (t) => {
   t.strictSame(values('StartLimitIntervalSec'), ['0'], 'however fast it fails: it is tried again');
   t.ok(UNIT.indexOf('StartLimitIntervalSec=') < UNIT.indexOf('[Service]'), 'a key of [Unit]');
   t.strictSame(values('KillMode'), ['mixed']);
-  t.match(values('ExecReload')[0], /HUP/);
+  t.strictSame(values('ExecReload'), ['/opt/overlayd/reload $MAINPID']);
   t.ok(Number.parseInt(values('WatchdogSec')[0] ?? '', 10) > 10, 'a worker that hangs is replaced before');
   t.ok(Number.parseInt(values('TimeoutStopSec')[0] ?? '', 10) > 15, 'longer than the daemon takes to leave');
   t.notMatch(UNIT, /^MemoryDenyWriteExecute=/m);
@@ -46,7 +46,10 @@ rootTest('5.7 systemd-analyze verify', missing(['systemd-analyze']), async (t) =
   for (const name of names) {
     const text = readFileSync(new URL(name, PACKAGING), 'utf8');
     // It insists on a program that is there.
-    writeFileSync(join(folder, name), text.replace(/^ExecStart=\S+/m, `ExecStart=${process.execPath}`));
+    writeFileSync(
+      join(folder, name),
+      text.replace(/^(ExecStart|ExecReload)=\S+/gm, `$1=${process.execPath}`),
+    );
   }
   const files = names.map((name) => join(folder, name));
   const { status, stderr } = spawnSync('systemd-analyze', ['verify', '--man=no', ...files], {

@@ -2,6 +2,7 @@
 import { spawn } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
+import { cleanEnvironment } from '../../../agent/demo/process.ts';
 import { runCli } from '../../../agent/program.ts';
 
 export const MAIN = fileURLToPath(new URL('../../../agent/main.js', import.meta.url));
@@ -15,14 +16,9 @@ export interface Finished {
   readonly stderr: string;
 }
 
-/** Variables of ours in the environment of the tests must not reach what they test. */
-const CLEAN = Object.fromEntries(
-  Object.entries(process.env).filter(([name]) => !name.startsWith('OVERLAYD_')),
-);
-
 export function start(args: readonly string[], environment: Record<string, string> = {}): ChildProcess {
   return spawn(process.execPath, [MAIN, ...args], {
-    env: { ...CLEAN, ...environment },
+    env: { ...cleanEnvironment(), ...environment },
     stdio: ['ignore', 'pipe', 'pipe'],
     timeout: PROCESS_TEST_TIMEOUT_MS,
   });
@@ -57,7 +53,7 @@ export async function inProcess(
   const status = await runCli(args, {
     out: (text) => void (stdout += text),
     err: (text) => void (stderr += text),
-    environment,
+    environment: { OVERLAYD_CONFIG: '', ...environment },
     colour: false,
     width,
     exitCode: 0,

@@ -55,7 +55,7 @@ function unshareProblem(): string | undefined {
 }
 
 rootTest('no default route: says so, and which addresses there are', unshareProblem(), async (t) => {
-  const child = spawn('unshare', [UNSHARE_FLAG, process.execPath, MAIN, 'run'], {
+  const child = spawn('unshare', [UNSHARE_FLAG, process.execPath, MAIN, 'run', '--config', ''], {
     stdio: ['ignore', 'pipe', 'pipe'],
   });
   t.match(await finished(child), {

@@ -1,0 +1,21 @@
+#!/bin/sh
+# reload PID: the unit's ExecReload. Sends SIGHUP to the daemon, and fails if the daemon refuses the new configuration.
+# The daemon writes the result to a file (agent/run/reload-result.ts). systemd limits the time of waiting.
+set -eu
+pid=$1
+result=$RUNTIME_DIRECTORY/reload-result
+
+# A daemon that was started before an upgrade may not report results.
+if [ ! -e "$result" ]; then
+  kill -HUP "$pid"
+  exit
+fi
+
+: >"$result"
+kill -HUP "$pid"
+until [ -s "$result" ]; do
+  kill -0 "$pid"
+  sleep 0.1
+done
+# The daemon has logged the reason.
+grep -q '^reloaded' "$result"
