@@ -5,27 +5,22 @@
 import { createSocket } from 'node:dgram';
 import type { RemoteInfo, Socket } from 'node:dgram';
 import type { Verdict } from '../../proto/names/answer.ts';
-import { TokenBucket } from '../../proto/token-bucket.ts';
-import { monotonicMs } from '../base/clock.ts';
+import type { Transport } from '../../proto/names/message.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { redirectAdded, redirectRemoved } from '../conntrack/redirect.ts';
 import type { Redirect } from '../conntrack/redirect.ts';
 import { AF_INET, SOL_SOCKET, bind, close, setsockopt } from '../io/libc.ts';
 import { systemError } from '../io/system-error.ts';
 import type { NamespaceSockets } from './namespace-sockets.ts';
-import {
-  DNS_PORT,
-  PAST_US_MARK,
-  QUESTIONS_PER_SECOND,
-  RESOLVER,
-  redirectQuestions,
-  removeRedirect,
-} from './redirection.ts';
+import { QueryGate } from './query-gate.ts';
+import { DNS_PORT, PAST_US_MARK, RESOLVER, redirectQuestions, removeRedirect } from './redirection.ts';
 
 export type Outcome = 'answered' | 'forwarded' | 'malformed' | 'flood';
 
 export interface ResolverOptions {
-  readonly answer: (question: Uint8Array) => Verdict;
+  readonly answer: (query: Uint8Array, transport: Transport) => Verdict;
+  /** Queries wait while this returns false. */
+  readonly isReady: () => boolean;
   readonly count: (outcome: Outcome) => void;
   /** A socket failed: it answers no more, and is to be opened anew. */
   onFailure(error: Error): void;
@@ -39,9 +34,6 @@ interface Asker {
   readonly port: number;
 }
 
-/** Questions that came too fast: whoever waits for answers before it asks on loses none. */
-const HELD_MAX = 1_024;
-const HELD_MS = 5;
 /** Questions that wait for Docker; the oldest gives way. */
 const WAITING_MAX = 1_024;
 const SO_MARK = 36;
@@ -54,14 +46,12 @@ export class ContainerResolver {
   readonly #netlink: number;
   readonly #redirect: Redirect;
   readonly #waiting = new Map<number, Asker>();
-  // The kernel lets twice as much through, so that a flood is seen here.
-  readonly #allowance = new TokenBucket(QUESTIONS_PER_SECOND / 2, QUESTIONS_PER_SECOND / 2);
-  readonly #held: { readonly message: Uint8Array; readonly from: RemoteInfo }[] = [];
-  #timer: NodeJS.Timeout | undefined;
+  readonly #gate: QueryGate;
   #nextId = 0;
 
   private constructor(options: ResolverOptions, questions: Socket, docker: Socket, netlink: number) {
     this.#options = options;
+    this.#gate = new QueryGate(options.isReady);
     this.#questions = questions;
     this.#docker = docker;
     this.#netlink = netlink;
@@ -100,7 +90,7 @@ export class ContainerResolver {
 
   /** Removes the rule before it returns, so another resolver can be opened at once. Never rejects. */
   async close(): Promise<void> {
-    clearTimeout(this.#timer);
+    this.#gate.close();
     removeRedirect(this.#netlink);
     this.#questions.close();
     this.#docker.close();
@@ -111,27 +101,16 @@ export class ContainerResolver {
   }
 
   #take(message: Uint8Array, from: RemoteInfo): void {
-    if (this.#held.length === 0 && this.#allowance.take(monotonicMs(), 1)) return this.#ask(message, from);
-    if (this.#held.length === HELD_MAX) return this.#options.count('flood');
-    this.#held.push({ message, from });
-    this.#timer ??= setTimeout(() => this.#askHeld(), HELD_MS);
-  }
-
-  #askHeld(): void {
-    const now = monotonicMs();
-    while (this.#held.length > 0 && this.#allowance.take(now, 1)) {
-      const { message, from } = this.#held.shift()!;
-      this.#ask(message, from);
-    }
-    this.#timer = this.#held.length === 0 ? undefined : setTimeout(() => this.#askHeld(), HELD_MS);
+    if (!this.#gate.admit(() => this.#ask(message, from))) this.#options.count('flood');
   }
 
   #ask(message: Uint8Array, { address, port }: RemoteInfo): void {
     const { answer, count } = this.#options;
-    const verdict = answer(message);
+    const verdict = answer(message, 'udp');
     if (verdict === 'malformed') return count(verdict);
     if (verdict !== 'unknown') {
       count('answered');
+      this.#gate.charge(verdict.length);
       this.#questions.send(verdict, port, address, ignore);
       return;
     }

@@ -6,6 +6,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Verdict } from '../../proto/names/answer.ts';
 import { answerQuestion } from '../../proto/names/answer.ts';
+import type { NamedNetwork } from '../../proto/names/lookup.ts';
+import type { Transport } from '../../proto/names/message.ts';
 import { getOrInsert } from '../../proto/maps.ts';
 import { monotonicMs } from '../base/clock.ts';
 import { findingOf, limited } from '../base/finding.ts';
@@ -27,6 +29,15 @@ export interface NamingNetwork {
   readonly endpoint: string;
 }
 
+/** A network on which the names in a container's queries are looked up. */
+export type SearchedNetwork = Pick<NamedNetwork, 'name' | 'links'> & (NamingNetwork | OtherNetwork);
+
+/** A network of another driver. Docker's resolver answers for its names. */
+interface OtherNetwork {
+  /** In lower case. */
+  readonly names: ReadonlySet<string>;
+}
+
 /** A container that runs, with Docker's resolver in its network namespace. */
 export interface NamedContainer {
   readonly id: string;
@@ -38,8 +49,10 @@ export interface NamedContainer {
   /** Another one after each start of Docker: its resolver has another port then. */
   readonly run: number;
   readonly networks: readonly NamingNetwork[];
-  /** Names on its other networks, in lower case: these are Docker's to answer. */
-  readonly elsewhere: ReadonlySet<string>;
+  /** Its networks of all drivers, in the order in which Docker's resolver searches them. */
+  readonly searchOrder: readonly SearchedNetwork[];
+  /** True while some of its networks, or the names on them, are still being read from Docker. */
+  readonly isIncomplete?: boolean;
   /** It is on networks of other drivers too. */
   readonly isElsewhere: boolean;
 }
@@ -47,6 +60,8 @@ export interface NamedContainer {
 export interface NamesOptions {
   /** What a name, in lower case, stands for to a container on this network; undefined: nobody has it. */
   readonly resolve: (network: NamingNetwork, name: string) => readonly string[] | undefined;
+  /** The name of the container or service that has an address on this network. */
+  readonly reverse: (network: NamingNetwork, ip: string) => string | undefined;
   readonly log: Log;
 }
 
@@ -55,6 +70,8 @@ const RETRY_TICKS = 5;
 const EXPECTED_MS = 60_000;
 /** Docker waits for it; the helper takes a moment to start. */
 const EXPECTING_MS = 2_000;
+/** The first queries of a container wait at most this long for its search order. Most resolvers give up after 5 s. */
+const SEARCH_ORDER_MS = 4_000;
 const INSIST_MS = 10_000;
 const INSIST_PAUSE_MS = 5;
 
@@ -65,6 +82,8 @@ interface Served {
   failure?: Error;
   /** Docker has not listed it yet. */
   expectedMs?: number;
+  /** Its queries wait until this time while its search order is incomplete. The first query sets it. */
+  waitUntilMs?: number;
 }
 
 export class NamesFeature implements Feature {
@@ -86,20 +105,24 @@ export class NamesFeature implements Feature {
     this.metrics = namesMetrics({ counts: this.#counts, containers: () => this.#open });
   }
 
-  /** A container joins a network, and may be about to start: its first process may ask at once. */
-  async expect(namespace: string, network: NamingNetwork): Promise<void> {
+  /**
+   * A container joins a network, and may be about to start: its first process may send a query at once. Docker reports
+   * the container's other networks only after the start. `isDockerUp` is false if that report cannot be expected soon.
+   */
+  async expect(namespace: string, network: NamingNetwork, isDockerUp: boolean): Promise<void> {
     if (this.#isClosed) return;
     const known = [...this.#served.values()].find(({ container }) => container.namespace === namespace);
     if (known !== undefined) {
       const { container, expectedMs } = known;
       // Docker tells of a container that runs.
-      if (expectedMs !== undefined)
-        known.container = { ...container, networks: [...container.networks, network] };
+      if (expectedMs === undefined) return;
+      const networks = [...container.networks, network].sort((a, b) => (a.name < b.name ? -1 : 1));
+      known.container = { ...container, networks, searchOrder: networks };
       return;
     }
     const container = { id: namespace, name: '', namespace, run: 0, networks: [network] };
     const served = {
-      container: { ...container, elsewhere: new Set<string>(), isElsewhere: false },
+      container: { ...container, searchOrder: [network], isIncomplete: isDockerUp, isElsewhere: false },
       expectedMs: monotonicMs(),
     };
     const limit = sleep(EXPECTING_MS, undefined, { ref: false });
@@ -193,7 +216,8 @@ export class NamesFeature implements Feature {
     const { name, namespace } = served.container;
     try {
       const resolver = await ContainerResolver.open(await this.#sockets.open(namespace, 'names'), {
-        answer: (question) => this.#answer(served.container, question),
+        answer: (query, transport) => this.#answer(served.container, query, transport),
+        isReady: () => isReady(served),
         count: (outcome) => this.#counts.set(outcome, this.#counts.get(outcome)! + 1),
         onFailure: (err) => {
           log.warn({ err, container: name }, 'a DNS socket in a container failed; it is opened anew');
@@ -218,11 +242,20 @@ export class NamesFeature implements Feature {
     }
   }
 
-  #answer({ networks, elsewhere }: NamedContainer, question: Uint8Array): Verdict {
-    const known = networks.map((network) => ({
-      name: network.name,
-      addresses: (asked: string) => this.#options.resolve(network, asked),
-    }));
-    return answerQuestion(question, known, Math.random(), elsewhere);
+  #answer({ searchOrder }: NamedContainer, query: Uint8Array, transport: Transport): Verdict {
+    const { resolve, reverse } = this.#options;
+    const networks = searchOrder.map((network): NamedNetwork =>
+      'names' in network
+        ? { ...network, addresses: (name) => (network.names.has(name) ? 'docker' : undefined) }
+        : { ...network, addresses: (name) => resolve(network, name), nameOf: (ip) => reverse(network, ip) },
+    );
+    return answerQuestion(query, networks, Math.random(), transport);
   }
+}
+
+/** A response from some of a container's networks could name the wrong container, so its first queries wait for all. */
+function isReady(served: Served): boolean {
+  if (served.container.isIncomplete !== true) served.waitUntilMs = 0;
+  served.waitUntilMs ??= monotonicMs() + SEARCH_ORDER_MS;
+  return monotonicMs() >= served.waitUntilMs;
 }

@@ -289,6 +289,7 @@ async function start(
     new NamesFeature({
       resolve: ({ overlay, endpoint }, name) =>
         services.resolve(overlay, name, driverStore.endpoints.get(endpoint)?.servicesVni),
+      reverse: ({ overlay }, ip) => services.reverse(overlay, ip),
       log,
     }),
   );
@@ -378,7 +379,7 @@ async function start(
       onLeft: (ips) => conntrack.containerLeft(ips),
       hasInterface: (endpoint) => local.hasInterface(endpoint),
       recoverTap: (endpoint) => tapRecovery.recover(endpoint),
-      onJoin: (sandbox, network) => names.expect(sandbox, network),
+      onJoin: (sandbox, network, isDockerUp) => names.expect(sandbox, network, isDockerUp),
       onNetworks: (found) => isolation.setDockerNetworks(found),
       onSwarmVips: (vips) =>
         services.setVips(

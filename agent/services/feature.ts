@@ -1,4 +1,5 @@
 /** Services: what names of containers stand for on all hosts, and their rows in the packet core. */
+import { endpointName } from '../../proto/names/endpoint-addresses.ts';
 import { TABLE } from '../../proto/state/interface.ts';
 import type { StateChange } from '../../proto/state/interface.ts';
 import { NetworkServices } from '../../proto/services/services.ts';
@@ -23,7 +24,7 @@ import type { Service } from './schemas.ts';
 import { ServiceRows } from './service-rows.ts';
 
 export interface ServicesOptions extends Pick<KnownServicesOptions, 'restored'> {
-  readonly view: Pick<ForwardingView, 'winners' | 'named'>;
+  readonly view: Pick<ForwardingView, 'winners' | 'named' | 'endpointWith'>;
   /** Another one after each change of what the view shows. */
   readonly version: () => number;
   /** Those that this host takes part in. */
@@ -93,6 +94,14 @@ export class ServicesFeature implements Feature {
   resolve(network: string, name: string, reaches: number | undefined): readonly string[] | undefined {
     const vni = this.#options.networks().find((each) => each.name === network)?.vni;
     return vni === undefined ? undefined : this.#known.resolve(vni, name, reaches);
+  }
+
+  /** The name of the container or service that has an address on a network. */
+  reverse(network: string, ip: string): string | undefined {
+    const { networks, view } = this.#options;
+    const vni = networks().find((each) => each.name === network)?.vni;
+    if (vni === undefined) return undefined;
+    return endpointName(view.endpointWith(vni, ip), ip) ?? this.#known.nameOf(vni, ip);
   }
 
   handleChanges(changes: readonly StateChange[]): void {

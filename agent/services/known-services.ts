@@ -133,6 +133,14 @@ export class KnownServices {
     return reaches === vni && isThere && isUp ? addresses : memberAddresses(members);
   }
 
+  /** The name of the service that has this virtual IP. */
+  nameOf(vni: number, ip: string): string | undefined {
+    const known = this.#known.get(vni);
+    for (const services of known ? [known.services, known.former] : [])
+      for (const { name, addresses } of services.values()) if (addresses.includes(ip)) return name;
+    return undefined;
+  }
+
   /** Of its addresses, in the core. */
   indexesOf({ index: network }: Pick<ServedNetwork, 'index'>, { addresses }: Service): number[] {
     return addresses.flatMap((ip) => this.#options.rows.indexOf({ network, ip, ...WHOLE }) ?? []);

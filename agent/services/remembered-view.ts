@@ -15,7 +15,7 @@ import type { RememberedNetwork } from './remembered-file.ts';
 
 export interface RememberedOptions {
   readonly self: string;
-  readonly view: Pick<ForwardingView, 'winners' | 'named' | 'ipOwner'>;
+  readonly view: Pick<ForwardingView, 'winners' | 'named' | 'ipOwner' | 'endpointWith'>;
   readonly restored: readonly RememberedNetwork[];
   /** Whether the records that a host has in a network have arrived. */
   readonly hasRecordsOf: (vni: number, owner: string) => boolean;
@@ -62,6 +62,16 @@ export class RememberedView {
     const live = this.#options.view.named(vni, name);
     const remembered = this.#byName.get(`${vni} ${name}`);
     return remembered === undefined ? live : [...live, ...this.#current(vni, remembered)];
+  }
+
+  endpointWith(vni: number, ip: string): Winner | undefined {
+    const live = this.#options.view.endpointWith(vni, ip);
+    if (live !== undefined) return live;
+    const all = this.#groups.flatMap((group) => (group.vni === vni ? group.endpoints : []));
+    return this.#current(
+      vni,
+      all.filter(({ ips }) => ips.some((each) => each.ip === ip)),
+    )[0];
   }
 
   /** Call about once a second. Returns true if the endpoints have changed. */

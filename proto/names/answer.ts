@@ -1,57 +1,62 @@
 /**
- * Answers a container's question for another container, from what is known of the networks that it is on.
+ * Decides whether overlayd answers a container's DNS query, and writes the response. Like Docker's resolver (moby,
+ * libnetwork/resolver.go), it answers A, AAAA, MX and PTR. All other types are forwarded even for the name of a container,
+ * so an alias such as `example.com` does not hide the TXT or SRV records of that domain.
  *
- * A known name without an address of the asked kind has an empty answer, never NXDOMAIN: clients ask for both families, and
- * take that for the end of the name. What is not known here is for the resolver that would have been asked without us.
+ * A name without an address of the requested family gets an empty response. NXDOMAIN would deny the other family too.
  */
-import { TYPE_A, TYPE_AAAA, readQuestion, writeAnswer } from './message.ts';
+import { ipToBytes } from '../address.ts';
+import { lookUpName, lookUpReverse } from './lookup.ts';
+import type { NamedNetwork } from './lookup.ts';
+import { RCODE, TYPE, encodeName, readQuestion, writeResponse } from './message.ts';
+import type { Question, Transport } from './message.ts';
 
-/** A network that the asking container is on. */
-export interface NamedNetwork {
-  readonly name: string;
-  /** Addresses of all containers with a name, in lower case; undefined: there is none. */
-  readonly addresses: (name: string) => readonly string[] | undefined;
-}
-
-/** Containers move, and clients are to notice. */
+/** Short, because containers move. */
 const TTL_SECONDS = 5;
 
+/** `unknown`: the query must be forwarded to Docker's resolver. */
 export type Verdict = Uint8Array | 'malformed' | 'unknown';
 
-/**
- * `random`: from 0 to below 1, so that containers with one name take turns. `elsewhere`: names, in lower case, that mean others to
- * this container.
- */
+/** `networks` are in Docker's search order. `random`, from 0 to below 1, chooses the first of several addresses. */
 export function answerQuestion(
   message: Uint8Array,
   networks: readonly NamedNetwork[],
   random: number,
-  elsewhere: ReadonlySet<string> = new Set(),
+  transport: Transport = 'udp',
 ): Verdict {
   const question = readQuestion(message);
   if (question === 'malformed') return question;
-  if (question === 'other' || elsewhere.has(question.name)) return 'unknown';
-  const found = addressesOf(question.name, networks);
-  if (found === undefined) return 'unknown';
-  const ofType = found.filter((ip) => question.type === (ip.includes(':') ? TYPE_AAAA : TYPE_A));
-  const first = Math.floor(random * ofType.length);
-  return writeAnswer(message, question, [...ofType.slice(first), ...ofType.slice(0, first)], TTL_SECONDS);
+  if (question === 'other') return 'unknown';
+  const records = recordsFor(question, networks, random);
+  if (records === undefined) return 'unknown';
+  const isKnownVersion = (question.edns?.version ?? 0) === 0;
+  const response = isKnownVersion ? { records, ttlSeconds: TTL_SECONDS } : { rcode: RCODE.badVersion };
+  return writeResponse(message, question, transport, response);
 }
 
-/** `db`, or `db.blue` for that on the network `blue`. */
-function addressesOf(asked: string, networks: readonly NamedNetwork[]): readonly string[] | undefined {
-  if (asked === '') return undefined;
-  const found: string[] = [];
-  let isKnown = false;
-  for (const { name, addresses } of networks) {
-    const suffix = `.${name.toLowerCase()}`;
-    const names = asked.endsWith(suffix) ? [asked, asked.slice(0, -suffix.length)] : [asked];
-    for (const each of names) {
-      const here = addresses(each);
-      if (here === undefined) continue;
-      isKnown = true;
-      found.push(...here);
-    }
+function recordsFor(
+  { name, type }: Question,
+  networks: readonly NamedNetwork[],
+  random: number,
+): Iterable<Uint8Array> | undefined {
+  if (type === TYPE.ptr) {
+    const target = lookUpReverse(name, networks);
+    const data = target === undefined ? undefined : encodeName(target);
+    return data && [data];
   }
-  return isKnown ? [...new Set(found)] : undefined;
+  if (type !== TYPE.a && type !== TYPE.aaaa && type !== TYPE.mx) return undefined;
+  const match = lookUpName(name, networks);
+  if (match === undefined || match === 'docker') return undefined;
+  // An empty response to MX makes a mail client use the address of the name (RFC 5321, section 5.1).
+  const ofType = match.filter((ip) => type === (ip.includes(':') ? TYPE.aaaa : TYPE.a));
+  return rotated([...new Set(ofType)], random);
+}
+
+/** Converts an address only when it is needed, because a response may have room for few of them. */
+function* rotated(addresses: readonly string[], random: number): Generator<Uint8Array> {
+  const first = Math.floor(random * addresses.length);
+  for (const ip of [...addresses.slice(first), ...addresses.slice(0, first)]) {
+    const bytes = ipToBytes(ip);
+    if (bytes !== undefined) yield bytes;
+  }
 }

@@ -18,3 +18,9 @@ export function endpointAddresses(endpoints: readonly Winner[]): readonly string
       .map(({ ip }) => ip),
   );
 }
+
+/** The name for a reverse lookup of one of an endpoint's addresses. */
+export function endpointName(endpoint: Winner | undefined, ip: string): string | undefined {
+  if (endpoint === undefined || endpoint.name === '') return undefined;
+  return endpointAddresses([endpoint])?.includes(ip) === true ? endpoint.name : undefined;
+}

@@ -1,41 +1,72 @@
 /**
- * As much of a DNS message as answering needs: RFC 1035, section 4. One question, and answers that are addresses.
+ * Reads DNS queries and writes responses: RFC 1035, section 4, and EDNS, RFC 6891.
  *
- * Reads what containers send: nothing here throws, whatever the bytes are.
+ * The input comes from containers, so nothing here throws, whatever the bytes are.
  */
-import { ipToBytes } from '../address.ts';
+import { ByteWriter, encodeText } from '../bytes.ts';
 
-export const TYPE_A = 1;
-export const TYPE_AAAA = 28;
-const CLASS_IN = 1;
+export const TYPE = { a: 1, ptr: 12, mx: 15, aaaa: 28, opt: 41 } as const;
+/** `badVersion` has more than four bits, so it needs an OPT record. */
+export const RCODE = { noError: 0, serverFailure: 2, badVersion: 16 } as const;
+export const NAME_MAX_CHARACTERS = 253;
+
+const [CLASS_IN, CLASS_ANY] = [1, 255];
 const HEADER_BYTES = 12;
 const LABEL_MAX_BYTES = 63;
-const NAME_MAX_BYTES = 255;
-/** Without EDNS a client need not take more. */
-const ANSWER_MAX_BYTES = 512;
-/** Of the flags: this is a response; operation; recursion desired, recursion available. */
-const RESPONSE = 0x8000;
-const OPCODE = 0x7800;
-const DESIRED = 0x0100;
-const AVAILABLE = 0x0080;
-/** Compression (section 4.1.4): the name at the question. */
-const POINTER = 0xc000 | HEADER_BYTES;
+const NAME_MAX_BYTES = NAME_MAX_CHARACTERS + 2;
+/** Type, class, TTL and the length of the data. */
+const RECORD_FIELDS_BYTES = 10;
+const OPT_BYTES = 1 + RECORD_FIELDS_BYTES;
+/** Every client accepts a UDP response of this size. */
+const UDP_MIN_BYTES = 512;
+const MAX_BYTES = { udp: 65_507, tcp: 65_535 } as const;
+/** The largest query that overlayd accepts over TCP. Responses advertise it for UDP too. */
+export const QUERY_MAX_BYTES = 4_096;
+const FLAG = {
+  response: 0x8000,
+  opcode: 0x7800,
+  truncated: 0x0200,
+  recursionDesired: 0x0100,
+  recursionAvailable: 0x0080,
+  checkingDisabled: 0x0010,
+} as const;
+const ECHOED_FLAGS = FLAG.opcode | FLAG.recursionDesired | FLAG.checkingDisabled;
+const DNSSEC_OK = 0x8000;
+/** The first byte of a compressed name has these bits (section 4.1.4). */
+const POINTER = 0xc0;
+const DOT = 0x2e;
 
-export interface Question {
-  /** In lower case, without the last dot. */
-  readonly name: string;
-  readonly type: number;
-  /** From the first byte of the message to here; what is behind it are records that came along. */
-  readonly end: number;
+export type Transport = keyof typeof MAX_BYTES;
+
+interface Edns {
+  readonly udpBytes: number;
+  readonly version: number;
+  readonly flags: number;
 }
 
-/** `malformed`: no question that anybody could answer. `other`: one for a full resolver. */
+export interface Question {
+  /** In the client's spelling, without the final dot. */
+  readonly name: string;
+  readonly type: number;
+  /** The offset of the first byte after the question. */
+  readonly end: number;
+  readonly edns?: Edns;
+}
+
+export interface Response {
+  readonly rcode?: number;
+  /** The data of the records. All have the name and the type of the question. */
+  readonly records?: Iterable<Uint8Array>;
+  readonly ttlSeconds?: number;
+}
+
+/** `malformed`: the message is not a query. `other`: it has a header, but only a full resolver can respond to it. */
 export function readQuestion(message: Uint8Array): Question | 'malformed' | 'other' {
   if (message.length < HEADER_BYTES) return 'malformed';
-  const view = new DataView(message.buffer, message.byteOffset, message.length);
+  const view = viewOf(message);
   const flags = view.getUint16(2);
-  if ((flags & RESPONSE) !== 0) return 'malformed';
-  if ((flags & OPCODE) !== 0 || view.getUint16(4) !== 1) return 'other';
+  if ((flags & FLAG.response) !== 0) return 'malformed';
+  if ((flags & FLAG.opcode) !== 0 || view.getUint16(4) !== 1) return 'other';
   const labels: string[] = [];
   let at = HEADER_BYTES;
   for (;;) {
@@ -46,36 +77,103 @@ export function readQuestion(message: Uint8Array): Question | 'malformed' | 'oth
     if (length === 0) break;
     labels.push(String.fromCharCode(...message.subarray(at - length, at)));
   }
-  if (at + 4 > message.length) return 'malformed';
-  if (view.getUint16(at + 2) !== CLASS_IN) return 'other';
-  return { name: labels.join('.').toLowerCase(), type: view.getUint16(at), end: at + 4 };
+  const end = at + 4;
+  if (end > message.length) return 'malformed';
+  const kind = view.getUint16(at + 2);
+  if ((kind !== CLASS_IN && kind !== CLASS_ANY) || labels.some((label) => label.includes('.')))
+    return 'other';
+  const edns = readEdns(view, end);
+  if (edns === 'other') return edns;
+  return { name: labels.join('.'), type: view.getUint16(at), end, ...(edns && { edns }) };
 }
 
-/** The answer to a question that `readQuestion` read: as many of the addresses as fit. */
-export function writeAnswer(
-  message: Uint8Array,
-  { type, end }: Question,
-  addresses: readonly string[],
-  ttlSeconds: number,
-): Uint8Array {
-  const records = addresses.map((address) => ipToBytes(address) ?? new Uint8Array());
-  const recordBytes = 12 + (records[0]?.length ?? 0);
-  const count = Math.min(records.length, Math.floor((ANSWER_MAX_BYTES - end) / recordBytes));
-  const answer = new Uint8Array(end + count * recordBytes);
-  answer.set(message.subarray(0, end));
-  const view = new DataView(answer.buffer);
-  view.setUint16(2, RESPONSE | (view.getUint16(2) & DESIRED) | AVAILABLE);
-  view.setUint16(6, count);
-  view.setUint32(8, 0);
-  let at = end;
-  for (const bytes of records.slice(0, count)) {
-    view.setUint16(at, POINTER);
-    view.setUint16(at + 2, type);
-    view.setUint16(at + 4, CLASS_IN);
-    view.setUint32(at + 6, ttlSeconds);
-    view.setUint16(at + 10, bytes.length);
-    answer.set(bytes, at + 12);
-    at += recordBytes;
+/** Finds the OPT record among the records that begin at `start`. */
+function readEdns(view: DataView, start: number): Edns | 'other' | undefined {
+  let edns: Edns | undefined;
+  let at = start;
+  for (let left = view.getUint16(6) + view.getUint16(8) + view.getUint16(10); left > 0; left--) {
+    const fields = skipName(view, at);
+    if (fields + RECORD_FIELDS_BYTES > view.byteLength) return 'other';
+    at = fields + RECORD_FIELDS_BYTES + view.getUint16(fields + 8);
+    if (at > view.byteLength) return 'other';
+    if (view.getUint16(fields) !== TYPE.opt) continue;
+    if (edns !== undefined) return 'other';
+    const [udpBytes, flags] = [view.getUint16(fields + 2), view.getUint16(fields + 6)];
+    edns = { udpBytes, version: view.getUint8(fields + 5), flags };
   }
-  return answer;
+  return edns;
+}
+
+/** Returns the offset after a name, which may be beyond the end of the message. Pointers are not followed. */
+function skipName(view: DataView, start: number): number {
+  let at = start;
+  while (at < view.byteLength) {
+    const length = view.getUint8(at);
+    if (length === 0) return at + 1;
+    if (length >= POINTER) return at + 2;
+    at += 1 + length;
+  }
+  return at;
+}
+
+/** Writes as many records as the client accepts. If some are left out, the TC bit tells the client to use TCP. */
+export function writeResponse(
+  query: Uint8Array,
+  { type, end, edns }: Omit<Question, 'name'>,
+  transport: Transport,
+  { rcode = RCODE.noError, records = [], ttlSeconds = 0 }: Response,
+): Uint8Array {
+  const accepted = transport === 'udp' ? Math.max(UDP_MIN_BYTES, edns?.udpBytes ?? 0) : Infinity;
+  let room = Math.min(accepted, MAX_BYTES[transport]) - end - (edns ? OPT_BYTES : 0);
+  let flags = FLAG.response | FLAG.recursionAvailable | (viewOf(query).getUint16(2) & ECHOED_FLAGS);
+  const fields = Uint8Array.of(POINTER, HEADER_BYTES, ...words(type, CLASS_IN, 0, ttlSeconds));
+  const out = new ByteWriter(UDP_MIN_BYTES).raw(query.subarray(0, end));
+  let count = 0;
+  for (const data of records) {
+    room -= 2 + RECORD_FIELDS_BYTES + data.length;
+    if (room < 0) {
+      flags |= FLAG.truncated;
+      break;
+    }
+    out
+      .raw(fields)
+      .u8(data.length >> 8)
+      .u8(data.length & 0xff)
+      .raw(data);
+    count++;
+  }
+  if (edns) out.u8(0).raw(words(TYPE.opt, QUERY_MAX_BYTES, (rcode >> 4) << 8, edns.flags & DNSSEC_OK, 0));
+  const response = out.finish();
+  response.set(words(flags | (rcode & 0xf), Number(end > HEADER_BYTES), count, 0, edns ? 1 : 0), 2);
+  return response;
+}
+
+/** Writes SERVFAIL for a query that is not malformed. */
+export function writeFailure(query: Uint8Array): Uint8Array {
+  const read = readQuestion(query);
+  const question = typeof read === 'string' ? { type: 0, end: HEADER_BYTES } : read;
+  return writeResponse(query, question, 'tcp', { rcode: RCODE.serverFailure });
+}
+
+/** Encodes a name as labels. Returns undefined if a label is empty or too long, or if the name is too long. */
+export function encodeName(name: string): Uint8Array | undefined {
+  const bytes = encodeText(`.${name}.`);
+  if (bytes.length > NAME_MAX_BYTES) return undefined;
+  let at = 0;
+  while (at < bytes.length - 1) {
+    const length = bytes.indexOf(DOT, at + 1) - at - 1;
+    if (length === 0 || length > LABEL_MAX_BYTES) return undefined;
+    bytes[at] = length;
+    at += 1 + length;
+  }
+  bytes[at] = 0;
+  return bytes;
+}
+
+function words(...values: readonly number[]): Uint8Array {
+  return Uint8Array.from(values.flatMap((value) => [value >> 8, value & 0xff]));
+}
+
+function viewOf(bytes: Uint8Array): DataView {
+  return new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
 }

@@ -235,6 +235,12 @@ export class ForwardingView {
     return this.#networks.get(vni)?.named(name) ?? [];
   }
 
+  /** The endpoint that has an IP. */
+  endpointWith(vni: number, ip: string): Winner | undefined {
+    const owner = this.ipOwner(vni, ip);
+    return owner && this.#networks.get(vni)?.winner(owner.mac);
+  }
+
   /** All endpoints of a network. */
   winners(vni: number): Iterable<Winner> {
     return this.#networks.get(vni)?.winners().values() ?? [];

@@ -18,7 +18,8 @@ try {
   if (failure !== undefined) throw new Error(failure);
   const sockets = await source.open(namespace, 'names');
   await ContainerResolver.open(sockets, {
-    answer: (question) => answerQuestion(question, [blue], 0),
+    answer: (query, transport) => answerQuestion(query, [blue], 0, transport),
+    isReady: () => true,
     count: (outcome) => {
       counts[outcome] = (counts[outcome] ?? 0) + 1;
     },

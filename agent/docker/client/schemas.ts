@@ -101,6 +101,12 @@ const endpointSettingsSchema = z.object({
   Aliases: names,
   /** Since Docker 25: all names of the container on this network. */
   DNSNames: names,
+  Links: names,
+  /** Since Docker 28. */
+  GwPriority: z.number().default(0),
+  /** Empty if the network gives the container no gateway of this family. */
+  Gateway: text,
+  IPv6Gateway: text,
   MacAddress: text,
   /** Without prefix length; empty when there is none. */
   IPAddress: text,

@@ -4,6 +4,7 @@
  *
  * Docker answers only when a container has started, so nothing waits for this: `onDetails` reports the result.
  */
+import { getOrInsert } from '../../../proto/maps.ts';
 import type { Finding } from '../../base/finding.ts';
 import type { Log } from '../../base/log.ts';
 import type { NamedContainer } from '../../names/feature.ts';
@@ -12,6 +13,7 @@ import type { DockerApi } from '../client/api.ts';
 import type { Attachment, DockerContainer, DockerEvent } from '../client/schemas.ts';
 import type { Attached, Details, StoredContainer } from './container-file.ts';
 import { ignoredLabels, labelFinding, readLabels } from './labels.ts';
+import { searchOrder } from './search-order.ts';
 import { isEnd, labelledService, roleOf } from './service-role.ts';
 
 export interface DetailsDeps {
@@ -24,7 +26,7 @@ export interface DetailsDeps {
 }
 
 /** An overlayd network, or another Docker network that containers of an overlayd network are attached to. */
-type SeenNetwork = Omit<Attached, 'endpoint'>;
+export type SeenNetwork = Omit<Attached, 'endpoint'>;
 
 interface Watched {
   name: string;
@@ -40,6 +42,13 @@ interface Watched {
   isEnding: boolean;
   /** Those of its health. */
   events: number;
+}
+
+/** The names that Docker's resolver knows on a network, in lower case. */
+interface NamesOnNetwork {
+  readonly names: ReadonlySet<string>;
+  /** False while the aliases of a container have not been read. */
+  readonly isComplete: boolean;
 }
 
 const QUESTIONS_AT_ONCE = 4;
@@ -245,34 +254,44 @@ export class ContainerDetails {
   }
 
   #tell(): void {
-    const known = [...this.#containers].flatMap(([id, { name, attached, details, run }]) => {
-      const namespace = details?.namespace ?? '';
+    const cache = new Map<string, NamesOnNetwork>();
+    const namesOn = (network: string): NamesOnNetwork =>
+      getOrInsert(cache, network, () => this.#namesOn(network));
+    const known = [...this.#containers].flatMap(([id, watched]): NamedContainer | [] => {
+      const { name, attached, details, run } = watched;
       const networks = [...attached.values()].flatMap((network) =>
         network.overlay === undefined
           ? []
           : [{ name: network.name, overlay: network.overlay, endpoint: network.endpoint }],
       );
-      if (namespace === '' || networks.length === 0) return [];
-      const isElsewhere = (details?.networks.length ?? 0) > networks.length;
-      const pid = details?.pid ?? 0;
-      return [
-        { id, name, pid, namespace, run, networks, elsewhere: this.#namesBeside(attached), isElsewhere },
-      ];
+      if (details === undefined || details.namespace === '' || networks.length === 0) return [];
+      return {
+        id,
+        name,
+        pid: details.pid,
+        namespace: details.namespace,
+        run,
+        networks,
+        searchOrder: searchOrder(attached, details, (network) => namesOn(network).names),
+        isIncomplete: besides(watched).some(
+          (network) => !attached.has(network) || !namesOn(network).isComplete,
+        ),
+        isElsewhere: details.networks.length > networks.length,
+      };
     });
     this.#deps.onContainers(known);
   }
 
-  /** Container names on those of these networks that are not overlayd's. */
-  #namesBeside(attached: ReadonlyMap<string, Attached>): ReadonlySet<string> {
+  #namesOn(network: string): NamesOnNetwork {
     const names = new Set<string>();
-    for (const [network, { overlay }] of attached) {
-      if (overlay !== undefined) continue;
-      for (const [id, other] of this.#containers) {
-        if (!other.attached.has(network)) continue;
-        for (const name of [other.name, ...this.aliases(id, network)]) names.add(name.toLowerCase());
-      }
+    let isComplete = true;
+    for (const { name, attached, details } of this.#containers.values()) {
+      if (!attached.has(network)) continue;
+      isComplete &&= details !== undefined;
+      const aliases = details?.networks.find(({ id }) => id === network)?.aliases ?? [];
+      for (const each of [name, ...aliases]) names.add(each.toLowerCase());
     }
-    return names;
+    return { names, isComplete };
   }
 }
 
@@ -281,10 +300,13 @@ function detailsOf(
   { labels, imageLabels }: Pick<Details, 'labels' | 'imageLabels'>,
 ): Details {
   const networks = Object.entries(NetworkSettings.Networks).map(
-    ([name, { NetworkID, Aliases, DNSNames }]) => ({
+    ([name, { NetworkID, Aliases, DNSNames, Links, GwPriority, Gateway, IPv6Gateway }]) => ({
       id: NetworkID,
       name,
       aliases: [...Aliases, ...DNSNames],
+      links: Links,
+      priority: GwPriority,
+      gateways: Number(Gateway !== '') + Number(IPv6Gateway !== ''),
     }),
   );
   const namespace = NetworkSettings.SandboxKey;

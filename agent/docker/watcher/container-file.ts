@@ -23,7 +23,18 @@ const detailsSchema = z.object({
   labels: z.record(z.string(), z.string()).readonly(),
   /** The overlayd labels that the image set, and that do not apply. */
   imageLabels: z.record(z.string(), z.string()).readonly(),
-  networks: z.array(z.object({ id: z.string(), name: z.string(), aliases: textsSchema })),
+  networks: z.array(
+    z.object({
+      id: z.string(),
+      name: z.string(),
+      aliases: textsSchema,
+      links: textsSchema.exactOptional(),
+      /** The value of `gw-priority`. */
+      priority: z.number().exactOptional(),
+      /** The number of address families for which the network gives the container a gateway. */
+      gateways: z.number().exactOptional(),
+    }),
+  ),
 });
 export type Details = z.infer<typeof detailsSchema>;
 
@@ -33,6 +44,8 @@ const attachedSchema = z.object({
   /** The overlayd network; absent for a network of another driver. */
   overlay: z.string().exactOptional(),
   endpoint: z.string(),
+  isInternal: z.boolean().exactOptional(),
+  isSwarm: z.boolean().exactOptional(),
 });
 export type Attached = z.infer<typeof attachedSchema>;
 

@@ -15,6 +15,7 @@ import type { EventListener } from '../client/events.ts';
 import type { Attachment, DockerEvent, DockerNetwork } from '../client/schemas.ts';
 import type { NamedContainer } from '../../names/feature.ts';
 import { ContainerDetails } from './container-details.ts';
+import type { SeenNetwork } from './container-details.ts';
 import type { ContainerFile, StoredContainers } from './container-file.ts';
 
 /** A container causes several events; its network is read once for all of them. */
@@ -228,7 +229,7 @@ export class DockerWatcher implements EventListener {
     const overlay = network && this.#overlayOf(network);
     if (network === undefined || overlay === undefined) return false;
     this.#deps.onContainers?.(overlay, Object.values(network.Containers));
-    this.#details.see(id, { overlay, name: network.Name }, network.Containers);
+    this.#details.see(id, { overlay, ...factsOf(network) }, network.Containers);
     this.#describe(id, overlay, network.Containers);
     return true;
   }
@@ -260,13 +261,17 @@ export class DockerWatcher implements EventListener {
 
   #forget(id: string, network?: DockerNetwork): void {
     const isBeside = network !== undefined && this.#details.beside().has(id);
-    this.#details.see(id, { name: network?.Name ?? '' }, isBeside ? network.Containers : {});
+    this.#details.see(id, network ? factsOf(network) : { name: '' }, isBeside ? network.Containers : {});
     for (const [mac, last] of this.#watched.get(id)?.macs ?? []) {
       this.#deps.describeMac(last.network, mac, undefined);
     }
     this.#watched.delete(id);
     this.#storeSoon();
   }
+}
+
+function factsOf({ Name, Internal, Scope }: DockerNetwork): SeenNetwork {
+  return { name: Name, isInternal: Internal, isSwarm: Scope === 'swarm' };
 }
 
 function infoOf(

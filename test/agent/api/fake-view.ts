@@ -102,6 +102,7 @@ export function routesOf(view: FakeView): Route[] {
   const services = new ServicesFeature({
     view: {
       winners: () => NAMED,
+      endpointWith: () => undefined,
       named: (_vni, name) =>
         NAMED.filter((each) => each.name === name || each.aliases?.includes(name) === true),
     },

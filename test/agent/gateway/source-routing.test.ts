@@ -28,7 +28,7 @@ const container = (name: string, isElsewhere: boolean): NamedContainer => ({
   namespace: `${t.testdirName}/${name}`,
   run: 1,
   networks: [{ overlay: 'front', name: 'front', endpoint: 'e1' }],
-  elsewhere: new Set(),
+  searchOrder: [],
   isElsewhere,
 });
 

@@ -62,7 +62,7 @@ function setUp(exits: readonly (4 | 6)[], hasHostLink: boolean, mesh: Partial<Po
     feature.publisher.want(id, [http]);
     await feature.publisher.publish(id, [http]);
     const namespace = `/run/docker/netns/${id}`;
-    const container = { id, name: `c-${id}`, namespace, run: 1, networks: [], elsewhere: new Set<string>() };
+    const container = { id, name: `c-${id}`, namespace, run: 1, networks: [], searchOrder: [] };
     feature.setContainers([{ ...container, isElsewhere }]);
   };
   return { feature, lines, start, endpoints };

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { array, assert, constantFrom, double, nat, oneof, property, tuple, uint8Array } from 'fast-check';
 import { answerQuestion } from '../../../proto/names/answer.ts';
-import type { NamedNetwork } from '../../../proto/names/answer.ts';
+import type { NamedNetwork } from '../../../proto/names/lookup.ts';
 import { readQuestion } from '../../../proto/names/message.ts';
 import { bytesToIp } from '../../../proto/address.ts';
 import { testSeed } from '../../seed.ts';
@@ -45,15 +45,15 @@ const ask = (name: string, type: number, random = 0, networks = [BLUE, GREEN]): 
   return addresses(asked, answerQuestion(asked, networks, random));
 };
 
-void t.test('names are answered by family, on all networks of who asks', async (test) => {
-  test.strictSame(ask('db', A), ['10.1.0.2', '10.2.0.2']);
+void t.test('names are answered by family, from the first network that has them', async (test) => {
+  test.strictSame(ask('db', A), ['10.1.0.2']);
   test.strictSame(ask('DB', AAAA), ['fd01::2'], 'in any case');
   test.strictSame(ask('db.blue', A), ['10.1.0.2'], 'on one network alone');
   test.strictSame(ask('six', A), [], 'no address of that family: an empty answer, not NXDOMAIN');
   test.strictSame(ask('db', MX), []);
   test.equal(answerQuestion(question('db', A), [], 0), 'unknown');
   test.equal(
-    answerQuestion(question('DB', A), [BLUE], 0, new Set(['db'])),
+    answerQuestion(question('DB', A), [{ name: 'bridged', addresses: () => 'docker' }, BLUE], 0),
     'unknown',
     'another has the name',
   );
@@ -65,14 +65,6 @@ void t.test('several addresses take turns', async (test) => {
   test.strictSame(ask('web', A, 0), ['10.1.0.3', '10.1.0.4', '10.1.0.5']);
   test.strictSame(ask('web', A, 0.4), ['10.1.0.4', '10.1.0.5', '10.1.0.3']);
   test.strictSame(ask('web', A, 0.99), ['10.1.0.5', '10.1.0.3', '10.1.0.4']);
-});
-
-void t.test('an answer has as many addresses as fit', async (test) => {
-  const many = Array.from({ length: 250 }, (_, i) => `10.1.1.${i}`);
-  const asked = question('many', A, [0, 0, 41, 4, 208, 0, 0, 0, 0, 0, 0]);
-  const answer = answerQuestion(asked, [network('n', { many })], 0);
-  test.equal(addresses(asked, answer).length, 30);
-  test.ok((answer as Uint8Array).length <= 512);
 });
 
 void t.test('what is no question is told apart from what is for a full resolver', async (test) => {

@@ -28,6 +28,9 @@ const details = (sandbox: string, aliases: Readonly<Record<string, string>>): ob
   },
 });
 
+const isDockersName = (container: NamedContainer | undefined, name: string): boolean =>
+  container?.searchOrder.some((network) => 'names' in network && network.names.has(name)) === true;
+
 void tap.test('aliases and namespaces of containers, and names on their other networks', async (t) => {
   const docker = new FakeDocker();
   const { log } = recordingLog();
@@ -61,7 +64,7 @@ void tap.test('aliases and namespaces of containers, and names on their other ne
   const role = { health: 'running', isRoundRobin: false, isLabelled: false };
   const app = { ips: ['10.42.0.1'], name: 'app', aliases: ['Web', 'c1'], role };
   t.strictSame(said.get('02:42:0a:2a:00:01'), app);
-  await until('the other network was read', 5_000, () => containers[0]?.elsewhere.has('db') === true);
+  await until('the other network was read', 5_000, () => isDockersName(containers[0], 'db'));
   t.match(containers, [
     { id: 'c1', namespace: '/run/docker/netns/1', networks: [{ name: 'lan', overlay: 'overlay' }] },
   ]);
@@ -74,11 +77,7 @@ void tap.test('aliases and namespaces of containers, and names on their other ne
     details('/run/docker/netns/1', { n1: 'Web', n2: 'app', n3: 'app' }),
   );
   docker.emit('network', 'connect', 'n3', { container: 'c1' });
-  await until(
-    'a network that it joins later was read',
-    5_000,
-    () => containers[0]?.elsewhere.has('cache') === true,
-  );
+  await until('a network that it joins later was read', 5_000, () => isDockersName(containers[0], 'cache'));
 
   docker.networks.get('n1')!.Containers = {};
   docker.emit('network', 'disconnect', 'n1', { container: 'c1' });

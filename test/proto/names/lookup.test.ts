@@ -1,0 +1,83 @@
+/** Docker's rules for looking up names, one by one. */
+import t from 'tap';
+import { answerQuestion } from '../../../proto/names/answer.ts';
+import type { Match, NamedNetwork } from '../../../proto/names/lookup.ts';
+import { query, readResponse } from './dns-messages.ts';
+import type { TYPES } from './dns-messages.ts';
+
+function network(
+  name: string,
+  names: Record<string, Match>,
+  links: Record<string, string> = {},
+): NamedNetwork {
+  const known = new Map(Object.entries(names));
+  return {
+    name,
+    links: new Map(Object.entries(links)),
+    addresses: (asked) => known.get(asked),
+    nameOf: (ip) => [...known].find(([, match]) => match !== 'docker' && match.includes(ip))?.[0],
+  };
+}
+
+/** The records, joined by spaces, or the verdict. */
+function ask(networks: readonly NamedNetwork[], name: string, type: keyof typeof TYPES = 'A'): string {
+  const verdict = answerQuestion(query(name, type), networks, 0);
+  if (typeof verdict === 'string') return verdict;
+  const response = readResponse(verdict);
+  if (response.name !== name || response.rcode !== 0) throw new Error(JSON.stringify(response));
+  return response.answers.join(' ');
+}
+
+const OWN = network('own', { db: ['10.1.0.2'] });
+const SHARED = network('shared', { db: ['10.2.0.2', 'fd02::2'], proxy: ['10.2.0.3'] });
+const BRIDGE = network('bridged', { db: 'docker' });
+
+void t.test('the first network that has the name decides', async (test) => {
+  test.equal(ask([OWN, SHARED], 'db'), '10.1.0.2');
+  test.equal(ask([SHARED, OWN], 'Db'), '10.2.0.2');
+  test.equal(ask([OWN, SHARED], 'proxy'), '10.2.0.3');
+  test.equal(ask([OWN, SHARED], 'db', 'AAAA'), '', 'also if it has no address of the family');
+  test.equal(ask([BRIDGE, SHARED], 'db'), 'unknown', 'Docker answers for an earlier bridge');
+  test.equal(ask([SHARED, BRIDGE], 'db'), '10.2.0.2', 'but not for a later one');
+});
+
+void t.test('NAME.NETWORK', async (test) => {
+  test.equal(ask([OWN, SHARED], 'db.shared'), '10.2.0.2');
+  test.equal(ask([BRIDGE, SHARED], 'DB.Shared'), '10.2.0.2');
+  test.equal(ask([SHARED, BRIDGE], 'db.bridged'), 'unknown');
+  test.equal(ask([OWN, SHARED], 'proxy.own'), 'unknown');
+  const [long, short] = [network('b.c', { a: ['10.0.0.3'] }), network('c', { 'a.b': ['10.0.0.2'] })];
+  const whole = network('z', { 'a.b.c': ['10.0.0.1'] });
+  test.equal(ask([long, short, whole], 'a.b.c'), '10.0.0.1', 'the whole name on any network comes first');
+  test.equal(ask([long, short], 'a.b.c'), '10.0.0.2', 'then the shortest network name');
+  test.equal(ask([long], 'a.b.c'), '10.0.0.3');
+});
+
+void t.test('links come before names', async (test) => {
+  const linked = network('linked', { pg: ['10.3.0.2'], cache: ['10.3.0.3'] }, { db: 'PG', cache: 'gone' });
+  test.equal(ask([OWN, linked], 'db'), '10.3.0.2', 'even those of a later network');
+  test.equal(ask([BRIDGE, linked], 'db.linked'), '10.3.0.2');
+  test.equal(ask([OWN, linked], 'DB'), '10.1.0.2', 'Docker compares links with case');
+  test.equal(ask([linked], 'cache'), 'unknown', 'a link without a target hides the name on its network');
+  test.equal(ask([linked, network('z', { cache: ['10.4.0.2'] })], 'cache'), '10.4.0.2');
+  test.equal(ask([OWN, network('bridged', { pg: 'docker' }, { db: 'pg' })], 'db'), 'unknown');
+});
+
+void t.test('only A, AAAA, MX and PTR are answered', async (test) => {
+  test.equal(ask([SHARED], 'db', 'AAAA'), 'fd02::2');
+  test.equal(ask([SHARED], 'db', 'MX'), '');
+  test.equal(ask([SHARED], 'nobody', 'MX'), 'unknown');
+  for (const type of ['TXT', 'SOA', 'NS', 'CAA', 'SRV', 'ANY', 'PTR'] as const)
+    test.equal(ask([SHARED], 'db', type), 'unknown', type);
+});
+
+void t.test('reverse lookups', async (test) => {
+  const all = [BRIDGE, OWN, SHARED, network('x', { ['n'.repeat(64)]: ['10.5.0.2'] })];
+  test.equal(ask(all, '2.0.1.10.in-addr.arpa', 'PTR'), 'db.own');
+  test.equal(ask(all, '3.0.2.10.IN-ADDR.ARPA', 'PTR'), 'proxy.shared');
+  test.equal(ask(all, `2.${'0.'.repeat(27)}2.0.D.f.ip6.arpa`, 'PTR'), 'db.shared');
+  test.equal(ask(all, '2.0.1.10.in-addr.arpa', 'A'), 'unknown');
+  test.equal(ask(all, '2.0.5.10.in-addr.arpa', 'PTR'), 'unknown', 'the name does not fit a label');
+  for (const name of ['9.0.1.10.in-addr.arpa', '0.1.10.in-addr.arpa', '02.0.1.10.in-addr.arpa', '2.ip6.arpa'])
+    test.equal(ask(all, name, 'PTR'), 'unknown', name);
+});
