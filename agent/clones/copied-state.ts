@@ -38,7 +38,7 @@ import { makeFolder, stateFolderError, syncFolder } from '../store/state-file.ts
 export interface IdentityParts {
   readonly config: Pick<RunConfig, 'stateDir' | 'nodeName' | 'advertiseAddr' | 'gossipPort' | 'join'>;
   /** undefined: gossip is not encrypted. */
-  readonly keys: Pick<GossipKeys, 'sealing'> | undefined;
+  readonly keys: Pick<GossipKeys, 'sealing' | 'forget'> | undefined;
   readonly log: Log;
 }
 
@@ -196,11 +196,12 @@ function freeFolder(path: string): string {
 }
 
 /** Throws OverlaydError. */
-function setAside({ config, log }: IdentityParts, original: string): undefined {
+function setAside({ config, keys, log }: IdentityParts, original: string): undefined {
   const { stateDir } = config;
   const aside = freeFolder(join(stateDir, `${ASIDE_PREFIX}${encodeURIComponent(original)}`));
   try {
     makeFolder(aside);
+    keys?.forget();
     for (const name of ['machine.json', DOCKER_FILE])
       if (existsSync(join(stateDir, name))) copyFileSync(join(stateDir, name), join(aside, name));
     forgetContainers(join(stateDir, DOCKER_FILE), log);

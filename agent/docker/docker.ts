@@ -49,7 +49,7 @@ export interface DockerOptions {
   /** Stays open. */
   readonly store: DriverStore;
   readonly containerFile?: ContainerFile | undefined;
-  readonly sealingProblem: string | undefined;
+  readonly sealingProblem: () => string | undefined;
   readonly networks: Networks;
   readonly addresses: DriverAddresses;
   /** Name of the network that a TAP belongs to. */

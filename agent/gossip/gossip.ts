@@ -14,6 +14,7 @@ import { formatHostPort, ipFamily, parseHostPort } from '../config/address.ts';
 import type { RunConfig, Seed } from '../config/run-config.ts';
 import { thisMachine } from '../config/underlay.ts';
 import type { Feature, ReloadStep } from '../feature/feature.ts';
+import type { KeySource } from '../keyring/key-mismatch.ts';
 import type { KnownPeers } from '../store/known-peers.ts';
 import { gossipRoutes } from './api.ts';
 import { GossipNode } from './gossip-node.ts';
@@ -35,7 +36,7 @@ export interface GossipOptions {
   readonly swim: Swim;
   readonly state: StateNode;
   readonly known: KnownPeers;
-  readonly isSealed: boolean;
+  readonly keys: KeySource;
   readonly onFailure: (error: Error) => void;
   readonly notices: Notices;
   readonly log: Log;
@@ -94,8 +95,8 @@ export class Gossip implements Feature {
 
   /** Binds the gossip port and joins the protocol. Throws OverlaydError if the port is taken. */
   static async open(options: GossipOptions): Promise<Gossip> {
-    const { config, isSealed, log } = options;
-    const joinProblems = new JoinProblems(isSealed, log, () => options.state.bans());
+    const { config, keys, log } = options;
+    const joinProblems = new JoinProblems(keys, log, () => options.state.bans());
     const { advertiseAddr: bindAddr, gossipPort } = config;
     const node = await GossipNode.open({ ...options, bindAddr, gossipPort, joinProblems });
     return new Gossip(options, node, joinProblems);

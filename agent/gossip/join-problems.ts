@@ -1,11 +1,13 @@
 import { dropOldest } from '../../proto/maps.ts';
 import type { Banned } from '../../proto/swim/bans.ts';
+import { NO_KEY_YET } from '../../proto/swim/sealing.ts';
 import { monotonicMs } from '../base/clock.ts';
 import type { Finding } from '../base/finding.ts';
 import type { Log } from '../base/log.ts';
 import { reasonOf } from '../base/reason.ts';
 import { parseHostPort } from '../config/address.ts';
-import { revokedCure, unlessRevoked } from '../keyring/key-mismatch.ts';
+import { closedCure, revokedCure, unlessRevoked } from '../keyring/key-mismatch.ts';
+import type { KeySource } from '../keyring/key-mismatch.ts';
 import type { JoinResult } from './schemas.ts';
 
 /**
@@ -34,22 +36,22 @@ interface Problem {
 }
 
 export class JoinProblems {
-  readonly #hasKeyring: boolean;
+  readonly #keys: KeySource;
   readonly #log: Log;
   readonly #revoked: () => readonly Banned[];
   /** By `IP:PORT`, oldest first. */
   readonly #problems = new Map<string, Problem>();
 
-  constructor(hasKeyring: boolean, log: Log, revoked: () => readonly Banned[] = () => []) {
+  constructor(keys: KeySource, log: Log, revoked: () => readonly Banned[] = () => []) {
     this.#revoked = revoked;
-    this.#hasKeyring = hasKeyring;
+    this.#keys = keys;
     this.#log = log;
   }
 
   /** Records the outcome of an attempt; undefined: joined. */
   note(now: number, addr: string, error: string | undefined): void {
     const before = this.#problems.get(addr);
-    if (error === undefined || UNREACHABLE.test(error)) {
+    if (error === undefined || error === NO_KEY_YET || UNREACHABLE.test(error)) {
       this.#problems.delete(addr);
       return;
     }
@@ -93,6 +95,16 @@ export class JoinProblems {
         what: `${addr} belongs to a revoked host, so this host does not join it`,
         cure: revokedCure(revoked.find((host) => host.addr?.ip === ip)?.name ?? 'NAME'),
       };
+    if (error === NO_KEY_YET)
+      return {
+        what: `${addr} was not contacted: this host is not admitted to a cluster`,
+        cure: 'Run "overlayd invite" on a member, and the line that it prints on this host.',
+      };
+    if (this.#keys.isClosed && (UNENCRYPTED.test(error) || CLOSED.test(error)))
+      return {
+        what: `${addr} does not have the gossip key of this closed cluster`,
+        cure: closedCure(ip, revoked),
+      };
     if (UNENCRYPTED.test(error))
       return {
         what: `${addr} gossips without encryption, but this host has a keyring`,
@@ -103,7 +115,7 @@ export class JoinProblems {
         what: `${addr} does not let this host join: ${error}`,
         cure: 'If the two hosts run different versions, upgrade the older one.',
       };
-    return this.#hasKeyring
+    return this.#keys.isEncrypted
       ? {
           what: `${addr} closes the connection: it probably knows none of the gossip keys of this host`,
           cure: unlessRevoked(
@@ -114,7 +126,7 @@ export class JoinProblems {
         }
       : {
           what: `${addr} closes the connection: its gossip is probably encrypted, and this host has no keyring`,
-          cure: 'Start this host with --keyring FILE and the keyring of the other hosts.',
+          cure: 'Run "overlayd invite" on that host, and the line that it prints on this one. If that cluster uses a keyring, start this host with --keyring FILE and the keyring of the other hosts.',
         };
   }
 }

@@ -63,7 +63,8 @@ async function ask(
   options: QueryOptions,
 ): Promise<StreamMessage | undefined> {
   const { sealing } = options;
-  if (sealing === undefined) return exchange(to, request, options, undefined);
+  if (sealing === undefined || sealing.keyring.isEmpty)
+    return sealing?.mode === 'required' ? undefined : exchange(to, request, options, undefined);
   const rng = systemRng();
   const nonce = (): Uint8Array => new Uint8Array(Uint32Array.of(rng.u32(), rng.u32(), rng.u32()).buffer);
   const sealer: Sealer = { aead: sealing.aead, key: sealing.keyring.base, version: 1, nonce };

@@ -15,8 +15,7 @@ export interface SwimParts {
   readonly config: RunConfig;
   readonly state: State;
   readonly epoch: bigint;
-  /** undefined: gossip is not encrypted. */
-  readonly sealing: SealingDeps | undefined;
+  readonly sealing: SealingDeps;
   /** Called when a joining host has reached this one at an address. */
   readonly onReached: (ip: string) => void;
 }
@@ -33,8 +32,8 @@ export function openSwim({ config, state, epoch, sealing, onReached }: SwimParts
   const versions = { stateProtocolMin: STATE_VERSIONS.min, stateProtocolMax: STATE_VERSIONS.max };
   const relaying = CAPABILITY.relayed | (config.isRelay ? CAPABILITY.relay : 0);
   const newer = config.wireVersion > TUNNEL_VERSIONS.min ? CAPABILITY.echo | relaying : 0;
-  const capabilities = CAPABILITY.relocation | CAPABILITY.listing | newer;
-  const keys = sealing && { keys: sealing.keyring.fingerprints };
+  const capabilities = CAPABILITY.relocation | CAPABILITY.listing | CAPABILITY.adoptable | newer;
+  const keys = sealing.keyring.isEmpty ? {} : { keys: sealing.keyring.fingerprints };
   return new Swim(
     {
       name: config.nodeName,

@@ -15,14 +15,25 @@ export function checkKeyringFile(path: string | undefined): Finding[] {
   }
 }
 
-export function checkKeys(keys: readonly KeyringEntry[]): Finding[] {
+/** For a host in a closed cluster. */
+export function checkIgnoredKeyring(path: string | undefined): Finding[] {
+  if (path === undefined) return [];
+  const what = `the keyring file ${path} is ignored, because a closed cluster manages its gossip keys itself`;
+  const cure = 'Remove the keyring option from the configuration of this host, and restart overlayd.';
+  return [{ check: 'keyring', severity: 'info', what, cure }];
+}
+
+export function checkKeys(keys: readonly KeyringEntry[], isClosed = false): Finding[] {
+  const cure = isClosed
+    ? 'Those hosts should fetch it within seconds. Otherwise run "overlayd doctor" there, and check that the gossip port is open for TCP.'
+    : 'It should arrive by gossip within seconds. Otherwise compare the keyring files and "overlayd keyring ls" on those hosts.';
   const findings = keys
     .filter(({ missing, state }) => missing.length > 0 && state !== 'leaving')
     .map(({ fingerprint, missing, state }): Finding => ({
       check: 'keyring',
       severity: state === 'held' ? 'info' : 'warn',
       what: `key ${fingerprint} (${state}) is missing on ${missing.join(', ')}`,
-      cure: 'It should arrive by gossip within seconds. Otherwise compare the keyring files and "overlayd keyring ls" on those hosts.',
+      cure,
     }));
   return limited(findings);
 }

@@ -1,6 +1,10 @@
-/** Gossip keys: the operator's keyring file, automatic rotation, and `overlayd keyring`. */
+/** Gossip keys, from the operator's keyring file or from a closed cluster: their rotation, and `overlayd keyring`. */
+import type { GossipKeyPort } from '../../proto/enrolment/interface.ts';
+import { encodeClusterKeys } from '../../proto/keyring/cluster-key.ts';
+import type { ClusterMembers } from '../../proto/keyring/cluster-keys-driver.ts';
 import { TABLE } from '../../proto/state/interface.ts';
-import type { StateChange, StateNode } from '../../proto/state/interface.ts';
+import type { StateChange } from '../../proto/state/interface.ts';
+import type { State } from '../../proto/state/replica/state.ts';
 import type { SecretKey } from '../../proto/secret-key.ts';
 import type { SwimNode } from '../../proto/swim/interface.ts';
 import { monotonicMs } from '../base/clock.ts';
@@ -11,20 +15,19 @@ import { readKeyringFile } from '../config/keyring-file.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import type { Feature, ReloadStep } from '../feature/feature.ts';
 import { keyringRoutes } from './api.ts';
-import { checkKeyringFile, checkKeys } from './checks.ts';
+import { checkIgnoredKeyring, checkKeyringFile, checkKeys } from './checks.ts';
+import { ClusterKeysControl } from './cluster-keys-control.ts';
 import type { GossipKeys } from './gossip-keys.ts';
 import { checkUndecryptable } from './key-mismatch.ts';
 import { KeyringControl } from './keyring-control.ts';
 import { checkOpenCluster } from './open-cluster.ts';
-import type { Admission } from './open-cluster.ts';
 import type { GossipEncryption } from './schemas.ts';
 
 export interface KeyringOptions {
   readonly config: RunConfig;
-  /** undefined: gossip is not encrypted. */
-  readonly keys: GossipKeys | undefined;
+  readonly keys: GossipKeys;
   readonly swim: SwimNode;
-  readonly state: StateNode;
+  readonly state: State;
   /** Called when the keys that this host announces as a member may have changed. */
   readonly onAnnounce: () => void;
   readonly log: Log;
@@ -32,52 +35,84 @@ export interface KeyringOptions {
 
 export class KeyringFeature implements Feature {
   readonly routes = keyringRoutes(() => this.#needed());
-  readonly #control: KeyringControl | undefined;
-  readonly #keyringFile: string | undefined;
+  /** For the enrolment protocol. */
+  readonly handover: GossipKeyPort = {
+    give: (now) => this.#closed()?.give(now) ?? encodeClusterKeys([]),
+    take: (now, bytes, { name }) => this.#closed()?.take(now, bytes, name),
+  };
+  readonly #options: KeyringOptions;
   readonly #log: Log;
-  readonly #checkSenders: () => Finding[];
-  #admission: Admission;
+  #operator: KeyringControl | undefined;
+  #cluster: ClusterKeysControl | undefined;
+  #enrolment: ClusterMembers | undefined;
+  #config: RunConfig;
   /** Fingerprints of the keys in the operator's file when it was last read. */
   #fingerprints: ReadonlySet<string>;
 
-  constructor({ config, keys, swim, state, onAnnounce, log }: KeyringOptions) {
-    this.#control = keys && new KeyringControl({ keys, swim, state, onAnnounce, log });
-    this.#keyringFile = config.keyringFile;
+  constructor(options: KeyringOptions) {
+    const { config, keys, swim, state, onAnnounce, log } = options;
+    this.#options = options;
     this.#log = log;
-    this.#admission = config;
-    this.#checkSenders = () => checkUndecryptable(monotonicMs(), swim.undecryptableSenders(), state.bans());
-    this.#fingerprints = fingerprintsOf(keysOf(config));
+    this.#config = config;
+    this.#fingerprints = fingerprintsOf(this.#keysOf(config));
+    this.#operator =
+      keys.operator && new KeyringControl({ keys: keys.operator, swim, state, onAnnounce, log });
+    this.#openCluster();
+    keys.onSource(() => this.#openCluster());
+  }
+
+  /** Takes the gossip keys from the closed cluster, as soon as this host belongs to one. */
+  follow(enrolment: ClusterMembers): void {
+    this.#enrolment = enrolment;
+    this.refresh();
+  }
+
+  /** Call after each event of the enrolment protocol, and after founding a cluster. */
+  refresh(): void {
+    this.#closed()?.runSoon();
   }
 
   summary(): GossipEncryption {
-    return this.#control?.summary() ?? { mode: 'off' };
+    const { mode, keyring } = this.#options.keys.sealing;
+    if (keyring.isEmpty) return { mode };
+    const entries = this.#needed().list();
+    const next = entries.find(({ state }) => state === 'next');
+    return {
+      mode,
+      primary: keyring.primary.fingerprint,
+      keys: entries.length,
+      ...(next !== undefined && { next: next.fingerprint, waitingFor: next.missing }),
+    };
   }
 
   /** Requests a new gossip key for the cluster. false: rotation is off; undefined: gossip is not encrypted. */
   renew(): boolean | undefined {
-    return this.#control?.renew();
+    return this.#control()?.renew();
   }
 
   findings(): Finding[] {
+    const { keys, swim, state } = this.#options;
+    const { keyringFile } = this.#config;
     return [
-      ...checkOpenCluster(this.#admission),
-      ...checkKeyringFile(this.#keyringFile),
-      ...this.#checkSenders(),
-      ...checkKeys(this.#control?.list() ?? []),
+      ...(keys.isClosed
+        ? checkIgnoredKeyring(keyringFile)
+        : [...checkOpenCluster(this.#config), ...checkKeyringFile(keyringFile)]),
+      ...checkUndecryptable(monotonicMs(), swim.undecryptableSenders(), state.bans(), keys.isClosed),
+      ...checkKeys(this.#control()?.list() ?? [], keys.isClosed),
     ];
   }
 
   /** Reads the file again, even if its path is unchanged, and distributes new keys to the whole cluster. */
   prepareReload(next: RunConfig): ReloadStep {
-    const keys = keysOf(next);
+    const keys = this.#keysOf(next);
     const added = keys.filter(({ fingerprint }) => !this.#fingerprints.has(fingerprint));
-    if (added.length > 0) this.#needed().assertRoomFor(added);
+    if (added.length > 0) this.#operator?.assertRoomFor(added);
     return {
       commit: () => {
         for (const key of added) {
-          const { fingerprint } = this.#needed().hold(key);
+          this.#operator?.hold(key);
           this.#log.info(
-            { fingerprint },
+            { fingerprint: key.fingerprint },
             'added a key from the keyring file; "overlayd keyring use" makes it the primary',
           );
         }
@@ -89,31 +124,64 @@ export class KeyringFeature implements Feature {
               'this key is no longer in the keyring file; "overlayd keyring remove" removes it from all hosts',
             );
         this.#fingerprints = there;
-        this.#admission = next;
-        this.#control?.setInterval(next.gossipRekeyMs);
+        this.#config = next;
+        this.#control()?.setInterval(next.gossipRekeyMs);
       },
     };
   }
 
   handleChanges(changes: readonly StateChange[]): void {
-    if (changes.some(({ scope, table }) => scope === 0 && table === TABLE.keyring)) this.#control?.touch();
+    if (changes.some(({ scope, table }) => scope === 0 && table === TABLE.keyring)) this.#operator?.touch();
   }
 
   close(): void {
-    this.#control?.close();
+    this.#control()?.close();
+  }
+
+  /** Changes the source of the keys if this host has been admitted. */
+  #closed(): ClusterKeysControl | undefined {
+    const phase = this.#enrolment?.phase ?? 'none';
+    if (phase === 'adopting') this.#options.keys.adopt();
+    else if (phase !== 'none') this.#options.keys.require();
+    return this.#cluster;
+  }
+
+  #openCluster(): void {
+    const { keys, swim, onAnnounce, log } = this.#options;
+    const ring = keys.cluster;
+    if (ring === undefined) return;
+    this.#operator?.stop();
+    this.#operator = undefined;
+    this.#fingerprints = new Set();
+    ring.intervalMs = this.#config.gossipRekeyMs;
+    this.#cluster?.close();
+    this.#cluster = new ClusterKeysControl({
+      ring,
+      file: keys.clusterFile,
+      swim,
+      enrolment: () => this.#enrolment,
+      onAnnounce,
+      log,
+    });
+  }
+
+  #keysOf({ keyringFile }: RunConfig): SecretKey[] {
+    const isUsed = keyringFile !== undefined && this.#options.keys.operator !== undefined;
+    return isUsed ? readKeyringFile(keyringFile) : [];
+  }
+
+  #control(): KeyringControl | ClusterKeysControl | undefined {
+    return this.#cluster ?? this.#operator;
   }
 
   /** Throws OverlaydError if gossip is not encrypted. */
-  #needed(): KeyringControl {
-    if (this.#control !== undefined) return this.#control;
+  #needed(): KeyringControl | ClusterKeysControl {
+    const control = this.#control();
+    if (control !== undefined) return control;
     throw new OverlaydError('OVL_NO_KEYRING', 'this host has no keyring, so its gossip is not encrypted', {
       hint: 'Start overlayd with --keyring FILE (and --gossip-encryption transition while other hosts have none).',
     });
   }
-}
-
-function keysOf({ keyringFile, gossipEncryption }: RunConfig): SecretKey[] {
-  return keyringFile === undefined || gossipEncryption === 'off' ? [] : readKeyringFile(keyringFile);
 }
 
 const fingerprintsOf = (keys: readonly SecretKey[]): ReadonlySet<string> =>

@@ -1,26 +1,128 @@
+/**
+ * The gossip keys of this host, and their source: none, the operator's file (`--keyring`), or a closed cluster.
+ *
+ * The source can change to a closed cluster while the daemon runs. Gossip, tunnels and echoes therefore share one
+ * `sealing` object, and read its mode and keys whenever they need them.
+ */
+import { ClusterRing } from '../../proto/keyring/cluster-ring.ts';
+import type { SavedClusterRing } from '../../proto/keyring/cluster-ring.ts';
 import { Rotation } from '../../proto/keyring/rotation.ts';
 import { removedKeys, restoreKeyring } from '../../proto/keyring/saved-ring.ts';
+import { Keyring } from '../../proto/memberlist/keyring.ts';
 import { announcedKeys } from '../../proto/swim/meta.ts';
-import type { SealingDeps } from '../../proto/swim/sealing.ts';
-import { wallMs } from '../base/clock.ts';
+import type { SealingDeps, SealingMode } from '../../proto/swim/sealing.ts';
+import { monotonicMs, wallMs } from '../base/clock.ts';
+import { systemRng } from '../base/entropy.ts';
+import type { Log } from '../base/log.ts';
 import { readKeyringFile } from '../config/keyring-file.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import { aesGcm, hkdf, sha256 } from '../crypto/aes-gcm.ts';
-import { systemRng } from '../base/entropy.ts';
-import type { Log } from '../base/log.ts';
+import { ClusterRingFile } from './cluster-ring-file.ts';
 import { RingFile } from './ring-file.ts';
 
-/**
- * The gossip keys at start: the operator's file, the keys kept from the last run, and the rotation that manages both.
- */
-export interface GossipKeys {
-  readonly sealing: SealingDeps;
+/** The keys of the operator's file, those kept from the last run, and the rotation that manages both. */
+export interface OperatorKeys {
+  readonly mode: Exclude<SealingMode, 'off'>;
   readonly rotation: Rotation;
   readonly file: RingFile;
 }
 
-/** undefined: gossip is not encrypted. Throws OverlaydError. */
-export function openGossipKeys(config: RunConfig, log: Log): GossipKeys | undefined {
+const NO_KEYS: SavedClusterRing = { keys: [], ageMs: 0, adoption: undefined };
+
+export class GossipKeys {
+  readonly sealing: SealingDeps;
+  readonly clusterFile: ClusterRingFile;
+  readonly #config: RunConfig;
+  readonly #log: Log;
+  #operator: OperatorKeys | undefined;
+  #cluster: ClusterRing | undefined;
+  #onSource: () => void = () => undefined;
+
+  /** `closed`: this host is a member of a closed cluster, or is going to be one. Throws OverlaydError. */
+  constructor(config: RunConfig, log: Log, cluster?: 'closed' | 'adopting') {
+    this.#config = config;
+    this.#log = log;
+    this.clusterFile = new ClusterRingFile(config.stateDir, log);
+    const saved = cluster && this.clusterFile.read();
+    this.#operator = cluster === 'closed' || saved !== undefined ? undefined : openOperatorKeys(config, log);
+    const mode = (): SealingMode => this.#mode();
+    this.sealing = {
+      aead: aesGcm,
+      keyring: this.#operator?.rotation.keyring ?? Keyring.empty(),
+      get mode() {
+        return mode();
+      },
+      announcedKeys,
+    };
+    if (cluster === 'closed') this.#useCluster({ ...(saved ?? NO_KEYS), adoption: undefined });
+    else if (saved !== undefined) this.#useCluster(saved);
+    else if (cluster === 'adopting') this.adopt();
+  }
+
+  /** undefined unless the keys come from `--keyring`. */
+  get operator(): OperatorKeys | undefined {
+    return this.#operator;
+  }
+
+  /** undefined unless the cluster is closed, or is being closed. */
+  get cluster(): ClusterRing | undefined {
+    return this.#cluster;
+  }
+
+  /** Whether gossip is encrypted, so that networks can be too. A host may still be waiting for its first key. */
+  get isEncrypted(): boolean {
+    return this.#mode() !== 'off';
+  }
+
+  get isClosed(): boolean {
+    return this.#cluster !== undefined;
+  }
+
+  /** The listener is called when `operator` and `cluster` have changed. */
+  onSource(listener: () => void): void {
+    this.#onSource = listener;
+  }
+
+  /** For a host that founds or joins a closed cluster. It sends no gossip until it has a key of that cluster. */
+  require(): void {
+    if (this.#cluster === undefined) this.#useCluster(NO_KEYS);
+  }
+
+  /**
+   * For a host whose running cluster is being closed. It gossips as before until all admitted hosts have a key of the
+   * closed cluster.
+   */
+  adopt(): void {
+    if (this.#cluster !== undefined) return;
+    const keys = this.sealing.keyring.keys.map((key) => ({ key, basis: '', generation: 0 }));
+    const saved = { keys, ageMs: 0, adoption: this.#mode() === 'required' ? 'keyring' : 'open' } as const;
+    this.#useCluster(saved);
+  }
+
+  /** Deletes the keys of a closed cluster, because they were copied from another host. Throws OverlaydError. */
+  forget(): void {
+    this.clusterFile.remove();
+    if (this.#cluster !== undefined) this.#useCluster(NO_KEYS);
+  }
+
+  #mode(): SealingMode {
+    if (this.#cluster === undefined) return this.#operator?.mode ?? 'off';
+    return this.#cluster.adoption === 'open' ? 'transition' : 'required';
+  }
+
+  #useCluster(saved: SavedClusterRing): void {
+    const { nodeName: self, gossipRekeyMs: intervalMs, keyringFile: path } = this.#config;
+    if (this.#cluster === undefined && path !== undefined)
+      this.#log.warn({ path }, 'the keyring file is ignored in a closed cluster; remove the keyring option');
+    const options = { self, intervalMs, rng: systemRng(), sha256 };
+    this.#operator = undefined;
+    this.#cluster = new ClusterRing(monotonicMs(), this.sealing.keyring, saved, options);
+    this.#onSource();
+  }
+}
+
+/** undefined: there is no keyring file. Throws OverlaydError. */
+function openOperatorKeys(config: RunConfig, log: Log): OperatorKeys | undefined {
   const { keyringFile, gossipEncryption: mode, nodeName: self, gossipRekeyMs } = config;
   if (keyringFile === undefined || mode === 'off') return undefined;
   const given = readKeyringFile(keyringFile);
@@ -39,5 +141,5 @@ export function openGossipKeys(config: RunConfig, log: Log): GossipKeys | undefi
   const intervalMs = mode === 'transition' ? Infinity : gossipRekeyMs;
   const crypto = { aead: aesGcm, sha256, hkdf };
   const rotation = new Rotation(keyring, { self, intervalMs, rng: systemRng(), crypto, saved });
-  return { sealing: { aead: aesGcm, keyring, mode, announcedKeys }, rotation, file };
+  return { mode, rotation, file };
 }

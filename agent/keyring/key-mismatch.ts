@@ -4,20 +4,25 @@ import { limited } from '../base/finding.ts';
 import type { Finding } from '../base/finding.ts';
 import { aged } from '../base/notices.ts';
 
+export interface KeySource {
+  readonly isEncrypted: boolean;
+  /** The keys come from a closed cluster, not from a keyring file. */
+  readonly isClosed: boolean;
+}
+
 /** `senders`: when the last message from each IP address arrived, if it could not be decrypted. */
 export function checkUndecryptable(
   now: number,
   senders: ReadonlyMap<string, number>,
   revoked: readonly Banned[],
+  isClosed = false,
 ): Finding[] {
   const cure =
     'That host has no keyring, or other keys. Start it with the same --keyring file, or compare "overlayd keyring ls" on both hosts.';
   const findings = [...senders].flatMap(([ip, atMs]) => {
     const what = `gossip from ${ip} cannot be decrypted with any key of this host`;
-    return aged(
-      { check: 'keyring', severity: 'warn', what, cure: unlessRevoked(cure, ip, revoked) },
-      now - atMs,
-    );
+    const fix = isClosed ? closedCure(ip, revoked) : unlessRevoked(cure, ip, revoked);
+    return aged({ check: 'keyring', severity: 'warn', what, cure: fix }, now - atMs);
   });
   return limited(findings);
 }
@@ -31,6 +36,12 @@ export function unlessRevoked(cure: string, ip: string, revoked: readonly Banned
   if (names.length === 0) return cure;
   const some = `${names.slice(0, 3).join(', ')}${names.length > 3 ? ', …' : ''}`;
   return `If that machine is a revoked host (${some}), stop overlayd there and give it no keys. Otherwise: ${cure}`;
+}
+
+export function closedCure(ip: string, revoked: readonly Banned[]): string {
+  const cure =
+    'A member fetches the key by itself within seconds. To add a host, run "overlayd invite" here, and the line that it prints there.';
+  return unlessRevoked(cure, ip, revoked);
 }
 
 export function revokedCure(name: string): string {

@@ -8,15 +8,15 @@ import { monotonicMs } from '../base/clock.ts';
 import { parseKey } from '../config/keyring-file.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { Log } from '../base/log.ts';
-import type { GossipEncryption, KeyringEntry } from './schemas.ts';
-import type { GossipKeys } from './gossip-keys.ts';
+import type { KeyringEntry } from './schemas.ts';
+import type { OperatorKeys } from './gossip-keys.ts';
 
 /**
  * Runs the key rotation: timer, ring file, log, and the operator's commands. Keys are named by fingerprint. Their
  * bytes are only written to the file and, encrypted, to the cluster's state.
  */
 export interface KeyringControlOptions {
-  readonly keys: GossipKeys;
+  readonly keys: OperatorKeys;
   readonly swim: SwimNode;
   readonly state: StateNode;
   /** Called when the keys that this host announces as a member may have changed. */
@@ -60,17 +60,6 @@ export class KeyringControl {
     });
   }
 
-  summary(): GossipEncryption {
-    const entries = this.list();
-    const next = entries.find(({ state }) => state === 'next');
-    return {
-      mode: this.#options.keys.sealing.mode,
-      primary: this.#driver.rotation.keyring.primary.fingerprint,
-      keys: entries.length,
-      ...(next !== undefined && { next: next.fingerprint, waitingFor: next.missing }),
-    };
-  }
-
   /** Base64; the error does not quote it. Throws OverlaydError. */
   add(text: string): KeyringEntry {
     return this.hold(parseKey(text.trim(), 'the key'));
@@ -96,7 +85,7 @@ export class KeyringControl {
   /** Changes the interval of automatic rotation. */
   setInterval(intervalMs: number): void {
     // Hosts that still gossip unencrypted would miss the new key.
-    const isTransition = this.#options.keys.sealing.mode === 'transition';
+    const isTransition = this.#options.keys.mode === 'transition';
     this.#driver.rotation.intervalMs = isTransition ? Infinity : intervalMs;
     this.touch();
   }
@@ -126,9 +115,14 @@ export class KeyringControl {
       throw refusal('full', more[0].fingerprint);
   }
 
-  close(): void {
+  /** Stops without saving, because the keyring has passed to a closed cluster. */
+  stop(): void {
     this.#isClosed = true;
     clearTimeout(this.#timer);
+  }
+
+  close(): void {
+    this.stop();
     try {
       this.#save(monotonicMs());
     } catch (err) {
@@ -141,7 +135,7 @@ export class KeyringControl {
 
   #command(
     fingerprint: string,
-    run: (rotation: GossipKeys['rotation']) => KeyCommandError | undefined,
+    run: (rotation: OperatorKeys['rotation']) => KeyCommandError | undefined,
   ): KeyringEntry {
     const error = run(this.#driver.rotation);
     if (error !== undefined) throw refusal(error, fingerprint);

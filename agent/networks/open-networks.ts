@@ -37,7 +37,8 @@ export interface NetworkParts {
   readonly described: readonly MacDescription[];
   readonly tapMtus: TapMtus;
   readonly paths: Pick<PathKeeper, 'takenBy'>;
-  /** Starts encrypted sessions; false if there are no keys. */
+  readonly keys: { readonly isEncrypted: boolean };
+  /** Starts encrypted sessions; false if gossip is not encrypted. */
   readonly startSealing: () => boolean;
   readonly log: Log;
 }
@@ -61,7 +62,12 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
   const definitions = new NetworkDefinitions({
     self: config.nodeName,
     state,
-    limits: { largestMtu, hasKeyring: config.keyringFile !== undefined },
+    limits: {
+      largestMtu,
+      get hasKeyring() {
+        return parts.keys.isEncrypted;
+      },
+    },
     file: new NetworkFile(config.stateDir, log),
     isIngress: config.isIngress,
     isAway: (host) => swim.member(host)?.state === 'dead',

@@ -1,4 +1,4 @@
-import type { Keyring } from '../../proto/memberlist/keyring.ts';
+import type { SealingDeps } from '../../proto/swim/sealing.ts';
 import type { SwimNode } from '../../proto/swim/interface.ts';
 import { CAPABILITY, decodeMeta } from '../../proto/swim/meta.ts';
 import { DataPathEcho, isEcho } from '../../proto/tunnel/echo.ts';
@@ -26,8 +26,7 @@ export interface DataPathWatchOptions {
   readonly swim: SwimNode;
   readonly reconciler: Reconciler;
   readonly dataplane: Dataplane;
-  /** Undefined: gossip is not encrypted. */
-  readonly keyring: Keyring | undefined;
+  readonly sealing: Pick<SealingDeps, 'keyring' | 'mode'>;
   readonly relays: RelayKeeper;
   readonly log: Log;
 }
@@ -112,19 +111,17 @@ export class DataPathWatch {
 
   /** Of the peers and keys. */
   #version(): number {
-    const { keyring, swim, reconciler } = this.#options;
-    return (keyring?.version ?? 0) + swim.version + reconciler.version;
+    const { sealing, swim, reconciler } = this.#options;
+    return sealing.keyring.version + swim.version + reconciler.version;
   }
 
   #refresh(): void {
-    const { keyring, config } = this.#options;
-    const keyVersion = keyring?.version ?? 0;
+    // The version of the keyring also rises when the mode changes.
+    const { keyring, mode } = this.#options.sealing;
+    const keyVersion = keyring.version;
     if (this.#keyVersion !== keyVersion) {
       this.#keyVersion = keyVersion;
-      this.#echo.setKeys(
-        keyring === undefined ? [] : psksOf(keyring),
-        config.gossipEncryption !== 'required',
-      );
+      this.#echo.setKeys(psksOf(keyring), mode !== 'required');
     }
     const now = monotonicMs();
     if (now >= this.#quietUntilMs) {

@@ -1,7 +1,7 @@
 /** Manages what this host has with each peer: encrypted sessions, the path MTU, echo checks of data ports. */
-import type { Keyring } from '../../proto/memberlist/keyring.ts';
 import type { StateChange } from '../../proto/state/interface.ts';
 import type { State } from '../../proto/state/replica/state.ts';
+import type { SealingDeps } from '../../proto/swim/sealing.ts';
 import type { KeyPair } from '../../proto/tunnel/crypto.ts';
 import type { TunnelStatus } from '../../proto/tunnel/interface.ts';
 import type { Log } from '../base/log.ts';
@@ -28,8 +28,8 @@ export interface PeerLinksOptions {
   readonly state: State;
   readonly reconciler: Reconciler;
   readonly dataplane: Dataplane;
-  /** undefined: gossip is not encrypted, and no network can be. */
-  readonly keyring: Keyring | undefined;
+  /** While gossip is not encrypted, no network can be. */
+  readonly sealing: Pick<SealingDeps, 'keyring' | 'mode'>;
   /** X25519 key of this host's identity. */
   readonly staticKeys: KeyPair;
   readonly tapMtus: TapMtus;
@@ -67,17 +67,17 @@ export class PeerLinks implements Feature {
     this.#puncher = new HolePuncher({ ...options, watch: this.watch, senders });
   }
 
-  /** Starts encrypted sessions; false if there are no keys. */
+  /** Starts encrypted sessions; false if gossip is not encrypted. */
   startSealing(): boolean {
-    const { running, gossip, reconciler, keyring, networks } = this.#options;
-    if (keyring === undefined) return false;
+    const { running, gossip, reconciler, sealing, networks } = this.#options;
+    if (sealing.mode === 'off') return false;
     this.#tunnels ??= openTunnels({
       ...this.#options,
       config: running.now,
       relays: this.relays,
       view: reconciler.view,
       version: () => gossip.swim.version + reconciler.version,
-      keyring,
+      keyring: sealing.keyring,
       sealedVnis: () => networks().flatMap(({ vni, encrypted }) => (encrypted ? [vni] : [])),
     });
     return true;

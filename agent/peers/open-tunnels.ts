@@ -70,6 +70,8 @@ export function openTunnels(parts: TunnelParts): TunnelKeeper {
 }
 
 /** The base key first, because it changes least and every host has it. */
-export function psksOf({ base, keys }: Keyring): TunnelPsk[] {
+export function psksOf(keyring: Keyring): TunnelPsk[] {
+  if (keyring.isEmpty) return [];
+  const { base, keys } = keyring;
   return [base, ...keys.filter((key) => key !== base)].map((key) => tunnelPsk(tunnelCrypto, key.reveal()));
 }

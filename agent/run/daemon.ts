@@ -45,7 +45,7 @@ import type { DescriptorStore } from '../io/descriptor-store.ts';
 import { openToGroup, socketGroup } from '../io/socket-group.ts';
 import { AddressesFeature } from '../ipam/feature.ts';
 import { KeyringFeature } from '../keyring/feature.ts';
-import { openGossipKeys } from '../keyring/gossip-keys.ts';
+import { GossipKeys } from '../keyring/gossip-keys.ts';
 import { ListingsFeature } from '../listings/feature.ts';
 import { Metrics } from '../metrics/registry.ts';
 import type { Health, Site } from '../metrics/server.ts';
@@ -113,7 +113,7 @@ async function start(
   const group = socketGroup(config.socketGroup);
   features.add(claimStateFolder(config.stateDir));
   // Read first, so that an unreadable file does not leave the host half started.
-  const keys = openGossipKeys(config, log);
+  const keys = new GossipKeys(config, log);
   const { identity, original } = await openIdentity({ config, keys, log });
   const { identitiesFile } = config;
   const listed = identitiesFile === undefined ? undefined : readIdentitiesFile(identitiesFile);
@@ -153,11 +153,10 @@ async function start(
   );
   announceHost(monotonicMs(), config, dataplane.taps, state);
   const onReached = (ip: string): void => hostAddress.reached(ip);
-  const swim = openSwim({ config, state, epoch, sealing: keys?.sealing, onReached });
+  const swim = openSwim({ config, state, epoch, sealing: keys.sealing, onReached });
   const known = new KnownPeers(config.stateDir, wallMs(), log);
-  const isSealed = keys !== undefined;
   const gossip = features.add(
-    await Gossip.open({ config, swim, state, known, isSealed, onFailure: fail, notices, log }),
+    await Gossip.open({ config, swim, state, known, keys, onFailure: fail, notices, log }),
   );
   const forwarding = features.add(new Forwarding({ config, state, dataplane, notices, log }));
   const { reconciler } = forwarding;
@@ -188,7 +187,7 @@ async function start(
       state,
       reconciler,
       dataplane,
-      keyring: keys?.sealing.keyring,
+      sealing: keys.sealing,
       staticKeys: identity.tunnelKeys,
       tapMtus,
       networks: () => networksHere(),
@@ -212,6 +211,7 @@ async function start(
       described: containerFile?.restored.macs ?? [],
       tapMtus,
       paths: links.paths,
+      keys,
       startSealing: () => links.startSealing(),
       log,
     }),
@@ -367,7 +367,7 @@ async function start(
       scope: config.dockerScope,
       store: driverStore,
       containerFile,
-      sealingProblem: isSealed ? undefined : 'this host has no keyring',
+      sealingProblem: () => (keys.isEncrypted ? undefined : 'this host has no keyring'),
       networks: local,
       addresses,
       tapNetwork: (name) => joined.list().find(({ tap }) => tap === name)?.name,

@@ -24,10 +24,20 @@ export class Keyring {
   #version = 0;
 
   /** The first key is the primary. Throws RangeError for an empty list. */
-  constructor(keys: readonly SecretKey[], origin: KeyOrigin = 'file') {
+  constructor(keys: readonly SecretKey[] | undefined, origin: KeyOrigin = 'file') {
+    if (keys === undefined) return;
     for (const key of keys) this.add(key, origin);
     if (this.#entries.length === 0) throw new RangeError('a keyring has at least one key');
     this.#base = this.primary.fingerprint;
+  }
+
+  /** For a host that has no key yet. Neither `primary` nor `base` may be read while the ring is empty. */
+  static empty(): Keyring {
+    return new Keyring(undefined);
+  }
+
+  get isEmpty(): boolean {
+    return this.#entries.length === 0;
   }
 
   /** Increases with every change of the ring, for caches. */
@@ -85,6 +95,12 @@ export class Keyring {
       this.#base = (next as Entry).key.fingerprint;
     }
     return true;
+  }
+
+  /** Sets all keys, the primary first, for a closed cluster. It has no operator's key, so the base key is the primary. */
+  replace(keys: readonly SecretKey[]): void {
+    this.#base = '';
+    this.#set(keys.map((key) => ({ key, origin: 'rotated' })));
   }
 
   #set(entries: readonly Entry[]): void {

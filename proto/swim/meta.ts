@@ -41,6 +41,10 @@ export const CAPABILITY = {
   relay: 8,
   /** Lists its networks' containers for other hosts (proto/state/wire/listing.ts). */
   listing: 16,
+  /** Follows when `overlayd init --adopt` closes its cluster. */
+  adoptable: 32,
+  /** Is a member of a closed cluster, and accepts only the gossip keys of that cluster. */
+  closed: 64,
 } as const;
 
 const MAGIC_O = 0x4f;

@@ -108,6 +108,7 @@ export class PacketSender {
 
   #transmit(to: Address, messages: readonly Uint8Array[], crc: boolean): void {
     const { counts, settings, transmits, sealing } = this.#context;
+    if (sealing?.isSilent === true) return;
     for (const message of messages) counts.add(OUT_KEY[message[0] as number] as string);
     const { label, compress } = settings;
     const bytes = sealPacket(messages, crc, { label, compress, sealer: sealing?.sealerFor(to) });

@@ -22,7 +22,9 @@ import { addressKey } from './peer.ts';
  * answered.
  */
 export type SealingMode =
-  /** Accepts and sends only encrypted messages. */
+  /** Gossip is not encrypted. */
+  | 'off'
+  /** Accepts and sends only encrypted messages. With an empty keyring, nothing is sent. */
   | 'required'
   /**
    * Accepts both, and encrypts for members that are known to hold a key. For enabling encryption in a running
@@ -34,6 +36,7 @@ export interface SealingDeps {
   readonly aead: Aead;
   /** Shared with the key rotation: changes take effect at once. */
   readonly keyring: Keyring;
+  /** May change at any time. */
   readonly mode: SealingMode;
   /** Fingerprints that a member with this meta announces; undefined if it doesn't announce any. */
   readonly announcedKeys: (meta: Uint8Array) => readonly string[] | undefined;
@@ -48,6 +51,9 @@ interface SealingParts {
   /** Limits the number of remembered keys. */
   readonly maxMembers: number;
 }
+
+/** Why a silent host does not join. */
+export const NO_KEY_YET = 'this host has no gossip key yet';
 
 const NO_BYTES = new Uint8Array(0);
 /** Minimum time between two log events, however many packets fail. */
@@ -80,6 +86,11 @@ export class Sealing {
     return this.#deps.mode === 'required';
   }
 
+  /** Encryption is required, but this host has no key yet. */
+  get isSilent(): boolean {
+    return this.isRequired && this.#deps.keyring.isEmpty;
+  }
+
   /** See SwimNode.undecryptableSenders. */
   get undecryptableSenders(): ReadonlyMap<string, number> {
     return this.#undecryptable;
@@ -92,8 +103,9 @@ export class Sealing {
   }
 
   /** For hosts that may be new or may have been away for a long time. */
-  baseSealer(): Sealer {
-    return this.sealerWith(this.#deps.keyring.base);
+  baseSealer(): Sealer | undefined {
+    const { keyring } = this.#deps;
+    return keyring.isEmpty ? this.#inClear() : this.sealerWith(keyring.base);
   }
 
   sealerWith(key: SecretKey): Sealer {
@@ -119,7 +131,7 @@ export class Sealing {
           this.#parts.counts.add('seal:clear-in');
           return block;
         }
-        this.#packetFloods.failed(now, from.ip);
+        if (!this.isSilent) this.#packetFloods.failed(now, from.ip);
         this.reportUndecryptable(now, from);
         throw error;
       }
@@ -146,6 +158,7 @@ export class Sealing {
 
   /** Reports undecryptable input from this address, at a limited rate. */
   reportUndecryptable(now: number, from: Address): void {
+    if (this.isSilent) return;
     setNewest(this.#undecryptable, from.ip, now, UNDECRYPTABLE_SENDERS_MAX);
     this.#unreported += 1;
     if (now - this.#reportedMs < REPORT_EVERY_MS) return;

@@ -6,6 +6,7 @@ import { StreamParser } from '../memberlist/stream-parser.ts';
 import type { StreamMessage } from '../memberlist/stream-parser.ts';
 import { WireError } from '../memberlist/wire-error.ts';
 import type { SwimContext } from './context.ts';
+import { NO_KEY_YET } from './sealing.ts';
 import { StreamGate } from './stream-gate.ts';
 import type { StreamTicket } from './stream-gate.ts';
 import type { Timer } from './timer-heap.ts';
@@ -116,9 +117,10 @@ export class StreamSessions {
     this.#open(now, session, settings.label, settings.tcpTimeoutMs);
   }
 
-  handleConnect(id: number): void {
+  handleConnect(now: number, id: number): void {
     const session = this.#sessions.get(id);
     if (session?.request === undefined) return;
+    if (this.#context.sealing?.isSilent === true) return this.#fail(now, session, NO_KEY_YET);
     const { request } = session;
     this.#write(id, request, this.#context.settings.label, this.#requestSealer(session));
     if (request.type !== 'user') return;
@@ -210,11 +212,16 @@ export class StreamSessions {
 
   #requestSealer({ sealAs, addr }: Session): Sealer | undefined {
     const { sealing } = this.#context;
-    if (sealAs === 'clear') return undefined;
-    return sealAs === 'base' ? sealing?.baseSealer() : sealing?.sealerFor(addr);
+    if (sealAs === 'clear' && sealing?.isRequired !== true) return undefined;
+    return sealAs === 'known' ? sealing?.sealerFor(addr) : sealing?.baseSealer();
   }
 
   #received(now: number, session: Session, message: StreamMessage): void {
+    // Encryption may have become required after the stream was opened.
+    if (session.peerKey === undefined && this.#context.sealing?.isRequired === true) {
+      this.#context.counts.drop('stream-clear');
+      return this.#fail(now, session, 'stream is not encrypted');
+    }
     this.#context.counts.add(`${message.type}:in`);
     session.isDone = true;
     // Close first, because the callback may dial again.
@@ -224,13 +231,14 @@ export class StreamSessions {
 
   /** The source of a stream can't be forged, so muting it is safe. */
   #unopened(now: number, { ticket, addr }: Session): void {
-    if (ticket !== undefined) this.#gate.failed(now, ticket.ip);
-    this.#context.sealing?.reportUndecryptable(now, addr);
+    const { sealing } = this.#context;
+    if (ticket !== undefined && sealing?.isSilent !== true) this.#gate.failed(now, ticket.ip);
+    sealing?.reportUndecryptable(now, addr);
   }
 
   /** Go sends every error to the peer. We send only the one that points to its configuration. */
   #refuse(session: Session, { reason }: WireError): void {
-    if (session.isDialled || reason !== 'encrypted') return;
+    if (session.isDialled || reason !== 'encrypted' || this.#context.sealing !== undefined) return;
     // The same text as in Go, which operators may know.
     this.answer(session.id, {
       type: 'err',

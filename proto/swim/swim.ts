@@ -93,6 +93,7 @@ export class Swim implements SwimNode {
     const settings = settingsOf(options);
     this.#settings = settings;
     this.#table = deps.members ?? new MemberTable(rng);
+    const currentSealing = this.#sealingOf(sealing, rng);
     this.#context = {
       settings,
       rng,
@@ -102,7 +103,9 @@ export class Swim implements SwimNode {
       streamActions: this.#streamActions,
       events: this.#events,
       counts: this.#counts,
-      sealing: sealing && this.#sealing(sealing, rng),
+      get sealing() {
+        return currentSealing();
+      },
       known: this.#table,
       fault,
       bans: new Bans(),
@@ -201,7 +204,7 @@ export class Swim implements SwimNode {
 
   handleStreamConnect(now: number, id: number): void {
     this.#enter(now);
-    this.#exchange.streams.handleConnect(id);
+    this.#exchange.streams.handleConnect(now, id);
   }
 
   handleStreamData(now: number, id: number, bytes: Uint8Array): void {
@@ -319,10 +322,15 @@ export class Swim implements SwimNode {
     return this.#context.sealing?.undecryptableSenders ?? new Map();
   }
 
-  #sealing(deps: SealingDeps, rng: Rng): Sealing {
+  /** Encryption can be switched on while the member runs. Its counters appear only then. */
+  #sealingOf(deps: SealingDeps | undefined, rng: Rng): () => Sealing | undefined {
     const { label, maxMembers } = this.#settings;
     const shared = { counts: this.#counts, events: this.#events, table: this.#table };
-    return new Sealing(deps, { rng, label, maxMembers, ...shared });
+    let sealing: Sealing | undefined;
+    return () => {
+      if (deps === undefined || deps.mode === 'off') return undefined;
+      return (sealing ??= new Sealing(deps, { rng, label, maxMembers, ...shared }));
+    };
   }
 
   #handlePart(now: number, part: Uint8Array, from: Address): void {

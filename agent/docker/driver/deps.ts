@@ -66,7 +66,7 @@ export interface DriverDeps {
   /** Global: Docker's swarm manager allocates networks and addresses for all its nodes. */
   readonly scope: 'local' | 'global';
   /** Why this host does not support encrypted networks; undefined if it does. */
-  readonly sealingProblem: string | undefined;
+  readonly sealingProblem: () => string | undefined;
   readonly rng: Rng;
   /** Wall clock. */
   readonly now: () => number;

@@ -158,7 +158,8 @@ export class DockerNetworks {
 
   /** Errors that are certain before the network's name is known are reported at creation. */
   #preflight(record: NetworkRecord): void {
-    const { networks, sealingProblem, scope } = this.#deps;
+    const { networks, scope } = this.#deps;
+    const sealingProblem = this.#deps.sealingProblem();
     if (record.options.encrypted === true && sealingProblem !== undefined) {
       throw new OverlaydError(
         'OVL_KEYRING_MISSING',

@@ -56,7 +56,7 @@ function setUp(t: Test): Scene {
         socket: docker.socket,
         scope: 'local',
         store,
-        sealingProblem: undefined,
+        sealingProblem: () => undefined,
         networks,
         addresses,
         tapNetwork: () => undefined,

@@ -87,7 +87,11 @@ void tap.test('the fix for different keys, and for a revoked host', async (t) =>
   const cureFor = (error: string, revokedAt?: typeof addr | 'unknown'): string | undefined => {
     const revoked =
       revokedAt === undefined ? [] : [{ name: 'h3', addr: revokedAt === 'unknown' ? undefined : revokedAt }];
-    const problems = new JoinProblems(true, recordingLog().log, () => revoked);
+    const problems = new JoinProblems(
+      { isEncrypted: true, isClosed: false },
+      recordingLog().log,
+      () => revoked,
+    );
     for (const now of [0, 1_000]) problems.note(now, '192.0.2.3:7946', error);
     t.strictSame(problems.findings(5 * MINUTE_MS), [], 'an address that is not tried any more is no problem');
     return problems.findings(2_000)[0]?.cure;

@@ -14,7 +14,7 @@ void tap.test('who is reached and does not let us join is named, with the likely
   ];
   for (const [hasKeyring, error, cure] of cases) {
     const { log, lines } = recordingLog();
-    const problems = new JoinProblems(hasKeyring, log);
+    const problems = new JoinProblems({ isEncrypted: hasKeyring, isClosed: false }, log);
     for (let now = 0; now < 60_000; now += 6000) problems.note(now, SEED, error);
     t.match(problems.findings(60_000), [{ check: 'seed', severity: 'error', what: new RegExp(SEED), cure }]);
     t.equal(lines.length, 1, 'told once');
@@ -25,7 +25,7 @@ void tap.test('who is reached and does not let us join is named, with the likely
 
 void tap.test('connections that fail are none of its business', async (t) => {
   const { log, lines } = recordingLog();
-  const problems = new JoinProblems(false, log);
+  const problems = new JoinProblems({ isEncrypted: false, isClosed: false }, log);
   const errors = [
     `connect ECONNREFUSED ${SEED}`,
     'bind EADDRNOTAVAIL 10.77.0.2',

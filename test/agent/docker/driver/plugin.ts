@@ -103,7 +103,7 @@ export class PluginScene {
       exitsOf: async () => this.exits,
       driverName: 'overlayd',
       scope: this.scope,
-      sealingProblem: this.sealingProblem,
+      sealingProblem: () => this.sealingProblem,
       rng: new SeededRng(7),
       now: () => this.nowMs,
       log: this.#log,

@@ -1,0 +1,103 @@
+/** Connects the gossip keys of a closed cluster to gossip membership and to the enrolment protocol. */
+import { WireError } from '../bytes.ts';
+import type { EnrolmentNode } from '../enrolment/interface.ts';
+import type { Rng } from '../env.ts';
+import type { Sha256 } from '../secret-key.ts';
+import type { SwimNode } from '../swim/interface.ts';
+import { CAPABILITY, announcedKeys, decodeMeta, encodeMeta } from '../swim/meta.ts';
+import { decodeClusterKeys, encodeClusterKeys } from './cluster-key.ts';
+import type { ClusterRing, ClusterView } from './cluster-ring.ts';
+import { KeyRequests } from './key-requests.ts';
+
+export type ClusterMembers = Pick<
+  EnrolmentNode,
+  'phase' | 'cluster' | 'revokedHash' | 'members' | 'sync' | 'finishAdoption'
+>;
+
+export interface ClusterKeysParts {
+  readonly ring: ClusterRing;
+  readonly swim: Pick<SwimNode, 'self' | 'member' | 'setMeta'>;
+  /** undefined until the enrolment protocol runs. */
+  readonly enrolment: () => ClusterMembers | undefined;
+  /** The ring has changed. It is announced after this call. */
+  readonly onRing: (now: number) => void;
+  readonly rng: Rng;
+  readonly sha256: Sha256;
+}
+
+export class ClusterKeysDriver {
+  readonly #parts: ClusterKeysParts;
+  readonly #requests: KeyRequests;
+  #basis: string | undefined;
+  #savedVersion: number;
+
+  constructor(parts: ClusterKeysParts) {
+    this.#parts = parts;
+    this.#requests = new KeyRequests(parts.rng);
+    this.#savedVersion = parts.ring.version;
+  }
+
+  /** Call every second. Throws what `finishAdoption` throws; the next call tries again. */
+  run(now: number): void {
+    const { ring, swim } = this.#parts;
+    const view = this.view();
+    this.#step(now, view);
+    const enrolment = this.#parts.enrolment();
+    if (enrolment === undefined || !view.isMember) return;
+    if (view.basis !== this.#basis) this.#requests.reset();
+    this.#basis = view.basis;
+    const live = swim.self.state === 'left' ? [] : view.members.filter(({ isLive }) => isLive);
+    this.#requests.run(now, ring.keyring.fingerprints, live, (name) => enrolment.sync(now, { name }));
+    if (enrolment.phase === 'adopting' && ring.adoption === undefined) enrolment.finishAdoption(now);
+  }
+
+  /** The keys for a member that agrees with this host about members and revoked keys. */
+  give(now: number): Uint8Array {
+    const view = this.view();
+    const keys = this.#parts.ring.give(now, view);
+    this.#step(now, view);
+    return encodeClusterKeys(keys);
+  }
+
+  /** Takes what `give` returned on the member `from`. False if the bytes are malformed. */
+  take(now: number, bytes: Uint8Array, from: string): boolean {
+    const { ring, sha256 } = this.#parts;
+    const view = this.view();
+    try {
+      ring.take(now, decodeClusterKeys(bytes, sha256), view);
+    } catch (error) {
+      if (error instanceof WireError) return false;
+      throw error;
+    }
+    this.#requests.answered(from);
+    this.#step(now, view);
+    return true;
+  }
+
+  view(): ClusterView {
+    const { swim } = this.#parts;
+    const enrolment = this.#parts.enrolment();
+    if (enrolment?.cluster === undefined) return { basis: undefined, isMember: false, members: [] };
+    const names = [...enrolment.members().keys()].filter((name) => name !== swim.self.name);
+    const members = names.map((name) => {
+      const member = swim.member(name);
+      const isLive = member?.state === 'alive' || member?.state === 'suspect';
+      return { name, isLive, keys: (member && announcedKeys(member.meta)) ?? [] };
+    });
+    const isMember = enrolment.phase === 'member' || enrolment.phase === 'adopting';
+    return { basis: enrolment.cluster.id + enrolment.revokedHash, isMember, members };
+  }
+
+  #step(now: number, view: ClusterView): void {
+    const { ring, swim, onRing } = this.#parts;
+    ring.step(now, view);
+    if (ring.version !== this.#savedVersion) onRing(now);
+    this.#savedVersion = ring.version;
+    const meta = decodeMeta(swim.self.meta);
+    if (meta === undefined) return;
+    const capabilities = (meta.capabilities ?? 0) | (ring.adoption === undefined ? CAPABILITY.closed : 0);
+    const keys = ring.keyring.fingerprints;
+    if (capabilities !== meta.capabilities || keys.join() !== (meta.keys ?? []).join())
+      swim.setMeta(now, encodeMeta({ ...meta, capabilities, keys }));
+  }
+}

@@ -1,0 +1,62 @@
+/** Decides which member of a closed cluster this host asks for a gossip key that it sees announced but does not hold. */
+import type { Rng } from '../env.ts';
+import { getOrInsert } from '../maps.ts';
+import { below } from '../rng.ts';
+import type { KeyHolder } from './recent-primaries.ts';
+
+const RETRY_FROM_MS = 1_000;
+const RETRY_TO_MS = 30_000;
+
+interface Request {
+  /** Infinity after a holder has answered: a key that it did not hand over is outdated. */
+  nextMs: number;
+  retryMs: number;
+  asked?: string;
+}
+
+export class KeyRequests {
+  readonly #rng: Rng;
+  /** By the fingerprints that members announce. */
+  readonly #requests = new Map<string, Request>();
+
+  constructor(rng: Rng) {
+    this.#rng = rng;
+  }
+
+  /** Asks at most one member. `ask` returns false if it could not start a request. */
+  run(
+    now: number,
+    held: readonly string[],
+    live: readonly KeyHolder[],
+    ask: (name: string) => boolean,
+  ): void {
+    const holders = new Map<string, string[]>(held.map((fingerprint) => [fingerprint, []]));
+    for (const { name, keys } of live) for (const key of keys) getOrInsert(holders, key, () => []).push(name);
+    for (const key of this.#requests.keys()) if (!holders.has(key)) this.#requests.delete(key);
+    // This host may delete a key before the others do. It must not ask for that key again.
+    for (const key of held) this.#requests.set(key, { nextMs: Infinity, retryMs: 0 });
+    for (const [fingerprint, names] of holders) {
+      const request = getOrInsert(this.#requests, fingerprint, (): Request => ({
+        nextMs: 0,
+        retryMs: RETRY_FROM_MS,
+      }));
+      if (now < request.nextMs) continue;
+      const name = names[below(this.#rng, names.length)]!;
+      if (!ask(name)) continue;
+      request.asked = name;
+      request.nextMs = now + request.retryMs;
+      request.retryMs = Math.min(RETRY_TO_MS, 2 * request.retryMs);
+      return;
+    }
+  }
+
+  /** This member has handed over its keys. */
+  answered(name: string): void {
+    for (const request of this.#requests.values()) if (request.asked === name) request.nextMs = Infinity;
+  }
+
+  /** Call when other keys have become fit. */
+  reset(): void {
+    this.#requests.clear();
+  }
+}
