@@ -7,13 +7,15 @@ import type { StreamMessage } from '../memberlist/stream-parser.ts';
 import { WireError } from '../memberlist/wire-error.ts';
 import type { SwimContext } from './context.ts';
 import { NO_KEY_YET } from './sealing.ts';
+import { ENROLMENT_MAGIC, EnrolmentStreams } from './enrolment-streams.ts';
 import { StreamGate } from './stream-gate.ts';
 import type { StreamTicket } from './stream-gate.ts';
 import type { Timer } from './timer-heap.ts';
 
 /**
  * Runs streams as memberlist uses them: one request by the dialler, at most one answer, and one deadline for
- * everything. exchange.ts handles the messages.
+ * everything. exchange.ts handles the messages. Enrolment streams share the port, the ids and the gate; their first
+ * byte hands them to enrolment-streams.ts.
  *
  * Invariant: each dialled stream ends in exactly one of onAnswer and onFailure. Each id is released by one 'close',
  * or by the peer's end after ours.
@@ -33,6 +35,8 @@ interface Session {
   readonly onFailure: (now: number, error: string) => void;
   /** The key that the peer used, for the answer. */
   peerKey: SecretKey | undefined;
+  /** Accepted streams only, until the first byte has arrived. */
+  undecided: { readonly onBanned: ((now: number) => void) | undefined } | undefined;
   timer: Timer;
   /** Request and answer are complete; only the peer's end is missing. */
   isDone: boolean;
@@ -62,6 +66,7 @@ const CONNECT_TIMEOUT_MS = 4000;
 const MAX_BUFFERED_BYTES = 64 << 20;
 
 export class StreamSessions {
+  readonly enrolment: EnrolmentStreams;
   readonly #context: SwimContext;
   readonly #serve: Serve;
   readonly #sessions = new Map<number, Session>();
@@ -75,6 +80,9 @@ export class StreamSessions {
     this.#context = context;
     this.#gate = new StreamGate(context.settings.maxStreams, isMember);
     this.#serve = serve;
+    this.enrolment = new EnrolmentStreams(context, this.#gate, (to, timeoutMs) =>
+      this.#connect(to, timeoutMs),
+    );
   }
 
   dial(
@@ -85,16 +93,28 @@ export class StreamSessions {
     handlers: DialHandlers,
     sealAs: SealAs = 'known',
   ): void {
+    const id = this.#connect(to, timeoutMs);
+    // Only the dialler sends the label, the answer has none.
+    const session = { id, isDialled: true, ticket: undefined, addr: to, request, sealAs, ...handlers };
+    this.#open(now, { ...session, undecided: undefined }, NO_LABEL, timeoutMs);
+  }
+
+  #connect(to: Address, timeoutMs: number): number {
     const id = this.#nextDialId;
     this.#nextDialId += 2;
     const connectMs = Math.min(timeoutMs, CONNECT_TIMEOUT_MS);
     this.#context.streamActions.push({ type: 'dial', id, to, timeoutMs: connectMs });
-    // Only the dialler sends the label, the answer has none.
-    const session = { id, isDialled: true, ticket: undefined, addr: to, request, sealAs, ...handlers };
-    this.#open(now, session, NO_LABEL, timeoutMs);
+    return id;
   }
 
-  handleOpen(now: number, id: number, from: Address, reachedAt?: string): void {
+  /** With `onBanned` only an enrolment stream is served. Any other is closed, and reported through that function. */
+  handleOpen(
+    now: number,
+    id: number,
+    from: Address,
+    reachedAt?: string,
+    onBanned?: (now: number) => void,
+  ): void {
     const { counts, streamActions, settings, fault } = this.#context;
     const isFull = this.#sessions.has(id) || fault?.('stream.busy') === true;
     const ticket = isFull ? 'busy' : this.#gate.enter(now, from.ip);
@@ -109,6 +129,7 @@ export class StreamSessions {
       ticket,
       addr: from,
       request: undefined,
+      undecided: { onBanned },
       sealAs: 'known' as const,
       onAnswer: (later: number, message: StreamMessage) => this.#serve(later, id, from, message, reachedAt),
       // The peer notices by the end of the stream.
@@ -119,7 +140,7 @@ export class StreamSessions {
 
   handleConnect(now: number, id: number): void {
     const session = this.#sessions.get(id);
-    if (session?.request === undefined) return;
+    if (session?.request === undefined) return this.enrolment.handleConnect(id);
     if (this.#context.sealing?.isSilent === true) return this.#fail(now, session, NO_KEY_YET);
     const { request } = session;
     this.#write(id, request, this.#context.settings.label, this.#requestSealer(session));
@@ -131,8 +152,9 @@ export class StreamSessions {
 
   handleData(now: number, id: number, bytes: Uint8Array): void {
     const session = this.#sessions.get(id);
+    if (session === undefined) return this.enrolment.handleData(now, id, bytes);
     // Ignore bytes after a complete message.
-    if (session === undefined || session.isDone) return;
+    if (session.isDone || bytes.length === 0 || this.#divert(now, session, bytes)) return;
     try {
       const message = this.#push(session, bytes);
       if (message !== undefined) this.#received(now, session, message);
@@ -147,6 +169,24 @@ export class StreamSessions {
     }
   }
 
+  /** Looks at the first byte of an accepted stream. True if the stream is not served as gossip. */
+  #divert(now: number, session: Session, bytes: Uint8Array): boolean {
+    const { id, addr, ticket, undecided } = session;
+    if (undecided === undefined || ticket === undefined) return false;
+    session.undecided = undefined;
+    if (bytes[0] === ENROLMENT_MAGIC && this.enrolment.isServing) {
+      session.timer.cancel();
+      this.#sessions.delete(id);
+      this.enrolment.accept(now, id, addr, ticket);
+      this.enrolment.handleData(now, id, bytes.subarray(1));
+      return true;
+    }
+    if (undecided.onBanned === undefined) return false;
+    undecided.onBanned(now);
+    this.close(id);
+    return true;
+  }
+
   /** Counts the buffered bytes even if parsing fails, because `#forget` subtracts them. */
   #push({ parser }: Session, bytes: Uint8Array): StreamMessage | undefined {
     const before = parser.bufferedBytes;
@@ -159,7 +199,7 @@ export class StreamSessions {
 
   handleEnd(now: number, id: number, error: string | undefined): void {
     const session = this.#sessions.get(id);
-    if (session === undefined) return;
+    if (session === undefined) return this.enrolment.handleEnd(now, id, error);
     if (session.isDone && error === undefined) this.#forget(session);
     else this.#fail(now, session, error ?? 'the peer closed the stream early');
   }

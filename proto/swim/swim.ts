@@ -12,6 +12,7 @@ import { BroadcastQueue } from './broadcast-queue.ts';
 import { Fifo, IN_KEY, dropBanned } from './context.ts';
 import type { SwimContext } from './context.ts';
 import { MemberChecks } from './member-checks.ts';
+import type { EnrolmentStreams } from './enrolment-streams.ts';
 import { Exchange } from './exchange.ts';
 import type {
   LeaveReason,
@@ -155,6 +156,10 @@ export class Swim implements SwimNode {
     return this.#sender.userBytes;
   }
 
+  get enrolmentStreams(): EnrolmentStreams {
+    return this.#exchange.streams.enrolment;
+  }
+
   /** Alive or suspect, ourselves included. */
   get upCount(): number {
     return this.#table.upCount;
@@ -196,6 +201,12 @@ export class Swim implements SwimNode {
     const banned = this.#context.bans.atIp(from.ip);
     if (banned === undefined || this.#table.isAnyUpAt(from.ip)) {
       this.#exchange.streams.handleOpen(now, id, from, reachedAt);
+      return;
+    }
+    if (this.enrolmentStreams.isServing) {
+      // The machine may have been reinstalled, and may present a token.
+      const onBanned = (later: number): void => dropBanned(this.#context, later, banned);
+      this.#exchange.streams.handleOpen(now, id, from, reachedAt, onBanned);
       return;
     }
     dropBanned(this.#context, now, banned);

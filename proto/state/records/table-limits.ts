@@ -9,6 +9,9 @@ export const TABLE_LIVE_MAX: ReadonlyMap<number, number> = new Map<number, numbe
   [TABLE.keyring, 1_024],
   // A host carries at most 4,096 revocations (revocations.ts).
   [TABLE.revocation, 8_192],
+  // A cluster has at most this many (enrolment/ledger.ts).
+  [TABLE.admission, 16_384],
+  [TABLE.invitation, 4_096],
 ]);
 
 /** For our own log. */

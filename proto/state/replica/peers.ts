@@ -127,6 +127,12 @@ export class Peers {
     store.forgetInterested();
   }
 
+  /** A name has become valid, or has another key. Records that it sent before were refused, and are fetched again. */
+  handleAdmitted(now: number, name: string): void {
+    this.#deps.store.touchOwner(name);
+    if (this.#deps.owners.isPeer(name)) this.#peerAppeared(now, name, true);
+  }
+
   /** Handles expired holds, and removes owners that were absent too long. True if there were any. */
   handleDeadline(now: number): boolean {
     const events = this.#deps.owners.handleDeadline(now, (owner) => this.#epochOf(owner));

@@ -11,7 +11,7 @@
 import { WireError, toHex } from '../../bytes.ts';
 import { ROOTS_MAX, decodeAck, decodeRoots, encodeAck, encodeRoots } from '../wire/digest.ts';
 import { isLeaveRecord } from '../log/leave-records.ts';
-import type { Identities, IdentityList } from '../trust/identities.ts';
+import type { AdmittedList, Identities, IdentityList } from '../trust/identities.ts';
 import type { Claim, StateChange, StateNode, StateRecord, StateTransmit, Table } from '../interface.ts';
 import { TABLE } from '../interface.ts';
 import type { Message, SyncMessage } from '../wire/messages.ts';
@@ -40,6 +40,10 @@ const ACK_PAUSE_MAX_MS = 60_000;
 export class State implements StateNode {
   readonly delegate: SwimDelegate;
   onWrite: (() => void) | undefined;
+  /** Called when an admission or invitation record has changed. It must not call into this object. */
+  onEnrolmentRecord: (() => void) | undefined;
+  /** Called when revocations from records have taken effect, so that the members of a closed cluster can follow. */
+  onRevocations: ((now: number) => void) | undefined;
   readonly #node: string;
   readonly #parts: Parts;
   #hasStarted = false;
@@ -56,6 +60,7 @@ export class State implements StateNode {
     store.onChange = (log, record) => {
       if (log.scope !== 0) return;
       if (record.table === TABLE.revocation) this.#parts.revocations.noteRecord(log);
+      if (record.table === TABLE.admission || record.table === TABLE.invitation) this.onEnrolmentRecord?.();
       if (log.owner !== this.#node && isLeaveRecord(record)) this.#parts.leaveRecords.note(log);
       this.#clusterChangedMs = this.#nowMs;
       if (record.table === TABLE.interest) {
@@ -140,6 +145,20 @@ export class State implements StateNode {
       this.#parts.identities.setListed(listed);
       this.#parts.revocations.relist();
       this.#parts.peers.handleIdentities();
+    });
+  }
+
+  /** Sets the members of a closed cluster, removing the records of all other hosts. */
+  setAdmitted(now: number, admitted: AdmittedList): void {
+    this.#command(now, () => {
+      const { identities, revocations, peers } = this.#parts;
+      const added = [...admitted].filter(
+        ([name, { keyHex }]) => name !== this.#node && identities.usableKeyOf(name) !== keyHex,
+      );
+      identities.setAdmitted(admitted);
+      revocations.relist();
+      peers.handleIdentities();
+      for (const [name] of added) peers.handleAdmitted(now, name);
     });
   }
 
@@ -319,7 +338,10 @@ export class State implements StateNode {
   /** Runs after every call that may have written or queued something: sends what is due. */
   #leave(now: number): void {
     this.#parts.peers.handleLeaveRecords(now);
-    if (this.#parts.revocations.run(now)) this.#parts.peers.handleIdentities();
+    if (this.#parts.revocations.run(now)) {
+      this.#parts.peers.handleIdentities();
+      this.onRevocations?.(now);
+    }
     this.#parts.fastPath.flush(now);
     this.#parts.outbox.release(now);
   }

@@ -1,6 +1,6 @@
 /**
  * Which key belongs to which name: the first one seen is pinned. With an operator's list only the listed keys are
- * valid.
+ * valid. In a closed cluster only admitted keys are valid, and the operator's list narrows them further.
  *
  * A pin also contains the lowest valid epoch. It rises with each run of the owner and with its leave record. The
  * caller stores pins on disk (`pins`, `version`), so recorded traffic of earlier runs stays worthless after a
@@ -26,6 +26,16 @@ export interface ListedIdentity {
 
 export type IdentityList = ReadonlyMap<string, ListedIdentity>;
 
+export interface AdmittedIdentity {
+  readonly keyHex: string;
+  /** Milliseconds since 1970. */
+  readonly admittedMs: number;
+  /** The host has just lost its admission. Its records stay valid for a moment, but it may not revoke. */
+  readonly isInDoubt: boolean;
+}
+
+export type AdmittedList = ReadonlyMap<string, AdmittedIdentity>;
+
 export interface IdentityOptions {
   /** The operator's list. If present, no other names and keys are valid. */
   readonly listed?: IdentityList | undefined;
@@ -46,6 +56,7 @@ export class Identities {
   readonly #self: string;
   readonly #selfHex: string;
   #listed: IdentityList | undefined;
+  #admitted: AdmittedList | undefined;
   #hasAdmins = false;
   /** Oldest change first. */
   readonly #pins = new Map<string, Pin>();
@@ -98,8 +109,7 @@ export class Identities {
   /** Whether a name can't have valid records with any key. Always false for this host. */
   isVoidName(name: string): boolean {
     if (name === this.#self) return false;
-    if (this.#listed !== undefined && !this.#listed.has(name)) return true;
-    return this.isRevoked(name);
+    return this.#isUnlisted(name) || this.isRevoked(name);
   }
 
   /** Call after a signature was verified. */
@@ -123,7 +133,7 @@ export class Identities {
   }
 
   keyOf(name: string): string | undefined {
-    return this.#listed?.get(name)?.keyHex ?? this.#pins.get(name)?.keyHex;
+    return (this.#listed?.get(name) ?? this.#admitted?.get(name) ?? this.#pins.get(name))?.keyHex;
   }
 
   get listed(): IdentityList | undefined {
@@ -139,11 +149,36 @@ export class Identities {
     this.#refusedKeys.clear();
   }
 
-  /**
-   * Whether this host may revoke others. Without a list any host may. With one, only its admins, or all listed hosts
-   * if it has no admins.
-   */
+  /** The members of a closed cluster; undefined in any other cluster. */
+  get admitted(): AdmittedList | undefined {
+    return this.#admitted;
+  }
+
+  setAdmitted(admitted: AdmittedList): void {
+    this.rulesVersion++;
+    this.#admitted = admitted;
+    this.#refusedKeys.clear();
+    // The lowest valid epoch of a replaced key does not apply to its successor.
+    for (const [name, { keyHex }] of admitted) {
+      const isReplaced = name !== this.#self && (this.#pins.get(name)?.keyHex ?? keyHex) !== keyHex;
+      if (isReplaced && this.#pins.delete(name)) this.version++;
+    }
+  }
+
+  /** Whether a host may revoke others: it must be an admin, and in a closed cluster also a member. */
   mayRevoke(name: string, keyHex: string): boolean {
+    const admitted = this.#admitted?.get(name);
+    if (this.#admitted !== undefined && (admitted?.keyHex !== keyHex || admitted.isInDoubt)) return false;
+    return this.isAdmin(name, keyHex);
+  }
+
+  /** Whether the operator's list, if there is one, has this name and key. */
+  isListed(name: string, keyHex: string): boolean {
+    return this.#listed === undefined || this.#listed.get(name)?.keyHex === keyHex;
+  }
+
+  /** Without an operator's list every host is an admin. With one, its admins are, or all its hosts if it names none. */
+  isAdmin(name: string, keyHex: string): boolean {
     if (this.#listed === undefined) return true;
     const listed = this.#listed.get(name);
     return listed?.keyHex === keyHex && (listed.isAdmin || !this.#hasAdmins);
@@ -193,8 +228,14 @@ export class Identities {
 
   #compareLeaf(name: string, keyHex: string): Exclude<Refusal, 'old-epoch' | 'too-many-names'> | undefined {
     if (this.isRevokedKey(keyHex)) return 'revoked';
-    if (this.#listed !== undefined && !this.#listed.has(name)) return 'unlisted';
+    if (this.#isUnlisted(name)) return 'unlisted';
     return (this.keyOf(name) ?? keyHex) === keyHex ? undefined : 'other-key';
+  }
+
+  #isUnlisted(name: string): boolean {
+    if (this.#admitted === undefined) return this.#listed !== undefined && !this.#listed.has(name);
+    const admitted = this.#admitted.get(name);
+    return admitted === undefined || !this.isListed(name, admitted.keyHex);
   }
 
   #set(pin: Pin): void {

@@ -5,7 +5,8 @@
  * A host copies a revocation with too few carriers into its own log: the one whose name sorts first at once, the
  * others a second later each. If the signer has been revoked since, newcomers would not accept its signature. The
  * carrier then signs the revocation itself, provided it was known well before that. So a revoked host cannot get its
- * revocations re-signed by a peer that has not seen its own revocation yet.
+ * revocations re-signed by a peer that has not seen its own revocation yet. A closed cluster signs nothing again: its
+ * newcomers take all revocations from the host that admits them, and a host that was misled must not spread the error.
  */
 import { toHex } from '../../bytes.ts';
 import type { Identities } from './identities.ts';
@@ -131,6 +132,7 @@ export class RevocationCarriers {
   ): Revocation | undefined {
     const { identities, self, signer } = this.#deps;
     if (!this.isSignerRevoked(revocation)) return revocation;
+    if (identities.admitted !== undefined) return undefined;
     const end = revocations.get(canonicalHex(revocation.byKeyHex));
     if (end === undefined || end.takenMs - takenMs < SETTLED_MS) return undefined;
     if (!identities.mayRevoke(self, this.#selfHex) || identities.isRevokedKey(this.#selfHex))

@@ -152,13 +152,44 @@ export class Revocations {
    * target before.
    */
   issue(now: number, content: Omit<RevocationContent, 'stamp'>): Revocation {
-    const { self, signer, wall, ownLogs } = this.#deps;
-    const before = this.#held.get(canonicalHex(content.keyHex))?.revocation;
-    const stamp = Math.max(Math.floor(wall()), (before?.stamp ?? 0) + 1);
+    const { self, signer, wall, ownLogs, identities } = this.#deps;
+    // In a closed cluster, a host that was away applies revocations by stamp, so stamps must follow their real order.
+    const before = identities.admitted === undefined ? [this.about(content.keyHex)] : this.list();
+    const stamp = Math.max(Math.floor(wall()), ...before.map((each) => (each?.stamp ?? 0) + 1));
     const revocation = signRevocation({ ...content, stamp }, self, signer);
     ownLogs.put(now, 0, TABLE.revocation, revocationKey(revocation.keyHex), revocation.bytes);
     this.#earliestMs = 0;
     return revocation;
+  }
+
+  /**
+   * Accepts the verified revocations of another member of a closed cluster, by stamp. `mayRevoke` judges their signers.
+   * True if any was accepted.
+   */
+  merge(revocations: readonly Revocation[], mayRevoke: (revocation: Revocation) => boolean): boolean {
+    this.#clusterMs = undefined;
+    const hasChanged = this.#accept(
+      [...revocations].sort((a, b) => a.stamp - b.stamp),
+      mayRevoke,
+    );
+    this.note();
+    return hasChanged;
+  }
+
+  /** Accepts revocations without judging their signers: those of this host's disk, or of the host that admitted it. */
+  trust(revocations: readonly Revocation[]): void {
+    for (const revocation of revocations)
+      if (this.#isNewer(revocation)) this.#hold(revocation, this.#deps.wall());
+    this.note();
+  }
+
+  /** Forgets all revocations, which mean nothing in the cluster that this host joins. */
+  clear(now: number): void {
+    for (const [canonical, { revocation }] of this.#held) {
+      this.#release(canonical, revocation);
+      this.#deps.ownLogs.delete(now, 0, TABLE.revocation, revocationKey(revocation.keyHex));
+    }
+    this.#refreshBans();
   }
 
   /** The latest revocation of each key. */
@@ -236,19 +267,27 @@ export class Revocations {
     return isKnown && identities.mayRevoke(byName, byKeyHex);
   }
 
-  /** The operator's list has changed: drops revocations by hosts that may no longer revoke. */
+  /**
+   * The operator's list has changed: drops revocations by hosts that may no longer revoke. A closed cluster keeps them,
+   * because its members follow from them.
+   */
   relist(): void {
     const { identities } = this.#deps;
     for (const [canonical, { revocation }] of this.#held) {
-      const isOwn = revocation.byKeyHex === this.#selfHex;
-      if (isOwn || identities.mayRevoke(revocation.byName, revocation.byKeyHex)) continue;
-      this.#drop(canonical);
-      identities.setRevoked(revocation.keyHex, false);
-      this.version++;
+      const isKept = revocation.byKeyHex === this.#selfHex || identities.admitted !== undefined;
+      if (!isKept && !identities.mayRevoke(revocation.byName, revocation.byKeyHex))
+        this.#release(canonical, revocation);
     }
     // Names that were listed until now can be forgotten.
     for (const { revocation } of this.#held.values()) this.#mark(revocation);
+    this.#refreshBans();
     this.note();
+  }
+
+  #release(canonical: string, { keyHex }: Revocation): void {
+    this.#drop(canonical);
+    this.#deps.identities.setRevoked(keyHex, false);
+    this.version++;
   }
 
   #open(bytes: Uint8Array): Revocation | undefined {
@@ -304,9 +343,16 @@ export class Revocations {
   #takeIn(found: readonly FoundRevocation[]): boolean {
     const newer = found.filter(({ revocation }) => this.#isNewer(revocation));
     newer.sort((a, b) => b.carriers.size - a.carriers.size || a.revocation.stamp - b.revocation.stamp);
+    return this.#accept(
+      newer.map(({ revocation }) => revocation),
+      ({ byName, byKeyHex }) => this.#deps.identities.mayRevoke(byName, byKeyHex),
+    );
+  }
+
+  #accept(revocations: readonly Revocation[], mayRevoke: (revocation: Revocation) => boolean): boolean {
     let hasChanged = false;
-    for (const { revocation } of newer) {
-      if (!this.#isNewer(revocation) || !this.#isAllowed(revocation)) continue;
+    for (const revocation of revocations) {
+      if (!this.#isNewer(revocation) || !this.#isAllowed(revocation, mayRevoke)) continue;
       this.#hold(revocation, this.#deps.wall());
       hasChanged = true;
     }
@@ -318,18 +364,16 @@ export class Revocations {
     return known === undefined || isLater(revocation, known);
   }
 
-  #isAllowed(revocation: Revocation): boolean {
-    const { identities, counters } = this.#deps;
-    const { byName, byKeyHex } = revocation;
+  #isAllowed(revocation: Revocation, mayRevoke: (revocation: Revocation) => boolean): boolean {
     if (this.#isAhead(revocation.stamp)) return false;
     if (this.#carriers.isSignerRevoked(revocation)) {
       this.#refuse(revocation);
       return false;
     }
-    if (!identities.mayRevoke(byName, byKeyHex)) return false;
+    if (!mayRevoke(revocation)) return false;
     const canonical = canonicalHex(revocation.keyHex);
-    if (this.#held.has(canonical) || this.#hasRoom(byKeyHex)) return true;
-    counters.add('drop:revocations-full');
+    if (this.#held.has(canonical) || this.#hasRoom(revocation.byKeyHex)) return true;
+    this.#deps.counters.add('drop:revocations-full');
     return false;
   }
 
@@ -397,12 +441,17 @@ export class Revocations {
   #refreshBans(): void {
     const { identities, self, wall } = this.#deps;
     const bans: Banned[] = [];
+    // A host that was admitted after a revocation may be the same machine, reinstalled at the same address.
+    let admittedMs = -Infinity;
+    for (const each of identities.admitted?.values() ?? [])
+      admittedMs = Math.max(admittedMs, each.admittedMs);
     for (const { revocation } of this.#held.values()) {
       if (revocation.action !== 'revoke' || revocation.name === self) continue;
       if (canonicalHex(revocation.keyHex) === canonicalHex(this.#selfHex)) continue;
       const known = identities.keyOf(revocation.name);
       const isName = known === undefined || identities.isRevokedKey(known);
-      const addr = wall() - revocation.stamp < ADDRESS_BAN_MS ? revocation.addr : undefined;
+      const isRecent = wall() - revocation.stamp < ADDRESS_BAN_MS && revocation.stamp >= admittedMs;
+      const addr = isRecent ? revocation.addr : undefined;
       if (isName) bans.push({ name: revocation.name, addr });
     }
     const text = (ban: Banned): string => `${ban.name} ${ban.addr?.ip} ${ban.addr?.port}`;

@@ -1,0 +1,90 @@
+/** Everything that follows from one ledger and one list of revocations: members, the state of invitations, hashes. */
+import { encodeText, toHex } from '../bytes.ts';
+import { getOrInsert } from '../maps.ts';
+import { canonicalHex } from '../state/trust/revocation.ts';
+import type { Revocation } from '../state/trust/revocation.ts';
+import type { TunnelCrypto } from '../tunnel/crypto.ts';
+import type { AdmittedHost, Host, InvitationInfo } from './interface.ts';
+import type { Invitation } from './invitation.ts';
+import type { Ledger } from './ledger.ts';
+import { membershipOf } from './membership.ts';
+import type { Membership } from './membership.ts';
+
+export const hashOfLines = (crypto: TunnelCrypto, lines: Iterable<string>): string =>
+  toHex(crypto.hash(encodeText([...lines].sort().join('\n'))));
+
+export class ClusterView {
+  readonly membership: Membership;
+  readonly members: ReadonlyMap<string, AdmittedHost>;
+  /** Equal on two hosts if they have the same members and the same revoked keys. */
+  readonly hash: string;
+  /** The admissions that each invitation led to, by its id. */
+  readonly #uses = new Map<string, (Host & { readonly byKeyHex: string })[]>();
+
+  constructor(crypto: TunnelCrypto, { founding, admissions }: Ledger, revocations: readonly Revocation[]) {
+    this.membership = membershipOf(founding.keyHex, [...admissions.values()], revocations);
+    const { members, revoked } = this.membership;
+    this.members = new Map(Array.from(members, ([name, host]) => [name, this.#describe(host)]));
+    const lines = Array.from(members.values(), ({ name, keyHex }) => `${keyHex} ${name}`);
+    this.hash = hashOfLines(crypto, [...lines, ...revoked]);
+    for (const admission of admissions.values())
+      if (admission.invitationId !== undefined)
+        getOrInsert(this.#uses, admission.invitationId, () => []).push(admission);
+  }
+
+  isRevoked(keyHex: string): boolean {
+    return this.membership.revoked.has(canonicalHex(keyHex));
+  }
+
+  isMember({ name, keyHex }: Host): boolean {
+    return this.members.get(name)?.keyHex === keyHex;
+  }
+
+  /** The name of any key that has ever been admitted; otherwise the start of the key. */
+  nameOf(keyHex: string): string {
+    const { admitted, origins } = this.membership;
+    return (admitted.get(keyHex) ?? origins.get(keyHex))?.name ?? keyHex.slice(0, 8);
+  }
+
+  dropped(): AdmittedHost[] {
+    const hosts = Array.from(this.membership.origins.keys(), (keyHex) => ({
+      name: this.nameOf(keyHex),
+      keyHex,
+    }));
+    return hosts
+      .filter((host) => !this.isMember(host) && !this.isRevoked(host.keyHex))
+      .map((host) => this.#describe(host));
+  }
+
+  isIdUsed(id: string): boolean {
+    return this.#uses.has(id);
+  }
+
+  /** The keys that have joined with an invitation. */
+  usersOf({ id, issuerKeys }: Invitation): string[] {
+    const uses = (this.#uses.get(id) ?? []).filter(({ byKeyHex }) => issuerKeys.includes(byKeyHex));
+    return [...new Set(uses.map(({ keyHex }) => keyHex))];
+  }
+
+  /** The keys of all hosts that know the secret of an invitation. */
+  holdersOf(invitation: Invitation): string[] {
+    return [invitation.inviterKeyHex, ...invitation.issuerKeys, ...this.usersOf(invitation)];
+  }
+
+  /** An invitation also counts as cancelled while a host that knows its secret is not admitted. */
+  stateOf(invitation: Invitation, wallMs: number): InvitationInfo['state'] {
+    if (!invitation.isReusable && this.usersOf(invitation).length > 0) return 'used';
+    if (invitation.isClosed) return 'cancelled';
+    if (wallMs >= invitation.expiresMs) return 'expired';
+    const { admitted } = this.membership;
+    const isKnownOutside = this.holdersOf(invitation).some((keyHex) => !admitted.has(keyHex));
+    return isKnownOutside ? 'cancelled' : 'open';
+  }
+
+  #describe({ name, keyHex }: Host): AdmittedHost {
+    const origin = this.membership.origins.get(keyHex);
+    const inviter = origin?.inviterKeyHex ?? keyHex;
+    const invitedBy = inviter === keyHex ? undefined : { name: this.nameOf(inviter), keyHex: inviter };
+    return { name, keyHex, invitedBy, invitationId: origin?.invitationId, admittedMs: origin?.stamp ?? 0 };
+  }
+}

@@ -1,0 +1,390 @@
+/**
+ * The driver of the enrolment protocol; interface.ts has the contract. This file connects the parts, and handles the
+ * three ways into a cluster: founding it, being welcomed, and being adopted.
+ *
+ * Reading order: membership.ts decides who is a member, roster.ts stores and enforces that, channel.ts encrypts the
+ * stream, issuing.ts and joining.ts are the two sides of a JOIN, sync.ts and syncs.ts keep members equal.
+ */
+import { WireError, fromHex, toHex } from '../bytes.ts';
+import { Counters } from '../counters.ts';
+import { TABLE } from '../state/interface.ts';
+import { canonicalHex, openRevocation } from '../state/trust/revocation.ts';
+import type { RevocationContent } from '../state/trust/revocation.ts';
+import { TokenBucket } from '../token-bucket.ts';
+import { random } from '../tunnel/crypto.ts';
+import { ADMISSION_FLAG, CLUSTER_ID_BYTES, isNodeName, signAdmission } from './admission.ts';
+import type { Admission } from './admission.ts';
+import { Channel } from './channel.ts';
+import type { ChannelDeps } from './channel.ts';
+import { ClusterView, hashOfLines } from './cluster-view.ts';
+import { EnrolmentError } from './interface.ts';
+import type {
+  AdmittedHost,
+  ClusterInfo,
+  Dispute,
+  EnrolmentDeps,
+  EnrolmentNode,
+  EnrolmentPhase,
+  Host,
+  InvitationInfo,
+  InviteOptions,
+  JoinStatus,
+  RevokeOutcome,
+} from './interface.ts';
+import { Issuing } from './issuing.ts';
+import { Joining } from './joining.ts';
+import type { Welcome } from './joining.ts';
+import { ledgerOf, newLedger, savedOf, withAdmissions, withInvitations } from './ledger.ts';
+import type { Ledger } from './ledger.ts';
+import { RecordReader, foundingFor } from './record-reader.ts';
+import { Roster } from './roster.ts';
+import { Syncs } from './syncs.ts';
+import { parseToken } from './token.ts';
+
+/** The parts that exist once this host has a cluster. */
+interface Cluster {
+  readonly roster: Roster;
+  readonly syncs: Syncs;
+  readonly issuing: Issuing;
+}
+
+const TICK_MS = 1_000;
+/** The pause between two turns of reading records. */
+const READ_GAP_MS = 20;
+const HANDSHAKES_PER_SECOND = 50;
+/** After a start, older tokens are accepted once a member has answered, or none has for this long. */
+const CATCH_UP_MS = 5_000;
+const NO_MEMBERS: ReadonlyMap<string, AdmittedHost> = new Map();
+
+export class Enrolment implements EnrolmentNode {
+  readonly #deps: EnrolmentDeps & ChannelDeps;
+  readonly #self: Host;
+  readonly #records: RecordReader;
+  readonly #handshakes = new TokenBucket(HANDSHAKES_PER_SECOND, HANDSHAKES_PER_SECOND);
+  #cluster: Cluster | undefined;
+  #joining: Joining | undefined;
+  #startMs: number | undefined;
+  #tickMs = 0;
+  #readMs = 0;
+  /** The admission records at the last reading. A founder among them may be pinned only later. */
+  #offered: readonly Admission[] = [];
+  /** The phase and the view that the last `members` event reported. */
+  #reported: string;
+
+  constructor(deps: EnrolmentDeps) {
+    const { state, saved, verifier } = deps;
+    this.#deps = { ...deps, counters: new Counters() };
+    this.#self = { name: deps.swim.self.name, keyHex: toHex(deps.signer.publicKey) };
+    this.#records = new RecordReader(this.#deps);
+    if (saved !== undefined) {
+      const ledger = ledgerOf(saved);
+      state.revocations.trust(saved.revocations.map((hex) => openRevocation(fromHex(hex), verifier)));
+      this.#open(ledger);
+    }
+    this.#reported = this.#summary();
+    state.onEnrolmentRecord = () => {
+      this.#records.isDue = true;
+      deps.onWake();
+    };
+    // The admissions that a revoker wrote just before its revocation must count together with it.
+    state.onRevocations = (now) => this.#cluster?.roster.merge(now, this.#records.read());
+  }
+
+  get phase(): EnrolmentPhase {
+    const roster = this.#cluster?.roster;
+    if (roster === undefined) return 'none';
+    if (roster.ledger.isAdopting) return 'adopting';
+    return roster.view.isMember(this.#self) ? 'member' : 'excluded';
+  }
+
+  get cluster(): ClusterInfo | undefined {
+    if (this.#cluster === undefined) return undefined;
+    const { clusterId, name, keyHex, flags } = this.#cluster.roster.ledger.founding;
+    return {
+      id: clusterId,
+      founder: { name, keyHex },
+      isEncryptedByDefault: (flags & ADMISSION_FLAG.encrypted) !== 0,
+    };
+  }
+
+  get joining(): JoinStatus | undefined {
+    return this.#joining?.status;
+  }
+
+  get revokedHash(): string {
+    const revoked = this.#deps.state.revocations.list().filter(({ action }) => action !== 'restore');
+    const keys = revoked.map(({ keyHex }) => canonicalHex(keyHex));
+    return hashOfLines(this.#deps.crypto, keys).slice(0, 16);
+  }
+
+  members(): ReadonlyMap<string, AdmittedHost> {
+    return this.#cluster?.roster.view.members ?? NO_MEMBERS;
+  }
+
+  droppedHosts(): readonly AdmittedHost[] {
+    return this.#cluster?.roster.view.dropped() ?? [];
+  }
+
+  invitations(): readonly InvitationInfo[] {
+    if (this.#cluster === undefined) return [];
+    const { roster, syncs } = this.#cluster;
+    const nameOf = (keyHex: string): string => roster.view.nameOf(keyHex);
+    return Array.from(roster.ledger.invitations.values(), (invitation) => ({
+      id: invitation.id,
+      isReusable: invitation.isReusable,
+      state: roster.view.stateOf(invitation, this.#deps.wall()),
+      expiresMs: invitation.expiresMs,
+      inviter: nameOf(invitation.inviterKeyHex),
+      issuers: invitation.issuerKeys.map(nameOf),
+      pendingIssuers: syncs.pendingIssuers(invitation).map(nameOf),
+      usedBy: roster.view.usersOf(invitation).map(nameOf),
+    }));
+  }
+
+  disputes(): readonly Dispute[] {
+    return this.#cluster?.syncs.disputes() ?? [];
+  }
+
+  counters(): ReadonlyMap<string, number> {
+    return this.#deps.counters.all;
+  }
+
+  nextDeadline(): number {
+    if (this.#summary() !== this.#reported) return 0;
+    const isTicking = this.#cluster !== undefined || this.#offered.length > 0;
+    return Math.min(
+      isTicking ? this.#tickMs : Infinity,
+      this.#records.isDue ? this.#readMs : Infinity,
+      this.#joining?.nextDeadline() ?? Infinity,
+    );
+  }
+
+  run(now: number): void {
+    if (this.#startMs === undefined) this.#start(now);
+    if (this.#records.isDue && now >= this.#readMs) this.#readRecords(now);
+    this.#joining?.run(now);
+    if (now >= this.#tickMs) this.#tick(now);
+    this.#report(now);
+  }
+
+  found(now: number, options: { isEncryptedByDefault: boolean; adopt?: readonly Host[] | undefined }): void {
+    const { rng, signer, wall } = this.#deps;
+    if (this.#cluster !== undefined)
+      throw new EnrolmentError('has-cluster', 'this host is in a cluster already');
+    const others = (options.adopt ?? []).filter(({ keyHex }) => keyHex !== this.#self.keyHex);
+    const invalid = others.find(({ name }) => !isNodeName(name));
+    if (invalid !== undefined)
+      throw new EnrolmentError('bad-request', `${JSON.stringify(invalid.name)} is not a valid node name`);
+    if (!this.#deps.state.identities.isAdmin(this.#self.name, this.#self.keyHex))
+      throw new EnrolmentError('not-admin', 'the list of identities does not name this host as an admin');
+    const shared = { clusterId: toHex(random(rng, CLUSTER_ID_BYTES)), stamp: Math.floor(wall()) };
+    const flags = ADMISSION_FLAG.founder | (options.isEncryptedByDefault ? ADMISSION_FLAG.encrypted : 0);
+    const founding = signAdmission({ ...shared, ...this.#self, flags }, signer);
+    const admissions = others.map(({ name, keyHex }) =>
+      signAdmission({ ...shared, name, keyHex, flags: 0 }, signer),
+    );
+    const ledger = withAdmissions(newLedger(founding, options.adopt !== undefined), admissions);
+    this.#deps.save(savedOf(ledger, this.#deps.state.revocations.list()));
+    this.stopJoining();
+    const { roster } = this.#open(ledger);
+    roster.learn(now);
+    if (ledger.isAdopting) roster.publish(now, [founding, ...admissions]);
+    this.#report(now);
+  }
+
+  finishAdoption(now: number): void {
+    const { roster } = this.#needCluster();
+    if (roster.ledger.isAdopting) roster.commit(now, { ...roster.ledger, isAdopting: false });
+    this.#report(now);
+  }
+
+  join(now: number, text: string): void {
+    const token = parseToken(text);
+    if (this.cluster?.id.startsWith(token.clusterPrefix) === false)
+      throw new EnrolmentError(
+        'other-cluster',
+        `the token is for cluster ${token.clusterPrefix}, but this host is in another one`,
+      );
+    this.stopJoining();
+    const onWelcome = (later: number, welcome: Welcome): void => this.#enter(later, welcome);
+    this.#joining = new Joining({ deps: this.#deps, syncs: () => this.#cluster?.syncs, onWelcome }, token);
+    this.#joining.run(now);
+    this.#deps.onWake();
+  }
+
+  stopJoining(): void {
+    this.#joining?.stop();
+    this.#joining = undefined;
+  }
+
+  invite(now: number, options: InviteOptions): { readonly token: string; readonly id: string } {
+    const { issuing, syncs } = this.#needCluster();
+    const invited = issuing.invite(now, options);
+    syncs.deliver(now, 0);
+    return invited;
+  }
+
+  cancelInvitation(now: number, id: string): void {
+    this.#needCluster().issuing.cancel(now, id);
+  }
+
+  revoke(now: number, content: Omit<RevocationContent, 'stamp'>, andInvited = false): RevokeOutcome {
+    const outcome = this.#needCluster().roster.revoke(now, content, andInvited);
+    this.#report(now);
+    return outcome;
+  }
+
+  sync(now: number, target: { readonly name: string } | { readonly ip: string }): boolean {
+    const syncs = this.#cluster?.syncs;
+    if (syncs === undefined) return false;
+    return 'name' in target ? syncs.withName(now, target.name) : syncs.withIp(now, target.ip);
+  }
+
+  #needCluster(): Cluster {
+    if (this.#cluster === undefined)
+      throw new EnrolmentError('not-member', 'this host is not in a closed cluster');
+    return this.#cluster;
+  }
+
+  /** The ledger must have been stored. */
+  #open(ledger: Ledger): Cluster {
+    const deps = this.#deps;
+    const roster = new Roster(deps, ledger);
+    const syncs = new Syncs(deps, roster, () => this.#cluster?.roster === roster);
+    const isUpToDate = (now: number): boolean =>
+      syncs.hasAgreed || roster.ledger.addresses.size === 0 || now - (this.#startMs ?? now) >= CATCH_UP_MS;
+    const issuing = new Issuing(deps, roster, isUpToDate);
+    deps.swim.enrolmentStreams.serve = (from, stream) =>
+      Channel.accept(deps, stream, {
+        psksOf: (id) =>
+          [id === syncs.psk.id ? syncs.psk : undefined, issuing.pskOf(id)].flatMap((psk) => psk ?? []),
+        mayHandshake: (now) => this.#handshakes.take(now, 1),
+        accept: (channel, peer, psk) =>
+          psk === syncs.psk ? syncs.accept(channel, peer) : issuing.accept(channel, peer, from, psk),
+      });
+    this.#cluster = { roster, syncs, issuing };
+    return this.#cluster;
+  }
+
+  #start(now: number): void {
+    this.#startMs = now;
+    const roster = this.#cluster?.roster;
+    if (roster === undefined) return;
+    const { name, keyHex } = this.#self;
+    // Adopted hosts that have not seen their admission yet can learn it from records only.
+    const own = [...roster.ledger.admissions.values()].filter(({ byKeyHex }) => byKeyHex === keyHex);
+    if (roster.ledger.isAdopting) roster.publish(now, own);
+    // A member that starts under another name admits itself under that name.
+    const before = roster.view.membership.admitted.get(keyHex);
+    if (before === undefined || before.name === name || roster.view.members.has(name)) return;
+    const stamp = Math.max(Math.floor(this.#deps.wall()), before.stamp + 1);
+    const content = {
+      name,
+      keyHex,
+      stamp,
+      flags: ADMISSION_FLAG.repeated,
+      clusterId: roster.ledger.founding.clusterId,
+    };
+    roster.learn(now, withAdmissions(roster.ledger, [signAdmission(content, this.#deps.signer)]));
+  }
+
+  #tick(now: number): void {
+    const { state, wall } = this.#deps;
+    this.#tickMs = now + TICK_MS;
+    this.#adoptIfOffered(now);
+    if (this.#cluster === undefined) return;
+    const { roster, syncs } = this.#cluster;
+    const before = roster.ledger.invitations;
+    roster.learn(now, withInvitations(roster.ledger, [], wall()));
+    for (const id of before.keys())
+      if (!roster.ledger.invitations.has(id)) state.delete(now, 0, TABLE.invitation, fromHex(id));
+    syncs.tick(now);
+  }
+
+  #readRecords(now: number): void {
+    this.#readMs = now + READ_GAP_MS;
+    const lists = this.#records.read();
+    this.#offered = lists.admissions;
+    this.#cluster?.roster.merge(now, lists);
+    this.#adoptIfOffered(now);
+  }
+
+  /** Of two foundings at once the lower cluster id wins, until this host has finished its adoption. */
+  #adoptIfOffered(now: number): void {
+    const { state, save, onEvent } = this.#deps;
+    const before = this.#cluster?.roster.ledger;
+    if (before?.isAdopting === false) return;
+    const founding = foundingFor(this.#self, this.#offered, state);
+    if (founding === undefined || (before !== undefined && before.founding.clusterId <= founding.clusterId))
+      return;
+    const ledger = withAdmissions(newLedger(founding, true), this.#offered);
+    try {
+      save(savedOf(ledger, state.revocations.list()));
+    } catch (error) {
+      return onEvent(now, { type: 'save-failed', error });
+    }
+    for (const { keyHex, byKeyHex } of before?.admissions.values() ?? [])
+      if (byKeyHex === this.#self.keyHex) state.delete(now, 0, TABLE.admission, fromHex(keyHex));
+    this.stopJoining();
+    const { syncs } = this.#open(ledger);
+    onEvent(now, { type: 'adopted', isSwitch: before !== undefined });
+    syncs.withName(now, founding.name);
+  }
+
+  /** Takes the issuer's lists as they are. Throws if they do not admit this host, or cannot be stored. */
+  #enter(now: number, { issuer, founding, lists, keys }: Welcome): void {
+    const { crypto, state, swim, wall } = this.#deps;
+    if (this.#cluster !== undefined) {
+      // This host had dropped out of its cluster. It keeps its own revocations, so only a SYNC may bring keys.
+      this.#cluster.roster.merge(now, lists);
+      this.#cluster.syncs.start(now, issuer.keyHex, issuer.addr, 0);
+      return this.#finishJoining(now, issuer);
+    }
+    const listed = withInvitations(
+      withAdmissions(newLedger(founding, false), lists.admissions),
+      lists.invitations,
+      wall(),
+    );
+    const view = new ClusterView(crypto, listed, lists.revocations);
+    const name = view.nameOf(issuer.keyHex);
+    if (!view.isMember(this.#self) || !view.isMember({ name, keyHex: issuer.keyHex }))
+      throw new WireError('the answer does not admit this host');
+    const ledger = { ...listed, addresses: new Map([[name, issuer.addr]]) };
+    this.#deps.save(savedOf(ledger, lists.revocations));
+    state.revocations.clear(now);
+    state.revocations.trust(lists.revocations);
+    const { roster, syncs } = this.#open(ledger);
+    roster.learn(now);
+    try {
+      this.#deps.keys.take(now, keys, { name, isWelcome: true });
+      syncs.hasAgreed = true;
+    } catch (error) {
+      // This host is a member all the same, and fetches the keys with a SYNC.
+      this.#deps.onEvent(now, { type: 'save-failed', error });
+    }
+    this.#finishJoining(now, issuer);
+    if (syncs.hasAgreed) swim.join(now, [issuer.addr]);
+  }
+
+  #finishJoining(now: number, { keyHex, addr }: Welcome['issuer']): void {
+    this.stopJoining();
+    this.#deps.onEvent(now, {
+      type: 'joined',
+      through: this.#needCluster().roster.view.nameOf(keyHex),
+      addr,
+    });
+    this.#report(now);
+  }
+
+  #summary(): string {
+    return `${this.phase} ${this.#cluster?.roster.view.hash}`;
+  }
+
+  #report(now: number): void {
+    const summary = this.#summary();
+    if (summary === this.#reported) return;
+    this.#reported = summary;
+    this.#deps.onEvent(now, { type: 'members' });
+    this.#deps.onWake();
+  }
+}

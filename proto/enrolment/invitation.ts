@@ -1,0 +1,49 @@
+/**
+ * The public part of a token, which all members know so that any of them can list and cancel it.
+ *
+ *   u8 flags (1 reusable, 2 closed) · 4-byte id · expiry u64 · 32-byte inviter's key · u8 n · n × 32-byte issuer's key
+ *
+ * The expiry is in milliseconds since 1970. Any member may set "closed", which is final.
+ */
+import { ByteReader, ByteWriter, WireError, fromHex, toHex } from '../bytes.ts';
+import type { Secret } from '../tunnel/secret.ts';
+import { readKey, readTime } from './admission.ts';
+import { ISSUERS_MAX } from './token.ts';
+
+export interface Invitation {
+  readonly id: string;
+  readonly isReusable: boolean;
+  readonly isClosed: boolean;
+  readonly expiresMs: number;
+  readonly inviterKeyHex: string;
+  readonly issuerKeys: readonly string[];
+  /** Known to the issuers only, and not part of the encoding. */
+  readonly secret?: Secret | undefined;
+  /** The key to revoke when the token is used. Known to the inviter only, and not part of the encoding. */
+  readonly replaces?: string | undefined;
+}
+
+const REUSABLE = 1;
+const CLOSED = 2;
+
+export function encodeInvitation(invitation: Invitation): Uint8Array {
+  const { id, isReusable, isClosed, expiresMs, inviterKeyHex, issuerKeys } = invitation;
+  const out = new ByteWriter().u8((isReusable ? REUSABLE : 0) | (isClosed ? CLOSED : 0));
+  out.raw(fromHex(id)).u64(BigInt(expiresMs)).raw(fromHex(inviterKeyHex)).u8(issuerKeys.length);
+  for (const keyHex of issuerKeys) out.raw(fromHex(keyHex));
+  return out.finish();
+}
+
+/** Ignores bytes at the end, which later versions may add. Throws WireError. */
+export function decodeInvitation(bytes: Uint8Array): Invitation {
+  const r = new ByteReader(bytes);
+  const flags = r.u8();
+  const id = toHex(r.take(4));
+  const expiresMs = readTime(r);
+  const inviterKeyHex = readKey(r);
+  const count = r.u8();
+  if (count === 0 || count > ISSUERS_MAX) throw new WireError('number of issuers');
+  const issuerKeys = Array.from({ length: count }, () => readKey(r));
+  const isReusable = (flags & REUSABLE) !== 0;
+  return { id, isReusable, isClosed: (flags & CLOSED) !== 0, expiresMs, inviterKeyHex, issuerKeys };
+}

@@ -1,0 +1,200 @@
+/**
+ * The issuer's side: makes tokens, and answers a newcomer's JOIN.
+ *
+ * The admission names the invitation, so one write to the disk both admits the host and uses up the token. It happens
+ * before WELCOME is sent. The same key may ask again, so a lost answer costs nothing.
+ */
+import type { Address } from '../env.ts';
+import { random } from '../tunnel/crypto.ts';
+import type { TunnelPsk } from '../tunnel/psk.ts';
+import { Secret } from '../tunnel/secret.ts';
+import { NO_INVITATION } from './admission.ts';
+import { outOfTurn } from './channel.ts';
+import type { Channel, ChannelDeps, Conversation } from './channel.ts';
+import { EnrolmentError } from './interface.ts';
+import type { EnrolmentDeps, Host, InviteOptions, Refusal } from './interface.ts';
+import type { Invitation } from './invitation.ts';
+import { listMessages } from './lists.ts';
+import type { Roster } from './roster.ts';
+import { isUp } from './syncs.ts';
+import { ISSUERS_MAX, SECRET_BYTES, encodeToken, idText, tokenId, tokenPsk } from './token.ts';
+import type { Issuer } from './token.ts';
+
+const TTL_MAX_MS = 90 * 24 * 3_600_000;
+const OPEN_MAX = 256;
+const UNAVAILABLE: Refusal = { reason: 'unavailable', detail: '' };
+
+export class Issuing {
+  readonly #deps: EnrolmentDeps & ChannelDeps;
+  readonly #roster: Roster;
+  /** The invitations from before the start. They may have been cancelled while this host was down. */
+  readonly #inherited: ReadonlySet<string>;
+  readonly #isUpToDate: (now: number) => boolean;
+
+  constructor(deps: EnrolmentDeps & ChannelDeps, roster: Roster, isUpToDate: (now: number) => boolean) {
+    this.#deps = deps;
+    this.#roster = roster;
+    this.#inherited = new Set(roster.ledger.invitations.keys());
+    this.#isUpToDate = isUpToDate;
+  }
+
+  invite(
+    now: number,
+    { ttlMs, isReusable = false, addr, replace }: InviteOptions,
+  ): { token: string; id: string } {
+    const { swim, wall } = this.#deps;
+    const { self, ledger, view } = this.#roster;
+    this.#roster.checkAdmin();
+    if (!(ttlMs > 0 && ttlMs <= TTL_MAX_MS))
+      throw new EnrolmentError(
+        'bad-request',
+        'the lifetime of a token must be above zero and at most 90 days',
+      );
+    const replaces = replace === undefined ? undefined : this.#keyToReplace(replace, isReusable);
+    const open = [...ledger.invitations.values()].filter(
+      (each) => each.inviterKeyHex === self.keyHex && view.stateOf(each, wall()) === 'open',
+    );
+    if (open.length >= OPEN_MAX)
+      throw new EnrolmentError('full', `this host has ${OPEN_MAX} open invitations`);
+    const issuers = [
+      { keyHex: self.keyHex, addr: addr ?? swim.self.addr },
+      ...(isReusable ? this.#otherIssuers() : []),
+    ];
+    const { id, secret } = this.#newSecret();
+    const token = encodeToken({
+      isReusable,
+      clusterPrefix: ledger.founding.clusterId.slice(0, 8),
+      secret,
+      issuers,
+    });
+    this.#roster.putInvitation(now, {
+      id,
+      isReusable,
+      isClosed: false,
+      expiresMs: Math.ceil(wall() + ttlMs),
+      inviterKeyHex: self.keyHex,
+      issuerKeys: issuers.map(({ keyHex }) => keyHex),
+      secret,
+      replaces,
+    });
+    return { token, id };
+  }
+
+  cancel(now: number, id: string): void {
+    const invitation = this.#roster.ledger.invitations.get(id);
+    if (invitation === undefined)
+      throw new EnrolmentError('no-such-invitation', 'there is no invitation with this id');
+    this.#roster.putInvitation(now, { ...invitation, isClosed: true });
+  }
+
+  pskOf(id: number): TunnelPsk | undefined {
+    const secret = this.#roster.ledger.invitations.get(idText(id))?.secret;
+    return secret && tokenPsk(this.#deps.crypto, secret);
+  }
+
+  /** The conversation with a host that has proven the psk of a token. */
+  accept(channel: Channel, host: Host, addr: Address, psk: TunnelPsk): Conversation {
+    return {
+      handleMessage: (now, message) => {
+        if (message.type !== 'join') throw outOfTurn(message);
+        this.#answer(now, channel, { host, addr, invitationId: idText(psk.id) });
+      },
+      handleFailure: () => {},
+    };
+  }
+
+  #answer(now: number, channel: Channel, request: { host: Host; addr: Address; invitationId: string }): void {
+    const { keys, counters, onEvent } = this.#deps;
+    const invitation = this.#roster.ledger.invitations.get(request.invitationId);
+    const refusal = invitation === undefined ? UNAVAILABLE : this.#admit(now, request.host, invitation);
+    if (refusal === undefined) {
+      const lists = listMessages(this.#deps, this.#roster.ledger);
+      channel.send([{ type: 'welcome' }, ...lists, { type: 'keys', bytes: keys.give(now) }]);
+    } else channel.send([{ type: 'refused', refusal }]);
+    channel.end();
+    counters.add(refusal === undefined ? 'join:admitted' : 'join:refused');
+    onEvent(
+      now,
+      refusal === undefined ? { type: 'admitted', ...request } : { type: 'refused', ...request, refusal },
+    );
+  }
+
+  /** Returns undefined if the host is a member afterwards, and that is on disk. */
+  #admit(now: number, host: Host, invitation: Invitation): Refusal | undefined {
+    const roster = this.#roster;
+    const isRepeated = roster.accepts(host) && roster.view.usersOf(invitation).includes(host.keyHex);
+    const refusal = isRepeated ? undefined : this.#refusalOf(host, invitation);
+    if (refusal !== undefined) return refusal;
+    const isStale = this.#inherited.has(invitation.id) && !this.#isUpToDate(now);
+    // A host that is being adopted may still change to another founding.
+    if (isStale || roster.ledger.isAdopting || !this.#mayIssue()) return UNAVAILABLE;
+    try {
+      if (!isRepeated) this.#writeAdmission(now, host, invitation);
+    } catch (error) {
+      this.#deps.onEvent(now, { type: 'save-failed', error });
+      return UNAVAILABLE;
+    }
+    return roster.isStored && roster.accepts(host) ? undefined : UNAVAILABLE;
+  }
+
+  #refusalOf({ name, keyHex }: Host, invitation: Invitation): Refusal | undefined {
+    const { state, wall } = this.#deps;
+    const { view } = this.#roster;
+    if (view.isRevoked(keyHex))
+      return { reason: 'revoked', detail: state.revocations.about(keyHex)?.byName ?? '' };
+    const reason = view.stateOf(invitation, wall());
+    if (reason !== 'open')
+      return { reason, detail: reason === 'used' ? view.nameOf(view.usersOf(invitation)[0]!) : '' };
+    const owner = view.members.get(name)?.keyHex ?? keyHex;
+    const isTaken = owner !== keyHex && owner !== invitation.replaces;
+    // A clone of this host must not take its key to another name.
+    if (isTaken || keyHex === this.#roster.self.keyHex) return { reason: 'name-taken', detail: '' };
+    return state.identities.isListed(name, keyHex) ? undefined : { reason: 'unlisted', detail: '' };
+  }
+
+  #mayIssue(): boolean {
+    const { self, view } = this.#roster;
+    const { state, swim } = this.#deps;
+    return view.isMember(self) && state.identities.isAdmin(self.name, self.keyHex) && isUp(swim.self);
+  }
+
+  #writeAdmission(now: number, host: Host, { id, inviterKeyHex, replaces }: Invitation): void {
+    const roster = this.#roster;
+    if (replaces !== undefined && replaces !== host.keyHex && !roster.view.isRevoked(replaces))
+      roster.revoke(now, { action: 'forget', keyHex: replaces, name: roster.view.nameOf(replaces) }, false);
+    const before = roster.view.membership.admitted.get(host.keyHex)?.stamp ?? 0;
+    const stamp = Math.max(Math.floor(this.#deps.wall()), before + 1);
+    roster.admit(now, [{ ...host, flags: 0, stamp, invitationId: id, inviterKeyHex }]);
+  }
+
+  #keyToReplace(name: string, isReusable: boolean): string {
+    const { self, view } = this.#roster;
+    if (isReusable) throw new EnrolmentError('bad-request', 'a reusable token cannot replace a host');
+    if (name === self.name)
+      throw new EnrolmentError('bad-request', 'a host cannot invite its own replacement');
+    const host = view.members.get(name);
+    if (host === undefined) throw new EnrolmentError('no-such-host', `no member is named "${name}"`);
+    return host.keyHex;
+  }
+
+  /** The admins that have been up longest. */
+  #otherIssuers(): Issuer[] {
+    const { swim, state } = this.#deps;
+    const { self, view } = this.#roster;
+    const candidates = [...view.members.values()].flatMap(({ name, keyHex }) => {
+      const member = swim.member(name);
+      const isFit = name !== self.name && member?.state === 'alive' && state.identities.isAdmin(name, keyHex);
+      return isFit ? [{ keyHex, addr: member.addr, sinceMs: member.stateChangeMs }] : [];
+    });
+    return candidates.sort((a, b) => a.sinceMs - b.sinceMs).slice(0, ISSUERS_MAX - 1);
+  }
+
+  #newSecret(): { id: string; secret: Secret } {
+    const { ledger, view } = this.#roster;
+    for (;;) {
+      const secret = new Secret(random(this.#deps.rng, SECRET_BYTES));
+      const id = tokenId(this.#deps.crypto, secret);
+      if (id !== NO_INVITATION && !ledger.invitations.has(id) && !view.isIdUsed(id)) return { id, secret };
+    }
+  }
+}

@@ -1,0 +1,174 @@
+/**
+ * The newcomer's side: asks the issuers of a token in turn, until one admits this host or refuses the token.
+ *
+ * The next issuer is asked after a second even if the previous one has not answered, so that a host that is switched
+ * off causes no long delay.
+ */
+import { WireError } from '../bytes.ts';
+import type { TunnelPsk } from '../tunnel/psk.ts';
+import { isFounding } from './admission.ts';
+import type { Admission } from './admission.ts';
+import { Channel, outOfTurn } from './channel.ts';
+import type { ChannelDeps, Conversation } from './channel.ts';
+import type { EnrolmentDeps, JoinStatus, Refusal } from './interface.ts';
+import { ListReader } from './lists.ts';
+import type { Message } from './messages.ts';
+import type { Lists } from './roster.ts';
+import { messageOf } from './sync.ts';
+import { errorOf } from './syncs.ts';
+import type { Syncs } from './syncs.ts';
+import { idText, tokenPsk } from './token.ts';
+import type { Issuer, Token } from './token.ts';
+
+export interface Welcome {
+  readonly issuer: Issuer;
+  readonly founding: Admission;
+  readonly lists: Lists;
+  readonly keys: Uint8Array;
+}
+
+export interface JoiningParts {
+  readonly deps: EnrolmentDeps & ChannelDeps;
+  /** Defined if this host is in the token's cluster already. */
+  readonly syncs: () => Syncs | undefined;
+  /** Enters the cluster. If it throws, the attempt has failed and is repeated. */
+  readonly onWelcome: (now: number, welcome: Welcome) => void;
+}
+
+interface Attempt {
+  readonly issuer: Issuer;
+  isRunning: boolean;
+  /** The issuer does not know this host as a member. */
+  needsToken: boolean;
+  error: string | undefined;
+}
+
+const FAST_EVERY_MS = 1_000;
+const FAST_ATTEMPTS = 30;
+const SLOW_EVERY_MS = 5_000;
+
+export class Joining {
+  readonly #clusterPrefix: string;
+  readonly #parts: JoiningParts;
+  readonly #psk: TunnelPsk;
+  readonly #attempts: readonly Attempt[];
+  #count = 0;
+  #nextMs = 0;
+  #refusal: Refusal | undefined;
+  #isStopped = false;
+
+  constructor(parts: JoiningParts, token: Token) {
+    this.#clusterPrefix = token.clusterPrefix;
+    this.#parts = parts;
+    this.#psk = tokenPsk(parts.deps.crypto, token.secret);
+    this.#attempts = token.issuers.map((issuer) => ({
+      issuer,
+      isRunning: false,
+      needsToken: false,
+      error: undefined,
+    }));
+  }
+
+  /** undefined when this host has been admitted, or has stopped asking. */
+  get status(): JoinStatus | undefined {
+    if (this.#isStopped) return undefined;
+    const issuers = this.#attempts.map(({ issuer, error }) => ({ addr: issuer.addr, error }));
+    return { tokenId: idText(this.#psk.id), issuers, refusal: this.#refusal };
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+  }
+
+  nextDeadline(): number {
+    return this.#isStopped || this.#refusal !== undefined ? Infinity : this.#nextMs;
+  }
+
+  run(now: number): void {
+    if (now < this.nextDeadline()) return;
+    this.#nextMs = now + (this.#count < FAST_ATTEMPTS ? FAST_EVERY_MS : SLOW_EVERY_MS);
+    const attempt = this.#attempts[this.#count++ % this.#attempts.length]!;
+    if (attempt.isRunning) return;
+    const syncs = attempt.needsToken ? undefined : this.#parts.syncs();
+    if (syncs === undefined) this.#ask(now, attempt);
+    else this.#synchronise(now, attempt, syncs);
+  }
+
+  #synchronise(now: number, attempt: Attempt, syncs: Syncs): void {
+    const { keyHex, addr } = attempt.issuer;
+    attempt.isRunning = syncs.start(now, keyHex, addr, 0, (_later, outcome) => {
+      attempt.isRunning = false;
+      attempt.error = errorOf(outcome);
+      attempt.needsToken = outcome.type === 'refused';
+      if (outcome.type === 'agreed') this.stop();
+    });
+    // The issuer may be this host, or revoked. Another member has then shown that this host needs no token.
+    if (!attempt.isRunning && syncs.hasAgreed) this.stop();
+  }
+
+  #ask(now: number, attempt: Attempt): void {
+    const { deps } = this.#parts;
+    const to = { ...attempt.issuer, psk: this.#psk };
+    attempt.isRunning = Channel.dial(now, deps, to, (channel) => this.#converse(channel, attempt));
+    if (!attempt.isRunning) attempt.error = 'the token contains an invalid key';
+    deps.onWake();
+  }
+
+  #converse(channel: Channel, attempt: Attempt): Conversation & { first(): Message } {
+    let reader: ListReader | undefined;
+    let hasHandshake = false;
+    const finish = (error: string | undefined): void => {
+      channel.end();
+      attempt.isRunning = false;
+      attempt.error = error;
+    };
+    return {
+      first: () => {
+        hasHandshake = true;
+        return { type: 'join' };
+      },
+      handleMessage: (now, message) => {
+        if (this.#isStopped) finish(undefined);
+        else if (reader === undefined && message.type === 'welcome')
+          reader = new ListReader(this.#parts.deps, undefined);
+        else if (reader === undefined && message.type === 'refused') {
+          finish(
+            message.refusal.reason === 'unavailable'
+              ? 'the host cannot admit others at the moment'
+              : undefined,
+          );
+          this.#handleRefusal(now, attempt.issuer, message.refusal);
+        } else if (reader !== undefined && message.type === 'keys')
+          finish(this.#enter(now, attempt.issuer, reader.lists, message.bytes));
+        else if (reader?.take(message) !== true) throw outOfTurn(message);
+      },
+      handleFailure: (_now, error) => {
+        const isRejected = !hasHandshake && /closed|reset/i.test(error);
+        finish(isRejected ? 'the host at this address does not know the token' : error);
+      },
+    };
+  }
+
+  #handleRefusal(now: number, { addr }: Issuer, refusal: Refusal): void {
+    if (refusal.reason === 'unavailable' || this.#refusal !== undefined) return;
+    this.#refusal = refusal;
+    this.#parts.deps.onEvent(now, { type: 'join-refused', addr, refusal });
+  }
+
+  /** Returns the error, if there is one. */
+  #enter(now: number, issuer: Issuer, lists: Lists, keys: Uint8Array): string | undefined {
+    const [founding] = lists.admissions;
+    if (
+      founding === undefined ||
+      !isFounding(founding) ||
+      !founding.clusterId.startsWith(this.#clusterPrefix)
+    )
+      throw new WireError('the host belongs to another cluster than the token');
+    try {
+      this.#parts.onWelcome(now, { issuer, founding, lists, keys });
+      return undefined;
+    } catch (error) {
+      return messageOf(error);
+    }
+  }
+}

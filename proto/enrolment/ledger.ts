@@ -1,0 +1,101 @@
+/**
+ * Everything that a host stores about its closed cluster, except the revocations, as an immutable value. A change makes
+ * a new value, so that it can be stored before it takes effect.
+ */
+import { WireError, fromHex, toHex } from '../bytes.ts';
+import type { Address } from '../env.ts';
+import type { Revocation } from '../state/trust/revocation.ts';
+import { Secret } from '../tunnel/secret.ts';
+import { decodeAdmission, isFounding } from './admission.ts';
+import type { Admission } from './admission.ts';
+import type { SavedCluster } from './interface.ts';
+import { decodeInvitation, encodeInvitation } from './invitation.ts';
+import type { Invitation } from './invitation.ts';
+
+export interface Ledger {
+  /** The founder's own admission, which contains the cluster id. It is also the first of `admissions`. */
+  readonly founding: Admission;
+  readonly isAdopting: boolean;
+  /** By their encoding. */
+  readonly admissions: ReadonlyMap<string, Admission>;
+  /** By id. */
+  readonly invitations: ReadonlyMap<string, Invitation>;
+  /** By name. */
+  readonly addresses: ReadonlyMap<string, Address>;
+}
+
+export const ADMISSIONS_MAX = 16_384;
+export const INVITATIONS_MAX = 4_096;
+/** Issuers keep an invitation this long after its expiry, so that they can say why they refuse the token. */
+const KEPT_MS = 7 * 24 * 3_600_000;
+
+export function newLedger(founding: Admission, isAdopting: boolean): Ledger {
+  const admissions = new Map([[founding.hex, founding]]);
+  return { founding, isAdopting, admissions, invitations: new Map(), addresses: new Map() };
+}
+
+/** Ignores admissions of other clusters and those over the limit. Returns the same ledger if nothing is new. */
+export function withAdmissions(ledger: Ledger, added: readonly Admission[]): Ledger {
+  const fresh = added.filter(
+    ({ hex, clusterId }) => clusterId === ledger.founding.clusterId && !ledger.admissions.has(hex),
+  );
+  if (fresh.length === 0 || ledger.admissions.size >= ADMISSIONS_MAX) return ledger;
+  const admissions = new Map(ledger.admissions);
+  for (const admission of fresh)
+    if (admissions.size < ADMISSIONS_MAX) admissions.set(admission.hex, admission);
+  return { ...ledger, admissions };
+}
+
+/**
+ * Adds invitations and drops those that expired long ago. A known invitation changes only by being closed, or by
+ * gaining its secret. Returns the same ledger if nothing changes.
+ */
+export function withInvitations(ledger: Ledger, added: readonly Invitation[], wallMs: number): Ledger {
+  const isKept = ({ expiresMs }: Invitation): boolean => wallMs < expiresMs + KEPT_MS;
+  const invitations = new Map([...ledger.invitations].filter(([, invitation]) => isKept(invitation)));
+  let hasChanged = invitations.size < ledger.invitations.size;
+  for (const invitation of added) {
+    const known = invitations.get(invitation.id);
+    if (known === undefined && (!isKept(invitation) || invitations.size >= INVITATIONS_MAX)) continue;
+    const isBetter = known === undefined || (known.secret === undefined && invitation.secret !== undefined);
+    const isClosed = invitation.isClosed || known?.isClosed === true;
+    if (!isBetter && isClosed === known.isClosed) continue;
+    invitations.set(invitation.id, { ...(isBetter ? invitation : known), isClosed });
+    hasChanged = true;
+  }
+  return hasChanged ? { ...ledger, invitations } : ledger;
+}
+
+export function savedOf(ledger: Ledger, revocations: readonly Revocation[]): SavedCluster {
+  return {
+    id: ledger.founding.clusterId,
+    founder: ledger.founding.keyHex,
+    isAdopting: ledger.isAdopting,
+    admissions: [...ledger.admissions.keys()],
+    revocations: revocations.map(({ bytes }) => toHex(bytes)),
+    invitations: Array.from(ledger.invitations.values(), (invitation) => ({
+      record: toHex(encodeInvitation(invitation)),
+      ...(invitation.secret && { secret: toHex(invitation.secret.reveal()) }),
+      ...(invitation.replaces !== undefined && { replaces: invitation.replaces }),
+    })),
+    addresses: Array.from(ledger.addresses, ([name, { ip, port }]) => ({ name, ip, port })),
+  };
+}
+
+/** Throws WireError. */
+export function ledgerOf(saved: SavedCluster): Ledger {
+  const admissions = saved.admissions.map((hex) => decodeAdmission(fromHex(hex)));
+  const [founding] = admissions;
+  if (founding?.clusterId !== saved.id || founding.keyHex !== saved.founder || !isFounding(founding))
+    throw new WireError("the founder's admission is missing");
+  const invitations = saved.invitations.map(({ record, secret, replaces }) => ({
+    ...decodeInvitation(fromHex(record)),
+    secret: secret === undefined ? undefined : new Secret(fromHex(secret)),
+    replaces,
+  }));
+  return {
+    ...withAdmissions(newLedger(founding, saved.isAdopting), admissions),
+    invitations: new Map(invitations.map((invitation) => [invitation.id, invitation])),
+    addresses: new Map(saved.addresses.map(({ name, ip, port }) => [name, { ip, port }])),
+  };
+}

@@ -1,0 +1,154 @@
+/**
+ * Who is a member: a pure function of the admissions and of the revocations in force, whatever their order.
+ *
+ * The function starts from the founder and from the signers of the revocations, as far as they are not revoked. It
+ * follows the admissions that they signed, and so on, and never passes a revoked key. Nothing that a revoked host
+ * signs therefore counts, even if it is dated back. Before a host revokes another, it admits again the members that
+ * would otherwise drop out (`toAdmitAgain`).
+ *
+ * A key has the name of its latest admission. If two keys have the same name, the lower stamp wins, then the lower key.
+ */
+import { getOrInsert } from '../maps.ts';
+import { canonicalHex } from '../state/trust/revocation.ts';
+import type { Revocation } from '../state/trust/revocation.ts';
+import { ADMISSION_FLAG } from './admission.ts';
+import type { Admission } from './admission.ts';
+import type { Host } from './interface.ts';
+
+export type RevocationInForce = Pick<Revocation, 'action' | 'keyHex' | 'stamp' | 'byName' | 'byKeyHex'>;
+
+export interface NamedKey extends Host {
+  readonly stamp: number;
+}
+
+export interface Membership {
+  /** By name, in the order of the names. */
+  readonly members: ReadonlyMap<string, NamedKey>;
+  /** The admitted keys, including those that lost their name to another key. */
+  readonly admitted: ReadonlyMap<string, NamedKey>;
+  /** In canonical form. */
+  readonly revoked: ReadonlySet<string>;
+  /** For each key that has ever been admitted, its first admission. */
+  readonly origins: ReadonlyMap<string, Admission>;
+}
+
+export function membershipOf(
+  founder: string,
+  admissions: readonly Admission[],
+  revocations: readonly RevocationInForce[],
+): Membership {
+  const revoked = new Set(
+    revocations.filter(({ action }) => action !== 'restore').map(({ keyHex }) => canonicalHex(keyHex)),
+  );
+  const bySigner = new Map<string, Admission[]>();
+  for (const admission of admissions) getOrInsert(bySigner, admission.byKeyHex, () => []).push(admission);
+
+  const origins = new Map<string, Admission>();
+  for (const admission of follow(bySigner, [founder], new Set())) {
+    const known = origins.get(admission.keyHex);
+    if (known === undefined || compareOrigins(admission, known) < 0) origins.set(admission.keyHex, admission);
+  }
+  // A revocation from the time before the cluster was closed may have a signer that was never admitted.
+  const roots = revocations.filter(
+    ({ byKeyHex }) => origins.has(byKeyHex) && !revoked.has(canonicalHex(byKeyHex)),
+  );
+  const rootKeys = [founder, ...roots.map(({ byKeyHex }) => byKeyHex)];
+  // The name in a revocation serves until the admissions that were signed with it have arrived.
+  const rootNames = roots.map(({ byName, byKeyHex, stamp }) => ({ name: byName, keyHex: byKeyHex, stamp }));
+  const admitted = new Map([
+    ...latestOfEachKey(rootNames),
+    ...latestOfEachKey(follow(bySigner, rootKeys, revoked)),
+  ]);
+
+  const members = new Map<string, NamedKey>();
+  const ranked = [...admitted.values()].sort(
+    (a, b) => compare(a.name, b.name) || a.stamp - b.stamp || compare(a.keyHex, b.keyHex),
+  );
+  for (const each of ranked) if (!members.has(each.name)) members.set(each.name, each);
+  return { members, admitted, revoked, origins };
+}
+
+/**
+ * The members that a host must admit again before it issues these revocations: those that the revoked keys admitted.
+ * A revocation that replaces another also removes a starting point, so then the other starting points are added.
+ */
+export function toAdmitAgain(
+  founder: string,
+  admissions: readonly Admission[],
+  inForce: readonly RevocationInForce[],
+  planned: readonly Pick<Revocation, 'action' | 'keyHex'>[],
+): NamedKey[] {
+  const { admitted } = membershipOf(founder, admissions, inForce);
+  const targets = new Set(planned.map(({ keyHex }) => canonicalHex(keyHex)));
+  const isRestore = planned.every(({ action }) => action === 'restore');
+  const keys = new Set<string>();
+  for (const { keyHex, byKeyHex } of admissions)
+    if (!isRestore && targets.has(canonicalHex(byKeyHex))) keys.add(keyHex);
+  if (inForce.some(({ keyHex }) => targets.has(canonicalHex(keyHex))))
+    for (const keyHex of [founder, ...inForce.map(({ byKeyHex }) => byKeyHex)]) keys.add(keyHex);
+  return [...admitted.values()].filter(
+    ({ keyHex }) => keys.has(keyHex) && !targets.has(canonicalHex(keyHex)),
+  );
+}
+
+/**
+ * The admitted keys that a host invited or let in. With `isTransitive` also those that they invited, and so on. The key
+ * `spared` and the hosts that it invited are left out.
+ */
+export function invitedBy(
+  { admitted, origins }: Membership,
+  inviter: string,
+  isTransitive: boolean,
+  spared?: string,
+): NamedKey[] {
+  const invited = new Map<string, string[]>();
+  for (const { keyHex, inviterKeyHex, byKeyHex } of origins.values())
+    for (const by of [inviterKeyHex, byKeyHex]) getOrInsert(invited, by, () => []).push(keyHex);
+  const found = new Set([inviter]);
+  for (const by of found) {
+    for (const keyHex of invited.get(by) ?? []) if (keyHex !== spared) found.add(keyHex);
+    if (!isTransitive) break;
+  }
+  found.delete(inviter);
+  return [...found].flatMap((keyHex) => admitted.get(keyHex) ?? []);
+}
+
+/** The admissions that can be reached from the roots without passing a revoked key. */
+function follow(
+  bySigner: ReadonlyMap<string, readonly Admission[]>,
+  roots: readonly string[],
+  revoked: ReadonlySet<string>,
+): Admission[] {
+  const isValid = (keyHex: string): boolean => revoked.size === 0 || !revoked.has(canonicalHex(keyHex));
+  const reached = new Set(roots.filter(isValid));
+  const followed: Admission[] = [];
+  for (const signer of reached) {
+    for (const admission of bySigner.get(signer) ?? []) {
+      if (!isValid(admission.keyHex)) continue;
+      reached.add(admission.keyHex);
+      followed.push(admission);
+    }
+  }
+  return followed;
+}
+
+function latestOfEachKey(claims: readonly NamedKey[]): Map<string, NamedKey> {
+  const latest = new Map<string, NamedKey>();
+  for (const { name, keyHex, stamp } of claims) {
+    const known = latest.get(keyHex);
+    if (known === undefined || (stamp - known.stamp || compare(name, known.name)) > 0)
+      latest.set(keyHex, { name, keyHex, stamp });
+  }
+  return latest;
+}
+
+/** The founding comes first, and repeated admissions come last. */
+function compareOrigins(a: Admission, b: Admission): number {
+  const rank = ({ flags, keyHex, byKeyHex }: Admission): number => {
+    if ((flags & ADMISSION_FLAG.repeated) !== 0) return 2;
+    return keyHex === byKeyHex ? 0 : 1;
+  };
+  return rank(a) - rank(b) || a.stamp - b.stamp || compare(a.hex, b.hex);
+}
+
+const compare = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0);

@@ -1,0 +1,93 @@
+/**
+ * The messages of the enrolment stream after its handshake: a type byte and a body. docs/protocol.md lists them. Bytes
+ * at the end of a fixed body, and messages of unknown types, are ignored so that the protocol can grow.
+ */
+import { ByteReader, ByteWriter, fromHex, toHex } from '../bytes.ts';
+import { isNodeName, readKey } from './admission.ts';
+import type { Refusal } from './interface.ts';
+import { SECRET_BYTES } from './token.ts';
+
+export type Message =
+  | { readonly type: 'join' | 'welcome' | 'end' | 'done' }
+  /** A hash of the sender's lists. */
+  | { readonly type: 'sync'; readonly hash: string }
+  | { readonly type: 'refused'; readonly refusal: Refusal }
+  | { readonly type: 'admission' | 'revocation' | 'invitation' | 'keys'; readonly bytes: Uint8Array }
+  /** A hash of the sender's members and revoked keys, and the keys whose revocation it did not accept. */
+  | { readonly type: 'view'; readonly hash: string; readonly rejected: readonly string[] }
+  /** The secret of a reusable token and its invitation, for another issuer. */
+  | { readonly type: 'secret'; readonly secret: Uint8Array; readonly bytes: Uint8Array };
+
+/** The type byte is the position in this list, counted from 1. */
+const TYPES: readonly Message['type'][] = [
+  'join',
+  'sync',
+  'welcome',
+  'refused',
+  'admission',
+  'revocation',
+  'invitation',
+  'end',
+  'view',
+  'secret',
+  'keys',
+  'done',
+];
+/** The reason byte is the position in this list, counted from 0. Unknown reasons read as the first. */
+const REASONS: readonly Refusal['reason'][] = [
+  'unavailable',
+  'used',
+  'expired',
+  'cancelled',
+  'revoked',
+  'name-taken',
+  'unlisted',
+  'not-member',
+];
+const HASH_BYTES = 32;
+const DETAIL_MAX_BYTES = 255;
+
+export function encodeMessage(message: Message): Uint8Array {
+  const out = new ByteWriter().u8(TYPES.indexOf(message.type) + 1);
+  if ('hash' in message) out.raw(fromHex(message.hash));
+  if (message.type === 'view') out.u8(message.rejected.length).raw(fromHex(message.rejected.join('')));
+  if (message.type === 'refused')
+    out.u8(REASONS.indexOf(message.refusal.reason)).text(message.refusal.detail);
+  if (message.type === 'secret') out.raw(message.secret);
+  if ('bytes' in message) out.raw(message.bytes);
+  return out.finish();
+}
+
+/** undefined for an unknown type. Throws WireError. */
+export function decodeMessage(bytes: Uint8Array): Message | undefined {
+  const r = new ByteReader(bytes);
+  const type = TYPES[r.u8() - 1];
+  // The bytes are copied, because `slice` of a Node.js buffer would share its memory.
+  const copy = (length: number): Uint8Array => Uint8Array.from(r.take(length));
+  switch (type) {
+    case undefined:
+      return undefined;
+    case 'sync':
+      return { type, hash: toHex(r.take(HASH_BYTES)) };
+    case 'view':
+      return {
+        type,
+        hash: toHex(r.take(HASH_BYTES)),
+        rejected: Array.from({ length: r.u8() }, () => readKey(r)),
+      };
+    case 'refused': {
+      const reason = REASONS[r.u8()] ?? 'unavailable';
+      const detail = r.text(DETAIL_MAX_BYTES);
+      return { type, refusal: { reason, detail: isNodeName(detail) ? detail : '' } };
+    }
+    case 'secret':
+      return { type, secret: copy(SECRET_BYTES), bytes: copy(r.left) };
+    case 'admission':
+    case 'revocation':
+    case 'invitation':
+    case 'keys':
+      return { type, bytes: copy(r.left) };
+    default:
+      return { type };
+  }
+}

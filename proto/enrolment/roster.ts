@@ -1,0 +1,254 @@
+/**
+ * This host's copy of its closed cluster. It keeps the ledger and the revocations on disk, and keeps the list of valid
+ * identities in the state layer equal to the members that follow from them.
+ *
+ * This host's own decisions take effect only after they are stored (`commit`). Facts from other hosts take effect even
+ * if the disk fails (`learn`), but then no gossip keys pass until they are stored.
+ */
+import { fromHex, toHex } from '../bytes.ts';
+import { TABLE } from '../state/interface.ts';
+import type { AdmittedIdentity, AdmittedList } from '../state/trust/identities.ts';
+import { canonicalHex } from '../state/trust/revocation.ts';
+import type { Revocation, RevocationContent } from '../state/trust/revocation.ts';
+import { ADMISSION_FLAG, signAdmission } from './admission.ts';
+import type { Admission, AdmissionContent } from './admission.ts';
+import { ClusterView } from './cluster-view.ts';
+import { EnrolmentError } from './interface.ts';
+import type { EnrolmentDeps, Host, RevokeOutcome } from './interface.ts';
+import { encodeInvitation } from './invitation.ts';
+import type { Invitation } from './invitation.ts';
+import { ADMISSIONS_MAX, savedOf, withAdmissions, withInvitations } from './ledger.ts';
+import type { Ledger } from './ledger.ts';
+import { invitedBy, membershipOf, toAdmitAgain } from './membership.ts';
+
+/** What one member tells another. The signatures have been verified. */
+export interface Lists {
+  readonly admissions: Admission[];
+  readonly revocations: Revocation[];
+  readonly invitations: Invitation[];
+}
+
+export const emptyLists = (): Lists => ({ admissions: [], revocations: [], invitations: [] });
+
+/**
+ * A revocation can arrive before the admissions that were signed with it. The records of the hosts that drop out stay
+ * valid this long, so that their traffic is not interrupted while a SYNC fetches those admissions.
+ */
+const DOUBT_MS = 10_000;
+
+export class Roster {
+  readonly self: Host;
+  readonly #deps: EnrolmentDeps;
+  #ledger: Ledger;
+  #view: ClusterView;
+  #viewed: { readonly admissions: Ledger['admissions']; readonly revocationsVersion: number };
+  #stored: { readonly ledger: Ledger; readonly revocationsVersion: number };
+  #isSaveFailing = false;
+  /** By name. */
+  readonly #inDoubt = new Map<string, AdmittedIdentity & { readonly untilMs: number }>();
+  /** Whether the state layer has the current list of identities. */
+  #isEnforced = false;
+
+  /** The ledger and the revocations in force must have been stored. */
+  constructor(deps: EnrolmentDeps, ledger: Ledger) {
+    const { revocations, identities } = deps.state;
+    this.self = { name: deps.swim.self.name, keyHex: toHex(deps.signer.publicKey) };
+    this.#deps = deps;
+    this.#ledger = ledger;
+    this.#view = new ClusterView(deps.crypto, ledger, revocations.list());
+    this.#viewed = { admissions: ledger.admissions, revocationsVersion: revocations.version };
+    this.#stored = { ledger, revocationsVersion: revocations.version };
+    if (!ledger.isAdopting) identities.setAdmitted(this.#identities());
+  }
+
+  get ledger(): Ledger {
+    return this.#ledger;
+  }
+
+  get view(): ClusterView {
+    return this.#view;
+  }
+
+  get isStored(): boolean {
+    const { ledger, revocationsVersion } = this.#stored;
+    return ledger === this.#ledger && revocationsVersion === this.#deps.state.revocations.version;
+  }
+
+  get hasDoubts(): boolean {
+    return this.#inDoubt.size > 0;
+  }
+
+  /** Whether a host is a member, and also in the operator's list if there is one. */
+  accepts(host: Host): boolean {
+    return this.#view.isMember(host) && this.#deps.state.identities.isListed(host.name, host.keyHex);
+  }
+
+  /** Throws EnrolmentError unless this host may invite and revoke. */
+  checkAdmin(): void {
+    if (!this.#view.isMember(this.self))
+      throw new EnrolmentError('not-member', 'this host is not a member of its cluster any more');
+    if (!this.#deps.state.identities.isAdmin(this.self.name, this.self.keyHex))
+      throw new EnrolmentError('not-admin', 'the list of identities does not name this host as an admin');
+  }
+
+  /** Stores the ledger and then applies it. If storing throws, nothing has changed. */
+  commit(now: number, ledger: Ledger): void {
+    this.#save(ledger);
+    this.#apply(now, ledger);
+  }
+
+  /** Applies the ledger and any new revocations, and tries to store them. */
+  learn(now: number, ledger: Ledger = this.#ledger): void {
+    this.#apply(now, ledger);
+    if (this.isStored) return;
+    try {
+      this.#save(this.#ledger);
+    } catch (error) {
+      const isNew = !this.#isSaveFailing;
+      this.#isSaveFailing = true;
+      if (isNew) this.#deps.onEvent(now, { type: 'save-failed', error });
+    }
+  }
+
+  /** Takes another member's admissions, and then those of its revocations whose signers are members here. */
+  merge(now: number, { admissions, revocations, invitations }: Lists): void {
+    const { state, wall } = this.#deps;
+    const ledger = withInvitations(this.#withForeign(admissions), invitations, wall());
+    const all = [...ledger.admissions.values()];
+    // A second round is needed if a restored key has admitted the signer of a later revocation.
+    for (let hasChanged = revocations.length > 0; hasChanged;) {
+      const { admitted } = membershipOf(ledger.founding.keyHex, all, state.revocations.list());
+      hasChanged = state.revocations.merge(
+        revocations,
+        ({ byName, byKeyHex }) => admitted.has(byKeyHex) && state.identities.isAdmin(byName, byKeyHex),
+      );
+    }
+    this.learn(now, ledger);
+  }
+
+  /** Signs, stores and publishes admissions. Throws EnrolmentError if they do not fit, or the error of the disk. */
+  admit(now: number, contents: readonly Omit<AdmissionContent, 'clusterId'>[]): void {
+    const { clusterId } = this.#ledger.founding;
+    const admissions = contents.map((content) => signAdmission({ ...content, clusterId }, this.#deps.signer));
+    const ledger = withAdmissions(this.#ledger, admissions);
+    if (!admissions.every(({ hex }) => ledger.admissions.has(hex)))
+      throw new EnrolmentError('full', `the cluster has reached its limit of ${ADMISSIONS_MAX} admissions`);
+    if (ledger !== this.#ledger) this.commit(now, ledger);
+    this.publish(now, admissions);
+  }
+
+  publish(now: number, admissions: readonly Admission[]): void {
+    for (const { keyHex, hex } of admissions)
+      this.#deps.state.put(now, 0, TABLE.admission, fromHex(keyHex), fromHex(hex));
+  }
+
+  /** Stores and publishes a new or closed invitation. */
+  putInvitation(now: number, invitation: Invitation): void {
+    const ledger = withInvitations(this.#ledger, [invitation], this.#deps.wall());
+    if (!ledger.invitations.has(invitation.id))
+      throw new EnrolmentError('full', 'the cluster has too many invitations');
+    this.commit(now, ledger);
+    this.#deps.state.put(now, 0, TABLE.invitation, fromHex(invitation.id), encodeInvitation(invitation));
+  }
+
+  revoke(now: number, content: Omit<RevocationContent, 'stamp'>, andInvited: boolean): RevokeOutcome {
+    const { state, swim, wall } = this.#deps;
+    this.checkAdmin();
+    if (canonicalHex(content.keyHex) === canonicalHex(this.self.keyHex))
+      throw new EnrolmentError('bad-request', 'a host cannot revoke itself');
+    const { founding, admissions, invitations } = this.#ledger;
+    const open = [...invitations.values()].filter((each) => this.#view.stateOf(each, wall()) === 'open');
+    const found =
+      content.action === 'restore'
+        ? []
+        : invitedBy(
+            this.#view.membership,
+            content.keyHex,
+            andInvited,
+            andInvited ? this.self.keyHex : undefined,
+          );
+    const invited = found.map(({ name, keyHex }) => ({ name, keyHex }));
+    const others = andInvited ? invited : [];
+    const planned = [
+      content,
+      ...others.map((host) => ({ ...host, action: content.action, addr: swim.member(host.name)?.addr })),
+    ];
+    const kept = toAdmitAgain(founding.keyHex, [...admissions.values()], state.revocations.list(), planned);
+    this.admit(
+      now,
+      kept.map((host) => ({ ...host, flags: ADMISSION_FLAG.repeated })),
+    );
+    for (const each of planned) state.revoke(now, each);
+    this.learn(now);
+    const closed = open.filter(({ id }) => this.#ledger.invitations.get(id)?.isClosed);
+    return { invited, closedInvitations: closed.map(({ id }) => id) };
+  }
+
+  /** Half of the table is reserved for admissions that count, so that a revoked host cannot fill it. */
+  #withForeign(admissions: readonly Admission[]): Ledger {
+    const ledger = this.#ledger;
+    const fresh = admissions.filter(({ hex }) => !ledger.admissions.has(hex));
+    if (fresh.length === 0 || ledger.admissions.size + fresh.length <= ADMISSIONS_MAX / 2)
+      return withAdmissions(ledger, fresh);
+    const all = [...ledger.admissions.values(), ...fresh];
+    const { admitted } = membershipOf(ledger.founding.keyHex, all, this.#deps.state.revocations.list());
+    return withAdmissions(
+      ledger,
+      fresh.filter(({ byKeyHex }) => admitted.has(byKeyHex)),
+    );
+  }
+
+  #save(ledger: Ledger): void {
+    const { revocations } = this.#deps.state;
+    this.#deps.save(savedOf(ledger, revocations.list()));
+    this.#stored = { ledger, revocationsVersion: revocations.version };
+    this.#isSaveFailing = false;
+  }
+
+  #apply(now: number, ledger: Ledger): void {
+    const { state, onWake } = this.#deps;
+    this.#ledger = ledger;
+    const { admissions, revocationsVersion } = this.#viewed;
+    if (admissions !== ledger.admissions || revocationsVersion !== state.revocations.version) {
+      this.#renewView(now);
+      onWake();
+    }
+    this.#closeCompromised();
+    for (const [name, { keyHex, untilMs }] of this.#inDoubt) {
+      if (now < untilMs && !this.#view.members.has(name) && !this.#view.isRevoked(keyHex)) continue;
+      this.#inDoubt.delete(name);
+      this.#isEnforced = false;
+    }
+    if (this.#isEnforced || ledger.isAdopting) return;
+    this.#isEnforced = true;
+    // This comes last, because the state layer may accept further revocations and call `learn` again.
+    state.setAdmitted(now, this.#identities());
+  }
+
+  #renewView(now: number): void {
+    const { crypto, state } = this.#deps;
+    const before = this.#view;
+    this.#view = new ClusterView(crypto, this.#ledger, state.revocations.list());
+    this.#viewed = { admissions: this.#ledger.admissions, revocationsVersion: state.revocations.version };
+    this.#isEnforced = false;
+    for (const { name, keyHex, admittedMs } of before.members.values())
+      if (!this.#view.membership.admitted.has(keyHex))
+        this.#inDoubt.set(name, { keyHex, admittedMs, isInDoubt: true, untilMs: now + DOUBT_MS });
+  }
+
+  /** Closes the invitations whose secret a revoked host knows. They stay closed if the host is restored. */
+  #closeCompromised(): void {
+    const view = this.#view;
+    const closed = [...this.#ledger.invitations.values()]
+      .filter((each) => !each.isClosed && view.holdersOf(each).some((keyHex) => view.isRevoked(keyHex)))
+      .map((each) => ({ ...each, isClosed: true }));
+    if (closed.length > 0) this.#ledger = withInvitations(this.#ledger, closed, this.#deps.wall());
+  }
+
+  #identities(): AdmittedList {
+    const list = new Map<string, AdmittedIdentity>(this.#inDoubt);
+    for (const { name, keyHex, admittedMs } of this.#view.members.values())
+      list.set(name, { keyHex, admittedMs, isInDoubt: false });
+    return list;
+  }
+}

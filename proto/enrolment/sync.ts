@@ -1,0 +1,190 @@
+/**
+ * A SYNC between two members. After the first message both sides do the same:
+ *
+ *   SYNC with a hash of the lists; if the hashes differ, the lists and END
+ *   VIEW with a hash of the members and revoked keys that follow from the merged lists
+ *   if those are equal: SECRET for each reusable token that the other side issues too, and KEYS
+ *   DONE when the other side's keys are stored
+ *
+ * Keys are given and taken only while both hosts are members, this host's view is still the agreed one, and that view
+ * is on disk. A host that was away therefore stores a revocation before it gets a key, and a host that a revoked one
+ * has misled gets none.
+ */
+import { WireError } from '../bytes.ts';
+import { isLater } from '../state/trust/revocation.ts';
+import type { Revocation } from '../state/trust/revocation.ts';
+import { Secret } from '../tunnel/secret.ts';
+import { outOfTurn } from './channel.ts';
+import type { Channel, Conversation } from './channel.ts';
+import type { Dispute, EnrolmentDeps, Host, Refusal } from './interface.ts';
+import { decodeInvitation, encodeInvitation } from './invitation.ts';
+import type { Invitation } from './invitation.ts';
+import { withInvitations } from './ledger.ts';
+import { ListReader, listMessages, listsHash } from './lists.ts';
+import type { Message } from './messages.ts';
+import type { Roster } from './roster.ts';
+import { tokenId } from './token.ts';
+
+export type SyncOutcome =
+  /** `delivered`: the ids of the invitations whose secret the other host has stored. */
+  | { readonly type: 'agreed'; readonly delivered: readonly string[] }
+  | { readonly type: 'disputed'; readonly revocations: Dispute['revocations'] }
+  | { readonly type: 'refused'; readonly refusal: Refusal }
+  | { readonly type: 'failed'; readonly error: string };
+
+export interface SyncParts {
+  readonly deps: EnrolmentDeps;
+  readonly roster: Roster;
+  /** False when this host has changed to another founding since the stream began. */
+  readonly isCurrent: () => boolean;
+  readonly onDone: (now: number, outcome: SyncOutcome) => void;
+}
+
+const REJECTED_MAX = 16;
+
+export class Sync implements Conversation {
+  readonly #parts: SyncParts;
+  readonly #channel: Channel;
+  readonly #peerKeyHex: string;
+  #expected: 'sync' | 'end' | 'view' | 'keys' | 'done' = 'sync';
+  #listsHash: string | undefined;
+  #viewHash = '';
+  #reader: ListReader | undefined;
+  #rejected: readonly Revocation[] = [];
+  #delivered: readonly string[] = [];
+  readonly #secrets: Invitation[] = [];
+
+  constructor(parts: SyncParts, channel: Channel, peerKeyHex: string) {
+    this.#parts = parts;
+    this.#channel = channel;
+    this.#peerKeyHex = peerKeyHex;
+  }
+
+  first(): Message {
+    this.#listsHash = listsHash(this.#parts.deps, this.#parts.roster.ledger);
+    return { type: 'sync', hash: this.#listsHash };
+  }
+
+  handleMessage(now: number, message: Message): void {
+    if (!this.#parts.isCurrent()) return this.#fail(now, 'this host has changed its cluster');
+    if (this.#expected === 'end' && this.#reader?.take(message) === true) return;
+    if (this.#expected === 'keys' && message.type === 'secret') return this.#noteSecret(message);
+    if (this.#expected === 'sync' && message.type === 'refused')
+      return this.#finish(now, { type: 'refused', refusal: message.refusal });
+    if (message.type !== this.#expected) throw outOfTurn(message);
+    switch (message.type) {
+      case 'sync':
+        return this.#handleSync(now, message.hash);
+      case 'end':
+        return this.#sendView(now);
+      case 'view':
+        return this.#handleView(now, message.hash, message.rejected);
+      case 'keys':
+        return this.#handleKeys(now, message.bytes);
+      default:
+        return this.#finish(now, { type: 'agreed', delivered: this.#delivered });
+    }
+  }
+
+  handleFailure(now: number, error: string): void {
+    this.#parts.onDone(now, { type: 'failed', error });
+  }
+
+  #handleSync(now: number, hash: string): void {
+    const { deps, roster } = this.#parts;
+    if (this.#listsHash === undefined) this.#channel.send([this.first()]);
+    if (hash === this.#listsHash) return this.#sendView(now);
+    this.#reader = new ListReader(deps, roster.ledger);
+    this.#expected = 'end';
+    this.#channel.send([...listMessages(deps, roster.ledger), { type: 'end' }]);
+  }
+
+  #sendView(now: number): void {
+    const { deps, roster } = this.#parts;
+    const lists = this.#reader?.lists;
+    if (lists !== undefined) roster.merge(now, lists);
+    const isRejected = (revocation: Revocation): boolean => {
+      const held = deps.state.revocations.about(revocation.keyHex);
+      return held === undefined || isLater(revocation, held);
+    };
+    this.#rejected = (lists?.revocations ?? []).filter(isRejected).slice(0, REJECTED_MAX);
+    this.#viewHash = roster.view.hash;
+    this.#expected = 'view';
+    const rejected = this.#rejected.map(({ keyHex }) => keyHex);
+    this.#channel.send([{ type: 'view', hash: this.#viewHash, rejected }]);
+  }
+
+  #handleView(now: number, hash: string, rejected: readonly string[]): void {
+    const { deps, roster } = this.#parts;
+    if (hash !== this.#viewHash) {
+      const ours = rejected.flatMap((keyHex) => deps.state.revocations.about(keyHex) ?? []);
+      const revocations = [
+        ...ours.map(({ name, byName }) => ({ name, byName, obeyed: 'here' as const })),
+        ...this.#rejected.map(({ name, byName }) => ({ name, byName, obeyed: 'there' as const })),
+      ];
+      return this.#finish(now, { type: 'disputed', revocations });
+    }
+    const obstacle = this.#obstacle();
+    if (obstacle !== undefined) return this.#fail(now, obstacle);
+    const secrets: Message[] = [];
+    for (const invitation of roster.ledger.invitations.values()) {
+      const { secret, issuerKeys, id } = invitation;
+      if (secret === undefined || !issuerKeys.includes(this.#peerKeyHex)) continue;
+      if (roster.view.stateOf(invitation, deps.wall()) !== 'open') continue;
+      secrets.push({ type: 'secret', secret: secret.reveal(), bytes: encodeInvitation(invitation) });
+      this.#delivered = [...this.#delivered, id];
+    }
+    this.#expected = 'keys';
+    this.#channel.send([...secrets, { type: 'keys', bytes: deps.keys.give(now) }]);
+  }
+
+  #noteSecret(message: Extract<Message, { type: 'secret' }>): void {
+    const { deps, roster } = this.#parts;
+    const invitation = { ...decodeInvitation(message.bytes), secret: new Secret(message.secret) };
+    const { id, secret, isReusable, issuerKeys } = invitation;
+    const isShared = issuerKeys.includes(roster.self.keyHex) && issuerKeys.includes(this.#peerKeyHex);
+    if (!isReusable || !isShared || id !== tokenId(deps.crypto, secret))
+      throw new WireError('the secret does not belong to its invitation');
+    this.#secrets.push(invitation);
+  }
+
+  #handleKeys(now: number, bytes: Uint8Array): void {
+    const { deps, roster } = this.#parts;
+    if (this.#secrets.length > 0)
+      roster.learn(now, withInvitations(roster.ledger, this.#secrets, deps.wall()));
+    const obstacle = this.#obstacle();
+    if (obstacle !== undefined) return this.#fail(now, obstacle);
+    try {
+      deps.keys.take(now, bytes, { name: this.#peer().name, isWelcome: false });
+    } catch (error) {
+      return this.#fail(now, `the gossip keys could not be taken: ${messageOf(error)}`);
+    }
+    this.#expected = 'done';
+    this.#channel.send([{ type: 'done' }]);
+  }
+
+  /** The reason why no keys may pass at this moment, if there is one. */
+  #obstacle(): string | undefined {
+    const { roster } = this.#parts;
+    if (roster.view.hash !== this.#viewHash) return 'the members changed during the exchange';
+    if (!roster.accepts(this.#peer())) return 'the other host is not a member';
+    if (!roster.view.isMember(roster.self)) return 'this host is not a member';
+    return roster.isStored ? undefined : 'the state of the cluster could not be stored';
+  }
+
+  #peer(): Host {
+    return { name: this.#parts.roster.view.nameOf(this.#peerKeyHex), keyHex: this.#peerKeyHex };
+  }
+
+  #fail(now: number, error: string): void {
+    this.#finish(now, { type: 'failed', error });
+  }
+
+  #finish(now: number, outcome: SyncOutcome): void {
+    this.#channel.end();
+    this.#parts.onDone(now, outcome);
+  }
+}
+
+export const messageOf = (error: unknown): string =>
+  error instanceof Error ? error.message : 'unknown error';

@@ -1,0 +1,259 @@
+/**
+ * Decides when this host synchronises with which member, answers the SYNCs of others, and remembers their outcomes.
+ *
+ * A SYNC needs no gossip key. It therefore brings back a host that missed any number of key rotations, and joins two
+ * parts of a cluster that rotated apart.
+ */
+import type { Address } from '../env.ts';
+import { setNewest } from '../maps.ts';
+import { below, shuffle } from '../rng.ts';
+import type { Member } from '../swim/interface.ts';
+import type { TunnelPsk } from '../tunnel/psk.ts';
+import { Channel, outOfTurn } from './channel.ts';
+import type { ChannelDeps, Conversation } from './channel.ts';
+import type { Dispute, EnrolmentDeps, Host, Refusal } from './interface.ts';
+import type { Invitation } from './invitation.ts';
+import type { Roster } from './roster.ts';
+import { Sync } from './sync.ts';
+import type { SyncOutcome } from './sync.ts';
+import { memberPsk } from './token.ts';
+
+type OnDone = (now: number, outcome: SyncOutcome) => void;
+
+/** The least time between two SYNCs with the same host: when one is requested, and when one is repeated. */
+const REQUEST_GAP_MS = 1_000;
+const RETRY_GAP_MS = 5_000;
+/** One member that is down is tried this often, and less often in proportion when more hosts than this are up. */
+const LOST_EVERY_MS = 2_000;
+const LOST_SHARED_BY = 16;
+const LOST_AT_ONCE_WHEN_ALONE = 3;
+const UNKNOWN_NAME_EVERY_MS = 10_000;
+const RANDOM_EVERY_MS = 60_000;
+const RUNNING_MAX = 16;
+const REMEMBERED_MAX = 16_384;
+
+export const isUp = (member: Member | undefined): member is Member =>
+  member?.state === 'alive' || member?.state === 'suspect';
+
+export class Syncs {
+  readonly psk: TunnelPsk;
+  /** Whether this host has agreed with another member since its start. */
+  hasAgreed = false;
+  readonly #deps: EnrolmentDeps & ChannelDeps;
+  readonly #roster: Roster;
+  readonly #isCurrent: () => boolean;
+  /** These three are by key. */
+  readonly #running = new Set<string>();
+  readonly #startedMs = new Map<string, number>();
+  readonly #disputes = new Map<string, Dispute & { readonly isCertain: boolean }>();
+  /** The issuers that have confirmed the secret of an invitation, as "ID KEY". */
+  readonly #delivered = new Map<string, true>();
+  #lostMs = -Infinity;
+  #randomMs = -Infinity;
+  #tickMs = -Infinity;
+  #scanned: { version: number; hash: string; lost: Host[]; up: Host[]; hasUnknown: boolean } | undefined;
+
+  constructor(deps: EnrolmentDeps & ChannelDeps, roster: Roster, isCurrent: () => boolean) {
+    this.psk = memberPsk(deps.crypto, roster.ledger.founding.clusterId);
+    this.#deps = deps;
+    this.#roster = roster;
+    this.#isCurrent = isCurrent;
+  }
+
+  disputes(): Dispute[] {
+    return [...this.#disputes]
+      .filter(([keyHex, { isCertain }]) => isCertain && this.#roster.view.membership.admitted.has(keyHex))
+      .map(([, { host, revocations, refusal }]) => ({ host, revocations, refusal }));
+  }
+
+  /** The keys of the other issuers that this host, as the inviter, still owes the secret. */
+  pendingIssuers(invitation: Invitation): string[] {
+    const { self, view } = this.#roster;
+    if (invitation.inviterKeyHex !== self.keyHex || view.stateOf(invitation, this.#deps.wall()) !== 'open')
+      return [];
+    return invitation.issuerKeys.filter(
+      (keyHex) => keyHex !== self.keyHex && !this.#delivered.has(`${invitation.id} ${keyHex}`),
+    );
+  }
+
+  /** The conversation with a host that dialled this one with the members' psk. */
+  accept(channel: Channel, peer: Host): Conversation {
+    const refusal = this.#refusalOf(peer);
+    if (refusal === undefined) return this.#converse(channel, peer.keyHex, () => {});
+    return {
+      handleMessage: (_now, message) => {
+        if (message.type !== 'sync') throw outOfTurn(message);
+        this.#deps.counters.add('sync:refused');
+        channel.send([{ type: 'refused', refusal }]);
+        channel.end();
+      },
+      handleFailure: () => {},
+    };
+  }
+
+  withName(now: number, name: string, gapMs = REQUEST_GAP_MS): boolean {
+    const host = this.#roster.view.members.get(name);
+    const addr = this.#addressOf(name);
+    return host !== undefined && addr !== undefined && this.start(now, host.keyHex, addr, gapMs);
+  }
+
+  withIp(now: number, ip: string, gapMs = REQUEST_GAP_MS): boolean {
+    const names = [...this.#roster.view.members.keys()].filter((name) => this.#addressOf(name)?.ip === ip);
+    return names.filter((name) => this.withName(now, name, gapMs)).length > 0;
+  }
+
+  /** False if no SYNC was started. */
+  start(now: number, keyHex: string, addr: Address, gapMs: number, onDone?: OnDone): boolean {
+    const { swim } = this.#deps;
+    const { self, view } = this.#roster;
+    const isTooSoon = now - (this.#startedMs.get(keyHex) ?? -Infinity) < gapMs;
+    if (isTooSoon || this.#running.has(keyHex) || this.#running.size >= RUNNING_MAX) return false;
+    if (keyHex === self.keyHex || view.isRevoked(keyHex) || !isUp(swim.self)) return false;
+    const finish: OnDone = (later, outcome) => {
+      this.#running.delete(keyHex);
+      const isApart = swim.member(this.#roster.view.nameOf(keyHex))?.state !== 'alive';
+      // Joining would undo a leave.
+      if (outcome.type === 'agreed' && isApart && isUp(swim.self)) swim.join(later, [addr]);
+      onDone?.(later, outcome);
+    };
+    setNewest(this.#startedMs, keyHex, now, REMEMBERED_MAX);
+    const to = { addr, keyHex, psk: this.psk };
+    if (!Channel.dial(now, this.#deps, to, (channel) => this.#converse(channel, keyHex, finish)))
+      return false;
+    this.#running.add(keyHex);
+    this.#deps.onWake();
+    return true;
+  }
+
+  /** Call once a second. */
+  tick(now: number): void {
+    const { swim, rng } = this.#deps;
+    const { lost, up, hasUnknown } = this.#scan(now);
+    this.#retry(now);
+    for (const [ip, atMs] of swim.undecryptableSenders())
+      if (atMs >= this.#tickMs) this.withIp(now, ip, RETRY_GAP_MS);
+    this.#tickMs = now;
+    if (lost.length > 0) this.#tryLost(now, lost, up.length);
+    const needsLists = !this.hasAgreed || this.#roster.hasDoubts;
+    const everyMs = needsLists ? REQUEST_GAP_MS : hasUnknown ? UNKNOWN_NAME_EVERY_MS : RANDOM_EVERY_MS;
+    if (up.length === 0 || now - this.#randomMs < everyMs) return;
+    this.#randomMs = now;
+    this.withName(
+      now,
+      up[below(rng, up.length)]!.name,
+      this.#roster.hasDoubts ? REQUEST_GAP_MS : RETRY_GAP_MS,
+    );
+  }
+
+  /** Starts the SYNCs that deliver the secrets of reusable tokens. */
+  deliver(now: number, gapMs: number): void {
+    const { ledger, view } = this.#roster;
+    for (const invitation of ledger.invitations.values())
+      for (const keyHex of this.pendingIssuers(invitation)) this.withName(now, view.nameOf(keyHex), gapMs);
+  }
+
+  /** Synchronises with the particular hosts from which this one needs something. */
+  #retry(now: number): void {
+    const { ledger, view, hasDoubts } = this.#roster;
+    if (ledger.isAdopting && !this.hasAgreed) this.withName(now, view.nameOf(ledger.founding.keyHex));
+    if (hasDoubts) {
+      const [latest] = [...this.#deps.state.revocations.list()].sort((a, b) => b.stamp - a.stamp);
+      if (latest !== undefined) this.withName(now, view.nameOf(latest.byKeyHex));
+    }
+    for (const keyHex of this.#disputes.keys()) {
+      if (view.membership.admitted.has(keyHex)) this.withName(now, view.nameOf(keyHex), RETRY_GAP_MS);
+      else this.#disputes.delete(keyHex);
+    }
+    this.deliver(now, REQUEST_GAP_MS);
+  }
+
+  /** Tries the members that are down in turn. */
+  #tryLost(now: number, lost: Host[], upCount: number): void {
+    if (upCount > 0 && now - this.#lostMs < LOST_EVERY_MS * Math.max(1, upCount / LOST_SHARED_BY)) return;
+    this.#lostMs = now;
+    shuffle(this.#deps.rng, lost);
+    const triedMs = ({ keyHex }: Host): number => this.#startedMs.get(keyHex) ?? -Number.MAX_SAFE_INTEGER;
+    lost.sort((a, b) => triedMs(a) - triedMs(b));
+    for (const { name } of lost.slice(0, upCount === 0 ? LOST_AT_ONCE_WHEN_ALONE : 1))
+      this.withName(now, name, RETRY_GAP_MS);
+  }
+
+  /** Compares the members with the hosts that gossip knows, and stores their addresses. */
+  #scan(now: number): { lost: Host[]; up: Host[]; hasUnknown: boolean } {
+    const { swim } = this.#deps;
+    const { ledger, view, self } = this.#roster;
+    if (this.#scanned?.version === swim.version && this.#scanned.hash === view.hash) return this.#scanned;
+    const addresses = new Map<string, Address>();
+    const lost: Host[] = [];
+    const up: Host[] = [];
+    for (const host of view.members.values()) {
+      const member = swim.member(host.name);
+      const addr = this.#addressOf(host.name);
+      if (host.keyHex === self.keyHex || addr === undefined || member?.state === 'left') continue;
+      addresses.set(host.name, addr);
+      (isUp(member) ? up : lost).push(host);
+    }
+    const hasUnknown = swim.members().some((member) => isUp(member) && !view.members.has(member.name));
+    this.#scanned = { version: swim.version, hash: view.hash, lost, up, hasUnknown };
+    const isKnown = ([name, { ip, port }]: [string, Address]): boolean =>
+      ledger.addresses.get(name)?.ip === ip && ledger.addresses.get(name)?.port === port;
+    if (addresses.size !== ledger.addresses.size || ![...addresses].every(isKnown))
+      this.#roster.learn(now, { ...ledger, addresses });
+    return this.#scanned;
+  }
+
+  #addressOf(name: string): Address | undefined {
+    return this.#deps.swim.member(name)?.addr ?? this.#roster.ledger.addresses.get(name);
+  }
+
+  /** The name is not checked, because a host that has changed its name brings the admission for it. */
+  #refusalOf({ keyHex }: Host): Refusal | undefined {
+    const { view } = this.#roster;
+    if (view.membership.admitted.has(keyHex)) return undefined;
+    if (!view.isRevoked(keyHex)) return { reason: 'not-member', detail: '' };
+    return { reason: 'revoked', detail: this.#deps.state.revocations.about(keyHex)?.byName ?? '' };
+  }
+
+  #converse(channel: Channel, keyHex: string, finish: OnDone): Sync {
+    const onDone: OnDone = (now, outcome) => {
+      const host = this.#roster.view.nameOf(keyHex);
+      this.#note(host, keyHex, outcome);
+      finish(now, outcome);
+      this.#deps.onEvent(now, { type: 'synced', host, error: errorOf(outcome) });
+    };
+    return new Sync(
+      { deps: this.#deps, roster: this.#roster, isCurrent: this.#isCurrent, onDone },
+      channel,
+      keyHex,
+    );
+  }
+
+  #note(host: string, keyHex: string, outcome: SyncOutcome): void {
+    if (outcome.type === 'failed') return;
+    if (outcome.type !== 'refused') this.#deps.counters.add(`sync:${outcome.type}`);
+    if (outcome.type === 'agreed') {
+      this.hasAgreed = true;
+      this.#disputes.delete(keyHex);
+      for (const id of outcome.delivered) setNewest(this.#delivered, `${id} ${keyHex}`, true, REMEMBERED_MAX);
+      return;
+    }
+    const revocations = outcome.type === 'disputed' ? outcome.revocations : [];
+    const refusal = outcome.type === 'refused' ? outcome.refusal : undefined;
+    // An admission that is still spreading also causes a refusal or a difference, but only once.
+    const isCertain = revocations.length > 0 || refusal?.reason === 'revoked' || this.#disputes.has(keyHex);
+    this.#disputes.set(keyHex, { host, revocations, refusal, isCertain });
+  }
+}
+
+export function errorOf(outcome: SyncOutcome): string | undefined {
+  switch (outcome.type) {
+    case 'agreed':
+      return undefined;
+    case 'disputed':
+      return 'the two hosts disagree about the members of the cluster';
+    case 'refused':
+      return 'the other host does not accept this one as a member';
+    default:
+      return outcome.error;
+  }
+}
