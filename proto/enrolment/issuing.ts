@@ -105,12 +105,18 @@ export class Issuing {
 
   #answer(now: number, channel: Channel, request: { host: Host; addr: Address; invitationId: string }): void {
     const { keys, counters, onEvent } = this.#deps;
-    const invitation = this.#roster.ledger.invitations.get(request.invitationId);
-    const refusal = invitation === undefined ? UNAVAILABLE : this.#admit(now, request.host, invitation);
-    if (refusal === undefined) {
-      const lists = listMessages(this.#deps, this.#roster.ledger);
-      channel.send([{ type: 'welcome' }, ...lists, { type: 'keys', bytes: keys.give(now) }]);
-    } else channel.send([{ type: 'refused', refusal }]);
+    let refusal: Refusal | undefined;
+    try {
+      refusal = this.#admit(now, request.host, request.invitationId);
+      if (refusal === undefined) {
+        const lists = listMessages(this.#deps, this.#roster.ledger);
+        channel.send([{ type: 'welcome' }, ...lists, { type: 'keys', bytes: keys.give(now) }]);
+      }
+    } catch (error) {
+      onEvent(now, { type: 'save-failed', error });
+      refusal = UNAVAILABLE;
+    }
+    if (refusal !== undefined) channel.send([{ type: 'refused', refusal }]);
     channel.end();
     counters.add(refusal === undefined ? 'join:admitted' : 'join:refused');
     onEvent(
@@ -119,21 +125,18 @@ export class Issuing {
     );
   }
 
-  /** Returns undefined if the host is a member afterwards, and that is on disk. */
-  #admit(now: number, host: Host, invitation: Invitation): Refusal | undefined {
+  /** Returns undefined if the host is a member afterwards, and that is on disk. Throws if it cannot be stored. */
+  #admit(now: number, host: Host, invitationId: string): Refusal | undefined {
     const roster = this.#roster;
+    const invitation = roster.ledger.invitations.get(invitationId);
+    if (invitation === undefined) return UNAVAILABLE;
     const isRepeated = roster.accepts(host) && roster.view.usersOf(invitation).includes(host.keyHex);
     const refusal = isRepeated ? undefined : this.#refusalOf(host, invitation);
     if (refusal !== undefined) return refusal;
     const isStale = this.#inherited.has(invitation.id) && !this.#isUpToDate(now);
     // A host that is being adopted may still change to another founding.
     if (isStale || roster.ledger.isAdopting || !this.#mayIssue()) return UNAVAILABLE;
-    try {
-      if (!isRepeated) this.#writeAdmission(now, host, invitation);
-    } catch (error) {
-      this.#deps.onEvent(now, { type: 'save-failed', error });
-      return UNAVAILABLE;
-    }
+    if (!isRepeated) this.#writeAdmission(now, host, invitation);
     return roster.isStored && roster.accepts(host) ? undefined : UNAVAILABLE;
   }
 

@@ -135,7 +135,11 @@ export class Sync implements Conversation {
       this.#delivered = [...this.#delivered, id];
     }
     this.#expected = 'keys';
-    this.#channel.send([...secrets, { type: 'keys', bytes: deps.keys.give(now) }]);
+    try {
+      this.#channel.send([...secrets, { type: 'keys', bytes: deps.keys.give(now) }]);
+    } catch (error) {
+      this.#fail(now, `the gossip keys could not be given: ${messageOf(error)}`);
+    }
   }
 
   #noteSecret(message: Extract<Message, { type: 'secret' }>): void {
