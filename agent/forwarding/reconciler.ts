@@ -115,6 +115,12 @@ export class Reconciler {
     this.#settle();
   }
 
+  /** Withdraws all other addresses of an endpoint of this host. */
+  keepOnlyIps(vni: number, mac: number, ips: readonly string[]): void {
+    this.#announcer.keepOnlyIps(monotonicMs(), vni, mac, ips);
+    this.#settle();
+  }
+
   /** Whether an endpoint of this host has the address, without a later claim by another. */
   hasIp(vni: number, mac: number, ip: string): boolean {
     return this.#announcer.hasIp(vni, mac, ip);

@@ -4,7 +4,8 @@ import { defineRoute, named, route } from '../api/route.ts';
 import { sortBy } from '../base/sort-by.ts';
 import type { Route } from '../api/route.ts';
 import { OverlaydError } from '../base/errors.ts';
-import { networkAttachSchema, networkCreateSchema, networkDetachSchema } from '../config/schema.ts';
+import { networkAttachSchema, networkCreateSchema, networkDetachSchema, networkUpdateSchema } from '../config/schema.ts';
+import type { NetworkUpdate } from '../config/schema.ts';
 import type { NetworkSpec } from './interface.ts';
 import { networkNotFound } from './not-found.ts';
 import { specOf } from './network-spec.ts';
@@ -43,6 +44,14 @@ export const networksApi = {
       'Create a network on all hosts. Missing values are chosen; an existing network that matches is returned',
     response: networkDetailSchema,
     body: named('NetworkCreate', networkCreateSchema),
+  }),
+  update: defineRoute({
+    method: 'POST',
+    path: '/v1/networks/:name/update',
+    summary: 'Change options of a network on all hosts. Options that are missing keep their value',
+    response: networkDetailSchema,
+    parameters,
+    body: named('NetworkUpdate', networkUpdateSchema),
   }),
   remove: defineRoute({
     method: 'DELETE',
@@ -83,6 +92,7 @@ export interface NetworkCommands {
   find(nameOrId: string): NetworkDetail | undefined;
   /** These throw OverlaydError if the definition is invalid or the network is in use. */
   create(spec: NetworkSpec): Promise<NetworkDetail>;
+  update(nameOrId: string, update: NetworkUpdate): Promise<NetworkDetail>;
   remove(nameOrId: string, force: boolean): Promise<NetworkRemoval>;
   /** Creates a TAP for the whole network on this host. By default its name is chosen. */
   attach(nameOrId: string, tap: string | undefined): Promise<NetworkDetail>;
@@ -100,6 +110,9 @@ export function networkRoutes(networks: NetworkCommands): Route[] {
     ),
     route(networksApi.show, ({ parameters: { name = '' } }) => knownNetwork(networks, name)),
     route(networksApi.create, ({ body }) => networks.create(specOf(body))),
+    route(networksApi.update, ({ parameters: { name = '' }, body }) =>
+      networks.update(wholeId(networks, name), body),
+    ),
     route(networksApi.remove, ({ parameters: { name = '' }, query: { force } }) =>
       networks.remove(wholeId(networks, name), isTrue('force', force)),
     ),

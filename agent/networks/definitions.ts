@@ -13,6 +13,7 @@ import type { MadeNetwork } from '../../proto/state/values/network.ts';
 import { monotonicMs, wallMs } from '../base/clock.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { Log } from '../base/log.ts';
+import type { NetworkUpdate } from '../config/schema.ts';
 import type { NetworkRemoval, NetworkUse } from './schemas.ts';
 import { ConflictReporter } from './conflicts.ts';
 import type { NetworkDefinition, NetworkSpec, Networks } from './interface.ts';
@@ -25,6 +26,7 @@ import { needsHostGateway } from './host-gateway.ts';
 import { isMesh } from './mesh.ts';
 import { describeRefused, olderFirst, readable, routingOf } from './routing.ts';
 import type { Routing } from './routing.ts';
+import { updatedLabels, withoutOptions } from './update.ts';
 import { AwayHosts, describeUse } from './uses.ts';
 
 export interface DefinitionsOptions {
@@ -183,6 +185,30 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
       this.#options.log.warn({ network: made.name }, overlapText(describeRefused(refused)));
     }
     return made;
+  }
+
+  /** Changes options of a network on all hosts. Throws OverlaydError, and then nothing has changed. */
+  update(nameOrId: string, update: NetworkUpdate): NetworkDefinition {
+    this.#step();
+    const network = this.known(nameOrId);
+    const definition = definitionOf(network);
+    if (network.made === undefined || network.definers.length > 0) {
+      throw new OverlaydError(
+        'OVL_NETWORK_CONFIGURED',
+        `network "${definition.name}" is defined in the configuration of ${network.definers.join(', ')}, where these options do not exist`,
+        { hint: 'Use a network made by "overlayd networks create" or "docker network create".' },
+      );
+    }
+    const labels = updatedLabels(definition, update);
+    if (labels === definition.labels) return definition;
+    // An alias is merged only while the first definition has all of its labels, so aliases lose their options.
+    const aliases = network.aliases
+      .flatMap((id) => this.#keeper.registry.made.get(id) ?? [])
+      .map(({ made }) => [made.id, withoutOptions(made.labels)] as const);
+    this.#keeper.relabel(monotonicMs(), new Map([...aliases, [network.id, labels]]));
+    this.#options.log.info({ network: definition.name }, 'the options of a network were changed');
+    this.#afterStep();
+    return definitionOf(this.known(network.id));
   }
 
   remove(nameOrId: string, force: boolean): NetworkRemoval {

@@ -49,6 +49,7 @@ export class NetworksFeature implements Feature {
         list: () => this.view.list(),
         find: (nameOrId) => this.view.find(nameOrId),
         create: async (spec) => view((await local.create(spec)).id),
+        update: (nameOrId, update) => Promise.resolve(view(definitions.update(nameOrId, update).id)),
         remove: (nameOrId, force) => local.removeNetwork(nameOrId, force),
         attach: async (nameOrId, tap) => view((await local.attach(nameOrId, tap)).id),
         async detach(nameOrId, force) {

@@ -5,17 +5,17 @@
  */
 import { OverlaydError } from '../base/errors.ts';
 
-const LABEL = 'overlayd.guard';
+export const GUARD_LABEL = 'overlayd.guard';
 const MODES = ['off', 'strict'] as const;
 /** Undefined: the default. */
 export type GuardMode = (typeof MODES)[number] | undefined;
 
 export function guardLabels(mode: GuardMode): Readonly<Record<string, string>> {
-  return mode === undefined ? {} : { [LABEL]: mode };
+  return mode === undefined ? {} : { [GUARD_LABEL]: mode };
 }
 
 export function guardOf({ labels }: { readonly labels: Readonly<Record<string, string>> }): GuardMode {
-  return MODES.find((mode) => mode === labels[LABEL]);
+  return MODES.find((mode) => mode === labels[GUARD_LABEL]);
 }
 
 /** The value of `--opt guard=`. Throws OverlaydError. */

@@ -124,6 +124,11 @@ export class JoinedNetworks {
     if (!this.#passive.isSame(this.#toRead())) this.#setNetworks();
   }
 
+  /** Call when the options of a network have changed. */
+  optionsChanged(): void {
+    this.#setNetworks();
+  }
+
   /** By any of its ids in the cluster. */
   get(id: string): JoinedNetwork | undefined {
     return this.list().find((joined) => joined.id === id);

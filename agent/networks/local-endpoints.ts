@@ -92,6 +92,13 @@ export class LocalEndpoints {
     return endpoint?.tap?.port === port ? this.#shown(endpoint, port) : undefined;
   }
 
+  /** The endpoints with an open TAP in the network of this index. */
+  openOn(index: number): OpenEndpoint[] {
+    return [...(this.#byIndex.get(index) ?? [])].flatMap(
+      (endpoint) => (endpoint.tap && this.#shown(endpoint, endpoint.tap.port)) ?? [],
+    );
+  }
+
   /** Those that took addresses themselves. */
   withFloating(): OpenEndpoint[] {
     return [...this.#byId.values()].flatMap((endpoint) => {

@@ -64,6 +64,8 @@ export class LocalNetworks implements Networks {
   readonly #ends: readonly (() => void)[];
   /** Failures of --join-all, restored TAPs and removed networks that were logged. */
   #toldOf = new Set<string>();
+  /** The labels of each network as text, by id. */
+  #labels = new Map<string, string>();
   #retry: NodeJS.Timeout | undefined;
   #isClosed = false;
 
@@ -263,7 +265,7 @@ export class LocalNetworks implements Networks {
   }
 
   /** For the guard. */
-  get guarded(): Pick<LocalEndpoints, 'get' | 'onPort' | 'withFloating' | 'setFloating'> {
+  get guarded(): Pick<LocalEndpoints, 'get' | 'onPort' | 'withFloating' | 'setFloating' | 'openOn'> {
     return this.#endpoints;
   }
 
@@ -341,9 +343,18 @@ export class LocalNetworks implements Networks {
     reconciler.setVniResolver(vniResolverOf(definitions.resolution));
     joined.announce();
     joined.read();
+    this.#followOptions();
     const cut = await Promise.all(gone.map((network) => this.#cut(network)));
     if (this.#options.joinAll) this.#attachAll();
     return cut.every(Boolean);
+  }
+
+  /** The guard, the gateway and published ports depend on the options of a network, which are among its labels. */
+  #followOptions(): void {
+    const before = this.#labels;
+    this.#labels = new Map(this.list().map(({ id, labels }) => [id, JSON.stringify(labels)]));
+    const isChanged = [...this.#labels].some(([id, labels]) => (before.get(id) ?? labels) !== labels);
+    if (isChanged) this.#options.joined.optionsChanged();
   }
 
   #renumbered(index: number): void {

@@ -126,7 +126,7 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
   }
   const networkd = new Networkd({ taps: () => joined.list().flatMap(({ tap }) => tap ?? []), log });
   const find = (network: string): NetworkDefinition | undefined => local.find(network);
-  const guard = new PortGuard({ endpoints: local.guarded, dataplane, reconciler, find, log });
+  const guard = new PortGuard({ endpoints: local.guarded, joined, dataplane, reconciler, find, log });
   const closeAll = (): void => {
     guard.close();
     close();

@@ -16,12 +16,15 @@ import type { Dataplane, RefusedFrame } from '../dataplane/dataplane.ts';
 import type { Reconciler } from '../forwarding/reconciler.ts';
 import type { LocalEndpoints, OpenEndpoint } from './local-endpoints.ts';
 import type { NetworkDefinition } from './interface.ts';
+import type { GuardMode } from './guard-mode.ts';
+import type { JoinedNetworks } from './joined.ts';
 import { Refusals } from './refusals.ts';
 
 export interface PortGuardOptions {
-  readonly endpoints: Pick<LocalEndpoints, 'get' | 'onPort' | 'withFloating' | 'setFloating'>;
-  readonly dataplane: Pick<Dataplane, 'onEvent' | 'announceFrom' | 'limits'>;
-  readonly reconciler: Pick<Reconciler, 'takeIp' | 'hasIp' | 'view'>;
+  readonly endpoints: Pick<LocalEndpoints, 'get' | 'onPort' | 'withFloating' | 'setFloating' | 'openOn'>;
+  readonly joined: Pick<JoinedNetworks, 'list' | 'onChange'>;
+  readonly dataplane: Pick<Dataplane, 'onEvent' | 'announceFrom' | 'limits' | 'fdb'>;
+  readonly reconciler: Pick<Reconciler, 'takeIp' | 'hasIp' | 'keepOnlyIps' | 'remove' | 'view'>;
   readonly find: (network: string) => NetworkDefinition | undefined;
   readonly log: Log;
 }
@@ -41,6 +44,8 @@ export class PortGuard {
   readonly #deciding = new Set<string>();
   /** Answers of Docker, by endpoint. */
   readonly #answers = new Map<string, { readonly isNetAdmin: Promise<boolean>; readonly untilMs: number }>();
+  /** The mode that the ports of each joined network are bound with, by index. */
+  #modes = new Map<number, GuardMode>();
   #isNetAdmin: IsNetAdmin = () => Promise.resolve(false);
 
   constructor(options: PortGuardOptions) {
@@ -49,6 +54,8 @@ export class PortGuard {
     options.dataplane.onEvent((event) => {
       if (event.type === 'refused') this.#refused(event);
     });
+    this.#followModes();
+    options.joined.onChange(() => this.#followModes());
     this.#stopLooking = everySeconds(1, () => this.#look());
   }
 
@@ -96,7 +103,7 @@ export class PortGuard {
   }
 
   #whyNever({ spec, network }: OpenEndpoint, ip: string): string | undefined {
-    if (network.guard === 'strict') return 'the network was created with --opt guard=strict';
+    if (network.guard === 'strict') return 'the network has --opt guard=strict';
     const subnet = this.#subnets(spec.network).find((cidr) => cidrContains(cidr, ip));
     if (subnet === undefined) return 'it is not in the subnet';
     return isReservedIn(subnet, ip) ? 'it is the network or broadcast address' : undefined;
@@ -135,21 +142,47 @@ export class PortGuard {
     return undefined;
   }
 
+  /** Applies a changed guard mode to the running containers of the network. */
+  #followModes(): void {
+    const { endpoints, joined, dataplane, reconciler } = this.#options;
+    const before = this.#modes;
+    this.#modes = new Map(joined.list().map(({ index, guard }) => [index, guard]));
+    for (const [index, mode] of this.#modes) {
+      if (!before.has(index) || before.get(index) === mode) continue;
+      const open = endpoints.openOn(index);
+      for (const endpoint of open) this.#rebind(endpoint);
+      if (before.get(index) !== 'off') continue;
+      // Without a guard, containers may have used further MACs.
+      const ownMacs = new Map(open.map(({ port, mac }) => [port, mac]));
+      for (const { network, mac, local, destination } of dataplane.fdb()) {
+        if (network === index && local && (ownMacs.get(destination) ?? mac) !== mac)
+          reconciler.remove(index, mac);
+      }
+    }
+  }
+
+  /** Binds a port to the addresses that its container may still use, and withdraws the others. */
+  #rebind(endpoint: OpenEndpoint): void {
+    const { endpoints, reconciler, log } = this.#options;
+    const { spec, mac, network } = endpoint;
+    const floating = network.guard === 'strict' ? [] : (spec.floating ?? []);
+    const kept = floating.filter((ip) => reconciler.hasIp(network.vni, mac, ip));
+    try {
+      endpoints.setFloating(endpoint, kept);
+      if (network.guard !== 'off') reconciler.keepOnlyIps(network.vni, mac, [...spec.ips, ...kept]);
+    } catch (err) {
+      log.warn({ err, mac: spec.mac }, 'the addresses that a container may use could not be changed');
+    }
+  }
+
   /** Gives up addresses that other containers have taken. */
   #look(): void {
-    const { endpoints, reconciler, log } = this.#options;
+    const { endpoints, reconciler } = this.#options;
     for (const endpoint of endpoints.withFloating()) {
       const { spec, mac, network } = endpoint;
-      const kept = spec.floating!.filter((ip) => reconciler.hasIp(network.vni, mac, ip));
-      if (kept.length === spec.floating!.length) continue;
-      try {
-        endpoints.setFloating(endpoint, kept);
-      } catch (err) {
-        log.warn(
-          { err, mac: spec.mac },
-          'the binding of a container to an address that another one has could not be removed',
-        );
-      }
+      const isLost = spec.floating!.some((ip) => !reconciler.hasIp(network.vni, mac, ip));
+      // The network may have become strict while the daemon was down.
+      if (isLost || network.guard === 'strict') this.#rebind(endpoint);
     }
     for (const [endpoint, { untilMs }] of this.#answers)
       if (untilMs < monotonicMs()) this.#answers.delete(endpoint);

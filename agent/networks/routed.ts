@@ -5,6 +5,7 @@
 const LABEL = 'overlayd.routed';
 /** Of docker-drouter, whose networks are taken over as they are. */
 const DROUTER_LABEL = 'drouter';
+export const ROUTED_LABELS = [LABEL, DROUTER_LABEL] as const;
 const ON = 'true';
 
 type Labels = Readonly<Record<string, string>>;

@@ -108,6 +108,31 @@ export class NetworkKeeper {
     this.step(now);
   }
 
+  /**
+   * Replaces the labels of networks, by id, with a new revision that wins on all hosts. If `keep` throws, nothing has
+   * changed.
+   */
+  relabel(now: number, labelsById: ReadonlyMap<string, MadeNetwork['made']['labels']>): void {
+    const before: MadeNetwork[] = [];
+    for (const [id, labels] of labelsById) {
+      const network = this.#registry.made.get(id);
+      if (network === undefined) continue;
+      before.push(network);
+      this.#registry.merge({
+        ...network,
+        made: { ...network.made, labels, revision: network.made.revision + 1 },
+      });
+    }
+    try {
+      this.#keep();
+    } catch (error) {
+      for (const network of before) this.#registry.undoChange(network);
+      throw error;
+    }
+    for (const { made } of before) this.#announce(now, `made ${made.id}`);
+    this.step(now);
+  }
+
   /** Removes networks permanently on all hosts. If `keep` throws, nothing has changed. */
   remove(now: number, ids: readonly string[], name: string): void {
     const atMs = this.#options.wall();
@@ -151,9 +176,12 @@ export class NetworkKeeper {
     return [...this.#resolution.networks, ...this.#resolution.apart];
   }
 
-  /** Merges all announced records. Returns the hosts that announce each key. */
+  /**
+   * Merges all announced records. Returns the hosts that announce each key. Another host that announces an outdated
+   * revision does not count, so that a newer revision is announced until those hosts have it.
+   */
   #collect(): Map<string, Set<string>> {
-    const { state, wall } = this.#options;
+    const { self, state, wall } = this.#options;
     const announcers = new Map<string, Set<string>>();
     const note = (key: string, owner: string): void => {
       const known = announcers.get(key);
@@ -167,11 +195,16 @@ export class NetworkKeeper {
       this.#registry.remove(id, gone, wall());
       note(`gone ${id}`, owner);
     }
+    const announced: [string, MadeNetwork][] = [];
     for (const { owner, value } of state.records(0, TABLE.network)) {
       const network = readable(() => decodeNetwork(value));
       if (network === undefined || !isMade(network)) continue;
       this.#registry.merge(network);
-      note(`made ${network.made.id}`, owner);
+      announced.push([owner, network]);
+    }
+    for (const [owner, { made }] of announced) {
+      const isOutdated = made.revision < (this.#registry.made.get(made.id)?.made.revision ?? 0);
+      if (owner === self || !isOutdated) note(`made ${made.id}`, owner);
     }
     return announcers;
   }

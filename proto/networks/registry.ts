@@ -66,6 +66,12 @@ export class NetworkRegistry {
     this.#version++;
   }
 
+  /** Restores the previous revision of a network whose change was neither stored nor announced. */
+  undoChange(previous: MadeNetwork): void {
+    this.#made.set(previous.made.id, previous);
+    this.#version++;
+  }
+
   /** `nowMs`: ms since 1970. True if something changed. */
   remove(id: string, gone: GoneNetwork, nowMs: number): boolean {
     if (this.#gone.has(id) || nowMs - gone.atMs > GONE_KEEP_MS) return false;

@@ -249,6 +249,12 @@ export class EndpointAnnouncer {
     this.#write(now, vni, mac, { ...local, ips });
   }
 
+  /** Withdraws all other addresses of a local MAC. */
+  keepOnlyIps(now: number, vni: number, mac: number, ips: readonly string[]): void {
+    for (const { ip } of this.#locals.get(vni)?.get(mac)?.ips ?? [])
+      if (!ips.includes(ip)) this.#dropIp(now, vni, mac, ip);
+  }
+
   /** Whether we announce this IP for this local MAC. */
   hasIp(vni: number, mac: number, ip: string): boolean {
     return this.#macOfIp.get(`${vni} ${ip}`) === mac;

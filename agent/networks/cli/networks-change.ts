@@ -27,7 +27,7 @@ interface CreateFlags {
   readonly opt?: readonly string[];
 }
 
-const collect = (text: string, before: readonly string[] = []): string[] => [...before, text];
+export const collect = (text: string, before: readonly string[] = []): string[] => [...before, text];
 
 export function createCommand(context: CliContext): Command {
   return clientVerb('create', 'make a network; all hosts know it then', [
@@ -180,7 +180,7 @@ function labelsOfOption(key: string, value: string): Readonly<Record<string, str
   );
 }
 
-function pairOf(text: string): [string, string] {
+export function pairOf(text: string): [string, string] {
   const at = text.indexOf('=');
   return at === -1 ? [text, ''] : [text.slice(0, at), text.slice(at + 1)];
 }

@@ -1,4 +1,4 @@
-/** `overlayd networks [ls|create|inspect|attach|detach|rm]`. */
+/** `overlayd networks [ls|create|inspect|update|attach|detach|rm]`. */
 import type { Command } from 'commander';
 import { didYouMean } from '../../config/nearest.ts';
 import type { NetworkDetail, NetworkSummary } from '../schemas.ts';
@@ -6,6 +6,7 @@ import { clientVerb, withClient } from '../../cli/client-command.ts';
 import { forEachName } from '../../cli/several.ts';
 import type { ClientOptions } from '../../cli/client-command.ts';
 import { attachCommand, createCommand, detachCommand, removeCommand } from './networks-change.ts';
+import { updateCommand } from './networks-update.ts';
 import type { CliContext } from '../../cli/context.ts';
 import { describeUse } from '../uses.ts';
 import { printRows, printable } from '../../cli/output.ts';
@@ -25,7 +26,7 @@ export const NETWORK_COLUMNS: readonly Column<NetworkSummary>[] = [
   { title: 'STATUS', value: ({ status }) => status },
   { title: 'ID', wide: true, value: ({ id }) => id },
 ];
-const VERBS = ['ls', 'create', 'inspect', 'attach', 'detach', 'ranges', 'reclaim', 'rm'];
+const VERBS = ['ls', 'create', 'inspect', 'update', 'attach', 'detach', 'ranges', 'reclaim', 'rm'];
 
 /** `further`: subcommands of other features. */
 export function networksCommand(context: CliContext, further: readonly Command[]): Command {
@@ -54,6 +55,7 @@ export function networksCommand(context: CliContext, further: readonly Command[]
   );
   networks.addCommand(createCommand(context));
   networks.addCommand(inspectCommand(context));
+  networks.addCommand(updateCommand(context));
   networks.addCommand(attachCommand(context));
   networks.addCommand(detachCommand(context));
   networks.addCommand(removeCommand(context));

@@ -64,6 +64,7 @@ interface FakeNetworks extends Pick<Addresses, 'ranges' | 'collisions' | 'reclai
   networks: NetworkCommands['list'];
   network: NetworkCommands['find'];
   networkCreate: NetworkCommands['create'];
+  networkUpdate: NetworkCommands['update'];
   networkRemove: NetworkCommands['remove'];
   networkAttach: NetworkCommands['attach'];
   networkDetach: NetworkCommands['detach'];
@@ -87,6 +88,7 @@ export function routesOf(view: FakeView): Route[] {
     list: () => view.networks(),
     find: (name) => view.network(name),
     create: (spec) => view.networkCreate(spec),
+    update: (name, update) => view.networkUpdate(name, update),
     remove: (name, force) => view.networkRemove(name, force),
     attach: (name, tap) => view.networkAttach(name, tap),
     detach: (name, force) => view.networkDetach(name, force),
@@ -197,6 +199,10 @@ export function fakeView(): FakeView {
     networkCreate(spec) {
       view.keyed.push(`create ${JSON.stringify(spec)}`);
       return Promise.resolve({ ...OVERLAY, ...BLUE, ...spec, labels: { ...spec.labels } });
+    },
+    networkUpdate(name, update) {
+      view.keyed.push(`update ${name} ${JSON.stringify(update)}`);
+      return Promise.resolve({ ...BLUE, mesh: update.mesh ?? false });
     },
     networkRemove(name, force) {
       view.keyed.push(`remove ${name} ${force}`);

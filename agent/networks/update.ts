@@ -1,0 +1,65 @@
+/** Validates a change of the options of an existing network, and computes the network's new labels. */
+import { LABELS_MAX, LABEL_BYTES_MAX, labelBytes } from '../../proto/state/values/network.ts';
+import { OverlaydError } from '../base/errors.ts';
+import type { NetworkUpdate } from '../config/schema.ts';
+import { idleLabels, idleOf, isIdle } from '../docker/driver/idle-gateway.ts';
+import { gatewayOf, subnetOf } from '../docker/driver/subnets.ts';
+import { GUARD_LABEL, guardLabels, guardOf } from './guard-mode.ts';
+import { needsHostGateway } from './host-gateway.ts';
+import type { NetworkDefinition } from './interface.ts';
+import { MESH_LABEL, isMesh, meshLabels } from './mesh.ts';
+import { ROUTED_LABELS, isRouted, routedLabels } from './routed.ts';
+
+type Labels = Readonly<Record<string, string>>;
+
+const OPTION_LABELS: readonly string[] = [GUARD_LABEL, MESH_LABEL, ...ROUTED_LABELS];
+const FAMILIES = [4, 6] as const;
+
+/** Returns the labels without those that hold the options `guard`, `mesh` and `routed`. */
+export function withoutOptions(labels: Labels): Labels {
+  return Object.fromEntries(Object.entries(labels).filter(([key]) => !OPTION_LABELS.includes(key)));
+}
+
+/** Returns the network's own labels if the update changes nothing. Throws OverlaydError. */
+export function updatedLabels(network: NetworkDefinition, update: NetworkUpdate): Labels {
+  const before = { mesh: isMesh(network), routed: isRouted(network), guard: guardOf(network) ?? 'default' };
+  const { mesh = before.mesh, routed = before.routed, guard = before.guard } = update;
+  if (mesh === before.mesh && routed === before.routed && guard === before.guard) return network.labels;
+  if (routed && !before.routed) checkHostsAreGateway(network, 'routed');
+  if (mesh && !before.mesh) checkHostsAreGateway(network, 'mesh');
+  const labels = {
+    ...withoutOptions(network.labels),
+    // `mesh` and `routed` imply that the hosts are the gateway, which must stay so when these options are turned off.
+    ...idleLabels(needsHostGateway(network) ? 'true' : idleOf(network)),
+    ...guardLabels(guard === 'default' ? undefined : guard),
+    ...meshLabels(mesh),
+    ...routedLabels(routed),
+  };
+  if (Object.keys(labels).length <= LABELS_MAX && labelBytes(labels) <= LABEL_BYTES_MAX) return labels;
+  throw new OverlaydError(
+    'OVL_NETWORK_INVALID',
+    `network "${network.name}" has no room for another option: its labels and options are limited to ${LABELS_MAX}, with ${LABEL_BYTES_MAX} bytes in all`,
+    { hint: 'Remove the network, and create it again with fewer labels.', exitCode: 2 },
+  );
+}
+
+function checkHostsAreGateway(network: NetworkDefinition, option: 'routed' | 'mesh'): void {
+  const obstacle = gatewayObstacle(network);
+  if (obstacle === undefined) return;
+  throw new OverlaydError(
+    option === 'routed' ? 'OVL_ROUTED' : 'OVL_MESH',
+    `--opt ${option} needs the hosts as the gateway, but network "${network.name}" ${obstacle}`,
+    { hint: `Remove the network, and create it again with --opt ${option}.`, exitCode: 2 },
+  );
+}
+
+function gatewayObstacle(network: NetworkDefinition): string | undefined {
+  if (network.internal) return 'is internal';
+  for (const family of FAMILIES) {
+    if (subnetOf(network, family) === undefined) continue;
+    const gateway = gatewayOf(network, family);
+    if (gateway === undefined) return `has no IPv${family} gateway`;
+    if (!isIdle(network, family)) return `was created with the gateway ${gateway}`;
+  }
+  return undefined;
+}
