@@ -46,6 +46,7 @@ const VERBS: Readonly<Record<string, (context: CliContext) => Promise<Command>>>
   identities: async (context) => (await import('./identity/cli/identities.ts')).identitiesCommand(context),
   revoke: async (context) => (await import('./identity/cli/revoke.ts')).revokeCommand(context),
   'docker-command': async (context) => (await import('./docker/cli.ts')).dockerCommand(context),
+  'docker-cleanup': async (context) => (await import('./docker/mirror/cli.ts')).dockerCleanupCommand(context),
   config: async (context) => (await import('./run/config-command.ts')).configCommand(context),
   doctor: async (context) => (await import('./doctor/cli.ts')).doctorCommand(context),
   wait: async () => (await import('./status/cli/wait.ts')).waitCommand(),

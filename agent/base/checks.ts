@@ -35,6 +35,10 @@ export const CHECKS = {
     "The doctor cannot reach Docker's API.",
     'Start Docker, run the doctor as root, or correct `--docker-socket`.',
   ],
+  'docker-networks': [
+    'overlayd could not create or remove a network in Docker, or Docker has an unrelated network with the same name.',
+    'Run the command that the finding prints; see [networks](networks.md#networks-in-docker).',
+  ],
   'docker-standby': [
     'Nothing answers Docker while overlayd is down, which delays the start of dockerd by minutes.',
     'Start `overlayd-standby.socket`; see [start order](docker.md#start-order).',

@@ -261,6 +261,16 @@ export const OPTIONS: readonly OptionRow[] = [
     default: 'local',
   },
   {
+    key: 'docker-networks',
+    flag: 'docker-networks',
+    kind: 'text',
+    value: 'auto|on|off',
+    description:
+      'create and remove a Docker network for each network made by "overlayd networks create"; auto: in a cluster made by "overlayd init"',
+    default: 'auto',
+    reloadable: true,
+  },
+  {
     key: 'log-level',
     flag: 'log-level',
     kind: 'text',

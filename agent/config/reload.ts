@@ -36,6 +36,7 @@ const FIELDS: Readonly<Record<string, keyof RunConfig>> = {
   'docker-socket': 'dockerSocket',
   'docker-plugin': 'dockerPlugin',
   'docker-scope': 'dockerScope',
+  'docker-networks': 'dockerNetworks',
   'log-level': 'logLevel',
   'log-format': 'logFormat',
   'remove-taps-on-exit': 'removeTapsOnExit',

@@ -82,6 +82,7 @@ export async function resolveConfig(
     metricsAddr: metricsTarget(raw['metrics-addr'] ?? DEFAULT_METRICS_ADDR),
     dockerSocket: pathUnlessNone(raw['docker-socket'] ?? DEFAULT_DOCKER_SOCKET),
     dockerPlugin: dockerPlugin(raw['docker-plugin']),
+    dockerNetworks: raw['docker-networks'] ?? 'auto',
     dockerScope: raw['docker-scope'] ?? 'local',
     logLevel: raw['log-level'] ?? 'info',
     logFormat: raw['log-format'] ?? (process.stdout.isTTY ? 'text' : 'json'),

@@ -97,6 +97,8 @@ export interface RunConfig {
    */
   readonly dockerPlugin: { readonly path: string; readonly isDefault: boolean } | undefined;
   readonly dockerScope: 'local' | 'global';
+  /** Whether overlayd creates Docker networks. `auto` means: in a closed cluster. */
+  readonly dockerNetworks: 'auto' | 'on' | 'off';
   readonly logLevel: LogLevel;
   readonly logFormat: LogFormat;
   readonly removeTapsOnExit: boolean;

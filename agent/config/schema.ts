@@ -197,6 +197,7 @@ export const configSchema = z.strictObject({
   'metrics-addr': metricsAddr.optional(),
   'docker-socket': pathOrNone.optional(),
   'docker-plugin': pathOrNone.optional(),
+  'docker-networks': z.enum(['auto', 'on', 'off'], 'expected auto, on or off').optional(),
   'docker-scope': z.enum(['local', 'global'], 'expected local or global').optional(),
   'log-level': z.enum(LOG_LEVELS, `expected one of ${LOG_LEVELS.join(', ')}`).optional(),
   'log-format': z.enum(LOG_FORMATS, 'expected json or text').optional(),

@@ -10,7 +10,7 @@ import { networksApi } from '../networks/api.ts';
 import { clientVerb, withClient } from '../cli/client-command.ts';
 import type { ClientOptions } from '../cli/client-command.ts';
 import type { CliContext } from '../cli/context.ts';
-import { driverLine, macvlanLine } from './command-line.ts';
+import { macvlanLine, networkLine } from './command-line.ts';
 import type { DockerNetwork } from './command-line.ts';
 import { printJson, printable } from '../cli/output.ts';
 
@@ -41,8 +41,7 @@ export function dockerCommand(context: CliContext): Command {
 }
 
 function ownLine(network: NetworkDetail): string {
-  const { name, subnet6 } = network;
-  return driverLine(OWN, name, [subnetOf(network), ...(subnet6 === undefined ? [] : [subnet6])]);
+  return network.docker?.command ?? networkLine(OWN, { ...network, subnet: subnetOf(network) });
 }
 
 async function tapLine(client: ApiClient, network: NetworkDetail): Promise<string> {

@@ -44,6 +44,20 @@ export function driverLine(
   ].join(' ');
 }
 
+/** The command that gives Docker a network of the cluster. The driver takes all other settings from that network. */
+export function networkLine(
+  driver: string,
+  network: {
+    readonly name: string;
+    readonly subnet?: string | undefined;
+    readonly subnet6?: string | undefined;
+    readonly internal?: boolean | undefined;
+  },
+): string {
+  const subnets = [network.subnet, network.subnet6].filter((subnet) => subnet !== undefined);
+  return driverLine(driver, network.name, subnets, network.internal === true ? ['--internal'] : []);
+}
+
 export function macvlanLine(network: DockerNetwork): string {
   const { name, tap, second, hasWayOut, words = [], ...first } = network;
   const subnets = second === undefined ? [first] : [first, second];

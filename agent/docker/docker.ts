@@ -4,6 +4,8 @@
  * starts, so that it is there for containers that start with the host.
  */
 import { basename } from 'node:path';
+import { route } from '../api/route.ts';
+import type { Route } from '../api/route.ts';
 import { everySeconds } from '../base/beat.ts';
 import { wallMs } from '../base/clock.ts';
 import { systemRng } from '../base/entropy.ts';
@@ -27,6 +29,8 @@ import { PluginSocket } from './driver/plugin-socket.ts';
 import { startPlugin } from './driver/server.ts';
 import { ContainerStarter } from './failed-starts.ts';
 import { LostInterfaces } from './lost-interfaces.ts';
+import { mirrorApi } from './mirror/api.ts';
+import { DockerMirror } from './mirror/mirror.ts';
 import { isNetAdmin } from './net-admin.ts';
 import { publishedRanges } from './published-ranges.ts';
 import type { LostInterface } from './schemas.ts';
@@ -51,6 +55,10 @@ export interface DockerOptions {
   readonly containerFile?: ContainerFile | undefined;
   readonly sealingProblem: () => string | undefined;
   readonly networks: Networks;
+  /** Whether overlayd creates and removes Docker networks; by default it does not. */
+  isMirroring?(): boolean;
+  /** True if the operator attached a TAP to the network with this ID. */
+  isAttached?(id: string): boolean;
   readonly addresses: DriverAddresses;
   /** Name of the network that a TAP belongs to. */
   tapNetwork(interfaceName: string): string | undefined;
@@ -77,6 +85,9 @@ export interface DockerOptions {
 export interface DockerSide {
   /** Undefined if there is no driver, or not yet. */
   readonly driver: { readonly name: string; readonly path: string } | undefined;
+  /** Undefined if there is no driver, and in swarm mode, where a manager creates the networks. */
+  readonly mirror: DockerMirror | undefined;
+  readonly routes: readonly Route[];
   /** Whether an endpoint's container may change its own addresses. Throws OverlaydError if Docker does not answer. */
   isNetAdmin(endpoint: string): Promise<boolean>;
   /** Running containers that have lost their interface. */
@@ -104,10 +115,23 @@ export async function openDocker(options: DockerOptions): Promise<DockerSide> {
       failureOf: (endpoint) => driver.reconciler.failureOf(endpoint),
       reopen: (endpoint) => driver.reconciler.reopen(endpoint),
     });
+  const mirror =
+    driver && options.plugin && options.scope === 'local'
+      ? new DockerMirror({
+          api,
+          driver: driverName(options.plugin.path),
+          networks,
+          isEnabled: () => driver.pluginSocket.isOpen && options.isMirroring?.() === true,
+          overlayOf: (id) => store.networks.get(id)?.overlay?.id,
+          isAttached: (id) => options.isAttached?.(id) ?? false,
+          log,
+        })
+      : undefined;
   const reconcile = async (found: readonly DockerNetwork[]): Promise<void> => {
     options.onNetworks?.(found);
     if (driver?.pluginSocket.isOpen !== true) return;
     await driver.reconciler.reconcile(found);
+    mirror?.setFound(found);
     void starter?.startFailed(found);
   };
   watcher =
@@ -128,7 +152,10 @@ export async function openDocker(options: DockerOptions): Promise<DockerSide> {
       log,
     });
   const events = api && watcher && new EventStream(api, watcher, log);
-  networks.onChange(() => watcher?.refresh());
+  networks.onChange(() => {
+    watcher?.refresh();
+    if (isDockerUp()) void mirror?.sync();
+  });
   driver?.pluginSocket.onOpen(() => watcher?.refresh());
   const stopLooking = everySeconds(RECONCILE_SECONDS, () => watcher?.refresh());
   const stopVips =
@@ -149,14 +176,20 @@ export async function openDocker(options: DockerOptions): Promise<DockerSide> {
         ? { name: driverName(plugin.path), path: plugin.path }
         : undefined;
     },
+    mirror,
+    routes: [route(mirrorApi.cleanUp, () => mirror?.cleanUp() ?? { removed: [], inUse: [] })],
     async isNetAdmin(endpoint) {
       const network = store.endpoints.get(endpoint)?.network;
       return api !== undefined && network !== undefined && isNetAdmin(api, network, endpoint);
     },
     lostInterfaces: () => lost?.list() ?? [],
-    findings: () => [...(watcher?.findings() ?? []), ...(lost?.findings() ?? [])],
-    tick: () => lost?.tick(),
+    findings: () => [watcher, lost, mirror].flatMap((part) => part?.findings() ?? []),
+    tick() {
+      lost?.tick();
+      mirror?.tick();
+    },
     async close() {
+      mirror?.close();
       lost?.close();
       stopLooking();
       stopVips?.();

@@ -8,9 +8,11 @@ import type { RunningConfig } from '../config/running.ts';
 import { thisMachine } from '../config/underlay.ts';
 import type { CloseOptions, Feature, ReloadStep } from '../feature/feature.ts';
 import { fdbRoutes, knownNetwork, networkRoutes } from './api.ts';
+import type { NetworkCommands } from './api.ts';
 import { checkDefinitions, checkDuplicates, checkRoutes, checkRouting } from './checks.ts';
 import { FdbView } from './fdb-view.ts';
 import { firstRecords } from './first-records.ts';
+import type { DockerState, NetworkDefinition } from './interface.ts';
 import { networkMetrics } from './metrics.ts';
 import { checkMtu } from './mtu-checks.ts';
 import { NetworkView } from './network-view.ts';
@@ -27,6 +29,12 @@ export interface NetworksFeatureOptions extends NetworkParts, Pick<NetworkViewPa
   readonly running: RunningConfig;
 }
 
+/** Keeps Docker's networks on this host in step with those of the cluster. */
+interface DockerNetworks {
+  sync(): Promise<void>;
+  stateOf(network: NetworkDefinition): DockerState | undefined;
+}
+
 export class NetworksFeature implements Feature {
   readonly open: OpenNetworks;
   readonly view: NetworkView;
@@ -34,6 +42,7 @@ export class NetworksFeature implements Feature {
   readonly routes;
   readonly metrics = networkMetrics(() => this.#macsByName());
   readonly #options: NetworksFeatureOptions;
+  #docker: DockerNetworks | undefined;
 
   private constructor(options: NetworksFeatureOptions, open: OpenNetworks) {
     this.#options = options;
@@ -43,20 +52,29 @@ export class NetworksFeature implements Feature {
     const passive = () => open.joined.passive().map(({ index, definition }) => ({ ...definition, index }));
     this.fdb = new FdbView({ ...options, networks: () => [...joined(), ...passive()] });
     this.view = new NetworkView({ ...options, definitions, joined, macs: () => this.fdb.countsByVni() });
-    const view = (nameOrId: string): NetworkDetail => this.view.find(nameOrId)!;
+    /** Waits for Docker, so that the next command of a script finds the network there. */
+    const changed = async (nameOrId: string): Promise<NetworkDetail> => {
+      await this.#docker?.sync();
+      return knownNetwork(commands, nameOrId);
+    };
+    const commands: NetworkCommands = {
+      list: () => this.view.list(),
+      find: (nameOrId) => this.#detail(nameOrId),
+      create: async (spec) => changed((await local.create(spec)).id),
+      update: (nameOrId, update) => changed(definitions.update(nameOrId, update).id),
+      remove: async (nameOrId, force) => {
+        const removal = await local.removeNetwork(nameOrId, force);
+        await this.#docker?.sync();
+        return removal;
+      },
+      attach: async (nameOrId, tap) => changed((await local.attach(nameOrId, tap)).id),
+      async detach(nameOrId, force) {
+        await local.detach(nameOrId, force);
+        return changed(nameOrId);
+      },
+    };
     this.routes = [
-      ...networkRoutes({
-        list: () => this.view.list(),
-        find: (nameOrId) => this.view.find(nameOrId),
-        create: async (spec) => view((await local.create(spec)).id),
-        update: (nameOrId, update) => Promise.resolve(view(definitions.update(nameOrId, update).id)),
-        remove: (nameOrId, force) => local.removeNetwork(nameOrId, force),
-        attach: async (nameOrId, tap) => view((await local.attach(nameOrId, tap)).id),
-        async detach(nameOrId, force) {
-          await local.detach(nameOrId, force);
-          return view(nameOrId);
-        },
-      }),
+      ...networkRoutes(commands),
       ...fdbRoutes(this.fdb, (nameOrId) => this.nameOf(nameOrId)),
     ];
   }
@@ -64,6 +82,11 @@ export class NetworksFeature implements Feature {
   /** Restores TAPs and endpoints of earlier runs. */
   static async open(options: NetworksFeatureOptions): Promise<NetworksFeature> {
     return new NetworksFeature(options, await openNetworks(options));
+  }
+
+  /** Call when the Docker driver is open. */
+  useDocker(docker: DockerNetworks | undefined): void {
+    this.#docker = docker;
   }
 
   /** By name or id. Throws OverlaydError. */
@@ -121,6 +144,13 @@ export class NetworksFeature implements Feature {
   async close(options?: CloseOptions): Promise<void> {
     this.open.close();
     await this.open.networkd.close(options?.removeTaps ?? false);
+  }
+
+  #detail(nameOrId: string): NetworkDetail | undefined {
+    const detail = this.view.find(nameOrId);
+    const definition = this.open.definitions.find(detail?.id ?? '');
+    const docker = definition && this.#docker?.stateOf(definition);
+    return detail && docker ? { ...detail, docker } : detail;
   }
 
   #macsByName(): [string, number][] {

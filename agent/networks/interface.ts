@@ -4,6 +4,7 @@
  * Every host knows all definitions, but takes part in a network only while it has an endpoint or a TAP on it. All
  * functions throw OverlaydError and then leave nothing behind.
  */
+import type { NetworkDetail } from './schemas.ts';
 import type { PublishedPorts, ServiceRole } from '../../proto/state/values/endpoint.ts';
 import type { OpenedTap } from '../dataplane/dataplane.ts';
 
@@ -85,6 +86,9 @@ export interface MacDescription {
   readonly mac: string;
   readonly info: MacInfo;
 }
+
+/** Whether Docker on this host has a network. */
+export type DockerState = NonNullable<NetworkDetail['docker']>;
 
 export interface Networks {
   /** One for each name, sorted by it. */

@@ -129,6 +129,11 @@ export class JoinedNetworks {
     this.#setNetworks();
   }
 
+  /** True if the operator attached a TAP to the network with this id. */
+  isAttachedByHand(id: string): boolean {
+    return [...this.#joined.values()].some((joined) => joined.id === id && joined.isAttachedByHand);
+  }
+
   /** By any of its ids in the cluster. */
   get(id: string): JoinedNetwork | undefined {
     return this.list().find((joined) => joined.id === id);

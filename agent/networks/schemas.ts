@@ -74,6 +74,14 @@ export const networkDetailSchema = networkSummarySchema.extend({
     .array(z.enum(['IPv4', 'IPv6']))
     .optional()
     .describe('How containers of this host reach others outside the network, by this host'),
+  docker: z
+    .object({
+      exists: z.boolean().describe('Docker on this host has the network'),
+      command: z.string().describe('The command that creates it in Docker, the same on every host'),
+      problem: z.string().optional().describe('Why overlayd could not create it'),
+    })
+    .optional()
+    .describe('Absent on a host without the Docker driver, and for networks from a configuration'),
   /** Names of the other hosts that take part, sorted. */
   members: z.array(z.string()),
   /** Plain VXLAN endpoints without gossip. */

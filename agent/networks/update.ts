@@ -22,7 +22,11 @@ export function withoutOptions(labels: Labels): Labels {
 
 /** Returns the network's own labels if the update changes nothing. Throws OverlaydError. */
 export function updatedLabels(network: NetworkDefinition, update: NetworkUpdate): Labels {
-  const before = { mesh: isMesh(network), routed: isRouted(network), guard: guardOf(network) ?? 'default' };
+  const before = {
+    mesh: isMesh(network),
+    routed: isRouted(network),
+    guard: guardOf(network) ?? 'default',
+  } as const;
   const { mesh = before.mesh, routed = before.routed, guard = before.guard } = update;
   if (mesh === before.mesh && routed === before.routed && guard === before.guard) return network.labels;
   if (routed && !before.routed) checkHostsAreGateway(network, 'routed');

@@ -369,6 +369,8 @@ async function start(
       containerFile,
       sealingProblem: () => (keys.isEncrypted ? undefined : 'this host has no keyring'),
       networks: local,
+      isMirroring: () => running.now.dockerNetworks === 'on',
+      isAttached: (id) => joined.isAttachedByHand(id),
       addresses,
       tapNetwork: (name) => joined.list().find(({ tap }) => tap === name)?.name,
       exitsOf: async (network) => {
@@ -398,6 +400,7 @@ async function start(
     }),
   );
   guard.askBy((endpoint) => docker.isNetAdmin(endpoint));
+  networks.useDocker(docker.mirror);
   networks.dropForgotten();
 
   const downHosts = features.add(openDownHosts(config.stateDir, state, gossip, log));

@@ -4,6 +4,7 @@
  */
 import type { Route, RouteSpec } from '../api/route.ts';
 import { captureApi } from '../capture/api.ts';
+import { mirrorApi } from '../docker/mirror/api.ts';
 import { doctorApi } from '../doctor/api.ts';
 import { explainApi } from '../explain/api.ts';
 import { gossipApi } from '../gossip/api.ts';
@@ -33,6 +34,7 @@ const APIS = [
   captureApi,
   explainApi,
   listingsApi,
+  mirrorApi,
 ];
 
 export const ROUTE_SPECS = APIS.flatMap((api) => Object.values<RouteSpec>(api as Record<string, RouteSpec>));

@@ -37,8 +37,8 @@ import type {
 const OLDEST = '1.24';
 const NEWEST = '1.51';
 const ANSWER_MS = 10_000;
-/** The size of a container with many mounts, on a host that starts many containers. */
-const START_MS = 60_000;
+/** Enough to start a container with many mounts on a host that starts many containers. */
+const CHANGE_MS = 60_000;
 /** 1,000 containers on a network are 300 kB. */
 const ANSWER_MAX_BYTES = 32 << 20;
 
@@ -108,17 +108,22 @@ export class DockerApi {
   }
 
   /** Resolves when the container runs. Docker calls the driver meanwhile. */
-  async start(id: string): Promise<void> {
-    const path = `/v${await this.version()}/containers/${encodeURIComponent(id)}/start`;
-    try {
-      const answer = await this.#requests.send(path, { method: 'POST', silenceMs: START_MS });
-      const { statusCode } = answer;
-      const text = await readBounded(answer);
-      // 304: already running.
-      if (statusCode !== 204 && statusCode !== 304) throw refused(path, statusCode, text);
-    } catch (error) {
-      throw this.#asError(error);
-    }
+  start(id: string): Promise<void> {
+    return this.#change('POST', `/containers/${encodeURIComponent(id)}/start`);
+  }
+
+  /** `spec` is the body of Docker's request. Docker calls the driver meanwhile, as in the next two methods. */
+  createNetwork(spec: object): Promise<void> {
+    return this.#change('POST', '/networks/create', spec);
+  }
+
+  removeNetwork(id: string): Promise<void> {
+    return this.#change('DELETE', `/networks/${encodeURIComponent(id)}`);
+  }
+
+  disconnect(network: string, container: string): Promise<void> {
+    const path = `/networks/${encodeURIComponent(network)}/disconnect`;
+    return this.#change('POST', path, { Container: container, Force: true });
   }
 
   /** Containers on one of these networks (names or IDs), running or not. Docker answers this at any time. */
@@ -178,6 +183,19 @@ export class DockerApi {
     return rows.map(({ Id }) => Id);
   }
 
+  async #change(method: 'POST' | 'DELETE', route: string, body?: object): Promise<void> {
+    const path = `/v${await this.version()}${route}`;
+    try {
+      const answer = await this.#requests.send(path, { method, body, silenceMs: CHANGE_MS });
+      const { statusCode = 0 } = answer;
+      const text = await readBounded(answer);
+      // Docker answers 304 if nothing had to change.
+      if (statusCode >= 300 && statusCode !== 304) throw refused(path, statusCode, text);
+    } catch (error) {
+      throw this.#asError(error);
+    }
+  }
+
   async #get<T>(path: string, schema: z.ZodType<T>, signal?: AbortSignal): Promise<T> {
     return this.#exchange(`/v${await this.version()}${path}`, schema, signal);
   }
@@ -224,6 +242,13 @@ export function isAbsent(error: unknown): boolean {
   return error instanceof OverlaydError && error.code === 'OVL_DOCKER_ABSENT';
 }
 
+/** True if a proxy in front of Docker forbids the request. */
+export function isReadOnly(error: unknown): boolean {
+  if (!(error instanceof OverlaydError)) return false;
+  // Docker itself also answers 403, but with a JSON message that is worth showing.
+  return error.details['isUnexplained'] === true && [401, 403, 405].includes(Number(error.details['status']));
+}
+
 async function readBounded(body: AsyncIterable<Uint8Array>): Promise<string> {
   const chunks: Uint8Array[] = [];
   let size = 0;
@@ -243,7 +268,9 @@ async function readBounded(body: AsyncIterable<Uint8Array>): Promise<string> {
 function refused(path: string, status: number | undefined, text: string): OverlaydError {
   const said = messageSchema.safeParse(parseJson(text));
   const why = said.success ? said.data.message : `HTTP ${status}`;
-  return new OverlaydError('OVL_DOCKER_REFUSED', `Docker refused ${path}: ${why}`, { details: { status } });
+  return new OverlaydError('OVL_DOCKER_REFUSED', `Docker refused ${path}: ${why}`, {
+    details: { status, isUnexplained: !said.success },
+  });
 }
 
 function parseJson(text: string): unknown {

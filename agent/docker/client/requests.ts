@@ -5,7 +5,9 @@ import type { ClientRequest, IncomingMessage } from 'node:http';
 const CONNECTIONS = 8;
 
 export interface RequestOptions {
-  readonly method?: 'GET' | 'POST';
+  readonly method?: 'GET' | 'POST' | 'DELETE';
+  /** Sent as JSON. */
+  readonly body?: object | undefined;
   /** Ends the request, and the answer as long as that is read. */
   readonly signal?: AbortSignal | undefined;
   /** Longest silence of Docker; in place of the usual one. */
@@ -27,7 +29,7 @@ export class Requests {
 
   /** Resolves when the answer begins. */
   send(path: string, options: RequestOptions = {}): Promise<IncomingMessage> {
-    const { method = 'GET', signal, silenceMs = this.#silenceMs, isEndless = false } = options;
+    const { method = 'GET', body, signal, silenceMs = this.#silenceMs, isEndless = false } = options;
     return new Promise((resolve, reject) => {
       const sent = request({
         socketPath: this.#socketPath,
@@ -35,6 +37,7 @@ export class Requests {
         method,
         path,
         timeout: silenceMs,
+        ...(body && { headers: { 'content-type': 'application/json' } }),
         ...(signal && { signal }),
       });
       this.#open.add(sent);
@@ -48,7 +51,7 @@ export class Requests {
         else sent.once('timeout', () => answer.destroy(silent()));
         resolve(answer);
       });
-      sent.end();
+      sent.end(body && JSON.stringify(body));
     });
   }
 

@@ -98,6 +98,7 @@ export class DockerReconciler {
       if (this.#isOurs(Driver) && !store.networks.has(Id)) await this.#parts.resolver.adopt(Id);
     }
     for (const id of this.#lost.keys()) if (!store.endpoints.has(id)) this.#lost.delete(id);
+    this.#parts.resolver.followUpdates();
     // Dependent objects are removed first.
     const endpoints = await this.#endpoints();
     const addresses = await this.#addresses(found);

@@ -74,6 +74,19 @@ export class Resolver {
     }
   }
 
+  /** Stores changed options, so that a network that has to be created again gets its latest ones. */
+  followUpdates(): void {
+    const { store, networks } = this.#deps;
+    for (const record of store.networks.values()) {
+      const definition = record.overlay && networks.find(record.overlay.id);
+      if (definition === undefined || record.overlay === undefined) continue;
+      const { guard, routed, mesh, idleGateway } = snapshotOf(definition);
+      const { overlay } = record;
+      if (guard !== overlay.guard || routed !== (overlay.routed ?? false) || mesh !== (overlay.mesh ?? false))
+        store.putNetwork({ ...record, overlay: { ...overlay, guard, routed, mesh, idleGateway } });
+    }
+  }
+
   /** Docker has the network but we have no record: our state was lost, or comes from an earlier version. */
   async adopt(id: string): Promise<NetworkRecord | undefined> {
     const { docker, store, now, log, driverName } = this.#deps;
@@ -133,7 +146,7 @@ export class Resolver {
     if (hasRoutedLabel !== true || isRouted(definition)) return;
     this.#deps.log.warn(
       { network: definition.name },
-      'this network is not routed to others, though a label of it in Docker says so: remove it on all hosts and create it with --opt routed, without --internal and --gateway',
+      'this network is not routed to others, though a label of it in Docker says so: run "overlayd networks update NAME --opt routed"',
     );
   }
 

@@ -9,6 +9,7 @@ import { OverlaydError } from '../../base/errors.ts';
 import { guardLabels, readGuard } from '../guard-mode.ts';
 import { meshLabels } from '../mesh.ts';
 import { routedLabels } from '../routed.ts';
+import type { NetworkDetail } from '../schemas.ts';
 import { describeUse } from '../uses.ts';
 import { clientVerb, withClient } from '../../cli/client-command.ts';
 import { forEachName } from '../../cli/several.ts';
@@ -69,8 +70,16 @@ export function createCommand(context: CliContext): Command {
         context.out(
           printable(`network ${network.name}: VNI ${vni}, subnet ${subnets || 'none'}, MTU ${mtu}`) + '\n',
         );
+        context.err(dockerAdvice(network));
       }
     });
+}
+
+/** Prints the Docker command unless overlayd has created the network in Docker itself. */
+function dockerAdvice({ docker }: NetworkDetail): string {
+  if (docker === undefined || docker.exists) return '';
+  const problem = docker.problem === undefined ? '' : `warning: ${printable(docker.problem)}\n`;
+  return `${problem}To use the network with Docker, run this on each host:\n  ${printable(docker.command)}\n`;
 }
 
 export function removeCommand(context: CliContext): Command {

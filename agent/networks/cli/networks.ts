@@ -104,6 +104,9 @@ function renderNetwork(network: NetworkDetail): string {
     ]),
     ...(network.createdBy === undefined ? [] : [['created by', network.createdBy] as [string, string]]),
     ...(network.configuredOn ?? []).map((host): [string, string] => ['configured', host]),
+    ...(network.docker?.exists === false
+      ? [['docker', `not on this host; run: ${network.docker.command}`] as [string, string]]
+      : []),
     ['macs', macs],
     ['members', members.join(', ')],
     ...uses.map((use): [string, string] => ['used by', describeUse(use)]),

@@ -23,6 +23,7 @@ import type { NetworkCommands } from '../../../agent/networks/api.ts';
 import type { FdbEntry } from '../../../agent/networks/schemas.ts';
 import { portsRoutes } from '../../../agent/ports/api.ts';
 import { configApi } from '../../../agent/run/config-api.ts';
+import { mirrorApi } from '../../../agent/docker/mirror/api.ts';
 import { listingsApi } from '../../../agent/listings/api.ts';
 import { ServicesFeature } from '../../../agent/services/feature.ts';
 import { guestRoutes } from '../../../agent/services/guests-api.ts';
@@ -124,6 +125,7 @@ export function routesOf(view: FakeView): Route[] {
     ...networkRoutes(networks),
     ...fdbRoutes({ entries: (network) => view.fdb(network) }, nameOf),
     ...services.routes,
+    route(mirrorApi.cleanUp, () => ({ removed: ['blue'], inUse: ['red'] })),
     route(listingsApi.containers, ({ query: { network } }) => ({
       rows: view.fdb(network && nameOf(network)),
       missing: [],

@@ -55,6 +55,7 @@ void tap.test('defaults', async (t) => {
       dockerSocket: '/run/docker.sock',
       dockerPlugin: { path: '/run/docker/plugins/overlayd.sock', isDefault: true },
       dockerScope: 'local',
+      dockerNetworks: 'auto',
       logLevel: 'info',
       logFormat: undefined,
       removeTapsOnExit: false,

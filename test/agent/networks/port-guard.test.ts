@@ -51,7 +51,7 @@ async function scene(
   const host = await localHost(t, folder, { kept });
   const { networks, dataplane, reconciler } = host;
   const { log, lines } = recordingLog();
-  const options = { endpoints: networks.guarded, dataplane, reconciler, log };
+  const options = { endpoints: networks.guarded, joined: host.joined, dataplane, reconciler, log };
   const guard = new PortGuard({ ...options, find: (name) => networks.find(name) });
   t.teardown(() => guard.close());
   const asked: string[] = [];
