@@ -17,7 +17,7 @@ async function hasNetworks(engine: Engine, names: string): Promise<void> {
   await until(what, LIMIT_MS, async () => (await dockerNetworks(engine)) === names);
 }
 
-async function pings(from: DockerContainer, to: string, seconds = '1'): Promise<boolean> {
+async function pings(from: DockerContainer, to: string, seconds = 1): Promise<boolean> {
   return (await from.exec(['ping', '-n', '-c1', `-W${seconds}`, to])).status === 0;
 }
 
