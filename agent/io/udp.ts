@@ -23,10 +23,13 @@ const SO_RCVBUFFORCE = 33;
 const IPPROTO_IP = 0;
 const IPPROTO_IPV6 = 41;
 const IP_MTU_DISCOVER = 10;
+const IP_RECVTOS = 13;
 const IPV6_MTU_DISCOVER = 23;
 const IPV6_V6ONLY = 26;
+const IPV6_RECVTCLASS = 66;
 const PMTUDISC_PROBE = 3; // the same number for both families
 const SOL_UDP = 17;
+const UDP_NO_CHECK6_RX = 102;
 const UDP_GRO = 104;
 
 const BUFFER_SIZE = 8 << 20;
@@ -122,6 +125,12 @@ function receiveSocket(request: UdpRequest, notes: string[]): number {
   const fd = newSocket(request.addr);
   try {
     if (request.receivers > 1) setOption(fd, SOL_SOCKET, SO_REUSEPORT, 1);
+    // The core copies congestion marks from the outer header (RFC 6040).
+    if (addressFamily(request.addr) === libc.AF_INET6) {
+      setOption(fd, IPPROTO_IPV6, IPV6_RECVTCLASS, 1);
+      // RFC 7348 section 5 requires accepting a zero UDP checksum, which Linux does by default only for IPv4.
+      setOption(fd, SOL_UDP, UDP_NO_CHECK6_RX, 1);
+    } else setOption(fd, IPPROTO_IP, IP_RECVTOS, 1);
     const roomy =
       setOption(fd, SOL_SOCKET, SO_RCVBUFFORCE, BUFFER_SIZE) ||
       setOption(fd, SOL_SOCKET, SO_RCVBUF, BUFFER_SIZE);

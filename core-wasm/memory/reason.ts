@@ -127,5 +127,8 @@ export const REASON_MEMBER_GONE: u32 = 50;
 /** A client opened two connections by two hosts, with the same port of its own, and the service gave both to one container. It repeats the second, which then goes to another one. */
 export const REASON_PORTS_IN_USE: u32 = 51;
 
+/** A router in the underlay marked the packet as congested, but the inner packet does not use ECN, so its sender can only notice a loss (RFC 6040). */
+export const REASON_CONGESTION: u32 = 52;
+
 /** Number of reasons; one above the last. */
-export const REASONS: u32 = 52;
+export const REASONS: u32 = 53;

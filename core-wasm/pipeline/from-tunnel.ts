@@ -5,7 +5,8 @@
  *   1. receive      a message of recvmmsg; its sender is a member; UDP_GRO's run is split into datagrams
  *   2. unwrap       by the first byte: sealed (opened by now, and no replay), a handshake (to control), or clear
  *      decapsulate  the VXLAN header is whole and names a network of ours, and came as the network wants it
- *   3. inspect      the inner source is a unicast address; where the peer speaks no gossip, learn it and see what is unfinished
+ *   3. inspect      the inner source is a unicast address; a congestion mark is copied inwards (ecn.ts); where the peer speaks
+ *                   no gossip, learn it and see what is unfinished
  *   4. host link    what a container there answers to this host goes to its kernel; what that host's kernel sends to a
  *                   container here is noted, so that answers find back
  *   5. forward      (forward.ts) to local ports only, runs of one flow as super-frames (coalesce.ts)
@@ -16,6 +17,7 @@ import { capture, captured, isWatched } from '../rings/capture';
 import { classify } from '../stages/classify';
 import { flushGroup } from '../stages/coalesce';
 import { COUNTER_FROM_TUNNEL, COUNTER_FROM_TUNNEL_BYTES, COUNTER_PUNTED } from '../memory/counters';
+import { markCongestion, mayMark } from '../stages/ecn';
 import { ETHERNET_SIZE, ETHERNET_SOURCE } from '../formats/ethernet';
 import { EVENT_SESSION_HEARD, emit } from '../rings/event';
 import { forward, fromPeer } from './forward';
@@ -53,6 +55,7 @@ import {
   messageLength,
   messageName,
   messageNameLength,
+  messageTos,
   messageTruncated,
 } from '../rings/receive';
 import { FROM_RELAY, RELAY_MASK, RELAY_MESSAGE, TO_RELAY, TYPE_MASK, WRAPPER_SIZE } from '../formats/relay';
@@ -83,6 +86,9 @@ import { VXLAN_SIZE, vxlanHasVni, vxlanVni } from '../formats/vxlan';
 /** The last look-up, good within one message: its datagrams mostly belong to one network. */
 let lastVni: u32 = 0;
 let lastNetwork: u32 = NO_NETWORK;
+
+/** The TOS byte or traffic class of the outer header of the current message. */
+let outerTos: u32 = 0;
 
 /** A call ended for want of room in the out table: the next one goes on at that datagram. */
 let isPaused: bool = false;
@@ -177,6 +183,7 @@ function receive(message: u32, isResumed: bool): void {
     return;
   }
   lastNetwork = NO_NETWORK;
+  outerTos = messageTos(message);
   let at = messageData(message) + first * size;
   let left = length - first * size;
   for (let i: u32 = first; i < datagrams; i++) {
@@ -274,6 +281,10 @@ function inspect(network: u32, peer: u32, frame: usize, length: u32): u32 {
   const refusal = guardMacs(frame);
   if (refusal) return refusal;
   classify(frame, length);
+  if (mayMark(outerTos)) {
+    const reason = markCongestion(frame, outerTos);
+    if (reason) return reason;
+  }
   clearOffload();
   if (peerLearns(peer)) {
     noteUnfinished(peer, frame, length);

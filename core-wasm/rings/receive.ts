@@ -17,6 +17,10 @@ import {
   STATE_ADDRESS,
 } from '../memory/layout';
 
+const SOL_IP: u32 = 0;
+const IP_TOS: u32 = 1;
+const SOL_IPV6: u32 = 41;
+const IPV6_TCLASS: u32 = 67;
 const SOL_UDP: u32 = 17;
 const UDP_GRO: u32 = 104;
 const CMSG_HEADER: u32 = 16;
@@ -50,8 +54,8 @@ export function messageTruncated(message: u32): bool {
   return (load<u32>(headerAt(message), 48) & MSG_TRUNC) != 0 || messageLength(message) > RX_DATA_SIZE;
 }
 
-/** Size of the datagrams that UDP_GRO merged into this message; 0 when it is a single one. */
-export function messageSegment(message: u32): u32 {
+/** Returns the address of the data of a control message, or 0 if the kernel sent none of this kind. */
+function controlData(message: u32, level: u32, type: u32): usize {
   const control: usize = RX_CONTROL_BASE + message * RX_CONTROL_SIZE;
   const there = load<u64>(headerAt(message), 40);
   const end: u32 = there < RX_CONTROL_SIZE ? (there as u32) : RX_CONTROL_SIZE;
@@ -59,13 +63,27 @@ export function messageSegment(message: u32): u32 {
   while (at + CMSG_HEADER + 4 <= end) {
     const length = load<u64>(control + at);
     if (length < CMSG_HEADER || length > ((end - at) as u64)) return 0;
-    if (load<u32>(control + at, 8) == SOL_UDP && load<u32>(control + at, 12) == UDP_GRO) {
-      const size = load<i32>(control + at, 16);
-      return size > 0 ? size : 0;
-    }
+    if (load<u32>(control + at, 8) == level && load<u32>(control + at, 12) == type)
+      return control + at + CMSG_HEADER;
     at += ((length as u32) + 7) & ~7;
   }
   return 0;
+}
+
+/** Size of the datagrams that UDP_GRO merged into this message; 0 when it is a single one. */
+export function messageSegment(message: u32): u32 {
+  const data = controlData(message, SOL_UDP, UDP_GRO);
+  const size = data ? load<i32>(data) : 0;
+  return size > 0 ? size : 0;
+}
+
+/** The TOS byte or traffic class of the outer IP header. UDP_GRO merges only datagrams that have the same one. */
+export function messageTos(message: u32): u32 {
+  const data =
+    messageNameLength(message) == NAME_ROOM
+      ? controlData(message, SOL_IPV6, IPV6_TCLASS)
+      : controlData(message, SOL_IP, IP_TOS);
+  return data ? load<u8>(data) : 0;
 }
 
 /** Bytes of each datagram in this message but the last, which may be shorter. */

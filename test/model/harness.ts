@@ -163,8 +163,8 @@ export class Harness {
     return this.core.exports.fromTap(port, slot, header.length + frame.length);
   }
 
-  /** Puts a received message into place `index`: `segment` is what UDP_GRO would say. */
-  receive(index: number, from: string, data: Uint8Array, segment?: number): void {
+  /** Puts a received message into place `index`: `segment` is what UDP_GRO would say, and `tos` is the outer TOS byte. */
+  receive(index: number, from: string, data: Uint8Array, segment?: number, tos?: number): void {
     const { view, bytes } = this.core;
     const header = this.constant('RX_TABLE') + index * 64;
     const address = ip(from);
@@ -179,12 +179,17 @@ export class Harness {
     bytes.set(data, this.constant('RX_DATA_BASE') + index * this.constant('RX_DATA_SIZE'));
     view.setUint32(header + 56, data.length, true);
     const control = this.constant('RX_CONTROL_BASE') + index * this.constant('RX_CONTROL_SIZE');
-    view.setUint32(header + 40, segment === undefined ? 0 : 24, true);
-    if (segment === undefined) return;
-    view.setBigUint64(control, 20n, true);
-    view.setUint32(control + 8, 17, true);
-    view.setUint32(control + 12, 104, true);
-    view.setUint32(control + 16, segment, true);
+    let size = 0;
+    const addControl = (level: number, type: number, length: number, value: number): void => {
+      view.setBigUint64(control + size, BigInt(16 + length), true);
+      for (const [at, word] of [level, type, value].entries())
+        view.setUint32(control + size + 8 + 4 * at, word, true);
+      size += 24;
+    };
+    if (segment !== undefined) addControl(17, 104, 4, segment);
+    if (tos !== undefined && from.includes('.')) addControl(0, 1, 1, tos);
+    else if (tos !== undefined) addControl(41, 67, 4, tos);
+    view.setUint32(header + 40, size, true);
   }
 
   /** One datagram, or a run of them that UDP_GRO merged; `open` does what is to be done before fromTunnel. */

@@ -245,3 +245,29 @@ const campaign = (test: Test, sim: Simulation): void => {
   fewSay(test, nodes, made.size + gone.size);
 };
 scenario('a campaign of creations, removals, deaths and splits', [1, 2, 3, 4], campaign);
+
+scenario('a change of labels reaches all hosts, also from a host that stops at once', [1, 2], (test, sim) => {
+  const nodes = cluster(test, sim, 6);
+  const { id } = create(nodes[0]!, 'blue').made;
+  sim.run(MINUTE);
+  const relabel = (node: SimNode, mode: string): void =>
+    node.do((_swim, now) => networksOf(node).keeper.relabel(now, new Map([[id, { mode }]])));
+  const allHave = (mode: string): boolean =>
+    nodes.every((node) => networksOf(node).keeper.registry.made.get(id)?.made.labels['mode'] === mode);
+  relabel(nodes[4]!, 'first');
+  test.ok(sim.runUntil(() => allHave('first'), 2_000));
+  sim.run(2 * MINUTE);
+  test.equal(networksOf(nodes[4]!).said(), 0, 'the usual hosts have taken over the record');
+
+  // The host stores the change, but stops before any other host has received it.
+  sim.network.partition([ips([nodes[5]!]), ips(nodes.slice(0, 5))]);
+  relabel(nodes[5]!, 'second');
+  nodes[5]!.crash();
+  sim.run(MINUTE);
+  sim.network.heal();
+  nodes[5]!.start();
+  test.ok(
+    sim.runUntil(() => allHave('second'), 2 * MINUTE),
+    'the change is announced after its restart',
+  );
+});
