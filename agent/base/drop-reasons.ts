@@ -51,4 +51,5 @@ export const DROP_REASONS: Readonly<Record<string, string>> = {
   "member-refused": "A container of a service refused a connection, as when it is about to stop. The client repeats it and gets another container.",
   "member-gone": "The container that had a connection to a service is gone. The client is told by a reset.",
   "ports-in-use": "A client opened two connections by two hosts, with the same port of its own, and the service gave both to one container. It repeats the second, which then goes to another one.",
+  "congestion": "A router in the underlay marked the packet as congested, but the inner packet does not use ECN, so its sender can only notice a loss (RFC 6040).",
 };

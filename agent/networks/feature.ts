@@ -73,10 +73,7 @@ export class NetworksFeature implements Feature {
         return changed(nameOrId);
       },
     };
-    this.routes = [
-      ...networkRoutes(commands),
-      ...fdbRoutes(this.fdb, (nameOrId) => this.nameOf(nameOrId)),
-    ];
+    this.routes = [...networkRoutes(commands), ...fdbRoutes(this.fdb, (nameOrId) => this.nameOf(nameOrId))];
   }
 
   /** Restores TAPs and endpoints of earlier runs. */

@@ -7,9 +7,11 @@ import { printJson, printable } from '../../cli/output.ts';
 import { mirrorApi } from './api.ts';
 
 export function dockerCleanupCommand(context: CliContext): Command {
-  return clientVerb('docker-cleanup', 'remove the unused Docker networks that overlayd created on this host', [
-    'overlayd docker-cleanup    overlayd creates them again at its next start',
-  ]).action(async (options: ClientOptions) => {
+  return clientVerb(
+    'docker-cleanup',
+    'remove the unused Docker networks that overlayd created on this host',
+    ['overlayd docker-cleanup    overlayd creates them again at its next start'],
+  ).action(async (options: ClientOptions) => {
     const result = await withClient(options.socket, (client) => client.ask(mirrorApi.cleanUp));
     if (options.output === 'json') return printJson(context, result);
     for (const name of result.removed) context.out(`Docker network ${printable(name)} removed\n`);

@@ -64,24 +64,29 @@ void t.test('only networks made by overlayd are created, and only its own are re
   test.strictSame(await names(), ['by-hand']);
 });
 
-void t.test('attaching a TAP frees the name for macvlan, unless a container has the network', async (test) => {
-  const { state, names } = scene([definition('blue')]);
-  await names();
-  state.attached.add('id-blue');
-  state.stopped = true;
-  test.strictSame(await names(), ['blue']);
-  state.stopped = false;
-  test.strictSame(await names(), []);
-  state.attached.clear();
-  test.strictSame(await names(), ['blue']);
-});
+void t.test(
+  'attaching a TAP frees the name for macvlan, unless a container has the network',
+  async (test) => {
+    const { state, names } = scene([definition('blue')]);
+    await names();
+    state.attached.add('id-blue');
+    state.stopped = true;
+    test.strictSame(await names(), ['blue']);
+    state.stopped = false;
+    test.strictSame(await names(), []);
+    state.attached.clear();
+    test.strictSame(await names(), ['blue']);
+  },
+);
 
 void t.test('an unrelated network with the same name is left alone and reported once', async (test) => {
   const blue = definition('blue');
   const { mirror, names, lines } = scene([blue], [{ Name: 'blue', Driver: 'bridge' }]);
   await names();
   await names();
-  test.match(mirror.findings(), [{ check: 'docker-networks', what: /its own network "blue" \(driver bridge\)/ }]);
+  test.match(mirror.findings(), [
+    { check: 'docker-networks', what: /its own network "blue" \(driver bridge\)/ },
+  ]);
   test.equal(mirror.stateOf(blue)?.exists, false);
   test.equal(lines.length, 1);
 });
