@@ -26,7 +26,7 @@ import { needsHostGateway } from './host-gateway.ts';
 import { isMesh } from './mesh.ts';
 import { describeRefused, olderFirst, readable, routingOf } from './routing.ts';
 import type { Routing } from './routing.ts';
-import { updatedLabels, withoutOptions } from './update.ts';
+import { updatedLabels, withLabels, withoutOptions } from './update.ts';
 import { AwayHosts, describeUse } from './uses.ts';
 
 export interface DefinitionsOptions {
@@ -204,8 +204,8 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     // An alias is merged only while the first definition has all of its labels, so aliases lose their options.
     const aliases = network.aliases
       .flatMap((id) => this.#keeper.registry.made.get(id) ?? [])
-      .map(({ made }) => [made.id, withoutOptions(made.labels)] as const);
-    this.#keeper.relabel(monotonicMs(), new Map([...aliases, [network.id, labels]]));
+      .map((alias) => withLabels(alias, withoutOptions(alias.made.labels)));
+    this.#keeper.revise(monotonicMs(), [...aliases, withLabels(network.made, labels)]);
     this.#options.log.info({ network: definition.name }, 'the options of a network were changed');
     this.#afterStep();
     return definitionOf(this.known(network.id));

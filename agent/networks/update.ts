@@ -1,19 +1,19 @@
 /** Validates a change of the options of an existing network, and computes the network's new labels. */
+import { firstAddress } from '../../proto/networks/cidr.ts';
 import { LABELS_MAX, LABEL_BYTES_MAX, labelBytes } from '../../proto/state/values/network.ts';
+import type { MadeNetwork } from '../../proto/state/values/network.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { NetworkUpdate } from '../config/schema.ts';
-import { idleLabels, idleOf, isIdle } from '../docker/driver/idle-gateway.ts';
-import { gatewayOf, subnetOf } from '../docker/driver/subnets.ts';
 import { GUARD_LABEL, guardLabels, guardOf } from './guard-mode.ts';
 import { needsHostGateway } from './host-gateway.ts';
 import type { NetworkDefinition } from './interface.ts';
 import { MESH_LABEL, isMesh, meshLabels } from './mesh.ts';
+import { BOTH_FAMILIES, RESERVED_GATEWAY_LABEL, isGatewayReserved } from './reserved-gateway.ts';
 import { ROUTED_LABELS, isRouted, routedLabels } from './routed.ts';
 
 type Labels = Readonly<Record<string, string>>;
 
 const OPTION_LABELS: readonly string[] = [GUARD_LABEL, MESH_LABEL, ...ROUTED_LABELS];
-const FAMILIES = [4, 6] as const;
 
 /** Returns the labels without those that hold the options `guard`, `mesh` and `routed`. */
 export function withoutOptions(labels: Labels): Labels {
@@ -34,7 +34,7 @@ export function updatedLabels(network: NetworkDefinition, update: NetworkUpdate)
   const labels = {
     ...withoutOptions(network.labels),
     // `mesh` and `routed` imply that the hosts are the gateway, which must stay so when these options are turned off.
-    ...idleLabels(needsHostGateway(network) ? 'true' : idleOf(network)),
+    ...(needsHostGateway(network) && { [RESERVED_GATEWAY_LABEL]: BOTH_FAMILIES }),
     ...guardLabels(guard === 'default' ? undefined : guard),
     ...meshLabels(mesh),
     ...routedLabels(routed),
@@ -57,13 +57,26 @@ function checkHostsAreGateway(network: NetworkDefinition, option: 'routed' | 'me
   );
 }
 
-function gatewayObstacle(network: NetworkDefinition): string | undefined {
-  if (network.internal) return 'is internal';
-  for (const family of FAMILIES) {
-    if (subnetOf(network, family) === undefined) continue;
-    const gateway = gatewayOf(network, family);
-    if (gateway === undefined) return `has no IPv${family} gateway`;
-    if (!isIdle(network, family)) return `was created with the gateway ${gateway}`;
-  }
+function gatewayObstacle({ internal, labels, gateway, gateway6 }: NetworkDefinition): string | undefined {
+  if (internal) return 'is internal';
+  if (gateway !== undefined && !isGatewayReserved(labels, 4)) return `was created with --gateway ${gateway}`;
+  if (gateway6 !== undefined && !isGatewayReserved(labels, 6))
+    return `was created with --gateway ${gateway6}`;
   return undefined;
+}
+
+/**
+ * Returns the record with the new labels. A network whose hosts are its only gateway names the gateway addresses in its
+ * record, as at creation, so its subnet cannot be chosen again.
+ */
+export function withLabels(network: MadeNetwork, labels: Labels): MadeNetwork {
+  const { subnet, gateway, made } = network;
+  if (!needsHostGateway({ labels })) return { ...network, made: { ...made, labels } };
+  const gateway6 = made.gateway6 || firstAddress(made.subnet6);
+  const chosen = { ...made.chosen, subnet: false };
+  return {
+    ...network,
+    gateway: gateway || firstAddress(subnet),
+    made: { ...made, labels, gateway6, chosen },
+  };
 }

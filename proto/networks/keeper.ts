@@ -108,21 +108,11 @@ export class NetworkKeeper {
     this.step(now);
   }
 
-  /**
-   * Replaces the labels of networks, by id, with a new revision that wins on all hosts. If `keep` throws, nothing has
-   * changed.
-   */
-  relabel(now: number, labelsById: ReadonlyMap<string, MadeNetwork['made']['labels']>): void {
-    const before: MadeNetwork[] = [];
-    for (const [id, labels] of labelsById) {
-      const network = this.#registry.made.get(id);
-      if (network === undefined) continue;
-      before.push(network);
-      this.#registry.merge({
-        ...network,
-        made: { ...network.made, labels, revision: network.made.revision + 1 },
-      });
-    }
+  /** Stores changed networks as new revisions, which win on all hosts. If `keep` throws, nothing has changed. */
+  revise(now: number, networks: readonly MadeNetwork[]): void {
+    const before = networks.flatMap(({ made }) => this.#registry.made.get(made.id) ?? []);
+    for (const network of networks)
+      this.#registry.merge({ ...network, made: { ...network.made, revision: network.made.revision + 1 } });
     try {
       this.#keep();
     } catch (error) {

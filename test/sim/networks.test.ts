@@ -250,8 +250,13 @@ scenario('a change of labels reaches all hosts, also from a host that stops at o
   const nodes = cluster(test, sim, 6);
   const { id } = create(nodes[0]!, 'blue').made;
   sim.run(MINUTE);
-  const relabel = (node: SimNode, mode: string): void =>
-    node.do((_swim, now) => networksOf(node).keeper.relabel(now, new Map([[id, { mode }]])));
+  const relabel = (node: SimNode, mode: string): void => {
+    const { keeper } = networksOf(node);
+    const network = keeper.registry.made.get(id)!;
+    node.do((_swim, now) =>
+      keeper.revise(now, [{ ...network, made: { ...network.made, labels: { mode } } }]),
+    );
+  };
   const allHave = (mode: string): boolean =>
     nodes.every((node) => networksOf(node).keeper.registry.made.get(id)?.made.labels['mode'] === mode);
   relabel(nodes[4]!, 'first');

@@ -6,26 +6,24 @@
 import { needsHostGateway } from '../../networks/host-gateway.ts';
 import type { NetworkRecord } from './driver-store.ts';
 import { gatewayOf } from './subnets.ts';
-
-const LABEL = 'overlayd.idle-gateway';
-const BOTH = 'true';
+import { BOTH_FAMILIES, RESERVED_GATEWAY_LABEL, isGatewayReserved } from '../../networks/reserved-gateway.ts';
 
 /** Value of the label: `true` for all families, `4` or `6` for one; empty if no gateway is idle. */
 export type Idle = string;
 
 export function idleLabels(idle: Idle): Readonly<Record<string, string>> {
-  return idle === '' ? {} : { [LABEL]: idle };
+  return idle === '' ? {} : { [RESERVED_GATEWAY_LABEL]: idle };
 }
 
 export function idleOf({ labels }: Pick<Gateways, 'labels'>): Idle {
-  return labels?.[LABEL] ?? '';
+  return labels?.[RESERVED_GATEWAY_LABEL] ?? '';
 }
 
 /** As requested from Docker on this host. */
 export function plannedIdle({ plan4, plan6 }: Pick<NetworkRecord, 'plan4' | 'plan6'>): Idle {
   const isIdle4 = plan4?.isGatewayGiven !== true;
   const isIdle6 = plan6?.isGatewayGiven !== true;
-  if (isIdle4 && isIdle6) return BOTH;
+  if (isIdle4 && isIdle6) return BOTH_FAMILIES;
   if (isIdle4) return '4';
   return isIdle6 && plan6 !== undefined ? '6' : '';
 }
@@ -39,8 +37,7 @@ interface Gateways {
 
 /** No user requested the gateway of this family. Some networks have none but ours. */
 export function isIdle(network: Gateways, family: 4 | 6): boolean {
-  const { labels = {} } = network;
-  return needsHostGateway({ labels }) || [BOTH, String(family)].includes(idleOf(network));
+  return isGatewayReserved(network.labels ?? {}, family);
 }
 
 /** The gateway that a user requested. */

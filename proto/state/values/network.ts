@@ -38,7 +38,7 @@ export interface NetworkOrigin {
   readonly creator: string;
   /** Creation time; the earlier network wins a conflict. */
   readonly hlc: bigint;
-  /** Increases when VNI or subnet are chosen again, or the labels change. */
+  /** Increases when VNI or subnet are chosen again, or options change. */
   readonly revision: number;
   readonly subnet6: string;
   readonly gateway6: string;

@@ -23,6 +23,7 @@ import { fakeView, routesOf, scratchDirectory, silentLog, startFakeDaemon } from
 const BODIES: Readonly<Record<string, object>> = {
   '/v1/join': { addresses: ['192.0.2.2'] },
   '/v1/networks': { name: 'green', subnets: ['10.9.0.0/16'] },
+  '/v1/networks/overlay/update': { mesh: true },
   '/v1/networks/overlay/attach': { tap: 'blue0' },
   '/v1/networks/overlay/detach': { force: true },
   '/v1/networks/overlay/docker-range': { size: 256 },

@@ -33,6 +33,7 @@ void tap.test('help of every verb, examples first', async (t) => {
     'identities',
     'revoke',
     'docker-command',
+    'docker-cleanup',
     'config',
     'doctor',
     'wait',

@@ -22,6 +22,9 @@ void t.test('options change, other labels stay, and the result is stored', async
   test.equal(definitions.update('blue', { mesh: true }).labels['overlayd.guard'], 'strict');
   test.equal(definitions.mesh.length, 1);
   test.notOk('overlayd.guard' in definitions.update('blue', { guard: 'default' }).labels);
+  const { subnet } = definitions.create({ name: 'plain' });
+  const gateway = subnet?.replace('0/20', '1');
+  test.equal(definitions.update('plain', { routed: true }).gateway, gateway, 'the record names the gateway');
   const revision = (): number => definitions.known('blue').made!.made.revision;
   const before = revision();
   definitions.update('blue', { mesh: true });
