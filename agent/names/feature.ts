@@ -217,6 +217,7 @@ export class NamesFeature implements Feature {
     try {
       const resolver = await ContainerResolver.open(await this.#sockets.open(namespace, 'names'), {
         answer: (query, transport) => this.#answer(served.container, query, transport),
+        openTcpSocket: async () => (await this.#sockets.open(namespace, 'tcp'))[0],
         isReady: () => isReady(served),
         count: (outcome) => this.#counts.set(outcome, this.#counts.get(outcome)! + 1),
         onFailure: (err) => {

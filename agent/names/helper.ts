@@ -4,7 +4,8 @@
  *
  * stdin is a connection (SOCK_SEQPACKET), and the program ends with it. Each message is one request:
  *
- *   PATH                        the sockets for DNS
+ *   PATH                        the sockets for DNS over UDP, and a netlink socket for nftables
+ *   PATH tcp                    a socket for DNS over TCP
  *   PATH routes                 a netlink socket for routes
  *   PATH tap NAME MAC QUEUES    the queues of the existing TAP that overlayd created as NAME
  *
@@ -14,20 +15,19 @@ import { parseMac } from '../../proto/state/values/mac.ts';
 import { POLLIN, poll } from '../io/libc.ts';
 import { closeAll, receiveDescriptors, sendDescriptors } from '../io/passed-descriptors.ts';
 import { attachEndpointTap } from '../io/tap.ts';
+import { dockerNamespace } from './docker-namespace.ts';
 import { openSockets } from './namespace-sockets.ts';
 
-/** Docker's own namespaces alone; the host's is there as "default". */
-const NAMESPACE = /^(\/var)?\/run\/(snap\.)?docker\/netns\/[0-9a-f]{12}$/;
+/** The path may contain spaces. */
+const REQUEST = /^(.*?\/netns\/[0-9a-f]{12}) (.+)$/;
 const TAP_REQUEST = /^tap (ovl[0-9a-f]{12}) ((?:[0-9a-f]{2}:){5}[0-9a-f]{2}) ([1-9]|[1-5]\d|6[0-4])$/;
 const STDIN = 0;
-const PATH_MAX_BYTES = 256;
+const REQUEST_MAX_BYTES = 4_096;
 
 function openRequested(request: string): readonly number[] {
-  const [path = '', ...words] = request.split(' ');
-  if (!NAMESPACE.test(path)) throw new Error('this is no network namespace of a container');
-  if (words.length === 0) return openSockets(path, 'names');
-  const purpose = words.join(' ');
-  if (purpose === 'routes') return openSockets(path, 'routes');
+  const [, requested = request, purpose = 'names'] = REQUEST.exec(request) ?? [];
+  const path = dockerNamespace(requested);
+  if (purpose === 'names' || purpose === 'tcp' || purpose === 'routes') return openSockets(path, purpose);
   const [, name, mac, queues] = TAP_REQUEST.exec(purpose) ?? [];
   if (name === undefined || mac === undefined) throw new Error('the helper does not know this request');
   return attachEndpointTap(path, name, parseMac(mac), Number(queues));
@@ -47,7 +47,7 @@ function answer(question: string): void {
 
 for (;;) {
   poll(Int32Array.of(STDIN, POLLIN), 1, -1);
-  const { message } = receiveDescriptors(STDIN, PATH_MAX_BYTES, 0) ?? {};
+  const { message } = receiveDescriptors(STDIN, REQUEST_MAX_BYTES, 0) ?? {};
   if (message === undefined) continue;
   if (message.length === 0) break;
   answer(new TextDecoder().decode(message));

@@ -11,7 +11,7 @@ export function namesMetrics(source: Source): Metric[] {
   return [
     counter(
       'names_questions_total',
-      'DNS questions of containers: `answered`, `forwarded` to Docker, or dropped as `malformed` or `flood`.',
+      'DNS queries of containers over UDP and TCP: `answered`, `forwarded` to Docker, or dropped as `malformed` or `flood`.',
       ['outcome'],
       () => by('outcome', source.counts),
     ),

@@ -1,12 +1,30 @@
-/** The one thing in containers that needs CAP_SYS_ADMIN: sockets in their network namespaces. They are of no use yet. */
+/** Sockets in the network namespaces of containers. Opening them needs CAP_SYS_ADMIN; binding and connecting them does not. */
 import { inNamespace } from '../io/netns.ts';
-import { AF_INET, SOCK_CLOEXEC, SOCK_DGRAM, SOCK_NONBLOCK, SOCK_RAW, close, socket } from '../io/libc.ts';
-import { AF_NETLINK, NETLINK_NETFILTER, NETLINK_ROUTE } from '../io/rtnetlink.ts';
+import {
+  AF_INET,
+  SOCK_CLOEXEC,
+  SOCK_DGRAM,
+  SOCK_NONBLOCK,
+  SOCK_RAW,
+  SOCK_STREAM,
+  SOL_SOCKET,
+  bind,
+  close,
+  connect,
+  errno,
+  errnoName,
+  setsockopt,
+  socket,
+} from '../io/libc.ts';
+import { portBytes } from '../io/nft-rules.ts';
+import { AF_NETLINK, NETLINK_NETFILTER, NETLINK_ROUTE, u32Bytes } from '../io/rtnetlink.ts';
 import { systemError } from '../io/system-error.ts';
+import { DNS_PORT, PAST_US_MARK, RESOLVER } from './redirection.ts';
 
 /** Descriptors, by what they are for. */
 export interface NamespaceSockets {
   readonly names: readonly [questions: number, resolver: number, netfilter: number];
+  readonly tcp: readonly [socket: number];
   readonly routes: readonly [netlink: number];
 }
 
@@ -18,8 +36,11 @@ const KINDS = {
     [AF_INET, SOCK_DGRAM, 0],
     [AF_NETLINK, SOCK_RAW, NETLINK_NETFILTER],
   ],
+  tcp: [[AF_INET, SOCK_STREAM, 0]],
   routes: [[AF_NETLINK, SOCK_RAW, NETLINK_ROUTE]],
 } as const;
+const SO_MARK = 36;
+const SOCKADDR_IN_BYTES = 16;
 
 export function countSockets(purpose: Purpose): number {
   return KINDS[purpose].length;
@@ -36,4 +57,34 @@ export function openSockets<P extends Purpose>(namespace: string, purpose: P): N
   const failure = systemError('OVL_NAMES', `cannot open sockets in ${namespace}`);
   for (const fd of fds) if (fd >= 0) close(fd);
   throw failure;
+}
+
+/** Binds a socket to a free port of 127.0.0.1. Throws OverlaydError. */
+export function bindToLoopback(fd: number): void {
+  if (bind(fd, addressOf('127.0.0.1', 0), SOCKADDR_IN_BYTES) < 0)
+    throw systemError('OVL_NAMES', 'cannot bind a DNS socket');
+}
+
+/** Exempts a socket from overlayd's redirect, so that its queries reach Docker's resolver. Throws OverlaydError. */
+export function markForDocker(fd: number): void {
+  const mark = u32Bytes(PAST_US_MARK);
+  if (setsockopt(fd, SOL_SOCKET, SO_MARK, mark, mark.length) < 0)
+    throw systemError('OVL_NAMES', 'cannot mark a DNS socket');
+}
+
+/** Starts a TCP connection to Docker's resolver, without waiting for it. Throws OverlaydError. */
+export function connectToDocker(fd: number): void {
+  markForDocker(fd);
+  if (
+    connect(fd, addressOf(RESOLVER, DNS_PORT), SOCKADDR_IN_BYTES) < 0 &&
+    errnoName(errno()) !== 'EINPROGRESS'
+  )
+    throw systemError('OVL_NAMES', "cannot connect to Docker's resolver");
+}
+
+/** A struct sockaddr_in. */
+function addressOf(ip: string, port: number): Uint8Array {
+  const address = new Uint8Array(SOCKADDR_IN_BYTES);
+  address.set([AF_INET, 0, ...portBytes(port), ...ip.split('.').map(Number)]);
+  return address;
 }

@@ -6,8 +6,6 @@ import { QUESTIONS_PER_SECOND } from './redirection.ts';
 /** A client that waits for responses before it sends more queries loses none. */
 const HELD_MAX = 1_024;
 const HELD_MS = 5;
-/** A response costs one further query for each time that it contains this size. */
-const BYTES_PER_QUERY = 512;
 
 export class QueryGate {
   readonly #isReady: () => boolean;
@@ -32,15 +30,15 @@ export class QueryGate {
     return true;
   }
 
-  /** Accounts for the work of writing a large response. */
-  charge(responseBytes: number): void {
-    this.#allowance.spend(monotonicMs(), Math.floor(responseBytes / BYTES_PER_QUERY));
+  /** Counts work that costs as much as this number of further queries. */
+  charge(queries: number): void {
+    this.#allowance.spend(monotonicMs(), queries);
   }
 
-  /** Drops the waiting queries. */
+  /** Calls the waiting handlers, which must check whether their socket is still open. */
   close(): void {
     clearTimeout(this.#timer);
-    this.#held.length = 0;
+    for (const handle of this.#held.splice(0)) handle();
   }
 
   #mayPass(): boolean {

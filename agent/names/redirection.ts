@@ -1,13 +1,15 @@
 /**
- * The nftables rules that redirect a container's DNS queries to a socket of overlayd. They come before Docker's own NAT rule, in the
+ * The nftables rules that redirect a container's DNS queries to sockets of overlayd. They come before Docker's own NAT rule, in the
  * namespace of the given netlink socket.
  *
  * The table belongs to that socket (NFT_TABLE_F_OWNER, Linux 5.12). When the process dies, the kernel removes the table, and queries
  * go to Docker's resolver again.
  *
  * A killed process cannot delete its conntrack entries, and a client that keeps its socket would keep sending to the closed port.
- * The redirected queries therefore have a conntrack zone of their own, which no packet enters once the table is gone.
+ * The redirected UDP queries therefore have a conntrack zone of their own, which no packet enters once the table is gone. TCP needs
+ * no zone, because the kernel closes the connections of a killed process.
  */
+import type { Transport } from '../../proto/names/message.ts';
 import { PROTOCOL_NUMBERS } from '../base/ip-protocols.ts';
 import {
   META,
@@ -25,7 +27,7 @@ import {
   verdict,
 } from '../io/nft-rules.ts';
 import type { NewChain } from '../io/nft-rules.ts';
-import { NFT_HOOK, NFT_VERDICT, nftChange, nftCommitOn, nftU32 } from '../io/nft-ruleset.ts';
+import { NFT_HOOK, NFT_VERDICT, nftChange, nftCommitOn, nftU32, nftValue } from '../io/nft-ruleset.ts';
 import type { NftTable } from '../io/nft-ruleset.ts';
 import { attributeOf, u32Bytes } from '../io/rtnetlink.ts';
 
@@ -36,6 +38,10 @@ export const RESOLVER = '127.0.0.11';
 export const DNS_PORT = 53;
 /** What the kernel lets through to our socket; the rest costs nobody but the container that sends it. */
 export const QUESTIONS_PER_SECOND = 10_000;
+const CONNECTIONS_PER_SECOND = 1_000;
+
+/** The ports of overlayd's sockets on 127.0.0.1. */
+export type Ports = Readonly<Record<Transport, number>>;
 
 const TABLE: NftTable = { family: 'ip', table: 'overlayd-names' };
 /** Docker's rules are at -100. */
@@ -44,15 +50,17 @@ const BEFORE_CONNTRACK = -300;
 const NFT_CT_ZONE = 17;
 const LIMIT = { rate: 1, seconds: 2, burst: 3, type: 4, flags: 5 } as const;
 const [LIMIT_PACKETS, LIMIT_OVER] = [0, 1];
+const BITWISE = { source: 1, destination: 2, length: 3, mask: 4, xor: 5 } as const;
+const [TCP_FLAGS_OFFSET, SYN] = [13, 0x02];
 const SOURCE = { addressOffset: 12, portOffset: 0 };
 const DESTINATION = { addressOffset: 16, portOffset: 2 };
 const LOOPBACK = [127, 0, 0, 1];
 
-/** Redirects queries to `port` of 127.0.0.1. Returns undefined on success, or else the name of the kernel's error. */
-export function redirectQuestions(netlink: number, port: number): string | undefined {
-  const chains = [redirectChain(port), floodChain(port)];
+/** Redirects queries to the ports. Returns undefined on success, or else the name of the kernel's error. */
+export function redirectQuestions(netlink: number, ports: Ports): string | undefined {
+  const chains = [redirectChain(ports), floodChain(ports)];
   // A kernel without CONFIG_NF_CONNTRACK_ZONES refuses the first transaction as a whole.
-  if (nftCommitOn(netlink, newOwnedTable(TABLE, [...chains, zoneChain(port)])) === undefined)
+  if (nftCommitOn(netlink, newOwnedTable(TABLE, [...chains, zoneChain(ports.udp)])) === undefined)
     return undefined;
   return nftCommitOn(netlink, newOwnedTable(TABLE, chains));
 }
@@ -62,27 +70,49 @@ export function removeRedirect(netlink: number): void {
   nftCommitOn(netlink, [nftChange('deleteTable', TABLE)]);
 }
 
-function redirectChain(port: number): NewChain {
+function redirectChain(ports: Ports): NewChain {
   return {
     name: 'questions',
     base: { type: 'nat', hook: NFT_HOOK.output, priority: BEFORE_DOCKER },
-    rules: [[...clientQuery(), constant(portBytes(port)), expression('redir', [nftU32(1, REGISTER)])]],
+    rules: (['udp', 'tcp'] as const).map((transport) => [
+      ...clientQuery(transport),
+      constant(portBytes(ports[transport])),
+      expression('redir', [nftU32(1, REGISTER)]),
+    ]),
   };
 }
 
-function floodChain(port: number): NewChain {
-  const isOverLimit = expression('limit', [
-    attributeOf(LIMIT.rate, u64(QUESTIONS_PER_SECOND)),
-    attributeOf(LIMIT.seconds, u64(1)),
-    nftU32(LIMIT.burst, QUESTIONS_PER_SECOND),
-    nftU32(LIMIT.type, LIMIT_PACKETS),
-    nftU32(LIMIT.flags, LIMIT_OVER),
-  ]);
+function floodChain({ udp, tcp }: Ports): NewChain {
+  const isSyn = [
+    payload(TRANSPORT_HEADER, TCP_FLAGS_OFFSET, 1),
+    expression('bitwise', [
+      nftU32(BITWISE.source, REGISTER),
+      nftU32(BITWISE.destination, REGISTER),
+      nftU32(BITWISE.length, 1),
+      nftValue(BITWISE.mask, Uint8Array.of(SYN)),
+      nftValue(BITWISE.xor, Uint8Array.of(0)),
+    ]),
+    equals(Uint8Array.of(SYN)),
+  ];
   return {
     name: 'flood',
     base: { type: 'filter', hook: NFT_HOOK.output, priority: 0 },
-    rules: [[...udp(DESTINATION, LOOPBACK, port), isOverLimit, verdict(NFT_VERDICT.drop)]],
+    rules: [
+      [...packet('udp', DESTINATION, LOOPBACK, udp), ...dropAbove(QUESTIONS_PER_SECOND)],
+      [...packet('tcp', DESTINATION, LOOPBACK, tcp), ...isSyn, ...dropAbove(CONNECTIONS_PER_SECOND)],
+    ],
   };
+}
+
+function dropAbove(packetsPerSecond: number): Uint8Array[] {
+  const isOverLimit = expression('limit', [
+    attributeOf(LIMIT.rate, u64(packetsPerSecond)),
+    attributeOf(LIMIT.seconds, u64(1)),
+    nftU32(LIMIT.burst, packetsPerSecond),
+    nftU32(LIMIT.type, LIMIT_PACKETS),
+    nftU32(LIMIT.flags, LIMIT_OVER),
+  ]);
+  return [isOverLimit, verdict(NFT_VERDICT.drop)];
 }
 
 /** Tracks the redirected queries and their responses in the zone that has the number of the port. */
@@ -94,21 +124,30 @@ function zoneChain(port: number): NewChain {
   return {
     name: 'zone',
     base: { type: 'filter', hook: NFT_HOOK.output, priority: BEFORE_CONNTRACK },
-    rules: [clientQuery(), udp(SOURCE, LOOPBACK, port)].map((match) => [...match, ...setZone]),
+    rules: [clientQuery('udp'), packet('udp', SOURCE, LOOPBACK, port)].map((match) => [...match, ...setZone]),
   };
 }
 
 /** Matches a query to Docker's resolver, unless overlayd is forwarding it. */
-function clientQuery(): Uint8Array[] {
-  return [...udp(DESTINATION, [127, 0, 0, 11], DNS_PORT), meta(META.mark), differs(u32Bytes(PAST_US_MARK))];
+function clientQuery(transport: Transport): Uint8Array[] {
+  return [
+    ...packet(transport, DESTINATION, [127, 0, 0, 11], DNS_PORT),
+    meta(META.mark),
+    differs(u32Bytes(PAST_US_MARK)),
+  ];
 }
 
-function udp(side: typeof SOURCE, address: readonly number[], port: number): Uint8Array[] {
+function packet(
+  transport: Transport,
+  side: typeof SOURCE,
+  address: readonly number[],
+  port: number,
+): Uint8Array[] {
   return [
     payload(NETWORK_HEADER, side.addressOffset, 4),
     equals(Uint8Array.from(address)),
     meta(META.l4proto),
-    equals(Uint8Array.of(PROTOCOL_NUMBERS.udp)),
+    equals(Uint8Array.of(PROTOCOL_NUMBERS[transport])),
     payload(TRANSPORT_HEADER, side.portOffset, 2),
     equals(portBytes(port)),
   ];

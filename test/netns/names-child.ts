@@ -1,5 +1,5 @@
 /**
- * Answers the name `db` in the network namespace that the first argument names, as the daemon does; and what leaves from the address of
+ * Answers the names `db` and `tasks.web` in the network namespace that the first argument names, as the daemon does; and what leaves from the address of
  * the second takes the gateway of the third.
  */
 import { answerQuestion } from '../../proto/names/answer.ts';
@@ -8,7 +8,12 @@ import { setSourceRoute } from '../../agent/io/source-route.ts';
 import { SocketSource } from '../../agent/names/socket-source.ts';
 
 const [, , namespace = '', ip = '', gateway = ''] = process.argv;
-const blue = { name: 'blue', addresses: (name: string) => (name === 'db' ? ['10.0.0.2'] : undefined) };
+const BACKENDS = Array.from({ length: 256 }, (_, i) => [`10.0.1.${i}`, `fd00::1:${i}`]).flat();
+const NAMES = new Map([
+  ['db', ['10.0.0.2']],
+  ['tasks.web', BACKENDS],
+]);
+const blue = { name: 'blue', addresses: (name: string) => NAMES.get(name) };
 const counts: Record<string, number> = {};
 
 try {
@@ -19,6 +24,7 @@ try {
   const sockets = await source.open(namespace, 'names');
   await ContainerResolver.open(sockets, {
     answer: (query, transport) => answerQuestion(query, [blue], 0, transport),
+    openTcpSocket: async () => (await source.open(namespace, 'tcp'))[0],
     isReady: () => true,
     count: (outcome) => {
       counts[outcome] = (counts[outcome] ?? 0) + 1;

@@ -1,0 +1,40 @@
+/**
+ * Decides which network namespaces the privileged helper may enter: those of Docker's containers, at EXEC-ROOT/netns/ID.
+ * The host's own namespace is there as `default`, and is refused.
+ *
+ * Docker's API does not show `--exec-root`, and the helper must not trust the daemon. Outside the usual directories, the
+ * path must therefore lead to a mounted namespace, which a process without CAP_SYS_ADMIN cannot forge with a link.
+ */
+import { readFileSync, realpathSync } from 'node:fs';
+
+const USUAL = /^(\/var)?\/run\/(snap\.)?docker\/netns\/[0-9a-f]{12}$/;
+/** `/run/netns` belongs to `ip netns`. */
+const ANY_EXEC_ROOT = /^(?!\/run\/netns\/)\/.+\/netns\/[0-9a-f]{12}$/;
+
+/** Returns the path to open. Throws if it is not the namespace of a container. */
+export function dockerNamespace(path: string): string {
+  if (USUAL.test(path)) return path;
+  const real = ANY_EXEC_ROOT.test(path) ? visiblePath(path) : '';
+  if (ANY_EXEC_ROOT.test(real) && mountedNamespaces().includes(real)) return real;
+  throw new Error(`${path} is no network namespace of a container`);
+}
+
+function visiblePath(path: string): string {
+  try {
+    return realpathSync(path);
+  } catch {
+    throw new Error(
+      `the helper cannot see ${path}; Docker's --exec-root must be outside /home, /root, /run/user, /tmp and /var/tmp`,
+    );
+  }
+}
+
+/** See proc_pid_mountinfo(5). The fourth field is the root of the mount, and the fifth is the mount point. */
+function mountedNamespaces(): string[] {
+  return readFileSync('/proc/self/mountinfo', 'utf8')
+    .split('\n')
+    .flatMap((line) => /^\S+ \S+ \S+ net:\[\d+\] (\S+) /.exec(line)?.[1] ?? [])
+    .map((path) =>
+      path.replaceAll(/\\(\d{3})/g, (_, octal: string) => String.fromCharCode(parseInt(octal, 8))),
+    );
+}

@@ -1,0 +1,52 @@
+/**
+ * Forwards the DNS queries that a container sent over TCP to Docker's resolver, also over TCP. Docker asks the outside
+ * server with the same transport, so UDP would truncate the response for which the client chose TCP.
+ *
+ * Each query gets its own connection, because Docker handles the queries of one connection one after the other.
+ */
+import { Socket } from 'node:net';
+import { addAbortSignal } from 'node:stream';
+import { FrameReader, frame } from '../../proto/names/tcp-framing.ts';
+import { close } from '../io/libc.ts';
+import { connectToDocker } from './namespace-sockets.ts';
+
+const RESPONSE_MAX_BYTES = 0xffff;
+
+export class TcpForwarder {
+  readonly #openSocket: () => Promise<number>;
+  /** A container requests one socket at a time, so it cannot fill the helper's queue, which all containers share. */
+  #turn: Promise<unknown> = Promise.resolve();
+
+  /** `openSocket` opens a TCP socket in the container's network namespace. */
+  constructor(openSocket: () => Promise<number>) {
+    this.#openSocket = openSocket;
+  }
+
+  /** Rejects if Docker does not respond. */
+  async forward(query: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
+    const connecting = this.#turn.then(() => this.#connect(signal));
+    this.#turn = connecting.catch(() => undefined);
+    const socket = await connecting;
+    socket.write(frame(query));
+    const reader = new FrameReader(RESPONSE_MAX_BYTES);
+    // Leaving the loop closes the socket.
+    for await (const chunk of socket) {
+      const [response] = reader.read(chunk as Uint8Array);
+      if (response instanceof Uint8Array) return response;
+    }
+    throw new Error("Docker's resolver closed the connection");
+  }
+
+  async #connect(signal: AbortSignal): Promise<Socket> {
+    signal.throwIfAborted();
+    const fd = await this.#openSocket();
+    try {
+      signal.throwIfAborted();
+      connectToDocker(fd);
+    } catch (error) {
+      close(fd);
+      throw error;
+    }
+    return addAbortSignal(signal, new Socket({ fd, readable: true, writable: true }));
+  }
+}
