@@ -245,6 +245,10 @@ export const SUBNET_SIZE: u32 = 40;
 /** A header and the rows of flow.ts. The host maps a file here, so it begins where a page of any size does. */
 export const FLOW_BASE: u32 = (SUBNET_BASE + SUBNET_MAX * SUBNET_SIZE + 65535) & ~65535;
 export const FLOW_HEADER_SIZE: u32 = 8192;
+/** In it, a u32 that changes whenever a reply could belong to another balanced flow than before. */
+export const FLOW_GENERATION: u32 = FLOW_BASE + 128;
+/** In it, one bit for every four sets: a balanced flow of these sets has overflowed (balanced.ts). */
+export const FLOW_OVERFLOWS: u32 = FLOW_BASE + 2048;
 /** In it, u8[PORT_MAX]: 1 for ports behind which clients of services may be. */
 export const FLOW_PORTS: u32 = FLOW_BASE + 4096;
 export const FLOW_SETS: u32 = 65536;

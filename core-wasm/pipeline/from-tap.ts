@@ -19,6 +19,7 @@ import { COUNTER_DELIVERED, COUNTER_FROM_TAP, COUNTER_FROM_TAP_BYTES } from '../
 import { CUT_TABLE } from '../stages/deliver';
 import { ETHERNET_SIZE, TAG_SIZE, TYPE_ARP } from '../formats/ethernet';
 import { forward } from './forward';
+import { noteDirect } from '../stages/direct';
 import { answerForGateway, claimsGateway, isAnswerToRouter } from '../stages/gateway';
 import { answerForService, claimsService } from '../stages/answer-service';
 import { ROUTER_END, ROUTER_MAC, networkHasGateway } from '../tables/gateway';
@@ -107,5 +108,6 @@ function inspect(network: u32, port: u32, vnet: usize, frame: usize, length: u32
   if (load<u32>(frame, 2) == ROUTER_END && loadMac(frame) == ROUTER_MAC) {
     if (hasGateway || networkIsServed(network)) return route(network, port, frame, length);
   }
+  noteDirect(network, port, frame, length);
   return forward(network, port, frame, length);
 }

@@ -25,6 +25,7 @@ import { COUNTER_ANSWERED } from '../memory/counters';
 import { deliver } from '../stages/deliver';
 import { ETHERNET_SIZE, ETHERNET_SOURCE, swapMacs } from '../formats/ethernet';
 import { forward } from './forward';
+import { noteDirect } from '../stages/direct';
 import {
   GATEWAY_ROUTED,
   HOST_MAC,
@@ -136,6 +137,7 @@ function toHop(network: u32, next: u32, gateway: usize, port: u32, frame: usize,
   if (!findHop(next, port, destinationHigh, destinationLow))
     return refuse(gateway, port, frame, length, ADDRESS_UNREACHABLE);
   lowerHopLimit(frame);
+  noteDirect(next, port, frame, length);
   return passOn(next, port, frame, length, next != network);
 }
 
@@ -161,6 +163,7 @@ export function fromHost(vnet: usize, frame: usize, length: u32): u32 {
   if (!isFound || (!isHopLocal && peerLearns(hopPlace)))
     return refuse(gateway, HOST_PORT, frame, length, ADDRESS_UNREACHABLE);
   if (isHopLocal) takeReturnPath(network, frame, length);
+  noteDirect(network, HOST_PORT, frame, length);
   return passOn(network, HOST_PORT, frame, length, true);
 }
 

@@ -1,7 +1,7 @@
 /**
  * Services: what clients send to their addresses goes on to members. Clients are containers here, and whoever comes by the host link.
  *
- *   a known flow        to its member. Its host is gone: TCP is reset, a datagram gets another one
+ *   a known flow        to its member. If that is gone, TCP is reset and UDP gets another member (failover.ts)
  *   a new one           to a member that takes flows (choose.ts); also what is left of a flow whose row is lost
  *   an answer to itself of a container that is its own client: back to it
  *   echo                is answered here
@@ -15,17 +15,19 @@ import {
   BALANCED_REFUSED,
   BALANCED_REFUSED_ONCE,
   BALANCED_SELF,
+  BALANCED_WAITING,
   balancedByMember,
   balancedByService,
   balancedHas,
   balancedMark,
   balancedPut,
+  balancedSetDirect,
   balancedVni,
   clientLow,
   isUnanswered,
 } from '../tables/balanced';
-import { BALANCED_PACKET, isBalanced, restore } from '../stages/restore';
-import { chooseMember, isClient, portAsked } from '../stages/choose';
+import { BALANCED_PACKET, isBalanced, restore, restoreReply } from '../stages/restore';
+import { chooseMember, isClient, ownMember, portAsked, takeReplies } from '../stages/choose';
 import { classify } from '../stages/classify';
 import { clearOffload } from '../stages/offload';
 import { deliver } from '../stages/deliver';
@@ -45,17 +47,17 @@ import {
   seekQuotedFlow,
   transport,
 } from '../stages/flow-key';
-import { errorToClient, errorToMember, toClient, toMember } from '../stages/translate';
+import { errorToMember, toMember } from '../stages/translate';
+import { leaveUnlessServing, noteWaiting } from '../stages/failover';
 import { ETHERNET_SOURCE } from '../formats/ethernet';
 import { findHop, isHopAwaited, isHopLocal } from '../stages/next-hop';
 import { findVni, networkVni, NO_NETWORK } from '../tables/network';
 import {
-  FLOW_ANSWERED,
   FLOW_CLIENT_DONE,
-  FLOW_CONTAINER_DONE,
   flowForget,
   flowHostHigh,
   flowHostLow,
+  flowIsExpired,
   flowIsIdle,
   flowMayBegin,
   flowSee,
@@ -103,22 +105,25 @@ export function serve(network: u32, port: u32, frame: usize, length: u32): u32 {
   if (!row && !isFirst) {
     seekOwnFlow(network, kind, rotl<u32>(load<u32>(frame + transport), 16));
     row = balancedByMember(false, networkVni(network));
-    if (row && balancedHas(row, BALANCED_SELF)) return serveSelf(row, port, frame, length);
+    if (row && balancedHas(row, BALANCED_SELF)) return serveSelf(network, port, row, frame, length);
     row = 0;
   }
+  if (row && kind != PROTOCOL_TCP && flowIsIdle(row)) noteWaiting(network, row);
   if (!row || mayChoose(row, isFirst)) {
     const refusal = begin(network, port, row, isFirst, frame, length);
     if (refusal) return refusal;
     row = chosen;
   }
   if (isFragment) fragmentPut(packetHash(network | BALANCED_PACKET, frame), row as u32);
+  balancedSetDirect(row, false);
   flowSee(row, endOfFlow(frame, length, FLOW_CLIENT_DONE));
   return send(network, port, row, frame, length);
 }
 
-/** The client begins anew, or its member has sent it away, or says nothing: its host may be gone. */
+/** True if the client opens a new connection, repeats an unanswered SYN, or has a flow that is expired or must leave its backend. */
 function mayChoose(row: usize, isFirst: bool): bool {
-  if (!isUnanswered(row)) return isFirst;
+  if (kind != PROTOCOL_TCP) return balancedHas(row, BALANCED_REFUSED);
+  if (!isUnanswered(row)) return isFirst || flowIsExpired(row);
   return balancedHas(row, BALANCED_REFUSED) || (isFirst && flowIsIdle(row));
 }
 
@@ -130,19 +135,18 @@ function begin(network: u32, port: u32, row: usize, isFirst: bool, frame: usize,
   const ports = load<u32>(frame + transport);
   const service = serviceFind(network, destinationHigh, destinationLow, kind, word(ports >> 16));
   if (!row && !flowMayBegin()) return REASON_FLOW_RATE;
-  const isRefused = row != 0 && isUnanswered(row);
-  let member = service ? chooseMember(service, port, ports, row, isRefused) : 0;
-  if (service && !member && isRefused && !balancedHas(row, BALANCED_REFUSED))
-    member = chooseMember(service, port, ports, row, false);
+  const member = service ? findMember(service, port, ports, row) : 0;
   if (!member) {
     refuse(port, frame, length);
     return REASON_NO_MEMBER;
   }
-  let state: u32 = isFirst || kind != PROTOCOL_TCP ? BALANCED_OPENING : 0;
-  if (isRefused && balancedHas(row, BALANCED_REFUSED_ONCE)) state |= BALANCED_REFUSED_ONCE;
+  let state: u32 = isFirst ? BALANCED_OPENING : 0;
+  if (kind != PROTOCOL_TCP) state = BALANCED_OPENING | BALANCED_WAITING;
+  if (row && isUnanswered(row) && balancedHas(row, BALANCED_REFUSED_ONCE)) state |= BALANCED_REFUSED_ONCE;
   if (port == HOST_PORT) state |= BALANCED_HOST;
   else if (isClient(member)) state |= BALANCED_SELF;
   const vni = networkVni(memberNetwork(member));
+  takeReplies(member, port, ports, row);
   seekFlow(network, frame, length, false);
   chosen = balancedPut(
     row,
@@ -161,6 +165,16 @@ function begin(network: u32, port: u32, row: usize, isFirst: bool, frame: usize,
   return REASON_NONE;
 }
 
+/** Prefers another backend than the one that the flow leaves, then the same one, then the client itself. */
+function findMember(service: usize, port: u32, ports: u32, row: usize): usize {
+  const isTcp = kind == PROTOCOL_TCP;
+  const isLeaving = row != 0 && (!isTcp || isUnanswered(row));
+  let member = chooseMember(service, port, ports, row, isLeaving);
+  if (!member && isLeaving && !(isTcp && balancedHas(row, BALANCED_REFUSED)))
+    member = chooseMember(service, port, ports, row, false);
+  return member ? member : ownMember(service, port);
+}
+
 /** To the flow's member. */
 function send(network: u32, port: u32, row: usize, frame: usize, length: u32): u32 {
   if (balancedHas(row, BALANCED_SELF)) {
@@ -170,7 +184,7 @@ function send(network: u32, port: u32, row: usize, frame: usize, length: u32): u
   const isFromHost = port == HOST_PORT;
   const next = isFromHost ? findVni(balancedVni(row)) : network;
   if (next == NO_NETWORK || !findHop(next, port, flowHostHigh(row), flowHostLow(row)))
-    return miss(port, row, frame, length);
+    return miss(network, port, row, frame, length);
   toMember(row, frame);
   if (isFromHost && isHopLocal) takeReturnPath(next, frame, length);
   const reason = passOn(next, port, frame, length, isFromHost);
@@ -184,7 +198,8 @@ function send(network: u32, port: u32, row: usize, frame: usize, length: u32): u
 }
 
 /** Nobody knows where the member is. */
-function miss(port: u32, row: usize, frame: usize, length: u32): u32 {
+function miss(network: u32, port: u32, row: usize, frame: usize, length: u32): u32 {
+  if (kind != PROTOCOL_TCP) leaveUnlessServing(network, row);
   if (isHopAwaited || nowSeconds() < YOUNG_SECONDS) return REASON_NOT_ROUTED;
   if (isUnanswered(row)) {
     balancedMark(row, BALANCED_REFUSED);
@@ -202,10 +217,12 @@ function toItself(port: u32, frame: usize, length: u32): u32 {
   return deliver(port, frame, length, 1);
 }
 
-function serveSelf(row: usize, port: u32, frame: usize, length: u32): u32 {
-  flowSee(row, FLOW_ANSWERED | endOfFlow(frame, length, FLOW_CONTAINER_DONE));
-  toClient(row, frame);
-  return toItself(port, frame, length);
+/** A reply of a backend that is its own client. */
+function serveSelf(network: u32, port: u32, row: usize, frame: usize, length: u32): u32 {
+  // Further fragments get the same two addresses in both directions.
+  if (isFragment) fragmentPut(packetHash(network | BALANCED_PACKET, frame), row as u32);
+  const refusal = restoreReply(network, row, frame, length);
+  return refusal ? refusal : toItself(port, frame, length);
 }
 
 /** A fragment behind the first of its packet. */
@@ -231,6 +248,5 @@ function serveError(network: u32, port: u32, frame: usize, length: u32): u32 {
   seekOwnFlow(network, quotedKind, load<u32>(quotedTransport));
   row = balancedByMember(false, networkVni(network));
   if (!row || !balancedHas(row, BALANCED_SELF)) return REASON_NOT_ROUTED;
-  errorToClient(row, frame);
-  return toItself(port, frame, length);
+  return serveSelf(network, port, row, frame, length);
 }

@@ -5,7 +5,7 @@
 import { hash, hashMore, load16 } from '../memory/bytes';
 import { ETHERNET_SIZE } from '../formats/ethernet';
 import { l3, l4, protocol } from './classify';
-import { FLOW_CLIENT_DONE, FLOW_CONTAINER_DONE, flowKey } from '../tables/flow';
+import { FLOW_RESET, flowKey } from '../tables/flow';
 import {
   IPV4_ID,
   IPV4_PROTOCOL,
@@ -90,7 +90,7 @@ export function isReset(frame: usize, length: u32): bool {
 export function endOfFlow(frame: usize, length: u32, done: u32): u32 {
   if (kind != PROTOCOL_TCP || transport + TCP_SIZE > length) return 0;
   const flags = tcpFlags(frame + transport);
-  if (flags & TCP_RST) return FLOW_CLIENT_DONE | FLOW_CONTAINER_DONE;
+  if (flags & TCP_RST) return FLOW_RESET | done;
   return flags & TCP_FIN ? done : 0;
 }
 

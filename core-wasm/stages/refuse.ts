@@ -23,7 +23,9 @@ import {
   IPV6_SOURCE,
   ipv6PayloadLength,
 } from '../formats/ipv6';
-import { fold, sum } from '../formats/checksum';
+import { fold, sum, without } from '../formats/checksum';
+import { adjust } from './readdress';
+import { csumStart } from './offload';
 import { hasNoTransport, kind, transport } from './flow-key';
 import { load16, load32, store16, store32 } from '../memory/bytes';
 import { outHasRoom, outPut } from '../rings/out';
@@ -64,12 +66,31 @@ export function refuse(port: u32, frame: usize, length: u32): void {
   outPut(port, frame, ETHERNET_SIZE + size, 1, 0, COUNTER_ANSWERED);
 }
 
+/**
+ * Turns the TCP segment that flow-key.ts has read into a reset for its receiver. The length stays, and receivers ignore the payload
+ * of a reset.
+ */
+export function turnIntoReset(frame: usize, length: u32): void {
+  const tcp = frame + transport;
+  if (transport + TCP_SIZE > length || tcpFlags(tcp) & TCP_RST) return;
+  const before = fold(sum(tcp, TCP_SIZE));
+  // A keepalive probe has the sequence number before the one that the receiver expects (RFC 9293 §3.8.4).
+  const isProbe = !(tcpFlags(tcp) & TCP_FIN) && payloadLength(frame + ETHERNET_SIZE, tcp) == 0;
+  if (isProbe) store32(tcp + TCP_SEQUENCE, load32(tcp + TCP_SEQUENCE) + 1);
+  store<u8>(tcp, (TCP_RST | TCP_ACK) as u8, TCP_FLAGS);
+  if (!csumStart) adjust(tcp + TCP_SUM, without(fold(sum(tcp, TCP_SIZE)), before));
+}
+
+function payloadLength(ip: usize, tcp: usize): u32 {
+  const headers = ((tcp - ip) as u32) + tcpHeaderLength(tcp);
+  const whole = isIpv6 ? IPV6_SIZE + ipv6PayloadLength(ip) : load16(ip + IPV4_TOTAL);
+  return whole > headers ? whole - headers : 0;
+}
+
 /** Returns the packet's length. */
 function writeReset(ip: usize, tcp: usize): u32 {
   const flags = tcpFlags(tcp);
-  const headers = ((tcp - ip) as u32) + tcpHeaderLength(tcp);
-  const whole = isIpv6 ? IPV6_SIZE + ipv6PayloadLength(ip) : load16(ip + IPV4_TOTAL);
-  const data = whole > headers ? whole - headers : 0;
+  const data = payloadLength(ip, tcp);
   const after = load32(tcp + TCP_SEQUENCE) + data + (flags & TCP_SYN ? 1 : 0) + (flags & TCP_FIN ? 1 : 0);
   const acknowledged = load32(tcp + TCP_ACKNOWLEDGEMENT);
   const ports = load<u32>(tcp);

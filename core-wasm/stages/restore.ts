@@ -2,15 +2,13 @@
  * What a service's member answers gets the service's address as its source again, on the client's host.
  */
 import {
-  BALANCED_REFUSED,
+  BALANCED_DIRECT,
+  BALANCED_WAITING_MASK,
   balancedByMember,
+  balancedGeneration,
+  balancedHas,
   balancedIsBetween,
-  balancedMark,
-  balancedProtocol,
-  isUnanswered,
-  serviceHigh,
-  serviceLow,
-  servicePort,
+  balancedUnmark,
 } from '../tables/balanced';
 import {
   endOfFlow,
@@ -18,33 +16,36 @@ import {
   hasNoTransport,
   isAccepted,
   isError,
+  isFirstOfFlow,
   isFragment,
-  isReset,
   kind,
   packetHash,
   quotedKind,
   seekFlow,
   seekQuotedFlow,
-  transport,
 } from './flow-key';
 import { errorToClient, toClient } from './translate';
-import { FLOW_ANSWERED, FLOW_CONTAINER_DONE, flowForget, flowIsClosed, flowSee } from '../tables/flow';
+import {
+  FLOW_ANSWERED,
+  FLOW_CONTAINER_DONE,
+  flowForget,
+  flowIsClosed,
+  flowIsExpired,
+  flowSee,
+} from '../tables/flow';
 import { etherType, l3, l4, protocol } from './classify';
 import { TYPE_IPV4 } from '../formats/ethernet';
 import { IPV4_SOURCE } from '../formats/ipv4';
 import { nowMs } from '../memory/config';
 import { fragmentNext, fragmentPut } from '../tables/fragment';
-import { passOver } from './choose';
+import { hidesRefusal, isRefusal } from './failover';
 import { HOST_NETWORK } from '../memory/layout';
-import { destinationLow, isIpv6, sourceLow } from './packet';
-import { load16 } from '../memory/bytes';
+import { destinationLow, sourceLow } from './packet';
 import { networkVni } from '../tables/network';
-import { PORT_UNREACHABLE } from './icmp-error';
 import { PROTOCOL_TCP } from '../formats/tcp';
 import { PROTOCOL_UDP } from '../formats/udp';
 import { REASON_MEMBER_REFUSED, REASON_NONE } from '../memory/reason';
-import { serviceFind } from '../tables/service';
-import { word } from '../formats/checksum';
+import { turnIntoReset } from './refuse';
 
 /** Beside the network, in the hash of a packet: its fragments are those of a balanced flow. */
 export const BALANCED_PACKET: u32 = 1 << 16;
@@ -68,21 +69,32 @@ export function restore(network: u32, isHost: bool, frame: usize, length: u32): 
     toClient(row, frame);
     return REASON_NONE;
   }
-  if (isUnanswered(row) && isRefusal(frame, length) && mayRetry(network, isHost, row)) {
-    balancedMark(row, BALANCED_REFUSED);
-    return REASON_MEMBER_REFUSED;
+  return restoreReply(isHost ? HOST_NETWORK : network, row, frame, length);
+}
+
+/**
+ * Notes a backend's packet that has a transport header, and translates it for the client. `clients` is the client's network, or
+ * HOST_NETWORK. Returns REASON_NONE, or why the packet is dropped.
+ */
+export function restoreReply(clients: u32, row: usize, frame: usize, length: u32): u32 {
+  if (isRefusal(frame, length) && hidesRefusal(clients, row)) return REASON_MEMBER_REFUSED;
+  if (isError(frame)) {
+    errorToClient(row, frame);
+    return REASON_NONE;
   }
-  if (isError(frame)) errorToClient(row, frame);
-  else {
-    flowSee(row, FLOW_ANSWERED | endOfFlow(frame, length, FLOW_CONTAINER_DONE));
-    toClient(row, frame);
-  }
+  // The backend retransmits, and then gets its own reset from the client.
+  if (flowIsExpired(row)) turnIntoReset(frame, length);
+  flowSee(row, FLOW_ANSWERED | endOfFlow(frame, length, FLOW_CONTAINER_DONE));
+  balancedUnmark(row, BALANCED_WAITING_MASK);
+  toClient(row, frame);
   return REASON_NONE;
 }
 
-/** The client has gone to the member itself, from the port of a connection to the service that is over. */
+/** True if client and backend open a direct connection with the ports of a service connection that is over. */
 function isFormer(row: usize, frame: usize, length: u32): bool {
-  if (hasNoTransport() || !flowIsClosed(row) || !isAccepted(frame, length)) return false;
+  if (kind != PROTOCOL_TCP || hasNoTransport()) return false;
+  if (!isAccepted(frame, length) && !isFirstOfFlow(frame, length)) return false;
+  if (!flowIsClosed(row) && !flowIsExpired(row)) return false;
   flowForget(row);
   lastRow = 0;
   return true;
@@ -91,6 +103,7 @@ function isFormer(row: usize, frame: usize, length: u32): bool {
 /** The last packet's flow, or 0, and by what the next one is known to be of the same, within a millisecond. */
 let lastRow: usize = 0;
 let lastMs: u32 = 0;
+let lastGeneration: u32 = 0;
 let lastPlace: u32 = 0;
 let lastPorts: u32 = 0;
 let lastProtocol: u32 = 0;
@@ -103,6 +116,7 @@ function followsLast(network: u32, isHost: bool, frame: usize): bool {
     load<u64>(frame + l3, IPV4_SOURCE) == lastAddresses &&
     load<u32>(frame + l4) == lastPorts &&
     protocol == lastProtocol &&
+    balancedGeneration() == lastGeneration &&
     placeOf(network, isHost) == lastPlace
   );
 }
@@ -113,10 +127,12 @@ function placeOf(network: u32, isHost: bool): u32 {
 
 function find(network: u32, isHost: bool, frame: usize, length: u32): usize {
   if (isFragment) return ofFragment(network, isHost, frame, length);
+  const generation = balancedGeneration();
   const row = ofPacket(network, isHost, frame, length);
   if (isBalanced(protocol) && l4 != 0 && etherType == TYPE_IPV4) {
     lastRow = row;
     lastMs = nowMs();
+    lastGeneration = generation;
     lastPlace = placeOf(network, isHost);
     lastPorts = load<u32>(frame + l4);
     lastProtocol = protocol;
@@ -132,7 +148,8 @@ function ofPacket(network: u32, isHost: bool, frame: usize, length: u32): usize 
     if (!seekQuotedFlow(clients, frame, length, false) || !isBalanced(quotedKind)) return 0;
   } else if (isBalanced(kind)) seekFlow(clients, frame, length, true);
   else return 0;
-  return balancedByMember(isHost, networkVni(network));
+  const row = balancedByMember(isHost, networkVni(network));
+  return row && balancedHas(row, BALANCED_DIRECT) ? 0 : row;
 }
 
 function ofFragment(network: u32, isHost: bool, frame: usize, length: u32): usize {
@@ -146,24 +163,4 @@ function ofFragment(network: u32, isHost: bool, frame: usize, length: u32): usiz
 /** The protocols whose flows are balanced. */
 export function isBalanced(proto: u32): bool {
   return proto == PROTOCOL_TCP || proto == PROTOCOL_UDP;
-}
-
-function isRefusal(frame: usize, length: u32): bool {
-  if (kind == PROTOCOL_TCP) return isReset(frame, length);
-  return (
-    isError(frame) &&
-    load16(frame + transport) == (isIpv6 ? PORT_UNREACHABLE & 0xffff : PORT_UNREACHABLE >> 16)
-  );
-}
-
-/** Another member is to be asked. */
-function mayRetry(network: u32, isHost: bool, row: usize): bool {
-  const service = serviceFind(
-    isHost ? HOST_NETWORK : network,
-    serviceHigh(row),
-    serviceLow(row),
-    balancedProtocol(row),
-    word(servicePort(row)),
-  );
-  return service != 0 && passOver(service, row);
 }

@@ -4,8 +4,12 @@
  *   u8[16] client @0 · u8[16] service @16 · u32 ports, as in packets of the client @32 · u32 VNI, protocol << 24 @36
  *   u8[16] member @40 · u32 last seen @56 · u16 state @60 · u16 port of the member, as in packets @62
  *
- * Packets of either end lead to the same row: it stands in the sets of the client's port. Of clients that come by the host link the VNI
- * is the member's. `flowKey` says what is looked for; without a VNI, where clients of the host link are meant.
+ * Packets of both directions must find the row, and they have only the client's address and port in common. These choose a pair of
+ * sets, the flow's home. A socket may keep four flows there, so that it never fills the pair. Further flows, and those whose home
+ * is full, overflow: the row goes to the pair chosen by client and service, and a link to it goes to the pair chosen by client and
+ * member. A lookup reads a second pair only if the home is marked as having overflowed.
+ *
+ * For clients behind the host link, the row has the member's VNI and `flowKey` has none.
  */
 import { count } from '../memory/account';
 import { COUNTER_BALANCED } from '../memory/counters';
@@ -18,28 +22,48 @@ import {
   balancedExist,
   flowClaim,
   flowFill,
+  flowForget,
+  flowHasRoom,
   flowHostHigh,
   flowHostLow,
   flowIsAlive,
-  flowSetOfPort,
+  flowIsKept,
+  flowLink,
+  flowLinked,
+  flowPairOfEnds,
+  flowPairOfPort,
 } from './flow';
-import { FLOW_PORTS, FLOW_SET_SIZE, STATE_FLOW_KEY } from '../memory/layout';
+import {
+  FLOW_BASE,
+  FLOW_GENERATION,
+  FLOW_HEADER_SIZE,
+  FLOW_OVERFLOWS,
+  FLOW_PORTS,
+  FLOW_SET_SIZE,
+  STATE_FLOW_KEY,
+} from '../memory/layout';
 
 /** The client is a member, and has got itself: it sees the service's address on both ends. */
 export const BALANCED_SELF: u32 = 64;
 /** The client came by the host link. */
 export const BALANCED_HOST: u32 = 128;
-/** The member has refused what the flow began with: the next packet goes to another. */
+/** The member has refused the flow or cannot answer it. The next packet goes to another member. */
 export const BALANCED_REFUSED: u32 = 256;
 /** A member that stays has refused it, this one or an earlier one. Silence doesn't count. */
 export const BALANCED_REFUSED_ONCE: u32 = 512;
 /** It began with this row, by a SYN or a datagram. */
 export const BALANCED_OPENING: u32 = 1024;
+/** UDP: the client sent its last datagram to the member's own address, so replies keep that address as their source. */
+export const BALANCED_DIRECT: u32 = 8192;
+/** UDP: a counter of two bits for the time that the client has been waiting for a reply (stages/failover.ts). */
+export const BALANCED_WAITING: u32 = 16384;
+export const BALANCED_WAITING_MASK: u32 = 3 * BALANCED_WAITING;
 
 const PORTS: usize = 32;
 const SERVICE_PORT: usize = 34;
 const MEMBER_PORT: usize = FLOW_STATE + 2;
 const SETS_SIZE: usize = 2 * FLOW_SET_SIZE;
+const SOCKET_HOME_ROWS: u32 = 4;
 const KINDS: u32 = FLOW_BALANCED | BALANCED_HOST;
 
 /** Clients of services may be behind the port. */
@@ -58,6 +82,22 @@ export function balancedHas(row: usize, flag: u32): bool {
 
 export function balancedMark(row: usize, flag: u32): void {
   atomic.or<u32>(row + FLOW_STATE, flag);
+}
+
+export function balancedUnmark(row: usize, flags: u32): void {
+  if (balancedHas(row, flags)) atomic.and<u32>(row + FLOW_STATE, ~flags);
+}
+
+export function balancedSetDirect(row: usize, isDirect: bool): void {
+  if (balancedHas(row, BALANCED_DIRECT) == isDirect) return;
+  if (isDirect) balancedMark(row, BALANCED_DIRECT);
+  else balancedUnmark(row, BALANCED_DIRECT);
+  atomic.add<u32>(FLOW_GENERATION, 1);
+}
+
+/** A worker may reuse the result of a lookup by member while this number stays the same. */
+export function balancedGeneration(): u32 {
+  return load<u32>(FLOW_GENERATION);
 }
 
 export function balancedProtocol(row: usize): u32 {
@@ -127,7 +167,7 @@ function isAsked(row: usize, kind: u32): bool {
     isClients(row, kind) &&
     load<u64>(row, 16) == load<u64>(STATE_FLOW_KEY, 16) &&
     (kind != FLOW_BALANCED || load<u32>(row, FLOW_KIND) == load<u32>(STATE_FLOW_KEY, FLOW_KIND)) &&
-    flowIsAlive(row)
+    flowIsKept(row)
   );
 }
 
@@ -138,28 +178,62 @@ function isAnswered(row: usize, kind: u32, vni: u32): bool {
     isClients(row, kind) &&
     flowHostHigh(row) == load<u64>(STATE_FLOW_KEY, 16) &&
     balancedVni(row) == vni &&
-    flowIsAlive(row)
+    flowIsKept(row)
   );
 }
 
-/** The flow of a client's packet to a service, or 0. */
-export function balancedByService(isHost: bool): usize {
-  const kind = isHost ? KINDS : FLOW_BALANCED;
-  if (lastAsked && isAsked(lastAsked, kind)) return lastAsked;
-  const set = flowSetOfPort();
-  for (let row = set; row < set + SETS_SIZE; row += FLOW_ROW_SIZE) {
+function overflowBit(home: usize): u32 {
+  return ((home - FLOW_BASE - FLOW_HEADER_SIZE) / (2 * SETS_SIZE)) as u32;
+}
+
+function hasOverflowed(home: usize): bool {
+  const bit = overflowBit(home);
+  return (load<u32>(FLOW_OVERFLOWS + (bit >> 5) * 4) & (1 << bit)) != 0;
+}
+
+function markOverflowed(home: usize): void {
+  const bit = overflowBit(home);
+  atomic.or<u32>(FLOW_OVERFLOWS + (bit >> 5) * 4, 1 << bit);
+}
+
+/** The pair of sets that both ends of `flowKey` choose. */
+function overflowPair(): usize {
+  const key = STATE_FLOW_KEY;
+  return flowPairOfEnds(serviceHigh(key), serviceLow(key), servicePort(key));
+}
+
+function askedIn(pair: usize, kind: u32): usize {
+  for (let row = pair; row < pair + SETS_SIZE; row += FLOW_ROW_SIZE) {
     if (isAsked(row, kind)) return (lastAsked = row);
   }
   return 0;
 }
 
-/** The flow of a member's packet to a client, or 0: `flowKey` has the member in the place of the service. `vni`: the member's. */
+/** The flow of a client's packet to a service, or 0. It may be expired. */
+export function balancedByService(isHost: bool): usize {
+  const kind = isHost ? KINDS : FLOW_BALANCED;
+  if (lastAsked && isAsked(lastAsked, kind)) return lastAsked;
+  const home = flowPairOfPort();
+  const row = askedIn(home, kind);
+  return row || !hasOverflowed(home) ? row : askedIn(overflowPair(), kind);
+}
+
+/**
+ * The flow of a member's packet to a client, or 0. It may be expired. `flowKey` has the member in place of the service, and `vni` is
+ * the member's.
+ */
 export function balancedByMember(isHost: bool, vni: u32): usize {
   const kind = isHost ? KINDS : FLOW_BALANCED;
   if (lastAnswered && isAnswered(lastAnswered, kind, vni)) return lastAnswered;
-  const set = flowSetOfPort();
-  for (let row = set; row < set + SETS_SIZE; row += FLOW_ROW_SIZE) {
+  const home = flowPairOfPort();
+  for (let row = home; row < home + SETS_SIZE; row += FLOW_ROW_SIZE) {
     if (isAnswered(row, kind, vni)) return (lastAnswered = row);
+  }
+  if (!hasOverflowed(home)) return 0;
+  const pair = overflowPair();
+  for (let link = pair; link < pair + SETS_SIZE; link += FLOW_ROW_SIZE) {
+    const row = flowHostLow(link) == serviceLow(STATE_FLOW_KEY) ? flowLinked(link) : 0;
+    if (row && isAnswered(row, kind, vni)) return (lastAnswered = row);
   }
   return 0;
 }
@@ -177,15 +251,49 @@ export function balancedPut(
   portOfMember: u32,
   state: u32,
 ): usize {
-  const set = flowSetOfPort();
+  // The pairs depend on the key's VNI, which is replaced below.
+  const home = flowPairOfPort();
+  const overflow = overflowPair();
+  const linkPair = flowPairOfEnds(memberHigh, memberLow, portOfMember);
   store<u32>(STATE_FLOW_KEY, (load<u32>(STATE_FLOW_KEY, FLOW_KIND) & 0xff000000) | vni, FLOW_KIND);
-  if (!row) row = flowClaim(set, set + SETS_SIZE, true);
+  if (!row && !fitsHome(home, (state | FLOW_BALANCED) & KINDS)) row = claimIn(overflow);
+  if (!row) row = claimIn(home);
   if (!row) return 0;
   store<u8>(FLOW_PORTS + port, 1);
   flowFill(row, memberHigh, memberLow, state | FLOW_BALANCED | (portOfMember << 16));
+  if (row - home >= SETS_SIZE) {
+    markOverflowed(home);
+    if (!addLink(linkPair, row)) {
+      flowForget(row);
+      return 0;
+    }
+  }
+  atomic.add<u32>(FLOW_GENERATION, 1);
   count(COUNTER_BALANCED, 1);
   lastAsked = row;
   return row;
+}
+
+function fitsHome(home: usize, kind: u32): bool {
+  let rows: u32 = 0;
+  for (let row = home; row < home + SETS_SIZE; row += FLOW_ROW_SIZE) {
+    if (isClients(row, kind) && flowIsAlive(row)) rows++;
+  }
+  return rows < SOCKET_HOME_ROWS && flowHasRoom(home, home + SETS_SIZE);
+}
+
+function claimIn(pair: usize): usize {
+  return flowClaim(pair, pair + SETS_SIZE, true);
+}
+
+/** Makes sure that the pair has a link to the row. Returns false if the pair is full. */
+function addLink(pair: usize, row: usize): bool {
+  for (let link = pair; link < pair + SETS_SIZE; link += FLOW_ROW_SIZE) {
+    if (flowLinked(link) == row) return true;
+  }
+  const link = claimIn(pair);
+  if (link) flowLink(link, row);
+  return link != 0;
 }
 
 /** Nobody has answered what the flow began with. */

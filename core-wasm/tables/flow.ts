@@ -8,7 +8,11 @@
  * The table outlives the process: all workers, and the next run, map the same file over it. So rows hold no index, the times are
  * seconds since boot, the secret of the hash lies in the header, and a row is claimed before it is written.
  *
- * Sets of eight rows. A container has an eighth of the sets; in a full one the container with the most rows gives its oldest.
+ * Rows are grouped in sets of eight. A container uses an eighth of the sets. In a full set, the container with the most rows loses its
+ * oldest one.
+ *
+ * An established TCP flow that has been idle for too long is expired: its row may be reused, but is still found until then, so that
+ * a late packet can be answered with a reset.
  */
 import { count } from '../memory/account';
 import { take } from '../memory/bucket';
@@ -28,14 +32,19 @@ import {
   STATE_SEED_B,
 } from '../memory/layout';
 import { PROTOCOL_TCP } from '../formats/tcp';
+import { PROTOCOL_UDP } from '../formats/udp';
 
 /** Of this file's format: one of another version is not taken over. */
 export const FLOW_VERSION: u32 = 2;
-/** In the header: two u64 secrets, of which the second is odd, and the u32 seconds in which any row was last seen, and any balanced one. */
+/**
+ * In the header: two u64 secrets, of which the second is odd, and the u32 seconds in which a return path, a balanced flow and a
+ * balanced UDP flow were last seen.
+ */
 export const FLOW_SECRETS: u32 = 48;
 export const FLOW_LAST_SEEN: u32 = 64;
 const LAST_SEEN: usize = FLOW_BASE + FLOW_LAST_SEEN;
 const LAST_BALANCED: usize = LAST_SEEN + 4;
+const LAST_BALANCED_UDP: usize = LAST_SEEN + 8;
 
 export const FLOW_ROW_SIZE: usize = 64;
 const ROW_SIZE: usize = FLOW_ROW_SIZE;
@@ -55,11 +64,20 @@ export const FLOW_CLIENT_DONE: u32 = 8;
 export const FLOW_CONTAINER_DONE: u32 = 16;
 /** To a service. The other half of the state is a port then. */
 export const FLOW_BALANCED: u32 = 32;
+/** The side that is done has sent a reset. Bits 6 to 10 and 13 to 15 are defined in balanced.ts. */
+export const FLOW_RESET: u32 = 2048;
+/** The row is not a flow but a link to a balanced flow: a copy of its row, with that row's index in place of the service. */
+const LINK: u32 = 4096;
+const LINK_INDEX: usize = 16;
+const ROWS: usize = FLOW_BASE + FLOW_HEADER_SIZE;
+const ROW_COUNT: u32 = (FLOW_SETS * FLOW_SET_SIZE) / (ROW_SIZE as u32);
 const CLOSED: u32 = FLOW_CLIENT_DONE | FLOW_CONTAINER_DONE;
 
 /** Seconds without a packet after which a flow is over. Keepalives of TCP come every two hours. */
 const CLAIM_LIFE: i32 = 1;
 const UNANSWERED_LIFE: i32 = 30;
+/** RFC 4787, REQ-5. */
+const UNANSWERED_UDP_LIFE: i32 = 120;
 const CLOSED_LIFE: i32 = 60;
 const DATAGRAM_LIFE: i32 = 180;
 const TCP_LIFE: i32 = 7800;
@@ -89,17 +107,18 @@ function age(seen: u32): i32 {
   return (now() - seen) as i32;
 }
 
-/** False: no row can be alive, and nothing need be looked for. */
+/** False if the table has never had a return path, so that no lookup is needed. */
 export function flowsExist(): bool {
-  return isRecent(load<u32>(LAST_SEEN));
+  return load<u32>(LAST_SEEN) != 0;
 }
 
 export function balancedExist(): bool {
-  return isRecent(load<u32>(LAST_BALANCED));
+  return load<u32>(LAST_BALANCED) != 0;
 }
 
-function isRecent(last: u32): bool {
-  return last != 0 && age(last) <= TCP_LIFE;
+export function balancedUdpExists(): bool {
+  const seen = load<u32>(LAST_BALANCED_UDP);
+  return seen != 0 && age(seen) <= DATAGRAM_LIFE;
 }
 
 /** Makes this the flow that is looked for. Addresses are given as halves of their 16 bytes. */
@@ -139,12 +158,23 @@ function setOf(container: u64): usize {
   return FLOW_BASE + FLOW_HEADER_SIZE + (region * REGION_SETS + place) * FLOW_SET_SIZE;
 }
 
-/** Two sets, by the container's own port alone. */
-export function flowSetOfPort(): usize {
+/** The first of two adjacent sets, chosen by the container of `flowKey` and its own port alone. */
+export function flowPairOfPort(): usize {
   const container = containerHash();
-  const place = (mix(container, load<u16>(STATE_FLOW_KEY, 32)) >> PLACE_SHIFT) as u32;
+  return pairOf(container, mix(container, load<u16>(STATE_FLOW_KEY, 32)));
+}
+
+/** The same, chosen also by the address and port of the other end. */
+export function flowPairOfEnds(high: u64, low: u64, port: u32): usize {
+  const container = containerHash();
+  const ports = (load<u16>(STATE_FLOW_KEY, 32) as u32) | (port << 16);
+  return pairOf(container, mix(mix(mix(container, high), low), ports));
+}
+
+function pairOf(container: u64, hash: u64): usize {
+  const place = (hash >> PLACE_SHIFT) as u32;
   const region = (container >> REGION_SHIFT) as u32;
-  return FLOW_BASE + FLOW_HEADER_SIZE + (region * REGION_SETS + (place & ~1)) * FLOW_SET_SIZE;
+  return ROWS + (region * REGION_SETS + (place & ~1)) * FLOW_SET_SIZE;
 }
 
 function isSought(row: usize): bool {
@@ -161,11 +191,23 @@ function isSought(row: usize): bool {
 export function flowIsAlive(row: usize): bool {
   const state = load<u32>(row, STATE);
   if (!state) return false;
-  let life = load<u8>(row, KIND + 3) == PROTOCOL_TCP ? TCP_LIFE : DATAGRAM_LIFE;
+  const protocol: u32 = load<u8>(row, KIND + 3);
+  let life = protocol == PROTOCOL_TCP ? TCP_LIFE : DATAGRAM_LIFE;
   if (state & CLAIMED) life = CLAIM_LIFE;
-  else if ((state & CLOSED) == CLOSED) life = CLOSED_LIFE;
-  else if (!(state & FLOW_ANSWERED)) life = UNANSWERED_LIFE;
+  else if (isClosed(state)) life = CLOSED_LIFE;
+  else if (!(state & FLOW_ANSWERED)) life = protocol == PROTOCOL_UDP ? UNANSWERED_UDP_LIFE : UNANSWERED_LIFE;
   return age(load<u32>(row, SEEN)) <= life;
+}
+
+export function flowIsExpired(row: usize): bool {
+  if (age(load<u32>(row, SEEN)) <= TCP_LIFE || load<u8>(row, KIND + 3) != PROTOCOL_TCP) return false;
+  const state = load<u32>(row, STATE);
+  return (state & FLOW_ANSWERED) != 0 && !isClosed(state);
+}
+
+/** True if lookups find the row. */
+export function flowIsKept(row: usize): bool {
+  return flowIsAlive(row) || flowIsExpired(row);
 }
 
 /** Packets of one flow mostly follow one another. */
@@ -173,28 +215,45 @@ let last: usize = FLOW_BASE + FLOW_HEADER_SIZE;
 
 /** The row of `flowKey`, or 0. */
 export function flowFind(): usize {
-  if (isSought(last) && flowIsAlive(last)) return last;
+  if (isSought(last) && flowIsKept(last)) return last;
   const set = setOf(containerHash());
   for (let row = set; row < set + FLOW_SET_SIZE; row += ROW_SIZE) {
-    if (!isSought(row) || !flowIsAlive(row)) continue;
+    if (!isSought(row) || !flowIsKept(row)) continue;
     last = row;
     return row;
   }
   return 0;
 }
 
-/** Notes a packet of the flow; true for the first one in a second. */
+/**
+ * Notes a packet of the flow, and returns true for the first one in a second. `state` has FLOW_ANSWERED for each packet of the
+ * container, and for none of the client.
+ */
 export function flowSee(row: usize, state: u32): bool {
-  if (state & ~load<u32>(row, STATE)) atomic.or<u32>(row + STATE, state);
+  const before = load<u32>(row, STATE);
+  if (state & ~before) atomic.or<u32>(row + STATE, state);
+  else if (before & ~state & FLOW_RESET) undoReset(row, state);
   const second = now();
   if (load<u32>(row, SEEN) == second) return false;
   store<u32>(row, second, SEEN);
-  noteSeen(second, load<u32>(row, STATE));
+  noteSeen(row, second, before);
   return true;
 }
 
-function noteSeen(second: u32, state: u32): void {
-  store<u32>(state & FLOW_BALANCED ? LAST_BALANCED : LAST_SEEN, second);
+/**
+ * A reset was stale or forged if its sender continues to send (RFC 7857 §2.2). Packets of the other side prove nothing, because they
+ * may have been in flight.
+ */
+function undoReset(row: usize, state: u32): void {
+  const senderDone = state & FLOW_ANSWERED ? FLOW_CONTAINER_DONE : FLOW_CLIENT_DONE;
+  if ((load<u32>(row, STATE) & CLOSED) == senderDone)
+    atomic.and<u32>(row + STATE, ~(FLOW_RESET | senderDone) | state);
+}
+
+function noteSeen(row: usize, second: u32, state: u32): void {
+  const isBalanced = (state & FLOW_BALANCED) != 0;
+  store<u32>(isBalanced ? LAST_BALANCED : LAST_SEEN, second);
+  if (isBalanced && load<u8>(row, KIND + 3) == PROTOCOL_UDP) store<u32>(LAST_BALANCED_UDP, second);
 }
 
 /** It is not over, and somebody has spoken lately. */
@@ -205,6 +264,11 @@ export function flowIsBusy(row: usize): bool {
 /** Nothing has come in this second. */
 export function flowIsIdle(row: usize): bool {
   return load<u32>(row, SEEN) != now();
+}
+
+/** The number of multiples of `seconds` that the clock has passed since the flow's last packet. */
+export function flowIdlePeriods(row: usize, seconds: u32): u32 {
+  return max((now() / seconds - load<u32>(row, SEEN) / seconds) as i32, 0) as u32;
 }
 
 export function flowHostHigh(row: usize): u64 {
@@ -264,8 +328,47 @@ export function flowFill(row: usize, hostHigh: u64, hostLow: u64, state: u32): v
   store<u64>(row, hostHigh, HOST);
   store<u64>(row, hostLow, HOST + 8);
   const second = now();
-  noteSeen(second, state);
+  noteSeen(row, second, state);
   atomic.store<u64>(row + SEEN, (second as u64) | (((USED | state) as u64) << 32));
+}
+
+/** Makes a claimed row a link to a balanced flow. */
+export function flowLink(link: usize, row: usize): void {
+  memory.copy(link, row, SEEN);
+  store<u32>(link, ((row - ROWS) / ROW_SIZE) as u32, LINK_INDEX);
+  const state = LINK | (load<u32>(row, STATE) & 0xffff0000);
+  atomic.store<u64>(link + SEEN, (now() as u64) | ((state as u64) << 32));
+}
+
+/** The flow that a row links to. Returns 0 if the row is no link, or if the flow has since got another client or backend. */
+export function flowLinked(link: usize): usize {
+  const state = load<u32>(link, STATE);
+  if (!(state & LINK)) return 0;
+  const row = ROWS + ((load<u32>(link, LINK_INDEX) & (ROW_COUNT - 1)) as usize) * ROW_SIZE;
+  const isSame =
+    (load<u32>(row, STATE) & (0xffff0000 | FLOW_BALANCED)) == ((state & 0xffff0000) | FLOW_BALANCED) &&
+    load<u64>(row, 32) == load<u64>(link, 32) &&
+    flowIsBy(row, link + HOST) &&
+    isOneContainer(row, link);
+  return isSame ? row : 0;
+}
+
+/** The flow that needs this row: the row itself, or the flow that it links to. Returns 0 if the row is free. */
+function userOf(row: usize): usize {
+  const flow = load<u32>(row, STATE) & LINK ? flowLinked(row) : row;
+  return flow && flowIsKept(flow) ? flow : 0;
+}
+
+function isOpen(flow: usize): bool {
+  return flow != 0 && flowIsAlive(flow) && !flowIsClosed(flow);
+}
+
+/** True if a row from `set` to `end` can be claimed without ending an open flow. */
+export function flowHasRoom(set: usize, end: usize): bool {
+  for (let row = set; row < end; row += ROW_SIZE) {
+    if (!isOpen(userOf(row))) return true;
+  }
+  return false;
 }
 
 /**
@@ -277,31 +380,42 @@ export function flowClaim(set: usize, end: usize, isSparing: bool): usize {
   for (let tries = 0; tries < 8; tries++) {
     const row = leastNeeded(set, end);
     const before = load<u64>(row, SEEN);
-    const isEvicted = flowIsAlive(row);
-    if (isSparing && isEvicted && !flowIsClosed(row)) {
+    const flow = userOf(row);
+    const isEvicted = flow != 0 && flowIsAlive(flow);
+    if (isSparing && isOpen(flow)) {
       if (rowsLike(set, end, row) <= 2 * rowsLike(set, end, STATE_FLOW_KEY)) return 0;
     }
     if (atomic.cmpxchg<u64>(row + SEEN, before, mark) != before) continue;
     if (isEvicted) count(COUNTER_FLOWS_EVICTED, 1);
+    // Without its link, the flow's replies would not be found.
+    if (flow && flow != row) flowForget(flow);
     return row;
   }
   return 0;
 }
 
 export function flowIsClosed(row: usize): bool {
-  return (load<u32>(row, STATE) & CLOSED) == CLOSED;
+  return isClosed(load<u32>(row, STATE));
 }
 
-/** A free row; else a closed flow; else the oldest of the container that has most rows, counting the one to come. */
+function isClosed(state: u32): bool {
+  return (state & FLOW_RESET) != 0 || (state & CLOSED) == CLOSED;
+}
+
+/**
+ * In this order: a free row, the oldest expired flow, a closed flow, and the oldest flow of the container that has the most rows,
+ * counting the new one.
+ */
 function leastNeeded(set: usize, end: usize): usize {
   let found = set;
   let most: u64 = 0;
   for (let row = set; row < end; row += ROW_SIZE) {
-    if (!flowIsAlive(row)) return row;
+    const flow = userOf(row);
+    if (!flow) return row;
     if (load<u32>(row, STATE) & CLAIMED) continue;
-    const closed: u64 = flowIsClosed(row) ? 1 : 0;
-    const idle = max(age(load<u32>(row, SEEN)), 0) as u64;
-    const need = (closed << 40) | ((rowsLike(set, end, row) as u64) << 32) | idle;
+    let need = max(age(load<u32>(flow, SEEN)), 0) as u64;
+    if (flowIsExpired(flow)) need |= (1 as u64) << 41;
+    else need |= ((flowIsClosed(flow) as u64) << 40) | ((rowsLike(set, end, row) as u64) << 32);
     if (need < most) continue;
     most = need;
     found = row;

@@ -1,0 +1,24 @@
+/**
+ * Notices UDP clients that send to a backend's own address from a socket that also has a flow to this backend through a service.
+ *
+ * The backend cannot tell the two apart, and neither can the core tell its replies apart. A reply therefore gets the source address
+ * to which the client sent its last datagram.
+ */
+import { balancedByMember, balancedSetDirect, portIsBalanced } from '../tables/balanced';
+import { balancedUdpExists } from '../tables/flow';
+import { findFlow, hasNoTransport, kind, seekFlow } from './flow-key';
+import { HOST_NETWORK, HOST_PORT } from '../memory/layout';
+import { networkVni } from '../tables/network';
+import { protocol } from './classify';
+import { PROTOCOL_TCP } from '../formats/tcp';
+import { PROTOCOL_UDP } from '../formats/udp';
+
+/** Takes a classified frame from `port` that goes to an address in `network`, and not to a service. */
+export function noteDirect(network: u32, port: u32, frame: usize, length: u32): void {
+  if (protocol == PROTOCOL_TCP || !portIsBalanced(port) || !balancedUdpExists()) return;
+  if (!findFlow(frame, length) || kind != PROTOCOL_UDP || hasNoTransport()) return;
+  const isHost = port == HOST_PORT;
+  seekFlow(isHost ? HOST_NETWORK : network, frame, length, false);
+  const row = balancedByMember(isHost, networkVni(network));
+  if (row) balancedSetDirect(row, true);
+}
