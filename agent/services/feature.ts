@@ -3,6 +3,7 @@ import { endpointName } from '../../proto/names/endpoint-addresses.ts';
 import { TABLE } from '../../proto/state/interface.ts';
 import type { StateChange } from '../../proto/state/interface.ts';
 import { NetworkServices } from '../../proto/services/services.ts';
+import type { ServiceName } from '../../proto/services/stable-addresses.ts';
 import type { ForwardingView } from '../../proto/view/forwarding.ts';
 import { route } from '../api/route.ts';
 import type { Route } from '../api/route.ts';
@@ -16,7 +17,7 @@ import { servicesApi } from './api.ts';
 import { servicesFindings } from './findings.ts';
 import type { NetworkService } from './findings.ts';
 import { KnownServices } from './known-services.ts';
-import type { KnownServicesOptions, ServedNetwork, ServiceName, VirtualAddress } from './known-services.ts';
+import type { KnownServicesOptions, ServedNetwork, VirtualAddress } from './known-services.ts';
 import { listServices } from './listing.ts';
 import type { SharedPorts } from './listing.ts';
 import { servicesMetrics } from './metrics.ts';
@@ -81,7 +82,7 @@ export class ServicesFeature implements Feature {
     this.#known.follow();
   }
 
-  /** The names of a network that have a virtual IP. */
+  /** The names of a network that hold a virtual IP. */
   balanced(vni: number): ServiceName[] {
     return this.#known.balanced(vni);
   }

@@ -3,13 +3,13 @@
  */
 import { getOrInsert } from '../../proto/maps.ts';
 import { endpointAddresses } from '../../proto/names/endpoint-addresses.ts';
-import { serviceAddress } from '../../proto/services/address.ts';
 import { isServing, membersOf } from '../../proto/services/members.ts';
 import type { Member } from '../../proto/services/members.ts';
-import { NetworkServices } from '../../proto/services/services.ts';
 import type { Service } from '../../proto/services/services.ts';
+import { StableAddresses } from '../../proto/services/stable-addresses.ts';
+import type { BalancedNames, ServiceName } from '../../proto/services/stable-addresses.ts';
 import type { ForwardingView } from '../../proto/view/forwarding.ts';
-import { ipFamily } from '../config/address.ts';
+import { monotonicMs } from '../base/clock.ts';
 import type { CoreService, ServiceRows } from './service-rows.ts';
 
 export interface ServedNetwork {
@@ -24,14 +24,8 @@ export interface KnownServicesOptions {
   readonly view: Pick<ForwardingView, 'winners' | 'named'>;
   readonly networks: () => readonly ServedNetwork[];
   readonly rows: ServiceRows;
-  /** The services of the last run. They keep their virtual IPs even if only one backend is left. */
+  /** The names that held a virtual IP in the last run. */
   readonly restored?: (vni: number) => readonly ServiceName[];
-}
-
-/** The facts from which the virtual IPs of a service follow. */
-export interface ServiceName {
-  readonly name: string;
-  readonly families: (4 | 6)[];
 }
 
 /** An address that somebody else gave a service. */
@@ -42,14 +36,11 @@ export interface VirtualAddress {
   readonly tasks: readonly string[];
 }
 
-interface OfNetwork {
+interface OfNetwork extends BalancedNames {
   readonly network: ServedNetwork;
-  readonly source: NetworkServices;
+  readonly source: StableAddresses;
   /** As the core has them. */
   readonly rows: WeakMap<Service, readonly CoreService[]>;
-  readonly services: ReadonlyMap<string, Service>;
-  /** Were services. One container is left, and clients that have the address stay connected. */
-  readonly former: ReadonlyMap<string, Service>;
 }
 
 const TASKS = 'tasks.';
@@ -70,12 +61,9 @@ export class KnownServices {
     return this.#known.get(vni)?.services ?? new Map();
   }
 
-  /** The names that have a virtual IP, including those with a single backend left. */
+  /** The names that hold a virtual IP, including those with one backend or none. */
   balanced(vni: number): ServiceName[] {
-    const { services = [], former = [] } = this.#known.get(vni) ?? {};
-    return [...services, ...former]
-      .map(([name, { addresses }]) => ({ name, families: addresses.map(ipFamily) }))
-      .filter(({ families }) => families.length > 0);
+    return this.#known.get(vni)?.source.held() ?? [];
   }
 
   /** Records or networks have changed. */
@@ -92,7 +80,14 @@ export class KnownServices {
         return [network.vni, this.#read(network, isSame ? known : undefined)];
       }),
     );
-    rows.follow([...[...this.#known.values()].flatMap(coreServices), ...this.#vipRows()]);
+    const all = [...this.#known.values()];
+    rows.follow(
+      [
+        ...all.flatMap((known) => coreServices(known, [...known.services.values(), ...known.former])),
+        ...this.#vipRows(),
+      ],
+      all.flatMap((known) => coreServices(known, known.spare)),
+    );
   }
 
   /** Services of others, such as swarm's, that are to be served by this host too. */
@@ -147,32 +142,14 @@ export class KnownServices {
   }
 
   #read(network: ServedNetwork, before: OfNetwork | undefined): OfNetwork {
-    const { view } = this.#options;
-    const { vni } = network;
-    const source = before?.source ?? new NetworkServices(vni, view);
-    const services = source.read();
-    const taken = new Set([...services.values()].flatMap(({ addresses }) => addresses));
-    const former = new Map<string, Service>();
-    for (const [name, service] of before ? [...before.former, ...before.services] : this.#restored(vni)) {
-      if (services.has(name) || service.addresses.some((ip) => taken.has(ip))) continue;
-      const members = membersOf(view.named(vni, name));
-      if (members.length > 0) former.set(name, { ...service, members });
-    }
-    return { network, source, rows: before?.rows ?? new WeakMap(), services, former };
-  }
-
-  #restored(vni: number): [string, Service][] {
-    return (this.#options.restored?.(vni) ?? []).map(({ name, families }) => {
-      const addresses = families.map((family) => serviceAddress(vni, family, name));
-      return [name, { name, mode: 'vip', addresses, members: [] }];
-    });
+    const { view, restored } = this.#options;
+    const source = before?.source ?? new StableAddresses(network.vni, view, restored?.(network.vni) ?? []);
+    return { network, source, rows: before?.rows ?? new WeakMap(), ...source.read(monotonicMs()) };
   }
 }
 
-function coreServices({ network, rows, services, former }: OfNetwork): CoreService[] {
-  return [...services.values(), ...former.values()].flatMap((service) =>
-    getOrInsert(rows, service, () => rowsOf(network.index, service)),
-  );
+function coreServices({ network, rows }: OfNetwork, services: readonly Service[]): CoreService[] {
+  return services.flatMap((service) => getOrInsert(rows, service, () => rowsOf(network.index, service)));
 }
 
 function rowsOf(

@@ -1,14 +1,12 @@
 /** The names on a network, each with the endpoints that it stands for. A pure function of the endpoint records. */
 import type { PublishedPorts } from '../../proto/state/values/endpoint.ts';
 import { memberOf } from '../../proto/services/members.ts';
+import { SHORT_ID } from '../../proto/services/services.ts';
 import type { Service as KnownService } from '../../proto/services/services.ts';
 import type { Winner } from '../../proto/view/network-table.ts';
 import { PROTOCOL_NAMES } from '../base/ip-protocols.ts';
 import { sortBy } from '../base/sort-by.ts';
 import type { Service, ServiceMember, ServicePorts } from './schemas.ts';
-
-/** Docker's short container IDs are names too, but nobody's choice. */
-const SHORT_ID = /^[0-9a-f]{12}$/;
 
 /** Ports of a network that all hosts open. */
 export interface SharedPorts {

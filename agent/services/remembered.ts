@@ -1,11 +1,11 @@
 /** Keeps names and services over a restart: restores them from the file, and keeps the file up to date. */
 import { TABLE } from '../../proto/state/interface.ts';
 import type { StateChange } from '../../proto/state/interface.ts';
+import type { ServiceName } from '../../proto/services/stable-addresses.ts';
 import { everySeconds } from '../base/beat.ts';
 import { monotonicMs } from '../base/clock.ts';
 import type { Log } from '../base/log.ts';
 import type { Feature } from '../feature/feature.ts';
-import type { ServiceName } from './known-services.ts';
 import { RememberedFile } from './remembered-file.ts';
 import { RememberedView } from './remembered-view.ts';
 import type { RememberedOptions } from './remembered-view.ts';

@@ -2,6 +2,7 @@
  * Keeps services and their members in the packet core. Only changes are sent. The core's tables are bounded: what has no room is counted
  * and gets it when some is free; what is there stays.
  */
+import { getOrInsert } from '../../proto/maps.ts';
 import type { Dataplane, TableChange } from '../dataplane/dataplane.ts';
 
 /** A service as the core has it: one address. */
@@ -84,8 +85,15 @@ export class ServiceRows {
     }
   }
 
-  follow(wanted: readonly CoreService[]): void {
+  /** `spare` services get only the room that `wanted` leaves, and are not counted as refused. */
+  follow(wanted: readonly CoreService[], spare: readonly CoreService[] = []): void {
     const services = new Map(wanted.map((service) => [keyOf(service), service]));
+    let members = wanted.reduce((sum, service) => sum + service.members.length, 0);
+    for (const service of spare) {
+      members += service.members.length;
+      if (services.size >= this.#options.servicesMax || members > this.#options.membersMax) break;
+      getOrInsert(services, keyOf(service), () => service);
+    }
     this.#refused = { services: 0, members: 0 };
     // Removals first: they make room.
     for (const [key, row] of this.#rows) {

@@ -27,28 +27,33 @@ interface Candidate {
 }
 
 const FAMILIES = [4, 6] as const;
+/** Docker's short container IDs are names too, but no user chose them. */
+export const SHORT_ID = /^[0-9a-f]{12}$/;
 
 export class NetworkServices {
   readonly vni: number;
   readonly #view: Pick<ForwardingView, 'winners' | 'named'>;
   #endpoints: ReadonlySet<Winner> = new Set();
   readonly #candidates = new Map<string, Candidate>();
+  readonly #loneAliases = new Map<string, Service>();
 
   constructor(vni: number, view: Pick<ForwardingView, 'winners' | 'named'>) {
     this.vni = vni;
     this.#view = view;
   }
 
-  /** By name. */
-  read(): ReadonlyMap<string, Service> {
-    for (const name of this.#takeChangedNames()) {
-      const candidate = candidateFor(this.vni, name, this.#view.named(this.vni, name));
-      if (candidate === undefined) this.#candidates.delete(name);
-      else this.#candidates.set(name, candidate);
-    }
+  /** The aliases that were no service at the last `read`, each with the virtual IPs that it would have. */
+  loneAliases(): Service[] {
+    return [...this.#loneAliases.values()];
+  }
+
+  /** Returns the services by name. `held` gives the name that keeps a virtual IP; any other goes to the oldest service. */
+  read(held: ReadonlyMap<string, string> = new Map()): ReadonlyMap<string, Service> {
+    for (const name of this.#takeChangedNames()) this.#readName(name);
     const holders = new Map<string, Candidate>();
-    for (const candidate of this.#candidates.values()) {
+    for (const [name, candidate] of this.#candidates) {
       for (const ip of candidate.service.addresses) {
+        if ((held.get(ip) ?? name) !== name) continue;
         const other = holders.get(ip);
         if (other === undefined || isOlder(candidate, other)) holders.set(ip, candidate);
       }
@@ -59,6 +64,16 @@ export class NetworkServices {
         return [name, service.addresses.every((ip) => holders.get(ip) === candidate) ? service : loser];
       }),
     );
+  }
+
+  #readName(name: string): void {
+    const sharing = this.#view.named(this.vni, name);
+    if (isService(name, sharing)) this.#candidates.set(name, candidateFor(this.vni, name, sharing));
+    else this.#candidates.delete(name);
+    const isAlias = !SHORT_ID.test(name) && sharing.some(({ aliases }) => aliases?.includes(name));
+    if (isAlias && !this.#candidates.has(name))
+      this.#loneAliases.set(name, candidateFor(this.vni, name, sharing).service);
+    else this.#loneAliases.delete(name);
   }
 
   #takeChangedNames(): Set<string> {
@@ -80,8 +95,7 @@ export class NetworkServices {
   }
 }
 
-function candidateFor(vni: number, name: string, sharing: readonly Winner[]): Candidate | undefined {
-  if (!isService(name, sharing)) return undefined;
+function candidateFor(vni: number, name: string, sharing: readonly Winner[]): Candidate {
   const members = membersOf(sharing);
   const isRoundRobin = sharing.some(({ role }) => role?.isRoundRobin);
   const loser: Service = { name, mode: isRoundRobin ? 'dnsrr' : 'vip', addresses: [], members };

@@ -68,13 +68,13 @@ void t.test('a name of one gives its address, a name of several that of the serv
   const { known, say, remove, told } = scene();
   say(1);
   test.strictSame(known.resolve(VNI, 'web', VNI), ['10.0.0.1']);
-  test.strictSame(told(), []);
+  test.strictSame(told(), ['service-put', 'member-put'], 'the virtual IP works with one backend');
   say(2);
   test.strictSame(known.resolve(VNI, 'web', VNI), [WEB]);
   test.strictSame(known.resolve(VNI, 'c2', VNI), ['10.0.0.2']);
   test.strictSame(known.resolve(VNI, 'tasks.web', VNI), ['10.0.0.1', '10.0.0.2']);
   test.equal(known.resolve(VNI, 'tasks.nobody', VNI), undefined);
-  test.strictSame(told(), ['service-put', 'member-put', 'member-put']);
+  test.strictSame(told(), ['member-put']);
 
   remove(1);
   test.strictSame(known.resolve(VNI, 'web', VNI), ['10.0.0.2']);
