@@ -1,19 +1,35 @@
 #!/usr/bin/env bash
 # deb.sh [FOLDER]: a Debian package of this build in FOLDER (default: here), by dpkg-deb alone. For the architecture of this machine.
+#
+# The package contains its own Node.js, which is fetched now (node.sh). To use another one, or to build offline, set NODE_DIST to an
+# unpacked archive from nodejs.org.
 set -euo pipefail
+umask 022
+NODE=24
 here=$(cd "$(dirname "$0")" && pwd)
 folder=$(cd "${1:-.}" && pwd)
 tree=$(mktemp -d)
 trap 'rm -rf "$tree"' EXIT
 chmod 755 "$tree"
-"$here/tree.sh" "$tree" node
+"$here/tree.sh" "$tree" bundled
+node=$tree/opt/overlayd/node
+if [ -n "${NODE_DIST:-}" ]; then
+  install -D -t "$node" "$NODE_DIST/bin/node" "$NODE_DIST/LICENSE"
+elif ! "$here/node.sh" "$NODE" "$node"; then
+  echo "npm could not fetch Node.js $NODE. Unpack its archive from nodejs.org, and set NODE_DIST to that directory." >&2
+  exit 1
+fi
+chmod 755 "$node" "$node/node"
+chmod 644 "$node/LICENSE"
 version=$("$tree/opt/overlayd/overlayd" version | sed -n 's/^overlayd \(\S*\).*/\1/p')
-needed=$(sed -n 's/.*"node": ">=\(.*\)".*/\1/p' "$here/../package.json")
 architecture=$(dpkg --print-architecture)
 
-install -D -m 644 "$here/../LICENSE" "$tree/usr/share/doc/overlayd/copyright"
+{
+  cat "$here/../LICENSE"
+  printf '\n\nThis package also contains Node.js %s in /opt/overlayd/node, under this licence:\n\n' "$("$node/node" --version)"
+  cat "$node/LICENSE"
+} | install -D -m 644 /dev/stdin "$tree/usr/share/doc/overlayd/copyright"
 mkdir "$tree/DEBIAN"
-echo /etc/overlayd/overlayd.yaml >"$tree/DEBIAN/conffiles"
 cat >"$tree/DEBIAN/control" <<END
 Package: overlayd
 Version: $version
@@ -22,24 +38,21 @@ Maintainer: the overlayd project <overlayd@localhost>
 Installed-Size: $(du -sk --exclude=DEBIAN "$tree" | cut -f1)
 Section: net
 Priority: optional
-Depends: iptables
-Recommends: nodejs (>= $needed)
+Depends: iptables, libc6 (>= 2.28), libstdc++6, libgcc-s1 | libgcc1
 Description: one Ethernet for the containers of many hosts
  Run overlayd on each host, create a network, and containers everywhere talk
  as if they were on one switch: VXLAN in user space, gossip, no coordinator.
 END
 
-# With DPKG_ROOT, a host that does not run (dpkg --root --force-script-chrootless). No dependency on Node: it may come from elsewhere.
-cat >"$tree/DEBIAN/postinst" <<END
+# DPKG_ROOT is set for a host that is not running (dpkg --root --force-script-chrootless).
+cat >"$tree/DEBIAN/postinst" <<'END'
 #!/bin/sh
 set -e
-[ "\$1" = configure ] || exit 0
-"\$DPKG_ROOT/opt/overlayd/host" added "\$DPKG_ROOT"
-if ! "\$DPKG_ROOT/opt/overlayd/overlayd" version >/dev/null 2>&1; then
-  echo 'overlayd needs Node.js $needed or newer, which this host does not have: install it from NodeSource or nodejs.org.' >&2
-elif [ -z "\$DPKG_ROOT" ] && [ -d /run/systemd/system ]; then
-  systemctl try-restart overlayd.service
-fi
+[ "$1" = configure ] || exit 0
+# This package may have replaced an installation by install.sh.
+rm -f "$DPKG_ROOT/opt/overlayd/uninstall" "$DPKG_ROOT/opt/overlayd/files"
+"$DPKG_ROOT/opt/overlayd/host" added "$DPKG_ROOT"
+"$DPKG_ROOT/opt/overlayd/host" activate "$DPKG_ROOT"
 END
 cat >"$tree/DEBIAN/prerm" <<'END'
 #!/bin/sh
@@ -51,6 +64,8 @@ cat >"$tree/DEBIAN/postrm" <<'END'
 #!/bin/sh
 set -e
 [ -n "$DPKG_ROOT" ] || [ ! -d /run/systemd/system ] || systemctl daemon-reload
+# An installation by install.sh may have left files in /opt/overlayd, which dpkg does not know.
+[ "$1" != remove ] || rm -rf "$DPKG_ROOT/opt/overlayd"
 [ "$1" != purge ] || rm -rf "$DPKG_ROOT/etc/overlayd" "$DPKG_ROOT/var/lib/overlayd"
 END
 chmod 755 "$tree"/DEBIAN/{postinst,prerm,postrm}

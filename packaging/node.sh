@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# node.sh VERSION FOLDER: the newest Node.js of that version, such as 24, as FOLDER/node. From the npm registry, as overlayd's packages are.
+# node.sh VERSION FOLDER: the newest Node.js of that version, such as 24, as FOLDER/node, with its licence as FOLDER/LICENSE.
+# From the npm registry, as overlayd's packages are.
 set -euo pipefail
 [ $# -eq 2 ] || { echo "usage: $0 VERSION FOLDER" >&2; exit 2; }
 architecture=$(uname -m | sed 's/x86_64/x64/; s/aarch64/arm64/')
@@ -7,4 +8,5 @@ mkdir -p "$2"
 cd "$2"
 archive=$(npm pack --silent "node-linux-$architecture@$1")
 tar -xzf "$archive" --strip-components=2 package/bin/node
+tar -xzf "$archive" --strip-components=1 package/LICENSE
 rm "$archive"

@@ -57,6 +57,17 @@ function arePackagesThere() {
   );
 }
 
+/**
+ * To build a git dependency, npm runs a second "npm install" in a temporary clone, and marks it with this variable. With -g and without
+ * --install-links, that install replaces the package's directory by a link to the clone, and the first one fails minutes later.
+ */
+function isGlobalGitInstall() {
+  const { _PACOTE_NO_PREPARE_, npm_config_global, npm_config_location, npm_config_install_links } =
+    process.env;
+  const isGlobal = npm_config_global === 'true' || npm_config_location === 'global';
+  return _PACOTE_NO_PREPARE_ !== undefined && isGlobal && npm_config_install_links !== 'true';
+}
+
 async function installPackages() {
   // A link leads to the packages of another clone.
   if (arePackagesThere() || fs.lstatSync('node_modules', { throwIfNoEntry: false })?.isSymbolicLink()) return;
@@ -101,6 +112,10 @@ process.chdir(fileURLToPath(new URL('..', import.meta.url)));
 const needed = read('package.json').engines.node.replace('>=', '');
 if (needed.localeCompare(process.versions.node, 'en', { numeric: true }) > 0) {
   say(`needs Node.js ${needed} or newer; ${process.execPath} is ${process.versions.node}`);
+  process.exit(1);
+}
+if (isGlobalGitInstall()) {
+  say('npm cannot install a git URL with -g alone. Run the same command with --install-links.');
   process.exit(1);
 }
 try {

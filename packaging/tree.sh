@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# tree.sh FOLDER NODE: overlayd's files as they are on a host, below FOLDER, where the command NODE runs them. After the build.
+# tree.sh FOLDER NODE: overlayd's files as they are on a host, below FOLDER. After the build. NODE is the path of the host's
+# Node.js, or "bundled" if the caller puts one into /opt/overlayd/node.
 #
 #   /opt/overlayd             the program, readable to all: the units see no home folder
 #   /usr/bin/overlayd         the command
-#   /etc/overlayd             every key of the configuration, none set; 0700, for keys will be beside it
+#   /etc/overlayd             empty until host.sh adds the configuration; 0700, because it may hold keys
 #   /usr/lib/systemd/system   the service; what answers Docker while that is down; what opens sockets in containers, for names
 #   /usr/share, /usr/lib      manual page, completion for bash, zsh and fish, dissector for Wireshark
 set -euo pipefail
@@ -13,16 +14,19 @@ umask 022
 program=$out/opt/overlayd
 "$(command -v node)" "$here/copy-program.js" "$program"
 
-launcher() { # NAME SCRIPT ARGUMENTS
+[ "$node" != bundled ] || node='$program/node/node'
+launcher() { # NAME SCRIPT
   cat >"$program/$1" <<END
 #!/bin/sh
-command -v $node >/dev/null || { echo 'overlayd: Node.js is missing: $node' >&2; exit 1; }
-exec $node $2
+program=\$(dirname "\$(readlink -f "\$0")")
+[ -x "$node" ] || { echo "overlayd: Node.js is missing: $node" >&2; exit 1; }
+exec "$node" "\$program/build/agent/$2" "\$@"
 END
   chmod 755 "$program/$1"
 }
-launcher overlayd '"$(dirname "$(readlink -f "$0")")/build/agent/main.js" "$@"'
-launcher names-helper /opt/overlayd/build/agent/names/helper.js
+launcher overlayd main.js
+launcher names-helper names/helper.js
+launcher cleanup uninstall/main.js
 install -m 755 "$here/standby.sh" "$program/standby"
 install -m 755 "$here/reload.sh" "$program/reload"
 install -m 755 "$here/host.sh" "$program/host"
@@ -31,14 +35,14 @@ install -d "$out/usr/bin"
 ln -s ../../opt/overlayd/overlayd "$out/usr/bin/overlayd"
 
 install -d -m 700 "$out/etc/overlayd"
-install -m 600 "$here/overlayd.yaml" "$out/etc/overlayd/"
+install -m 644 "$here/overlayd.yaml" "$program/"
 install -D -m 644 -t "$out/usr/lib/systemd/system" "$here"/overlayd*.{service,socket}
 
 install -D -m 644 "$here/../build/overlayd.1" "$out/usr/share/man/man1/overlayd.1"
 gzip -9n "$out/usr/share/man/man1/overlayd.1"
 completion() { # SHELL FILE
   install -d "$out/usr/share/$(dirname "$2")"
-  "$program/overlayd" completion "$1" >"$out/usr/share/$2"
+  node "$program/build/agent/main.js" completion "$1" >"$out/usr/share/$2"
 }
 completion bash bash-completion/completions/overlayd
 completion zsh zsh/vendor-completions/_overlayd

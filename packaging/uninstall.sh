@@ -1,13 +1,38 @@
 #!/bin/sh
-# uninstall [--purge] [ROOT]: takes away what install.sh has put on a host, and what overlayd has made there: interfaces, routes,
-# firewall rules. With --purge also configuration, keys and addresses.
+# uninstall [--purge] [--force] [ROOT]: removes the files that install.sh has put on a host, and the interfaces, routes and firewall
+# rules of overlayd. It refuses while networks are in use, unless --force is given. --purge also deletes configuration, keys and
+# addresses; the copy of this script in a clone can do that after the program is gone.
 set -eu
-purge=''
-[ "${1:-}" != --purge ] || { purge=yes; shift; }
-root=${1:-}
-"$root/opt/overlayd/host" removed "$root"
-while read -r file; do rm -f "$root/$file"; done <"$root/opt/overlayd/files"
-rm -rf "$root/opt/overlayd"
-[ -n "$root" ] || [ ! -d /run/systemd/system ] || systemctl daemon-reload
-[ -z "$purge" ] || rm -rf "$root/etc/overlayd" "$root/var/lib/overlayd"
-[ -n "$purge" ] || echo 'Configuration, keys and addresses are still in /etc/overlayd and /var/lib/overlayd.'
+purge='' root=''
+for argument; do
+  case $argument in
+    --purge) purge=yes ;;
+    --force) export OVERLAYD_FORCE=1 ;;
+    -*)
+      echo "usage: $0 [--purge] [--force]" >&2
+      exit 2
+      ;;
+    *) root=$argument ;;
+  esac
+done
+if [ -z "$root" ] && [ "$(id -u)" != 0 ]; then
+  echo 'Uninstalling overlayd needs root. Run this command with sudo.' >&2
+  exit 1
+fi
+if [ -e "$root/var/lib/dpkg/info/overlayd.prerm" ]; then
+  echo 'overlayd was installed as a Debian package. Use "apt remove overlayd" or "apt purge overlayd".' >&2
+  exit 1
+fi
+
+if [ -e "$root/opt/overlayd/files" ]; then
+  "$root/opt/overlayd/host" removed "$root"
+  while read -r file; do rm -f "$root/$file"; done <"$root/opt/overlayd/files"
+  rm -rf "$root/opt/overlayd"
+  [ -n "$root" ] || [ ! -d /run/systemd/system ] || systemctl daemon-reload
+fi
+if [ -n "$purge" ]; then
+  rm -rf "$root/etc/overlayd" "$root/var/lib/overlayd"
+elif [ -e "$root/etc/overlayd" ]; then
+  echo 'Configuration, keys and addresses were kept. To delete them, run "packaging/uninstall.sh --purge" in a clone, or:'
+  echo "  rm -rf $root/etc/overlayd $root/var/lib/overlayd"
+fi

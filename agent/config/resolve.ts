@@ -6,7 +6,7 @@
 import { TUNNEL_VERSIONS } from '../../proto/versions.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { ipFamily, parseHostPort } from './address.ts';
-import { DEFAULT_SOCKET } from './defaults.ts';
+import { DEFAULT_SOCKET, DEFAULT_STATE_DIR } from './defaults.ts';
 import { configError } from './layer.ts';
 import { parseInterval } from './interval.ts';
 import { resolveNetworks, resolveStaticPeers } from './networks.ts';
@@ -15,11 +15,10 @@ import type { RunConfig, Seed } from './run-config.ts';
 import type { RawConfig } from './schema.ts';
 import type { Machine } from './underlay.ts';
 
-const DEFAULT_STATE_DIR = '/var/lib/overlayd';
 const DEFAULT_GOSSIP_PORT = 7946;
 const DEFAULT_DATA_PORT = 4789;
 const DEFAULT_METRICS_ADDR = '127.0.0.1:9472';
-const DEFAULT_DOCKER_SOCKET = '/run/docker.sock';
+export const DEFAULT_DOCKER_SOCKET = '/run/docker.sock';
 export const DEFAULT_DOCKER_PLUGIN = '/run/docker/plugins/overlayd.sock';
 const DEFAULT_REKEY_INTERVAL = '12h';
 const DEFAULT_RANGE_LEASE = '24h';

@@ -180,6 +180,9 @@ export class GatewayFeature implements Feature {
     await this.#last;
     if (options?.removeTaps !== true) return;
     for (const exit of this.#exits) await exit.keep([]);
+    // The data path removes only the interfaces that this run has opened.
+    const { taps, hostLink } = this.#options.dataplane;
+    if (!taps.has(hostLink.port)) await this.#removeLeftover();
   }
 
   get #links(): Link[] {

@@ -118,6 +118,12 @@ export class Journal {
   }
 }
 
+/** The kinds that have entries. It only reads the file, so a daemon may have it open. */
+export function journalKinds(path: string): Set<string> {
+  const last = new Map(linesOf(path).map((line) => [`${line[0]} ${line[1]}`, line]));
+  return new Set([...last.values()].flatMap(([kind, , value]) => (value === null ? [] : kind)));
+}
+
 function linesOf(path: string): Line[] {
   return (readIfAny(path) ?? '').split('\n').flatMap((line) => {
     try {

@@ -1,12 +1,14 @@
-/** A correct installation has no findings: the README's steps, then the installed unit, with real systemd and Docker. */
+/** A correct installation has no findings, in the foreground and under the unit, and can be uninstalled. With real systemd and Docker. */
 import { writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import tap from 'tap';
 import type { Finding } from '../../agent/base/finding.ts';
 import { run, until } from '../../agent/demo/process.ts';
+import type { Finished } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { testbedFor } from '../netns/cluster.ts';
 import { missing, rootTest } from '../netns/guard.ts';
+import { filesAndUnits, kernelObjects } from '../packaging/leftovers.ts';
 import { findProgram } from '../programs.ts';
 import { SystemdHost, systemdProblem } from '../netns/systemd-host.ts';
 import { IMAGE, engineProblem } from './engine.ts';
@@ -27,7 +29,7 @@ ExecStart=${findProgram('dockerd')} --data-root /run/docker-data --storage-drive
 
 rootTest(
   'the doctor finds nothing after the steps of the README, nor under the installed unit',
-  testbedProblem()?.message ?? engineProblem() ?? systemdProblem() ?? missing(['findmnt']),
+  testbedProblem()?.message ?? engineProblem() ?? systemdProblem() ?? missing(['findmnt', 'nft']),
   async (t) => {
     const { testbed, daemons } = testbedFor(t);
     const [other, host] = [testbed.addHost(), testbed.addHost()];
@@ -99,5 +101,59 @@ rootTest(
     await must('systemctl', 'enable', 'overlayd');
     await startContainer('two');
     await settlesTo([], 'no findings under the installed unit');
+
+    await t.test('uninstalling', async (sub) => {
+      const configure = (more = ''): void =>
+        writeFileSync(
+          systemd.path('/etc/overlayd/overlayd.yaml'),
+          `open: true\njoin: [${other.ipv4}]\ndocker-networks: on\n${more}`,
+        );
+      const uninstall = (): Promise<Finished> => run(systemd.inside(['/opt/overlayd/uninstall']), 180_000);
+      const networks = async (): Promise<string[]> =>
+        (await must(DOCKER, 'network', 'ls', '--format', '{{.Name}}'))
+          .split('\n')
+          .filter((name) => !['bridge', 'host', 'none'].includes(name));
+      const isMirrored = (): Promise<unknown> =>
+        until('overlayd has created green', 30_000, async () => (await networks()).includes('green'));
+      configure();
+      await must('systemctl', 'reload', 'overlayd');
+      await must('overlayd', 'networks', 'create', 'green');
+      await isMirrored();
+      await must(
+        'sh',
+        '-c',
+        `${DOCKER} network create -d macvlan -o parent=tap0 --subnet 10.42.0.0/16 plain`,
+      );
+      await must(DOCKER, 'stop', '-t', '0', 'two');
+
+      const refused = await uninstall();
+      sub.equal(refused.status, 1);
+      sub.match(refused.stderr, /"blue" has containers: (one, two|two, one)$/m);
+      sub.match(refused.stderr, 'docker network rm plain');
+      sub.match(refused.stderr, 'uninstall --force');
+      sub.notMatch(refused.stderr, 'green', 'an unused network that overlayd created is no obstacle');
+      sub.strictSame(await networks(), ['blue', 'green', 'plain'], 'a refusal changes nothing');
+      configure('docker-socket: /run/absent.sock\n');
+      sub.match(await uninstall(), { status: 1, stderr: /cannot be listed/ }, 'Docker does not answer');
+      configure();
+
+      await must('/opt/overlayd/uninstall', '--force');
+      sub.strictSame(await networks(), []);
+      sub.equal(await must(DOCKER, 'exec', 'one', '/busybox', 'ls', '/sys/class/net'), 'lo');
+      await must(DOCKER, 'rm', '-f', 'one', 'two');
+      sub.equal(await kernelObjects(host), '');
+      await until('the other host sees that this one has left', 30_000, async () =>
+        (await daemons[0]!.peers()).some(({ state }) => state === 'left'),
+      );
+
+      await must(INSTALL);
+      await must('systemctl', 'start', 'overlayd');
+      await isMirrored();
+      await must('/opt/overlayd/uninstall', '--purge');
+      sub.strictSame(await networks(), [], 'without --force, its own unused network is removed');
+      sub.equal(await kernelObjects(host), '');
+      sub.strictSame(await filesAndUnits(systemd), []);
+      sub.match(await daemons[0]!.client('networks', 'ls'), { stdout: /green/ }, 'the cluster keeps it');
+    });
   },
 );

@@ -1,113 +1,189 @@
-/** The Debian package on a host with a real systemd: installed, upgraded, removed, purged; and the same of an install from a clone. */
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+/** The Debian package on a host with a real systemd: installed, upgraded, reloaded, removed, purged; and the same from a clone. */
+import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import tap from 'tap';
 import { ApiClient } from '../../agent/api/client.ts';
+import { VERSION } from '../../agent/base/version.ts';
 import { networksApi } from '../../agent/networks/api.ts';
-import type { Host } from '../../agent/demo/hosts.ts';
-import { run, runNow, until } from '../../agent/demo/process.ts';
+import { run, until } from '../../agent/demo/process.ts';
+import type { Finished } from '../../agent/demo/process.ts';
 import { Testbed, testbedProblem } from '../../agent/demo/testbed.ts';
 import { missing, rootTest } from '../netns/guard.ts';
-import { SystemdHost, WRITTEN, systemdProblem } from '../netns/systemd-host.ts';
+import { SystemdHost, systemdProblem } from '../netns/systemd-host.ts';
+import { buildProblem, buildRelease } from '../released/build.ts';
+import { filesAndUnits, kernelObjects } from './leftovers.ts';
 
-tap.setTimeout(600_000);
+tap.setTimeout(900_000);
 
 const PACKAGING = fileURLToPath(new URL('../../../packaging/', import.meta.url));
 const CONFIG = '/etc/overlayd/overlayd.yaml';
+const RELEASE = '44cb0b2';
 
-/** Both versions, of one tree. */
-async function packages(folder: string): Promise<[string, string]> {
-  const fast = ['env', 'DPKG_DEB_COMPRESSOR_TYPE=gzip', 'DPKG_DEB_COMPRESSOR_LEVEL=1'];
-  runNow([...fast, `${PACKAGING}deb.sh`, folder]);
-  const [first = ''] = runNow(['sh', '-c', `ls ${folder}/*.deb`]).split('\n');
-  const tree = join(folder, 'tree');
-  runNow(['dpkg-deb', '-R', first, tree]);
-  for (const [file, field] of [
-    ['DEBIAN/control', /^(Version: ).*$/m],
-    ['opt/overlayd/package.json', /("version": ")[^"]*/],
-  ] as const) {
-    const path = join(tree, file);
-    writeFileSync(path, readFileSync(path, 'utf8').replace(field, '$1999.0.0'));
-  }
-  const second = join(folder, 'next.deb');
-  runNow([...fast, 'dpkg-deb', '--root-owner-group', '-b', tree, second]);
-  return [first, second];
-}
+/** A journald that has nothing to do with this machine's kernel log, audit log or /dev/log. */
+const JOURNAL_UNIT = `[Unit]
+DefaultDependencies=no
+[Service]
+Type=notify
+ExecStartPre=/bin/mkdir -p /run/systemd/journald.conf.d
+ExecStartPre=/bin/sh -c 'printf "[Journal]\\\\nStorage=volatile\\\\nReadKMsg=no\\\\nAudit=\\\\n" >/run/systemd/journald.conf.d/test.conf'
+ExecStart=/lib/systemd/systemd-journald
+StandardOutput=null
+PrivateDevices=yes
+RestrictAddressFamilies=AF_UNIX
+`;
 
-/** What overlayd makes on a host, besides files. */
-async function made(host: Host): Promise<string> {
-  const rules = await host.exec(['sh', '-c', 'iptables-save; ip6tables-save']);
-  const lines = [
-    ...host.ip('-o', 'link').split('\n'),
-    ...host.ip('route').split('\n'),
-    ...rules.stdout.split('\n'),
-  ];
-  return lines.filter((line) => /^\d+: (tap|ov)| dev (tap|ov)|OVERLAYD/.test(line)).join('\n');
+async function buildPackage(packaging: string, directory: string): Promise<string> {
+  mkdirSync(directory, { recursive: true });
+  const argv = ['env', 'DPKG_DEB_COMPRESSOR_TYPE=none', join(packaging, 'deb.sh'), directory];
+  const { status, stderr } = await run(argv, 120_000);
+  if (status !== 0) throw new Error(stderr);
+  return join(directory, readdirSync(directory)[0] ?? '');
 }
 
 rootTest(
   'a Debian package, from its installation until it is purged',
-  testbedProblem()?.message ?? systemdProblem() ?? missing(['dpkg-deb', 'iptables', 'findmnt']),
+  testbedProblem()?.message ??
+    systemdProblem() ??
+    missing(['dpkg-deb', 'iptables', 'nft', 'findmnt']) ??
+    buildProblem(RELEASE),
   async (t) => {
+    const releasedPackaging = join(buildRelease(RELEASE), '../../../packaging');
     const testbed = new Testbed();
     t.teardown(() => testbed.close());
     const host = testbed.addHost();
-    const folder = join(host.scratch, 'systemd');
-    mkdirSync(folder);
-    const [first, second] = await packages(folder);
-    const systemd = await SystemdHost.start(host, () => ({ 'network-online.target': '' }), true);
+    const released = await buildPackage(releasedPackaging, join(host.scratch, 'systemd/released'));
+    const current = await buildPackage(PACKAGING, join(host.scratch, 'systemd/current'));
+    const units = { 'network-online.target': '', 'test-journal.service': JOURNAL_UNIT };
+    const systemd = await SystemdHost.start(host, () => units, true);
     t.teardown(() => systemd.close());
+
+    const attempt = (...argv: readonly string[]): Promise<Finished> => run(systemd.inside(argv), 120_000);
     const must = async (...argv: readonly string[]): Promise<string> => {
-      const { status, stdout, stderr } = await run(systemd.inside(argv), 120_000);
+      const { status, stdout, stderr } = await attempt(...argv);
       if (status !== 0) throw new Error(`${argv.join(' ')}: ${stdout}${stderr}\n${systemd.log()}`);
       return stdout.trim();
     };
     const isActive = (unit: string): Promise<string> => systemd.run('systemctl', 'is-active', unit);
-    const files = async (): Promise<string[]> => {
-      const written = await must('find', WRITTEN, '!', '-type', 'd', '-path', '*overlayd*');
-      return written
-        .split('\n')
-        .filter((file) => file !== '' && !/\/var\/(lib\/dpkg|log|cache)\//.test(file));
-    };
-    /** A host that is a gateway, with a route and firewall rules. */
+    const version = async (): Promise<string> =>
+      (JSON.parse(await must('overlayd', 'status', '-o', 'json')) as { version: string }).version;
+    const config = `node-name: ${host.name}\nadvertise-addr: ${host.ipv4}\ndocker-socket: none\n`;
+    const configure = (more = ''): void => writeFileSync(systemd.path(CONFIG), `${config}${more}`);
+    const api = new ApiClient(systemd.path('/run/overlayd/overlayd.sock'));
+    /** Makes the host a gateway, with a route and firewall rules. */
     const work = async (): Promise<void> => {
       await must('systemctl', 'enable', '--now', 'overlayd');
-      const api = new ApiClient(systemd.path('/run/overlayd/overlayd.sock'));
       const labels = { 'overlayd.idle-gateway': 'true' };
       const body = { name: 'blue', subnets: ['10.65.0.0/16'], gateways: ['10.65.0.1'], labels };
       await api.ask(networksApi.create, { body });
       await api.ask(networksApi.attach, { parameters: { name: 'blue' }, body: {} });
       await until('it is a gateway', 20_000, async () =>
-        /tap0[^]*overlayd0[^]*OVERLAYD/.test(await made(host)),
+        /tap0[^]*overlayd0[^]*OVERLAYD/.test(await kernelObjects(host)),
       );
     };
+    /** In the documented order, the networks go first. The next run then has no use for overlayd0. */
+    const removeNetwork = async (): Promise<void> => {
+      await must('overlayd', 'networks', 'rm', '--force', 'blue');
+      await must('systemctl', 'stop', 'overlayd');
+      t.match(await kernelObjects(host), /overlayd0[^]*table inet overlayd/);
+    };
+    await must('systemctl', 'start', 'test-journal');
 
-    await must('dpkg', '-i', first);
-    t.match(await isActive('overlayd-standby.socket'), /^active/);
-    t.match(await isActive('overlayd'), /^inactive/, 'the operator starts it');
-    const config = `node-name: ${host.name}\nadvertise-addr: ${host.ipv4}\ndocker-socket: none\n`;
-    writeFileSync(systemd.path(CONFIG), config);
-    await work();
+    await t.test('from a clone', async (sub) => {
+      const asUser = await attempt('unshare', '--user', `${PACKAGING}install.sh`, '--build');
+      sub.match(asUser, { status: 1, stderr: /^Installing overlayd needs root\.[^\n]*\n$/ });
+      sub.match(await must(`${PACKAGING}install.sh`), /overlayd init .*\n.*overlayd join TOKEN/);
+      configure();
+      await work();
+      sub.match(await must(`${PACKAGING}install.sh`), /systemctl restart overlayd$/, 'an upgrade');
+      await removeNetwork();
 
-    const version = async (): Promise<string> =>
-      (JSON.parse(await must('overlayd', 'status', '-o', 'json')) as { version: string }).version;
-    t.not(await version(), '999.0.0');
-    await must('dpkg', '-i', second);
-    t.equal(await version(), '999.0.0', 'the new version runs');
-    t.equal(await must('cat', CONFIG), config.trim(), 'with the configuration that was there');
+      const script = 'exec overlayd run --remove-taps-on-exit';
+      const foreground = host.spawn(systemd.inside(['sh', '-c', `echo $$ >/run/test.pid; ${script}`]));
+      await until('the daemon runs in the foreground', 30_000, () => / is up"/.test(foreground.log()));
+      sub.match(await must('overlayd', 'config', 'show'), `${CONFIG}:1:1`, 'it has read the default file');
+      sub.match(foreground.log(), /^\{"level":"warn"/m, 'outside the journal, lines have no prefix');
+      sub.match(await attempt('/opt/overlayd/uninstall'), { status: 1, stderr: /not as the service/ });
+      await must('sh', '-c', 'kill "$(cat /run/test.pid)"');
+      await foreground.exited;
+      sub.equal(await kernelObjects(host), '', '--remove-taps-on-exit removes an unused overlayd0, too');
 
-    await must('dpkg', '-r', 'overlayd');
-    t.equal(await made(host), '', 'nothing is left in interfaces, routes and firewall');
-    t.equal(await must('cat', CONFIG), config.trim());
-    await must('dpkg', '-P', 'overlayd');
-    t.strictSame(await files(), []);
+      await work();
+      configure('no-such-key: 1\n');
+      sub.match(await must('/opt/overlayd/uninstall'), /were kept/, 'with an invalid configuration');
+      sub.equal(await kernelObjects(host), '');
+      await must(`${PACKAGING}uninstall.sh`, '--purge');
+      sub.strictSame(await filesAndUnits(systemd), [], 'a later --purge leaves nothing');
+    });
 
-    await must(`${PACKAGING}install.sh`);
-    writeFileSync(systemd.path(CONFIG), config);
-    await work();
-    await must('/opt/overlayd/uninstall', '--purge');
-    t.equal(await made(host), '');
-    t.strictSame(await files(), [], 'an install from a clone leaves nothing either');
+    await t.test('an upgrade of the released package', async (sub) => {
+      await must('dpkg', '-i', released);
+      configure();
+      await work();
+      sub.not(await version(), VERSION);
+      sub.match(await must('dpkg', '-i', current), /overlayd was upgraded and restarted/);
+      sub.equal(await version(), VERSION, 'the new version runs');
+      sub.equal(await must('cat', CONFIG), config.trim(), 'with the configuration that was there');
+    });
+
+    // From here on the host has no Node.js.
+    await must('sh', '-ec', 'while node=$(which node); do mount --bind /dev/null "$node"; done');
+    t.not((await attempt('node', '--version')).status, 0);
+
+    await t.test('reloads and the journal', async (sub) => {
+      const logged = (priority: string): Promise<string> =>
+        systemd.run('journalctl', '-u', 'overlayd', '-o', 'cat', '-p', `${priority}..${priority}`);
+      configure('log-level: debug\n');
+      await must('systemctl', 'reload', 'overlayd');
+      sub.match(await must('overlayd', 'config', 'show'), /log-level +debug/, 'applied when it returns');
+      configure('data-port: 4790\n');
+      sub.not((await attempt('systemctl', 'reload', 'overlayd')).status, 0, 'a refused reload fails');
+      sub.match(await isActive('overlayd'), /^active/);
+      sub.match(await must('systemctl', 'status', 'overlayd'), /Status: "reload refused.*data-port/);
+      await until('the refusal is an error in the journal', 10_000, async () =>
+        /^\{"level":"error".*reload refused/m.test(await logged('err')),
+      );
+      sub.match(await logged('warning'), /^\{"level":"warn".*open/m);
+      sub.notMatch(`${await logged('err')}${await logged('warning')}`, /is up|"level":"(info|debug)"/);
+      sub.match(await logged('info'), `overlayd ${VERSION} is up`);
+
+      configure('no-such-key: 1\n');
+      await attempt('systemctl', 'restart', 'overlayd');
+      await until('a failed start is an error in the journal', 10_000, async () =>
+        /^overlayd: .*unknown key "no-such-key"/m.test(await logged('err')),
+      );
+      sub.match(await attempt('overlayd', 'config', 'check'), { status: 2, stderr: `${CONFIG}:4:1` });
+      configure();
+      await must('systemctl', 'restart', 'overlayd');
+    });
+
+    await t.test('removal', async (sub) => {
+      host.ip('link', 'add', 'guest0', 'link', 'tap0', 'up', 'type', 'macvlan');
+      const refused = await attempt('dpkg', '-r', 'overlayd');
+      sub.match(refused, { status: 1, stderr: /tap0 has 1 macvlan[^]*OVERLAYD_FORCE=1 apt remove/ });
+      sub.equal(await version(), VERSION, 'the daemon still runs');
+      sub.match(await must('dpkg', '-s', 'overlayd'), /^Status: \w+ ok installed$/m);
+      await must('env', 'OVERLAYD_FORCE=1', 'dpkg', '-r', 'overlayd');
+      sub.equal(await kernelObjects(host), '', 'nothing is left in interfaces, routes and firewall');
+      sub.equal(await must('cat', CONFIG), config.trim());
+      await must('dpkg', '-P', 'overlayd');
+      sub.strictSame(await filesAndUnits(systemd), []);
+    });
+
+    await t.test('a first installation', async (sub) => {
+      sub.match(await must('dpkg', '-i', current), /overlayd init .*\n.*overlayd join TOKEN/);
+      sub.notMatch(await must('dpkg', '-s', 'overlayd'), /nodejs/);
+      sub.match(await must('overlayd', 'version'), '(node v24.');
+      sub.match(await must('cat', '/opt/overlayd/node/LICENSE'), /^Node\.js is licensed/);
+      sub.match(await isActive('overlayd-standby.socket'), /^active/);
+      sub.match(await isActive('overlayd'), /^inactive/, 'the operator starts it');
+      sub.equal(await must('stat', '-c', '%a', '/etc/overlayd', CONFIG), '700\n600');
+      configure();
+      await work();
+      await removeNetwork();
+      await must('dpkg', '-P', 'overlayd');
+      sub.equal(await kernelObjects(host), '');
+      sub.strictSame(await filesAndUnits(systemd), []);
+    });
   },
 );

@@ -4,16 +4,21 @@ import {
   accessSync,
   constants,
   existsSync,
+  cpSync,
   mkdirSync,
+  mkdtempSync,
   readFileSync,
   readlinkSync,
   readdirSync,
+  rmSync,
   statSync,
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import tap from 'tap';
+
+tap.setTimeout(300_000);
 
 const INSTALL = fileURLToPath(new URL('../../../packaging/install.sh', import.meta.url));
 
@@ -95,6 +100,7 @@ void tap.test('5.7 a host where it is installed', async (t) => {
     'no stack of a missing import',
   );
 
+  t.equal(spawnSync(join(root, 'opt/overlayd/uninstall'), ['--prge', root]).status, 2);
   execFileSync(join(root, 'opt/overlayd/uninstall'), [root]);
   const left = readdirSync(root, { recursive: true, withFileTypes: true }).filter(
     (entry) => !entry.isDirectory(),
@@ -104,4 +110,50 @@ void tap.test('5.7 a host where it is installed', async (t) => {
     'overlayd.service',
     'overlayd.yaml',
   ]);
+});
+
+void tap.test('an unusable Node.js is refused before anything is built', async (t) => {
+  const cases = [
+    ['exit 127', /^Node\.js was not found/],
+    ['case $2 in *Path) echo "$0" ;; *) echo 18.19.0 ;; esac', /is Node\.js 18\.19\.0, which is too old/],
+    ['case $2 in *Path) echo "$0" ;; *) echo 24.1.0 ;; esac', /no access to home and temporary directories/],
+  ] as const;
+  const bin = mkdtempSync('/tmp/overlayd-node-');
+  t.teardown(() => rmSync(bin, { recursive: true }));
+  const root = t.testdir({});
+  for (const [script, message] of cases) {
+    writeFileSync(join(bin, 'node'), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+    const env = { ...process.env, PATH: `${bin}:${process.env['PATH']}` };
+    const { status, stderr } = spawnSync(INSTALL, ['--build', root], { env, encoding: 'utf8' });
+    t.equal(status, 1);
+    t.match(stderr, message);
+    t.match(stderr, 'npm run deb');
+  }
+  t.strictSame(readdirSync(root), []);
+});
+
+void tap.test('npm install -g of a git URL names --install-links', async (t) => {
+  // The smallest package whose "prepare" is ready.js. It has no sources, so a run that passes the check fails to compile.
+  const manifest = {
+    name: 'overlayd',
+    version: '1.0.0',
+    type: 'module',
+    engines: { node: '>=20' },
+    scripts: { prepare: 'node packaging/ready.js' },
+  };
+  const directory = t.testdir({ clone: { 'package.json': JSON.stringify(manifest) } });
+  const clone = join(directory, 'clone');
+  cpSync(join(INSTALL, '../ready.js'), join(clone, 'packaging/ready.js'));
+  const commit =
+    'git init -q && git add . && git -c user.name=test -c user.email=test@example.com commit -qm test';
+  execFileSync('sh', ['-c', commit], { cwd: clone });
+  const install = (...flags: string[]): string => {
+    const places = ['--prefix', join(directory, 'prefix'), '--cache', join(directory, 'cache')];
+    const args = ['install', '-g', '--offline', ...places, ...flags, `git+file://${clone}`];
+    return spawnSync('npm', args, { encoding: 'utf8' }).stderr;
+  };
+  const plain = install();
+  t.match(plain, 'Run the same command with --install-links');
+  t.notMatch(plain, 'installing packages');
+  t.match(install('--install-links'), 'overlayd: installing packages', 'the same prefix accepts the fix');
 });

@@ -18,7 +18,7 @@ import { networkLine } from '../command-line.ts';
 import { isDriver } from '../driver/deps.ts';
 import { DOCKER_LABEL } from '../driver/resolver.ts';
 
-const MANAGED_LABEL = 'overlayd.managed';
+export const MANAGED_LABEL = 'overlayd.managed';
 const LISTING_MS = 10_000;
 
 export interface MirrorOptions {

@@ -1,0 +1,62 @@
+/**
+ * Removes what outlives the daemon in the kernel: TAPs with their addresses and routes, iptables chains, and the nftables table.
+ * overlayd sets routing rules only inside containers.
+ */
+import { reasonOf } from '../base/reason.ts';
+import { Firewall } from '../gateway/firewall.ts';
+import { IsolationTable } from '../gateway/isolation/table.ts';
+import { variantsWithOwnChains } from '../gateway/variants.ts';
+import { describeHolders, tapHolders } from '../io/holders.ts';
+import { listLinks } from '../io/links.ts';
+import type { Link } from '../io/links.ts';
+import { nftGeneration } from '../io/nft-ruleset.ts';
+import { removeLeftoverTap } from '../io/tap.ts';
+import { childMacs } from '../io/tap-macs.ts';
+import { isOwnTap } from '../io/tap-ownership.ts';
+
+/** The TAPs that overlayd created on this host. Throws OverlaydError. */
+export function ownTaps(): Link[] {
+  return listLinks().filter(isOwnTap);
+}
+
+/** Says how something other than Docker, such as a virtual machine, uses the TAP; undefined if nothing does. */
+export function tapUsage({ name, index, master }: Link): string | undefined {
+  const bridge = listLinks().find((link) => link.index === master);
+  if (bridge !== undefined) return `The interface ${name} is a port of ${bridge.name}.`;
+  const count = childMacs(index)?.length ?? 0;
+  if (count === 0) return undefined;
+  return `The interface ${name} has ${count} macvlan interface${count === 1 ? '' : 's'} on it.`;
+}
+
+/** Tries every step, and returns one line for each thing that remains. Throws OverlaydError. */
+export async function clearKernel(): Promise<string[]> {
+  const taps = ownTaps();
+  for (const { name } of taps) {
+    // All daemons of a host use the same chains, and one may run in a container or as a managed plugin.
+    const holder = describeHolders(tapHolders(name));
+    if (holder !== undefined)
+      return [`The interfaces and firewall rules of overlayd remain, because ${holder} still uses ${name}.`];
+  }
+  const problems: string[] = [];
+  const attempt = async (what: string, remove: () => void | Promise<void>): Promise<void> => {
+    try {
+      await remove();
+    } catch (error) {
+      problems.push(`Cannot remove ${what}, which remains until the next boot: ${reasonOf(error)}`);
+    }
+  };
+  // The rules keep outsiders out of the networks, so they are removed after the routes.
+  for (const { name } of taps) await attempt(`the interface ${name}`, () => removeLeftoverTap(name));
+  for (const family of [4, 6] as const)
+    await attempt(`the IPv${family} firewall of overlayd`, () => removeChains(family));
+  if (nftGeneration() !== undefined)
+    await attempt('the nftables table "inet overlayd"', () => new IsolationTable().remove());
+  return problems;
+}
+
+async function removeChains(family: 4 | 6): Promise<void> {
+  if (variantsWithOwnChains(family).length === 0) return;
+  const firewall = new Firewall(family);
+  await firewall.keep([]);
+  if (firewall.leftover !== undefined) throw firewall.leftover.error;
+}

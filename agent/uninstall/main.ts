@@ -1,0 +1,104 @@
+/**
+ * The steps of uninstalling that packaging/host.sh cannot do in a shell. It is not a command of the command line.
+ *
+ *   release [--force] [--service-stopped]   while the service still runs: refuse if overlayd is in use, remove its Docker networks,
+ *                                           and leave the cluster
+ *   clear                                   after the service has stopped: remove interfaces and firewall rules
+ *
+ * Neither step needs a running daemon or a valid configuration, because a broken installation must be removable too.
+ */
+import { existsSync } from 'node:fs';
+import { basename } from 'node:path';
+import { ApiClient } from '../api/client.ts';
+import { OverlaydError } from '../base/errors.ts';
+import { reasonOf } from '../base/reason.ts';
+import { EXIT } from '../cli/context.ts';
+import { printable } from '../cli/output.ts';
+import { DEFAULT_CONFIG, DEFAULT_SOCKET, DEFAULT_STATE_DIR } from '../config/defaults.ts';
+import { DEFAULT_DOCKER_PLUGIN, DEFAULT_DOCKER_SOCKET } from '../config/resolve.ts';
+import { DockerApi } from '../docker/client/api.ts';
+import { mirrorApi } from '../docker/mirror/api.ts';
+import { valueIn } from '../doctor/config-checks.ts';
+import { gossipApi } from '../gossip/api.ts';
+import { lockFolder } from '../store/folder-lock.ts';
+import { dependentNetworks, hasDockerRecords, removeNetwork, usageOf } from './docker-networks.ts';
+import type { DependentNetwork } from './docker-networks.ts';
+import { clearKernel, ownTaps, tapUsage } from './kernel.ts';
+
+const [step, ...flags] = process.argv.slice(2);
+const isForced = flags.includes('--force');
+const stateDir = valueIn(DEFAULT_CONFIG, 'state-dir') ?? DEFAULT_STATE_DIR;
+
+function say(line: string): void {
+  process.stderr.write(`${printable(line)}\n`);
+}
+
+function socketPath(key: 'socket' | 'docker-socket' | 'docker-plugin', fallback: string): string {
+  const configured = valueIn(DEFAULT_CONFIG, key);
+  return configured === undefined || configured === 'none' ? fallback : configured;
+}
+
+function isStateLocked(): boolean {
+  if (!existsSync(stateDir)) return false;
+  const unlock = lockFolder(stateDir);
+  unlock?.();
+  return unlock === undefined;
+}
+
+/** Returns the Docker networks that need overlayd, and one line for each reason not to uninstall. */
+async function examine(docker: DockerApi): Promise<{ networks: DependentNetwork[]; reasons: string[] }> {
+  const driver = basename(socketPath('docker-plugin', DEFAULT_DOCKER_PLUGIN), '.sock');
+  const taps = ownTaps();
+  const tapNames = taps.map(({ name }) => name);
+  const reasons: string[] = [];
+  if (flags.includes('--service-stopped') && isStateLocked())
+    reasons.push('overlayd is running, but not as the service. Stop it first.');
+  const networks = await dependentNetworks(docker, driver, tapNames).catch((error: unknown) => {
+    if (hasDockerRecords(stateDir))
+      reasons.push(`Docker has networks of overlayd, which cannot be listed: ${reasonOf(error)}`);
+    return [];
+  });
+  const otherTaps = taps.filter(({ name }) => !networks.some(({ tap }) => tap === name));
+  reasons.push(...networks.flatMap((each) => usageOf(each) ?? []));
+  reasons.push(...otherTaps.flatMap((each) => tapUsage(each) ?? []));
+  return { networks, reasons };
+}
+
+async function release(docker: DockerApi): Promise<number> {
+  const { networks, reasons } = await examine(docker);
+  if (reasons.length > 0) say(`overlayd is in use on this host${isForced ? ', and is removed anyway' : ''}:`);
+  for (const reason of reasons) say(`  ${reason}`);
+  if (reasons.length > 0 && !isForced) return EXIT.failed;
+
+  const daemon = new ApiClient(socketPath('socket', DEFAULT_SOCKET));
+  // The daemon would create its networks again. If it is down, overlayd-standby.socket lets Docker remove them.
+  await daemon.ask(mirrorApi.cleanUp).catch(() => undefined);
+  for (const network of networks) {
+    try {
+      await removeNetwork(docker, network);
+      say(`Removed the Docker network "${network.name}".`);
+    } catch (error) {
+      say(`Cannot remove the Docker network "${network.name}": ${reasonOf(error)}`);
+      if (!isForced) return EXIT.failed;
+    }
+  }
+  // Otherwise the other hosts could list this one as down for good.
+  await daemon.ask(gossipApi.leave).catch(() => undefined);
+  return EXIT.good;
+}
+
+try {
+  if (step === 'release') {
+    const docker = new DockerApi(socketPath('docker-socket', DEFAULT_DOCKER_SOCKET));
+    process.exitCode = await release(docker).finally(() => docker.close());
+  } else if (step === 'clear') {
+    for (const problem of await clearKernel()) say(problem);
+  } else {
+    say('usage: main.js release [--force] [--service-stopped] | clear');
+    process.exitCode = EXIT.usage;
+  }
+} catch (error) {
+  if (!(error instanceof OverlaydError)) throw error;
+  say(error.message);
+  process.exitCode = EXIT.failed;
+}
