@@ -1,14 +1,13 @@
 #!/usr/bin/env node
 /** The one binary: `overlayd run` is the daemon, every other verb talks to it. */
+import { platformProblem } from './base/platform.ts';
 import { keepHeapSmall } from './base/small-heap.ts';
-import { NODE_NEEDED } from './base/version.ts';
 
 const STRAGGLERS_MS = 1_000;
 
-if (NODE_NEEDED.localeCompare(process.versions.node, 'en', { numeric: true }) > 0) {
-  process.stderr.write(
-    `overlayd: needs Node.js ${NODE_NEEDED} or newer; ${process.execPath} is ${process.versions.node}\n`,
-  );
+const problem = platformProblem();
+if (problem !== undefined) {
+  process.stderr.write(`overlayd: ${problem}\n`);
   process.exitCode = 1;
 } else {
   // A reader that has seen enough (`overlayd fdb | head`) is no error.
@@ -16,7 +15,7 @@ if (NODE_NEEDED.localeCompare(process.versions.node, 'en', { numeric: true }) > 
     if (error.code !== 'EPIPE') throw error;
   });
   if (process.argv[2] === 'run') keepHeapSmall();
-  // Only now: an older Node does not have all that these import.
+  // Only now: these load the FFI, and need more than an older Node.js has.
   const { processContext } = await import('./cli/context.ts');
   const { runCli } = await import('./program.ts');
   process.exitCode = await runCli(process.argv.slice(2), processContext());

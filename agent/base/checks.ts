@@ -87,6 +87,10 @@ export const CHECKS = {
     'Two hosts announce the same MAC address.',
     'Restart one of the containers with another address or MAC.',
   ],
+  'duplicate-name': [
+    'Containers on different hosts have the same name, so their names and aliases lead to all of them.',
+    'Rename unrelated containers, or label replicas; see [the same name on several hosts](docker.md#the-same-name-on-several-hosts).',
+  ],
   examined: [
     'No daemon is running, so the doctor checked the configuration that a daemon would start with.',
     'To check another file, use `--config FILE`.',
@@ -131,7 +135,10 @@ export const CHECKS = {
     'overlayd drops traffic of a container that uses an address it was not given, or that acts as a DHCP server or IPv6 router.',
     'If the traffic is intended, see [containers that take addresses](networks.md#containers-that-take-addresses).',
   ],
-  limits: ['The limit on open files is too low.', 'Raise `LimitNOFILE` or `ulimit -n`.'],
+  limits: [
+    'Something exceeds a limit of overlayd, or the limit on open files is too low.',
+    'See [limits](limits.md). For open files, raise `LimitNOFILE` or `ulimit -n`.',
+  ],
   names: [
     'Containers cannot resolve the names of containers on other hosts.',
     'Start `overlayd-names.socket`, or upgrade the kernel; see [names](names.md#where-names-do-not-work).',

@@ -6,6 +6,7 @@ import type { RunConfig } from '../config/run-config.ts';
 import type { CloseOptions, Feature } from '../feature/feature.ts';
 import { checkLimits, checkLoop, checkOffloads, checkRights, checkTun, checkUring } from './checks.ts';
 import type { Dataplane, DataplaneOptions } from './dataplane.ts';
+import { coreLimits } from './limits.ts';
 import { dataplaneMetrics } from './metrics.ts';
 import { openDataplane } from './supervisor.ts';
 
@@ -27,6 +28,7 @@ export async function openDataplaneFeature(
   return {
     dataplane,
     metrics: dataplaneMetrics(dataplane),
+    limitCounters: coreLimits(dataplane),
     findings: (): Finding[] => [
       ...checkRights([dataPort, gossipPort]),
       ...checkTun(),

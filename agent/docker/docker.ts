@@ -93,6 +93,7 @@ export interface DockerSide {
   /** Running containers that have lost their interface. */
   lostInterfaces(): LostInterface[];
   findings(): Finding[];
+  limits(): Finding[];
   tick(): void;
   close(): Promise<void>;
 }
@@ -184,6 +185,7 @@ export async function openDocker(options: DockerOptions): Promise<DockerSide> {
     },
     lostInterfaces: () => lost?.list() ?? [],
     findings: () => [watcher, lost, mirror].flatMap((part) => part?.findings() ?? []),
+    limits: () => watcher?.limits() ?? [],
     tick() {
       lost?.tick();
       mirror?.tick();

@@ -30,6 +30,7 @@ export function checkDocker(docker: DockerFacts, own: OwnFacts): Finding[] {
   const byTap = new Map(own.networks.map((network) => [network.tap, network]));
   return [
     ...checkSwarm(docker, own.ports),
+    ...checkSkipped(docker),
     ...docker.networks.flatMap((network) => checkShownSubnets(network, own.known)),
     ...docker.networks.flatMap((network) => {
       const { parent } = network.options;
@@ -50,6 +51,12 @@ export function checkDocker(docker: DockerFacts, own: OwnFacts): Finding[] {
       ];
     }),
   ];
+}
+
+function checkSkipped({ skipped = 0 }: DockerFacts): Finding[] {
+  if (skipped === 0) return [];
+  const what = `the doctor did not examine the macvlan interfaces of the ${skipped} oldest running containers`;
+  return [{ check: 'limits', severity: 'info', what }];
 }
 
 function checkSwarm({ swarmDataPort }: DockerFacts, ports: readonly number[]): Finding[] {

@@ -42,6 +42,8 @@ export interface DockerFacts {
   readonly swarmDataPort: number | undefined;
   readonly networks: readonly DockerNetwork[];
   readonly endpoints: readonly DockerEndpoint[];
+  /** The number of running containers that were not inspected. */
+  readonly skipped?: number;
 }
 
 /** Short, because the user waits for the findings. */
@@ -57,12 +59,13 @@ export async function readDocker(socketPath: string): Promise<DockerFacts> {
     const swarmDataPort = swarmPort(await docker.info());
     const networks = (await docker.networks()).map(networkOf);
     const endpoints: DockerEndpoint[] = [];
-    for (const id of (await docker.running()).slice(0, CONTAINERS_MAX)) {
+    const running = await docker.running();
+    for (const id of running.slice(0, CONTAINERS_MAX)) {
       // The container may be gone by now, or locked while it starts.
       const container = await docker.container(id).catch(() => undefined);
       if (container !== undefined) endpoints.push(...endpointsOf(container));
     }
-    return { swarmDataPort, networks, endpoints };
+    return { swarmDataPort, networks, endpoints, skipped: Math.max(0, running.length - CONTAINERS_MAX) };
   } finally {
     docker.close();
   }

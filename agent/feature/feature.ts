@@ -2,6 +2,7 @@
 import type { StateChange } from '../../proto/state/interface.ts';
 import type { Route } from '../api/route.ts';
 import type { Finding } from '../base/finding.ts';
+import type { LimitCounter } from '../base/limits.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import type { Metric } from '../metrics/metric.ts';
 
@@ -23,6 +24,9 @@ export interface Feature {
   readonly metrics?: readonly Metric[];
   /** Findings for `overlayd doctor`. */
   findings?(): readonly Finding[] | Promise<readonly Finding[]>;
+  /** What exceeds a limit at the moment, for the log and the doctor. Called every two seconds, so it must be cheap. */
+  limits?(): readonly Finding[];
+  readonly limitCounters?: readonly LimitCounter[];
   /** Does everything that can fail; throws OverlaydError. undefined: nothing changes. */
   prepareReload?(next: RunConfig): ReloadStep | undefined | Promise<ReloadStep | undefined>;
   /** Called when records of the replicated state changed. */

@@ -5,19 +5,28 @@
 import type { StateChange } from '../../proto/state/interface.ts';
 import type { Route } from '../api/route.ts';
 import { everySeconds } from '../base/beat.ts';
+import { monotonicMs } from '../base/clock.ts';
 import { findingOf, sorted } from '../base/finding.ts';
 import type { Finding } from '../base/finding.ts';
+import type { Log } from '../base/log.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import type { Metric } from '../metrics/metric.ts';
 import type { CloseOptions, Feature, ReloadStep } from './feature.ts';
+import { LimitReport } from './limit-report.ts';
 
 const TICK_SECONDS = 2;
 
 export class FeatureStack {
   readonly #features: Feature[] = [];
+  readonly #limits: LimitReport;
   readonly #stopTicks = everySeconds(TICK_SECONDS, () => {
     for (const feature of this.#features) feature.tick?.();
+    this.#limits.update(monotonicMs(), this.#features);
   });
+
+  constructor(log: Pick<Log, 'info' | 'warn'>) {
+    this.#limits = new LimitReport(log);
+  }
 
   /** Returns the feature. */
   add<T extends Feature>(feature: T): T {
@@ -42,7 +51,8 @@ export class FeatureStack {
         return [findingOf('daemon', error)];
       }
     };
-    return sorted((await Promise.all(this.#features.map(examine))).flat());
+    const limits: Feature = { findings: () => this.#limits.update(monotonicMs(), this.#features) };
+    return sorted((await Promise.all([...this.#features, limits].map(examine))).flat());
   }
 
   handleChanges(changes: readonly StateChange[]): void {

@@ -5,6 +5,7 @@ import type { StateChange, StateNode } from '../../proto/state/interface.ts';
 import { headersOf } from '../../proto/pmtu/paths.ts';
 import type { RestoredEndpoint } from '../../proto/view/endpoints.ts';
 import { afterChange } from '../base/beat.ts';
+import type { LimitCounter } from '../base/limits.ts';
 import type { Log } from '../base/log.ts';
 import type { Notices } from '../base/notices.ts';
 import type { RunConfig } from '../config/run-config.ts';
@@ -28,6 +29,7 @@ export interface ForwardingOptions {
 export class Forwarding implements Feature {
   readonly reconciler: Reconciler;
   readonly metrics = forwardingMetrics(() => this.reconciler.repairs);
+  readonly limitCounters: readonly LimitCounter[];
   readonly #taps: Dataplane['taps'];
   readonly #file: EndpointFile;
   readonly #stopAudits: () => void;
@@ -50,6 +52,7 @@ export class Forwarding implements Feature {
       log,
     };
     this.reconciler = new Reconciler(options, state, dataplane);
+    this.limitCounters = this.reconciler.limits.counters;
     this.#stopAudits = afterChange(
       () => this.reconciler.version,
       () => this.reconciler.audit(),

@@ -22,6 +22,7 @@ import type { Notices } from '../base/notices.ts';
  */
 
 type LocalEndpoint = AnnouncedEndpoint & { readonly mac: number };
+import { ForwardingLimits } from './limits.ts';
 
 export interface ReconcilerOptions {
   readonly self: string;
@@ -35,6 +36,7 @@ export interface ReconcilerOptions {
 
 export class Reconciler {
   readonly view: ForwardingView;
+  readonly limits = new ForwardingLimits(() => this.view.counters().get('peer-table-full') ?? 0);
   readonly #announcer: EndpointAnnouncer;
   readonly #dataplane: Dataplane;
   /** VNI by network index of the data path. */
@@ -57,7 +59,15 @@ export class Reconciler {
     this.#log = options.log;
     const { self, maxPayload } = options;
     this.view = new ForwardingView({ self, maxPayload }, state);
-    this.#announcer = new EndpointAnnouncer({ self, wall: wallMs, view: this.view }, state);
+    this.#announcer = new EndpointAnnouncer(
+      {
+        self,
+        wall: wallMs,
+        view: this.view,
+        onCut: (kind, endpoint) => this.limits.cutEndpoint(kind, endpoint),
+      },
+      state,
+    );
     dataplane.apply(options.networks.map((network) => ({ op: 'network-put', ...network })));
     this.view.setStaticPeers(options.staticPeers);
     this.#setNetworks(options.networks);
@@ -195,6 +205,7 @@ export class Reconciler {
   #handleEvent(event: DataplaneEvent): void {
     const now = monotonicMs();
     if (event.type === 'command-failed') {
+      this.limits.rejectedRow(event.op);
       this.#log.error(
         { op: event.op },
         'the packet core rejected a forwarding row because the table is full',

@@ -12,6 +12,8 @@ import { getOrInsert } from '../../proto/maps.ts';
 import { monotonicMs } from '../base/clock.ts';
 import { findingOf, limited } from '../base/finding.ts';
 import type { Finding } from '../base/finding.ts';
+import { limitFinding } from '../base/limits.ts';
+import type { LimitCounter } from '../base/limits.ts';
 import type { Log } from '../base/log.ts';
 import type { Feature } from '../feature/feature.ts';
 import type { Metric } from '../metrics/metric.ts';
@@ -65,6 +67,10 @@ export interface NamesOptions {
   readonly log: Log;
 }
 
+const FLOOD = limitFinding(
+  'DNS queries are dropped because a container sends too many',
+  'Let the application reuse connections or cache DNS responses.',
+);
 const RETRY_TICKS = 5;
 /** A container that Docker starts is listed by then. */
 const EXPECTED_MS = 60_000;
@@ -97,6 +103,9 @@ export class NamesFeature implements Feature {
     ['malformed', 0],
     ['flood', 0],
   ]);
+  readonly limitCounters: readonly LimitCounter[] = [
+    { count: () => this.#counts.get('flood') ?? 0, finding: () => FLOOD },
+  ];
   #ticks = 0;
   #isClosed = false;
 

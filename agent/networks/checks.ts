@@ -17,21 +17,26 @@ export function checkDefinitions(conflicts: readonly NetworkConflict[]): Finding
   return limited(findings);
 }
 
-/** `unread`: names of routed networks for which this host has no room. */
-export function checkRouting(refused: readonly RefusedRouting[], unread: readonly string[]): Finding[] {
+export function checkRouting(refused: readonly RefusedRouting[]): Finding[] {
   const findings = refused.map((each): Finding => {
     const { message: what, hint: cure } = describeRefused(each);
     return { check: 'routed', severity: 'warn', what, cure };
   });
+  return limited(findings);
+}
+
+/** `unread`: names of routed networks for which this host has no room. */
+export function checkUnread(unread: readonly string[]): Finding[] {
   const [first] = unread;
-  if (first !== undefined)
-    findings.push({
+  if (first === undefined) return [];
+  return [
+    {
       check: 'routed',
       severity: 'warn',
       what: `containers here do not reach those of ${unread.length} routed networks, such as "${first}": a host reads at most ${READ_ENDPOINTS_MAX} containers and about 500 networks besides its own`,
       cure: 'Remove routed networks that nobody needs, or create some without --opt routed.',
-    });
-  return limited(findings);
+    },
+  ];
 }
 
 /** Without endpoints on this host (`macs` is absent) nothing is lost yet. */

@@ -7,6 +7,8 @@ import { bytesToIp } from '../../proto/address.ts';
 import { parsePrefix } from '../../proto/networks/cidr.ts';
 import { subnetsOf } from '../../proto/networks/resolve.ts';
 import type { NetworkResolution } from '../../proto/networks/resolve.ts';
+import type { Finding } from '../base/finding.ts';
+import { limitFinding } from '../base/limits.ts';
 import type { Log } from '../base/log.ts';
 import type { Dataplane, SubnetChange } from '../dataplane/dataplane.ts';
 import type { Feature } from '../feature/feature.ts';
@@ -14,6 +16,7 @@ import type { NetworkDefinitions } from './definitions.ts';
 
 /** SUBNET_MAX of the core: twice the number of subnets that networks created at run time can have. */
 export const SUBNETS_MAX = 16_384;
+const TOO_MANY = `the cluster has more than ${SUBNETS_MAX} subnets, so encrypted networks have no outbound access`;
 const ALL_ADDRESSES = ['0.0.0.0/0', '::/0'];
 
 export class ClusterSubnets implements Feature {
@@ -44,11 +47,13 @@ export class ClusterSubnets implements Feature {
     const subnets = subnetsIn(resolution);
     if (subnets.size <= SUBNETS_MAX) return this.#install(subnets);
     if (this.#rows.includes(ALL_ADDRESSES[0])) return;
-    this.#log.error(
-      { count: subnets.size },
-      `the cluster has more than ${SUBNETS_MAX} subnets, so encrypted networks have no outbound access; remove unused networks`,
-    );
+    this.#log.error({ count: subnets.size }, `${TOO_MANY}; remove unused networks`);
     this.#install(new Set(ALL_ADDRESSES));
+  }
+
+  findings(): Finding[] {
+    if (!this.#rows.includes(ALL_ADDRESSES[0])) return [];
+    return [limitFinding(TOO_MANY, 'Remove unused networks.', 'error')];
   }
 
   /** A subnet that stays keeps its row, so it is in force during the whole update. */

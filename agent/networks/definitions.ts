@@ -134,6 +134,11 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     return found && definitionOf(found);
   }
 
+  /** How often a network found no room in this host's registry. */
+  get refusedCount(): number {
+    return this.#keeper.registry.counters().get('networks-full') ?? 0;
+  }
+
   /** Removed for good. */
   isGone(id: string): boolean {
     return this.#keeper.registry.gone.has(id);

@@ -1,15 +1,18 @@
 /** Adds networks to the daemon: routes, metrics, findings, reload. */
+import { NETWORKS_MAX } from '../../proto/networks/registry.ts';
 import { TABLE } from '../../proto/state/interface.ts';
 import type { StateChange } from '../../proto/state/interface.ts';
 import { macKeyHex, macText } from '../../proto/state/values/mac.ts';
 import type { Finding } from '../base/finding.ts';
+import { limitFinding } from '../base/limits.ts';
+import type { LimitCounter } from '../base/limits.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import type { RunningConfig } from '../config/running.ts';
 import { thisMachine } from '../config/underlay.ts';
 import type { CloseOptions, Feature, ReloadStep } from '../feature/feature.ts';
 import { fdbRoutes, knownNetwork, networkRoutes } from './api.ts';
 import type { NetworkCommands } from './api.ts';
-import { checkDefinitions, checkDuplicates, checkRoutes, checkRouting } from './checks.ts';
+import { checkDefinitions, checkDuplicates, checkRoutes, checkRouting, checkUnread } from './checks.ts';
 import { FdbView } from './fdb-view.ts';
 import { firstRecords } from './first-records.ts';
 import type { DockerState, NetworkDefinition } from './interface.ts';
@@ -24,6 +27,10 @@ import type { NetworkDetail } from './schemas.ts';
 
 /** Limit of compared endpoints, so that the doctor does not block the daemon. */
 const CLAIMS_MAX = 20_000;
+const TOO_MANY_NETWORKS = limitFinding(
+  `further networks are ignored because the cluster has ${NETWORKS_MAX} already`,
+  'Remove unused networks.',
+);
 
 export interface NetworksFeatureOptions extends NetworkParts, Pick<NetworkViewParts, 'exitsOf'> {
   readonly running: RunningConfig;
@@ -41,6 +48,9 @@ export class NetworksFeature implements Feature {
   readonly fdb: FdbView;
   readonly routes;
   readonly metrics = networkMetrics(() => this.#macsByName());
+  readonly limitCounters: readonly LimitCounter[] = [
+    { count: () => this.open.definitions.refusedCount, finding: () => TOO_MANY_NETWORKS },
+  ];
   readonly #options: NetworksFeatureOptions;
   #docker: DockerNetworks | undefined;
 
@@ -116,10 +126,7 @@ export class NetworksFeature implements Feature {
     const { running } = this.#options;
     return [
       ...checkDefinitions(this.open.definitions.resolution.conflicts),
-      ...checkRouting(
-        this.open.definitions.routing.refused,
-        this.open.joined.unread.filter(isRouted).map(({ name }) => name),
-      ),
+      ...checkRouting(this.open.definitions.routing.refused),
       ...checkRoutes(this.view.list()),
       ...checkMtu(await this.#mtuFacts(running.now)),
       ...checkDuplicates(this.fdb.entries(), this.#contested()),
@@ -127,6 +134,10 @@ export class NetworksFeature implements Feature {
       ...this.open.networkd.findings(),
       ...this.open.guard.findings(),
     ];
+  }
+
+  limits(): Finding[] {
+    return checkUnread(this.open.joined.unread.filter(isRouted).map(({ name }) => name));
   }
 
   /** This cannot be undone, so it comes last: no feature behind this one may refuse a reload. */

@@ -1,10 +1,12 @@
 /** Published ports: those of containers on this host (`docker run -p`), and those that all hosts open. */
 import { TABLE } from '../../proto/state/interface.ts';
 import type { StateChange } from '../../proto/state/interface.ts';
+import { ENDPOINT_PORTS_MAX } from '../../proto/state/values/endpoint.ts';
 import type { Route } from '../api/route.ts';
 import { afterChange } from '../base/beat.ts';
 import type { Finding } from '../base/finding.ts';
 import { PROTOCOL_NUMBERS } from '../base/ip-protocols.ts';
+import type { LimitCounter } from '../base/limits.ts';
 import { ipFamily } from '../config/address.ts';
 import type { Feature } from '../feature/feature.ts';
 import type { Cause } from '../gateway/causes.ts';
@@ -18,6 +20,7 @@ import type { NetworkDefinition } from '../networks/interface.ts';
 import { portsRoutes } from './api.ts';
 import type { OpenPort } from './api.ts';
 import { portsFindings } from './findings.ts';
+import { PROXY_LIMIT, rangeLimits } from './limits.ts';
 import { portsMetrics } from './metrics.ts';
 import { Publisher } from './publisher.ts';
 import type { PublisherOptions } from './publisher.ts';
@@ -35,7 +38,10 @@ import { unpublished } from './unpublished.ts';
 import type { Unpublished } from './unpublished.ts';
 
 export interface PortsOptions extends PublisherOptions, Pick<ServicePublisherOptions, 'othersWith'> {
-  readonly mesh: Pick<Mesh, 'shares' | 'follow' | 'places' | 'choose' | 'networks' | 'ports' | 'isRestoring'>;
+  readonly mesh: Pick<
+    Mesh,
+    'shares' | 'follow' | 'places' | 'choose' | 'networks' | 'ports' | 'isRestoring' | 'limits'
+  >;
   /** Rises when networks, or the containers on them, may have changed. */
   readonly version: () => number;
   readonly services: Pick<KeptServicePorts, 'change' | 'list' | 'handleChanges' | 'close'>;
@@ -58,6 +64,9 @@ const PACE = { seconds: 2, auditSeconds: 60 };
 export class PortsFeature implements Feature {
   readonly metrics: readonly Metric[];
   readonly routes: readonly Route[];
+  readonly limitCounters: readonly LimitCounter[] = [
+    { count: () => this.publisher.slots.refused, finding: () => PROXY_LIMIT },
+  ];
   /** For Docker's calls. */
   readonly publisher: Publisher;
   readonly #options: PortsOptions;
@@ -174,6 +183,17 @@ export class PortsFeature implements Feature {
       this.#options.log.warn({ container, network }, `published ports (-p) are not open: ${ports}; ${why}`);
     }
     for (const id of this.#said) if (!this.#options.store.endpoints.has(id)) this.#said.delete(id);
+  }
+
+  limits(): Finding[] {
+    const { store, mesh } = this.#options;
+    const ofContainers = [...store.endpoints.values()].flatMap(({ overlay, sandbox, published = [] }) => {
+      if (published.length <= ENDPOINT_PORTS_MAX) return [];
+      const container = this.#containers.find(({ namespace }) => namespace === sandbox);
+      const isMesh = mesh.networks.some(({ ids }) => ids.has(overlay));
+      return container === undefined ? [] : rangeLimits(container.name, published, isMesh);
+    });
+    return [...mesh.limits, ...ofContainers];
   }
 
   async findings(): Promise<Finding[]> {

@@ -72,6 +72,7 @@ function endpointsOf(
       names: namesOf(endpoint),
       ports: published === undefined ? (endpoint.ports ?? []) : publishedRanges(published),
       isServing: isServing(member),
+      ...(member.state === 'paused' && { isPaused: true }),
     });
   }
   return found;

@@ -13,6 +13,7 @@ export interface MeshEndpoint {
   readonly names: readonly string[];
   readonly ports: readonly PublishedPorts[];
   readonly isServing: boolean;
+  readonly isPaused?: true;
 }
 
 /** A port that all containers of a name share, whether or not they publish any. */
@@ -39,6 +40,7 @@ export interface MeshMember {
   readonly ip: string;
   readonly port: number;
   readonly isServing: boolean;
+  readonly isPaused?: true;
 }
 
 export type MeshProtocol = 'tcp' | 'udp';
@@ -70,9 +72,12 @@ export function isShared({ protocol, hostIp }: Pick<PublishedPort, 'protocol' | 
   return protocol !== 'sctp' && hostIp === undefined;
 }
 
-/** By `portKey`. `networks`: older ones first. */
-export function meshPorts(networks: readonly MeshNetwork[]): ReadonlyMap<string, MeshPort> {
-  const table = new MeshTable();
+/** By `portKey`. `networks`: older ones first. `omitted` receives the ports that exceed a limit. */
+export function meshPorts(
+  networks: readonly MeshNetwork[],
+  omitted: Set<string> = new Set(),
+): ReadonlyMap<string, MeshPort> {
+  const table = new MeshTable(omitted);
   for (const network of networks) {
     const services = new Map<string, ServicePort[]>();
     for (const service of network.services) {
@@ -85,12 +90,24 @@ export function meshPorts(networks: readonly MeshNetwork[]): ReadonlyMap<string,
       for (const range of endpoint.ports) table.addRange(network, range, endpoint);
     }
   }
+  for (const { members } of table.ports.values()) fallBackToPaused(members);
   return table.ports;
+}
+
+/** As with services, paused containers get the connections of a port that no other container serves. */
+function fallBackToPaused(members: Map<string, MeshMember>): void {
+  if ([...members.values()].some(({ isServing }) => isServing)) return;
+  for (const [key, member] of members) if (member.isPaused) members.set(key, { ...member, isServing: true });
 }
 
 class MeshTable {
   readonly ports = new Map<string, Growing>();
+  readonly #omitted: Set<string>;
   #members = 0;
+
+  constructor(omitted: Set<string>) {
+    this.#omitted = omitted;
+  }
 
   open(network: MeshNetwork, protocol: MeshProtocol, hostPort: number): Growing | undefined {
     const key = portKey(protocol, hostPort);
@@ -100,7 +117,10 @@ class MeshTable {
       there.rivals.add(network.name);
       return undefined;
     }
-    if (this.ports.size >= MESH_PORTS_MAX) return undefined;
+    if (this.ports.size >= MESH_PORTS_MAX) {
+      this.#omitted.add(key);
+      return undefined;
+    }
     const port = { protocol, hostPort, network, members: new Map(), rivals: new Set<string>() };
     this.ports.set(key, port);
     return port;
@@ -109,8 +129,10 @@ class MeshTable {
   addRange(network: MeshNetwork, range: PublishedPorts, endpoint: MeshEndpoint): void {
     const protocol = (PROTOCOL_NAMES as Readonly<Record<number, PublishedPort['protocol']>>)[range.protocol];
     if (protocol === undefined || protocol === 'sctp' || range.hostIp !== undefined) return;
-    for (let i = 0; i < range.count && this.#members < MEMBERS_MAX; i++)
+    let i = 0;
+    for (; i < range.count && this.#members < MEMBERS_MAX; i++)
       this.add(network, protocol, range.hostPort + i, range.port + i, endpoint);
+    if (i < range.count) this.#omitted.add(portKey(protocol, range.hostPort + i));
   }
 
   add(
@@ -118,14 +140,15 @@ class MeshTable {
     protocol: MeshProtocol,
     hostPort: number,
     port: number,
-    { ips, isServing }: MeshEndpoint,
+    { ips, isServing, isPaused }: MeshEndpoint,
   ): void {
     const members = this.open(network, protocol, hostPort)?.members;
     this.#members++;
     for (const ip of ips) {
       const key = `${ip} ${port}`;
       // A container on a host that is down may still be listed with an address that another one has taken over.
-      if (members?.get(key)?.isServing !== true) members?.set(key, { ip, port, isServing });
+      if (members?.get(key)?.isServing !== true)
+        members?.set(key, { ip, port, isServing, ...(isPaused && { isPaused }) });
     }
   }
 }

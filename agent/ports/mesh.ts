@@ -1,8 +1,11 @@
 /** The ports that all hosts open, as this host knows them now: which network has each, and what leads there. */
 import { randomInt } from 'node:crypto';
 import { monotonicMs } from '../base/clock.ts';
+import type { Finding } from '../base/finding.ts';
 import type { PublishedPort } from '../docker/driver/driver-store.ts';
 import type { PortMapping } from '../docker/driver/messages.ts';
+import type { LeftOut } from '../services/service-rows.ts';
+import { meshLimits } from './limits.ts';
 import { isShared, meshPorts, portKey } from './mesh-ports.ts';
 import type { MeshNetwork, MeshPort } from './mesh-ports.ts';
 import { meshPlace, placesOf } from './mesh-places.ts';
@@ -12,8 +15,8 @@ import { DYNAMIC, TRIES, taken } from './reserve.ts';
 export interface MeshOptions {
   /** Those with `--opt mesh`, older ones first. */
   readonly networks: () => readonly MeshNetwork[];
-  /** The containers of these ports. */
-  readonly setPorts: (ports: Iterable<MeshPort>) => void;
+  /** The containers of these ports. Returns what has no room in the packet core. */
+  readonly setPorts: (ports: Iterable<MeshPort>) => readonly LeftOut[];
   readonly isIngress: boolean;
   readonly file: Pick<MeshFile, 'read' | 'write'>;
 }
@@ -29,6 +32,7 @@ export class Mesh {
   #networks: readonly MeshNetwork[] = [];
   #ports: ReadonlyMap<string, MeshPort> = new Map();
   #open = new Map<string, MeshPlace>();
+  #limits: readonly Finding[] = [];
 
   constructor(options: MeshOptions) {
     this.#options = options;
@@ -42,6 +46,11 @@ export class Mesh {
 
   get ports(): ReadonlyMap<string, MeshPort> {
     return this.#ports;
+  }
+
+  /** The ports that exceed a limit of this host. */
+  get limits(): readonly Finding[] {
+    return this.#limits;
   }
 
   /** Ports of the run before are still open for want of records. */
@@ -58,9 +67,10 @@ export class Mesh {
   follow(): readonly PublishedPort[] {
     const { networks, setPorts, isIngress, file } = this.#options;
     this.#networks = networks();
-    this.#ports = meshPorts(this.#networks);
+    const omitted = new Set<string>();
+    this.#ports = meshPorts(this.#networks, omitted);
     if (!isIngress) return [];
-    setPorts(this.#ports.values());
+    this.#limits = meshLimits([...omitted], setPorts(this.#ports.values()));
     const before = this.#open;
     if (monotonicMs() >= this.#keptUntilMs) this.#kept = [];
     this.#open = new Map(

@@ -59,8 +59,10 @@ export function openPorts(parts: PortsParts): PortsFeature {
         services: services.list(),
         endpoints: store.endpoints,
       }),
-    setPorts: (ports) =>
-      rows.follow([...ports].flatMap((port) => coreServices(port, dataplane.hostLink.network))),
+    setPorts: (ports) => {
+      rows.follow([...ports].flatMap((port) => coreServices(port, dataplane.hostLink.network)));
+      return rows.leftOut;
+    },
     isIngress,
     file: new MeshFile(stateDir, log),
   });

@@ -88,7 +88,7 @@ export async function startDaemon(
   descriptors: DescriptorStore,
   log: Log,
 ): Promise<Daemon> {
-  const features = new FeatureStack();
+  const features = new FeatureStack(log);
   try {
     return await start(config, descriptors, log, features);
   } catch (error) {

@@ -9,6 +9,7 @@ import { route } from '../api/route.ts';
 import type { Route } from '../api/route.ts';
 import { afterChange } from '../base/beat.ts';
 import { monotonicMs } from '../base/clock.ts';
+import { limited } from '../base/finding.ts';
 import type { Finding } from '../base/finding.ts';
 import type { Dataplane } from '../dataplane/dataplane.ts';
 import type { Feature } from '../feature/feature.ts';
@@ -18,9 +19,11 @@ import { servicesFindings } from './findings.ts';
 import type { NetworkService } from './findings.ts';
 import { KnownServices } from './known-services.ts';
 import type { KnownServicesOptions, ServedNetwork, VirtualAddress } from './known-services.ts';
+import { serviceLimits } from './limits.ts';
 import { listServices } from './listing.ts';
 import type { SharedPorts } from './listing.ts';
 import { servicesMetrics } from './metrics.ts';
+import { sameNameFindings } from './same-names.ts';
 import type { Service } from './schemas.ts';
 import { ServiceRows } from './service-rows.ts';
 
@@ -127,7 +130,20 @@ export class ServicesFeature implements Feature {
   }
 
   findings(): Finding[] {
-    return servicesFindings(this.#all(), this.#rows.refused);
+    const { view, networks } = this.#options;
+    const sameNames = networks().flatMap(({ name, vni }) => sameNameFindings(name, view.winners(vni)));
+    return [...servicesFindings(this.#all()), ...limited(sameNames)];
+  }
+
+  limits(): Finding[] {
+    const { leftOut } = this.#rows;
+    if (leftOut.length === 0) return [];
+    const services = this.#options
+      .networks()
+      .flatMap(({ name: network, vni, index }) =>
+        Array.from(this.#known.of(vni).values(), (service) => ({ network, index, service })),
+      );
+    return serviceLimits(leftOut, services);
   }
 
   close(): void {

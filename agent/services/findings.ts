@@ -14,39 +14,16 @@ export interface NetworkService {
 
 const check = 'services';
 
-export function servicesFindings(
-  services: readonly NetworkService[],
-  refused: { readonly services: number; readonly members: number },
-): Finding[] {
+export function servicesFindings(services: readonly NetworkService[]): Finding[] {
   const down = services.filter(({ service: { members } }) => !members.some(isServing));
-  const lacking = [
-    ...(refused.services > 0
-      ? [`for ${refused.services} services, whose names give the addresses of their containers`]
-      : []),
-    ...(refused.members > 0
-      ? [`for ${refused.members} members of services, which get no connections from here`]
-      : []),
-  ];
-  return [
-    ...limited(
-      down.map(({ network, service: { name, members } }) => ({
-        check,
-        severity: 'warn',
-        what: `nobody serves "${name}" on network "${network}": ${statesOf(members)}`,
-        cure: `"overlayd services inspect ${name}" names its containers and their hosts; "docker inspect" there says why a health check fails.`,
-      })),
-    ),
-    ...(lacking.length === 0
-      ? []
-      : [
-          {
-            check,
-            severity: 'warn',
-            what: `this host has no room ${lacking.join(', and ')}`,
-            cure: 'Have fewer containers share names on the networks of this host.',
-          } as const,
-        ]),
-  ];
+  return limited(
+    down.map(({ network, service: { name, members } }) => ({
+      check,
+      severity: 'warn',
+      what: `nobody serves "${name}" on network "${network}": ${statesOf(members)}`,
+      cure: `"overlayd services inspect ${name}" names its containers and their hosts; "docker inspect" there says why a health check fails.`,
+    })),
+  );
 }
 
 /** `2 unhealthy, 1 starting`. */

@@ -3,7 +3,7 @@
  */
 import { getOrInsert } from '../../proto/maps.ts';
 import { endpointAddresses } from '../../proto/names/endpoint-addresses.ts';
-import { isServing, membersOf } from '../../proto/services/members.ts';
+import { isServing, membersOf, takesConnections } from '../../proto/services/members.ts';
 import type { Member } from '../../proto/services/members.ts';
 import type { Service } from '../../proto/services/services.ts';
 import { StableAddresses } from '../../proto/services/stable-addresses.ts';
@@ -156,6 +156,7 @@ function rowsOf(
   network: number,
   { addresses, members }: Pick<Service, 'addresses' | 'members'>,
 ): CoreService[] {
+  const isAnyServing = members.some(isServing);
   return addresses.map((ip) => ({
     network,
     ip,
@@ -163,7 +164,7 @@ function rowsOf(
     members: members.flatMap((member) => {
       const own = member.addresses.find((each) => each.includes(':') === ip.includes(':'));
       if (own === undefined || member.state === 'gone') return [];
-      return [{ network, ip: own, port: 0, isDraining: !isServing(member) }];
+      return [{ network, ip: own, port: 0, isDraining: !takesConnections(member, isAnyServing) }];
     }),
   }));
 }

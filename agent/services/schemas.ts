@@ -22,7 +22,7 @@ const serviceMemberSchema = z.object({
     .string()
     .optional()
     .describe(
-      'running (without a health check), healthy, starting, unhealthy, draining (being stopped), gone (with its host)',
+      'running (without a health check), healthy, starting, unhealthy, paused, draining (being stopped), gone (with its host)',
     ),
   addresses: z.array(z.string()),
   connections: z

@@ -38,6 +38,13 @@ export interface ServiceRowsOptions {
 /** Of one service. */
 export const MEMBERS_MAX = 256;
 
+/** A service that is not in the core, or not whole. */
+export interface LeftOut {
+  readonly service: CoreService;
+  /** The addresses of the members without room. Absent if the service itself has none. */
+  readonly members?: readonly string[];
+}
+
 interface Row<Value> {
   readonly index: number;
   readonly value: Value;
@@ -54,7 +61,7 @@ export class ServiceRows {
   readonly #options: ServiceRowsOptions;
   readonly #rows = new Map<string, ServiceRow>();
   #members = 0;
-  #refused = { services: 0, members: 0 };
+  #leftOut: LeftOut[] = [];
   #changes: TableChange[] = [];
 
   constructor(options: ServiceRowsOptions) {
@@ -63,7 +70,14 @@ export class ServiceRows {
 
   /** What has no room now. */
   get refused(): { readonly services: number; readonly members: number } {
-    return this.#refused;
+    return {
+      services: this.#leftOut.filter(({ members }) => members === undefined).length,
+      members: this.#leftOut.reduce((sum, { members = [] }) => sum + members.length, 0),
+    };
+  }
+
+  get leftOut(): readonly LeftOut[] {
+    return this.#leftOut;
   }
 
   /** In the core; undefined: it has no room there. */
@@ -94,7 +108,7 @@ export class ServiceRows {
       if (services.size >= this.#options.servicesMax || members > this.#options.membersMax) break;
       getOrInsert(services, keyOf(service), () => service);
     }
-    this.#refused = { services: 0, members: 0 };
+    this.#leftOut = [];
     // Removals first: they make room.
     for (const [key, row] of this.#rows) {
       const service = services.get(key);
@@ -110,7 +124,7 @@ export class ServiceRows {
     );
     for (const [key, service] of services) {
       const row = this.#rows.get(key) ?? this.#add(key, service, free);
-      if (row === undefined) this.#refused.services++;
+      if (row === undefined) this.#leftOut.push({ service });
       else if (row.whole !== service) this.#putMembers(row, service);
     }
     const changes = this.#changes;
@@ -138,7 +152,7 @@ export class ServiceRows {
 
   #putMembers(row: ServiceRow, wanted: CoreService): void {
     const { index: service, members } = row;
-    const { members: refused } = this.#refused;
+    const refused: string[] = [];
     const free = firstFree(new Set(Array.from(members.values(), ({ index }) => index)));
     for (const value of wanted.members) {
       const key = keyOf(value);
@@ -148,7 +162,7 @@ export class ServiceRows {
         before === undefined &&
         (members.size >= MEMBERS_MAX || this.#members >= this.#options.membersMax)
       ) {
-        this.#refused.members++;
+        refused.push(value.ip);
         continue;
       }
       const member = before?.index ?? free.next().value;
@@ -156,8 +170,11 @@ export class ServiceRows {
       members.set(key, { index: member, value });
       this.#changes.push({ op: 'member-put', service, member, ...value });
     }
-    if (this.#refused.members === refused) row.whole = wanted;
-    else delete row.whole;
+    if (refused.length === 0) row.whole = wanted;
+    else {
+      delete row.whole;
+      this.#leftOut.push({ service: wanted, members: refused });
+    }
   }
 }
 

@@ -30,6 +30,14 @@ export function isServing({ state }: Pick<Member, 'state'>): boolean {
   return state === 'running' || state === 'healthy';
 }
 
+/**
+ * Paused backends are the last resort. Their kernel accepts connections, which then wait for `docker unpause` as they do
+ * on a bridge network, so a short pause such as that of `docker commit` refuses no client.
+ */
+export function takesConnections(member: Pick<Member, 'state'>, isAnyServing: boolean): boolean {
+  return isServing(member) || (member.state === 'paused' && !isAnyServing);
+}
+
 function orderKey({ container, host, state, addresses }: Member): string {
   return [container, host, ...addresses, state].join(' ');
 }

@@ -32,6 +32,10 @@ import type { ClaimedIp, IpOwner } from './ip-owner.ts';
 import { MOVE_LIMIT, MOVE_WINDOW_MS, MoveDamper } from './move-damper.ts';
 import { servicesSince } from './services-since.ts';
 
+/** `addresses`: the endpoint uses more addresses than a record holds. `record`: the state has no room for its record. */
+export type EndpointCut = 'addresses' | 'record';
+export type CutEndpoint = { readonly vni: number; readonly mac: number; readonly name: string };
+
 export interface EndpointOptions {
   readonly self: string;
   /** Ms since 1970. Orders the claims on an IP. */
@@ -41,6 +45,7 @@ export interface EndpointOptions {
    * are ignored.
    */
   readonly view: Pick<ForwardingView, 'isForeign' | 'ipOwner' | 'ipsOf' | 'named'>;
+  readonly onCut?: (kind: EndpointCut, endpoint: CutEndpoint) => void;
   /** Restored MACs without traffic for this long are withdrawn. Equals the ageing time of the data path. */
   readonly ageingMs?: number;
   readonly moveLimit?: number;
@@ -99,6 +104,7 @@ export class EndpointAnnouncer {
   readonly #said = new Map<number, Map<number, AnnouncedEndpoint>>();
   readonly #wall: () => number;
   readonly #view: EndpointOptions['view'];
+  readonly #onCut: EndpointOptions['onCut'];
   readonly #counters = new Map<string, number>();
   #restoredLeft = 0;
 
@@ -107,6 +113,7 @@ export class EndpointAnnouncer {
     this.#self = options.self;
     this.#wall = options.wall;
     this.#view = options.view;
+    this.#onCut = options.onCut;
     this.#ageingMs = options.ageingMs ?? AGEING_MS;
     this.#damper = new MoveDamper(options.moveLimit ?? MOVE_LIMIT, options.moveWindowMs ?? MOVE_WINDOW_MS);
   }
@@ -236,7 +243,13 @@ export class EndpointAnnouncer {
     }
     if (holder !== undefined || this.#rivalFor(vni, mac, text) !== undefined) this.#damper.moved(now, key);
     this.#dropFromOther(now, vni, mac, text);
-    const ips = [...local.ips.filter((known) => known !== ours), claim].slice(-ENDPOINT_IPS_MAX);
+    const ips = [...local.ips.filter((known) => known !== ours), claim];
+    if (ips.length > ENDPOINT_IPS_MAX) {
+      // The endpoint's name resolves to its assigned addresses, so the oldest of the others gives way.
+      const oldest = ips.findIndex(({ isAssigned }) => !isAssigned);
+      ips.splice(oldest, 1);
+      this.#onCut?.('addresses', { vni, mac, name: local.name });
+    }
     return this.#write(now, vni, mac, { ...local, ips });
   }
 
@@ -425,6 +438,7 @@ export class EndpointAnnouncer {
     } catch (error) {
       if (!(error instanceof RangeError)) throw error;
       this.#count(REFUSED);
+      this.#onCut?.('record', { vni, mac, name: local.name });
       return false;
     }
     this.#forgetIps(vni, mac);

@@ -123,6 +123,7 @@ export const containerSchema = z.object({
     /** 0 if the container is not running. */
     Pid: z.number().default(0),
     ExitCode: z.number().default(0),
+    Paused: z.boolean().default(false),
     /** Error of the last failed start. */
     Error: text,
     /** Absent if nobody checks it. */

@@ -1,6 +1,7 @@
 /**
  * Reads details that Docker shows for single containers only: the aliases on a network and the network namespace. They
- * are requested once for each start of a container, and again after a restart of Docker.
+ * are requested for each start of a container, after a change of its name or networks, and whenever events may have been
+ * missed.
  *
  * Docker answers only when a container has started, so nothing waits for this: `onDetails` reports the result.
  */
@@ -15,6 +16,7 @@ import type { Attached, Details, StoredContainer } from './container-file.ts';
 import { ignoredLabels, labelFinding, readLabels } from './labels.ts';
 import { searchOrder } from './search-order.ts';
 import { isEnd, labelledService, roleOf } from './service-role.ts';
+import type { ContainerState } from './service-role.ts';
 
 export interface DetailsDeps {
   readonly api: Pick<DockerApi, 'container' | 'imageLabels'>;
@@ -28,7 +30,7 @@ export interface DetailsDeps {
 /** An overlayd network, or another Docker network that containers of an overlayd network are attached to. */
 export type SeenNetwork = Omit<Attached, 'endpoint'>;
 
-interface Watched {
+interface Watched extends ContainerState {
   name: string;
   /** By Docker's ID of the network. */
   readonly attached: Map<string, Attached>;
@@ -36,11 +38,7 @@ interface Watched {
   askedAs: string;
   run: number;
   details?: Details;
-  /** As Docker has it; empty: nobody checks it. */
-  health: string;
-  /** It was told to end. */
-  isEnding: boolean;
-  /** Those of its health. */
+  /** The number of events that changed its health or paused it. */
   events: number;
 }
 
@@ -60,7 +58,8 @@ export class ContainerDetails {
   readonly #deps: DetailsDeps;
   readonly #containers = new Map<string, Watched>();
   readonly #queue = new Set<string>();
-  #asking = 0;
+  /** One request per container at a time, so that an older answer cannot overwrite a newer one. */
+  readonly #asking = new Set<string>();
   #run = 0;
   #retry: NodeJS.Timeout | undefined;
   #isClosed = false;
@@ -80,10 +79,10 @@ export class ContainerDetails {
 
   /** The containers to restore in the next run. */
   stored(): StoredContainer[] {
-    return [...this.#containers].flatMap(([id, { name, attached, details, health, isEnding }]) =>
+    return [...this.#containers].flatMap(([id, { name, attached, details, health, isEnding, isPaused }]) =>
       details === undefined
         ? []
-        : { id, name, attached: Object.fromEntries(attached), details, health, isEnding },
+        : { id, name, attached: Object.fromEntries(attached), details, health, isEnding, isPaused },
     );
   }
 
@@ -117,6 +116,7 @@ export class ContainerDetails {
         run: 0,
         health: '',
         isEnding: false,
+        isPaused: false,
         events: 0,
       };
       watched.name = name;
@@ -131,10 +131,10 @@ export class ContainerDetails {
     this.#ask();
   }
 
-  /** The container's networks changed, perhaps to one that is not overlayd's. */
+  /** Requests the details again, also if a request is under way, because its answer may predate the change. */
   renew(id: string): void {
     const watched = this.#containers.get(id);
-    if (watched?.details === undefined) return;
+    if (watched === undefined) return;
     watched.askedAs = '';
     this.#queue.add(id);
     this.#ask();
@@ -156,21 +156,34 @@ export class ContainerDetails {
 
   /** Undefined: not known yet. */
   role(id: string): MacInfo['role'] {
-    const { details, health = '', isEnding = false } = this.#containers.get(id) ?? {};
-    return details && roleOf(details.labels, health, isEnding);
+    const watched = this.#containers.get(id);
+    return watched?.details && roleOf(watched.details.labels, watched);
   }
 
-  /** Takes its health and its end from an event. True: that may have changed its role. */
+  /**
+   * Updates a container's state from an event. Returns true if its role may have changed.
+   *
+   * The other events need nothing: `restart` and `stop` follow `die` and `start`, `oom` is followed by `die` if it ended
+   * the container, and `update` changes only resources and the restart policy.
+   */
   handleEvent({ Action, Actor: { ID, Attributes } }: DockerEvent): boolean {
     const watched = this.#containers.get(ID);
-    const [, health] = /^health_status: (\w+)$/.exec(Action) ?? [];
-    const stopSignal = watched?.details?.stopSignal ?? '';
     if (watched === undefined) return false;
+    const [, health] = /^health_status: (\w+)$/.exec(Action) ?? [];
+    const stopSignal = watched.details?.stopSignal ?? '';
+    // A pause makes a container unhealthy in Docker without an event, so checks that fail afterwards cause none either.
+    const mayHaveFailedCheck =
+      Action === 'exec_die' && Attributes['exitCode'] !== '0' && watched.health === 'healthy';
+    if (Action === 'rename' || mayHaveFailedCheck) this.renew(ID);
     if (Action === 'start') {
-      watched.isEnding = false;
+      Object.assign(watched, { isEnding: false, isPaused: false });
       if (watched.health !== '') watched.health = 'starting';
-    } else if (Action === 'kill' && isEnd(Attributes['signal'] ?? '', stopSignal)) watched.isEnding = true;
-    else if (health !== undefined) {
+    } else if (Action === 'die' || (Action === 'kill' && isEnd(Attributes['signal'] ?? '', stopSignal))) {
+      watched.isEnding = true;
+    } else if (Action === 'pause' || Action === 'unpause') {
+      watched.isPaused = Action === 'pause';
+      watched.events++;
+    } else if (health !== undefined) {
       watched.health = health;
       watched.events++;
     } else return false;
@@ -189,7 +202,8 @@ export class ContainerDetails {
 
   #ask(): void {
     for (const id of this.#queue) {
-      if (this.#isClosed || this.#asking >= QUESTIONS_AT_ONCE) return;
+      if (this.#isClosed || this.#asking.size >= QUESTIONS_AT_ONCE) return;
+      if (this.#asking.has(id)) continue;
       this.#queue.delete(id);
       const watched = this.#containers.get(id);
       if (watched !== undefined) void this.#askFor(id, watched);
@@ -197,7 +211,7 @@ export class ContainerDetails {
   }
 
   async #askFor(id: string, watched: Watched): Promise<void> {
-    this.#asking++;
+    this.#asking.add(id);
     const signature = this.#signature(watched);
     const run = this.#run;
     const { events } = watched;
@@ -210,8 +224,10 @@ export class ContainerDetails {
         watched.isEnding &&= watched.details === undefined;
         this.#sayProblems(watched, details);
       }
-      // An event may have overtaken the answer.
-      if (watched.events === events) watched.health = inspected.State.Health?.Status ?? '';
+      if (watched.events === events) {
+        watched.health = inspected.State.Health?.Status ?? '';
+        watched.isPaused = inspected.State.Paused;
+      } else this.renew(id); // An event has overtaken the answer.
       Object.assign(watched, { details, run });
       this.#deps.onDetails([...new Set([...watched.attached.keys(), ...besides(watched)])]);
       this.#tell();
@@ -220,7 +236,7 @@ export class ContainerDetails {
       this.#deps.log.debug({ err: error }, 'a container could not be inspected; retrying');
       this.#retryLater();
     } finally {
-      this.#asking--;
+      this.#asking.delete(id);
       this.#ask();
     }
   }

@@ -57,6 +57,7 @@ const containerSchema = z.object({
   details: detailsSchema,
   health: z.string(),
   isEnding: z.boolean(),
+  isPaused: z.boolean().default(false),
 });
 export type StoredContainer = z.infer<typeof containerSchema>;
 

@@ -20,9 +20,23 @@ export function labelledService(labels: Labels): string | undefined {
   return name !== undefined && NAME.test(name) ? name : undefined;
 }
 
-export function roleOf(labels: Labels, health: string, isEnding: boolean): NonNullable<MacInfo['role']> {
+export interface ContainerState {
+  /** Docker's health status; empty without a health check. */
+  health: string;
+  /** The container was told to stop, or has exited. */
+  isEnding: boolean;
+  isPaused: boolean;
+}
+
+function healthOf({ health, isEnding, isPaused }: ContainerState): Health {
+  if (isEnding) return 'draining';
+  if (isPaused) return 'paused';
+  return CHECKED.includes(health) ? (health as Health) : 'running';
+}
+
+export function roleOf(labels: Labels, state: ContainerState): NonNullable<MacInfo['role']> {
   return {
-    health: isEnding ? 'draining' : CHECKED.includes(health) ? (health as Health) : 'running',
+    health: healthOf(state),
     isRoundRobin: labels[ENDPOINT] === 'dnsrr',
     isLabelled: labelledService(labels) !== undefined,
   };

@@ -2,13 +2,15 @@
  * Follows which containers are on overlayd networks, with MAC, addresses and name, and updates the endpoint records.
  *
  * An event only causes its network to be read again, and each connection causes all to be read. While Docker is down
- * nothing is withdrawn, because containers may continue without it (live-restore).
+ * nothing is withdrawn, because containers may continue without it (live-restore). A read that fails is repeated.
  */
 import { getOrInsert } from '../../../proto/maps.ts';
+import { ENDPOINT_NAME_MAX_BYTES } from '../../../proto/state/values/endpoint.ts';
 import { canonicalMac } from '../../config/address.ts';
 import type { MacInfo } from '../../networks/interface.ts';
 import { limited } from '../../base/finding.ts';
 import type { Finding } from '../../base/finding.ts';
+import { limitFinding } from '../../base/limits.ts';
 import type { Log } from '../../base/log.ts';
 import type { DockerApi } from '../client/api.ts';
 import type { EventListener } from '../client/events.ts';
@@ -22,6 +24,9 @@ import type { ContainerFile, StoredContainers } from './container-file.ts';
 const SETTLE_MS = 25;
 /** Many networks may change in a row. */
 const REFRESH_MS = 500;
+const RETRY_MS = 1_000;
+/** Container events after which the container lists of its networks have changed. */
+const CONTAINER_ACTIONS = new Set(['start', 'rename', 'die', 'destroy']);
 const NETWORK_ACTIONS = new Set(['connect', 'disconnect', 'create', 'destroy', 'remove', 'update']);
 
 export interface WatcherDeps {
@@ -66,7 +71,10 @@ export class DockerWatcher implements EventListener {
   readonly #watched = new Map<string, Watched>();
   readonly #dirty = new Set<string>();
   #relist = false;
+  /** Networks whose last read failed. */
+  readonly #failed = new Set<string>();
   #timer: NodeJS.Timeout | undefined;
+  #retry: NodeJS.Timeout | undefined;
   #storing: NodeJS.Immediate | undefined;
   /** Sequential, because an older answer must not overwrite a newer one. */
   #reading: Promise<void> = Promise.resolve();
@@ -92,6 +100,20 @@ export class DockerWatcher implements EventListener {
     return limited(this.#details.findings());
   }
 
+  /** Container names that do not fit an endpoint record. Docker allows only ASCII in them. */
+  limits(): Finding[] {
+    const names = [...this.#watched.values()].flatMap(({ macs }) =>
+      Array.from(macs.values(), ({ info }) => info.name ?? ''),
+    );
+    return Array.from(new Set(names.filter(({ length }) => length > ENDPOINT_NAME_MAX_BYTES)), (name) =>
+      limitFinding(
+        `listings and reverse lookups show only the first ${ENDPOINT_NAME_MAX_BYTES} characters of the name of container "${name}"`,
+        'Give the container a shorter name.',
+        'info',
+      ),
+    );
+  }
+
   get isConnected(): boolean {
     return this.#isConnected;
   }
@@ -99,6 +121,7 @@ export class DockerWatcher implements EventListener {
   async connected(): Promise<void> {
     await this.#inTurn(() => this.#readAll());
     this.#isConnected = true;
+    if (this.#failed.size > 0) this.#retryLater();
   }
 
   disconnected(): void {
@@ -129,7 +152,7 @@ export class DockerWatcher implements EventListener {
     // Without a question to Docker: others are to know it before the container ends.
     if (this.#details.handleEvent(event))
       for (const [id, { overlay, containers }] of on) this.#describe(id, overlay, containers);
-    if (!['start', 'rename', 'die'].includes(Action)) return;
+    if (!CONTAINER_ACTIONS.has(Action)) return;
     for (const [id] of on) this.#dirty.add(id);
     if (Action === 'start') {
       // While a container starts, Docker shows its endpoint without it.
@@ -149,6 +172,7 @@ export class DockerWatcher implements EventListener {
   close(): void {
     this.#closed = true;
     clearTimeout(this.#timer);
+    clearTimeout(this.#retry);
     this.#details.close();
     if (this.#storing !== undefined) this.#store();
   }
@@ -187,9 +211,20 @@ export class DockerWatcher implements EventListener {
     try {
       await this.#inTurn(() => this.#readDirty());
     } catch (error) {
-      // The stream ends too when Docker stops, and everything is read again after that.
-      this.#deps.log.debug({ err: error }, 'a Docker network could not be read');
+      this.#relist = true;
+      this.#deps.log.debug({ err: error }, "Docker's networks could not be listed; retrying");
+      this.#retryLater();
     }
+  }
+
+  /** Nothing is repeated while Docker is down, because the next connection reads everything. */
+  #retryLater(): void {
+    if (this.#closed) return;
+    this.#retry ??= setTimeout(() => {
+      this.#retry = undefined;
+      for (const id of this.#failed) this.#dirty.add(id);
+      if (this.#isConnected) this.#arm();
+    }, RETRY_MS);
   }
 
   #inTurn(read: () => Promise<void>): Promise<void> {
@@ -202,8 +237,20 @@ export class DockerWatcher implements EventListener {
     if (this.#relist) await this.#readAll();
     for (const id of this.#dirty) {
       this.#dirty.delete(id);
+      await this.#read(id);
+    }
+  }
+
+  /** A network that cannot be read keeps its records, and does not hold up the others. */
+  async #read(id: string): Promise<void> {
+    try {
       const network = await this.#deps.api.network(id);
       if (!this.#isOurs(network, id)) this.#forget(id, network);
+      this.#failed.delete(id);
+    } catch (error) {
+      this.#failed.add(id);
+      this.#deps.log.debug({ err: error }, 'a Docker network could not be read; retrying');
+      this.#retryLater();
     }
   }
 
@@ -212,9 +259,7 @@ export class DockerWatcher implements EventListener {
     const networks = await this.#deps.api.networks();
     await this.#deps.onNetworks?.(networks);
     const ours = networks.filter((network) => this.#overlayOf(network) !== undefined);
-    for (const { Id } of ours) {
-      if (!this.#isOurs(await this.#deps.api.network(Id), Id)) this.#forget(Id);
-    }
+    for (const { Id } of ours) await this.#read(Id);
     const ids = new Set(ours.map(({ Id }) => Id));
     for (const id of this.#watched.keys()) if (!ids.has(id)) this.#forget(id);
   }

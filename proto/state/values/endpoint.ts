@@ -34,8 +34,8 @@ export interface PublishedPorts {
 }
 
 /** In the order of their numbers on the wire. */
-export const HEALTH = ['running', 'healthy', 'starting', 'unhealthy', 'draining'] as const;
-/** `running`: nobody checks its health. `draining`: it is about to end. */
+export const HEALTH = ['running', 'healthy', 'starting', 'unhealthy', 'draining', 'paused'] as const;
+/** `running`: nobody checks its health. `draining`: it is about to end. `paused`: by `docker pause`. */
 export type Health = (typeof HEALTH)[number];
 
 /** How an endpoint takes part in services. */

@@ -34,6 +34,10 @@ export class FakeDocker {
   startStatus = 204;
   /** Answers everything with this text instead. */
   strange: string | undefined;
+  /** Requests for these paths fail with status 500. */
+  readonly failing = new Set<string>();
+  /** While a path is in this map, its answers are composed at once but kept here instead of being sent. */
+  readonly delayed = new Map<string, (() => void)[]>();
   #server: Server | undefined;
   readonly #streams = new Set<ServerResponse>();
 
@@ -62,6 +66,12 @@ export class FakeDocker {
     await closed;
   }
 
+  /** Ends the event streams, and goes on answering. */
+  endStreams(): void {
+    for (const stream of this.#streams) stream.end();
+    this.#streams.clear();
+  }
+
   get listeners(): number {
     return this.#streams.size;
   }
@@ -78,10 +88,14 @@ export class FakeDocker {
 
   #answer(path: string, response: ServerResponse): void {
     const json = (status: number, body: unknown): void => {
-      response.writeHead(status, { 'content-type': 'application/json' });
-      response.end(this.strange ?? JSON.stringify(body));
+      const text = this.strange ?? JSON.stringify(body);
+      const send = (): void =>
+        void response.writeHead(status, { 'content-type': 'application/json' }).end(text);
+      if (this.delayed.get(path)?.push(send) === undefined) send();
     };
-    if (path.endsWith('/start')) {
+    if (this.failing.has(path)) {
+      json(500, { message: 'busy' });
+    } else if (path.endsWith('/start')) {
       response.writeHead(this.startStatus);
       response.end(this.startStatus === 204 ? undefined : '{"message":"no"}');
     } else if (this.others.has(path)) {

@@ -26,7 +26,7 @@ const answers = (port: number): Promise<boolean> =>
 void tap.test('metrics move to another address of the same port, and back when the rest fails', async (t) => {
   const port = await freePort();
   const at = (host: string): RunConfig => ({ metricsAddr: { host, port } }) as RunConfig;
-  const features = new FeatureStack();
+  const features = new FeatureStack(silentLog);
   t.teardown(() => features.close());
   const options = { metrics: new Metrics(), health: () => undefined, log: silentLog };
   features.add(await MetricsListener.open(at('127.0.0.1').metricsAddr, options));
@@ -51,7 +51,7 @@ void tap.test('metrics move to another address of the same port, and back when t
 });
 
 void tap.test('the last one opened is closed first, and one that fails keeps no other open', async (t) => {
-  const features = new FeatureStack();
+  const features = new FeatureStack(silentLog);
   const closed: string[] = [];
   const feature = (name: string): Feature => ({
     close: (options) => {
@@ -65,7 +65,7 @@ void tap.test('the last one opened is closed first, and one that fails keeps no 
 });
 
 void tap.test('a feature that cannot examine itself hides nothing of the others', async (t) => {
-  const features = new FeatureStack();
+  const features = new FeatureStack(silentLog);
   t.teardown(() => features.close());
   features.add({ findings: () => Promise.reject(new Error('a disk is gone')) });
   features.add({ findings: () => [{ check: 'tap', severity: 'warn', what: 'tap0 is down' }] });

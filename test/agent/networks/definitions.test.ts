@@ -4,7 +4,7 @@ import { mock } from 'node:test';
 import t from 'tap';
 import type { Test } from 'tap';
 import { monotonicMs, wallMs } from '../../../agent/base/clock.ts';
-import { checkRouting } from '../../../agent/networks/checks.ts';
+import { checkRouting, checkUnread } from '../../../agent/networks/checks.ts';
 import { NetworkDefinitions } from '../../../agent/networks/definitions.ts';
 import { NetworkFile } from '../../../agent/networks/network-file.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
@@ -134,12 +134,12 @@ void t.test('a routed network has a gateway, and addresses that no older one has
   test.same([definitions.isRouted(chosen.id), definitions.isRouted(late.id)], [true, false]);
   const said = /"late" \(10\.50\.7\.0\/24\) is not routed.*older one "red"/;
   test.match(lines.at(-1), { level: 'warn', message: said });
-  const [finding, ...others] = checkRouting(definitions.routing.refused, []);
+  const [finding, ...others] = checkRouting(definitions.routing.refused);
   test.match(finding, { check: 'routed', severity: 'warn', what: said, cure: /--subnet/ });
   test.same(others, []);
   definitions.remove('red', false);
   test.ok(definitions.isRouted(late.id), 'as soon as the older one is gone');
-  test.match(checkRouting([], ['x', 'y']), [{ what: /2 routed networks, such as "x"/ }]);
+  test.match(checkUnread(['x', 'y']), [{ what: /2 routed networks, such as "x"/ }]);
   test.end();
 });
 

@@ -34,6 +34,7 @@ function setUp(exits: readonly (4 | 6)[], hasHostLink: boolean, mesh: Partial<Po
     gateway: { refresh: async () => undefined, exitsOf: async () => exits },
     network: (id) => NETWORKS[id],
     mesh: {
+      limits: [],
       isRestoring: false,
       networks: [],
       ports: new Map(),

@@ -21,7 +21,7 @@ function setUp(more: Partial<MeshOptions> = {}, kept: readonly MeshPlace[] = [])
   const file = { read: () => kept, write: (ports: readonly MeshPlace[]) => void written.push(ports) };
   const mesh = new Mesh({
     networks: () => networks,
-    setPorts: () => undefined,
+    setPorts: () => [],
     isIngress: true,
     file,
     ...more,

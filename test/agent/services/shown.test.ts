@@ -17,21 +17,18 @@ const service = (name: string, index: number, ...states: MemberState[]): Network
   indexes: [index],
 });
 
-void t.test('the doctor names services that nobody serves, and what has no room', async (test) => {
+void t.test('the doctor names services that nobody serves', async (test) => {
   const services = [
     service('web', 0, 'healthy', 'unhealthy'),
     service('api', 1, 'unhealthy', 'gone', 'unhealthy'),
   ];
-  const [finding, ...others] = servicesFindings(services, NONE);
+  const [finding, ...others] = servicesFindings(services);
   test.match(finding, {
     check: 'services',
     severity: 'warn',
     what: 'nobody serves "api" on network "blue": 2 unhealthy, 1 gone',
   });
   test.strictSame(others, []);
-  test.match(servicesFindings([], { services: 2, members: 3 }), [
-    { what: /^this host has no room for 2 services, .*, and for 3 members of services/ },
-  ]);
 });
 
 void t.test('metrics of many services have a bounded number of names', async (test) => {

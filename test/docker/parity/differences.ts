@@ -12,6 +12,14 @@ export const DIFFERENCES = {
     what: 'A name that several containers share resolves to the virtual IP of a [service](services.md).',
     reason: 'Clients that resolve a name only once are balanced too, and avoid unhealthy containers.',
   },
+  idleBackends: {
+    what: 'Unhealthy and paused containers get no new connections to a shared name.',
+    reason: 'Their clients would fail or wait although other containers can answer.',
+  },
+  sameName: {
+    what: 'Containers on different hosts can have the same container name, and then share it.',
+    reason: 'Docker checks names on one host only, and Compose gives replicas the same names on each host.',
+  },
   ipRange: {
     what: '`--ip-range` is refused.',
     reason: 'overlayd divides the subnet [among the hosts](addresses.md).',

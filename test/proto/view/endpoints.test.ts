@@ -16,6 +16,7 @@ const NETWORK = { network: 0, vni: VNI, suppress: true, sealed: false };
 class Hosts {
   readonly cluster = new Cluster(3);
   readonly announcers = new Map<string, EndpointAnnouncer>();
+  readonly cuts: string[] = [];
   readonly views = new Map<string, ForwardingView>();
 
   constructor(...names: string[]) {
@@ -25,7 +26,13 @@ class Hosts {
       view.setNetworks(0, [NETWORK]);
       const wall = (): number => WALL_MS + this.cluster.now + (this.cluster.wallOffsets.get(name) ?? 0);
       this.views.set(name, view);
-      this.announcers.set(name, new EndpointAnnouncer({ self: name, wall, view }, state));
+      this.announcers.set(
+        name,
+        new EndpointAnnouncer(
+          { self: name, wall, view, onCut: (kind, cut) => void this.cuts.push(`${kind} ${cut.name}`) },
+          state,
+        ),
+      );
     }
     this.cluster.meet();
     this.run(2_000);
@@ -81,6 +88,16 @@ void t.test('learned endpoints are announced, expired ones withdrawn', async (te
   hosts.announcers.get('a')!.handleMacExpired(hosts.cluster.now, VNI, MAC);
   hosts.run(100);
   test.same(hosts.seen('b'), []);
+});
+
+void t.test('an endpoint with too many addresses is reported, and keeps the assigned one', async (test) => {
+  const hosts = new Hosts('a', 'b');
+  hosts.announcers.get('a')!.announce(hosts.cluster.now, VNI, MAC, { name: 'router', ips: ['10.42.0.2'] });
+  const others = Array.from({ length: 16 }, (_, i) => `10.42.1.${i}`);
+  for (const ip of others) hosts.ip('a', ip);
+  hosts.run(100);
+  test.same(hosts.seen('b'), [['a/0 10.42.0.2', ...others.slice(1)].join(' ')]);
+  test.same(hosts.cuts, ['addresses router']);
 });
 
 void t.test('a MAC that moves is followed within a second, and the loser withdraws', async (test) => {

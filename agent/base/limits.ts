@@ -1,0 +1,22 @@
+/** How features report what exceeds a limit. The daemon logs these findings, and `overlayd doctor` shows them. */
+import type { Finding } from './finding.ts';
+
+/** For a limit that shows only in events, such as dropped frames. */
+export interface LimitCounter {
+  /** The number of events since the start. */
+  count(): number;
+  /** Describes the latest event. */
+  finding(): Finding;
+}
+
+export function limitFinding(what: string, cure: string, severity: Finding['severity'] = 'warn'): Finding {
+  return { check: 'limits', severity, what, cure };
+}
+
+const LISTED_MAX = 10;
+
+/** `a, b, c`, or `a, b, … and 5 more`. */
+export function listed(names: readonly string[]): string {
+  const more = names.length - LISTED_MAX;
+  return names.slice(0, LISTED_MAX).join(', ') + (more > 0 ? ` and ${more} more` : '');
+}

@@ -1,0 +1,35 @@
+/** The limits of the packet core that show only as dropped frames or evicted rows. */
+import { limitFinding } from '../base/limits.ts';
+import type { LimitCounter } from '../base/limits.ts';
+import type { Dataplane } from './dataplane.ts';
+
+const FIND_SENDER = 'Find the sender with "overlayd fdb" or "overlayd capture".';
+
+/** By drop reason, or by the name of a counter. */
+export const CORE_LIMITS = {
+  'mac-quota': ['frames are dropped because one interface uses more MAC addresses than it may', FIND_SENDER],
+  'learn-rate': ['frames are dropped because one interface uses new MAC addresses too fast', FIND_SENDER],
+  'storm-limit': [
+    'frames are dropped because one interface sends too many broadcasts and multicasts',
+    FIND_SENDER,
+  ],
+  'fdb-full': ['frames are dropped because the forwarding table is full', FIND_SENDER],
+  'flows-full': [
+    'new connections to services are dropped because the connection table has no room for them',
+    'Open fewer connections at a time, or use the label overlayd.endpoint=dnsrr.',
+  ],
+  'flows-evicted': [
+    'connections are forgotten because the connection table is full',
+    'Spread the clients over more hosts, or open fewer connections at a time.',
+  ],
+} as const satisfies Record<string, readonly [what: string, fix: string]>;
+
+export function coreLimits(dataplane: Pick<Dataplane, 'counters'>): LimitCounter[] {
+  return Object.entries(CORE_LIMITS).map(([name, [what, fix]]) => ({
+    count() {
+      const { drops, counters } = dataplane.counters();
+      return drops[name] ?? counters[name] ?? 0;
+    },
+    finding: () => limitFinding(`${what} (${name})`, fix),
+  }));
+}

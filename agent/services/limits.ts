@@ -1,0 +1,35 @@
+/** Names the services and backends for which the packet core has no room. */
+import type { Finding } from '../base/finding.ts';
+import { listed } from '../base/limits.ts';
+import type { NetworkService } from './findings.ts';
+import { MEMBERS_MAX } from './service-rows.ts';
+import type { LeftOut } from './service-rows.ts';
+
+/** `services`: those with a name. A virtual IP of swarm has none, and is called by its address. */
+export function serviceLimits(
+  leftOut: readonly LeftOut[],
+  services: readonly (Pick<NetworkService, 'network' | 'service'> & { readonly index: number })[],
+): Finding[] {
+  const byAddress = new Map(
+    services.flatMap((each) => each.service.addresses.map((ip) => [`${each.index} ${ip}`, each] as const)),
+  );
+  const findings = leftOut.map(({ service: { network: index, ip }, members }): Finding => {
+    const { network, service } = byAddress.get(`${index} ${ip}`) ?? {};
+    const name = service === undefined ? ip : `"${service.name}" on network "${network}"`;
+    const containers = members?.map((address) => {
+      const member = service?.members.find(({ addresses }) => addresses.includes(address));
+      return member === undefined ? address : `${member.container} on ${member.host}`;
+    });
+    return {
+      check: 'services',
+      severity: 'warn',
+      what:
+        containers === undefined
+          ? `this host has no room for service ${name}, so its name resolves to the addresses of its backends`
+          : `this host has no room for these backends of service ${name}, and sends them no connections: ${listed(containers)}`,
+      cure: `Use fewer services and at most ${MEMBERS_MAX} backends for each, or the label overlayd.endpoint=dnsrr.`,
+    };
+  });
+  // A service with IPv4 and IPv6 has two rows.
+  return [...new Map(findings.map((finding) => [finding.what, finding])).values()];
+}
