@@ -101,7 +101,7 @@ export const CHECKS = {
   ],
   'host-link': [
     'Containers have no outbound access, or this host cannot reach them.',
-    'See the cause that it names, and [outbound access](networks.md#outbound-access).',
+    'See the cause that it names, and [outbound access](routing.md#outbound-access).',
   ],
   identities: [
     'The file given with `--identities` is unreadable or invalid.',

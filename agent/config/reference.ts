@@ -26,7 +26,10 @@ export const NETWORK: Readonly<Record<string, readonly [example: string, meaning
   name: ['blue', 'the same on all hosts; required'],
   vni: ['100', 'VXLAN network identifier, 1 to 16777215, the same on all hosts; required'],
   subnet: ['10.50.0.0/16', 'the same on all hosts'],
-  gateway: ['10.50.0.1', 'for docker-command; the same on all hosts'],
+  gateway: [
+    '10.50.0.1',
+    'the gateway address, the same on all hosts; default: the first address of the subnet',
+  ],
   subnets: ['[10.50.0.0/16, fd50::/64]', 'in place of subnet: one of IPv4 and one of IPv6'],
   gateways: ['[10.50.0.1, fd50::1]', 'in place of gateway: one for each'],
   'ip-range': ['10.50.1.0/24', 'addresses that Docker on this host allocates; different on each host'],

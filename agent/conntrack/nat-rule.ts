@@ -25,7 +25,14 @@ export interface SnatRule {
   readonly toIp: string | undefined;
 }
 
-export type NatRule = DnatRule | SnatRule;
+/** Sends all packets of containers for a gateway address to this host. */
+export interface GatewayRule {
+  readonly kind: 'gateway';
+  readonly gateway: string;
+  readonly toIp: string;
+}
+
+export type NatRule = DnatRule | SnatRule | GatewayRule;
 
 /** `text` is a rule without `-A CHAIN`. Returns undefined for a rule that translates nothing. */
 export function parseNatRule(text: string): NatRule | undefined {
@@ -34,6 +41,10 @@ export function parseNatRule(text: string): NatRule | undefined {
     words.includes(name) ? words[words.indexOf(name) + 1] : undefined;
   const address = (name: string): string | undefined => canonicalIp(option(name)?.split('/')[0] ?? '');
   const target = option('-j');
+  if (target === 'DNAT' && option('-p') === undefined) {
+    const [gateway, toIp] = [address('-d'), address('--to-destination')];
+    return gateway === undefined || toIp === undefined ? undefined : { kind: 'gateway', gateway, toIp };
+  }
   if (target === 'DNAT') {
     const protocol = Object.entries(PROTOCOL_NUMBERS).find(([name]) => name === option('-p'))?.[1];
     const hostPort = Number(option('--dport'));

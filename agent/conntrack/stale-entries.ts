@@ -31,7 +31,11 @@ export function staleAfterRules(
 ): IsStale {
   const [newDnat, oldDnat] = [dnatLookup(added, host), dnatLookup(removed, host)];
   const [newSnat, oldSnat] = [snatLookup(added, host), snatLookup(removed, host)];
+  const [newGateways, oldGateways] = [gatewayTargets(added), gatewayTargets(removed)];
   const hasStaleDestination = (entry: ConntrackEntry): boolean => {
+    const { destination } = entry.original;
+    if (newGateways.has(destination)) return entry.reply.source !== newGateways.get(destination);
+    if (oldGateways.has(destination)) return entry.reply.source === oldGateways.get(destination);
     const rule = newDnat(entry.protocol, entry.original);
     if (rule !== undefined) return !followsDnat(entry, rule);
     const former = oldDnat(entry.protocol, entry.original);
@@ -71,6 +75,11 @@ export function staleAfterContainers(ips: ReadonlySet<string>): IsStale {
 export function isInAny(subnets: readonly string[], ip: string): boolean {
   const host = `${ip}/${ip.includes(':') ? 128 : 32}`;
   return subnets.some((subnet) => cidrsOverlap(subnet, host));
+}
+
+/** Maps each gateway address to the address of this host that it is translated to. */
+function gatewayTargets(rules: readonly NatRule[]): ReadonlyMap<string, string> {
+  return new Map(rules.flatMap((rule) => (rule.kind === 'gateway' ? [[rule.gateway, rule.toIp]] : [])));
 }
 
 /** Returns a function that finds the rule for packets with a tuple. A host can have thousands of these rules. */

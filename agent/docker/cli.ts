@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 import { Option } from 'commander';
 import type { ApiClient } from '../api/client.ts';
-import { hasWayOut } from './driver/idle-gateway.ts';
+import { hasWayOut, withoutDefaultGateways } from './driver/idle-gateway.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { NetworkDetail } from '../networks/schemas.ts';
 import { ipamApi } from '../ipam/api.ts';
@@ -33,7 +33,7 @@ export function dockerCommand(context: CliContext): Command {
     .action(async (name: string, options: ClientOptions & { readonly driver: string }) => {
       const line = await withClient(options.socket, async (client) => {
         const network = await client.ask(networksApi.show, { parameters: { name } });
-        return options.driver === OWN ? ownLine(network) : tapLine(client, network);
+        return options.driver === OWN ? ownLine(network) : tapLine(client, withoutDefaultGateways(network));
       });
       if (options.output === 'json') printJson(context, { command: printable(line) });
       else context.out(`${printable(line)}\n`);

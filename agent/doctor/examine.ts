@@ -12,7 +12,7 @@ import { loadConfig } from '../config/load.ts';
 import { DEFAULT_DOCKER_PLUGIN } from '../config/resolve.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import { thisMachine } from '../config/underlay.ts';
-import { hasWayOut } from '../docker/driver/idle-gateway.ts';
+import { hasWayOut, withoutDefaultGateways } from '../docker/driver/idle-gateway.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { notReadyFinding } from '../gossip/readiness.ts';
 import type { FdbEntry } from '../networks/schemas.ts';
@@ -137,7 +137,7 @@ async function factsOf(client: ApiClient, status: Status): Promise<OwnFacts> {
     const { ranges } =
       subnet === undefined ? { ranges: [] } : await client.ask(ipamApi.ranges, { parameters: { name } });
     const known = ranges.map((range) => ({ ...range, isOurs: range.host === status.node }));
-    const network = await client.ask(networksApi.show, { parameters: { name } });
+    const network = withoutDefaultGateways(await client.ask(networksApi.show, { parameters: { name } }));
     const subnets = ownSubnets(network, known);
     own.push(await ownNetwork({ name, tap, subnets, hasWayOut: hasWayOut(network), peers }, thisMachine));
   }

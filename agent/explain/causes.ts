@@ -123,13 +123,13 @@ export function noGateway(
     return {
       cause,
       detail: `${outside}, which has no IPv${ipFamily(ip)} gateway.`,
-      fix: 'Use a network from "docker network create -d overlayd", whose hosts are its gateway.',
+      fix: 'Use the Docker driver, on a network without --gateway none and --opt host-gateway=false.',
     };
   }
   return {
     cause,
     detail: `${outside}, and no container is known to have the address of its gateway, ${userGateway}.`,
-    fix: 'Start your router with that address, or create the network without --gateway.',
+    fix: 'Start your router with that address, or create the network without --opt host-gateway=false.',
   };
 }
 
@@ -144,8 +144,8 @@ export function noOutboundAccess({ name }: ExplainNetwork, ip: string): Cause {
 export function gatewayHasNoPorts(ip: string): Cause {
   return {
     cause: 'not-a-host',
-    detail: `${ip} is the gateway of the network, which answers only ping.`,
-    fix: 'To reach a program on the host, use an address of the host.',
+    detail: `${ip} is the gateway of the network. It answers only ping, because the network has no outbound access on this host.`,
+    fix: 'Run "overlayd doctor" on that host, and follow its host-link finding.',
   };
 }
 

@@ -1,7 +1,7 @@
 /** The networks of the cluster, with what `explain` needs to know about each of them on this host. */
 import { servicePrefix } from '../../proto/services/address.ts';
 import { cidrContains, ipFamily } from '../config/address.ts';
-import { gatewayNetworks } from '../gateway/networks.ts';
+import type { GatewayNetwork } from '../gateway/wanted.ts';
 import type { NetworkDefinitions } from '../networks/definitions.ts';
 import type { JoinedNetworks } from '../networks/joined.ts';
 
@@ -27,10 +27,10 @@ export interface ExplainNetwork {
 export function explainNetworks(
   networks: Pick<JoinedNetworks, 'list' | 'passive'>,
   definitions: Pick<NetworkDefinitions, 'find' | 'list' | 'isRouted'>,
-  hasHostLink: boolean,
+  gateways: readonly GatewayNetwork[],
 ): ExplainNetwork[] {
   const [joined, passive] = [networks.list(), networks.passive()];
-  const gateways = hasHostLink ? gatewayNetworks(joined, passive, definitions) : [];
+  const answered = gateways.filter(({ userGateway }) => userGateway === undefined);
   const none = { index: undefined, subnet: undefined, gateway: undefined, tap: undefined };
   const here = [...joined, ...passive.map(({ index, definition }) => ({ ...none, ...definition, index }))];
   const ids = new Set(here.map(({ id }) => definitions.find(id)?.id ?? id));
@@ -55,7 +55,7 @@ export function explainNetworks(
       routed: definitions.isRouted(id),
       tap,
       subnets: present([subnet, subnet6]),
-      hostGateways: present(gateways.filter((row) => row.index === index).map((row) => row.gateway)),
+      hostGateways: present(answered.filter((row) => row.index === index).map((row) => row.gateway)),
       gateways: present([gateway, gateway6]),
     };
   });

@@ -86,6 +86,7 @@ export function whyNotRouted(target: Target): Cause {
  * so if the host has a route of its own to the address.
  */
 export function whyHostCannotDeliver(target: Target): Cause | undefined {
+  if (target.sender.network.hostGateways.includes(target.ip)) return undefined;
   if (target.network === undefined || localRoutes().some(({ cidr }) => cidrContains(cidr, target.ip)))
     return undefined;
   return whyNotRouted(target);

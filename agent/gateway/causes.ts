@@ -25,23 +25,22 @@ export function failureCause({ name }: GatewayNetwork, failure: Error): Cause {
   };
 }
 
-/** For a network whose gateway address the user chose. */
+/** For a network whose gateway is the user's own router. */
 export function userGatewayCause({ name, userGateway }: GatewayNetwork, isHeld: boolean): Cause {
-  const cure = 'Create the network again without --gateway (in a Compose file: without "gateway:").';
   return isHeld
     ? {
         why: `network "${name}" has your own gateway ${userGateway}, so this host does not forward its traffic`,
-        cure: `${cure} ${USE_A_BRIDGE}`,
+        cure: `Publish the ports on that router, or use a network whose hosts are its gateway. ${USE_A_BRIDGE}`,
       }
     : {
         why: `no container or machine has the gateway address ${userGateway} that was given for network "${name}"`,
-        cure: `${cure} overlayd is then the gateway. Or run your own gateway at ${userGateway}.`,
+        cure: `Run your own gateway at ${userGateway}, or create the network again without --opt host-gateway=false.`,
       };
 }
 
 export function noGatewayCause(name: string): Cause {
   return {
-    why: `this host is not the gateway of network "${name}", which is defined in the configuration or has no gateway address`,
-    cure: `Use a network that "docker network create -d overlayd" creates. ${USE_A_BRIDGE}`,
+    why: `this host is not the gateway of network "${name}", which has no gateway`,
+    cure: `Create the network again without --internal, --gateway none and --opt host-gateway=false. ${USE_A_BRIDGE}`,
   };
 }

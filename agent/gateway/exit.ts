@@ -18,6 +18,7 @@ import { IPTABLES_MISSING, IPTABLES_UNUSABLE, iptablesProgram } from './iptables
 import { forwardingCure, isIpv6Off } from './kernel-settings.ts';
 import type { NatListener } from './nat-changes.ts';
 import { chainsFor } from './rules.ts';
+import type { GatewayTarget } from './rules.ts';
 import type { Link } from './wanted.ts';
 
 const IPV6_OFF = 'OVL_IPV6_OFF';
@@ -102,12 +103,23 @@ export class Exit {
     if (this.#working.length === 0) this.#options.onLinkOpen();
     if (family === 6 && isIpv6Off(HOST_LINK))
       throw new OverlaydError(IPV6_OFF, 'IPv6 is switched off on this host');
-    const { isRepaired, refused } = await this.#firewall.keep(chainsFor(links), chains());
+    const targets = this.#gatewayTargets(links);
+    const { isRepaired, refused } = await this.#firewall.keep(chainsFor(links, targets), chains());
     if (refused !== undefined && refused.message !== this.#refused?.message)
       log.warn({ err: refused }, `firewall rules of published ports were refused for IPv${family}`);
     this.#refused = refused;
     if (isRepaired) log.info({}, `firewall rules of the host link were set for IPv${family}`);
     link.keep(family, subnets, source());
+    // The kernel chooses a source address for a new route only once the route exists.
+    const chosen = this.#gatewayTargets(links);
+    if (chosen.some(({ host }, i) => host !== targets[i]?.host))
+      await this.#firewall.keep(chainsFor(links, chosen), chains());
+  }
+
+  #gatewayTargets(links: readonly Link[]): GatewayTarget[] {
+    const { link, source } = this.#options;
+    const gateways = links.flatMap(({ gateway }) => gateway ?? []);
+    return gateways.map((gateway) => ({ gateway, host: link.sourceTowards(gateway, source()) }));
   }
 
   async #clear(): Promise<void> {

@@ -94,7 +94,8 @@ export class GatewayFeature implements Feature {
     const watch = new KernelWatch();
     this.#watch = watch;
     this.#stopAudits = afterChange(
-      () => `${watch.version} ${options.hostsVersion()}`,
+      // The networks also change when a machine takes a gateway address, and when the last container leaves.
+      () => `${watch.version} ${options.hostsVersion()} ${JSON.stringify(options.networks())}`,
       () => void this.refresh(),
       { ...PACE, isPending: () => !watch.isTold || !this.#isSettled() },
     );
@@ -115,6 +116,11 @@ export class GatewayFeature implements Feature {
       return this.#follow();
     });
     return this.#next;
+  }
+
+  /** The networks for which this host has, or could have, a gateway. */
+  networks(): readonly GatewayNetwork[] {
+    return this.#isOn ? this.#options.networks() : [];
   }
 
   /** Address families by which containers of the network get out by this host, as things stand. */

@@ -11,9 +11,11 @@ import type { Dataplane } from '../dataplane/dataplane.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { interfaceMac, setInterfaceMac, setInterfaceUp } from '../io/ifreq.ts';
 import { addRoute, removeRoute, setAddress, setForwarding, setNeighbour } from '../io/ip-netlink.ts';
+import { lookUpRoute } from '../io/route-lookup.ts';
 import { removeLeftoverTap } from '../io/tap.ts';
 import { ownTapIndex } from '../io/tap-ownership.ts';
 import { hostLinkRoutes } from '../networks/local-routes.ts';
+import { keepBypassRules } from './bypass-rules.ts';
 import { isDeviceForwarding } from './kernel-settings.ts';
 
 /** Nobody else is on this link. The host's IPv6 end is no link-local address: containers answer to it through their gateway. */
@@ -41,8 +43,16 @@ export class HostLink {
     setAddress(index, host);
     setNeighbour(index, router, this.#options.dataplane.hostLink.routerMac);
     if (family === 4 && !isDeviceForwarding(HOST_LINK)) setForwarding(index);
-    const isOwn = ipFamily(source) === family && thisMachine.addresses().some(({ ip }) => ip === source);
-    keepRoutes(index, family, subnets, isOwn ? source : undefined);
+    keepRoutes(index, family, subnets, ownAddress(source, family));
+    keepBypassRules(index, family, subnets);
+  }
+
+  /** The address from which this host sends to `ip` through the link. `source`: as for `keep`. */
+  sourceTowards(ip: string, source: string): string {
+    const family = ipFamily(ip);
+    const route = lookUpRoute({ to: ip });
+    const chosen = route?.device === ownTapIndex(HOST_LINK) ? route?.source : undefined;
+    return chosen ?? ownAddress(source, family) ?? ENDS[family].host;
   }
 
   /** Its index. Throws OverlaydError. */
@@ -64,6 +74,7 @@ export class HostLink {
   removeRoutes(family: 4 | 6): void {
     const index = ownTapIndex(HOST_LINK);
     if (index !== undefined) keepRoutes(index, family, [], undefined);
+    keepBypassRules(index, family, []);
   }
 
   /** Somebody deleted the interface: it can be made again then. */
@@ -80,6 +91,11 @@ export class HostLink {
 /** An earlier run may have left it. */
 export function isLinkThere(): boolean {
   return ownTapIndex(HOST_LINK) !== undefined;
+}
+
+function ownAddress(address: string, family: 4 | 6): string | undefined {
+  const isOwn = ipFamily(address) === family && thisMachine.addresses().some(({ ip }) => ip === address);
+  return isOwn ? address : undefined;
 }
 
 function keepRoutes(

@@ -14,6 +14,8 @@ import {
 const NF_TABLES = 1 << 6;
 /** RTNLGRP_IPV4_NETCONF and RTNLGRP_IPV6_NETCONF (rtnetlink.h), as bits. They announce that forwarding was switched on or off. */
 const NETCONF = (1 << 23) | (1 << 24);
+/** RTNLGRP_IPV4_RULE and RTNLGRP_IPV6_RULE, as bits. */
+const ROUTING_RULES = (1 << 7) | (1 << 18);
 
 export class KernelWatch {
   #version = 0;
@@ -22,7 +24,7 @@ export class KernelWatch {
   constructor() {
     const noted = (): void => void this.#version++;
     this.#ends = [
-      watchNetlink(RTMGRP_LINK | RTMGRP_ADDRESSES_AND_ROUTES | NETCONF, noted, NETLINK_ROUTE),
+      watchNetlink(RTMGRP_LINK | RTMGRP_ADDRESSES_AND_ROUTES | NETCONF | ROUTING_RULES, noted, NETLINK_ROUTE),
       watchNetlink(NF_TABLES, noted, NETLINK_NETFILTER),
     ];
   }

@@ -2,10 +2,14 @@
  * The firewall rules of the host link.
  *
  * mangle  closes what the rules in filter would open: nobody is forwarded into a network, and containers do not reach Docker's
- *         bridges. What another host's container was asked must not be answered from here.
+ *         bridges. TCP segments that conntrack cannot assign to a connection would leave without NAT, and are dropped. Other
+ *         segments of an open connection pass, so that conntrack picks the connection up again after a flush.
  * filter  Docker's policy for FORWARD is DROP. Behind DOCKER-USER, so that the user's own rules come first.
- * nat     containers leave with the host's address.
+ * nat     containers leave with the host's address, and their connections to the gateway address reach the host.
+ *
+ * The host does not get the gateway address itself. Its kernel would answer ARP for it on every interface, against the user's own router.
  */
+import { ipFamily } from '../config/address.ts';
 import { HOST_LINK } from '../config/defaults.ts';
 import type { Chain } from './chains.ts';
 
@@ -14,7 +18,16 @@ export interface LinkedSubnet {
   readonly masquerade: boolean;
 }
 
-export function chainsFor(subnets: readonly LinkedSubnet[]): Chain[] {
+export interface GatewayTarget {
+  readonly gateway: string;
+  /** The address from which this host sends to the network. A UDP server replies from it, so requests must go to it. */
+  readonly host: string;
+}
+
+export function chainsFor(
+  subnets: readonly LinkedSubnet[],
+  gateways: readonly GatewayTarget[] = [],
+): Chain[] {
   const masqueraded = subnets.filter(({ masquerade }) => masquerade);
   return [
     {
@@ -27,7 +40,7 @@ export function chainsFor(subnets: readonly LinkedSubnet[]): Chain[] {
         `-o ${HOST_LINK} -j DROP`,
         `-i ${HOST_LINK} -o docker0 -j DROP`,
         `-i ${HOST_LINK} -o br-+ -j DROP`,
-        `-i ${HOST_LINK} -p tcp -m tcp ! --tcp-flags FIN,SYN,RST,ACK SYN -j DROP`,
+        `-i ${HOST_LINK} -p tcp -m conntrack --ctstate INVALID -j DROP`,
       ],
     },
     {
@@ -43,5 +56,14 @@ export function chainsFor(subnets: readonly LinkedSubnet[]): Chain[] {
       hook: 'POSTROUTING',
       rules: masqueraded.map(({ subnet }) => `-s ${subnet} ! -o ${HOST_LINK} -j MASQUERADE`),
     },
+    ...(gateways.length === 0 ? [] : [gatewayChain(gateways)]),
   ];
+}
+
+function gatewayChain(gateways: readonly GatewayTarget[]): Chain {
+  const rules = gateways.map(
+    ({ gateway, host }) =>
+      `-d ${gateway}/${ipFamily(gateway) === 4 ? 32 : 128} -i ${HOST_LINK} -j DNAT --to-destination ${host}`,
+  );
+  return { table: 'nat', name: 'OVERLAYD-GATEWAY', hook: 'PREROUTING', rules };
 }

@@ -11,9 +11,9 @@ export interface GatewayNetwork {
   readonly name: string;
   /** CIDR. */
   readonly subnet: string | undefined;
-  /** Undefined: containers of it have none. */
+  /** Undefined: this host never answers for a gateway address. */
   readonly gateway: string | undefined;
-  /** The gateway address if the user chose it, and so runs the gateway. */
+  /** The gateway address if the user's own router has it, or is meant to. */
   readonly userGateway?: string | undefined;
   /** Nobody but us may have the gateway's address. */
   readonly isReserved: boolean;
@@ -22,6 +22,8 @@ export interface GatewayNetwork {
   readonly isRouted: boolean;
   /** This host only reads it, so no container here needs a link. */
   readonly isPassive?: boolean;
+  /** The packet core routes for the network, but not to this host. */
+  readonly hasNoLink?: boolean;
 }
 
 export type GatewayRow = GatewayChange & { readonly op: 'gateway-put' };
@@ -32,6 +34,8 @@ export interface Link {
   readonly id: string;
   readonly family: 4 | 6;
   readonly subnet: string;
+  /** Undefined for a link to a single address. */
+  readonly gateway?: string;
   readonly masquerade: boolean;
 }
 
@@ -68,8 +72,10 @@ export function wantedGateways(
   const links: Link[] = [];
   const refused: { network: string; subnet: string; by: string }[] = [];
   const isLinked = ({ subnet = '' }: GatewayNetwork): boolean => linked.has(subnet);
-  const taken = networks.flatMap(({ gateway, subnet, name }) =>
-    gateway === undefined && subnet !== undefined ? [{ subnet, by: `network "${name}"` }] : [],
+  const taken = networks.flatMap(({ gateway, subnet, name, hasNoLink }) =>
+    (gateway === undefined || hasNoLink === true) && subnet !== undefined
+      ? [{ subnet, by: `network "${name}"` }]
+      : [],
   );
   for (const { cidr, device } of routes)
     taken.push({ subnet: cidr, by: `${cidr}, which this host reaches through ${device}` });
@@ -80,7 +86,7 @@ export function wantedGateways(
     const { index, id, name, subnet, gateway: address, isReserved, masquerade, isRouted } = network;
     if (subnet === undefined || address === undefined || !cidrsOverlap(subnet, hostRoute(address))) continue;
     rows.push({ op: 'gateway-put', network: index, subnet, address, isReserved, isRouted, hasExit: false });
-    if (network.isPassive === true) continue;
+    if (network.isPassive === true || network.hasNoLink === true) continue;
     const talksTo = known.has(subnet)
       ? undefined
       : (talking ??= contacts()).find((ip) => cidrsOverlap(subnet, hostRoute(ip)));
@@ -89,7 +95,8 @@ export function wantedGateways(
         (talksTo && `${talksTo}, which this host talks to`))
       : 'public addresses';
     taken.push({ subnet, by: `network "${name}"` });
-    if (by === undefined) links.push({ network: index, id, family: ipFamily(address), subnet, masquerade });
+    if (by === undefined)
+      links.push({ network: index, id, family: ipFamily(address), subnet, gateway: address, masquerade });
     else refused.push({ network: name, subnet, by });
   }
   return { rows, links, refused };

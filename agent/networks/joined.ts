@@ -246,6 +246,7 @@ export class JoinedNetworks {
     joined.tapMac = tap === undefined ? undefined : interfaceMac(tap);
     joined.isAttachedByHand = tap !== undefined && byHand;
     this.announce();
+    for (const listener of this.#listeners) listener();
   }
 
   /** The network got another id or other numbers. Returns true if its endpoints must be announced again. */

@@ -5,7 +5,7 @@ import { networkCreateSchema } from '../config/schema.ts';
 import type { NetworkCreate } from '../config/schema.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { NetworkDefinition, NetworkSpec } from './interface.ts';
-import { checkHostGateway } from './host-gateway.ts';
+import { allowsHostGateway, checkHostGateway } from './host-gateway.ts';
 import { isMesh } from './mesh.ts';
 import { isRouted } from './routed.ts';
 
@@ -23,9 +23,9 @@ export function specOf({ subnets = [], gateways = [], ...rest }: NetworkCreate):
   const [subnet, subnet6] = byFamily('subnet', subnets);
   const [gateway, gateway6] = byFamily('gateway', gateways);
   const { name, internal = false, labels = {} } = rest;
-  const hasOwnGateway = gateways.length > 0;
-  if (isRouted({ labels })) checkHostGateway('routed', name, internal, hasOwnGateway);
-  if (isMesh({ labels })) checkHostGateway('mesh', name, internal, hasOwnGateway);
+  const isHostGatewayOff = !allowsHostGateway({ labels });
+  if (isRouted({ labels })) checkHostGateway('routed', name, internal, isHostGatewayOff);
+  if (isMesh({ labels })) checkHostGateway('mesh', name, internal, isHostGatewayOff);
   const given = { ...rest, subnet, subnet6, gateway, gateway6 };
   return Object.fromEntries(
     Object.entries(given).filter(([, value]) => value !== undefined),

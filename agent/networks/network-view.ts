@@ -7,6 +7,7 @@ import type { RunningConfig } from '../config/running.ts';
 import { conflictsOf } from './conflicts.ts';
 import { definitionOf } from './definitions.ts';
 import type { NetworkDefinitions } from './definitions.ts';
+import { hostGatewayOf } from './host-gateway.ts';
 import type { JoinedNetwork } from './joined.ts';
 import { isMesh } from './mesh.ts';
 import { isRouted } from './routed.ts';
@@ -78,8 +79,17 @@ export class NetworkView {
     network: ResolvedNetwork,
   ): Omit<NetworkDetail, keyof NetworkSummary | 'exits' | 'members' | 'staticPeers'> {
     const { definitions } = this.#parts;
-    const { gateway, gateway6, labels, createdBy } = definitionOf(network);
+    const definition = definitionOf(network);
+    const { labels, createdBy } = definition;
+    // A host becomes the gateway of a configured network only for containers of the Docker driver.
+    const defaultOf = (family: 4 | 6): string | undefined =>
+      createdBy === '' ? undefined : hostGatewayOf(definition, family);
+    const { gateway = defaultOf(4), gateway6 = defaultOf(6) } = definition;
+    const defaultGateways = [gateway, gateway6].flatMap((ip) =>
+      ip === undefined || ip === definition.gateway || ip === definition.gateway6 ? [] : ip,
+    );
     return {
+      ...(defaultGateways.length > 0 && { defaultGateways }),
       ...gatewayOf(gateway ?? gateway6),
       ...(gateway !== undefined && gateway6 !== undefined && { gateway6 }),
       labels: { ...labels },

@@ -58,6 +58,10 @@ export type NetworkConflictEntry = z.infer<typeof networkConflictSchema>;
 export const networkDetailSchema = networkSummarySchema.extend({
   gateway: z.string().optional(),
   gateway6: z.string().optional(),
+  defaultGateways: z
+    .array(z.string())
+    .optional()
+    .describe('Gateway addresses that the definition does not name: the first address of the subnet.'),
   labels: z.record(z.string(), z.string()).optional(),
   /** The host that created it; absent for networks from configurations. */
   createdBy: z.string().optional(),

@@ -10,6 +10,8 @@ import type { Log } from '../base/log.ts';
 import type { PortPublisher } from '../docker/driver/deps.ts';
 import type { DriverStore, EndpointRecord, PublishedPort } from '../docker/driver/driver-store.ts';
 import type { PortMapping } from '../docker/driver/messages.ts';
+import { hasFamily, inFamily, ipv4SourceIn, publishedFamily, withChosenPorts } from './gateway-families.ts';
+import type { GatewayFacts } from './gateway-families.ts';
 import type { Mesh } from './mesh.ts';
 import type { PublishedPlace } from './mesh-places.ts';
 import type { RelaySlots } from './relay.ts';
@@ -40,6 +42,8 @@ export class Publisher implements PortPublisher {
   readonly #reservations = new Reservations(this.#relay);
   /** One change at a time. */
   #turn: Promise<unknown> = Promise.resolve();
+  /** The ports as Docker asked for them, by endpoint. */
+  readonly #asked = new Map<string, readonly PortMapping[]>();
   /** Number of `endpoints` at the last `follow`. */
   #followed = 0;
 
@@ -102,30 +106,49 @@ export class Publisher implements PortPublisher {
       store.putEndpoint({ ...endpoint, wantedPorts: wantedText(ports) });
   }
 
-  async publish(id: string, ports: readonly PortMapping[]): Promise<void> {
+  async publish(id: string, ports: readonly PortMapping[], isSplit = false): Promise<void> {
     const { store, gateway } = this.#options;
-    const overlay = store.endpoints.get(id)?.overlay;
-    if (overlay === undefined)
+    const endpoint = store.endpoints.get(id);
+    if (endpoint === undefined)
       throw new OverlaydError('OVL_DOCKER_ENDPOINT', `endpoint ${id.slice(0, 12)} is not known to overlayd`, {
         hint: 'Start the container again.',
       });
     // The container starts all the same; unpublished.ts says why its ports are closed.
-    if (ports.length === 0 || (await gateway.exitsOf(overlay)).length === 0) return;
-    await this.#inTurn(() => this.#open(id, ports));
-    await gateway.refresh();
+    if (ports.length === 0 || (await gateway.exitsOf(endpoint.overlay)).length === 0) return;
+    const { sandbox } = endpoint;
+    const ipv4Source =
+      sandbox !== undefined && hasFamily(endpoint, 6) ? await ipv4SourceIn(sandbox) : undefined;
+    try {
+      await this.#inTurn(() => this.#open(id, ports, { isSplit, ipv4Source }));
+    } finally {
+      await gateway.refresh();
+    }
   }
 
-  async revoke(id: string): Promise<void> {
+  async revoke(id: string, isLeaving = false): Promise<void> {
     const { store, gateway } = this.#options;
     const isRevoked = await this.#inTurn(async () => {
       const endpoint = store.endpoints.get(id);
+      this.#asked.delete(id);
       if (endpoint?.published === undefined) return false;
-      const { published: _, ...rest } = endpoint;
-      store.putEndpoint(rest);
+      this.#record(id, undefined, undefined);
       await this.#followAll();
       return true;
     });
     if (isRevoked) await gateway.refresh();
+    if (isLeaving) await this.#takeOverIpv6(id);
+  }
+
+  /** Docker 29 does not tell the IPv4 gateway that the IPv6 gateway has left. */
+  async #takeOverIpv6(leaving: string): Promise<void> {
+    const { store, log } = this.#options;
+    const endpoint = store.endpoints.get(leaving);
+    const other = endpoint !== undefined && hasFamily(endpoint, 6) ? this.#otherOf(endpoint) : undefined;
+    const ports = other?.publishedFamily === 4 ? this.#asked.get(other.id) : undefined;
+    if (other === undefined || ports === undefined) return;
+    await this.publish(other.id, ports).catch((err: unknown) =>
+      log.debug({ err }, 'another network has the IPv6 ports of the container'),
+    );
   }
 
   /** Reserves the ports of an earlier run, without a change of the firewall rules. */
@@ -163,45 +186,89 @@ export class Publisher implements PortPublisher {
     return this.#inTurn(() => this.#relay.close());
   }
 
-  async #open(id: string, ports: readonly PortMapping[]): Promise<void> {
-    const { store, log } = this.#options;
+  /** Changes nothing if it throws. */
+  async #open(id: string, ports: readonly PortMapping[], facts: Omit<GatewayFacts, 'other'>): Promise<void> {
+    const { store, mesh } = this.#options;
     // Containers that are gone may have had these ports.
     await this.#followAll();
     const endpoint = store.endpoints.get(id);
-    if (endpoint === undefined || endpoint.published !== undefined) return;
+    if (endpoint === undefined) return;
+    const other = this.#otherOf(endpoint);
+    const family = publishedFamily(endpoint, { ...facts, other });
+    if (endpoint.published !== undefined && endpoint.publishedFamily === family) return;
+    // A mesh port is open for both families. It belongs to the network of the IPv4 gateway.
+    const share = <T extends PublishedPort>(
+      all: readonly T[],
+      own: EndpointRecord,
+      its: 4 | 6 | undefined,
+    ): T[] =>
+      all.flatMap((port) => (its === 4 && mesh.shares(own.overlay, port) ? port : inFamily([port], its)));
+    const left =
+      family === 6 && other !== undefined ? ports.filter((port) => !mesh.shares(other.overlay, port)) : ports;
+    const wanted = share(withChosenPorts(left, endpoint), endpoint, family);
+    try {
+      this.#record(id, undefined, undefined);
+      if (other !== undefined && family !== undefined) {
+        const its = family === 4 ? 6 : 4;
+        this.#record(other.id, share(other.published, other, its), its);
+      }
+      await this.#followAll();
+      this.#record(id, await this.#reserveAndLog(endpoint, wanted), family);
+      this.#asked.set(id, ports);
+    } catch (error) {
+      for (const before of [endpoint, other ?? []].flat())
+        this.#record(before.id, before.published, before.publishedFamily);
+      throw error;
+    } finally {
+      await this.#followAll();
+    }
+  }
+
+  /** Another endpoint of the same container that has published ports. */
+  #otherOf({ id, sandbox }: EndpointRecord): PublishedEndpoint | undefined {
+    if (sandbox === undefined) return undefined;
+    return this.endpoints().find((other) => other.id !== id && other.sandbox === sandbox);
+  }
+
+  /** Reads the record again, because other calls may have changed it. */
+  #record(id: string, published: PublishedPort[] | undefined, family: 4 | 6 | undefined): void {
+    const { store } = this.#options;
+    const endpoint = store.endpoints.get(id);
+    if (endpoint === undefined || endpoint.published === published) return;
+    const { published: _, publishedFamily: _family, ...rest } = endpoint;
+    store.putEndpoint({
+      ...rest,
+      ...(published !== undefined && { published }),
+      ...(family !== undefined && { publishedFamily: family }),
+    });
+  }
+
+  async #reserveAndLog(endpoint: EndpointRecord, ports: readonly PortMapping[]): Promise<PublishedPort[]> {
     const count = this.endpoints().reduce((sum, { published }) => sum + published.length, ports.length);
     if (count > PORTS_MAX)
       throw new OverlaydError('OVL_PORTS_MAX', `this host publishes at most ${PORTS_MAX} ports`, {
         hint: 'Publish fewer ports (-p), or run the container with --network host.',
       });
     const published = await this.#reserve(endpoint, ports);
-    // Other calls may have changed the record meanwhile.
-    const now = store.endpoints.get(id);
-    if (now !== undefined) store.putEndpoint({ ...now, published });
     for (const { hostPort, port, protocol } of published.filter((_, i) => ports[i]?.hostPort === 0)) {
       const said = `port ${port}/${protocol} of a container is published as ${hostPort}`;
-      log.info({ ip: endpoint.ips.join(',') }, said);
+      this.#options.log.info({ ip: endpoint.ips.join(',') }, said);
     }
-    await this.#followAll();
+    return published;
   }
 
   /** In the same order; all ports or none. */
   async #reserve(endpoint: EndpointRecord, ports: readonly PortMapping[]): Promise<PublishedPort[]> {
     const { mesh } = this.#options;
     const isShared = (port: PortMapping): boolean => mesh.shares(endpoint.overlay, port);
-    try {
-      const own = await this.#reservations.open(
-        endpoint,
-        ports.filter((port) => !isShared(port)),
-      );
-      const published: PublishedPort[] = [];
-      for (const port of ports)
-        published.push(isShared(port) ? await this.#choose(endpoint.overlay, port) : own.shift()!);
-      return published;
-    } catch (error) {
-      await this.#followAll();
-      throw error;
-    }
+    const own = await this.#reservations.open(
+      endpoint,
+      ports.filter((port) => !isShared(port)),
+    );
+    const published: PublishedPort[] = [];
+    for (const port of ports)
+      published.push(isShared(port) ? await this.#choose(endpoint.overlay, port) : own.shift()!);
+    return published;
   }
 
   #choose(network: string, port: PortMapping): Promise<PublishedPort> {

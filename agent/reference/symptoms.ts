@@ -50,12 +50,12 @@ export const SYMPTOMS: readonly Symptom[] = [
     causes: [
       ['The network was created with `--internal`.', 'Recreate it without that option.'],
       [
-        'The network was created with `--gateway`, or with `gateway:` in a Compose file. That option names a router of your own.',
+        'The network was created with `--gateway none` or `--opt host-gateway=false`.',
         'Recreate the network without it. Each host is then the gateway of its containers.',
       ],
       [
-        'The network is defined in the configuration, as the default network `overlay` is. Such networks have no outbound access.',
-        'Create a network with `docker network create -d overlayd --ipam-driver overlayd`, or run a router on it.',
+        'A container or machine holds the gateway address, and does not forward packets.',
+        'Give it another address, or make it [a router](routing.md#your-own-router).',
       ],
       [
         'The subnet is public, or overlaps a route of the host (findings `host-link` and `route`).',

@@ -212,7 +212,7 @@ export const SINGLE_IOVECS: u32 = SINGLE_TABLE + 64 * 64;
 
 /** What each network's gateways are: the records of gateway.ts, all of IPv4, then all of IPv6. */
 export const GATEWAY_BASE: u32 = SINGLE_IOVECS + 64 * 16;
-export const GATEWAY_SIZE: u32 = 40;
+export const GATEWAY_SIZE: u32 = 56;
 
 /** Addresses that routers asked for: the entries of asked.ts. */
 export const ASKED_BASE: u32 = GATEWAY_BASE + 2 * NETWORK_MAX * GATEWAY_SIZE;

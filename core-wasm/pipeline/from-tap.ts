@@ -20,7 +20,7 @@ import { CUT_TABLE } from '../stages/deliver';
 import { ETHERNET_SIZE, TAG_SIZE, TYPE_ARP } from '../formats/ethernet';
 import { forward } from './forward';
 import { noteDirect } from '../stages/direct';
-import { answerForGateway, claimsGateway, isAnswerToRouter } from '../stages/gateway';
+import { answerForGateway, claimsGateway, isAnswerToRouter, noteGatewayHolder } from '../stages/gateway';
 import { answerForService, claimsService } from '../stages/answer-service';
 import { ROUTER_END, ROUTER_MAC, networkHasGateway } from '../tables/gateway';
 import { guard } from '../stages/guard';
@@ -41,6 +41,7 @@ import {
   REASON_OVERSIZE,
   REASON_TRUNCATED,
 } from '../memory/reason';
+import { probedGateway, sendProbe } from './probe-gateway';
 import { fromHost, route } from './route';
 import { networkIsServed } from '../tables/service';
 import { tellRefused } from '../stages/refusal';
@@ -57,6 +58,7 @@ export function fromTap(port: u32, slot: usize, length: u32): u32 {
   if (length > VNET_SIZE) count(COUNTER_FROM_TAP_BYTES, length - VNET_SIZE);
   const reason = isWatched() ? watch(port, slot, length) : admit(port, slot, length);
   if (reason) drop(reason);
+  if (probedGateway) sendProbe(port);
   return peersHaveRoom() && txHasRoom(CUT_TABLE) && outHasRoom() ? 0 : 1;
 }
 
@@ -97,6 +99,7 @@ function inspect(network: u32, port: u32, vnet: usize, frame: usize, length: u32
   if (isDiscovery) {
     learnIp(network, port, frame, length);
     noteRouter(network, frame, length);
+    noteGatewayHolder(network, frame, length);
     if (answerForService(network, port, frame, length)) return REASON_NONE;
     if (hasGateway && answerForGateway(network, port, frame, length)) return REASON_NONE;
     if (hasGateway && isAnswerToRouter(frame, length)) {

@@ -14,11 +14,11 @@
 import { count, drop, dropMany } from '../memory/account';
 import { isGroup, loadMac } from '../memory/bytes';
 import { capture, captured, isWatched } from '../rings/capture';
-import { classify } from '../stages/classify';
+import { classify, etherType, protocol } from '../stages/classify';
 import { flushGroup } from '../stages/coalesce';
 import { COUNTER_FROM_TUNNEL, COUNTER_FROM_TUNNEL_BYTES, COUNTER_PUNTED } from '../memory/counters';
 import { markCongestion, mayMark } from '../stages/ecn';
-import { ETHERNET_SIZE, ETHERNET_SOURCE } from '../formats/ethernet';
+import { ETHERNET_SIZE, ETHERNET_SOURCE, TYPE_ARP } from '../formats/ethernet';
 import { EVENT_SESSION_HEARD, emit } from '../rings/event';
 import { forward, fromPeer } from './forward';
 import { guardMacs } from '../stages/guard';
@@ -61,6 +61,8 @@ import {
 import { FROM_RELAY, RELAY_MASK, RELAY_MESSAGE, TO_RELAY, TYPE_MASK, WRAPPER_SIZE } from '../formats/relay';
 import { hasRelayed, passOn, relayedReset, relayedSource } from '../stages/relay';
 import { noteReturnPath } from '../stages/return-path';
+import { noteGatewayHolder } from '../stages/gateway';
+import { NEXT_ICMPV6 } from '../formats/ipv6';
 import { noteRouter } from '../stages/router';
 import { ROUTER_END, ROUTER_MAC } from '../tables/gateway';
 import { RX_VLEN } from '../memory/layout';
@@ -291,6 +293,7 @@ function inspect(network: u32, peer: u32, frame: usize, length: u32): u32 {
     learnRemote(network, peer, frame);
   }
   if (isGroup(frame)) noteRouter(network, frame, length);
+  if (etherType == TYPE_ARP || protocol == NEXT_ICMPV6) noteGatewayHolder(network, frame, length);
   // Two calls, or it would be compiled into this function, which made all frames 4 % slower.
   if (load<u32>(frame, 2) == ROUTER_END) return byHostLink(network, peer, frame, length);
   if (load<u32>(frame, ETHERNET_SOURCE + 2) == ROUTER_END) return byHostLink(network, peer, frame, length);

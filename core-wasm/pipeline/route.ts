@@ -1,8 +1,9 @@
 /**
  * The router that every host is for its containers, and the host link, behind which this host's own kernel is.
  *
- *   from a container, to the router's MAC   the gateway itself answers echo; the own subnet, and that of another network if both
- *                                           are routed: to the next hop's MAC; outside: to the host link, where there is an exit
+ *   from a container, to the router's MAC   the own subnet, and that of another network if both are routed: to the next hop's MAC;
+ *                                           the gateway address and outside: to the host link, where there is an exit. Echo
+ *                                           requests for the gateway are answered here
  *   from the host link                      to containers on all hosts. Answers come back here (return-path.ts)
  *   to the address of a service             serve.ts
  *
@@ -18,7 +19,7 @@ import {
   quotable,
   writeError,
 } from '../stages/icmp-error';
-import { answerEcho, isForGateway, otherGateway } from '../stages/gateway';
+import { answerEcho, isForGateway } from '../stages/gateway';
 import { classify, l3 } from '../stages/classify';
 import { CONFIG_TOO_BIG_PPS, config } from '../memory/config';
 import { COUNTER_ANSWERED } from '../memory/counters';
@@ -40,6 +41,8 @@ import {
   gatewayOf,
   routedNetwork,
 } from '../tables/gateway';
+import { gatewayCheckHolder, gatewayHolder } from '../tables/gateway-holder';
+import { scheduleProbe } from './probe-gateway';
 import { findHop, hopPlace, isHopAwaited, isHopLocal } from '../stages/next-hop';
 import { HOST_NETWORK, HOST_PORT } from '../memory/layout';
 import { NO_NETWORK, networkIsSealed } from '../tables/network';
@@ -76,21 +79,28 @@ export function route(network: u32, port: u32, frame: usize, length: u32): u32 {
   const gateway = gatewayOf(network, isIpv6);
   const mayBe = mayBeService(network, destinationHigh, destinationLow);
   if (mayBe && isServiceAddress(network, destinationHigh, destinationLow)) {
-    if (gateway && !gatewayCovers(gateway, sourceHigh, sourceLow)) return REASON_NOT_ROUTED;
+    // The user's own router may forward clients of other subnets.
+    if (gateway && !gatewayCovers(gateway, sourceHigh, sourceLow) && !gatewayHolder(network, gateway))
+      return REASON_NOT_ROUTED;
     return serve(network, port, frame, length);
   }
   if (!isHost(destinationHigh, destinationLow)) return REASON_NOT_ROUTED;
   if (!gateway) return REASON_NOT_ROUTED;
-  const other = otherGateway(network, gateway);
-  if (other) {
-    // It asked before that machine was there.
-    storeMac(frame, other);
+  const isOwn = gatewayCovers(gateway, sourceHigh, sourceLow);
+  if (isOwn && gatewayCheckHolder(network, gateway))
+    scheduleProbe(gateway, loadMac(frame + ETHERNET_SOURCE), sourceLow);
+  const holder = gatewayHolder(network, gateway);
+  if (holder) {
+    // The sender resolved the gateway address before that machine took it.
+    storeMac(frame, holder);
     return forward(network, port, frame, length);
   }
-  const isOwn = gatewayCovers(gateway, sourceHigh, sourceLow);
   if (!isOwn && !isSourceLinkLocal()) return REASON_NOT_ROUTED;
   if (isForGateway(gateway)) {
-    return answerEcho(port, frame, length) ? REASON_NONE : refuse(gateway, port, frame, length, PROHIBITED);
+    if (answerEcho(port, frame, length)) return REASON_NONE;
+    const isForHost =
+      isOwn && gatewayCovers(gateway, destinationHigh, destinationLow) && gatewayHasExit(gateway);
+    return isForHost ? toHostLink(frame, length) : refuse(gateway, port, frame, length, PROHIBITED);
   }
   if (!isOwn) return refuse(gateway, port, frame, length, BEYOND_SCOPE);
   const next = nextNetwork(network, gateway);
@@ -101,6 +111,10 @@ export function route(network: u32, port: u32, frame: usize, length: u32): u32 {
   const isKnown = portIsBalanced(HOST_PORT) && isRestored;
   if (!isKnown && (!gatewayHasExit(gateway) || isOverlay(network)))
     return refuse(gateway, port, frame, length, PROHIBITED);
+  return toHostLink(frame, length);
+}
+
+function toHostLink(frame: usize, length: u32): u32 {
   storeMac(frame, HOST_MAC);
   storeMac(frame + ETHERNET_SOURCE, ROUTER_MAC);
   return deliver(HOST_PORT, frame, length, 1);
@@ -155,7 +169,7 @@ export function fromHost(vnet: usize, frame: usize, length: u32): u32 {
   const network = exitNetwork;
   if (network == NO_NETWORK) return REASON_NOT_ROUTED;
   const gateway = gatewayOf(network, isIpv6);
-  if (isForGateway(gateway) && !otherGateway(network, gateway) && answerEcho(HOST_PORT, frame, length))
+  if (isForGateway(gateway) && !gatewayHolder(network, gateway) && answerEcho(HOST_PORT, frame, length))
     return REASON_NONE;
   if (isSourceLinkLocal()) return refuse(gateway, HOST_PORT, frame, length, BEYOND_SCOPE);
   const isFound = findHop(network, HOST_PORT, destinationHigh, destinationLow);

@@ -2,13 +2,13 @@
  * The gateway's own addresses in a network: nobody else may speak for them, and whoever asks for them gets an answer here. Those
  * are the one in the subnet, and for IPv6 the link-local one that follows from the router's MAC.
  *
- * Where the user chose the address, a machine that has it is the gateway, and nothing here speaks for it.
+ * If the address is not reserved, a machine that holds it is the gateway, and this host does not answer for it.
  */
 import { loadMac } from '../memory/bytes';
 import { etherType, l3, l4, protocol } from './classify';
 import { fold, without } from '../formats/checksum';
 import { COUNTER_ANSWERED } from '../memory/counters';
-import { ETHERNET_SIZE, TYPE_ARP, TYPE_IPV6, swapMacs } from '../formats/ethernet';
+import { ETHERNET_SIZE, ETHERNET_SOURCE, TYPE_ARP, TYPE_IPV6, swapMacs } from '../formats/ethernet';
 import {
   ARP_SENDER_IP,
   ARP_TARGET_IP,
@@ -45,7 +45,9 @@ import {
   writeAdvertisement,
   writeUnsolicited,
 } from '../formats/ndp';
-import { mappedLow, neighbourFind, neighbourMac } from '../tables/neighbour';
+import { gatewayCheckHolder, gatewayIsOwn, gatewaySetHolder } from '../tables/gateway-holder';
+import { mappedLow } from '../tables/neighbour';
+import { findStated, statedHigh, statedLow } from './stated';
 import { outHasRoom, outPut } from '../rings/out';
 import { destinationHigh, destinationLow, isIpv6, sourceHigh, sourceLow } from './packet';
 
@@ -92,11 +94,19 @@ function isIn(gateway: usize, high: u64, low: u64): bool {
   return high == gatewayHigh(gateway) && low == gatewayLow(gateway);
 }
 
-/** MAC of the machine that is the gateway in our place, or 0. */
-export function otherGateway(network: u32, gateway: usize): u64 {
-  if (gatewayHas(gateway, GATEWAY_RESERVED)) return 0;
-  const row = neighbourFind(network, gatewayHigh(gateway), gatewayLow(gateway));
-  return row ? neighbourMac(row) : 0;
+/** Remembers the sender of a classified ARP or neighbour discovery frame if it claims the gateway address. */
+export function noteGatewayHolder(network: u32, frame: usize, length: u32): void {
+  const gateway = gatewayOf(network, etherType == TYPE_IPV6);
+  if (!gateway || gatewayHas(gateway, GATEWAY_RESERVED) || !findStated(frame, length)) return;
+  const mac = loadMac(frame + ETHERNET_SOURCE);
+  if (mac != ROUTER_MAC && isIn(gateway, statedHigh, statedLow)) gatewaySetHolder(gateway, mac);
+}
+
+/** For a request for the gateway address. A request that this host does not answer is forwarded, so a holder can answer it. */
+function mayAnswer(network: u32, gateway: usize, frame: usize): bool {
+  // A request to the router's MAC would reach no other machine.
+  if (loadMac(frame) != ROUTER_MAC && !gatewayIsOwn(network, gateway)) gatewayCheckHolder(network, gateway);
+  return gatewayIsOwn(network, gateway);
 }
 
 /** Answers a question for the gateway's MAC, in place: sent to a group or to us, and also of who would take the address. */
@@ -115,7 +125,7 @@ function answerArp(network: u32, frame: usize): u32 {
   const arp = frame + ETHERNET_SIZE;
   if (!gateway || mappedLow(arp + ARP_TARGET_IP) != gatewayLow(gateway) || !isArpForIpv4(arp)) return 0;
   const isAsked = isArpQuestion(arp) || (isArpProbe(arp) && gatewayHas(gateway, GATEWAY_RESERVED));
-  return isAsked && !otherGateway(network, gateway) ? writeArpReply(frame, ROUTER_MAC) : 0;
+  return isAsked && mayAnswer(network, gateway, frame) ? writeArpReply(frame, ROUTER_MAC) : 0;
 }
 
 function answerSolicitation(network: u32, frame: usize, length: u32): u32 {
@@ -125,9 +135,11 @@ function answerSolicitation(network: u32, frame: usize, length: u32): u32 {
   const target = ndpTarget(frame + l4);
   const high = load<u64>(target);
   const low = load<u64>(target, 8);
-  if (!isOurs(gateway, high, low) && (!isIn(gateway, high, low) || otherGateway(network, gateway))) return 0;
-  if (!isUnspecified(ip + IPV6_SOURCE)) return writeAdvertisement(frame, ROUTER_MAC, true);
-  return isOurs(gateway, high, low) ? writeUnsolicited(frame, ROUTER_MAC, target, true) : 0;
+  const isReserved = isOurs(gateway, high, low);
+  if (isUnspecified(ip + IPV6_SOURCE))
+    return isReserved ? writeUnsolicited(frame, ROUTER_MAC, target, true) : 0;
+  const isAnswered = isReserved || (isIn(gateway, high, low) && mayAnswer(network, gateway, frame));
+  return isAnswered ? writeAdvertisement(frame, ROUTER_MAC, true) : 0;
 }
 
 /** The classified frame answers a question of the router (next-hop.ts): what it says has been learnt. */

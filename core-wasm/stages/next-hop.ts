@@ -12,8 +12,8 @@ import { CONFIG_UNKNOWN_PPS, config } from '../memory/config';
 import { COUNTER_DELIVERED } from '../memory/counters';
 import { CUT_TABLE } from './deliver';
 import { FDB_LOCAL, entryDestination, entryHas, fdbFind, fdbKey } from '../tables/fdb';
-import { otherGateway } from './gateway';
 import { ROUTER_MAC, gatewayLow, gatewayOf } from '../tables/gateway';
+import { gatewayHolder, gatewayIsOwn } from '../tables/gateway-holder';
 import { writeSolicitation } from '../formats/ndp';
 import { isMapped, neighbourFind, neighbourMac } from '../tables/neighbour';
 import { networkHasNeighbours } from '../tables/network';
@@ -70,11 +70,13 @@ function findSilent(network: u32, high: u64, low: u64): bool {
 function ask(network: u32, high: u64, low: u64): void {
   const isIpv6 = !isMapped(high, low);
   const gateway = gatewayOf(network, isIpv6);
-  if (!gateway || otherGateway(network, gateway) || !txHasRoom(CUT_TABLE) || !outHasRoom()) return;
+  if (!gateway || gatewayHolder(network, gateway) || !txHasRoom(CUT_TABLE) || !outHasRoom()) return;
   const frame = arenaCursor(CUT_TABLE);
+  // An address that a silent machine may hold must not be claimed (RFC 5227).
+  const sender = gatewayIsOwn(network, gateway) ? ((gatewayLow(gateway) >> 32) as u32) : 0;
   const length = isIpv6
     ? writeSolicitation(frame, ROUTER_MAC, high, low)
-    : writeArpQuestion(frame, ROUTER_MAC, (gatewayLow(gateway) >> 32) as u32, (low >> 32) as u32);
+    : writeArpQuestion(frame, ROUTER_MAC, sender, (low >> 32) as u32);
   arenaKeep(CUT_TABLE, length);
   for (let next = firstPort(network); next; next = nextPort(next - 1)) {
     if (mayHave(bindingOf(next - 1), high, low)) outPut(next - 1, frame, length, 1, 0, COUNTER_DELIVERED);

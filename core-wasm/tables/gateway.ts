@@ -1,7 +1,8 @@
 /**
  * Gateways: the router that this host is for the containers of a network. One row a network and address family.
  *
- *   u32 flags @0 · u64[2] mask @8 · u64[2] address @24: halves as in neighbour.ts, IPv4 mapped
+ *   u32 flags @0 · u64[2] mask @8 · u64[2] address @24: halves as in neighbour.ts, IPv4 mapped. The other bytes belong to
+ *   gateway-holder.ts.
  *
  * All hosts have the same MAC as routers, so a container keeps its gateway wherever it runs. Subnets with an exit must not
  * overlap each other, nor may routed ones: who puts the rows sees to that.
@@ -109,6 +110,9 @@ export function gatewayPut(network: u32, prefix: u32, address: usize, flags: u32
   const bits = isIpv6 ? prefix : prefix + MAPPED_BITS;
   forgetLast();
   const row = rowAt(network, isIpv6);
+  // Rows are put again and again. What is known about the holder stays valid while the address and its reservation do.
+  const isSameAddress = high == gatewayHigh(row) && low == gatewayLow(row);
+  if (!isSameAddress || (load<u32>(row) ^ flags) & GATEWAY_RESERVED) memory.fill(row, 0, GATEWAY_SIZE);
   store<u32>(row, (flags & (GATEWAY_EXIT | GATEWAY_RESERVED | GATEWAY_ROUTED)) | GATEWAY_USED);
   store<u64>(row, maskOf(min(bits, 64)), MASK);
   store<u64>(row, maskOf(bits > 64 ? bits - 64 : 0), MASK + 8);

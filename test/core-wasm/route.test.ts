@@ -54,7 +54,7 @@ for (const family of FAMILIES) {
       return errorTo(sub, h, 0, family);
     };
     sub.same(refused(outside, ['GATEWAY_RESERVED']), prohibited, 'a network without an exit');
-    sub.same(refused(gateway), prohibited, 'the gateway itself has no services');
+    sub.same(refused(gateway, ['GATEWAY_RESERVED']), prohibited, 'the gateway address, without an exit');
     sub.same(refused(nobody), unreachable, 'nobody has the address');
     const closed = router();
     closed.command('PORT_DEL', { a: closed.constant('HOST_PORT') });

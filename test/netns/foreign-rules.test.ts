@@ -100,11 +100,7 @@ netnsTest(
     await shell(
       `ip rule add from ${host.ipv4} lookup 8 priority 100; ip route add default via ${outside.ipv4} table 8`,
     );
-    await isFixed(
-      /this host cannot reach its containers .*: routing rule 100 /,
-      async () =>
-        (await host.exec(['ping', '-n', '-c1', '-W1', '-I', host.ipv4, container.ipv4])).status === 0,
-    );
+    t.same(await checks(), [], 'overlayd bypasses a rule for the address of the host');
 
     await shell('ip rule add from 10.88.0.0/16 prohibit priority 50');
     await isFixed(

@@ -213,11 +213,15 @@ netnsTest('an idle host, and a switch between the variants of iptables', PROGRAM
 netnsTest('a gateway address that nobody has', PROGRAMS, async (t) => {
   const scene = new Scene(t);
   await scene.start('nft');
-  await scene.driver.run('web', await scene.driver.createNetwork('shop', '172.28.0.0/16', '172.28.0.1'));
+  const options = { 'host-gateway': 'false' };
+  await scene.driver.run(
+    'web',
+    await scene.driver.createNetwork('shop', '172.28.0.0/16', '172.28.0.1', options),
+  );
   t.match(await gatewayFindings(scene.daemon), [
     {
       what: /no container or machine has the gateway address 172\.28\.0\.1 .* "shop"/,
-      cure: /without "gateway:"/,
+      cure: /without --opt host-gateway=false/,
     },
   ]);
   await scene.daemon.client('networks', 'attach', 'shop', '--tap', 'ov77');

@@ -26,7 +26,7 @@ async function members(daemon: Daemon, name: string, expected: readonly string[]
 
 async function interfaces(daemon: Daemon): Promise<string[]> {
   const { stdout } = await daemon.host.exec(['ip', '-o', 'link']);
-  return stdout.split('\n').flatMap((line) => /^\d+: (ov\w+|blue0|tap0)/.exec(line)?.[1] ?? []);
+  return stdout.split('\n').flatMap((line) => /^\d+: (ov\d+|blue0|tap0)/.exec(line)?.[1] ?? []);
 }
 
 /** Whether the daemon knows of one endpoint of the network on each of two hosts. */

@@ -37,9 +37,13 @@ export interface DriverAddresses {
 export interface PortPublisher {
   /** Ports that the container wants; another network of it may be the one that publishes them. */
   want(endpoint: string, ports: readonly PortMapping[]): void;
-  /** Done when the ports are open. Throws OverlaydError. */
-  publish(endpoint: string, ports: readonly PortMapping[]): Promise<void>;
-  revoke(endpoint: string): Promise<void>;
+  /**
+   * Done when the ports are open. `isSplit`: Docker says that different networks provide the IPv4 and IPv6 gateways. Throws
+   * OverlaydError.
+   */
+  publish(endpoint: string, ports: readonly PortMapping[], isSplit?: boolean): Promise<void>;
+  /** `isLeaving`: the container is being disconnected from the endpoint's network. */
+  revoke(endpoint: string, isLeaving?: boolean): Promise<void>;
 }
 
 export interface DriverDeps {

@@ -105,9 +105,10 @@ export class DockerEndpoints {
       const name = store.networks.get(endpoint.network)?.name ?? definition.name;
       await this.#deps.onJoin?.(sandbox, { overlay: definition.name, name, endpoint: id });
     }
-    const isInternal =
-      definition?.internal === true || store.networks.get(endpoint.network)?.internal === true;
-    const exits = isInternal ? [] : await this.#deps.exitsOf(endpoint.overlay);
+    const record = store.networks.get(endpoint.network);
+    const isInternal = definition?.internal === true || record?.internal === true;
+    const exits =
+      isInternal || record?.options.hostGateway === false ? [] : await this.#deps.exitsOf(endpoint.overlay);
     const gateway = (family: 4 | 6): string => {
       const isThere = endpoint.ips.some((ip) => ipFamily(ip) === family);
       if (!isThere || isInternal || definition === undefined) return '';

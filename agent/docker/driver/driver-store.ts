@@ -64,6 +64,7 @@ const networkSchema = z.object({
     masquerade: z.boolean().optional(),
     routed: z.boolean().optional(),
     mesh: z.boolean().optional(),
+    hostGateway: z.boolean().optional(),
   }),
   internal: z.boolean(),
   /** A label in Docker says that it is routed; known with its name. */
@@ -89,6 +90,7 @@ const networkSchema = z.object({
       masquerade: z.boolean().optional(),
       routed: z.boolean().optional(),
       mesh: z.boolean().optional(),
+      hostGateway: z.boolean().optional(),
     })
     .optional(),
   sinceMs: z.number(),
@@ -134,6 +136,8 @@ const endpointSchema = z.object({
   wantedPorts: z.string().optional(),
   /** Ports of this host that lead to it. */
   published: z.array(publishedPortSchema).optional(),
+  /** Its ports are open for this address family only, because another network provides the container's other gateway. */
+  publishedFamily: z.union([z.literal(4), z.literal(6)]).optional(),
   sinceMs: z.number(),
 });
 export type EndpointRecord = z.infer<typeof endpointSchema>;

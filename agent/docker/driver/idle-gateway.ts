@@ -3,7 +3,9 @@
  * network only where the host is the gateway (agent/gateway). Elsewhere a default route to it could replace a working one. A
  * label of the network tells all hosts.
  */
-import { needsHostGateway } from '../../networks/host-gateway.ts';
+import { hostGatewayOf, needsHostGateway } from '../../networks/host-gateway.ts';
+import type { NetworkDefinition } from '../../networks/interface.ts';
+import type { NetworkDetail } from '../../networks/schemas.ts';
 import type { NetworkRecord } from './driver-store.ts';
 import { gatewayOf } from './subnets.ts';
 import { BOTH_FAMILIES, RESERVED_GATEWAY_LABEL, isGatewayReserved } from '../../networks/reserved-gateway.ts';
@@ -48,12 +50,25 @@ export function liveGateway(network: Gateways, family: 4 | 6): string | undefine
 
 /** Where containers send what is for outside; `exits`: the families by which their host leads there. */
 export function gatewayFor(
-  network: Gateways & { readonly internal?: boolean | undefined },
+  network: NetworkDefinition,
   family: 4 | 6,
   exits: readonly (4 | 6)[],
 ): string | undefined {
-  if (network.internal === true) return undefined;
-  return exits.includes(family) ? gatewayOf(network, family) : liveGateway(network, family);
+  if (network.internal) return undefined;
+  return exits.includes(family) ? hostGatewayOf(network, family) : liveGateway(network, family);
+}
+
+/** Removes the default gateway addresses, which macvlan networks in Docker do not use. */
+export function withoutDefaultGateways(network: NetworkDetail): NetworkDetail {
+  const { gateway, gateway6, defaultGateways = [], ...rest } = network;
+  const [first, second] = [gateway, gateway6].filter(
+    (ip) => ip !== undefined && !defaultGateways.includes(ip),
+  );
+  return {
+    ...rest,
+    ...(first !== undefined && { gateway: first }),
+    ...(second !== undefined && { gateway6: second }),
+  };
 }
 
 /**

@@ -93,22 +93,22 @@ const portMappingSchema = z
   }));
 export type PortMapping = z.infer<typeof portMappingSchema>;
 /** Docker gives all ports of the container each time. */
+const PORT_MAP = 'com.docker.network.portmap';
+/** True if different networks provide the container's IPv4 and IPv6 gateways. */
+const NO_PROXY_6_TO_4 = 'com.docker.network.driver.private.no_proxy_6to4';
 const portOptions = z
   .object({
-    'com.docker.network.portmap': z
-      .array(portMappingSchema)
-      .max(65_536)
-      .nullish()
-      .transform((value) => value ?? []),
+    [PORT_MAP]: z.array(portMappingSchema).max(65_536).nullish(),
+    [NO_PROXY_6_TO_4]: z.unknown().optional(),
   })
   .nullish()
-  .transform((value) => value?.['com.docker.network.portmap'] ?? []);
+  .transform((value) => ({ ports: value?.[PORT_MAP] ?? [], isSplit: value?.[NO_PROXY_6_TO_4] === true }));
 
 export const joinSchema = z.object({
   NetworkID: id,
   EndpointID: id,
   SandboxKey: z.string().min(1).max(4096),
-  Options: portOptions.catch([]),
+  Options: portOptions.catch({ ports: [], isSplit: false }),
 });
 export const connectivitySchema = z.object({ NetworkID: id, EndpointID: id, Options: portOptions });
 export const endpointSchema = z.object({ NetworkID: id, EndpointID: id });

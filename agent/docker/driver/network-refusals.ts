@@ -1,21 +1,26 @@
 /** Refuses networks that cannot be as `docker network create` asks: options that exclude each other, or differ from the live network. */
 import { OverlaydError } from '../../base/errors.ts';
 import { guardOf } from '../../networks/guard-mode.ts';
-import { checkHostGateway } from '../../networks/host-gateway.ts';
+import {
+  allowsHostGateway,
+  checkHostGateway,
+  hostGatewayOf,
+  needsHostGateway,
+} from '../../networks/host-gateway.ts';
 import type { NetworkDefinition } from '../../networks/interface.ts';
 import { isMasqueraded } from '../../networks/masquerade.ts';
 import { isMesh } from '../../networks/mesh.ts';
 import { isRouted } from '../../networks/routed.ts';
 import type { DriverDeps } from './deps.ts';
 import type { NetworkRecord } from './driver-store.ts';
-import { liveGateway } from './idle-gateway.ts';
+import { isIdle } from './idle-gateway.ts';
 import { gatewayOf, subnetOf } from './subnets.ts';
 
 /** Throws OverlaydError. */
 export function refuseUnroutable(record: NetworkRecord, name: string): void {
   for (const option of ['routed', 'mesh'] as const)
     if (record.options[option] === true)
-      checkHostGateway(option, name, record.internal, hasOwnGateway(record));
+      checkHostGateway(option, name, record.internal, record.options.hostGateway === false);
 }
 
 export function hasOwnGateway({ plan4, plan6 }: NetworkRecord): boolean {
@@ -50,6 +55,9 @@ export function refuseDifferences(
     differences.push(isRouted(there) ? 'it is routed' : 'it is not routed');
   if (options.mesh !== undefined && options.mesh !== isMesh(there))
     differences.push(isMesh(there) ? 'it has --opt mesh' : 'it does not have --opt mesh');
+  // The value false needs no agreement, because it also applies to this host alone.
+  if (options.hostGateway === true && !allowsHostGateway(there))
+    differences.push('it has --opt host-gateway=false');
   if (options.encrypted !== undefined && options.encrypted !== there.encrypted) {
     differences.push(there.encrypted ? 'it is encrypted' : 'encryption was asked for, it is in clear');
   }
@@ -62,8 +70,11 @@ export function refuseDifferences(
     if (subnet === undefined && plan === plan6) differences.push('IPv6 was asked for, it has no IPv6 subnet');
     else if (plan.isGiven) compare('subnet', plan.cidr, subnet);
     if (!plan.isGatewayGiven) continue;
-    const [gateway, live] = [gatewayOf(there, family), liveGateway(there, family)];
-    if (scope === 'local') compare('gateway', plan.gateway, live);
+    const gateway = gatewayOf(there, family);
+    // The user may mean a router of their own, which cannot take an address that is reserved for the hosts.
+    const isReserved = isIdle(there, family) && !needsHostGateway(there);
+    if (scope === 'local')
+      compare('gateway', plan.gateway, isReserved ? undefined : (gateway ?? hostGatewayOf(there, family)));
     else if (gateway !== undefined) compare('gateway', plan.gateway, gateway);
   }
   if (differences.length === 0) return;

@@ -20,6 +20,8 @@ export interface NetworkOptions {
   readonly routed?: boolean;
   /** Published ports answer on every host. */
   readonly mesh?: boolean;
+  /** False: the hosts are never the gateway of the network. */
+  readonly hostGateway?: boolean;
 }
 
 const VNI_MAX = 0xff_ffff;
@@ -29,7 +31,17 @@ const MTU_MAX = 65_485;
 const DOCKER_MTU = 'com.docker.network.driver.mtu';
 /** docker-drouter's name for it. */
 const DROUTER = 'drouter';
-const KNOWN = ['name', 'vni', 'mtu', 'encrypted', 'guard', 'masquerade', 'routed', 'mesh'] as const;
+const KNOWN = [
+  'name',
+  'vni',
+  'mtu',
+  'encrypted',
+  'guard',
+  'masquerade',
+  'routed',
+  'mesh',
+  'host-gateway',
+] as const;
 export const NAME_PATTERN = /^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$/;
 
 /** Throws OverlaydError. */
@@ -60,6 +72,9 @@ export function readOptions(given: Readonly<Record<string, unknown>>): NetworkOp
         break;
       case 'mesh':
         options.mesh = truth(key, value);
+        break;
+      case 'host-gateway':
+        options.hostGateway = truth(key, value);
         break;
       case 'guard':
         options.guard = readGuard(value);

@@ -13,6 +13,7 @@ import { driverLine } from '../command-line.ts';
 import { ipFamily } from '../../config/address.ts';
 import { OverlaydError } from '../../base/errors.ts';
 import { guardLabels, guardOf } from '../../networks/guard-mode.ts';
+import { allowsHostGateway, hostGatewayLabels } from '../../networks/host-gateway.ts';
 import { isMasqueraded, masqueradeLabels } from '../../networks/masquerade.ts';
 import { isMesh, meshLabels } from '../../networks/mesh.ts';
 import { isRouted, routedLabels } from '../../networks/routed.ts';
@@ -26,7 +27,7 @@ import { hasOwnGateway, refuseDifferences, refuseUnroutable } from './network-re
 import { readName, readOptions } from './options.ts';
 import { canonical } from './pool-users.ts';
 import { refused } from './refused.ts';
-import { addressOf, freeSubnet, subnetOf } from './subnets.ts';
+import { addressOf, firstAddress, freeSubnet, subnetOf } from './subnets.ts';
 
 /** Docker stores the network milliseconds after our answer. */
 const LOOKS_MS = [1, 5, 20, 100, 500, 2000] as const;
@@ -204,10 +205,11 @@ export class Resolver {
 
   #specOf(record: NetworkRecord, name: string): NetworkSpec {
     const { overlay, options, internal } = record;
-    const { guard, masquerade, mesh, routed = isRoutedByLabel(record) } = overlay ?? options;
+    const { guard, masquerade, mesh, hostGateway, routed = isRoutedByLabel(record) } = overlay ?? options;
     const labels = {
       [DOCKER_LABEL]: 'true',
-      ...idleLabels(overlay?.idleGateway ?? plannedIdle(record)),
+      ...(hostGateway !== false && idleLabels(overlay?.idleGateway ?? plannedIdle(record))),
+      ...hostGatewayLabels(hostGateway),
       ...guardLabels(guard),
       ...masqueradeLabels(masquerade),
       ...routedLabels(routed),
@@ -218,11 +220,16 @@ export class Resolver {
     const { vni, mtu, encrypted } = options;
     const plan4 = this.#unused(record, 4);
     const plan6 = this.#unused(record, 6);
+    const [gateway, gateway6] = [plan4, plan6].map((plan) =>
+      hostGateway === false && plan?.isGatewayGiven !== true ? undefined : plan?.gateway,
+    );
     return {
       name,
       labels,
-      ...(plan4 && { subnet: plan4.cidr, ...(plan4.gateway !== undefined && { gateway: plan4.gateway }) }),
-      ...(plan6 && { subnet6: plan6.cidr, ...(plan6.gateway !== undefined && { gateway6: plan6.gateway }) }),
+      ...(plan4 && { subnet: plan4.cidr }),
+      ...(plan6 && { subnet6: plan6.cidr }),
+      ...(gateway !== undefined && { gateway }),
+      ...(gateway6 !== undefined && { gateway6 }),
       ...(vni !== undefined && { vni }),
       ...(mtu !== undefined && { mtu }),
       ...(encrypted !== undefined && { encrypted }),
@@ -239,10 +246,9 @@ export class Resolver {
     if (!known.includes(plan.cidr)) return plan;
     // Without a requested subnet only an IPv4 one is chosen, avoiding existing routes.
     if (plan6 === undefined) return undefined;
-    const { gateway: _, ...rest } = plan;
     const pools = Array.from(store.pools.values(), ({ cidr }) => cidr);
     const cidr = freeSubnet(family, [...known, ...pools], rng);
-    if (cidr !== undefined) return { ...rest, cidr };
+    if (cidr !== undefined) return { ...plan, cidr, gateway: firstAddress(cidr) };
     throw refused('OVL_DOCKER_POOLS', 'no subnet is left for the network', 'Give one with --subnet.');
   }
 }
@@ -264,6 +270,7 @@ function snapshotOf(definition: NetworkDefinition): Snapshot {
     masquerade: isMasqueraded(definition),
     routed: isRouted(definition),
     mesh: isMesh(definition),
+    hostGateway: allowsHostGateway(definition),
   };
 }
 
@@ -284,5 +291,6 @@ function settingsOf(network: NetworkDefinition | Snapshot) {
 }
 
 function isRoutedByLabel(record: NetworkRecord): boolean {
-  return record.hasRoutedLabel === true && !record.internal && !hasOwnGateway(record);
+  const { hasRoutedLabel, internal, options } = record;
+  return hasRoutedLabel === true && !internal && !hasOwnGateway(record) && options.hostGateway !== false;
 }

@@ -102,19 +102,19 @@ export const CALLS: Readonly<Record<string, Call>> = {
     messages.joinSchema,
     async ({ endpoints, ports }, request) => {
       const answer = await endpoints.join(request);
-      ports.want(request.EndpointID, request.Options);
+      ports.want(request.EndpointID, request.Options.ports);
       return answer;
     },
     PORTS_MAX_BYTES,
   ),
   'NetworkDriver.Leave': call(messages.endpointSchema, async ({ endpoints, ports }, request) => {
-    await ports.revoke(request.EndpointID);
+    await ports.revoke(request.EndpointID, true);
     return endpoints.leave(request);
   }),
   'NetworkDriver.ProgramExternalConnectivity': call(
     messages.connectivitySchema,
     async ({ ports }, { EndpointID, Options }) => {
-      await ports.publish(EndpointID, Options);
+      await ports.publish(EndpointID, Options.ports, Options.isSplit);
       return {};
     },
     PORTS_MAX_BYTES,

@@ -12,15 +12,16 @@ import { FAR_AWAY, thisMachine } from '../../config/underlay.ts';
 import { interfaceIndex } from '../../io/ifreq.ts';
 import { listLinks } from '../../io/links.ts';
 import { nftRules } from '../../io/nft-ruleset.ts';
-import { lookUpRoute, routingRules } from '../../io/route-lookup.ts';
-import type { FoundRoute, RoutingRule } from '../../io/route-lookup.ts';
+import { lookUpRoute } from '../../io/route-lookup.ts';
+import type { FoundRoute } from '../../io/route-lookup.ts';
+import { precedingRules } from '../../io/routing-rules.ts';
+import type { RoutingRule } from '../../io/routing-rules.ts';
+import { addressIn } from '../bypass-rules.ts';
 import { isForwarding } from '../kernel-settings.ts';
 import type { Link } from '../wanted.ts';
 import { ForeignChains } from './chains.ts';
 import type { Blocker } from './chains.ts';
 
-/** The priority of the kernel's rule for the main table, which contains overlayd's routes. */
-const MAIN_PRIORITY = 32_766;
 /** The number of published ports that are followed through the chains. */
 const PORTS_MAX = 256;
 const NAMES_SHOWN = 8;
@@ -40,7 +41,7 @@ export function foreignFindings(links: readonly Link[], own: string): Finding[] 
   if (first === undefined) return [];
   const { family } = first;
   const uplink = isForwarding(family) ? uplinkOf(family, own) : undefined;
-  const rules = routingRules(family).filter(({ priority }) => priority > 0 && priority < MAIN_PRIORITY);
+  const rules = precedingRules(family).filter((rule) => rule.own === undefined);
   const routing =
     rules.length === 0 ? [] : links.flatMap((link) => routingFinding(link, own, uplink, rules) ?? []);
   const networks = links.filter(({ id }) => id !== '');
@@ -123,9 +124,7 @@ function routingFinding(
   uplink: string | undefined,
   rules: readonly RoutingRule[],
 ): Finding | undefined {
-  const container = subnet.endsWith(family === 4 ? '/32' : '/128')
-    ? subnet.split('/')[0]!
-    : firstAddress(subnet);
+  const container = addressIn(subnet);
   const ip = family === 4 ? 'ip' : 'ip -6';
   const finding = (effect: string, route: FoundRoute | undefined, side: 'to' | 'from'): Finding => {
     const priorities = rules.flatMap(({ table, priority }) => (table === route?.table ? priority : []));

@@ -7,6 +7,7 @@ import type { NetworkCreate } from '../../config/schema.ts';
 import { numberIfDigits } from '../../config/spec.ts';
 import { OverlaydError } from '../../base/errors.ts';
 import { guardLabels, readGuard } from '../guard-mode.ts';
+import { hostGatewayLabels } from '../host-gateway.ts';
 import { meshLabels } from '../mesh.ts';
 import { routedLabels } from '../routed.ts';
 import type { NetworkDetail } from '../schemas.ts';
@@ -28,6 +29,9 @@ interface CreateFlags {
   readonly opt?: readonly string[];
 }
 
+/** The value of `--gateway` that is short for `--opt host-gateway=false`. */
+const NO_GATEWAY = 'none';
+
 export const collect = (text: string, before: readonly string[] = []): string[] => [...before, text];
 
 export function createCommand(context: CliContext): Command {
@@ -44,7 +48,12 @@ export function createCommand(context: CliContext): Command {
         'its addresses; once for IPv4, once for IPv6 (default: a free /20 in 10.0.0.0/8)',
       ).argParser(collect),
     )
-    .addOption(new Option('--gateway <IP>', 'its gateway, in the subnet; once per subnet').argParser(collect))
+    .addOption(
+      new Option(
+        '--gateway <IP>',
+        'its gateway address, once per subnet, or "none" (default: the first address of the subnet)',
+      ).argParser(collect),
+    )
     .option('--vni <N>', 'VXLAN network identifier (default: a free one)')
     .option('--mtu <N>', 'MTU of interfaces on it (default: what the underlay of this host carries)')
     .option('--encrypted', 'encrypt traffic between hosts; all need a keyring')
@@ -53,7 +62,7 @@ export function createCommand(context: CliContext): Command {
     .addOption(
       new Option(
         '--opt <KEY=VALUE>',
-        'routed: its containers reach those of all other routed networks; mesh: published ports answer on every host; guard=off: containers of the Docker driver may send anything, such as answers of a DHCP server; guard=strict: only from addresses that Docker gave them',
+        'routed: its containers reach those of all other routed networks; mesh: published ports answer on every host; host-gateway=false: the hosts are never its gateway; guard=off: containers of the Docker driver may send anything, such as answers of a DHCP server; guard=strict: only from addresses that Docker gave them',
       ).argParser(collect),
     )
     .action(async (name: string, _: unknown, command: Command) => {
@@ -146,17 +155,25 @@ export function detachCommand(context: CliContext): Command {
 
 /** Also checked here, so that an error names the flag. */
 function createSpec(name: string, flags: CreateFlags): NetworkCreate {
-  const { subnet: subnets, gateway: gateways, vni, mtu, encrypted, internal, label = [], opt = [] } = flags;
-  const labels = { ...Object.fromEntries(label.map(pairOf)), ...labelsOf(opt) };
+  const { subnet: subnets, gateway, vni, mtu, encrypted, internal, label = [], opt = [] } = flags;
+  const hasNoGateway = gateway?.includes(NO_GATEWAY) === true;
+  if (hasNoGateway && gateway.length > 1) {
+    throw new OverlaydError('OVL_USAGE', '--gateway none cannot be combined with a gateway address', {
+      hint: 'For a gateway that only your own router provides, give its address and --opt host-gateway=false.',
+      exitCode: 2,
+    });
+  }
+  const opts = hasNoGateway ? [...opt, 'host-gateway=false'] : opt;
+  const labels = { ...Object.fromEntries(label.map(pairOf)), ...labelsOf(opts) };
   const given = {
     name,
     subnets,
-    gateways,
+    gateways: hasNoGateway ? undefined : gateway,
     vni: vni === undefined ? undefined : numberIfDigits(vni),
     mtu: mtu === undefined ? undefined : numberIfDigits(mtu),
     encrypted,
     internal,
-    labels: label.length + opt.length === 0 ? undefined : labels,
+    labels: label.length + opts.length === 0 ? undefined : labels,
   };
   const result = networkCreateSchema.safeParse(
     Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined)),
@@ -180,9 +197,11 @@ function labelsOfOption(key: string, value: string): Readonly<Record<string, str
   if (key === 'guard') return guardLabels(readGuard(value));
   if (key === 'routed' && ['', 'true'].includes(value)) return routedLabels(true);
   if (key === 'mesh' && ['', 'true'].includes(value)) return meshLabels(true);
+  if (key === 'host-gateway' && ['', 'true', 'false'].includes(value))
+    return hostGatewayLabels(value !== 'false');
   throw new OverlaydError(
     'OVL_USAGE',
-    `--opt ${key}: there is only routed, mesh, guard=off and guard=strict`,
+    `--opt ${key}: there is only routed, mesh, guard=off and guard=strict, and host-gateway=false`,
     {
       exitCode: 2,
     },

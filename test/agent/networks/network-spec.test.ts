@@ -26,7 +26,9 @@ void t.test('families are told apart, and there is one of each', async (test) =>
   });
   const labels = { 'overlayd.routed': 'true' };
   test.throws(() => specOf({ name: 'blue', labels, internal: true }), { message: /internal/ });
-  test.throws(() => specOf({ ...given, labels }), { message: /gateway of yours/ });
+  test.match(specOf({ ...given, labels }), { gateway6: 'fd00::1' }, 'the gateway may be any address');
+  const off = { ...labels, 'overlayd.host-gateway': 'false' };
+  test.throws(() => specOf({ ...given, labels: off }), { message: /its hosts are not its gateway/ });
   const mesh = { 'overlayd.mesh': 'true' };
   test.throws(() => specOf({ name: 'blue', labels: mesh, internal: true }), { code: 'OVL_MESH' });
   test.throws(() => specOf({ name: 'blue', subnets: ['10.1.0.0/16', '10.2.0.0/16'] }), {

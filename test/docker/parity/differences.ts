@@ -28,4 +28,8 @@ export const DIFFERENCES = {
     what: '`docker ps`, `docker port`, `docker compose port` and `NetworkSettings.Ports` show no ports.',
     reason: 'Docker does not accept this information from a plugin.',
   },
+  gatewayAddress: {
+    what: "A program on the host cannot bind to a network's [gateway address](routing.md#reaching-the-host).",
+    reason: 'All hosts share that address, and your own router may take it.',
+  },
 } as const satisfies Record<string, Difference>;

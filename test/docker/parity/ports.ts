@@ -1,5 +1,6 @@
 /** Published ports, the gateway and outbound access. */
 import { DIFFERENCES } from './differences.ts';
+import { GATEWAY } from './gateway.ts';
 import { scenario } from './scenario.ts';
 import type { Scenario } from './scenario.ts';
 
@@ -55,4 +56,4 @@ const published = scenario(
   ],
 );
 
-export const PORTS: readonly Scenario[] = [published];
+export const PORTS: readonly Scenario[] = [published, ...GATEWAY];

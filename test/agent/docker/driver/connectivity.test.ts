@@ -54,9 +54,12 @@ void tap.test('a routed network, by option or label, also as docker-drouter has 
   await t.rejects(scene.createNetwork('x', { ...unroutable, internal: true }), {
     message: /it is internal.*Omit --internal/s,
   });
-  await t.rejects(scene.createNetwork('x', { ...unroutable, gateway: '10.8.0.9' }), {
-    message: /a gateway of yours.*Omit --gateway/s,
-  });
+  await t.rejects(
+    scene.createNetwork('x', { ...unroutable, options: { routed: '', 'host-gateway': 'false' } }),
+    {
+      message: /its hosts are not its gateway.*Omit --opt host-gateway=false/s,
+    },
+  );
   const labels = { drouter: 'true' };
   const inner = await scene.createNetwork('inner', { labels, internal: true, subnet: '10.7.0.0/24' });
   await scene.startContainer(inner);

@@ -1,0 +1,65 @@
+/**
+ * Tracks whether a machine holds a gateway address that is not reserved for the hosts. The state is part of the gateway's row:
+ *
+ *   u32 time of the last request @4 · u64 MAC of the holder @40 · u32 unanswered requests @48 · u32 vacant @52
+ *
+ * The neighbour table does not suffice, because it lacks silent machines and machines behind static peers. The host answers for the
+ * address only after a request has stayed unanswered. Answering at once would send the first packets past the user's router.
+ */
+import { nowMs } from '../memory/config';
+import { GATEWAY_RESERVED, gatewayHas, gatewayHigh, gatewayLow } from './gateway';
+import { neighbourFind, neighbourMac } from './neighbour';
+
+const ASKED_MS: usize = 4;
+const HOLDER: usize = 40;
+const UNANSWERED: usize = 48;
+const VACANT: usize = 52;
+
+/** A little less than the second after which a kernel repeats its request. */
+const WAIT_MS: u32 = 900;
+/** The interval of requests for a vacant address, which find a router that starts later. */
+const VACANT_WAIT_MS: u32 = 2000;
+/** A known holder keeps the address when a request or a reply is lost. */
+const HOLDER_REQUESTS: u32 = 3;
+
+/** The MAC of the machine that is the gateway instead of this host, or 0. */
+export function gatewayHolder(network: u32, gateway: usize): u64 {
+  if (gatewayHas(gateway, GATEWAY_RESERVED)) return 0;
+  const row = neighbourFind(network, gatewayHigh(gateway), gatewayLow(gateway));
+  return row ? neighbourMac(row) : load<u64>(gateway, HOLDER);
+}
+
+/** True if this host may answer for the address. */
+export function gatewayIsOwn(network: u32, gateway: usize): bool {
+  if (gatewayHas(gateway, GATEWAY_RESERVED)) return true;
+  return load<u32>(gateway, VACANT) != 0 && !gatewayHolder(network, gateway);
+}
+
+export function gatewaySetHolder(gateway: usize, mac: u64): void {
+  store<u64>(gateway, mac, HOLDER);
+  store<u32>(gateway, 0, UNANSWERED);
+  store<u32>(gateway, 0, VACANT);
+}
+
+/** Call when a container uses the gateway. Returns true if the network must be asked for the address now. */
+export function gatewayCheckHolder(network: u32, gateway: usize): bool {
+  if (gatewayHas(gateway, GATEWAY_RESERVED)) return false;
+  const row = neighbourFind(network, gatewayHigh(gateway), gatewayLow(gateway));
+  if (row) {
+    gatewaySetHolder(gateway, neighbourMac(row));
+    return false;
+  }
+  const hasHolder = load<u64>(gateway, HOLDER) != 0;
+  const unanswered = load<u32>(gateway, UNANSWERED);
+  const waitMs = load<u32>(gateway, VACANT) ? VACANT_WAIT_MS : WAIT_MS;
+  if ((hasHolder || unanswered != 0) && nowMs() - load<u32>(gateway, ASKED_MS) < waitMs) return false;
+  store<u32>(gateway, nowMs(), ASKED_MS);
+  const requests: u32 = hasHolder ? HOLDER_REQUESTS : 1;
+  if (unanswered < requests) {
+    store<u32>(gateway, unanswered + 1, UNANSWERED);
+  } else {
+    store<u64>(gateway, 0, HOLDER);
+    store<u32>(gateway, 1, VACANT);
+  }
+  return true;
+}
