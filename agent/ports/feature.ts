@@ -1,7 +1,7 @@
 /** Published ports: those of containers on this host (`docker run -p`), and those that all hosts open. */
-import { TABLE } from '../../proto/state/interface.ts';
 import type { StateChange } from '../../proto/state/interface.ts';
 import { ENDPOINT_PORTS_MAX } from '../../proto/state/values/endpoint.ts';
+import { isEndpointChange } from '../../proto/view/alias-records.ts';
 import type { Route } from '../api/route.ts';
 import { afterChange } from '../base/beat.ts';
 import type { Finding } from '../base/finding.ts';
@@ -171,7 +171,7 @@ export class PortsFeature implements Feature {
 
   handleChanges(changes: readonly StateChange[]): void {
     this.#options.services.handleChanges(changes);
-    if (changes.some(({ table }) => table === TABLE.endpoint)) this.touch();
+    if (changes.some(isEndpointChange)) this.touch();
   }
 
   /** All containers of this host that are on networks of ours. */

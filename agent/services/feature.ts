@@ -1,10 +1,10 @@
 /** Services: what names of containers stand for on all hosts, and their rows in the packet core. */
 import { endpointName } from '../../proto/names/endpoint-addresses.ts';
-import { TABLE } from '../../proto/state/interface.ts';
 import type { StateChange } from '../../proto/state/interface.ts';
 import { NetworkServices } from '../../proto/services/services.ts';
 import type { ServiceName } from '../../proto/services/stable-addresses.ts';
 import type { ForwardingView } from '../../proto/view/forwarding.ts';
+import { isEndpointChange } from '../../proto/view/alias-records.ts';
 import { route } from '../api/route.ts';
 import type { Route } from '../api/route.ts';
 import { afterChange } from '../base/beat.ts';
@@ -109,7 +109,7 @@ export class ServicesFeature implements Feature {
   }
 
   handleChanges(changes: readonly StateChange[]): void {
-    if (!changes.some(({ table }) => table === TABLE.endpoint)) return;
+    if (!changes.some(isEndpointChange)) return;
     const waitMs = Math.max(0, this.#restUntilMs - monotonicMs());
     this.#timer ??= setTimeout(() => this.#follow(), waitMs);
   }

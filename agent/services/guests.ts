@@ -4,6 +4,7 @@
  */
 import { join } from 'node:path';
 import { z } from 'zod';
+import { ALIASES_MAX } from '../../proto/state/values/aliases.ts';
 import type { ForwardingView } from '../../proto/view/forwarding.ts';
 import { macText } from '../../proto/state/values/mac.ts';
 import { OverlaydError } from '../base/errors.ts';
@@ -71,6 +72,8 @@ export class Guests {
     const guest = { network, mac, ip, name: own ?? before?.name ?? ip.replaceAll(/[.:]+/g, '-'), services };
     if (before === undefined && this.#guests.length >= GUESTS_MAX)
       throw new OverlaydError('OVL_SERVICE_MEMBERS', `this host names at most ${GUESTS_MAX} machines`);
+    if (services.length > ALIASES_MAX)
+      throw new OverlaydError('OVL_SERVICE_MEMBERS', `a machine can join at most ${ALIASES_MAX} services`);
     this.#keep([...this.#guests.filter((each) => each !== before), guest]);
     this.#describe(guest, true);
   }

@@ -2,6 +2,7 @@
 import { TABLE } from '../../proto/state/interface.ts';
 import type { StateChange } from '../../proto/state/interface.ts';
 import type { ServiceName } from '../../proto/services/stable-addresses.ts';
+import { isEndpointChange } from '../../proto/view/alias-records.ts';
 import { everySeconds } from '../base/beat.ts';
 import { monotonicMs } from '../base/clock.ts';
 import type { Log } from '../base/log.ts';
@@ -44,7 +45,7 @@ export class RememberedNames implements Feature {
   }
 
   handleChanges(changes: readonly StateChange[]): void {
-    this.#isDirty ||= changes.some(({ table }) => table === TABLE.endpoint || table === TABLE.interest);
+    this.#isDirty ||= changes.some((change) => isEndpointChange(change) || change.table === TABLE.interest);
   }
 
   close(): void {

@@ -1,4 +1,5 @@
 /** Addresses that a name stands for: those that Docker gave its containers, not what they were seen to use besides. */
+import { ENDPOINT_NAME_MAX_BYTES } from '../state/values/endpoint.ts';
 import type { Winner } from '../view/network-table.ts';
 
 /** Good on their own link only: no answer for a name. */
@@ -22,5 +23,9 @@ export function endpointAddresses(endpoints: readonly Winner[]): readonly string
 /** The name for a reverse lookup of one of an endpoint's addresses. */
 export function endpointName(endpoint: Winner | undefined, ip: string): string | undefined {
   if (endpoint === undefined || endpoint.name === '') return undefined;
-  return endpointAddresses([endpoint])?.includes(ip) === true ? endpoint.name : undefined;
+  if (endpointAddresses([endpoint])?.includes(ip) !== true) return undefined;
+  const { name, aliases = [] } = endpoint;
+  // The record cuts a long name, and the whole name is among the aliases.
+  const isCut = name.length === ENDPOINT_NAME_MAX_BYTES;
+  return (isCut && aliases.find((alias) => alias.startsWith(name.toLowerCase()))) || name;
 }

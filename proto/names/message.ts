@@ -8,12 +8,11 @@ import { ByteWriter, encodeText } from '../bytes.ts';
 export const TYPE = { a: 1, ptr: 12, mx: 15, aaaa: 28, opt: 41 } as const;
 /** `badVersion` has more than four bits, so it needs an OPT record. */
 export const RCODE = { noError: 0, serverFailure: 2, badVersion: 16 } as const;
-export const NAME_MAX_CHARACTERS = 253;
 
 const [CLASS_IN, CLASS_ANY] = [1, 255];
 const HEADER_BYTES = 12;
 const LABEL_MAX_BYTES = 63;
-const NAME_MAX_BYTES = NAME_MAX_CHARACTERS + 2;
+const NAME_MAX_BYTES = 255;
 /** Type, class, TTL and the length of the data. */
 const RECORD_FIELDS_BYTES = 10;
 const OPT_BYTES = 1 + RECORD_FIELDS_BYTES;

@@ -12,6 +12,7 @@ import { bytesToIp, ipToBytes } from '../address.ts';
 import { encodeText } from '../bytes.ts';
 import type { Claim, StateChange, StateNode } from '../state/interface.ts';
 import { TABLE } from '../state/interface.ts';
+import { limitAliases } from '../state/values/aliases.ts';
 import {
   ENDPOINT_IPS_MAX,
   ENDPOINT_NAME_MAX_BYTES,
@@ -21,11 +22,11 @@ import {
   SINCE_MAX_MS,
   decodeEndpoint,
   encodeEndpoint,
-  fittingAliases,
   mobilityOf,
 } from '../state/values/endpoint.ts';
 import type { PublishedPorts, ServiceRole } from '../state/values/endpoint.ts';
 import { macKey, macKeyHex, macOfKeyHex } from '../state/values/mac.ts';
+import { AliasWriter } from './alias-records.ts';
 import type { ForwardingView } from './forwarding.ts';
 import { claimedIps, outranks } from './ip-owner.ts';
 import type { ClaimedIp, IpOwner } from './ip-owner.ts';
@@ -95,6 +96,7 @@ const BAD_IP = 'bad-ip';
 
 export class EndpointAnnouncer {
   readonly #state: StateNode;
+  readonly #aliases: AliasWriter;
   readonly #self: string;
   readonly #ageingMs: number;
   readonly #damper: MoveDamper;
@@ -110,6 +112,7 @@ export class EndpointAnnouncer {
 
   constructor(options: EndpointOptions, state: StateNode) {
     this.#state = state;
+    this.#aliases = new AliasWriter(state);
     this.#self = options.self;
     this.#wall = options.wall;
     this.#view = options.view;
@@ -153,7 +156,7 @@ export class EndpointAnnouncer {
     const said = {
       ips: [...new Set(texts)].slice(0, ENDPOINT_IPS_MAX),
       name: shortName(name),
-      aliases: fittingAliases(aliases),
+      aliases: limitAliases(aliases).kept,
       ports: ports.slice(0, ENDPOINT_PORTS_MAX),
       ...(role && { role }),
     };
@@ -431,9 +434,10 @@ export class EndpointAnnouncer {
 
   #write(now: number, vni: number, mac: number, local: Local): boolean {
     try {
-      const { mobility, name, aliases, ports, role, ips: claims } = local;
+      const { mobility, name, ports, role, ips: claims } = local;
+      const aliases = this.#aliases.write(now, vni, mac, local.aliases);
       const ips = claims.map(({ ip }) => ip);
-      const value = encodeEndpoint({ mobility, ips, claims, flags: 0, name, aliases, ports, role });
+      const value = encodeEndpoint({ mobility, ips, claims, flags: 0, name, ...aliases, ports, role });
       this.#state.put(now, vni, TABLE.endpoint, macKey(mac), value);
     } catch (error) {
       if (!(error instanceof RangeError)) throw error;
@@ -450,6 +454,7 @@ export class EndpointAnnouncer {
   }
 
   #deleteRecord(now: number, vni: number, mac: number): void {
+    this.#aliases.write(now, vni, mac, []);
     const locals = this.#locals.get(vni);
     const local = locals?.get(mac);
     if (local === undefined) return;

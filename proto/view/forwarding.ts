@@ -10,11 +10,13 @@
  */
 import type { Claim, StateChange, StateNode } from '../state/interface.ts';
 import { TABLE } from '../state/interface.ts';
+import { macOfAliasKeyHex } from '../state/values/aliases.ts';
 import { decodeEndpoint } from '../state/values/endpoint.ts';
 import { interestKeyHex, isReaderOnly, vniOfKeyHex } from '../state/values/interest.ts';
 import { macKeyHex, macOfKeyHex } from '../state/values/mac.ts';
 import { decodeVtep } from '../state/values/vtep.ts';
 import { toHex } from '../bytes.ts';
+import { isEndpointChange, readAliases } from './alias-records.ts';
 import { claimedIps } from './ip-owner.ts';
 import type { ClaimedIp, IpOwner } from './ip-owner.ts';
 import { MOVE_LIMIT, MOVE_WINDOW_MS, MoveDamper } from './move-damper.ts';
@@ -135,9 +137,9 @@ export class ForwardingView {
 
   /** Evaluates a changed key. Other tables and networks are ignored. */
   handleChange(now: number, change: StateChange): void {
-    if (change.table === TABLE.endpoint) {
+    if (isEndpointChange(change)) {
       const table = this.#networks.get(change.scope);
-      const mac = macOfKeyHex(change.keyHex);
+      const mac = (change.table === TABLE.endpoint ? macOfKeyHex : macOfAliasKeyHex)(change.keyHex);
       if (table !== undefined && mac !== undefined) this.#refreshMac(now, change.scope, table, mac);
     } else if (change.scope === 0 && change.table === TABLE.vtep) {
       this.#refreshVtepKey(change.keyHex);
@@ -291,7 +293,7 @@ export class ForwardingView {
     const foreign = this.#foreign.get(vni);
     for (const claim of claims) {
       if (foreign?.has(claim.owner) === true) continue;
-      const candidate = this.#decode(claim);
+      const candidate = this.#decode(vni, mac, claim);
       if (candidate !== undefined) candidates.push(candidate);
     }
     table.setWinner(mac, this.#damp(now, vni, mac, table.winner(mac), candidates));
@@ -320,11 +322,12 @@ export class ForwardingView {
     this.#events.push(event);
   }
 
-  #decode(claim: Claim): Winner | undefined {
+  #decode(vni: number, mac: number, claim: Claim): Winner | undefined {
     try {
       const value = decodeEndpoint(claim.value);
       const { owner, held, hlc } = claim;
-      const { name, aliases = [], ports = [], role } = value;
+      const { name, ports = [], role } = value;
+      const aliases = readAliases(this.#source, { vni, mac, owner }, value);
       return { owner, held, ips: claimedIps(value, hlc), name, aliases, ports, ...(role && { role }) };
     } catch {
       this.#count('bad-endpoint');

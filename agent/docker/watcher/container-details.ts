@@ -6,6 +6,7 @@
  * Docker answers only when a container has started, so nothing waits for this: `onDetails` reports the result.
  */
 import { getOrInsert } from '../../../proto/maps.ts';
+import { ENDPOINT_NAME_MAX_BYTES } from '../../../proto/state/values/endpoint.ts';
 import type { Finding } from '../../base/finding.ts';
 import type { Log } from '../../base/log.ts';
 import type { NamedContainer } from '../../names/feature.ts';
@@ -14,6 +15,7 @@ import type { DockerApi } from '../client/api.ts';
 import type { Attachment, DockerContainer, DockerEvent } from '../client/schemas.ts';
 import type { Attached, Details, StoredContainer } from './container-file.ts';
 import { ignoredLabels, labelFinding, readLabels } from './labels.ts';
+import { omittedAliases } from './omitted-aliases.ts';
 import { searchOrder } from './search-order.ts';
 import { isEnd, labelledService, roleOf } from './service-role.ts';
 import type { ContainerState } from './service-role.ts';
@@ -38,6 +40,8 @@ interface Watched extends ContainerState {
   askedAs: string;
   run: number;
   details?: Details;
+  /** The warnings about its aliases that have been logged. */
+  logged?: readonly string[];
   /** The number of events that changed its health or paused it. */
   events: number;
 }
@@ -92,10 +96,13 @@ export class ContainerDetails {
   }
 
   findings(): Finding[] {
-    return [...this.#containers.values()].flatMap((watched) =>
+    return [...this.#containers].flatMap(([id, watched]) =>
       watched.details === undefined || !isOnOverlay(watched)
         ? []
-        : ignoredLabels(watched.details).map((ignored) => labelFinding(watched.name, ignored)),
+        : [
+            ...ignoredLabels(watched.details).map((ignored) => labelFinding(watched.name, ignored)),
+            ...this.#omittedAliases(id, watched),
+          ],
     );
   }
 
@@ -147,11 +154,14 @@ export class ContainerDetails {
 
   /** The service of its label first. */
   aliases(id: string, network: string): readonly string[] {
-    const { networks = [], labels = {} } = this.#containers.get(id)?.details ?? {};
+    const { name = '', details } = this.#containers.get(id) ?? {};
+    const { networks = [], labels = {} } = details ?? {};
     const found = networks.find((each) => each.id === network);
     const service = labelledService(labels);
     const names = service === undefined ? [] : [service];
-    return found === undefined ? [] : [...names, ...found.aliases, id.slice(0, 12)];
+    // The endpoint record cuts a long name, and Docker 20.10 does not list the name among the aliases.
+    const longName = name.length > ENDPOINT_NAME_MAX_BYTES ? [name] : [];
+    return found === undefined ? [] : [...names, ...found.aliases, id.slice(0, 12), ...longName];
   }
 
   /** Undefined: not known yet. */
@@ -229,6 +239,7 @@ export class ContainerDetails {
         watched.isPaused = inspected.State.Paused;
       } else this.renew(id); // An event has overtaken the answer.
       Object.assign(watched, { details, run });
+      this.#logOmittedAliases(id, watched);
       this.#deps.onDetails([...new Set([...watched.attached.keys(), ...besides(watched)])]);
       this.#tell();
     } catch (error) {
@@ -248,6 +259,20 @@ export class ContainerDetails {
         { container: watched.name },
         `a label of a container is ignored: ${problem}. ${fix}`,
       );
+  }
+
+  #omittedAliases(id: string, { name, attached }: Watched): Finding[] {
+    return [...attached].flatMap(([network, seen]) =>
+      seen.overlay === undefined ? [] : (omittedAliases(name, seen.name, this.aliases(id, network)) ?? []),
+    );
+  }
+
+  #logOmittedAliases(id: string, watched: Watched): void {
+    const warnings = this.#omittedAliases(id, watched).map(({ what, cure }) => `${what}. ${cure}`);
+    for (const warning of warnings)
+      if (watched.logged?.includes(warning) !== true)
+        this.#deps.log.warn({ container: watched.name }, warning);
+    watched.logged = warnings;
   }
 
   /** Networks without containers of overlayd networks. */

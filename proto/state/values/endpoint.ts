@@ -6,8 +6,9 @@
  *   u8 nAlias · nAlias × (varint length, UTF-8)
  *   u8 nPorts · nPorts × (u8 protocol, varints: host port, port, count, length 0|4|16; host address)
  *   u8 health, 8: round robin, 16: labelled · varint since
+ *   varint number of records with further aliases (aliases.ts)
  *
- * The last four lines were added later; the first release neither writes nor reads them. Bytes after them belong to
+ * The last five lines were added later; the first release neither writes nor reads them. Bytes after them belong to
  * later versions and are ignored.
  */
 import { bytesToIp, ipToBytes } from '../../address.ts';
@@ -68,6 +69,8 @@ export interface EndpointValue {
   readonly name: string;
   /** Its other DNS names, in lower case. Written only together with `claims`. */
   readonly aliases?: readonly string[];
+  /** The number of records with further aliases. Written only together with `claims`. */
+  readonly aliasRecords?: number;
   /** Written only together with `claims`. */
   readonly ports?: readonly PublishedPorts[];
   /** Undefined: NO_ROLE. Written only together with `claims`. */
@@ -77,6 +80,7 @@ export interface EndpointValue {
 /** A MAC with more addresses is a scanner or a router, not an endpoint. */
 export const ENDPOINT_IPS_MAX = 16;
 export const ENDPOINT_NAME_MAX_BYTES = 64;
+/** In the endpoint record itself. Released hosts reject a record with more. */
 export const ENDPOINT_ALIASES_MAX = 32;
 /** Of all aliases together, with a length byte each. A record with the most addresses still has room for them. */
 export const ENDPOINT_ALIASES_MAX_BYTES = 512;
@@ -102,8 +106,8 @@ export function encodeEndpoint(value: EndpointValue): Uint8Array {
   }
   out.u8(value.flags).text(value.name);
   for (const { sinceMs, isAssigned } of value.claims ?? []) out.varint(2 * sinceMs + Number(isAssigned));
-  const { aliases = [], ports = [], role = NO_ROLE } = value;
-  const hasRole = !isSameRole(role, NO_ROLE);
+  const { aliases = [], ports = [], role = NO_ROLE, aliasRecords = 0 } = value;
+  const hasRole = !isSameRole(role, NO_ROLE) || aliasRecords > 0;
   if (value.claims === undefined || (aliases.length + ports.length === 0 && !hasRole)) return out.finish();
   out.u8(aliases.length);
   for (const alias of aliases) out.text(alias);
@@ -114,6 +118,7 @@ export function encodeEndpoint(value: EndpointValue): Uint8Array {
     out.u8(protocol).varint(hostPort).varint(port).varint(count).bytes(address);
   }
   if (hasRole) writeRole(out, role);
+  if (aliasRecords > 0) out.varint(aliasRecords);
   return out.finish();
 }
 
@@ -140,7 +145,8 @@ export function decodeEndpoint(bytes: Uint8Array): EndpointValue {
   if (portsCount > ENDPOINT_PORTS_MAX) throw new WireError('too many published ports');
   const ports = Array.from({ length: portsCount }, () => readPorts(r));
   if (r.left === 0) return { ...value, claims, aliases, ports };
-  return { ...value, claims, aliases, ports, role: readRole(r) };
+  const role = readRole(r);
+  return { ...value, claims, aliases, ports, role, ...(r.left > 0 && { aliasRecords: r.varint() }) };
 }
 
 function writeRole(out: ByteWriter, { health, isRoundRobin, isLabelled, sinceMs }: ServiceRole): void {
