@@ -34,8 +34,8 @@ export const SYMPTOMS: readonly Symptom[] = [
         '`systemctl enable --now overlayd-names.socket`. Linux must be 5.12 or newer.',
       ],
       [
-        'The program sends its DNS queries over TCP, or not to 127.0.0.11.',
-        'Use 127.0.0.11 over UDP; see [names](names.md#where-names-do-not-work).',
+        'The program sends its DNS queries to another server than 127.0.0.11.',
+        'Use 127.0.0.11; see [names](names.md#where-names-do-not-work).',
       ],
     ],
   },

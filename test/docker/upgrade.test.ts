@@ -14,6 +14,8 @@ import type { DockerContainer } from './engine.ts';
 
 const RELEASE = '44cb0b2';
 const [OLD, NEW] = [0, 1];
+/** More than the release can read. It must still accept the endpoint, with the first of them. */
+const ALIASES = Array.from({ length: 100 }, (_, i) => `--network-alias=site-${i}.example.test`);
 
 async function fetches(t: Test, from: DockerContainer, url: string, page: string): Promise<void> {
   const what = `${from.name} gets ${page} at ${url}`;
@@ -45,12 +47,13 @@ rootTest(
       await old.run('vault1', 'red'),
     ];
     const db = await current.run('db1', 'blue', {
-      args: ['--label', 'overlayd.service=db', '-p', '8081:80'],
+      args: ['--label', 'overlayd.service=db', '-p', '8081:80', ...ALIASES],
     });
     const newVault = await current.run('vault2', 'red');
 
     const allWork = async (sub: Test): Promise<void> => {
       await fetches(sub, web, 'http://db/', 'db1');
+      await fetches(sub, web, 'http://site-0.example.test/', 'db1');
       await fetches(sub, db, 'http://web/', 'web');
       await fetches(sub, oldVault, 'http://vault2/', 'vault2');
       await fetches(sub, newVault, 'http://vault1/', 'vault1');
@@ -80,6 +83,7 @@ rootTest(
     t.notOk(hosts.daemon(OLD).process.argv.includes(released), 'the first host runs the current build');
     await Promise.all(Object.values(streams).map((stream) => stream.close()));
     await t.test('they all work after the upgrade', allWork);
+    await fetches(t, web, 'http://site-99.example.test/', 'db1');
     const later = await old.run('later', 'blue');
     t.notOk([web.ipv4, db.ipv4].includes(later.ipv4), 'a new container gets an unused address');
     t.strictSame(await failures([later, db]), []);

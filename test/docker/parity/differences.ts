@@ -20,6 +20,18 @@ export const DIFFERENCES = {
     what: 'Containers on different hosts can have the same container name, and then share it.',
     reason: 'Docker checks names on one host only, and Compose gives replicas the same names on each host.',
   },
+  shortTtl: {
+    what: 'DNS responses for containers have a TTL of 5 seconds instead of 600.',
+    reason: 'Clients notice soon when a container moves to another host.',
+  },
+  networkCase: {
+    what: 'The network in `NAME.NETWORK` is compared without case.',
+    reason: 'DNS ignores case, and some clients change it.',
+  },
+  oneSetOfRules: {
+    what: 'On Docker 20.10, an AAAA query stops at the first network that has the name, as on Docker 28.',
+    reason: 'A later network would give the address of a different container.',
+  },
   ipRange: {
     what: '`--ip-range` is refused.',
     reason: 'overlayd divides the subnet [among the hosts](addresses.md).',

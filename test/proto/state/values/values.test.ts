@@ -53,7 +53,10 @@ void t.test(
     const role = { health: 'draining', isRoundRobin: true, isLabelled: true, sinceMs: 300 } as const;
     const serving = encodeEndpoint({ ...endpoint, ports, role });
     test.equal(toHex(serving), `${toHex(published)}1cac02`);
-    test.same(decodeEndpoint(new Uint8Array([...serving, 7])), { ...endpoint, ports, role });
+    test.same(decodeEndpoint(serving), { ...endpoint, ports, role });
+    const continued = { ...endpoint, ports, role, aliasRecords: 3 };
+    test.equal(toHex(encodeEndpoint(continued)), `${toHex(serving)}03`);
+    test.same(decodeEndpoint(new Uint8Array([...serving, 3, 7])), continued);
     test.equal(decodeEndpoint(new Uint8Array([...published, 7, 0])).role?.health, 'running', 'a later state');
     test.same(encodeEndpoint({ ...endpoint, ports, role: NO_ROLE }), published, 'what goes without saying');
     test.throws(() => decodeEndpoint(serving.subarray(0, -1)), WireError);
