@@ -15,6 +15,9 @@ const HELP_WIDTH = 110;
 
 /** Verbs in the order of the help. Each is in a module of its own, loaded when it is called or help lists them all. */
 const VERBS: Readonly<Record<string, (context: CliContext) => Promise<Command>>> = {
+  init: async (context) => (await import('./enrolment/cli/init.ts')).initCommand(context),
+  invite: async (context) => (await import('./enrolment/cli/invite.ts')).inviteCommand(context),
+  join: async (context) => (await import('./enrolment/cli/join.ts')).joinCommand(context),
   run: async (context) => (await import('./run/command.ts')).runCommand(context),
   status: async (context) => (await import('./status/cli/status.ts')).statusCommand(context),
   peers: async (context) => (await import('./status/cli/peers.ts')).peersCommand(context),
@@ -40,8 +43,7 @@ const VERBS: Readonly<Record<string, (context: CliContext) => Promise<Command>>>
   fdb: async (context) => (await import('./networks/cli/fdb.ts')).fdbCommand(context),
   capture: async (context) => (await import('./capture/cli.ts')).captureCommand(context),
   explain: async (context) => (await import('./explain/cli.ts')).explainCommand(context),
-  join: async (context) => (await import('./gossip/cli.ts')).joinCommand(context),
-  leave: async (context) => (await import('./gossip/cli.ts')).leaveCommand(context),
+  leave: async (context) => (await import('./enrolment/cli/leave.ts')).leaveCommand(context),
   keyring: async (context) => (await import('./keyring/cli.ts')).keyringCommand(context),
   identities: async (context) => (await import('./identity/cli/identities.ts')).identitiesCommand(context),
   revoke: async (context) => (await import('./identity/cli/revoke.ts')).revokeCommand(context),
@@ -67,8 +69,9 @@ const HELP = 'help';
 /** The program with the verb `called` alone, or with all of them when that is none of ours. */
 export async function buildProgram(context: CliContext, called?: string): Promise<Command> {
   const program = verb('overlayd', 'One Ethernet for the containers of many hosts.', [
-    'overlayd run                      start the daemon on the first host',
-    'overlayd run --join 192.0.2.1     and on every other',
+    'overlayd init                     create a cluster on the first host; prints a token',
+    'overlayd join TOKEN               join it from another host',
+    'overlayd run                      run the daemon in the foreground',
     'overlayd status                   how is it going?',
     'overlayd docker-command overlay   how do containers get on it?',
     'overlayd doctor                   what is wrong, and the cure',

@@ -31,7 +31,10 @@ const STATUS_OF_EXIT: Readonly<Record<number, number>> = { 2: 400, 4: 403, 5: 40
 
 /** Refused for what there is, not failed. */
 const CONFLICTS = new Set([
+  'OVL_BUSY',
+  'OVL_CLUSTER_LIMIT',
   'OVL_ENDPOINT_EXISTS',
+  'OVL_HAS_PEERS',
   'OVL_JOIN_ALL',
   'OVL_NETWORK_ATTACHED',
   'OVL_NETWORK_EXISTS',
@@ -40,6 +43,7 @@ const CONFLICTS = new Set([
   'OVL_NETWORK_LIMIT',
   'OVL_NETWORK_NOT_ATTACHED',
   'OVL_NETWORK_POOL_EMPTY',
+  'OVL_OTHER_CLUSTER',
   'OVL_VNI_TAKEN',
 ]);
 

@@ -139,6 +139,10 @@ export const CHECKS = {
     'Something exceeds a limit of overlayd, or the limit on open files is too low.',
     'See [limits](limits.md). For open files, raise `LimitNOFILE` or `ulimit -n`.',
   ],
+  membership: [
+    'A token has not admitted this host, a host has dropped out of a closed cluster, or two members obey different revocations.',
+    'Follow the finding; see [hosts](hosts.md#when-a-host-cannot-join).',
+  ],
   names: [
     'Containers cannot resolve the names of containers on other hosts, or a container has too many aliases.',
     'Start `overlayd-names.socket`, upgrade the kernel, or remove aliases; see [names](names.md#where-names-do-not-work).',
@@ -153,7 +157,7 @@ export const CHECKS = {
   ],
   'open-cluster': [
     'No gossip key is required, so any machine that reaches port 7946 can join and control the cluster.',
-    'Give all hosts a [keyring](encryption.md), or accept the risk with `--open`.',
+    'Close the cluster with `overlayd init --adopt` ([hosts](hosts.md)), give all hosts a [keyring](encryption.md), or accept the risk with `--open`.',
   ],
   'path-mtu': [
     'The path MTU to a host is smaller than the MTU of the underlay interface. No traffic is lost.',

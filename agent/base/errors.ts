@@ -1,4 +1,5 @@
 /** Errors shown to the user: what went wrong, why, and how to fix it. */
+import { withoutTokens } from './token-text.ts';
 
 export interface OverlaydErrorOptions {
   /** How to fix it, one sentence in the imperative. */
@@ -18,10 +19,11 @@ export class OverlaydError extends Error {
   readonly exitCode: number;
 
   constructor(code: string, message: string, options: OverlaydErrorOptions = {}) {
-    super(message, options.cause === undefined ? undefined : { cause: options.cause });
+    // Messages quote the user's input, which may be a join token in the wrong place.
+    super(withoutTokens(message), options.cause === undefined ? undefined : { cause: options.cause });
     this.name = 'OverlaydError';
     this.code = code;
-    this.hint = options.hint;
+    this.hint = options.hint && withoutTokens(options.hint);
     this.details = options.details ?? {};
     this.exitCode = options.exitCode ?? 1;
   }

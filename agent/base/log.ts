@@ -4,13 +4,14 @@
  * Levels: error = an operator must act; warn = may become an error; info = state changes only; debug and trace are
  * free.
  * Never logs per packet. Field names come from a fixed vocabulary, so that saved searches keep working.
- * Key material is redacted by field name in the first two levels of an event.
+ * Key material is redacted by field name in the first two levels of an event, and join tokens wherever they appear.
  */
 import { pino } from 'pino';
 import type { DestinationStream } from 'pino';
 import { OverlaydError } from './errors.ts';
 import { isJournal, withPriority } from './journal-priority.ts';
 import type { LogFormat, LogLevel } from './log-options.ts';
+import { withoutTokens } from './token-text.ts';
 
 /** The part of pino in use, restricted to the fields of the vocabulary. */
 export interface Log {
@@ -59,6 +60,8 @@ export interface LogFields {
   readonly by?: string;
   /** Fingerprint of a gossip key or of a host's identity key. Secret keys are never logged. */
   readonly fingerprint?: string;
+  /** ID of an invitation. Tokens are never logged. */
+  readonly invitation?: string;
   /** Of an HTTP request, or of a file. */
   readonly path?: string;
   /** Why: a drop reason, a close reason. */
@@ -87,7 +90,7 @@ export function createLog(
   const output = destination ?? pino.destination({ fd: 1, sync: true });
   const chosen: DestinationStream = {
     write(json) {
-      const line = format === 'text' ? asText(json) : json;
+      const line = withoutTokens(format === 'text' ? asText(json) : json);
       output.write(
         hasPriorities ? withPriority((JSON.parse(json) as { level: LogLevel }).level, line) : line,
       );

@@ -25,6 +25,7 @@ import type { Log } from '../base/log.ts';
 import type { GossipKeys } from '../keyring/gossip-keys.ts';
 import { loadIdentity } from '../identity/identity-file.ts';
 import type { HostIdentity } from '../identity/identity-file.ts';
+import { ClusterFile } from '../store/cluster-file.ts';
 import { KnownPeers } from '../store/known-peers.ts';
 import { isRunning, membersAt } from '../gossip/member-query.ts';
 import type { LiveMember, QueryOptions } from '../gossip/member-query.ts';
@@ -195,6 +196,15 @@ function freeFolder(path: string): string {
   }
 }
 
+/** An empty file is left, so that the clone stays closed and needs a token. */
+function setMembershipAside(stateDir: string, aside: string): void {
+  const own = new ClusterFile(stateDir);
+  const content = own.read();
+  if (content?.membership === undefined) return;
+  new ClusterFile(aside).write(content);
+  own.write({});
+}
+
 /** Throws OverlaydError. */
 function setAside({ config, keys, log }: IdentityParts, original: string): undefined {
   const { stateDir } = config;
@@ -202,6 +212,7 @@ function setAside({ config, keys, log }: IdentityParts, original: string): undef
   try {
     makeFolder(aside);
     keys?.forget();
+    setMembershipAside(stateDir, aside);
     for (const name of ['machine.json', DOCKER_FILE])
       if (existsSync(join(stateDir, name))) copyFileSync(join(stateDir, name), join(aside, name));
     forgetContainers(join(stateDir, DOCKER_FILE), log);

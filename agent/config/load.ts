@@ -13,6 +13,7 @@ import { OPTIONS } from './options.ts';
 import { resolveConfig } from './resolve.ts';
 import type { RunConfig } from './run-config.ts';
 import type { ConfigKey, RawConfig } from './schema.ts';
+import { shownJoinValue } from './token.ts';
 import type { Machine } from './underlay.ts';
 
 export interface Sources {
@@ -56,7 +57,7 @@ export async function loadConfig(sources: Sources, machine: Machine): Promise<Lo
   );
   const settings = OPTIONS.map(({ key, kind, default: fallback = kind === 'switch' ? 'false' : 'none' }) => ({
     key,
-    value: merged[key] ?? fallback,
+    value: (key === 'join' ? merged.join?.map(shownJoinValue) : merged[key]) ?? fallback,
     from: origins.get(key)?.where ?? 'default',
   }));
   return { config: { ...config, settings }, origins, warnings };

@@ -65,9 +65,21 @@ export const OPTIONS: readonly OptionRow[] = [
     key: 'join',
     flag: 'join',
     kind: 'list',
-    value: 'HOST[:PORT]',
-    description: 'a host of the cluster to join; repeatable',
+    value: 'TOKEN|HOST[:PORT]',
+    description: 'a token from "overlayd invite", or a host of the cluster to join; repeatable',
     reloadable: true,
+  },
+  {
+    key: 'init',
+    flag: 'init',
+    kind: 'switch',
+    description: 'create a closed cluster, unless this host is a member of one',
+  },
+  {
+    key: 'encrypted',
+    flag: 'encrypted',
+    kind: 'switch',
+    description: 'with init: new networks of the cluster are encrypted by default',
   },
   {
     key: 'networks',
@@ -96,7 +108,8 @@ export const OPTIONS: readonly OptionRow[] = [
     key: 'open',
     flag: 'open',
     kind: 'switch',
-    description: 'do not warn that, without a keyring, any machine can join and control the cluster',
+    description:
+      'do not warn that any machine can join and control a cluster that is neither closed nor has a keyring',
     reloadable: true,
   },
   {

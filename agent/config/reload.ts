@@ -13,6 +13,8 @@ const FIELDS: Readonly<Record<string, keyof RunConfig>> = {
   'gossip-port': 'gossipPort',
   'data-port': 'dataPort',
   join: 'join',
+  init: 'isInit',
+  encrypted: 'isEncryptedByDefault',
   networks: 'networks',
   'join-all': 'joinAll',
   'static-peers': 'staticPeers',
@@ -66,6 +68,7 @@ export function withRunningUnderlay(running: RunConfig, wanted: RunConfig): RunC
 export function reloadableChanges(running: RunConfig, wanted: RunConfig): string[] {
   const changed = OPTIONS.filter(({ key }) => {
     const field = FIELDS[key];
+    if (key === 'join' && running.token !== wanted.token) return true;
     return field !== undefined && !isDeepStrictEqual(running[field], wanted[field]);
   });
   const fixed = changed.filter(({ reloadable }) => reloadable !== true).map(({ key }) => key);

@@ -5,6 +5,7 @@
  */
 import { TUNNEL_VERSIONS } from '../../proto/versions.ts';
 import { OverlaydError } from '../base/errors.ts';
+import { ClusterFile } from '../store/cluster-file.ts';
 import { ipFamily, parseHostPort } from './address.ts';
 import { DEFAULT_SOCKET, DEFAULT_STATE_DIR } from './defaults.ts';
 import { configError } from './layer.ts';
@@ -13,6 +14,7 @@ import { resolveNetworks, resolveStaticPeers } from './networks.ts';
 import { chooseAddress } from './own-address.ts';
 import type { RunConfig, Seed } from './run-config.ts';
 import type { RawConfig } from './schema.ts';
+import { isTokenText, readToken } from './token.ts';
 import type { Machine } from './underlay.ts';
 
 const DEFAULT_GOSSIP_PORT = 7946;
@@ -31,11 +33,13 @@ export async function resolveConfig(
   machine: Machine,
   locate: (key: keyof RawConfig) => string,
 ): Promise<Omit<RunConfig, 'settings'>> {
-  checkSealing(raw, locate);
+  const stateDir = raw['state-dir'] ?? DEFAULT_STATE_DIR;
+  const closing = closingOptions(raw, locate);
+  const isClosed = closing.token !== undefined || closing.isInit || new ClusterFile(stateDir).exists();
+  checkSealing(raw, isClosed, locate);
   const nodeName = raw['node-name'] ?? defaultNodeName(machine);
   const gossipPort = raw['gossip-port'] ?? DEFAULT_GOSSIP_PORT;
-  const join = (raw.join ?? []).map((text) => seed(text, gossipPort));
-  const stateDir = raw['state-dir'] ?? DEFAULT_STATE_DIR;
+  const join = (raw.join ?? []).flatMap((text) => seedsOf(text, gossipPort));
   const advertiseAddr = raw['advertise-addr'] ?? (await defaultAdvertiseAddr(machine, join, stateDir));
   const dataPathAddr = raw['data-path-addr'] ?? advertiseAddr;
   const underlayMtu = await underlayMtuOf(dataPathAddr, machine, raw['data-path-addr'] !== undefined);
@@ -57,6 +61,7 @@ export async function resolveConfig(
     gossipPort,
     dataPort,
     join,
+    ...closing,
     networks,
     staticPeers: resolveStaticPeers(
       raw['static-peers'] ?? [],
@@ -91,8 +96,28 @@ export async function resolveConfig(
   };
 }
 
+function closingOptions(
+  raw: RawConfig,
+  locate: (key: keyof RawConfig) => string,
+): Pick<RunConfig, 'token' | 'isInit' | 'isEncryptedByDefault'> {
+  const { init: isInit = false, encrypted: isEncryptedByDefault = false } = raw;
+  const tokens = [...new Set(raw.join?.filter(isTokenText))];
+  for (const token of tokens) readToken(token, locate('join'));
+  if (tokens.length > 1)
+    throw configError([{ where: locate('join'), message: 'there is more than one token' }], 'Keep one.');
+  if (isInit && tokens.length > 0) {
+    const message = 'init creates a cluster, but join has a token for an existing one';
+    throw configError([{ where: locate('init'), message }], 'Use init on the first host only.');
+  }
+  if (isEncryptedByDefault && !isInit) {
+    const hint = 'Set it together with init on the first host. The other hosts learn it from the cluster.';
+    throw configError([{ where: locate('encrypted'), message: 'encrypted is an option of init' }], hint);
+  }
+  return { token: tokens[0], isInit, isEncryptedByDefault };
+}
+
 /** Refuses encrypted networks that could only run in clear text. */
-function checkSealing(raw: RawConfig, locate: (key: keyof RawConfig) => string): void {
+function checkSealing(raw: RawConfig, isClosed: boolean, locate: (key: keyof RawConfig) => string): void {
   const encrypted = new Set(raw.networks?.flatMap(({ name, encrypted: is }) => (is === true ? [name] : [])));
   const [first] = encrypted;
   if (first === undefined) return;
@@ -107,12 +132,12 @@ function checkSealing(raw: RawConfig, locate: (key: keyof RawConfig) => string):
       },
     );
   };
-  if (raw.keyring === undefined) {
+  if (raw.keyring === undefined && !isClosed) {
     refuse(
       'OVL_KEYRING_MISSING',
       first,
       'but there is no keyring',
-      'Set --keyring FILE, with a key that all hosts have.',
+      'Create a closed cluster with "overlayd init", or set --keyring FILE, with a key that all hosts have.',
     );
   }
   if ((raw.workers ?? 1) > 1) {
@@ -207,10 +232,11 @@ function ownAddresses(machine: Machine): string {
   return `this machine has ${own.map(({ ip, interfaceName }) => `${ip} (${interfaceName})`).join(', ')}`;
 }
 
-function seed(text: string, defaultPort: number): Seed {
+function seedsOf(text: string, defaultPort: number): Seed[] {
+  if (isTokenText(text)) return readToken(text).addresses.map(({ ip, port }) => ({ host: ip, port }));
   const target = parseHostPort(text, defaultPort);
   if (target === undefined) throw configError([{ where: 'join', message: `"${text}" is not HOST[:PORT]` }]);
-  return target;
+  return [target];
 }
 
 function pathUnlessNone(text: string): string | undefined {

@@ -56,7 +56,14 @@ export interface RunConfig {
   readonly isAddrChosen: { readonly advertise: boolean; readonly dataPath: boolean };
   readonly gossipPort: number;
   readonly dataPort: number;
+  /** Includes the hosts that `token` names. */
   readonly join: readonly Seed[];
+  /** The join token among the values of `join`. It is a secret. */
+  readonly token: string | undefined;
+  /** Create a closed cluster, unless this host is a member of one. */
+  readonly isInit: boolean;
+  /** Applies to the cluster that `isInit` creates. */
+  readonly isEncryptedByDefault: boolean;
   readonly networks: readonly NetworkConfig[];
   readonly staticPeers: readonly StaticPeerConfig[];
   /** File of the gossip keys; undefined: gossip is not encrypted. */

@@ -8,6 +8,7 @@
 import { z } from 'zod';
 import { canonicalIp, canonicalMac, ipKind, parseCidr, parseHostPort } from './address.ts';
 import { parseInterval } from './interval.ts';
+import { isTokenText } from './token.ts';
 import { TUNNEL_VERSIONS } from '../../proto/versions.ts';
 import { LOG_FORMATS, LOG_LEVELS } from '../base/log-options.ts';
 
@@ -76,7 +77,10 @@ const pathOrNone = textOf('an absolute path or "none"', (text) => {
   // As DOCKER_HOST has it.
   return matching(/^\/[^\0]+$/)(text.replace(/^unix:\/\//, ''));
 });
-const hostPort = textOf('HOST or HOST:PORT', (text) => (parseHostPort(text, 1) ? text : undefined));
+// resolve.ts checks tokens, with an error that does not quote them.
+const joinValue = textOf('HOST or HOST:PORT', (text) =>
+  isTokenText(text) || parseHostPort(text, 1) ? text : undefined,
+);
 const metricsAddr = textOf('IP:PORT or "none"', (text) => {
   if (['none', 'off'].includes(text.toLowerCase())) return 'none';
   // As other programs read it: all addresses.
@@ -174,7 +178,9 @@ export const configSchema = z.strictObject({
   'data-path-addr': unicastIp.optional(),
   'gossip-port': port.optional(),
   'data-port': port.optional(),
-  join: z.array(hostPort, 'expected a list of HOST[:PORT]').optional(),
+  join: z.array(joinValue, 'expected a list of HOST[:PORT]').optional(),
+  init: z.boolean('expected true or false').optional(),
+  encrypted: z.boolean('expected true or false').optional(),
   networks: z.array(networkSchema, 'expected a list of networks').optional(),
   keyring: keyringPath.optional(),
   open: z.boolean('expected true or false').optional(),

@@ -11,6 +11,7 @@ import { isIPv6 } from 'node:net';
 import { hostname, networkInterfaces } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { asInformation } from '../base/journal-priority.ts';
+import { ClusterFile } from '../store/cluster-file.ts';
 import { membersBefore } from '../store/known-peers.ts';
 import { numericSocket } from '../io/numeric-socket.ts';
 import { canonicalIp } from './address.ts';
@@ -83,7 +84,7 @@ export const thisMachine: Machine = {
     const found = await Promise.race([lookup(host, { all: true }).catch(() => []), late]);
     return found.flatMap(({ address }) => canonicalIp(address) ?? []);
   },
-  membersBefore,
+  membersBefore: (stateDir) => [...membersBefore(stateDir), ...new ClusterFile(stateDir).memberIps()],
   addresses() {
     return Object.entries(networkInterfaces()).flatMap(([interfaceName, addresses = []]) =>
       addresses.map(({ address, cidr }) => ({

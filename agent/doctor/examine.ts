@@ -14,6 +14,8 @@ import type { RunConfig } from '../config/run-config.ts';
 import { thisMachine } from '../config/underlay.ts';
 import { hasWayOut, withoutDefaultGateways } from '../docker/driver/idle-gateway.ts';
 import { OverlaydError } from '../base/errors.ts';
+import { checkClusterFile } from '../enrolment/findings.ts';
+import { startsClosed } from '../enrolment/start.ts';
 import { notReadyFinding } from '../gossip/readiness.ts';
 import type { FdbEntry } from '../networks/schemas.ts';
 import type { Status } from '../status/schemas.ts';
@@ -184,8 +186,9 @@ async function withoutDaemon(
   findings.push(
     ...checkRights([config.dataPort, config.gossipPort]),
     ...checkStateDir(config.stateDir),
-    ...checkOpenCluster(config),
-    ...checkKeyringFile(config.keyringFile),
+    ...(startsClosed(config)
+      ? checkClusterFile(config.stateDir, config.isInit || config.token !== undefined)
+      : [...checkOpenCluster(config), ...checkKeyringFile(config.keyringFile)]),
     ...checkIdentitiesFile(config.identitiesFile),
     ...(await checkPortsFree(config)),
     ...(await checkSeeds(config.join)),

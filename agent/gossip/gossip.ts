@@ -12,6 +12,7 @@ import type { Log } from '../base/log.ts';
 import type { Notices } from '../base/notices.ts';
 import { formatHostPort, ipFamily, parseHostPort } from '../config/address.ts';
 import type { RunConfig, Seed } from '../config/run-config.ts';
+import { isTokenText } from '../config/token.ts';
 import { thisMachine } from '../config/underlay.ts';
 import type { Feature, ReloadStep } from '../feature/feature.ts';
 import type { KeySource } from '../keyring/key-mismatch.ts';
@@ -42,6 +43,13 @@ export interface GossipOptions {
   readonly log: Log;
 }
 
+/** What the membership in a closed cluster adds to the seeds. */
+export interface ExpectedHosts {
+  hasPeers(): boolean;
+  /** The IP addresses of the hosts that this one is trying to join. */
+  addresses(): readonly string[];
+}
+
 export class Gossip implements Feature {
   readonly swim: Swim;
   readonly joinProblems: JoinProblems;
@@ -57,6 +65,7 @@ export class Gossip implements Feature {
   readonly #isAddrChosen: boolean;
   readonly #family: 4 | 6;
   readonly #stopNoting: () => void;
+  #expected: ExpectedHosts | undefined;
 
   private constructor(options: GossipOptions, node: GossipNode, joinProblems: JoinProblems) {
     const { config, swim, state, known, log } = options;
@@ -140,10 +149,14 @@ export class Gossip implements Feature {
     return this.#node.listenAlso(ips);
   }
 
+  expect(hosts: ExpectedHosts): void {
+    this.#expected = hosts;
+  }
+
   /** Underlay addresses of other hosts, the most reliable first: live hosts, seeds, former members. */
   otherAddresses(): readonly string[] {
     const alive = otherMembers(this.swim).filter(({ state }) => state === 'alive');
-    const seeds = this.#seedAddresses.map(({ ip }) => ip);
+    const seeds = [...(this.#expected?.addresses() ?? []), ...this.#seedAddresses.map(({ ip }) => ip)];
     const before = this.#known.addresses.map(({ ip }) => ip).toReversed();
     return [...new Set([...alive.map(({ addr }) => addr.ip), ...seeds, ...before])].slice(0, OTHERS_MAX);
   }
@@ -153,13 +166,13 @@ export class Gossip implements Feature {
     return this.swim.upCount <= 1;
   }
 
-  /** True if no seeds are configured or another host is alive: then this host's view of the cluster is complete. */
+  /** True if no other host is expected, or one is alive: then this host's view of the cluster is complete. */
   isSettled(): boolean {
-    if (this.#seeds.seeds.length === 0) return true;
+    if (this.#seeds.seeds.length === 0 && this.#expected?.hasPeers() !== true) return true;
     return otherMembers(this.swim).some(({ state }) => state === 'alive');
   }
 
-  notReady(): Exclude<NotReady, 'revoked'> | undefined {
+  notReady(): Extract<NotReady, 'alone' | 'left'> | undefined {
     if (this.swim.self.state === 'left') return 'left';
     return this.isSettled() ? undefined : 'alone';
   }
@@ -243,6 +256,10 @@ export class Gossip implements Feature {
 }
 
 function seedOf(text: string, defaultPort: number): Seed {
+  if (isTokenText(text)) {
+    const hint = 'Send a token to POST /v1/cluster/join.';
+    throw new OverlaydError('OVL_ADDRESS_INVALID', 'a token is not an address', { hint, exitCode: 2 });
+  }
   const seed = parseHostPort(text, defaultPort);
   if (seed !== undefined) return seed;
   throw new OverlaydError('OVL_ADDRESS_INVALID', `${JSON.stringify(text)} is not HOST[:PORT]`, {

@@ -10,6 +10,10 @@ export const NOT_READY = {
     what: 'it has left the cluster, so its view of other hosts is outdated',
     cure: 'Rejoin with "overlayd join ADDR".',
   },
+  'not-admitted': {
+    what: 'it has not been admitted to a cluster',
+    cure: 'Run "overlayd invite" on a member, and the line that it prints on this host. On the first host, run "overlayd init".',
+  },
   revoked: {
     what: 'it is revoked, so other hosts reject it',
     cure: 'If this is a mistake, run "overlayd revoke --undo" on a host that is a member.',

@@ -34,6 +34,8 @@ export interface DefinitionsOptions {
   readonly state: StateNode;
   readonly limits: SpecLimits;
   readonly file: { read(): SavedNetworks | undefined; write(networks: SavedNetworks): void };
+  /** Whether a new network is encrypted if its request does not say. Throws OverlaydError. */
+  readonly isEncryptedByDefault?: () => boolean;
   /** Published ports of `mesh` networks are open on this host. */
   readonly isIngress?: boolean;
   /** Whether a host failed without leaving. */
@@ -169,8 +171,14 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     this.#step();
     const standing = this.find(spec.name);
     if (standing !== undefined) return sameOrThrow(spec, standing);
+    // The default applies to new networks only, and lowers the largest MTU.
+    const complete = {
+      ...spec,
+      encrypted: spec.encrypted ?? this.#options.isEncryptedByDefault?.() ?? false,
+    };
+    checkSpec(complete, this.#options.limits);
     try {
-      this.#keeper.make(monotonicMs(), this.#newNetwork(spec));
+      this.#keeper.make(monotonicMs(), this.#newNetwork(complete));
     } catch (cause) {
       if (!(cause instanceof RangeError)) throw cause;
       throw new OverlaydError(

@@ -52,7 +52,7 @@ export function checkSpec(spec: NetworkSpec, limits: SpecLimits): void {
       'OVL_KEYRING_MISSING',
       `network "${spec.name}" cannot be encrypted: this host has no keyring`,
       {
-        hint: 'Start overlayd with --keyring FILE, with a key that all hosts have, or omit --encrypted.',
+        hint: 'Close the cluster with "overlayd init --adopt", start all hosts with --keyring FILE, or omit --encrypted.',
         exitCode: 2,
       },
     );

@@ -38,6 +38,7 @@ export interface NetworkParts {
   readonly tapMtus: TapMtus;
   readonly paths: Pick<PathKeeper, 'takenBy'>;
   readonly keys: { readonly isEncrypted: boolean };
+  readonly cluster: { isEncryptedByDefault(): boolean };
   /** Starts encrypted sessions; false if gossip is not encrypted. */
   readonly startSealing: () => boolean;
   readonly log: Log;
@@ -69,6 +70,7 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
       },
     },
     file: new NetworkFile(config.stateDir, log),
+    isEncryptedByDefault: () => parts.cluster.isEncryptedByDefault(),
     isIngress: config.isIngress,
     isAway: (host) => swim.member(host)?.state === 'dead',
     log,
@@ -150,7 +152,7 @@ function prepareSealing(network: string, { config, startSealing }: NetworkParts)
     'OVL_KEYRING_MISSING',
     `network "${network}" is encrypted, and this host has no keyring`,
     {
-      hint: 'Start overlayd with --keyring FILE, with a key that all hosts have.',
+      hint: 'Close the cluster with "overlayd init --adopt", or start overlayd with --keyring FILE, with a key that all hosts have.',
     },
   );
 }

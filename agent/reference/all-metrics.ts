@@ -1,5 +1,6 @@
 /** The metrics of all features, without a daemon, for the reference pages. */
 import { dataplaneMetrics } from '../dataplane/metrics.ts';
+import { clusterMetrics } from '../enrolment/metrics.ts';
 import { forwardingMetrics } from '../forwarding/metrics.ts';
 import { gossipMetrics } from '../gossip/metrics.ts';
 import { ipamMetrics } from '../ipam/metrics.ts';
@@ -25,6 +26,7 @@ export const METRICS: readonly Metric[] = [
   ...portsMetrics(NOTHING),
   ...memberMetrics(NOTHING),
   ...gossipMetrics(NOTHING, NOTHING),
+  ...clusterMetrics(NOTHING, NOTHING),
   ...peerMetrics(NOTHING),
   ...linkMetrics(NOTHING),
 ];

@@ -25,6 +25,8 @@ import { openDriverStore } from '../docker/driver/driver-store.ts';
 import { ContainerFile } from '../docker/watcher/container-file.ts';
 import { TapRecovery } from '../docker/tap-recovery.ts';
 import { doctorRoutes } from '../doctor/api.ts';
+import { ClusterFeature } from '../enrolment/feature.ts';
+import { prepareCluster } from '../enrolment/start.ts';
 import { ExplainFeature } from '../explain/feature.ts';
 import { explainNetworks } from '../explain/networks.ts';
 import { FeatureStack } from '../feature/stack.ts';
@@ -113,7 +115,8 @@ async function start(
   const group = socketGroup(config.socketGroup);
   features.add(claimStateFolder(config.stateDir));
   // Read first, so that an unreadable file does not leave the host half started.
-  const keys = new GossipKeys(config, log);
+  const clusterStart = prepareCluster(config);
+  const keys = new GossipKeys(config, log, clusterStart.mode);
   const { identity, original } = await openIdentity({ config, keys, log });
   const { identitiesFile } = config;
   const listed = identitiesFile === undefined ? undefined : readIdentitiesFile(identitiesFile);
@@ -162,6 +165,9 @@ async function start(
   const { reconciler } = forwarding;
   const keyring = features.add(
     new KeyringFeature({ config, keys, swim, state, onAnnounce: () => gossip.touch(), log }),
+  );
+  const cluster = features.add(
+    new ClusterFeature({ config, clusterStart, identity, state, gossip, keys, keyring, stop: fail, log }),
   );
   const { control: identities } = features.add(
     new IdentityFeature({
@@ -212,6 +218,7 @@ async function start(
       tapMtus,
       paths: links.paths,
       keys,
+      cluster,
       startSealing: () => links.startSealing(),
       log,
     }),
@@ -369,7 +376,7 @@ async function start(
       containerFile,
       sealingProblem: () => (keys.isEncrypted ? undefined : 'this host has no keyring'),
       networks: local,
-      isMirroring: () => running.now.dockerNetworks === 'on',
+      isMirroring: () => ({ on: true, off: false, auto: cluster.isClosed() })[running.now.dockerNetworks],
       isAttached: (id) => joined.isAttachedByHand(id),
       addresses,
       tapNetwork: (name) => joined.list().find(({ tap }) => tap === name)?.name,
@@ -425,7 +432,7 @@ async function start(
   );
 
   const notReady = (): NotReady | undefined =>
-    identities.revokedSelf() === undefined ? gossip.notReady() : 'revoked';
+    identities.revokedSelf() === undefined ? (cluster.notReady() ?? gossip.notReady()) : 'revoked';
   features.add(
     new ListingsFeature({ gossip, identities: state.identities, networks, services, notReady, log }),
   );
@@ -444,6 +451,7 @@ async function start(
       networks: () => networks.view.list(),
       isSealing: () => joined.list().some(({ encrypted }) => encrypted),
       notReady,
+      cluster: () => cluster.info(),
       gossipEncryption: () => keyring.summary(),
       identity: () => {
         const revoked = identities.revokedSelf();
@@ -471,9 +479,11 @@ async function start(
         config: running.now,
         dataplane,
         docker,
+        cluster: cluster.info(),
         gossipEncryption: keyring.summary(),
         tapOf: (name) => configured.tapOf(name),
       }),
+    firstInvitation: () => cluster.firstInvitation(),
     config: () => running.now,
     reload: (next) =>
       features.reload(next, () => {

@@ -1,5 +1,6 @@
 /** What `overlayd run` is told by the daemon. */
 import type { RunConfig } from '../config/run-config.ts';
+import type { ClusterInfo, NewInvitation } from '../enrolment/schemas.ts';
 import type { GossipEncryption } from '../keyring/schemas.ts';
 
 export interface StartupNetwork {
@@ -34,6 +35,7 @@ export interface StartupReport {
   /** `IP:PORT`, undefined when off. */
   readonly metricsAddr: string | undefined;
   readonly seeds: readonly string[];
+  readonly cluster: ClusterInfo;
   readonly gossipEncryption: GossipEncryption;
   readonly networks: readonly StartupNetwork[];
   /** Problems of the configuration, each with its fix. */
@@ -43,6 +45,8 @@ export interface StartupReport {
 /** A daemon as `overlayd run` holds it. */
 export interface Daemon {
   report(): StartupReport;
+  /** Creates an invitation if this run has created the cluster. */
+  firstInvitation(): Promise<NewInvitation | undefined>;
   /** Milliseconds since the packet loop last said that it lives. */
   heartbeatAgeMs(): number;
   /** As it is now, after reloads. */
@@ -50,6 +54,6 @@ export interface Daemon {
   /** Takes over what may change while running, all or nothing; the caller has refused everything else. */
   reload(config: RunConfig): Promise<void>;
   stop(options: { readonly removeTaps: boolean }): Promise<void>;
-  /** Resolves when the daemon can no longer do its work (a worker died, a socket failed); never otherwise. */
+  /** Resolves when the daemon can no longer do its work (a worker died, a socket failed), or with a RestartRequest. */
   readonly failed: Promise<Error>;
 }

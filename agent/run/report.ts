@@ -2,6 +2,7 @@
 import { formatHostPort } from '../config/address.ts';
 import type { StartupNetwork, StartupReport } from './report-schema.ts';
 import { driverLine, quoted } from '../docker/command-line.ts';
+import { clusterText } from '../enrolment/summary.ts';
 import { renderTable } from '../cli/output.ts';
 
 export function renderReport(report: StartupReport): string {
@@ -9,6 +10,7 @@ export function renderReport(report: StartupReport): string {
   const lines = [
     `overlayd ${report.version} is up`,
     `  node        ${report.node}`,
+    `  cluster     ${clusterText(report.cluster)}`,
     `  gossip      ${formatHostPort(report.advertiseAddr, report.gossipPort)} (UDP and TCP)`,
     `  sealing     ${sealingText(report)}`,
     `  data        ${formatHostPort(report.dataPathAddr, report.dataPort)} (UDP, VXLAN)`,
@@ -24,6 +26,7 @@ export function renderReport(report: StartupReport): string {
     'To attach containers to a network, run on every host:',
     ...networks.map((network) => `  ${dockerHelp(network, report)}`),
   ];
+  if (report.cluster.id !== undefined) lines.push('To add a host, run: overlayd invite');
   for (const warning of report.warnings) lines.push('', `Warning: ${warning}`);
   return `${lines.join('\n')}\n`;
 }

@@ -6,6 +6,7 @@ import type { Route, RouteSpec } from '../api/route.ts';
 import { captureApi } from '../capture/api.ts';
 import { mirrorApi } from '../docker/mirror/api.ts';
 import { doctorApi } from '../doctor/api.ts';
+import { clusterApi } from '../enrolment/api.ts';
 import { explainApi } from '../explain/api.ts';
 import { gossipApi } from '../gossip/api.ts';
 import { identityApi } from '../identity/api.ts';
@@ -25,6 +26,7 @@ const APIS = [
   servicesApi,
   ipamApi,
   gossipApi,
+  clusterApi,
   keyringApi,
   identityApi,
   portsApi,

@@ -12,6 +12,8 @@ import { reloadableChanges, withRunningUnderlay } from '../config/reload.ts';
 import type { NetworkConfig } from '../config/run-config.ts';
 import { thisMachine } from '../config/underlay.ts';
 import { StandbyFiles } from '../docker/standby.ts';
+import { joinInstructions } from '../enrolment/cli/invite.ts';
+import { RestartRequest } from '../enrolment/forget.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { asInformation } from '../base/journal-priority.ts';
 import { createLog } from '../base/log.ts';
@@ -33,6 +35,15 @@ const STOP_DEADLINE_MS = 15_000;
 
 /** Resolves with the exit code when the daemon has ended. Throws OverlaydError when it cannot start. */
 export async function serve(given: Sources, context: CliContext): Promise<number> {
+  for (;;) {
+    const outcome = await serveOnce(given, context);
+    if (outcome !== 'restart') return outcome;
+    // systemd hands the containers' TAPs only to a new process, and the unit starts one.
+    if (context.environment['NOTIFY_SOCKET'] !== undefined) return EXIT.good;
+  }
+}
+
+async function serveOnce(given: Sources, context: CliContext): Promise<number | 'restart'> {
   // The file is chosen once, so that a reload fails if it has been deleted.
   const file = chooseConfigFile(given.configFile, given.environment);
   const sources = { ...given, configFile: file.path ?? '' };
@@ -57,6 +68,11 @@ export async function serve(given: Sources, context: CliContext): Promise<number
     const manager = new ServiceManager(context.environment);
     const daemon = await startDaemon(config, openDescriptorStore(context.environment, manager), log);
     context.err(asInformation(renderReport(daemon.report())));
+    // Anything but a terminal may be a log, which must not contain a token.
+    const invitation = process.stderr.isTTY
+      ? await daemon.firstInvitation().catch(() => undefined)
+      : undefined;
+    if (invitation !== undefined) context.err(joinInstructions(invitation));
     warn(daemon, log);
     log.info({ addr: config.advertiseAddr }, `${config.nodeName} is up`);
     standby.up(daemon.report().dockerDriver?.path);
@@ -72,13 +88,16 @@ export async function serve(given: Sources, context: CliContext): Promise<number
     const unwatch = feedWatchdog(manager, () => daemon.heartbeatAgeMs());
     signals.onReload(reloader(sources, daemon, log, manager));
     const failure = await Promise.race([signals.stop, daemon.failed]);
+    const isRestart = failure instanceof RestartRequest;
     if (failure === undefined) log.info({}, 'stopping');
+    else if (isRestart) log.info({}, 'restarting without the membership');
     else log.error({ err: failure }, 'stopping after a fatal error');
     clearTimeout(settled);
     stopCompacting?.();
     manager.stopping();
-    const stopped = await stopInTime(daemon, daemon.config().removeTapsOnExit, log);
+    const stopped = await stopInTime(daemon, !isRestart && daemon.config().removeTapsOnExit, log);
     unwatch();
+    if (isRestart && stopped) return 'restart';
     return failure === undefined && stopped ? EXIT.good : EXIT.failed;
   } catch (error) {
     standby.failed(error);

@@ -13,13 +13,14 @@ export interface ReportParts {
   readonly config: RunConfig;
   readonly dataplane: Dataplane;
   readonly docker: DockerSide;
+  readonly cluster: StartupReport['cluster'];
   readonly gossipEncryption: GossipEncryption;
   /** Of a network of the configuration, by its name. */
   readonly tapOf: (network: string) => OpenedTap | undefined;
 }
 
 export function startupReport(parts: ReportParts): StartupReport {
-  const { config, dataplane, docker, gossipEncryption, tapOf } = parts;
+  const { config, dataplane, docker, cluster, gossipEncryption, tapOf } = parts;
   const { metricsAddr } = config;
   const isSealing = config.networks.some(({ encrypted }) => encrypted);
   return {
@@ -36,10 +37,11 @@ export function startupReport(parts: ReportParts): StartupReport {
     dockerDriver: docker.driver,
     metricsAddr: metricsAddr === undefined ? undefined : formatHostPort(metricsAddr.host, metricsAddr.port),
     seeds: config.join.map(({ host, port }) => formatHostPort(host, port)),
+    cluster,
     gossipEncryption,
     warnings: [
       ...config.networks.flatMap((network) => routeOverlaps(network).map(overlapText)),
-      ...openClusterWarnings(config),
+      ...(cluster.access === 'closed' ? [] : openClusterWarnings(config)),
     ],
     networks: config.networks.map(({ name, vni, tap, mtu, subnet, subnet6, gateway, ipRange, encrypted }) => {
       const opened = tapOf(name);

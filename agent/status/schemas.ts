@@ -3,6 +3,7 @@ import { z } from 'zod';
 import { count, countsByName } from '../api/schema.ts';
 import { memberStateSchema } from '../gossip/schemas.ts';
 import { lostInterfaceSchema } from '../docker/schemas.ts';
+import { clusterSchema } from '../enrolment/schemas.ts';
 import { revokedSchema } from '../identity/schemas.ts';
 import { gossipEncryptionSchema } from '../keyring/schemas.ts';
 import { networkSummarySchema } from '../networks/schemas.ts';
@@ -31,8 +32,10 @@ export const statusSchema = z.object({
   node: z.string(),
   version: z.string(),
   ready: z.boolean(),
-  /** Why the host is not ready: no other host found yet, it has left, or it is revoked. Absent when ready. */
-  notReady: z.enum(['alone', 'left', 'revoked']).optional(),
+  /** Why the host is not ready: no other host found yet, it has left, is revoked, or is not admitted. Absent when ready. */
+  notReady: z.enum(['alone', 'left', 'revoked', 'not-admitted']).optional(),
+  /** Absent from older daemons. */
+  cluster: clusterSchema.optional(),
   uptimeSeconds: z.number().min(0),
   advertiseAddr: z.string(),
   dataPathAddr: z.string(),

@@ -17,6 +17,7 @@ export interface StatusParts {
   /** Whether this host takes part in an encrypted network. */
   readonly isSealing: () => boolean;
   readonly notReady: () => NotReady | undefined;
+  readonly cluster: () => NonNullable<Status['cluster']>;
   readonly gossipEncryption: () => GossipEncryption;
   /** This host's own key. */
   readonly identity: () => Pick<Status, 'identity' | 'revoked'>;
@@ -36,6 +37,7 @@ export function statusOf(parts: StatusParts, peers: readonly Peer[]): Status {
     version: VERSION,
     ready: notReady === undefined,
     ...(notReady !== undefined && { notReady }),
+    cluster: parts.cluster(),
     uptimeSeconds: Math.round(parts.uptimeMs() / 1_000),
     advertiseAddr: config.advertiseAddr,
     dataPathAddr: config.dataPathAddr,

@@ -165,7 +165,7 @@ export class DockerNetworks {
         'OVL_KEYRING_MISSING',
         `encrypted networks are not available: ${sealingProblem}`,
         {
-          hint: 'Start overlayd on all hosts with --keyring FILE.',
+          hint: 'Close the cluster with "overlayd init --adopt", or start overlayd on all hosts with --keyring FILE.',
         },
       );
     }

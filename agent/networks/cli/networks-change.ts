@@ -56,13 +56,13 @@ export function createCommand(context: CliContext): Command {
     )
     .option('--vni <N>', 'VXLAN network identifier (default: a free one)')
     .option('--mtu <N>', 'MTU of interfaces on it (default: what the underlay of this host carries)')
-    .option('--encrypted', 'encrypt traffic between hosts; all need a keyring')
+    .option('--encrypted', 'encrypt traffic between hosts; needs a closed cluster or a keyring')
     .option('--internal', 'internal network without external connectivity')
     .addOption(new Option('--label <KEY=VALUE>', 'a label; repeatable').argParser(collect))
     .addOption(
       new Option(
         '--opt <KEY=VALUE>',
-        'routed: its containers reach those of all other routed networks; mesh: published ports answer on every host; host-gateway=false: the hosts are never its gateway; guard=off: containers of the Docker driver may send anything, such as answers of a DHCP server; guard=strict: only from addresses that Docker gave them',
+        'encrypted, encrypted=false: overrides the default of the cluster; routed: its containers reach those of all other routed networks; mesh: published ports answer on every host; host-gateway=false: the hosts are never its gateway; guard=off: containers of the Docker driver may send anything, such as answers of a DHCP server; guard=strict: only from addresses that Docker gave them',
       ).argParser(collect),
     )
     .action(async (name: string, _: unknown, command: Command) => {
@@ -155,7 +155,7 @@ export function detachCommand(context: CliContext): Command {
 
 /** Also checked here, so that an error names the flag. */
 function createSpec(name: string, flags: CreateFlags): NetworkCreate {
-  const { subnet: subnets, gateway, vni, mtu, encrypted, internal, label = [], opt = [] } = flags;
+  const { subnet: subnets, gateway, vni, mtu, internal, label = [], opt = [] } = flags;
   const hasNoGateway = gateway?.includes(NO_GATEWAY) === true;
   if (hasNoGateway && gateway.length > 1) {
     throw new OverlaydError('OVL_USAGE', '--gateway none cannot be combined with a gateway address', {
@@ -163,7 +163,8 @@ function createSpec(name: string, flags: CreateFlags): NetworkCreate {
       exitCode: 2,
     });
   }
-  const opts = hasNoGateway ? [...opt, 'host-gateway=false'] : opt;
+  const labelOpts = opt.filter((each) => pairOf(each)[0] !== 'encrypted');
+  const opts = hasNoGateway ? [...labelOpts, 'host-gateway=false'] : labelOpts;
   const labels = { ...Object.fromEntries(label.map(pairOf)), ...labelsOf(opts) };
   const given = {
     name,
@@ -171,7 +172,7 @@ function createSpec(name: string, flags: CreateFlags): NetworkCreate {
     gateways: hasNoGateway ? undefined : gateway,
     vni: vni === undefined ? undefined : numberIfDigits(vni),
     mtu: mtu === undefined ? undefined : numberIfDigits(mtu),
-    encrypted,
+    encrypted: encryptionOf(flags),
     internal,
     labels: label.length + opts.length === 0 ? undefined : labels,
   };
@@ -181,6 +182,15 @@ function createSpec(name: string, flags: CreateFlags): NetworkCreate {
   if (result.success) return result.data;
   const messages = result.error.issues.map(({ path: [key], message }) => `${flagOf(key)}: ${message}`);
   throw new OverlaydError('OVL_USAGE', messages.join('\n'), { exitCode: 2 });
+}
+
+/** Undefined: the default of the cluster applies. */
+function encryptionOf({ encrypted, opt = [] }: CreateFlags): boolean | undefined {
+  const values = opt.map(pairOf).flatMap(([key, value]) => (key === 'encrypted' ? [value || 'true'] : []));
+  const [value, ...others] = new Set([...values, ...(encrypted === true ? ['true'] : [])]);
+  if (value === undefined) return undefined;
+  if (others.length === 0 && ['true', 'false'].includes(value)) return value === 'true';
+  throw new OverlaydError('OVL_USAGE', '--opt encrypted: expected either true or false', { exitCode: 2 });
 }
 
 function flagOf(key: PropertyKey | undefined): string {
@@ -201,7 +211,7 @@ function labelsOfOption(key: string, value: string): Readonly<Record<string, str
     return hostGatewayLabels(value !== 'false');
   throw new OverlaydError(
     'OVL_USAGE',
-    `--opt ${key}: there is only routed, mesh, guard=off and guard=strict, and host-gateway=false`,
+    `--opt ${key}: there is only encrypted, routed, mesh, guard=off and guard=strict, and host-gateway=false`,
     {
       exitCode: 2,
     },

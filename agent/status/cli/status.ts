@@ -3,6 +3,7 @@ import type { Command } from 'commander';
 import { OverlaydError } from '../../base/errors.ts';
 import { splitDrops } from '../../base/harmless-drops.ts';
 import { formatHostPort } from '../../config/address.ts';
+import { clusterText } from '../../enrolment/summary.ts';
 import { NOT_READY } from '../../gossip/readiness.ts';
 import type { Status } from '../schemas.ts';
 import { clientVerb, withClient } from '../../cli/client-command.ts';
@@ -129,6 +130,7 @@ function renderStatus(context: CliContext, status: Status, options: ClientOption
     ...revokedLine(status),
     ...lostInterfaceLines(status).map((line) => colour('red', line)),
     ...notReadyLine(status),
+    ...(status.cluster === undefined ? [] : [`cluster    ${printable(clusterText(status.cluster))}`]),
     `gossip     ${formatHostPort(status.advertiseAddr, status.gossipPort)}`,
     `sealing    ${sealingText(status.gossipEncryption)}`,
     `data       ${formatHostPort(status.dataPathAddr, status.dataPort)}, ${ioText(status)}, ${workers}`,

@@ -31,6 +31,7 @@ import { statusRoutes } from '../../../agent/status/api.ts';
 import type { StatusReaders } from '../../../agent/status/api.ts';
 import type { NetworkDetail } from '../../../agent/networks/schemas.ts';
 import { OverlaydError } from '../../../agent/base/errors.ts';
+import { fakeClusterRoutes } from './fake-cluster.ts';
 import {
   BLUE,
   DUAL,
@@ -136,6 +137,7 @@ export function routesOf(view: FakeView): Route[] {
     })),
     ...ipamRoutes(addresses, nameOf),
     ...gossipRoutes(view),
+    ...fakeClusterRoutes(),
     ...keyringRoutes(() => ({
       list: () => view.keyring(),
       add: (key) => view.keyringAdd(key),

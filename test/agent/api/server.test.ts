@@ -22,6 +22,9 @@ import { fakeView, routesOf, scratchDirectory, silentLog, startFakeDaemon } from
 
 const BODIES: Readonly<Record<string, object>> = {
   '/v1/join': { addresses: ['192.0.2.2'] },
+  '/v1/cluster': { encrypted: true },
+  '/v1/cluster/join': { token: 'ovd1.A' },
+  '/v1/invitations': { ttlSeconds: 60 },
   '/v1/networks': { name: 'green', subnets: ['10.9.0.0/16'] },
   '/v1/networks/overlay/update': { mesh: true },
   '/v1/networks/overlay/attach': { tap: 'blue0' },

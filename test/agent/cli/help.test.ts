@@ -17,6 +17,9 @@ const SILENT: CliContext = {
 void tap.test('help of every verb, examples first', async (t) => {
   const verbs = (await buildProgram(SILENT)).commands.map((command) => command.name());
   t.strictSame(verbs, [
+    'init',
+    'invite',
+    'join',
     'run',
     'status',
     'peers',
@@ -27,7 +30,6 @@ void tap.test('help of every verb, examples first', async (t) => {
     'fdb',
     'capture',
     'explain',
-    'join',
     'leave',
     'keyring',
     'identities',

@@ -137,6 +137,7 @@ void tap.test('the start-up report', async (t) => {
     dockerDriver: { name: 'overlayd', path: '/run/docker/plugins/overlayd.sock' },
     metricsAddr: '127.0.0.1:9472',
     seeds: ['192.0.2.2:7946'],
+    cluster: { access: 'closed', id: '7f3c9a02', members: 2, encryptedByDefault: true } as const,
     gossipEncryption: { mode: 'required', primary: '3f1c000000000001', keys: 1 } as const,
     networks: [
       OVERLAY,
@@ -164,7 +165,11 @@ void tap.test('the start-up report', async (t) => {
     warnings: [],
     networks: [OVERLAY],
   };
-  const inClear = { ...alone, gossipEncryption: { mode: 'off' } as const };
+  const inClear = {
+    ...alone,
+    cluster: { access: 'open' } as const,
+    gossipEncryption: { mode: 'off' } as const,
+  };
   const text = `${renderReport(report)}\n${renderReport(inClear)}`;
   t.equal(text, golden('test/agent/cli/golden/report.txt', text), 'UPDATE_GOLDEN=1 writes it anew');
 });

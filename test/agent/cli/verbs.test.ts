@@ -191,7 +191,16 @@ void tap.test('exit codes', async (t) => {
     ['networks create a/b', 2, /NAME: expected a name of 1 to 63 letters/],
     ['networks create x --vni 0', 2, /--vni: expected a whole number, 1 to 16777215, got 0/],
     ['networks create x --opt guard=on', 2, /--opt guard is off or strict, not "on"/],
-    ['networks create x --opt mtu=9', 2, /--opt mtu: there is only routed, mesh, guard=off and guard=strict/],
+    [
+      'networks create x --opt mtu=9',
+      2,
+      /--opt mtu: there is only encrypted, routed, mesh, guard=off and guard=strict/,
+    ],
+    [
+      'networks create x --encrypted --opt encrypted=false',
+      2,
+      /--opt encrypted: expected either true or false/,
+    ],
     ['networks create x --vni many', 2, /--vni: expected a whole number/],
     ['networks create x --subnet 10.1.2.3/16', 2, /--subnet: .*the subnet is 10.1.0.0\/16/],
     ['networks create x --gateway here', 2, /--gateway: expected an IP address/],

@@ -1,0 +1,70 @@
+/** `overlayd init`: creates a closed cluster, and prints the command that adds the next host. */
+import type { Command } from 'commander';
+import { clientVerb } from '../../cli/client-command.ts';
+import type { ClientOptions } from '../../cli/client-command.ts';
+import type { CliContext } from '../../cli/context.ts';
+import { printJson } from '../../cli/output.ts';
+import { ipKind, parseHostPort } from '../../config/address.ts';
+import { clusterApi } from '../api.ts';
+import { checkNoFormerPeers } from '../refusals.ts';
+import type { ClusterChange, NewInvitation } from '../schemas.ts';
+import { stateDirOption, tellStored, withDaemon } from './daemon-access.ts';
+import type { DaemonPlace, Prepare } from './daemon-access.ts';
+import { joinInstructions } from './invite.ts';
+
+interface InitOptions extends ClientOptions, DaemonPlace {
+  readonly encrypted?: true;
+}
+
+interface InitResult extends ClusterChange {
+  readonly invitation: NewInvitation;
+}
+
+export function initCommand(context: CliContext): Command {
+  return clientVerb('init', 'create a closed cluster, start the service, and print a join token', [
+    'overlayd init',
+    'overlayd init --encrypted',
+  ])
+    .option('--encrypted', 'encrypt new networks by default')
+    .addOption(stateDirOption())
+    .action((options: InitOptions) => init(context, options));
+}
+
+async function init(context: CliContext, options: InitOptions): Promise<void> {
+  const encrypted = options.encrypted === true;
+  let isRequested = false;
+  const prepare: Prepare = (file, stateDir) => {
+    const content = file.read();
+    if (content?.membership !== undefined) return undefined;
+    if (content === undefined) checkNoFormerPeers(stateDir, 'init');
+    isRequested = true;
+    return { request: { type: 'init', encrypted } };
+  };
+  const result = await withDaemon(context, options, prepare, async (client): Promise<InitResult> => {
+    const { cluster, wasMember } = await client.ask(clusterApi.init, { body: { encrypted } });
+    const invitation = await client.ask(clusterApi.invite, { body: {} });
+    return { cluster, wasMember: wasMember && !isRequested, invitation };
+  });
+  if (result === undefined) {
+    const what = isRequested ? 'The cluster is created at the next start.' : 'This host is a member already.';
+    return tellStored(context, options, `${what} Now run "overlayd run", and then "overlayd invite".`);
+  }
+  if (options.output === 'json') printJson(context, result);
+  else {
+    const what = result.wasMember ? 'This host is already a member of cluster' : 'Created cluster';
+    context.out(`${what} ${result.cluster.id}. ${joinInstructions(result.invitation)}`);
+  }
+  const note = encryptionNote(result, encrypted);
+  if (note !== undefined) context.err(`warning: ${note}\n`);
+}
+
+function encryptionNote({ cluster, invitation }: InitResult, isAsked: boolean): string | undefined {
+  if (cluster.encryptedByDefault === true) return undefined;
+  const fix = 'Create networks with --opt encrypted';
+  if (isAsked) return `--encrypted has no effect on an existing cluster. ${fix}.`;
+  const isPublic = invitation.addresses.some(
+    (addr) => ipKind(parseHostPort(addr, 1)?.host ?? '') === 'unicast',
+  );
+  if (!isPublic) return undefined;
+  return `this host has a public address, and traffic between containers is not encrypted by default. ${fix}, or start over with "overlayd leave --forget" and "overlayd init --encrypted".`;
+}

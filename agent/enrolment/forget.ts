@@ -1,0 +1,35 @@
+/**
+ * `overlayd leave --forget`: deletes what ties this host to its cluster. Networks and containers stay.
+ *
+ * The identity goes too, because the cluster would hand its gossip keys to any machine that has it. The host stays closed.
+ */
+import { rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { ClusterFile } from '../store/cluster-file.ts';
+import { stateFolderError, syncFolder } from '../store/state-file.ts';
+
+const FILES = [
+  'identity',
+  'identities.json',
+  'revocations.json',
+  'keyring.json',
+  'cluster-keys.json',
+  'peers.json',
+  'roster.json',
+];
+
+/** Ends a run of the daemon so that the next one starts without the membership. It is not a failure. */
+export class RestartRequest extends Error {}
+
+/** Call only while no daemon uses these files. The next start completes an interrupted call. Throws OverlaydError. */
+export function forgetCluster(stateDir: string): void {
+  const file = new ClusterFile(stateDir);
+  file.write({ request: { type: 'forget' } });
+  try {
+    for (const name of FILES) rmSync(join(stateDir, name), { force: true });
+    syncFolder(stateDir);
+  } catch (cause) {
+    throw stateFolderError(`state in ${stateDir}`, cause);
+  }
+  file.write({});
+}
