@@ -144,8 +144,8 @@ export const CHECKS = {
     'Follow the finding; see [hosts](hosts.md#when-a-host-cannot-join).',
   ],
   names: [
-    'Containers cannot resolve the names of containers on other hosts, or a container has too many aliases.',
-    'Start `overlayd-names.socket`, upgrade the kernel, or remove aliases; see [names](names.md#where-names-do-not-work).',
+    'Containers cannot resolve the names of containers on other hosts.',
+    'Start `overlayd-names.socket`, or upgrade the kernel; see [names](names.md#where-names-do-not-work).',
   ],
   network: [
     'Hosts have different definitions of a network.',

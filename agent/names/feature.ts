@@ -68,7 +68,7 @@ export interface NamesOptions {
 }
 
 const FLOOD = limitFinding(
-  'DNS queries are dropped because a container sends too many',
+  'DNS queries are dropped because a container sends too many, or opens too many TCP connections for them',
   'Let the application reuse connections or cache DNS responses.',
 );
 const RETRY_TICKS = 5;

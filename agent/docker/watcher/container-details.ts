@@ -15,7 +15,6 @@ import type { DockerApi } from '../client/api.ts';
 import type { Attachment, DockerContainer, DockerEvent } from '../client/schemas.ts';
 import type { Attached, Details, StoredContainer } from './container-file.ts';
 import { ignoredLabels, labelFinding, readLabels } from './labels.ts';
-import { omittedAliases } from './omitted-aliases.ts';
 import { searchOrder } from './search-order.ts';
 import { isEnd, labelledService, roleOf } from './service-role.ts';
 import type { ContainerState } from './service-role.ts';
@@ -40,8 +39,6 @@ interface Watched extends ContainerState {
   askedAs: string;
   run: number;
   details?: Details;
-  /** The warnings about its aliases that have been logged. */
-  logged?: readonly string[];
   /** The number of events that changed its health or paused it. */
   events: number;
 }
@@ -96,13 +93,10 @@ export class ContainerDetails {
   }
 
   findings(): Finding[] {
-    return [...this.#containers].flatMap(([id, watched]) =>
+    return [...this.#containers.values()].flatMap((watched) =>
       watched.details === undefined || !isOnOverlay(watched)
         ? []
-        : [
-            ...ignoredLabels(watched.details).map((ignored) => labelFinding(watched.name, ignored)),
-            ...this.#omittedAliases(id, watched),
-          ],
+        : ignoredLabels(watched.details).map((ignored) => labelFinding(watched.name, ignored)),
     );
   }
 
@@ -239,7 +233,6 @@ export class ContainerDetails {
         watched.isPaused = inspected.State.Paused;
       } else this.renew(id); // An event has overtaken the answer.
       Object.assign(watched, { details, run });
-      this.#logOmittedAliases(id, watched);
       this.#deps.onDetails([...new Set([...watched.attached.keys(), ...besides(watched)])]);
       this.#tell();
     } catch (error) {
@@ -259,20 +252,6 @@ export class ContainerDetails {
         { container: watched.name },
         `a label of a container is ignored: ${problem}. ${fix}`,
       );
-  }
-
-  #omittedAliases(id: string, { name, attached }: Watched): Finding[] {
-    return [...attached].flatMap(([network, seen]) =>
-      seen.overlay === undefined ? [] : (omittedAliases(name, seen.name, this.aliases(id, network)) ?? []),
-    );
-  }
-
-  #logOmittedAliases(id: string, watched: Watched): void {
-    const warnings = this.#omittedAliases(id, watched).map(({ what, cure }) => `${what}. ${cure}`);
-    for (const warning of warnings)
-      if (watched.logged?.includes(warning) !== true)
-        this.#deps.log.warn({ container: watched.name }, warning);
-    watched.logged = warnings;
   }
 
   /** Networks without containers of overlayd networks. */

@@ -19,6 +19,7 @@ import type { NamedContainer } from '../../names/feature.ts';
 import { ContainerDetails } from './container-details.ts';
 import type { SeenNetwork } from './container-details.ts';
 import type { ContainerFile, StoredContainers } from './container-file.ts';
+import { omittedAliases } from './omitted-aliases.ts';
 
 /** A container causes several events; its network is read once for all of them. */
 const SETTLE_MS = 25;
@@ -100,18 +101,20 @@ export class DockerWatcher implements EventListener {
     return limited(this.#details.findings());
   }
 
-  /** Container names that do not fit an endpoint record. Docker allows only ASCII in them. */
+  /** Aliases and container names that exceed a limit. Docker allows only ASCII in container names. */
   limits(): Finding[] {
-    const names = [...this.#watched.values()].flatMap(({ macs }) =>
-      Array.from(macs.values(), ({ info }) => info.name ?? ''),
+    const all = [...this.#watched.values()].flatMap(({ macs }) => [...macs.values()]);
+    const names = all.map(({ info }) => info.name ?? '');
+    const cutNames = Array.from(
+      new Set(names.filter(({ length }) => length > ENDPOINT_NAME_MAX_BYTES)),
+      (name) =>
+        limitFinding(
+          `listings show only the first ${ENDPOINT_NAME_MAX_BYTES} characters of the name of container "${name}"`,
+          'Give the container a shorter name.',
+          'info',
+        ),
     );
-    return Array.from(new Set(names.filter(({ length }) => length > ENDPOINT_NAME_MAX_BYTES)), (name) =>
-      limitFinding(
-        `listings and reverse lookups show only the first ${ENDPOINT_NAME_MAX_BYTES} characters of the name of container "${name}"`,
-        'Give the container a shorter name.',
-        'info',
-      ),
-    );
+    return [...all.flatMap(({ network, info }) => omittedAliases(network, info)), ...cutNames];
   }
 
   get isConnected(): boolean {
