@@ -65,7 +65,7 @@ export interface DockerOptions {
   /** Address families by which this host, as the gateway of the network, by id, leads out of it; by default none. */
   exitsOf?(network: string): Promise<readonly (4 | 6)[]>;
   /** A container that may be about to start joins a network, in this network namespace. */
-  onJoin?(sandbox: string, network: NamingNetwork, isDockerUp: boolean): Promise<void>;
+  onJoin?(sandbox: string, network: NamingNetwork): Promise<void>;
   /** A container no longer uses these addresses. They are released when the promise resolves. */
   onLeft?(ips: readonly string[]): Promise<void>;
   readonly ports: PortPublisher;
@@ -238,8 +238,7 @@ async function openDriver(
     store,
     exitsOf: async (network) => (await options.exitsOf?.(network)) ?? [],
     onLeft: (ips) => options.onLeft?.(ips) ?? Promise.resolve(),
-    onJoin: (sandbox, network) =>
-      options.onJoin?.(sandbox, network, client.isDockerUp()) ?? Promise.resolve(),
+    onJoin: (sandbox, network) => options.onJoin?.(sandbox, network) ?? Promise.resolve(),
     ...(options.recoverTap && { recoverTap: options.recoverTap }),
     networks,
     addresses,

@@ -116,9 +116,9 @@ export class NamesFeature implements Feature {
 
   /**
    * A container joins a network, and may be about to start: its first process may send a query at once. Docker reports
-   * the container's other networks only after the start. `isDockerUp` is false if that report cannot be expected soon.
+   * the container's other networks only after the start.
    */
-  async expect(namespace: string, network: NamingNetwork, isDockerUp: boolean): Promise<void> {
+  async expect(namespace: string, network: NamingNetwork): Promise<void> {
     if (this.#isClosed) return;
     const known = [...this.#served.values()].find(({ container }) => container.namespace === namespace);
     if (known !== undefined) {
@@ -131,7 +131,7 @@ export class NamesFeature implements Feature {
     }
     const container = { id: namespace, name: '', namespace, run: 0, networks: [network] };
     const served = {
-      container: { ...container, searchOrder: [network], isIncomplete: isDockerUp, isElsewhere: false },
+      container: { ...container, searchOrder: [network], isIncomplete: true, isElsewhere: false },
       expectedMs: monotonicMs(),
     };
     const limit = sleep(EXPECTING_MS, undefined, { ref: false });

@@ -388,7 +388,7 @@ async function start(
       onLeft: (ips) => conntrack.containerLeft(ips),
       hasInterface: (endpoint) => local.hasInterface(endpoint),
       recoverTap: (endpoint) => tapRecovery.recover(endpoint),
-      onJoin: (sandbox, network, isDockerUp) => names.expect(sandbox, network, isDockerUp),
+      onJoin: (sandbox, network) => names.expect(sandbox, network),
       onNetworks: (found) => isolation.setDockerNetworks(found),
       onSwarmVips: (vips) =>
         services.setVips(

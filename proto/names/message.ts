@@ -3,7 +3,7 @@
  *
  * The input comes from containers, so nothing here throws, whatever the bytes are.
  */
-import { ByteWriter, encodeText } from '../bytes.ts';
+import { encodeText } from '../bytes.ts';
 
 export const TYPE = { a: 1, ptr: 12, mx: 15, aaaa: 28, opt: 41 } as const;
 /** `badVersion` has more than four bits, so it needs an OPT record. */
@@ -123,27 +123,31 @@ export function writeResponse(
   { rcode = RCODE.noError, records = [], ttlSeconds = 0 }: Response,
 ): Uint8Array {
   const accepted = transport === 'udp' ? Math.max(UDP_MIN_BYTES, edns?.udpBytes ?? 0) : Infinity;
-  let room = Math.min(accepted, MAX_BYTES[transport]) - end - (edns ? OPT_BYTES : 0);
+  const maxBytes = Math.min(accepted, MAX_BYTES[transport]);
+  let bytes = end + (edns ? OPT_BYTES : 0);
   let flags = FLAG.response | FLAG.recursionAvailable | (viewOf(query).getUint16(2) & ECHOED_FLAGS);
-  const fields = Uint8Array.of(POINTER, HEADER_BYTES, ...words(type, CLASS_IN, 0, ttlSeconds));
-  const out = new ByteWriter(UDP_MIN_BYTES).raw(query.subarray(0, end));
-  let count = 0;
+  const fitting: Uint8Array[] = [];
   for (const data of records) {
-    room -= 2 + RECORD_FIELDS_BYTES + data.length;
-    if (room < 0) {
+    const size = 2 + RECORD_FIELDS_BYTES + data.length;
+    if (bytes + size > maxBytes) {
       flags |= FLAG.truncated;
       break;
     }
-    out
-      .raw(fields)
-      .u8(data.length >> 8)
-      .u8(data.length & 0xff)
-      .raw(data);
-    count++;
+    bytes += size;
+    fitting.push(data);
   }
-  if (edns) out.u8(0).raw(words(TYPE.opt, QUERY_MAX_BYTES, (rcode >> 4) << 8, edns.flags & DNSSEC_OK, 0));
-  const response = out.finish();
-  response.set(words(flags | (rcode & 0xf), Number(end > HEADER_BYTES), count, 0, edns ? 1 : 0), 2);
+  const response = new Uint8Array(bytes);
+  response.set(query.subarray(0, end));
+  putWords(response, 2, [flags | (rcode & 0xf), Number(end > HEADER_BYTES), fitting.length, 0, edns ? 1 : 0]);
+  let at = end;
+  for (const data of fitting) {
+    at = putWords(response, at, [(POINTER << 8) | HEADER_BYTES, type, CLASS_IN, 0, ttlSeconds, data.length]);
+    response.set(data, at);
+    at += data.length;
+  }
+  // The OPT record begins with the empty name, which is one zero byte.
+  if (edns)
+    putWords(response, at + 1, [TYPE.opt, QUERY_MAX_BYTES, (rcode >> 4) << 8, edns.flags & DNSSEC_OK]);
   return response;
 }
 
@@ -169,8 +173,14 @@ export function encodeName(name: string): Uint8Array | undefined {
   return bytes;
 }
 
-function words(...values: readonly number[]): Uint8Array {
-  return Uint8Array.from(values.flatMap((value) => [value >> 8, value & 0xff]));
+/** Writes 16-bit numbers, and returns the offset after them. */
+function putWords(bytes: Uint8Array, start: number, words: readonly number[]): number {
+  let at = start;
+  for (const word of words) {
+    bytes[at++] = word >> 8;
+    bytes[at++] = word & 0xff;
+  }
+  return at;
 }
 
 function viewOf(bytes: Uint8Array): DataView {
