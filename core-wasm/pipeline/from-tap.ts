@@ -31,6 +31,7 @@ import { loadMac } from '../memory/bytes';
 import { networkExists, networkSuppresses } from '../tables/network';
 import { checkOffload } from '../stages/offload';
 import { NEXT_ICMPV6 } from '../formats/ipv6';
+import { PROTOCOL_TCP } from '../formats/tcp';
 import { outHasRoom } from '../rings/out';
 import { portExists, portNetwork } from '../tables/port';
 import {
@@ -111,6 +112,6 @@ function inspect(network: u32, port: u32, vnet: usize, frame: usize, length: u32
   if (load<u32>(frame, 2) == ROUTER_END && loadMac(frame) == ROUTER_MAC) {
     if (hasGateway || networkIsServed(network)) return route(network, port, frame, length);
   }
-  noteDirect(network, port, frame, length);
+  if (protocol != PROTOCOL_TCP) noteDirect(network, port, frame, length);
   return forward(network, port, frame, length);
 }

@@ -20,7 +20,8 @@ import {
   writeError,
 } from '../stages/icmp-error';
 import { answerEcho, isForGateway } from '../stages/gateway';
-import { classify, l3 } from '../stages/classify';
+import { PROTOCOL_TCP } from '../formats/tcp';
+import { classify, l3, protocol } from '../stages/classify';
 import { CONFIG_TOO_BIG_PPS, config } from '../memory/config';
 import { COUNTER_ANSWERED } from '../memory/counters';
 import { deliver } from '../stages/deliver';
@@ -151,7 +152,7 @@ function toHop(network: u32, next: u32, gateway: usize, port: u32, frame: usize,
   if (!findHop(next, port, destinationHigh, destinationLow))
     return refuse(gateway, port, frame, length, ADDRESS_UNREACHABLE);
   lowerHopLimit(frame);
-  noteDirect(next, port, frame, length);
+  if (protocol != PROTOCOL_TCP) noteDirect(next, port, frame, length);
   return passOn(next, port, frame, length, next != network);
 }
 
@@ -177,7 +178,7 @@ export function fromHost(vnet: usize, frame: usize, length: u32): u32 {
   if (!isFound || (!isHopLocal && peerLearns(hopPlace)))
     return refuse(gateway, HOST_PORT, frame, length, ADDRESS_UNREACHABLE);
   if (isHopLocal) takeReturnPath(network, frame, length);
-  noteDirect(network, HOST_PORT, frame, length);
+  if (protocol != PROTOCOL_TCP) noteDirect(network, HOST_PORT, frame, length);
   return passOn(network, HOST_PORT, frame, length, true);
 }
 

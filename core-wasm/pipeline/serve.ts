@@ -10,6 +10,7 @@
  */
 import { answerEcho } from '../stages/gateway';
 import {
+  BALANCED_DIRECT,
   BALANCED_HOST,
   BALANCED_OPENING,
   BALANCED_REFUSED,
@@ -108,14 +109,17 @@ export function serve(network: u32, port: u32, frame: usize, length: u32): u32 {
     if (row && balancedHas(row, BALANCED_SELF)) return serveSelf(network, port, row, frame, length);
     row = 0;
   }
-  if (row && kind != PROTOCOL_TCP && flowIsIdle(row)) noteWaiting(network, row);
-  if (!row || mayChoose(row, isFirst)) {
-    const refusal = begin(network, port, row, isFirst, frame, length);
-    if (refusal) return refusal;
-    row = chosen;
+  // Most packets follow another one of their flow within the same second.
+  if (!row || isFirst || flowIsIdle(row) || balancedHas(row, BALANCED_REFUSED | BALANCED_DIRECT)) {
+    if (row && kind != PROTOCOL_TCP && flowIsIdle(row)) noteWaiting(network, row);
+    if (!row || mayChoose(row, isFirst)) {
+      const refusal = begin(network, port, row, isFirst, frame, length);
+      if (refusal) return refusal;
+      row = chosen;
+    }
+    balancedSetDirect(row, false);
   }
   if (isFragment) fragmentPut(packetHash(network | BALANCED_PACKET, frame), row as u32);
-  balancedSetDirect(row, false);
   flowSee(row, endOfFlow(frame, length, FLOW_CLIENT_DONE));
   return send(network, port, row, frame, length);
 }

@@ -5,18 +5,17 @@
  * to which the client sent its last datagram.
  */
 import { balancedByMember, balancedSetDirect, portIsBalanced } from '../tables/balanced';
-import { balancedUdpExists } from '../tables/flow';
-import { findFlow, hasNoTransport, kind, seekFlow } from './flow-key';
+import { balancedUdpExists, balancedUdpMayUse } from '../tables/flow';
+import { findFlow, hasNoTransport, kind, seekFlow, transport } from './flow-key';
 import { HOST_NETWORK, HOST_PORT } from '../memory/layout';
 import { networkVni } from '../tables/network';
-import { protocol } from './classify';
-import { PROTOCOL_TCP } from '../formats/tcp';
 import { PROTOCOL_UDP } from '../formats/udp';
 
 /** Takes a classified frame from `port` that goes to an address in `network`, and not to a service. */
 export function noteDirect(network: u32, port: u32, frame: usize, length: u32): void {
-  if (protocol == PROTOCOL_TCP || !portIsBalanced(port) || !balancedUdpExists()) return;
+  if (!portIsBalanced(port) || !balancedUdpExists()) return;
   if (!findFlow(frame, length) || kind != PROTOCOL_UDP || hasNoTransport()) return;
+  if (!balancedUdpMayUse(load<u16>(frame + transport))) return;
   const isHost = port == HOST_PORT;
   seekFlow(isHost ? HOST_NETWORK : network, frame, length, false);
   const row = balancedByMember(isHost, networkVni(network));

@@ -35,7 +35,7 @@ import {
   nextMember,
 } from '../tables/member';
 import { FLOW_STATE, flowIdlePeriods } from '../tables/flow';
-import { isError, isReset, kind, transport } from './flow-key';
+import { transport } from './flow-key';
 import { isIpv6 } from './packet';
 import { load16 } from '../memory/bytes';
 import { PORT_UNREACHABLE } from './icmp-error';
@@ -63,13 +63,9 @@ function findBackends(clients: u32, row: usize): void {
   }
 }
 
-/** True if the packet that flow-key.ts has read is a reset or a "port unreachable". */
-export function isRefusal(frame: usize, length: u32): bool {
-  if (kind == PROTOCOL_TCP) return isReset(frame, length);
-  return (
-    isError(frame) &&
-    load16(frame + transport) == (isIpv6 ? PORT_UNREACHABLE & 0xffff : PORT_UNREACHABLE >> 16)
-  );
+/** Of the ICMP error that flow-key.ts has read. */
+export function isPortUnreachable(frame: usize): bool {
+  return load16(frame + transport) == (isIpv6 ? PORT_UNREACHABLE & 0xffff : PORT_UNREACHABLE >> 16);
 }
 
 /** Handles a refusal by the flow's backend. Returns true if the client must not receive it, because another backend may accept. */

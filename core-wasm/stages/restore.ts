@@ -9,6 +9,7 @@ import {
   balancedHas,
   balancedIsBetween,
   balancedUnmark,
+  isUnanswered,
 } from '../tables/balanced';
 import {
   endOfFlow,
@@ -18,6 +19,7 @@ import {
   isError,
   isFirstOfFlow,
   isFragment,
+  isReset,
   kind,
   packetHash,
   quotedKind,
@@ -31,6 +33,7 @@ import {
   flowForget,
   flowIsClosed,
   flowIsExpired,
+  flowIsIdle,
   flowSee,
 } from '../tables/flow';
 import { etherType, l3, l4, protocol } from './classify';
@@ -38,7 +41,7 @@ import { TYPE_IPV4 } from '../formats/ethernet';
 import { IPV4_SOURCE } from '../formats/ipv4';
 import { nowMs } from '../memory/config';
 import { fragmentNext, fragmentPut } from '../tables/fragment';
-import { hidesRefusal, isRefusal } from './failover';
+import { hidesRefusal, isPortUnreachable } from './failover';
 import { HOST_NETWORK } from '../memory/layout';
 import { destinationLow, sourceLow } from './packet';
 import { networkVni } from '../tables/network';
@@ -73,28 +76,30 @@ export function restore(network: u32, isHost: bool, frame: usize, length: u32): 
 }
 
 /**
- * Notes a backend's packet that has a transport header, and translates it for the client. `clients` is the client's network, or
+ * Notes a backend's TCP segment, UDP datagram or ICMP error, and translates it for the client. `clients` is the client's network, or
  * HOST_NETWORK. Returns REASON_NONE, or why the packet is dropped.
  */
 export function restoreReply(clients: u32, row: usize, frame: usize, length: u32): u32 {
-  if (isRefusal(frame, length) && hidesRefusal(clients, row)) return REASON_MEMBER_REFUSED;
-  if (isError(frame)) {
+  if (kind == PROTOCOL_TCP) {
+    if (isUnanswered(row) && isReset(frame, length) && hidesRefusal(clients, row))
+      return REASON_MEMBER_REFUSED;
+    // The backend retransmits, and then gets its own reset from the client.
+    if (flowIsIdle(row) && flowIsExpired(row)) turnIntoReset(frame, length);
+  } else if (kind == PROTOCOL_UDP) balancedUnmark(row, BALANCED_WAITING_MASK);
+  else {
+    if (isPortUnreachable(frame) && hidesRefusal(clients, row)) return REASON_MEMBER_REFUSED;
     errorToClient(row, frame);
     return REASON_NONE;
   }
-  // The backend retransmits, and then gets its own reset from the client.
-  if (flowIsExpired(row)) turnIntoReset(frame, length);
   flowSee(row, FLOW_ANSWERED | endOfFlow(frame, length, FLOW_CONTAINER_DONE));
-  balancedUnmark(row, BALANCED_WAITING_MASK);
   toClient(row, frame);
   return REASON_NONE;
 }
 
 /** True if client and backend open a direct connection with the ports of a service connection that is over. */
 function isFormer(row: usize, frame: usize, length: u32): bool {
-  if (kind != PROTOCOL_TCP || hasNoTransport()) return false;
-  if (!isAccepted(frame, length) && !isFirstOfFlow(frame, length)) return false;
-  if (!flowIsClosed(row) && !flowIsExpired(row)) return false;
+  if (kind != PROTOCOL_TCP || !(flowIsClosed(row) || (flowIsIdle(row) && flowIsExpired(row)))) return false;
+  if (hasNoTransport() || !(isAccepted(frame, length) || isFirstOfFlow(frame, length))) return false;
   flowForget(row);
   lastRow = 0;
   return true;

@@ -45,6 +45,8 @@ export const FLOW_LAST_SEEN: u32 = 64;
 const LAST_SEEN: usize = FLOW_BASE + FLOW_LAST_SEEN;
 const LAST_BALANCED: usize = LAST_SEEN + 4;
 const LAST_BALANCED_UDP: usize = LAST_SEEN + 8;
+/** The same for UDP by a hash of the client's port, u32[256]. */
+const LAST_UDP_OF_PORT: usize = FLOW_BASE + 1024;
 
 export const FLOW_ROW_SIZE: usize = 64;
 const ROW_SIZE: usize = FLOW_ROW_SIZE;
@@ -117,8 +119,20 @@ export function balancedExist(): bool {
 }
 
 export function balancedUdpExists(): bool {
-  const seen = load<u32>(LAST_BALANCED_UDP);
+  return isUdpAlive(load<u32>(LAST_BALANCED_UDP));
+}
+
+/** False if no client has a balanced UDP flow from this port, given as in packets. */
+export function balancedUdpMayUse(port: u32): bool {
+  return isUdpAlive(load<u32>(lastUdpOf(port)));
+}
+
+function isUdpAlive(seen: u32): bool {
   return seen != 0 && age(seen) <= DATAGRAM_LIFE;
+}
+
+function lastUdpOf(port: u32): usize {
+  return LAST_UDP_OF_PORT + ((port ^ (port >> 8)) & 0xff) * 4;
 }
 
 /** Makes this the flow that is looked for. Addresses are given as halves of their 16 bytes. */
@@ -207,7 +221,8 @@ export function flowIsExpired(row: usize): bool {
 
 /** True if lookups find the row. */
 export function flowIsKept(row: usize): bool {
-  return flowIsAlive(row) || flowIsExpired(row);
+  const isSeenNow = load<u32>(row, SEEN) == now() && load<u32>(row, STATE) != 0;
+  return isSeenNow || flowIsAlive(row) || flowIsExpired(row);
 }
 
 /** Packets of one flow mostly follow one another. */
@@ -253,7 +268,9 @@ function undoReset(row: usize, state: u32): void {
 function noteSeen(row: usize, second: u32, state: u32): void {
   const isBalanced = (state & FLOW_BALANCED) != 0;
   store<u32>(isBalanced ? LAST_BALANCED : LAST_SEEN, second);
-  if (isBalanced && load<u8>(row, KIND + 3) == PROTOCOL_UDP) store<u32>(LAST_BALANCED_UDP, second);
+  if (!isBalanced || load<u8>(row, KIND + 3) != PROTOCOL_UDP) return;
+  store<u32>(LAST_BALANCED_UDP, second);
+  store<u32>(lastUdpOf(load<u16>(row, 32)), second);
 }
 
 /** It is not over, and somebody has spoken lately. */
