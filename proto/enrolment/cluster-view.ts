@@ -16,7 +16,9 @@ export const hashOfLines = (crypto: TunnelCrypto, lines: Iterable<string>): stri
 export class ClusterView {
   readonly membership: Membership;
   readonly members: ReadonlyMap<string, AdmittedHost>;
-  /** Equal on two hosts if they have the same members and the same revoked keys. */
+  /** A hash of the keys that are shut out: the revoked ones, and those that were admitted but are not members. */
+  readonly shutOutHash: string;
+  /** Equal on two hosts if they have the same members, and shut out the same keys. */
   readonly hash: string;
   /** The admissions that each invitation led to, by its id. */
   readonly #uses = new Map<string, (Host & { readonly byKeyHex: string })[]>();
@@ -26,7 +28,8 @@ export class ClusterView {
     const { members, revoked } = this.membership;
     this.members = new Map(Array.from(members, ([name, host]) => [name, this.#describe(host)]));
     const lines = Array.from(members.values(), ({ name, keyHex }) => `${keyHex} ${name}`);
-    this.hash = hashOfLines(crypto, [...lines, ...revoked]);
+    this.shutOutHash = hashOfLines(crypto, [...revoked, ...this.dropped().map(({ keyHex }) => keyHex)]);
+    this.hash = hashOfLines(crypto, [...lines, this.shutOutHash]);
     for (const admission of admissions.values())
       if (admission.invitationId !== undefined)
         getOrInsert(this.#uses, admission.invitationId, () => []).push(admission);

@@ -8,7 +8,7 @@
 import { WireError, fromHex, toHex } from '../bytes.ts';
 import { Counters } from '../counters.ts';
 import { TABLE } from '../state/interface.ts';
-import { canonicalHex, openRevocation } from '../state/trust/revocation.ts';
+import { openRevocation } from '../state/trust/revocation.ts';
 import type { RevocationContent } from '../state/trust/revocation.ts';
 import { TokenBucket } from '../token-bucket.ts';
 import { random } from '../tunnel/crypto.ts';
@@ -16,7 +16,7 @@ import { ADMISSION_FLAG, CLUSTER_ID_BYTES, isNodeName, signAdmission } from './a
 import type { Admission } from './admission.ts';
 import { Channel } from './channel.ts';
 import type { ChannelDeps } from './channel.ts';
-import { ClusterView, hashOfLines } from './cluster-view.ts';
+import { ClusterView } from './cluster-view.ts';
 import { EnrolmentError } from './interface.ts';
 import type {
   AdmittedHost,
@@ -112,9 +112,7 @@ export class Enrolment implements EnrolmentNode {
   }
 
   get revokedHash(): string {
-    const revoked = this.#deps.state.revocations.list().filter(({ action }) => action !== 'restore');
-    const keys = revoked.map(({ keyHex }) => canonicalHex(keyHex));
-    return hashOfLines(this.#deps.crypto, keys).slice(0, 16);
+    return this.#cluster?.roster.view.shutOutHash.slice(0, 16) ?? '';
   }
 
   members(): ReadonlyMap<string, AdmittedHost> {

@@ -244,7 +244,10 @@ export interface EnrolmentNode {
   readonly phase: EnrolmentPhase;
   readonly cluster: ClusterInfo | undefined;
   readonly joining: JoinStatus | undefined;
-  /** 16 hex digits: a hash of the revoked keys. */
+  /**
+   * 16 hex digits: a hash of the revoked keys and of the keys of `droppedHosts()`. These hosts may know the gossip keys
+   * from before the hash changed. Empty without a cluster.
+   */
   readonly revokedHash: string;
   /** By name, this host included. The same map is returned as long as nothing changes. */
   members(): ReadonlyMap<string, AdmittedHost>;

@@ -2,9 +2,11 @@
  * A SYNC between two members. After the first message both sides do the same:
  *
  *   SYNC with a hash of the lists; if the hashes differ, the lists and END
- *   VIEW with a hash of the members and revoked keys that follow from the merged lists
+ *   VIEW with a hash of the members and the shut-out keys that follow from the merged lists
  *   if those are equal: SECRET for each reusable token that the other side issues too, and KEYS
  *   DONE when the other side's keys are stored
+ *
+ * The dialler gives its keys last. It usually dials because it lacks a key, and would otherwise create one to give.
  *
  * Keys are given and taken only while both hosts are members, this host's view is still the agreed one, and that view
  * is on disk. A host that was away therefore stores a revocation before it gets a key, and a host that a revoked one
@@ -48,6 +50,7 @@ export class Sync implements Conversation {
   readonly #peerKeyHex: string;
   #expected: 'sync' | 'end' | 'view' | 'keys' | 'done' = 'sync';
   #listsHash: string | undefined;
+  #isDialler = true;
   #viewHash = '';
   #reader: ListReader | undefined;
   #rejected: readonly Revocation[] = [];
@@ -92,7 +95,8 @@ export class Sync implements Conversation {
 
   #handleSync(now: number, hash: string): void {
     const { deps, roster } = this.#parts;
-    if (this.#listsHash === undefined) this.#channel.send([this.first()]);
+    this.#isDialler = this.#listsHash !== undefined;
+    if (!this.#isDialler) this.#channel.send([this.first()]);
     if (hash === this.#listsHash) return this.#sendView(now);
     this.#reader = new ListReader(deps, roster.ledger);
     this.#expected = 'end';
@@ -115,7 +119,7 @@ export class Sync implements Conversation {
   }
 
   #handleView(now: number, hash: string, rejected: readonly string[]): void {
-    const { deps, roster } = this.#parts;
+    const { deps } = this.#parts;
     if (hash !== this.#viewHash) {
       const ours = rejected.flatMap((keyHex) => deps.state.revocations.about(keyHex) ?? []);
       const revocations = [
@@ -124,8 +128,14 @@ export class Sync implements Conversation {
       ];
       return this.#finish(now, { type: 'disputed', revocations });
     }
-    const obstacle = this.#obstacle();
-    if (obstacle !== undefined) return this.#fail(now, obstacle);
+    this.#expected = 'keys';
+    const error = this.#obstacle() ?? (this.#isDialler ? undefined : this.#give(now));
+    if (error !== undefined) this.#fail(now, error);
+  }
+
+  /** Returns the error, if there is one. */
+  #give(now: number): string | undefined {
+    const { deps, roster } = this.#parts;
     const secrets: Message[] = [];
     for (const invitation of roster.ledger.invitations.values()) {
       const { secret, issuerKeys, id } = invitation;
@@ -134,11 +144,11 @@ export class Sync implements Conversation {
       secrets.push({ type: 'secret', secret: secret.reveal(), bytes: encodeInvitation(invitation) });
       this.#delivered = [...this.#delivered, id];
     }
-    this.#expected = 'keys';
     try {
       this.#channel.send([...secrets, { type: 'keys', bytes: deps.keys.give(now) }]);
+      return undefined;
     } catch (error) {
-      this.#fail(now, `the gossip keys could not be given: ${messageOf(error)}`);
+      return `the gossip keys could not be given: ${messageOf(error)}`;
     }
   }
 
@@ -163,6 +173,8 @@ export class Sync implements Conversation {
     } catch (error) {
       return this.#fail(now, `the gossip keys could not be taken: ${messageOf(error)}`);
     }
+    const error = this.#isDialler ? (this.#obstacle() ?? this.#give(now)) : undefined;
+    if (error !== undefined) return this.#fail(now, error);
     this.#expected = 'done';
     this.#channel.send([{ type: 'done' }]);
   }
