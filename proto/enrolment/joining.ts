@@ -96,14 +96,13 @@ export class Joining {
 
   #synchronise(now: number, attempt: Attempt, syncs: Syncs): void {
     const { keyHex, addr } = attempt.issuer;
+    if (!syncs.mayDial(keyHex)) attempt.error = 'the issuer of the token is revoked, or is this host';
     attempt.isRunning = syncs.start(now, keyHex, addr, 0, (_later, outcome) => {
       attempt.isRunning = false;
       attempt.error = errorOf(outcome);
       attempt.needsToken = outcome.type === 'refused';
       if (outcome.type === 'agreed') this.stop();
     });
-    // The issuer may be this host, or revoked. Another member has then shown that this host needs no token.
-    if (!attempt.isRunning && syncs.hasAgreed) this.stop();
   }
 
   #ask(now: number, attempt: Attempt): void {

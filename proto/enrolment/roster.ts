@@ -174,9 +174,11 @@ export class Roster {
       ...others.map((host) => ({ ...host, action: content.action, addr: swim.member(host.name)?.addr })),
     ];
     const kept = toAdmitAgain(founding.keyHex, [...admissions.values()], state.revocations.list(), planned);
+    // A member that has filled the table must not be able to prevent its own revocation.
+    const fitting = andInvited ? kept.slice(0, ADMISSIONS_MAX - admissions.size) : kept;
     this.admit(
       now,
-      kept.map((host) => ({ ...host, flags: ADMISSION_FLAG.repeated })),
+      fitting.map((host) => ({ ...host, flags: ADMISSION_FLAG.repeated })),
     );
     for (const each of planned) state.revoke(now, each);
     this.learn(now);

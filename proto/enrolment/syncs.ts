@@ -102,13 +102,17 @@ export class Syncs {
     return names.filter((name) => this.withName(now, name, gapMs)).length > 0;
   }
 
+  mayDial(keyHex: string): boolean {
+    return keyHex !== this.#roster.self.keyHex && !this.#roster.view.isRevoked(keyHex);
+  }
+
   /** False if no SYNC was started. */
   start(now: number, keyHex: string, addr: Address, gapMs: number, onDone?: OnDone): boolean {
     const { swim } = this.#deps;
-    const { self, view } = this.#roster;
     const isTooSoon = now - (this.#startedMs.get(keyHex) ?? -Infinity) < gapMs;
     if (isTooSoon || this.#running.has(keyHex) || this.#running.size >= RUNNING_MAX) return false;
-    if (keyHex === self.keyHex || view.isRevoked(keyHex) || !isUp(swim.self)) return false;
+    // A host that has left dials only on behalf of a command, which waits for the outcome.
+    if (!this.mayDial(keyHex) || (!isUp(swim.self) && onDone === undefined)) return false;
     const finish: OnDone = (later, outcome) => {
       this.#running.delete(keyHex);
       const isApart = swim.member(this.#roster.view.nameOf(keyHex))?.state !== 'alive';

@@ -102,6 +102,12 @@ export class ClusterRing {
     if (newest === undefined) return;
     this.#unfitSinceMs = Infinity;
     if (newest !== this.#inUse) this.#switchTo(now, newest, view);
+    else {
+      // A key may have been fit for a moment only, for example until a revocation was undone.
+      for (const { key, basis } of this.#keys)
+        if (basis !== view.basis && !this.#deleteMs.has(key.fingerprint))
+          this.#deleteMs.set(key.fingerprint, now + DRAIN_MS.unfit);
+    }
     const kept = this.#keys.filter((held, index) => {
       return index === 0 || held === newest || now < (this.#deleteMs.get(held.key.fingerprint) ?? Infinity);
     });

@@ -1,8 +1,10 @@
 /** Revocations in a simulated closed cluster. */
 import t from 'tap';
+import { ADMISSION_FLAG, signAdmission } from '../../proto/enrolment/admission.ts';
+import { ADMISSIONS_MAX } from '../../proto/enrolment/ledger.ts';
 import { TABLE } from '../../proto/state/interface.ts';
 import { encodeVtep, vtepKey } from '../../proto/state/values/vtep.ts';
-import { realIdentity } from './cheap-identity.ts';
+import { cheapIdentity, realIdentity } from './cheap-identity.ts';
 import { ClosedCluster } from './closed-cluster.ts';
 import type { ClosedHost } from './closed-host.ts';
 
@@ -10,7 +12,7 @@ const namesOf = (hosts: readonly { name: string }[]): string[] => hosts.map(({ n
 const sharesKey = (one: ClosedHost, other: ClosedHost): boolean =>
   one.keys.some((key) => other.keys.includes(key));
 
-t.test('after the founder is revoked all others stay, and can invite', async (t) => {
+void t.test('after the founder is revoked all others stay, and can invite', async (t) => {
   const cluster = new ClosedCluster();
   const [a, b, c] = cluster.chain('a', 'b', 'c');
   const d = cluster.add('d');
@@ -37,7 +39,7 @@ t.test('after the founder is revoked all others stay, and can invite', async (t)
   t.ok(cluster.together([b, c, d, e]), 'a restored host returns by itself');
 });
 
-t.test('a copy of a revoked host gets nothing, with any name, address or token', async (t) => {
+void t.test('a copy of a revoked host gets nothing, with any name, address or token', async (t) => {
   const cluster = new ClosedCluster();
   const [a, b] = cluster.chain('a', 'b');
   const c = cluster.add('c');
@@ -68,33 +70,36 @@ t.test('a copy of a revoked host gets nothing, with any name, address or token',
   t.ok(cluster.together([a, b, renamed]), 'and with a new name');
 });
 
-t.test('a host that was away returns by itself, also when it meets the revoked founder first', async (t) => {
-  const cluster = new ClosedCluster();
-  const [a, b, c, away] = cluster.chain('a', 'b', 'c', 'away');
-  const late = cluster.add('late');
-  away.node.crash();
-  cluster.partition([a, away, late], [b, c]);
-  b.revoke(a);
-  cluster.sim.run(40_000);
-  cluster.admit(late, a);
-  away.node.start();
-  t.ok(
-    cluster.until(() => away.members.includes('late'), 30_000),
-    'it believes the revoked host for now',
-  );
-  cluster.sim.network.heal();
-  t.ok(cluster.together([b, c, away]));
-  for (const host of [b, c, away]) {
-    t.ok(cluster.until(() => namesOf(host.enrolment.droppedHosts()).join() === 'late', 90_000));
-    t.ok(cluster.until(() => host.state.identities.isVoidName('late'), 15_000));
-    t.notOk(sharesKey(host, a) || sharesKey(host, late));
-  }
-  t.equal(cluster.join(late, c.invite().token), 'joined', 'a new token admits the host that dropped out');
-  t.ok(cluster.together([b, c, away, late]));
-});
+void t.test(
+  'a host that was away returns by itself, also when it meets the revoked founder first',
+  async (t) => {
+    const cluster = new ClosedCluster();
+    const [a, b, c, away] = cluster.chain('a', 'b', 'c', 'away');
+    const late = cluster.add('late');
+    away.node.crash();
+    cluster.partition([a, away, late], [b, c]);
+    b.revoke(a);
+    cluster.sim.run(40_000);
+    cluster.admit(late, a);
+    away.node.start();
+    t.ok(
+      cluster.until(() => away.members.includes('late'), 30_000),
+      'it believes the revoked host for now',
+    );
+    cluster.sim.network.heal();
+    t.ok(cluster.together([b, c, away]));
+    for (const host of [b, c, away]) {
+      t.ok(cluster.until(() => namesOf(host.enrolment.droppedHosts()).join() === 'late', 90_000));
+      t.ok(cluster.until(() => host.state.identities.isVoidName('late'), 15_000));
+      t.notOk(sharesKey(host, a) || sharesKey(host, late));
+    }
+    t.equal(cluster.join(late, c.invite().token), 'joined', 'a new token admits the host that dropped out');
+    t.ok(cluster.together([b, c, away, late]));
+  },
+);
 
 for (const misleader of ['the revoked host', 'a host that the revoked one admitted']) {
-  t.test(`a host that accepted a revocation by ${misleader} gets no key, and is named`, async (t) => {
+  void t.test(`a host that accepted a revocation by ${misleader} gets no key, and is named`, async (t) => {
     const cluster = new ClosedCluster();
     const [a, b, victim, misled] = cluster.chain('a', 'b', 'victim', 'misled');
     const late = cluster.add('late');
@@ -126,7 +131,7 @@ for (const misleader of ['the revoked host', 'a host that the revoked one admitt
   });
 }
 
-t.test('a host that missed several revocations accepts them in their real order', async (t) => {
+void t.test('a host that missed several revocations accepts them in their real order', async (t) => {
   const cluster = new ClosedCluster();
   const [a, b, c, away] = cluster.chain('a', 'b', 'c', 'away');
   away.node.crash();
@@ -139,7 +144,7 @@ t.test('a host that missed several revocations accepts them in their real order'
   t.ok(cluster.together([c, away]));
 });
 
-t.test('the invited hosts can be revoked along with their inviter', async (t) => {
+void t.test('the invited hosts can be revoked along with their inviter', async (t) => {
   const cluster = new ClosedCluster();
   const [a, b, c, d] = cluster.chain('a', 'b', 'c', 'd');
   const e = cluster.add('e');
@@ -153,7 +158,7 @@ t.test('the invited hosts can be revoked along with their inviter', async (t) =>
   for (const host of [c, d, e]) t.ok(a.state.identities.isRevokedKey(host.keyHex));
 });
 
-t.test('no key passes while a revocation is not on disk', async (t) => {
+void t.test('no key passes while a revocation is not on disk', async (t) => {
   const cluster = new ClosedCluster();
   const [a, b, c] = cluster.chain('a', 'b', 'c');
   let isGiven = false;
@@ -170,7 +175,7 @@ t.test('no key passes while a revocation is not on disk', async (t) => {
   t.ok(cluster.together([a, b], 90_000));
 });
 
-t.test('records stay visible when a revocation arrives without its admissions', async (t) => {
+void t.test('records stay visible when a revocation arrives without its admissions', async (t) => {
   const cluster = new ClosedCluster();
   const [a, b, c, d] = cluster.chain('a', 'b', 'c', 'd');
   c.do((_, now) => c.state.put(now, 0, TABLE.vtep, vtepKey('c'), encodeVtep({ ip: '10.0.0.3', port: 4789 })));
@@ -186,3 +191,41 @@ t.test('records stay visible when a revocation arrives without its admissions', 
   t.notOk(cluster.sim.runUntil(isHidden, 30_000));
   t.ok(cluster.together([a, c, d]));
 });
+
+void t.test('a host that dropped out can use a token while a SYNC with its issuer is running', async (t) => {
+  const cluster = new ClosedCluster();
+  const [a, b] = cluster.chain('a', 'b');
+  const late = cluster.add('late');
+  cluster.partition([a], [b, late]);
+  cluster.admit(late, b);
+  cluster.sim.run(1_500);
+  a.revoke(b);
+  cluster.partition([a, late], [b]);
+  const { token } = a.invite();
+  t.ok(cluster.until(() => late.do((enrolment, now) => enrolment.sync(now, { name: 'a' })), 15_000));
+  t.equal(cluster.join(late, token), 'joined');
+  t.same(a.members, ['a', 'late']);
+});
+
+void t.test(
+  'a member that has filled the table of admissions can be revoked with its invited hosts',
+  async (t) => {
+    const cluster = new ClosedCluster();
+    const identity = cheapIdentity('b');
+    const [a, b] = [cluster.add('a', { identity: cheapIdentity('a') }), cluster.add('b', { identity })];
+    a.found();
+    cluster.admit(b, a);
+    const { id: clusterId, admissions } = a.saved!;
+    const content = { clusterId, name: 'a', keyHex: a.keyHex, flags: ADMISSION_FLAG.repeated };
+    const filler = Array.from(
+      { length: ADMISSIONS_MAX },
+      (_, stamp) => signAdmission({ ...content, stamp }, identity.signer).hex,
+    );
+    a.saved = { ...a.saved!, admissions: [...admissions, ...filler] };
+    a.restart();
+    t.throws(() => a.revoke(b), { code: 'full' });
+    t.same(a.members, ['a', 'b']);
+    a.revoke(b, 'revoke', true);
+    t.same(a.members, ['a']);
+  },
+);

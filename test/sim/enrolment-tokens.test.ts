@@ -12,36 +12,39 @@ const fullDisk = (): never => {
   throw new Error('no space left on device');
 };
 
-t.test('any member can invite, and neither a record nor the stream shows a secret or a name', async (t) => {
-  const cluster = new ClosedCluster();
-  const { network } = cluster.sim;
-  let enrolmentBytes = '';
-  const write = network.write.bind(network);
-  network.write = (receiver, id, bytes) => {
-    enrolmentBytes += toHex(bytes);
-    write(receiver, id, bytes);
-  };
-  const hosts = cluster.chain('host-alpha', 'host-beta', 'host-gamma');
-  const [a, , c] = hosts;
-  t.equal(a.enrolment.members().get('host-gamma')?.invitedBy?.name, 'host-beta');
-  t.equal(c.enrolment.members().get('host-alpha')?.invitedBy, undefined);
-  const { token, id } = a.invite({ isReusable: true });
-  cluster.sim.run(2_000);
-  t.match(c.enrolment.invitations().at(-1), { id, state: 'open', inviter: 'host-alpha' });
-  const secret = toHex(parseToken(token).secret.reveal());
-  const records = Object.values(TABLE).flatMap((table) => [...c.state.records(0, table)]);
-  t.ok(records.length >= 5, 'admissions and invitations are records');
-  t.notOk(records.some(({ value }) => toHex(value).includes(secret)));
-  t.ok(enrolmentBytes.length > 0);
-  t.notOk(enrolmentBytes.includes(secret));
-  t.notOk(enrolmentBytes.includes(Buffer.from('host-').toString('hex')));
+void t.test(
+  'any member can invite, and neither a record nor the stream shows a secret or a name',
+  async (t) => {
+    const cluster = new ClosedCluster();
+    const { network } = cluster.sim;
+    let enrolmentBytes = '';
+    const write = network.write.bind(network);
+    network.write = (receiver, id, bytes) => {
+      enrolmentBytes += toHex(bytes);
+      write(receiver, id, bytes);
+    };
+    const hosts = cluster.chain('host-alpha', 'host-beta', 'host-gamma');
+    const [a, , c] = hosts;
+    t.equal(a.enrolment.members().get('host-gamma')?.invitedBy?.name, 'host-beta');
+    t.equal(c.enrolment.members().get('host-alpha')?.invitedBy, undefined);
+    const { token, id } = a.invite({ isReusable: true });
+    cluster.sim.run(2_000);
+    t.match(c.enrolment.invitations().at(-1), { id, state: 'open', inviter: 'host-alpha' });
+    const secret = toHex(parseToken(token).secret.reveal());
+    const records = Object.values(TABLE).flatMap((table) => [...c.state.records(0, table)]);
+    t.ok(records.length >= 5, 'admissions and invitations are records');
+    t.notOk(records.some(({ value }) => toHex(value).includes(secret)));
+    t.ok(enrolmentBytes.length > 0);
+    t.notOk(enrolmentBytes.includes(secret));
+    t.notOk(enrolmentBytes.includes(Buffer.from('host-').toString('hex')));
 
-  for (const host of hosts) host.node.crash();
-  for (const host of hosts) host.node.start();
-  t.ok(cluster.together(hosts), 'all hosts restart at once and find each other without seeds');
-});
+    for (const host of hosts) host.node.crash();
+    for (const host of hosts) host.node.start();
+    t.ok(cluster.together(hosts), 'all hosts restart at once and find each other without seeds');
+  },
+);
 
-t.test(
+void t.test(
   'a token fails when it is used, expired or cancelled, also after a restart of its issuer',
   async (t) => {
     const cluster = new ClosedCluster();
@@ -88,7 +91,7 @@ t.test(
   },
 );
 
-t.test('of ten hosts that race with one token exactly one is admitted', async (t) => {
+void t.test('of ten hosts that race with one token exactly one is admitted', async (t) => {
   const cluster = new ClosedCluster();
   const [a] = cluster.chain('a');
   const { token } = a.invite();
@@ -101,28 +104,31 @@ t.test('of ten hosts that race with one token exactly one is admitted', async (t
   t.ok(cluster.together([a, ...winners]));
 });
 
-t.test('an issuer that dies between its disk and its answer admits the same host afterwards', async (t) => {
-  const cluster = new ClosedCluster();
-  const [a] = cluster.chain('a');
-  const [b, thief] = [cluster.add('b'), cluster.add('thief')];
-  const { token } = a.invite();
-  a.onSave = () => cluster.partition([a], [b]);
-  b.join(token);
-  t.ok(cluster.until(() => a.members.includes('b'), 5_000));
-  a.node.crash();
-  cluster.sim.run(1_000);
-  t.equal(b.enrolment.phase, 'none');
-  b.node.pause();
-  a.onSave = undefined;
-  cluster.sim.network.heal();
-  a.node.start();
-  t.same(cluster.join(thief, token), { reason: 'used', detail: 'b' });
-  b.node.resume();
-  t.equal(cluster.outcomeOf(b), 'joined');
-  t.ok(cluster.together([a, b]));
-});
+void t.test(
+  'an issuer that dies between its disk and its answer admits the same host afterwards',
+  async (t) => {
+    const cluster = new ClosedCluster();
+    const [a] = cluster.chain('a');
+    const [b, thief] = [cluster.add('b'), cluster.add('thief')];
+    const { token } = a.invite();
+    a.onSave = () => cluster.partition([a], [b]);
+    b.join(token);
+    t.ok(cluster.until(() => a.members.includes('b'), 5_000));
+    a.node.crash();
+    cluster.sim.run(1_000);
+    t.equal(b.enrolment.phase, 'none');
+    b.node.pause();
+    a.onSave = undefined;
+    cluster.sim.network.heal();
+    a.node.start();
+    t.same(cluster.join(thief, token), { reason: 'used', detail: 'b' });
+    b.node.resume();
+    t.equal(cluster.outcomeOf(b), 'joined');
+    t.ok(cluster.together([a, b]));
+  },
+);
 
-t.test('a full disk on either side admits nobody by half, and the join succeeds later', async (t) => {
+void t.test('a full disk on either side admits nobody by half, and the join succeeds later', async (t) => {
   const cluster = new ClosedCluster();
   const [a] = cluster.chain('a');
   const b = cluster.add('b');
@@ -140,7 +146,7 @@ t.test('a full disk on either side admits nobody by half, and the join succeeds 
   t.equal(cluster.outcomeOf(b), 'joined');
 });
 
-t.test('a reusable token admits twenty hosts at once while its inviter is switched off', async (t) => {
+void t.test('a reusable token admits twenty hosts at once while its inviter is switched off', async (t) => {
   const cluster = new ClosedCluster();
   const [a, b, c, d] = cluster.chain('a', 'b', 'c', 'd');
   const { token, id } = a.invite({ isReusable: true });
@@ -162,7 +168,7 @@ t.test('a reusable token admits twenty hosts at once while its inviter is switch
   t.ok(cluster.until(() => many.every(({ state }) => state.root(0) === d.state.root(0)), 10_000));
 });
 
-t.test('a taken name leaves the token unused, and a token can replace the host', async (t) => {
+void t.test('a taken name leaves the token unused, and a token can replace the host', async (t) => {
   const cluster = new ClosedCluster();
   const [a, b, c] = cluster.chain('a', 'b', 'c');
   b.node.crash();
@@ -178,7 +184,7 @@ t.test('a taken name leaves the token unused, and a token can replace the host',
   t.equal(c.state.identities.usableKeyOf('b'), reinstalled.keyHex);
 });
 
-t.test('if two issuers give one name to two keys, the earlier admission wins everywhere', async (t) => {
+void t.test('if two issuers give one name to two keys, the earlier admission wins everywhere', async (t) => {
   const cluster = new ClosedCluster();
   const [a, b] = cluster.chain('a', 'b');
   const [first, second] = [cluster.add('x'), cluster.add('x', { identity: realIdentity('other') })];
@@ -193,7 +199,7 @@ t.test('if two issuers give one name to two keys, the earlier admission wins eve
   t.ok(cluster.together([a, b, first, renamed], 90_000), 'the loser needs only another name');
 });
 
-t.test('a wrong secret, a wrong machine and a wrong cluster get nothing', async (t) => {
+void t.test('a wrong secret, a wrong machine and a wrong cluster get nothing', async (t) => {
   const cluster = new ClosedCluster();
   const [a] = cluster.chain('a');
   const [other] = cluster.chain('other');
@@ -215,7 +221,7 @@ t.test('a wrong secret, a wrong machine and a wrong cluster get nothing', async 
   t.equal(a.enrolment.invitations().at(-1)?.state, 'open', 'a member ignores the secret');
 });
 
-t.test("the operator's list narrows who may join and who may invite", async (t) => {
+void t.test("the operator's list narrows who may join and who may invite", async (t) => {
   const cluster = new ClosedCluster();
   const entry = (name: string) =>
     [name, { keyHex: toHex(realIdentity(name).signer.publicKey), isAdmin: name === 'a' }] as const;
@@ -229,7 +235,7 @@ t.test("the operator's list narrows who may join and who may invite", async (t) 
   t.match(cluster.join(cluster.add('c'), a.invite().token), { reason: 'unlisted' });
 });
 
-t.test('invitations are bounded in number and lifetime', async (t) => {
+void t.test('invitations are bounded in number and lifetime', async (t) => {
   const [a] = new ClosedCluster().chain('a');
   for (const ttlMs of [0, Number.NaN, 91 * 24 * HOUR_MS])
     t.throws(() => a.invite({ ttlMs }), { code: 'bad-request' });
@@ -239,29 +245,32 @@ t.test('invitations are bounded in number and lifetime', async (t) => {
   t.doesNotThrow(() => a.invite());
 });
 
-t.test('of two foundings in an open cluster the lower id wins, and nobody is shut out early', async (t) => {
-  const cluster = new ClosedCluster();
-  const hosts = ['a', 'b', 'c', 'left-out'].map((name) => cluster.add(name, { isOpen: true }));
-  const [a, b, c, leftOut] = hosts;
-  const adopted = hosts.slice(0, 3);
-  for (const { node } of hosts) node.join(a!.node.addr.ip);
-  cluster.sim.run(5_000);
-  a!.found(adopted);
-  b!.found(adopted);
-  const [lower] = [a!, b!].map(({ enrolment }) => enrolment.cluster!.id).sort();
-  t.ok(cluster.until(() => adopted.every(({ enrolment }) => enrolment.cluster?.id === lower), 5_000));
-  t.ok(
-    cluster.until(
-      () => c!.events.some((event) => event.type === 'synced' && event.error === undefined),
-      5_000,
-    ),
-  );
-  t.same(
-    hosts.map(({ enrolment }) => enrolment.phase),
-    ['adopting', 'adopting', 'adopting', 'none'],
-  );
-  t.equal(c!.state.identities.isVoidName(leftOut!.name), false);
-  for (const host of adopted) host.do((enrolment, now) => enrolment.finishAdoption(now));
-  t.equal(c!.state.identities.isVoidName(leftOut!.name), true);
-  t.same(c!.members, ['a', 'b', 'c']);
-});
+void t.test(
+  'of two foundings in an open cluster the lower id wins, and nobody is shut out early',
+  async (t) => {
+    const cluster = new ClosedCluster();
+    const hosts = ['a', 'b', 'c', 'left-out'].map((name) => cluster.add(name, { isOpen: true }));
+    const [a, b, c, leftOut] = hosts;
+    const adopted = hosts.slice(0, 3);
+    for (const { node } of hosts) node.join(a!.node.addr.ip);
+    cluster.sim.run(5_000);
+    a!.found(adopted);
+    b!.found(adopted);
+    const [lower] = [a!, b!].map(({ enrolment }) => enrolment.cluster!.id).sort();
+    t.ok(cluster.until(() => adopted.every(({ enrolment }) => enrolment.cluster?.id === lower), 5_000));
+    t.ok(
+      cluster.until(
+        () => c!.events.some((event) => event.type === 'synced' && event.error === undefined),
+        5_000,
+      ),
+    );
+    t.same(
+      hosts.map(({ enrolment }) => enrolment.phase),
+      ['adopting', 'adopting', 'adopting', 'none'],
+    );
+    t.equal(c!.state.identities.isVoidName(leftOut!.name), false);
+    for (const host of adopted) host.do((enrolment, now) => enrolment.finishAdoption(now));
+    t.equal(c!.state.identities.isVoidName(leftOut!.name), true);
+    t.same(c!.members, ['a', 'b', 'c']);
+  },
+);

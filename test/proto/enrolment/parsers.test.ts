@@ -73,7 +73,7 @@ function attempt<T>(parse: () => T, expected: typeof WireError | typeof Enrolmen
   }
 }
 
-t.test('the formats are those of docs/protocol.md', async (t) => {
+void t.test('the formats are those of docs/protocol.md', async (t) => {
   t.equal(TOKEN.length, 92);
   const tokenHex = Buffer.from(TOKEN.slice(5), 'base64url').toString('hex');
   t.equal(tokenHex.slice(0, -8), `007f3c9a02${'07'.repeat(16)}01${KEY}04c000020a1f0a`);
@@ -95,7 +95,7 @@ t.test('the formats are those of docs/protocol.md', async (t) => {
   t.same(decodeInvitation(encodeInvitation(INVITATION)), INVITATION);
 });
 
-t.test('a token survives copying, and never appears in output', async (t) => {
+void t.test('a token survives copying, and never appears in output', async (t) => {
   const issuers = [ISSUER, { keyHex: KEY, addr: { ip: '2001:db8::1', port: 1 } }, ISSUER];
   const parsed = parseToken(` ${encodeToken({ ...CONTENT, isReusable: true, issuers })}\r\n`);
   t.match(parsed, { isReusable: true, clusterPrefix: '7f3c9a02', issuers });
@@ -107,7 +107,7 @@ t.test('a token survives copying, and never appears in output', async (t) => {
     t.notOk(isToken(address), address);
 });
 
-t.test('every cut or mistyped token is refused', async (t) => {
+void t.test('every cut or mistyped token is refused', async (t) => {
   const damaged = Array.from(TOKEN, (character, i) => [
     TOKEN.slice(0, i),
     TOKEN.slice(0, i) + (character === 'B' ? 'C' : 'B') + TOKEN.slice(i + 1),
@@ -124,7 +124,7 @@ t.test('every cut or mistyped token is refused', async (t) => {
   );
 });
 
-t.test('the parsers refuse mutated input with their own errors', async (t) => {
+void t.test('the parsers refuse mutated input with their own errors', async (t) => {
   const rng = new SeededRng(testSeed());
   const tokenBody = Buffer.from(TOKEN.slice(5), 'base64url').subarray(0, -4);
   const accepted = { tokens: 0, invitations: 0, messages: 0 };

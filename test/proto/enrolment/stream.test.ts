@@ -52,7 +52,7 @@ function setUp(hooks: Partial<TunnelCrypto> = {}, seed = testSeed()) {
   return { cluster, a, b, outside, psk, dial };
 }
 
-t.test('a host that knows the cluster id but is no member learns only that it is refused', async (t) => {
+void t.test('a host that knows the cluster id but is no member learns only that it is refused', async (t) => {
   const { cluster, b, outside, dial } = setUp();
   const messages: Message[] = [];
   dial(outside, cheapIdentity('outside'), (_channel, message) => messages.push(message));
@@ -63,7 +63,7 @@ t.test('a host that knows the cluster id but is no member learns only that it is
   t.equal(failures.length, 1, "a handshake that claims a member's identity without its key gets no answer");
 });
 
-t.test('a wrong mac1 costs no Diffie-Hellman, gets no answer, and mutes only enrolment', async (t) => {
+void t.test('a wrong mac1 costs no Diffie-Hellman, gets no answer, and mutes only enrolment', async (t) => {
   let operations = 0;
   const x25519: TunnelCrypto['x25519'] = (...args) => {
     operations++;
@@ -93,7 +93,7 @@ t.test('a wrong mac1 costs no Diffie-Hellman, gets no answer, and mutes only enr
   t.ok(count('pushPull:in') > before);
 });
 
-t.test('handshakes, time and bytes are bounded', async (t) => {
+void t.test('handshakes, time and bytes are bounded', async (t) => {
   const { cluster, a, b, dial } = setUp();
   const identity = cheapIdentity('b');
   const answered = new Set<Channel>();
@@ -149,7 +149,7 @@ function fuzz(t: Test, seed: number): (string | undefined)[] {
   return [...a.events, ...b.events].flatMap((event) => (event.type === 'synced' ? [event.error] : []));
 }
 
-t.test('damaged bytes, messages and records never throw or change the members', async (t) => {
+void t.test('damaged bytes, messages and records never throw or change the members', async (t) => {
   const errors = new Set(Array.from({ length: CLUSTERS }, (_, i) => fuzz(t, testSeed() + i)).flat());
   t.ok(errors.size >= 8, `the damage caused ${errors.size} different outcomes`);
 });

@@ -1,0 +1,3 @@
+import { testHistories } from '../sim/enrolment-campaign.ts';
+
+testHistories(4);
