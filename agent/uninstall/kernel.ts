@@ -1,8 +1,9 @@
 /**
- * Removes what outlives the daemon in the kernel: TAPs with their addresses and routes, iptables chains, and the nftables table.
- * overlayd sets routing rules only inside containers.
+ * Removes what outlives the daemon in the kernel: TAPs with their addresses and routes, routing rules, iptables chains, and the
+ * nftables table.
  */
 import { reasonOf } from '../base/reason.ts';
+import { keepBypassRules } from '../gateway/bypass-rules.ts';
 import { Firewall } from '../gateway/firewall.ts';
 import { IsolationTable } from '../gateway/isolation/table.ts';
 import { variantsWithOwnChains } from '../gateway/variants.ts';
@@ -47,8 +48,12 @@ export async function clearKernel(): Promise<string[]> {
   };
   // The rules keep outsiders out of the networks, so they are removed after the routes.
   for (const { name } of taps) await attempt(`the interface ${name}`, () => removeLeftoverTap(name));
-  for (const family of [4, 6] as const)
+  for (const family of [4, 6] as const) {
+    await attempt(`the IPv${family} policy routing of overlayd`, () =>
+      keepBypassRules(undefined, family, []),
+    );
     await attempt(`the IPv${family} firewall of overlayd`, () => removeChains(family));
+  }
   if (nftGeneration() !== undefined)
     await attempt('the nftables table "inet overlayd"', () => new IsolationTable().remove());
   return problems;

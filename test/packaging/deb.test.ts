@@ -88,6 +88,9 @@ rootTest(
       t.match(await kernelObjects(host), /overlayd0[^]*table inet overlayd/);
     };
     await must('systemctl', 'start', 'test-journal');
+    // A rule like those of a host with several uplinks, which makes overlayd add a routing rule of its own.
+    host.ip('route', 'add', '10.65.0.0/16', 'dev', 'lo', 'table', '8');
+    host.ip('rule', 'add', 'from', host.ipv4, 'lookup', '8', 'priority', '100');
 
     await t.test('from a clone', async (sub) => {
       const asUser = await attempt('unshare', '--user', `${PACKAGING}install.sh`, '--build');
@@ -109,6 +112,7 @@ rootTest(
       sub.equal(await kernelObjects(host), '', '--remove-taps-on-exit removes an unused overlayd0, too');
 
       await work();
+      await until('it has a routing rule', 20_000, async () => /proto 79/.test(await kernelObjects(host)));
       configure('no-such-key: 1\n');
       sub.match(await must('/opt/overlayd/uninstall'), /were kept/, 'with an invalid configuration');
       sub.equal(await kernelObjects(host), '');
@@ -179,6 +183,7 @@ rootTest(
       sub.match(await isActive('overlayd'), /^inactive/, 'the operator starts it');
       sub.equal(await must('stat', '-c', '%a', '/etc/overlayd', CONFIG), '700\n600');
       configure();
+      sub.match(await must('overlayd', 'init'), /overlayd join ovd1\./, 'the printed step works');
       await work();
       await removeNetwork();
       await must('dpkg', '-P', 'overlayd');

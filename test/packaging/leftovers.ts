@@ -8,7 +8,7 @@ export async function kernelObjects(host: Host): Promise<string> {
   const script = 'ip -o link; ip route; ip -6 route; iptables-save; ip6tables-save; nft list tables; ip rule';
   const { stdout, stderr, status } = await host.exec(['sh', '-ec', script]);
   if (status !== 0) throw new Error(stderr);
-  const own = /^\d+: (tap|ov)| dev (tap|ov)|OVERLAYD|^table \w+ overlayd| lookup (?!local|main|default)/;
+  const own = /^\d+: (tap|ov)| dev (tap|ov)|OVERLAYD|^table \w+ overlayd| lookup main proto 79/;
   return stdout
     .split('\n')
     .filter((line) => own.test(line))
