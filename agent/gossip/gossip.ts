@@ -220,6 +220,8 @@ export class Gossip implements Feature {
   /** Stays out of the cluster until the next explicit join. */
   leave(keepsRecords = false): Promise<void> {
     this.#seeds.close();
+    // Nothing is noted after a leave, so the members that joined since the last note would be forgotten.
+    this.#noteMembers();
     return this.#node.leave(LEAVE_DEADLINE_MS, keepsRecords);
   }
 
