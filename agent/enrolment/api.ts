@@ -4,13 +4,14 @@ import { defineRoute, named, route } from '../api/route.ts';
 import type { Route } from '../api/route.ts';
 import { gossipApi } from '../gossip/api.ts';
 import {
+  cancelledInvitationSchema,
   clusterChangeSchema,
   clusterSchema,
   invitationSchema,
   inviteRequestSchema,
   newInvitationSchema,
 } from './schemas.ts';
-import type { ClusterChange, ClusterInfo, Invitation, InviteRequest, NewInvitation } from './schemas.ts';
+import type { CancelledInvitation, ClusterChange, ClusterInfo, Invitation, InviteRequest, NewInvitation } from './schemas.ts';
 
 named('Cluster', clusterSchema);
 named('ClusterChange', clusterChangeSchema);
@@ -60,7 +61,7 @@ export const clusterApi = {
     method: 'DELETE',
     path: '/v1/invitations/:id',
     summary: 'Cancel an invitation; hosts that joined with it stay',
-    response: invitationSchema,
+    response: named('CancelledInvitation', cancelledInvitationSchema),
     parameters: { id: 'ID of the invitation' },
   }),
 };
@@ -75,7 +76,7 @@ export interface ClusterCommands {
 export interface InvitationCommands {
   list(): Invitation[];
   create(request: InviteRequest): Promise<NewInvitation>;
-  cancel(id: string): Invitation | Promise<Invitation>;
+  cancel(id: string): Promise<CancelledInvitation>;
 }
 
 export function clusterRoutes(cluster: ClusterCommands, invitations: InvitationCommands): Route[] {

@@ -30,8 +30,8 @@ import { waitUntil } from './wait.ts';
 
 /** Longer than one attempt at an issuer takes. */
 const ATTEMPT_MS = 15_000;
-/** A busy issuer closes streams like one that does not know the token, so several attempts must end that way. */
-const UNKNOWN_MS = 5_000;
+/** The time for further attempts if the first ones leave a doubt. */
+const RETRIES_MS = 5_000;
 /** The time for the first exchange of gossip, so that the next command finds the cluster's networks. */
 const GOSSIP_MS = 5_000;
 
@@ -132,19 +132,19 @@ export class ClusterControl implements ClusterCommands {
     this.#checkIdle();
     if (node.cluster === undefined) this.checkAlone('join');
     else if (shortId(node.cluster.id) !== cluster) throw otherCluster(shortId(node.cluster.id), cluster);
-    const wasMember = this.isMember;
+    const [wasMember, joinedBefore] = [this.isMember, this.#joinedThrough];
     this.#isBusy = true;
     try {
       this.#try(token);
       await waitUntil(ATTEMPT_MS, () => this.#hasOutcome());
-      await waitUntil(UNKNOWN_MS, () => node.joining === undefined || !isTokenUnknown(node.joining));
+      await waitUntil(RETRIES_MS, () => !this.#isInDoubt());
       this.#settle(token);
       if (this.isMember) {
         if (gossip.swim.self.state === 'left')
           await gossip.join(addresses.map(({ ip, port }) => ({ host: ip, port })));
         await waitUntil(GOSSIP_MS, () => !gossip.isAlone() || node.members().size === 1);
       }
-      return { cluster: this.info(), wasMember };
+      return { cluster: this.info(), wasMember: wasMember && this.#joinedThrough === joinedBefore };
     } finally {
       this.#isBusy = false;
     }
@@ -195,6 +195,15 @@ export class ClusterControl implements ClusterCommands {
     const { joining } = this.#parts.node;
     if (joining === undefined || joining.refusal !== undefined) return true;
     return joining.issuers.every(({ error }) => error !== undefined);
+  }
+
+  /**
+   * A busy issuer closes streams like one that does not know the token. A host that believes it is a member presents the
+   * token only in a second attempt, after the issuer has denied that membership.
+   */
+  #isInDoubt(): boolean {
+    const { joining } = this.#parts.node;
+    return joining !== undefined && joining.refusal === undefined && (this.isMember || isTokenUnknown(joining));
   }
 
   /** Decides what follows the first attempts with a token from the command line. Throws OverlaydError. */

@@ -201,6 +201,7 @@ export class ClusterFeature implements Feature {
   #handleEvent(event: EnrolmentEvent): void {
     this.#control.handleEvent(event);
     this.#events.handle(event);
+    this.#invitations.handleEvent(event);
     this.#options.keyring.refresh();
   }
 

@@ -1,5 +1,5 @@
 /** Creates, lists and cancels invitations for the API. */
-import type { EnrolmentNode, InvitationInfo } from '../../proto/enrolment/interface.ts';
+import type { EnrolmentEvent, EnrolmentNode, InvitationInfo } from '../../proto/enrolment/interface.ts';
 import type { Address } from '../../proto/env.ts';
 import type { SwimNode } from '../../proto/swim/interface.ts';
 import { monotonicMs } from '../base/clock.ts';
@@ -10,18 +10,24 @@ import { readToken } from '../config/token.ts';
 import { resolveSeeds } from '../gossip/seeds.ts';
 import type { InvitationCommands } from './api.ts';
 import { enrolmentCommand } from './refusals.ts';
-import type { Invitation, InviteRequest, NewInvitation } from './schemas.ts';
+import type { CancelledInvitation, Invitation, InviteRequest, NewInvitation } from './schemas.ts';
 import { waitUntil } from './wait.ts';
 
 const DEFAULT_TTL_SECONDS = 3_600;
 const TTL_MAX_SECONDS = 90 * 86_400;
-/** The time for the other issuers of a reusable token to store its secret. */
+/** The time for the other issuers of a token to store its secret or its cancellation. */
 const ISSUERS_MS = 10_000;
+
+interface SyncWait {
+  readonly host: string;
+  hasAgreed?: boolean;
+}
 
 export class Invitations implements InvitationCommands {
   readonly #node: EnrolmentNode;
   readonly #swim: Pick<SwimNode, 'self'>;
   readonly #log: Log;
+  readonly #syncWaits = new Set<SyncWait>();
 
   constructor(node: EnrolmentNode, swim: Pick<SwimNode, 'self'>, log: Log) {
     this.#node = node;
@@ -53,10 +59,30 @@ export class Invitations implements InvitationCommands {
     return { ...invitationOf(this.#find(id)), token, addresses };
   }
 
-  cancel(id: string): Invitation {
+  /** Waits until the other issuers have stored the cancellation, because they accept the token until then. */
+  async cancel(id: string): Promise<CancelledInvitation> {
     enrolmentCommand(() => this.#node.cancelInvitation(monotonicMs(), id));
     this.#log.info({ invitation: id }, 'cancelled an invitation');
-    return invitationOf(this.#find(id));
+    const invitation = this.#find(id);
+    const others = invitation.issuers.filter((name) => name !== this.#swim.self.name && this.#node.members().has(name));
+    const isTold = await Promise.all(others.map((name) => this.#synchronise(name)));
+    return { ...invitationOf(invitation), unconfirmed: others.filter((_, i) => isTold[i] !== true) };
+  }
+
+  handleEvent(event: EnrolmentEvent): void {
+    if (event.type !== 'synced') return;
+    for (const wait of this.#syncWaits) if (wait.host === event.host) wait.hasAgreed ??= event.error === undefined;
+  }
+
+  /** A SYNC that is already running may not contain the latest change, so this starts its own. */
+  async #synchronise(host: string): Promise<boolean> {
+    const wait: SyncWait = { host };
+    await waitUntil(ISSUERS_MS, () => {
+      if (!this.#syncWaits.has(wait) && this.#node.sync(monotonicMs(), { name: host })) this.#syncWaits.add(wait);
+      return wait.hasAgreed !== undefined;
+    });
+    this.#syncWaits.delete(wait);
+    return wait.hasAgreed === true;
   }
 
   #find(id: string): InvitationInfo {

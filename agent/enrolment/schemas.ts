@@ -50,6 +50,11 @@ export const newInvitationSchema = invitationSchema.extend({
 });
 export type NewInvitation = z.infer<typeof newInvitationSchema>;
 
+export const cancelledInvitationSchema = invitationSchema.extend({
+  unconfirmed: z.array(z.string()).describe('Issuers that could not be told, and may still accept the token'),
+});
+export type CancelledInvitation = z.infer<typeof cancelledInvitationSchema>;
+
 export const inviteRequestSchema = z.strictObject({
   ttlSeconds: z.number().optional().describe('Default: one hour. At most 90 days'),
   reusable: z.boolean().optional(),

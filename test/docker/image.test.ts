@@ -5,6 +5,7 @@ import { fileURLToPath } from 'node:url';
 import { run, runNow, until } from '../../agent/demo/process.ts';
 import type { Status } from '../../agent/status/schemas.ts';
 import { testbedFor } from '../netns/cluster.ts';
+import { tokenIn } from '../netns/tokens.ts';
 import { dockerTest } from './driver-hosts.ts';
 import { Engine } from './engine.ts';
 import { PING_WAIT } from '../netns/answers.ts';
@@ -37,14 +38,22 @@ dockerTest('overlayd from its image', async (t) => {
   t.match(STARTED, SEED);
   const start = (engine: Engine, line: string): Promise<string> => engine.docker(...line.split(/ +/));
   await start(a, STARTED.replace(SEED, ''));
-  await start(b, STARTED.replace(SEED, ` --join ${a.host.ipv4}`));
+  const overlayd = (engine: Engine, ...args: readonly string[]): Promise<string> =>
+    engine.docker('exec', 'overlayd', 'overlayd', ...args);
+  await until('the first is up', 60_000, async () => /is up/.test((await a.tryDocker('logs', 'overlayd')).stderr));
+  const token = tokenIn(await overlayd(a, 'init', '--encrypted'));
+  await start(b, STARTED.replace(SEED, ` --join ${token}`));
   await until('they know each other', 60_000, async () => {
     const { stdout } = await b.tryDocker('exec', 'overlayd', 'overlayd', 'status', '-o', 'json');
     return stdout !== '' && (JSON.parse(stdout) as Status).peers.alive === 1;
   });
 
-  const driver = ['-d', 'overlayd', '--ipam-driver', 'overlayd', '--subnet', '10.55.0.0/16'];
-  for (const engine of engines) await engine.docker('network', 'create', ...driver, 'blue');
+  const blue = await overlayd(a, 'networks', 'create', 'blue', '--subnet', '10.55.0.0/16', '-o', 'json');
+  t.match(JSON.parse(blue), { encrypted: true });
+  for (const engine of engines)
+    await until('Docker has the network', 60_000, async () => {
+      return (await engine.tryDocker('network', 'inspect', 'blue')).status === 0;
+    });
   await a.run('one', 'blue');
   const two = await b.run('two', 'blue');
   const finds = async (): Promise<boolean> =>
@@ -54,6 +63,15 @@ dockerTest('overlayd from its image', async (t) => {
 
   await b.docker('restart', 'overlayd');
   await until('two finds one after a restart of overlayd', 20_000, finds);
+
+  await overlayd(b, 'leave', '--forget');
+  const { node } = JSON.parse((await b.tryDocker('exec', 'overlayd', 'overlayd', 'status', '-o', 'json')).stdout) as Status;
+  t.match(await overlayd(b, 'join', await overlayd(a, 'invite', '--replace', node, '-q')), /^joined cluster/);
+  await until('two finds one after its host has joined with a new key', 60_000, finds);
+  for (const engine of engines) {
+    const { stdout, stderr } = await engine.tryDocker('logs', 'overlayd');
+    t.notMatch(stdout + stderr, 'ovd1.', 'the log of the container has no token');
+  }
 
   await b.docker('rm', '-f', 'two', 'overlayd');
   await b.docker('network', 'rm', 'blue').catch(() => undefined);

@@ -2,11 +2,13 @@
 import { cpSync, existsSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
+import { readToken } from '../../agent/config/token.ts';
 import type { Daemon } from '../../agent/demo/daemon.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { runNow, until } from '../../agent/demo/process.ts';
 import { clusterApi } from '../../agent/enrolment/api.ts';
 import type { ClusterChange } from '../../agent/enrolment/schemas.ts';
+import { identityApi } from '../../agent/identity/api.ts';
 import { networksApi } from '../../agent/networks/api.ts';
 import { encodeToken, parseToken } from '../../proto/enrolment/token.ts';
 import { Secret } from '../../proto/tunnel/secret.ts';
@@ -64,9 +66,8 @@ netnsTest('bad, used, expired and cancelled tokens change nothing', [], async (t
   t.match(await b.client('invite', 'rm', cancelled.id), {
     stdout: `invitation ${cancelled.id} is cancelled`,
   });
-  await until('the issuer knows both changes', WAIT_MS, async () => {
-    return (await stateAt(a, cancelled.id)) === 'cancelled' && (await stateAt(a, expired.id)) === 'expired';
-  });
+  t.equal(await stateAt(a, cancelled.id), 'cancelled', 'the command waits for the issuer');
+  await until('the token expires', WAIT_MS, async () => (await stateAt(a, expired.id)) === 'expired');
 
   t.match(await c.client('join', used.token), {
     status: 4,
@@ -111,6 +112,11 @@ netnsTest('bad, used, expired and cancelled tokens change nothing', [], async (t
   writeFileSync(yaml, `join: ${(await invite(a)).token}\n`);
   process.kill(waiting.process.pid, 'SIGHUP');
   await allKnown(waiting, 3);
+
+  await apiOf(a).ask(identityApi.revoke, { body: { node: 'h2' } });
+  const forRevoked = await invite(a);
+  await t.rejects(joinWith(b, forRevoked.token), { ...refused(/revoked by "h1"/), hint: /leave --forget/ });
+  t.equal(await stateAt(a, forRevoked.id), 'open');
 });
 
 netnsTest('a lost answer, a taken name, a clone, and leave --forget', ['iptables'], async (t) => {
@@ -196,5 +202,8 @@ netnsTest('one of many hosts gets a single-use token, and all get a reusable one
   await Promise.all(newcomers.map((daemon) => joinWith(daemon, reusable.stdout)));
   await Promise.all(newcomers.map((daemon) => allKnown(daemon, newcomers.length + 1)));
   t.equal((await clusterOf(winner)).members, newcomers.length + 2, 'although the inviter is switched off');
-  t.match((await winner.client('invite', 'ls')).stdout, /^\w{8} +h1 +yes +open +\S+ +h\d+, h\d+, h\d+/m);
+  const { id } = readToken(reusable.stdout);
+  const cancelled = await apiOf(winner).ask(clusterApi.cancel, { parameters: { id } });
+  t.match(cancelled, { state: 'cancelled', unconfirmed: ['h1'] });
+  t.match((await winner.client('invite', 'ls')).stdout, /^\w{8} +h1 +yes +cancelled +\S+ +h\d+, h\d+, h\d+/m);
 });

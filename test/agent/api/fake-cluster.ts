@@ -26,7 +26,7 @@ export function fakeClusterRoutes(): Route[] {
     {
       list: () => [INVITATION],
       create: async () => ({ ...INVITATION, token: 'ovd1.A', addresses: ['10.0.0.1:7946'] }),
-      cancel: () => INVITATION,
+      cancel: async () => ({ ...INVITATION, unconfirmed: [] }),
     },
   );
 }
