@@ -11,7 +11,14 @@ import {
   inviteRequestSchema,
   newInvitationSchema,
 } from './schemas.ts';
-import type { CancelledInvitation, ClusterChange, ClusterInfo, Invitation, InviteRequest, NewInvitation } from './schemas.ts';
+import type {
+  CancelledInvitation,
+  ClusterChange,
+  ClusterInfo,
+  Invitation,
+  InviteRequest,
+  NewInvitation,
+} from './schemas.ts';
 
 named('Cluster', clusterSchema);
 named('ClusterChange', clusterChangeSchema);

@@ -198,12 +198,13 @@ export class ClusterControl implements ClusterCommands {
   }
 
   /**
-   * A busy issuer closes streams like one that does not know the token. A host that believes it is a member presents the
-   * token only in a second attempt, after the issuer has denied that membership.
+   * A busy issuer closes streams like one that does not know the token. A host that has the cluster already presents the
+   * token only in a second attempt, after the issuer has denied its membership.
    */
   #isInDoubt(): boolean {
-    const { joining } = this.#parts.node;
-    return joining !== undefined && joining.refusal === undefined && (this.isMember || isTokenUnknown(joining));
+    const { joining, cluster } = this.#parts.node;
+    if (joining === undefined || joining.refusal !== undefined) return false;
+    return cluster !== undefined || isTokenUnknown(joining);
   }
 
   /** Decides what follows the first attempts with a token from the command line. Throws OverlaydError. */

@@ -64,21 +64,25 @@ export class Invitations implements InvitationCommands {
     enrolmentCommand(() => this.#node.cancelInvitation(monotonicMs(), id));
     this.#log.info({ invitation: id }, 'cancelled an invitation');
     const invitation = this.#find(id);
-    const others = invitation.issuers.filter((name) => name !== this.#swim.self.name && this.#node.members().has(name));
+    const others = invitation.issuers.filter(
+      (name) => name !== this.#swim.self.name && this.#node.members().has(name),
+    );
     const isTold = await Promise.all(others.map((name) => this.#synchronise(name)));
     return { ...invitationOf(invitation), unconfirmed: others.filter((_, i) => isTold[i] !== true) };
   }
 
   handleEvent(event: EnrolmentEvent): void {
     if (event.type !== 'synced') return;
-    for (const wait of this.#syncWaits) if (wait.host === event.host) wait.hasAgreed ??= event.error === undefined;
+    for (const wait of this.#syncWaits)
+      if (wait.host === event.host) wait.hasAgreed ??= event.error === undefined;
   }
 
   /** A SYNC that is already running may not contain the latest change, so this starts its own. */
   async #synchronise(host: string): Promise<boolean> {
     const wait: SyncWait = { host };
     await waitUntil(ISSUERS_MS, () => {
-      if (!this.#syncWaits.has(wait) && this.#node.sync(monotonicMs(), { name: host })) this.#syncWaits.add(wait);
+      if (!this.#syncWaits.has(wait) && this.#node.sync(monotonicMs(), { name: host }))
+        this.#syncWaits.add(wait);
       return wait.hasAgreed !== undefined;
     });
     this.#syncWaits.delete(wait);

@@ -40,7 +40,9 @@ dockerTest('overlayd from its image', async (t) => {
   await start(a, STARTED.replace(SEED, ''));
   const overlayd = (engine: Engine, ...args: readonly string[]): Promise<string> =>
     engine.docker('exec', 'overlayd', 'overlayd', ...args);
-  await until('the first is up', 60_000, async () => /is up/.test((await a.tryDocker('logs', 'overlayd')).stderr));
+  await until('the first is up', 60_000, async () =>
+    /is up/.test((await a.tryDocker('logs', 'overlayd')).stderr),
+  );
   const token = tokenIn(await overlayd(a, 'init', '--encrypted'));
   await start(b, STARTED.replace(SEED, ` --join ${token}`));
   await until('they know each other', 60_000, async () => {
@@ -65,7 +67,9 @@ dockerTest('overlayd from its image', async (t) => {
   await until('two finds one after a restart of overlayd', 20_000, finds);
 
   await overlayd(b, 'leave', '--forget');
-  const { node } = JSON.parse((await b.tryDocker('exec', 'overlayd', 'overlayd', 'status', '-o', 'json')).stdout) as Status;
+  const { node } = JSON.parse(
+    (await b.tryDocker('exec', 'overlayd', 'overlayd', 'status', '-o', 'json')).stdout,
+  ) as Status;
   t.match(await overlayd(b, 'join', await overlayd(a, 'invite', '--replace', node, '-q')), /^joined cluster/);
   await until('two finds one after its host has joined with a new key', 60_000, finds);
   for (const engine of engines) {

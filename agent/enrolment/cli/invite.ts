@@ -70,7 +70,9 @@ function removeCommand(context: CliContext): Command {
       if (options.output === 'json') printJson(context, invitation);
       else context.out(`invitation ${invitation.id} is ${invitation.state}\n`);
       for (const host of invitation.unconfirmed)
-        context.err(`warning: ${printable(host)} does not answer, and accepts the token until it hears of the cancellation\n`);
+        context.err(
+          `warning: ${printable(host)} does not answer, and accepts the token until it hears of the cancellation\n`,
+        );
     });
 }
 

@@ -54,7 +54,10 @@ void tap.test('a token is a value of join in flag, environment and file', async 
       { host: '192.0.2.9', port: 7000 },
       { host: 'other', port: 7946 },
     ]);
-    t.strictSame(settings.find(({ key }) => key === 'join')?.value, [`ovd1.${readToken(TOKEN).id}…`, 'other']);
+    t.strictSame(settings.find(({ key }) => key === 'join')?.value, [
+      `ovd1.${readToken(TOKEN).id}…`,
+      'other',
+    ]);
   }
   t.strictSame(reloadableChanges(configs[0], await load({ join: [tokenWith(2), 'other'] })), ['join']);
   const names = ['ovd1.example.com', 'ovd1.internal', 'ovd1.lan:7000'];
@@ -106,7 +109,11 @@ void tap.test('without a daemon, a request is stored for the next start', async 
 
   writeFileSync(file, JSON.stringify({ version: 1, request: { type: 'forget' } }));
   const start = prepareCluster(await load({ 'state-dir': stateDir, init: true }));
-  t.strictSame(start, { mode: 'closed', configured: undefined }, 'an interrupted "leave --forget" is completed');
+  t.strictSame(
+    start,
+    { mode: 'closed', configured: undefined },
+    'an interrupted "leave --forget" is completed',
+  );
   t.notOk(existsSync(join(stateDir, 'identity')));
 });
 
