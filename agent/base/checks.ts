@@ -39,6 +39,10 @@ export const CHECKS = {
     'overlayd could not create or remove a network in Docker, or Docker has an unrelated network with the same name.',
     'Run the command that the finding prints; see [networks](networks.md#networks-in-docker).',
   ],
+  'docker-option': [
+    "A network has an option of Docker's bridge driver, which overlayd ignores.",
+    'See [differences from a bridge network](docker.md#differences-from-a-bridge-network).',
+  ],
   'docker-standby': [
     'Nothing answers Docker while overlayd is down, which delays the start of dockerd by minutes.',
     'Start `overlayd-standby.socket`; see [start order](docker.md#start-order).',

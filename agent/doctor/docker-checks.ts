@@ -2,6 +2,7 @@
  * Checks the Docker networks and containers for known traps of the macvlan driver and of Docker's address allocation.
  */
 import { macvlanLine, quoted } from '../docker/command-line.ts';
+import { checkBridgeOptions } from './bridge-options.ts';
 import { checkShownSubnets } from './shown-subnets.ts';
 import type { KnownNetwork } from './shown-subnets.ts';
 import { flawsOf } from './docker-addresses.ts';
@@ -31,6 +32,7 @@ export function checkDocker(docker: DockerFacts, own: OwnFacts): Finding[] {
   return [
     ...checkSwarm(docker, own.ports),
     ...checkSkipped(docker),
+    ...docker.networks.flatMap(checkBridgeOptions),
     ...docker.networks.flatMap((network) => checkShownSubnets(network, own.known)),
     ...docker.networks.flatMap((network) => {
       const { parent } = network.options;

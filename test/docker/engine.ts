@@ -243,6 +243,9 @@ export class Engine {
   }
 }
 
+/** Numbers the log files, which are appended to. Containers of one name come and go within a test. */
+let backgrounds = 0;
+
 export class DockerContainer {
   readonly engine: Engine;
   readonly name: string;
@@ -252,7 +255,6 @@ export class DockerContainer {
   readonly mac: string;
   /** As the engine sees it: a number of its own PID namespace. */
   readonly pid: string;
-  #backgrounds = 0;
 
   constructor(engine: Engine, parts: { name: string; ipv4: string; ipv6: string; mac: string; pid: string }) {
     this.engine = engine;
@@ -269,7 +271,7 @@ export class DockerContainer {
   }
 
   spawn(argv: readonly string[]): Background {
-    const log = join(this.engine.host.scratch, `${this.name}-${++this.#backgrounds}.log`);
+    const log = join(this.engine.host.scratch, `${this.name}-${++backgrounds}.log`);
     return new Background(this.#inside(argv), log);
   }
 

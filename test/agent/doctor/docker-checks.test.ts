@@ -193,3 +193,31 @@ for (const [name, facts, own, check, severity, what, cure] of CASES) {
     t.equal(checkDocker(facts, own).length, 1);
   });
 }
+
+void tap.test('options of the bridge driver on an overlayd network', async (t) => {
+  const given = {
+    host_binding_ipv4: '127.0.0.1',
+    enable_icc: 'false',
+    enable_ip_masquerade: 'true',
+    name: 'br0',
+  };
+  const all = Object.fromEntries(
+    Object.entries(given).map(([key, value]) => [`com.docker.network.bridge.${key}`, value]),
+  );
+  const found = checkDocker(docker({ driver: 'overlayd', options: { ...all, mesh: '' } }), OWN);
+  t.strictSame(
+    found.map(({ severity }) => severity),
+    ['warn', 'warn', 'info', 'info'],
+  );
+  t.match(found[0], {
+    check: 'docker-option',
+    what: /host_binding_ipv4=127\.0\.0\.1 has no effect on network "ov"/,
+  });
+  t.strictSame(checkDocker(docker({ driver: 'bridge', options: all }), OWN), []);
+});
+
+void tap.test('containers that were not examined are mentioned', async (t) => {
+  t.match(checkDocker(docker({}, { skipped: 3 }), OWN), [
+    { check: 'limits', severity: 'info', what: / 3 oldest / },
+  ]);
+});

@@ -44,4 +44,20 @@ export const DIFFERENCES = {
     what: "A program on the host cannot bind to a network's [gateway address](routing.md#reaching-the-host).",
     reason: 'All hosts share that address, and your own router may take it.',
   },
+  mtu: {
+    what: "The MTU of a container's interface is at least 50 bytes smaller than that of the host's.",
+    reason: 'VXLAN adds headers to each packet.',
+  },
+  guard: {
+    what: 'A container cannot send from addresses that it was not given, unless it has `NET_ADMIN`.',
+    reason: 'It could take the address of a container on any host.',
+  },
+  bridgeOptions: {
+    what: 'The options `com.docker.network.bridge.*` have no effect. `overlayd doctor` names them.',
+    reason: 'They configure a Linux bridge, which overlayd does not use.',
+  },
+  daemonDown: {
+    what: 'While overlayd is down, its containers send and receive nothing, and resolve only the containers of their host.',
+    reason: 'overlayd forwards the packets, not the kernel.',
+  },
 } as const satisfies Record<string, Difference>;

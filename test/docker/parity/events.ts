@@ -5,7 +5,6 @@ import type { DockerContainer } from '../engine.ts';
 import { DIFFERENCES } from './differences.ts';
 import { scenario } from './scenario.ts';
 import type { Scenario } from './scenario.ts';
-import type { Site } from './site.ts';
 
 const LIMIT_MS = 20_000;
 const GONE = 'forwarded';
@@ -20,20 +19,6 @@ async function reaches({ engine, name }: DockerContainer, field: string, value: 
 /** Ends the main process as a crash does, without a `kill` event. */
 async function crash({ engine, name }: DockerContainer): Promise<void> {
   await engine.tryDocker('exec', name, 'sh', '-c', 'kill -9 -1');
-}
-
-/** Runs `change` while the overlayd of the far host is down and receives no events. */
-async function unobserved(
-  { lab: { hosts }, far, placement }: Site,
-  change: () => Promise<unknown>,
-): Promise<void> {
-  const index = hosts.engines.indexOf(far);
-  if (placement !== 'bridge') await hosts.stopDaemon(index);
-  try {
-    await change();
-  } finally {
-    if (placement !== 'bridge') await hosts.restartDaemon(index);
-  }
 }
 
 const oneContainer = scenario(
@@ -187,7 +172,7 @@ const backends = scenario(
     {
       name: 'rename and unpause while overlayd is down',
       act: (_, site) =>
-        unobserved(site, async () => {
+        site.withoutOverlayd(site.far, async () => {
           await Promise.all([site.near.docker('unpause', 'web1'), site.far.docker('unpause', 'web2')]);
           await site.far.docker('rename', 'web2', 'second');
         }),

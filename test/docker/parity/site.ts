@@ -30,6 +30,8 @@ export interface Network {
 
 export interface NetworkOptions {
   readonly ipv6?: boolean;
+  /** Leaves the IPv4 subnet to the driver, so `Network.ipv4` does not apply. */
+  readonly isIpv4Chosen?: boolean;
   /** A bridge network on the first host in every placement. */
   readonly isBridge?: boolean;
   /** Further arguments of `docker network create`. */
@@ -59,7 +61,7 @@ export class Site {
   readonly far: Engine;
   readonly #networks: { readonly label: string; readonly name: string; readonly engines: Engine[] }[] = [];
   readonly #labels = new Map<string, string>();
-  readonly #backgrounds: Background[] = [];
+  readonly #cleanUps: (() => Promise<unknown>)[] = [];
 
   constructor(lab: Lab, placement: Placement) {
     this.lab = lab;
@@ -79,7 +81,7 @@ export class Site {
     const network = { name: `${label}-${number}`, ipv4: `10.${50 + number}.`, ipv6: `fd50:${number}::` };
     const args = [
       ...(options.isBridge ? ['-d', 'bridge'] : this.driver),
-      `--subnet=${network.ipv4}0.0/16`,
+      ...(options.isIpv4Chosen ? [] : [`--subnet=${network.ipv4}0.0/16`]),
       ...(options.ipv6 ? ['--ipv6', `--subnet=${network.ipv6}/64`] : []),
       ...(options.args?.(network) ?? []),
     ];
@@ -132,8 +134,25 @@ export class Site {
 
   /** Stops the process at the end of the run. */
   keep(background: Background): Background {
-    this.#backgrounds.push(background);
+    this.atEnd(() => background.stop('SIGKILL'));
     return background;
+  }
+
+  /** Undoes a change to a host at the end of the run, because the next run has the same hosts. */
+  atEnd(cleanUp: () => Promise<unknown>): void {
+    this.#cleanUps.push(cleanUp);
+  }
+
+  /** Runs `action` while the overlayd of one host is stopped. A run on a bridge network only runs it. */
+  async withoutOverlayd(engine: Engine, action: () => Promise<unknown>): Promise<void> {
+    const { hosts } = this.lab;
+    const index = hosts.engines.indexOf(engine);
+    if (this.placement !== 'bridge') await hosts.stopDaemon(index);
+    try {
+      await action();
+    } finally {
+      if (this.placement !== 'bridge') await hosts.restartDaemon(index);
+    }
   }
 
   /**
@@ -181,7 +200,7 @@ export class Site {
 
   /** Removes all containers and the networks of this run. */
   async close(): Promise<void> {
-    await Promise.all(this.#backgrounds.map((background) => background.stop('SIGKILL')));
+    await Promise.all(this.#cleanUps.map((cleanUp) => cleanUp()));
     await Promise.all(
       this.#engines.map(async (engine) => {
         const containers = await engine.docker('ps', '-aq');

@@ -1,5 +1,7 @@
 /** All scenarios, by subject. */
+import { CONTAINERS } from './containers.ts';
 import { EVENTS } from './events.ts';
+import { HOST } from './host.ts';
 import { NAMES } from './names.ts';
 import { PORTS } from './ports.ts';
 import type { Scenario } from './scenario.ts';
@@ -10,4 +12,6 @@ export const TABLE: Readonly<Record<string, readonly Scenario[]>> = {
   events: EVENTS,
   services: SERVICES,
   ports: PORTS,
+  containers: CONTAINERS,
+  host: HOST,
 };
