@@ -58,8 +58,10 @@ export class HandOut {
     if (found !== undefined) return `${pool.text(found)}${suffix}`;
     // The network was created on several hosts at once, and another host's definition won: its pool replaces this one.
     if (pool.isRemoved) return this.request(networkId, options);
+    // The error names the answers of the other hosts, which stopAsking forgets.
+    const error = pool.nothing(clock.now(), 'address', address);
     pool.pool.stopAsking();
-    throw pool.nothing(clock.now(), 'address', address);
+    throw error;
   }
 
   /** undefined: other hosts are being asked. */

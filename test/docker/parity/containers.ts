@@ -7,6 +7,8 @@ import { scenario } from './scenario.ts';
 import type { Scenario } from './scenario.ts';
 import type { Site } from './site.ts';
 
+/** In the upper half of the subnet. A host cannot hand over an IPv6 address next to one that it uses (docs/docker.md). */
+const HOST_ID = '8000:0:0:9';
 const MAC = '02:00:00:00:00:09';
 
 /** The label of the address that answered first, or `failed`. */
@@ -28,7 +30,7 @@ const reach = scenario(
       args: () => ['--opt=com.docker.network.bridge.host_binding_ipv4=127.0.0.1'],
     });
     const vault = await site.network('vault', { args: () => ['--internal'] });
-    const fixed = [`--ip=${blue.ipv4}0.9`, `--ip6=${blue.ipv6}9`, `--mac-address=${MAC}`];
+    const fixed = [`--ip=${blue.ipv4}0.9`, `--ip6=${blue.ipv6}${HOST_ID}`, `--mac-address=${MAC}`];
     const [client, db, safe] = await Promise.all([
       site.run('client', blue),
       site.run('db', blue, {
@@ -44,7 +46,7 @@ const reach = scenario(
       name: '--ip, --ip6 and --mac-address',
       observe: async ({ client, blue }, site) => [
         await site.fetch(client, `${blue.ipv4}0.9`, 1),
-        await site.fetch(client, `[${blue.ipv6}9]`, 1),
+        await site.fetch(client, `[${blue.ipv6}${HOST_ID}]`, 1),
         (await client.exec(['ip', 'neighbour', 'show', `${blue.ipv4}0.9`])).stdout.includes(MAC),
       ],
       expected: ['db', 'db', true],
