@@ -271,3 +271,14 @@ void t.test('an IPv6 network has its addresses too', async (test) => {
   test.equal(await asked, 'fd42::2/64');
   test.match(await handOut.dockerRange('blue', undefined), /^fd42::[0-9a-f:]*\/120$/);
 });
+
+void t.test('a request that times out names the host that did not answer', async (test) => {
+  const { cluster, a, b } = await twoHosts(test.testdir());
+  mock.method(b.pool, 'handleMessage', () => undefined);
+  mock.timers.enable({ apis: ['setTimeout'] });
+  const asked = a.handOut.request('blue', { family: 4, address: '10.42.0.201' });
+  cluster.run(3_000);
+  mock.timers.tick(10_000);
+  mock.timers.reset();
+  await test.rejects(asked, { code: 'OVL_ADDRESSES_NONE', message: /for network "blue": b: / });
+});
