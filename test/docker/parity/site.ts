@@ -78,7 +78,8 @@ export class Site {
 
   async network(label: string, options: NetworkOptions = {}): Promise<Network> {
     const number = ++networksMade;
-    const network = { name: `${label}-${number}`, ipv4: `10.${50 + number}.`, ipv6: `fd50:${number}::` };
+    // The subnets start above the LAN of the test bed, 10.77.0.0/24.
+    const network = { name: `${label}-${number}`, ipv4: `10.${100 + number}.`, ipv6: `fd50:${number}::` };
     const args = [
       ...(options.isBridge ? ['-d', 'bridge'] : this.driver),
       ...(options.isIpv4Chosen ? [] : [`--subnet=${network.ipv4}0.0/16`]),
