@@ -5,7 +5,7 @@ import type { MadeNetwork } from '../../proto/state/values/network.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { NetworkUpdate } from '../config/schema.ts';
 import { GUARD_LABEL, guardLabels, guardOf } from './guard-mode.ts';
-import { needsHostGateway } from './host-gateway.ts';
+import { allowsHostGateway, needsHostGateway } from './host-gateway.ts';
 import type { NetworkDefinition } from './interface.ts';
 import { MESH_LABEL, isMesh, meshLabels } from './mesh.ts';
 import { BOTH_FAMILIES, RESERVED_GATEWAY_LABEL, isGatewayReserved } from './reserved-gateway.ts';
@@ -59,6 +59,8 @@ function checkHostsAreGateway(network: NetworkDefinition, option: 'routed' | 'me
 
 function gatewayObstacle({ internal, labels, gateway, gateway6 }: NetworkDefinition): string | undefined {
   if (internal) return 'is internal';
+  if (!allowsHostGateway({ labels })) return 'has --opt host-gateway=false';
+  // A router of the user may hold an address that the user named.
   if (gateway !== undefined && !isGatewayReserved(labels, 4)) return `was created with --gateway ${gateway}`;
   if (gateway6 !== undefined && !isGatewayReserved(labels, 6))
     return `was created with --gateway ${gateway6}`;

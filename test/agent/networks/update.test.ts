@@ -37,7 +37,9 @@ void t.test('an impossible update is refused and changes nothing', async (test) 
   definitions.create({ name: 'own', subnet: '10.9.0.0/24', gateway: '10.9.0.7' });
   const labels = Object.fromEntries(Array.from({ length: 15 }, (_, index) => [`k${index}`, 'v']));
   definitions.create({ name: 'full', labels: { ...labels, 'overlayd.idle-gateway': 'true' } });
+  definitions.create({ name: 'none', labels: { 'overlayd.host-gateway': 'false' } });
   const before = definitions.list();
+  test.throws(() => definitions.update('none', { routed: true }), { message: /host-gateway=false/ });
   test.throws(() => definitions.update('inner', { guard: 'off', routed: true }), { code: 'OVL_ROUTED' });
   test.throws(() => definitions.update('own', { mesh: true }), { code: 'OVL_MESH', message: /10\.9\.0\.7/ });
   test.throws(() => definitions.update('full', { guard: 'off' }), { message: /no room/ });
