@@ -116,7 +116,9 @@ function usageError(command: Command, text: string): OverlaydError {
     .replace(/^error: /, '')
     .replace(/\s*\(did you mean (?:one of )?([^"?]+)\?\)$/i, ' (did you mean "$1"?)');
   const usage = command.createHelp().commandUsage(command);
-  return new OverlaydError('OVL_USAGE', message, { hint: `Usage: ${usage}; --help tells more.` });
+  const isAboutHosts = command.name() === 'leave' ? /too many arguments/ : /unknown command '(node|host)s?'/;
+  const hosts = isAboutHosts.test(message) ? 'To remove another host, run "overlayd peers rm HOST". ' : '';
+  return new OverlaydError('OVL_USAGE', message, { hint: `${hosts}Usage: ${usage}; --help tells more.` });
 }
 
 /** The command that `help VERB SUBVERB` or `VERB help` asks about, if the line is such a question. */

@@ -169,7 +169,7 @@ export const CHECKS = {
   ],
   peer: [
     'A host is down, or no other host can be reached.',
-    'Start that host and open the gossip port. Remove a host that is gone for good with `overlayd revoke HOST`.',
+    'Start that host and open the gossip port. Remove a host that is gone for good with `overlayd peers rm HOST`.',
   ],
   port: [
     'Another program uses a port that overlayd needs.',

@@ -20,8 +20,8 @@ interface Pinger {
 export class Ping {
   readonly #process: Background;
 
-  constructor(from: Pinger, address: string) {
-    this.#process = from.spawn(['ping', '-n', '-i', `${PING_INTERVAL_S}`, address]);
+  constructor(from: Pinger, address: string, intervalSeconds = PING_INTERVAL_S) {
+    this.#process = from.spawn(['ping', '-n', '-i', `${intervalSeconds}`, address]);
   }
 
   count(): PingCount {

@@ -4,7 +4,7 @@
  * A token that is refused at once changes nothing: the host closes only when it is admitted, or when no issuer has answered
  * and the daemon keeps trying. A token from the command line is then stored, so that the attempts survive a restart.
  */
-import type { EnrolmentEvent, EnrolmentNode } from '../../proto/enrolment/interface.ts';
+import type { EnrolmentEvent, EnrolmentNode, Host } from '../../proto/enrolment/interface.ts';
 import { monotonicMs } from '../base/clock.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { Log } from '../base/log.ts';
@@ -126,6 +126,12 @@ export class ClusterControl implements ClusterCommands {
     return { cluster: this.info(), wasMember };
   }
 
+  /** Creates a cluster of this host and the other hosts of its running cluster. */
+  adopt(isEncrypted: boolean, hosts: readonly Host[]): void {
+    this.#checkIdle();
+    this.#found(isEncrypted, hosts);
+  }
+
   async join(token: string): Promise<ClusterChange> {
     const { node, gossip } = this.#parts;
     const { cluster, addresses } = readToken(token);
@@ -176,9 +182,9 @@ export class ClusterControl implements ClusterCommands {
     }
   }
 
-  #found(isEncryptedByDefault: boolean): void {
+  #found(isEncryptedByDefault: boolean, adopt?: readonly Host[]): void {
     const { node, gossip, onFounded, log } = this.#parts;
-    enrolmentCommand(() => node.found(monotonicMs(), { isEncryptedByDefault }));
+    enrolmentCommand(() => node.found(monotonicMs(), { isEncryptedByDefault, adopt }));
     node.stopJoining();
     this.#pending = undefined;
     onFounded();

@@ -1,7 +1,7 @@
 /** The closed cluster: runs the enrolment protocol, stores its state, and serves `init`, `invite` and `join TOKEN`. */
 import { WireError } from '../../proto/bytes.ts';
 import { Enrolment } from '../../proto/enrolment/enrolment.ts';
-import type { EnrolmentEvent, EnrolmentNode, SavedCluster } from '../../proto/enrolment/interface.ts';
+import type { EnrolmentEvent, EnrolmentNode, Host, SavedCluster } from '../../proto/enrolment/interface.ts';
 import type { StateChange } from '../../proto/state/interface.ts';
 import type { State } from '../../proto/state/replica/state.ts';
 import { monotonicMs, wallMs } from '../base/clock.ts';
@@ -80,7 +80,6 @@ export class ClusterFeature implements Feature {
       gossip,
       onFounded: () => {
         this.#hasFounded = true;
-        keys.require();
         keyring.refresh();
       },
       restart: () => options.stop(new RestartRequest()),
@@ -125,6 +124,11 @@ export class ClusterFeature implements Feature {
         exitCode: 4,
       },
     );
+  }
+
+  /** Throws OverlaydError. */
+  adopt(isEncrypted: boolean, hosts: readonly Host[]): void {
+    this.#control.adopt(isEncrypted, hosts);
   }
 
   info(): ClusterInfo {

@@ -93,7 +93,7 @@ export class JoinProblems {
     if (error === REVOKED)
       return {
         what: `${addr} belongs to a revoked host, so this host does not join it`,
-        cure: revokedCure(revoked.find((host) => host.addr?.ip === ip)?.name ?? 'NAME'),
+        cure: revokedCure(revoked.find((host) => host.addr?.ip === ip)?.name ?? 'NAME', this.#keys.isClosed),
       };
     if (error === NO_KEY_YET)
       return {

@@ -34,6 +34,7 @@ export const identityApi = {
         node: nodeSchema,
         fingerprint: z.string().min(1).max(64).optional(),
         undo: z.boolean().optional(),
+        andInvited: z.boolean().optional(),
       }),
     ),
   }),

@@ -1,6 +1,8 @@
+import { EnrolmentError } from '../../proto/enrolment/interface.ts';
+import type { EnrolmentNode, RevokeOutcome } from '../../proto/enrolment/interface.ts';
 import type { IdentityList } from '../../proto/state/trust/identities.ts';
 import { toHex } from '../../proto/bytes.ts';
-import type { Revocation, RevocationAction } from '../../proto/state/trust/revocation.ts';
+import type { Revocation, RevocationAction, RevocationContent } from '../../proto/state/trust/revocation.ts';
 import { canonicalHex } from '../../proto/state/trust/revocation.ts';
 import type { State } from '../../proto/state/replica/state.ts';
 import { TokenBucket } from '../../proto/token-bucket.ts';
@@ -9,6 +11,7 @@ import { monotonicMs } from '../base/clock.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { Finding } from '../base/finding.ts';
 import type { Log } from '../base/log.ts';
+import { sortBy } from '../base/sort-by.ts';
 import type { Identity, RevokeRequest, RevokeResult } from './schemas.ts';
 import { identityFingerprint, keyText } from './identity-names.ts';
 import { checkRejected, checkSelfListed, rejectedFinding, revokedSelfFinding } from './key-findings.ts';
@@ -24,6 +27,7 @@ export interface IdentityControlOptions {
   readonly state: Pick<State, 'identities' | 'revocations' | 'revoke' | 'setListed'>;
   readonly swim: Pick<SwimNode, 'member'>;
   readonly file: RevocationFile;
+  readonly enrolment: Pick<EnrolmentNode, 'cluster' | 'members' | 'droppedHosts' | 'revoke'>;
   /** Requests a new gossip key for the cluster. false: rotation is off; undefined: gossip is not encrypted. */
   readonly renewGossipKey: () => boolean | undefined;
   readonly log: Log;
@@ -108,6 +112,7 @@ export class IdentityControl {
   /** Sorted by name. A name has several entries if several keys were seen under it. */
   list(): Identity[] {
     const { identities, revocations } = this.#options.state;
+    const { enrolment } = this.#options;
     const found = new Map<string, Identity>();
     const add = (name: string, keyHex: string, known: Identity['known']): void => {
       const id = `${name} ${canonicalHex(keyHex)}`;
@@ -115,6 +120,8 @@ export class IdentityControl {
     };
     add(this.#options.self, this.#selfHex, 'self');
     for (const [name, { keyHex }] of identities.listed ?? []) add(name, keyHex, 'file');
+    for (const { name, keyHex } of [...enrolment.members().values(), ...enrolment.droppedHosts()])
+      add(name, keyHex, 'admission');
     if (identities.listed === undefined)
       for (const { name, keyHex } of identities.pins()) add(name, keyHex, 'first-sight');
     for (const { name, keyHex, action } of revocations.list())
@@ -125,7 +132,7 @@ export class IdentityControl {
     );
   }
 
-  revoke({ node, fingerprint, undo = false }: RevokeRequest): RevokeResult {
+  revoke({ node, fingerprint, undo = false, andInvited = false }: RevokeRequest): RevokeResult {
     this.#checkRight();
     if (node === this.#options.self && !undo) {
       throw new OverlaydError('OVL_REVOKE_SELF', 'a host cannot revoke itself', {
@@ -138,10 +145,25 @@ export class IdentityControl {
         'restore',
         this.#keyOf(node, fingerprint, ({ state }) => state === 'revoked'),
       );
-    return this.#say(
-      'revoke',
-      this.#keyOf(node, fingerprint, ({ state }) => state === 'pinned'),
-    );
+    // A host that was left out of a closed cluster, or has dropped out of it, has a known key that is not accepted.
+    const hasMember = this.#options.enrolment.members().has(node);
+    const isMeant = ({ state, known }: Identity): boolean =>
+      state === 'pinned' ||
+      (state === 'refused' && !hasMember && (known === 'first-sight' || known === 'admission'));
+    return this.#say('revoke', this.#keyOf(node, fingerprint, isMeant), andInvited);
+  }
+
+  /** Like `revoke`, but repeats the latest revocation of a host that is revoked already. */
+  revokeOnce(node: string, andInvited: boolean): RevokeResult {
+    const keys = this.list().filter(({ name }) => name === node);
+    const latest = sortBy(keys, ({ revoked }) => revoked?.at ?? '').at(-1);
+    if (
+      latest?.revoked === undefined ||
+      keys.some(({ state, known }) => state !== 'revoked' && known !== 'seen')
+    )
+      return this.revoke({ node, andInvited });
+    this.#checkRight();
+    return this.#say(latest.revoked.as === 'forgotten' ? 'forget' : 'revoke', latest, andInvited);
   }
 
   forget(name: string): RevokeResult {
@@ -160,15 +182,15 @@ export class IdentityControl {
     return this.#say(
       'forget',
       this.#keyOf(name, undefined, ({ known, state }) => {
-        return known === 'first-sight' || state === 'revoked';
+        return known === 'first-sight' || known === 'admission' || state === 'revoked';
       }),
     );
   }
 
-  #say(action: RevocationAction, { name, key }: Identity): RevokeResult {
+  #say(action: RevocationAction, { name, key }: Identity, andInvited = false): RevokeResult {
     const { state, swim, renewGossipKey } = this.#options;
     const keyHex = Buffer.from(key, 'base64').toString('hex');
-    state.revoke(monotonicMs(), { action, name, keyHex, addr: swim.member(name)?.addr });
+    const outcome = this.#issue({ action, name, keyHex, addr: swim.member(name)?.addr }, andInvited);
     const said = state.revocations.about(keyHex);
     if (said?.action !== action) {
       throw new OverlaydError(
@@ -186,7 +208,35 @@ export class IdentityControl {
     return {
       identity: this.#entry(name, keyHex, action === 'restore' ? 'first-sight' : 'revocation'),
       gossipKey,
+      ...(outcome !== undefined && {
+        invited: outcome.invited.map((host) => this.#entry(host.name, host.keyHex, 'admission')),
+        cancelledInvitations: [...outcome.closedInvitations],
+      }),
     };
+  }
+
+  /** Returns undefined unless the cluster is closed. Throws OverlaydError. */
+  #issue(content: Omit<RevocationContent, 'stamp'>, andInvited: boolean): RevokeOutcome | undefined {
+    const { state, enrolment } = this.#options;
+    if (enrolment.cluster === undefined) {
+      if (andInvited) {
+        throw new OverlaydError('OVL_USAGE', 'this cluster is not closed, so no host has invited another', {
+          hint: 'Omit --and-invited.',
+          exitCode: 2,
+        });
+      }
+      state.revoke(monotonicMs(), content);
+      return undefined;
+    }
+    try {
+      return enrolment.revoke(monotonicMs(), content, andInvited);
+    } catch (cause) {
+      if (!(cause instanceof EnrolmentError)) throw cause;
+      throw new OverlaydError('OVL_REVOCATION_REFUSED', cause.message, {
+        hint: '"overlayd identities ls" lists the members, and who invited them.',
+        cause,
+      });
+    }
   }
 
   #checkRight(): void {
@@ -246,13 +296,17 @@ export class IdentityControl {
       .refused()
       .filter((other) => canonicalHex(other.keyHex) === canonicalHex(keyHex));
     const listed = identities.listed?.get(name);
-    const isPinned = name === this.#options.self || identities.keyOf(name) === keyHex;
+    const member = this.#options.enrolment.members().get(name);
+    const invitedBy = member?.keyHex === keyHex ? member.invitedBy?.name : undefined;
+    const isAdmitted = identities.admitted === undefined || member?.keyHex === keyHex;
+    const isPinned = name === this.#options.self || (isAdmitted && identities.keyOf(name) === keyHex);
     return {
       name,
       fingerprint: identityFingerprint(keyHex),
       key: keyText(keyHex),
       known,
       state: isRevoked ? 'revoked' : isPinned ? 'pinned' : 'refused',
+      ...(invitedBy !== undefined && { invitedBy }),
       ...(listed?.keyHex === keyHex && { admin: listed.isAdmin }),
       ...(isRevoked && { revoked: noteOf(word) }),
       ...(disputes.length > 0 && { disputed: disputes.map(noteOf) }),

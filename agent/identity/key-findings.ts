@@ -32,8 +32,15 @@ export function checkSelfListed({ listed }: Identities, self: string, keyHex: st
   ];
 }
 
-export function rejectedFinding({ listed }: Identities, peer: string, keyHex: string): KeyFinding {
+export function rejectedFinding({ listed, admitted }: Identities, peer: string, keyHex: string): KeyFinding {
   const rejecting = (why: string): string => `rejecting ${peer}, ${why}; its announcements are ignored`;
+  if (admitted !== undefined && admitted.get(peer)?.keyHex !== keyHex) {
+    const invite = admitted.has(peer) ? `overlayd invite --replace ${peer}` : 'overlayd invite';
+    return finding(
+      rejecting('whose key has not been admitted'),
+      `To admit it, give it a token from: ${invite}`,
+    );
+  }
   if (listed === undefined) {
     const cure = `If it was reinstalled, run: overlayd identities forget ${peer}`;
     return finding(rejecting('whose key differs from the one first seen'), cure);

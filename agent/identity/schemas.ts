@@ -18,14 +18,16 @@ export const identitySchema = z.object({
   key: z.string(),
   /**
    * `file`: from the operator's list; `first-sight`: first key seen; `revocation`: known only from its revocation;
-   * `seen`: seen and refused.
+   * `seen`: seen and refused; `admission`: admitted to the closed cluster.
    */
-  known: z.enum(['self', 'file', 'first-sight', 'revocation', 'seen']),
+  known: z.enum(['self', 'file', 'first-sight', 'revocation', 'seen', 'admission']),
   /**
    * `pinned`: accepted for the name; `revoked`: rejected by all hosts; `refused`: the name has another key, or the
    * list lacks this one.
    */
   state: z.enum(['pinned', 'revoked', 'refused']),
+  /** In a closed cluster: the host that admitted it. Absent for the founder. */
+  invitedBy: z.string().optional(),
   /** May revoke others, if the operator's list names admins. */
   admin: z.boolean().optional(),
   revoked: revokedSchema.optional(),
@@ -41,6 +43,10 @@ export const revokeResultSchema = z.object({
    * `rotating`: the cluster switches to a new gossip key; `kept`: rotation is off; `clear`: gossip is not encrypted.
    */
   gossipKey: z.enum(['rotating', 'kept', 'clear']),
+  /** Present in a closed cluster, and only there: the hosts that the revoked one had invited. */
+  invited: z.array(identitySchema).optional(),
+  /** IDs of the invitations that the revocation cancelled. */
+  cancelledInvitations: z.array(z.string()).optional(),
 });
 
 export type RevokeResult = z.infer<typeof revokeResultSchema>;
@@ -50,4 +56,6 @@ export interface RevokeRequest {
   /** A fingerprint or its first digits, if the name has several keys. */
   readonly fingerprint?: string | undefined;
   readonly undo?: boolean | undefined;
+  /** Also revokes the hosts that it invited, and those that they invited. */
+  readonly andInvited?: boolean | undefined;
 }

@@ -29,7 +29,8 @@ import { rangesOf } from './host-ranges.ts';
 import type { NetworkPool } from './network-pool.ts';
 import type { PoolSetOptions } from './pool-set.ts';
 import { PoolSet } from './pool-set.ts';
-import { reclaim } from './reclaiming.ts';
+import { reclaim, unreclaimed } from './reclaiming.ts';
+import type { Unreclaimed } from './reclaiming.ts';
 
 export interface AddressPoolsOptions extends PoolSetOptions {
   readonly endpoints: (vni: number) => Iterable<EndpointSeen>;
@@ -206,6 +207,20 @@ export class AddressPools implements Addresses {
 
   async reclaim(host: string): Promise<readonly Reclaimed[]> {
     return reclaim(this.#pools, host, this.#clock);
+  }
+
+  /** Frees the subnets that a removed host owned alone. `isCreator` must be true on one host only. */
+  forgetUnshared(host: string, isCreator: boolean): void {
+    for (const { pool } of this.#pools) if (pool.forgetUnshared(this.#now(), host, isCreator)) this.#soon();
+  }
+
+  unreclaimed(host: string): Unreclaimed[] {
+    return unreclaimed(this.#pools, host);
+  }
+
+  /** Whether this host may be the one to take over ranges of `host`. An observer's promise stays after a takeover. */
+  hasReplicaOf(host: string): boolean {
+    return [...this.#pools].some(({ pool }) => pool.holding.replicas.get(host)?.isPromised === false);
   }
 
   // Status

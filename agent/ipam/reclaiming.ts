@@ -6,6 +6,11 @@ import type { Reclaimed } from './interface.ts';
 import type { NetworkPool } from './network-pool.ts';
 import { reclaimRefusal } from './refusals.ts';
 
+export interface Unreclaimed {
+  readonly network: string;
+  readonly backupHost?: string;
+}
+
 const RECLAIM_MS = 15_000;
 
 /**
@@ -25,6 +30,24 @@ export async function reclaim(
   throw new OverlaydError('OVL_RECLAIM_NOTHING', `host ${JSON.stringify(host)} has no addresses`, {
     hint: '"overlayd networks ranges" shows who has what.',
     exitCode: 5,
+  });
+}
+
+/** The pools in which the ranges of a host have not been taken over, each with the host that can do that. */
+export function unreclaimed(pools: Iterable<NetworkPool>, host: string): Unreclaimed[] {
+  return [...pools].flatMap((pool) => {
+    const { holding } = pool.pool;
+    // An observer keeps its replica after the takeover.
+    const replica = holding.replicas.get(host);
+    if (replica !== undefined && holding.newOwners.has(replica.incarnation)) return [];
+    // After a restart this host cannot read the records of a revoked host, but still those of its backup hosts.
+    const copy = [...holding.peers.keys()]
+      .map((name) => holding.answerOf(name, host))
+      .find((answer) => answer !== undefined && !holding.mayHaveEnded(answer.incarnation));
+    if (copy === undefined && rangesThatStand(pool, host) === undefined) return [];
+    const allocation = (replica ?? holding.peers.get(host)?.allocation)?.allocation;
+    const backupHost = allocation?.backupHosts[0]?.name ?? copy?.backupHost.name;
+    return { network: pool.network.name, ...(backupHost !== undefined && { backupHost }) };
   });
 }
 

@@ -71,6 +71,10 @@ export class ClusterKeysControl {
     });
   }
 
+  oldKeyHolders(): string[] {
+    return this.#options.ring.oldKeyHolders(this.#driver.view());
+  }
+
   add(): never {
     throw refusal();
   }

@@ -90,6 +90,11 @@ export class KeyringFeature implements Feature {
     return this.#control()?.renew();
   }
 
+  /** The live hosts that may still accept a key from before the last revocation; undefined unless the cluster is closed. */
+  oldKeyHolders(): string[] | undefined {
+    return this.#cluster?.oldKeyHolders();
+  }
+
   findings(): Finding[] {
     const { keys, swim, state } = this.#options;
     const { keyringFile } = this.#config;

@@ -41,9 +41,13 @@ export function unlessRevoked(cure: string, ip: string, revoked: readonly Banned
 export function closedCure(ip: string, revoked: readonly Banned[]): string {
   const cure =
     'A member fetches the key by itself within seconds. To add a host, run "overlayd invite" here, and the line that it prints there.';
-  return unlessRevoked(cure, ip, revoked);
+  const known = revoked.find(({ addr }) => addr?.ip === ip);
+  return known === undefined ? unlessRevoked(cure, ip, revoked) : revokedCure(known.name, true);
 }
 
-export function revokedCure(name: string): string {
-  return `That host is revoked: stop overlayd there, and remove it from --join. If it was reinstalled, run "overlayd identities forget ${name}".`;
+export function revokedCure(name: string, isClosed = false): string {
+  const again = isClosed
+    ? 'give it a token from "overlayd invite"'
+    : `run "overlayd identities forget ${name}"`;
+  return `That host is revoked: stop overlayd there, and remove it from --join. If it was reinstalled, ${again}.`;
 }

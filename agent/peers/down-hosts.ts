@@ -2,7 +2,7 @@
  * Remembers which hosts are down, and since when. The membership protocol forgets a dead host after 30 s and at every restart.
  * Here it stays listed until it returns, leaves the cluster, or is revoked.
  *
- * Only hosts with a known identity key are listed, so `overlayd revoke` can remove each of them. Hosts that left are remembered
+ * Only hosts with a known identity key are listed, so `overlayd peers rm` can remove each of them. Hosts that left are remembered
  * too: a host that missed a departure would otherwise list it as down forever, so it asks the others.
  */
 import { WireError } from '../../proto/bytes.ts';
@@ -38,7 +38,7 @@ export interface DownHost {
 
 /** What an operator can do about a host that is down. */
 export function downHostFix(name: string): string {
-  return `Start ${name} and its overlayd service. If the host is gone for good, remove it with "overlayd revoke ${name}".`;
+  return `Start ${name} and its overlayd service. If the host is gone for good, remove it with "overlayd peers rm ${name}".`;
 }
 
 export interface DownHostsOptions {

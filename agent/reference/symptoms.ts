@@ -228,7 +228,7 @@ export const SYMPTOMS: readonly Symptom[] = [
       ],
       [
         'The host is gone for good, and stays listed as down (finding `peer`).',
-        'Remove it with `overlayd revoke HOST`.',
+        'Remove it with `overlayd peers rm HOST`.',
       ],
     ],
   },

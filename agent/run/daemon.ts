@@ -25,6 +25,7 @@ import { openDriverStore } from '../docker/driver/driver-store.ts';
 import { ContainerFile } from '../docker/watcher/container-file.ts';
 import { TapRecovery } from '../docker/tap-recovery.ts';
 import { doctorRoutes } from '../doctor/api.ts';
+import { AdoptionFeature } from '../enrolment/adoption.ts';
 import { ClusterFeature } from '../enrolment/feature.ts';
 import { prepareCluster } from '../enrolment/start.ts';
 import { ExplainFeature } from '../explain/feature.ts';
@@ -65,6 +66,7 @@ import { openDownHosts } from '../peers/down-hosts.ts';
 import { PeerLinks } from '../peers/links.ts';
 import type { PeerLinksOptions } from '../peers/links.ts';
 import { openTapMtus } from '../peers/tap-mtus.ts';
+import { RemovalFeature } from '../removal/feature.ts';
 import { ServicesFeature } from '../services/feature.ts';
 import { guestRoutes } from '../services/guests-api.ts';
 import { Guests } from '../services/guests.ts';
@@ -176,6 +178,7 @@ async function start(
       state,
       swim,
       file: revocations,
+      enrolment: cluster.node,
       pins,
       addresses: () => liveAddresses(swim),
       renewGossipKey: () => keyring.renew(),
@@ -412,6 +415,8 @@ async function start(
 
   const downHosts = features.add(openDownHosts(config.stateDir, state, gossip, log));
   isolation.includeDownHosts(downHosts);
+  features.add(new AdoptionFeature({ swim, state, cluster, downHosts }));
+  features.add(new RemovalFeature({ state, gossip, identities, keyring, addresses, log }));
   features.add(new CaptureFeature({ dataplane, networks: () => joined.list(), nameOf }));
   features.add(
     new ExplainFeature({

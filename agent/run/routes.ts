@@ -6,6 +6,7 @@ import type { Route, RouteSpec } from '../api/route.ts';
 import { captureApi } from '../capture/api.ts';
 import { mirrorApi } from '../docker/mirror/api.ts';
 import { doctorApi } from '../doctor/api.ts';
+import { adoptionApi } from '../enrolment/adoption-api.ts';
 import { clusterApi } from '../enrolment/api.ts';
 import { explainApi } from '../explain/api.ts';
 import { gossipApi } from '../gossip/api.ts';
@@ -15,6 +16,7 @@ import { keyringApi } from '../keyring/api.ts';
 import { listingsApi } from '../listings/api.ts';
 import { networksApi } from '../networks/api.ts';
 import { portsApi } from '../ports/api.ts';
+import { removalApi } from '../removal/api.ts';
 import { servicesApi } from '../services/api.ts';
 import { guestsApi } from '../services/guests-api.ts';
 import { statusApi } from '../status/api.ts';
@@ -27,8 +29,10 @@ const APIS = [
   ipamApi,
   gossipApi,
   clusterApi,
+  adoptionApi,
   keyringApi,
   identityApi,
+  removalApi,
   portsApi,
   doctorApi,
   configApi,

@@ -65,7 +65,7 @@ const atOurAddress = ({ name, addr, downSince }: Peer): Finding => ({
   check: 'address',
   severity: 'error',
   what: `${name} announces ${addr}, which is an address of this host too, so it cannot be reached there`,
-  cure: `Start ${name} with --advertise-addr and the address at which this host reaches it.${downSince === undefined ? '' : ` If this host has replaced it, remove it with "overlayd revoke ${name}".`}`,
+  cure: `Start ${name} with --advertise-addr and the address at which this host reaches it.${downSince === undefined ? '' : ` If this host has replaced it, remove it with "overlayd peers rm ${name}".`}`,
 });
 
 const incompatible = ({ name }: Peer, why: string): Finding => ({

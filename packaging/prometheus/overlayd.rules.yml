@@ -16,7 +16,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $value }} hosts of the cluster are dead'
-          description: '"overlayd peers" on any other host names them. Remove a host that is gone for good with "overlayd revoke HOST".'
+          description: '"overlayd peers" on any other host names them. Remove a host that is gone for good with "overlayd peers rm HOST".'
 
       - alert: OverlaydDataPortBlocked
         expr: overlayd_peer_blocked == 1

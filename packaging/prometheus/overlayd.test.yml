@@ -56,7 +56,7 @@ tests:
           - exp_labels: { severity: warning, job: overlayd }
             exp_annotations:
               summary: 1 hosts of the cluster are dead
-              description: '"overlayd peers" on any other host names them. Remove a host that is gone for good with "overlayd revoke HOST".'
+              description: '"overlayd peers" on any other host names them. Remove a host that is gone for good with "overlayd peers rm HOST".'
       - { alertname: OverlaydHostDead, eval_time: 45m, exp_alerts: [] }
 
   - name: troubles of the cluster

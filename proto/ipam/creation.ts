@@ -1,4 +1,5 @@
 /** Creates the pool when there is none: on one host alone, after it has waited for an existing one. */
+import { isSameLineage } from './allocation.ts';
 import type { Holding } from './holding.ts';
 
 export interface CreationOptions {
@@ -42,4 +43,24 @@ export class Creation {
     }
     holding.create(wall());
   }
+}
+
+/**
+ * Forgets the pool of a removed host that never shared it. Such a pool has no backup host that could take it over, so
+ * it must be created again. Returns true if the pool was forgotten.
+ */
+export function forgetUnsharedPool(holding: Holding, host: string): boolean {
+  const { lineage, allocation, incarnation } = holding.peers.get(host)?.allocation ?? {};
+  if (lineage === undefined || allocation === undefined || incarnation === 0) return false;
+  if (!allocation.isRoot || allocation.backupHosts.length > 0) return false;
+  const others = [...holding.peers].flatMap(([name, peer]) => (name === host ? [] : (peer.allocation ?? [])));
+  const isShared = [holding.record(), ...others].some(
+    (record) =>
+      record.incarnation !== 0 && record.lineage !== undefined && isSameLineage(record.lineage, lineage),
+  );
+  if (isShared) return false;
+  holding.peers.delete(host);
+  holding.peersVersion++;
+  holding.version++;
+  return true;
 }

@@ -33,7 +33,7 @@ import {
   yieldToEarlierPool,
 } from './backup-hosts.ts';
 import { forgetAccepted, settleTransfers, acceptTransfers } from './transfers.ts';
-import { Creation } from './creation.ts';
+import { Creation, forgetUnsharedPool } from './creation.ts';
 import type { CreationOptions } from './creation.ts';
 import { Demand } from './demand.ts';
 import { beat, nextBeatMs } from './heartbeat.ts';
@@ -278,6 +278,13 @@ export class RangePool {
     const newer = findNewerClaim(this.#holding, host, replica);
     if (newer !== undefined) return { done: false, reason: 'not-our-replica', backupHost: newer };
     return { done: false, reason: 'not-ready' };
+  }
+
+  /** See `forgetUnsharedPool`. One host creates the pool again, unless the configuration lets the hosts do that. */
+  forgetUnshared(now: number, host: string, isCreator: boolean): boolean {
+    if (!forgetUnsharedPool(this.#holding, host)) return false;
+    if (isCreator && !this.options.mayCreate) this.create(now);
+    return true;
   }
 
   /** Cancels a takeover request that did not succeed. */

@@ -52,7 +52,7 @@ export interface ClusterView {
 /** How long a new key waits for members that do not announce it. */
 const WAIT_MS = { adoption: 60_000, revocation: 20_000, rotation: 600_000 } as const;
 /** How long a replaced key still decrypts. */
-const DRAIN_MS = { unfit: 10_000, fit: 60_000 } as const;
+const DRAIN_MS = { rotated: 60_000, other: 10_000 } as const;
 /** The delay for each member that is earlier in the order. */
 const TURN_MS = { unfit: 1_000, rotation: 60_000 } as const;
 const ROTATION_TURNS = 8;
@@ -106,7 +106,7 @@ export class ClusterRing {
       // A key may have been fit for a moment only, for example until a revocation was undone.
       for (const { key, basis } of this.#keys)
         if (basis !== view.basis && !this.#deleteMs.has(key.fingerprint))
-          this.#deleteMs.set(key.fingerprint, now + DRAIN_MS.unfit);
+          this.#deleteMs.set(key.fingerprint, now + DRAIN_MS.other);
     }
     const kept = this.#keys.filter((held, index) => {
       return index === 0 || held === newest || now < (this.#deleteMs.get(held.key.fingerprint) ?? Infinity);
@@ -146,6 +146,18 @@ export class ClusterRing {
         primaryOf: namesOf(live.filter(({ keys }) => keys[0] === fingerprint)),
       };
     });
+  }
+
+  /** The live members, this host included, that may still accept a key that a revoked host knows. */
+  oldKeyHolders(view: ClusterView): string[] {
+    const fit = this.#keys.flatMap(({ key, basis }) => (basis === view.basis ? key.fingerprint : []));
+    const others = view.members.filter(
+      ({ isLive, keys }) => isLive && keys.some((key) => !fit.includes(key)),
+    );
+    return [
+      ...(this.#isRenewing(view) ? [this.#options.self] : []),
+      ...others.map(({ name }) => name),
+    ].sort();
   }
 
   /** True while this host holds no key, or a key that a revoked host may know. */
@@ -204,13 +216,15 @@ export class ClusterRing {
     this.#waitingSinceMs = Infinity;
     this.#inUse = newest;
     const others = this.#keys.filter((held) => held !== newest);
-    const drainEndMs = (isFit: boolean): number => {
+    const drainEndMs = (isRotated: boolean): number => {
       if (live.length === 0) return now;
-      return now + (isFit ? Math.min(DRAIN_MS.fit, this.intervalMs / 2) : DRAIN_MS.unfit);
+      return now + (isRotated ? Math.min(DRAIN_MS.rotated, this.intervalMs / 2) : DRAIN_MS.other);
     };
-    for (const { key, basis } of others) {
+    for (const { key, basis, generation } of others) {
+      // A key of the same generation has lost against one that was made at the same time.
+      const isRotated = basis === view.basis && generation < newest.generation;
       const before = this.#deleteMs.get(key.fingerprint) ?? Infinity;
-      this.#deleteMs.set(key.fingerprint, Math.min(before, drainEndMs(basis === view.basis)));
+      this.#deleteMs.set(key.fingerprint, Math.min(before, drainEndMs(isRotated)));
     }
     this.#deleteMs.delete(newest.key.fingerprint);
     this.#adoptionEndMs = Math.min(this.#adoptionEndMs, drainEndMs(false));

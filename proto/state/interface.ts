@@ -20,6 +20,7 @@ export const TABLE = {
   rangeReplica: 14,
   admission: 15,
   invitation: 16,
+  removal: 17,
   aliases: 20,
 } as const;
 export type Table = (typeof TABLE)[keyof typeof TABLE];

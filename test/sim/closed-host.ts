@@ -31,6 +31,8 @@ export interface ClosedHostOptions {
   readonly listed?: IdentityList;
   /** Its gossip stays unencrypted, as in an open cluster. */
   readonly isOpen?: boolean;
+  /** The interval of scheduled key rotations; by default there are none. */
+  readonly rekeyMs?: number;
   /** Starts with a copy of this host's disk. */
   readonly copyOf?: ClosedHost;
 }
@@ -169,7 +171,7 @@ export class ClosedHost implements Host {
     const sha256 = (bytes: Uint8Array): Uint8Array => identity.crypto.hash(bytes);
     const ring = new ClusterRing(startMs, running.keyring, this.#savedRing, {
       self: name,
-      intervalMs: Infinity,
+      intervalMs: this.#options.rekeyMs ?? Infinity,
       rng,
       sha256,
     });

@@ -1,33 +1,34 @@
 /** `overlayd init`: creates a closed cluster, and prints the command that adds the next host. */
 import type { Command } from 'commander';
 import { clientVerb } from '../../cli/client-command.ts';
-import type { ClientOptions } from '../../cli/client-command.ts';
 import type { CliContext } from '../../cli/context.ts';
 import { printJson } from '../../cli/output.ts';
 import { ipKind, parseHostPort } from '../../config/address.ts';
 import { clusterApi } from '../api.ts';
 import { checkNoFormerPeers } from '../refusals.ts';
 import type { ClusterChange, NewInvitation } from '../schemas.ts';
+import { addAdoptOptions, adopt } from './adopt.ts';
+import type { AdoptOptions } from './adopt.ts';
 import { stateDirOption, tellStored, withDaemon } from './daemon-access.ts';
 import type { DaemonPlace, Prepare } from './daemon-access.ts';
 import { joinInstructions } from './invite.ts';
 
-interface InitOptions extends ClientOptions, DaemonPlace {
-  readonly encrypted?: true;
-}
+type InitOptions = AdoptOptions & DaemonPlace;
 
 interface InitResult extends ClusterChange {
   readonly invitation: NewInvitation;
 }
 
 export function initCommand(context: CliContext): Command {
-  return clientVerb('init', 'create a closed cluster, start the service, and print a join token', [
+  const command = clientVerb('init', 'create a closed cluster, start the service, and print a join token', [
     'overlayd init',
     'overlayd init --encrypted',
+    'overlayd init --adopt    close the running cluster of this host',
   ])
     .option('--encrypted', 'encrypt new networks by default')
     .addOption(stateDirOption())
-    .action((options: InitOptions) => init(context, options));
+    .action((options: InitOptions) => (options.adopt ? adopt : init)(context, options));
+  return addAdoptOptions(command);
 }
 
 async function init(context: CliContext, options: InitOptions): Promise<void> {

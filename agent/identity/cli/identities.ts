@@ -99,13 +99,15 @@ function linesOf(entries: readonly Identity[]): string {
   return lines.join('');
 }
 
-function textOf({ name, fingerprint, key, known, state, admin, revoked, disputed = [] }: Identity): string {
+function textOf(identity: Identity): string {
+  const { name, fingerprint, key, known, state, admin, invitedBy, revoked, disputed = [] } = identity;
   return [
     `node         ${printable(name)}`,
     `fingerprint  ${fingerprint}`,
     `key          ${key}`,
     `known by     ${known}`,
     `state        ${state}${admin === true ? ', admin' : ''}`,
+    ...(invitedBy === undefined ? [] : [`invited by   ${printable(invitedBy)}`]),
     ...(revoked === undefined ? [] : [`${revoked.as.padEnd(11)}  ${wordOf(revoked)}`]),
     ...disputed.map((word) => `ignored      ${word.as} ${wordOf(word)}, which is revoked itself`),
     '',
@@ -121,5 +123,6 @@ const COLUMNS: readonly Column<Identity>[] = [
   { title: 'STATE', value: ({ state, disputed }) => (disputed === undefined ? state : `${state}, disputed`) },
   { title: 'REVOKED BY', value: ({ revoked }) => revoked && printable(revoked.by) },
   { title: 'AT', spare: true, value: ({ revoked }) => revoked?.at },
+  { title: 'INVITED BY', value: ({ invitedBy }) => invitedBy && printable(invitedBy) },
   { title: 'KEY', wide: true, value: ({ key }) => key },
 ];

@@ -1,4 +1,5 @@
 /** `overlayd revoke`: revokes a host's key everywhere, or undoes that. */
+import { Option } from 'commander';
 import type { Command } from 'commander';
 import type { RevokeResult } from '../schemas.ts';
 import { clientVerb, withClient } from '../../cli/client-command.ts';
@@ -10,7 +11,10 @@ import { identityApi } from '../api.ts';
 interface RevokeOptions extends ClientOptions {
   readonly fingerprint?: string;
   readonly undo?: true;
+  readonly andInvited?: true;
 }
+
+export const AND_INVITED = 'in a closed cluster: also the hosts that it invited, and those that they invited';
 
 export function revokeCommand(context: CliContext): Command {
   return clientVerb(
@@ -21,17 +25,23 @@ export function revokeCommand(context: CliContext): Command {
       'overlayd revoke host-c --fingerprint 3f1c9a02    if several keys were seen under that name',
       'overlayd revoke --undo host-c                    undo a mistake: accept the same key again',
       'overlayd identities forget host-c                after a reinstallation: accept its next key',
+      'overlayd peers rm host-c                         revoke it, and also free its addresses',
     ],
   )
     .argument('<HOST>', 'name of the host')
     .option('--fingerprint <FINGERPRINT>', 'which of its keys: "overlayd identities ls", 8 digits or more')
     .option('--undo', 'undo the revocation')
+    .addOption(new Option('--and-invited', AND_INVITED).conflicts('undo'))
     .action(async (node: string, options: RevokeOptions) => {
-      const { fingerprint, undo } = options;
+      const { fingerprint, undo, andInvited } = options;
       const result = await withClient(options.socket, (client) =>
-        client.ask(identityApi.revoke, { body: { node, fingerprint, undo } }),
+        client.ask(identityApi.revoke, { body: { node, fingerprint, undo, andInvited } }),
       );
       tellRevoked(context, options, result, undo === true ? 'is no longer revoked' : 'is revoked');
+      if (undo !== true && options.output !== 'json')
+        context.err(
+          `if it is gone for good, free its addresses with: overlayd peers rm ${printable(node)}\n`,
+        );
     });
 }
 
@@ -48,10 +58,33 @@ export function tellRevoked(
   const { name, fingerprint, state } = result.identity;
   context.out(`${printable(name)} (${fingerprint}) ${what}\n`);
   if (state !== 'revoked') return;
+  context.out(invitedText(result));
+  const limit = revocationLimit(result);
+  if (limit !== undefined) context.err(`${limit}\n`);
+}
+
+/** Lines about the hosts and tokens that a revoked host of a closed cluster had to do with. */
+export function invitedText({ invited = [], cancelledInvitations = [] }: RevokeResult): string {
+  const namesOf = (isRevoked: boolean): string[] =>
+    invited.flatMap(({ name, state }) => ((state === 'revoked') === isRevoked ? name : []));
+  const lines: [string, readonly string[]][] = [
+    ['also revoked, because it invited them', namesOf(true)],
+    ['it invited these hosts, which stay members', namesOf(false)],
+    ['cancelled invitations', cancelledInvitations],
+  ];
+  return lines
+    .map(([what, list]) => (list.length === 0 ? '' : `${what}: ${printable(list.join(', '))}\n`))
+    .join('');
+}
+
+/** Why the revoked machine could still return; undefined in a closed cluster. */
+export function revocationLimit({ gossipKey, invited }: RevokeResult): string | undefined {
+  if (invited !== undefined) return undefined;
   const still = 'the revoked host still has the keys of the keyring files and could join under another name';
   const replace = 'replace them with overlayd keyring add, use, remove';
-  if (result.gossipKey === 'rotating')
-    context.err(`the cluster switches to a new gossip key; ${still}; ${replace}\n`);
-  else if (result.gossipKey === 'kept') context.err(`automatic rotation of gossip keys is off; ${replace}\n`);
-  else context.err('gossip is not encrypted, so the host could join again under another name\n');
+  const close = 'close the cluster with overlayd init --adopt';
+  if (gossipKey === 'rotating')
+    return `the cluster switches to a new gossip key; ${still}; ${replace}, or ${close}`;
+  if (gossipKey === 'kept') return `automatic rotation of gossip keys is off; ${replace}, or ${close}`;
+  return `gossip is not encrypted, so the host could join again under another name; ${close}`;
 }

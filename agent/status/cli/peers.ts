@@ -1,4 +1,4 @@
-/** `overlayd peers`: lists all known hosts. */
+/** `overlayd peers`: lists all known hosts, and removes one. */
 import type { Command } from 'commander';
 import { relayOf } from '../schemas.ts';
 import type { Peer } from '../schemas.ts';
@@ -7,15 +7,21 @@ import type { ClientOptions } from '../../cli/client-command.ts';
 import type { CliContext } from '../../cli/context.ts';
 import { STATE_COLOUR, colourer, printRows, printable } from '../../cli/output.ts';
 import type { Column } from '../../cli/output.ts';
+import { removeCommand } from '../../removal/cli.ts';
 import { statusApi } from '../api.ts';
 
 export function peersCommand(context: CliContext): Command {
-  return clientVerb('peers', 'list all known hosts', ['overlayd peers', 'overlayd peers -o wide']).action(
-    async (options: ClientOptions) => {
+  const examples = ['overlayd peers', 'overlayd peers -o wide', 'overlayd peers rm host-c'];
+  const list = clientVerb('ls', 'list all known hosts', ['overlayd peers ls']).action(
+    async (_: unknown, command: Command) => {
+      const options: ClientOptions = command.optsWithGlobals();
       const peers = await withClient(options.socket, (client) => client.ask(statusApi.peers));
       printRows(context, options, peers, columns(context));
     },
   );
+  return clientVerb('peers', 'list all known hosts, or remove one', examples)
+    .addCommand(list, { isDefault: true })
+    .addCommand(removeCommand(context));
 }
 
 function columns(context: CliContext): Column<Peer>[] {

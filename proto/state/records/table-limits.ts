@@ -12,6 +12,8 @@ export const TABLE_LIVE_MAX: ReadonlyMap<number, number> = new Map<number, numbe
   // A cluster has at most this many (enrolment/ledger.ts).
   [TABLE.admission, 16_384],
   [TABLE.invitation, 4_096],
+  // A host revokes at most 1,024 others.
+  [TABLE.removal, 2_048],
 ]);
 
 /** For our own log. */

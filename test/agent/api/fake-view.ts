@@ -9,6 +9,7 @@ import { route } from '../../../agent/api/route.ts';
 import type { Route } from '../../../agent/api/route.ts';
 import { captureApi } from '../../../agent/capture/api.ts';
 import { doctorRoutes } from '../../../agent/doctor/api.ts';
+import { adoptionRoutes } from '../../../agent/enrolment/adoption-api.ts';
 import { explainApi } from '../../../agent/explain/api.ts';
 import { gossipRoutes } from '../../../agent/gossip/api.ts';
 import type { MembershipCommands } from '../../../agent/gossip/api.ts';
@@ -22,6 +23,7 @@ import { fdbRoutes, knownNetwork, networkRoutes } from '../../../agent/networks/
 import type { NetworkCommands } from '../../../agent/networks/api.ts';
 import type { FdbEntry } from '../../../agent/networks/schemas.ts';
 import { portsRoutes } from '../../../agent/ports/api.ts';
+import { removalRoutes } from '../../../agent/removal/api.ts';
 import { configApi } from '../../../agent/run/config-api.ts';
 import { mirrorApi } from '../../../agent/docker/mirror/api.ts';
 import { listingsApi } from '../../../agent/listings/api.ts';
@@ -138,6 +140,7 @@ export function routesOf(view: FakeView): Route[] {
     ...ipamRoutes(addresses, nameOf),
     ...gossipRoutes(view),
     ...fakeClusterRoutes(),
+    ...adoptionRoutes({ show: () => ({ hosts: [] }), start: () => ({ hosts: [] }) }),
     ...keyringRoutes(() => ({
       list: () => view.keyring(),
       add: (key) => view.keyringAdd(key),
@@ -149,6 +152,7 @@ export function routesOf(view: FakeView): Route[] {
       revoke: (request) => view.revoke(request),
       forget: (name) => view.identityForget(name),
     }),
+    ...removalRoutes({ remove: (node) => view.revoke({ node }), progress: () => ({ ranges: [] }) }),
     ...portsRoutes({ list: () => [], publish: async () => undefined, unpublish: async () => undefined }),
     ...guestRoutes({ join: () => undefined, leave: () => undefined }),
     route(captureApi.read, () => ({

@@ -34,6 +34,12 @@ function hosts(folder: string): { cluster: Cluster; control: IdentityControl } {
     state: cluster.state('a'),
     swim: { member: () => undefined },
     file: new RevocationFile(folder, log),
+    enrolment: {
+      cluster: undefined,
+      members: () => new Map(),
+      droppedHosts: () => [],
+      revoke: () => ({ invited: [], closedInvitations: [] }),
+    },
     renewGossipKey: () => true,
     log,
   });
