@@ -11,24 +11,15 @@ import { missing, rootTest } from '../netns/guard.ts';
 import { filesAndUnits, kernelObjects } from '../packaging/leftovers.ts';
 import { findProgram } from '../programs.ts';
 import { SystemdHost, systemdProblem } from '../netns/systemd-host.ts';
+import { DOCKER, dockerUnit } from './docker-unit.ts';
 import { IMAGE, engineProblem } from './engine.ts';
 
 tap.setTimeout(600_000);
 
 const INSTALL = fileURLToPath(new URL('../../../packaging/install.sh', import.meta.url));
-const DOCKER = process.env['OVERLAYD_TEST_DOCKER'] ?? '/usr/bin/docker';
-
-/** Docker with its default sockets and network settings. The test's systemd has no D-Bus for Docker's systemd cgroup driver. */
-const dockerUnit = (): string => `[Service]
-Type=notify
-Delegate=yes
-TimeoutStartSec=0
-Environment=PATH=${process.env['PATH']}
-ExecStart=${findProgram('dockerd')} --data-root /run/docker-data --storage-driver vfs --exec-opt native.cgroupdriver=cgroupfs
-`;
 
 rootTest(
-  'the doctor finds nothing after the steps of the README, nor under the installed unit',
+  'the doctor finds nothing in the foreground, nor under the installed unit',
   testbedProblem()?.message ?? engineProblem() ?? systemdProblem() ?? missing(['findmnt', 'nft']),
   async (t) => {
     const { testbed, daemons } = testbedFor(t);
@@ -90,7 +81,7 @@ rootTest(
       ...'network create -d overlayd --ipam-driver overlayd --subnet 10.55.0.0/16 blue'.split(' '),
     );
     await startContainer('one');
-    await settlesTo([], 'no findings after the steps of the README');
+    await settlesTo([], 'no findings in the foreground');
 
     await must('sh', '-c', 'kill -INT "$(cat /run/foreground.pid)"');
     await until('the foreground daemon ends', 30_000, () => !terminal.running);
