@@ -94,7 +94,7 @@ netnsTest('a blocked data port, then a dead host', ['ping', 'iptables', 'chromiu
   const doctor = await text(again, 'doctor');
   t.match(doctor, `h3 (10.77.0.3) is down since ${since}`);
 
-  const [, command = ''] = /"overlayd (revoke [^"]+)"/.exec(doctor) ?? [];
+  const [, command = ''] = /"overlayd (peers rm [^"]+)"/.exec(doctor) ?? [];
   t.match(await again.client(...command.split(' ')), { status: 0 }, 'the printed command works');
   for (const daemon of [again, b]) {
     await until(
