@@ -43,12 +43,11 @@ export function isolateNewTap(link: Link): void {
  */
 export function isolateExistingTap(link: Link): boolean {
   if (link.group !== 0 || link.master !== undefined || acceptsAdvertisementsOnPurpose(link)) return false;
-  const addresses = addressesOf(link);
-  const routes = routesOf(link);
-  if (!addresses.every(isAutomaticAddress) || !routes.every(isAutomaticRoute)) return false;
+  if (!addressesOf(link).every(isAutomaticAddress) || !routesOf(link).every(isAutomaticRoute)) return false;
   disableAddressGeneration(link);
-  removeAll(RTM_DELROUTE, routes);
-  removeAll(RTM_DELADDR, addresses);
+  // The TAP has just got its carrier, so the kernel may have generated an address since the tables were read above.
+  removeAll(RTM_DELROUTE, routesOf(link).filter(isAutomaticRoute));
+  removeAll(RTM_DELADDR, addressesOf(link).filter(isAutomaticAddress));
   // The group is set last, so that the next run repeats an interrupted cleanup.
   setLinkGroup(link, ISOLATED_GROUP);
   return true;
