@@ -75,6 +75,7 @@ async function runJobs(jobs: readonly Job[]): Promise<JobResult[]> {
         : await runFile({
             node: toolchain.node,
             script: join('build', job.file.replace(/\.ts$/, '.js')),
+            variant: job.variant,
             env: { ...process.env, ...toolchain.env },
             log,
             limitSeconds: LIMIT_SECONDS,

@@ -12,6 +12,8 @@ export interface FileRun {
   /** The Node.js program. */
   readonly node: string;
   readonly script: string;
+  /** tap puts the arguments into the name of a test's directory, so variants that run at once do not share one. */
+  readonly variant?: string | undefined;
   readonly env: NodeJS.ProcessEnv;
   /** The output goes to LOG.tap and LOG.stderr. Files, unlike pipes, cannot be held open by a leaked process. */
   readonly log: string;
@@ -33,6 +35,7 @@ const GRACE_SECONDS = 30;
 export async function runFile({
   node,
   script,
+  variant,
   env,
   log,
   limitSeconds,
@@ -41,7 +44,7 @@ export async function runFile({
   mkdirSync(dirname(log), { recursive: true });
   const outputs = [openSync(`${log}.tap`, 'w'), openSync(`${log}.stderr`, 'w')];
   const beganMs = performance.now();
-  const child = spawn(node, ['--enable-source-maps', script], {
+  const child = spawn(node, ['--enable-source-maps', script, ...(variant ? [variant] : [])], {
     env: { ...env, TAP_TIMEOUT: `${limitSeconds}` },
     stdio: ['ignore', ...outputs],
     timeout: (limitSeconds + GRACE_SECONDS) * 1000,

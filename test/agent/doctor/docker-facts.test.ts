@@ -44,6 +44,7 @@ void tap.test('networks, containers and the swarm, as far as the checks want the
   docker.others.set('/containers/json', [{ Id: 'c1' }]);
   docker.others.set('/containers/c1/json', container('web'));
   t.strictSame(await readDocker(docker.socket), {
+    skipped: 0,
     swarmDataPort: 7777,
     networks: [
       {
