@@ -122,9 +122,11 @@ export class DockerMirror {
       problems.set(name, problem);
       if (this.#problems.get(name)?.what !== problem.what) log.warn({ network: name }, problem.what);
     };
-    for (const found of await api.networks())
-      if (this.#isObsolete(found)) await attempt(found.Name, () => this.#remove(api, found));
-    const byName = new Map((await api.networks()).map((found) => [found.Name, found]));
+    const listed = await api.networks();
+    const obsolete = listed.filter((found) => this.#isObsolete(found));
+    for (const found of obsolete) await attempt(found.Name, () => this.#remove(api, found));
+    const remaining = obsolete.length === 0 ? listed : await api.networks();
+    const byName = new Map(remaining.map((found) => [found.Name, found]));
     for (const network of networks.list()) {
       if (!isMirrored(network) || isAttached(network.id)) continue;
       const existing = byName.get(network.name);
