@@ -45,3 +45,6 @@ export async function withClient<T>(socket: string, work: (client: ApiClient) =>
   const { ApiClient: Client } = await import('../api/client.ts');
   return work(new Client(socket));
 }
+
+/** Parses an option that may be repeated. */
+export const collect = (text: string, before: readonly string[] = []): string[] => [...before, text];

@@ -1,5 +1,5 @@
 /** Validates the definition of a new network, and compares it with an existing one. */
-import { LABELS_MAX, LABEL_BYTES_MAX, labelBytes } from '../../proto/state/values/network.ts';
+import { LABELS_MAX, LABEL_BYTES_MAX, labelsFit } from '../../proto/state/values/network.ts';
 import { cidrContains, ipFamily, isReservedIn } from '../config/address.ts';
 import { networkCreateSchema } from '../config/schema.ts';
 import type { NetworkCreate } from '../config/schema.ts';
@@ -64,7 +64,7 @@ export function checkSpec(spec: NetworkSpec, limits: SpecLimits): void {
   if (spec.subnet6 !== undefined && (mtu ?? largest) < IPV6_MTU_MIN) {
     throw invalid(`mtu ${mtu ?? largest} is too small for IPv6, at least ${IPV6_MTU_MIN}`);
   }
-  if (Object.keys(labels).length > LABELS_MAX || labelBytes(labels) > LABEL_BYTES_MAX) {
+  if (!labelsFit(labels)) {
     throw invalid(`at most ${LABELS_MAX} labels, with ${LABEL_BYTES_MAX} bytes in all`);
   }
 }

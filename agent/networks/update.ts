@@ -1,6 +1,6 @@
 /** Validates a change of the options of an existing network, and computes the network's new labels. */
 import { firstAddress } from '../../proto/networks/cidr.ts';
-import { LABELS_MAX, LABEL_BYTES_MAX, labelBytes } from '../../proto/state/values/network.ts';
+import { LABELS_MAX, LABEL_BYTES_MAX, labelsFit } from '../../proto/state/values/network.ts';
 import type { MadeNetwork } from '../../proto/state/values/network.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { NetworkUpdate } from '../config/schema.ts';
@@ -39,7 +39,7 @@ export function updatedLabels(network: NetworkDefinition, update: NetworkUpdate)
     ...meshLabels(mesh),
     ...routedLabels(routed),
   };
-  if (Object.keys(labels).length <= LABELS_MAX && labelBytes(labels) <= LABEL_BYTES_MAX) return labels;
+  if (labelsFit(labels)) return labels;
   throw new OverlaydError(
     'OVL_NETWORK_INVALID',
     `network "${network.name}" has no room for another option: its labels and options are limited to ${LABELS_MAX}, with ${LABEL_BYTES_MAX} bytes in all`,

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
 import type { ApiClient } from '../../api/client.ts';
 import { OverlaydError } from '../../base/errors.ts';
-import { withClient } from '../../cli/client-command.ts';
+import { collect, withClient } from '../../cli/client-command.ts';
 import type { ClientOptions } from '../../cli/client-command.ts';
 import { EXIT } from '../../cli/context.ts';
 import type { CliContext } from '../../cli/context.ts';
@@ -32,7 +32,6 @@ const COLUMNS: readonly Column<AdoptedHost>[] = [
 ];
 
 export function addAdoptOptions(init: Command): Command {
-  const collect = (name: string, names: readonly string[] = []): string[] => [...names, name];
   return init
     .option('--adopt', 'close the running cluster of this host, and admit its hosts')
     .option('--without <HOST>', 'with --adopt: leave this host out (repeatable)', collect)

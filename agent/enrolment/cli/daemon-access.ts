@@ -21,6 +21,7 @@ import type { ClusterContent } from '../../store/cluster-file.ts';
 import { makeFolder, stateFolderError } from '../../store/state-file.ts';
 import { clusterApi } from '../api.ts';
 import { forgetCluster } from '../forget.ts';
+import { checkNoFormerPeers } from '../refusals.ts';
 import { serviceState, systemctl } from './service.ts';
 
 /** How long a daemon may take from locking its state directory to answering. */
@@ -33,7 +34,21 @@ export interface DaemonPlace {
 }
 
 /** Returns the next content of cluster.json, or undefined to leave the file as it is. Throws OverlaydError. */
-export type Prepare = (file: ClusterFile, stateDir: string) => ClusterContent | undefined;
+type Prepare = (file: ClusterFile, stateDir: string) => ClusterContent | undefined;
+
+/** Stores the request and calls `onRequested`, unless this host is a member already. */
+export function requestUnlessMember(
+  request: Extract<ClusterContent['request'], { readonly type: 'init' | 'join' }>,
+  onRequested: () => void,
+): Prepare {
+  return (file, stateDir) => {
+    const content = file.read();
+    if (content?.membership !== undefined) return undefined;
+    if (content === undefined) checkNoFormerPeers(stateDir, request.type);
+    onRequested();
+    return { request };
+  };
+}
 
 /** Runs `work` against the daemon. Returns undefined if the request waits for the operator to start one. */
 export async function withDaemon<T>(

@@ -5,12 +5,11 @@ import type { CliContext } from '../../cli/context.ts';
 import { printJson } from '../../cli/output.ts';
 import { ipKind, parseHostPort } from '../../config/address.ts';
 import { clusterApi } from '../api.ts';
-import { checkNoFormerPeers } from '../refusals.ts';
 import type { ClusterChange, NewInvitation } from '../schemas.ts';
 import { addAdoptOptions, adopt } from './adopt.ts';
 import type { AdoptOptions } from './adopt.ts';
-import { stateDirOption, tellStored, withDaemon } from './daemon-access.ts';
-import type { DaemonPlace, Prepare } from './daemon-access.ts';
+import { requestUnlessMember, stateDirOption, tellStored, withDaemon } from './daemon-access.ts';
+import type { DaemonPlace } from './daemon-access.ts';
 import { joinInstructions } from './invite.ts';
 
 type InitOptions = AdoptOptions & DaemonPlace;
@@ -34,13 +33,9 @@ export function initCommand(context: CliContext): Command {
 async function init(context: CliContext, options: InitOptions): Promise<void> {
   const encrypted = options.encrypted === true;
   let isRequested = false;
-  const prepare: Prepare = (file, stateDir) => {
-    const content = file.read();
-    if (content?.membership !== undefined) return undefined;
-    if (content === undefined) checkNoFormerPeers(stateDir, 'init');
+  const prepare = requestUnlessMember({ type: 'init', encrypted }, () => {
     isRequested = true;
-    return { request: { type: 'init', encrypted } };
-  };
+  });
   const result = await withDaemon(context, options, prepare, async (client): Promise<InitResult> => {
     const { cluster, wasMember } = await client.ask(clusterApi.init, { body: { encrypted } });
     const invitation = await client.ask(clusterApi.invite, { body: {} });

@@ -11,10 +11,9 @@ import { parseHostPort } from '../../config/address.ts';
 import { isTokenText, readToken } from '../../config/token.ts';
 import { gossipApi } from '../../gossip/api.ts';
 import { clusterApi } from '../api.ts';
-import { checkNoFormerPeers } from '../refusals.ts';
 import type { ClusterChange, ClusterInfo } from '../schemas.ts';
-import { stateDirOption, tellStored, withDaemon } from './daemon-access.ts';
-import type { DaemonPlace, Prepare } from './daemon-access.ts';
+import { requestUnlessMember, stateDirOption, tellStored, withDaemon } from './daemon-access.ts';
+import type { DaemonPlace } from './daemon-access.ts';
 
 const WAIT_MS = 30_000;
 const POLL_MS = 250;
@@ -62,13 +61,9 @@ async function joinWithToken(context: CliContext, options: JoinOptions, token: s
   readToken(token);
   const deadline = performance.now() + WAIT_MS;
   let isRequested = false;
-  const prepare: Prepare = (file, stateDir) => {
-    const content = file.read();
-    if (content?.membership !== undefined) return undefined;
-    if (content === undefined) checkNoFormerPeers(stateDir, 'join');
+  const prepare = requestUnlessMember({ type: 'join', token }, () => {
     isRequested = true;
-    return { request: { type: 'join', token } };
-  };
+  });
   const first = await withDaemon(context, options, prepare, (client) =>
     client.ask(clusterApi.join, { body: { token } }),
   );

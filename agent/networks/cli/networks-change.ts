@@ -12,7 +12,7 @@ import { meshLabels } from '../mesh.ts';
 import { routedLabels } from '../routed.ts';
 import type { NetworkDetail } from '../schemas.ts';
 import { describeUse } from '../uses.ts';
-import { clientVerb, withClient } from '../../cli/client-command.ts';
+import { clientVerb, collect, withClient } from '../../cli/client-command.ts';
 import { forEachName } from '../../cli/several.ts';
 import type { ClientOptions } from '../../cli/client-command.ts';
 import type { CliContext } from '../../cli/context.ts';
@@ -31,8 +31,6 @@ interface CreateFlags {
 
 /** The value of `--gateway` that is short for `--opt host-gateway=false`. */
 const NO_GATEWAY = 'none';
-
-export const collect = (text: string, before: readonly string[] = []): string[] => [...before, text];
 
 export function createCommand(context: CliContext): Command {
   return clientVerb('create', 'make a network; all hosts know it then', [

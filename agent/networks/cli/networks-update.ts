@@ -2,7 +2,7 @@
 import { Option } from 'commander';
 import type { Command } from 'commander';
 import { OverlaydError } from '../../base/errors.ts';
-import { clientVerb, withClient } from '../../cli/client-command.ts';
+import { clientVerb, collect, withClient } from '../../cli/client-command.ts';
 import type { ClientOptions } from '../../cli/client-command.ts';
 import type { CliContext } from '../../cli/context.ts';
 import { printJson, printable } from '../../cli/output.ts';
@@ -10,7 +10,7 @@ import { networkUpdateSchema } from '../../config/schema.ts';
 import type { NetworkUpdate } from '../../config/schema.ts';
 import { networksApi } from '../api.ts';
 import { guardOf } from '../guard-mode.ts';
-import { collect, pairOf } from './networks-change.ts';
+import { pairOf } from './networks-change.ts';
 
 const CHOICES = 'mesh=true|false, routed=true|false or guard=default|strict|off';
 const BOOLEANS = new Map([

@@ -102,8 +102,7 @@ function flagsOf({ encrypted, subnet6, made }: NetworkValue): number {
 
 function writeOrigin(out: ByteWriter, made: NetworkOrigin): void {
   const labels = Object.entries(made.labels).sort(([a], [b]) => (a < b ? -1 : 1));
-  if (labels.length > LABELS_MAX || labelBytes(made.labels) > LABEL_BYTES_MAX)
-    throw new RangeError(`labels over ${LABELS_MAX} or ${LABEL_BYTES_MAX} bytes`);
+  if (!labelsFit(made.labels)) throw new RangeError(`labels over ${LABELS_MAX} or ${LABEL_BYTES_MAX} bytes`);
   const id = fromHex(made.id);
   if (id.length !== NETWORK_ID_BYTES) throw new RangeError('a network id has 16 bytes');
   out.raw(id).text(made.creator).u64(made.hlc).varint(made.revision).text(made.subnet6).text(made.gateway6);
@@ -111,8 +110,13 @@ function writeOrigin(out: ByteWriter, made: NetworkOrigin): void {
   for (const [key, text] of labels) out.text(key).text(text);
 }
 
+/** True if the labels are within the limits on their number and size. */
+export function labelsFit(labels: Readonly<Record<string, string>>): boolean {
+  return Object.keys(labels).length <= LABELS_MAX && labelBytes(labels) <= LABEL_BYTES_MAX;
+}
+
 /** Total size of all keys and values. */
-export function labelBytes(labels: Readonly<Record<string, string>>): number {
+function labelBytes(labels: Readonly<Record<string, string>>): number {
   return Object.entries(labels).reduce((sum, pair) => sum + encodeText(pair.join('')).length, 0);
 }
 
