@@ -9,6 +9,7 @@ import { canonicalMac } from '../config/address.ts';
 import type { Reconciler } from '../forwarding/reconciler.ts';
 import type { Dataplane, OpenedTap } from '../dataplane/dataplane.ts';
 import { OverlaydError } from '../base/errors.ts';
+import { KeyedQueue } from '../base/serial-queue.ts';
 import type { Log } from '../base/log.ts';
 import type { NetworkRemoval } from './schemas.ts';
 import { Attachments, tapFor } from './attachments.ts';
@@ -28,7 +29,6 @@ import type {
 import type { JoinedNetwork, JoinedNetworks } from './joined.ts';
 import { LocalEndpoints, checkedEndpoint } from './local-endpoints.ts';
 import { logOverlaps } from './route-overlaps.ts';
-import { KeyedMutex } from './keyed-mutex.ts';
 
 export interface LocalOptions {
   readonly definitions: NetworkDefinitions;
@@ -58,7 +58,7 @@ export class LocalNetworks implements Networks {
   readonly #options: LocalOptions;
   readonly #attachments: Attachments;
   readonly #endpoints: LocalEndpoints;
-  readonly #mutex = new KeyedMutex();
+  readonly #queue = new KeyedQueue();
   /** Names by describeMac, by network and MAC. */
   readonly #described = new Map<string, MacInfo>();
   readonly #ends: readonly (() => void)[];
@@ -152,7 +152,7 @@ export class LocalNetworks implements Networks {
 
   attach(nameOrId: string, wanted?: string): Promise<JoinedNetwork> {
     const { id } = this.#options.definitions.known(nameOrId);
-    return this.#mutex.take(`network ${id}`, async () => {
+    return this.#queue.run(`network ${id}`, async () => {
       const definition = definitionOf(this.#options.definitions.known(id));
       const { name } = definition;
       const here = this.#joinedAs(id);
@@ -170,7 +170,7 @@ export class LocalNetworks implements Networks {
   /** Attached containers lose their interface, so it is refused while any are seen, unless `force`. */
   detach(nameOrId: string, force: boolean): Promise<void> {
     const { id, value } = this.#options.definitions.known(nameOrId);
-    return this.#mutex.take(`network ${id}`, async () => {
+    return this.#queue.run(`network ${id}`, async () => {
       const here = this.#joinedAs(id);
       if (here === undefined || !this.#attachments.has(here.index)) throw notAttached(value.name, here);
       if (this.#options.joinAll) {
@@ -226,7 +226,7 @@ export class LocalNetworks implements Networks {
   }
 
   addEndpoint(given: EndpointSpec): Promise<OpenedTap> {
-    return this.#mutex.take(`endpoint ${given.id}`, async () => {
+    return this.#queue.run(`endpoint ${given.id}`, async () => {
       const spec = checkedEndpoint(given);
       const definition = definitionOf(this.#options.definitions.known(spec.network));
       this.#endpoints.waiting = this.#endpoints.waiting.filter(({ id }) => id !== spec.id);
@@ -251,7 +251,7 @@ export class LocalNetworks implements Networks {
   }
 
   removeEndpoint(id: string): Promise<void> {
-    return this.#mutex.take(`endpoint ${id}`, async () => {
+    return this.#queue.run(`endpoint ${id}`, async () => {
       const spec = this.#endpoints.get(id);
       const network = spec && this.#joinedAs(spec.network);
       await this.#endpoints.remove(id);
@@ -397,7 +397,7 @@ export class LocalNetworks implements Networks {
 
   /** Continues after failures. Returns false if something is left. */
   #cut({ id, index, name, vni }: JoinedNetwork): Promise<boolean> {
-    return this.#mutex.take(`network ${id}`, async () => {
+    return this.#queue.run(`network ${id}`, async () => {
       const { log, joined } = this.#options;
       if (joined.byIndex(index)?.id !== id) return true;
       const endpoints = this.#endpoints.on(index);

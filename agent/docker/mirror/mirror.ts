@@ -10,7 +10,7 @@ import type { Finding } from '../../base/finding.ts';
 import type { Log } from '../../base/log.ts';
 import { reasonOf } from '../../base/reason.ts';
 import type { DockerState, NetworkDefinition, Networks } from '../../networks/interface.ts';
-import { KeyedMutex } from '../../networks/keyed-mutex.ts';
+import { SerialQueue } from '../../base/serial-queue.ts';
 import { isAbsent, isReadOnly } from '../client/api.ts';
 import type { DockerApi } from '../client/api.ts';
 import type { DockerNetwork } from '../client/schemas.ts';
@@ -38,7 +38,7 @@ export interface MirrorOptions {
 
 export class DockerMirror {
   readonly #options: MirrorOptions;
-  readonly #mutex = new KeyedMutex();
+  readonly #queue = new SerialQueue();
   /** A pass that has not begun yet. It will see all changes up to its start, so callers share it. */
   #waiting: Promise<void> | undefined;
   /** Docker's networks as last read. */
@@ -65,7 +65,7 @@ export class DockerMirror {
       this.#problems.clear();
       return Promise.resolve();
     }
-    this.#waiting ??= this.#mutex.take('docker', async () => {
+    this.#waiting ??= this.#queue.run(async () => {
       this.#waiting = undefined;
       // The watcher reads the networks again when Docker returns, and every minute.
       await this.#pass(api).catch((err: unknown) => log.debug({ err }, "Docker's networks cannot be read"));
@@ -85,7 +85,7 @@ export class DockerMirror {
   /** Removes the mirrored networks that no container uses, and stops mirroring. Throws OverlaydError. */
   cleanUp(): Promise<{ removed: string[]; inUse: string[] }> {
     this.#isStopped = true;
-    return this.#mutex.take('docker', async () => {
+    return this.#queue.run(async () => {
       const { api } = this.#options;
       const result = { removed: [] as string[], inUse: [] as string[] };
       if (api === undefined) return result;
