@@ -153,8 +153,8 @@ export function notUnicast(ip: string): Cause {
   return { cause: 'not-a-host', detail: `${ip} is not a unicast address that a gateway forwards to.` };
 }
 
-export function noBackend({ name, members }: Service): Cause {
-  const states = members.map(({ container, host, state }) =>
+export function noBackend({ name, backends }: Service): Cause {
+  const states = backends.map(({ container, host, state }) =>
     state === 'gone' ? `the host ${host} of ${container} is down` : `${container} is ${state}`,
   );
   return {

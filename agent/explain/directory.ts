@@ -115,7 +115,7 @@ export class Directory {
     const wanted = name.toLowerCase();
     const service = this.#services(network).get(wanted);
     if (service === undefined) return endpointAddresses(this.#options.view.named(network.vni, wanted)) ?? [];
-    const backend = service.members.find(({ state }) => state !== 'gone') ?? service.members[0];
+    const backend = service.backends.find(({ state }) => state !== 'gone') ?? service.backends[0];
     return service.addresses.length > 0 ? service.addresses : (backend?.addresses ?? []);
   }
 

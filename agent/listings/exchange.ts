@@ -68,7 +68,7 @@ export class ListingExchange implements MessageListener {
       const { kind, id, text } = decodeListing(bytes);
       const waiting = this.#waiting.get(id);
       if (kind === 'request')
-        send(from, encodeListing({ kind: 'response', id, text: JSON.stringify(this.#answer(text)) }));
+        send(from, encodeListing({ kind: 'response', id, text: JSON.stringify(this.#respond(text)) }));
       else if (waiting?.host === from) waiting.end(responseSchema.parse(JSON.parse(text)));
     } catch (err) {
       log.debug({ err, peer: from }, 'dropped a malformed listing message');
@@ -80,7 +80,7 @@ export class ListingExchange implements MessageListener {
   }
 
   /** A host that is too busy answers with no networks, so that the requester turns to another at once. */
-  #answer(text: string): ListingResponse {
+  #respond(text: string): ListingResponse {
     const beganMs = monotonicMs();
     if (!this.#work.take(beganMs, REQUEST_COST_MS)) return [];
     const request = requestSchema.parse(JSON.parse(text));

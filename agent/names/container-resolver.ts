@@ -16,7 +16,7 @@ import { close } from '../io/libc.ts';
 import { bindToLoopback, markForDocker } from './namespace-sockets.ts';
 import type { NamespaceSockets } from './namespace-sockets.ts';
 import { QueryGate } from './query-gate.ts';
-import { DNS_PORT, RESOLVER, redirectQuestions, removeRedirect } from './redirection.ts';
+import { DNS_PORT, RESOLVER, redirectQueries, removeRedirect } from './redirection.ts';
 import { TcpConnections } from './tcp-connections.ts';
 import { TcpForwarder } from './tcp-forwarder.ts';
 
@@ -116,7 +116,7 @@ export class ContainerResolver {
       await takeOver(udpFd, udp);
       await takeOver(dockerFd, docker);
       await takeOver(tcpFd, tcp);
-      const failure = redirectQuestions(netlink, {
+      const failure = redirectQueries(netlink, {
         udp: udp.address().port,
         tcp: (tcp.address() as AddressInfo).port,
       });

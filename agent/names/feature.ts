@@ -5,7 +5,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Verdict } from '../../proto/names/answer.ts';
-import { answerQuestion } from '../../proto/names/answer.ts';
+import { answerQuery } from '../../proto/names/answer.ts';
 import type { NamedNetwork } from '../../proto/names/lookup.ts';
 import type { Transport } from '../../proto/names/message.ts';
 import { getOrInsert } from '../../proto/maps.ts';
@@ -259,7 +259,7 @@ export class NamesFeature implements Feature {
         ? { ...network, addresses: (name) => (network.names.has(name) ? 'docker' : undefined) }
         : { ...network, addresses: (name) => resolve(network, name), nameOf: (ip) => reverse(network, ip) },
     );
-    return answerQuestion(query, networks, Math.random(), transport);
+    return answerQuery(query, networks, Math.random(), transport);
   }
 }
 

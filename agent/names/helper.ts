@@ -33,11 +33,11 @@ function openRequested(request: string): readonly number[] {
   return attachEndpointTap(path, name, parseMac(mac), Number(queues));
 }
 
-function answer(question: string): void {
+function respond(request: string): void {
   let sockets: readonly number[] = [];
   let text = 'ok';
   try {
-    sockets = openRequested(question);
+    sockets = openRequested(request);
   } catch (error) {
     text = (error as Error).message;
   }
@@ -50,5 +50,5 @@ for (;;) {
   const { message } = receiveDescriptors(STDIN, REQUEST_MAX_BYTES, 0) ?? {};
   if (message === undefined) continue;
   if (message.length === 0) break;
-  answer(new TextDecoder().decode(message));
+  respond(new TextDecoder().decode(message));
 }

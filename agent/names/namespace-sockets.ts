@@ -19,11 +19,11 @@ import {
 import { portBytes } from '../io/nft-rules.ts';
 import { AF_NETLINK, NETLINK_NETFILTER, NETLINK_ROUTE, u32Bytes } from '../io/rtnetlink.ts';
 import { systemError } from '../io/system-error.ts';
-import { DNS_PORT, PAST_US_MARK, RESOLVER } from './redirection.ts';
+import { DNS_PORT, BYPASS_MARK, RESOLVER } from './redirection.ts';
 
 /** Descriptors, by what they are for. */
 export interface NamespaceSockets {
-  readonly names: readonly [questions: number, resolver: number, netfilter: number];
+  readonly names: readonly [queries: number, upstream: number, netfilter: number];
   readonly tcp: readonly [socket: number];
   readonly routes: readonly [netlink: number];
 }
@@ -67,7 +67,7 @@ export function bindToLoopback(fd: number): void {
 
 /** Exempts a socket from overlayd's redirect, so that its queries reach Docker's resolver. Throws OverlaydError. */
 export function markForDocker(fd: number): void {
-  const mark = u32Bytes(PAST_US_MARK);
+  const mark = u32Bytes(BYPASS_MARK);
   if (setsockopt(fd, SOL_SOCKET, SO_MARK, mark, mark.length) < 0)
     throw systemError('OVL_NAMES', 'cannot mark a DNS socket');
 }

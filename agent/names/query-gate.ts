@@ -1,7 +1,7 @@
 /** Limits the rate of one container's DNS queries, over UDP and TCP together. Queries above the rate wait in a bounded queue. */
 import { TokenBucket } from '../../proto/token-bucket.ts';
 import { monotonicMs } from '../base/clock.ts';
-import { QUESTIONS_PER_SECOND } from './redirection.ts';
+import { QUERIES_PER_SECOND } from './redirection.ts';
 
 /** A client that waits for responses before it sends more queries loses none. */
 const HELD_MAX = 1_024;
@@ -10,7 +10,7 @@ const HELD_MS = 5;
 export class QueryGate {
   readonly #isReady: () => boolean;
   // The kernel lets twice as much through, so that a flood is counted here.
-  readonly #allowance = new TokenBucket(QUESTIONS_PER_SECOND / 2, QUESTIONS_PER_SECOND / 2);
+  readonly #allowance = new TokenBucket(QUERIES_PER_SECOND / 2, QUERIES_PER_SECOND / 2);
   readonly #held: (() => void)[] = [];
   #timer: NodeJS.Timeout | undefined;
 

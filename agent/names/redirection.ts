@@ -32,12 +32,12 @@ import type { NftTable } from '../io/nft-ruleset.ts';
 import { attributeOf, u32Bytes } from '../io/rtnetlink.ts';
 
 /** On sockets whose questions are for Docker's resolver. */
-export const PAST_US_MARK = 0x6f76_6c64;
+export const BYPASS_MARK = 0x6f76_6c64;
 /** Docker's resolver, as every container sees it. */
 export const RESOLVER = '127.0.0.11';
 export const DNS_PORT = 53;
 /** What the kernel lets through to our socket; the rest costs nobody but the container that sends it. */
-export const QUESTIONS_PER_SECOND = 10_000;
+export const QUERIES_PER_SECOND = 10_000;
 const CONNECTIONS_PER_SECOND = 1_000;
 
 /** The ports of overlayd's sockets on 127.0.0.1. */
@@ -57,7 +57,7 @@ const DESTINATION = { addressOffset: 16, portOffset: 2 };
 const LOOPBACK = [127, 0, 0, 1];
 
 /** Redirects queries to the ports. Returns undefined on success, or else the name of the kernel's error. */
-export function redirectQuestions(netlink: number, ports: Ports): string | undefined {
+export function redirectQueries(netlink: number, ports: Ports): string | undefined {
   const chains = [redirectChain(ports), floodChain(ports)];
   // A kernel without CONFIG_NF_CONNTRACK_ZONES refuses the first transaction as a whole.
   if (nftCommitOn(netlink, newOwnedTable(TABLE, [...chains, zoneChain(ports.udp)])) === undefined)
@@ -72,7 +72,7 @@ export function removeRedirect(netlink: number): void {
 
 function redirectChain(ports: Ports): NewChain {
   return {
-    name: 'questions',
+    name: 'queries',
     base: { type: 'nat', hook: NFT_HOOK.output, priority: BEFORE_DOCKER },
     rules: (['udp', 'tcp'] as const).map((transport) => [
       ...clientQuery(transport),
@@ -98,7 +98,7 @@ function floodChain({ udp, tcp }: Ports): NewChain {
     name: 'flood',
     base: { type: 'filter', hook: NFT_HOOK.output, priority: 0 },
     rules: [
-      [...packet('udp', DESTINATION, LOOPBACK, udp), ...dropAbove(QUESTIONS_PER_SECOND)],
+      [...packet('udp', DESTINATION, LOOPBACK, udp), ...dropAbove(QUERIES_PER_SECOND)],
       [...packet('tcp', DESTINATION, LOOPBACK, tcp), ...isSyn, ...dropAbove(CONNECTIONS_PER_SECOND)],
     ],
   };
@@ -133,7 +133,7 @@ function clientQuery(transport: Transport): Uint8Array[] {
   return [
     ...packet(transport, DESTINATION, [127, 0, 0, 11], DNS_PORT),
     meta(META.mark),
-    differs(u32Bytes(PAST_US_MARK)),
+    differs(u32Bytes(BYPASS_MARK)),
   ];
 }
 

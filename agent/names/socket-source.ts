@@ -23,7 +23,7 @@ import type { NamespaceSockets, Purpose } from './namespace-sockets.ts';
 export const HELPER_SOCKET = '/run/overlayd-names.sock';
 const IDLE_MS = 5_000;
 /** A Node program starts in that time on a busy machine. */
-const ANSWER_MS = 20_000;
+const RESPONSE_MS = 20_000;
 const TEXT_MAX_BYTES = 4_096;
 
 export class SocketSource {
@@ -45,18 +45,18 @@ export class SocketSource {
       if (!needsHelper(error)) throw error;
     }
     const request = purpose === 'names' ? namespace : `${namespace} ${purpose}`;
-    return (await this.#askInTurn(request, countSockets(purpose))) as unknown as NamespaceSockets[P];
+    return (await this.#requestInTurn(request, countSockets(purpose))) as unknown as NamespaceSockets[P];
   }
 
   /** Has the helper attach to a container's TAP. The caller closes the descriptors. Throws OverlaydError. */
   openTap(namespace: string, name: string, mac: string, queues: number): Promise<readonly number[]> {
-    return this.#askInTurn(`${namespace} tap ${name} ${mac} ${queues}`, queues);
+    return this.#requestInTurn(`${namespace} tap ${name} ${mac} ${queues}`, queues);
   }
 
-  #askInTurn(request: string, count: number): Promise<readonly number[]> {
-    const answer = this.#turn.then(() => this.#ask(request, count));
-    this.#turn = answer.catch(() => undefined);
-    return answer;
+  #requestInTurn(request: string, count: number): Promise<readonly number[]> {
+    const response = this.#turn.then(() => this.#request(request, count));
+    this.#turn = response.catch(() => undefined);
+    return response;
   }
 
   close(): void {
@@ -66,25 +66,25 @@ export class SocketSource {
     this.#connection = undefined;
   }
 
-  async #ask(request: string, count: number): Promise<readonly number[]> {
+  async #request(request: string, count: number): Promise<readonly number[]> {
     clearTimeout(this.#idle);
     const { fd } = (this.#connection ??= this.#connect());
-    const question = new TextEncoder().encode(request);
-    const isAnswered = write(fd, question, question.length) === question.length && (await this.#readable());
-    const answer = isAnswered ? receiveDescriptors(fd, TEXT_MAX_BYTES, count) : undefined;
-    if (answer === undefined || answer.message.length === 0) {
+    const bytes = new TextEncoder().encode(request);
+    const hasResponded = write(fd, bytes, bytes.length) === bytes.length && (await this.#readable());
+    const response = hasResponded ? receiveDescriptors(fd, TEXT_MAX_BYTES, count) : undefined;
+    if (response === undefined || response.message.length === 0) {
       this.close();
       throw absent(this.#path, 'it ended without an answer');
     }
     this.#idle = setTimeout(() => this.close(), IDLE_MS);
-    if (answer.fds.length === count) return answer.fds;
-    closeAll(answer.fds);
-    throw new OverlaydError('OVL_NAMES', new TextDecoder().decode(answer.message));
+    if (response.fds.length === count) return response.fds;
+    closeAll(response.fds);
+    throw new OverlaydError('OVL_NAMES', new TextDecoder().decode(response.message));
   }
 
   #readable(): Promise<boolean> {
     return new Promise((resolve) => {
-      const timer = setTimeout(() => resolve(false), ANSWER_MS);
+      const timer = setTimeout(() => resolve(false), RESPONSE_MS);
       this.#onReadable = () => {
         clearTimeout(timer);
         // What is readable without a question is the end.

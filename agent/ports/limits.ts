@@ -6,7 +6,7 @@ import { PROTOCOL_NAMES, PROTOCOL_NUMBERS } from '../base/ip-protocols.ts';
 import { limitFinding, listed } from '../base/limits.ts';
 import type { PublishedPort } from '../docker/driver/driver-store.ts';
 import { publishedRanges } from '../docker/published-ranges.ts';
-import { MEMBERS_MAX } from '../services/service-rows.ts';
+import { BACKENDS_MAX } from '../services/service-rows.ts';
 import type { LeftOut } from '../services/service-rows.ts';
 import { MESH_PORTS_MAX } from './mesh-ports.ts';
 
@@ -54,7 +54,7 @@ export function meshLimits(omitted: readonly string[], leftOut: readonly LeftOut
   return [
     limitFinding(
       `this host has no room for these mesh ports, or for some of their containers: ${listed(ports)}`,
-      `Publish at most ${MESH_PORTS_MAX} ports on networks with --opt mesh, with at most ${MEMBERS_MAX} containers for each.`,
+      `Publish at most ${MESH_PORTS_MAX} ports on networks with --opt mesh, with at most ${BACKENDS_MAX} containers for each.`,
     ),
   ];
 }

@@ -1,7 +1,7 @@
 /** Reads the networks whose ports all hosts open, and the containers on them, from what this host knows of the cluster. */
 import type { ServicePortRecord } from '../../proto/networks/service-ports.ts';
 import type { ResolvedNetwork } from '../../proto/networks/resolve.ts';
-import { isServing, memberOf } from '../../proto/services/members.ts';
+import { isServing, backendOf } from '../../proto/services/backends.ts';
 import type { ForwardingView } from '../../proto/view/forwarding.ts';
 import type { Winner } from '../../proto/view/network-table.ts';
 import { PROTOCOL_NUMBERS } from '../base/ip-protocols.ts';
@@ -65,7 +65,7 @@ function endpointsOf(
   // A container on a host that is down keeps its ports open, because its connections continue when the host returns.
   const found: MeshEndpoint[] = [];
   for (const endpoint of view.winners(vni)) {
-    const member = memberOf(endpoint);
+    const member = backendOf(endpoint);
     const published = endpoint.owner === self ? own.get(endpoint.ips[0]?.ip ?? '') : undefined;
     found.push({
       ips: member.addresses,

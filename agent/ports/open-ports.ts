@@ -33,7 +33,7 @@ export interface PortsParts {
 }
 
 /** In the core. Those before are of services in networks. */
-const ROWS = { firstIndex: 8_192, servicesMax: 8_192, membersMax: 32_768 } as const;
+const ROWS = { firstIndex: 8_192, servicesMax: 8_192, backendsMax: 32_768 } as const;
 
 /** Throws OverlaydError. */
 export function openPorts(parts: PortsParts): PortsFeature {
@@ -60,7 +60,7 @@ export function openPorts(parts: PortsParts): PortsFeature {
         endpoints: store.endpoints,
       }),
     setPorts: (ports) => {
-      rows.follow([...ports].flatMap((port) => coreServices(port, dataplane.hostLink.network)));
+      rows.update([...ports].flatMap((port) => coreServices(port, dataplane.hostLink.network)));
       return rows.leftOut;
     },
     isIngress,
@@ -95,7 +95,7 @@ function coreServices({ protocol, hostPort, network, members }: MeshPort, host: 
     ip: MESH_IPS[family],
     protocol: PROTOCOL_NUMBERS[protocol],
     port: hostPort,
-    members: [...members.values()]
+    backends: [...members.values()]
       .filter(({ ip }) => ipFamily(ip) === family)
       .map(({ ip, port, isServing }) => ({ network: network.index, ip, port, isDraining: !isServing })),
   }));

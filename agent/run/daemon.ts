@@ -70,7 +70,7 @@ import { RemovalFeature } from '../removal/feature.ts';
 import { ServicesFeature } from '../services/feature.ts';
 import { guestRoutes } from '../services/guests-api.ts';
 import { Guests } from '../services/guests.ts';
-import { RememberedNames } from '../services/remembered.ts';
+import { NamesCache } from '../services/names-cache.ts';
 import { StatusFeature } from '../status/feature.ts';
 import { nextEpoch } from '../store/epoch.ts';
 import { claimStateFolder } from './state-folder.ts';
@@ -263,13 +263,13 @@ async function start(
   // The stop is announced while gossip and the data path still run. Calls from Docker have ended by then.
   const hasMeshPorts = (): boolean => ports.addresses().length > 0;
   features.add(announceDeparture({ gossip, joined, reconciler, hasMeshPorts, isCopy: () => clone.isCopy }));
-  const remembered: RememberedNames = features.add(
-    new RememberedNames({
+  const remembered: NamesCache = features.add(
+    new NamesCache({
       self: config.nodeName,
       stateDir: config.stateDir,
       view: reconciler.view,
       vnis: () => networksHere().map(({ vni }) => vni),
-      servicesOf: (vni) => services.balanced(vni),
+      servicesOf: (vni) => services.vipHolders(vni),
       hasRecordsOf: (vni, owner) => state.hasRecordsOf(vni, owner),
       isAlive: (host) => swim.member(host)?.state === 'alive',
       onChange: () => {

@@ -18,7 +18,7 @@ import { servicesApi } from './api.ts';
 import { servicesFindings } from './findings.ts';
 import type { NetworkService } from './findings.ts';
 import { KnownServices } from './known-services.ts';
-import type { KnownServicesOptions, ServedNetwork, VirtualAddress } from './known-services.ts';
+import type { KnownServicesOptions, AttachedNetwork, VirtualAddress } from './known-services.ts';
 import { serviceLimits } from './limits.ts';
 import { listServices } from './listing.ts';
 import type { SharedPorts } from './listing.ts';
@@ -32,9 +32,9 @@ export interface ServicesOptions extends Pick<KnownServicesOptions, 'restored'> 
   /** Another one after each change of what the view shows. */
   readonly version: () => number;
   /** Those that this host takes part in. */
-  readonly networks: () => readonly ServedNetwork[];
+  readonly networks: () => readonly AttachedNetwork[];
   /** Those that it only reads, to open their ports. */
-  readonly others: () => readonly Pick<ServedNetwork, 'name' | 'vni'>[];
+  readonly others: () => readonly Pick<AttachedNetwork, 'name' | 'vni'>[];
   readonly sharedPorts: (network: string) => SharedPorts | undefined;
   /** Throws OverlaydError if there is none. */
   readonly nameOf: (nameOrId: string) => string;
@@ -43,7 +43,7 @@ export interface ServicesOptions extends Pick<KnownServicesOptions, 'restored'> 
 
 /** Of the core's 16,384 and 65,536. The others are for published ports. */
 const SERVICES_MAX = 8_192;
-const MEMBERS_MAX = 32_768;
+const BACKENDS_MAX = 32_768;
 const LOOK_SECONDS = 2;
 /** Reading all services may take no larger share of the time. */
 const REST = 4;
@@ -61,7 +61,7 @@ export class ServicesFeature implements Feature {
 
   constructor(options: ServicesOptions) {
     const { dataplane } = options;
-    const limits = { firstIndex: 0, servicesMax: SERVICES_MAX, membersMax: MEMBERS_MAX };
+    const limits = { firstIndex: 0, servicesMax: SERVICES_MAX, backendsMax: BACKENDS_MAX };
     this.#options = options;
     this.#rows = new ServiceRows({ dataplane, ...limits });
     this.#known = new KnownServices({ ...options, rows: this.#rows });
@@ -82,12 +82,12 @@ export class ServicesFeature implements Feature {
 
   /** Networks may have changed. */
   refresh(): void {
-    this.#known.follow();
+    this.#known.update();
   }
 
   /** The names of a network that hold a virtual IP. */
-  balanced(vni: number): ServiceName[] {
-    return this.#known.balanced(vni);
+  vipHolders(vni: number): ServiceName[] {
+    return this.#known.vipHolders(vni);
   }
 
   setVips(vips: readonly VirtualAddress[]): void {
@@ -166,7 +166,7 @@ export class ServicesFeature implements Feature {
   #follow(): void {
     const began = monotonicMs();
     this.#timer = undefined;
-    this.#known.follow();
+    this.#known.update();
     const now = monotonicMs();
     this.#restUntilMs = now + REST * (now - began);
   }
@@ -188,6 +188,6 @@ function withConnections(service: Service, vni: number, counts: ReadonlyMap<stri
     addresses.reduce((sum, ip) => sum + (counts.get(`${vni} ${ip}`) ?? 0), 0);
   return {
     ...service,
-    members: service.members.map((member) => ({ ...member, connections: connections(member.addresses) })),
+    members: service.members.map((backend) => ({ ...backend, connections: connections(backend.addresses) })),
   };
 }

@@ -3,8 +3,8 @@
  */
 import { getOrInsert } from '../../proto/maps.ts';
 import { endpointAddresses } from '../../proto/names/endpoint-addresses.ts';
-import { isServing, membersOf, takesConnections } from '../../proto/services/members.ts';
-import type { Member } from '../../proto/services/members.ts';
+import { isServing, backendsOf, takesConnections } from '../../proto/services/backends.ts';
+import type { Backend } from '../../proto/services/backends.ts';
 import type { Service } from '../../proto/services/services.ts';
 import { StableAddresses } from '../../proto/services/stable-addresses.ts';
 import type { BalancedNames, ServiceName } from '../../proto/services/stable-addresses.ts';
@@ -12,7 +12,7 @@ import type { ForwardingView } from '../../proto/view/forwarding.ts';
 import { monotonicMs } from '../base/clock.ts';
 import type { CoreService, ServiceRows } from './service-rows.ts';
 
-export interface ServedNetwork {
+export interface AttachedNetwork {
   /** In the data path. */
   readonly index: number;
   readonly name: string;
@@ -22,7 +22,7 @@ export interface ServedNetwork {
 
 export interface KnownServicesOptions {
   readonly view: Pick<ForwardingView, 'winners' | 'named'>;
-  readonly networks: () => readonly ServedNetwork[];
+  readonly networks: () => readonly AttachedNetwork[];
   readonly rows: ServiceRows;
   /** The names that held a virtual IP in the last run. */
   readonly restored?: (vni: number) => readonly ServiceName[];
@@ -36,8 +36,8 @@ export interface VirtualAddress {
   readonly tasks: readonly string[];
 }
 
-interface OfNetwork extends BalancedNames {
-  readonly network: ServedNetwork;
+interface NetworkState extends BalancedNames {
+  readonly network: AttachedNetwork;
   readonly source: StableAddresses;
   /** As the core has them. */
   readonly rows: WeakMap<Service, readonly CoreService[]>;
@@ -45,12 +45,12 @@ interface OfNetwork extends BalancedNames {
 
 const TASKS = 'tasks.';
 /** A whole address: every protocol and port. */
-const WHOLE = { protocol: 0, port: 0 } as const;
+const ALL_PORTS = { protocol: 0, port: 0 } as const;
 
 export class KnownServices {
   readonly #options: KnownServicesOptions;
   /** By VNI. */
-  #known = new Map<number, OfNetwork>();
+  #known = new Map<number, NetworkState>();
   #vips: readonly VirtualAddress[] = [];
 
   constructor(options: KnownServicesOptions) {
@@ -62,12 +62,12 @@ export class KnownServices {
   }
 
   /** The names that hold a virtual IP, including those with one backend or none. */
-  balanced(vni: number): ServiceName[] {
+  vipHolders(vni: number): ServiceName[] {
     return this.#known.get(vni)?.source.held() ?? [];
   }
 
   /** Records or networks have changed. */
-  follow(): void {
+  update(): void {
     const { networks, rows } = this.#options;
     const before = this.#known;
     this.#known = new Map(
@@ -81,7 +81,7 @@ export class KnownServices {
       }),
     );
     const all = [...this.#known.values()];
-    rows.follow(
+    rows.update(
       [
         ...all.flatMap((known) => coreServices(known, [...known.services.values(), ...known.former])),
         ...this.#vipRows(),
@@ -93,7 +93,7 @@ export class KnownServices {
   /** Services of others, such as swarm's, that are to be served by this host too. */
   setVips(vips: readonly VirtualAddress[]): void {
     this.#vips = vips;
-    this.follow();
+    this.update();
   }
 
   #vipRows(): CoreService[] {
@@ -102,15 +102,15 @@ export class KnownServices {
       const network = this.#known.get(vni)?.network;
       if (network === undefined) return [];
       const wanted = new Set(tasks);
-      const members = membersOf(view.winners(vni)).filter(({ addresses }) =>
+      const backends = backendsOf(view.winners(vni)).filter(({ addresses }) =>
         addresses.some((address) => wanted.has(address)),
       );
-      return rowsOf(network.index, { addresses: [ip], members });
+      return rowsOf(network.index, { addresses: [ip], backends });
     });
   }
 
-  /** What a name stands for; undefined: nobody has it. `reaches`: VNI of the network whose services the asking container has a route to. */
-  resolve(vni: number, name: string, reaches: number | undefined): readonly string[] | undefined {
+  /** What a name stands for; undefined: nobody has it. `routedVni`: VNI of the network whose services the asking container has a route to. */
+  resolve(vni: number, name: string, routedVni: number | undefined): readonly string[] | undefined {
     const { view } = this.#options;
     const known = this.#known.get(vni);
     const service = known?.services.get(name);
@@ -120,12 +120,12 @@ export class KnownServices {
         named.length === 0 && name.startsWith(TASKS) ? view.named(vni, name.slice(TASKS.length)) : named,
       );
     }
-    const { addresses, members } = service;
-    const isThere =
+    const { addresses, backends } = service;
+    const isInstalled =
       addresses.length > 0 && this.indexesOf(known.network, service).length === addresses.length;
     // While all hosts of its backends are down, the virtual IP refuses connections. One to a backend waits instead.
-    const isUp = members.some(({ state }) => state !== 'gone');
-    return reaches === vni && isThere && isUp ? addresses : memberAddresses(members);
+    const isUp = backends.some(({ state }) => state !== 'gone');
+    return routedVni === vni && isInstalled && isUp ? addresses : backendAddresses(backends);
   }
 
   /** The name of the service that has this virtual IP. */
@@ -137,41 +137,41 @@ export class KnownServices {
   }
 
   /** Of its addresses, in the core. */
-  indexesOf({ index: network }: Pick<ServedNetwork, 'index'>, { addresses }: Service): number[] {
-    return addresses.flatMap((ip) => this.#options.rows.indexOf({ network, ip, ...WHOLE }) ?? []);
+  indexesOf({ index: network }: Pick<AttachedNetwork, 'index'>, { addresses }: Service): number[] {
+    return addresses.flatMap((ip) => this.#options.rows.indexOf({ network, ip, ...ALL_PORTS }) ?? []);
   }
 
-  #read(network: ServedNetwork, before: OfNetwork | undefined): OfNetwork {
+  #read(network: AttachedNetwork, before: NetworkState | undefined): NetworkState {
     const { view, restored } = this.#options;
     const source = before?.source ?? new StableAddresses(network.vni, view, restored?.(network.vni) ?? []);
     return { network, source, rows: before?.rows ?? new WeakMap(), ...source.read(monotonicMs()) };
   }
 }
 
-function coreServices({ network, rows }: OfNetwork, services: readonly Service[]): CoreService[] {
+function coreServices({ network, rows }: NetworkState, services: readonly Service[]): CoreService[] {
   return services.flatMap((service) => getOrInsert(rows, service, () => rowsOf(network.index, service)));
 }
 
 function rowsOf(
   network: number,
-  { addresses, members }: Pick<Service, 'addresses' | 'members'>,
+  { addresses, backends }: Pick<Service, 'addresses' | 'backends'>,
 ): CoreService[] {
-  const isAnyServing = members.some(isServing);
+  const isAnyServing = backends.some(isServing);
   return addresses.map((ip) => ({
     network,
     ip,
-    ...WHOLE,
-    members: members.flatMap((member) => {
-      const own = member.addresses.find((each) => each.includes(':') === ip.includes(':'));
-      if (own === undefined || member.state === 'gone') return [];
-      return [{ network, ip: own, port: 0, isDraining: !takesConnections(member, isAnyServing) }];
+    ...ALL_PORTS,
+    backends: backends.flatMap((backend) => {
+      const own = backend.addresses.find((each) => each.includes(':') === ip.includes(':'));
+      if (own === undefined || backend.state === 'gone') return [];
+      return [{ network, ip: own, port: 0, isDraining: !takesConnections(backend, isAnyServing) }];
     }),
   }));
 }
 
 /** Those that serve, or else whoever is there. */
-function memberAddresses(members: readonly Member[]): string[] {
-  const live = members.filter(({ state }) => state !== 'gone');
-  const [best = members] = [live.filter(isServing), live].filter(({ length }) => length > 0);
+function backendAddresses(backends: readonly Backend[]): string[] {
+  const live = backends.filter(({ state }) => state !== 'gone');
+  const [best = backends] = [live.filter(isServing), live].filter(({ length }) => length > 0);
   return best.flatMap(({ addresses }) => addresses);
 }

@@ -2,7 +2,7 @@
 import type { Finding } from '../base/finding.ts';
 import { listed } from '../base/limits.ts';
 import type { NetworkService } from './findings.ts';
-import { MEMBERS_MAX } from './service-rows.ts';
+import { BACKENDS_MAX } from './service-rows.ts';
 import type { LeftOut } from './service-rows.ts';
 
 /** `services`: those with a name. A virtual IP of swarm has none, and is called by its address. */
@@ -13,12 +13,12 @@ export function serviceLimits(
   const byAddress = new Map(
     services.flatMap((each) => each.service.addresses.map((ip) => [`${each.index} ${ip}`, each] as const)),
   );
-  const findings = leftOut.map(({ service: { network: index, ip }, members }): Finding => {
+  const findings = leftOut.map(({ service: { network: index, ip }, backends }): Finding => {
     const { network, service } = byAddress.get(`${index} ${ip}`) ?? {};
     const name = service === undefined ? ip : `"${service.name}" on network "${network}"`;
-    const containers = members?.map((address) => {
-      const member = service?.members.find(({ addresses }) => addresses.includes(address));
-      return member === undefined ? address : `${member.container} on ${member.host}`;
+    const containers = backends?.map((address) => {
+      const backend = service?.backends.find(({ addresses }) => addresses.includes(address));
+      return backend === undefined ? address : `${backend.container} on ${backend.host}`;
     });
     return {
       check: 'services',
@@ -27,7 +27,7 @@ export function serviceLimits(
         containers === undefined
           ? `this host has no room for service ${name}, so its name resolves to the addresses of its backends`
           : `this host has no room for these backends of service ${name}, and sends them no connections: ${listed(containers)}`,
-      cure: `Use fewer services and at most ${MEMBERS_MAX} backends for each, or the label overlayd.endpoint=dnsrr.`,
+      cure: `Use fewer services and at most ${BACKENDS_MAX} backends for each, or the label overlayd.endpoint=dnsrr.`,
     };
   });
   // A service with IPv4 and IPv6 has two rows.

@@ -1,12 +1,12 @@
 /** The names on a network, each with the endpoints that it stands for. A pure function of the endpoint records. */
 import type { PublishedPorts } from '../../proto/state/values/endpoint.ts';
-import { memberOf } from '../../proto/services/members.ts';
+import { backendOf } from '../../proto/services/backends.ts';
 import { SHORT_ID } from '../../proto/services/services.ts';
 import type { Service as KnownService } from '../../proto/services/services.ts';
 import type { Winner } from '../../proto/view/network-table.ts';
 import { PROTOCOL_NAMES } from '../base/ip-protocols.ts';
 import { sortBy } from '../base/sort-by.ts';
-import type { Service, ServiceMember, ServicePorts } from './schemas.ts';
+import type { Service, ServiceBackend, ServicePorts } from './schemas.ts';
 
 /** Ports of a network that all hosts open. */
 export interface SharedPorts {
@@ -23,13 +23,13 @@ export function listServices(
   known: ReadonlyMap<string, KnownService>,
   shared: SharedPorts | undefined,
 ): Service[] {
-  const members = new Map<string, ServiceMember[]>();
+  const members = new Map<string, ServiceBackend[]>();
   for (const endpoint of endpoints) {
     const names = new Set([endpoint.name.toLowerCase(), ...(endpoint.aliases ?? [])]);
-    const member = shown(endpoint, shared);
+    const backend = shown(endpoint, shared);
     for (const name of names) {
       if (name === '' || SHORT_ID.test(name)) continue;
-      members.set(name, [...(members.get(name) ?? []), member]);
+      members.set(name, [...(members.get(name) ?? []), backend]);
     }
   }
   return sortBy(
@@ -49,8 +49,8 @@ export function listServices(
   );
 }
 
-function shown(endpoint: Winner, shared: SharedPorts | undefined): ServiceMember {
-  const { container, host, state, addresses } = memberOf(endpoint);
+function shown(endpoint: Winner, shared: SharedPorts | undefined): ServiceBackend {
+  const { container, host, state, addresses } = backendOf(endpoint);
   const ports = (endpoint.ports ?? []).map(portsOf).map((port) => ({ ...port, ...shared?.sharing(port) }));
   return { container, host, alive: state !== 'gone', state, addresses: [...addresses], ports };
 }

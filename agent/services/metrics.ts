@@ -1,4 +1,4 @@
-import { isServing } from '../../proto/services/members.ts';
+import { isServing } from '../../proto/services/backends.ts';
 import type { ServiceFlows } from '../dataplane/dataplane.ts';
 import { by, counter, gauge } from '../metrics/metric.ts';
 import type { Metric, Sample } from '../metrics/metric.ts';
@@ -6,7 +6,7 @@ import type { NetworkService } from './findings.ts';
 
 interface Source {
   readonly services: () => readonly NetworkService[];
-  readonly refused: () => { readonly services: number; readonly members: number };
+  readonly refused: () => { readonly services: number; readonly backends: number };
   /** By index in the core. */
   readonly flows: () => ReadonlyMap<number, ServiceFlows>;
 }
@@ -20,7 +20,7 @@ export function servicesMetrics(source: Source): Metric[] {
       'service_members',
       `Containers of each service, by whether they get new connections (\`serving\`: yes, no); without a name: those of services beyond the first ${NAMED_MAX}.`,
       ['network', 'service', 'serving'],
-      () => membersOf(source.services()),
+      () => backendsOf(source.services()),
     ),
     counter(
       'service_connections_total',
@@ -32,7 +32,10 @@ export function servicesMetrics(source: Source): Metric[] {
       'services_refused',
       'What this host has no room for: `services`, and `members` of others.',
       ['kind'],
-      () => by('kind', Object.entries(source.refused())),
+      () => {
+        const { services, backends } = source.refused();
+        return by('kind', Object.entries({ services, members: backends }));
+      },
     ),
   ];
 }
@@ -47,12 +50,12 @@ function* connectionsTo(
   }
 }
 
-function* membersOf(services: readonly NetworkService[]): Generator<Sample> {
+function* backendsOf(services: readonly NetworkService[]): Generator<Sample> {
   const rest = { yes: 0, no: 0 };
   for (const [index, { network, service }] of services.entries()) {
-    const { name, members } = service;
-    const yes = members.filter(isServing).length;
-    const counts = { yes, no: members.length - yes };
+    const { name, backends } = service;
+    const yes = backends.filter(isServing).length;
+    const counts = { yes, no: backends.length - yes };
     for (const serving of ['yes', 'no'] as const) {
       if (index < NAMED_MAX) yield [{ network, service: name, serving }, counts[serving]];
       else rest[serving] += counts[serving];

@@ -14,7 +14,7 @@ const servicePortsSchema = z.object({
     .describe('The network that has the port in its place: clients do not get to this one'),
 });
 
-const serviceMemberSchema = z.object({
+const serviceBackendSchema = z.object({
   container: z.string(),
   host: z.string(),
   alive: z.boolean().describe('false: its host does not answer'),
@@ -43,9 +43,9 @@ export const serviceSchema = z.object({
     ),
   addresses: z.array(z.string()).optional().describe("The service's own; none: the name gives its members"),
   ports: z.array(servicePortsSchema).optional().describe('Opened by "overlayd services publish"'),
-  members: z.array(serviceMemberSchema),
+  members: z.array(serviceBackendSchema),
 });
 
 export type Service = z.infer<typeof serviceSchema>;
-export type ServiceMember = z.infer<typeof serviceMemberSchema>;
+export type ServiceBackend = z.infer<typeof serviceBackendSchema>;
 export type ServicePorts = z.infer<typeof servicePortsSchema>;

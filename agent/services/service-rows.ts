@@ -1,5 +1,5 @@
 /**
- * Keeps services and their members in the packet core. Only changes are sent. The core's tables are bounded: what has no room is counted
+ * Keeps services and their backends in the packet core. Only changes are sent. The core's tables are bounded: what has no room is counted
  * and gets it when some is free; what is there stays.
  */
 import { getOrInsert } from '../../proto/maps.ts';
@@ -14,10 +14,10 @@ export interface CoreService {
   readonly protocol: number;
   /** 0: all. */
   readonly port: number;
-  readonly members: readonly CoreMember[];
+  readonly backends: readonly CoreBackend[];
 }
 
-export interface CoreMember {
+export interface CoreBackend {
   readonly network: number;
   readonly ip: string;
   /** 0: that which the client asked for. */
@@ -32,17 +32,17 @@ export interface ServiceRowsOptions {
   readonly firstIndex: number;
   readonly servicesMax: number;
   /** Of all services. */
-  readonly membersMax: number;
+  readonly backendsMax: number;
 }
 
 /** Of one service. */
-export const MEMBERS_MAX = 256;
+export const BACKENDS_MAX = 256;
 
-/** A service that is not in the core, or not whole. */
+/** A service that is not in the core, or not installed. */
 export interface LeftOut {
   readonly service: CoreService;
-  /** The addresses of the members without room. Absent if the service itself has none. */
-  readonly members?: readonly string[];
+  /** The addresses of the backends without room. Absent if the service itself has none. */
+  readonly backends?: readonly string[];
 }
 
 interface Row<Value> {
@@ -53,14 +53,14 @@ interface Row<Value> {
 interface ServiceRow {
   readonly index: number;
   /** All of this is in the core. */
-  whole?: CoreService;
-  readonly members: Map<string, Row<CoreMember>>;
+  installed?: CoreService;
+  readonly backends: Map<string, Row<CoreBackend>>;
 }
 
 export class ServiceRows {
   readonly #options: ServiceRowsOptions;
   readonly #rows = new Map<string, ServiceRow>();
-  #members = 0;
+  #backends = 0;
   #leftOut: LeftOut[] = [];
   #changes: TableChange[] = [];
 
@@ -69,10 +69,10 @@ export class ServiceRows {
   }
 
   /** What has no room now. */
-  get refused(): { readonly services: number; readonly members: number } {
+  get refused(): { readonly services: number; readonly backends: number } {
     return {
-      services: this.#leftOut.filter(({ members }) => members === undefined).length,
-      members: this.#leftOut.reduce((sum, { members = [] }) => sum + members.length, 0),
+      services: this.#leftOut.filter(({ backends }) => backends === undefined).length,
+      backends: this.#leftOut.reduce((sum, { backends = [] }) => sum + backends.length, 0),
     };
   }
 
@@ -81,31 +81,31 @@ export class ServiceRows {
   }
 
   /** In the core; undefined: it has no room there. */
-  indexOf(service: Omit<CoreService, 'members'>): number | undefined {
+  indexOf(service: Omit<CoreService, 'backends'>): number | undefined {
     return this.#rows.get(keyOf(service))?.index;
   }
 
-  /** The core has forgotten a network, with its services and members. */
+  /** The core has forgotten a network, with its services and backends. */
   forget(network: number): void {
     for (const [key, row] of this.#rows) {
       const isService = key.startsWith(`${network} `);
-      for (const [member, { value }] of row.members) {
+      for (const [backend, { value }] of row.backends) {
         if (!isService && value.network !== network) continue;
-        row.members.delete(member);
-        this.#members--;
-        delete row.whole;
+        row.backends.delete(backend);
+        this.#backends--;
+        delete row.installed;
       }
       if (isService) this.#rows.delete(key);
     }
   }
 
   /** `spare` services get only the room that `wanted` leaves, and are not counted as refused. */
-  follow(wanted: readonly CoreService[], spare: readonly CoreService[] = []): void {
+  update(wanted: readonly CoreService[], spare: readonly CoreService[] = []): void {
     const services = new Map(wanted.map((service) => [keyOf(service), service]));
-    let members = wanted.reduce((sum, service) => sum + service.members.length, 0);
+    let backends = wanted.reduce((sum, service) => sum + service.backends.length, 0);
     for (const service of spare) {
-      members += service.members.length;
-      if (services.size >= this.#options.servicesMax || members > this.#options.membersMax) break;
+      backends += service.backends.length;
+      if (services.size >= this.#options.servicesMax || backends > this.#options.backendsMax) break;
       getOrInsert(services, keyOf(service), () => service);
     }
     this.#leftOut = [];
@@ -113,10 +113,10 @@ export class ServiceRows {
     for (const [key, row] of this.#rows) {
       const service = services.get(key);
       if (service === undefined) {
-        this.#members -= row.members.size;
+        this.#backends -= row.backends.size;
         this.#rows.delete(key);
         this.#changes.push({ op: 'service-del', service: row.index });
-      } else if (service !== row.whole) this.#dropMembers(row, new Set(service.members.map(keyOf)));
+      } else if (service !== row.installed) this.#dropBackends(row, new Set(service.backends.map(keyOf)));
     }
     const free = firstFree(
       new Set(Array.from(this.#rows.values(), ({ index }) => index)),
@@ -125,7 +125,7 @@ export class ServiceRows {
     for (const [key, service] of services) {
       const row = this.#rows.get(key) ?? this.#add(key, service, free);
       if (row === undefined) this.#leftOut.push({ service });
-      else if (row.whole !== service) this.#putMembers(row, service);
+      else if (row.installed !== service) this.#putBackends(row, service);
     }
     const changes = this.#changes;
     this.#changes = [];
@@ -134,46 +134,46 @@ export class ServiceRows {
 
   #add(key: string, service: CoreService, free: Generator<number>): ServiceRow | undefined {
     if (this.#rows.size >= this.#options.servicesMax) return undefined;
-    const row = { index: free.next().value, members: new Map<string, Row<CoreMember>>() };
+    const row = { index: free.next().value, backends: new Map<string, Row<CoreBackend>>() };
     const { network, ip, protocol, port } = service;
     this.#rows.set(key, row);
     this.#changes.push({ op: 'service-put', service: row.index, network, ip, protocol, port });
     return row;
   }
 
-  #dropMembers({ index: service, members }: ServiceRow, kept: ReadonlySet<string>): void {
-    for (const [key, { index: member }] of members) {
+  #dropBackends({ index: service, backends }: ServiceRow, kept: ReadonlySet<string>): void {
+    for (const [key, { index: backend }] of backends) {
       if (kept.has(key)) continue;
-      members.delete(key);
-      this.#members--;
-      this.#changes.push({ op: 'member-del', service, member });
+      backends.delete(key);
+      this.#backends--;
+      this.#changes.push({ op: 'member-del', service, member: backend });
     }
   }
 
-  #putMembers(row: ServiceRow, wanted: CoreService): void {
-    const { index: service, members } = row;
+  #putBackends(row: ServiceRow, wanted: CoreService): void {
+    const { index: service, backends } = row;
     const refused: string[] = [];
-    const free = firstFree(new Set(Array.from(members.values(), ({ index }) => index)));
-    for (const value of wanted.members) {
+    const free = firstFree(new Set(Array.from(backends.values(), ({ index }) => index)));
+    for (const value of wanted.backends) {
       const key = keyOf(value);
-      const before = members.get(key);
+      const before = backends.get(key);
       if (before?.value.isDraining === value.isDraining) continue;
       if (
         before === undefined &&
-        (members.size >= MEMBERS_MAX || this.#members >= this.#options.membersMax)
+        (backends.size >= BACKENDS_MAX || this.#backends >= this.#options.backendsMax)
       ) {
         refused.push(value.ip);
         continue;
       }
-      const member = before?.index ?? free.next().value;
-      if (before === undefined) this.#members++;
-      members.set(key, { index: member, value });
-      this.#changes.push({ op: 'member-put', service, member, ...value });
+      const backend = before?.index ?? free.next().value;
+      if (before === undefined) this.#backends++;
+      backends.set(key, { index: backend, value });
+      this.#changes.push({ op: 'member-put', service, member: backend, ...value });
     }
-    if (refused.length === 0) row.whole = wanted;
+    if (refused.length === 0) row.installed = wanted;
     else {
-      delete row.whole;
-      this.#leftOut.push({ service: wanted, members: refused });
+      delete row.installed;
+      this.#leftOut.push({ service: wanted, backends: refused });
     }
   }
 }
@@ -183,7 +183,7 @@ function keyOf({
   ip,
   port,
   protocol = 0,
-}: Omit<CoreService, 'members' | 'protocol'> & { protocol?: number }): string {
+}: Omit<CoreService, 'backends' | 'protocol'> & { protocol?: number }): string {
   return `${network} ${ip} ${port} ${protocol}`;
 }
 

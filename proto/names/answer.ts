@@ -18,7 +18,7 @@ const TTL_SECONDS = 5;
 export type Verdict = Uint8Array | 'malformed' | 'unknown';
 
 /** `networks` are in Docker's search order. `random`, from 0 to below 1, chooses the first of several addresses. */
-export function answerQuestion(
+export function answerQuery(
   message: Uint8Array,
   networks: readonly NamedNetwork[],
   random: number,

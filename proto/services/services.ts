@@ -6,17 +6,17 @@ import type { ForwardingView } from '../view/forwarding.ts';
 import type { Winner } from '../view/network-table.ts';
 import { servicesSince } from '../view/services-since.ts';
 import { serviceAddress } from './address.ts';
-import { membersOf } from './members.ts';
-import type { Member } from './members.ts';
+import { backendsOf } from './backends.ts';
+import type { Backend } from './backends.ts';
 
 export interface Service {
   /** In lower case. */
   readonly name: string;
-  /** `vip`: clients get its address; `dnsrr`: those of its members. */
+  /** `vip`: clients get its address; `dnsrr`: those of its backends. */
   readonly mode: 'vip' | 'dnsrr';
-  /** One of each family that its members have. None: another service of the network has the same. */
+  /** One of each family that its backends have. None: another service of the network has the same. */
   readonly addresses: readonly string[];
-  readonly members: readonly Member[];
+  readonly backends: readonly Backend[];
 }
 
 interface Candidate {
@@ -96,10 +96,10 @@ export class NetworkServices {
 }
 
 function candidateFor(vni: number, name: string, sharing: readonly Winner[]): Candidate {
-  const members = membersOf(sharing);
+  const backends = backendsOf(sharing);
   const isRoundRobin = sharing.some(({ role }) => role?.isRoundRobin);
-  const loser: Service = { name, mode: isRoundRobin ? 'dnsrr' : 'vip', addresses: [], members };
-  const families = FAMILIES.filter((family) => !isRoundRobin && hasFamily(members, family));
+  const loser: Service = { name, mode: isRoundRobin ? 'dnsrr' : 'vip', addresses: [], backends };
+  const families = FAMILIES.filter((family) => !isRoundRobin && hasFamily(backends, family));
   const addresses = families.map((family) => serviceAddress(vni, family, name));
   return {
     sinceMs: Math.min(...sharing.map(servicesSince)),
@@ -122,6 +122,6 @@ function isOlder(a: Candidate, b: Candidate): boolean {
 }
 
 /** Backends on a host that is down count too, because their connections continue when the host returns. */
-function hasFamily(members: readonly Member[], family: 4 | 6): boolean {
-  return members.some(({ addresses }) => addresses.some((ip) => ip.includes(':') === (family === 6)));
+function hasFamily(backends: readonly Backend[], family: 4 | 6): boolean {
+  return backends.some(({ addresses }) => addresses.some((ip) => ip.includes(':') === (family === 6)));
 }

@@ -7,7 +7,7 @@
  */
 import type { ForwardingView } from '../view/forwarding.ts';
 import { serviceAddress } from './address.ts';
-import { membersOf } from './members.ts';
+import { backendsOf } from './backends.ts';
 import { NetworkServices } from './services.ts';
 import type { Service } from './services.ts';
 
@@ -68,7 +68,12 @@ export class StableAddresses {
     const former = [...this.#holds]
       .filter(([name, { emptySinceMs }]) => emptySinceMs === undefined && !services.has(name))
       .map(([name, { addresses }]): Service => {
-        return { name, mode: 'vip', addresses, members: membersOf(this.#view.named(this.#source.vni, name)) };
+        return {
+          name,
+          mode: 'vip',
+          addresses,
+          backends: backendsOf(this.#view.named(this.#source.vni, name)),
+        };
       });
     return { services, former, spare: this.#spare() };
   }

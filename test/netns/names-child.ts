@@ -2,7 +2,7 @@
  * Answers the names `db` and `tasks.web` in the network namespace that the first argument names, as the daemon does; and what leaves from the address of
  * the second takes the gateway of the third.
  */
-import { answerQuestion } from '../../proto/names/answer.ts';
+import { answerQuery } from '../../proto/names/answer.ts';
 import { ContainerResolver } from '../../agent/names/container-resolver.ts';
 import { setSourceRoute } from '../../agent/io/source-route.ts';
 import { SocketSource } from '../../agent/names/socket-source.ts';
@@ -23,7 +23,7 @@ try {
   if (failure !== undefined) throw new Error(failure);
   const sockets = await source.open(namespace, 'names');
   await ContainerResolver.open(sockets, {
-    answer: (query, transport) => answerQuestion(query, [blue], 0, transport),
+    answer: (query, transport) => answerQuery(query, [blue], 0, transport),
     openTcpSocket: async () => (await source.open(namespace, 'tcp'))[0],
     isReady: () => true,
     count: (outcome) => {

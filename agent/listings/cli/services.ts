@@ -8,7 +8,7 @@ import { printJson, printRows, printable, renderTable } from '../../cli/output.t
 import type { Column } from '../../cli/output.ts';
 import { didYouMean } from '../../config/nearest.ts';
 import { servicesApi } from '../../services/api.ts';
-import type { Service, ServiceMember, ServicePorts } from '../../services/schemas.ts';
+import type { Service, ServiceBackend, ServicePorts } from '../../services/schemas.ts';
 import { listingsApi } from '../api.ts';
 import type { Listing } from '../schemas.ts';
 import { listingOrLocal, printGaps, queryOf } from './listing.ts';
@@ -36,7 +36,7 @@ const COLUMNS: readonly Column<Service>[] = [
   },
 ];
 
-const MEMBER_COLUMNS: readonly Column<ServiceMember>[] = [
+const BACKEND_COLUMNS: readonly Column<ServiceBackend>[] = [
   { title: 'CONTAINER', value: ({ container }) => printable(container) },
   { title: 'HOST', value: ({ host }) => printable(host) },
   { title: 'STATE', value: ({ state }) => state && printable(state) },
@@ -119,19 +119,19 @@ function render(service: Service, options: ServicesOptions): string {
     ['addresses', addressesOf(service).join(', ')],
   ];
   const head = rows.map(([title, value]) => `${title.padEnd(12)} ${printable(value) || '-'}\n`).join('');
-  return `${head}\n${renderTable(members, MEMBER_COLUMNS, options)}`;
+  return `${head}\n${renderTable(members, BACKEND_COLUMNS, options)}`;
 }
 
 /** What its name gives. */
 function addressesOf({ addresses = [], members }: Service): string[] {
-  return addresses.length > 0 ? addresses : members.flatMap((member) => member.addresses);
+  return addresses.length > 0 ? addresses : members.flatMap((backend) => backend.addresses);
 }
 
 function list(texts: readonly string[]): string {
   return printable([...new Set(texts)].join(', '));
 }
 
-function hostOf({ host, alive }: ServiceMember): string {
+function hostOf({ host, alive }: ServiceBackend): string {
   return alive ? host : `${host} (gone)`;
 }
 

@@ -10,7 +10,7 @@ import type { Test } from 'tap';
 import { until } from '../../../agent/demo/process.ts';
 import { QueryGate } from '../../../agent/names/query-gate.ts';
 import { CONNECTIONS_MAX, FORWARDS_MAX, TcpConnections } from '../../../agent/names/tcp-connections.ts';
-import { answerQuestion } from '../../../proto/names/answer.ts';
+import { answerQuery } from '../../../proto/names/answer.ts';
 import { readQuestion, writeResponse } from '../../../proto/names/message.ts';
 import type { Question } from '../../../proto/names/message.ts';
 import { FrameReader, frame } from '../../../proto/names/tcp-framing.ts';
@@ -50,7 +50,7 @@ async function start(t: Test, idleMs = 600_000) {
     count: (outcome) => state.counted.push(outcome),
     answer: (message) => {
       state.handled++;
-      return answerQuestion(message, [NETWORK], 0, 'tcp');
+      return answerQuery(message, [NETWORK], 0, 'tcp');
     },
     forward: (message, signal) =>
       new Promise((resolve, reject) => {

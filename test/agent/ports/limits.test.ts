@@ -49,8 +49,8 @@ void tap.test('mesh ports beyond the tables', async (t) => {
   t.strictSame(omittedOf(network(endpoint('10.0.0.1', MESH_PORTS_MAX + 1))), ['5096/tcp']);
   const many = Array.from({ length: 17 }, (_, i) => endpoint(`10.0.0.${i}`, MESH_PORTS_MAX));
   t.strictSame(omittedOf(network(...many)), ['1000/tcp'], 'too many containers in all');
-  const service = { network: 0, ip: '240.0.0.1', protocol: TCP, port: 80, members: [] };
-  t.match(meshLimits(['5096/tcp'], [{ service, members: ['10.0.0.1'] }]), [
+  const service = { network: 0, ip: '240.0.0.1', protocol: TCP, port: 80, backends: [] };
+  t.match(meshLimits(['5096/tcp'], [{ service, backends: ['10.0.0.1'] }]), [
     { what: /: 5096\/tcp, 80\/tcp$/ },
   ]);
   t.strictSame(meshLimits([], []), []);

@@ -34,7 +34,7 @@ function scene(servicesMax = 10): Scene {
   const apply = (changes: readonly TableChange[]): void => {
     ops.push(...changes.map(({ op }) => op));
   };
-  const rows = new ServiceRows({ dataplane: { apply }, firstIndex: 0, servicesMax, membersMax: 100 });
+  const rows = new ServiceRows({ dataplane: { apply }, firstIndex: 0, servicesMax, backendsMax: 100 });
   const networks = [{ index: 3, name: 'blue', vni: VNI, encrypted: false }];
   const known = new KnownServices({ view, networks: () => networks, rows });
   return {
@@ -50,11 +50,11 @@ function scene(servicesMax = 10): Scene {
         role: { ...NO_ROLE, ...role },
       };
       view.handleChange(0, source.set('b', VNI, TABLE.endpoint, macKey(last), encodeEndpoint(value), isGone));
-      known.follow();
+      known.update();
     },
     remove(last) {
       view.handleChange(0, source.unset('b', VNI, TABLE.endpoint, macKey(last)));
-      known.follow();
+      known.update();
     },
     told() {
       const last = ops;
@@ -107,7 +107,7 @@ void t.test('where the service cannot be reached, its name gives those who serve
   test.strictSame(full.known.resolve(VNI, 'web', VNI), ['10.0.0.1', '10.0.0.2'], 'no room for it');
 });
 
-void t.test('a thousand services and ten thousand members, in a real core', async (test) => {
+void t.test('a thousand services and ten thousand backends, in a real core', async (test) => {
   const core = loadCore({ seed: 1 });
   const encoder = new CommandEncoder(core.constants);
   const events = new EventRing(core);
@@ -127,7 +127,7 @@ void t.test('a thousand services and ten thousand members, in a real core', asyn
   apply([{ op: 'network-put', network: 3, vni: VNI, suppress: true, sealed: false }]);
   changes = 0;
   const dataplane = { apply };
-  const rows = new ServiceRows({ dataplane, firstIndex: 0, servicesMax: 8_192, membersMax: 32_768 });
+  const rows = new ServiceRows({ dataplane, firstIndex: 0, servicesMax: 8_192, backendsMax: 32_768 });
   const networks = [{ index: 3, name: 'blue', vni: VNI, encrypted: false }];
   const known = new KnownServices({ view, networks: () => networks, rows });
   const say = (i: number, health: 'running' | 'draining' = 'running'): void => {
@@ -143,16 +143,16 @@ void t.test('a thousand services and ten thousand members, in a real core', asyn
     view.handleChange(0, source.set('b', VNI, TABLE.endpoint, macKey(i), encodeEndpoint(value)));
   };
   for (let i = 0; i < 10_000; i++) say(i);
-  known.follow();
+  known.update();
   const twins = [...known.of(VNI).values()].filter(({ addresses }) => addresses.length === 0).length;
   test.ok(twins < 20, `${twins} of 1,000 have another one's address`);
   test.equal(changes, 11 * (1_000 - twins));
   changes = 0;
   say(1, 'draining');
   const began = performance.now();
-  known.follow();
+  known.update();
   test.comment(`one change takes ${Math.round(performance.now() - began)} ms`);
   test.equal(changes, 1);
-  test.strictSame(rows.refused, { services: 0, members: 0 });
+  test.strictSame(rows.refused, { services: 0, backends: 0 });
   test.strictSame(failed, []);
 });

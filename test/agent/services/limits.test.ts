@@ -7,8 +7,8 @@ import type { Service } from '../../../proto/services/services.ts';
 import { NO_ROLE } from '../../../proto/state/values/endpoint.ts';
 import type { ServiceRole } from '../../../proto/state/values/endpoint.ts';
 
-function service(name: string, ip: string, backends: number): Service {
-  const members = Array.from({ length: backends }, (_, i) => {
+function service(name: string, ip: string, count: number): Service {
+  const backends = Array.from({ length: count }, (_, i) => {
     return {
       container: `${name}-${i}`,
       host: 'b',
@@ -16,7 +16,7 @@ function service(name: string, ip: string, backends: number): Service {
       addresses: [`10.0.${i >> 8}.${i & 255}`],
     } as const;
   });
-  return { name, mode: 'vip', addresses: [ip], members };
+  return { name, mode: 'vip', addresses: [ip], backends };
 }
 
 void tap.test('what has no room in the core is named', async (t) => {
@@ -24,16 +24,16 @@ void tap.test('what has no room in the core is named', async (t) => {
     dataplane: { apply: () => undefined },
     firstIndex: 0,
     servicesMax: 1,
-    membersMax: 999,
+    backendsMax: 999,
   });
   const texts = (...services: Service[]): string[] => {
-    rows.follow(
-      services.map(({ addresses: [ip = ''], members }) => ({
+    rows.update(
+      services.map(({ addresses: [ip = ''], backends }) => ({
         network: 3,
         ip,
         protocol: 0,
         port: 0,
-        members: members.map(({ addresses }) => ({
+        backends: backends.map(({ addresses }) => ({
           network: 3,
           ip: addresses[0]!,
           port: 0,

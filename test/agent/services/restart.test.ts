@@ -2,9 +2,9 @@
 import t from 'tap';
 import { meshPorts } from '../../../agent/ports/mesh-ports.ts';
 import { KnownServices } from '../../../agent/services/known-services.ts';
-import { RememberedFile } from '../../../agent/services/remembered-file.ts';
-import type { RememberedNetwork } from '../../../agent/services/remembered-file.ts';
-import { RememberedView } from '../../../agent/services/remembered-view.ts';
+import { NamesFile } from '../../../agent/services/names-file.ts';
+import type { StoredNetwork } from '../../../agent/services/names-file.ts';
+import { RestoredView } from '../../../agent/services/restored-view.ts';
 import { ServiceRows } from '../../../agent/services/service-rows.ts';
 import type { TableChange } from '../../../agent/dataplane/dataplane.ts';
 import { serviceAddress } from '../../../proto/services/address.ts';
@@ -27,12 +27,12 @@ class Run {
   readonly arrived = new Set<string>();
   readonly #source = new FakeSource();
   readonly #view = new ForwardingView({ self: 'a', maxPayload: 1_400 }, this.#source);
-  readonly #remembered: RememberedView;
+  readonly #restored: RestoredView;
   readonly #known: KnownServices;
 
-  constructor(restored: readonly RememberedNetwork[] = []) {
+  constructor(restored: readonly StoredNetwork[] = []) {
     this.#view.setNetworks(0, [{ vni: VNI, network: 3, suppress: true, sealed: false }]);
-    this.#remembered = new RememberedView(0, {
+    this.#restored = new RestoredView(0, {
       self: 'a',
       view: this.#view,
       restored,
@@ -42,12 +42,12 @@ class Run {
     const apply = (changes: readonly TableChange[]): void =>
       void this.ops.push(...changes.map(({ op }) => op));
     this.#known = new KnownServices({
-      view: this.#remembered,
+      view: this.#restored,
       networks: () => [{ index: 3, name: 'blue', vni: VNI, encrypted: false }],
-      rows: new ServiceRows({ dataplane: { apply }, firstIndex: 0, servicesMax: 10, membersMax: 100 }),
+      rows: new ServiceRows({ dataplane: { apply }, firstIndex: 0, servicesMax: 10, backendsMax: 100 }),
       restored: () => restored[0]?.services ?? [],
     });
-    this.#known.follow();
+    this.#known.update();
   }
 
   /** Receives the record of a backend of `web`. */
@@ -66,28 +66,28 @@ class Run {
       role: { ...NO_ROLE, isLabelled },
     });
     this.#view.handleChange(0, this.#source.set(owner, VNI, TABLE.endpoint, macKey(number), value, held));
-    this.#known.follow();
+    this.#known.update();
   }
 
   withdraw(owner: string, number: number): void {
     this.#view.handleChange(0, this.#source.unset(owner, VNI, TABLE.endpoint, macKey(number)));
-    this.#known.follow();
+    this.#known.update();
   }
 
   update(now: number): void {
-    if (this.#remembered.update(now)) this.#known.follow();
+    if (this.#restored.update(now)) this.#known.update();
   }
 
   resolve(name: string): readonly string[] | undefined {
     return this.#known.resolve(VNI, name, VNI);
   }
 
-  stored(): RememberedNetwork[] {
-    return [{ vni: VNI, endpoints: [...this.#remembered.winners(VNI)], services: this.#known.balanced(VNI) }];
+  stored(): StoredNetwork[] {
+    return [{ vni: VNI, endpoints: [...this.#restored.winners(VNI)], services: this.#known.vipHolders(VNI) }];
   }
 }
 
-function storedWith(...owners: string[]): RememberedNetwork[] {
+function storedWith(...owners: string[]): StoredNetwork[] {
   const run = new Run();
   owners.forEach((owner, index) => run.receive(owner, index + 1));
   return run.stored();
@@ -108,7 +108,7 @@ void t.test(
     // Meanwhile c2 was recreated with another address, and c3 was removed.
     run.receive('b', 1);
     run.receive('b', 9, { name: 'c2' });
-    test.strictSame(run.resolve('c1'), ['10.0.0.1'], 'a record replaces the remembered endpoint');
+    test.strictSame(run.resolve('c1'), ['10.0.0.1'], 'a record replaces the restored endpoint');
     test.strictSame(run.resolve('c2'), ['10.0.0.9']);
     run.alive.add('b');
     run.arrived.add('b');
@@ -161,7 +161,7 @@ void t.test('the file is valid until the host reboots', async (test) => {
   const directory = test.testdir();
   const { log } = recordingLog();
   const stored = storedWith('b', 'c');
-  new RememberedFile(directory, log, 'first boot').write(stored);
-  test.same(new RememberedFile(directory, log, 'first boot').restored, stored);
-  test.strictSame(new RememberedFile(directory, log, 'second boot').restored, []);
+  new NamesFile(directory, log, 'first boot').write(stored);
+  test.same(new NamesFile(directory, log, 'first boot').restored, stored);
+  test.strictSame(new NamesFile(directory, log, 'second boot').restored, []);
 });

@@ -1,16 +1,16 @@
 import t from 'tap';
 import type { TableChange } from '../../../agent/dataplane/dataplane.ts';
 import { ServiceRows } from '../../../agent/services/service-rows.ts';
-import type { CoreMember, CoreService } from '../../../agent/services/service-rows.ts';
+import type { CoreBackend, CoreService } from '../../../agent/services/service-rows.ts';
 
-const member = (last: number, isDraining = false): CoreMember => {
+const backend = (last: number, isDraining = false): CoreBackend => {
   return { network: 1, ip: `10.0.0.${last}`, port: 0, isDraining };
 };
-const service = (last: number, members: readonly CoreMember[]): CoreService => {
-  return { network: 1, ip: `240.1.0.${last}`, protocol: 0, port: 0, members };
+const service = (last: number, backends: readonly CoreBackend[]): CoreService => {
+  return { network: 1, ip: `240.1.0.${last}`, protocol: 0, port: 0, backends };
 };
 
-function scene(limits: { readonly servicesMax?: number; readonly membersMax?: number } = {}): {
+function scene(limits: { readonly servicesMax?: number; readonly backendsMax?: number } = {}): {
   rows: ServiceRows;
   /** What the core is told now, as text. */
   follow: (wanted: readonly CoreService[]) => string[];
@@ -25,13 +25,13 @@ function scene(limits: { readonly servicesMax?: number; readonly membersMax?: nu
       return `${op} ${at}${ip}${'isDraining' in change && change.isDraining ? ' draining' : ''}`;
     });
   };
-  const options = { firstIndex: 10, servicesMax: 100, membersMax: 1_000, ...limits };
+  const options = { firstIndex: 10, servicesMax: 100, backendsMax: 1_000, ...limits };
   const rows = new ServiceRows({ dataplane: { apply }, ...options });
   return {
     rows,
     follow(wanted) {
       told = [];
-      rows.follow(wanted);
+      rows.update(wanted);
       return told;
     },
   };
@@ -39,45 +39,45 @@ function scene(limits: { readonly servicesMax?: number; readonly membersMax?: nu
 
 void t.test('the core is told what changed, and no more', async (test) => {
   const { rows, follow } = scene();
-  test.strictSame(follow([service(1, [member(1), member(2)]), service(2, [])]), [
+  test.strictSame(follow([service(1, [backend(1), backend(2)]), service(2, [])]), [
     'service-put 10 240.1.0.1',
     'member-put 10/0 10.0.0.1',
     'member-put 10/1 10.0.0.2',
     'service-put 11 240.1.0.2',
   ]);
-  test.strictSame(follow([service(2, []), service(1, [member(2), member(1)])]), []);
-  test.strictSame(follow([service(1, [member(3), member(2, true)]), service(2, [member(1)])]), [
+  test.strictSame(follow([service(2, []), service(1, [backend(2), backend(1)])]), []);
+  test.strictSame(follow([service(1, [backend(3), backend(2, true)]), service(2, [backend(1)])]), [
     'member-del 10/0',
     'member-put 10/0 10.0.0.3',
     'member-put 10/1 10.0.0.2 draining',
     'member-put 11/0 10.0.0.1',
   ]);
-  test.strictSame(follow([service(2, [member(1)])]), ['service-del 10']);
+  test.strictSame(follow([service(2, [backend(1)])]), ['service-del 10']);
   rows.forget(2);
-  test.strictSame(follow([service(2, [member(1)])]), []);
+  test.strictSame(follow([service(2, [backend(1)])]), []);
   rows.forget(1);
-  test.strictSame(follow([service(2, [member(1)])]), [
+  test.strictSame(follow([service(2, [backend(1)])]), [
     'service-put 10 240.1.0.2',
     'member-put 10/0 10.0.0.1',
   ]);
 });
 
 void t.test('what has no room waits, and what is there stays', async (test) => {
-  const { rows, follow } = scene({ servicesMax: 2, membersMax: 3 });
-  follow([service(5, [member(5)]), service(6, [member(5), member(6)])]);
-  const all = [1, 5, 6].map((last) => service(last, [member(1), member(5), member(6)]));
+  const { rows, follow } = scene({ servicesMax: 2, backendsMax: 3 });
+  follow([service(5, [backend(5)]), service(6, [backend(5), backend(6)])]);
+  const all = [1, 5, 6].map((last) => service(last, [backend(1), backend(5), backend(6)]));
   test.strictSame(follow(all), []);
-  test.strictSame(rows.refused, { services: 1, members: 3 });
+  test.strictSame(rows.refused, { services: 1, backends: 3 });
   test.equal(rows.indexOf(service(1, [])), undefined);
-  test.strictSame(follow([service(1, [member(1)]), service(6, [member(5)])]), [
+  test.strictSame(follow([service(1, [backend(1)]), service(6, [backend(5)])]), [
     'service-del 10',
     'member-del 11/1',
     'service-put 10 240.1.0.1',
     'member-put 10/0 10.0.0.1',
   ]);
-  test.strictSame(rows.refused, { services: 0, members: 0 });
-  const crowd = Array.from({ length: 300 }, (_, i) => ({ ...member(1), ip: `10.0.${i >> 8}.${i & 255}` }));
+  test.strictSame(rows.refused, { services: 0, backends: 0 });
+  const crowd = Array.from({ length: 300 }, (_, i) => ({ ...backend(1), ip: `10.0.${i >> 8}.${i & 255}` }));
   const large = scene();
   test.equal(large.follow([service(1, crowd)]).length, 257);
-  test.strictSame(large.rows.refused, { services: 0, members: 44 }, 'a service has 256');
+  test.strictSame(large.rows.refused, { services: 0, backends: 44 }, 'a service has 256');
 });

@@ -3,16 +3,16 @@ import t from 'tap';
 import type { NetworkService } from '../../../agent/services/findings.ts';
 import { servicesFindings } from '../../../agent/services/findings.ts';
 import { servicesMetrics } from '../../../agent/services/metrics.ts';
-import type { MemberState } from '../../../proto/services/members.ts';
+import type { BackendState } from '../../../proto/services/backends.ts';
 
-const NONE = { services: 0, members: 0 };
-const service = (name: string, index: number, ...states: MemberState[]): NetworkService => ({
+const NONE = { services: 0, backends: 0 };
+const service = (name: string, index: number, ...states: BackendState[]): NetworkService => ({
   network: 'blue',
   service: {
     name,
     mode: 'vip',
     addresses: [`240.1.0.${index}`],
-    members: states.map((state, i) => ({ container: `${name}-${i}`, host: 'a', state, addresses: [] })),
+    backends: states.map((state, i) => ({ container: `${name}-${i}`, host: 'a', state, addresses: [] })),
   },
   indexes: [index],
 });
@@ -38,14 +38,14 @@ void t.test('metrics of many services have a bounded number of names', async (te
   const samples = (name: string): (readonly [object, number])[] => [
     ...metrics.find((metric) => metric.name === name)!.samples(),
   ];
-  const members = samples('service_members');
-  test.equal(members.length, 402);
+  const backends = samples('service_members');
+  test.equal(backends.length, 402);
   test.equal(
-    members.reduce((sum, [, value]) => sum + value, 0),
+    backends.reduce((sum, [, value]) => sum + value, 0),
     500,
     'all are counted',
   );
-  test.strictSame(members.at(-1), [{ network: '', service: '', serving: 'no' }, 50]);
+  test.strictSame(backends.at(-1), [{ network: '', service: '', serving: 'no' }, 50]);
   const connections = samples('service_connections_total');
   test.equal(connections.length, 200);
   test.strictSame(connections[1], [{ network: 'blue', service: 's1' }, 7]);

@@ -39,7 +39,7 @@ class Run {
   constructor(restored: readonly ServiceName[] = [], servicesMax = 10) {
     this.view.setNetworks(0, [{ vni: VNI, network: 3, suppress: true, sealed: false }]);
     const apply = (changes: readonly TableChange[]): void => changes.forEach((change) => this.#apply(change));
-    this.rows = new ServiceRows({ dataplane: { apply }, firstIndex: 0, servicesMax, membersMax: 100 });
+    this.rows = new ServiceRows({ dataplane: { apply }, firstIndex: 0, servicesMax, backendsMax: 100 });
     const networks = [{ index: 3, name: 'blue', vni: VNI, encrypted: false }];
     this.known = new KnownServices({
       view: this.view,
@@ -47,7 +47,7 @@ class Run {
       rows: this.rows,
       restored: () => restored,
     });
-    this.known.follow();
+    this.known.update();
   }
 
   /** Starts containers with an alias. A container with a lower number is older. */
@@ -63,14 +63,14 @@ class Run {
         role: { ...NO_ROLE, isRoundRobin },
       });
       this.view.handleChange(0, this.#source.set('b', VNI, TABLE.endpoint, macKey(number), value));
-      this.known.follow();
+      this.known.update();
     }
   }
 
   remove(...numbers: readonly number[]): void {
     for (const number of numbers) {
       this.view.handleChange(0, this.#source.unset('b', VNI, TABLE.endpoint, macKey(number)));
-      this.known.follow();
+      this.known.update();
     }
   }
 
@@ -99,7 +99,7 @@ void t.test(
       run.start(WEB, [1, 2], options);
       run.remove(1, 2);
       test.strictSame(run.behind(name), []);
-      const restarted = new Run(run.known.balanced(VNI));
+      const restarted = new Run(run.known.vipHolders(VNI));
       for (const each of [run, restarted]) {
         each.start(WEB, [3], options);
         test.strictSame(each.behind(name), [3], name);
@@ -124,7 +124,7 @@ void t.test('aliases of one container give their room to services', async (test)
   for (const number of [1, 2, 3]) run.start(`alias${number}`, [number]);
   run.start(WEB, [4, 5]);
   test.strictSame([run.behind(WEB), run.behind('alias1'), run.behind('alias2')], [[4, 5], [1], []]);
-  test.match(run.rows.refused, { services: 0, members: 0 });
+  test.match(run.rows.refused, { services: 0, backends: 0 });
 });
 
 void t.test('a service keeps its virtual IP against another name with the same one', async (test) => {
@@ -134,7 +134,7 @@ void t.test('a service keeps its virtual IP against another name with the same o
   test.strictSame(run.behind(WEB), [10, 11], 'although the other has older containers');
   test.strictSame(run.known.resolve(VNI, TWIN, VNI), ['10.0.0.1', '10.0.0.2']);
   run.remove(10, 11);
-  const restarted = new Run(run.known.balanced(VNI));
+  const restarted = new Run(run.known.vipHolders(VNI));
   restarted.start(TWIN, [1, 2]);
   for (const each of [run, restarted]) {
     test.strictSame(each.behind(WEB), [], 'its clients never reach the other service');

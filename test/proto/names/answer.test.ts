@@ -1,6 +1,6 @@
 import t from 'tap';
 import { array, assert, constantFrom, double, nat, oneof, property, tuple, uint8Array } from 'fast-check';
-import { answerQuestion } from '../../../proto/names/answer.ts';
+import { answerQuery } from '../../../proto/names/answer.ts';
 import type { NamedNetwork } from '../../../proto/names/lookup.ts';
 import { readQuestion } from '../../../proto/names/message.ts';
 import { bytesToIp } from '../../../proto/address.ts';
@@ -42,7 +42,7 @@ function addresses(asked: Uint8Array, answer: unknown): string[] {
 
 const ask = (name: string, type: number, random = 0, networks = [BLUE, GREEN]): string[] => {
   const asked = question(name, type);
-  return addresses(asked, answerQuestion(asked, networks, random));
+  return addresses(asked, answerQuery(asked, networks, random));
 };
 
 void t.test('names are answered by family, from the first network that has them', async (test) => {
@@ -51,14 +51,14 @@ void t.test('names are answered by family, from the first network that has them'
   test.strictSame(ask('db.blue', A), ['10.1.0.2'], 'on one network alone');
   test.strictSame(ask('six', A), [], 'no address of that family: an empty answer, not NXDOMAIN');
   test.strictSame(ask('db', MX), []);
-  test.equal(answerQuestion(question('db', A), [], 0), 'unknown');
+  test.equal(answerQuery(question('db', A), [], 0), 'unknown');
   test.equal(
-    answerQuestion(question('DB', A), [{ name: 'bridged', addresses: () => 'docker' }, BLUE], 0),
+    answerQuery(question('DB', A), [{ name: 'bridged', addresses: () => 'docker' }, BLUE], 0),
     'unknown',
     'another has the name',
   );
   for (const name of ['nobody', 'db.example', 'constructor', 'blue'])
-    test.equal(answerQuestion(question(name, A), [BLUE, GREEN], 0), 'unknown', name);
+    test.equal(answerQuery(question(name, A), [BLUE, GREEN], 0), 'unknown', name);
 });
 
 void t.test('several addresses take turns', async (test) => {
@@ -71,10 +71,10 @@ void t.test('what is no question is told apart from what is for a full resolver'
   const verdict = (change: (bytes: Uint8Array) => void): unknown => {
     const asked = question('db', A);
     change(asked);
-    return answerQuestion(asked, [BLUE], 0);
+    return answerQuery(asked, [BLUE], 0);
   };
-  test.equal(answerQuestion(question('db', A).subarray(0, -1), [BLUE], 0), 'malformed', 'cut short');
-  test.equal(answerQuestion(new Uint8Array(11), [BLUE], 0), 'malformed');
+  test.equal(answerQuery(question('db', A).subarray(0, -1), [BLUE], 0), 'malformed', 'cut short');
+  test.equal(answerQuery(new Uint8Array(11), [BLUE], 0), 'malformed');
   test.equal(
     verdict((bytes) => (bytes[2] = 0x80)),
     'malformed',
@@ -112,7 +112,7 @@ void t.test('whatever comes, nothing throws, and an answer is one', async (test)
     double({ min: 0, max: 1, maxExcluded: true, noNaN: true }),
     (messages, random) =>
       messages.every((message) => {
-        const verdict = answerQuestion(message, [BLUE, GREEN], random);
+        const verdict = answerQuery(message, [BLUE, GREEN], random);
         if (typeof verdict === 'string') return true;
         const isError = (verdict[3]! & 0x0f) !== 0;
         return !isError && verdict.length <= 512 && verdict[0] === message[0] && verdict[1] === message[1];

@@ -1,6 +1,6 @@
 /** Docker's rules for looking up names, one by one. */
 import t from 'tap';
-import { answerQuestion } from '../../../proto/names/answer.ts';
+import { answerQuery } from '../../../proto/names/answer.ts';
 import type { Match, NamedNetwork } from '../../../proto/names/lookup.ts';
 import { query, readResponse } from './dns-messages.ts';
 import type { TYPES } from './dns-messages.ts';
@@ -21,7 +21,7 @@ function network(
 
 /** The records, joined by spaces, or the verdict. */
 function ask(networks: readonly NamedNetwork[], name: string, type: keyof typeof TYPES = 'A'): string {
-  const verdict = answerQuestion(query(name, type), networks, 0);
+  const verdict = answerQuery(query(name, type), networks, 0);
   if (typeof verdict === 'string') return verdict;
   const response = readResponse(verdict);
   if (response.name !== name || response.rcode !== 0) throw new Error(JSON.stringify(response));

@@ -1,7 +1,7 @@
 /** The sizes of DNS responses, and queries with random damage. */
 import t from 'tap';
 import { array, assert, constantFrom, nat, option, property, tuple } from 'fast-check';
-import { answerQuestion } from '../../../proto/names/answer.ts';
+import { answerQuery } from '../../../proto/names/answer.ts';
 import type { NamedNetwork } from '../../../proto/names/lookup.ts';
 import { encodeName, writeFailure } from '../../../proto/names/message.ts';
 import type { Transport } from '../../../proto/names/message.ts';
@@ -21,7 +21,7 @@ const NAMES = new Map([
 const NETWORK: NamedNetwork = { name: 'n', addresses: (name) => NAMES.get(name), nameOf: () => 'many' };
 
 function ask(message: Uint8Array, transport: Transport = 'udp'): ReadResponse & { count: number } {
-  const verdict = answerQuestion(message, [NETWORK], 0, transport);
+  const verdict = answerQuery(message, [NETWORK], 0, transport);
   if (typeof verdict === 'string') throw new Error(verdict);
   const response = readResponse(verdict);
   return { ...response, count: response.answers.length };
@@ -55,9 +55,9 @@ void t.test('errors', async (test) => {
   const update = query('x', 'SOA').fill(0x28, 2, 3);
   test.equal(Buffer.from(writeFailure(update)).toString('hex'), 'abcda8820000000000000000');
   const cut = query('many', 'A', { udpBytes: 512 }).subarray(0, -1);
-  test.equal(answerQuestion(cut, [NETWORK], 0), 'unknown', 'Docker responds to a damaged OPT record');
+  test.equal(answerQuery(cut, [NETWORK], 0), 'unknown', 'Docker responds to a damaged OPT record');
   const dotted = query('many-n', 'A').fill('.', 17, 18);
-  test.equal(answerQuestion(dotted, [NETWORK], 0), 'unknown', 'a dot in a label does not separate labels');
+  test.equal(answerQuery(dotted, [NETWORK], 0), 'unknown', 'a dot in a label does not separate labels');
 });
 
 void t.test('names that DNS cannot carry', async (test) => {
@@ -86,7 +86,7 @@ void t.test('a damaged query never throws, and every response is well-formed', a
       const bytes = Buffer.from(seed);
       for (const [at, value] of changes) bytes[at % bytes.length] = value;
       const message = bytes.subarray(0, length ?? undefined);
-      const verdict = answerQuestion(message, [NETWORK], 0.5, transport);
+      const verdict = answerQuery(message, [NETWORK], 0.5, transport);
       verdicts.add(typeof verdict === 'string' ? verdict : 'answered');
       if (typeof verdict === 'string') return verdict === 'malformed' || writeFailure(message).length >= 12;
       const { id, hasOpt } = readResponse(verdict);

@@ -2,7 +2,7 @@
 import * as fc from 'fast-check';
 import t from 'tap';
 import { serviceAddress, servicePrefix } from '../../../proto/services/address.ts';
-import { isServing } from '../../../proto/services/members.ts';
+import { isServing } from '../../../proto/services/backends.ts';
 import { NetworkServices } from '../../../proto/services/services.ts';
 import type { Service } from '../../../proto/services/services.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
@@ -65,7 +65,7 @@ void t.test('what containers share is a service with one address', async (test) 
         name: 'web',
         mode: 'vip',
         addresses: [serviceAddress(VNI, 4, 'web'), serviceAddress(VNI, 6, 'web')],
-        members: [
+        backends: [
           { container: 'shop-web-1', host: 'a', state: 'running', addresses: ['10.0.0.1'] },
           { container: 'shop-web-2', host: 'b', state: 'running', addresses: ['10.0.0.2', 'fd00::2'] },
         ],
@@ -83,19 +83,19 @@ void t.test('a label makes a service of one container, and chooses what its name
   test.match(seen([dnsrr, container(2, 'old', { aliases: ['shop'] })]).get('shop'), { mode: 'dnsrr' });
 });
 
-void t.test('members have the state that their host says, or none if it is gone', async (test) => {
+void t.test('backends have the state that their host says, or none if it is gone', async (test) => {
   const states: Health[] = ['running', 'healthy', 'starting', 'unhealthy', 'draining'];
   const records = states.map((health, i) =>
     container(i + 1, `web-${i}`, { aliases: ['web'], role: { ...NO_ROLE, health } }),
   );
   const gone = container(9, 'web-9', { aliases: ['web'], owner: 'b', isGone: true });
-  const members = seen([...records, gone]).get('web')?.members ?? [];
+  const backends = seen([...records, gone]).get('web')?.backends ?? [];
   test.strictSame(
-    members.map(({ state }) => state),
+    backends.map(({ state }) => state),
     [...states, 'gone'],
   );
   test.strictSame(
-    members.filter(isServing).map(({ container: name }) => name),
+    backends.filter(isServing).map(({ container: name }) => name),
     ['web-0', 'web-1'],
   );
   test.equal(
@@ -105,7 +105,7 @@ void t.test('members have the state that their host says, or none if it is gone'
   );
   // Hosts of the first release say no more than this.
   const first = { mac: 7, name: 'web', ips: ['10.0.0.7'], owner: 'old' };
-  test.strictSame(seen([first, container(1, 'one', { aliases: ['web'] })]).get('web')?.members, [
+  test.strictSame(seen([first, container(1, 'one', { aliases: ['web'] })]).get('web')?.backends, [
     { container: 'one', host: 'a', state: 'running', addresses: ['10.0.0.1'] },
     { container: 'web', host: 'old', state: 'running', addresses: ['10.0.0.7'] },
   ]);

@@ -36,13 +36,13 @@ const networkSchema = z.object({
   /** The names that have a virtual IP, with the address families of that IP. */
   services: z.array(z.object({ name: z.string(), families: z.array(z.literal([4, 6])) })),
 });
-export type RememberedNetwork = z.infer<typeof networkSchema>;
+export type StoredNetwork = z.infer<typeof networkSchema>;
 
 const fileSchema = z.object({ version: z.literal(1), boot: z.string(), networks: z.array(networkSchema) });
 
-export class RememberedFile {
+export class NamesFile {
   /** The networks as the last run knew them. */
-  readonly restored: readonly RememberedNetwork[];
+  readonly restored: readonly StoredNetwork[];
   readonly #file: MirrorFile<z.infer<typeof fileSchema>>;
   readonly #boot: string;
 
@@ -53,7 +53,7 @@ export class RememberedFile {
     this.restored = stored?.boot === boot ? stored.networks : [];
   }
 
-  write(networks: RememberedNetwork[]): void {
+  write(networks: StoredNetwork[]): void {
     this.#file.write({ version: 1, boot: this.#boot, networks });
   }
 }

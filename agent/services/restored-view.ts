@@ -2,7 +2,7 @@
  * The endpoints that names, services and mesh ports are computed from: the replicated records, plus the endpoints of
  * other hosts that the last run knew, until the records of those hosts have arrived again.
  *
- * Without the remembered endpoints, a daemon that has just started would answer NXDOMAIN for running containers and
+ * Without the restored endpoints, a daemon that has just started would answer NXDOMAIN for running containers and
  * refuse connections to their services. If another host is restarting at the same time, that would last until it is
  * back. Remembered endpoints never become forwarding rows, so no packet is sent on their account.
  */
@@ -11,18 +11,18 @@ import { DEAD_HOLD_MS } from '../../proto/state/replica/options.ts';
 import type { ForwardingView } from '../../proto/view/forwarding.ts';
 import { namesOf } from '../../proto/view/network-table.ts';
 import type { Winner } from '../../proto/view/network-table.ts';
-import type { RememberedNetwork } from './remembered-file.ts';
+import type { StoredNetwork } from './names-file.ts';
 
-export interface RememberedOptions {
+export interface RestoredViewOptions {
   readonly self: string;
   readonly view: Pick<ForwardingView, 'winners' | 'named' | 'ipOwner' | 'endpointWith'>;
-  readonly restored: readonly RememberedNetwork[];
+  readonly restored: readonly StoredNetwork[];
   /** Whether the records that a host has in a network have arrived. */
   readonly hasRecordsOf: (vni: number, owner: string) => boolean;
   readonly isAlive: (host: string) => boolean;
 }
 
-/** The remembered endpoints of one host in one network. */
+/** The restored endpoints of one host in one network. */
 interface Group {
   readonly vni: number;
   readonly owner: string;
@@ -34,14 +34,14 @@ interface Group {
 /** A host that membership has not reported by then counts as down, and its backends get no new connections. */
 const FIND_HOSTS_MS = 5_000;
 
-export class RememberedView {
-  readonly #options: RememberedOptions;
+export class RestoredView {
+  readonly #options: RestoredViewOptions;
   readonly #startedMs: number;
   #groups: readonly Group[];
   /** By VNI and name. */
   #byName = new Map<string, Winner[]>();
 
-  constructor(now: number, options: RememberedOptions) {
+  constructor(now: number, options: RestoredViewOptions) {
     this.#options = options;
     this.#startedMs = now;
     this.#groups = options.restored.flatMap(({ vni, endpoints }) => {
@@ -60,8 +60,8 @@ export class RememberedView {
 
   named(vni: number, name: string): readonly Winner[] {
     const live = this.#options.view.named(vni, name);
-    const remembered = this.#byName.get(`${vni} ${name}`);
-    return remembered === undefined ? live : [...live, ...this.#current(vni, remembered)];
+    const restored = this.#byName.get(`${vni} ${name}`);
+    return restored === undefined ? live : [...live, ...this.#current(vni, restored)];
   }
 
   endpointWith(vni: number, ip: string): Winner | undefined {
@@ -93,9 +93,9 @@ export class RememberedView {
   }
 
   /** Omits the endpoints that a record has replaced: one with the same address, or the same name on the same host. */
-  #current(vni: number, remembered: readonly Winner[]): Winner[] {
+  #current(vni: number, restored: readonly Winner[]): Winner[] {
     const { view } = this.#options;
-    return remembered.filter(
+    return restored.filter(
       ({ owner, name, ips }) =>
         !ips.some(({ ip }) => view.ipOwner(vni, ip) !== undefined) &&
         !view.named(vni, name.toLowerCase()).some((live) => live.owner === owner && live.name === name),

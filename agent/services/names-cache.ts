@@ -7,11 +7,11 @@ import { everySeconds } from '../base/beat.ts';
 import { monotonicMs } from '../base/clock.ts';
 import type { Log } from '../base/log.ts';
 import type { Feature } from '../feature/feature.ts';
-import { RememberedFile } from './remembered-file.ts';
-import { RememberedView } from './remembered-view.ts';
-import type { RememberedOptions } from './remembered-view.ts';
+import { NamesFile } from './names-file.ts';
+import { RestoredView } from './restored-view.ts';
+import type { RestoredViewOptions } from './restored-view.ts';
 
-export interface RememberedParts extends Omit<RememberedOptions, 'restored'> {
+export interface NamesCacheOptions extends Omit<RestoredViewOptions, 'restored'> {
   readonly stateDir: string;
   /** The networks that this host is attached to or reads. */
   readonly vnis: () => readonly number[];
@@ -24,18 +24,18 @@ export interface RememberedParts extends Omit<RememberedOptions, 'restored'> {
 /** After a write, the next one waits this many times its duration, which limits the cost in large clusters. */
 const REST = 100;
 
-export class RememberedNames implements Feature {
-  readonly view: RememberedView;
-  readonly #parts: RememberedParts;
-  readonly #file: RememberedFile;
+export class NamesCache implements Feature {
+  readonly view: RestoredView;
+  readonly #parts: NamesCacheOptions;
+  readonly #file: NamesFile;
   readonly #stopUpdates: () => void;
   #isDirty = false;
   #restUntilMs = 0;
 
-  constructor(parts: RememberedParts) {
+  constructor(parts: NamesCacheOptions) {
     this.#parts = parts;
-    this.#file = new RememberedFile(parts.stateDir, parts.log);
-    this.view = new RememberedView(monotonicMs(), { ...parts, restored: this.#file.restored });
+    this.#file = new NamesFile(parts.stateDir, parts.log);
+    this.view = new RestoredView(monotonicMs(), { ...parts, restored: this.#file.restored });
     this.#stopUpdates = everySeconds(1, () => this.#update());
   }
 
