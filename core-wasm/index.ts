@@ -10,11 +10,11 @@ export { init } from './init';
 export { tick } from './pipeline/ageing';
 export { runCommands } from './rows/commands';
 export { fromTap } from './pipeline/from-tap';
-export { fromTunnel, queueSealed } from './pipeline/from-tunnel';
+export { fromTunnel, queueEncrypted } from './pipeline/from-tunnel';
 export { countFlows } from './tables/count-flows';
-export { sealJobs, sealReset } from './rings/sealed';
+export { encryptJobs, encryptReset } from './rings/encrypted';
 export { txCount, txFailed, txPending, txReset, txTable, txVerdicts } from './rings/transmit';
-export { runPeer, singleFailed, spreadRun } from './rings/spread';
+export { runPeer, singleFailed, splitRun } from './rings/split-run';
 export { outCount, outFailed, outReset } from './rings/out';
 
 /** Address of the FDB entry, or 0. */
@@ -68,7 +68,7 @@ export {
   NEIGHBOUR_SIZE,
   NEIGHBOUR_SLOTS,
   NETWORK_MAX,
-  OPEN_TABLE,
+  DECRYPT_TABLE,
   OUT_MAX,
   OUT_RECORD_SIZE,
   OUT_TABLE,
@@ -89,7 +89,7 @@ export {
   RX_NAME_SIZE,
   RX_TABLE,
   RX_VLEN,
-  SEAL_TABLE,
+  ENCRYPT_TABLE,
   SERVICE_BASE,
   SERVICE_MAX,
   SERVICE_SIZE,
@@ -120,10 +120,10 @@ export {
   FLOW_VERSION,
   flowIsAlive,
 } from './tables/flow';
-export { NEIGHBOUR_LOCAL, NEIGHBOUR_UNSURE } from './tables/neighbour';
-export { NETWORK_SEALED, NETWORK_SUPPRESS } from './tables/network';
-export { OPEN_OK, OPEN_STATUS } from './rings/sealed';
-export { SESSION_HIGHEST, SESSION_SEALED } from './tables/session';
+export { NEIGHBOUR_LOCAL, NEIGHBOUR_STALE } from './tables/neighbour';
+export { NETWORK_ENCRYPTED, NETWORK_SUPPRESS } from './tables/network';
+export { DECRYPT_OK, DECRYPT_STATUS } from './rings/encrypted';
+export { SESSION_HIGHEST, SESSION_SENT } from './tables/session';
 export { PORT_OFFLOAD, PORT_REFLECT, PORT_USO } from './tables/port';
 export { FDB_LEARNED, FDB_LIMIT, FDB_LOCAL, FDB_STATIC } from './tables/fdb';
 export {
@@ -140,10 +140,10 @@ export {
 export * from './memory/reason';
 export * from './memory/counters';
 export { SERVICE_FLOWS, SERVICE_OPEN } from './tables/service';
-export { MEMBER_DRAINING } from './tables/member';
-export { BINDING_OPEN } from './tables/binding';
+export { BACKEND_DRAINING } from './tables/backend';
+export { BINDING_UNGUARDED } from './tables/binding';
 export {
-  GATEWAY_EXIT,
+  GATEWAY_EGRESS,
   GATEWAY_RESERVED,
   GATEWAY_ROUTED,
   HOST_MAC_LOW,
@@ -156,7 +156,7 @@ export { OP_CONFIG } from './rows/config';
 export { OP_FDB_DEL, OP_FDB_PUT } from './rows/fdb';
 export { OP_FLOOD_DEL, OP_FLOOD_PUT } from './rows/flood';
 export { OP_GATEWAY_DEL, OP_GATEWAY_PUT } from './rows/gateway';
-export { OP_MEMBER_DEL, OP_MEMBER_PUT } from './rows/member';
+export { OP_BACKEND_DEL, OP_BACKEND_PUT } from './rows/backend';
 export { OP_NEIGHBOUR_DEL, OP_NEIGHBOUR_PUT } from './rows/neighbour';
 export { OP_NETWORK_DEL, OP_NETWORK_PUT } from './rows/network';
 export { OP_PEER_DEL, OP_PEER_PUT, OP_PEER_RELAY } from './rows/peer';

@@ -1,6 +1,6 @@
 /** Start of an instance: the address of the memory, the hash secrets, and tables ready for the first breath. */
 import { STATE_ADDRESS, STATE_SEED_A, STATE_SEED_B } from './memory/layout';
-import { spread, wide } from './memory/bytes';
+import { mix64, wide } from './memory/bytes';
 import { fdbInit } from './tables/fdb';
 import { flowInit } from './tables/flow';
 import { setDefaults } from './memory/config';
@@ -11,8 +11,8 @@ import { outReset } from './rings/out';
 export function init(base: f64, seed: f64): void {
   store<u64>(STATE_ADDRESS, base as u64);
   const bits = reinterpret<u64>(seed);
-  store<u64>(STATE_SEED_A, spread(bits + wide(0x9e3779b9, 0x7f4a7c15)));
-  store<u64>(STATE_SEED_B, spread(bits + wide(0x3c6ef372, 0xfe94f82a)) | 1);
+  store<u64>(STATE_SEED_A, mix64(bits + wide(0x9e3779b9, 0x7f4a7c15)));
+  store<u64>(STATE_SEED_B, mix64(bits + wide(0x3c6ef372, 0xfe94f82a)) | 1);
   setDefaults();
   fdbInit();
   flowInit();

@@ -28,7 +28,7 @@ export const FAR_AWAY = { 4: '198.41.0.4', 6: '2001:503:ba3e::2:30' } as const;
 /** The start waits no longer than this for DNS; the daemon retries later. */
 const LOOKUP_PATIENCE_MS = 3000;
 
-/** Header and tag of an encrypted datagram (core-wasm/rings/sealed.ts). */
+/** Header and tag of an encrypted datagram (core-wasm/rings/encrypted.ts). */
 export const SEAL_BYTES = 32;
 
 /** Bytes between an underlay packet and the IP packet of a container inside it: 50 over IPv4, 70 over IPv6. */

@@ -1,5 +1,5 @@
 /**
- * Encrypts and decrypts in place what the core's job tables list (core-wasm/rings/sealed.ts).
+ * Encrypts and decrypts in place what the core's job tables list (core-wasm/rings/encrypted.ts).
  * Hot path: `seal` and `open` allocate nothing with OpenSSL. The fallback to node:crypto does.
  */
 import { gcmOpen, gcmSeal } from '../crypto/gcm.ts';
@@ -14,21 +14,21 @@ import type { CipherName } from './session-keys.ts';
 export interface Cipher {
   /** Runs all jobs of the seal table. Throws if one fails, because unencrypted data must not be sent. */
   seal(jobs: number): void;
-  /** Runs all jobs of the open table; writes OPEN_OK if the tag is valid. */
+  /** Runs all jobs of the open table; writes DECRYPT_OK if the tag is valid. */
   open(jobs: number): void;
 }
 
 /** Call before sending transmit tables: encrypts what the core has listed. */
 export function sealListed(core: CoreExports, cipher: Cipher): void {
-  const jobs = core.sealJobs();
+  const jobs = core.encryptJobs();
   if (jobs === 0) return;
   cipher.seal(jobs);
-  core.sealReset();
+  core.encryptReset();
 }
 
 /** Call before fromTunnel with the same messages: decrypts the encrypted ones. */
 export function openSealed(core: CoreExports, cipher: Cipher, messages: number): void {
-  const jobs = core.queueSealed(messages);
+  const jobs = core.queueEncrypted(messages);
   if (jobs > 0) cipher.open(jobs);
 }
 
@@ -65,11 +65,11 @@ class OpenSslCipher implements Cipher {
     this.#base = base;
     this.#handles = new Float64Array(core.memory.buffer);
     this.#words = new Int32Array(core.memory.buffer);
-    this.#sealTable = constant(core.constants, 'SEAL_TABLE');
-    this.#openTable = constant(core.constants, 'OPEN_TABLE');
+    this.#sealTable = constant(core.constants, 'ENCRYPT_TABLE');
+    this.#openTable = constant(core.constants, 'DECRYPT_TABLE');
     this.#jobSize = constant(core.constants, 'JOB_SIZE');
-    this.#status = constant(core.constants, 'OPEN_STATUS');
-    this.#ok = constant(core.constants, 'OPEN_OK');
+    this.#status = constant(core.constants, 'DECRYPT_STATUS');
+    this.#ok = constant(core.constants, 'DECRYPT_OK');
   }
 
   seal(jobs: number): void {
@@ -134,7 +134,7 @@ class NodeCipher implements Cipher {
   seal(jobs: number): void {
     const { view } = this.#core;
     for (let i = 0; i < jobs; i++) {
-      const job = this.#constant('SEAL_TABLE') + i * this.#constant('JOB_SIZE');
+      const job = this.#constant('ENCRYPT_TABLE') + i * this.#constant('JOB_SIZE');
       const key = this.#key(view.getFloat64(job, true), 0);
       const count = view.getUint32(job + SEAL.count, true);
       let at = view.getUint32(job + SEAL.at, true);
@@ -156,13 +156,13 @@ class NodeCipher implements Cipher {
   open(jobs: number): void {
     const { view } = this.#core;
     for (let i = 0; i < jobs; i++) {
-      const job = this.#constant('OPEN_TABLE') + i * this.#constant('JOB_SIZE');
+      const job = this.#constant('DECRYPT_TABLE') + i * this.#constant('JOB_SIZE');
       const handle = view.getFloat64(job, true);
       if (handle === 0) continue;
       const key = this.#key(handle, 1);
       const at = view.getUint32(job + OPEN.at, true);
       if (this.#openOne(key, at, view.getUint32(job + OPEN.bytes, true), job + OPEN.aad)) {
-        view.setUint32(job + this.#constant('OPEN_STATUS'), this.#constant('OPEN_OK'), true);
+        view.setUint32(job + this.#constant('DECRYPT_STATUS'), this.#constant('DECRYPT_OK'), true);
       }
       key.fill(0);
     }

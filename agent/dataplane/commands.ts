@@ -45,7 +45,7 @@ export class CommandEncoder {
     const code = (name: string): number => constant(this.#constants, name);
     if (binding === undefined) return [{ op: code('OP_BINDING_DEL'), a: port }];
     const { mac, ips, isOpen } = binding;
-    const flags = isOpen === true ? code('BINDING_OPEN') : 0;
+    const flags = isOpen === true ? code('BINDING_UNGUARDED') : 0;
     return [
       ...ips.map((ip, place): Command => ({ op: code('OP_BINDING_IP'), a: port, b: place, ip })),
       { op: code('OP_BINDING_PUT'), flags, a: port, b: ips.length, mac },

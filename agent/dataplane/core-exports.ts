@@ -5,8 +5,8 @@
  * (table bases, record sizes, op-codes, reasons, counters) is an exported immutable global, so that this side never
  * repeats a number: names starting with `REASON_`, `COUNTER_`, `OP_`, `EVENT_` are enumerated at load.
  *
- * One breath of a worker: `tick` → (read TAP → `fromTap`)* → seal `sealJobs` → send every table of `txPending` →
- * `txReset` → write every out record → `outReset` → recvmmsg → `queueSealed` → open → `fromTunnel` → write out records →
+ * One breath of a worker: `tick` → (read TAP → `fromTap`)* → seal `encryptJobs` → send every table of `txPending` →
+ * `txReset` → write every out record → `outReset` → recvmmsg → `queueEncrypted` → open → `fromTunnel` → write out records →
  * `outReset` → `runCommands`.
  */
 export interface CoreExports {
@@ -28,11 +28,11 @@ export interface CoreExports {
   fromTunnel(count: number): number;
 
   /** Before fromTunnel, with the same messages: how many sealed datagrams wait in the open table. They are to be opened
-   *  in place, and OPEN_OK written as the status of those whose tag was right. */
-  queueSealed(count: number): number;
+   *  in place, and DECRYPT_OK written as the status of those whose tag was right. */
+  queueEncrypted(count: number): number;
   /** Runs that wait in the seal table, to be sealed in place before anything of the transmit tables is sent. */
-  sealJobs(): number;
-  sealReset(): void;
+  encryptJobs(): number;
+  encryptReset(): void;
 
   /** Bit i set: transmit table i has messages. */
   txPending(): number;
@@ -49,7 +49,7 @@ export interface CoreExports {
   /** The peer of message `index` when it is a run of datagrams, else -1. */
   runPeer(socket: number, index: number): number;
   /** Lays the datagrams of a run out as struct mmsghdr[] at SINGLE_TABLE, until the next call; returns how many. */
-  spreadRun(socket: number, index: number): number;
+  splitRun(socket: number, index: number): number;
   /** Datagram `place` of a run of which others were sent was not: say it once. When none was sent, txFailed says it. */
   singleFailed(socket: number, index: number, place: number, reason: number): void;
 
@@ -99,7 +99,7 @@ export interface CoreExports {
  *   ::ffff:a.b.c.d) · u32 d @40 · u32 sequence @44 · zeros
  * Head and tail are free-running u32 counters; slot = counter & (SLOTS - 1).
  *
- *   OP_NETWORK_PUT  a=network b=VNI flags: NETWORK_SUPPRESS (answer ARP/ND from the table), NETWORK_SEALED
+ *   OP_NETWORK_PUT  a=network b=VNI flags: NETWORK_SUPPRESS (answer ARP/ND from the table), NETWORK_ENCRYPTED
  *   OP_NETWORK_DEL  a=network                         also drops its FDB, neighbours and flood list
  *   OP_PORT_PUT     a=port b=network c=MAC quota flags: PORT_REFLECT, PORT_OFFLOAD (GSO TCP may be written),
  *                   PORT_USO (GSO UDP may be written)
@@ -115,19 +115,19 @@ export interface CoreExports {
  *   OP_FDB_PUT      a=network mac b=peer, or with flag FDB_LOCAL b=port; FDB_STATIC: local learning cannot move it
  *   OP_FDB_DEL      a=network mac; only a remote row, or with flag FDB_LOCAL only a local one
  *   OP_NEIGHBOUR_PUT / OP_NEIGHBOUR_DEL   a=network ip mac; a put replaces what was snooped here, a deletion spares it
- *                   and spares another owner's row (mac zero: any owner's); flag NEIGHBOUR_UNSURE: questions for it are
+ *                   and spares another owner's row (mac zero: any owner's); flag NEIGHBOUR_STALE: questions for it are
  *                   not answered
  *   OP_GATEWAY_PUT  a=network b=prefix length ip=subnet and gateway, 4 bytes each; flags GATEWAY_x
  *   OP_GATEWAY_DEL  a=network
  *   OP_SUBNET_PUT   a=index b=prefix length ip=subnet of an overlay network   OP_SUBNET_DEL  a=index
  *   OP_SERVICE_PUT  a=service b=network, or HOST_NETWORK c=protocol << 16 | port, 0: all ip   OP_SERVICE_DEL  a=service
- *   OP_MEMBER_PUT   a=service b=member c=its network d=port, 0: the one asked for ip; flag MEMBER_DRAINING: no new flows
- *   OP_MEMBER_DEL   a=service b=member
+ *   OP_BACKEND_PUT   a=service b=member c=its network d=port, 0: the one asked for ip; flag BACKEND_DRAINING: no new flows
+ *   OP_BACKEND_DEL   a=service b=member
  *   OP_SESSION_PUT  a=session b=local index c=remote index d=peer ip=two f64: handles to open and to seal
  *   OP_SESSION_USE  a=session: its peer is sent by it from now   OP_SESSION_DEL  a=session
  *   OP_BINDING_IP   a=port b=place ip: lays an address ready for OP_BINDING_PUT a=port b=addresses mac: from now the port may
  *                   send from this MAC and the first b addresses alone   OP_BINDING_DEL  a=port: from any; so does OP_PORT_DEL
- *                   flag BINDING_OPEN: from any, but the addresses are known to be its own
+ *                   flag BINDING_UNGUARDED: from any, but the addresses are known to be its own
  *   OP_ANNOUNCE     a=port ip: says in the name of a bound port that it has the address. Ends a `runCommands`: flush then
  *   OP_CONFIG       a=key (CONFIG_AGEING_SECONDS, CONFIG_UNKNOWN_PPS, CONFIG_BROADCAST_PPS, CONFIG_LEARN_PPS,
  *                   CONFIG_REFLECT_UNKNOWN, CONFIG_TOO_BIG_PPS, CONFIG_PROBE_PPS…) b=value
@@ -146,6 +146,6 @@ export interface CoreExports {
  * PUNT_RING, PUNT_SLOTS, PUNT_SIZE, PUNT_HEAD (producer), PUNT_TAIL (consumer): handshake messages and path probes
  * (core-wasm/rings/punt.ts).
  * BINDING_BASE, BINDING_SIZE, BINDING_IPS (addresses at most): core-wasm/tables/binding.ts.
- * SEAL_TABLE, OPEN_TABLE, JOB_SIZE, OPEN_STATUS, OPEN_OK: what the cipher is to do (core-wasm/rings/sealed.ts).
+ * ENCRYPT_TABLE, DECRYPT_TABLE, JOB_SIZE, DECRYPT_STATUS, DECRYPT_OK: what the cipher is to do (core-wasm/rings/encrypted.ts).
  */
 export type CoreConstants = Readonly<Record<string, number>>;

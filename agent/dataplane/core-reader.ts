@@ -32,7 +32,7 @@ export function readPeer({ constants, view }: Core, peer: number): PeerCounters 
 export function readSession({ constants, view }: Core, place: number): { sealed: number; highest: number } {
   const base = constant(constants, 'SESSION_BASE') + place * constant(constants, 'SESSION_SIZE');
   return {
-    sealed: readU64(view, base + constant(constants, 'SESSION_SEALED')),
+    sealed: readU64(view, base + constant(constants, 'SESSION_SENT')),
     highest: readU64(view, base + constant(constants, 'SESSION_HIGHEST')),
   };
 }

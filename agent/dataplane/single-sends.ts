@@ -7,7 +7,7 @@ import type { CoreExports } from './core-exports.ts';
  * Sends datagrams singly to peers for which the kernel does not segment them (udp(7), UDP_SEGMENT). It returns EIO with
  * IPsec, and before Linux 6.10 also if the device computes no checksums; EINVAL if UDP_SEGMENT is unknown.
  *
- * Single datagrams still work there (core-wasm/rings/spread.ts). A peer for which that was necessary is remembered for
+ * Single datagrams still work there (core-wasm/rings/split-run.ts). A peer for which that was necessary is remembered for
  * half a minute. Hot path for such peers.
  */
 export interface SingleSendsParts {
@@ -80,7 +80,7 @@ export class SingleSends {
   /** Returns how many datagrams were sent. If any were, the failed ones have been counted. */
   #sendRun(fd: number, socket: number, index: number): number {
     const { send, errno, waitWritable } = this.#parts;
-    const count = this.#core.spreadRun(socket, index);
+    const count = this.#core.splitRun(socket, index);
     let sent = 0;
     let done = 0;
     while (done < count) {

@@ -62,9 +62,9 @@ export class Trial {
     const datagram = isSealed ? this.#seal(plain, peer) : plain;
     layDatagram(this.#core, datagram, { address: ip, port: UNDERLAY_PORT });
     return this.#watch(() => {
-      if (exports.queueSealed(1) > 0) {
-        const status = this.#constant('OPEN_TABLE') + this.#constant('OPEN_STATUS');
-        if (view.getUint32(status, true) === 0) view.setUint32(status, this.#constant('OPEN_OK'), true);
+      if (exports.queueEncrypted(1) > 0) {
+        const status = this.#constant('DECRYPT_TABLE') + this.#constant('DECRYPT_STATUS');
+        if (view.getUint32(status, true) === 0) view.setUint32(status, this.#constant('DECRYPT_OK'), true);
       }
       exports.fromTunnel(1);
     });
@@ -111,7 +111,7 @@ export class Trial {
 
   #reset(): void {
     const { exports } = this.#core;
-    exports.sealReset();
+    exports.encryptReset();
     exports.txReset();
     exports.outReset();
   }

@@ -22,7 +22,7 @@ export function isArpForIpv4(arp: usize): bool {
 }
 
 /** A question about somebody else: not a probe (no sender address, RFC 5227) and not an announcement of its own. */
-export function isArpQuestion(arp: usize): bool {
+export function isArpRequest(arp: usize): bool {
   const sender = load<u32>(arp + ARP_SENDER_IP);
   return load16(arp + ARP_OPERATION) == REQUEST && sender != 0 && sender != load<u32>(arp + ARP_TARGET_IP);
 }
@@ -52,12 +52,12 @@ export function writeArpReply(frame: usize, owner: u64): u32 {
 }
 
 /** Writes a frame that tells everybody who has an address (RFC 5227 §3); returns its length. */
-export function writeAnnouncement(frame: usize, owner: u64, address: usize): u32 {
-  return writeArpQuestion(frame, owner, load<u32>(address), load<u32>(address));
+export function writeGratuitousArp(frame: usize, owner: u64, address: usize): u32 {
+  return writeArpRequest(frame, owner, load<u32>(address), load<u32>(address));
 }
 
 /** Writes a frame that asks who has an address. Both addresses as they stand in packets. */
-export function writeArpQuestion(frame: usize, asker: u64, from: u32, target: u32): u32 {
+export function writeArpRequest(frame: usize, asker: u64, from: u32, target: u32): u32 {
   const arp = frame + ETHERNET_SIZE;
   store32(frame, 0xffffffff);
   store16(frame + 4, 0xffff);

@@ -12,7 +12,7 @@ export function word(value: u32): u32 {
 }
 
 /** Takes a word out of a sum, by adding its complement. */
-export function without(total: u32, taken: u32): u32 {
+export function subtractWord(total: u32, taken: u32): u32 {
   return total + (0xffff - taken);
 }
 

@@ -21,7 +21,7 @@ const NEXT_ROUTING: u32 = 43;
 const NEXT_DESTINATION: u32 = 60;
 
 /** No link has a smaller MTU (§5), and Linux listens to no smaller one. */
-export const LEAST_MTU_IPV6: u32 = 1280;
+export const MIN_MTU_IPV6: u32 = 1280;
 
 /** fe80::/64, as a little-endian load sees it. */
 export const LINK_LOCAL_HIGH: u64 = 0x80fe;

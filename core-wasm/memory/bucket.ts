@@ -8,7 +8,7 @@ import { nowMs } from './config';
 const LARGEST_RATE: u32 = 1_000_000;
 
 /** Takes one token, if there is one. `rate` is per second. */
-export function take(bucket: usize, rate: u32): bool {
+export function takeToken(bucket: usize, rate: u32): bool {
   if (rate > LARGEST_RATE) rate = LARGEST_RATE;
   const now = nowMs();
   let elapsed = now - load<u32>(bucket, 4);
@@ -25,7 +25,7 @@ export function take(bucket: usize, rate: u32): bool {
 }
 
 /** A full bucket, for a port that has just appeared. */
-export function fill(bucket: usize, rate: u32): void {
+export function fillBucket(bucket: usize, rate: u32): void {
   const bounded: u32 = rate > LARGEST_RATE ? LARGEST_RATE : rate;
   store<u32>(bucket, bounded * 1000);
   store<u32>(bucket, nowMs(), 4);

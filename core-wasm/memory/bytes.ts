@@ -56,7 +56,7 @@ export function wide(high: u32, low: u32): u64 {
 }
 
 /** SplitMix64's finaliser (Steele et al. 2014): spreads a number's bits, the same on all hosts. */
-export function spread(z: u64): u64 {
+export function mix64(z: u64): u64 {
   z = (z ^ (z >> 30)) * wide(0xbf58476d, 0x1ce4e5b9);
   z = (z ^ (z >> 27)) * wide(0x94d049bb, 0x133111eb);
   return z ^ (z >> 31);

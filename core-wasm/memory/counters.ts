@@ -51,5 +51,5 @@ export const COUNTER_RELAYED_BYTES: u32 = 27;
 /** Connections to containers here that came in by another host, and those of them forgotten for others. */
 export const COUNTER_FLOWS: u32 = 28;
 export const COUNTER_FLOWS_EVICTED: u32 = 29;
-/** Connections to services that got a member. */
+/** Connections to services that got a backend. */
 export const COUNTER_BALANCED: u32 = 30;

@@ -60,33 +60,33 @@ export const STATE_TX: u32 = STATE_BASE + 512;
 export const STATE_TX_SIZE: u32 = 64;
 /** Headers of the frame that is being appended to a super-frame: 256 bytes. */
 export const STATE_HEADERS: u32 = STATE_TX + 1024;
-export const STATE_SEAL_COUNT: u32 = STATE_HEADERS + 256;
-export const STATE_OPEN_COUNT: u32 = STATE_SEAL_COUNT + 4;
+export const STATE_ENCRYPT_COUNT: u32 = STATE_HEADERS + 256;
+export const STATE_DECRYPT_COUNT: u32 = STATE_ENCRYPT_COUNT + 4;
 /** Sessions in the table: without any, nothing looks for sealed datagrams. */
-export const STATE_SESSIONS: u32 = STATE_SEAL_COUNT + 8;
+export const STATE_SESSIONS: u32 = STATE_ENCRYPT_COUNT + 8;
 /** Token buckets of punts: handshake messages, path probes. */
-export const STATE_PUNT_BUCKET: u32 = STATE_SEAL_COUNT + 16;
-export const STATE_PROBE_BUCKET: u32 = STATE_SEAL_COUNT + 24;
-export const STATE_RELAY_BUCKET: u32 = STATE_SEAL_COUNT + 32;
-export const PUNT_HEAD: u32 = STATE_SEAL_COUNT + 64;
-export const PUNT_TAIL: u32 = STATE_SEAL_COUNT + 128;
+export const STATE_PUNT_BUCKET: u32 = STATE_ENCRYPT_COUNT + 16;
+export const STATE_PROBE_BUCKET: u32 = STATE_ENCRYPT_COUNT + 24;
+export const STATE_RELAY_BUCKET: u32 = STATE_ENCRYPT_COUNT + 32;
+export const PUNT_HEAD: u32 = STATE_ENCRYPT_COUNT + 64;
+export const PUNT_TAIL: u32 = STATE_ENCRYPT_COUNT + 128;
 /** u8[16]: the address that a refusal is about. */
-export const STATE_REFUSED_IP: u32 = STATE_SEAL_COUNT + 192;
+export const STATE_REFUSED_IP: u32 = STATE_ENCRYPT_COUNT + 192;
 /** The flow that is being looked for: the first 40 bytes of its row. */
-export const STATE_FLOW_KEY: u32 = STATE_SEAL_COUNT + 256;
+export const STATE_FLOW_KEY: u32 = STATE_ENCRYPT_COUNT + 256;
 /** u32: what makes seconds since boot out of those of `tick`. The host writes it. */
-export const STATE_BOOT_SECONDS: u32 = STATE_SEAL_COUNT + 320;
-/** One above the last service; member rows that were ever used; the first of them that is free again, + 1. */
-export const STATE_SERVICES: u32 = STATE_SEAL_COUNT + 324;
-export const STATE_MEMBERS: u32 = STATE_SEAL_COUNT + 328;
-export const STATE_MEMBER_FREE: u32 = STATE_SEAL_COUNT + 332;
+export const STATE_BOOT_SECONDS: u32 = STATE_ENCRYPT_COUNT + 320;
+/** One above the last service; backend rows that were ever used; the first of them that is free again, + 1. */
+export const STATE_SERVICES: u32 = STATE_ENCRYPT_COUNT + 324;
+export const STATE_BACKENDS: u32 = STATE_ENCRYPT_COUNT + 328;
+export const STATE_BACKEND_FREE: u32 = STATE_ENCRYPT_COUNT + 332;
 /** u32: milliseconds of the last `txReset`; 0: nothing was sent yet. */
-export const STATE_SENT_MS: u32 = STATE_SEAL_COUNT + 336;
+export const STATE_SENT_MS: u32 = STATE_ENCRYPT_COUNT + 336;
 /** u32: 0, or somebody watches frames: 1 all, else those of the network that is 2 less. The host writes it, and the tail. */
-export const STATE_CAPTURE: u32 = STATE_SEAL_COUNT + 384;
-export const CAPTURE_HEAD: u32 = STATE_SEAL_COUNT + 388;
-export const CAPTURE_TAIL: u32 = STATE_SEAL_COUNT + 448;
-export const CAPTURE_LOST: u32 = STATE_SEAL_COUNT + 392;
+export const STATE_CAPTURE: u32 = STATE_ENCRYPT_COUNT + 384;
+export const CAPTURE_HEAD: u32 = STATE_ENCRYPT_COUNT + 388;
+export const CAPTURE_TAIL: u32 = STATE_ENCRYPT_COUNT + 448;
+export const CAPTURE_LOST: u32 = STATE_ENCRYPT_COUNT + 392;
 const STATE_END: u32 = STATE_BASE + 4096;
 
 // ── Counters ────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -191,13 +191,13 @@ export const WINDOW_BASE: u32 = SESSION_HASH_BASE + SESSION_HASH_SLOTS * 4;
 export const WINDOW_BITS: u32 = 16384;
 /** What the host's cipher is to do: runs to seal, datagrams to open. */
 export const JOB_SIZE: u32 = 64;
-export const SEAL_TABLE: u32 = WINDOW_BASE + SESSION_MAX * (WINDOW_BITS / 8);
-export const SEAL_JOBS: u32 = 16384;
-export const OPEN_TABLE: u32 = SEAL_TABLE + SEAL_JOBS * JOB_SIZE;
+export const ENCRYPT_TABLE: u32 = WINDOW_BASE + SESSION_MAX * (WINDOW_BITS / 8);
+export const ENCRYPT_JOBS: u32 = 16384;
+export const DECRYPT_TABLE: u32 = ENCRYPT_TABLE + ENCRYPT_JOBS * JOB_SIZE;
 /** RX_VLEN messages of at most 128 datagrams. */
-export const OPEN_JOBS: u32 = RX_VLEN * 128;
+export const DECRYPT_JOBS: u32 = RX_VLEN * 128;
 /** Handshake messages on their way to control. */
-export const PUNT_RING: u32 = OPEN_TABLE + OPEN_JOBS * JOB_SIZE;
+export const PUNT_RING: u32 = DECRYPT_TABLE + DECRYPT_JOBS * JOB_SIZE;
 export const PUNT_SLOTS: u32 = 256;
 export const PUNT_SIZE: u32 = 320;
 
@@ -215,27 +215,27 @@ export const GATEWAY_BASE: u32 = SINGLE_IOVECS + 64 * 16;
 export const GATEWAY_SIZE: u32 = 56;
 
 /** Addresses that routers asked for: the entries of asked.ts. */
-export const ASKED_BASE: u32 = GATEWAY_BASE + 2 * NETWORK_MAX * GATEWAY_SIZE;
-export const ASKED_SLOTS: u32 = 4096;
+export const RESOLUTION_BASE: u32 = GATEWAY_BASE + 2 * NETWORK_MAX * GATEWAY_SIZE;
+export const RESOLUTION_SLOTS: u32 = 4096;
 
 /** New flows of containers: token buckets, chosen by hash. */
 export const FLOW_BUCKETS: u32 = 4096;
-export const FLOW_BUCKET_BASE: u32 = ASKED_BASE + ASKED_SLOTS * 8;
+export const FLOW_BUCKET_BASE: u32 = RESOLUTION_BASE + RESOLUTION_SLOTS * 8;
 /** Packets of which more fragments are to come: the entries of fragment.ts. */
 export const FRAGMENT_BASE: u32 = FLOW_BUCKET_BASE + FLOW_BUCKETS * 8;
 export const FRAGMENT_SLOTS: u32 = 4096;
-/** Addresses that stand for many containers, and those: the rows of service.ts and member.ts. */
+/** Addresses that stand for many containers, and those: the rows of service.ts and backend.ts. */
 export const SERVICE_BASE: u32 = FRAGMENT_BASE + FRAGMENT_SLOTS * 16;
 export const SERVICE_MAX: u32 = 16384;
 export const SERVICE_SIZE: u32 = 64;
 /** Lists of services: u32[] of index + 1, 0 = empty. */
 export const SERVICE_BUCKET_BASE: u32 = SERVICE_BASE + SERVICE_MAX * SERVICE_SIZE;
 export const SERVICE_BUCKETS: u32 = 32768;
-export const MEMBER_BASE: u32 = SERVICE_BUCKET_BASE + SERVICE_BUCKETS * 4;
-export const MEMBER_MAX: u32 = 65536;
-export const MEMBER_SIZE: u32 = 32;
+export const BACKEND_BASE: u32 = SERVICE_BUCKET_BASE + SERVICE_BUCKETS * 4;
+export const BACKEND_MAX: u32 = 65536;
+export const BACKEND_SIZE: u32 = 32;
 /** Copies of watched frames (capture.ts). */
-export const CAPTURE_RING: u32 = MEMBER_BASE + MEMBER_MAX * MEMBER_SIZE;
+export const CAPTURE_RING: u32 = BACKEND_BASE + BACKEND_MAX * BACKEND_SIZE;
 export const CAPTURE_SLOTS: u32 = 8192;
 export const CAPTURE_SIZE: u32 = 256;
 /** Subnets of all overlay networks: the rows of subnet.ts. */

@@ -4,7 +4,7 @@
  * A whole walk of the largest FDB takes about half a minute, which is how late an expiry may be. A walk that removes an entry
  * looks at the same slot again, for another may have moved in.
  */
-import { count } from '../memory/account';
+import { count } from '../memory/count';
 import { bindingMac, bindingOf } from '../tables/binding';
 import { NEIGHBOUR_SLOTS, STATE_FDB_CURSOR, STATE_NEIGHBOUR_CURSOR } from '../memory/layout';
 import { CONFIG_AGEING_SECONDS, config, nowMs, nowSeconds, setNow } from '../memory/config';

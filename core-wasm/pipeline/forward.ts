@@ -12,20 +12,20 @@
  *
  * One frame, one verdict: REASON_NONE once a message or out record carries it, or the reason for which the frame is dropped.
  */
-import { count } from '../memory/account';
-import { take } from '../memory/bucket';
+import { count } from '../memory/count';
+import { takeToken } from '../memory/bucket';
 import { isGroup, loadMac } from '../memory/bytes';
-import { balancedExist } from '../tables/flow';
+import { balancedFlowsExist } from '../tables/flow';
 import { bindingOf } from '../tables/binding';
 import { clampMss, isTcpSyn } from '../stages/clamp';
 import { coalesce, flushGroup } from '../stages/coalesce';
 import { CONFIG_BROADCAST_PPS, CONFIG_REFLECT_UNKNOWN, CONFIG_UNKNOWN_PPS, config } from '../memory/config';
 import { COUNTER_COPIES_LOST, COUNTER_UNKNOWN_UNICAST } from '../memory/counters';
 import { deliver, deliverWhole } from '../stages/deliver';
-import { FDB_LOCAL, entryDestination, entryHas, fdbFindAgain, fdbKey } from '../tables/fdb';
+import { FDB_LOCAL, entryDestination, entryHas, fdbFindCached, fdbKey } from '../tables/fdb';
 import { filterFlood, isConcerned, isQuestion } from '../stages/flood-filter';
 import { NO_MORE, floodNext, floodPeers } from '../tables/flood';
-import { networkIsSealed } from '../tables/network';
+import { networkIsEncrypted } from '../tables/network';
 import { csumStart } from '../stages/offload';
 import {
   PORT_HAIRPIN,
@@ -65,9 +65,9 @@ function isFromPeer(from: u32): bool {
 
 export function forward(network: u32, from: u32, frame: usize, length: u32): u32 {
   if (isGroup(frame)) return flood(network, from, frame, length);
-  const entry = fdbFindAgain(fdbKey(network, loadMac(frame)));
+  const entry = fdbFindCached(fdbKey(network, loadMac(frame)));
   if (!entry) {
-    const refusal = balancedExist() ? restore(network, false, frame, length) : REASON_NONE;
+    const refusal = balancedFlowsExist() ? restore(network, false, frame, length) : REASON_NONE;
     if (refusal) return refusal;
     if (isFromPeer(from)) clampFromPeer(network, from, frame, length);
     return flood(network, from, frame, length);
@@ -99,7 +99,7 @@ export function forward(network: u32, from: u32, frame: usize, length: u32): u32
 
 /** Tells the endpoint here, when a peer's frame opens a connection, what the way back takes. */
 function clampFromPeer(network: u32, from: u32, frame: usize, length: u32): void {
-  if (isTcpSyn(frame, length)) clampMss(frame, length, roomTo(from & ~PEER_BIT, networkIsSealed(network)));
+  if (isTcpSyn(frame, length)) clampMss(frame, length, roomTo(from & ~PEER_BIT, networkIsEncrypted(network)));
 }
 
 /** Of the frame that is being flooded: copies that went and did not, and why. */
@@ -150,12 +150,12 @@ function flood(network: u32, from: u32, frame: usize, length: u32): u32 {
  */
 function limitFlood(port: u32, frame: usize): u32 {
   if (isGroup(frame) && !(isQuestion() && bindingOf(port))) {
-    return take(portAt(port) + PORT_STORM_BUCKET, config(CONFIG_BROADCAST_PPS))
+    return takeToken(portAt(port) + PORT_STORM_BUCKET, config(CONFIG_BROADCAST_PPS))
       ? REASON_NONE
       : REASON_STORM_LIMIT;
   }
   if (!isGroup(frame)) count(COUNTER_UNKNOWN_UNICAST, 1);
-  return take(portAt(port) + PORT_UNKNOWN_BUCKET, config(CONFIG_UNKNOWN_PPS))
+  return takeToken(portAt(port) + PORT_UNKNOWN_BUCKET, config(CONFIG_UNKNOWN_PPS))
     ? REASON_NONE
     : REASON_UNKNOWN_RATE;
 }

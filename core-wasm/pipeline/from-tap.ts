@@ -11,9 +11,9 @@
  *
  * What this host's own kernel sends is routed at once.
  */
-import { count, drop } from '../memory/account';
+import { count, drop } from '../memory/count';
 import { answer } from '../stages/answer';
-import { capture, captured, isWatched } from '../rings/capture';
+import { capture, captureCommit, isCapturing } from '../rings/capture';
 import { classify, etherType, protocol } from '../stages/classify';
 import { COUNTER_DELIVERED, COUNTER_FROM_TAP, COUNTER_FROM_TAP_BYTES } from '../memory/counters';
 import { CUT_TABLE } from '../stages/deliver';
@@ -44,7 +44,7 @@ import {
 } from '../memory/reason';
 import { probedGateway, sendProbe } from './probe-gateway';
 import { fromHost, route } from './route';
-import { networkIsServed } from '../tables/service';
+import { networkUsesServices } from '../tables/service';
 import { tellRefused } from '../stages/refusal';
 import { noteRouter } from '../stages/router';
 import { peersHaveRoom } from '../stages/to-peer';
@@ -57,7 +57,7 @@ const LARGEST_FRAME: u32 = ETHERNET_SIZE + TAG_SIZE + 65535;
 export function fromTap(port: u32, slot: usize, length: u32): u32 {
   count(COUNTER_FROM_TAP, 1);
   if (length > VNET_SIZE) count(COUNTER_FROM_TAP_BYTES, length - VNET_SIZE);
-  const reason = isWatched() ? watch(port, slot, length) : admit(port, slot, length);
+  const reason = isCapturing() ? watch(port, slot, length) : admit(port, slot, length);
   if (reason) drop(reason);
   if (probedGateway) sendProbe(port);
   return peersHaveRoom() && txHasRoom(CUT_TABLE) && outHasRoom() ? 0 : 1;
@@ -67,7 +67,7 @@ function watch(port: u32, slot: usize, length: u32): u32 {
   if (length < VNET_SIZE + ETHERNET_SIZE || !portExists(port)) return admit(port, slot, length);
   const place = capture(portNetwork(port), false, slot + VNET_SIZE, length - VNET_SIZE);
   const reason = admit(port, slot, length);
-  if (place) captured(place, reason);
+  if (place) captureCommit(place, reason);
   return reason;
 }
 
@@ -110,7 +110,7 @@ function inspect(network: u32, port: u32, vnet: usize, frame: usize, length: u32
     if (networkSuppresses(network) && answer(network, port, frame, length)) return REASON_NONE;
   }
   if (load<u32>(frame, 2) == ROUTER_END && loadMac(frame) == ROUTER_MAC) {
-    if (hasGateway || networkIsServed(network)) return route(network, port, frame, length);
+    if (hasGateway || networkUsesServices(network)) return route(network, port, frame, length);
   }
   if (protocol != PROTOCOL_TCP) noteDirect(network, port, frame, length);
   return forward(network, port, frame, length);

@@ -1,7 +1,7 @@
 /**
  * Tunnel → TAP. The stages, in the order of the functions below:
  *
- *   0. queueSealed  sealed datagrams are handed to the cipher first, all of a batch at once
+ *   0. queueEncrypted  sealed datagrams are handed to the cipher first, all of a batch at once
  *   1. receive      a message of recvmmsg; its sender is a member; UDP_GRO's run is split into datagrams
  *   2. unwrap       by the first byte: sealed (opened by now, and no replay), a handshake (to control), or clear
  *      decapsulate  the VXLAN header is whole and names a network of ours, and came as the network wants it
@@ -11,9 +11,9 @@
  *                   container here is noted, so that answers find back
  *   5. forward      (forward.ts) to local ports only, runs of one flow as super-frames (coalesce.ts)
  */
-import { count, drop, dropMany } from '../memory/account';
+import { count, drop, dropMany } from '../memory/count';
 import { isGroup, loadMac } from '../memory/bytes';
-import { capture, captured, isWatched } from '../rings/capture';
+import { capture, captureCommit, isCapturing } from '../rings/capture';
 import { classify, etherType, protocol } from '../stages/classify';
 import { flushGroup } from '../stages/coalesce';
 import { COUNTER_FROM_TUNNEL, COUNTER_FROM_TUNNEL_BYTES, COUNTER_PUNTED } from '../memory/counters';
@@ -23,7 +23,7 @@ import { EVENT_SESSION_HEARD, emit } from '../rings/event';
 import { forward, fromPeer } from './forward';
 import { guardMacs } from '../stages/guard';
 import { learnRemote } from '../stages/learn-remote';
-import { NO_NETWORK, findVni, networkIsSealed } from '../tables/network';
+import { NO_NETWORK, findVni, networkIsEncrypted } from '../tables/network';
 import { clearOffload } from '../stages/offload';
 import { outHasRoom } from '../rings/out';
 import {
@@ -67,20 +67,20 @@ import { noteRouter } from '../stages/router';
 import { ROUTER_END, ROUTER_MAC } from '../tables/gateway';
 import { RX_VLEN } from '../memory/layout';
 import {
-  SEAL_LEAD,
-  SEAL_SIZE,
+  ENCRYPTED_HEADER_SIZE,
+  ENCRYPTION_OVERHEAD,
   TYPE_ECHO,
   TYPE_FIRST,
   TYPE_LAST,
   TYPE_PROBE,
-  TYPE_SEALED,
-  judge,
-  openJobs,
-  openReset,
-  openedSession,
-  queueOpen,
-} from '../rings/sealed';
-import { isFirstHeard, sessionCount, sessionPeer } from '../tables/session';
+  TYPE_ENCRYPTED,
+  decryptResult,
+  decryptJobs,
+  decryptReset,
+  decryptedSession,
+  queueDecrypt,
+} from '../rings/encrypted';
+import { markFirstReceived, sessionCount, sessionPeer } from '../tables/session';
 import { noteUnfinished } from '../stages/unfinished';
 import { toHost } from '../stages/to-host';
 import { VXLAN_SIZE, vxlanHasVni, vxlanVni } from '../formats/vxlan';
@@ -104,7 +104,7 @@ let judged: u32 = 0;
  * Before fromTunnel: queues the sealed datagrams of messages 0 to `messages` - 1 for the cipher. Returns how many; they are
  * to be opened, and their statuses written, before fromTunnel is called with the same messages.
  */
-export function queueSealed(messages: u32): u32 {
+export function queueEncrypted(messages: u32): u32 {
   if (sessionCount() == 0) return 0;
   const present = messages < RX_VLEN ? messages : RX_VLEN;
   for (let message: u32 = 0; message < present; message++) {
@@ -112,7 +112,7 @@ export function queueSealed(messages: u32): u32 {
     const peer = findSender(messageName(message), messageNameLength(message));
     if (peer != NO_PEER) queueMessage(peer, message);
   }
-  return openJobs();
+  return decryptJobs();
 }
 
 function queueMessage(peer: u32, message: u32): void {
@@ -123,14 +123,14 @@ function queueMessage(peer: u32, message: u32): void {
     const left = (end - at) as u32;
     const bytes = left < size ? left : size;
     const type: u32 = load<u8>(at);
-    if (type == TYPE_SEALED) {
-      if (!queueOpen(peer, at, bytes)) return;
-    } else if (type == (TYPE_SEALED | FROM_RELAY) && peerRelayId(peer)) {
+    if (type == TYPE_ENCRYPTED) {
+      if (!queueDecrypt(peer, at, bytes)) return;
+    } else if (type == (TYPE_ENCRYPTED | FROM_RELAY) && peerRelayId(peer)) {
       const source = relayedSource(at, bytes);
       if (source != NO_PEER) {
         // As its sender sealed it.
-        store<u32>(at, TYPE_SEALED);
-        if (!queueOpen(source, at, bytes)) return;
+        store<u32>(at, TYPE_ENCRYPTED);
+        if (!queueDecrypt(source, at, bytes)) return;
       }
     }
     at += bytes;
@@ -156,7 +156,7 @@ export function fromTunnel(messages: u32): u32 {
     isResumed = false;
     arm(message);
   }
-  openReset();
+  decryptReset();
   // Open across messages: their buffers follow one another, and a super-frame cut into two sends becomes one again.
   flushGroup();
   if (!hasRelayed) return 0;
@@ -209,7 +209,7 @@ function unwrap(peer: u32, message: u32, at: usize, length: u32): u32 {
   // Whoever takes no part in relaying may set bits that receivers ignore (RFC 7348 §5).
   if (type & RELAY_MASK && (peerRelayId(peer) || !vxlanHasVni(at)))
     return unwrapRelayed(peer, message, type, at, length);
-  if (type == TYPE_SEALED) return unseal(at, length);
+  if (type == TYPE_ENCRYPTED) return decrypt(at, length);
   if ((type >= TYPE_FIRST && type <= TYPE_LAST) || (type & ~1) == TYPE_ECHO) {
     return toControl(type, at, length, messageName(message), messageNameLength(message), 0);
   }
@@ -243,19 +243,24 @@ function unwrapRelayed(peer: u32, message: u32, type: u32, at: usize, length: u3
     return toControl(first, text, length - WRAPPER_SIZE, name, nameLength(name), peer + 1);
   }
   // Not opened, because there is no session at all.
-  if (inner == TYPE_SEALED) return REASON_NO_SESSION;
+  if (inner == TYPE_ENCRYPTED) return REASON_NO_SESSION;
   store<u32>(at, inner);
   return decapsulate(source, at, length, false);
 }
 
-function unseal(at: usize, length: u32): u32 {
-  const reason = sessionCount() == 0 ? REASON_NO_SESSION : judge(judged++, at);
+function decrypt(at: usize, length: u32): u32 {
+  const reason = sessionCount() == 0 ? REASON_NO_SESSION : decryptResult(judged++, at);
   if (reason) return reason;
-  if (isFirstHeard(openedSession)) emit(EVENT_SESSION_HEARD, 0, 0, openedSession, 0, 0, 0);
-  return decapsulate(sessionPeer(openedSession), at + SEAL_LEAD, length - SEAL_SIZE, true);
+  if (markFirstReceived(decryptedSession)) emit(EVENT_SESSION_HEARD, 0, 0, decryptedSession, 0, 0, 0);
+  return decapsulate(
+    sessionPeer(decryptedSession),
+    at + ENCRYPTED_HEADER_SIZE,
+    length - ENCRYPTION_OVERHEAD,
+    true,
+  );
 }
 
-function decapsulate(peer: u32, at: usize, length: u32, isSealed: bool): u32 {
+function decapsulate(peer: u32, at: usize, length: u32, isEncrypted: bool): u32 {
   if (length < VXLAN_SIZE + ETHERNET_SIZE) return REASON_TRUNCATED;
   if (!vxlanHasVni(at)) return REASON_BAD_VXLAN;
   const vni = vxlanVni(at);
@@ -264,10 +269,10 @@ function decapsulate(peer: u32, at: usize, length: u32, isSealed: bool): u32 {
     lastNetwork = findVni(vni);
     if (lastNetwork == NO_NETWORK) return REASON_UNKNOWN_VNI;
   }
-  if (networkIsSealed(lastNetwork) != isSealed)
-    return isSealed ? REASON_SEALED_REFUSED : REASON_CLEAR_REFUSED;
+  if (networkIsEncrypted(lastNetwork) != isEncrypted)
+    return isEncrypted ? REASON_SEALED_REFUSED : REASON_CLEAR_REFUSED;
   const frame = at + VXLAN_SIZE;
-  return isWatched()
+  return isCapturing()
     ? watch(peer, frame, length - VXLAN_SIZE)
     : inspect(lastNetwork, peer, frame, length - VXLAN_SIZE);
 }
@@ -275,7 +280,7 @@ function decapsulate(peer: u32, at: usize, length: u32, isSealed: bool): u32 {
 function watch(peer: u32, frame: usize, length: u32): u32 {
   const place = capture(lastNetwork, true, frame, length);
   const reason = inspect(lastNetwork, peer, frame, length);
-  if (place) captured(place, reason);
+  if (place) captureCommit(place, reason);
   return reason;
 }
 

@@ -5,9 +5,9 @@
  * The request has the addresses of a container, so that the reply returns to this host through any VXLAN endpoint. It is counted and
  * rate-limited as a frame of that container.
  */
-import { writeArpQuestion } from '../formats/arp';
+import { writeArpRequest } from '../formats/arp';
 import { writeSolicitation } from '../formats/ndp';
-import { count, drop } from '../memory/account';
+import { count, drop } from '../memory/count';
 import { COUNTER_FROM_TAP } from '../memory/counters';
 import { outHasRoom } from '../rings/out';
 import { arenaCursor, arenaKeep, txHasRoom } from '../rings/transmit';
@@ -38,7 +38,7 @@ export function sendProbe(port: u32): void {
   if (!txHasRoom(CUT_TABLE) || !outHasRoom()) return;
   const frame = arenaCursor(CUT_TABLE);
   const length = isMapped(high, low)
-    ? writeArpQuestion(frame, senderMac, (senderLow >> 32) as u32, (low >> 32) as u32)
+    ? writeArpRequest(frame, senderMac, (senderLow >> 32) as u32, (low >> 32) as u32)
     : writeSolicitation(frame, senderMac, high, low);
   arenaKeep(CUT_TABLE, length);
   classify(frame, length);

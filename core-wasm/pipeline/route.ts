@@ -9,7 +9,7 @@
  *
  * What cannot go on is dropped as not-routed, and its sender told by ICMP, from the gateway.
  */
-import { take } from '../memory/bucket';
+import { takeToken } from '../memory/bucket';
 import { isGroup, loadMac, storeMac } from '../memory/bytes';
 import {
   ADDRESS_UNREACHABLE,
@@ -32,11 +32,11 @@ import {
   GATEWAY_ROUTED,
   HOST_MAC,
   ROUTER_MAC,
-  exitNetwork,
+  egressNetwork,
   findNetworks,
   gatewayCovers,
   gatewayHas,
-  gatewayHasExit,
+  gatewayHasEgress,
   gatewayHigh,
   gatewayLow,
   gatewayOf,
@@ -46,7 +46,7 @@ import { gatewayCheckHolder, gatewayHolder } from '../tables/gateway-holder';
 import { scheduleProbe } from './probe-gateway';
 import { findHop, hopPlace, isHopAwaited, isHopLocal } from '../stages/next-hop';
 import { HOST_NETWORK, HOST_PORT } from '../memory/layout';
-import { NO_NETWORK, networkIsSealed } from '../tables/network';
+import { NO_NETWORK, networkIsEncrypted } from '../tables/network';
 import { checkOffload } from '../stages/offload';
 import { outHasRoom, outPut } from '../rings/out';
 import {
@@ -100,7 +100,7 @@ export function route(network: u32, port: u32, frame: usize, length: u32): u32 {
   if (isForGateway(gateway)) {
     if (answerEcho(port, frame, length)) return REASON_NONE;
     const isForHost =
-      isOwn && gatewayCovers(gateway, destinationHigh, destinationLow) && gatewayHasExit(gateway);
+      isOwn && gatewayCovers(gateway, destinationHigh, destinationLow) && gatewayHasEgress(gateway);
     return isForHost ? toHostLink(frame, length) : refuse(gateway, port, frame, length, PROHIBITED);
   }
   if (!isOwn) return refuse(gateway, port, frame, length, BEYOND_SCOPE);
@@ -110,7 +110,7 @@ export function route(network: u32, port: u32, frame: usize, length: u32): u32 {
   const refusal = portIsBalanced(HOST_PORT) ? restore(network, true, frame, length) : 0;
   if (refusal) return refusal;
   const isKnown = portIsBalanced(HOST_PORT) && isRestored;
-  if (!isKnown && (!gatewayHasExit(gateway) || isOverlay(network)))
+  if (!isKnown && (!gatewayHasEgress(gateway) || isOverlay(network)))
     return refuse(gateway, port, frame, length, PROHIBITED);
   return toHostLink(frame, length);
 }
@@ -133,7 +133,7 @@ function nextNetwork(network: u32, gateway: usize): u32 {
   findNetworks(isIpv6, destinationHigh, destinationLow);
   const next = routedNetwork;
   // What is encrypted in one network must not be in clear in the other.
-  return next != NO_NETWORK && networkIsSealed(next) == networkIsSealed(network) ? next : NO_NETWORK;
+  return next != NO_NETWORK && networkIsEncrypted(next) == networkIsEncrypted(network) ? next : NO_NETWORK;
 }
 
 /**
@@ -141,9 +141,9 @@ function nextNetwork(network: u32, gateway: usize): u32 {
  * includes every network of the cluster, because the host would send the packet unencrypted.
  */
 function isOverlay(network: u32): bool {
-  if (networkIsSealed(network) && subnetsContain(destinationHigh, destinationLow)) return true;
+  if (networkIsEncrypted(network) && subnetsContain(destinationHigh, destinationLow)) return true;
   findNetworks(isIpv6, destinationHigh, destinationLow);
-  return routedNetwork != NO_NETWORK || exitNetwork != NO_NETWORK;
+  return routedNetwork != NO_NETWORK || egressNetwork != NO_NETWORK;
 }
 
 /** Within one network the sender's own MAC stays, for it is that network's frame. */
@@ -167,7 +167,7 @@ export function fromHost(vnet: usize, frame: usize, length: u32): u32 {
     return serve(HOST_NETWORK, HOST_PORT, frame, length);
   if (!isHost(destinationHigh, destinationLow)) return REASON_NOT_ROUTED;
   findNetworks(isIpv6, destinationHigh, destinationLow);
-  const network = exitNetwork;
+  const network = egressNetwork;
   if (network == NO_NETWORK) return REASON_NOT_ROUTED;
   const gateway = gatewayOf(network, isIpv6);
   if (isForGateway(gateway) && !gatewayHolder(network, gateway) && answerEcho(HOST_PORT, frame, length))
@@ -186,7 +186,7 @@ export function fromHost(vnet: usize, frame: usize, length: u32): u32 {
 function refuse(gateway: usize, port: u32, frame: usize, length: u32, kind: u32): u32 {
   // Senders give up at once when they are told, and ask again when they are not.
   const quote = kind == ADDRESS_UNREACHABLE && isHopAwaited ? 0 : quotable(frame, length);
-  if (quote && outHasRoom() && take(portAt(port) + PORT_TOO_BIG_BUCKET, config(CONFIG_TOO_BIG_PPS))) {
+  if (quote && outHasRoom() && takeToken(portAt(port) + PORT_TOO_BIG_BUCKET, config(CONFIG_TOO_BIG_PPS))) {
     swapMacs(frame);
     const ip = frame + ETHERNET_SIZE;
     const size = writeError(ip, quote, gatewayHigh(gateway), gatewayLow(gateway), kind, 0);

@@ -1,12 +1,12 @@
 /**
- * Services: what clients send to their addresses goes on to members. Clients are containers here, and whoever comes by the host link.
+ * Services: what clients send to their addresses goes on to backends. Clients are containers here, and whoever comes by the host link.
  *
- *   a known flow        to its member. If that is gone, TCP is reset and UDP gets another member (failover.ts)
- *   a new one           to a member that takes flows (choose.ts); also what is left of a flow whose row is lost
+ *   a known flow        to its backend. If that is gone, TCP is reset and UDP gets another backend (failover.ts)
+ *   a new one           to a backend that takes flows (choose.ts); also what is left of a flow whose row is lost
  *   an answer to itself of a container that is its own client: back to it
  *   echo                is answered here
  *
- * What members answer is restored where it is delivered (restore.ts).
+ * What backends answer is restored where it is delivered (restore.ts).
  */
 import { answerEcho } from '../stages/gateway';
 import {
@@ -17,7 +17,7 @@ import {
   BALANCED_REFUSED_ONCE,
   BALANCED_SELF,
   BALANCED_WAITING,
-  balancedByMember,
+  balancedByBackend,
   balancedByService,
   balancedHas,
   balancedMark,
@@ -28,7 +28,7 @@ import {
   isUnanswered,
 } from '../tables/balanced';
 import { BALANCED_PACKET, isBalanced, restore, restoreReply } from '../stages/restore';
-import { chooseMember, isClient, ownMember, portAsked, takeReplies } from '../stages/choose';
+import { chooseBackend, isClient, ownBackend, portAsked, takeReplies } from '../stages/choose';
 import { classify } from '../stages/classify';
 import { clearOffload } from '../stages/offload';
 import { deliver } from '../stages/deliver';
@@ -48,7 +48,7 @@ import {
   seekQuotedFlow,
   transport,
 } from '../stages/flow-key';
-import { errorToMember, toMember } from '../stages/translate';
+import { errorToBackend, toBackend } from '../stages/translate';
 import { leaveUnlessServing, noteWaiting } from '../stages/failover';
 import { ETHERNET_SOURCE } from '../formats/ethernet';
 import { findHop, isHopAwaited, isHopLocal } from '../stages/next-hop';
@@ -61,12 +61,12 @@ import {
   flowIsExpired,
   flowIsIdle,
   flowMayBegin,
-  flowSee,
+  flowTouch,
 } from '../tables/flow';
 import { fragmentNext, fragmentPut } from '../tables/fragment';
 import { HOST_PORT } from '../memory/layout';
 import { loadMac, storeMac } from '../memory/bytes';
-import { memberHigh, memberLow, memberNetwork } from '../tables/member';
+import { backendHigh, backendLow, backendNetwork } from '../tables/backend';
 import { nowSeconds } from '../memory/config';
 import { destinationHigh, destinationLow, isHost, sourceHigh, sourceLow } from '../stages/packet';
 import { PROTOCOL_TCP } from '../formats/tcp';
@@ -105,7 +105,7 @@ export function serve(network: u32, port: u32, frame: usize, length: u32): u32 {
   let row = balancedByService(isFromHost);
   if (!row && !isFirst) {
     seekOwnFlow(network, kind, rotl<u32>(load<u32>(frame + transport), 16));
-    row = balancedByMember(false, networkVni(network));
+    row = balancedByBackend(false, networkVni(network));
     if (row && balancedHas(row, BALANCED_SELF)) return serveSelf(network, port, row, frame, length);
     row = 0;
   }
@@ -120,7 +120,7 @@ export function serve(network: u32, port: u32, frame: usize, length: u32): u32 {
     balancedSetDirect(row, false);
   }
   if (isFragment) fragmentPut(packetHash(network | BALANCED_PACKET, frame), row as u32);
-  flowSee(row, endOfFlow(frame, length, FLOW_CLIENT_DONE));
+  flowTouch(row, endOfFlow(frame, length, FLOW_CLIENT_DONE));
   return send(network, port, row, frame, length);
 }
 
@@ -134,13 +134,13 @@ function mayChoose(row: usize, isFirst: bool): bool {
 /** Row of the flow that began last. */
 let chosen: usize = 0;
 
-/** Gives the packet's flow a member; `row`: the flow that had its place, or 0. */
+/** Gives the packet's flow a backend; `row`: the flow that had its place, or 0. */
 function begin(network: u32, port: u32, row: usize, isFirst: bool, frame: usize, length: u32): u32 {
   const ports = load<u32>(frame + transport);
   const service = serviceFind(network, destinationHigh, destinationLow, kind, word(ports >> 16));
   if (!row && !flowMayBegin()) return REASON_FLOW_RATE;
-  const member = service ? findMember(service, port, ports, row) : 0;
-  if (!member) {
+  const backend = service ? findBackend(service, port, ports, row) : 0;
+  if (!backend) {
     refuse(port, frame, length);
     return REASON_NO_MEMBER;
   }
@@ -148,17 +148,17 @@ function begin(network: u32, port: u32, row: usize, isFirst: bool, frame: usize,
   if (kind != PROTOCOL_TCP) state = BALANCED_OPENING | BALANCED_WAITING;
   if (row && isUnanswered(row) && balancedHas(row, BALANCED_REFUSED_ONCE)) state |= BALANCED_REFUSED_ONCE;
   if (port == HOST_PORT) state |= BALANCED_HOST;
-  else if (isClient(member)) state |= BALANCED_SELF;
-  const vni = networkVni(memberNetwork(member));
-  takeReplies(member, port, ports, row);
+  else if (isClient(backend)) state |= BALANCED_SELF;
+  const vni = networkVni(backendNetwork(backend));
+  takeReplies(backend, port, ports, row);
   seekFlow(network, frame, length, false);
   chosen = balancedPut(
     row,
     port,
     vni,
-    memberHigh(member),
-    memberLow(member),
-    portAsked(member, ports),
+    backendHigh(backend),
+    backendLow(backend),
+    portAsked(backend, ports),
     state,
   );
   if (!chosen) {
@@ -170,30 +170,30 @@ function begin(network: u32, port: u32, row: usize, isFirst: bool, frame: usize,
 }
 
 /** Prefers another backend than the one that the flow leaves, then the same one, then the client itself. */
-function findMember(service: usize, port: u32, ports: u32, row: usize): usize {
+function findBackend(service: usize, port: u32, ports: u32, row: usize): usize {
   const isTcp = kind == PROTOCOL_TCP;
   const isLeaving = row != 0 && (!isTcp || isUnanswered(row));
-  let member = chooseMember(service, port, ports, row, isLeaving);
-  if (!member && isLeaving && !(isTcp && balancedHas(row, BALANCED_REFUSED)))
-    member = chooseMember(service, port, ports, row, false);
-  return member ? member : ownMember(service, port);
+  let backend = chooseBackend(service, port, ports, row, isLeaving);
+  if (!backend && isLeaving && !(isTcp && balancedHas(row, BALANCED_REFUSED)))
+    backend = chooseBackend(service, port, ports, row, false);
+  return backend ? backend : ownBackend(service, port);
 }
 
-/** To the flow's member. */
+/** To the flow's backend. */
 function send(network: u32, port: u32, row: usize, frame: usize, length: u32): u32 {
   if (balancedHas(row, BALANCED_SELF)) {
-    toMember(row, frame);
+    toBackend(row, frame);
     return toItself(port, frame, length);
   }
   const isFromHost = port == HOST_PORT;
   const next = isFromHost ? findVni(balancedVni(row)) : network;
   if (next == NO_NETWORK || !findHop(next, port, flowHostHigh(row), flowHostLow(row)))
     return miss(network, port, row, frame, length);
-  toMember(row, frame);
+  toBackend(row, frame);
   if (isFromHost && isHopLocal) takeReturnPath(next, frame, length);
   const reason = passOn(next, port, frame, length, isFromHost);
   if (reason == REASON_TOO_BIG) {
-    // The answer, if there is one, speaks of the member.
+    // The answer, if there is one, speaks of the backend.
     clearOffload();
     classify(frame, length);
     restore(next, isFromHost, frame, length);
@@ -201,7 +201,7 @@ function send(network: u32, port: u32, row: usize, frame: usize, length: u32): u
   return reason;
 }
 
-/** Nobody knows where the member is. */
+/** Nobody knows where the backend is. */
 function miss(network: u32, port: u32, row: usize, frame: usize, length: u32): u32 {
   if (kind != PROTOCOL_TCP) leaveUnlessServing(network, row);
   if (isHopAwaited || nowSeconds() < YOUNG_SECONDS) return REASON_NOT_ROUTED;
@@ -246,11 +246,11 @@ function serveError(network: u32, port: u32, frame: usize, length: u32): u32 {
     const isSelf = balancedHas(row, BALANCED_SELF);
     if (!isSelf && (next == NO_NETWORK || !findHop(next, port, flowHostHigh(row), flowHostLow(row))))
       return REASON_NOT_ROUTED;
-    errorToMember(row, frame);
+    errorToBackend(row, frame);
     return isSelf ? toItself(port, frame, length) : passOn(next, port, frame, length, isFromHost);
   }
   seekOwnFlow(network, quotedKind, load<u32>(quotedTransport));
-  row = balancedByMember(false, networkVni(network));
+  row = balancedByBackend(false, networkVni(network));
   if (!row || !balancedHas(row, BALANCED_SELF)) return REASON_NOT_ROUTED;
   return serveSelf(network, port, row, frame, length);
 }

@@ -20,11 +20,11 @@ const FRAME: u32 = 16;
 const ANY: u32 = 1;
 const FIRST_NETWORK: u32 = 2;
 
-export function isWatched(): bool {
+export function isCapturing(): bool {
   return load<u32>(STATE_CAPTURE) != 0;
 }
 
-/** Copies a frame before it is changed; returns its place for `captured`, or 0: nobody wants it. */
+/** Copies a frame before it is changed; returns its place for `captureCommit`, or 0: nobody wants it. */
 export function capture(network: u32, isFromPeer: bool, frame: usize, length: u32): usize {
   const wanted = load<u32>(STATE_CAPTURE);
   if (wanted != ANY && wanted != network + FIRST_NETWORK) return 0;
@@ -45,7 +45,7 @@ export function capture(network: u32, isFromPeer: bool, frame: usize, length: u3
 }
 
 /** The frame's fate is known. */
-export function captured(slot: usize, reason: u32): void {
+export function captureCommit(slot: usize, reason: u32): void {
   store<u16>(slot, reason as u16, 10);
   atomic.store<u32>(CAPTURE_HEAD, load<u32>(CAPTURE_HEAD) + 1);
 }

@@ -7,7 +7,7 @@
  * The vnet header has its own iovec, so that no neighbour in a receive buffer is overwritten to make room for it.
  * Records point into TAP slots, receive buffers or arenas: those stay as they are until outReset.
  */
-import { count, dropMany } from '../memory/account';
+import { count, dropMany } from '../memory/count';
 import {
   OUT_MAX,
   OUT_RECORD_SIZE,

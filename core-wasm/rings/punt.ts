@@ -8,7 +8,7 @@
  * can forge a member's address can send them: by the ring, and by a rate for each of the two, so that neither starves the
  * other.
  */
-import { take } from '../memory/bucket';
+import { takeToken } from '../memory/bucket';
 import { CONFIG_PROBE_PPS, CONFIG_PUNT_PPS, config } from '../memory/config';
 import { EVENT_PUNTED, emit } from './event';
 import {
@@ -30,16 +30,16 @@ const PROBE_HEAD: u32 = 64;
 
 /** Hands a datagram with its sender's sockaddr to control; `relay`: the peer that it came through + 1, or 0. */
 export function punt(at: usize, length: u32, name: usize, nameLength: u32, relay: u32): u32 {
-  return hand(at, length, length, name, nameLength, relay, STATE_PUNT_BUCKET, config(CONFIG_PUNT_PPS));
+  return enqueue(at, length, length, name, nameLength, relay, STATE_PUNT_BUCKET, config(CONFIG_PUNT_PPS));
 }
 
 /** The same for a path probe. */
 export function puntProbe(at: usize, length: u32, name: usize, nameLength: u32, relay: u32): u32 {
   const head = length < PROBE_HEAD ? length : PROBE_HEAD;
-  return hand(at, head, length, name, nameLength, relay, STATE_PROBE_BUCKET, config(CONFIG_PROBE_PPS));
+  return enqueue(at, head, length, name, nameLength, relay, STATE_PROBE_BUCKET, config(CONFIG_PROBE_PPS));
 }
 
-function hand(
+function enqueue(
   at: usize,
   length: u32,
   whole: u32,
@@ -51,7 +51,7 @@ function hand(
 ): u32 {
   if (length > WHOLE - MESSAGE || nameLength > NAME_ROOM) return REASON_TRUNCATED;
   const head = atomic.load<u32>(PUNT_HEAD);
-  if (head - atomic.load<u32>(PUNT_TAIL) >= PUNT_SLOTS || !take(bucket, rate)) return REASON_PUNT_RATE;
+  if (head - atomic.load<u32>(PUNT_TAIL) >= PUNT_SLOTS || !takeToken(bucket, rate)) return REASON_PUNT_RATE;
   const slot: usize = PUNT_RING + (head & (PUNT_SLOTS - 1)) * PUNT_SIZE;
   store<u16>(slot, length as u16);
   store<u16>(slot, nameLength as u16, 2);

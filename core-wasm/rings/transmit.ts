@@ -10,7 +10,7 @@
  *
  * Verdicts are the frames that were counted as sent on the strength of this message.
  */
-import { dropMany, count } from '../memory/account';
+import { dropMany, count } from '../memory/count';
 import { nowMs } from '../memory/config';
 import { REASON_NONE, REASON_TOO_BIG, REASON_TX_FULL } from '../memory/reason';
 import { COUNTER_SENT, COUNTER_TO_TUNNEL, COUNTER_TO_TUNNEL_BYTES } from '../memory/counters';
@@ -20,7 +20,7 @@ import {
   nameLength,
   peerCount,
   peerMaxPayload,
-  peerName,
+  peerSockaddr,
 } from '../tables/peer';
 import {
   PEER_MAX,
@@ -194,7 +194,7 @@ function append(
   store<u64>(header, CMSG_SPACE, 40);
   // A shorter datagram must be the last.
   if (bytes != datagrams * segment) closeMessage(table);
-  tally(peer, datagrams, bytes, verdict);
+  countSent(peer, datagrams, bytes, verdict);
   return true;
 }
 
@@ -231,7 +231,7 @@ function open(
 
   // struct mmsghdr
   const header: usize = txTable(table) + (index << 6);
-  const name = peerName(peer);
+  const name = peerSockaddr(peer);
   store<u64>(header, base + (name as u64));
   store<u64>(header, nameLength(name) as u64, 8);
   store<u64>(header, base + (record as u64), 16);
@@ -242,11 +242,11 @@ function open(
   store<u64>(header, 0, 56);
 
   store<u32>(state, bytes == datagrams * segment ? (record as u32) : 0, STATE_OPEN);
-  tally(peer, datagrams, bytes, verdict);
+  countSent(peer, datagrams, bytes, verdict);
   return true;
 }
 
-function tally(peer: u32, datagrams: u32, bytes: u32, verdict: u32): void {
+function countSent(peer: u32, datagrams: u32, bytes: u32, verdict: u32): void {
   count(COUNTER_SENT, verdict);
   count(COUNTER_TO_TUNNEL, datagrams);
   count(COUNTER_TO_TUNNEL_BYTES, bytes);

@@ -3,7 +3,7 @@
  * the way of any other of that port.
  */
 import { A, IP } from './record';
-import { writeAnnouncement } from '../formats/arp';
+import { writeGratuitousArp } from '../formats/arp';
 import { bindingMac, bindingOf } from '../tables/binding';
 import { fromTap } from '../pipeline/from-tap';
 import { TAP_SLOT_BASE } from '../memory/layout';
@@ -27,7 +27,7 @@ function announce(port: u32, ip: usize): bool {
   const frame = slot + VNET_SIZE;
   memory.fill(slot, 0, VNET_SIZE);
   const length = isMapped(load<u64>(ip), load<u64>(ip, 8))
-    ? writeAnnouncement(frame, bindingMac(binding), ip + 12)
+    ? writeGratuitousArp(frame, bindingMac(binding), ip + 12)
     : writeUnsolicited(frame, bindingMac(binding), ip, false);
   fromTap(port, slot, VNET_SIZE + length);
   return true;

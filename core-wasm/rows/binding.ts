@@ -1,6 +1,6 @@
 /** Bindings: what a port may send from. */
 import { A, B, FLAGS, IP, MAC, isUnicast } from './record';
-import { bindingForget, bindingPut, bindingReady } from '../tables/binding';
+import { bindingForget, bindingPut, bindingStage } from '../tables/binding';
 import { loadMac } from '../memory/bytes';
 import { PORT_MAX } from '../memory/layout';
 
@@ -12,7 +12,7 @@ export function applyBinding(op: u32, at: usize): bool {
   const port = load<u32>(at, A);
   const b = load<u32>(at, B);
   const mac = loadMac(at + MAC);
-  if (op == OP_BINDING_IP) return bindingReady(port, b, at + IP);
+  if (op == OP_BINDING_IP) return bindingStage(port, b, at + IP);
   if (op == OP_BINDING_PUT) return isUnicast(mac) && bindingPut(port, mac, b, load<u16>(at, FLAGS));
   if (op != OP_BINDING_DEL || port >= PORT_MAX) return false;
   bindingForget(port);

@@ -5,7 +5,7 @@
  * cannot be applied (index out of range, table full) changes nothing, and comes back as EVENT_COMMAND_FAILED with its op
  * and sequence.
  */
-import { count } from '../memory/account';
+import { count } from '../memory/count';
 import { COMMAND_HEAD, COMMAND_RING, COMMAND_SIZE, COMMAND_SLOTS, COMMAND_TAIL } from '../memory/layout';
 import { loadMac } from '../memory/bytes';
 import { COUNTER_COMMANDS, COUNTER_COMMANDS_FAILED } from '../memory/counters';
@@ -22,7 +22,7 @@ import { OP_SESSION_DEL, OP_SESSION_PUT, OP_SESSION_USE, applySession } from './
 import { OP_BINDING_DEL, OP_BINDING_IP, OP_BINDING_PUT, applyBinding } from './binding';
 import { OP_GATEWAY_DEL, OP_GATEWAY_PUT, applyGateway } from './gateway';
 import { OP_SERVICE_DEL, OP_SERVICE_PUT, applyService } from './service';
-import { OP_MEMBER_DEL, OP_MEMBER_PUT, applyMember } from './member';
+import { OP_BACKEND_DEL, OP_BACKEND_PUT, applyBackend } from './backend';
 import { OP_SUBNET_DEL, OP_SUBNET_PUT, applySubnet } from './subnet';
 import { OP_ANNOUNCE, applyAnnounce } from './announce';
 
@@ -92,9 +92,9 @@ function apply(at: usize): bool {
     case OP_SERVICE_PUT:
     case OP_SERVICE_DEL:
       return applyService(op, at);
-    case OP_MEMBER_PUT:
-    case OP_MEMBER_DEL:
-      return applyMember(op, at);
+    case OP_BACKEND_PUT:
+    case OP_BACKEND_DEL:
+      return applyBackend(op, at);
     case OP_SUBNET_PUT:
     case OP_SUBNET_DEL:
       return applySubnet(op, at);

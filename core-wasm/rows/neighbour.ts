@@ -7,7 +7,7 @@ import { portExists, portNetwork } from '../tables/port';
 import {
   NEIGHBOUR_LOCAL,
   NEIGHBOUR_ROUTER,
-  NEIGHBOUR_UNSURE,
+  NEIGHBOUR_STALE,
   neighbourFind,
   neighbourInsert,
   neighbourIsLocal,
@@ -27,7 +27,7 @@ export function applyNeighbour(op: u32, at: usize): bool {
     return putLocal(network, at + IP, mac, load<u32>(at, B));
   }
   if (op == OP_NEIGHBOUR_PUT) {
-    return putNeighbour(network, at + IP, mac, (load<u16>(at, FLAGS) as u32) & NEIGHBOUR_UNSURE);
+    return putNeighbour(network, at + IP, mac, (load<u16>(at, FLAGS) as u32) & NEIGHBOUR_STALE);
   }
   return op == OP_NEIGHBOUR_DEL && deleteNeighbour(network, at + IP, mac);
 }

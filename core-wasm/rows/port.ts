@@ -1,6 +1,6 @@
 /** Ports. A deletion takes along what was learnt behind them, and their bindings. */
 import { A, B, C, FLAGS } from './record';
-import { balancedPortBegins } from '../tables/balanced';
+import { balancedInitPort } from '../tables/balanced';
 import { bindingForget } from '../tables/binding';
 import { FDB_LOCAL, fdbDropDestination } from '../tables/fdb';
 import { NETWORK_MAX, PORT_MAX } from '../memory/layout';
@@ -18,7 +18,7 @@ export function applyPort(op: u32, at: usize): bool {
 
 function putPort(port: u32, network: u32, quota: u32, flags: u32): bool {
   if (portExists(port) && portNetwork(port) != network && network < NETWORK_MAX) dropPortRows(port);
-  if (port < PORT_MAX && !portExists(port)) balancedPortBegins(port);
+  if (port < PORT_MAX && !portExists(port)) balancedInitPort(port);
   return portPut(port, network, quota, flags);
 }
 

@@ -1,6 +1,6 @@
-/** Services: addresses that stand for many containers. A deletion takes the members along. */
+/** Services: addresses that stand for many containers. A deletion takes the backends along. */
 import { A, B, C, IP } from './record';
-import { ANY_NETWORK, membersForget } from '../tables/member';
+import { ANY_NETWORK, backendsForget } from '../tables/backend';
 import { SERVICE_MAX, STATE_SERVICES } from '../memory/layout';
 import { serviceAt, serviceExists, serviceForget, serviceNetwork, servicePut } from '../tables/service';
 
@@ -21,15 +21,15 @@ export function applyService(op: u32, at: usize): bool {
 }
 
 function drop(service: u32): void {
-  membersForget(service, ANY_NETWORK);
+  backendsForget(service, ANY_NETWORK);
   serviceForget(service);
 }
 
-/** The network's services, and the members in it that others have. */
+/** The network's services, and the backends in it that others have. */
 export function servicesDropNetwork(network: u32): void {
   for (let service: u32 = 0; service < load<u32>(STATE_SERVICES); service++) {
     if (!serviceExists(service)) continue;
     if (serviceNetwork(serviceAt(service)) == network) drop(service);
-    else membersForget(service, network);
+    else backendsForget(service, network);
   }
 }

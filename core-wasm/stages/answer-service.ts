@@ -2,7 +2,7 @@
  * Who asks for the MAC of a service's address, by ARP or neighbour discovery, hears the router's, on networks without a gateway too.
  * Nobody else may say that he has it.
  */
-import { ARP_TARGET_IP, isArpForIpv4, isArpQuestion, writeArpReply } from '../formats/arp';
+import { ARP_TARGET_IP, isArpForIpv4, isArpRequest, writeArpReply } from '../formats/arp';
 import { COUNTER_ANSWERED } from '../memory/counters';
 import { ETHERNET_SIZE, TYPE_ARP, TYPE_IPV6 } from '../formats/ethernet';
 import { etherType, l3, l4, protocol } from './classify';
@@ -29,7 +29,7 @@ export function answerForService(network: u32, port: u32, frame: usize, length: 
 /** Length of the answer that has taken the frame's place, or 0. */
 function answerArp(network: u32, frame: usize): u32 {
   const arp = frame + ETHERNET_SIZE;
-  if (!isArpForIpv4(arp) || !isArpQuestion(arp)) return 0;
+  if (!isArpForIpv4(arp) || !isArpRequest(arp)) return 0;
   return isServiceAddress(network, MAPPED_HIGH, mappedLow(arp + ARP_TARGET_IP))
     ? writeArpReply(frame, ROUTER_MAC)
     : 0;

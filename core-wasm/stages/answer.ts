@@ -12,7 +12,7 @@ import { loadMac } from '../memory/bytes';
 import { etherType, l3, l4, protocol } from './classify';
 import { COUNTER_ANSWERED } from '../memory/counters';
 import { ETHERNET_SIZE, ETHERNET_SOURCE, TYPE_ARP, TYPE_IPV6, isBroadcast } from '../formats/ethernet';
-import { ARP_TARGET_IP, isArpForIpv4, isArpQuestion, writeArpReply } from '../formats/arp';
+import { ARP_TARGET_IP, isArpForIpv4, isArpRequest, writeArpReply } from '../formats/arp';
 import { IPV6_DESTINATION, IPV6_SIZE, IPV6_SOURCE, NEXT_ICMPV6 } from '../formats/ipv6';
 import {
   isSolicitation,
@@ -29,7 +29,7 @@ import {
   neighbourFind,
   neighbourIsLocal,
   neighbourIsRouter,
-  neighbourIsUnsure,
+  neighbourIsStale,
   neighbourMac,
   neighbourPort,
 } from '../tables/neighbour';
@@ -48,7 +48,7 @@ export function answer(network: u32, port: u32, frame: usize, length: u32): bool
 
 function answerArp(network: u32, port: u32, frame: usize): bool {
   const arp = frame + ETHERNET_SIZE;
-  if (!isBroadcast(frame) || !isArpForIpv4(arp) || !isArpQuestion(arp)) return false;
+  if (!isBroadcast(frame) || !isArpForIpv4(arp) || !isArpRequest(arp)) return false;
   const owner = ownerOf(network, port, frame, MAPPED_HIGH, mappedLow(arp + ARP_TARGET_IP));
   return owner != 0 && reply(port, frame, writeArpReply(frame, owner));
 }
@@ -78,7 +78,7 @@ function ownerOf(network: u32, port: u32, frame: usize, high: u64, low: u64): u6
 
 /** Another host vouches for its owner, or it is a port of ours that is bound to the address. */
 function isSure(neighbour: usize, high: u64, low: u64): bool {
-  if (!neighbourIsLocal(neighbour)) return !neighbourIsUnsure(neighbour);
+  if (!neighbourIsLocal(neighbour)) return !neighbourIsStale(neighbour);
   const binding = bindingOf(neighbourPort(neighbour));
   return binding != 0 && bindingHas(binding, high, low);
 }

@@ -4,7 +4,7 @@
  *
  * The option is only ever lowered, and the checksum adjusted by the difference (RFC 1624), so that a wrong one stays wrong.
  */
-import { fold, without, word } from '../formats/checksum';
+import { fold, subtractWord, word } from '../formats/checksum';
 import { load16, store16 } from '../memory/bytes';
 import { etherType, l3, l4, protocol } from './classify';
 import { TYPE_IPV4 } from '../formats/ethernet';
@@ -63,5 +63,5 @@ function adjustSum(tcp: usize, before: u32, after: u32, isOdd: bool): void {
   const taken = isOdd ? before : word(before);
   const given = isOdd ? after : word(after);
   const sum: u32 = load<u16>(tcp, TCP_SUM);
-  store<u16>(tcp, ~fold(without((~sum & 0xffff) + given, taken)) as u16, TCP_SUM);
+  store<u16>(tcp, ~fold(subtractWord((~sum & 0xffff) + given, taken)) as u16, TCP_SUM);
 }

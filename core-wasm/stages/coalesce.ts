@@ -10,7 +10,7 @@
  * would be blessed. The first is verified when a second turns up; alone it goes out as it came, for the kernel to judge.
  * The others are summed while they are moved, one pass over the payload instead of two; a wrong one is moved back.
  */
-import { count, dropMany } from '../memory/account';
+import { count, dropMany } from '../memory/count';
 import { store16 } from '../memory/bytes';
 import { copyLoose, copySum, fold } from '../formats/checksum';
 import { etherType, l3, l4 } from './classify';

@@ -11,7 +11,7 @@
  * for its path is cut into fragments the same way (shrink.ts).
  */
 import { l3, l4, etherType } from './classify';
-import { copyLoose, copySum, fold, sum, without, word } from '../formats/checksum';
+import { copyLoose, copySum, fold, sum, subtractWord, word } from '../formats/checksum';
 import { load16, load32, store16, store32 } from '../memory/bytes';
 import { TYPE_IPV4 } from '../formats/ethernet';
 import {
@@ -117,9 +117,9 @@ function prepareIp(frame: usize): void {
   if (etherType != TYPE_IPV4) return;
   const ip = frame + l3;
   let total = sum(ip, ipv4HeaderLength(ip));
-  total = without(total, load<u16>(ip, IPV4_TOTAL));
-  total = without(total, load<u16>(ip, IPV4_ID));
-  ipSum = without(total, load<u16>(ip, IPV4_SUM));
+  total = subtractWord(total, load<u16>(ip, IPV4_TOTAL));
+  total = subtractWord(total, load<u16>(ip, IPV4_ID));
+  ipSum = subtractWord(total, load<u16>(ip, IPV4_SUM));
 }
 
 function patchIp(frame: usize, index: u32, size: u32): void {
@@ -163,10 +163,10 @@ function dropUncopied(ip: usize, header: u32): void {
 function prepareTcp(frame: usize, length: u32): void {
   const tcp = frame + l4;
   let total = sum(tcp, gsoHeaders - l4);
-  total = without(total, word(length - l4));
-  total = without(total, load<u16>(tcp, TCP_SEQUENCE));
-  total = without(total, load<u16>(tcp, TCP_SEQUENCE + 2));
-  transportSum = fold(without(total, load<u16>(tcp, TCP_OFFSET)));
+  total = subtractWord(total, word(length - l4));
+  total = subtractWord(total, load<u16>(tcp, TCP_SEQUENCE));
+  total = subtractWord(total, load<u16>(tcp, TCP_SEQUENCE + 2));
+  transportSum = fold(subtractWord(total, load<u16>(tcp, TCP_OFFSET)));
 }
 
 function patchTcp(frame: usize, index: u32, size: u32, payloadSum: u32): void {
@@ -185,8 +185,8 @@ function patchTcp(frame: usize, index: u32, size: u32, payloadSum: u32): void {
 /** The UDP header without its length, and the pseudo-header in the sum's place without its length. */
 function prepareUdp(frame: usize, length: u32): void {
   const udp = frame + l4;
-  const total = without(sum(udp, gsoHeaders - l4), load<u16>(udp, UDP_LENGTH));
-  transportSum = fold(without(total, word(length - l4)));
+  const total = subtractWord(sum(udp, gsoHeaders - l4), load<u16>(udp, UDP_LENGTH));
+  transportSum = fold(subtractWord(total, word(length - l4)));
 }
 
 function patchUdp(frame: usize, size: u32, payloadSum: u32): void {

@@ -4,7 +4,7 @@
  * The backend cannot tell the two apart, and neither can the core tell its replies apart. A reply therefore gets the source address
  * to which the client sent its last datagram.
  */
-import { balancedByMember, balancedSetDirect, portIsBalanced } from '../tables/balanced';
+import { balancedByBackend, balancedSetDirect, portIsBalanced } from '../tables/balanced';
 import { balancedUdpExists, balancedUdpMayUse } from '../tables/flow';
 import { findFlow, hasNoTransport, kind, seekFlow, transport } from './flow-key';
 import { HOST_NETWORK, HOST_PORT } from '../memory/layout';
@@ -18,6 +18,6 @@ export function noteDirect(network: u32, port: u32, frame: usize, length: u32): 
   if (!balancedUdpMayUse(load<u16>(frame + transport))) return;
   const isHost = port == HOST_PORT;
   seekFlow(isHost ? HOST_NETWORK : network, frame, length, false);
-  const row = balancedByMember(isHost, networkVni(network));
+  const row = balancedByBackend(isHost, networkVni(network));
   if (row) balancedSetDirect(row, true);
 }

@@ -8,7 +8,7 @@
  * is the compatibility mode of section 4.1, so marks arrive only from other VXLAN endpoints.
  */
 import { etherType, l3 } from './classify';
-import { fold, without } from '../formats/checksum';
+import { fold, subtractWord } from '../formats/checksum';
 import { TYPE_IPV4, TYPE_IPV6 } from '../formats/ethernet';
 import { IPV4_SUM } from '../formats/ipv4';
 import { REASON_CONGESTION, REASON_NONE } from '../memory/reason';
@@ -39,7 +39,7 @@ export function markCongestion(frame: usize, outerTos: u32): u32 {
   store<u8>(ip, ((byte & ~(ECN_MASK << shift)) | (outer << shift)) as u8, 1);
   if (etherType == TYPE_IPV6) return REASON_NONE;
   // The checksum is updated, not computed again, so that a damaged header stays recognisable (RFC 1624).
-  const sum = without(0xffff - (load<u16>(ip, IPV4_SUM) as u32), before) + (load<u16>(ip) as u32);
+  const sum = subtractWord(0xffff - (load<u16>(ip, IPV4_SUM) as u32), before) + (load<u16>(ip) as u32);
   store<u16>(ip, (0xffff - fold(sum)) as u16, IPV4_SUM);
   return REASON_NONE;
 }

@@ -17,23 +17,23 @@ import {
   BALANCED_WAITING_MASK,
   balancedHas,
   balancedMark,
-  balancedMemberIs,
+  balancedBackendIs,
   balancedProtocol,
   balancedUnmark,
   isUnanswered,
-  memberPort,
+  backendPort,
   serviceHigh,
   serviceLow,
   servicePort,
 } from '../tables/balanced';
 import {
-  firstMember,
-  memberHigh,
-  memberIsDraining,
-  memberLow,
-  memberMarkRefused,
-  nextMember,
-} from '../tables/member';
+  firstBackend,
+  backendHigh,
+  backendIsDraining,
+  backendLow,
+  backendMarkRefused,
+  nextBackend,
+} from '../tables/backend';
 import { FLOW_STATE, flowIdlePeriods } from '../tables/flow';
 import { transport } from './flow-key';
 import { isIpv6 } from './packet';
@@ -56,9 +56,9 @@ function findBackends(clients: u32, row: usize): void {
   hasOther = false;
   const port = word(servicePort(row));
   const service = serviceFind(clients, serviceHigh(row), serviceLow(row), balancedProtocol(row), port);
-  for (let member = service ? firstMember(service) : 0; member; member = nextMember(member)) {
-    if (memberIsDraining(member)) continue;
-    if (balancedMemberIs(row, memberHigh(member), memberLow(member))) serving = member;
+  for (let backend = service ? firstBackend(service) : 0; backend; backend = nextBackend(backend)) {
+    if (backendIsDraining(backend)) continue;
+    if (balancedBackendIs(row, backendHigh(backend), backendLow(backend))) serving = backend;
     else hasOther = true;
   }
 }
@@ -74,7 +74,7 @@ export function hidesRefusal(clients: u32, row: usize): bool {
   const isNew = isUnanswered(row);
   if (isTcp && !isNew) return false;
   findBackends(clients, row);
-  if (serving) memberMarkRefused(serving, memberPort(row));
+  if (serving) backendMarkRefused(serving, backendPort(row));
   let isHidden = isNew && hasOther;
   // Refusals of stopping backends are not counted, and neither are repeated refusals before the client's next packet.
   if (isNew && serving && !balancedHas(row, BALANCED_REFUSED)) {
@@ -91,7 +91,7 @@ export function leaveUnlessServing(clients: u32, row: usize): void {
   if (!serving && hasOther) balancedMark(row, BALANCED_REFUSED);
 }
 
-/** Call for a client's datagram that is the flow's first packet in this second, before `flowSee`. Replies clear the counter. */
+/** Call for a client's datagram that is the flow's first packet in this second, before `flowTouch`. Replies clear the counter. */
 export function noteWaiting(clients: u32, row: usize): void {
   const before = (load<u32>(row, FLOW_STATE) & BALANCED_WAITING_MASK) / BALANCED_WAITING;
   const periods = before ? before + flowIdlePeriods(row, WAITING_PERIOD_SECONDS) : 1;

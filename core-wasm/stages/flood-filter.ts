@@ -9,8 +9,8 @@
  * Announcements (gratuitous ARP, unsolicited advertisements) are for all: they mend caches.
  */
 import { etherType, l3, l4, protocol } from './classify';
-import { ARP_SIZE, ARP_TARGET_IP, isArpForIpv4, isArpQuestion, isArpProbe } from '../formats/arp';
-import { bindingHas, bindingIsOpen, bindingMac, bindingOf } from '../tables/binding';
+import { ARP_SIZE, ARP_TARGET_IP, isArpForIpv4, isArpRequest, isArpProbe } from '../formats/arp';
+import { bindingHas, bindingIsUnguarded, bindingMac, bindingOf } from '../tables/binding';
 import { isGroup, loadMac } from '../memory/bytes';
 import { TYPE_ARP, TYPE_IPV4, TYPE_IPV6 } from '../formats/ethernet';
 import { PROTOCOL_IGMP } from '../formats/ipv4';
@@ -57,7 +57,7 @@ export function isQuestion(): bool {
 export function isConcerned(port: u32): bool {
   if (concerns == FOR_ALL) return true;
   const binding = bindingOf(port);
-  if (!binding || bindingIsOpen(binding)) return true;
+  if (!binding || bindingIsUnguarded(binding)) return true;
   if (concerns == FOR_MAC) return bindingMac(binding) == mac;
   return concerns == FOR_OWNER && bindingHas(binding, high, low);
 }
@@ -65,7 +65,7 @@ export function isConcerned(port: u32): bool {
 function filterArp(frame: usize, length: u32): void {
   const arp = frame + l3;
   if (l3 + ARP_SIZE > length || !isArpForIpv4(arp)) return;
-  if (!isArpQuestion(arp) && !isArpProbe(arp)) return;
+  if (!isArpRequest(arp) && !isArpProbe(arp)) return;
   concerns = FOR_OWNER;
   high = MAPPED_HIGH;
   low = mappedLow(arp + ARP_TARGET_IP);

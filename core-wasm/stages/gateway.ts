@@ -6,7 +6,7 @@
  */
 import { loadMac } from '../memory/bytes';
 import { etherType, l3, l4, protocol } from './classify';
-import { fold, without } from '../formats/checksum';
+import { fold, subtractWord } from '../formats/checksum';
 import { COUNTER_ANSWERED } from '../memory/counters';
 import { ETHERNET_SIZE, ETHERNET_SOURCE, TYPE_ARP, TYPE_IPV6, swapMacs } from '../formats/ethernet';
 import {
@@ -14,7 +14,7 @@ import {
   ARP_TARGET_IP,
   isArpForIpv4,
   isArpProbe,
-  isArpQuestion,
+  isArpRequest,
   isArpReply,
   writeArpReply,
 } from '../formats/arp';
@@ -124,7 +124,7 @@ function answerArp(network: u32, frame: usize): u32 {
   const gateway = gatewayOf(network, false);
   const arp = frame + ETHERNET_SIZE;
   if (!gateway || mappedLow(arp + ARP_TARGET_IP) != gatewayLow(gateway) || !isArpForIpv4(arp)) return 0;
-  const isAsked = isArpQuestion(arp) || (isArpProbe(arp) && gatewayHas(gateway, GATEWAY_RESERVED));
+  const isAsked = isArpRequest(arp) || (isArpProbe(arp) && gatewayHas(gateway, GATEWAY_RESERVED));
   return isAsked && mayAnswer(network, gateway, frame) ? writeArpReply(frame, ROUTER_MAC) : 0;
 }
 
@@ -169,7 +169,7 @@ export function answerEcho(port: u32, frame: usize, length: u32): bool {
   store<u8>(icmp, reply as u8);
   // A sum that was wrong stays so.
   const before: u32 = ~(load<u16>(icmp, 2) as u32) & 0xffff;
-  store<u16>(icmp, ~fold(without(before + reply, request)) as u16, 2);
+  store<u16>(icmp, ~fold(subtractWord(before + reply, request)) as u16, 2);
   return outPut(port, frame, length, 1, 1, COUNTER_ANSWERED) != 0;
 }
 

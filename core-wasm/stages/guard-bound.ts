@@ -11,7 +11,7 @@ import { load16, loadMac } from '../memory/bytes';
 import { etherType, l3, l4, protocol } from './classify';
 import { ETHERNET_SOURCE, TYPE_ARP, TYPE_IPV4, TYPE_IPV6, isTag } from '../formats/ethernet';
 import { ARP_SENDER_IP, ARP_TARGET_IP, isArpForIpv4 } from '../formats/arp';
-import { bindingHas, bindingIsOpen, bindingMac, bindingOf } from '../tables/binding';
+import { bindingHas, bindingIsUnguarded, bindingMac, bindingOf } from '../tables/binding';
 import { IPV4_PROTOCOL, IPV4_SOURCE, PROTOCOL_IGMP, ipv4HeaderLength, ipv4Offset } from '../formats/ipv4';
 import { IPV6_SOURCE, NEXT_FRAGMENT, NEXT_ICMPV6, isExtension } from '../formats/ipv6';
 import {
@@ -50,7 +50,7 @@ const SNAP: u32 = 0xaaaa;
 /** REASON_NONE, or why the classified frame, which has passed guard.ts, goes no further. */
 export function guardBound(port: u32, frame: usize, length: u32): u32 {
   const binding = bindingOf(port);
-  if (!binding || bindingIsOpen(binding)) return REASON_NONE;
+  if (!binding || bindingIsUnguarded(binding)) return REASON_NONE;
   if (loadMac(frame + ETHERNET_SOURCE) != bindingMac(binding)) return REASON_GUARD_MAC;
   if (etherType == TYPE_ARP) return guardArp(binding, frame + l3);
   if (etherType == TYPE_IPV4) return guardIpv4(binding, frame, length);

@@ -25,7 +25,7 @@ import {
   IPV6_DESTINATION,
   IPV6_SIZE,
   IPV6_SOURCE,
-  LEAST_MTU_IPV6,
+  MIN_MTU_IPV6,
   NEXT_FRAGMENT,
   NEXT_ICMPV6,
   icmpv6Begin,
@@ -52,7 +52,7 @@ const FRAGMENT_SIZE: u32 = 8;
 const TTL: u32 = 64;
 /** RFC 1812 §4.3.2.3: as much of the packet as keeps the answer within 576 bytes. */
 const QUOTE_IPV4: u32 = 576 - IPV4_SIZE - ICMP_SIZE;
-const QUOTE_IPV6: u32 = LEAST_MTU_IPV6 - IPV6_SIZE - ICMP_SIZE;
+const QUOTE_IPV6: u32 = MIN_MTU_IPV6 - IPV6_SIZE - ICMP_SIZE;
 
 /** Bytes to quote of the packet that packet.ts has read; 0: its sender is not to be told. */
 export function quotable(frame: usize, length: u32): u32 {

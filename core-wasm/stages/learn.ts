@@ -5,8 +5,8 @@
  * unknown source is dropped, so that 10^6 random sources fill neither the table nor the event ring, while frames of
  * known sources go on.
  */
-import { count } from '../memory/account';
-import { take } from '../memory/bucket';
+import { count } from '../memory/count';
+import { takeToken } from '../memory/bucket';
 import { loadMac } from '../memory/bytes';
 import { CONFIG_LEARN_PPS, config } from '../memory/config';
 import { COUNTER_IPS_LEARNED, COUNTER_MACS_LEARNED, COUNTER_MACS_MOVED } from '../memory/counters';
@@ -32,7 +32,7 @@ import {
   neighbourMac,
   neighbourPort,
   neighbourSet,
-  neighbourTell,
+  neighbourMayReport,
 } from '../tables/neighbour';
 import { ROUTER_MAC } from '../tables/gateway';
 import { PORT_IPS, PORT_LEARN_BUCKET, PORT_MACS, PORT_QUOTA, portAt } from '../tables/port';
@@ -65,7 +65,7 @@ export function learnMac(network: u32, port: u32, frame: usize): u32 {
   if (mac == ROUTER_MAC) return REASON_GUARD_GATEWAY;
   const at = portAt(port);
   if (load<u32>(at, PORT_MACS) >= load<u32>(at, PORT_QUOTA)) return REASON_MAC_QUOTA;
-  if (!take(at + PORT_LEARN_BUCKET, config(CONFIG_LEARN_PPS))) return REASON_LEARN_RATE;
+  if (!takeToken(at + PORT_LEARN_BUCKET, config(CONFIG_LEARN_PPS))) return REASON_LEARN_RATE;
   let previousPeer: u32 = 0;
   if (entry) {
     if (!entryHas(entry, FDB_LOCAL)) previousPeer = entryDestination(entry) + 1;
@@ -89,7 +89,7 @@ function learnAddress(network: u32, port: u32, high: u64, low: u64, frame: usize
   const entry = neighbourFind(network, high, low);
   // A commanded row is another host's claim; whether ours is better is for control to say.
   if (entry && !neighbourIsLocal(entry)) {
-    if (neighbourTell(entry) && take(portAt(port) + PORT_LEARN_BUCKET, config(CONFIG_LEARN_PPS))) {
+    if (neighbourMayReport(entry) && takeToken(portAt(port) + PORT_LEARN_BUCKET, config(CONFIG_LEARN_PPS))) {
       emit(EVENT_IP_LEARNED, network, port, 0, 0, mac, entry);
     }
     return;
@@ -100,7 +100,7 @@ function learnAddress(network: u32, port: u32, high: u64, low: u64, frame: usize
   }
   const at = portAt(port);
   if (!entry && load<u32>(at, PORT_IPS) >= load<u32>(at, PORT_QUOTA) * IPS_PER_MAC) return;
-  if (!take(at + PORT_LEARN_BUCKET, config(CONFIG_LEARN_PPS))) return;
+  if (!takeToken(at + PORT_LEARN_BUCKET, config(CONFIG_LEARN_PPS))) return;
   if (entry) neighbourSet(entry, mac, NEIGHBOUR_LOCAL, port);
   else if (!neighbourInsert(network, high, low, mac, NEIGHBOUR_LOCAL, port)) return;
   count(COUNTER_IPS_LEARNED, 1);

@@ -4,10 +4,10 @@
  * Other hosts announce who is there. On this one, somebody who has said nothing for a while is in no table: a port that is bound to
  * the address is known to have it, and all who may have it are asked (RFC 826, RFC 4861 §7.2.2).
  */
-import { take } from '../memory/bucket';
-import { askedAnew, isAwaited } from '../tables/asked';
-import { writeArpQuestion } from '../formats/arp';
-import { bindingHas, bindingIsOpen, bindingMac, bindingOf } from '../tables/binding';
+import { takeToken } from '../memory/bucket';
+import { resolutionStart, resolutionIsPending } from '../tables/resolution';
+import { writeArpRequest } from '../formats/arp';
+import { bindingHas, bindingIsUnguarded, bindingMac, bindingOf } from '../tables/binding';
 import { CONFIG_UNKNOWN_PPS, config } from '../memory/config';
 import { COUNTER_DELIVERED } from '../memory/counters';
 import { CUT_TABLE } from './deliver';
@@ -43,12 +43,13 @@ export function findHop(network: u32, from: u32, high: u64, low: u64): bool {
   }
   // All ports are looked at, so it is limited as other unknown addresses are.
   return (
-    take(portAt(from) + PORT_UNKNOWN_BUCKET, config(CONFIG_UNKNOWN_PPS)) && findSilent(network, high, low)
+    takeToken(portAt(from) + PORT_UNKNOWN_BUCKET, config(CONFIG_UNKNOWN_PPS)) &&
+    findSilent(network, high, low)
   );
 }
 
 function findSilent(network: u32, high: u64, low: u64): bool {
-  if (askedAnew(network, high, low)) ask(network, high, low);
+  if (resolutionStart(network, high, low)) ask(network, high, low);
   let mayAnswer: bool = false;
   for (let next = firstPort(network); next; next = nextPort(next - 1)) {
     const binding = bindingOf(next - 1);
@@ -61,7 +62,7 @@ function findSilent(network: u32, high: u64, low: u64): bool {
   }
   // A network without ports is only read; without any record, this has just begun.
   isHopAwaited = firstPort(network)
-    ? mayAnswer && isAwaited(network, high, low)
+    ? mayAnswer && resolutionIsPending(network, high, low)
     : !networkHasNeighbours(network);
   return false;
 }
@@ -76,7 +77,7 @@ function ask(network: u32, high: u64, low: u64): void {
   const sender = gatewayIsOwn(network, gateway) ? ((gatewayLow(gateway) >> 32) as u32) : 0;
   const length = isIpv6
     ? writeSolicitation(frame, ROUTER_MAC, high, low)
-    : writeArpQuestion(frame, ROUTER_MAC, sender, (low >> 32) as u32);
+    : writeArpRequest(frame, ROUTER_MAC, sender, (low >> 32) as u32);
   arenaKeep(CUT_TABLE, length);
   for (let next = firstPort(network); next; next = nextPort(next - 1)) {
     if (mayHave(bindingOf(next - 1), high, low)) outPut(next - 1, frame, length, 1, 0, COUNTER_DELIVERED);
@@ -85,5 +86,5 @@ function ask(network: u32, high: u64, low: u64): void {
 
 /** Nothing binds the port to other addresses. */
 function mayHave(binding: usize, high: u64, low: u64): bool {
-  return !binding || bindingIsOpen(binding) || bindingHas(binding, high, low);
+  return !binding || bindingIsUnguarded(binding) || bindingHas(binding, high, low);
 }

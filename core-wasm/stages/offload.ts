@@ -15,7 +15,7 @@ import { ETHERNET_SIZE, TYPE_IPV4, TYPE_IPV6 } from '../formats/ethernet';
 import { IPV4_TOTAL } from '../formats/ipv4';
 import { IPV6_SIZE, ipv6PayloadLength } from '../formats/ipv6';
 import { TX_RESERVE } from '../memory/layout';
-import { SEAL_SIZE } from '../rings/sealed';
+import { ENCRYPTION_OVERHEAD } from '../rings/encrypted';
 import { PROTOCOL_TCP, TCP_SIZE, TCP_SUM, tcpHeaderLength } from '../formats/tcp';
 import { PROTOCOL_UDP, UDP_LENGTH, UDP_SIZE, UDP_SUM, udpSum } from '../formats/udp';
 import {
@@ -94,7 +94,7 @@ function finishNow(frame: usize, length: u32): void {
 
 /** Each segment repeats the headers, of which IPv6 may have kilobytes: what cutting writes stays within what is kept for it. */
 function fitsReserve(length: u32): bool {
-  const around = gsoHeaders + VXLAN_SIZE + SEAL_SIZE;
+  const around = gsoHeaders + VXLAN_SIZE + ENCRYPTION_OVERHEAD;
   return gsoSegments(length) * around + (length - gsoHeaders) <= TX_RESERVE;
 }
 

@@ -4,7 +4,7 @@
  * Results are scratch, as in classify.ts. No IPv6 packet can pass for one of IPv4 by its addresses: `isHost` refuses them.
  */
 import { load16 } from '../memory/bytes';
-import { fold, headerSum, without } from '../formats/checksum';
+import { fold, headerSum, subtractWord } from '../formats/checksum';
 import { etherType, l3 } from './classify';
 import { TYPE_IPV4, TYPE_IPV6 } from '../formats/ethernet';
 import {
@@ -79,5 +79,5 @@ export function lowerHopLimit(frame: usize): void {
   }
   store<u8>(ip, load<u8>(ip, IPV4_TTL) - 1, IPV4_TTL);
   const before: u32 = ~(load<u16>(ip, IPV4_SUM) as u32) & 0xffff;
-  store<u16>(ip, ~fold(without(before, 1)) as u16, IPV4_SUM);
+  store<u16>(ip, ~fold(subtractWord(before, 1)) as u16, IPV4_SUM);
 }

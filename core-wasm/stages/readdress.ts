@@ -1,7 +1,7 @@
 /**
  * Gives a packet other addresses and ports. Checksums are adjusted by the difference (RFC 1624), so that a wrong one stays wrong.
  */
-import { fold, headerSum, without } from '../formats/checksum';
+import { fold, headerSum, subtractWord } from '../formats/checksum';
 import { csumStart } from './offload';
 import { IPV4_DESTINATION, IPV4_SOURCE, IPV4_SUM, ipv4AddressSum } from '../formats/ipv4';
 import { IPV6_DESTINATION, IPV6_SOURCE, ipv6AddressSum } from '../formats/ipv6';
@@ -29,12 +29,12 @@ export function putAddresses(
     store<u64>(ip, sourceLow, IPV6_SOURCE + 8);
     store<u64>(ip, destinationHigh, IPV6_DESTINATION);
     store<u64>(ip, destinationLow, IPV6_DESTINATION + 8);
-    return fold(without(ipv6AddressSum(ip), before));
+    return fold(subtractWord(ipv6AddressSum(ip), before));
   }
   const before = ipv4AddressSum(ip);
   store<u32>(ip, (sourceLow >> 32) as u32, IPV4_SOURCE);
   store<u32>(ip, (destinationLow >> 32) as u32, IPV4_DESTINATION);
-  const difference = fold(without(ipv4AddressSum(ip), before));
+  const difference = fold(subtractWord(ipv4AddressSum(ip), before));
   adjust(ip + IPV4_SUM, difference);
   return difference;
 }
@@ -51,7 +51,7 @@ export function putPorts(transport: usize, kind: u32, ports: u32, addressDiffere
     return;
   }
   if (kind != PROTOCOL_TCP && sum == 0) return;
-  const difference = addressDifference + without(headerSum(transport, 4), before);
+  const difference = addressDifference + subtractWord(headerSum(transport, 4), before);
   const next = ~fold((~sum & 0xffff) + difference) & 0xffff;
   store<u16>(at, (kind == PROTOCOL_TCP ? next : udpSum(next)) as u16);
 }

@@ -4,7 +4,7 @@
  * Each statement of a foreign address is told, as far as the port's rate of learning goes: the address may be allowed. Of the
  * rest one frame a second for each reason. Probes are not told: who asks whether an address is free loses nothing.
  */
-import { take } from '../memory/bucket';
+import { takeToken } from '../memory/bucket';
 import { loadMac } from '../memory/bytes';
 import { etherType, l3 } from './classify';
 import { CONFIG_LEARN_PPS, config } from '../memory/config';
@@ -15,7 +15,7 @@ import { IPV6_SOURCE } from '../formats/ipv6';
 import { STATE_REFUSED_IP } from '../memory/layout';
 import { isUnspecified } from '../formats/ndp';
 import { MAPPED_HIGH, mappedLow } from '../tables/neighbour';
-import { PORT_LEARN_BUCKET, portAt, portTell } from '../tables/port';
+import { PORT_LEARN_BUCKET, portAt, portMayReport } from '../tables/port';
 import { REASON_GUARD_DHCP, REASON_GUARD_IP, REASON_GUARD_MAC } from '../memory/reason';
 import { findStated, isAnnounced, statedHigh, statedLow } from './stated';
 
@@ -29,11 +29,11 @@ export function tellRefused(network: u32, port: u32, frame: usize, length: u32, 
   if (reason < REASON_GUARD_MAC || reason > REASON_GUARD_DHCP) return;
   let claim = USED;
   if (reason == REASON_GUARD_IP && findStated(frame, length)) {
-    if (!take(portAt(port) + PORT_LEARN_BUCKET, config(CONFIG_LEARN_PPS))) return;
+    if (!takeToken(portAt(port) + PORT_LEARN_BUCKET, config(CONFIG_LEARN_PPS))) return;
     claim = isAnnounced ? ANNOUNCED : STATED;
     note(statedHigh, statedLow);
   } else {
-    if (isProbe(frame) || !portTell(port, reason - REASON_GUARD_MAC)) return;
+    if (isProbe(frame) || !portMayReport(port, reason - REASON_GUARD_MAC)) return;
     noteSource(frame);
   }
   emit(EVENT_REFUSED, network, port, reason, claim, loadMac(frame + ETHERNET_SOURCE), STATE_REFUSED_IP);

@@ -23,7 +23,7 @@ import {
   IPV6_SOURCE,
   ipv6PayloadLength,
 } from '../formats/ipv6';
-import { fold, sum, without } from '../formats/checksum';
+import { fold, sum, subtractWord } from '../formats/checksum';
 import { adjust } from './readdress';
 import { csumStart } from './offload';
 import { hasNoTransport, kind, transport } from './flow-key';
@@ -32,7 +32,7 @@ import { outHasRoom, outPut } from '../rings/out';
 import { destinationHigh, destinationLow, isIpv6, sourceHigh, sourceLow } from './packet';
 import { PORT_TOO_BIG_BUCKET, portAt } from '../tables/port';
 import { pseudoSum } from './merge';
-import { take } from '../memory/bucket';
+import { takeToken } from '../memory/bucket';
 import {
   PROTOCOL_TCP,
   TCP_ACK,
@@ -57,7 +57,7 @@ export function refuse(port: u32, frame: usize, length: u32): void {
   const isTcp = kind == PROTOCOL_TCP;
   const quote = isTcp ? 0 : quotableOf(frame, length);
   if (isTcp ? transport + TCP_SIZE > length || tcpFlags(frame + transport) & TCP_RST : !quote) return;
-  if (!outHasRoom() || !take(portAt(port) + PORT_TOO_BIG_BUCKET, config(CONFIG_TOO_BIG_PPS))) return;
+  if (!outHasRoom() || !takeToken(portAt(port) + PORT_TOO_BIG_BUCKET, config(CONFIG_TOO_BIG_PPS))) return;
   swapMacs(frame);
   const ip = frame + ETHERNET_SIZE;
   const size = isTcp
@@ -78,7 +78,7 @@ export function turnIntoReset(frame: usize, length: u32): void {
   const isProbe = !(tcpFlags(tcp) & TCP_FIN) && payloadLength(frame + ETHERNET_SIZE, tcp) == 0;
   if (isProbe) store32(tcp + TCP_SEQUENCE, load32(tcp + TCP_SEQUENCE) + 1);
   store<u8>(tcp, (TCP_RST | TCP_ACK) as u8, TCP_FLAGS);
-  if (!csumStart) adjust(tcp + TCP_SUM, without(fold(sum(tcp, TCP_SIZE)), before));
+  if (!csumStart) adjust(tcp + TCP_SUM, subtractWord(fold(sum(tcp, TCP_SIZE)), before));
 }
 
 function payloadLength(ip: usize, tcp: usize): u32 {

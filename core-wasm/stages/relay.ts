@@ -4,8 +4,8 @@
  * It changes the first four bytes and reads nothing behind them. What comes from a relay is never relayed again, so there
  * are no loops. Ids are given by control (proto/relay/id.ts); hosts without one take no part and are sent nothing of this.
  */
-import { count } from '../memory/account';
-import { take } from '../memory/bucket';
+import { count } from '../memory/count';
+import { takeToken } from '../memory/bucket';
 import { load16 } from '../memory/bytes';
 import { CONFIG_RELAY_PPS, config } from '../memory/config';
 import { COUNTER_RELAYED, COUNTER_RELAYED_BYTES } from '../memory/counters';
@@ -44,7 +44,7 @@ export function passOn(source: u32, name: usize, at: usize, length: u32): u32 {
   if (destination == NO_PEER) return REASON_RELAY_UNKNOWN;
   if (destination == source || peerIsRelayed(destination)) return REASON_RELAY_LOOP;
   if ((peerNetworks(source) & peerNetworks(destination)) == 0) return REASON_RELAY_REFUSED;
-  if (!take(STATE_RELAY_BUCKET, rate)) return REASON_RELAY_RATE;
+  if (!takeToken(STATE_RELAY_BUCKET, rate)) return REASON_RELAY_RATE;
   store<u32>(at, (header & TYPE_MASK) | FROM_RELAY | (peerRelayId(source) << 8));
   // All datagrams of a flow have one source port. They leave through one socket, so they stay in order.
   const table = load16(name + 2) & (TX_SOCKETS - 1);

@@ -1,10 +1,10 @@
 /**
- * What a service's member answers gets the service's address as its source again, on the client's host.
+ * What a service's backend answers gets the service's address as its source again, on the client's host.
  */
 import {
   BALANCED_DIRECT,
   BALANCED_WAITING_MASK,
-  balancedByMember,
+  balancedByBackend,
   balancedGeneration,
   balancedHas,
   balancedIsBetween,
@@ -34,7 +34,7 @@ import {
   flowIsClosed,
   flowIsExpired,
   flowIsIdle,
-  flowSee,
+  flowTouch,
 } from '../tables/flow';
 import { etherType, l3, l4, protocol } from './classify';
 import { TYPE_IPV4 } from '../formats/ethernet';
@@ -53,7 +53,7 @@ import { turnIntoReset } from './refuse';
 /** Beside the network, in the hash of a packet: its fragments are those of a balanced flow. */
 export const BALANCED_PACKET: u32 = 1 << 16;
 
-/** Of the last `restore`: the packet is a member's. */
+/** Of the last `restore`: the packet is a backend's. */
 export let isRestored: bool = false;
 
 /**
@@ -91,7 +91,7 @@ export function restoreReply(clients: u32, row: usize, frame: usize, length: u32
     errorToClient(row, frame);
     return REASON_NONE;
   }
-  flowSee(row, FLOW_ANSWERED | endOfFlow(frame, length, FLOW_CONTAINER_DONE));
+  flowTouch(row, FLOW_ANSWERED | endOfFlow(frame, length, FLOW_CONTAINER_DONE));
   toClient(row, frame);
   return REASON_NONE;
 }
@@ -153,7 +153,7 @@ function ofPacket(network: u32, isHost: bool, frame: usize, length: u32): usize 
     if (!seekQuotedFlow(clients, frame, length, false) || !isBalanced(quotedKind)) return 0;
   } else if (isBalanced(kind)) seekFlow(clients, frame, length, true);
   else return 0;
-  const row = balancedByMember(isHost, networkVni(network));
+  const row = balancedByBackend(isHost, networkVni(network));
   return row && balancedHas(row, BALANCED_DIRECT) ? 0 : row;
 }
 

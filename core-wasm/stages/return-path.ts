@@ -24,17 +24,17 @@ import {
   flowHostHigh,
   flowHostLow,
   flowIsBusy,
-  flowIsBy,
+  flowHostIs,
   flowIsSame,
   flowMayBegin,
-  flowMove,
+  flowSetHost,
   flowRestart,
-  flowSee,
+  flowTouch,
   flowsExist,
 } from '../tables/flow';
 import { fragmentNext, fragmentPut } from '../tables/fragment';
-import { exitNetwork, findNetworks, routedNetwork } from '../tables/gateway';
-import { balancedByMember, portIsBalanced } from '../tables/balanced';
+import { egressNetwork, findNetworks, routedNetwork } from '../tables/gateway';
+import { balancedByBackend, portIsBalanced } from '../tables/balanced';
 import { HOST_NETWORK, HOST_PORT } from '../memory/layout';
 import { NO_NETWORK, networkVni } from '../tables/network';
 import { isIpv6, sourceHigh, sourceLow } from './packet';
@@ -50,10 +50,10 @@ export function noteReturnPath(network: u32, peer: u32, frame: usize, length: u3
   const host = peerAt(peer) + PEER_IP;
   const row = flowFind();
   if (row) {
-    if (isFirst && flowIsBusy(row) && !flowIsBy(row, host)) return REASON_PORTS_IN_USE;
-    flowMove(row, host);
+    if (isFirst && flowIsBusy(row) && !flowHostIs(row, host)) return REASON_PORTS_IN_USE;
+    flowSetHost(row, host);
     if (isFirst) flowRestart(row);
-    flowSee(row, endOfFlow(frame, length, FLOW_CLIENT_DONE));
+    flowTouch(row, endOfFlow(frame, length, FLOW_CLIENT_DONE));
     return REASON_NONE;
   }
   // From another network: its containers are found by their addresses.
@@ -63,14 +63,14 @@ export function noteReturnPath(network: u32, peer: u32, frame: usize, length: u3
 
 function isFromNetwork(): bool {
   findNetworks(isIpv6, sourceHigh, sourceLow);
-  return exitNetwork != NO_NETWORK || routedNetwork != NO_NETWORK;
+  return egressNetwork != NO_NETWORK || routedNetwork != NO_NETWORK;
 }
 
 /** The client has the same ports at both ends by this host's own link. */
 function isBalancedHere(network: u32, frame: usize, length: u32): bool {
   if (!portIsBalanced(HOST_PORT)) return false;
   seekFlow(HOST_NETWORK, frame, length, false);
-  const row = balancedByMember(true, networkVni(network));
+  const row = balancedByBackend(true, networkVni(network));
   return row != 0 && flowIsBusy(row);
 }
 
@@ -101,7 +101,7 @@ function findReturnPeer(network: u32, frame: usize, length: u32): bool {
   const row = flowFind();
   if (!row) return false;
   returnPeer = peerOf(flowHostHigh(row), flowHostLow(row));
-  flowSee(row, FLOW_ANSWERED | endOfFlow(frame, length, FLOW_CONTAINER_DONE));
+  flowTouch(row, FLOW_ANSWERED | endOfFlow(frame, length, FLOW_CONTAINER_DONE));
   return flowIsSame(row);
 }
 

@@ -5,9 +5,9 @@ import { clampMss, isTcpSyn } from './clamp';
 import { coalesce } from './coalesce';
 import { ETHERNET_SIZE, ETHERNET_SOURCE } from '../formats/ethernet';
 import { l3 } from './classify';
-import { gatewayCovers, gatewayHasExit, gatewayOf, HOST_MAC, ROUTER_MAC } from '../tables/gateway';
+import { gatewayCovers, gatewayHasEgress, gatewayOf, HOST_MAC, ROUTER_MAC } from '../tables/gateway';
 import { HOST_PORT } from '../memory/layout';
-import { networkIsSealed } from '../tables/network';
+import { networkIsEncrypted } from '../tables/network';
 import { peerLearns } from '../tables/peer';
 import { isIpv6, readPacket, sourceHigh, sourceLow } from './packet';
 import { REASON_NONE, REASON_NOT_ROUTED } from '../memory/reason';
@@ -18,10 +18,10 @@ import { storeMac } from '../memory/bytes';
 
 /** Takes a classified frame and accounts for it, or returns why not. */
 export function toHost(network: u32, peer: u32, frame: usize, length: u32): u32 {
-  // Static peers are no members.
+  // Static peers are no backends.
   if (peerLearns(peer) || l3 != ETHERNET_SIZE || !readPacket(frame)) return REASON_NOT_ROUTED;
   const gateway = gatewayOf(network, isIpv6);
-  const isOwn = gateway != 0 && gatewayHasExit(gateway) && gatewayCovers(gateway, sourceHigh, sourceLow);
+  const isOwn = gateway != 0 && gatewayHasEgress(gateway) && gatewayCovers(gateway, sourceHigh, sourceLow);
   if (portIsBalanced(HOST_PORT)) {
     const refusal = restore(network, true, frame, length);
     if (refusal) return refusal;
@@ -30,7 +30,7 @@ export function toHost(network: u32, peer: u32, frame: usize, length: u32): u32 
   storeMac(frame, HOST_MAC);
   storeMac(frame + ETHERNET_SOURCE, ROUTER_MAC);
   if (!coalesce(HOST_PORT, frame, length) && isTcpSyn(frame, length)) {
-    clampMss(frame, length, roomTo(peer, networkIsSealed(network)));
+    clampMss(frame, length, roomTo(peer, networkIsEncrypted(network)));
   }
   return REASON_NONE;
 }

@@ -4,17 +4,17 @@
  *
  * Returns are as in pipeline/forward.ts; `verdict` is 1 when no other copy of the frame carries it.
  */
-import { count } from '../memory/account';
+import { count } from '../memory/count';
 import { clampMss, isTcpSyn } from './clamp';
 import { flowHash } from './classify';
 import { COUNTER_CUT, COUNTER_SHRUNK } from '../memory/counters';
 import { cut, cutBytes, cutCount, cutSize } from './cut';
-import { networkIsSealed, networkVni } from '../tables/network';
+import { networkIsEncrypted, networkVni } from '../tables/network';
 import { gsoType, largestSegment } from './offload';
-import { PEER_SESSION, peerAt, peerExists, peerIsRelayed, peerMark } from '../tables/peer';
+import { PEER_SESSION, peerAt, peerExists, peerIsRelayed, peerRelayHeader } from '../tables/peer';
 import { REASON_NO_PEER, REASON_NO_SESSION, REASON_TOO_BIG, REASON_TX_FULL } from '../memory/reason';
 import { roomTo } from './room';
-import { SEAL_LEAD, SEAL_SIZE, sealHasRoom, sealRun } from '../rings/sealed';
+import { ENCRYPTED_HEADER_SIZE, ENCRYPTION_OVERHEAD, encryptHasRoom, encryptRun } from '../rings/encrypted';
 import { takeCounters } from '../tables/session';
 import { shrink } from './shrink';
 import { tellTooBig } from './toobig';
@@ -32,14 +32,14 @@ let shared: usize = 0;
 
 /** The table last used can take another frame. */
 export function peersHaveRoom(): bool {
-  return txHasRoom(table) && sealHasRoom();
+  return txHasRoom(table) && encryptHasRoom();
 }
 
 /** Unicast: the frame is nobody else's, and may be changed to suit the path. */
 export function toPeer(network: u32, port: u32, peer: u32, frame: usize, length: u32): u32 {
   if (!peerExists(peer)) return REASON_NO_PEER;
-  const isSealed = networkIsSealed(network);
-  const room = roomTo(peer, isSealed);
+  const isEncrypted = networkIsEncrypted(network);
+  const room = roomTo(peer, isEncrypted);
   if (gsoType == GSO_NONE && isTcpSyn(frame, length)) clampMss(frame, length, room);
   if (largestSegment(length) > room) {
     if (!shrink(frame, length, room)) {
@@ -48,12 +48,14 @@ export function toPeer(network: u32, port: u32, peer: u32, frame: usize, length:
     }
     count(COUNTER_SHRUNK, 1);
   }
-  return isSealed ? sendSealed(network, peer, frame, length, 1) : sendClear(network, peer, frame, length, 1);
+  return isEncrypted
+    ? sendEncrypted(network, peer, frame, length, 1)
+    : sendClear(network, peer, frame, length, 1);
 }
 
 /** Before the frame's copies to peers; false: there is no room for them. */
 export function prepareCopies(network: u32, frame: usize, length: u32): bool {
-  if (networkIsSealed(network)) return true;
+  if (networkIsEncrypted(network)) return true;
   if (!cutIntoArena(network, frame, length, 0, 0, 0)) return false;
   shared = arenaCursor(table);
   arenaKeep(table, cutBytes);
@@ -62,30 +64,40 @@ export function prepareCopies(network: u32, frame: usize, length: u32): bool {
 
 /** One copy of a flood. Sealed, every peer has its own key and so its own payload; so has a relayed one its own mark. */
 export function copyToPeer(network: u32, peer: u32, frame: usize, length: u32, verdict: u32): u32 {
-  if (networkIsSealed(network)) return sendSealed(network, peer, frame, length, verdict);
+  if (networkIsEncrypted(network)) return sendEncrypted(network, peer, frame, length, verdict);
   if (peerIsRelayed(peer)) return sendClear(network, peer, frame, length, verdict);
   return post(table, peer, shared, cutSize, cutCount, cutBytes, verdict);
 }
 
 function sendClear(network: u32, peer: u32, frame: usize, length: u32, verdict: u32): u32 {
-  if (!cutIntoArena(network, frame, length, peerMark(peer), 0, 0)) return REASON_TX_FULL;
+  if (!cutIntoArena(network, frame, length, peerRelayHeader(peer), 0, 0)) return REASON_TX_FULL;
   const reason = post(table, peer, arenaCursor(table), cutSize, cutCount, cutBytes, verdict);
   if (!reason) arenaKeep(table, cutBytes);
   return reason;
 }
 
 /** Never in clear: without a session the frame stays here. */
-function sendSealed(network: u32, peer: u32, frame: usize, length: u32, verdict: u32): u32 {
+function sendEncrypted(network: u32, peer: u32, frame: usize, length: u32, verdict: u32): u32 {
   const session = load<u32>(peerAt(peer), PEER_SESSION);
   if (!session) return REASON_NO_SESSION;
   if (largestSegment(length) > roomTo(peer, true)) return REASON_TOO_BIG;
-  if (!sealHasRoom() || !cutIntoArena(network, frame, length, 0, SEAL_LEAD, SEAL_SIZE - SEAL_LEAD)) {
+  if (
+    !encryptHasRoom() ||
+    !cutIntoArena(
+      network,
+      frame,
+      length,
+      0,
+      ENCRYPTED_HEADER_SIZE,
+      ENCRYPTION_OVERHEAD - ENCRYPTED_HEADER_SIZE,
+    )
+  ) {
     return REASON_TX_FULL;
   }
   if (!takeCounters(session - 1, cutCount)) return REASON_NO_SESSION;
   const start = arenaCursor(table);
   // Headed before it is posted: what is posted can be sent.
-  sealRun(session - 1, start, cutSize, cutCount, cutBytes);
+  encryptRun(session - 1, start, cutSize, cutCount, cutBytes);
   arenaKeep(table, cutBytes);
   return post(table, peer, start, cutSize, cutCount, cutBytes, verdict);
 }

@@ -1,5 +1,5 @@
 /**
- * The two faces of a balanced flow's packets: to its client the service is at the other end, and to its member the client. A client that
+ * The two faces of a balanced flow's packets: to its client the service is at the other end, and to its backend the client. A client that
  * has got itself sees the service on both sides, or its kernel would take the packets for its own.
  */
 import {
@@ -8,7 +8,7 @@ import {
   clientHigh,
   clientLow,
   clientPort,
-  memberPort,
+  backendPort,
   serviceHigh,
   serviceLow,
   servicePort,
@@ -22,19 +22,19 @@ import { l3 } from './classify';
 
 const ICMP_SUM: usize = 2;
 
-/** A client's packet, or fragment of one, for the flow's member. */
-export function toMember(row: usize, frame: usize): void {
-  const difference = facesMember(row, frame + l3);
-  if (transport) putPorts(frame + transport, kind, clientPort(row) | (memberPort(row) << 16), difference);
+/** A client's packet, or fragment of one, for the flow's backend. */
+export function toBackend(row: usize, frame: usize): void {
+  const difference = facesBackend(row, frame + l3);
+  if (transport) putPorts(frame + transport, kind, clientPort(row) | (backendPort(row) << 16), difference);
 }
 
-/** A member's packet, or fragment of one, for the flow's client. */
+/** A backend's packet, or fragment of one, for the flow's client. */
 export function toClient(row: usize, frame: usize): void {
   const difference = facesClient(row, frame + l3);
   if (transport) putPorts(frame + transport, kind, servicePort(row) | (clientPort(row) << 16), difference);
 }
 
-function facesMember(row: usize, ip: usize): u32 {
+function facesBackend(row: usize, ip: usize): u32 {
   const isSelf = balancedHas(row, BALANCED_SELF);
   const high = isSelf ? serviceHigh(row) : clientHigh(row);
   const low = isSelf ? serviceLow(row) : clientLow(row);
@@ -45,10 +45,10 @@ function facesClient(row: usize, ip: usize): u32 {
   return putAddresses(ip, serviceHigh(row), serviceLow(row), clientHigh(row), clientLow(row));
 }
 
-/** An error about a packet that the client sent: as it sent it. From the service, if it is from the member. */
+/** An error about a packet that the client sent: as it sent it. From the service, if it is from the backend. */
 export function errorToClient(row: usize, frame: usize): void {
-  const isMembers = sourceLow == flowHostLow(row) && sourceHigh == flowHostHigh(row);
-  const from = isMembers || balancedHas(row, BALANCED_SELF);
+  const isBackends = sourceLow == flowHostLow(row) && sourceHigh == flowHostHigh(row);
+  const from = isBackends || balancedHas(row, BALANCED_SELF);
   const difference = putAddresses(
     frame + l3,
     from ? serviceHigh(row) : sourceHigh,
@@ -62,8 +62,8 @@ export function errorToClient(row: usize, frame: usize): void {
   finishError(frame, before, difference);
 }
 
-/** An error about a packet that the member sent: as it sent it. */
-export function errorToMember(row: usize, frame: usize): void {
+/** An error about a packet that the backend sent: as it sent it. */
+export function errorToBackend(row: usize, frame: usize): void {
   const isSelf = balancedHas(row, BALANCED_SELF);
   const difference = putAddresses(
     frame + l3,
@@ -80,7 +80,7 @@ export function errorToMember(row: usize, frame: usize): void {
     isSelf ? serviceHigh(row) : clientHigh(row),
     isSelf ? serviceLow(row) : clientLow(row),
   );
-  store<u32>(quotedTransport, memberPort(row) | (clientPort(row) << 16));
+  store<u32>(quotedTransport, backendPort(row) | (clientPort(row) << 16));
   finishError(frame, before, difference);
 }
 

@@ -1,17 +1,17 @@
 /**
- * Balanced flows: connections of clients here to services, and which member has each. They are rows of the flow table:
+ * Balanced flows: connections of clients here to services, and which backend has each. They are rows of the flow table:
  *
  *   u8[16] client @0 · u8[16] service @16 · u32 ports, as in packets of the client @32 · u32 VNI, protocol << 24 @36
- *   u8[16] member @40 · u32 last seen @56 · u16 state @60 · u16 port of the member, as in packets @62
+ *   u8[16] backend @40 · u32 last seen @56 · u16 state @60 · u16 port of the backend, as in packets @62
  *
  * Packets of both directions must find the row, and they have only the client's address and port in common. These choose a pair of
  * sets, the flow's home. A socket may keep four flows there, so that it never fills the pair. Further flows, and those whose home
  * is full, overflow: the row goes to the pair chosen by client and service, and a link to it goes to the pair chosen by client and
- * member. A lookup reads a second pair only if the home is marked as having overflowed.
+ * backend. A lookup reads a second pair only if the home is marked as having overflowed.
  *
- * For clients behind the host link, the row has the member's VNI and `flowKey` has none.
+ * For clients behind the host link, the row has the backend's VNI and `flowKey` has none.
  */
-import { count } from '../memory/account';
+import { count } from '../memory/count';
 import { COUNTER_BALANCED } from '../memory/counters';
 import {
   FLOW_ANSWERED,
@@ -19,7 +19,7 @@ import {
   FLOW_KIND,
   FLOW_ROW_SIZE,
   FLOW_STATE,
-  balancedExist,
+  balancedFlowsExist,
   flowClaim,
   flowFill,
   flowForget,
@@ -27,7 +27,7 @@ import {
   flowHostHigh,
   flowHostLow,
   flowIsAlive,
-  flowIsKept,
+  flowIsRetained,
   flowLink,
   flowLinked,
   flowPairOfEnds,
@@ -43,17 +43,17 @@ import {
   STATE_FLOW_KEY,
 } from '../memory/layout';
 
-/** The client is a member, and has got itself: it sees the service's address on both ends. */
+/** The client is a backend, and has got itself: it sees the service's address on both ends. */
 export const BALANCED_SELF: u32 = 64;
 /** The client came by the host link. */
 export const BALANCED_HOST: u32 = 128;
-/** The member has refused the flow or cannot answer it. The next packet goes to another member. */
+/** The backend has refused the flow or cannot answer it. The next packet goes to another backend. */
 export const BALANCED_REFUSED: u32 = 256;
-/** A member that stays has refused it, this one or an earlier one. Silence doesn't count. */
+/** A backend that stays has refused it, this one or an earlier one. Silence doesn't count. */
 export const BALANCED_REFUSED_ONCE: u32 = 512;
 /** It began with this row, by a SYN or a datagram. */
 export const BALANCED_OPENING: u32 = 1024;
-/** UDP: the client sent its last datagram to the member's own address, so replies keep that address as their source. */
+/** UDP: the client sent its last datagram to the backend's own address, so replies keep that address as their source. */
 export const BALANCED_DIRECT: u32 = 8192;
 /** UDP: a counter of two bits for the time that the client has been waiting for a reply (stages/failover.ts). */
 export const BALANCED_WAITING: u32 = 16384;
@@ -61,7 +61,7 @@ export const BALANCED_WAITING_MASK: u32 = 3 * BALANCED_WAITING;
 
 const PORTS: usize = 32;
 const SERVICE_PORT: usize = 34;
-const MEMBER_PORT: usize = FLOW_STATE + 2;
+const BACKEND_PORT: usize = FLOW_STATE + 2;
 const SETS_SIZE: usize = 2 * FLOW_SET_SIZE;
 const SOCKET_HOME_ROWS: u32 = 4;
 const KINDS: u32 = FLOW_BALANCED | BALANCED_HOST;
@@ -72,8 +72,8 @@ export function portIsBalanced(port: u32): bool {
 }
 
 /** A port that comes into being: whoever is behind it may have had flows before. */
-export function balancedPortBegins(port: u32): void {
-  store<u8>(FLOW_PORTS + port, balancedExist() ? 1 : 0);
+export function balancedInitPort(port: u32): void {
+  store<u8>(FLOW_PORTS + port, balancedFlowsExist() ? 1 : 0);
 }
 
 export function balancedHas(row: usize, flag: u32): bool {
@@ -95,7 +95,7 @@ export function balancedSetDirect(row: usize, isDirect: bool): void {
   atomic.add<u32>(FLOW_GENERATION, 1);
 }
 
-/** A worker may reuse the result of a lookup by member while this number stays the same. */
+/** A worker may reuse the result of a lookup by backend while this number stays the same. */
 export function balancedGeneration(): u32 {
   return load<u32>(FLOW_GENERATION);
 }
@@ -108,13 +108,13 @@ export function balancedVni(row: usize): u32 {
   return load<u32>(row, FLOW_KIND) & 0xffffff;
 }
 
-export function balancedMemberIs(row: usize, high: u64, low: u64): bool {
+export function balancedBackendIs(row: usize, high: u64, low: u64): bool {
   return flowHostLow(row) == low && flowHostHigh(row) == high;
 }
 
 /** By the lower halves of their addresses. */
-export function balancedIsBetween(row: usize, member: u64, client: u64): bool {
-  return flowHostLow(row) == member && clientLow(row) == client;
+export function balancedIsBetween(row: usize, backend: u64, client: u64): bool {
+  return flowHostLow(row) == backend && clientLow(row) == client;
 }
 
 export function clientHigh(row: usize): u64 {
@@ -142,15 +142,15 @@ export function servicePort(row: usize): u32 {
   return load<u16>(row, SERVICE_PORT);
 }
 
-export function memberPort(row: usize): u32 {
-  return load<u16>(row, MEMBER_PORT);
+export function backendPort(row: usize): u32 {
+  return load<u16>(row, BACKEND_PORT);
 }
 
 /** Found last, from either end: packets of one flow mostly follow one another. */
-let lastAsked: usize = 0;
-let lastAnswered: usize = 0;
+let lastRequestFlow: usize = 0;
+let lastReplyFlow: usize = 0;
 
-function isClients(row: usize, kind: u32): bool {
+function matchesClient(row: usize, kind: u32): bool {
   return (
     load<u64>(row, 8) == load<u64>(STATE_FLOW_KEY, 8) &&
     load<u16>(row, PORTS) == load<u16>(STATE_FLOW_KEY, PORTS) &&
@@ -160,25 +160,25 @@ function isClients(row: usize, kind: u32): bool {
   );
 }
 
-function isAsked(row: usize, kind: u32): bool {
+function matchesRequest(row: usize, kind: u32): bool {
   return (
     load<u64>(row, 24) == load<u64>(STATE_FLOW_KEY, 24) &&
     load<u16>(row, SERVICE_PORT) == load<u16>(STATE_FLOW_KEY, SERVICE_PORT) &&
-    isClients(row, kind) &&
+    matchesClient(row, kind) &&
     load<u64>(row, 16) == load<u64>(STATE_FLOW_KEY, 16) &&
     (kind != FLOW_BALANCED || load<u32>(row, FLOW_KIND) == load<u32>(STATE_FLOW_KEY, FLOW_KIND)) &&
-    flowIsKept(row)
+    flowIsRetained(row)
   );
 }
 
-function isAnswered(row: usize, kind: u32, vni: u32): bool {
+function matchesReply(row: usize, kind: u32, vni: u32): bool {
   return (
     flowHostLow(row) == load<u64>(STATE_FLOW_KEY, 24) &&
-    load<u16>(row, MEMBER_PORT) == load<u16>(STATE_FLOW_KEY, SERVICE_PORT) &&
-    isClients(row, kind) &&
+    load<u16>(row, BACKEND_PORT) == load<u16>(STATE_FLOW_KEY, SERVICE_PORT) &&
+    matchesClient(row, kind) &&
     flowHostHigh(row) == load<u64>(STATE_FLOW_KEY, 16) &&
     balancedVni(row) == vni &&
-    flowIsKept(row)
+    flowIsRetained(row)
   );
 }
 
@@ -202,9 +202,9 @@ function overflowPair(): usize {
   return flowPairOfEnds(serviceHigh(key), serviceLow(key), servicePort(key));
 }
 
-function askedIn(pair: usize, kind: u32): usize {
+function findRequestIn(pair: usize, kind: u32): usize {
   for (let row = pair; row < pair + SETS_SIZE; row += FLOW_ROW_SIZE) {
-    if (isAsked(row, kind)) return (lastAsked = row);
+    if (matchesRequest(row, kind)) return (lastRequestFlow = row);
   }
   return 0;
 }
@@ -212,55 +212,55 @@ function askedIn(pair: usize, kind: u32): usize {
 /** The flow of a client's packet to a service, or 0. It may be expired. */
 export function balancedByService(isHost: bool): usize {
   const kind = isHost ? KINDS : FLOW_BALANCED;
-  if (lastAsked && isAsked(lastAsked, kind)) return lastAsked;
+  if (lastRequestFlow && matchesRequest(lastRequestFlow, kind)) return lastRequestFlow;
   const home = flowPairOfPort();
-  const row = askedIn(home, kind);
-  return row || !hasOverflowed(home) ? row : askedIn(overflowPair(), kind);
+  const row = findRequestIn(home, kind);
+  return row || !hasOverflowed(home) ? row : findRequestIn(overflowPair(), kind);
 }
 
 /**
- * The flow of a member's packet to a client, or 0. It may be expired. `flowKey` has the member in place of the service, and `vni` is
- * the member's.
+ * The flow of a backend's packet to a client, or 0. It may be expired. `flowKey` has the backend in place of the service, and `vni` is
+ * the backend's.
  */
-export function balancedByMember(isHost: bool, vni: u32): usize {
+export function balancedByBackend(isHost: bool, vni: u32): usize {
   const kind = isHost ? KINDS : FLOW_BALANCED;
-  if (lastAnswered && isAnswered(lastAnswered, kind, vni)) return lastAnswered;
+  if (lastReplyFlow && matchesReply(lastReplyFlow, kind, vni)) return lastReplyFlow;
   const home = flowPairOfPort();
   for (let row = home; row < home + SETS_SIZE; row += FLOW_ROW_SIZE) {
-    if (isAnswered(row, kind, vni)) return (lastAnswered = row);
+    if (matchesReply(row, kind, vni)) return (lastReplyFlow = row);
   }
   if (!hasOverflowed(home)) return 0;
   const pair = overflowPair();
   for (let link = pair; link < pair + SETS_SIZE; link += FLOW_ROW_SIZE) {
     const row = flowHostLow(link) == serviceLow(STATE_FLOW_KEY) ? flowLinked(link) : 0;
-    if (row && isAnswered(row, kind, vni)) return (lastAnswered = row);
+    if (row && matchesReply(row, kind, vni)) return (lastReplyFlow = row);
   }
   return 0;
 }
 
 /**
- * Gives the flow of `flowKey` a member, in `row`, or a new one if that is 0. `port`: behind which the client is. Returns the row; 0: the
+ * Gives the flow of `flowKey` a backend, in `row`, or a new one if that is 0. `port`: behind which the client is. Returns the row; 0: the
  * client's part of the table is full.
  */
 export function balancedPut(
   row: usize,
   port: u32,
   vni: u32,
-  memberHigh: u64,
-  memberLow: u64,
-  portOfMember: u32,
+  backendHigh: u64,
+  backendLow: u64,
+  portOfBackend: u32,
   state: u32,
 ): usize {
   // The pairs depend on the key's VNI, which is replaced below.
   const home = flowPairOfPort();
   const overflow = overflowPair();
-  const linkPair = flowPairOfEnds(memberHigh, memberLow, portOfMember);
+  const linkPair = flowPairOfEnds(backendHigh, backendLow, portOfBackend);
   store<u32>(STATE_FLOW_KEY, (load<u32>(STATE_FLOW_KEY, FLOW_KIND) & 0xff000000) | vni, FLOW_KIND);
   if (!row && !fitsHome(home, (state | FLOW_BALANCED) & KINDS)) row = claimIn(overflow);
   if (!row) row = claimIn(home);
   if (!row) return 0;
   store<u8>(FLOW_PORTS + port, 1);
-  flowFill(row, memberHigh, memberLow, state | FLOW_BALANCED | (portOfMember << 16));
+  flowFill(row, backendHigh, backendLow, state | FLOW_BALANCED | (portOfBackend << 16));
   if (row - home >= SETS_SIZE) {
     markOverflowed(home);
     if (!addLink(linkPair, row)) {
@@ -270,14 +270,14 @@ export function balancedPut(
   }
   atomic.add<u32>(FLOW_GENERATION, 1);
   count(COUNTER_BALANCED, 1);
-  lastAsked = row;
+  lastRequestFlow = row;
   return row;
 }
 
 function fitsHome(home: usize, kind: u32): bool {
   let rows: u32 = 0;
   for (let row = home; row < home + SETS_SIZE; row += FLOW_ROW_SIZE) {
-    if (isClients(row, kind) && flowIsAlive(row)) rows++;
+    if (matchesClient(row, kind) && flowIsAlive(row)) rows++;
   }
   return rows < SOCKET_HOME_ROWS && flowHasRoom(home, home + SETS_SIZE);
 }

@@ -16,7 +16,7 @@ const FIRST: usize = 24;
 const READY: usize = 280;
 
 /** Its addresses are known, but it may send from any, and anything. */
-export const BINDING_OPEN: u32 = 1;
+export const BINDING_UNGUARDED: u32 = 1;
 const BINDING_USED: u32 = 0x8000;
 
 function bindingAt(port: u32): usize {
@@ -29,8 +29,8 @@ export function bindingOf(port: u32): usize {
   return load<u32>(at, FLAGS) ? at : 0;
 }
 
-export function bindingIsOpen(binding: usize): bool {
-  return (load<u32>(binding, FLAGS) & BINDING_OPEN) != 0;
+export function bindingIsUnguarded(binding: usize): bool {
+  return (load<u32>(binding, FLAGS) & BINDING_UNGUARDED) != 0;
 }
 
 export function bindingMac(binding: usize): u64 {
@@ -48,7 +48,7 @@ export function bindingHas(binding: usize, high: u64, low: u64): bool {
 }
 
 /** Lays an address ready for the next put. False: out of range. */
-export function bindingReady(port: u32, place: u32, ip: usize): bool {
+export function bindingStage(port: u32, place: u32, ip: usize): bool {
   if (port >= PORT_MAX || place >= BINDING_IPS) return false;
   const at = bindingAt(port) + READY + (place << 4);
   store<u64>(at, load<u64>(ip));
@@ -64,7 +64,7 @@ export function bindingPut(port: u32, mac: u64, count: u32, flags: u32): bool {
   store<u64>(at, linkLocalOf(mac), LINK_LOCAL);
   memory.copy(at + FIRST, at + READY, count << 4);
   store<u32>(at, count, ADDRESSES);
-  store<u32>(at, (flags & BINDING_OPEN) | BINDING_USED, FLAGS);
+  store<u32>(at, (flags & BINDING_UNGUARDED) | BINDING_USED, FLAGS);
   return true;
 }
 

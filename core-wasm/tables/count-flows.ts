@@ -11,7 +11,14 @@ import {
   serviceLow,
   servicePort,
 } from './balanced';
-import { balancedExist, FLOW_BALANCED, FLOW_ROW_SIZE, FLOW_STATE, flowIsAlive, flowIsClosed } from './flow';
+import {
+  balancedFlowsExist,
+  FLOW_BALANCED,
+  FLOW_ROW_SIZE,
+  FLOW_STATE,
+  flowIsAlive,
+  flowIsClosed,
+} from './flow';
 import { FLOW_BASE, FLOW_HEADER_SIZE, HOST_NETWORK, LAYOUT_END, STATE_SERVICES } from '../memory/layout';
 import { findVni, NO_NETWORK } from './network';
 import { SERVICE_OPEN, serviceAt, serviceFind } from './service';
@@ -20,7 +27,7 @@ import { word } from '../formats/checksum';
 export function countFlows(): void {
   const services = load<u32>(STATE_SERVICES);
   for (let service: u32 = 0; service < services; service++) store<u32>(serviceAt(service), 0, SERVICE_OPEN);
-  if (!services || !balancedExist()) return;
+  if (!services || !balancedFlowsExist()) return;
   for (let row: usize = FLOW_BASE + FLOW_HEADER_SIZE; row < LAYOUT_END; row += FLOW_ROW_SIZE) {
     if ((load<u32>(row, FLOW_STATE) & FLOW_BALANCED) == 0 || flowIsClosed(row) || !flowIsAlive(row)) continue;
     const network = balancedHas(row, BALANCED_HOST) ? HOST_NETWORK : findVni(balancedVni(row));

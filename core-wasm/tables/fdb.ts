@@ -99,7 +99,7 @@ export function fdbFind(key: u64): usize {
 let lastKey: u64 = 0;
 let lastEntry: usize = 0;
 
-export function fdbFindAgain(key: u64): usize {
+export function fdbFindCached(key: u64): usize {
   if (key != lastKey) {
     lastEntry = fdbFind(key);
     lastKey = key;

@@ -14,8 +14,8 @@
  * An established TCP flow that has been idle for too long is expired: its row may be reused, but is still found until then, so that
  * a late packet can be answered with a reset.
  */
-import { count } from '../memory/account';
-import { take } from '../memory/bucket';
+import { count } from '../memory/count';
+import { takeToken } from '../memory/bucket';
 import { wide } from '../memory/bytes';
 import { nowSeconds } from '../memory/config';
 import { COUNTER_FLOWS, COUNTER_FLOWS_EVICTED } from '../memory/counters';
@@ -114,7 +114,7 @@ export function flowsExist(): bool {
   return load<u32>(LAST_SEEN) != 0;
 }
 
-export function balancedExist(): bool {
+export function balancedFlowsExist(): bool {
   return load<u32>(LAST_BALANCED) != 0;
 }
 
@@ -191,7 +191,7 @@ function pairOf(container: u64, hash: u64): usize {
   return ROWS + (region * REGION_SETS + (place & ~1)) * FLOW_SET_SIZE;
 }
 
-function isSought(row: usize): bool {
+function matchesKey(row: usize): bool {
   return (
     load<u64>(row, 32) == load<u64>(STATE_FLOW_KEY, 32) &&
     load<u64>(row, 24) == load<u64>(STATE_FLOW_KEY, 24) &&
@@ -220,7 +220,7 @@ export function flowIsExpired(row: usize): bool {
 }
 
 /** True if lookups find the row. */
-export function flowIsKept(row: usize): bool {
+export function flowIsRetained(row: usize): bool {
   const isSeenNow = load<u32>(row, SEEN) == now() && load<u32>(row, STATE) != 0;
   return isSeenNow || flowIsAlive(row) || flowIsExpired(row);
 }
@@ -230,10 +230,10 @@ let last: usize = FLOW_BASE + FLOW_HEADER_SIZE;
 
 /** The row of `flowKey`, or 0. */
 export function flowFind(): usize {
-  if (isSought(last) && flowIsKept(last)) return last;
+  if (matchesKey(last) && flowIsRetained(last)) return last;
   const set = setOf(containerHash());
   for (let row = set; row < set + FLOW_SET_SIZE; row += ROW_SIZE) {
-    if (!isSought(row) || !flowIsKept(row)) continue;
+    if (!matchesKey(row) || !flowIsRetained(row)) continue;
     last = row;
     return row;
   }
@@ -244,7 +244,7 @@ export function flowFind(): usize {
  * Notes a packet of the flow, and returns true for the first one in a second. `state` has FLOW_ANSWERED for each packet of the
  * container, and for none of the client.
  */
-export function flowSee(row: usize, state: u32): bool {
+export function flowTouch(row: usize, state: u32): bool {
   const before = load<u32>(row, STATE);
   if (state & ~before) atomic.or<u32>(row + STATE, state);
   else if (before & ~state & FLOW_RESET) undoReset(row, state);
@@ -297,20 +297,20 @@ export function flowHostLow(row: usize): u64 {
 }
 
 /** `host`: 16 bytes. */
-export function flowIsBy(row: usize, host: usize): bool {
+export function flowHostIs(row: usize, host: usize): bool {
   return flowHostLow(row) == load<u64>(host, 8) && flowHostHigh(row) == load<u64>(host);
 }
 
 /** The flow comes in by this host. */
-export function flowMove(row: usize, host: usize): void {
-  if (flowIsBy(row, host)) return;
+export function flowSetHost(row: usize, host: usize): void {
+  if (flowHostIs(row, host)) return;
   store<u64>(row, load<u64>(host), HOST);
   store<u64>(row, load<u64>(host, 8), HOST + 8);
 }
 
 /** Another worker has not replaced the row since it was found. */
 export function flowIsSame(row: usize): bool {
-  return isSought(row);
+  return matchesKey(row);
 }
 
 /** The same addresses and ports have a new connection. */
@@ -325,7 +325,7 @@ export function flowForget(row: usize): void {
 /** The container of `flowKey` may have another flow now. */
 export function flowMayBegin(): bool {
   const bucket = ((containerHash() >> 40) as u32) & (FLOW_BUCKETS - 1);
-  return take(FLOW_BUCKET_BASE + bucket * 8, FLOWS_PPS);
+  return takeToken(FLOW_BUCKET_BASE + bucket * 8, FLOWS_PPS);
 }
 
 /** Adds the flow of `flowKey`, which is not there; `host`: 16 bytes. False: other workers are faster. */
@@ -365,15 +365,15 @@ export function flowLinked(link: usize): usize {
   const isSame =
     (load<u32>(row, STATE) & (0xffff0000 | FLOW_BALANCED)) == ((state & 0xffff0000) | FLOW_BALANCED) &&
     load<u64>(row, 32) == load<u64>(link, 32) &&
-    flowIsBy(row, link + HOST) &&
-    isOneContainer(row, link);
+    flowHostIs(row, link + HOST) &&
+    isSameContainer(row, link);
   return isSame ? row : 0;
 }
 
 /** The flow that needs this row: the row itself, or the flow that it links to. Returns 0 if the row is free. */
 function userOf(row: usize): usize {
   const flow = load<u32>(row, STATE) & LINK ? flowLinked(row) : row;
-  return flow && flowIsKept(flow) ? flow : 0;
+  return flow && flowIsRetained(flow) ? flow : 0;
 }
 
 function isOpen(flow: usize): bool {
@@ -389,18 +389,18 @@ export function flowHasRoom(set: usize, end: usize): bool {
 }
 
 /**
- * A row from `set` to `end` that nobody else writes now, or 0. `isSparing`: a connection that stands is only given up where its
+ * A row from `set` to `end` that nobody else writes now, or 0. `protectsOpen`: a connection that stands is only given up where its
  * container has more than twice as many there as that of `flowKey`.
  */
-export function flowClaim(set: usize, end: usize, isSparing: bool): usize {
+export function flowClaim(set: usize, end: usize, protectsOpen: bool): usize {
   const mark = (now() as u64) | ((CLAIMED as u64) << 32);
   for (let tries = 0; tries < 8; tries++) {
-    const row = leastNeeded(set, end);
+    const row = evictionCandidate(set, end);
     const before = load<u64>(row, SEEN);
     const flow = userOf(row);
     const isEvicted = flow != 0 && flowIsAlive(flow);
-    if (isSparing && isOpen(flow)) {
-      if (rowsLike(set, end, row) <= 2 * rowsLike(set, end, STATE_FLOW_KEY)) return 0;
+    if (protectsOpen && isOpen(flow)) {
+      if (rowsOfContainer(set, end, row) <= 2 * rowsOfContainer(set, end, STATE_FLOW_KEY)) return 0;
     }
     if (atomic.cmpxchg<u64>(row + SEEN, before, mark) != before) continue;
     if (isEvicted) count(COUNTER_FLOWS_EVICTED, 1);
@@ -423,7 +423,7 @@ function isClosed(state: u32): bool {
  * In this order: a free row, the oldest expired flow, a closed flow, and the oldest flow of the container that has the most rows,
  * counting the new one.
  */
-function leastNeeded(set: usize, end: usize): usize {
+function evictionCandidate(set: usize, end: usize): usize {
   let found = set;
   let most: u64 = 0;
   for (let row = set; row < end; row += ROW_SIZE) {
@@ -432,7 +432,7 @@ function leastNeeded(set: usize, end: usize): usize {
     if (load<u32>(row, STATE) & CLAIMED) continue;
     let need = max(age(load<u32>(flow, SEEN)), 0) as u64;
     if (flowIsExpired(flow)) need |= (1 as u64) << 41;
-    else need |= ((flowIsClosed(flow) as u64) << 40) | ((rowsLike(set, end, row) as u64) << 32);
+    else need |= ((flowIsClosed(flow) as u64) << 40) | ((rowsOfContainer(set, end, row) as u64) << 32);
     if (need < most) continue;
     most = need;
     found = row;
@@ -440,15 +440,15 @@ function leastNeeded(set: usize, end: usize): usize {
   return found;
 }
 
-function rowsLike(set: usize, end: usize, row: usize): u32 {
-  let rows: u32 = isOneContainer(STATE_FLOW_KEY, row) ? 1 : 0;
+function rowsOfContainer(set: usize, end: usize, row: usize): u32 {
+  let rows: u32 = isSameContainer(STATE_FLOW_KEY, row) ? 1 : 0;
   for (let other = set; other < end; other += ROW_SIZE) {
-    if (isOneContainer(other, row)) rows++;
+    if (isSameContainer(other, row)) rows++;
   }
   return rows;
 }
 
-function isOneContainer(a: usize, b: usize): bool {
+function isSameContainer(a: usize, b: usize): bool {
   const isOneNetwork = ((load<u32>(a, KIND) ^ load<u32>(b, KIND)) & 0xffffff) == 0;
   return isOneNetwork && load<u64>(a) == load<u64>(b) && load<u64>(a, 8) == load<u64>(b, 8);
 }

@@ -10,7 +10,7 @@ import { nowMs } from '../memory/config';
 import { GATEWAY_RESERVED, gatewayHas, gatewayHigh, gatewayLow } from './gateway';
 import { neighbourFind, neighbourMac } from './neighbour';
 
-const ASKED_MS: usize = 4;
+const REQUEST_MS: usize = 4;
 const HOLDER: usize = 40;
 const UNANSWERED: usize = 48;
 const VACANT: usize = 52;
@@ -52,8 +52,8 @@ export function gatewayCheckHolder(network: u32, gateway: usize): bool {
   const hasHolder = load<u64>(gateway, HOLDER) != 0;
   const unanswered = load<u32>(gateway, UNANSWERED);
   const waitMs = load<u32>(gateway, VACANT) ? VACANT_WAIT_MS : WAIT_MS;
-  if ((hasHolder || unanswered != 0) && nowMs() - load<u32>(gateway, ASKED_MS) < waitMs) return false;
-  store<u32>(gateway, nowMs(), ASKED_MS);
+  if ((hasHolder || unanswered != 0) && nowMs() - load<u32>(gateway, REQUEST_MS) < waitMs) return false;
+  store<u32>(gateway, nowMs(), REQUEST_MS);
   const requests: u32 = hasHolder ? HOLDER_REQUESTS : 1;
   if (unanswered < requests) {
     store<u32>(gateway, unanswered + 1, UNANSWERED);

@@ -23,7 +23,7 @@ export const HOST_MAC: u64 = 0x024f56000002;
 export const ROUTER_END: u32 = 0x01000056;
 
 /** Packets pass between the network and this host's kernel. */
-export const GATEWAY_EXIT: u32 = 1;
+export const GATEWAY_EGRESS: u32 = 1;
 /** The address is kept for us; else a machine that has it is the gateway. */
 export const GATEWAY_RESERVED: u32 = 2;
 /** Packets pass between the network and all others that have this flag. */
@@ -62,8 +62,8 @@ export function gatewayHas(row: usize, flag: u32): bool {
 }
 
 /** It may reach this host's kernel, and that is there. */
-export function gatewayHasExit(row: usize): bool {
-  return gatewayHas(row, GATEWAY_EXIT) && portExists(HOST_PORT);
+export function gatewayHasEgress(row: usize): bool {
+  return gatewayHas(row, GATEWAY_EGRESS) && portExists(HOST_PORT);
 }
 
 /** The address, given as two halves, is in the network's subnet. */
@@ -75,7 +75,7 @@ export function gatewayCovers(row: usize, high: u64, low: u64): bool {
 
 /** Which network has the address that was looked up last in its subnet, of those that are routed, and of those with an exit; or NO_NETWORK. */
 export let routedNetwork: u32 = NO_NETWORK;
-export let exitNetwork: u32 = NO_NETWORK;
+export let egressNetwork: u32 = NO_NETWORK;
 let lastHigh: u64 = 0;
 let lastLow: u64 = 0;
 
@@ -85,13 +85,13 @@ export function findNetworks(isIpv6: bool, high: u64, low: u64): void {
   lastHigh = high;
   lastLow = low;
   routedNetwork = NO_NETWORK;
-  exitNetwork = NO_NETWORK;
+  egressNetwork = NO_NETWORK;
   // Backwards, so that the first one stays.
   for (let network = load<u32>(STATE_GATEWAYS); network-- != 0;) {
     const row = rowAt(network, isIpv6);
     if (!gatewayCovers(row, high, low)) continue;
     if (gatewayHas(row, GATEWAY_ROUTED)) routedNetwork = network;
-    if (gatewayHas(row, GATEWAY_EXIT)) exitNetwork = network;
+    if (gatewayHas(row, GATEWAY_EGRESS)) egressNetwork = network;
   }
 }
 
@@ -113,7 +113,7 @@ export function gatewayPut(network: u32, prefix: u32, address: usize, flags: u32
   // Rows are put again and again. What is known about the holder stays valid while the address and its reservation do.
   const isSameAddress = high == gatewayHigh(row) && low == gatewayLow(row);
   if (!isSameAddress || (load<u32>(row) ^ flags) & GATEWAY_RESERVED) memory.fill(row, 0, GATEWAY_SIZE);
-  store<u32>(row, (flags & (GATEWAY_EXIT | GATEWAY_RESERVED | GATEWAY_ROUTED)) | GATEWAY_USED);
+  store<u32>(row, (flags & (GATEWAY_EGRESS | GATEWAY_RESERVED | GATEWAY_ROUTED)) | GATEWAY_USED);
   store<u64>(row, maskOf(min(bits, 64)), MASK);
   store<u64>(row, maskOf(bits > 64 ? bits - 64 : 0), MASK + 8);
   store<u64>(row, high, ADDRESS);

@@ -18,7 +18,7 @@ export const NEIGHBOUR_LOCAL: u32 = 2;
 /** It advertises itself as a router: an answer that lacks the R flag would unmake it (RFC 4861 §7.2.5). */
 export const NEIGHBOUR_ROUTER: u32 = 4;
 /** Of a commanded row: its owner was last seen to have the address, and may have gone since. */
-export const NEIGHBOUR_UNSURE: u32 = 8;
+export const NEIGHBOUR_STALE: u32 = 8;
 
 const MASK: u32 = NEIGHBOUR_SLOTS - 1;
 const HASH_SHIFT: u64 = 64 - 18;
@@ -27,9 +27,9 @@ const NEIGHBOUR_LIMIT: u32 = NEIGHBOUR_SLOTS / 2;
 const OWNER: usize = 16;
 const FLAGS: usize = 24;
 const PORT: usize = 26;
-const TOLD: usize = 28;
+const REPORTED: usize = 28;
 /** A dispute over one address concerns control no more often. */
-const TELL_MS: u32 = 100;
+const REPORT_INTERVAL_MS: u32 = 100;
 
 /** The high half of every IPv4-mapped address, and what stands before the four bytes in the low half. */
 export const MAPPED_HIGH: u64 = 0;
@@ -69,8 +69,8 @@ export function neighbourIsRouter(entry: usize): bool {
   return ((load<u16>(entry, FLAGS) as u32) & NEIGHBOUR_ROUTER) != 0;
 }
 
-export function neighbourIsUnsure(entry: usize): bool {
-  return ((load<u16>(entry, FLAGS) as u32) & NEIGHBOUR_UNSURE) != 0;
+export function neighbourIsStale(entry: usize): bool {
+  return ((load<u16>(entry, FLAGS) as u32) & NEIGHBOUR_STALE) != 0;
 }
 
 export function neighbourSetRouter(entry: usize): void {
@@ -94,9 +94,9 @@ function homeOf(entry: usize): u32 {
 }
 
 /** Control is to hear that somebody here uses the address of this commanded row. False: it has just been told. */
-export function neighbourTell(entry: usize): bool {
-  if (nowMs() - load<u32>(entry, TOLD) < TELL_MS) return false;
-  store<u32>(entry, nowMs(), TOLD);
+export function neighbourMayReport(entry: usize): bool {
+  if (nowMs() - load<u32>(entry, REPORTED) < REPORT_INTERVAL_MS) return false;
+  store<u32>(entry, nowMs(), REPORTED);
   return true;
 }
 
@@ -119,7 +119,7 @@ export function neighbourSet(entry: usize, mac: u64, flags: u32, port: u32): voi
   store<u64>(entry, ((neighbourNetwork(entry) as u64) << 48) | mac, OWNER);
   store<u16>(entry, (flags | NEIGHBOUR_USED) as u16, FLAGS);
   store<u16>(entry, port as u16, PORT);
-  store<u32>(entry, nowMs() - TELL_MS, TOLD);
+  store<u32>(entry, nowMs() - REPORT_INTERVAL_MS, REPORTED);
   if (flags & NEIGHBOUR_LOCAL) portCount(port, PORT_IPS, 1);
 }
 

@@ -36,7 +36,7 @@ export const PEER_TX_BYTES: u32 = 88;
 export const PEER_LEARNT_ROWS: usize = 96;
 export const PEER_SESSION: usize = 100;
 const PEER_NEXT: usize = 104;
-const PEER_MARK: usize = 108;
+const PEER_RELAY_HEADER: usize = 108;
 const PEER_RELAY_ID: usize = 112;
 const PEER_NETWORKS: usize = 116;
 
@@ -68,7 +68,7 @@ export function peerMaxPayload(peer: u32): u32 {
 }
 
 /** Where the sockaddr lies that the peer's datagrams go to: its own or its relay's. */
-export function peerName(peer: u32): usize {
+export function peerSockaddr(peer: u32): usize {
   return load<u32>(peerAt(peer), PEER_NEXT);
 }
 
@@ -78,12 +78,12 @@ export function nameLength(name: usize): u32 {
 }
 
 /** To be set in the first four bytes of each datagram to the peer; 0: it is reached directly. */
-export function peerMark(peer: u32): u32 {
-  return load<u32>(peerAt(peer), PEER_MARK);
+export function peerRelayHeader(peer: u32): u32 {
+  return load<u32>(peerAt(peer), PEER_RELAY_HEADER);
 }
 
 export function peerIsRelayed(peer: u32): bool {
-  return peerMark(peer) != 0;
+  return peerRelayHeader(peer) != 0;
 }
 
 export function peerRelayId(peer: u32): u32 {
@@ -200,7 +200,7 @@ function leaveRelay(relay: u32): void {
 
 function setRelay(peer: u32, next: u32, mark: u32): void {
   store<u32>(peerAt(peer), peerAt(next) as u32, PEER_NEXT);
-  store<u32>(peerAt(peer), mark, PEER_MARK);
+  store<u32>(peerAt(peer), mark, PEER_RELAY_HEADER);
 }
 
 /**

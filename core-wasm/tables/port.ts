@@ -1,5 +1,5 @@
 /**
- * Ports: one TAP each, member of one network.
+ * Ports: one TAP each, backend of one network.
  *
  *   u32 flags @0 · u32 network @4 · u32 next port of the network + 1 @8 · u32 MAC quota @12 · u32 MACs @16 · u32 IPs @20
  *   bucket: learning @24 · bucket: unknown unicast @32 · bucket: broadcast and multicast @40
@@ -15,7 +15,7 @@ import {
   config,
   nowSeconds,
 } from '../memory/config';
-import { fill } from '../memory/bucket';
+import { fillBucket } from '../memory/bucket';
 
 /** Frames whose destination is behind the same port go back out of it (macvlan in vepa or private mode). */
 export const PORT_REFLECT: u32 = 1;
@@ -34,7 +34,7 @@ export const PORT_LEARN_BUCKET: usize = 24;
 export const PORT_UNKNOWN_BUCKET: usize = 32;
 export const PORT_STORM_BUCKET: usize = 40;
 export const PORT_TOO_BIG_BUCKET: usize = 48;
-const PORT_TOLD: usize = 56;
+const PORT_REPORTED: usize = 56;
 const PORT_NETWORK: usize = 4;
 const PORT_NEXT: usize = 8;
 
@@ -59,8 +59,8 @@ export function portNetwork(port: u32): u32 {
 }
 
 /** Control is to hear of a refusal of this kind, 0 to 3. False: it was told in this second. */
-export function portTell(port: u32, kind: u32): bool {
-  const at = portAt(port) + PORT_TOLD + (kind << 1);
+export function portMayReport(port: u32, kind: u32): bool {
+  const at = portAt(port) + PORT_REPORTED + (kind << 1);
   const second = nowSeconds() as u16;
   if (load<u16>(at) == second) return false;
   store<u16>(at, second);
@@ -90,10 +90,10 @@ export function portPut(port: u32, network: u32, quota: u32, flags: u32): bool {
   if (portExists(port)) {
     if (portNetwork(port) != network) unlink(port);
   } else {
-    fill(at + PORT_LEARN_BUCKET, config(CONFIG_LEARN_PPS));
-    fill(at + PORT_UNKNOWN_BUCKET, config(CONFIG_UNKNOWN_PPS));
-    fill(at + PORT_STORM_BUCKET, config(CONFIG_BROADCAST_PPS));
-    fill(at + PORT_TOO_BIG_BUCKET, config(CONFIG_TOO_BIG_PPS));
+    fillBucket(at + PORT_LEARN_BUCKET, config(CONFIG_LEARN_PPS));
+    fillBucket(at + PORT_UNKNOWN_BUCKET, config(CONFIG_UNKNOWN_PPS));
+    fillBucket(at + PORT_STORM_BUCKET, config(CONFIG_BROADCAST_PPS));
+    fillBucket(at + PORT_TOO_BIG_BUCKET, config(CONFIG_TOO_BIG_PPS));
   }
   if (!portExists(port) || portNetwork(port) != network) link(port, network);
   store<u32>(at, (flags & (PORT_REFLECT | PORT_OFFLOAD | PORT_USO)) | PORT_USED);

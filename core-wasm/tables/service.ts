@@ -1,8 +1,8 @@
 /**
- * Services: an address, all of it or one protocol and port, that stands for the containers in its list of members (member.ts).
+ * Services: an address, all of it or one protocol and port, that stands for the containers in its list of backends (backend.ts).
  *
  *   u8[16] address @0, IPv4 mapped · u32 network + 1 @16, 0: free · u32 protocol << 16 | port @20, 0 in either: all
- *   u32 next of the same key @24, next of the same address @28, first member @32: index + 1 · u64 flows so far @40
+ *   u32 next of the same key @24, next of the same address @28, first backend @32: index + 1 · u64 flows so far @40
  *   u32 flows that are open @48 (count-flows.ts)
  */
 import {
@@ -14,7 +14,7 @@ import {
   SERVICE_SIZE,
 } from '../memory/layout';
 import { hash, hashMore } from '../memory/bytes';
-import { balancedExist } from './flow';
+import { balancedFlowsExist } from './flow';
 import { gatewayCovers, gatewayOf } from './gateway';
 import { isMapped } from './neighbour';
 import { NETWORK_SERVICES, networkAt, networkCount, networkExists } from './network';
@@ -23,12 +23,12 @@ const NETWORK: usize = 16;
 const PORT: usize = 20;
 const NEXT_OF_KEY: usize = 24;
 const NEXT_OF_ADDRESS: usize = 28;
-export const SERVICE_MEMBERS: usize = 32;
+export const SERVICE_BACKENDS: usize = 32;
 export const SERVICE_FLOWS: usize = 40;
 export const SERVICE_OPEN: usize = 48;
 
 /** fd8e:6f76:6c64, as a little-endian load sees it. */
-const KEPT_HIGH: u64 = 0x646c766f8efd;
+const VIRTUAL_PREFIX_IPV6: u64 = 0x646c766f8efd;
 /** No protocol and port has this key. */
 const ANY_PORT: u32 = 0xffffffff;
 
@@ -78,14 +78,14 @@ export function serviceFind(network: u32, high: u64, low: u64, protocol: u32, po
 }
 
 /** Addresses of this kind are kept for services, whether there is one now or not: 240.0.0.0/4 and fd8e:6f76:6c64::/48. */
-function isKept(high: u64, low: u64): bool {
+function isVirtualRange(high: u64, low: u64): bool {
   if (isMapped(high, low)) return ((low >> 32) & 0xf0) == 0xf0 && low >> 32 != 0xffffffff;
-  return (high & 0xffffffffffff) == KEPT_HIGH;
+  return (high & 0xffffffffffff) == VIRTUAL_PREFIX_IPV6;
 }
 
 /** The network has services, or clients of some that are no more. */
-export function networkIsServed(network: u32): bool {
-  return load<u32>(networkAt(network), NETWORK_SERVICES) != 0 || balancedExist();
+export function networkUsesServices(network: u32): bool {
+  return load<u32>(networkAt(network), NETWORK_SERVICES) != 0 || balancedFlowsExist();
 }
 
 /** False: `isServiceAddress` need not be asked, which costs packets to anywhere else some nanoseconds. */
@@ -95,10 +95,10 @@ export function mayBeService(network: u32, high: u64, low: u64): bool {
 
 /** The address is one of services, and not in the network's own subnet. */
 export function isServiceAddress(network: u32, high: u64, low: u64): bool {
-  if (isKept(high, low)) {
+  if (isVirtualRange(high, low)) {
     if (network == HOST_NETWORK) return true;
     const gateway = gatewayOf(network, !isMapped(high, low));
-    if (gateway ? !gatewayCovers(gateway, high, low) : networkIsServed(network)) return true;
+    if (gateway ? !gatewayCovers(gateway, high, low) : networkUsesServices(network)) return true;
   }
   if (load<u32>(networkAt(network), NETWORK_SERVICES) == 0) return false;
   return find(network, high, low, ANY_PORT, NEXT_OF_ADDRESS) != 0;
@@ -116,7 +116,7 @@ function unlink(row: usize, port: u32, next: usize): void {
   store<u32>(at, load<u32>(row + next));
 }
 
-/** Makes or changes a service; its members stay. `ip`: 16 bytes. False: out of range. */
+/** Makes or changes a service; its backends stay. `ip`: 16 bytes. False: out of range. */
 export function servicePut(service: u32, network: u32, ip: usize, protocol: u32, port: u32): bool {
   if (service >= SERVICE_MAX || protocol > 0xff || port > 0xffff) return false;
   if (!networkExists(network) && network != HOST_NETWORK) return false;
@@ -138,7 +138,7 @@ function leave(row: usize): void {
   networkCount(serviceNetwork(row), NETWORK_SERVICES, -1);
 }
 
-/** Forgets a service whose members are gone. */
+/** Forgets a service whose backends are gone. */
 export function serviceForget(service: u32): void {
   leave(serviceAt(service));
   memory.fill(serviceAt(service), 0, SERVICE_SIZE);

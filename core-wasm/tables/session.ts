@@ -26,7 +26,7 @@ const INDEX: usize = 16;
 const REMOTE: usize = 20;
 const PEER: usize = 24;
 const FLAGS: usize = 28;
-export const SESSION_SEALED: u32 = 32;
+export const SESSION_SENT: u32 = 32;
 export const SESSION_HIGHEST: u32 = 40;
 
 const USED: u32 = 1;
@@ -34,7 +34,7 @@ const USED: u32 = 1;
 const HEARD: u32 = 2;
 
 /** Far below where a counter could come round, and below what GCM bears; control makes a new session long before. */
-const SEALED_MAX: u64 = 1 << 36;
+const SENT_MAX: u64 = 1 << 36;
 
 function sessionAt(session: u32): usize {
   return SESSION_BASE + session * SESSION_SIZE;
@@ -52,11 +52,11 @@ export function sessionPeer(session: u32): u32 {
   return load<u32>(sessionAt(session), PEER);
 }
 
-export function openHandle(session: u32): f64 {
+export function decryptHandle(session: u32): f64 {
   return load<f64>(sessionAt(session));
 }
 
-export function sealHandle(session: u32): f64 {
+export function encryptHandle(session: u32): f64 {
   return load<f64>(sessionAt(session), 8);
 }
 
@@ -65,16 +65,16 @@ export function remoteIndex(session: u32): u32 {
 }
 
 /** The next counter. */
-export function sealedSoFar(session: u32): u64 {
-  return load<u64>(sessionAt(session), SESSION_SEALED);
+export function nextCounter(session: u32): u64 {
+  return load<u64>(sessionAt(session), SESSION_SENT);
 }
 
 /** Takes `datagrams` counters; false: there are no more. */
 export function takeCounters(session: u32, datagrams: u32): bool {
   const at = sessionAt(session);
-  const sealed = load<u64>(at, SESSION_SEALED) + (datagrams as u64);
-  if (sealed > SEALED_MAX) return false;
-  store<u64>(at, sealed, SESSION_SEALED);
+  const sent = load<u64>(at, SESSION_SENT) + (datagrams as u64);
+  if (sent > SENT_MAX) return false;
+  store<u64>(at, sent, SESSION_SENT);
   return true;
 }
 
@@ -83,7 +83,7 @@ export function mayReceive(session: u32, counter: u64): bool {
 }
 
 /** Enters the counter of an opened datagram; false: it was there before. */
-export function received(session: u32, counter: u64): bool {
+export function acceptCounter(session: u32, counter: u64): bool {
   const at = sessionAt(session);
   const highest = load<u64>(at, SESSION_HIGHEST);
   if (!isFresh(session, highest, counter)) return false;
@@ -92,7 +92,7 @@ export function received(session: u32, counter: u64): bool {
 }
 
 /** True once: at the first datagram. */
-export function isFirstHeard(session: u32): bool {
+export function markFirstReceived(session: u32): bool {
   const at = sessionAt(session);
   const flags = load<u32>(at, FLAGS);
   store<u32>(at, flags | HEARD, FLAGS);

@@ -22,7 +22,7 @@ for (const { version, own, gateway, prefix, outside } of FAMILIES) {
     udp({ version, to: ROUTER, source: own, destination, payload: pattern(20) }).frame;
 
   const setUp = () => {
-    const h = router({ flags: ['GATEWAY_EXIT'] });
+    const h = router({ flags: ['GATEWAY_EGRESS'] });
     /** Sends a frame after some time, and says what becomes of it. */
     const send = (afterMs: number, frame: Uint8Array): string[] => {
       h.pass(afterMs);
@@ -45,7 +45,7 @@ for (const { version, own, gateway, prefix, outside } of FAMILIES) {
     sub.same(send(0, request), ['asked']);
     sub.same(send(250, request), ['asked'], 'a reply may still come');
     sub.same(send(750, request), ['answered']);
-    putGateway(h, NET, gateway, prefix, ['GATEWAY_EXIT']);
+    putGateway(h, NET, gateway, prefix, ['GATEWAY_EGRESS']);
     sub.same(send(0, request), ['answered'], 'the same row changes nothing');
     sub.same(send(0, packetTo(outside)), ['host']);
     sub.same(send(2_000, packetTo(outside)), ['asked', 'host'], 'it keeps looking for a router');

@@ -29,8 +29,8 @@ const PART_BYTES = 1400;
 function host(other: string): Harness {
   const h = new Harness('debug');
   h.network(NET, VNI);
-  putGateway(h, NET, '10.42.0.1', 16, ['GATEWAY_EXIT', 'GATEWAY_RESERVED']);
-  putGateway(h, NET, 'fd42::1', 64, ['GATEWAY_EXIT', 'GATEWAY_RESERVED']);
+  putGateway(h, NET, '10.42.0.1', 16, ['GATEWAY_EGRESS', 'GATEWAY_RESERVED']);
+  putGateway(h, NET, 'fd42::1', 64, ['GATEWAY_EGRESS', 'GATEWAY_RESERVED']);
   h.port(h.constant('HOST_PORT'), h.constant('HOST_NETWORK'));
   h.peer(PEER, other);
   h.flood(NET, PEER);

@@ -23,7 +23,7 @@ import {
 } from '../model/router.ts';
 import type { RouterSpec } from '../model/router.ts';
 
-const ROUTED = ['GATEWAY_EXIT', 'GATEWAY_RESERVED', 'GATEWAY_ROUTED'];
+const ROUTED = ['GATEWAY_EGRESS', 'GATEWAY_RESERVED', 'GATEWAY_ROUTED'];
 const VXLAN = 8;
 
 for (const family of FAMILIES) {
@@ -85,7 +85,7 @@ for (const family of FAMILIES) {
   });
 
   test('not unless both are routed, nor by way of the host', async (sub) => {
-    const open = ['GATEWAY_EXIT', 'GATEWAY_RESERVED'];
+    const open = ['GATEWAY_EGRESS', 'GATEWAY_RESERVED'];
     const cases: Record<string, RouterSpec> = {
       neither: {},
       'this one': { flags: ROUTED, otherFlags: open },
@@ -108,7 +108,7 @@ for (const family of FAMILIES) {
     say();
     change(ROUTED);
     sub.same(say(), [1, 0]);
-    change(['GATEWAY_EXIT']);
+    change(['GATEWAY_EGRESS']);
     sub.same(say(), [0, 1], 'refused');
     change(ROUTED);
     say();

@@ -22,7 +22,7 @@ for (const family of FAMILIES) {
   void t.test(
     `IPv${version}: only traffic from an encrypted network to the subnet is refused`,
     async (sub) => {
-      for (const flags of [['GATEWAY_EXIT'], ['GATEWAY_EXIT', 'GATEWAY_ROUTED']]) {
+      for (const flags of [['GATEWAY_EGRESS'], ['GATEWAY_EGRESS', 'GATEWAY_ROUTED']]) {
         const h = router({ flags });
         const leaves = (destination: string): boolean => {
           send(h, destination);

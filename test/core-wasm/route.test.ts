@@ -154,7 +154,7 @@ for (const family of FAMILIES) {
     const h = router();
     h.command('GATEWAY_DEL', { a: NET });
     const other = version === 4 ? 'fd42::1' : '10.42.0.1';
-    putGateway(h, NET, other, version === 4 ? 64 : 16, ['GATEWAY_EXIT', 'GATEWAY_RESERVED']);
+    putGateway(h, NET, other, version === 4 ? 64 : 16, ['GATEWAY_EGRESS', 'GATEWAY_RESERVED']);
     h.tap(0, vnet(), packet({ destination: outside }));
     sub.same(h.outs(), []);
     sub.equal(h.drops('not-routed'), 1);

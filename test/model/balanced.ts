@@ -44,12 +44,12 @@ export interface MemberSpec {
 
 export function putMember(h: Harness, member: number, address: string, spec: MemberSpec = {}): boolean {
   const { service = 0, network = NET, port = 0, isDraining = false } = spec;
-  const flags = isDraining ? h.constant('MEMBER_DRAINING') : 0;
-  return h.command('MEMBER_PUT', { a: service, b: member, c: network, d: port, ip: ip(address), flags });
+  const flags = isDraining ? h.constant('BACKEND_DRAINING') : 0;
+  return h.command('BACKEND_PUT', { a: service, b: member, c: network, d: port, ip: ip(address), flags });
 }
 
 export const dropMember = (h: Harness, member: number, service = 0): boolean =>
-  h.command('MEMBER_DEL', { a: service, b: member });
+  h.command('BACKEND_DEL', { a: service, b: member });
 
 /** The addresses of `REMOTES` are on the other host. */
 export function putRemotes(h: Harness): void {

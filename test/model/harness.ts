@@ -124,7 +124,7 @@ export class Harness {
 
   /** A network whose frames go, and are taken, sealed only. */
   sealedNetwork(network: number, vni: number): boolean {
-    return this.command('NETWORK_PUT', { a: network, b: vni, flags: this.constant('NETWORK_SEALED') });
+    return this.command('NETWORK_PUT', { a: network, b: vni, flags: this.constant('NETWORK_ENCRYPTED') });
   }
 
   /** A session with a peer; `handle` is what the cipher knows its keys by. */
@@ -195,7 +195,7 @@ export class Harness {
   /** One datagram, or a run of them that UDP_GRO merged; `open` does what is to be done before fromTunnel. */
   tunnel(from: string, data: Uint8Array, segment?: number, open?: (messages: number) => void): void {
     this.receive(0, from, data, segment);
-    if (open === undefined) this.core.exports.queueSealed(1);
+    if (open === undefined) this.core.exports.queueEncrypted(1);
     else open(1);
     this.#written.length = 0;
     while (this.core.exports.fromTunnel(1) === 1) {

@@ -87,7 +87,7 @@ export function bind(h: Harness, port: number, own: string, addresses: readonly 
 /** All ports are bound, and there is a link to the host. */
 export function router(spec: RouterSpec = {}): Harness {
   const h = new Harness(spec.build ?? 'debug');
-  const flags = spec.flags ?? ['GATEWAY_EXIT', 'GATEWAY_RESERVED'];
+  const flags = spec.flags ?? ['GATEWAY_EGRESS', 'GATEWAY_RESERVED'];
   h.network(NET, 7);
   h.network(OTHER, 8);
   h.peer(PEER, '192.0.2.7');

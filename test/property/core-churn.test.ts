@@ -109,7 +109,7 @@ class Churn {
       this.h.command('GATEWAY_DEL', { a: network });
       return;
     }
-    const flags = ['GATEWAY_EXIT', 'GATEWAY_RESERVED', 'GATEWAY_ROUTED'].filter(() => this.#roll(2) === 0);
+    const flags = ['GATEWAY_EGRESS', 'GATEWAY_RESERVED', 'GATEWAY_ROUTED'].filter(() => this.#roll(2) === 0);
     const [address, prefix] =
       this.#roll(2) === 0 ? ([`10.42.0.${200 + network}`, 24] as const) : (['fd00::fe', 64] as const);
     must(
@@ -231,7 +231,7 @@ class Churn {
 
   #flush(): void {
     this.h.reset();
-    this.h.core.exports.sealReset();
+    this.h.core.exports.encryptReset();
   }
 
   /** A broadcast that no table can answer, compared with the model. */

@@ -119,7 +119,7 @@ function bench(build: 'release' | 'debug'): Harness {
   h.command('BINDING_PUT', { a: 4, b: 2, mac: mac(MAC_A) });
   h.port(c('HOST_PORT'), c('HOST_NETWORK'));
   for (const [address, prefix] of GATEWAYS)
-    putGateway(h, 1, address, prefix, ['GATEWAY_EXIT', 'GATEWAY_ROUTED']);
+    putGateway(h, 1, address, prefix, ['GATEWAY_EGRESS', 'GATEWAY_ROUTED']);
   h.sealedNetwork(2, SEALED_VNI);
   h.port(3, 2);
   h.flood(2, 1);
@@ -181,7 +181,7 @@ function checkPointers(h: Harness): void {
 
 function feed(h: Harness, entry: 'tap' | 'tunnel', dice: Dice, input: Input): void {
   h.reset();
-  h.core.exports.sealReset();
+  h.core.exports.encryptReset();
   if (entry === 'tap') {
     const port = dice.roll(6);
     h.tap(port === 5 ? h.constant('HOST_PORT') : port, input.bytes, new Uint8Array());
@@ -189,7 +189,7 @@ function feed(h: Harness, entry: 'tap' | 'tunnel', dice: Dice, input: Input): vo
     const from = dice.roll(2) === 0 ? '192.0.2.1' : '192.0.2.2';
     const segment = input.segment === 0 ? undefined : input.segment;
     h.tunnel(from, input.bytes.subarray(0, 65_536), segment, (messages) =>
-      open(h, dice, h.core.exports.queueSealed(messages)),
+      open(h, dice, h.core.exports.queueEncrypted(messages)),
     );
   }
   must(h.imbalance() === 0, 'a frame without a verdict');
@@ -201,9 +201,9 @@ function feed(h: Harness, entry: 'tap' | 'tunnel', dice: Dice, input: Input): vo
 /** A cipher that finds most tags right, whatever they are: the plaintext is as hostile as the rest. */
 function open(h: Harness, dice: Dice, jobs: number): void {
   for (let i = 0; i < jobs; i++) {
-    const at = h.constant('OPEN_TABLE') + i * h.constant('JOB_SIZE');
+    const at = h.constant('DECRYPT_TABLE') + i * h.constant('JOB_SIZE');
     if (h.core.view.getFloat64(at, true) === 0 || dice.roll(4) === 0) continue;
-    h.core.view.setUint32(at + h.constant('OPEN_STATUS'), h.constant('OPEN_OK'), true);
+    h.core.view.setUint32(at + h.constant('DECRYPT_STATUS'), h.constant('DECRYPT_OK'), true);
   }
 }
 

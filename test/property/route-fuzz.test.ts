@@ -16,7 +16,7 @@ import type { Family } from '../model/router.ts';
 const INPUTS = Number(process.env['FUZZ_INPUTS'] ?? 8_000);
 const SEED = Number(process.env['FUZZ_SEED'] ?? 20261222);
 const CHECK_EVERY = 500;
-const FLAGS = ['GATEWAY_EXIT', 'GATEWAY_RESERVED', 'GATEWAY_ROUTED'];
+const FLAGS = ['GATEWAY_EGRESS', 'GATEWAY_RESERVED', 'GATEWAY_ROUTED'];
 /** A port that may send from any address. */
 const OPEN = 4;
 const L3 = 14;

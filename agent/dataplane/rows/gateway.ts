@@ -7,7 +7,7 @@ export const gatewayRows: RowKind<'gateway-put' | 'gateway-del'> = {
   encode: {
     'gateway-put': ({ network, subnet, address, isReserved, hasExit, isRouted }, code) => {
       const flags =
-        (hasExit ? code('GATEWAY_EXIT') : 0) |
+        (hasExit ? code('GATEWAY_EGRESS') : 0) |
         (isReserved ? code('GATEWAY_RESERVED') : 0) |
         (isRouted === true ? code('GATEWAY_ROUTED') : 0);
       const prefix = Number(subnet.slice(subnet.indexOf('/') + 1));

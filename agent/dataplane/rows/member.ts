@@ -5,10 +5,10 @@ import type { RowKind } from './kind.ts';
 export const memberRows: RowKind<'member-put' | 'member-del'> = {
   encode: {
     'member-put': ({ service, member, network, ip, port, isDraining }, code) => {
-      const flags = isDraining ? code('MEMBER_DRAINING') : 0;
-      return { op: code('OP_MEMBER_PUT'), flags, a: service, b: member, c: network, d: port, ip };
+      const flags = isDraining ? code('BACKEND_DRAINING') : 0;
+      return { op: code('OP_BACKEND_PUT'), flags, a: service, b: member, c: network, d: port, ip };
     },
-    'member-del': ({ service, member }, code) => ({ op: code('OP_MEMBER_DEL'), a: service, b: member }),
+    'member-del': ({ service, member }, code) => ({ op: code('OP_BACKEND_DEL'), a: service, b: member }),
   },
   key: ({ service, member }) => service * 256 + member,
   follow: dropRowsOf,

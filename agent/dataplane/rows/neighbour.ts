@@ -7,7 +7,7 @@ export const neighbourRows: RowKind<'neighbour-put' | 'neighbour-del'> = {
     'neighbour-put': ({ network, ip, mac, isSure }, code) => {
       return {
         op: code('OP_NEIGHBOUR_PUT'),
-        flags: isSure ? 0 : code('NEIGHBOUR_UNSURE'),
+        flags: isSure ? 0 : code('NEIGHBOUR_STALE'),
         a: network,
         ip,
         mac,

@@ -4,7 +4,7 @@ export const networkRows: RowKind<'network-put' | 'network-del'> = {
   encode: {
     'network-put': ({ network, vni, suppress, sealed }, code) => ({
       op: code('OP_NETWORK_PUT'),
-      flags: (suppress ? code('NETWORK_SUPPRESS') : 0) | (sealed ? code('NETWORK_SEALED') : 0),
+      flags: (suppress ? code('NETWORK_SUPPRESS') : 0) | (sealed ? code('NETWORK_ENCRYPTED') : 0),
       a: network,
       b: vni,
     }),

@@ -162,7 +162,7 @@ void t.test('of a run that was sent in part the rest is accounted for', async (s
   sub.equal(h.drops('send-busy'), 12, 'or all of it');
   sub.equal(h.counter('to-tunnel-bytes'), 8 * (60 + HEADERS));
   sub.equal(h.imbalance(), 0);
-  sub.equal(h.core.exports.spreadRun(9, 0), 0);
+  sub.equal(h.core.exports.splitRun(9, 0), 0);
   h.core.exports.singleFailed(9, 0, 0, 1);
   h.core.exports.singleFailed(tableOf(h), 0, 99, 1);
   sub.equal(h.imbalance(), 0);

@@ -18,7 +18,7 @@ const RUN = 50;
 
 const plain = (to: string, from = MAC_A): Uint8Array => ethernet(to, from, 0x88b5, pattern(50));
 
-/** The format of core-wasm/rings/sealed.ts, written a second time. */
+/** The format of core-wasm/rings/encrypted.ts, written a second time. */
 function reference(key: Uint8Array, index: number, counter: bigint, text: Uint8Array): Uint8Array {
   const header = concat(Uint8Array.of(4, 0, 0, 0), u32(index));
   const wire = Buffer.alloc(8);
@@ -212,7 +212,7 @@ for (const build of ['release', 'debug'] as const) {
 
   void t.test(`${build}: counters end far below where they could come round`, async (sub) => {
     const { a } = sealedPair(build);
-    const sealed = a.h.constant('SESSION_BASE') + a.h.constant('SESSION_SEALED');
+    const sealed = a.h.constant('SESSION_BASE') + a.h.constant('SESSION_SENT');
     a.h.core.view.setBigUint64(sealed, 2n ** 36n - 1n, true);
     a.h.tap(0, vnet(), plain(MAC_B));
     sub.equal(a.h.counter('sealed'), 1, 'the last one');

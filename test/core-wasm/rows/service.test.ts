@@ -15,7 +15,7 @@ function core(build: 'release' | 'debug'): Harness {
 const putService = (h: Harness, service: number, network = NET, key = 0): boolean =>
   h.command('SERVICE_PUT', { a: service, b: network, c: key, ip: ip('240.7.0.9') });
 const putMember = (h: Harness, service: number, member: number, network = NET, port = 0): boolean =>
-  h.command('MEMBER_PUT', { a: service, b: member, c: network, d: port, ip: ip('10.42.0.5') });
+  h.command('BACKEND_PUT', { a: service, b: member, c: network, d: port, ip: ip('10.42.0.5') });
 
 for (const build of ['release', 'debug'] as const) {
   void t.test(`${build}: what is out of range or has no owner is refused`, async (sub) => {
@@ -28,10 +28,10 @@ for (const build of ['release', 'debug'] as const) {
     sub.notOk(putMember(h, 0, MEMBERS));
     sub.notOk(putMember(h, 0, 0, 9));
     sub.notOk(putMember(h, 0, 0, NET, 0x1_0000));
-    sub.notOk(h.command('MEMBER_DEL', { a: h.constant('SERVICE_MAX') }));
+    sub.notOk(h.command('BACKEND_DEL', { a: h.constant('SERVICE_MAX') }));
     sub.notOk(h.command('SERVICE_DEL', { a: h.constant('SERVICE_MAX') }));
     for (let i = 0; i < 2; i++) {
-      sub.ok(h.command('MEMBER_DEL', { a: 0, b: 0 }));
+      sub.ok(h.command('BACKEND_DEL', { a: 0, b: 0 }));
       sub.ok(h.command('SERVICE_DEL', { a: 0 }));
     }
   });
@@ -47,7 +47,7 @@ for (const build of ['release', 'debug'] as const) {
     putService(h, full);
     sub.notOk(putMember(h, full, 0));
     sub.ok(putMember(h, 3, 7, NET, 80), 'a row that is there can change');
-    h.command('MEMBER_DEL', { a: 3, b: 7 });
+    h.command('BACKEND_DEL', { a: 3, b: 7 });
     sub.ok(putMember(h, full, 0));
     sub.notOk(putMember(h, full, 1));
     h.command('SERVICE_DEL', { a: 5 });

@@ -147,7 +147,7 @@ for (const build of ['release', 'debug'] as const) {
       arp({ senderIp: '10.42.0.1', targetIp: '10.42.0.2' }),
       ndp({ ...SOLICITED, source: 'fd00::1', type: 135, target: 'fd00::2', option: MAC_A }),
     ];
-    const flags = h.constant('NEIGHBOUR_UNSURE');
+    const flags = h.constant('NEIGHBOUR_STALE');
     for (const text of ['10.42.0.2', 'fd00::2'])
       h.command('NEIGHBOUR_PUT', { a: NET, ip: ip(text), mac: mac(MAC_B), flags });
     for (const question of questions) {

@@ -109,7 +109,7 @@ const REMOTE = '02:00:00:00:00:77';
 
 void t.test('a machine that has the address that the user chose is the gateway', async (sub) => {
   for (const { version, own, gateway, outside } of FAMILIES) {
-    const h = router({ flags: ['GATEWAY_EXIT'] });
+    const h = router({ flags: ['GATEWAY_EGRESS'] });
     h.fdb(NET, mac(REMOTE), PEER);
     h.command('NEIGHBOUR_PUT', { a: NET, ip: ip(gateway), mac: mac(REMOTE) });
     const question =

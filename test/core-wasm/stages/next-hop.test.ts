@@ -138,7 +138,7 @@ for (const family of FAMILIES) {
   void t.test(
     `IPv${version}: where a machine of the user is the gateway, nothing is asked in its name`,
     async (sub) => {
-      const h = bench(['GATEWAY_EXIT']);
+      const h = bench(['GATEWAY_EGRESS']);
       h.fdb(NET, mac('02:00:00:00:00:77'), PEER);
       h.command('NEIGHBOUR_PUT', { a: NET, ip: ip(gateway), mac: mac('02:00:00:00:00:77') });
       send(h, silent);

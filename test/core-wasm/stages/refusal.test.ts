@@ -137,7 +137,7 @@ for (const build of ['release', 'debug'] as const) {
 
   void t.test(`${build}: an open port may say anything`, async (sub) => {
     const h = bench(build);
-    bind(h, [OWN], h.flags('BINDING_OPEN'));
+    bind(h, [OWN], h.flags('BINDING_UNGUARDED'));
     const frames = [say({}), datagram(FLOATING, 67), ethernet(BROADCAST, MAC_B, 0x88b5, pattern(46))];
     for (const frame of frames) h.tap(PORT, vnet(), frame);
     sub.equal(h.counter('delivered'), frames.length);

@@ -4,7 +4,7 @@
  *
  * SINGLE_TABLE is one struct mmsghdr[64] for the run at hand, and behind it their iovecs; the bytes stay in the arena.
  */
-import { count, drop } from '../memory/account';
+import { count, drop } from '../memory/count';
 import { COUNTER_SENT, COUNTER_TO_TUNNEL, COUNTER_TO_TUNNEL_BYTES } from '../memory/counters';
 import { SINGLE_IOVECS, SINGLE_TABLE, STATE_ADDRESS, TX_SOCKETS } from '../memory/layout';
 import { PEER_TX_FRAMES, peerCount } from '../tables/peer';
@@ -27,7 +27,7 @@ export function runPeer(table: u32, index: u32): i32 {
 }
 
 /** Lays the datagrams of a run out in SINGLE_TABLE; returns how many. */
-export function spreadRun(table: u32, index: u32): u32 {
+export function splitRun(table: u32, index: u32): u32 {
   if (runPeer(table, index) < 0) return 0;
   const record = recordAt(table, index);
   const datagrams = load<u32>(record, RECORD_DATAGRAMS);
