@@ -4,10 +4,11 @@
 import type { StateChange, StateNode } from '../../proto/state/interface.ts';
 import { headersOf } from '../../proto/pmtu/paths.ts';
 import type { RestoredEndpoint } from '../../proto/view/endpoints.ts';
-import { afterChange } from '../base/beat.ts';
 import type { LimitCounter } from '../base/limits.ts';
 import type { Log } from '../base/log.ts';
 import type { Notices } from '../base/notices.ts';
+import { unwatchAll, watchBatched } from '../base/signal.ts';
+import type { Unwatch, Watchable } from '../base/signal.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import { staticPeersOf } from '../config/static-peers.ts';
 import type { Dataplane } from '../dataplane/dataplane.ts';
@@ -17,10 +18,13 @@ import { forwardingMetrics } from './metrics.ts';
 import { Reconciler } from './reconciler.ts';
 
 const AUDIT_SECONDS = 5;
+const SAVE_SECONDS = 2;
 
 export interface ForwardingOptions {
   readonly config: RunConfig;
   readonly state: StateNode;
+  /** This feature must be the first to watch the records, because later listeners read its view. */
+  readonly records: Watchable<readonly StateChange[]>;
   readonly dataplane: Dataplane;
   readonly notices: Notices;
   readonly log: Log;
@@ -32,12 +36,12 @@ export class Forwarding implements Feature {
   readonly limitCounters: readonly LimitCounter[];
   readonly #taps: Dataplane['taps'];
   readonly #file: EndpointFile;
-  readonly #stopAudits: () => void;
+  readonly #unwatch: Unwatch;
   /** Endpoints of an earlier run. The file is not overwritten before they have been announced again. */
   #restored: readonly RestoredEndpoint[] | undefined;
-  #writtenVersion: number | undefined;
+  #isSaveDue = true;
 
-  constructor({ config, state, dataplane, notices, log }: ForwardingOptions) {
+  constructor({ config, state, records, dataplane, notices, log }: ForwardingOptions) {
     this.#taps = dataplane.taps;
     this.#file = new EndpointFile(config.stateDir, log);
     this.#restored = this.#file.read();
@@ -53,10 +57,14 @@ export class Forwarding implements Feature {
     };
     this.reconciler = new Reconciler(options, state, dataplane);
     this.limitCounters = this.reconciler.limits.counters;
-    this.#stopAudits = afterChange(
-      () => this.reconciler.version,
-      () => this.reconciler.audit(),
-      { seconds: AUDIT_SECONDS },
+    const { peers, endpoints } = this.reconciler.changed;
+    this.#unwatch = unwatchAll(
+      records.watch((changes) => this.reconciler.handleChanges(changes)),
+      watchBatched([peers, endpoints], () => this.reconciler.audit(), { seconds: AUDIT_SECONDS }),
+      watchBatched([endpoints], () => this.#save(), {
+        seconds: SAVE_SECONDS,
+        isPending: () => this.#isSaveDue,
+      }),
     );
   }
 
@@ -73,23 +81,17 @@ export class Forwarding implements Feature {
     this.#restored = undefined;
   }
 
-  handleChanges(changes: readonly StateChange[]): void {
-    this.reconciler.handleChanges(changes);
-  }
-
   prepareReload(next: RunConfig): ReloadStep {
     return { commit: () => this.reconciler.setStaticPeers(staticPeersOf(next)) };
   }
 
-  tick(): void {
-    const { reconciler } = this;
-    if (this.#restored !== undefined || reconciler.version === this.#writtenVersion) return;
-    if (this.#file.write(reconciler.announced())) this.#writtenVersion = reconciler.version;
+  close(): void {
+    this.#unwatch();
+    this.#save();
+    this.reconciler.close();
   }
 
-  close(): void {
-    this.tick();
-    this.#stopAudits();
-    this.reconciler.close();
+  #save(): void {
+    this.#isSaveDue = this.#restored !== undefined || !this.#file.write(this.reconciler.announced());
   }
 }

@@ -2,7 +2,7 @@ import type { StateChange, StateNode } from '../../proto/state/interface.ts';
 import { EndpointAnnouncer } from '../../proto/view/endpoints.ts';
 import type { RestoredEndpoint, AnnouncedEndpoint } from '../../proto/view/endpoints.ts';
 import { ForwardingView } from '../../proto/view/forwarding.ts';
-import type { DuplicateMac } from '../../proto/view/forwarding.ts';
+import type { DuplicateMac, ViewChange } from '../../proto/view/forwarding.ts';
 import { MOVE_WINDOW_MS } from '../../proto/view/move-damper.ts';
 import type { VniResolver, OwnNetwork, StaticPeer } from '../../proto/view/rows.ts';
 import { macText } from '../../proto/state/values/mac.ts';
@@ -12,6 +12,9 @@ import type { Finding } from '../base/finding.ts';
 import type { Log } from '../base/log.ts';
 import { DeadlineTimer } from '../base/deadline-timer.ts';
 import type { Notices } from '../base/notices.ts';
+import { Signal } from '../base/signal.ts';
+import type { Watchable } from '../base/signal.ts';
+import { ForwardingLimits } from './limits.ts';
 
 /**
  * Synchronizes the data path's forwarding tables with the replicated state, and announces locally learned endpoints
@@ -22,7 +25,6 @@ import type { Notices } from '../base/notices.ts';
  */
 
 type LocalEndpoint = AnnouncedEndpoint & { readonly mac: number };
-import { ForwardingLimits } from './limits.ts';
 
 export interface ReconcilerOptions {
   readonly self: string;
@@ -50,6 +52,12 @@ export class Reconciler {
     this.#announcer.handleDeadline(now);
     this.#settle();
   });
+  readonly #signals = {
+    peers: new Signal(),
+    endpoints: new Signal(),
+    names: new Signal(),
+    ports: new Signal(),
+  };
   #version = 0;
   #repairs = 0;
 
@@ -188,6 +196,11 @@ export class Reconciler {
     return this.#announcer.announced();
   }
 
+  /** Signals changes of the view after their rows were sent to the data path. */
+  get changed(): Readonly<Record<ViewChange, Watchable>> {
+    return this.#signals;
+  }
+
   /** Another number after each change of the records, networks and peers that rows follow from. */
   get version(): number {
     return this.#version;
@@ -240,6 +253,7 @@ export class Reconciler {
       else this.#dataplane.announce(event.network, event.ip, event.mac);
     }
     this.#timer.arm(Math.min(this.view.nextDeadline(), this.#announcer.nextDeadline()));
+    for (const kind of this.view.takeChangedKinds()) this.#signals[kind].emit();
   }
 
   #tellDuplicate({ vni, mac, owners }: DuplicateMac): void {

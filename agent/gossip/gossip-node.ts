@@ -7,6 +7,8 @@ import { monotonicMs } from '../base/clock.ts';
 import { formatHostPort } from '../config/address.ts';
 import type { Log } from '../base/log.ts';
 import { DeadlineTimer } from '../base/deadline-timer.ts';
+import { Signal } from '../base/signal.ts';
+import type { Unwatch } from '../base/signal.ts';
 import { isNameConflictOver } from './conflicts.ts';
 import type { JoinProblems } from './join-problems.ts';
 import type { Notices } from '../base/notices.ts';
@@ -38,9 +40,6 @@ export interface GossipNodeOptions {
   readonly log: Log;
 }
 
-/** Receives changed records, to look them up again. */
-export type ChangeListener = (changes: readonly StateChange[]) => void;
-
 /** Receives the messages of other features that hosts send each other. */
 export interface MessageListener {
   isTheirs(bytes: Uint8Array): boolean;
@@ -55,7 +54,7 @@ export class GossipNode {
   readonly #sharedAddresses: SharedAddresses;
   readonly #gate: VersionGate;
   readonly #log: Log;
-  #listener: ChangeListener | undefined;
+  readonly #records = new Signal<readonly StateChange[]>();
   readonly #messageListeners: MessageListener[] = [];
   readonly #joinWaiters = new Map<string, ((error: string | undefined) => void)[]>();
   #transport: GossipTransport | undefined;
@@ -101,10 +100,10 @@ export class GossipNode {
     return cluster;
   }
 
-  /** Changes are queued until a listener is set. */
-  onChanges(listener: ChangeListener): void {
-    this.#listener = listener;
+  /** Record changes are queued until the first listener watches them. */
+  watch(listener: (changes: readonly StateChange[]) => void): Unwatch {
     this.touch();
+    return this.#records.watch(listener);
   }
 
   onMessages(listener: MessageListener): void {
@@ -280,7 +279,7 @@ export class GossipNode {
   }
 
   #handOutChanges(): void {
-    if (this.#listener === undefined) return;
+    if (!this.#records.isWatched) return;
     const changes: StateChange[] = [];
     for (let change = this.state.pollChange(); change !== undefined; change = this.state.pollChange()) {
       changes.push(change);
@@ -289,6 +288,6 @@ export class GossipNode {
         break;
       }
     }
-    if (changes.length > 0) this.#listener(changes);
+    if (changes.length > 0) this.#records.emit(changes);
   }
 }

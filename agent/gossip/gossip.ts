@@ -1,15 +1,16 @@
 /** Cluster membership of this host: finds other hosts, joins and leaves. */
 import type { Address } from '../../proto/env.ts';
-import type { StateNode } from '../../proto/state/interface.ts';
+import type { State } from '../../proto/state/replica/state.ts';
 import { decodeMeta, encodeMeta } from '../../proto/swim/meta.ts';
 import type { OverlaydMeta } from '../../proto/swim/meta.ts';
 import { isSameAddress } from '../../proto/swim/peer.ts';
 import type { Swim } from '../../proto/swim/swim.ts';
-import { afterChange } from '../base/beat.ts';
 import { monotonicMs, wallMs } from '../base/clock.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { Log } from '../base/log.ts';
 import type { Notices } from '../base/notices.ts';
+import { unwatchAll, watchBatched } from '../base/signal.ts';
+import type { Unwatch } from '../base/signal.ts';
 import { formatHostPort, ipFamily, parseHostPort } from '../config/address.ts';
 import type { RunConfig, Seed } from '../config/run-config.ts';
 import { isTokenText } from '../config/token.ts';
@@ -19,13 +20,15 @@ import type { KeySource } from '../keyring/key-mismatch.ts';
 import type { KnownPeers } from '../store/known-peers.ts';
 import { gossipRoutes } from './api.ts';
 import { GossipNode } from './gossip-node.ts';
-import type { ChangeListener, MessageListener } from './gossip-node.ts';
+import type { MessageListener } from './gossip-node.ts';
 import { JoinProblems } from './join-problems.ts';
 import { otherMembers } from './members.ts';
 import { gossipMetrics } from './metrics.ts';
 import type { NotReady } from './readiness.ts';
 import type { JoinResult } from './schemas.ts';
 import { SeedKeeper, resolveSeeds } from './seeds.ts';
+import { openSignals } from './signals.ts';
+import type { ClusterSignals } from './signals.ts';
 
 const LEAVE_DEADLINE_MS = 2_000;
 const NOTE_SECONDS = 2;
@@ -35,9 +38,9 @@ const OTHERS_MAX = 16;
 export interface GossipOptions {
   readonly config: RunConfig;
   readonly swim: Swim;
-  readonly state: StateNode;
+  readonly state: State;
   readonly known: KnownPeers;
-  readonly keys: KeySource;
+  readonly keys: KeySource & { readonly sealing: { readonly keyring: { readonly version: number } } };
   readonly onFailure: (error: Error) => void;
   readonly notices: Notices;
   readonly log: Log;
@@ -52,11 +55,12 @@ export interface ExpectedHosts {
 
 export class Gossip implements Feature {
   readonly swim: Swim;
+  readonly changed: ClusterSignals;
   readonly joinProblems: JoinProblems;
   readonly routes;
   readonly metrics;
   readonly #node: GossipNode;
-  readonly #state: StateNode;
+  readonly #state: State;
   readonly #known: KnownPeers;
   readonly #seeds: SeedKeeper;
   /** Seed addresses except those of this host. */
@@ -64,7 +68,7 @@ export class Gossip implements Feature {
   /** No address was configured, so every address of this machine may be ours. */
   readonly #isAddrChosen: boolean;
   readonly #family: 4 | 6;
-  readonly #stopNoting: () => void;
+  readonly #unwatch: Unwatch;
   #expected: ExpectedHosts | undefined;
 
   private constructor(options: GossipOptions, node: GossipNode, joinProblems: JoinProblems) {
@@ -92,10 +96,17 @@ export class Gossip implements Feature {
       isAlone: () => this.isAlone(),
       log,
     });
-    this.#stopNoting = afterChange(
-      () => swim.version,
-      () => this.#noteMembers(),
-      { seconds: NOTE_SECONDS },
+    const { identities, revocations } = state;
+    const { signals, close } = openSignals(node, {
+      // A reload can remove the seeds of a host that is alone.
+      members: () => `${swim.version} ${this.isAlone() && this.isSettled()}`,
+      identities: () => identities.version + identities.rulesVersion + revocations.version,
+      keys: () => options.keys.sealing.keyring.version,
+    });
+    this.changed = signals;
+    this.#unwatch = unwatchAll(
+      close,
+      watchBatched([signals.members], () => this.#noteMembers(), { seconds: NOTE_SECONDS }),
     );
     const others = known.addresses.filter((address) => !isSameAddress(address, swim.self.addr));
     swim.setKnown(monotonicMs(), others);
@@ -109,11 +120,6 @@ export class Gossip implements Feature {
     const { advertiseAddr: bindAddr, gossipPort } = config;
     const node = await GossipNode.open({ ...options, bindAddr, gossipPort, joinProblems });
     return new Gossip(options, node, joinProblems);
-  }
-
-  /** Record changes are queued until a listener is set. */
-  onChanges(listener: ChangeListener): void {
-    this.#node.onChanges(listener);
   }
 
   onMessages(listener: MessageListener): void {
@@ -239,7 +245,7 @@ export class Gossip implements Feature {
 
   async close(): Promise<void> {
     this.#seeds.close();
-    this.#stopNoting();
+    this.#unwatch();
     this.#noteMembers();
     await this.#node.close();
   }

@@ -13,6 +13,7 @@ import type { MadeNetwork } from '../../proto/state/values/network.ts';
 import { monotonicMs, wallMs } from '../base/clock.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { Log } from '../base/log.ts';
+import { Signal } from '../base/signal.ts';
 import type { NetworkUpdate } from '../config/schema.ts';
 import type { NetworkRemoval, NetworkUse } from './schemas.ts';
 import { ConflictReporter } from './conflicts.ts';
@@ -49,11 +50,14 @@ const ID_BYTES = 16;
 const SHORT_ID_MIN = 8;
 
 export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isGone' | 'onChange'> {
+  /** The list of networks has changed. */
+  readonly changed = new Signal();
+  /** The networks, their conflicts or the hosts that use them may have changed. */
+  readonly resolved = new Signal();
   readonly #options: DefinitionsOptions;
   readonly #keeper: NetworkKeeper;
   readonly #reporter: ConflictReporter;
   readonly #away: AwayHosts;
-  readonly #listeners: (() => void)[] = [];
   #timer: NodeJS.Timeout | undefined;
   #isClosed = false;
   #isSoon = false;
@@ -87,7 +91,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   }
 
   onChange(listener: () => void): void {
-    this.#listeners.push(listener);
+    this.changed.watch(listener);
   }
 
   /** Rises when networks, or how hosts use them, may have changed. */
@@ -346,10 +350,11 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     this.#reporter.check(this.resolution);
     this.#away.note(this.#keeper.uses, monotonicMs());
     this.#sleep();
+    this.resolved.emit();
     const now = JSON.stringify(this.list());
     if (now === this.#told) return;
     this.#told = now;
-    for (const listener of this.#listeners) listener();
+    this.changed.emit();
   }
 
   #sleep(): void {

@@ -17,6 +17,7 @@ import { withdrawConfigured } from './announce.ts';
 import type { Reconciler } from '../forwarding/reconciler.ts';
 import type { JoinedFacts, TapMtus } from '../peers/tap-mtus.ts';
 import { OverlaydError } from '../base/errors.ts';
+import { Signal } from '../base/signal.ts';
 import { interfaceMac } from '../io/ifreq.ts';
 import { configuredId } from '../../proto/networks/resolve.ts';
 import { guardOf } from './guard-mode.ts';
@@ -82,7 +83,8 @@ export class JoinedNetworks {
   readonly #joined = new Map<number, Mutable>();
   readonly #passive: PassiveNetworks;
   #unread: readonly NetworkDefinition[] = [];
-  readonly #listeners: (() => void)[] = [];
+  /** This host has joined or left a network, or a network that it uses has changed. */
+  readonly changed = new Signal();
 
   constructor(options: JoinedOptions) {
     this.#options = options;
@@ -102,7 +104,7 @@ export class JoinedNetworks {
 
   /** Networks came, went or changed. */
   onChange(listener: () => void): void {
-    this.#listeners.push(listener);
+    this.changed.watch(listener);
   }
 
   list(): JoinedNetwork[] {
@@ -246,7 +248,7 @@ export class JoinedNetworks {
     joined.tapMac = tap === undefined ? undefined : interfaceMac(tap);
     joined.isAttachedByHand = tap !== undefined && byHand;
     this.announce();
-    for (const listener of this.#listeners) listener();
+    this.changed.emit();
   }
 
   /** The network got another id or other numbers. Returns true if its endpoints must be announced again. */
@@ -293,7 +295,7 @@ export class JoinedNetworks {
     const left = this.#passive.follow(this.#toRead());
     this.#options.reconciler.setNetworks(this.#own());
     this.#passive.withdraw(left);
-    for (const listener of this.#listeners) listener();
+    this.changed.emit();
   }
 
   #own(): OwnNetwork[] {

@@ -163,7 +163,9 @@ async function start(
   const gossip = features.add(
     await Gossip.open({ config, swim, state, known, keys, onFailure: fail, notices, log }),
   );
-  const forwarding = features.add(new Forwarding({ config, state, dataplane, notices, log }));
+  const forwarding = features.add(
+    new Forwarding({ config, state, records: gossip.changed.records, dataplane, notices, log }),
+  );
   const { reconciler } = forwarding;
   const keyring = features.add(
     new KeyringFeature({ config, keys, swim, state, onAnnounce: () => gossip.touch(), log }),
@@ -185,7 +187,7 @@ async function start(
       log,
     }),
   );
-  gossip.onChanges((changes) => features.handleChanges(changes));
+  gossip.changed.records.watch((changes) => features.handleChanges(changes));
   const clone = features.add(watchForOriginal({ config, keys, log }, original, fail));
 
   let networksHere: PeerLinksOptions['networks'] = () => config.networks;

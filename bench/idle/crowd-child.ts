@@ -83,7 +83,7 @@ async function openHost(ip: string, number: number): Promise<void> {
     throw error;
   };
   const node = await GossipNode.open({ bindAddr: ip, gossipPort: GOSSIP_PORT, swim, state, onFailure, log });
-  node.onChanges(() => undefined);
+  node.watch(() => undefined);
   answerAtDataPort(ip);
 }
 

@@ -20,7 +20,7 @@ import { isEndpointChange, readAliases } from './alias-records.ts';
 import { claimedIps } from './ip-owner.ts';
 import type { ClaimedIp, IpOwner } from './ip-owner.ts';
 import { MOVE_LIMIT, MOVE_WINDOW_MS, MoveDamper } from './move-damper.ts';
-import { NetworkTable } from './network-table.ts';
+import { NetworkTable, namesOf } from './network-table.ts';
 import type { Winner } from './network-table.ts';
 import { PeerTable } from './peer-table.ts';
 import type { VniResolver, OwnNetwork, PeerRow, RowChange, StaticPeer, WantedRow } from './rows.ts';
@@ -71,6 +71,15 @@ export interface EndpointEntry {
   readonly held: boolean;
 }
 
+/**
+ * The kinds of change that the view reports, so that a reader wakes only for what it reads.
+ * - `peers`: the data path addresses of hosts, or the networks that this host or others are attached to.
+ * - `endpoints`: any MAC or IP address.
+ * - `names`: an endpoint that has a name or an alias, or that claims the same IP address as another one.
+ * - `ports`: an endpoint that publishes ports.
+ */
+export type ViewChange = 'peers' | 'endpoints' | 'names' | 'ports';
+
 interface Vtep {
   readonly ip: string;
   readonly port: number;
@@ -102,6 +111,8 @@ export class ForwardingView {
   #statics: PlacedStatic[] = [];
   #staticConfig: readonly StaticPeer[] = [];
   #changes: RowChange[] = [];
+  readonly #changedKinds = new Set<ViewChange>();
+  #endpointsVersion = 0;
   readonly #events: (DuplicateMac | ReassignedIp)[] = [];
   readonly #counters = new Map<string, number>();
 
@@ -144,6 +155,7 @@ export class ForwardingView {
     } else if (change.scope === 0 && change.table === TABLE.vtep) {
       this.#refreshVtepKey(change.keyHex);
     } else if (change.scope === 0 && change.table === TABLE.interest) {
+      this.#changedKinds.add('peers');
       const vni = vniOfKeyHex(change.keyHex);
       const table = vni === undefined ? undefined : this.#networks.get(vni);
       if (vni !== undefined && table !== undefined) this.#refreshMembers(now, vni, table);
@@ -153,6 +165,7 @@ export class ForwardingView {
   /** Call when the networks that VNIs refer to may have changed. */
   setVniResolver(now: number, resolveVni: VniResolver): void {
     this.#resolveVni = resolveVni;
+    this.#changedKinds.add('peers');
     for (const [vni, table] of this.#networks) this.#refreshMembers(now, vni, table);
   }
 
@@ -174,6 +187,18 @@ export class ForwardingView {
     const changes = this.#changes;
     this.#changes = [];
     return changes;
+  }
+
+  /** The kinds of change since the last call. */
+  takeChangedKinds(): ViewChange[] {
+    const kinds = [...this.#changedKinds];
+    this.#changedKinds.clear();
+    return kinds;
+  }
+
+  /** Rises with every change of an endpoint. A reader uses it to validate what it has cached. */
+  get endpointsVersion(): number {
+    return this.#endpointsVersion;
   }
 
   pollEvent(): DuplicateMac | ReassignedIp | undefined {
@@ -279,6 +304,7 @@ export class ForwardingView {
   #removeNetwork(vni: number): void {
     const table = this.#networks.get(vni)!;
     this.#placeStatics(this.#statics.filter((s) => s.vni !== vni));
+    for (const winner of table.winners().values()) this.#noteEndpoint(table, winner);
     this.#networks.delete(vni);
     this.#interested.delete(vni);
     this.#foreign.delete(vni);
@@ -296,7 +322,19 @@ export class ForwardingView {
       const candidate = this.#decode(vni, mac, claim);
       if (candidate !== undefined) candidates.push(candidate);
     }
-    table.setWinner(mac, this.#damp(now, vni, mac, table.winner(mac), candidates));
+    const before = table.winner(mac);
+    const after = this.#damp(now, vni, mac, before, candidates);
+    this.#noteEndpoint(table, before);
+    table.setWinner(mac, after);
+    this.#noteEndpoint(table, after);
+  }
+
+  #noteEndpoint(table: NetworkTable, winner: Winner | undefined): void {
+    if (winner === undefined) return;
+    this.#endpointsVersion++;
+    this.#changedKinds.add('endpoints');
+    if (namesOf(winner).length > 0 || table.isContested(winner)) this.#changedKinds.add('names');
+    if (winner.ports?.length) this.#changedKinds.add('ports');
   }
 
   /** The best candidate, unless the MAC is frozen at another owner that still claims it. */
@@ -338,6 +376,7 @@ export class ForwardingView {
   // Data path addresses and networks of owners
 
   #refreshVtepKey(keyHex: string): void {
+    this.#changedKinds.add('peers');
     const claims = this.#source.claims(0, TABLE.vtep, keyHex);
     const before = this.#ownersOfVtepKey.get(keyHex) ?? new Set();
     const after = new Set<string>();
@@ -409,6 +448,7 @@ export class ForwardingView {
   // Static peers
 
   #placeStatics(peers: readonly StaticPeer[]): void {
+    this.#changedKinds.add('peers');
     const before = this.#statics;
     this.#statics = [];
     for (const config of peers) {

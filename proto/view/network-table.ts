@@ -117,6 +117,11 @@ export class NetworkTable {
     return this.#macsOfIp.get(ip)?.best();
   }
 
+  /** Whether another MAC claims one of the endpoint's IP addresses too. */
+  isContested(winner: Winner | undefined): boolean {
+    return winner?.ips.some(({ ip }) => (this.#macsOfIp.get(ip)?.size ?? 0) > 1) === true;
+  }
+
   /** Call when the peer index of the owner has changed. */
   refreshOwner(owner: string): void {
     for (const mac of this.#macsOfOwner.get(owner) ?? []) this.#refreshFdb(mac);

@@ -50,7 +50,7 @@ function freePort(ip: string): Promise<number> {
 
 function sees(cluster: GossipNode, wanted: (change: StateChange) => boolean): Promise<void> {
   return new Promise((resolve) => {
-    cluster.onChanges((changes) => {
+    cluster.watch((changes) => {
       if (changes.some(wanted)) resolve();
     });
   });

@@ -1,0 +1,67 @@
+/**
+ * The one way in which a feature learns of changes. The owner of some state exposes a `Watchable` for each kind of
+ * change. A feature calls `watch` to act at once, or `watchBatched` to act once for many changes, and unwatches when it
+ * closes.
+ */
+import { everySeconds } from './beat.ts';
+
+export type Unwatch = () => void;
+
+export interface Watchable<T = void> {
+  watch(listener: (change: T) => void): Unwatch;
+}
+
+export class Signal<T = void> implements Watchable<T> {
+  readonly #watchers = new Set<{ readonly listener: (change: T) => void }>();
+
+  get isWatched(): boolean {
+    return this.#watchers.size > 0;
+  }
+
+  watch(listener: (change: T) => void): Unwatch {
+    const watcher = { listener };
+    this.#watchers.add(watcher);
+    return () => void this.#watchers.delete(watcher);
+  }
+
+  /** Calls the listeners synchronously, in the order in which they started to watch. */
+  emit(change: T): void {
+    for (const { listener } of this.#watchers) listener(change);
+  }
+}
+
+export function unwatchAll(...all: readonly Unwatch[]): Unwatch {
+  return () => {
+    for (const unwatch of all) unwatch();
+  };
+}
+
+export interface BatchOptions {
+  /** The interval in which changes are collected. The default is one second. */
+  readonly seconds?: number;
+  /** The work also runs after this time without a change, to repair what a lost signal would leave wrong. */
+  readonly auditSeconds?: number;
+  /** While this returns true, the work runs in every interval, for example to retry a failed step. */
+  readonly isPending?: () => boolean;
+}
+
+const AUDIT_SECONDS = 600;
+
+/** Runs `work` at the end of the first interval, and of each later one in which a source has signalled a change. */
+export function watchBatched(
+  sources: readonly Watchable<unknown>[],
+  work: () => void,
+  { seconds = 1, auditSeconds = AUDIT_SECONDS, isPending }: BatchOptions = {},
+): Unwatch {
+  let quietSeconds = auditSeconds;
+  const markChanged = (): void => void (quietSeconds = auditSeconds);
+  return unwatchAll(
+    ...sources.map((source) => source.watch(markChanged)),
+    everySeconds(seconds, () => {
+      quietSeconds += seconds;
+      if (quietSeconds < auditSeconds && isPending?.() !== true) return;
+      quietSeconds = 0;
+      work();
+    }),
+  );
+}
