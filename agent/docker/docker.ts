@@ -32,7 +32,7 @@ import { LostInterfaces } from './lost-interfaces.ts';
 import { mirrorApi } from './mirror/api.ts';
 import { DockerMirror } from './mirror/mirror.ts';
 import { isNetAdmin } from './net-admin.ts';
-import { publishedRanges } from './published-ranges.ts';
+import { publishedRanges } from '../endpoints/published-ranges.ts';
 import type { LostInterface } from './schemas.ts';
 import { watchSwarmVips } from './swarm-vips.ts';
 import type { SwarmVip } from './swarm-vips.ts';

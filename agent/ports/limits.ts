@@ -5,7 +5,7 @@ import type { Finding } from '../base/finding.ts';
 import { PROTOCOL_NAMES, PROTOCOL_NUMBERS } from '../base/ip-protocols.ts';
 import { limitFinding, listed } from '../base/limits.ts';
 import type { PublishedPort } from '../docker/driver/driver-store.ts';
-import { publishedRanges } from '../docker/published-ranges.ts';
+import { publishedRanges } from '../endpoints/published-ranges.ts';
 import { BACKENDS_MAX } from '../services/service-rows.ts';
 import type { LeftOut } from '../services/service-rows.ts';
 import { MESH_PORTS_MAX } from './mesh-ports.ts';

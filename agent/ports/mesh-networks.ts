@@ -6,7 +6,7 @@ import type { ForwardingView } from '../../proto/view/forwarding.ts';
 import type { Winner } from '../../proto/view/network-table.ts';
 import { PROTOCOL_NUMBERS } from '../base/ip-protocols.ts';
 import type { EndpointRecord } from '../docker/driver/driver-store.ts';
-import { publishedRanges } from '../docker/published-ranges.ts';
+import { publishedRanges } from '../endpoints/published-ranges.ts';
 import { definitionOf } from '../networks/definitions.ts';
 import type { JoinedNetworks } from '../networks/joined.ts';
 import type { MeshEndpoint, MeshNetwork } from './mesh-ports.ts';

@@ -1,7 +1,7 @@
-/** Published ports as endpoint records have them: neighbouring ones together. */
+/** Merges consecutive published ports into the ranges that endpoint records announce. */
 import type { PublishedPorts } from '../../proto/state/values/endpoint.ts';
 import { PROTOCOL_NUMBERS } from '../base/ip-protocols.ts';
-import type { PublishedPort } from './driver/driver-store.ts';
+import type { PublishedPort } from './endpoint.ts';
 
 export function publishedRanges(published: readonly PublishedPort[]): PublishedPorts[] {
   const ranges: (PublishedPorts & { count: number })[] = [];

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { publishedRanges } from '../../../agent/docker/published-ranges.ts';
+import { publishedRanges } from '../../../agent/endpoints/published-ranges.ts';
 
 void t.test('neighbouring ports with neighbouring targets are one range', (test) => {
   const tcp = { protocol: 'tcp' } as const;
