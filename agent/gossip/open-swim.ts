@@ -8,6 +8,8 @@ import type { SealingDeps } from '../../proto/swim/sealing.ts';
 import { Swim } from '../../proto/swim/swim.ts';
 import { STATE_VERSIONS, TUNNEL_VERSIONS } from '../../proto/versions.ts';
 import { systemRng } from '../base/entropy.ts';
+import { Signal } from '../base/signal.ts';
+import type { Watchable } from '../base/signal.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import { verifier } from '../crypto/ed25519.ts';
 
@@ -16,8 +18,12 @@ export interface SwimParts {
   readonly state: State;
   readonly epoch: bigint;
   readonly sealing: SealingDeps;
-  /** Called when a joining host has reached this one at an address. */
-  readonly onReached: (ip: string) => void;
+}
+
+export interface OpenedSwim {
+  readonly swim: Swim;
+  /** Signals the address of this host at which a joining host has reached it. */
+  readonly reached: Watchable<string>;
 }
 
 /** By a member's Meta: it is asked for with each packet. */
@@ -27,14 +33,15 @@ function takesUserData(meta: Uint8Array): boolean {
   return getOrInsert(takers, meta, () => isOverlaydMeta(meta) && refusal(STATE_VERSIONS, meta) === undefined);
 }
 
-export function openSwim({ config, state, epoch, sealing, onReached }: SwimParts): Swim {
+export function openSwim({ config, state, epoch, sealing }: SwimParts): OpenedSwim {
+  const reached = new Signal<string>();
   const vtep = { ip: config.dataPathAddr, port: config.dataPort };
   const versions = { stateProtocolMin: STATE_VERSIONS.min, stateProtocolMax: STATE_VERSIONS.max };
   const relaying = CAPABILITY.relayed | (config.isRelay ? CAPABILITY.relay : 0);
   const newer = config.wireVersion > TUNNEL_VERSIONS.min ? CAPABILITY.echo | relaying : 0;
   const capabilities = CAPABILITY.relocation | CAPABILITY.listing | CAPABILITY.adoptable | newer;
   const keys = sealing.keyring.isEmpty ? {} : { keys: sealing.keyring.fingerprints };
-  return new Swim(
+  const swim = new Swim(
     {
       name: config.nodeName,
       addr: { ip: config.advertiseAddr, port: config.gossipPort },
@@ -47,7 +54,8 @@ export function openSwim({ config, state, epoch, sealing, onReached }: SwimParts
       delegate: state.delegate,
       sealing,
       isSignedRelocation: relocationCheck(state.identities, verifier),
-      onReached: (_now, ip) => onReached(ip),
+      onReached: (_now, ip) => reached.emit(ip),
     },
   );
+  return { swim, reached };
 }

@@ -32,22 +32,13 @@ const [NEIGHBOUR_SOLICITATION, NEIGHBOUR_ADVERTISEMENT] = [135, 136];
 const FIB_RESULT_OIF = 1;
 const [FIB_SADDR, FIB_MARK, FIB_IIF] = [1, 4, 8];
 
-export interface TapFilterOptions {
-  /** Part of the table's name, because several daemons may share a host. */
-  readonly dataPort: number;
-  /** The names of the TAPs of whole networks. */
-  readonly taps: () => readonly string[];
-  readonly log: Log;
-}
-
 export class TapFilter implements Feature {
-  readonly #taps: TapFilterOptions['taps'];
   readonly #netlink: number;
   /** The kernel's error, if the rules could not be installed. */
   readonly #failure: string | undefined;
 
-  constructor({ dataPort, taps, log }: TapFilterOptions) {
-    this.#taps = taps;
+  /** The data port is part of the table's name, because several daemons may share a host. */
+  constructor(dataPort: number, log: Log) {
     this.#netlink = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_NETFILTER);
     const changes = newOwnedTable({ family: 'inet', table: `overlayd-taps-${dataPort}` }, [filterChain()]);
     this.#failure = this.#netlink < 0 ? errnoName(errno()) : nftCommitOn(this.#netlink, changes);
@@ -55,9 +46,10 @@ export class TapFilter implements Feature {
       log.debug({ reason: this.#failure }, 'the kernel refused the nftables filter for TAPs');
   }
 
-  findings(): Finding[] {
+  /** Returns findings for those TAPs of whole networks that are unprotected because the filter is missing. */
+  check(taps: readonly string[]): Finding[] {
     if (this.#failure === undefined) return [];
-    return this.#taps()
+    return taps
       .filter((tap) => acceptRaSetting(tap) === 1)
       .map((tap) => ({
         check: 'tap-filter',

@@ -1,26 +1,35 @@
 /** The metrics server as a feature: it can move to another address while the daemon runs. */
 import type { RunConfig } from '../config/run-config.ts';
 import type { Feature, ReloadStep } from '../feature/feature.ts';
+import type { Metric } from '../metrics/metric.ts';
 import { startMetrics } from '../metrics/server.ts';
-import type { MetricsServer, MetricsServerOptions } from '../metrics/server.ts';
+import type { Health, MetricsServer, MetricsServerOptions, Site } from '../metrics/server.ts';
 
 type Address = RunConfig['metricsAddr'];
+type Options = Pick<MetricsServerOptions, 'metrics' | 'log'>;
 
 export class MetricsListener implements Feature {
   readonly #options: MetricsServerOptions;
   #address: Address;
   #server: MetricsServer | undefined;
+  #served: { readonly health: Health; readonly site: Site } | undefined;
 
-  private constructor(options: MetricsServerOptions) {
-    this.#options = options;
+  private constructor(options: Options) {
+    this.#options = { ...options, health: () => this.#served?.health, site: () => this.#served?.site };
   }
 
-  /** Throws OverlaydError when the address cannot be had. */
-  static async open(address: Address, options: MetricsServerOptions): Promise<MetricsListener> {
+  /** Throws OverlaydError if the address cannot be bound. */
+  static async open(address: Address, options: Options): Promise<MetricsListener> {
     const listener = new MetricsListener(options);
     listener.#server = await listener.#listen(address);
     listener.#address = address;
     return listener;
+  }
+
+  /** Ends the start of the daemon, during which the server responds with 503. */
+  serve(metrics: readonly Metric[], served: { readonly health: Health; readonly site: Site }): void {
+    this.#options.metrics.add(metrics);
+    this.#served = served;
   }
 
   async prepareReload({ metricsAddr }: RunConfig): Promise<ReloadStep | undefined> {
@@ -41,7 +50,7 @@ export class MetricsListener implements Feature {
     await this.#server?.close();
   }
 
-  /** To another address of one port: both cannot be listened on at once, where one is all of them. */
+  /** Changes the address but not the port. The old socket closes first, because a wildcard address would conflict. */
   async #move(next: Address): Promise<ReloadStep> {
     const back = async (): Promise<void> => {
       try {

@@ -5,6 +5,8 @@ import { encodeVtep, vtepKey } from '../../proto/state/values/vtep.ts';
 import { decodeMeta } from '../../proto/swim/meta.ts';
 import { relocatedMeta } from '../../proto/swim/relocation.ts';
 import { monotonicMs } from '../base/clock.ts';
+import type { Watchable } from '../base/signal.ts';
+import { HOST_LINK } from '../config/defaults.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import type { RunningConfig } from '../config/running.ts';
 import { thisMachine } from '../config/underlay.ts';
@@ -22,8 +24,8 @@ export interface HostAddressParts {
   readonly links: Pick<PeerLinks, 'setAddress'>;
   readonly state: StateNode;
   readonly signer: Signer;
-  /** TAPs of overlayd's networks on this host. */
-  readonly taps: () => Iterable<string | undefined>;
+  /** Signals the address of this host at which a joining host has reached it. */
+  readonly reached: Watchable<string>;
   readonly log: Log;
 }
 
@@ -33,12 +35,13 @@ export interface HostAddressParts {
 export function openHostAddress(parts: HostAddressParts): HostAddress {
   const { running, gossip, dataplane, links, log } = parts;
   const { swim } = gossip;
-  return new HostAddress({
+  const address = new HostAddress({
     machine: thisMachine,
     config: () => running.now,
     others: () => gossip.otherAddresses(),
     isAlone: () => gossip.isAlone(),
-    isExcluded: (interfaceName) => [...parts.taps()].includes(interfaceName),
+    isExcluded: (interfaceName) =>
+      interfaceName === HOST_LINK || [...dataplane.taps.values()].some(({ name }) => name === interfaceName),
     bind: async (ip) => {
       if (running.now.isAddrChosen.dataPath) {
         const underlayMtu = await mtuAt(ip, running.now);
@@ -55,6 +58,8 @@ export function openHostAddress(parts: HostAddressParts): HostAddress {
     now: monotonicMs,
     log,
   });
+  parts.reached.watch((ip) => address.reached(ip));
+  return address;
 
   function announce({ state, signer }: HostAddressParts, ip: string): void {
     const now = monotonicMs();

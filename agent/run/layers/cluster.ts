@@ -1,0 +1,170 @@
+/** Opens the cluster layer: gossip, replicated state, keys, identities and the links to peers. */
+import { State } from '../../../proto/state/replica/state.ts';
+import type { IdentityList } from '../../../proto/state/trust/identities.ts';
+import type { Swim } from '../../../proto/swim/swim.ts';
+import { monotonicMs, wallMs } from '../../base/clock.ts';
+import { systemRng } from '../../base/entropy.ts';
+import { openIdentity } from '../../clones/copied-state.ts';
+import type { OpenedIdentity } from '../../clones/copied-state.ts';
+import { watchForOriginal } from '../../clones/feature.ts';
+import type { CloneWatch } from '../../clones/feature.ts';
+import { readIdentitiesFile } from '../../config/identities-file.ts';
+import { verifier } from '../../crypto/ed25519.ts';
+import { AdoptionFeature } from '../../enrolment/adoption.ts';
+import { ClusterFeature } from '../../enrolment/feature.ts';
+import { prepareCluster } from '../../enrolment/start.ts';
+import type { ClusterStart } from '../../enrolment/start.ts';
+import { Forwarding } from '../../forwarding/feature.ts';
+import { Gossip } from '../../gossip/gossip.ts';
+import { liveAddresses } from '../../gossip/members.ts';
+import { openSwim } from '../../gossip/open-swim.ts';
+import type { NotReady } from '../../gossip/readiness.ts';
+import { IdentityFeature } from '../../identity/feature.ts';
+import type { IdentityControl } from '../../identity/identity-control.ts';
+import { PinFile } from '../../identity/pin-file.ts';
+import { RevocationFile } from '../../identity/revocation-file.ts';
+import { KeyringFeature } from '../../keyring/feature.ts';
+import { GossipKeys } from '../../keyring/gossip-keys.ts';
+import { announceHost } from '../../networks/announce.ts';
+import { openDownHosts } from '../../peers/down-hosts.ts';
+import type { DownHosts } from '../../peers/down-hosts.ts';
+import { PeerLinks } from '../../peers/links.ts';
+import type { PeerLinksOptions } from '../../peers/links.ts';
+import { nextEpoch } from '../../store/epoch.ts';
+import { KnownPeers } from '../../store/known-peers.ts';
+import type { HostAddress } from '../../underlay/host-address.ts';
+import { openHostAddress } from '../../underlay/open-host-address.ts';
+import type { DatapathLayer } from './datapath.ts';
+import type { PlatformLayer } from './platform.ts';
+
+export interface Credentials extends OpenedIdentity {
+  readonly clusterStart: ClusterStart;
+  readonly keys: GossipKeys;
+  /** The hosts that the operator trusts, if there is such a list. */
+  readonly listed: IdentityList | undefined;
+}
+
+export interface ClusterLayer extends DatapathLayer {
+  readonly epoch: bigint;
+  readonly state: State;
+  readonly swim: Swim;
+  readonly gossip: Gossip;
+  readonly known: KnownPeers;
+  readonly forwarding: Forwarding;
+  readonly keys: GossipKeys;
+  readonly keyring: KeyringFeature;
+  readonly cluster: ClusterFeature;
+  readonly identities: IdentityControl;
+  readonly clone: CloneWatch;
+  readonly links: PeerLinks;
+  readonly hostAddress: HostAddress;
+  readonly downHosts: DownHosts;
+  /** Why this host is not a working member of the cluster; undefined if it is one. */
+  readonly notReady: () => NotReady | undefined;
+  readonly setNetworksHere: (networks: PeerLinksOptions['networks']) => void;
+}
+
+/** Reads keys and identities. Call it before the data path opens, so that an unreadable file changes nothing on the host. */
+export async function readCredentials({ config, log }: PlatformLayer): Promise<Credentials> {
+  const clusterStart = prepareCluster(config);
+  const keys = new GossipKeys(config, log, clusterStart.mode);
+  const opened = await openIdentity({ config, keys, log });
+  const { identitiesFile } = config;
+  const listed = identitiesFile === undefined ? undefined : readIdentitiesFile(identitiesFile);
+  return { ...opened, clusterStart, keys, listed };
+}
+
+export async function openCluster(below: DatapathLayer, credentials: Credentials): Promise<ClusterLayer> {
+  const { config, running, features, notices, fail, log, dataplane, tapMtus } = below;
+  const { clusterStart, keys, identity, original, listed } = credentials;
+  const epoch = nextEpoch(config.stateDir, wallMs());
+  const pins = new PinFile(config.stateDir, log);
+  const revocations = new RevocationFile(config.stateDir, log);
+  const state = new State(
+    { node: config.nodeName, epoch },
+    {
+      rng: systemRng(),
+      wall: wallMs,
+      signer: identity.signer,
+      verifier,
+      identities: { listed, pins: pins.read() },
+      revocations: revocations.read(),
+    },
+  );
+  announceHost(monotonicMs(), config, dataplane.taps, state);
+  const { swim, reached } = openSwim({ config, state, epoch, sealing: keys.sealing });
+  const known = new KnownPeers(config.stateDir, wallMs(), log);
+  const gossip = features.add(
+    await Gossip.open({ config, swim, state, known, keys, onFailure: fail, notices, log }),
+  );
+  // Forwarding belongs to the datapath layer, but its rows come from the records that gossip delivers.
+  const forwarding = features.add(
+    new Forwarding({ config, state, records: gossip.changed.records, dataplane, notices, log }),
+  );
+  const { reconciler } = forwarding;
+  const keyring = features.add(
+    new KeyringFeature({ config, keys, swim, state, onAnnounce: () => gossip.touch(), log }),
+  );
+  const cluster = features.add(
+    new ClusterFeature({ config, clusterStart, identity, state, gossip, keys, keyring, stop: fail, log }),
+  );
+  const { control: identities } = features.add(
+    new IdentityFeature({
+      self: config.nodeName,
+      selfKey: identity.signer.publicKey,
+      state,
+      swim,
+      file: revocations,
+      enrolment: cluster.node,
+      pins,
+      addresses: () => liveAddresses(swim),
+      renewGossipKey: () => keyring.renew(),
+      log,
+    }),
+  );
+  gossip.changed.records.watch((changes) => features.handleChanges(changes));
+  const clone = features.add(watchForOriginal({ config, keys, log }, original, fail));
+
+  let networksHere: PeerLinksOptions['networks'] = () => config.networks;
+  const links = features.add(
+    new PeerLinks({
+      running,
+      gossip,
+      state,
+      reconciler,
+      dataplane,
+      sealing: keys.sealing,
+      staticKeys: identity.tunnelKeys,
+      tapMtus,
+      networks: () => networksHere(),
+      log,
+    }),
+  );
+  const { signer } = identity;
+  const hostAddress = features.add(
+    openHostAddress({ running, gossip, reached, dataplane, links, state, signer, log }),
+  );
+  // The overlay layer adds this feature to the stack, because it must close before the stop is announced.
+  const downHosts = openDownHosts(config.stateDir, state, gossip, log);
+  features.add(new AdoptionFeature({ swim, state, cluster, downHosts }));
+  return {
+    ...below,
+    epoch,
+    state,
+    swim,
+    gossip,
+    known,
+    forwarding,
+    keys,
+    keyring,
+    cluster,
+    identities,
+    clone,
+    links,
+    hostAddress,
+    downHosts,
+    notReady: () =>
+      identities.revokedSelf() === undefined ? (cluster.notReady() ?? gossip.notReady()) : 'revoked',
+    setNetworksHere: (networks) => void (networksHere = networks),
+  };
+}

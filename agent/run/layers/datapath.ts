@@ -1,0 +1,23 @@
+/** Opens the datapath layer: the TAPs, the data port and the workers that run the packet core. */
+import type { Dataplane } from '../../dataplane/dataplane.ts';
+import { openDataplaneFeature } from '../../dataplane/feature.ts';
+import { TapFilter } from '../../networks/tap-filter.ts';
+import { openTapMtus } from '../../peers/tap-mtus.ts';
+import type { TapMtus } from '../../peers/tap-mtus.ts';
+import { dataplaneOptions } from '../dataplane-options.ts';
+import type { PlatformLayer } from './platform.ts';
+
+export interface DatapathLayer extends PlatformLayer {
+  readonly dataplane: Dataplane;
+  readonly tapFilter: TapFilter;
+  readonly tapMtus: TapMtus;
+}
+
+export async function openDatapath(below: PlatformLayer): Promise<DatapathLayer> {
+  const { config, descriptors, features, fail, log } = below;
+  const tapFilter = features.add(new TapFilter(config.dataPort, log));
+  const tapMtus = openTapMtus(config, log);
+  const options = { ...dataplaneOptions(config, tapMtus), descriptors };
+  const { dataplane } = features.add(await openDataplaneFeature(config, options, fail, log));
+  return { ...below, dataplane, tapFilter, tapMtus };
+}

@@ -1,0 +1,69 @@
+/** Opens the inspect layer: the features that show users what the other layers do. */
+import { route } from '../../api/route.ts';
+import { CaptureFeature } from '../../capture/feature.ts';
+import { doctorRoutes } from '../../doctor/api.ts';
+import { ExplainFeature } from '../../explain/feature.ts';
+import { explainNetworks } from '../../explain/networks.ts';
+import { ListingsFeature } from '../../listings/feature.ts';
+import { StatusFeature } from '../../status/feature.ts';
+import { configApi } from '../config-api.ts';
+import type { RuntimesLayer } from './runtimes.ts';
+
+export function openInspect(below: RuntimesLayer): void {
+  const { config, running, features, log, dataplane, networks, services, gateway, docker } = below;
+  const { state, swim, gossip, keyring, cluster, identities, links, hostAddress, downHosts, notReady } =
+    below;
+  const { reconciler } = below.forwarding;
+  const { definitions, joined, local } = networks.open;
+  const nameOf = (nameOrId: string): string => networks.nameOf(nameOrId);
+  features.add(new CaptureFeature({ dataplane, networks: () => joined.list(), nameOf }));
+  features.add(
+    new ExplainFeature({
+      self: config.nodeName,
+      dataplane,
+      view: reconciler.view,
+      networks: () => explainNetworks(joined, definitions, gateway.networks()),
+      containers: below.containers,
+      hasHostLink: config.hasHostLink,
+      dataPort: config.dataPort,
+      state,
+      swim,
+      local,
+      links,
+      downHosts,
+      gossip,
+    }),
+  );
+  features.add(
+    new ListingsFeature({ gossip, identities: state.identities, networks, services, notReady, log }),
+  );
+  features.add(
+    new StatusFeature({
+      running,
+      swim,
+      gossip,
+      state,
+      dataplane,
+      reconciler,
+      definitions,
+      joined: () => joined.list(),
+      links,
+      downHosts,
+      networks: () => networks.view.list(),
+      isSealing: () => joined.list().some(({ encrypted }) => encrypted),
+      notReady,
+      cluster: () => cluster.info(),
+      gossipEncryption: () => keyring.summary(),
+      identity: () => {
+        const revoked = identities.revokedSelf();
+        return { identity: identities.fingerprint, ...(revoked !== undefined && { revoked }) };
+      },
+      echoes: () => links.watch.status(),
+      lostInterfaces: () => docker.lostInterfaces(),
+      joinProblems: gossip.joinProblems,
+      hostAddress,
+    }),
+  );
+  features.add({ routes: [route(configApi.show, () => running.now.settings)] });
+  features.add({ routes: doctorRoutes(() => features.findings()) });
+}

@@ -1,0 +1,38 @@
+/** Opens the platform layer: the state directory, and what every feature needs from the process. */
+import { monotonicMs } from '../../base/clock.ts';
+import type { Log } from '../../base/log.ts';
+import { Notices } from '../../base/notices.ts';
+import { Signal } from '../../base/signal.ts';
+import type { RunConfig } from '../../config/run-config.ts';
+import type { RunningConfig } from '../../config/running.ts';
+import type { FeatureStack } from '../../feature/stack.ts';
+import type { DescriptorStore } from '../../io/descriptor-store.ts';
+import { claimStateFolder } from '../state-folder.ts';
+
+export interface PlatformLayer {
+  /** The configuration at the start. */
+  readonly config: RunConfig;
+  /** The configuration after reloads. */
+  readonly running: RunningConfig;
+  /** File descriptors that an earlier run left open. */
+  readonly descriptors: DescriptorStore;
+  readonly features: FeatureStack;
+  readonly notices: Notices;
+  readonly log: Log;
+  /** Stops the daemon because it can no longer do its work, or must restart. */
+  readonly fail: (error: Error) => void;
+  /** Resolves with the first error given to `fail`. */
+  readonly failed: Promise<Error>;
+}
+
+export function openPlatform(
+  given: Pick<PlatformLayer, 'config' | 'descriptors' | 'features' | 'log'>,
+): PlatformLayer {
+  const { config, features } = given;
+  const failures = new Signal<Error>();
+  const failed = new Promise<Error>((resolve) => failures.watch(resolve));
+  const notices = new Notices();
+  features.add({ findings: () => notices.recent(monotonicMs()) });
+  features.add(claimStateFolder(config.stateDir));
+  return { ...given, running: { now: config }, notices, fail: (error) => failures.emit(error), failed };
+}
