@@ -19,14 +19,14 @@ const MACVLAN = 'macvlan';
 const OWN = 'overlayd';
 
 export function dockerCommand(context: CliContext): Command {
-  return clientVerb('docker-command', 'print the exact "docker network create" line of a network', [
+  return clientVerb('docker-command', 'print the "docker network create" command for a network', [
     'overlayd docker-command overlay',
     'sh -c "$(overlayd docker-command overlay)"',
-    'overlayd docker-command overlay --driver overlayd    the same line on every host',
+    'overlayd docker-command overlay --driver overlayd    the same command on every host',
   ])
     .argument('<NETWORK>', 'name of the network')
     .addOption(
-      new Option('--driver <DRIVER>', "Docker's driver: macvlan on this host's TAP, or overlayd's own")
+      new Option('--driver <DRIVER>', 'Docker network driver: macvlan on this host\'s TAP, or the overlayd driver')
         .choices([MACVLAN, OWN])
         .default(MACVLAN),
     )
@@ -47,8 +47,8 @@ function ownLine(network: NetworkDetail): string {
 async function tapLine(client: ApiClient, network: NetworkDetail): Promise<string> {
   const { name, tap } = network;
   if (tap === undefined) {
-    throw new OverlaydError('OVL_NETWORK_NOT_LOCAL', `this host takes no part in network "${name}"`, {
-      hint: `Put a TAP on it: overlayd networks attach ${name}. Or use the driver that needs none: --driver ${OWN}.`,
+    throw new OverlaydError('OVL_NETWORK_NOT_LOCAL', `this host is not attached to network "${name}"`, {
+      hint: `Run "overlayd networks attach ${name}" to create a TAP for it. Or use the driver that needs no TAP: --driver ${OWN}.`,
     });
   }
   const subnet = subnetOf(network);
@@ -59,7 +59,7 @@ async function tapLine(client: ApiClient, network: NetworkDetail): Promise<strin
 function subnetOf({ name, subnet }: NetworkDetail): string {
   if (subnet !== undefined) return subnet;
   throw new OverlaydError('OVL_NETWORK_WITHOUT_SUBNET', `network "${name}" has no subnet`, {
-    hint: 'Give it one with subnet=CIDR: Docker would choose another on every host.',
+    hint: 'Set one with subnet=CIDR. Otherwise Docker would choose a different subnet on every host.',
   });
 }
 

@@ -126,7 +126,7 @@ export class ContainerStarter {
         const names = isForbidden ? failed.slice(index).map((each) => each.name) : [name];
         this.#log.warn(
           { err },
-          `could not be started after overlayd was down; run: docker start ${names.join(' ')}`,
+          `cannot restart containers that failed to start while overlayd was down; run: docker start ${names.join(' ')}`,
         );
         if (isForbidden) break;
       }

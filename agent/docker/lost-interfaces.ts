@@ -128,7 +128,7 @@ function describe({ container, network, record }: Candidate, failure: unknown): 
     return { ...names, what: lost, fix: `To give it a new interface, ${restart}.` };
   return {
     ...names,
-    what: `${lost}, because the helper that reopens interfaces does not answer`,
+    what: `${lost}, because the helper that reopens interfaces does not respond`,
     fix: `Run "systemctl enable --now overlayd-names.socket". Without that unit, ${restart}.`,
   };
 }

@@ -69,7 +69,7 @@ export class StandbyFiles {
 
   /** A JSON string, which the script inserts into its answer unchanged. */
   failed(error: unknown): void {
-    const reason = error instanceof OverlaydError ? sentence(error) : 'it failed; its log says more';
+    const reason = error instanceof OverlaydError ? sentence(error) : 'the helper failed; see its log';
     const text = JSON.stringify(`${NOT_RUNNING}: ${reason}`);
     this.#write((folder) => replaceFile(join(folder, 'failure'), text));
   }

@@ -11,7 +11,7 @@ import type { Moment } from './plugin-proxy.ts';
 tap.setTimeout(1_200_000);
 
 /** Docker repeats a call whose connection broke, but without its content. */
-const AGAIN = /without its content.*Try again/;
+const AGAIN = /without its body.*Try again/;
 const IP = '10.55.0.77';
 /** Docker 28 and newer starts the container all the same, and it works. */
 const OPER_INFO = 'NetworkDriver.EndpointOperInfo';

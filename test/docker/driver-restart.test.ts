@@ -92,7 +92,7 @@ async function removedByForce(t: Test, hosts: DriverHosts, cutOff: DockerContain
   const removed = await hosts.daemon(0).client('networks', 'rm', 'blue', '--force');
   t.equal(removed.status, 0, removed.stderr);
   await until('the containers were looked after', 10_000, () =>
-    hosts.daemon(1).log().includes('the interface of a container is lost'),
+    hosts.daemon(1).log().includes('a container has lost its interface'),
   );
   t.notOk(await isThere(), 'nobody has asked for it again');
   t.equal(await link(cutOff), '');

@@ -176,7 +176,7 @@ async function whatUsersAskFor(t: Test, hosts: DriverHosts): Promise<void> {
   const differs = ['--opt', 'name=six', '--opt', 'mtu=1000', '--ipam-opt', 'name=six'];
   const driver = ['-d', 'overlayd', '--ipam-driver', 'overlayd'];
   const refused = await one.tryDocker('network', 'create', ...driver, ...differs, 'bad');
-  t.match(refused.stderr, /MTU 1000 was asked for/);
+  t.match(refused.stderr, /MTU 1000 was requested/);
 }
 
 async function connectAndDisconnect(
@@ -256,7 +256,7 @@ async function overlapsWithRoute(t: Test, hosts: DriverHosts): Promise<void> {
   await hosts.networkKnown('wide');
   two.host.ip('route', 'add', '10.91.5.0/24', 'dev', 'lo');
   const refused = await two.tryDocker('network', 'create', ...driver, 'wide');
-  t.match(refused.stderr, /overlaps with a route .*Give --subnet 10\.91\.0\.0\/16/);
+  t.match(refused.stderr, /overlaps with a route .*Use --subnet 10\.91\.0\.0\/16/);
   await two.docker('network', 'create', ...driver, '--subnet', '10.91.0.0/16', 'wide');
   two.host.ip('route', 'del', '10.91.5.0/24', 'dev', 'lo');
   for (const engine of [two, one]) await engine.docker('network', 'rm', 'wide');

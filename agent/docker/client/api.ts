@@ -173,7 +173,7 @@ export class DockerApi {
     if (!isOlder(chosen, OLDEST) && !isOlder(chosen, lowest)) return chosen;
     throw new OverlaydError(
       'OVL_DOCKER_VERSION',
-      `Docker ${answer.Version} speaks API ${lowest} to ${answer.ApiVersion}, overlayd ${OLDEST} to ${NEWEST}`,
+      `Docker ${answer.Version} supports API versions ${lowest} to ${answer.ApiVersion}, but overlayd needs ${OLDEST} to ${NEWEST}`,
       { hint: 'Update Docker or overlayd.' },
     );
   }
@@ -213,7 +213,7 @@ export class DockerApi {
     if (checked.success) return checked.data;
     throw new OverlaydError(
       'OVL_DOCKER_ANSWER',
-      `unexpected answer from Docker to ${path}: ${z.prettifyError(checked.error)}`,
+      `unexpected response from Docker to ${path}: ${z.prettifyError(checked.error)}`,
       {
         hint: 'Check that the socket belongs to a Docker engine.',
       },
@@ -230,7 +230,7 @@ export class DockerApi {
       {
         hint: denied
           ? 'Run as root, or as a member of the group "docker".'
-          : 'Start Docker, or give its socket with --docker-socket (none: there is no Docker here).',
+          : 'Start Docker, or set its socket with --docker-socket ("none" if this host has no Docker).',
         cause: error,
       },
     );
@@ -257,7 +257,7 @@ async function readBounded(body: AsyncIterable<Uint8Array>): Promise<string> {
     if (size > ANSWER_MAX_BYTES) {
       throw new OverlaydError(
         'OVL_DOCKER_ANSWER',
-        `Docker's answer is longer than ${ANSWER_MAX_BYTES} bytes`,
+        `Docker's response is longer than ${ANSWER_MAX_BYTES} bytes`,
       );
     }
     chunks.push(chunk);

@@ -82,7 +82,7 @@ export class EventStream {
       try {
         await this.#listener.connected();
         stands();
-        this.#log.info({ path: this.#source.socket }, 'Docker answers');
+        this.#log.info({ path: this.#source.socket }, 'connected to Docker');
         this.#said = undefined;
         await reading;
       } finally {
@@ -104,14 +104,14 @@ export class EventStream {
         rest = rest.subarray(end + 1);
         if (event !== undefined) this.#listener.event(event);
       }
-      if (rest.length > LINE_MAX_BYTES) throw new Error(`an event of more than ${LINE_MAX_BYTES} bytes`);
+      if (rest.length > LINE_MAX_BYTES) throw new Error(`Docker sent an event of more than ${LINE_MAX_BYTES} bytes`);
     }
   }
 
   /** The stream ended, was aborted, or sent something that is no event. */
   #sayGone(): void {
     this.#said = 'gone';
-    this.#log.info({ path: this.#source.socket }, 'Docker went away; watching for it');
+    this.#log.info({ path: this.#source.socket }, 'lost the connection to Docker; waiting for it');
   }
 
   #say(error: unknown): void {
@@ -122,7 +122,7 @@ export class EventStream {
     if (isAbsent(error)) {
       this.#log.info({ path: this.#source.socket }, 'Docker is not running; waiting for it');
     } else {
-      this.#log.warn({ err: error, path: this.#source.socket }, 'Docker cannot be followed; trying again');
+      this.#log.warn({ err: error, path: this.#source.socket }, 'cannot read Docker\'s events; retrying');
     }
   }
 }

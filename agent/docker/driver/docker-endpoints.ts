@@ -196,7 +196,7 @@ export class DockerEndpoints {
     if (networks.find(overlay) !== undefined || !store.networks.has(network)) return overlay;
     // At an operator's request. Containers stay disconnected until they are restarted.
     if (networks.isGone(overlay)) {
-      throw new OverlaydError('OVL_NETWORK_GONE', 'its network was removed', {
+      throw new OverlaydError('OVL_NETWORK_GONE', 'the container\'s network was removed', {
         hint: 'Start the container again, which also creates the network.',
       });
     }
@@ -214,7 +214,7 @@ export class DockerEndpoints {
         await this.discard(other);
         continue;
       }
-      throw new OverlaydError('OVL_ADDRESS_TAKEN', `${ip} was taken by another container in this moment`, {
+      throw new OverlaydError('OVL_ADDRESS_TAKEN', `${ip} was taken by another container a moment ago`, {
         hint: 'Choose another address, or omit it to get a free one.',
       });
     }
@@ -239,7 +239,7 @@ export class DockerEndpoints {
       for (const ip of claimed) await this.#deps.addresses.release(definition.id, ip);
       throw new OverlaydError(
         'OVL_DOCKER_IPAM',
-        `Docker's own address management chose an address that is not this host's to give: ${(error as Error).message}`,
+        `Docker's default IPAM driver chose an address that this host cannot assign: ${(error as Error).message}`,
         { hint: 'Create the network with "--ipam-driver overlayd".', cause: error },
       );
     }
@@ -289,7 +289,7 @@ export function macFor(ips: readonly string[], random: number): string {
 function readMac(text: string): string {
   const mac = canonicalMac(text);
   if (mac !== undefined) return mac;
-  throw new OverlaydError('OVL_DOCKER_MAC', `"${text}" is no unicast MAC address`, {
-    hint: 'Give one such as 02:42:0a:2a:00:02.',
+  throw new OverlaydError('OVL_DOCKER_MAC', `"${text}" is not a unicast MAC address`, {
+    hint: 'Use an address such as 02:42:0a:2a:00:02.',
   });
 }

@@ -118,7 +118,7 @@ export class DockerNetworks {
       await networks.remove(definition.id, { force: false });
       return true;
     } catch (error) {
-      log.debug({ err: error, network: definition.name }, 'the network is kept for other hosts');
+      log.debug({ err: error, network: definition.name }, 'the network is kept, because other hosts use it');
       return false;
     }
   }
@@ -216,7 +216,7 @@ export class DockerNetworks {
 }
 
 function tooManySubnets(): OverlaydError {
-  return new OverlaydError('OVL_DOCKER_SUBNET', 'a network of overlayd has one subnet of each family', {
-    hint: 'Give --subnet once for IPv4 and once for IPv6, or make a second network.',
+  return new OverlaydError('OVL_DOCKER_SUBNET', 'an overlayd network has at most one IPv4 and one IPv6 subnet', {
+    hint: 'Give --subnet once for IPv4 and once for IPv6, or create a second network.',
   });
 }

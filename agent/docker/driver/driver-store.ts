@@ -172,7 +172,7 @@ export class DriverStore implements KeptEndpoints {
     this.#journal = new Journal(path);
     let unread = 0;
     for (const [kind, key, value] of this.#journal.entries()) if (!this.#take(kind, key, value)) unread++;
-    if (unread > 0) log.warn({ path, rows: unread }, 'invalid records of Docker objects are ignored');
+    if (unread > 0) log.warn({ path, rows: unread }, 'ignoring invalid stored records of Docker objects');
   }
 
   putPool(pool: PoolRecord): void {

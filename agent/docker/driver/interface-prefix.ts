@@ -14,7 +14,7 @@ export function interfacePrefix(options: Readonly<Record<string, unknown>>, log:
   if (prefix === undefined)
     log.warn(
       {},
-      `no interface can be named "${wanted}" on networks of overlayd: give a name that ends in 0, such as lan0`,
+      `an interface on an overlayd network cannot be named "${wanted}": use a name that ends in 0, such as lan0`,
     );
   return prefix;
 }

@@ -64,7 +64,7 @@ export class IpamDriver {
       throw refused(
         'OVL_DOCKER_RANGE',
         'the overlayd IPAM driver does not support --ip-range: each host gets its own part of the subnet automatically',
-        'Leave --ip-range away.',
+        'Omit --ip-range.',
       );
     }
     const cidr = request.Pool === '' ? propose(this.#deps, family, name) : givenPool(request.Pool, family);
@@ -74,7 +74,7 @@ export class IpamDriver {
       throw refused(
         'OVL_NETWORK_DIFFERS',
         `the network "${name}" has the subnet ${has}, not ${cidr}`,
-        `Give --subnet ${has}, or none.`,
+        `Use --subnet ${has}, or omit --subnet.`,
       );
     }
     const space = spaceOf(request.AddressSpace) ?? 'local';
@@ -98,7 +98,7 @@ export class IpamDriver {
     const pool = this.#deps.store.pools.get(request.PoolID) ?? (await this.#adopt(request.PoolID));
     const asked = request.Address === '' ? undefined : canonicalIp(request.Address);
     if (request.Address !== '' && (asked === undefined || ipFamily(asked) !== pool.family)) {
-      throw refused('OVL_DOCKER_ADDRESS', `"${request.Address}" is no IPv${pool.family} address`, undefined);
+      throw refused('OVL_DOCKER_ADDRESS', `"${request.Address}" is not an IPv${pool.family} address`, undefined);
     }
     if (request.Options[ADDRESS_TYPE] === GATEWAY) return this.#gateway(pool, asked);
     if (pool.network === undefined && asked !== undefined && (await this.#users.isInCreation(pool))) {
@@ -158,7 +158,7 @@ export class IpamDriver {
     };
     store.putPool(pool);
     this.#users.settle(id);
-    log.info({ other: cidr.text }, 'restored an address pool from Docker that was missing in our records');
+    log.info({ other: cidr.text }, 'restored an address pool from Docker that was missing in overlayd\'s records');
     return pool;
   }
 
@@ -168,7 +168,7 @@ export class IpamDriver {
       throw refused(
         'OVL_DOCKER_GATEWAY',
         `the gateway ${asked} is not in ${pool.cidr}`,
-        'Give a --gateway of the subnet.',
+        'Use a --gateway inside the subnet.',
       );
     }
     const [network, ...others] = candidates(pool, this.#deps.networks);
@@ -182,7 +182,7 @@ export class IpamDriver {
   /** `--aux-address`, before the network exists. */
   #reserve(pool: PoolRecord, ip: string): { Address: string; Data: object } {
     if (!cidrContains(pool.cidr, ip)) {
-      throw refused('OVL_DOCKER_ADDRESS', `${ip} is not in ${pool.cidr}`, 'Give an address of the subnet.');
+      throw refused('OVL_DOCKER_ADDRESS', `${ip} is not in ${pool.cidr}`, 'Use an address inside the subnet.');
     }
     this.#keep(pool, ip, { use: 'reserved', isGiven: true });
     return { Address: `${ip}/${lengthOf(pool.cidr)}`, Data: {} };
@@ -199,7 +199,7 @@ export class IpamDriver {
       throw refused(
         'OVL_ADDRESS_TAKEN',
         `${asked} is a ${held.use === 'gateway' ? 'gateway' : 'reserved'} address of this network`,
-        'Choose another one.',
+        'Choose another address.',
       );
     }
     const subnet = subnetOf(network, pool.family) ?? pool.cidr;
@@ -330,7 +330,7 @@ function poolName(options: Readonly<Record<string, string>>): string | undefined
       throw refused(
         'OVL_DOCKER_OPTION',
         `unknown --ipam-opt ${key}${didYouMean(key, ['name'])}`,
-        'There is: name.',
+        'The only IPAM option is "name".',
       );
     }
   }
@@ -340,13 +340,13 @@ function poolName(options: Readonly<Record<string, string>>): string | undefined
 function givenPool(text: string, family: 4 | 6): string {
   const read = parseCidr(text);
   if (read === undefined || read.cidr.family !== family) {
-    throw refused('OVL_DOCKER_SUBNET', `"${text}" is no IPv${family} subnet`, undefined);
+    throw refused('OVL_DOCKER_SUBNET', `"${text}" is not an IPv${family} subnet`, undefined);
   }
   if (read.cidr.prefixLength > (family === 4 ? 30 : 126)) {
     throw refused(
       'OVL_DOCKER_SUBNET',
-      `${text} has no room for a gateway and a container`,
-      `Give a subnet of at least /${family === 4 ? 30 : 126}.`,
+      `subnet ${text} is too small for a gateway and a container`,
+      `Use a /${family === 4 ? 30 : 126} subnet or a larger one.`,
     );
   }
   return read.cidr.text;

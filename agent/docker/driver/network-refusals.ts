@@ -44,7 +44,7 @@ export function refuseDifferences(
     has: string | number | undefined,
   ): void => {
     if (asked !== undefined && asked !== has)
-      differences.push(`${what} ${asked} was asked for, it has ${has ?? 'none'}`);
+      differences.push(`${what} ${asked} was requested, but it has ${has ?? 'none'}`);
   };
   compare('VNI', options.vni, there.vni);
   compare('MTU', options.mtu, there.mtu);
@@ -59,7 +59,7 @@ export function refuseDifferences(
   if (options.hostGateway === true && !allowsHostGateway(there))
     differences.push('it has --opt host-gateway=false');
   if (options.encrypted !== undefined && options.encrypted !== there.encrypted) {
-    differences.push(there.encrypted ? 'it is encrypted' : 'encryption was asked for, it is in clear');
+    differences.push(there.encrypted ? 'it is encrypted' : 'encryption was requested, but it is unencrypted');
   }
   for (const [plan, family] of [
     [plan4, 4],
@@ -67,7 +67,7 @@ export function refuseDifferences(
   ] as const) {
     if (plan === undefined) continue;
     const subnet = subnetOf(there, family);
-    if (subnet === undefined && plan === plan6) differences.push('IPv6 was asked for, it has no IPv6 subnet');
+    if (subnet === undefined && plan === plan6) differences.push('IPv6 was requested, but it has no IPv6 subnet');
     else if (plan.isGiven) compare('subnet', plan.cidr, subnet);
     if (!plan.isGatewayGiven) continue;
     const gateway = gatewayOf(there, family);

@@ -90,26 +90,26 @@ export function readOptions(given: Readonly<Record<string, unknown>>): NetworkOp
 export function readName(value: string): string {
   if (NAME_PATTERN.test(value)) return value;
   throw bad(
-    `"${value}" cannot be a network's name among hosts`,
-    "Use 1 to 63 letters, digits, dots, dashes or underscores, a letter or digit first; --opt name=NAME gives the network one that differs from Docker's.",
+    `"${value}" is not a valid name for an overlayd network`,
+    'Use 1 to 63 letters, digits, dots, dashes or underscores, starting with a letter or digit. --opt name=NAME sets a name that differs from the Docker network\'s.',
   );
 }
 
 function integer(key: string, value: string, min: number, max: number): number {
   const number = Number(value);
   if (/^\d{1,9}$/.test(value) && number >= min && number <= max) return number;
-  throw bad(`--opt ${key} is a whole number, ${min} to ${max}, not "${value}"`, `Give --opt ${key}=N.`);
+  throw bad(`--opt ${key} must be an integer from ${min} to ${max}, not "${value}"`, `Use --opt ${key}=N.`);
 }
 
 /** `--opt encrypted` without a value arrives as an empty string. */
 function truth(key: string, value: string): boolean {
   if (['', 'true', '1', 'yes'].includes(value.toLowerCase())) return true;
   if (['false', '0', 'no'].includes(value.toLowerCase())) return false;
-  throw bad(`--opt ${key} is true or false, not "${value}"`, `Give --opt ${key} alone.`);
+  throw bad(`--opt ${key} must be true or false, not "${value}"`, `Use --opt ${key} without a value to turn it on.`);
 }
 
 function unknown(key: string): OverlaydError {
-  return bad(`unknown --opt ${key}${didYouMean(key, KNOWN)}`, `There are: ${KNOWN.join(', ')}.`);
+  return bad(`unknown --opt ${key}${didYouMean(key, KNOWN)}`, `Valid options: ${KNOWN.join(', ')}.`);
 }
 
 function bad(message: string, hint: string): OverlaydError {

@@ -61,7 +61,7 @@ export function onlyCandidate(pool: PoolRecord, networks: DriverDeps['networks']
   const create = `"overlayd networks create ${name ?? 'NAME'} --subnet ${cidr}"`;
   throw refused(
     'OVL_DOCKER_SUBNET',
-    name === undefined ? `no network of overlayd has the subnet ${cidr}` : `there is no network "${name}"`,
+    name === undefined ? `no overlayd network has the subnet ${cidr}` : `there is no network "${name}"`,
     `Create one first: ${create}.`,
   );
 }

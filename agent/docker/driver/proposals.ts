@@ -33,14 +33,14 @@ export function propose(
     throw refused(
       'OVL_DOCKER_POOLS',
       `the subnet of network "${name}" overlaps with a route or a name server of this host`,
-      `Give --subnet ${theirs}: Docker does not compare a subnet that was given.`,
+      `Use --subnet ${theirs}: Docker does not check an explicit subnet for overlaps.`,
     );
   }
   if (kept.length >= KEPT_MAX) {
     throw refused(
       'OVL_DOCKER_POOLS',
       'every subnet that overlayd proposes overlaps with a route of this host',
-      'Give one with --subnet.',
+      'Specify a subnet with --subnet.',
     );
   }
   if (theirs !== undefined) return theirs;
@@ -57,7 +57,7 @@ export function propose(
   const known = all.flatMap((network) => subnetOf(network, family) ?? []);
   const free = freeSubnet(family, [...known, ...pools.map(({ cidr }) => cidr)], rng);
   if (free !== undefined) return free;
-  throw refused('OVL_DOCKER_POOLS', 'no subnet is left to propose', 'Give one with --subnet.');
+  throw refused('OVL_DOCKER_POOLS', 'overlayd has no free subnet left to propose', 'Specify a subnet with --subnet.');
 }
 
 /** Docker was offered this subnet in this run, and requests another one instead of its gateway. */

@@ -87,7 +87,7 @@ export class DockerReconciler {
     this.#lost.set(id, err);
     if (isLogged) return;
     const cure = 'if the container runs, restart it';
-    this.#deps.log.warn({ err, tap, ip: ips.join(',') }, `the interface of a container is lost; ${cure}`);
+    this.#deps.log.warn({ err, tap, ip: ips.join(',') }, `a container has lost its interface; ${cure}`);
   }
 
   /** `found`: all of Docker's networks. */
@@ -282,7 +282,7 @@ export class DockerReconciler {
     const counts = Object.entries({ endpoints, addresses, networks, pools }).filter(([, count]) => count > 0);
     this.#deps.log.info(
       { rows: endpoints + addresses + networks + pools },
-      `Docker no longer has ${counts.map(([what, count]) => `${count} ${what}`).join(', ')}; taken away`,
+      `removed ${counts.map(([what, count]) => `${count} ${what}`).join(', ')} that Docker no longer has`,
     );
   }
 

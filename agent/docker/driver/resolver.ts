@@ -117,7 +117,7 @@ export class Resolver {
       sinceMs: now(),
     };
     store.putNetwork(record);
-    log.info({ network: found.Name }, 'restored a network from Docker that was missing in our records');
+    log.info({ network: found.Name }, 'restored a network from Docker that was missing in overlayd\'s records');
     return record;
   }
 
@@ -147,7 +147,7 @@ export class Resolver {
     if (hasRoutedLabel !== true || isRouted(definition)) return;
     this.#deps.log.warn(
       { network: definition.name },
-      'this network is not routed to others, though a label of it in Docker says so: run "overlayd networks update NAME --opt routed"',
+      'this network is not routed, although its Docker label says so: run "overlayd networks update NAME --opt routed"',
     );
   }
 
@@ -161,7 +161,7 @@ export class Resolver {
     const subnets = [subnet, plan6 && subnet6].flatMap((each) => each ?? []);
     log.warn(
       { network: name },
-      `"docker network inspect" does not show the subnet of this network, which is ${subnets.join(' and ')}, and --ip is refused; its containers are right. To mend that, remove the Docker network and make it with: ${driverLine(driverName, name, subnets)}`,
+      `"docker network inspect" does not show the subnet of this network, which is ${subnets.join(' and ')}, and Docker refuses --ip. ` + `Its containers have correct addresses. To fix this, remove the Docker network and recreate it with: ${driverLine(driverName, name, subnets)}`,
     );
   }
 
@@ -191,9 +191,9 @@ export class Resolver {
     if (found === undefined) {
       throw new OverlaydError(
         'OVL_DOCKER_NAME',
-        `overlayd cannot find out the name of Docker network ${record.id.slice(0, 12)}`,
+        `overlayd cannot determine the name of Docker network ${record.id.slice(0, 12)}`,
         {
-          hint: "Give overlayd Docker's socket with --docker-socket, or create the network with --opt name=NAME.",
+          hint: 'Set Docker\'s socket with --docker-socket, or create the network with --opt name=NAME.',
         },
       );
     }
@@ -249,7 +249,7 @@ export class Resolver {
     const pools = Array.from(store.pools.values(), ({ cidr }) => cidr);
     const cidr = freeSubnet(family, [...known, ...pools], rng);
     if (cidr !== undefined) return { ...plan, cidr, gateway: firstAddress(cidr) };
-    throw refused('OVL_DOCKER_POOLS', 'no subnet is left for the network', 'Give one with --subnet.');
+    throw refused('OVL_DOCKER_POOLS', 'no free subnet is left for the network', 'Specify a subnet with --subnet.');
   }
 }
 

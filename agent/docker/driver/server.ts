@@ -148,7 +148,7 @@ export function buildPlugin(drivers: PluginDrivers, log: Log): FastifyInstance {
   app.setErrorHandler((error, request, reply) => {
     const { statusCode = 500 } = error as { statusCode?: number };
     if (!(error instanceof OverlaydError) && statusCode >= 500) {
-      log.error({ err: error, path: request.url }, 'a call of Docker failed');
+      log.error({ err: error, path: request.url }, 'a request from Docker failed');
     }
     // Docker treats some 4xx answers as "no such call".
     return reply
@@ -160,14 +160,14 @@ export function buildPlugin(drivers: PluginDrivers, log: Log): FastifyInstance {
     reply
       .code(404)
       .type(PLUGIN_TYPE)
-      .send({ Err: `overlayd knows no ${request.method} ${request.url}` }),
+      .send({ Err: `overlayd does not implement ${request.method} ${request.url}` }),
   );
   for (const [name, { schema, handle, bodyLimit }] of Object.entries(CALLS)) {
     app.post(`/${name}`, { bodyLimit }, async (request, reply) => {
       if (schema !== messages.anySchema && isEmpty(request.body)) throw hollow(name);
       const asked = readBody(schema, request.body);
       const answer = await handle(drivers, asked as never);
-      log.debug({ op: name }, 'Docker asked');
+      log.debug({ op: name }, 'request from Docker');
       return reply.type(PLUGIN_TYPE).send(JSON.stringify(answer));
     });
   }
@@ -182,7 +182,7 @@ function isEmpty(body: unknown): boolean {
 function hollow(name: string): OverlaydError {
   return new OverlaydError(
     'OVL_DOCKER_HOLLOW',
-    `Docker repeated ${name} without its content, because overlayd was restarted during the call`,
+    `Docker repeated ${name} without its body, because overlayd was restarted during the call`,
     { hint: 'Try again.' },
   );
 }
@@ -192,12 +192,12 @@ function readBody(schema: z.ZodType, body: unknown): unknown {
   try {
     json = typeof body === 'string' && body.trim() !== '' ? JSON.parse(body) : {};
   } catch {
-    throw new OverlaydError('OVL_BAD_REQUEST', 'the request is no JSON', { exitCode: 2 });
+    throw new OverlaydError('OVL_BAD_REQUEST', 'the request is not valid JSON', { exitCode: 2 });
   }
   const read = schema.safeParse(json);
   if (read.success) return read.data;
   const issues = read.error.issues.map(({ path, message }) => `${path.join('.') || 'request'}: ${message}`);
-  throw new OverlaydError('OVL_BAD_REQUEST', `the request is not understood: ${issues.join('; ')}`, {
+  throw new OverlaydError('OVL_BAD_REQUEST', `invalid request: ${issues.join('; ')}`, {
     exitCode: 2,
   });
 }
@@ -207,7 +207,7 @@ function textOf(error: unknown): string {
   if (error instanceof OverlaydError) return sentence(error);
   const { statusCode = 500, message } = error as { statusCode?: number; message?: string };
   if (statusCode === 413) {
-    return 'the request is too large, as it is when too many ports are published. Publish fewer ports (-p) of this container';
+    return 'the request is too large, probably because the container publishes too many ports. Publish fewer ports (-p)';
   }
-  return statusCode < 500 ? String(message) : 'overlayd failed; its log says more';
+  return statusCode < 500 ? String(message) : 'overlayd failed; see its log';
 }

@@ -68,7 +68,7 @@ export class DockerMirror {
     this.#waiting ??= this.#queue.run(async () => {
       this.#waiting = undefined;
       // The watcher reads the networks again when Docker returns, and every minute.
-      await this.#pass(api).catch((err: unknown) => log.debug({ err }, "Docker's networks cannot be read"));
+      await this.#pass(api).catch((err: unknown) => log.debug({ err }, 'cannot list Docker\'s networks'));
     });
     return this.#waiting;
   }
@@ -220,7 +220,7 @@ function nameTaken({ Name, Driver }: DockerNetwork): Finding {
     check: 'docker-networks',
     severity: 'warn',
     what: `Docker on this host has its own network "${Name}" (driver ${Driver}), so containers on it are not in the cluster's network of that name`,
-    cure: `Run "docker network rm ${Name}"; overlayd then creates the right network.`,
+    cure: `Run "docker network rm ${Name}"; overlayd then creates the cluster's network in Docker.`,
   };
 }
 
@@ -230,7 +230,7 @@ function failure(error: unknown, action: string, command: string): Finding {
   return {
     check: 'docker-networks',
     severity: 'warn',
-    what: `overlayd cannot ${action}: ${isReadOnly(error) ? "it may only read Docker's API" : reasonOf(error)}`,
+    what: `overlayd cannot ${action}: ${isReadOnly(error) ? 'its access to Docker\'s API is read-only' : reasonOf(error)}`,
     cure: `Run: ${command}`,
   };
 }

@@ -180,7 +180,7 @@ void tap.test('exit codes', async (t) => {
     ['networks reclaim', 2, /missing required argument 'HOST'/],
     ['docker-command nope', 5, /there is no network "nope"/],
     ['docker-command bare', 1, /no subnet\n.*subnet=CIDR/],
-    ['docker-command elsewhere', 1, /takes no part in network "elsewhere"/],
+    ['docker-command elsewhere', 1, /is not attached to network "elsewhere"/],
     ['join down-host ok-host', 1, /down-host: connection refused/],
     ['status --socket /nowhere/x.sock', 3, /cannot reach the daemon.*\n {2}Start it with "overlayd run"/],
     ['statsu', 2, /unknown command 'statsu' \(did you mean "status"\?\)\n {2}Usage: overlayd \[/],

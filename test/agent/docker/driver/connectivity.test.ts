@@ -66,7 +66,7 @@ void tap.test('a routed network, by option or label, also as docker-drouter has 
   t.notOk(isRouted(scene.networks.find('inner')!));
   const again = await scene.createNetwork('plain', { labels, subnet: '10.9.0.0/24' });
   await scene.startContainer(again);
-  const said = scene.lines.filter(({ message }) => message.includes('a label of it in Docker'));
+  const said = scene.lines.filter(({ message }) => message.includes('its Docker label'));
   t.strictSame(
     said.map(({ fields }) => fields['network']),
     ['inner', 'plain'],
@@ -93,12 +93,12 @@ void tap.test('a gateway that the user gave is the way out', async (t) => {
   const { joined } = await scene.startContainer(blue);
   t.equal(joined['Gateway'], '10.55.0.254');
   await t.rejects(scene.createNetwork('b', { subnet6: 'fd99::/64', options: { name: 'blue' } }), {
-    message: /IPv6 was asked for, it has no IPv6 subnet/,
+    message: /IPv6 was requested, but it has no IPv6 subnet/,
   });
   await t.rejects(
     scene.createNetwork('b', { gateway: '10.55.0.7', options: { name: 'blue' }, subnet: '10.55.0.0/24' }),
     {
-      message: /gateway 10\.55\.0\.7 was asked for, it has 10\.55\.0\.254/,
+      message: /gateway 10\.55\.0\.7 was requested, but it has 10\.55\.0\.254/,
     },
   );
 });
@@ -129,6 +129,6 @@ void tap.test('published ports, as Docker says them', async (t) => {
   const all = await scene.startContainer(blue, { ports: range });
   t.equal(scene.published.get(all.endpoint)?.length, 65_535, 'all that there are');
   await t.rejects(scene.startContainer(blue, { ports: [{ Proto: 99, Port: 1 }] }), {
-    message: /not understood: Options.com.docker.network.portmap/,
+    message: /invalid request: Options.com.docker.network.portmap/,
   });
 });

@@ -98,10 +98,10 @@ void tap.test('what differs from the network that is there is refused with the c
   const scene = setUp(t);
   await scene.networks.create({ name: 'blue', subnet: '10.77.0.0/16', vni: 77, encrypted: true });
   await t.rejects(scene.createNetwork('blue', { options: { name: 'blue', vni: '78' } }), {
-    message: /"blue" already exists with other settings: VNI 78 was asked for, it has 77.*--opt name=NAME/,
+    message: /"blue" already exists with other settings: VNI 78 was requested, but it has 77.*--opt name=NAME/,
   });
   await t.rejects(scene.createNetwork('x', { subnet: '10.1.0.0/16', options: { vni: '77' } }), {
-    message: /subnet 10\.1\.0\.0\/16 was asked for, it has 10\.77\.0\.0\/16/,
+    message: /subnet 10\.1\.0\.0\/16 was requested, but it has 10\.77\.0\.0\/16/,
   });
   await t.rejects(scene.createNetwork('blue', { subnet: '10.1.0.0/16', ipamOptions: { name: 'blue' } }), {
     message: /has the subnet 10\.77\.0\.0\/16/,
@@ -110,7 +110,7 @@ void tap.test('what differs from the network that is there is refused with the c
 
   // The name is known only after the creation: the container's start says it.
   const late = await scene.createNetwork('blue', { subnet: '10.2.0.0/16' });
-  await t.rejects(scene.startContainer(late), { message: /subnet 10\.2\.0\.0\/16 was asked for/ });
+  await t.rejects(scene.startContainer(late), { message: /subnet 10\.2\.0\.0\/16 was requested/ });
   await until('the log says it', 2000, () => scene.lines.some(({ level }) => level === 'warn'));
 });
 
@@ -120,15 +120,15 @@ void tap.test('options are read strictly', async (t) => {
   await t.rejects(create({ encryptd: '' }), {
     message: /unknown --opt encryptd \(did you mean "encrypted"\?\)/,
   });
-  await t.rejects(create({ vni: '0' }), { message: /--opt vni is a whole number, 1 to 16777215/ });
+  await t.rejects(create({ vni: '0' }), { message: /--opt vni must be an integer from 1 to 16777215/ });
   await t.rejects(create({ mtu: 'big' }), { message: /--opt mtu/ });
   await t.rejects(create({ encrypted: 'maybe' }), { message: /true or false/ });
   await t.rejects(create({ guard: 'on' }), { message: /off or strict/ });
-  await t.rejects(create({ name: '-x' }), { message: /cannot be a network's name/ });
+  await t.rejects(create({ name: '-x' }), { message: /is not a valid name for an overlayd network/ });
   await t.rejects(scene.createNetwork('x', { ipamOptions: { nam: 'x' } }), {
     message: /did you mean "name"/,
   });
-  await t.rejects(scene.createNetwork('x', { subnet: '10.0.0.0/31' }), { message: /no room/ });
+  await t.rejects(scene.createNetwork('x', { subnet: '10.0.0.0/31' }), { message: /is too small/ });
   await t.rejects(scene.createNetwork('x', { subnet: 'fd00::/64' }), { message: /no IPv4 subnet/ });
   await t.rejects(scene.createNetwork('x', { subnet: '10.0.0.0/24', gateway: '10.1.0.1' }), {
     message: /not in/,
@@ -148,7 +148,7 @@ void tap.test('options are read strictly', async (t) => {
   await resolved(scene, 'y');
   t.equal(guardOf(scene.networks.find('y')!), 'off');
   await t.rejects(scene.createNetwork('y', { options: { name: 'y', guard: 'strict' } }), {
-    message: /guard strict was asked for, it has off/,
+    message: /guard strict was requested, but it has off/,
   });
   scene.sealingProblem = 'there is no keyring';
   scene.start();
@@ -182,7 +182,7 @@ void tap.test('--ip, --mac-address, --internal, --aux-address, --ipv6', async (t
   await t.rejects(scene.call('IpamDriver.RequestAddress', { PoolID: pool6, Address: '10.0.0.1' }), {
     message: /no IPv6 address/,
   });
-  await t.rejects(scene.startContainer(blue, { mac: '01:00:5e:00:00:01' }), { message: /no unicast MAC/ });
+  await t.rejects(scene.startContainer(blue, { mac: '01:00:5e:00:00:01' }), { message: /not a unicast MAC/ });
 });
 
 void tap.test('a call that comes twice has one effect', async (t) => {
@@ -228,7 +228,7 @@ void tap.test('addresses that another IPAM driver chose are claimed, or refused'
   await create(5);
   t.ok(scene.addresses.held.has('blue 10.55.0.5'));
   scene.addresses.foreign.add('10.55.0.6');
-  await t.rejects(create(6), { message: /not this host's to give.*--ipam-driver overlayd/ });
+  await t.rejects(create(6), { message: /that this host cannot assign.*--ipam-driver overlayd/ });
   await scene.call('NetworkDriver.DeleteEndpoint', { NetworkID: id, EndpointID: '5'.padStart(64, 'e') });
   t.equal(scene.addresses.held.size, 0);
 });
@@ -239,7 +239,7 @@ void tap.test('a macvlan network may have its addresses from us', async (t) => {
     scene
       .createNetwork('lan', { subnet: '10.42.0.0/16', driver: 'macvlan' })
       .then((id) => scene.startContainer(id)),
-    { message: /no network of overlayd has the subnet 10\.42\.0\.0\/16.*overlayd networks create/ },
+    { message: /no overlayd network has the subnet 10\.42\.0\.0\/16.*overlayd networks create/ },
   );
   // Without a gateway, as networks of the configuration may be; Docker wants to name one all the same.
   await scene.networks.create({ name: 'overlay', subnet: '10.42.0.0/16' });
@@ -314,7 +314,7 @@ void tap.test('without a way to learn the name the cure is said', async (t) => {
   const scene = setUp(t);
   const blue = await scene.createNetwork('blue', { subnet: '10.55.0.0/24' });
   scene.shown.clear();
-  await t.rejects(scene.startContainer(blue), { message: /cannot find out the name.*--docker-socket/ });
+  await t.rejects(scene.startContainer(blue), { message: /cannot determine the name.*--docker-socket/ });
   const named = await scene.createNetwork('green', { options: { name: 'green' } });
   scene.shown.clear();
   const container = await scene.startContainer(named);
@@ -338,7 +338,7 @@ void tap.test('hostile and broken requests are refused, none is fatal', async (t
     }
   }
   const { body: hollow } = await scene.raw('NetworkDriver.CreateEndpoint', '');
-  t.match(hollow['Err'], /repeated NetworkDriver\.CreateEndpoint without its content.*Try again/);
+  t.match(hollow['Err'], /repeated NetworkDriver\.CreateEndpoint without its body.*Try again/);
   const odd = { NetworkID: '../../etc', EndpointID: 'x'.repeat(65), SandboxKey: '/x' };
   await t.rejects(scene.call('NetworkDriver.Join', odd), {
     message: /NetworkID: expected an ID; EndpointID/,
@@ -369,7 +369,7 @@ void tap.test('proposals that overlap with routes of the host end with the cure'
     (async () => {
       for (let i = 0; i < 500; i++) await ask();
     })(),
-    { message: /overlaps with a route of this host\. Give one with --subnet/ },
+    { message: /overlaps with a route of this host\. Specify a subnet with --subnet/ },
   );
   t.ok(seen.size >= 16);
 });
@@ -383,7 +383,7 @@ void tap.test(
       scene.call('IpamDriver.RequestPool', { AddressSpace: 'overlayd-local', Options: { name: 'blue' } });
     const { PoolID } = await ask();
     const overlaps = {
-      message: /network "blue" overlaps with a route .* of this host\. Give --subnet 10\.77\.0\.0\/16/,
+      message: /network "blue" overlaps with a route .* of this host\. Use --subnet 10\.77\.0\.0\/16/,
     };
     await t.rejects(ask(), overlaps);
     await t.rejects(ask(), overlaps, 'nor is the refusal itself in the way of anything');

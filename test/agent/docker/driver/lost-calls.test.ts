@@ -152,7 +152,7 @@ void tap.test('what cannot be taken away, or opened, now is tried again', async 
   scene.networks.taps.clear();
   scene.networks.failure = busy;
   await reconcile();
-  t.match(scene.lines.at(-1)?.message, /interface of a container is lost/);
+  t.match(scene.lines.at(-1)?.message, /a container has lost its interface/);
   await reconcile();
   t.ok(scene.networks.taps.has(kept.endpoint));
 });

@@ -141,7 +141,7 @@ void tap.test('what an operator removed by force stays removed, while its contai
   for (let again = 0; again < 2; again++) {
     await reconcile(scene);
     t.equal(scene.networks.list().length, 0, 'nobody asked for it again');
-    t.match(warnings(), [{ message: /interface of a container is lost; .*restart it/ }], 'said once');
+    t.match(warnings(), [{ message: /a container has lost its interface; .*restart it/ }], 'said once');
   }
   await restart(scene);
   t.equal(scene.networks.list().length, 0, 'nor does a start of overlayd ask for it');

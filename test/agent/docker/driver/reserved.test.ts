@@ -93,7 +93,7 @@ void tap.test('--ip on a young macvlan network is claimed as what it is', async 
 void tap.test('macvlan networks whose subnet more networks have, or a name that none has', async (t) => {
   const scene = setUp(t);
   const lan = await scene.createNetwork('lan', { ...WORDS, driver: 'macvlan' });
-  await t.rejects(ask(scene, lan, '10.55.0.77'), { message: /no network of overlayd has the subnet/ });
+  await t.rejects(ask(scene, lan, '10.55.0.77'), { message: /no overlayd network has the subnet/ });
   await scene.networks.create({ name: 'blue', subnet: '10.55.0.0/24' });
   await scene.networks.create({ name: 'red', subnet: '10.55.0.0/24' });
   const which = { message: /^blue and red have the subnet 10\.55\.0\.0\/24\. .*--ipam-opt name=NAME/ };

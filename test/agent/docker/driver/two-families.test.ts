@@ -64,9 +64,9 @@ void tap.test('a gateway that a later host gives must be the way out already', a
   const scene = setUp(t);
   const words = { subnet: '10.55.0.0/16', options: { name: 'blue' } };
   await scene.networks.create({ name: 'blue', subnet: '10.55.0.0/16' });
-  const none = { message: /gateway 10\.55\.0\.1 was asked for, it has none/ };
+  const none = { message: /gateway 10\.55\.0\.1 was requested, but it has none/ };
   await t.rejects(scene.createNetwork('blue', { ...words, gateway: '10.55.0.9' }), {
-    message: /gateway 10\.55\.0\.9 was asked for, it has 10\.55\.0\.1/,
+    message: /gateway 10\.55\.0\.9 was requested, but it has 10\.55\.0\.1/,
   });
   await scene.networks.remove('blue', { force: false });
 

@@ -23,6 +23,6 @@ void t.test('labels that make a service', async (test) => {
   }
   for (const name of ['', 'a b', '-a', 'a.', 'x'.repeat(64)]) {
     test.equal(labelledService({ 'overlayd.service': name }), undefined);
-    test.match(labelProblems({ 'overlayd.service': name }), [/is no name/]);
+    test.match(labelProblems({ 'overlayd.service': name }), [/is not a valid name/]);
   }
 });

@@ -82,7 +82,7 @@ void tap.test('a Docker that is not there is said once and waited for', async (t
   t.strictSame([...said.keys()], [mac(2)], 'containers that ran before, on our TAP alone');
   t.strictSame(
     lines.filter(({ level }) => level !== 'debug').map(({ level, message }) => `${level} ${message}`),
-    ['info Docker is not running; waiting for it', 'info Docker answers'],
+    ['info Docker is not running; waiting for it', 'info connected to Docker'],
   );
 });
 
