@@ -26,7 +26,10 @@ export function dockerCommand(context: CliContext): Command {
   ])
     .argument('<NETWORK>', 'name of the network')
     .addOption(
-      new Option('--driver <DRIVER>', 'Docker network driver: macvlan on this host\'s TAP, or the overlayd driver')
+      new Option(
+        '--driver <DRIVER>',
+        "Docker network driver: macvlan on this host's TAP, or the overlayd driver",
+      )
         .choices([MACVLAN, OWN])
         .default(MACVLAN),
     )

@@ -26,7 +26,7 @@ named('NetworkSummary', networkSummarySchema);
 named('NetworkDetail', networkDetailSchema);
 named('NetworkRemoval', networkRemovalSchema);
 named('FdbEntry', fdbEntrySchema);
-const parameters = { name: 'Name or id of the network' };
+const parameters = { name: 'Name or ID of the network' };
 
 export const networksApi = {
   list: defineRoute({
@@ -38,7 +38,7 @@ export const networksApi = {
   show: defineRoute({
     method: 'GET',
     path: '/v1/networks/:name',
-    summary: 'One network',
+    summary: 'Get one network',
     response: networkDetailSchema,
     parameters,
   }),
@@ -46,7 +46,7 @@ export const networksApi = {
     method: 'POST',
     path: '/v1/networks',
     summary:
-      'Create a network on all hosts. Missing values are chosen; an existing network that matches is returned',
+      'Create a network on all hosts. overlayd chooses missing values. If a matching network exists, it is returned',
     response: networkDetailSchema,
     body: named('NetworkCreate', networkCreateSchema),
   }),
@@ -65,12 +65,12 @@ export const networksApi = {
       'Remove a network from all hosts. Refused while endpoints use it, unless force=true, which disconnects them',
     response: networkRemovalSchema,
     parameters,
-    query: { force: 'true: cut endpoints that use it' },
+    query: { force: 'true: remove the network even if endpoints use it, and disconnect them' },
   }),
   attach: defineRoute({
     method: 'POST',
     path: '/v1/networks/:name/attach',
-    summary: 'Put a TAP of this host on a network, for macvlan',
+    summary: 'Create a TAP for a network on this host, as the parent of macvlan interfaces',
     response: networkDetailSchema,
     parameters,
     body: named('NetworkAttach', networkAttachSchema),
@@ -78,7 +78,7 @@ export const networksApi = {
   detach: defineRoute({
     method: 'POST',
     path: '/v1/networks/:name/detach',
-    summary: 'Take that TAP away; refused while containers are seen on it, but with force',
+    summary: "Remove a network's TAP from this host. Refused while containers use it, unless force=true",
     response: networkDetailSchema,
     parameters,
     body: named('NetworkDetach', networkDetachSchema),
@@ -88,7 +88,7 @@ export const networksApi = {
     path: '/v1/fdb',
     summary: 'Forwarding table: which host has which MAC',
     response: z.array(fdbEntrySchema),
-    query: { network: 'Only this network: its name or id' },
+    query: { network: 'Only this network, by name or ID' },
   }),
 };
 
@@ -141,9 +141,9 @@ function wholeId(networks: Pick<NetworkCommands, 'list'>, text: string): string 
   if (found.length < 2) return found[0]?.id ?? text;
   throw new OverlaydError(
     'OVL_NETWORK_AMBIGUOUS',
-    `the ids of ${found.length} networks begin with "${text}"`,
+    `the IDs of ${found.length} networks begin with "${text}"`,
     {
-      hint: `Give more of it: ${found.map(({ id, name }) => `${id} is ${name}`).join(', ')}.`,
+      hint: `Use a longer prefix: ${found.map(({ id, name }) => `${id} is ${name}`).join(', ')}.`,
       exitCode: 2,
     },
   );
@@ -182,7 +182,7 @@ export function knownNetwork(
 function isTrue(name: string, text: string | undefined): boolean {
   if (text === undefined || text === 'false') return false;
   if (text === 'true') return true;
-  throw new OverlaydError('OVL_BAD_REQUEST', `${name} is true or false, not ${JSON.stringify(text)}`, {
+  throw new OverlaydError('OVL_BAD_REQUEST', `${name} must be true or false, not ${JSON.stringify(text)}`, {
     exitCode: 2,
   });
 }

@@ -26,7 +26,7 @@ export class AttachmentFile {
   read(): readonly Attachment[] {
     const path = this.#path;
     const file = readState(path, fileSchema, ({ message }) =>
-      this.#log.error({ path, error: message }, 'a file of the state folder could not be read'),
+      this.#log.error({ path, error: message }, 'cannot read a file in the state directory'),
     );
     return file?.attached ?? [];
   }
@@ -37,7 +37,7 @@ export class AttachmentFile {
       mkdirSync(dirname(this.#path), { recursive: true, mode: 0o700 });
       replaceFile(this.#path, JSON.stringify({ version: 1, attached }));
     } catch (cause) {
-      throw stateFolderError(`what of networks is on this host in ${this.#path}`, cause);
+      throw stateFolderError(`this host's network attachments in ${this.#path}`, cause);
     }
   }
 }

@@ -131,8 +131,8 @@ export function tapFor({ vni }: NetworkDefinition, wanted: string | undefined): 
   const tap = wanted ?? `ov${vni}`;
   // Docker interprets a dot as a VLAN.
   if (isInterfaceName(tap) && !tap.includes('.')) return tap;
-  throw new OverlaydError('OVL_TAP_NAME', `"${tap}" is no name for a TAP`, {
-    hint: 'Give 1 to 15 letters, digits, dashes or underscores with --tap.',
+  throw new OverlaydError('OVL_TAP_NAME', `"${tap}" is not a valid TAP name`, {
+    hint: 'Set --tap to 1 to 15 letters, digits, dashes or underscores.',
     exitCode: 2,
   });
 }

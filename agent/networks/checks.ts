@@ -33,8 +33,10 @@ export function checkUnread(unread: readonly string[]): Finding[] {
     {
       check: 'routed',
       severity: 'warn',
-      what: `containers here do not reach those of ${unread.length} routed networks, such as "${first}": a host reads at most ${READ_ENDPOINTS_MAX} containers and about 500 networks besides its own`,
-      cure: 'Remove routed networks that nobody needs, or create some without --opt routed.',
+      what:
+        `containers on this host cannot reach ${unread.length} routed networks, such as "${first}": ` +
+        `a host tracks at most ${READ_ENDPOINTS_MAX} containers and about 500 networks besides its own`,
+      cure: 'Remove unused routed networks, or create some without --opt routed.',
     },
   ];
 }
@@ -79,7 +81,7 @@ function duplicateIps(entries: readonly FdbEntry[]): Finding[] {
       what: `address ${key.split(' ')[1]} of network "${found[0]?.network}" is used twice: ${found
         .map(({ mac, owner }) => `${mac} on ${owner ?? 'a static peer'}`)
         .join(' and ')}`,
-      cure: 'Restart one of the containers with another address, and give each host an --ip-range of its own ("overlayd docker-command NETWORK" prints it).',
+      cure: 'Restart one of the containers with another address, and give each host its own --ip-range ("overlayd docker-command NETWORK" prints it).',
     }));
 }
 
@@ -90,6 +92,6 @@ function duplicateMacs(
     check: 'duplicate-mac',
     severity: 'error',
     what: `MAC ${mac} of network "${network}" is claimed by ${owners.join(' and ')}`,
-    cure: "Docker's MACs follow from the address: give each host an --ip-range of its own, and restart one of the containers.",
+    cure: 'Docker derives MACs from IP addresses. Give each host its own --ip-range, and restart one of the containers.',
   }));
 }

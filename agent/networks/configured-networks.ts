@@ -135,8 +135,8 @@ export class ConfiguredNetworks {
     const stays = this.tapOf(name)?.existed === true;
     joined.leaveConfigured(index);
     const words = stays
-      ? `network was taken out of the configuration; its TAP was there before overlayd started and stays: "ip link del ${tap}" removes it`
-      : 'network was taken out of the configuration, and its TAP goes';
+      ? `a network was removed from the configuration; its TAP is kept, because overlayd did not create it: "ip link del ${tap}" removes it`
+      : 'a network was removed from the configuration; removing its TAP';
     log.info({ network: name, vni, tap }, words);
     return port === undefined ? Promise.resolve() : this.#close(port, tap, stays);
   }
@@ -152,13 +152,13 @@ export class ConfiguredNetworks {
   #refuseTaken({ name, vni, tap }: NetworkConfig): void {
     const { joined, local } = this.#options;
     if (joined.list().some((other) => other.name === name && other.vni === vni)) {
-      throw new OverlaydError('OVL_NETWORK_ATTACHED', `network "${name}" is on this host already`, {
-        hint: `Nothing was changed. Stop its containers and "overlayd networks detach ${name}"; then reload again.`,
+      throw new OverlaydError('OVL_NETWORK_ATTACHED', `network "${name}" already exists on this host`, {
+        hint: `Nothing was changed. Stop its containers, run "overlayd networks detach ${name}", and reload again.`,
       });
     }
     if (!local.usesTap(tap)) return;
-    throw new OverlaydError('OVL_TAP_BUSY', `TAP ${tap} of network "${name}" is used already by overlayd`, {
-      hint: 'Nothing was changed. Give it another one with tap=.',
+    throw new OverlaydError('OVL_TAP_BUSY', `overlayd already uses TAP ${tap} of network "${name}"`, {
+      hint: 'Nothing was changed. Choose another TAP with tap=.',
     });
   }
 

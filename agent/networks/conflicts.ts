@@ -9,42 +9,45 @@ export function describeConflict(conflict: NetworkConflict): NetworkConflictEntr
   const { name, vni, made } = rejected;
   const other = authorOf(standing);
   const remove = `"overlayd networks rm ${rejectedId}"`;
-  const configure = `change or take away --network name=${name} on ${owner}`;
+  const configure = `change or remove --network name=${name} on ${owner}`;
   if (isHalfSealed(conflict)) {
     const [sealed, clear] = rejected.encrypted ? [owner, other] : [other, owner];
     return {
       reason,
-      message: `network "${name}" is encrypted on ${sealed} and in clear on ${clear}: no traffic passes between these`,
+      message: `network "${name}" is encrypted on ${sealed} and unencrypted on ${clear}: no traffic passes between these hosts`,
       hint:
-        made === undefined ? `Make it the same on all: ${configure}.` : `Remove the later one: ${remove}.`,
+        made === undefined
+          ? `Use the same setting on all hosts: ${configure}.`
+          : `Remove the newer network: ${remove}.`,
     };
   }
   switch (reason) {
     case 'same-name': {
-      const apart = made === undefined ? '' : `; that of ${owner} goes on apart, as ${rejectedId}`;
+      const apart =
+        made === undefined ? '' : `; the network of ${owner} continues separately, as ${rejectedId}`;
       return {
         reason,
-        message: `${owner} and ${other} define network "${name}" differently (${differing(rejected, standing.value)}): that of ${other} stands${apart}`,
+        message: `${owner} and ${other} define network "${name}" differently (${differing(rejected, standing.value)}): the definition of ${other} wins${apart}`,
         hint:
           made === undefined
-            ? `Make name, VNI, subnet, gateway and MTU equal on all hosts: ${configure}.`
-            : `Move its containers to the one that stands and remove it: ${remove}.`,
+            ? `Use the same name, VNI, subnet, gateway and MTU on all hosts: ${configure}.`
+            : `Move the containers to the winning network, then remove the other: ${remove}.`,
       };
     }
     case 'same-vni':
       return {
         reason,
-        message: `${owner} has VNI ${vni} for network "${name}", ${other} for "${standing.value.name}": no host can be on both`,
+        message: `${owner} uses VNI ${vni} for network "${name}", and ${other} uses it for "${standing.value.name}": no host can be attached to both`,
         hint:
           made === undefined
             ? `Give one of them another VNI: ${configure}.`
-            : `Remove "${name}" and make it again, it gets another VNI: ${remove}.`,
+            : `Remove "${name}" and create it again to get another VNI: ${remove}.`,
       };
     default:
       return {
         reason,
         message: `subnet ${rejected.subnet}, chosen for network "${name}", overlaps that of "${standing.value.name}": they are isolated, but no container can be on both`,
-        hint: `Leave it, or remove "${name}" and make it again, it gets another subnet: ${remove}.`,
+        hint: `Ignore this, or remove "${name}" and create it again to get another subnet: ${remove}.`,
       };
   }
 }
@@ -58,7 +61,7 @@ function differing(rejected: NetworkValue, standing: NetworkValue): string {
   const fields = ['vni', 'subnet', 'subnet6', 'gateway', 'mtu', 'encrypted'] as const;
   const differ = fields.filter((field) => rejected[field] !== standing[field]);
   const texts = differ.map((field) => `${field} ${rejected[field] || '-'} and ${standing[field] || '-'}`);
-  return texts.join(', ') || 'labels, IPv6 or what it is for';
+  return texts.join(', ') || 'labels, IPv6 or purpose';
 }
 
 function authorOf({ made, definers }: ResolvedNetwork): string {

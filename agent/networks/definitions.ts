@@ -187,9 +187,9 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
       if (!(cause instanceof RangeError)) throw cause;
       throw new OverlaydError(
         'OVL_NETWORK_LIMIT',
-        `network "${spec.name}" cannot be made: ${cause.message}`,
+        `network "${spec.name}" cannot be created: ${cause.message}`,
         {
-          hint: 'Remove unused networks: "overlayd networks inspect NAME" shows who uses it.',
+          hint: 'Remove unused networks: "overlayd networks inspect NAME" shows which hosts use a network.',
           cause,
         },
       );
@@ -212,8 +212,8 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     if (network.made === undefined || network.definers.length > 0) {
       throw new OverlaydError(
         'OVL_NETWORK_CONFIGURED',
-        `network "${definition.name}" is defined in the configuration of ${network.definers.join(', ')}, where these options do not exist`,
-        { hint: 'Use a network made by "overlayd networks create" or "docker network create".' },
+        `network "${definition.name}" is defined in the configuration of ${network.definers.join(', ')}, which does not support these options`,
+        { hint: 'Use a network created with "overlayd networks create" or "docker network create".' },
       );
     }
     const labels = updatedLabels(definition, update);
@@ -238,7 +238,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
         'OVL_NETWORK_CONFIGURED',
         `network "${name}" is in the configuration of ${hosts}`,
         {
-          hint: `Stop its containers there, take it out of the configuration and reload overlayd (SIGHUP).`,
+          hint: 'Stop its containers on those hosts, remove it from their configuration, and reload overlayd (SIGHUP).',
         },
       );
     }
@@ -288,8 +288,8 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     const { name, vni, subnet6, labels = {} } = spec;
     const taken = vni === undefined ? undefined : this.#holderOf(vni);
     if (taken !== undefined) {
-      throw new OverlaydError('OVL_VNI_TAKEN', `VNI ${vni} is that of network "${taken}"`, {
-        hint: 'Choose another one, or omit --vni.',
+      throw new OverlaydError('OVL_VNI_TAKEN', `VNI ${vni} is already used by network "${taken}"`, {
+        hint: 'Choose another VNI, or omit --vni.',
       });
     }
     const encrypted = spec.encrypted ?? false;
@@ -323,8 +323,8 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
 
   #choose<T>(what: string, chosen: T | undefined, flag: string): T {
     if (chosen !== undefined) return chosen;
-    throw new OverlaydError('OVL_NETWORK_POOL_EMPTY', `no ${what} is left to choose from`, {
-      hint: `Give one with ${flag}, or remove unused networks.`,
+    throw new OverlaydError('OVL_NETWORK_POOL_EMPTY', `no free ${what} is left`, {
+      hint: `Specify one with ${flag}, or remove unused networks.`,
     });
   }
 
@@ -390,7 +390,7 @@ export function definitionOf({ id, value, made }: ResolvedNetwork): NetworkDefin
 function sameOrThrow(spec: NetworkSpec, standing: NetworkDefinition): NetworkDefinition {
   const different = differences(spec, standing);
   if (different.length === 0) return standing;
-  const message = `there is a network "${spec.name}" already, and its ${different.join('; its ')}`;
+  const message = `network "${spec.name}" already exists, and its ${different.join('; its ')}`;
   throw new OverlaydError('OVL_NETWORK_EXISTS', message, {
     hint: 'Use it as it is, remove it first, or choose another name.',
   });
@@ -402,9 +402,7 @@ function inUse(name: string, uses: readonly NetworkUse[]): OverlaydError {
     'OVL_NETWORK_IN_USE',
     `network "${name}" is in use:\n    ${lines.join('\n    ')}`,
     {
-      hint:
-        'Stop these containers, and detach it where it is attached ("overlayd networks detach"); or give --force, which ' +
-        'removes the network and its interfaces on every host.',
+      hint: 'Stop these containers, and run "overlayd networks detach" on the hosts that are attached. Or use --force, which removes the network and its interfaces on every host.',
       details: { uses },
     },
   );

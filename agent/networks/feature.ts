@@ -28,7 +28,7 @@ import type { NetworkDetail } from './schemas.ts';
 /** Limit of compared endpoints, so that the doctor does not block the daemon. */
 const CLAIMS_MAX = 20_000;
 const TOO_MANY_NETWORKS = limitFinding(
-  `further networks are ignored because the cluster has ${NETWORKS_MAX} already`,
+  `additional networks are ignored, because the cluster has reached the limit of ${NETWORKS_MAX}`,
   'Remove unused networks.',
 );
 
@@ -119,7 +119,7 @@ export class NetworksFeature implements Feature {
     const wanted = new Set(this.open.local.endpoints().map(({ ifName }) => ifName));
     const names = descriptors.dropRest((name) => wanted.has(name));
     if (names.length > 0)
-      log.info({ tap: names.join(',') }, 'TAPs that an earlier run left open belong to no endpoint; closed');
+      log.info({ tap: names.join(',') }, 'closed TAPs from an earlier run that belong to no endpoint');
   }
 
   async findings(): Promise<Finding[]> {
@@ -204,8 +204,8 @@ function checkTaps({ removeTapsOnExit }: RunConfig): Finding[] {
       check: 'docker-t5',
       // Requested by a user, so it is information and not a problem.
       severity: 'info',
-      what: 'with --remove-taps-on-exit containers lose their interfaces whenever overlayd ends',
-      cure: 'Take it away, unless nothing runs on the TAPs.',
+      what: 'with --remove-taps-on-exit, containers lose their interfaces whenever overlayd stops',
+      cure: 'Remove this flag, unless no container uses the TAPs.',
     },
   ];
 }

@@ -22,7 +22,7 @@ export function guardOf({ labels }: { readonly labels: Readonly<Record<string, s
 export function readGuard(value: string): GuardMode {
   const mode = MODES.find((known) => known === value.toLowerCase());
   if (mode !== undefined) return mode;
-  throw new OverlaydError('OVL_GUARD_OPTION', `--opt guard is off or strict, not "${value}"`, {
+  throw new OverlaydError('OVL_GUARD_OPTION', `--opt guard must be off or strict, not "${value}"`, {
     hint: 'Omit it for the default: a container with CAP_NET_ADMIN may take free addresses.',
     exitCode: 2,
   });

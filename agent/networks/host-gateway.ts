@@ -15,7 +15,7 @@ const OFF = 'false';
 
 const OPTIONS = {
   routed: { code: 'OVL_ROUTED', what: 'cannot be routed to others' },
-  mesh: { code: 'OVL_MESH', what: 'cannot have ports that answer on every host' },
+  mesh: { code: 'OVL_MESH', what: 'cannot have mesh ports' },
 } as const;
 
 type Labels = Readonly<Record<string, string>>;

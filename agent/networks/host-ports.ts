@@ -48,9 +48,9 @@ export class HostPorts {
     const { dataplane } = this.#options;
     const port = this.#numbers.take(monotonicMs());
     if (port === undefined) {
-      const message = `this host has ${dataplane.limits.ports} ports, and all are in use`;
+      const message = `all ${dataplane.limits.ports} data path ports of this host are in use`;
       throw new OverlaydError('OVL_PORTS_FULL', message, {
-        hint: 'Stop containers, or wait some seconds, if some were just removed.',
+        hint: 'Stop some containers. If containers were just removed, wait a few seconds.',
       });
     }
     const sealBytes = encrypted ? SEAL_BYTES : 0;

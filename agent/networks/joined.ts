@@ -199,7 +199,7 @@ export class JoinedNetworks {
     if (other !== undefined) {
       throw new OverlaydError(
         'OVL_VNI_TAKEN',
-        `network "${name}" has the VNI ${vni} of "${other.name}", which is here already`,
+        `network "${name}" has the same VNI ${vni} as "${other.name}", to which this host is already attached`,
         {
           hint: `"overlayd networks inspect ${name}" shows how to resolve this.`,
         },
@@ -210,9 +210,9 @@ export class JoinedNetworks {
     if (index === undefined) {
       throw new OverlaydError(
         'OVL_NETWORKS_FULL',
-        `this host takes part in ${this.#joined.size} networks, which is the limit`,
+        `this host is attached to ${this.#joined.size} networks, which is the limit`,
         {
-          hint: 'Remove containers from networks that they do not need; or wait some seconds, if some were just removed.',
+          hint: 'Disconnect containers from networks that they do not need. If containers were just removed, wait a few seconds.',
         },
       );
     }

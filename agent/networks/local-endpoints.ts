@@ -135,7 +135,7 @@ export class LocalEndpoints {
   add(network: JoinedNetwork, spec: EndpointSpec): OpenedTap {
     const other = this.#byTap.get(spec.ifName);
     if (other !== undefined) {
-      throw new OverlaydError('OVL_TAP_BUSY', `TAP ${spec.ifName} is that of endpoint ${other.spec.id}`, {
+      throw new OverlaydError('OVL_TAP_BUSY', `TAP ${spec.ifName} belongs to endpoint ${other.spec.id}`, {
         hint: 'Choose another interface name.',
       });
     }
@@ -153,7 +153,7 @@ export class LocalEndpoints {
     const known = this.#byId.get(wanted.id)!;
     const { spec } = known;
     if (network === undefined || network.index !== known.index || core(spec) !== core(wanted)) {
-      const message = `there is an endpoint ${wanted.id} already, and it is another one`;
+      const message = `endpoint ${wanted.id} already exists with other settings`;
       throw new OverlaydError('OVL_ENDPOINT_EXISTS', message, { hint: 'Remove it first.' });
     }
     const { floating } = spec;
@@ -210,7 +210,7 @@ export class LocalEndpoints {
 
   async #sweep(tap: string): Promise<void> {
     if (await this.#options.ports.sweep(tap)) return;
-    throw new OverlaydError('OVL_TAP_BUSY', `TAP ${tap} cannot be taken away: it is in use`, {
+    throw new OverlaydError('OVL_TAP_BUSY', `TAP ${tap} cannot be removed: it is in use`, {
       hint: 'Stop the process that uses it, or wait until it ends.',
     });
   }
@@ -267,9 +267,9 @@ export function checkedEndpoint(spec: EndpointSpec): EndpointSpec {
   const ips = spec.ips.map(canonicalIp).filter((ip) => ip !== undefined);
   const isGood = ips.length === spec.ips.length && isInterfaceName(spec.ifName) && spec.id !== '';
   if (mac !== undefined && isGood) return { ...spec, mac, ips };
-  const message = `endpoint ${JSON.stringify(spec.id)} has a bad MAC, address or interface`;
+  const message = `endpoint ${JSON.stringify(spec.id)} has an invalid MAC, address or interface name`;
   throw new OverlaydError('OVL_ENDPOINT_INVALID', message, {
-    hint: `Given were ${spec.mac}, ${spec.ips.join(' ') || 'no address'} and ${spec.ifName}.`,
+    hint: `The request had ${spec.mac}, ${spec.ips.join(' ') || 'no address'} and ${spec.ifName}.`,
     exitCode: 2,
   });
 }

@@ -158,9 +158,9 @@ export class LocalNetworks implements Networks {
       const here = this.#joinedAs(id);
       if (here?.tap !== undefined) {
         if (wanted === undefined || wanted === here.tap) return here;
-        const message = `network "${name}" is attached already, as ${here.tap}`;
+        const message = `network "${name}" is already attached, as ${here.tap}`;
         throw new OverlaydError('OVL_NETWORK_ATTACHED', message, {
-          hint: `Use that TAP, or "overlayd networks detach ${name}" first.`,
+          hint: `Use that TAP, or run "overlayd networks detach ${name}" first.`,
         });
       }
       return this.#attach(definition, tapFor(definition, wanted), true);
@@ -189,16 +189,16 @@ export class LocalNetworks implements Networks {
     const { first } = this.#options.reconciler.locals(vni, own.size + 1, tapMac);
     const other = first.find(({ mac }) => !own.has(mac));
     if (other === undefined) return;
-    const which = other.name || other.ips[0] || 'a silent one';
+    const which = other.name || other.ips[0] || 'one with an unknown address';
     throw new OverlaydError('OVL_NETWORK_IN_USE', `containers are on ${tap}, such as ${which}`, {
-      hint: `Stop them, or "overlayd networks detach ${name} --force": their interfaces go with the TAP.`,
+      hint: `Stop them, or run "overlayd networks detach ${name} --force", which also removes their interfaces.`,
     });
   }
 
   #attach(definition: NetworkDefinition, tap: string, byHand: boolean): JoinedNetwork {
     const { joined } = this.#options;
     if (this.usesTap(tap)) {
-      throw new OverlaydError('OVL_TAP_BUSY', `TAP ${tap} is used already by overlayd`, {
+      throw new OverlaydError('OVL_TAP_BUSY', `overlayd already uses TAP ${tap}`, {
         hint: 'Give this network another TAP with --tap.',
       });
     }
@@ -234,7 +234,7 @@ export class LocalNetworks implements Networks {
         return this.#endpoints.again(this.#joinedAs(definition.id), spec);
       }
       if (this.#attachments.isTap(spec.ifName)) {
-        throw new OverlaydError('OVL_TAP_BUSY', `TAP ${spec.ifName} is that of a whole network`, {
+        throw new OverlaydError('OVL_TAP_BUSY', `TAP ${spec.ifName} is the macvlan parent of a network`, {
           hint: 'Choose another interface name.',
         });
       }
@@ -295,7 +295,7 @@ export class LocalNetworks implements Networks {
     if (tap === undefined) return;
     if (endpoint !== undefined) log.info({ tap }, 'the interface of an endpoint is gone');
     else {
-      const cure = '"overlayd networks detach" and "attach" make it again; then restart its containers';
+      const cure = 'run "overlayd networks detach" and "attach" to recreate it, then restart its containers';
       log.error({ tap }, `the TAP of a network was deleted: ${cure}`);
     }
     ports
@@ -478,9 +478,9 @@ export class LocalNetworks implements Networks {
 
 function notAttached(name: string, here: JoinedNetwork | undefined): OverlaydError {
   const isConfigured = here?.isConfigured === true;
-  return new OverlaydError('OVL_NETWORK_NOT_ATTACHED', `network "${name}" is not attached here`, {
+  return new OverlaydError('OVL_NETWORK_NOT_ATTACHED', `network "${name}" is not attached on this host`, {
     hint: isConfigured
-      ? 'It is of the configuration, or the default without one: set other networks there (--network, networks:).'
-      : '"overlayd networks ls" shows TAPs.',
+      ? 'This network comes from the configuration, or is the default network. Change the configured networks instead (--network, networks:).'
+      : '"overlayd networks ls" lists the TAPs.',
   });
 }

@@ -23,14 +23,14 @@ export function checkMtu({ dataPathAddr, underlayMtu, taps }: MtuFacts): Finding
         {
           check: 'tap',
           severity: 'error',
-          what: `${tap}, the TAP of network "${network}", is not there`,
-          cure: 'Start overlayd; then restart the containers that were on it, and dockerd if its networks on it are gone.',
+          what: `${tap}, the TAP of network "${network}", does not exist`,
+          cure: "Start overlayd, then restart the containers that used the TAP. If Docker's networks on it are gone, restart dockerd too.",
         },
       ];
     }
     if (underlayMtu === undefined) return [];
     const most = defaultTapMtu(underlayMtu, ipFamily(dataPathAddr), encrypted);
-    const around = `${encrypted ? `sealed (${SEAL_BYTES} more bytes), ` : ''}over IPv${ipFamily(dataPathAddr)}`;
+    const around = `${encrypted ? `encrypted (${SEAL_BYTES} more bytes), ` : ''}over IPv${ipFamily(dataPathAddr)}`;
     if (mtu > most) {
       return [
         {
@@ -47,7 +47,7 @@ export function checkMtu({ dataPathAddr, underlayMtu, taps }: MtuFacts): Finding
           check: 'tap-mtu',
           severity: 'info',
           what: `${tap} has MTU ${mtu}; ${around} an underlay of ${underlayMtu} would carry ${most}`,
-          cure: 'If all hosts have such an underlay, give no mtu= for this network, or a larger one, and restart the containers.',
+          cure: 'If all hosts have such an underlay, omit or raise mtu= for this network, and restart the containers.',
         },
       ];
     }

@@ -36,7 +36,9 @@ function byFamily(what: string, texts: readonly string[]): [string | undefined, 
   const ipv4 = texts.filter((text) => !text.includes(':'));
   const ipv6 = texts.filter((text) => text.includes(':'));
   if (ipv4.length > 1 || ipv6.length > 1) {
-    throw invalid(`two of one family: a network has at most one ${what} of IPv4 and one of IPv6`);
+    throw invalid(
+      `a network has at most one IPv4 and one IPv6 ${what}, but two of one family were specified`,
+    );
   }
   return [ipv4[0], ipv6[0]];
 }
@@ -59,13 +61,13 @@ export function checkSpec(spec: NetworkSpec, limits: SpecLimits): void {
   }
   const largest = limits.largestMtu(encrypted);
   if (mtu !== undefined && mtu > largest) {
-    throw invalid(`mtu ${mtu} does not fit the underlay of this host, at most ${largest}`);
+    throw invalid(`mtu ${mtu} does not fit the underlay of this host; the maximum is ${largest}`);
   }
   if (spec.subnet6 !== undefined && (mtu ?? largest) < IPV6_MTU_MIN) {
-    throw invalid(`mtu ${mtu ?? largest} is too small for IPv6, at least ${IPV6_MTU_MIN}`);
+    throw invalid(`mtu ${mtu ?? largest} is too small for IPv6; the minimum is ${IPV6_MTU_MIN}`);
   }
   if (!labelsFit(labels)) {
-    throw invalid(`at most ${LABELS_MAX} labels, with ${LABEL_BYTES_MAX} bytes in all`);
+    throw invalid(`a network has at most ${LABELS_MAX} labels, with ${LABEL_BYTES_MAX} bytes in total`);
   }
 }
 
@@ -83,7 +85,7 @@ function checkForm({ name, vni, mtu, labels, ...rest }: NetworkSpec): void {
 function checkGateway(gateway: string | undefined, subnet: string | undefined, family: 4 | 6): void {
   if (gateway === undefined) return;
   if (subnet === undefined) {
-    throw invalid(`gateway ${gateway} needs an IPv${family} subnet to lie in: give it with --subnet`);
+    throw invalid(`gateway ${gateway} needs an IPv${family} subnet: specify one with --subnet`);
   }
   if (ipFamily(gateway) !== family || !cidrContains(subnet, gateway)) {
     throw invalid(`gateway ${gateway} is not in subnet ${subnet}`);

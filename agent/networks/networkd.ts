@@ -68,8 +68,8 @@ export class Networkd {
     return this.#taken().map(({ tap, file }) => ({
       check: 'networkd',
       severity: 'warn',
-      what: `systemd-networkd manages ${tap} by ${file}: a DHCP server in a container can give this host a default route`,
-      cure: `Give ${file} a [Match] that leaves out ${tap}, then "networkctl reload".`,
+      what: `systemd-networkd manages ${tap} through ${file}: a DHCP server in a container can give this host a default route`,
+      cure: `Exclude ${tap} in the [Match] section of ${file}, then run "networkctl reload".`,
     }));
   }
 
@@ -85,12 +85,12 @@ export class Networkd {
       await reload();
       log.info(
         { tap: taps, path: FILE },
-        'systemd-networkd configured a TAP; wrote a .network file against that',
+        'systemd-networkd configured a TAP; wrote a .network file that marks it as unmanaged',
       );
     } catch (err) {
       log.warn(
         { err, tap: taps },
-        'systemd-networkd configures a TAP, and the .network file against that could not be written',
+        'systemd-networkd configures a TAP, and overlayd cannot write the .network file that marks it as unmanaged',
       );
     }
     // If it still has a TAP at the next check, it keeps it; "overlayd doctor" reports it.

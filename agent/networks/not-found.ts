@@ -10,8 +10,8 @@ export function networkNotFound(nameOrId: string, known: readonly string[]): Ove
   return new OverlaydError('OVL_NETWORK_NOT_FOUND', `there is no network ${JSON.stringify(nameOrId)}`, {
     hint:
       names.length === 0
-        ? 'Make it with "overlayd networks create".'
-        : `Networks here: ${names.slice(0, SHOWN_MAX).join(', ')}${more}.`,
+        ? 'Create it with "overlayd networks create".'
+        : `Known networks: ${names.slice(0, SHOWN_MAX).join(', ')}${more}.`,
     exitCode: 5,
   });
 }

@@ -152,7 +152,7 @@ function prepareSealing(network: string, { config, startSealing }: NetworkParts)
     'OVL_KEYRING_MISSING',
     `network "${network}" is encrypted, and this host has no keyring`,
     {
-      hint: 'Close the cluster with "overlayd init --adopt", or start overlayd with --keyring FILE, with a key that all hosts have.',
+      hint: 'Close the cluster with "overlayd init --adopt", or start overlayd with --keyring FILE, using the same key on all hosts.',
     },
   );
 }

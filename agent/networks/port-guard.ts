@@ -115,7 +115,9 @@ export class PortGuard {
       answer = { isNetAdmin: this.#isNetAdmin(endpoint), untilMs: monotonicMs() + ANSWER_MS };
       this.#answers.set(endpoint, answer);
     }
-    return (await answer.isNetAdmin) ? undefined : 'it takes --cap-add NET_ADMIN to take a free address';
+    return (await answer.isNetAdmin)
+      ? undefined
+      : 'a container needs --cap-add NET_ADMIN to take a free address';
   }
 
   /** Another container took the address, and this one may not know yet, because it only uses it. */
@@ -134,7 +136,7 @@ export class PortGuard {
     if (spec.ips.length + floating.length >= most) return `a container has at most ${most} addresses`;
     const owner = reconciler.view.ipOwner(network.vni, ip);
     if (owner?.isFirstRelease === true && owner.mac !== mac && !owner.held)
-      return `a container on ${owner.owner} has it, whose version does not say whether Docker gave it`;
+      return `a container on ${owner.owner} has it, and that host's version does not report whether Docker assigned it`;
     if (!reconciler.takeIp(network.vni, mac, ip)) return 'another container has it';
     endpoints.setFloating(endpoint, [...floating, ip]);
     dataplane.announceFrom(port, ip);

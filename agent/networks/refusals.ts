@@ -27,7 +27,7 @@ interface Entry {
 const KEPT_MS = 10 * 60_000;
 /** Limit for all containers; the oldest entry is removed first. */
 const ENTRIES_MAX = 1_024;
-const ALLOW_ALL = 'If that is meant to be, create the network with --opt guard=off.';
+const ALLOW_ALL = 'To allow this, create the network with --opt guard=off.';
 
 export class Refusals {
   readonly #log: Pick<Log, 'warn' | 'info'>;
@@ -87,7 +87,7 @@ function findingOf(
   });
   switch (reason) {
     case 'guard-dhcp':
-      return finding('answers of its DHCP server are refused', ALLOW_ALL);
+      return finding('its DHCP server replies are refused', ALLOW_ALL);
     case 'guard-ra':
       return finding('its IPv6 router advertisements are refused', ALLOW_ALL);
     case 'guard-mac':
@@ -97,7 +97,7 @@ function findingOf(
   if (ip === undefined) return finding('frames that hide their address are refused', ALLOW_ALL);
   // A container on several networks that answers on the wrong interface. Such frames could not have worked anyway.
   if (!subnets.some((cidr) => cidrContains(cidr, ip)))
-    return finding(`packets from ${ip}, which is not of this network, are refused`, ALLOW_ALL, 'info');
+    return finding(`packets from ${ip}, which is outside this network, are refused`, ALLOW_ALL, 'info');
   const what = `address ${ip}, which is not its own, is refused`;
   if (why !== undefined) return finding(`${what}: ${why}`, ALLOW_ALL);
   const cure =

@@ -30,7 +30,7 @@ export interface RouteOverlap {
 
 const OVERLAPS_MAX = 20;
 const CURE =
-  'Remove the network and create it with another --subnet; one of the configuration gets another subnet= on all hosts.';
+  'Remove the network and create it with another --subnet. For a network in the configuration, change subnet= on all hosts.';
 
 /** Tests pass `routes` and `uppersOf`. */
 export function routeOverlaps(
@@ -49,9 +49,7 @@ export function routeOverlaps(
 function ofInternet(network: string, cidr: string): RouteOverlap {
   return {
     network,
-    message:
-      `subnet ${cidr} of network "${network}" has public addresses: ` +
-      'its containers cannot reach the hosts of the Internet that have them, and have no way out',
+    message: `subnet ${cidr} of network "${network}" contains public addresses: its containers cannot reach the Internet hosts with those addresses, and have no outbound access`,
     hint: CURE,
     isCertain: true,
   };

@@ -89,7 +89,7 @@ export function describeRefused({ network, by }: RefusedRouting): { message: str
   const { name, subnet, made } = network.value;
   const subnets = [subnet, made?.subnet6 ?? ''].filter((each) => each !== '').join(', ');
   return {
-    message: `network "${name}" (${subnets}) is not routed to others: it has addresses of the older one "${by.value.name}"`,
+    message: `network "${name}" (${subnets}) is not routed to others: it overlaps the older network "${by.value.name}"`,
     hint: 'Remove it and create it with another --subnet.',
   };
 }

@@ -61,7 +61,9 @@ export const networkDetailSchema = networkSummarySchema.extend({
   defaultGateways: z
     .array(z.string())
     .optional()
-    .describe('Gateway addresses that the definition does not name: the first address of the subnet.'),
+    .describe(
+      "Gateway addresses that the network's definition does not specify: the first address of each subnet.",
+    ),
   labels: z.record(z.string(), z.string()).optional(),
   /** The host that created it; absent for networks from configurations. */
   createdBy: z.string().optional(),
@@ -77,12 +79,12 @@ export const networkDetailSchema = networkSummarySchema.extend({
   exits: z
     .array(z.enum(['IPv4', 'IPv6']))
     .optional()
-    .describe('How containers of this host reach others outside the network, by this host'),
+    .describe('Egress via this host: how its containers reach destinations outside the network'),
   docker: z
     .object({
-      exists: z.boolean().describe('Docker on this host has the network'),
-      command: z.string().describe('The command that creates it in Docker, the same on every host'),
-      problem: z.string().optional().describe('Why overlayd could not create it'),
+      exists: z.boolean().describe('Whether the network exists in Docker on this host'),
+      command: z.string().describe('The command that creates the network in Docker, the same on every host'),
+      problem: z.string().optional().describe('Why overlayd could not create the Docker network'),
     })
     .optional()
     .describe('Absent on a host without the Docker driver, and for networks from a configuration'),

@@ -42,7 +42,7 @@ export function updatedLabels(network: NetworkDefinition, update: NetworkUpdate)
   if (labelsFit(labels)) return labels;
   throw new OverlaydError(
     'OVL_NETWORK_INVALID',
-    `network "${network.name}" has no room for another option: its labels and options are limited to ${LABELS_MAX}, with ${LABEL_BYTES_MAX} bytes in all`,
+    `network "${network.name}" has no room for another option: its labels and options are limited to ${LABELS_MAX}, with ${LABEL_BYTES_MAX} bytes in total`,
     { hint: 'Remove the network, and create it again with fewer labels.', exitCode: 2 },
   );
 }

@@ -43,7 +43,7 @@ export function describeUse({ host, endpoints = 0, names, attached, away }: Netw
   const parts = [
     ...(endpoints > 0 ? [`${endpoints} ${endpoints === 1 ? 'endpoint' : 'endpoints'}${shown}`] : []),
     ...(attached ? ['attached'] : []),
-    ...(away ? ['not reachable now'] : []),
+    ...(away ? ['currently unreachable'] : []),
   ];
-  return `${host}: ${parts.join(', ') || 'takes part'}`;
+  return `${host}: ${parts.join(', ') || 'joined'}`;
 }

@@ -123,7 +123,10 @@ rootTest(
     await service.kill();
     await checkConnected('kill -9');
     t.strictSame(new Set(await service.capabilities()), new Set([UNIT_RIGHTS]));
-    t.notMatch(readFileSync(join(systemd.folder, 'overlayd.log'), 'utf8'), /is lost|a container has lost its interface|could not be restored/);
+    t.notMatch(
+      readFileSync(join(systemd.folder, 'overlayd.log'), 'utf8'),
+      /is lost|a container has lost its interface|could not be restored/,
+    );
     await checkHelperLimits(t, systemd, sandbox, one);
 
     await service.stop();

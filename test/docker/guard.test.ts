@@ -149,10 +149,7 @@ dockerTest('floating addresses and DHCP servers in containers', async (t) => {
   await hosts.networkKnown('closed');
   await hosts.createNetwork('closed', [], strict);
   t.equal(await lease(hosts, 'closed', 'eth2', 3), undefined);
-  t.match(
-    (await findings(hosts, 0)).join('\n'),
-    /container k1 on network "closed": answers of its DHCP server/,
-  );
+  t.match((await findings(hosts, 0)).join('\n'), /container k1 on network "closed": its DHCP server replies/);
   const other = await hosts.engine(1).container('k2', 'closed');
   await take(await hosts.engine(0).container('k1', 'closed'), '10.59.9.9', 'eth2');
   t.notOk(await pings(other, '10.59.9.9'));

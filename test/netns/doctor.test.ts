@@ -83,7 +83,7 @@ netnsTest('a peer without a session, and why: another key, another definition', 
   };
   const { daemons } = await startCluster(t, { hosts: 2, argsOf });
   for (const daemon of daemons as [Daemon, Daemon])
-    await says(t, daemon, 'network', /"overlay" is encrypted on h1 and in clear on h2/);
+    await says(t, daemon, 'network', /"overlay" is encrypted on h1 and unencrypted on h2/);
 });
 
 netnsTest('why a host that is reached does not let this one join', [], async (t) => {

@@ -60,7 +60,7 @@ netnsTest('made on one host, known on all, over restarts and deaths', [], async 
   await allShow(daemons, ['red']);
   t.match(await rest[0]!.client('networks', 'rm', 'blue'), {
     status: 5,
-    stderr: /Networks here: overlay, red/,
+    stderr: /Known networks: overlay, red/,
   });
   t.match(await rest[0]!.client('networks', 'rm', 'overlay'), { status: 1, stderr: /configuration of h1/ });
 });

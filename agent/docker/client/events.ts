@@ -104,7 +104,8 @@ export class EventStream {
         rest = rest.subarray(end + 1);
         if (event !== undefined) this.#listener.event(event);
       }
-      if (rest.length > LINE_MAX_BYTES) throw new Error(`Docker sent an event of more than ${LINE_MAX_BYTES} bytes`);
+      if (rest.length > LINE_MAX_BYTES)
+        throw new Error(`Docker sent an event of more than ${LINE_MAX_BYTES} bytes`);
     }
   }
 
@@ -122,7 +123,7 @@ export class EventStream {
     if (isAbsent(error)) {
       this.#log.info({ path: this.#source.socket }, 'Docker is not running; waiting for it');
     } else {
-      this.#log.warn({ err: error, path: this.#source.socket }, 'cannot read Docker\'s events; retrying');
+      this.#log.warn({ err: error, path: this.#source.socket }, "cannot read Docker's events; retrying");
     }
   }
 }

@@ -196,7 +196,7 @@ export class DockerEndpoints {
     if (networks.find(overlay) !== undefined || !store.networks.has(network)) return overlay;
     // At an operator's request. Containers stay disconnected until they are restarted.
     if (networks.isGone(overlay)) {
-      throw new OverlaydError('OVL_NETWORK_GONE', 'the container\'s network was removed', {
+      throw new OverlaydError('OVL_NETWORK_GONE', "the container's network was removed", {
         hint: 'Start the container again, which also creates the network.',
       });
     }

@@ -216,7 +216,11 @@ export class DockerNetworks {
 }
 
 function tooManySubnets(): OverlaydError {
-  return new OverlaydError('OVL_DOCKER_SUBNET', 'an overlayd network has at most one IPv4 and one IPv6 subnet', {
-    hint: 'Give --subnet once for IPv4 and once for IPv6, or create a second network.',
-  });
+  return new OverlaydError(
+    'OVL_DOCKER_SUBNET',
+    'an overlayd network has at most one IPv4 and one IPv6 subnet',
+    {
+      hint: 'Give --subnet once for IPv4 and once for IPv6, or create a second network.',
+    },
+  );
 }

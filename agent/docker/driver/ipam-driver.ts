@@ -98,7 +98,11 @@ export class IpamDriver {
     const pool = this.#deps.store.pools.get(request.PoolID) ?? (await this.#adopt(request.PoolID));
     const asked = request.Address === '' ? undefined : canonicalIp(request.Address);
     if (request.Address !== '' && (asked === undefined || ipFamily(asked) !== pool.family)) {
-      throw refused('OVL_DOCKER_ADDRESS', `"${request.Address}" is not an IPv${pool.family} address`, undefined);
+      throw refused(
+        'OVL_DOCKER_ADDRESS',
+        `"${request.Address}" is not an IPv${pool.family} address`,
+        undefined,
+      );
     }
     if (request.Options[ADDRESS_TYPE] === GATEWAY) return this.#gateway(pool, asked);
     if (pool.network === undefined && asked !== undefined && (await this.#users.isInCreation(pool))) {
@@ -158,7 +162,10 @@ export class IpamDriver {
     };
     store.putPool(pool);
     this.#users.settle(id);
-    log.info({ other: cidr.text }, 'restored an address pool from Docker that was missing in overlayd\'s records');
+    log.info(
+      { other: cidr.text },
+      "restored an address pool from Docker that was missing in overlayd's records",
+    );
     return pool;
   }
 
@@ -182,7 +189,11 @@ export class IpamDriver {
   /** `--aux-address`, before the network exists. */
   #reserve(pool: PoolRecord, ip: string): { Address: string; Data: object } {
     if (!cidrContains(pool.cidr, ip)) {
-      throw refused('OVL_DOCKER_ADDRESS', `${ip} is not in ${pool.cidr}`, 'Use an address inside the subnet.');
+      throw refused(
+        'OVL_DOCKER_ADDRESS',
+        `${ip} is not in ${pool.cidr}`,
+        'Use an address inside the subnet.',
+      );
     }
     this.#keep(pool, ip, { use: 'reserved', isGiven: true });
     return { Address: `${ip}/${lengthOf(pool.cidr)}`, Data: {} };

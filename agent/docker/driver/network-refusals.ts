@@ -67,7 +67,8 @@ export function refuseDifferences(
   ] as const) {
     if (plan === undefined) continue;
     const subnet = subnetOf(there, family);
-    if (subnet === undefined && plan === plan6) differences.push('IPv6 was requested, but it has no IPv6 subnet');
+    if (subnet === undefined && plan === plan6)
+      differences.push('IPv6 was requested, but it has no IPv6 subnet');
     else if (plan.isGiven) compare('subnet', plan.cidr, subnet);
     if (!plan.isGatewayGiven) continue;
     const gateway = gatewayOf(there, family);

@@ -91,7 +91,7 @@ export function readName(value: string): string {
   if (NAME_PATTERN.test(value)) return value;
   throw bad(
     `"${value}" is not a valid name for an overlayd network`,
-    'Use 1 to 63 letters, digits, dots, dashes or underscores, starting with a letter or digit. --opt name=NAME sets a name that differs from the Docker network\'s.',
+    "Use 1 to 63 letters, digits, dots, dashes or underscores, starting with a letter or digit. --opt name=NAME sets a name that differs from the Docker network's.",
   );
 }
 
@@ -105,7 +105,10 @@ function integer(key: string, value: string, min: number, max: number): number {
 function truth(key: string, value: string): boolean {
   if (['', 'true', '1', 'yes'].includes(value.toLowerCase())) return true;
   if (['false', '0', 'no'].includes(value.toLowerCase())) return false;
-  throw bad(`--opt ${key} must be true or false, not "${value}"`, `Use --opt ${key} without a value to turn it on.`);
+  throw bad(
+    `--opt ${key} must be true or false, not "${value}"`,
+    `Use --opt ${key} without a value to turn it on.`,
+  );
 }
 
 function unknown(key: string): OverlaydError {

@@ -44,7 +44,10 @@ export class PluginSocket {
     } catch (error) {
       if (!isDefault || !(error instanceof OverlaydError)) throw error;
       const isTaken = error.code === 'OVL_ALREADY_RUNNING';
-      this.#log.warn({ err: error, path }, `the Docker driver is not available on this host${isTaken ? '' : ' yet; retrying'}`);
+      this.#log.warn(
+        { err: error, path },
+        `the Docker driver is not available on this host${isTaken ? '' : ' yet; retrying'}`,
+      );
       if (isTaken) return false;
       this.#timer = setInterval(() => void this.#again(path), retryMs);
       return true;

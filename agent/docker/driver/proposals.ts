@@ -57,7 +57,11 @@ export function propose(
   const known = all.flatMap((network) => subnetOf(network, family) ?? []);
   const free = freeSubnet(family, [...known, ...pools.map(({ cidr }) => cidr)], rng);
   if (free !== undefined) return free;
-  throw refused('OVL_DOCKER_POOLS', 'overlayd has no free subnet left to propose', 'Specify a subnet with --subnet.');
+  throw refused(
+    'OVL_DOCKER_POOLS',
+    'overlayd has no free subnet left to propose',
+    'Specify a subnet with --subnet.',
+  );
 }
 
 /** Docker was offered this subnet in this run, and requests another one instead of its gateway. */

@@ -117,7 +117,10 @@ export class Resolver {
       sinceMs: now(),
     };
     store.putNetwork(record);
-    log.info({ network: found.Name }, 'restored a network from Docker that was missing in overlayd\'s records');
+    log.info(
+      { network: found.Name },
+      "restored a network from Docker that was missing in overlayd's records",
+    );
     return record;
   }
 
@@ -161,7 +164,8 @@ export class Resolver {
     const subnets = [subnet, plan6 && subnet6].flatMap((each) => each ?? []);
     log.warn(
       { network: name },
-      `"docker network inspect" does not show the subnet of this network, which is ${subnets.join(' and ')}, and Docker refuses --ip. ` + `Its containers have correct addresses. To fix this, remove the Docker network and recreate it with: ${driverLine(driverName, name, subnets)}`,
+      `"docker network inspect" does not show the subnet of this network, which is ${subnets.join(' and ')}, and Docker refuses --ip. ` +
+        `Its containers have correct addresses. To fix this, remove the Docker network and recreate it with: ${driverLine(driverName, name, subnets)}`,
     );
   }
 
@@ -193,7 +197,7 @@ export class Resolver {
         'OVL_DOCKER_NAME',
         `overlayd cannot determine the name of Docker network ${record.id.slice(0, 12)}`,
         {
-          hint: 'Set Docker\'s socket with --docker-socket, or create the network with --opt name=NAME.',
+          hint: "Set Docker's socket with --docker-socket, or create the network with --opt name=NAME.",
         },
       );
     }
@@ -249,7 +253,11 @@ export class Resolver {
     const pools = Array.from(store.pools.values(), ({ cidr }) => cidr);
     const cidr = freeSubnet(family, [...known, ...pools], rng);
     if (cidr !== undefined) return { ...plan, cidr, gateway: firstAddress(cidr) };
-    throw refused('OVL_DOCKER_POOLS', 'no free subnet is left for the network', 'Specify a subnet with --subnet.');
+    throw refused(
+      'OVL_DOCKER_POOLS',
+      'no free subnet is left for the network',
+      'Specify a subnet with --subnet.',
+    );
   }
 }
 

@@ -68,7 +68,7 @@ export class DockerMirror {
     this.#waiting ??= this.#queue.run(async () => {
       this.#waiting = undefined;
       // The watcher reads the networks again when Docker returns, and every minute.
-      await this.#pass(api).catch((err: unknown) => log.debug({ err }, 'cannot list Docker\'s networks'));
+      await this.#pass(api).catch((err: unknown) => log.debug({ err }, "cannot list Docker's networks"));
     });
     return this.#waiting;
   }
@@ -230,7 +230,7 @@ function failure(error: unknown, action: string, command: string): Finding {
   return {
     check: 'docker-networks',
     severity: 'warn',
-    what: `overlayd cannot ${action}: ${isReadOnly(error) ? 'its access to Docker\'s API is read-only' : reasonOf(error)}`,
+    what: `overlayd cannot ${action}: ${isReadOnly(error) ? "its access to Docker's API is read-only" : reasonOf(error)}`,
     cure: `Run: ${command}`,
   };
 }

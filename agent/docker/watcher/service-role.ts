@@ -48,7 +48,9 @@ export function labelProblems(labels: Labels): string[] {
   return [
     ...(service === undefined || NAME.test(service)
       ? []
-      : [`${SERVICE}="${service}" is not a valid name: use up to 63 letters, digits, dots, dashes and underscores`]),
+      : [
+          `${SERVICE}="${service}" is not a valid name: use up to 63 letters, digits, dots, dashes and underscores`,
+        ]),
     ...(['vip', 'dnsrr'].includes(endpoint) ? [] : [`${ENDPOINT}="${endpoint}" is neither vip nor dnsrr`]),
   ];
 }

@@ -33,7 +33,7 @@ interface CreateFlags {
 const NO_GATEWAY = 'none';
 
 export function createCommand(context: CliContext): Command {
-  return clientVerb('create', 'make a network; all hosts know it then', [
+  return clientVerb('create', 'create a network on all hosts', [
     'overlayd networks create blue',
     'overlayd networks create blue --subnet 10.50.0.0/16 --gateway 10.50.0.1 --encrypted',
     'overlayd networks create blue --subnet 10.50.0.0/16 --subnet fd50::/64 --label team=web',
@@ -43,24 +43,29 @@ export function createCommand(context: CliContext): Command {
     .addOption(
       new Option(
         '--subnet <CIDR>',
-        'its addresses; once for IPv4, once for IPv6 (default: a free /20 in 10.0.0.0/8)',
+        'subnet; once for IPv4, once for IPv6 (default: a free /20 in 10.0.0.0/8)',
       ).argParser(collect),
     )
     .addOption(
       new Option(
         '--gateway <IP>',
-        'its gateway address, once per subnet, or "none" (default: the first address of the subnet)',
+        'gateway address, once per subnet, or "none" (default: the first address of the subnet)',
       ).argParser(collect),
     )
     .option('--vni <N>', 'VXLAN network identifier (default: a free one)')
-    .option('--mtu <N>', 'MTU of interfaces on it (default: what the underlay of this host carries)')
+    .option(
+      '--mtu <N>',
+      "MTU of the network's interfaces (default: the largest that fits this host's underlay)",
+    )
     .option('--encrypted', 'encrypt traffic between hosts; needs a closed cluster or a keyring')
     .option('--internal', 'internal network without external connectivity')
     .addOption(new Option('--label <KEY=VALUE>', 'a label; repeatable').argParser(collect))
     .addOption(
       new Option(
         '--opt <KEY=VALUE>',
-        'encrypted, encrypted=false: overrides the default of the cluster; routed: its containers reach those of all other routed networks; mesh: published ports answer on every host; host-gateway=false: the hosts are never its gateway; guard=off: containers of the Docker driver may send anything, such as answers of a DHCP server; guard=strict: only from addresses that Docker gave them',
+        "network option. encrypted, encrypted=false: overrides the cluster's default; routed: containers can reach all other routed networks; mesh: " +
+          'published ports are open on every host; host-gateway=false: the hosts never act as the gateway; guard=off: containers of the Docker driver may send anything, ' +
+          'such as DHCP server replies; guard=strict: they may send only from addresses that Docker assigned',
       ).argParser(collect),
     )
     .action(async (name: string, _: unknown, command: Command) => {
@@ -90,12 +95,15 @@ function dockerAdvice({ docker }: NetworkDetail): string {
 }
 
 export function removeCommand(context: CliContext): Command {
-  return clientVerb('rm', 'remove a network from all hosts; refused while something uses it', [
+  return clientVerb('rm', 'remove a network from all hosts; refused while it is in use', [
     'overlayd networks rm blue green',
-    'overlayd networks rm blue --force    cuts containers off it, on every host',
+    'overlayd networks rm blue --force    disconnects its containers on every host',
   ])
-    .argument('<NETWORK...>', 'name or id of the network; several in turn')
-    .option('--force', 'even if it is in use; containers lose their interfaces on it, on every host')
+    .argument('<NETWORK...>', 'names or IDs of networks')
+    .option(
+      '--force',
+      'remove the network even if it is in use; its containers lose their interfaces on every host',
+    )
     .action(async (names: string[], _: unknown, command: Command) => {
       const options: ClientOptions & { readonly force?: true } = command.optsWithGlobals();
       const query = { force: String(options.force ?? false) };
@@ -103,20 +111,20 @@ export function removeCommand(context: CliContext): Command {
         ask: (client, name) => client.ask(networksApi.remove, { parameters: { name }, query }),
         show: ({ name, cut }) => {
           context.out(`network ${printable(name)} removed\n`);
-          for (const use of cut) context.err(`cut: ${printable(describeUse(use))}\n`);
+          for (const use of cut) context.err(`disconnected: ${printable(describeUse(use))}\n`);
         },
       });
     });
 }
 
 export function attachCommand(context: CliContext): Command {
-  return clientVerb('attach', 'put a TAP of this host on a network, for macvlan', [
+  return clientVerb('attach', 'create a TAP for a network on this host, for macvlan', [
     'overlayd networks attach blue',
     'overlayd networks attach blue --tap blue0',
-    'sh -c "$(overlayd docker-command blue)"    then: a Docker network on it',
+    'sh -c "$(overlayd docker-command blue)"    then create a Docker network on the TAP',
   ])
-    .argument('<NETWORK>', 'name or id of the network')
-    .option('--tap <IFNAME>', 'its interface (default: "ov" and the VNI)')
+    .argument('<NETWORK>', 'name or ID of the network')
+    .option('--tap <IFNAME>', 'name of the TAP (default: "ov" and the VNI)')
     .action(async (name: string, _: unknown, command: Command) => {
       const options: ClientOptions & { readonly tap?: string } = command.optsWithGlobals();
       const network = await withClient(options.socket, (client) =>
@@ -134,12 +142,12 @@ export function attachCommand(context: CliContext): Command {
 }
 
 export function detachCommand(context: CliContext): Command {
-  return clientVerb('detach', 'take that TAP away; refused while containers are seen on it', [
+  return clientVerb('detach', "remove a network's TAP from this host; refused while containers use it", [
     'overlayd networks detach blue',
-    'overlayd networks detach blue --force    containers on it lose their interface',
+    'overlayd networks detach blue --force    its containers lose their interfaces',
   ])
-    .argument('<NETWORK>', 'name or id of the network')
-    .option('--force', 'also when containers are on it')
+    .argument('<NETWORK>', 'name or ID of the network')
+    .option('--force', 'detach even if containers use the TAP')
     .action(async (name: string, _: unknown, command: Command) => {
       const options: ClientOptions & { readonly force?: true } = command.optsWithGlobals();
       const { force = false } = options;
@@ -147,7 +155,7 @@ export function detachCommand(context: CliContext): Command {
         client.ask(networksApi.detach, { parameters: { name }, body: { force } }),
       );
       if (options.output === 'json') printJson(context, network);
-      else context.out(`network ${printable(network.name)} is detached here\n`);
+      else context.out(`network ${printable(network.name)} is detached from this host\n`);
     });
 }
 
@@ -157,7 +165,7 @@ function createSpec(name: string, flags: CreateFlags): NetworkCreate {
   const hasNoGateway = gateway?.includes(NO_GATEWAY) === true;
   if (hasNoGateway && gateway.length > 1) {
     throw new OverlaydError('OVL_USAGE', '--gateway none cannot be combined with a gateway address', {
-      hint: 'For a gateway that only your own router provides, give its address and --opt host-gateway=false.',
+      hint: 'For a gateway that only your own router provides, specify its address and --opt host-gateway=false.',
       exitCode: 2,
     });
   }
@@ -209,7 +217,7 @@ function labelsOfOption(key: string, value: string): Readonly<Record<string, str
     return hostGatewayLabels(value !== 'false');
   throw new OverlaydError(
     'OVL_USAGE',
-    `--opt ${key}: there is only encrypted, routed, mesh, guard=off and guard=strict, and host-gateway=false`,
+    `unknown --opt ${key}: valid options are encrypted, routed, mesh, guard=off, guard=strict and host-gateway=false`,
     {
       exitCode: 2,
     },

@@ -24,7 +24,7 @@ export function updateCommand(context: CliContext): Command {
     'overlayd networks update blue --opt mesh',
     'overlayd networks update blue --opt routed=false --opt guard=strict',
   ])
-    .argument('<NETWORK>', 'name or id of the network')
+    .argument('<NETWORK>', 'name or ID of the network')
     .addOption(
       new Option('--opt <KEY=VALUE>', `${CHOICES}; repeatable`).argParser(collect).makeOptionMandatory(),
     )
@@ -47,7 +47,7 @@ function readOption(text: string): NetworkUpdate {
   const result = networkUpdateSchema.safeParse({ [key]: BOOLEANS.get(value) ?? value });
   if (result.success && Object.keys(result.data).length === 1) return result.data;
   throw new OverlaydError('OVL_USAGE', `--opt ${printable(text)} cannot be set on an existing network`, {
-    hint: `Give ${CHOICES}. To change anything else, remove the network and create it again.`,
+    hint: `Use ${CHOICES}. To change anything else, remove the network and create it again.`,
     exitCode: 2,
   });
 }

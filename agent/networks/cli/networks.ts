@@ -34,7 +34,7 @@ export function networksCommand(context: CliContext, further: readonly Command[]
     const networks = await withClient(options.socket, (client) => client.ask(networksApi.list));
     printRows(context, options, networks, NETWORK_COLUMNS);
   };
-  const networks = clientVerb('networks', 'networks: on any host, for all hosts', [
+  const networks = clientVerb('networks', "manage the cluster's networks, from any host", [
     'overlayd networks',
     'overlayd networks create blue',
     'overlayd networks inspect blue',
@@ -64,11 +64,11 @@ export function networksCommand(context: CliContext, further: readonly Command[]
 }
 
 function inspectCommand(context: CliContext): Command {
-  return clientVerb('inspect', 'everything about one network', [
+  return clientVerb('inspect', 'show the details of a network', [
     'overlayd networks inspect overlay',
     'overlayd networks inspect overlay -o json',
   ])
-    .argument('<NETWORK...>', 'name or id of the network; several in turn')
+    .argument('<NETWORK...>', 'names or IDs of networks')
     .action(async (names: string[], _: unknown, command: Command) => {
       let gap = '';
       await forEachName(context, command.optsWithGlobals(), names, {
@@ -93,7 +93,7 @@ function renderNetwork(network: NetworkDetail): string {
     ['subnet', subnet6 === undefined ? subnet : `${subnet ?? ''} ${subnet6}`],
     ['gateway', gateway6 === undefined ? gateway : `${gateway ?? ''} ${gateway6}`],
     ['ip range', ipRange],
-    ['way out', network.exits?.join(', ')],
+    ['egress', network.exits?.join(', ')],
     ['encrypted', encrypted ? 'yes' : 'no'],
     ...(network.internal === true ? [['internal', 'yes'] as [string, string]] : []),
     ...(network.routed === true ? [['routed', 'yes'] as [string, string]] : []),

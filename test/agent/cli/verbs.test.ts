@@ -173,7 +173,7 @@ void tap.test('exit codes', async (t) => {
     [
       'networks inspect nope',
       5,
-      /there is no network "nope"\n {2}Networks here: bare,.*\n {2}\(OVL_NETWORK_NOT_FOUND\)/,
+      /there is no network "nope"\n {2}Known networks: bare,.*\n {2}\(OVL_NETWORK_NOT_FOUND\)/,
     ],
     ['fdb --network nope', 5, /there is no network "nope"/],
     ['networks reclaim host-b', 1, /host "host-b" was heard just now\n {2}Stop overlayd there first/],
@@ -190,11 +190,11 @@ void tap.test('exit codes', async (t) => {
     ['networks create -x', 2, /unknown option '-x'/],
     ['networks create a/b', 2, /NAME: expected a name of 1 to 63 letters/],
     ['networks create x --vni 0', 2, /--vni: expected a whole number, 1 to 16777215, got 0/],
-    ['networks create x --opt guard=on', 2, /--opt guard is off or strict, not "on"/],
+    ['networks create x --opt guard=on', 2, /--opt guard must be off or strict, not "on"/],
     [
       'networks create x --opt mtu=9',
       2,
-      /--opt mtu: there is only encrypted, routed, mesh, guard=off and guard=strict/,
+      /unknown --opt mtu: valid options are encrypted, routed, mesh, guard=off, guard=strict/,
     ],
     [
       'networks create x --encrypted --opt encrypted=false',

@@ -175,7 +175,10 @@ void tap.test('a socket that cannot be had yet is tried again', async (t) => {
   await t.rejects(scene.open(), { code: 'OVL_SOCKET_FAILED' });
   const side = await scene.open({ isDefault: true });
   t.equal(side.driver, undefined);
-  t.match(scene.lines.at(-1), { level: 'warn', message: 'the Docker driver is not available on this host yet; retrying' });
+  t.match(scene.lines.at(-1), {
+    level: 'warn',
+    message: 'the Docker driver is not available on this host yet; retrying',
+  });
   unlinkSync(dirname(scene.plugin));
   await until('the driver is there', 5000, () => side.driver !== undefined);
   t.match(scene.lines.at(-1), { level: 'info', message: 'the Docker driver is ready' });

@@ -291,7 +291,7 @@ void tap.test('networks that differ, keys that lack, addresses that are there tw
     checkDefinitions([{ owner: 'b', rejected: { ...value, ...rejected }, rejectedId: '', standing, reason }]);
   only(t, conflict({ encrypted: true }), {
     severity: 'error',
-    what: /"blue" is encrypted on b and in clear on a/,
+    what: /"blue" is encrypted on b and unencrypted on a/,
   });
   only(t, conflict({ mtu: 1400 }), { severity: 'warn', what: /mtu 1400 and 1450/ });
   only(t, conflict({ name: 'red' }, 'same-vni'), { what: /b has VNI 7 for network "red", a for "blue"/ });

@@ -60,7 +60,7 @@ void t.test('a TAP that was there before stays', async (test) => {
   await here.configured.prepare([FIRST, blue]).commit();
   await here.configured.prepare([FIRST]).commit();
   test.strictSame([[...here.dataplane.open], here.dataplane.removed], [[], []]);
-  test.match(here.lines.at(-1)?.message, /was there before overlayd started and stays/);
+  test.match(here.lines.at(-1)?.message, /is kept, because overlayd did not create it/);
 });
 
 void t.test('the second cannot be had: the first is undone', async (test) => {

@@ -108,7 +108,7 @@ void t.test('an equal one is taken, another one of the name refused', async (tes
   });
   test.throws(() => definitions.create({ name: 'red', vni: 7 }), {
     code: 'OVL_VNI_TAKEN',
-    message: /that of network "blue"/,
+    message: /already used by network "blue"/,
   });
   const red = definitions.create({ name: 'red', subnet: '10.1.0.0/16' });
   test.equal(
@@ -132,7 +132,7 @@ void t.test('a routed network has a gateway, and addresses that no older one has
   test.equal(definitions.create({ name: 'plain' }).gateway, undefined);
   const late = definitions.create({ name: 'late', labels, subnet: '10.50.7.0/24' });
   test.same([definitions.isRouted(chosen.id), definitions.isRouted(late.id)], [true, false]);
-  const said = /"late" \(10\.50\.7\.0\/24\) is not routed.*older one "red"/;
+  const said = /"late" \(10\.50\.7\.0\/24\) is not routed.*older network "red"/;
   test.match(lines.at(-1), { level: 'warn', message: said });
   const [finding, ...others] = checkRouting(definitions.routing.refused);
   test.match(finding, { check: 'routed', severity: 'warn', what: said, cure: /--subnet/ });

@@ -53,7 +53,7 @@ void t.test('a network in the addresses of the LAN is named, with the interface 
     ]);
   test.same(overlapsOf('10.78.0.0/16'), []);
   test.match(routeOverlaps({ name: 'blue', subnet: '8.8.8.0/24', subnet6: '2a00::/64' }, routes), [
-    { message: /^subnet 8\.8\.8\.0\/24 of network "blue" has public addresses/ },
+    { message: /^subnet 8\.8\.8\.0\/24 of network "blue" contains public addresses/ },
     { message: /^subnet 2a00::\/64 / },
   ]);
   test.same(overlapsOf('10.0.0.0/8'), [['eth0 10.77.0.0/24', true]], 'the LAN is inside');

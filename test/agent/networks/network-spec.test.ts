@@ -47,14 +47,14 @@ void t.test('what can never be is refused, with the reason', async (test) => {
     [{ name: 'blue', subnet: '10.1.0.0/16', gateway: '10.2.0.1' }, /not in subnet 10.1.0.0\/16/],
     [{ name: 'blue', subnet: '10.1.0.0/16', gateway: '10.1.255.255' }, /broadcast/],
     [{ name: 'blue', subnet6: 'fd00::/64', gateway6: 'fd01::1' }, /not in subnet/],
-    [{ name: 'blue', mtu: 1_451 }, /at most 1450/],
-    [{ name: 'blue', mtu: 1_000, subnet6: 'fd00::/64' }, /at least 1280/],
+    [{ name: 'blue', mtu: 1_451 }, /the maximum is 1450/],
+    [{ name: 'blue', mtu: 1_000, subnet6: 'fd00::/64' }, /the minimum is 1280/],
     [{ name: 'blue', labels: { a: 'x'.repeat(500) } }, /labels/],
     [{ name: 'blue', encrypted: true }, /no keyring.*--keyring FILE/],
   ];
   for (const [spec, expected] of cases) test.match(refusal(spec), expected, JSON.stringify(spec));
   test.equal(refusal({ name: 'blue', encrypted: true }, true), '');
-  test.match(refusal({ name: 'blue', encrypted: true, mtu: 1_450 }, true), /at most 1418/);
+  test.match(refusal({ name: 'blue', encrypted: true, mtu: 1_450 }, true), /the maximum is 1418/);
 });
 
 void t.test('the schema refuses by name', async (test) => {

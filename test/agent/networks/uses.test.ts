@@ -28,8 +28,8 @@ void t.test('what a dead host said last counts until it is back, left, or long g
 
 void t.test('uses in words', async (test) => {
   const base = { host: 'b', names: [], attached: false, away: false };
-  test.equal(describeUse(base), 'b: takes part');
-  test.equal(describeUse({ ...base, attached: true, away: true }), 'b: attached, not reachable now');
+  test.equal(describeUse(base), 'b: joined');
+  test.equal(describeUse({ ...base, attached: true, away: true }), 'b: attached, currently unreachable');
   test.equal(
     describeUse({ ...base, endpoints: 3, names: ['web 10.43.0.2', 'db'] }),
     'b: 3 endpoints (web 10.43.0.2, db, …)',

@@ -29,7 +29,10 @@ void tap.test('the newest API version that both know is spoken', async (t) => {
   t.equal(await api.version(), '1.51', 'and again after a reconnection');
   api.forget();
   docker.minApiVersion = '1.60';
-  await t.rejects(api.networks(), { code: 'OVL_DOCKER_VERSION', message: /supports API versions 1\.60 to 1\.99/ });
+  await t.rejects(api.networks(), {
+    code: 'OVL_DOCKER_VERSION',
+    message: /supports API versions 1\.60 to 1\.99/,
+  });
   docker.apiVersion = '1.23';
   docker.minApiVersion = '1.12';
   await t.rejects(api.networks(), { code: 'OVL_DOCKER_VERSION' });

@@ -83,7 +83,7 @@ void tap.test('a network whose ports answer on every host', async (t) => {
     message: /it has --opt mesh/,
   });
   await t.rejects(scene.createNetwork('y', { ...given, internal: true }), {
-    message: /ports that answer on every host: it is internal.*or --opt mesh/s,
+    message: /mesh ports: it is internal.*or --opt mesh/s,
   });
 });
 

@@ -98,7 +98,8 @@ void tap.test('what differs from the network that is there is refused with the c
   const scene = setUp(t);
   await scene.networks.create({ name: 'blue', subnet: '10.77.0.0/16', vni: 77, encrypted: true });
   await t.rejects(scene.createNetwork('blue', { options: { name: 'blue', vni: '78' } }), {
-    message: /"blue" already exists with other settings: VNI 78 was requested, but it has 77.*--opt name=NAME/,
+    message:
+      /"blue" already exists with other settings: VNI 78 was requested, but it has 77.*--opt name=NAME/,
   });
   await t.rejects(scene.createNetwork('x', { subnet: '10.1.0.0/16', options: { vni: '77' } }), {
     message: /subnet 10\.1\.0\.0\/16 was requested, but it has 10\.77\.0\.0\/16/,
@@ -129,7 +130,7 @@ void tap.test('options are read strictly', async (t) => {
     message: /did you mean "name"/,
   });
   await t.rejects(scene.createNetwork('x', { subnet: '10.0.0.0/31' }), { message: /is too small/ });
-  await t.rejects(scene.createNetwork('x', { subnet: 'fd00::/64' }), { message: /no IPv4 subnet/ });
+  await t.rejects(scene.createNetwork('x', { subnet: 'fd00::/64' }), { message: /not an IPv4 subnet/ });
   await t.rejects(scene.createNetwork('x', { subnet: '10.0.0.0/24', gateway: '10.1.0.1' }), {
     message: /not in/,
   });
@@ -180,7 +181,7 @@ void tap.test('--ip, --mac-address, --internal, --aux-address, --ipv6', async (t
   const six = await scene.call('IpamDriver.RequestAddress', { PoolID: pool6, Address: '', Options: null });
   t.equal(six['Address'], 'fd99::2/64');
   await t.rejects(scene.call('IpamDriver.RequestAddress', { PoolID: pool6, Address: '10.0.0.1' }), {
-    message: /no IPv6 address/,
+    message: /not an IPv6 address/,
   });
   await t.rejects(scene.startContainer(blue, { mac: '01:00:5e:00:00:01' }), { message: /not a unicast MAC/ });
 });

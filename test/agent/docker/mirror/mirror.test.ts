@@ -104,6 +104,10 @@ void t.test('behind a read-only proxy the user gets the exact command', async (t
   await mirror.sync();
   const command =
     'docker network create -d overlayd --ipam-driver overlayd --internal --ipv6 --subnet 10.1.0.0/16 --subnet fd01::/64 blue';
-  test.match(mirror.stateOf(blue), { exists: false, command, problem: /access to Docker's API is read-only/ });
+  test.match(mirror.stateOf(blue), {
+    exists: false,
+    command,
+    problem: /access to Docker's API is read-only/,
+  });
   test.match(mirror.findings(), [{ cure: `Run: ${command}` }]);
 });
