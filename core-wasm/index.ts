@@ -1,7 +1,8 @@
 /**
- * The ABI: nothing but the list of exports. agent/dataplane/core-exports.ts describes each.
+ * The exports of the WebAssembly module. agent/dataplane/core-exports.ts describes each of them.
  *
- * Exported constants become immutable globals, from which the host learns the layout and the names.
+ * Exported constants become immutable globals, from which the agent learns the memory layout and the names of counters and drop
+ * reasons.
  */
 import { fdbCount as rows, fdbFind as find, fdbKey } from './tables/fdb';
 import { portExists as hasPort } from './tables/port';
@@ -17,7 +18,7 @@ export { txCount, txFailed, txPending, txReset, txTable, txVerdicts } from './ri
 export { runPeer, singleFailed, splitRun } from './rings/split-run';
 export { outCount, outFailed, outReset } from './rings/out';
 
-/** Address of the FDB entry, or 0. */
+/** Returns a pointer to the FDB entry, or 0. */
 export function fdbFind(network: u32, macHigh16: u32, macLow32: u32): u32 {
   return find(fdbKey(network, ((macHigh16 as u64) << 32) | (macLow32 as u64))) as u32;
 }

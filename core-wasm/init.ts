@@ -1,4 +1,4 @@
-/** Start of an instance: the address of the memory, the hash secrets, and tables ready for the first breath. */
+/** Initialises an instance of the core: stores the memory's address and the hash secrets, and prepares the tables. */
 import { STATE_ADDRESS, STATE_SEED_A, STATE_SEED_B } from './memory/layout';
 import { mix64, wide } from './memory/bytes';
 import { fdbInit } from './tables/fdb';

@@ -16,12 +16,12 @@ const ARP_TARGET_MAC: usize = 18;
 const REQUEST: u32 = 1;
 const REPLY: u32 = 2;
 
-/** Ethernet, IPv4, 6, 4. */
+/** True if the hardware type is Ethernet and the protocol is IPv4, with address lengths 6 and 4. */
 export function isArpForIpv4(arp: usize): bool {
   return load32(arp) == 0x00010800 && load16(arp + 4) == 0x0604;
 }
 
-/** A question about somebody else: not a probe (no sender address, RFC 5227) and not an announcement of its own. */
+/** True for an ordinary request: not a probe, which has no sender address (RFC 5227), and not a gratuitous ARP. */
 export function isArpRequest(arp: usize): bool {
   const sender = load<u32>(arp + ARP_SENDER_IP);
   return load16(arp + ARP_OPERATION) == REQUEST && sender != 0 && sender != load<u32>(arp + ARP_TARGET_IP);
@@ -31,7 +31,7 @@ export function isArpReply(arp: usize): bool {
   return load16(arp + ARP_OPERATION) == REPLY;
 }
 
-/** "Does anybody have this address? I would take it" (RFC 5227). */
+/** True for an address conflict probe, which is a request without a sender address (RFC 5227). */
 export function isArpProbe(arp: usize): bool {
   return load16(arp + ARP_OPERATION) == REQUEST && load<u32>(arp + ARP_SENDER_IP) == 0;
 }
@@ -43,7 +43,7 @@ export function writeArpReply(frame: usize, owner: u64): u32 {
   memory.copy(frame, frame + ETHERNET_SOURCE, 6);
   storeMac(frame + ETHERNET_SOURCE, owner);
   store16(arp + ARP_OPERATION, REPLY);
-  // Sender MAC and IP become the target's.
+  // The sender's MAC and IP address become the target fields.
   store<u64>(arp + ARP_TARGET_MAC, load<u64>(arp + ARP_SENDER_MAC));
   store<u16>(arp + ARP_TARGET_MAC + 8, load<u16>(arp + ARP_SENDER_MAC + 8));
   storeMac(arp + ARP_SENDER_MAC, owner);
@@ -51,12 +51,12 @@ export function writeArpReply(frame: usize, owner: u64): u32 {
   return ETHERNET_SIZE + ARP_SIZE;
 }
 
-/** Writes a frame that tells everybody who has an address (RFC 5227 §3); returns its length. */
+/** Writes a gratuitous ARP (RFC 5227 §3). Returns the frame's length. */
 export function writeGratuitousArp(frame: usize, owner: u64, address: usize): u32 {
   return writeArpRequest(frame, owner, load<u32>(address), load<u32>(address));
 }
 
-/** Writes a frame that asks who has an address. Both addresses as they stand in packets. */
+/** Writes a broadcast ARP request and returns the frame's length. `from` and `target` are in network byte order. */
 export function writeArpRequest(frame: usize, asker: u64, from: u32, target: u32): u32 {
   const arp = frame + ETHERNET_SIZE;
   store32(frame, 0xffffffff);

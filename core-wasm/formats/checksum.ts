@@ -1,17 +1,17 @@
 /**
- * Internet checksum (RFC 1071), in SIMD.
+ * The Internet checksum (RFC 1071), computed with SIMD.
  *
- * Sums are of 16-bit words as the machine loads them: one's complement addition does not care about byte order (RFC
- * 1071 §2 B), so a folded, complemented sum is stored as it is. A u32 holds the sum of 128 KiB unfolded, so nothing
- * here folds before the end. Fields given as numbers must be swapped first (`word`).
+ * The functions add 16-bit words in machine byte order. One's complement addition is independent of byte order (RFC 1071 §2 B),
+ * so a folded and complemented sum can be stored without swapping. A u32 holds the unfolded sum of 128 KiB, so sums are folded
+ * only at the end. A field that is available as a number must first be converted with `word`.
  */
 
-/** A big-endian 16-bit number as it would be loaded from a packet. */
+/** Converts a 16-bit number to network byte order, so that it can be added to a sum. */
 export function word(value: u32): u32 {
   return bswap<u16>(value as u16);
 }
 
-/** Takes a word out of a sum, by adding its complement. */
+/** Subtracts a 16-bit word from a sum by adding its complement. */
 export function subtractWord(total: u32, taken: u32): u32 {
   return total + (0xffff - taken);
 }
@@ -21,7 +21,7 @@ export function fold(total: u32): u32 {
   return (total & 0xffff) + (total >> 16);
 }
 
-/** Sum of the bytes that a 16-byte stride leaves over; an odd last byte counts as if a zero followed. */
+/** Sums the last 0 to 15 bytes after the SIMD loop. An odd last byte is padded with a zero. */
 function tail(at: usize, length: u32): u32 {
   let total: u32 = 0;
   if (length & 8) {
@@ -69,7 +69,7 @@ export function sum(at: usize, length: u32): u32 {
   return lanes(i32x4.add(a, b)) + tail(at, left);
 }
 
-/** Sum of a short header, a multiple of four bytes: folded once, so that it can be added to other sums. */
+/** Sums a short header whose length is a multiple of four. The result is folded, so that it can be added to other sums. */
 export function headerSum(at: usize, length: u32): u32 {
   let total: u64 = 0;
   const end = at + length;
@@ -78,7 +78,7 @@ export function headerSum(at: usize, length: u32): u32 {
   return fold(((total & 0xffff) as u32) + (((total >> 16) & 0xffff) as u32) + ((total >> 32) as u32));
 }
 
-/** Copies `length` bytes and returns their sum, in one pass; `to` may overlap `from` from below. */
+/** Copies `length` bytes and returns their sum, in one pass. The ranges may overlap if `to` is below `from`. */
 export function copySum(to: usize, from: usize, length: u32): u32 {
   let a = i32x4.splat(0);
   let b = i32x4.splat(0);
@@ -132,7 +132,7 @@ function copyTail(to: usize, from: usize, length: u32): void {
   if (length & 1) store<u8>(to, load<u8>(from));
 }
 
-/** Copies in strides of 16 bytes: may write up to 15 bytes past the end, so only where what follows is written later. */
+/** Copies in 16-byte steps and may write up to 15 bytes past the end. Use it only if those bytes are overwritten later. */
 export function copyLoose(to: usize, from: usize, length: u32): void {
   const end = from + length;
   while (from < end) {

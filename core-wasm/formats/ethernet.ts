@@ -3,7 +3,7 @@
  *
  *   destination 6 @0 · source 6 @6 · type u16 @12       a tag: type 0x8100 or 0x88a8, then 2 bytes, then the type
  *
- * Tags pass untouched; they only shift where the payload begins.
+ * VLAN tags are forwarded unchanged. They only shift the start of the payload.
  */
 import { load16, load32, loadMac, storeMac } from '../memory/bytes';
 
@@ -11,7 +11,7 @@ export const ETHERNET_SIZE: u32 = 14;
 export const ETHERNET_SOURCE: usize = 6;
 export const ETHERNET_TYPE: usize = 12;
 export const TAG_SIZE: u32 = 4;
-/** More tags than QinQ needs are payload. */
+/** QinQ needs two tags. Any further tags are treated as payload. */
 export const MAX_TAGS: u32 = 2;
 
 export const TYPE_IPV4: u32 = 0x0800;
@@ -28,12 +28,12 @@ export function isZeroMac(mac: usize): bool {
   return load<u32>(mac) == 0 && load<u16>(mac, 4) == 0;
 }
 
-/** 01:80:c2:00:00:00 to 0f: spoken between neighbouring bridges, never forwarded by one (IEEE 802.1Q 8.6.3). */
+/** True for 01:80:c2:00:00:00 to 01:80:c2:00:00:0f, which a bridge must never forward (IEEE 802.1Q 8.6.3). */
 export function isLinkLocal(mac: usize): bool {
   return load32(mac) == 0x0180c200 && (load16(mac + 4) & 0xfff0) == 0;
 }
 
-/** Back to where it came from. */
+/** Swaps the source and destination MACs, to turn a frame into a reply. */
 export function swapMacs(frame: usize): void {
   const destination = loadMac(frame);
   storeMac(frame, loadMac(frame + ETHERNET_SOURCE));

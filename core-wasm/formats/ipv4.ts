@@ -20,7 +20,7 @@ export const IPV4_DESTINATION: usize = 16;
 export const PROTOCOL_ICMP: u32 = 1;
 export const PROTOCOL_IGMP: u32 = 2;
 
-/** More fragments, or an offset: not a whole packet. */
+/** The More Fragments flag and the fragment offset. A packet is a fragment if any of these bits is set. */
 const FRAGMENT_BITS: u32 = 0x3fff;
 export const IPV4_DO_NOT_FRAGMENT: u32 = 0x4000;
 export const IPV4_MORE_FRAGMENTS: u32 = 0x2000;
@@ -34,17 +34,17 @@ export function ipv4IsFragment(ip: usize): bool {
   return (load16(ip + IPV4_FRAGMENT) & FRAGMENT_BITS) != 0;
 }
 
-/** Bytes of the packet before this fragment: where there are any, no transport header is in it. */
+/** The fragment offset in bytes. If it is not 0, the fragment has no transport header. */
 export function ipv4Offset(ip: usize): u32 {
   return (load16(ip + IPV4_FRAGMENT) & OFFSET) << 3;
 }
 
-/** The identification has no meaning then (RFC 6864 §4.1). */
+/** True if Don't Fragment is set. The identification field then has no meaning (RFC 6864 §4.1). */
 export function ipv4IsAtomic(ip: usize): bool {
   return (load16(ip + IPV4_FRAGMENT) & IPV4_DO_NOT_FRAGMENT) != 0;
 }
 
-/** Writes the checksum of a header that is otherwise as it shall be. */
+/** Computes and stores the header checksum. Call it after all other fields are written. */
 export function ipv4Finish(ip: usize, header: u32): void {
   store<u16>(ip, 0, IPV4_SUM);
   store<u16>(ip, ~fold(headerSum(ip, header)) as u16, IPV4_SUM);

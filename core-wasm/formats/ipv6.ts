@@ -20,20 +20,20 @@ const NEXT_HOP_BY_HOP: u32 = 0;
 const NEXT_ROUTING: u32 = 43;
 const NEXT_DESTINATION: u32 = 60;
 
-/** No link has a smaller MTU (§5), and Linux listens to no smaller one. */
+/** The minimum MTU of IPv6 (RFC 8200 §5). Linux ignores a "packet too big" with a smaller MTU. */
 export const MIN_MTU_IPV6: u32 = 1280;
 
-/** fe80::/64, as a little-endian load sees it. */
+/** The prefix fe80::/64, as a little-endian load. */
 export const LINK_LOCAL_HIGH: u64 = 0x80fe;
 const UNIVERSAL_BIT: u64 = 1 << 57;
 
-/** The lower half of the link-local address that a MAC makes (RFC 4291 appendix A), as a little-endian load sees it. */
+/** The low 64 bits of the EUI-64 link-local address of a MAC (RFC 4291 appendix A), as a little-endian load. */
 export function linkLocalOf(mac: u64): u64 {
   const front = (mac & 0xffffff000000) << 16;
   return bswap<u64>((front | 0xfffe000000 | (mac & 0xffffff)) ^ UNIVERSAL_BIT);
 }
 
-/** An extension header that states its own length in units of 8 bytes. A fragment header is none of these. */
+/** True for the extension headers that have a length field in units of 8 bytes. The fragment header is not one of them. */
 export function isExtension(next: u32): bool {
   return next == NEXT_HOP_BY_HOP || next == NEXT_ROUTING || next == NEXT_DESTINATION;
 }
@@ -51,7 +51,7 @@ export function ipv6AddressSum(ip: usize): u32 {
   return headerSum(ip + IPV6_SOURCE, 32);
 }
 
-/** Writes all of the header of a packet with an ICMPv6 message of `size` bytes but its addresses. */
+/** Writes the IPv6 header, except for the addresses, for an ICMPv6 message of `size` bytes. */
 export function icmpv6Begin(ip: usize, size: u32, hopLimit: u32): void {
   store32(ip, 0x60000000);
   store16(ip + IPV6_PAYLOAD, size);
@@ -59,7 +59,7 @@ export function icmpv6Begin(ip: usize, size: u32, hopLimit: u32): void {
   store<u8>(ip, hopLimit as u8, IPV6_HOP_LIMIT);
 }
 
-/** Writes the checksum of an ICMPv6 message of `size` bytes, whose field is zero (RFC 4443 §2.3). */
+/** Stores the checksum of an ICMPv6 message of `size` bytes (RFC 4443 §2.3). The checksum field must be zero before. */
 export function icmpv6Finish(ip: usize, icmp: usize, size: u32): void {
   const total = ipv6AddressSum(ip) + word(size) + word(NEXT_ICMPV6) + sum(icmp, size);
   store<u16>(icmp, ~fold(total) as u16, ICMPV6_SUM);

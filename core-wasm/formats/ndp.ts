@@ -27,15 +27,15 @@ const OPTION_TARGET: u32 = 2;
 
 const TARGET: usize = 8;
 const OPTIONS: u32 = 24;
-/** Of a solicitation or advertisement, without options. */
+/** The size of a neighbour solicitation or advertisement without options. */
 export const NDP_SIZE: u32 = OPTIONS;
-/** With the option that either has here. */
+/** The sizes of the messages that the core generates, which have one link-layer address option. */
 const ADVERTISEMENT_SIZE: u32 = 32;
 const SOLICITATION_SIZE: u32 = 32;
 const FLAG_ROUTER: u32 = 0x80000000;
 const FLAG_SOLICITED: u32 = 0x40000000;
 const FLAG_OVERRIDE: u32 = 0x20000000;
-/** Nothing that a router has forwarded can carry it. */
+/** Neighbour discovery requires a hop limit of 255, which proves that no router has forwarded the packet. */
 const HOP_LIMIT: u32 = 255;
 
 function isType(ip: usize, icmp: usize, length: u32, type: u32): bool {
@@ -47,14 +47,14 @@ function isType(ip: usize, icmp: usize, length: u32, type: u32): bool {
   );
 }
 
-/** Shorter than the other two: options begin where their target stands. */
+/** A router advertisement has no target address, so its minimum length is only 16 bytes. */
 export function isRouterAdvertisement(ip: usize, icmp: usize, length: u32): bool {
   return (
     length >= 16 && load<u8>(icmp) == TYPE_ROUTER_ADVERTISEMENT && load<u8>(ip, IPV6_HOP_LIMIT) == HOP_LIMIT
   );
 }
 
-/** `length` is what the frame has from the ICMPv6 header on. */
+/** `length` is the number of bytes from the ICMPv6 header to the end of the frame. */
 export function isSolicitation(ip: usize, icmp: usize, length: u32): bool {
   return isType(ip, icmp, length, TYPE_SOLICITATION);
 }
@@ -67,17 +67,17 @@ export function ndpTarget(icmp: usize): usize {
   return icmp + TARGET;
 }
 
-/** An advertisement that answers a question. */
+/** True if the advertisement is a reply to a solicitation. */
 export function isSolicited(icmp: usize): bool {
   return (load32(icmp + 4) & FLAG_SOLICITED) != 0;
 }
 
-/** Duplicate address detection asks with no source address (RFC 4862 §5.4.2). */
+/** True for the address `::`, which duplicate address detection uses as its source (RFC 4862 §5.4.2). */
 export function isUnspecified(address: usize): bool {
   return load<u64>(address) == 0 && load<u64>(address, 8) == 0;
 }
 
-/** The MAC that a message states for its source (solicitation) or target (advertisement); its address, or 0. */
+/** Returns a pointer to the MAC in a solicitation's source option or an advertisement's target option, or 0 if there is none. */
 export function linkLayerOption(icmp: usize, length: u32): usize {
   const wanted = load<u8>(icmp) == TYPE_SOLICITATION ? OPTION_SOURCE : OPTION_TARGET;
   let at = OPTIONS;
@@ -90,19 +90,22 @@ export function linkLayerOption(icmp: usize, length: u32): usize {
   return 0;
 }
 
-/** The asker's own Ethernet address stands behind the address it asks from. */
+/** True if the link-layer address option exists and equals the frame's source MAC. */
 export function optionMatches(option: usize, frame: usize): bool {
   return option != 0 && equal(option, frame + ETHERNET_SOURCE, 6);
 }
 
-/** States a MAC, of the source or the target, as the only option. */
+/** Writes a source or target link-layer address option as the message's only option. */
 function storeOption(icmp: usize, option: u32, mac: u64): void {
   store<u8>(icmp + OPTIONS, option as u8);
   store<u8>(icmp + OPTIONS, 1, 1);
   storeMac(icmp + OPTIONS + 2, mac);
 }
 
-/** Turns the solicitation in an untagged frame without extension headers into its advertisement; returns its length. */
+/**
+ * Turns a solicitation into its advertisement, in place, and returns the frame's length. The frame must have no VLAN tag and no
+ * extension headers.
+ */
 export function writeAdvertisement(frame: usize, owner: u64, isRouter: bool): u32 {
   const ip = frame + ETHERNET_SIZE;
   const icmp = ip + IPV6_SIZE;
@@ -120,7 +123,7 @@ export function writeAdvertisement(frame: usize, owner: u64, isRouter: bool): u3
   return ETHERNET_SIZE + IPV6_SIZE + ADVERTISEMENT_SIZE;
 }
 
-/** Writes a frame that tells all nodes who has an address (RFC 4861 §7.2.6); returns its length. */
+/** Writes an unsolicited neighbour advertisement to all nodes (RFC 4861 §7.2.6). Returns the frame's length. */
 export function writeUnsolicited(frame: usize, owner: u64, address: usize, isRouter: bool): u32 {
   const ip = frame + ETHERNET_SIZE;
   const icmp = ip + IPV6_SIZE;
@@ -141,14 +144,14 @@ export function writeUnsolicited(frame: usize, owner: u64, address: usize, isRou
   return ETHERNET_SIZE + IPV6_SIZE + ADVERTISEMENT_SIZE;
 }
 
-/** Writes a frame that asks for the MAC of an address, given as two halves, from the link-local address of the asker's MAC. */
+/** Writes a neighbour solicitation for the address `high`, `low`. Its source is the link-local address of the MAC `asker`. */
 export function writeSolicitation(frame: usize, asker: u64, high: u64, low: u64): u32 {
   const ip = frame + ETHERNET_SIZE;
   const icmp = ip + IPV6_SIZE;
   store<u64>(icmp, 0);
   store<u64>(icmp + TARGET, high);
   store<u64>(icmp + TARGET + 8, low);
-  // Its solicited-node group has the last three bytes of the address (RFC 4291 §2.7.1).
+  // The solicited-node multicast group ends with the last three bytes of the target address (RFC 4291 §2.7.1).
   const last = load32(icmp + TARGET + 12) & 0xffffff;
   store16(frame, 0x3333);
   store32(frame + 2, 0xff000000 | last);

@@ -1,21 +1,21 @@
 /**
- * Relayed datagrams: to a host that cannot be reached directly they go through a third host that reaches both.
+ * The relay header. Datagrams for a host that is not directly reachable go through a third host that reaches both.
  *
- * Of the first four bytes of a datagram, VXLAN (RFC 7348 §5) and sealed datagrams use five bits of the first one only. A
- * relayed one names the other end in the rest, so it is no longer than a direct one, and runs of equal datagrams stay runs:
+ * VXLAN (RFC 7348 §5) and encrypted datagrams use only five bits of their first four bytes. A relayed datagram identifies the
+ * other host in the remaining bits. It is therefore no longer than a direct one, and segmentation offload keeps working:
  *
- *   to the relay     type | 0x40 @0 · relay id of the destination, little-endian 3 @1
- *   from the relay   type | 0x60 @0 · relay id of the source 3 @1
- *   type 0           a wrapper of these four bytes: a message to control follows
- *   0x20             a message to control about relaying itself, not relayed
+ *   to the relay     type | 0x40 @0 · relay id of the destination, 3 bytes little-endian @1
+ *   from the relay   type | 0x60 @0 · relay id of the source, 3 bytes little-endian @1
+ *   type 0           these four bytes are a wrapper, and a control message follows
+ *   0x20             a control message about relaying, which is itself sent directly
  */
 
-/** Set in the first byte of every datagram that has to do with relaying. */
+/** At least one of these bits is set in the first byte of every relayed datagram and relay control message. */
 export const RELAY_MASK: u32 = 0x60;
 export const TO_RELAY: u32 = 0x40;
 export const FROM_RELAY: u32 = 0x60;
-/** Type of a message to control about relaying, sent directly. */
+/** The first byte of a control message about relaying, which is sent directly. */
 export const RELAY_MESSAGE: u32 = 0x20;
-/** What is left of the first byte: the type of the datagram without its relay. */
+/** The bits of the first byte that contain the datagram's own type. */
 export const TYPE_MASK: u32 = 0x1f;
 export const WRAPPER_SIZE: u32 = 4;

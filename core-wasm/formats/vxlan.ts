@@ -10,7 +10,7 @@ import { load32 } from '../memory/bytes';
 export const VXLAN_SIZE: u32 = 8;
 const FLAG_VNI: u32 = 0x08;
 
-/** The whole header of a network, as one store. */
+/** The complete VXLAN header for a VNI, as a value for one 64-bit store. */
 export function vxlanHeader(vni: u32): u64 {
   return (FLAG_VNI as u64) | ((bswap<u32>(vni << 8) as u64) << 32);
 }

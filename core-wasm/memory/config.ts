@@ -1,23 +1,23 @@
-/** Tunables that control may change while frames flow (OP_CONFIG), and the clock they are read against. */
+/** The settings that the control thread can change at run time (OP_CONFIG), and the core's clock. */
 import { STATE_CONFIG, STATE_NOW_MS, STATE_NOW_SECONDS } from './layout';
 
-/** A learnt MAC silent for so long is forgotten. */
+/** Ageing time: a learnt MAC is removed after it has been silent for this many seconds. */
 export const CONFIG_AGEING_SECONDS: u32 = 1;
-/** Frames to unknown unicast addresses that one port may flood in a second. */
+/** Limit of unknown unicast frames that one port may flood per second. */
 export const CONFIG_UNKNOWN_PPS: u32 = 2;
-/** New or moved MACs and IPs that one port may bring in a second. */
+/** Limit of new or moved MACs and IP addresses that are learnt per port and second. */
 export const CONFIG_LEARN_PPS: u32 = 3;
-/** Non-zero: a reflecting port also gets its own unknown unicast back. */
+/** If not 0, unknown unicast from a port with PORT_REFLECT is also flooded back to that port. */
 export const CONFIG_REFLECT_UNKNOWN: u32 = 4;
-/** Handshake messages that are handed to control in a second. */
+/** Limit of handshake messages that are passed to the control thread per second. */
 export const CONFIG_PUNT_PPS: u32 = 5;
-/** Broadcast and multicast frames that one port may flood in a second. */
+/** Limit of broadcast and multicast frames that one port may flood per second. */
 export const CONFIG_BROADCAST_PPS: u32 = 6;
-/** Senders behind one port that are told in a second that a packet was too large for its path. */
+/** Limit of ICMP errors, such as "packet too big", and TCP resets that the core generates per port and second. */
 export const CONFIG_TOO_BIG_PPS: u32 = 7;
-/** Path probes and answers to ours that are handed to control in a second. */
+/** Limit of path probes and probe replies that are passed to the control thread per second. */
 export const CONFIG_PROBE_PPS: u32 = 8;
-/** Limit of datagrams relayed in a second. 0 if this host does not relay. */
+/** Limit of datagrams that this host relays per second. 0 disables relaying. */
 export const CONFIG_RELAY_PPS: u32 = 9;
 export const CONFIG_KEYS: u32 = 10;
 
@@ -37,11 +37,11 @@ export function setDefaults(): void {
   setConfig(CONFIG_PUNT_PPS, 4000);
   setConfig(CONFIG_TOO_BIG_PPS, 1000);
   setConfig(CONFIG_PROBE_PPS, 4000);
-  // A container floods some 25 frames in its first seconds: this lets 400 start at once behind one port.
+  // A container floods about 25 frames in its first seconds, so this lets 400 containers start at once behind one port.
   setConfig(CONFIG_BROADCAST_PPS, 10_000);
 }
 
-/** Milliseconds of the last tick, modulo 2^32: compare by difference only. */
+/** The time of the last `tick` in milliseconds, modulo 2^32. Only differences are meaningful. */
 export function nowMs(): u32 {
   return load<u32>(STATE_NOW_MS);
 }

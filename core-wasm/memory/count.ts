@@ -1,7 +1,7 @@
-/** Adding to the counter and drop blocks (counters.ts, reason.ts). */
+/** Increments the counters (counters.ts) and the drop counters (reason.ts). */
 import { COUNTER_BASE, DROP_BASE } from './layout';
 
-/** Adds to a counter; a negative amount takes a verdict back. */
+/** Adds to a counter. A negative amount reverts an earlier count, for example after a failed send. */
 export function count(counter: u32, amount: i32): void {
   const at: usize = COUNTER_BASE + (counter << 3);
   store<i64>(at, load<i64>(at) + (amount as i64));

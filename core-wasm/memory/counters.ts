@@ -1,13 +1,15 @@
 /**
- * The counter block: u64 each, written by the core alone, read by anyone at any time.
+ * The indexes of the core's u64 counters. Only the core writes them, and any thread may read them. The agent derives the
+ * released counter names from the names of these constants.
  *
- * The identity every test holds the core to:
+ * Every received frame gets exactly one outcome, called its verdict. The tests check this invariant:
  *   FROM_TAP + FROM_TUNNEL = SENT + DELIVERED + ANSWERED + PUNTED + Σ drops
- * A frame in is one TAP read (a super-frame counts once) or one datagram after the GRO split. Its verdict is counted
- * when it is decided and rides on exactly one message or out record, so that a failed send can take it back; further
- * copies of a flooded frame carry no verdict.
- * TO_TAP and TO_TUNNEL count what leaves: TAP writes, and datagrams. TAP bytes are Ethernet frames, tunnel bytes are
- * UDP payloads.
+ * A received frame is one TAP read (a super-frame counts once) or one datagram after splitting a GRO message. Its verdict is
+ * counted when it is decided, and is attached to exactly one transmit message or out record, so that a failed send can revert
+ * it. Further copies of a flooded frame carry no verdict.
+ *
+ * TO_TAP counts TAP writes and TO_TUNNEL counts sent datagrams. TAP bytes are Ethernet frames, and tunnel bytes are UDP
+ * payloads.
  */
 export const COUNTER_FROM_TAP: u32 = 0;
 export const COUNTER_FROM_TAP_BYTES: u32 = 1;
@@ -18,19 +20,19 @@ export const COUNTER_FROM_TUNNEL_BYTES: u32 = 5;
 export const COUNTER_TO_TUNNEL: u32 = 6;
 export const COUNTER_TO_TUNNEL_BYTES: u32 = 7;
 
-// Verdicts.
+// Verdicts: sent to a peer, delivered to a port, answered by the core, or passed to the control thread.
 export const COUNTER_SENT: u32 = 8;
 export const COUNTER_DELIVERED: u32 = 9;
 export const COUNTER_ANSWERED: u32 = 10;
-/** Handed to control: handshake messages and keepalives. */
+/** Handshake messages, keepalives and probes that were passed to the control thread. */
 export const COUNTER_PUNTED: u32 = 11;
 
-// What the stages did.
-/** Super-frames cut, and datagrams merged into super-frames. */
+// Events in the stages.
+/** CUT counts super-frames that were segmented. COALESCED counts datagrams that were merged into super-frames. */
 export const COUNTER_CUT: u32 = 12;
 export const COUNTER_COALESCED: u32 = 13;
 export const COUNTER_UNKNOWN_UNICAST: u32 = 14;
-/** Copies of a flooded frame that found no room or were too big for one peer while others got theirs. */
+/** Copies of a flooded frame that were lost to a full queue or a small path MTU, while other copies were sent. */
 export const COUNTER_COPIES_LOST: u32 = 15;
 export const COUNTER_MACS_LEARNED: u32 = 16;
 export const COUNTER_MACS_MOVED: u32 = 17;
@@ -38,18 +40,18 @@ export const COUNTER_MACS_EXPIRED: u32 = 18;
 export const COUNTER_IPS_LEARNED: u32 = 19;
 export const COUNTER_COMMANDS: u32 = 20;
 export const COUNTER_COMMANDS_FAILED: u32 = 21;
-/** Datagrams queued for the cipher, and opened by it. */
+/** SEALED counts datagrams queued for encryption. OPENED counts datagrams that were decrypted successfully. */
 export const COUNTER_SEALED: u32 = 22;
 export const COUNTER_OPENED: u32 = 23;
-/** Senders told by ICMP that a packet, which was dropped as too-big, was too large for its path. */
+/** ICMP "packet too big" errors sent for packets that were dropped as too-big. */
 export const COUNTER_TOO_BIG_TOLD: u32 = 24;
-/** Frames made smaller than their sender made them, because the path takes no more. */
+/** Frames that were split into smaller packets than their sender intended, to fit the path MTU. */
 export const COUNTER_SHRUNK: u32 = 25;
-/** Datagrams relayed between other hosts, and their bytes. */
+/** Datagrams that this host relayed between other hosts, and their bytes. */
 export const COUNTER_RELAYED: u32 = 26;
 export const COUNTER_RELAYED_BYTES: u32 = 27;
-/** Connections to containers here that came in by another host, and those of them forgotten for others. */
+/** Tracked connections that entered through another host, and live flows that were evicted to make room. */
 export const COUNTER_FLOWS: u32 = 28;
 export const COUNTER_FLOWS_EVICTED: u32 = 29;
-/** Connections to services that got a backend. */
+/** Connections to services that were assigned a backend. */
 export const COUNTER_BALANCED: u32 = 30;

@@ -1,9 +1,9 @@
 /**
- * The map of the linear memory: every region from the one before it.
+ * The layout of the linear memory. Each region is defined relative to the one before it.
  *
- * Mutable state lives only here, never in static data: a second instance over the same memory (an auditor in another
- * thread) re-applies data segments when it is created, and must not disturb the first. The stub runtime puts nothing
- * below 4096 that anyone writes.
+ * Persistent state must live in these regions, never in static data. A second instance over the same memory (a reader in
+ * another thread) re-applies the data segments when it is created, and must not disturb the first instance. The first 4096
+ * bytes are left to AssemblyScript's stub runtime and are never written.
  *
  *   0        4 KiB     8 KiB    16 KiB
  *   ├────────┼─────────┼────────┼──────────┬───────────┬──────────┬───────┬───────┬────────┬──────────┐
@@ -13,7 +13,7 @@
  *   ├──────────────────────────────┴──┬───────────────────┴─────────────┬──────────┬─┴─────────────────┤
  *   │ tx messages, 8 × 8,192 × 128    │ tx arenas, 8 × (2 MiB + slack)  │ out      │ FDB scratch      │
  *   ├─────────────────────────────────┼─────────────────────────────────┼──────────┴┬──────────────────┘
- *   │ sessions, indexes, 16 MiB of    │ jobs of the cipher              │ punts,    │
+ *   │ sessions, indexes, 16 MiB of    │ cipher jobs                     │ punts,    │
  *   │ replay windows                  │                                 │ bindings, │
  *   │                                 │                                 │ one run,  │
  *   │                                 │                                 │ gateways, │
@@ -22,67 +22,67 @@
  *   │ flows, 32 MiB                                                                 │
  *   └───────────────────────────────────────────────────────────────────────────────┘
  *
- * The host reads these numbers as exported globals and repeats none of them.
+ * The agent reads these numbers from the exported globals and does not duplicate them.
  */
 
 // ── State: scalars ──────────────────────────────────────────────────────────────────────────────────────────────────
 const STATE_BASE: u32 = 4096;
-/** u64: process address of offset 0, added to every pointer the kernel will see. */
+/** u64: the process address of the linear memory. It is added to every pointer that is passed to the kernel. */
 export const STATE_ADDRESS: u32 = STATE_BASE;
-/** Two u64 secrets of the hash functions; the second is odd. */
+/** The two u64 secrets of the hash functions. The second is odd. */
 export const STATE_SEED_A: u32 = STATE_BASE + 8;
 export const STATE_SEED_B: u32 = STATE_BASE + 16;
-/** u32 milliseconds (wraps; only differences are used) and u32 seconds of the last `tick`. */
+/** The time of the last `tick`, as u32 milliseconds (which wrap, so use only differences) and as u32 seconds. */
 export const STATE_NOW_MS: u32 = STATE_BASE + 24;
 export const STATE_NOW_SECONDS: u32 = STATE_BASE + 28;
 export const STATE_FDB_COUNT: u32 = STATE_BASE + 32;
 export const STATE_NEIGHBOUR_COUNT: u32 = STATE_BASE + 36;
-/** Where the ageing walks stand. */
+/** The slots at which the ageing scans of the FDB and the neighbour table continue. */
 export const STATE_FDB_CURSOR: u32 = STATE_BASE + 40;
 export const STATE_NEIGHBOUR_CURSOR: u32 = STATE_BASE + 44;
 export const STATE_OUT_COUNT: u32 = STATE_BASE + 48;
 export const EVENTS_LOST: u32 = STATE_BASE + 52;
-/** log2 of the FDB slots in use: the table grows with its rows. */
+/** log2 of the FDB's current number of slots. */
 export const STATE_FDB_BITS: u32 = STATE_BASE + 56;
-/** One above the last network that has a gateway. */
+/** The highest index of a network with a gateway, plus 1. */
 export const STATE_GATEWAYS: u32 = STATE_BASE + 60;
-/** One above the last row of subnet.ts that is in use. */
+/** The highest used index in the subnet table, plus 1. */
 export const STATE_SUBNETS: u32 = STATE_BASE + 64;
 /** u32[CONFIG_KEYS], indexed by CONFIG_x. */
 export const STATE_CONFIG: u32 = STATE_BASE + 128;
-/** Heads and tails on cache lines of their own: producer and consumer sit on different threads. */
+/** Ring heads and tails have separate cache lines, because producer and consumer run on different threads. */
 export const COMMAND_HEAD: u32 = STATE_BASE + 256;
 export const COMMAND_TAIL: u32 = STATE_BASE + 320;
 export const EVENT_HEAD: u32 = STATE_BASE + 384;
 export const EVENT_TAIL: u32 = STATE_BASE + 448;
-/** Per transmit table: u32 message count @0, u32 arena cursor @4, u32 open message @8 (0: none). */
+/** For each transmit table: u32 message count @0, u32 arena cursor @4, u32 message that can be extended @8 (0: none). */
 export const STATE_TX: u32 = STATE_BASE + 512;
 export const STATE_TX_SIZE: u32 = 64;
-/** Headers of the frame that is being appended to a super-frame: 256 bytes. */
+/** 256 bytes for the headers of the frame that is being appended to a super-frame. */
 export const STATE_HEADERS: u32 = STATE_TX + 1024;
 export const STATE_ENCRYPT_COUNT: u32 = STATE_HEADERS + 256;
 export const STATE_DECRYPT_COUNT: u32 = STATE_ENCRYPT_COUNT + 4;
-/** Sessions in the table: without any, nothing looks for sealed datagrams. */
+/** The number of sessions. While it is 0, the core skips the search for encrypted datagrams. */
 export const STATE_SESSIONS: u32 = STATE_ENCRYPT_COUNT + 8;
-/** Token buckets of punts: handshake messages, path probes. */
+/** Token buckets for punted handshake messages, punted path probes and relayed datagrams. */
 export const STATE_PUNT_BUCKET: u32 = STATE_ENCRYPT_COUNT + 16;
 export const STATE_PROBE_BUCKET: u32 = STATE_ENCRYPT_COUNT + 24;
 export const STATE_RELAY_BUCKET: u32 = STATE_ENCRYPT_COUNT + 32;
 export const PUNT_HEAD: u32 = STATE_ENCRYPT_COUNT + 64;
 export const PUNT_TAIL: u32 = STATE_ENCRYPT_COUNT + 128;
-/** u8[16]: the address that a refusal is about. */
+/** u8[16]: the IP address for an EVENT_REFUSED. */
 export const STATE_REFUSED_IP: u32 = STATE_ENCRYPT_COUNT + 192;
-/** The flow that is being looked for: the first 40 bytes of its row. */
+/** The lookup key of the flow table, laid out like the first 40 bytes of a row. */
 export const STATE_FLOW_KEY: u32 = STATE_ENCRYPT_COUNT + 256;
-/** u32: what makes seconds since boot out of those of `tick`. The host writes it. */
+/** u32: the offset from the seconds of `tick` to seconds since boot. The agent writes it. */
 export const STATE_BOOT_SECONDS: u32 = STATE_ENCRYPT_COUNT + 320;
-/** One above the last service; backend rows that were ever used; the first of them that is free again, + 1. */
+/** The highest service index + 1, the number of backend rows ever allocated, and the first free backend row + 1. */
 export const STATE_SERVICES: u32 = STATE_ENCRYPT_COUNT + 324;
 export const STATE_BACKENDS: u32 = STATE_ENCRYPT_COUNT + 328;
 export const STATE_BACKEND_FREE: u32 = STATE_ENCRYPT_COUNT + 332;
-/** u32: milliseconds of the last `txReset`; 0: nothing was sent yet. */
+/** u32: the time of the last `txReset` in milliseconds, or 0 if nothing has been sent yet. */
 export const STATE_SENT_MS: u32 = STATE_ENCRYPT_COUNT + 336;
-/** u32: 0, or somebody watches frames: 1 all, else those of the network that is 2 less. The host writes it, and the tail. */
+/** u32 capture filter: 0 is off, 1 is all networks, and n + 2 is network n. The agent writes it and CAPTURE_TAIL. */
 export const STATE_CAPTURE: u32 = STATE_ENCRYPT_COUNT + 384;
 export const CAPTURE_HEAD: u32 = STATE_ENCRYPT_COUNT + 388;
 export const CAPTURE_TAIL: u32 = STATE_ENCRYPT_COUNT + 448;
@@ -110,20 +110,23 @@ export const NETWORK_SIZE: u32 = 32;
 export const PORT_BASE: u32 = NETWORK_BASE + NETWORK_MAX * NETWORK_SIZE;
 export const PORT_MAX: u32 = 4096;
 export const PORT_SIZE: u32 = 64;
-/** The host link: the port behind which this host's own kernel is, in a network that never exists, so nothing floods there. */
+/** The host link is the port that leads to this host's kernel. Its network is never created, so nothing is flooded to it. */
 export const HOST_PORT: u32 = PORT_MAX - 1;
 export const HOST_NETWORK: u32 = NETWORK_MAX - 1;
 export const PEER_BASE: u32 = PORT_BASE + PORT_MAX * PORT_SIZE;
 export const PEER_MAX: u32 = 4096;
 export const PEER_SIZE: u32 = 128;
-/** VNI → network and underlay address → peer: u32[] of index + 1, 0 = free, at most a quarter and a half full. */
+/**
+ * Hash tables from VNI to network and from underlay address to peer. A slot is a u32 with index + 1, or 0 if free. The tables
+ * are at most a quarter and half full.
+ */
 export const VNI_HASH_BASE: u32 = PEER_BASE + PEER_MAX * PEER_SIZE;
 export const VNI_HASH_SLOTS: u32 = 4096;
 export const PEER_HASH_BASE: u32 = VNI_HASH_BASE + VNI_HASH_SLOTS * 4;
 export const PEER_HASH_SLOTS: u32 = 8192;
-/** Relay id → peer, in the same way. */
+/** Hash table from relay id to peer, with the same format. */
 export const RELAY_HASH_BASE: u32 = PEER_HASH_BASE + PEER_HASH_SLOTS * 4;
-/** One bit per peer and network: who gets the network's broadcasts. */
+/** Flood lists: one bitmap of peers for each network (tables/flood.ts). */
 export const FLOOD_BASE: u32 = RELAY_HASH_BASE + PEER_HASH_SLOTS * 4;
 export const FLOOD_SIZE: u32 = PEER_MAX / 8;
 
@@ -135,9 +138,9 @@ export const NEIGHBOUR_BASE: u32 = FDB_BASE + FDB_SLOTS * FDB_ENTRY_SIZE;
 export const NEIGHBOUR_SLOTS: u32 = 1 << 18;
 export const NEIGHBOUR_SIZE: u32 = 32;
 
-// ── Buffers the kernel fills ────────────────────────────────────────────────────────────────────────────────────────
+// ── Receive buffers ─────────────────────────────────────────────────────────────────────────────────────────────────
 export const TAP_SLOTS: u32 = 64;
-/** vnet header 12 + Ethernet 14 + 802.1Q 4 + 65,535 = 65,565, and room to see that a frame was longer. */
+/** Room for vnet header 12 + Ethernet 14 + 802.1Q 4 + 65,535 = 65,565 bytes, and extra bytes to detect a longer frame. */
 export const TAP_SLOT_SIZE: u32 = 66048;
 export const TAP_SLOT_BASE: u32 = NEIGHBOUR_BASE + NEIGHBOUR_SLOTS * NEIGHBOUR_SIZE;
 export const RX_VLEN: u32 = 8;
@@ -151,108 +154,108 @@ export const RX_DATA_SIZE: u32 = 65536;
 export const RX_DATA_BASE: u32 = RX_IOV_BASE + RX_VLEN * 16;
 const RX_END: u32 = RX_DATA_BASE + RX_VLEN * RX_DATA_SIZE;
 
-// ── What the kernel is to send ──────────────────────────────────────────────────────────────────────────────────────
+// ── Output queues ───────────────────────────────────────────────────────────────────────────────────────────────────
 export const TX_SOCKETS: u32 = 8;
-/** Twice PEER_MAX: a table that has not asked for a flush can always take one flood to all peers. */
+/** Twice PEER_MAX, so that a table that has not requested a flush always has room for a frame flooded to all peers. */
 export const TX_MESSAGES: u32 = 8192;
-/** struct mmsghdr[TX_MESSAGES] per table, and beside it the records of transmit.ts. */
+/** Each transmit table is a struct mmsghdr[TX_MESSAGES], with a parallel array of records (rings/transmit.ts). */
 export const TX_TABLE_BASE: u32 = (RX_END + 4095) & ~4095;
 export const TX_TABLE_SIZE: u32 = TX_MESSAGES * 64;
 export const TX_RECORD_BASE: u32 = TX_TABLE_BASE + TX_SOCKETS * TX_TABLE_SIZE;
 /**
- * What one frame may need at most: 65,535 bytes of payload and 2,048 headers of up to 190 bytes, or fewer longer ones. No
- * frame that needs more gets as far as an arena (offload.ts).
+ * The most arena space that one frame can need: 65,535 bytes of payload and 2,048 headers of up to 190 bytes, or fewer but
+ * longer headers. The offload checks drop frames that would need more.
  */
 export const TX_RESERVE: u32 = 512 * 1024;
 export const TX_ARENA_SIZE: u32 = 2 * 1024 * 1024;
-/** Copies in units of 16 bytes may run past the end by less than this. */
+/** Padding after each arena, because copies in 16-byte steps may write past the end of their data. */
 export const TX_SLACK: u32 = 256;
 export const TX_ARENA_BASE: u32 = TX_RECORD_BASE + TX_SOCKETS * TX_TABLE_SIZE;
 const TX_END: u32 = TX_ARENA_BASE + TX_SOCKETS * (TX_ARENA_SIZE + TX_SLACK);
 
-/** Records of out.ts; twice PORT_MAX for the same reason as TX_MESSAGES. */
+/** The queue of frames for TAPs (rings/out.ts). OUT_MAX is twice PORT_MAX, so that a flood to all ports always fits. */
 export const OUT_TABLE: u32 = (TX_END + 4095) & ~4095;
 export const OUT_RECORD_SIZE: u32 = 64;
 export const OUT_MAX: u32 = 8192;
 
-/** Where the FDB's rows stand while it doubles. */
+/** Temporary storage for the FDB's entries while the table is doubled. */
 export const FDB_SCRATCH: u32 = OUT_TABLE + OUT_MAX * OUT_RECORD_SIZE;
 
-// ── Sealing ─────────────────────────────────────────────────────────────────────────────────────────────────────────
+// ── Encryption ──────────────────────────────────────────────────────────────────────────────────────────────────────
 export const SESSION_BASE: u32 = FDB_SCRATCH + (FDB_SLOTS / 2) * FDB_ENTRY_SIZE;
-/** Two for each peer: the one in use, and the one before or after it. */
+/** Two sessions per peer: the current one, and the previous or next one during rekeying. */
 export const SESSION_MAX: u32 = 2 * PEER_MAX;
 export const SESSION_SIZE: u32 = 64;
-/** Receiver index → session: u32[] of slot + 1, 0 = free, at most half full. */
+/** Hash table from receiver index to session. A slot is a u32 with session + 1, or 0 if free. It is at most half full. */
 export const SESSION_HASH_BASE: u32 = SESSION_BASE + SESSION_MAX * SESSION_SIZE;
 export const SESSION_HASH_SLOTS: u32 = 16384;
-/** Per session a ring of bits, one per counter: power of two, 64 of them are being replaced (RFC 6479). */
+/** The anti-replay bitmap of each session (tables/replay.ts). WINDOW_BITS must be a power of two. */
 export const WINDOW_BASE: u32 = SESSION_HASH_BASE + SESSION_HASH_SLOTS * 4;
 export const WINDOW_BITS: u32 = 16384;
-/** What the host's cipher is to do: runs to seal, datagrams to open. */
+/** The tables of encryption and decryption jobs (rings/encrypted.ts). */
 export const JOB_SIZE: u32 = 64;
 export const ENCRYPT_TABLE: u32 = WINDOW_BASE + SESSION_MAX * (WINDOW_BITS / 8);
 export const ENCRYPT_JOBS: u32 = 16384;
 export const DECRYPT_TABLE: u32 = ENCRYPT_TABLE + ENCRYPT_JOBS * JOB_SIZE;
-/** RX_VLEN messages of at most 128 datagrams. */
+/** Enough jobs for RX_VLEN messages of at most 128 datagrams each. */
 export const DECRYPT_JOBS: u32 = RX_VLEN * 128;
-/** Handshake messages on their way to control. */
+/** The ring of handshake messages and probes for the control thread (rings/punt.ts). */
 export const PUNT_RING: u32 = DECRYPT_TABLE + DECRYPT_JOBS * JOB_SIZE;
 export const PUNT_SLOTS: u32 = 256;
 export const PUNT_SIZE: u32 = 320;
 
-/** What each port may send from: the records of binding.ts. */
+/** The MAC and IP addresses that each port may use as its source (tables/binding.ts). */
 export const BINDING_BASE: u32 = PUNT_RING + PUNT_SLOTS * PUNT_SIZE;
 export const BINDING_IPS: u32 = 16;
 export const BINDING_SIZE: u32 = 536;
 
-/** One run as datagrams of their own (spread.ts): struct mmsghdr[64], and their iovecs. */
+/** struct mmsghdr[64] and their iovecs, for sending one run as single datagrams (rings/split-run.ts). */
 export const SINGLE_TABLE: u32 = BINDING_BASE + PORT_MAX * BINDING_SIZE;
 export const SINGLE_IOVECS: u32 = SINGLE_TABLE + 64 * 64;
 
-/** What each network's gateways are: the records of gateway.ts, all of IPv4, then all of IPv6. */
+/** The gateway table (tables/gateway.ts): all IPv4 rows, followed by all IPv6 rows. */
 export const GATEWAY_BASE: u32 = SINGLE_IOVECS + 64 * 16;
 export const GATEWAY_SIZE: u32 = 56;
 
-/** Addresses that routers asked for: the entries of asked.ts. */
+/** The router's pending ARP and neighbour discovery requests (tables/resolution.ts). */
 export const RESOLUTION_BASE: u32 = GATEWAY_BASE + 2 * NETWORK_MAX * GATEWAY_SIZE;
 export const RESOLUTION_SLOTS: u32 = 4096;
 
-/** New flows of containers: token buckets, chosen by hash. */
+/** Token buckets that limit new flows per container. A hash of the container's address selects the bucket. */
 export const FLOW_BUCKETS: u32 = 4096;
 export const FLOW_BUCKET_BASE: u32 = RESOLUTION_BASE + RESOLUTION_SLOTS * 8;
-/** Packets of which more fragments are to come: the entries of fragment.ts. */
+/** The cache that lets later IP fragments follow the first one (tables/fragment.ts). */
 export const FRAGMENT_BASE: u32 = FLOW_BUCKET_BASE + FLOW_BUCKETS * 8;
 export const FRAGMENT_SLOTS: u32 = 4096;
-/** Addresses that stand for many containers, and those: the rows of service.ts and backend.ts. */
+/** The service table (tables/service.ts), followed by its hash buckets and the backend table (tables/backend.ts). */
 export const SERVICE_BASE: u32 = FRAGMENT_BASE + FRAGMENT_SLOTS * 16;
 export const SERVICE_MAX: u32 = 16384;
 export const SERVICE_SIZE: u32 = 64;
-/** Lists of services: u32[] of index + 1, 0 = empty. */
+/** Heads of the service table's hash chains. Each is a u32 with index + 1, or 0 if the chain is empty. */
 export const SERVICE_BUCKET_BASE: u32 = SERVICE_BASE + SERVICE_MAX * SERVICE_SIZE;
 export const SERVICE_BUCKETS: u32 = 32768;
 export const BACKEND_BASE: u32 = SERVICE_BUCKET_BASE + SERVICE_BUCKETS * 4;
 export const BACKEND_MAX: u32 = 65536;
 export const BACKEND_SIZE: u32 = 32;
-/** Copies of watched frames (capture.ts). */
+/** The packet capture ring (rings/capture.ts). */
 export const CAPTURE_RING: u32 = BACKEND_BASE + BACKEND_MAX * BACKEND_SIZE;
 export const CAPTURE_SLOTS: u32 = 8192;
 export const CAPTURE_SIZE: u32 = 256;
-/** Subnets of all overlay networks: the rows of subnet.ts. */
+/** The subnets of all overlay networks (tables/subnet.ts). */
 export const SUBNET_BASE: u32 = CAPTURE_RING + CAPTURE_SLOTS * CAPTURE_SIZE;
 export const SUBNET_MAX: u32 = 16384;
 export const SUBNET_SIZE: u32 = 40;
-/** A header and the rows of flow.ts. The host maps a file here, so it begins where a page of any size does. */
+/** The flow table's header and rows (tables/flow.ts). The agent maps a file here, so it is aligned for any page size. */
 export const FLOW_BASE: u32 = (SUBNET_BASE + SUBNET_MAX * SUBNET_SIZE + 65535) & ~65535;
 export const FLOW_HEADER_SIZE: u32 = 8192;
-/** In it, a u32 that changes whenever a reply could belong to another balanced flow than before. */
+/** A u32 in the flow header that changes whenever a reply could match another balanced flow than before. */
 export const FLOW_GENERATION: u32 = FLOW_BASE + 128;
-/** In it, one bit for every four sets: a balanced flow of these sets has overflowed (balanced.ts). */
+/** A bitmap in the flow header with one bit per four sets. It marks sets that overflowed (tables/balanced.ts). */
 export const FLOW_OVERFLOWS: u32 = FLOW_BASE + 2048;
-/** In it, u8[PORT_MAX]: 1 for ports behind which clients of services may be. */
+/** u8[PORT_MAX] in the flow header: 1 for each port that may have clients of services behind it. */
 export const FLOW_PORTS: u32 = FLOW_BASE + 4096;
 export const FLOW_SETS: u32 = 65536;
 export const FLOW_SET_SIZE: u32 = 512;
 
-/** First byte after the last region; the host checks that the memory holds it. */
+/** The first byte after the last region. The agent checks that the memory is at least this large. */
 export const LAYOUT_END: u32 = FLOW_BASE + FLOW_HEADER_SIZE + FLOW_SETS * FLOW_SET_SIZE;

@@ -1,61 +1,73 @@
 /**
- * Why a frame was dropped: one number per reason, the index of its u64 in the drop block.
+ * Drop reasons. Each number is the index of the reason's u64 drop counter.
  *
- * The host enumerates the REASON_ exports and derives the names (`unknown-vni`), so adding a constant here is all it takes
- * for a reason to appear in status and metrics. The comment above it is its line in docs/troubleshooting.md, for operators:
- * cause and, where there is one, cure. `npm run docs` renews that page.
+ * The agent enumerates the REASON_ exports and derives the released names from them (`unknown-vni`), so a new constant appears
+ * in status and metrics automatically. The comment above a constant is shown to operators by `overlayd explain` and in
+ * docs/troubleshooting.md. It gives the cause and, if there is one, the fix. `npm run docs` regenerates both.
  */
-// The frame went on; never counted.
+// The frame was not dropped. This is never counted.
 export const REASON_NONE: u32 = 0;
 
-/** Shorter than the headers it must have, or cut off by the kernel. */
+/** The packet is shorter than its headers, or the kernel truncated it. */
 export const REASON_TRUNCATED: u32 = 1;
-/** Longer than any Ethernet frame that a TAP may pass on. */
+/** The frame is longer than the largest Ethernet frame that a TAP may deliver. */
 export const REASON_OVERSIZE: u32 = 2;
-/** The offload request of the sender's kernel (virtio-net header) does not fit the frame. */
+/** The offload request from the sender's kernel (the virtio-net header) does not match the frame. */
 export const REASON_BAD_OFFLOAD: u32 = 3;
 /** The source MAC is a multicast address or all zeros. */
 export const REASON_BAD_SOURCE: u32 = 4;
-/** Sent to 01:80:c2:00:00:0x, such as spanning tree or LLDP, which a bridge must not forward (IEEE 802.1Q 8.6.3). */
+/** The destination is 01:80:c2:00:00:0x (such as spanning tree or LLDP), which a bridge must not forward (IEEE 802.1Q 8.6.3). */
 export const REASON_LINK_LOCAL: u32 = 5;
 
-/** From a TAP that is being opened or closed. */
+/** The frame came from a TAP that is being opened or closed. */
 export const REASON_NO_PORT: u32 = 6;
-/** An ARP packet whose sender MAC differs from that of its Ethernet header. */
+/** The sender MAC in an ARP packet differs from the source MAC in its Ethernet header. */
 export const REASON_ARP_MISMATCH: u32 = 7;
 /** The source MAC is configured for a static peer. Remove it there, or give the container another MAC. */
 export const REASON_SOURCE_PINNED: u32 = 8;
-/** More MACs than one TAP may have: 8,192, or 16 for a container of the Docker driver. */
+/** The TAP has reached its limit of MACs: 8,192, or 16 for a container of the Docker driver. */
 export const REASON_MAC_QUOTA: u32 = 9;
-/** More than 1,000 new MACs a second from one TAP. */
+/** One TAP sent from more than 1,000 new MACs per second. */
 export const REASON_LEARN_RATE: u32 = 10;
-/** The forwarding table has no room for another MAC. */
+/** The forwarding table is full, so the source MAC cannot be learnt. */
 export const REASON_FDB_FULL: u32 = 11;
 /** The destination is behind the TAP that the frame came from. */
 export const REASON_SAME_PORT: u32 = 12;
-/** More than 1,000 frames a second from one TAP to MACs that no host has announced, or from one container in search of addresses that nobody has. */
+/**
+ * One TAP sent more than 1,000 frames per second to MACs that no host has announced, or one container scanned unused addresses
+ * at that rate.
+ */
 export const REASON_UNKNOWN_RATE: u32 = 13;
-/** Broadcast, multicast or unknown MAC, and no other host or container is on the network. Normal on the first host. */
+/**
+ * A broadcast, multicast or unknown unicast frame has no recipient, because no other host or container is on the network. This
+ * is normal on the first host.
+ */
 export const REASON_NO_DESTINATION: u32 = 14;
-/** To a host that has just left. */
+/** The destination host has just left the cluster. */
 export const REASON_NO_PEER: u32 = 15;
-/** Larger than the path to the host carries (`overlayd peers -o wide`), and cannot be cut. The sender gets an ICMP error where the standards allow one. */
+/**
+ * The packet exceeds the path MTU to the destination host (see `overlayd peers -o wide`) and cannot be segmented or fragmented.
+ * The sender gets an ICMP error where the standards allow one.
+ */
 export const REASON_TOO_BIG: u32 = 16;
 /** The queue of packets to other hosts was full. */
 export const REASON_TX_FULL: u32 = 17;
 /** The queue of frames to TAPs was full. */
 export const REASON_OUT_FULL: u32 = 18;
 
-/** From an address that is no member of the cluster and no static peer. */
+/** The packet came from an address that is neither a cluster member nor a static peer. */
 export const REASON_NOT_A_MEMBER: u32 = 19;
-/** Not VXLAN: the header carries no network identifier. */
+/** The packet is not valid VXLAN: its header carries no VNI. */
 export const REASON_BAD_VXLAN: u32 = 20;
-/** Of a network that this host takes no part in. Normal for a moment after the last container left. */
+/** The packet belongs to a network that this host is not attached to. This is normal for a moment after the last container left. */
 export const REASON_UNKNOWN_VNI: u32 = 21;
-/** The destination is on a third host: frames are never forwarded from one host to another. Normal for a moment after a container moved. */
+/**
+ * A frame from another host is addressed to a container on a third host, and such frames are never forwarded. This is normal
+ * for a moment after a container moved.
+ */
 export const REASON_SPLIT_HORIZON: u32 = 22;
 
-// Reported back by the I/O loop through txFailed and outFailed.
+// The I/O loop reports these four through txFailed and outFailed.
 /** The kernel refused to send the packet, for example for lack of a route. */
 export const REASON_SEND_FAILED: u32 = 23;
 /** The socket's send buffer was full. */
@@ -65,70 +77,85 @@ export const REASON_WRITE_FAILED: u32 = 25;
 /** The TAP's queue was full. */
 export const REASON_WRITE_BUSY: u32 = 26;
 
-/** No encrypted session with the other host yet. `overlayd peers` says why. */
+/** There is no encrypted session with the other host yet. `overlayd peers` shows why. */
 export const REASON_NO_SESSION: u32 = 27;
-/** Decryption failed: changed on the way, or forged. */
+/** Decryption failed, because the packet was corrupted in transit or forged. */
 export const REASON_BAD_SEAL: u32 = 28;
-/** An encrypted packet that was received before, or is too old to tell. */
+/** The encrypted packet was received before, or is older than the replay window. */
 export const REASON_REPLAY: u32 = 29;
-/** A frame in clear of a network that is encrypted here. If it came from a member, two hosts define the network differently: see `overlayd doctor`. */
+/**
+ * An unencrypted frame arrived for a network that is encrypted on this host. If a member sent it, two hosts define the network
+ * differently. Run `overlayd doctor`.
+ */
 export const REASON_CLEAR_REFUSED: u32 = 30;
-/** An encrypted frame of a network that is not encrypted here: two hosts define the network differently. See `overlayd doctor`. */
+/**
+ * An encrypted frame arrived for a network that is not encrypted on this host, so two hosts define the network differently. Run
+ * `overlayd doctor`.
+ */
 export const REASON_SEALED_REFUSED: u32 = 31;
-/** More handshake messages and path probes than overlayd processes. */
+/** Handshake messages or path probes arrived faster than overlayd's rate limit allows. */
 export const REASON_PUNT_RATE: u32 = 32;
 
-/** More than 10,000 broadcast and multicast frames a second from one TAP. */
+/** One TAP sent more than 10,000 broadcast and multicast frames per second. */
 export const REASON_STORM_LIMIT: u32 = 33;
 
-// A bound port sent what is not its own (guard-bound.ts).
-/** A container of the Docker driver used another MAC than its own. */
+// Anti-spoofing on ports that have a binding.
+/** A container of the Docker driver used a source MAC that is not its own. */
 export const REASON_GUARD_MAC: u32 = 34;
 /** A container of the Docker driver used or claimed an IP address that is not its own. */
 export const REASON_GUARD_IP: u32 = 35;
-/** A container of the Docker driver acted as an IPv6 router: advertisements, redirects, and packets that may hide them. */
+/** A container of the Docker driver sent an IPv6 router advertisement, a redirect, or a packet that could hide one. */
 export const REASON_GUARD_RA: u32 = 36;
 /** A container of the Docker driver acted as a DHCP server. */
 export const REASON_GUARD_DHCP: u32 = 37;
 
-/** Being processed when the packet core failed; its worker was replaced. Please report it, with the log. */
+/** The frame was being processed when the packet core crashed, and the worker was restarted. Please report this, with the log. */
 export const REASON_TRAPPED: u32 = 38;
 
-/** ARP without any address, as Docker 28 and 29 send it when a container with an IPAM plugin starts. */
+/** The ARP packet contains no IP address. Docker 28 and 29 send such packets when a container with an IPAM plugin starts. */
 export const REASON_ARP_NO_ADDRESS: u32 = 39;
 
-// Relaying (relay.ts).
-/** To or from a host that is not a member, does not support relaying, or has the same relay id as another member. */
+// Relaying.
+/**
+ * The source or destination of a relayed packet is not a member, does not support relaying, or has the same relay id as another
+ * member.
+ */
 export const REASON_RELAY_UNKNOWN: u32 = 40;
 /** This host does not relay (`--relay off`), or the two hosts have no network in common. */
 export const REASON_RELAY_REFUSED: u32 = 41;
-/** The destination is the sender, or this host reaches it through another relay. */
+/** A packet to be relayed is addressed to its own sender, or to a host that this host itself reaches through a relay. */
 export const REASON_RELAY_LOOP: u32 = 42;
-/** Above the number of datagrams that this host relays in a second. */
+/** This host has reached its limit of relayed datagrams per second. */
 export const REASON_RELAY_RATE: u32 = 43;
 
-// Gateways (route.ts).
-/** From the MAC of overlayd's gateways, or claiming the IP address of one, or of a service. */
+// Gateways.
+/** The frame uses the MAC of overlayd's gateways as its source, or claims the IP address of a gateway or service. */
 export const REASON_GUARD_GATEWAY: u32 = 44;
 /** The gateway has no route for the packet: no container has the address, the two networks are not both routed, only one of them is encrypted, or the network has no outbound access. `overlayd explain` names the cause. */
 export const REASON_NOT_ROUTED: u32 = 45;
-/** More than 10,000 new connections a second that came to one container by other hosts, or went from one client to services. */
+/** More than 10,000 new connections per second reached one container through other hosts, or went from one client to services. */
 export const REASON_FLOW_RATE: u32 = 46;
 
-// Services (serve.ts).
-/** To a service, or port of one, that has no container to take connections. The client is refused at once. */
+// Services.
+/** The service has no backend that accepts connections on this port. The client is refused at once. */
 export const REASON_NO_MEMBER: u32 = 47;
-/** The table of connections has no room for another one of this client to a service. Those that stand go on. */
+/**
+ * The connection tracking table has no room for another connection from this client to a service. Existing connections
+ * continue.
+ */
 export const REASON_FLOWS_FULL: u32 = 48;
-/** A container of a service refused a connection, as when it is about to stop. The client repeats it and gets another container. */
+/** A backend of a service refused a connection, for example while stopping. The client retransmits and gets another backend. */
 export const REASON_MEMBER_REFUSED: u32 = 49;
-/** The container that had a connection to a service is gone. The client is told by a reset. */
+/** The backend of an existing connection to a service is gone. The client gets a reset. */
 export const REASON_MEMBER_GONE: u32 = 50;
-/** A client opened two connections by two hosts, with the same port of its own, and the service gave both to one container. It repeats the second, which then goes to another one. */
+/**
+ * A client opened two connections from the same source port through two different hosts, and both were assigned to the same
+ * backend. The client retransmits the second one, which then goes to another backend.
+ */
 export const REASON_PORTS_IN_USE: u32 = 51;
 
 /** A router in the underlay marked the packet as congested, but the inner packet does not use ECN, so its sender can only notice a loss (RFC 6040). */
 export const REASON_CONGESTION: u32 = 52;
 
-/** Number of reasons; one above the last. */
+/** The number of reasons, which is the highest reason + 1. */
 export const REASONS: u32 = 53;

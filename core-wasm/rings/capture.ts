@@ -1,9 +1,9 @@
 /**
- * Frames for somebody who watches, as they came, each with what became of it: a single-producer, single-consumer ring. Who reads too
- * slowly misses some.
+ * The packet capture ring: passes the start of each received frame, unmodified and with its drop reason, to the control thread.
+ * It has one producer and one consumer. Frames are lost when the consumer is too slow.
  *
- *   u32 milliseconds @0 · u32 length @4 · u16 bytes of it here @8 · u16 reason of its drop, or 0 @10 · u16 network @12
- *   u8 1: from another host @14 · frame @16
+ *   u32 time in milliseconds @0 · u32 frame length @4 · u16 captured length @8 · u16 drop reason or 0 @10 · u16 network @12
+ *   u8 1 if the frame came from another host @14 · frame @16
  */
 import { nowMs } from '../memory/config';
 import {
@@ -24,7 +24,10 @@ export function isCapturing(): bool {
   return load<u32>(STATE_CAPTURE) != 0;
 }
 
-/** Copies a frame before it is changed; returns its place for `captureCommit`, or 0: nobody wants it. */
+/**
+ * Copies a frame before it is modified. Returns the slot for `captureCommit`, or 0 if the network is not being captured or the
+ * ring is full.
+ */
 export function capture(network: u32, isFromPeer: bool, frame: usize, length: u32): usize {
   const wanted = load<u32>(STATE_CAPTURE);
   if (wanted != ANY && wanted != network + FIRST_NETWORK) return 0;
@@ -44,7 +47,7 @@ export function capture(network: u32, isFromPeer: bool, frame: usize, length: u3
   return slot;
 }
 
-/** The frame's fate is known. */
+/** Records the frame's drop reason (0 if it was forwarded) and publishes the slot to the consumer. */
 export function captureCommit(slot: usize, reason: u32): void {
   store<u16>(slot, reason as u16, 10);
   atomic.store<u32>(CAPTURE_HEAD, load<u32>(CAPTURE_HEAD) + 1);

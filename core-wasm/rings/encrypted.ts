@@ -1,18 +1,19 @@
 /**
- * Sealed datagrams, and the tables of what the host's cipher is to do with them, in place.
+ * The format of encrypted datagrams, and the job tables that tell the worker which datagrams to encrypt or decrypt in place.
  *
- *   type 4 @0 · zeros @1 · receiver index, big-endian @4 · counter, big-endian @8 · sealed VXLAN header and frame @16 · tag 16
+ *   type 4 @0 · zeros @1 · receiver index, big-endian @4 · counter, big-endian @8 · encrypted VXLAN header and frame @16 · tag 16
  *
- * AES-256-GCM; nonce = four zero bytes and the counter; additional data = bytes 0 to 7, "ov1", u16 big-endian length of
- * the plaintext. No VXLAN header begins with a 4: the two share a port.
+ * The cipher is AES-256-GCM. The nonce is four zero bytes and the counter. The additional authenticated data (AAD) is bytes 0
+ * to 7, "ov1", and the plaintext length as a big-endian u16. No VXLAN header begins with 4, so both formats can share a UDP
+ * port.
  *
- * The cipher is OpenSSL's in its TLS form: it writes and steps the counter itself, and wants additional data whose
- * length field still counts the counter (8) and, to open, the tag (16). Jobs, 64 bytes each:
+ * The worker uses OpenSSL's TLS mode of GCM. In that mode OpenSSL writes and increments the counter itself, and it expects an
+ * AAD whose length field includes the counter (8 bytes) and, for decryption, the tag (16 bytes). A job has 64 bytes:
  *
- *   to seal  f64 handle @0 · u32 first counter's address @8 · u32 stride @12 · u32 datagrams @16 · u32 bytes from the counter
- *            to the tag's end @20, of the last one @24 · additional data @32, of the last one @48
- *   to open  f64 handle @0, 0: refused · u32 counter's address @8 · u32 bytes @12 · u32 status @16 · u32 session @20
- *            additional data @24 · u64 counter @40
+ *   encrypt  f64 handle @0 · u32 pointer to the first counter @8 · u32 stride @12 · u32 datagrams @16
+ *            u32 bytes from counter to end of tag @20, the same for the last datagram @24 · AAD @32, AAD of the last one @48
+ *   decrypt  f64 handle @0 (0: rejected) · u32 pointer to the counter @8 · u32 bytes @12 · u32 status @16 · u32 session @20
+ *            AAD @24 · u64 counter @40
  */
 import { count } from '../memory/count';
 import { load32, store16 } from '../memory/bytes';
@@ -48,24 +49,27 @@ import {
 } from '../tables/session';
 
 export const TYPE_ENCRYPTED: u32 = 4;
-/** The types around it are control's: initiation, response, cookie reply; keepalive; path probe and its answer. */
+/**
+ * The other types from 1 to 7 go to the control thread: handshake initiation, response and cookie reply, keepalive, path probe
+ * and probe reply.
+ */
 export const TYPE_FIRST: u32 = 1;
 export const TYPE_PROBE: u32 = 6;
 export const TYPE_LAST: u32 = 7;
-/** Control's as well: echo request and answer (17), a first byte without VXLAN's flag. */
+/** Echo request (16) and reply (17) also go to the control thread. Neither value has VXLAN's I flag set. */
 export const TYPE_ECHO: u32 = 16;
-/** Before the plaintext, behind it, and together. */
+/** Sizes of the header before the ciphertext, of the authentication tag after it, and of both together. */
 export const ENCRYPTED_HEADER_SIZE: u32 = 16;
 const TAG: u32 = 16;
 export const ENCRYPTION_OVERHEAD: u32 = ENCRYPTED_HEADER_SIZE + TAG;
 
 const COUNTER_AT: u32 = 8;
 const COUNTER_SIZE: u32 = 8;
-/** "ov1", as a little-endian load sees it. */
+/** The string "ov1", as a little-endian load. */
 const LABEL: u32 = 0x31766f;
 
 const STATUS_PENDING: u32 = 0;
-/** What the host writes for a datagram whose tag was right. */
+/** The status that the worker writes into a decryption job when the authentication tag is valid. */
 export const DECRYPT_OK: u32 = 1;
 export const DECRYPT_STATUS: u32 = 16;
 
@@ -77,7 +81,7 @@ export function encryptReset(): void {
   store<u32>(STATE_ENCRYPT_COUNT, 0);
 }
 
-/** The table can take any one frame, flooded to every peer. */
+/** True if the encryption table has room for one more frame, even if that frame is flooded to every peer. */
 export function encryptHasRoom(): bool {
   return encryptJobs() + PEER_MAX <= ENCRYPT_JOBS;
 }
@@ -88,15 +92,18 @@ function writeAad(at: usize, header: u64, length: u32): void {
   store16(at + 11, length);
 }
 
-/** Heads a run of datagrams, for which counters were just taken, laid out as cut.ts does with ENCRYPTED_HEADER_SIZE before and a tag behind each, and queues it. */
+/**
+ * Writes the headers of a run of datagrams and queues the run for encryption. The caller must have just reserved the counters,
+ * and must have left room for a header before and a tag after each datagram.
+ */
 export function encryptRun(session: u32, start: usize, size: u32, datagrams: u32, bytes: u32): void {
   const index = encryptJobs();
   assert(index < ENCRYPT_JOBS);
   store<u32>(STATE_ENCRYPT_COUNT, index + 1);
   const header = (TYPE_ENCRYPTED as u64) | ((remoteIndex(session) as u64) << 32);
-  // What relays read and change is not authenticated; the receiver takes it out first.
+  // The relay header is not authenticated, because relays change it. The receiver clears it before decrypting.
   const marked = header | (peerRelayHeader(sessionPeer(session)) as u64);
-  // The counters that were taken last. OpenSSL writes the same ones again.
+  // These are the counters that the caller reserved. OpenSSL writes the same values again.
   const first = nextCounter(session) - (datagrams as u64);
   let at = start;
   for (let i: u32 = 0; i < datagrams; i++) {
@@ -125,7 +132,7 @@ export function decryptReset(): void {
   store<u32>(STATE_DECRYPT_COUNT, 0);
 }
 
-/** Queues a sealed datagram of a peer for opening, or notes why not. False: the table is full. */
+/** Queues a peer's datagram for decryption, or records in the job why it is rejected. Returns false if the table is full. */
 export function queueDecrypt(peer: u32, at: usize, length: u32): bool {
   const index = decryptJobs();
   if (index >= DECRYPT_JOBS) return false;
@@ -153,10 +160,10 @@ export function queueDecrypt(peer: u32, at: usize, length: u32): bool {
   return true;
 }
 
-/** The session of the datagram at `at`, the `index`-th queued, which has been opened. */
+/** The session of the datagram that `decryptResult` accepted last. */
 export let decryptedSession: u32 = NO_SESSION;
 
-/** Judges the `index`-th queued datagram, which lies at `at`; REASON_NONE: it is open, and new. */
+/** Returns the result of decryption job `index`, whose datagram is at `at`. REASON_NONE means authentic and not a replay. */
 export function decryptResult(index: u32, at: usize): u32 {
   const job: usize = DECRYPT_TABLE + index * JOB_SIZE;
   if (index >= decryptJobs() || load<u32>(job, 8) != (at as u32) + COUNTER_AT) return REASON_BAD_SEAL;

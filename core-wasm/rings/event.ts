@@ -1,8 +1,8 @@
 /**
- * Events to control: a single-producer, single-consumer ring of 64-byte records.
+ * The event ring: passes 64-byte records from the core to the control thread. It has one producer and one consumer.
  *
- * A full ring loses the event and counts it in EVENTS_LOST; control then walks the tables instead. The head is stored
- * after the record, atomically, so a reader that sees the head sees the record.
+ * When the ring is full, the event is dropped and counted in EVENTS_LOST, and the control thread rescans the tables instead.
+ * The head is stored atomically after the record, so a reader that sees the new head also sees the record.
  */
 import { EVENT_HEAD, EVENT_RING, EVENT_SIZE, EVENT_SLOTS, EVENT_TAIL, EVENTS_LOST } from '../memory/layout';
 import { storeMac } from '../memory/bytes';
@@ -14,10 +14,10 @@ export const EVENT_COMMAND_FAILED: u32 = 4;
 export const EVENT_SESSION_HEARD: u32 = 5;
 export const EVENT_PUNTED: u32 = 6;
 export const EVENT_REFUSED: u32 = 7;
-/** Frames go to other hosts, the first after a pause. */
+/** This host has sent frames to other hosts after an idle period. */
 export const EVENT_TRAFFIC: u32 = 8;
 
-/** Puts a record into the ring; `ip` is the address of 16 bytes, or 0 for none. */
+/** Appends an event to the ring. `ip` points to a 16-byte address, or is 0. */
 export function emit(type: u32, network: u32, port: u32, c: u32, d: u32, mac: u64, ip: usize): void {
   const head = atomic.load<u32>(EVENT_HEAD);
   if (head - atomic.load<u32>(EVENT_TAIL) >= EVENT_SLOTS) {

@@ -1,11 +1,11 @@
 /**
- * The out table: frames to be written to TAPs, one writev each.
+ * The out table: the queue of frames that the worker will write to TAP devices, with one writev per record.
  *
  *   u32 port @0 · u32 frames @4 · u32 bytes @8 · u32 iov @12 · iovec[2] @16 · vnet header (12 bytes) @48
- *   u16 verdicts @60 · u16 counter of the verdict @62
+ *   u16 verdicts @60 · u16 counter that holds these verdicts @62 (see memory/counters.ts)
  *
- * The vnet header has its own iovec, so that no neighbour in a receive buffer is overwritten to make room for it.
- * Records point into TAP slots, receive buffers or arenas: those stay as they are until outReset.
+ * The vnet header has its own iovec, so that it does not overwrite the preceding datagram in a receive buffer. Records point
+ * into TAP slots, receive buffers or arenas, which must stay unchanged until `outReset`.
  */
 import { count, dropMany } from '../memory/count';
 import {
@@ -33,14 +33,14 @@ export function outReset(): void {
   store<u32>(STATE_OUT_COUNT, 0);
 }
 
-/** The table can take any one frame for every port, and the group that is open before it. */
+/** True if the table has room for a frame flooded to every port, plus the super-frame that is being coalesced. */
 export function outHasRoom(): bool {
   return outCount() + PORT_MAX < OUT_MAX;
 }
 
 /**
- * Adds a record for `length` bytes of Ethernet at `frame`, that stands for `frames` frames in, of which `verdicts` are
- * now counted in `counter`. Returns the address of its vnet header, all zero, for the caller to fill; 0: table full.
+ * Queues the Ethernet frame at `frame` for a port. `frames` is the number of received frames that it contains, and `verdicts`
+ * is added to `counter`. Returns a pointer to a zeroed vnet header for the caller to fill in, or 0 if the table is full.
  */
 export function outPut(
   port: u32,
@@ -74,12 +74,12 @@ export function outPut(
   return vnet;
 }
 
-/** The TAP refused a record: takes its counts back and gives its frames the reason. */
+/** Call when writing a record to its TAP failed. Reverts the record's counters and counts its frames as dropped. */
 export function outFailed(index: u32, reason: u32): void {
   if (index >= outCount()) return;
   const record: usize = OUT_TABLE + index * OUT_RECORD_SIZE;
   const verdicts: u32 = load<u16>(record, RECORD_VERDICTS);
-  // Said twice, it must not be taken back twice.
+  // A second report of the same failure must not change the counters again.
   if (load<u32>(record, 4) == 0) return;
   count(load<u16>(record, RECORD_VERDICT_COUNTER), -verdicts);
   dropMany(reason, verdicts);

@@ -1,12 +1,12 @@
 /**
- * Handshake messages and path probes on their way to control: a single-producer, single-consumer ring.
+ * The punt ring: passes handshake messages and path probes to the control thread. It has one producer and one consumer.
  *
- *   u16 bytes @0 · u16 sockaddr length @2 · sockaddr @4 (28 used) · the message @32 · u16 bytes that the datagram had @316
- *   u16 peer that relayed it + 1 @318, 0: it came directly
+ *   u16 copied length @0 · u16 sockaddr length @2 · sockaddr @4 (28 used) · message @32 · u16 datagram length @316
+ *   u16 relaying peer + 1 @318 (0 if the datagram came directly)
  *
- * Of a path probe, which is as large as the path may take, only the head is handed on. Bounded twice, because anybody who
- * can forge a member's address can send them: by the ring, and by a rate for each of the two, so that neither starves the
- * other.
+ * A path probe is as large as the path MTU, so only its first bytes are copied. Anyone who can forge a member's address can
+ * send these messages. They are therefore limited by the ring's size and by one rate limit for each kind, so that neither kind
+ * starves the other.
  */
 import { takeToken } from '../memory/bucket';
 import { CONFIG_PROBE_PPS, CONFIG_PUNT_PPS, config } from '../memory/config';
@@ -28,12 +28,12 @@ const NAME_ROOM: u32 = 28;
 const WHOLE: u32 = PUNT_SIZE - 4;
 const PROBE_HEAD: u32 = 64;
 
-/** Hands a datagram with its sender's sockaddr to control; `relay`: the peer that it came through + 1, or 0. */
+/** Passes a datagram and its sender's sockaddr to the control thread. `relay` is the relaying peer + 1, or 0. */
 export function punt(at: usize, length: u32, name: usize, nameLength: u32, relay: u32): u32 {
   return enqueue(at, length, length, name, nameLength, relay, STATE_PUNT_BUCKET, config(CONFIG_PUNT_PPS));
 }
 
-/** The same for a path probe. */
+/** Like `punt`, for a path probe. Only the first PROBE_HEAD bytes are copied. */
 export function puntProbe(at: usize, length: u32, name: usize, nameLength: u32, relay: u32): u32 {
   const head = length < PROBE_HEAD ? length : PROBE_HEAD;
   return enqueue(at, head, length, name, nameLength, relay, STATE_PROBE_BUCKET, config(CONFIG_PROBE_PPS));
@@ -60,7 +60,8 @@ function enqueue(
   store<u16>(slot, (relay ? whole + WRAPPER_SIZE : whole) as u16, WHOLE);
   store<u16>(slot, relay as u16, WHOLE + 2);
   atomic.store<u32>(PUNT_HEAD, head + 1);
-  // Looked at after the head was stored, as control looks at the head after it stored the tail: one of them sees the other.
+  // Wake the consumer if the ring was empty. The tail is read after the head is stored, and the consumer reads the head after
+  // it stores the tail, so at least one side sees the other's update.
   if (atomic.load<u32>(PUNT_TAIL) == head) emit(EVENT_PUNTED, 0, 0, 0, 0, 0, 0);
   return REASON_NONE;
 }

@@ -1,8 +1,8 @@
 /**
- * The receive table: struct mmsghdr[RX_VLEN] prepared for recvmmsg, each with a data buffer, a sockaddr and room for
+ * The receive table: an array of struct mmsghdr prepared for recvmmsg. Each message has a data buffer, a sockaddr and room for
  * control messages.
  *
- * The kernel overwrites the lengths of name and control on every receive, so each message is armed again after use.
+ * The kernel overwrites msg_namelen and msg_controllen on every receive, so each message must be re-armed after use.
  */
 import {
   RX_CONTROL_BASE,
@@ -45,7 +45,7 @@ export function messageNameLength(message: u32): u32 {
   return load<u32>(headerAt(message), 8);
 }
 
-/** Bytes received, of which the buffer may hold fewer. */
+/** The length of the received message, which exceeds the buffer's size if the message was truncated. */
 export function messageLength(message: u32): u32 {
   return load<u32>(headerAt(message), 56);
 }
@@ -70,7 +70,7 @@ function controlData(message: u32, level: u32, type: u32): usize {
   return 0;
 }
 
-/** Size of the datagrams that UDP_GRO merged into this message; 0 when it is a single one. */
+/** The size of the datagrams that UDP_GRO merged into this message, or 0 if the message is a single datagram. */
 export function messageSegment(message: u32): u32 {
   const data = controlData(message, SOL_UDP, UDP_GRO);
   const size = data ? load<i32>(data) : 0;
@@ -86,14 +86,14 @@ export function messageTos(message: u32): u32 {
   return data ? load<u8>(data) : 0;
 }
 
-/** Bytes of each datagram in this message but the last, which may be shorter. */
+/** The size of each datagram in the message. Only the last datagram may be shorter. */
 export function datagramSize(message: u32): u32 {
   const length = messageLength(message);
   const segment = messageSegment(message);
   return segment == 0 || segment > length ? length : segment;
 }
 
-/** Makes a message ready for the next recvmmsg. */
+/** Prepares a message header for the next recvmmsg. */
 export function arm(message: u32): void {
   const base = load<u64>(STATE_ADDRESS);
   const header = headerAt(message);

@@ -1,8 +1,9 @@
 /**
- * A run of a transmit table as datagrams of their own, for routes on which the kernel does not cut runs: UDP_SEGMENT gives
- * EIO where an IPsec transformation follows, and before Linux 6.10 where the device computes no checksums.
+ * Splits a run (a UDP_SEGMENT message of the transmit table) into single datagrams, for routes on which the kernel cannot
+ * segment it. UDP_SEGMENT fails with EIO when an IPsec transformation follows, and before Linux 6.10 when the device has no
+ * checksum offload.
  *
- * SINGLE_TABLE is one struct mmsghdr[64] for the run at hand, and behind it their iovecs; the bytes stay in the arena.
+ * SINGLE_TABLE holds struct mmsghdr[64] for one run at a time, followed by their iovecs. The payload stays in the arena.
  */
 import { count, drop } from '../memory/count';
 import { COUNTER_SENT, COUNTER_TO_TUNNEL, COUNTER_TO_TUNNEL_BYTES } from '../memory/counters';
@@ -19,14 +20,14 @@ import {
   txTable,
 } from './transmit';
 
-/** The peer of message `index` when it is a run, else -1. */
+/** Returns the destination peer of message `index` if the message has several datagrams, and -1 otherwise. */
 export function runPeer(table: u32, index: u32): i32 {
   if (table >= TX_SOCKETS || index >= txCount(table)) return -1;
   const record = recordAt(table, index);
   return load<u32>(record, RECORD_DATAGRAMS) > 1 ? load<i32>(record, RECORD_PEER) : -1;
 }
 
-/** Lays the datagrams of a run out in SINGLE_TABLE; returns how many. */
+/** Writes one mmsghdr per datagram of the run into SINGLE_TABLE. Returns the number of datagrams. */
 export function splitRun(table: u32, index: u32): u32 {
   if (runPeer(table, index) < 0) return 0;
   const record = recordAt(table, index);
@@ -40,7 +41,7 @@ export function splitRun(table: u32, index: u32): u32 {
     store<u64>(iovec, sizeOf(record, i) as u64, 8);
     memory.copy(header, from, 64);
     store<u64>(header, load<u64>(STATE_ADDRESS) + (iovec as u64), 16);
-    // No control message.
+    // Remove the UDP_SEGMENT control message.
     store<u64>(header, 0, 32);
     store<u64>(header, 0, 40);
     store<u64>(header, 0, 56);
@@ -48,7 +49,10 @@ export function splitRun(table: u32, index: u32): u32 {
   return datagrams;
 }
 
-/** Of a run of which others went, datagram `place` did not: takes its counts back. Of a frame that was cut some went: it stays sent. */
+/**
+ * Call when datagram `place` of a run failed while others were sent. Reverts that datagram's counters. A segmented frame still
+ * counts as sent, because some of its segments were.
+ */
 export function singleFailed(table: u32, index: u32, place: u32, reason: u32): void {
   if (runPeer(table, index) < 0) return;
   const record = recordAt(table, index);
@@ -63,7 +67,7 @@ export function singleFailed(table: u32, index: u32, place: u32, reason: u32): v
   drop(reason);
 }
 
-/** All have the run's size, but the last may be shorter. */
+/** The size of datagram `place`. All datagrams have the run's segment size, except that the last one may be shorter. */
 function sizeOf(record: usize, place: u32): u32 {
   const segment = load<u32>(record, RECORD_SEGMENT);
   const left = load<u32>(record, RECORD_BYTES) - place * segment;

@@ -1,14 +1,14 @@
 /**
- * Transmit tables: what the kernel is to send, as arrays of struct mmsghdr that sendmmsg takes as they are.
+ * The transmit tables: the datagrams to send to other hosts, as arrays of struct mmsghdr that are ready for sendmmsg.
  *
- * There is one table per socket. Its arena is filled from the front with datagrams laid back to back; a message is a
- * run of them for one peer, all of one size but a shorter last, with a UDP_SEGMENT control message when there is more
- * than one (udp(7)). Beside each mmsghdr lies a record:
+ * Each socket has one table and one arena (payload buffer), in which datagrams are stored back to back. A message is a "run":
+ * consecutive datagrams for one peer that have the same size, except that the last may be shorter. A run of more than one
+ * datagram has a UDP_SEGMENT control message (udp(7)). Each mmsghdr has a record in a parallel array:
  *
  *   iovec @0 · cmsghdr + u16 @16..34 · u32 peer @40 · u32 datagrams @44 · u32 verdicts @48 · u32 segment size @52
  *   u32 bytes @56
  *
- * Verdicts are the frames that were counted as sent on the strength of this message.
+ * `verdicts` is the number of frames that were counted as sent because of this message (see memory/counters.ts).
  */
 import { dropMany, count } from '../memory/count';
 import { nowMs } from '../memory/config';
@@ -40,10 +40,10 @@ import {
 } from '../memory/layout';
 import { EVENT_TRAFFIC, emit } from './event';
 
-/** UDP_MAX_SEGMENTS of older kernels; newer ones take 128. SINGLE_TABLE has room for so many. */
+/** UDP_MAX_SEGMENTS of older kernels (newer ones accept 128). SINGLE_TABLE has room for this many datagrams. */
 const MAX_SEGMENTS: u32 = 64;
 
-/** Nothing was sent for so long. */
+/** Sending after an idle period of this length emits EVENT_TRAFFIC. */
 const PAUSE_MS: u32 = 1000;
 
 const SOL_UDP: u32 = 17;
@@ -89,7 +89,7 @@ export function txPending(): u32 {
   return pending;
 }
 
-/** Call after sending: empties every table and arena, and reports the end of a pause. */
+/** Call after sending. Empties all tables and arenas, and emits EVENT_TRAFFIC if the host was idle before. */
 export function txReset(): void {
   txClear();
   const before = load<u32>(STATE_SENT_MS);
@@ -106,27 +106,28 @@ export function txClear(): void {
   }
 }
 
-/** Where the table's next datagram is to be written. */
+/** The position in the table's arena at which the next datagram is written. */
 export function arenaCursor(table: u32): usize {
   return load<u32>(stateOf(table), STATE_CURSOR);
 }
 
-/** Keeps what was written from the cursor on. */
+/** Advances the arena's cursor past `bytes` bytes that the caller has written. */
 export function arenaKeep(table: u32, bytes: u32): void {
   const state = stateOf(table);
   store<u32>(state, load<u32>(state, STATE_CURSOR) + bytes, STATE_CURSOR);
   assert(load<u32>(state, STATE_CURSOR) - arenaOf(table) <= TX_ARENA_SIZE);
 }
 
-/** The table can take any one frame, flooded to every peer. */
+/** True if the table has room for one more frame of any size, even if that frame is flooded to every peer. */
 export function txHasRoom(table: u32): bool {
   const used = load<u32>(stateOf(table), STATE_CURSOR) - arenaOf(table);
   return used + TX_RESERVE <= TX_ARENA_SIZE && txCount(table) + PEER_MAX <= TX_MESSAGES;
 }
 
 /**
- * Sends `datagrams` datagrams that lie from `start` on, each of `size` bytes but a shorter last, `bytes` in all, to
- * one peer. The first message takes `verdict` (0 or 1). Returns REASON_NONE, or why nothing goes.
+ * Queues datagrams for a peer. They are stored back to back at `start` and have `size` bytes each (the last may be shorter),
+ * `bytes` in total. `verdict` is 1 if this call counts the frame as sent, and 0 for further copies. Returns REASON_NONE, or the
+ * drop reason if nothing was queued.
  */
 export function post(
   table: u32,
@@ -137,7 +138,7 @@ export function post(
   bytes: u32,
   verdict: u32,
 ): u32 {
-  // One datagram may be shorter than the segments it was cut for.
+  // A single datagram may be shorter than the segment size.
   if (datagrams == 1) size = bytes;
   if (size > peerMaxPayload(peer)) return REASON_TOO_BIG;
   if (append(table, peer, start, size, datagrams, bytes, verdict)) return REASON_NONE;
@@ -157,7 +158,7 @@ export function post(
   return opened || at != start ? REASON_NONE : REASON_TX_FULL;
 }
 
-/** Ends the open message: what follows must not be appended to it. */
+/** Closes the table's last message, so that no more datagrams are appended to it. */
 function closeMessage(table: u32): void {
   store<u32>(stateOf(table), 0, STATE_OPEN);
 }
@@ -167,7 +168,7 @@ function largestRun(size: u32): u32 {
   return most < MAX_SEGMENTS ? most : MAX_SEGMENTS;
 }
 
-/** Lengthens the table's last message, when the run continues it. */
+/** Appends the datagrams to the table's last message if they continue its run. Returns false if they do not. */
 function append(
   table: u32,
   peer: u32,
@@ -198,7 +199,7 @@ function append(
   return true;
 }
 
-/** A new message; false when the table is full. */
+/** Starts a new message. Returns false if the table is full. */
 function open(
   table: u32,
   peer: u32,
@@ -253,13 +254,13 @@ function countSent(peer: u32, datagrams: u32, bytes: u32, verdict: u32): void {
   peerCount(peer, PEER_TX_FRAMES, datagrams, bytes);
 }
 
-/** Frames whose only verdict is in that message: of a frame to many peers it is in one of the copies. */
+/** The number of frames that this message counts as sent. A flooded frame is counted in only one of its copies. */
 export function txVerdicts(table: u32, index: u32): u32 {
   if (table >= TX_SOCKETS || index >= txCount(table)) return 0;
   return load<u32>(recordAt(table, index), RECORD_VERDICTS);
 }
 
-/** The kernel refused a message: takes its counts back and gives its frames the reason. */
+/** Call when sending a message failed. Reverts the message's counters and counts its frames as dropped. */
 export function txFailed(table: u32, index: u32, reason: u32): void {
   if (table >= TX_SOCKETS || index >= txCount(table)) return;
   const record = recordAt(table, index);
@@ -271,7 +272,7 @@ export function txFailed(table: u32, index: u32, reason: u32): void {
   count(COUNTER_TO_TUNNEL, -datagrams);
   count(COUNTER_TO_TUNNEL_BYTES, -bytes);
   peerCount(load<u32>(record, RECORD_PEER), PEER_TX_FRAMES, -datagrams, -bytes);
-  // Said twice, it must not be taken back twice.
+  // A second report of the same failure must not change the counters again.
   store<u32>(record, 0, RECORD_VERDICTS);
   store<u32>(record, 0, RECORD_DATAGRAMS);
   store<u32>(record, 0, RECORD_BYTES);

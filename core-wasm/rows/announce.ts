@@ -1,6 +1,7 @@
 /**
- * Says in the name of a bound port that it has an address: what the guard refused, and control has allowed since. The frame goes
- * the way of any other of that port.
+ * The command that sends a gratuitous ARP or an unsolicited neighbour advertisement on behalf of a port. It replaces an
+ * announcement that the guard dropped before the control thread allowed the address. The frame is processed like any other
+ * frame from that port.
  */
 import { A, IP } from './record';
 import { writeGratuitousArp } from '../formats/arp';
@@ -19,7 +20,10 @@ export function applyAnnounce(op: u32, at: usize): bool {
   return op == OP_ANNOUNCE && portExists(port) && announce(port, at + IP);
 }
 
-/** The address has 16 bytes. No TAP slot may be in use; the caller flushes the tables. False: the port is not bound. */
+/**
+ * `ip` points to 16 bytes. No TAP slot may be in use, and the caller must flush the output tables afterwards. Returns false if
+ * the port has no binding.
+ */
 function announce(port: u32, ip: usize): bool {
   const binding = bindingOf(port);
   if (!binding) return false;

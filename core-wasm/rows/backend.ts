@@ -1,4 +1,4 @@
-/** Backends of services. */
+/** Commands that add and remove the backends of services. */
 import { A, B, C, D, FLAGS, IP } from './record';
 import { backendForget, backendPut } from '../tables/backend';
 import { networkExists } from '../tables/network';

@@ -1,4 +1,4 @@
-/** Bindings: what a port may send from. */
+/** Commands that set and remove port bindings: the MAC and IP addresses that a port may use as its source. */
 import { A, B, FLAGS, IP, MAC, isUnicast } from './record';
 import { bindingForget, bindingPut, bindingStage } from '../tables/binding';
 import { loadMac } from '../memory/bytes';

@@ -1,9 +1,9 @@
 /**
- * Commands from control: idempotent rows, taken from a single-producer, single-consumer ring between packets.
+ * Applies the control thread's commands between packets. The commands are idempotent and arrive in a ring with one producer and
+ * one consumer.
  *
- * Each kind of row has a file here, which has its op codes and applies them; `apply` is the list of kinds. A command that
- * cannot be applied (index out of range, table full) changes nothing, and comes back as EVENT_COMMAND_FAILED with its op
- * and sequence.
+ * Each table has a file in this directory with its op codes and their handler. A command that cannot be applied (index out of
+ * range, table full) changes nothing, and is reported as EVENT_COMMAND_FAILED with its op code and sequence number.
  */
 import { count } from '../memory/count';
 import { COMMAND_HEAD, COMMAND_RING, COMMAND_SIZE, COMMAND_SLOTS, COMMAND_TAIL } from '../memory/layout';
@@ -26,7 +26,10 @@ import { OP_BACKEND_DEL, OP_BACKEND_PUT, applyBackend } from './backend';
 import { OP_SUBNET_DEL, OP_SUBNET_PUT, applySubnet } from './subnet';
 import { OP_ANNOUNCE, applyAnnounce } from './announce';
 
-/** Applies up to `max` waiting commands; returns how many. One that sends is the last: the tables are to be flushed then. */
+/**
+ * Applies up to `max` queued commands and returns their number. Stops after a command that sends a frame, so that the caller
+ * can flush the output tables.
+ */
 export function runCommands(max: u32): u32 {
   let done: u32 = 0;
   let tail = atomic.load<u32>(COMMAND_TAIL);
@@ -53,7 +56,7 @@ export function runCommands(max: u32): u32 {
   return done;
 }
 
-/** The kinds of rows. False: refused, nothing changed. */
+/** Dispatches a command to its handler. Returns false if the command was rejected and changed nothing. */
 function apply(at: usize): bool {
   const op: u32 = load<u16>(at);
   switch (op) {

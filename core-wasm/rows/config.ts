@@ -1,4 +1,4 @@
-/** Tunables (memory/config.ts). */
+/** The command that changes one of the core's settings (memory/config.ts). */
 import { A, B } from './record';
 import { CONFIG_KEYS, setConfig } from '../memory/config';
 

@@ -1,4 +1,4 @@
-/** Rows of the forwarding table: behind which peer, or port, a MAC is. */
+/** Commands that add and remove FDB entries, which map a MAC to a peer or a local port. */
 import { A, B, FLAGS, MAC, isUnicast } from './record';
 import {
   FDB_LOCAL,
@@ -39,7 +39,7 @@ function putRow(network: u32, mac: u64, destination: u32, flags: u32): bool {
   return true;
 }
 
-/** Removes the row if it is of the kind that the caller means; a row that is not there is no failure. */
+/** Removes the entry only if it is local or remote as `flags` says. A missing entry is not an error. */
 function deleteRow(network: u32, mac: u64, flags: u32): bool {
   if (network >= NETWORK_MAX) return false;
   const entry = fdbFind(fdbKey(network, mac));

@@ -1,4 +1,4 @@
-/** Flood lists: which peers get the broadcasts of a network. */
+/** Commands that add peers to a network's flood list and remove them. */
 import { A, B } from './record';
 import { floodDelete, floodPut } from '../tables/flood';
 import { NETWORK_MAX } from '../memory/layout';

@@ -1,4 +1,4 @@
-/** Gateways: what each network's router is. */
+/** Commands that set and remove the gateways of a network. */
 import { A, B, FLAGS, IP } from './record';
 import { gatewayForget, gatewayPut } from '../tables/gateway';
 import { NETWORK_MAX } from '../memory/layout';

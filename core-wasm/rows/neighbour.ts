@@ -1,4 +1,4 @@
-/** Neighbours: which MAC has an address, for the answers to ARP and neighbour discovery. */
+/** Commands that add and remove the IP-to-MAC entries from which the core answers ARP and neighbour discovery. */
 import { A, B, FLAGS, IP, MAC, isUnicast } from './record';
 import { loadMac } from '../memory/bytes';
 import { NETWORK_MAX } from '../memory/layout';
@@ -38,13 +38,13 @@ function putNeighbour(network: u32, ip: usize, mac: u64, flags: u32): bool {
   const low = load<u64>(ip, 8);
   const entry = neighbourFind(network, high, low);
   if (!entry) return neighbourInsert(network, high, low, mac, flags, 0);
-  // A row put again keeps what was seen of its owner since.
+  // If the MAC is unchanged, keep the router flag that was learnt from its traffic.
   const isSame = !neighbourIsLocal(entry) && neighbourMac(entry) == mac;
   neighbourSet(entry, mac, isSame && neighbourIsRouter(entry) ? flags | NEIGHBOUR_ROUTER : flags, 0);
   return true;
 }
 
-/** What another worker has learnt behind a port: as if it had been learnt here. */
+/** Adds an address that another worker has learnt on a port, as if this worker had learnt it. */
 function putLocal(network: u32, ip: usize, mac: u64, port: u32): bool {
   if (!networkExists(network) || !isUnicast(mac)) return false;
   if (!portExists(port) || portNetwork(port) != network) return false;
@@ -56,7 +56,7 @@ function putLocal(network: u32, ip: usize, mac: u64, port: u32): bool {
   return true;
 }
 
-/** Removes a commanded row that names this MAC (or any, if zero); what was snooped here stays. */
+/** Removes a remote entry if it has this MAC, or any MAC if `mac` is 0. Locally snooped entries are kept. */
 function deleteNeighbour(network: u32, ip: usize, mac: u64): bool {
   if (network >= NETWORK_MAX) return false;
   const entry = neighbourFind(network, load<u64>(ip), load<u64>(ip, 8));

@@ -1,4 +1,4 @@
-/** Networks. A deletion takes their forwarding rows, neighbours, flood list, gateway and services along. */
+/** Commands that add and remove networks. Removal also deletes the FDB entries, neighbours, flood list, gateways and services. */
 import { A, B, FLAGS } from './record';
 import { fdbDropNetwork } from '../tables/fdb';
 import { floodClear } from '../tables/flood';

@@ -1,4 +1,4 @@
-/** Peers, and how they take part in relaying. A deletion takes along all that leads to them. */
+/** Commands that add and remove peers and set their relays. Removal also deletes FDB entries, flood list entries and sessions. */
 import { A, B, C, D, FLAGS, IP } from './record';
 import { fdbDropDestination } from '../tables/fdb';
 import { floodDelete } from '../tables/flood';

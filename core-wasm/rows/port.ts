@@ -1,4 +1,4 @@
-/** Ports. A deletion takes along what was learnt behind them, and their bindings. */
+/** Commands that add and remove ports. Removal also deletes the port's binding and the MACs and addresses learnt on it. */
 import { A, B, C, FLAGS } from './record';
 import { balancedInitPort } from '../tables/balanced';
 import { bindingForget } from '../tables/binding';

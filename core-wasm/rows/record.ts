@@ -1,4 +1,4 @@
-/** Where the fields of a command record lie; agent/dataplane/core-exports.ts says what each kind puts there. */
+/** The field offsets of a command record. agent/dataplane/core-exports.ts describes the fields of each command. */
 export const FLAGS: usize = 2;
 export const A: usize = 4;
 export const B: usize = 8;
@@ -8,7 +8,7 @@ export const IP: usize = 24;
 export const D: usize = 40;
 export const SEQUENCE: usize = 44;
 
-/** A MAC that one endpoint can have. */
+/** True if the MAC is neither multicast nor all zeros. */
 export function isUnicast(mac: u64): bool {
   return mac != 0 && (mac & 0x010000000000) == 0;
 }

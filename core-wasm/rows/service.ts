@@ -1,4 +1,4 @@
-/** Services: addresses that stand for many containers. A deletion takes the backends along. */
+/** Commands that add and remove services. Removal also deletes the service's backends. */
 import { A, B, C, IP } from './record';
 import { ANY_NETWORK, backendsForget } from '../tables/backend';
 import { SERVICE_MAX, STATE_SERVICES } from '../memory/layout';
@@ -25,7 +25,7 @@ function drop(service: u32): void {
   serviceForget(service);
 }
 
-/** The network's services, and the backends in it that others have. */
+/** Removes the network's services, and the backends that other services have in the network. */
 export function servicesDropNetwork(network: u32): void {
   for (let service: u32 = 0; service < load<u32>(STATE_SERVICES); service++) {
     if (!serviceExists(service)) continue;

@@ -1,4 +1,4 @@
-/** Sessions of sealed networks. */
+/** Commands that add, activate and remove encrypted sessions. */
 import { A, B, C, D, IP } from './record';
 import { sessionForget, sessionPut, sessionUse } from '../tables/session';
 

@@ -1,8 +1,10 @@
 /**
- * Backends of services: the containers among which their flows are shared. A list for each service, in rows of one pool.
+ * The backend table: the containers that receive the connections of a service. Each service has a linked list of backends, and
+ * all lists share one pool of rows.
  *
- *   u8[16] address @0, IPv4 mapped · u32 network @16 · u16 port @20, 0: the one asked for · u8 flags @22 · u8 backend @23
- *   u32 next of the service, or next free row @24: index + 1 · u16 port that it refused last @28 · u16 second of that @30
+ *   u8[16] address @0 (IPv4-mapped) · u32 network @16 · u16 port @20 (0: keep the client's destination port) · u8 flags @22
+ *   u8 index within the service @23 · u32 next backend or next free row, as index + 1 @24
+ *   u16 port of the last refused connection @28 · u16 time of that refusal in seconds @30
  */
 import { word } from '../formats/checksum';
 import {
@@ -15,7 +17,7 @@ import {
 import { SERVICE_BACKENDS, serviceAt } from './service';
 import { nowSeconds } from '../memory/config';
 
-/** It gets no new flows. */
+/** The backend keeps its connections but gets no new ones. */
 export const BACKEND_DRAINING: u32 = 1;
 
 const NETWORK: usize = 16;
@@ -25,14 +27,14 @@ const INDEX: usize = 23;
 const NEXT: usize = 24;
 const REFUSED: usize = 28;
 const LARGEST_INDEX: u32 = 255;
-/** For so long a container that has just started may not listen yet. */
+/** How long a refused connection counts against a backend. A container that has just started may need this long to listen. */
 const REFUSAL_SECONDS: u32 = 3;
 
 function rowAt(place: u32): usize {
   return BACKEND_BASE + place * BACKEND_SIZE;
 }
 
-/** First and next backend of a service; 0 ends the list. */
+/** `firstBackend` and `nextBackend` iterate over a service's backends. Both return 0 at the end of the list. */
 export function firstBackend(service: usize): usize {
   const place = load<u32>(service, SERVICE_BACKENDS);
   return place ? rowAt(place - 1) : 0;
@@ -55,7 +57,7 @@ export function backendLow(row: usize): u64 {
   return load<u64>(row, 8);
 }
 
-/** As it stands in packets; 0: the one asked for. */
+/** The backend's port in network byte order, or 0 if the client's destination port is kept. */
 export function backendPort(row: usize): u32 {
   return word(load<u16>(row, PORT));
 }
@@ -64,7 +66,7 @@ export function backendIsDraining(row: usize): bool {
   return ((load<u8>(row, FLAGS) as u32) & BACKEND_DRAINING) != 0;
 }
 
-/** `port`: as in packets. */
+/** Records that the backend refused a connection to `port`, which is in network byte order. */
 export function backendMarkRefused(row: usize, port: u32): void {
   store<u32>(row, port | (nowSeconds() << 16), REFUSED);
 }
@@ -74,7 +76,7 @@ export function backendHasRefused(row: usize, port: u32): bool {
   return last != 0 && (last & 0xffff) == port && ((nowSeconds() - (last >> 16)) & 0xffff) < REFUSAL_SECONDS;
 }
 
-/** A row that is in no list, or 0. */
+/** Allocates a row from the pool. Returns 0 if the pool is exhausted. */
 function takeRow(): usize {
   const free = load<u32>(STATE_BACKEND_FREE);
   if (free) {
@@ -87,7 +89,10 @@ function takeRow(): usize {
   return rowAt(used);
 }
 
-/** Makes or changes a backend of a service that exists; `ip`: 16 bytes. False: out of range, or the table is full. */
+/**
+ * Adds or updates a backend of an existing service. `ip` points to 16 bytes. Returns false if an argument is out of range or
+ * the table is full.
+ */
 export function backendPut(service: u32, backend: u32, network: u32, ip: usize, port: u32, flags: u32): bool {
   if (backend > LARGEST_INDEX || port > 0xffff) return false;
   const list = serviceAt(service) + SERVICE_BACKENDS;
@@ -127,7 +132,7 @@ function dropRow(service: u32, row: usize): void {
   store<u32>(STATE_BACKEND_FREE, place);
 }
 
-/** Forgets the backends that are in a network; all, if `network` is ANY_NETWORK. */
+/** Removes the service's backends in one network, or all of them if `network` is ANY_NETWORK. */
 export function backendsForget(service: u32, network: u32): void {
   let row = firstBackend(serviceAt(service));
   while (row) {

@@ -1,15 +1,17 @@
 /**
- * Balanced flows: connections of clients here to services, and which backend has each. They are rows of the flow table:
+ * Connection tracking for load balancing: remembers the backend of each connection from a local client to a service. These
+ * "balanced flows" are rows of the flow table (flow.ts):
  *
- *   u8[16] client @0 · u8[16] service @16 · u32 ports, as in packets of the client @32 · u32 VNI, protocol << 24 @36
- *   u8[16] backend @40 · u32 last seen @56 · u16 state @60 · u16 port of the backend, as in packets @62
+ *   u8[16] client @0 · u8[16] virtual IP @16 · u32 client port and service port @32 · u32 VNI | protocol << 24 @36
+ *   u8[16] backend @40 · u32 last seen @56 · u16 state @60 · u16 backend port @62 (all ports in network byte order)
  *
- * Packets of both directions must find the row, and they have only the client's address and port in common. These choose a pair of
- * sets, the flow's home. A socket may keep four flows there, so that it never fills the pair. Further flows, and those whose home
- * is full, overflow: the row goes to the pair chosen by client and service, and a link to it goes to the pair chosen by client and
- * backend. A lookup reads a second pair only if the home is marked as having overflowed.
+ * Requests and replies must both find the row, and they have only the client's address and port in common. The hash of these
+ * selects a pair of sets, called the flow's home. One client socket may keep at most four flows there, so that it never fills
+ * the pair. Further flows, and flows whose home is full, overflow: the row is stored in the pair selected by client and
+ * service, and a link to it is stored in the pair selected by client and backend. A lookup reads a second pair only if the home
+ * is marked as overflowed.
  *
- * For clients behind the host link, the row has the backend's VNI and `flowKey` has none.
+ * For clients behind the host link, the row contains the backend's VNI and the lookup key contains no VNI.
  */
 import { count } from '../memory/count';
 import { COUNTER_BALANCED } from '../memory/counters';
@@ -43,19 +45,19 @@ import {
   STATE_FLOW_KEY,
 } from '../memory/layout';
 
-/** The client is a backend, and has got itself: it sees the service's address on both ends. */
+/** Hairpin: the client was chosen as its own backend, so it sees the virtual IP as the other end in both roles. */
 export const BALANCED_SELF: u32 = 64;
-/** The client came by the host link. */
+/** The client's packets arrive through the host link. */
 export const BALANCED_HOST: u32 = 128;
-/** The backend has refused the flow or cannot answer it. The next packet goes to another backend. */
+/** The backend has refused the connection or cannot reply. The client's next packet goes to another backend. */
 export const BALANCED_REFUSED: u32 = 256;
-/** A backend that stays has refused it, this one or an earlier one. Silence doesn't count. */
+/** A backend that is not draining has already refused this connection once. A missing reply does not count as a refusal. */
 export const BALANCED_REFUSED_ONCE: u32 = 512;
-/** It began with this row, by a SYN or a datagram. */
+/** The row was created by the first packet of a connection (a SYN or a datagram), not by a packet in mid-connection. */
 export const BALANCED_OPENING: u32 = 1024;
 /** UDP: the client sent its last datagram to the backend's own address, so replies keep that address as their source. */
 export const BALANCED_DIRECT: u32 = 8192;
-/** UDP: a counter of two bits for the time that the client has been waiting for a reply (stages/failover.ts). */
+/** UDP: a two-bit counter of how long the client has been waiting for a reply. It triggers failover to another backend. */
 export const BALANCED_WAITING: u32 = 16384;
 export const BALANCED_WAITING_MASK: u32 = 3 * BALANCED_WAITING;
 
@@ -66,12 +68,12 @@ const SETS_SIZE: usize = 2 * FLOW_SET_SIZE;
 const SOCKET_HOME_ROWS: u32 = 4;
 const KINDS: u32 = FLOW_BALANCED | BALANCED_HOST;
 
-/** Clients of services may be behind the port. */
+/** True if clients of services may be behind the port, so that packets to the port may need reverse NAT. */
 export function portIsBalanced(port: u32): bool {
   return load<u8>(FLOW_PORTS + port) != 0;
 }
 
-/** A port that comes into being: whoever is behind it may have had flows before. */
+/** Call when a port is created. Its containers may have balanced flows from an earlier run of the daemon. */
 export function balancedInitPort(port: u32): void {
   store<u8>(FLOW_PORTS + port, balancedFlowsExist() ? 1 : 0);
 }
@@ -95,7 +97,7 @@ export function balancedSetDirect(row: usize, isDirect: bool): void {
   atomic.add<u32>(FLOW_GENERATION, 1);
 }
 
-/** A worker may reuse the result of a lookup by backend while this number stays the same. */
+/** A worker may cache the result of `balancedByBackend` while this number stays the same. */
 export function balancedGeneration(): u32 {
   return load<u32>(FLOW_GENERATION);
 }
@@ -112,7 +114,7 @@ export function balancedBackendIs(row: usize, high: u64, low: u64): bool {
   return flowHostLow(row) == low && flowHostHigh(row) == high;
 }
 
-/** By the lower halves of their addresses. */
+/** True if the flow is between this backend and this client. Only the low 64 bits of the addresses are compared. */
 export function balancedIsBetween(row: usize, backend: u64, client: u64): bool {
   return flowHostLow(row) == backend && clientLow(row) == client;
 }
@@ -133,7 +135,7 @@ export function serviceLow(row: usize): u64 {
   return load<u64>(row, 24);
 }
 
-/** Ports as they stand in packets. */
+/** This and the next two functions return ports in network byte order. */
 export function clientPort(row: usize): u32 {
   return load<u16>(row, PORTS);
 }
@@ -146,7 +148,7 @@ export function backendPort(row: usize): u32 {
   return load<u16>(row, BACKEND_PORT);
 }
 
-/** Found last, from either end: packets of one flow mostly follow one another. */
+/** Caches of the last lookup in each direction, because consecutive packets usually belong to the same flow. */
 let lastRequestFlow: usize = 0;
 let lastReplyFlow: usize = 0;
 
@@ -196,7 +198,7 @@ function markOverflowed(home: usize): void {
   atomic.or<u32>(FLOW_OVERFLOWS + (bit >> 5) * 4, 1 << bit);
 }
 
-/** The pair of sets that both ends of `flowKey` choose. */
+/** The pair of sets selected by both endpoints of the lookup key. */
 function overflowPair(): usize {
   const key = STATE_FLOW_KEY;
   return flowPairOfEnds(serviceHigh(key), serviceLow(key), servicePort(key));
@@ -209,7 +211,7 @@ function findRequestIn(pair: usize, kind: u32): usize {
   return 0;
 }
 
-/** The flow of a client's packet to a service, or 0. It may be expired. */
+/** Looks up the flow of a packet from a client to a service. Returns its row, which may be expired, or 0. */
 export function balancedByService(isHost: bool): usize {
   const kind = isHost ? KINDS : FLOW_BALANCED;
   if (lastRequestFlow && matchesRequest(lastRequestFlow, kind)) return lastRequestFlow;
@@ -219,8 +221,8 @@ export function balancedByService(isHost: bool): usize {
 }
 
 /**
- * The flow of a backend's packet to a client, or 0. It may be expired. `flowKey` has the backend in place of the service, and `vni` is
- * the backend's.
+ * Looks up the flow of a reply from a backend to a client. Returns its row, which may be expired, or 0. The lookup key must
+ * contain the backend in place of the service, and `vni` is the backend's VNI.
  */
 export function balancedByBackend(isHost: bool, vni: u32): usize {
   const kind = isHost ? KINDS : FLOW_BALANCED;
@@ -239,8 +241,8 @@ export function balancedByBackend(isHost: bool, vni: u32): usize {
 }
 
 /**
- * Gives the flow of `flowKey` a backend, in `row`, or a new one if that is 0. `port`: behind which the client is. Returns the row; 0: the
- * client's part of the table is full.
+ * Stores the backend for the flow in the lookup key. Reuses `row`, or allocates a row if `row` is 0. `port` is the client's
+ * switch port. Returns the row, or 0 if the client's part of the table is full.
  */
 export function balancedPut(
   row: usize,
@@ -296,7 +298,7 @@ function addLink(pair: usize, row: usize): bool {
   return link != 0;
 }
 
-/** Nobody has answered what the flow began with. */
+/** True if the packet that opened the connection has had no reply. */
 export function isUnanswered(row: usize): bool {
   const state = load<u32>(row, FLOW_STATE) & (BALANCED_OPENING | FLOW_ANSWERED);
   return state == BALANCED_OPENING;

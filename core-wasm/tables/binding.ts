@@ -1,10 +1,11 @@
 /**
- * Bindings: the one MAC that a port may send from, and the few addresses. A port without one may send from any.
+ * Port bindings for anti-spoofing: the one MAC and the few IP addresses that a port may use as its source. A port without a
+ * binding may use any.
  *
- *   u64 MAC @0 · u64 low half of the link-local address that follows from it @8 · u32 flags @16 · u32 addresses @20
- *   u8[16][16] addresses, IPv4 mapped @24 · u8[16][16] those of the next binding @280
+ *   u64 MAC @0 · u64 low half of the MAC's link-local address @8 · u32 flags @16 · u32 number of addresses @20
+ *   u8[16][16] addresses (IPv4-mapped) @24 · u8[16][16] staged addresses @280
  *
- * A binding is replaced as a whole: its addresses are laid ready one by one, and count when it is put.
+ * A binding is replaced atomically: its addresses are staged one by one, and `bindingPut` activates them together.
  */
 import { BINDING_BASE, BINDING_IPS, BINDING_SIZE, PORT_MAX } from '../memory/layout';
 import { LINK_LOCAL_HIGH, linkLocalOf } from '../formats/ipv6';
@@ -15,7 +16,7 @@ const ADDRESSES: usize = 20;
 const FIRST: usize = 24;
 const READY: usize = 280;
 
-/** Its addresses are known, but it may send from any, and anything. */
+/** The binding only records the port's addresses. The port's traffic is not filtered. */
 export const BINDING_UNGUARDED: u32 = 1;
 const BINDING_USED: u32 = 0x8000;
 
@@ -23,7 +24,7 @@ function bindingAt(port: u32): usize {
   return BINDING_BASE + port * BINDING_SIZE;
 }
 
-/** The port's binding, or 0. */
+/** Returns the port's binding, or 0 if it has none. */
 export function bindingOf(port: u32): usize {
   const at = bindingAt(port);
   return load<u32>(at, FLAGS) ? at : 0;
@@ -37,7 +38,7 @@ export function bindingMac(binding: usize): u64 {
   return load<u64>(binding);
 }
 
-/** The address, given as two halves, is one that the port may speak from. */
+/** True if the port may use the IP address as its source. */
 export function bindingHas(binding: usize, high: u64, low: u64): bool {
   const count = load<u32>(binding, ADDRESSES);
   for (let i: u32 = 0; i < count; i++) {
@@ -47,7 +48,7 @@ export function bindingHas(binding: usize, high: u64, low: u64): bool {
   return high == LINK_LOCAL_HIGH && low == load<u64>(binding, LINK_LOCAL);
 }
 
-/** Lays an address ready for the next put. False: out of range. */
+/** Stages an address for the next `bindingPut`. Returns false if an argument is out of range. */
 export function bindingStage(port: u32, place: u32, ip: usize): bool {
   if (port >= PORT_MAX || place >= BINDING_IPS) return false;
   const at = bindingAt(port) + READY + (place << 4);
@@ -56,7 +57,7 @@ export function bindingStage(port: u32, place: u32, ip: usize): bool {
   return true;
 }
 
-/** Binds the port to a MAC and the first `count` of the addresses laid ready. It may be put before its port. */
+/** Binds the port to a MAC and to the first `count` staged addresses. The port need not exist yet. */
 export function bindingPut(port: u32, mac: u64, count: u32, flags: u32): bool {
   if (port >= PORT_MAX || count > BINDING_IPS) return false;
   const at = bindingAt(port);

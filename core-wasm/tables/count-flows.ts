@@ -1,6 +1,6 @@
 /**
- * Connections to each service that are open now, counted on demand: no packet pays for it. Called by the instance that control reads the
- * memory with; it writes nothing but these counts.
+ * Counts the open connections of each service on demand, so that the packet path needs no such counter. The control thread
+ * calls this through its own instance of the core. It writes nothing but the counts.
  */
 import {
   BALANCED_HOST,

@@ -1,14 +1,14 @@
 /**
- * The forwarding table: (network, MAC) → local port or peer.
+ * The forwarding database (FDB): maps (network, MAC) to a local port or a peer.
  *
- * Open addressing with linear probing at a load of at most a half, and backward-shift deletion (Knuth 6.4 R): no
- * tombstones, so a look-up's cost does not depend on history. The slots in use double with the rows, from 2^12 up to
- * 2^21, so that a small table stays in the nearest cache; they never become fewer. An entry is 16 bytes:
+ * The hash table uses linear probing at a load factor of at most 0.5, and backward-shift deletion (Knuth 6.4 R). It has no
+ * tombstones, so the cost of a lookup does not depend on past deletions. The table doubles from 2^12 up to 2^21 slots as
+ * entries are added, so that a small table fits the CPU cache. It never shrinks. An entry has 16 bytes:
  *
- *   u64 key = network << 48 | MAC, 0 = free · u16 destination · u16 flags · u32 seconds of `tick` when last seen
+ *   u64 key (network << 48 | MAC, 0 if free) · u16 destination · u16 flags · u32 last seen, in seconds of `tick`
  *
- * This file keeps the row counts of networks, ports and peers in step with the entries; nobody else writes entries.
- * It does not decide who may learn (learn.ts) or when to forget (ageing.ts).
+ * Only this file writes entries, and it maintains the entry counts of networks, ports and peers. Learning and ageing are
+ * decided elsewhere.
  */
 import { FDB_BASE, FDB_SCRATCH, FDB_SLOTS, STATE_FDB_BITS, STATE_FDB_COUNT } from '../memory/layout';
 import { hash } from '../memory/bytes';
@@ -17,15 +17,15 @@ import { NETWORK_FDB_ROWS, networkCount } from './network';
 import { PORT_MACS, portCount } from './port';
 import { PEER_FDB_ROWS, PEER_LEARNT_ROWS, peerRows } from './peer';
 
-/** Destination is a port, else a peer. */
+/** The destination is a local port. Without this flag it is a peer. */
 export const FDB_LOCAL: u32 = 1;
-/** Local learning cannot move it. */
+/** The entry is static: MAC learning on a local port cannot move it. */
 export const FDB_STATIC: u32 = 2;
-/** Put there by traffic, not by command. */
+/** The entry was learnt from traffic, not installed by a command. */
 export const FDB_LEARNED: u32 = 4;
 
 const FIRST_BITS: u32 = 12;
-/** Half of the slots: probes stay short and every probe meets a free slot. */
+/** The table is at most half full, so that probe sequences stay short and always end at a free slot. */
 export const FDB_LIMIT: u32 = FDB_SLOTS / 2;
 
 const DESTINATION: usize = 8;
@@ -36,7 +36,7 @@ export function fdbKey(network: u32, mac: u64): u64 {
   return ((network as u64) << 48) | mac;
 }
 
-/** Slots in use. */
+/** The current size of the hash table. */
 export function fdbSlots(): u32 {
   return 1 << load<u32>(STATE_FDB_BITS);
 }
@@ -69,7 +69,7 @@ export function entrySeen(entry: usize): u32 {
   return load<u32>(entry, SEEN);
 }
 
-/** Notes that the address is alive; writes once a second, not once a frame. */
+/** Refreshes the entry's last-seen time. Memory is written once per second, not once per frame. */
 export function entryTouch(entry: usize): void {
   const now = nowSeconds();
   if (load<u32>(entry, SEEN) != now) store<u32>(entry, now, SEEN);
@@ -79,7 +79,7 @@ function home(key: u64): u32 {
   return (hash(key) >> (64 - load<u32>(STATE_FDB_BITS))) as u32;
 }
 
-/** The entry of a key, or 0. */
+/** Returns the entry for a key, or 0. */
 export function fdbFind(key: u64): usize {
   let slot = home(key);
   let entry = fdbAt(slot);
@@ -93,8 +93,8 @@ export function fdbFind(key: u64): usize {
 }
 
 /**
- * The row found last, for frames that come in runs to one address. Forgotten whenever a row comes or goes, and so only of
- * use to the instance that changes the table.
+ * Cache of the last lookup, because consecutive frames often go to the same MAC. Every insertion and removal invalidates it, so
+ * only the instance that changes the table may use it.
  */
 let lastKey: u64 = 0;
 let lastEntry: usize = 0;
@@ -116,7 +116,7 @@ export function fdbCount(): u32 {
   return load<u32>(STATE_FDB_COUNT);
 }
 
-/** Moves the row counts that an entry's destination stands for. */
+/** Adjusts the entry counts of the port or peer that the entry points to. */
 function countDestination(entry: usize, amount: i32): void {
   const destination = entryDestination(entry);
   if (entryHas(entry, FDB_LOCAL)) {
@@ -127,7 +127,7 @@ function countDestination(entry: usize, amount: i32): void {
   if (entryHas(entry, FDB_LEARNED)) peerRows(destination, PEER_LEARNT_ROWS, amount);
 }
 
-/** Points an existing entry somewhere else. */
+/** Changes the destination and flags of an existing entry. */
 export function fdbMove(entry: usize, destination: u32, flags: u32): void {
   countDestination(entry, -1);
   store<u16>(entry, destination as u16, DESTINATION);
@@ -136,7 +136,7 @@ export function fdbMove(entry: usize, destination: u32, flags: u32): void {
   countDestination(entry, 1);
 }
 
-/** Adds a key that is not there; 0 when the table is full. */
+/** Inserts a key that is not in the table yet. Returns the entry, or 0 if the table is full. */
 export function fdbInsert(key: u64, destination: u32, flags: u32): usize {
   const rows = fdbCount();
   if (rows >= FDB_LIMIT) return 0;
@@ -155,7 +155,7 @@ export function fdbInsert(key: u64, destination: u32, flags: u32): usize {
   return entry;
 }
 
-/** Doubles the slots in use: rows go to the scratch region and back to their new places. */
+/** Doubles the table: copies the entries to the scratch region and rehashes them from there. */
 function grow(): void {
   const bytes = fdbSlots() << 4;
   memory.copy(FDB_SCRATCH, FDB_BASE, bytes);
@@ -170,7 +170,7 @@ function grow(): void {
   }
 }
 
-/** Removes an entry. Another may move into its place, so a walk must look at the same slot again. */
+/** Removes an entry. Another entry may move into its slot, so a caller that iterates must check the same slot again. */
 export function fdbRemove(entry: usize): void {
   assert(load<u64>(entry) != 0);
   forgetLast();
@@ -185,7 +185,7 @@ export function fdbRemove(entry: usize): void {
     const candidate = fdbAt(next);
     const key = load<u64>(candidate);
     if (key == 0) break;
-    // It may fill the hole unless its home lies behind the hole, cyclically.
+    // An entry may fill the hole only if that does not move it before its home slot.
     if (((next - home(key)) & mask) < ((next - hole) & mask)) continue;
     v128.store(fdbAt(hole), v128.load(candidate));
     hole = next;

@@ -1,6 +1,6 @@
 /**
- * Flood lists: per network one bit for each peer that gets its broadcasts, multicasts and unknown unicast
- * (head-end replication, RFC 7348 §4.2 without underlay multicast).
+ * Flood lists: one bitmap per network of the peers that receive its broadcast, multicast and unknown unicast frames (head-end
+ * replication, RFC 7348 §4.2 without underlay multicast).
  */
 import { FLOOD_BASE, FLOOD_SIZE, PEER_MAX } from '../memory/layout';
 import { NETWORK_FLOOD_PEERS, networkAt, networkCount } from './network';
@@ -36,7 +36,7 @@ export function floodPeers(network: u32): u32 {
   return load<u32>(networkAt(network), NETWORK_FLOOD_PEERS);
 }
 
-/** The first peer of the list at or after `from`, or NO_MORE. */
+/** Returns the first peer in the flood list whose index is at least `from`, or NO_MORE. */
 export function floodNext(network: u32, from: u32): u32 {
   let peer = from;
   while (peer < PEER_MAX) {

@@ -1,18 +1,19 @@
 /**
- * Flows: connections to containers here that came in by another host's link, and that host. Beside them those to services
- * (balanced.ts).
+ * Connection tracking: remembers the ingress host of each connection that reached a local container through another host, so
+ * that replies return the same way. The table also holds the load-balanced connections of balanced.ts.
  *
- *   u8[16] address of the container @0 · u8[16] address of its client @16, both IPv4 mapped · u32 ports, as in packets of the
- *   container @32 · u32 VNI, protocol << 24 @36 · u8[16] underlay address of the host @40 · u32 last seen @56 · u32 state @60
+ *   u8[16] container address @0 · u8[16] client address @16 (both IPv4-mapped) · u32 container port and client port @32
+ *   u32 VNI | protocol << 24 @36 · u8[16] underlay address of the ingress host @40 · u32 last seen @56 · u32 state @60
  *
- * The table outlives the process: all workers, and the next run, map the same file over it. So rows hold no index, the times are
- * seconds since boot, the secret of the hash lies in the header, and a row is claimed before it is written.
+ * The table outlives the process: all workers, and the next run of the daemon, map the same file. Therefore rows contain no
+ * indexes into other tables, times are seconds since boot, the hash secret is stored in the header, and a worker claims a row
+ * atomically before writing it.
  *
- * Rows are grouped in sets of eight. A container uses an eighth of the sets. In a full set, the container with the most rows loses its
- * oldest one.
+ * The table is set-associative, with eight rows per set. One container can use only an eighth of the sets. When a set is full,
+ * the container with the most rows in it loses its oldest row.
  *
- * An established TCP flow that has been idle for too long is expired: its row may be reused, but is still found until then, so that
- * a late packet can be answered with a reset.
+ * An established TCP flow that has been idle for too long is expired. Its row may be reused, but lookups find it until then, so
+ * that a late packet can be answered with a reset.
  */
 import { count } from '../memory/count';
 import { takeToken } from '../memory/bucket';
@@ -34,18 +35,18 @@ import {
 import { PROTOCOL_TCP } from '../formats/tcp';
 import { PROTOCOL_UDP } from '../formats/udp';
 
-/** Of this file's format: one of another version is not taken over. */
+/** Version of the flow file's format. A file with another version is not reused. */
 export const FLOW_VERSION: u32 = 2;
 /**
- * In the header: two u64 secrets, of which the second is odd, and the u32 seconds in which a return path, a balanced flow and a
- * balanced UDP flow were last seen.
+ * Offsets in the file header. FLOW_SECRETS has two u64 hash secrets, of which the second is odd. FLOW_LAST_SEEN has three u32
+ * times: the last packet of any ingress flow, of any balanced flow, and of any balanced UDP flow.
  */
 export const FLOW_SECRETS: u32 = 48;
 export const FLOW_LAST_SEEN: u32 = 64;
 const LAST_SEEN: usize = FLOW_BASE + FLOW_LAST_SEEN;
 const LAST_BALANCED: usize = LAST_SEEN + 4;
 const LAST_BALANCED_UDP: usize = LAST_SEEN + 8;
-/** The same for UDP by a hash of the client's port, u32[256]. */
+/** u32[256]: the time of the last packet of a balanced UDP flow, indexed by a hash of the client's port. */
 const LAST_UDP_OF_PORT: usize = FLOW_BASE + 1024;
 
 export const FLOW_ROW_SIZE: usize = 64;
@@ -59,40 +60,40 @@ const STATE: usize = FLOW_STATE;
 
 const USED: u32 = 1;
 const CLAIMED: u32 = 2;
-/** The container has sent something. */
+/** The container (or backend) has sent a reply. */
 export const FLOW_ANSWERED: u32 = 4;
-/** Of TCP: who will send no more. */
+/** TCP: these two flags record which side has closed its direction of the connection. */
 export const FLOW_CLIENT_DONE: u32 = 8;
 export const FLOW_CONTAINER_DONE: u32 = 16;
-/** To a service. The other half of the state is a port then. */
+/** The flow is a connection to a service. The upper 16 bits of the state contain the backend's port. */
 export const FLOW_BALANCED: u32 = 32;
-/** The side that is done has sent a reset. Bits 6 to 10 and 13 to 15 are defined in balanced.ts. */
+/** The side that closed the connection sent a reset. Bits 6 to 10 and 13 to 15 are defined in balanced.ts. */
 export const FLOW_RESET: u32 = 2048;
-/** The row is not a flow but a link to a balanced flow: a copy of its row, with that row's index in place of the service. */
+/** The row is a link to a balanced flow: a copy of that flow's row, with the row's index in place of the virtual IP. */
 const LINK: u32 = 4096;
 const LINK_INDEX: usize = 16;
 const ROWS: usize = FLOW_BASE + FLOW_HEADER_SIZE;
 const ROW_COUNT: u32 = (FLOW_SETS * FLOW_SET_SIZE) / (ROW_SIZE as u32);
 const CLOSED: u32 = FLOW_CLIENT_DONE | FLOW_CONTAINER_DONE;
 
-/** Seconds without a packet after which a flow is over. Keepalives of TCP come every two hours. */
+/** Idle timeouts in seconds. TCP_LIFE exceeds the default TCP keepalive interval of two hours. */
 const CLAIM_LIFE: i32 = 1;
 const UNANSWERED_LIFE: i32 = 30;
-/** RFC 4787, REQ-5. */
+/** The minimum UDP timeout of RFC 4787, REQ-5. */
 const UNANSWERED_UDP_LIFE: i32 = 120;
 const CLOSED_LIFE: i32 = 60;
 const DATAGRAM_LIFE: i32 = 180;
 const TCP_LIFE: i32 = 7800;
-/** Who wants the ports of a flow that has been silent for longer may have them. */
+/** After this many idle seconds, a new connection may take over the ports of a flow. */
 const BUSY_SECONDS: i32 = 60;
 
-/** New flows of one container in a second. */
+/** Limit of new flows per container and second. */
 const FLOWS_PPS: u32 = 10_000;
 const REGION_SHIFT: u64 = 61;
 const PLACE_SHIFT: u64 = 51;
 const REGION_SETS: u32 = FLOW_SETS / 8;
 
-/** Where no file is mapped, this run's own secrets do. */
+/** Sets the hash secrets from this run's seed, unless a mapped flow file already has secrets. */
 export function flowInit(): void {
   const secrets = FLOW_BASE + FLOW_SECRETS;
   if (load<u64>(secrets, 8)) return;
@@ -104,12 +105,12 @@ function now(): u32 {
   return nowSeconds() + load<u32>(STATE_BOOT_SECONDS);
 }
 
-/** Signed: the clocks of two workers may differ by a second. */
+/** Seconds since `seen`. The result is signed, because the clocks of two workers may differ by a second. */
 function age(seen: u32): i32 {
   return (now() - seen) as i32;
 }
 
-/** False if the table has never had a return path, so that no lookup is needed. */
+/** False if the table has never had an ingress flow, so that the lookup can be skipped. */
 export function flowsExist(): bool {
   return load<u32>(LAST_SEEN) != 0;
 }
@@ -122,7 +123,7 @@ export function balancedUdpExists(): bool {
   return isUdpAlive(load<u32>(LAST_BALANCED_UDP));
 }
 
-/** False if no client has a balanced UDP flow from this port, given as in packets. */
+/** False if no client has a balanced UDP flow from this source port, which is in network byte order. */
 export function balancedUdpMayUse(port: u32): bool {
   return isUdpAlive(load<u32>(lastUdpOf(port)));
 }
@@ -135,7 +136,7 @@ function lastUdpOf(port: u32): usize {
   return LAST_UDP_OF_PORT + ((port ^ (port >> 8)) & 0xff) * 4;
 }
 
-/** Makes this the flow that is looked for. Addresses are given as halves of their 16 bytes. */
+/** Sets the 5-tuple that the following lookups and insertions use. Each address is passed as two 64-bit halves. */
 export function flowKey(
   vni: u32,
   protocol: u32,
@@ -159,7 +160,7 @@ function mix(h: u64, more: u64): u64 {
   return (h ^ (h >> 32)) * wide(0x9e3779b9, 0x7f4a7c15);
 }
 
-/** Of the container alone, or whoever else has the flow of `flowKey` in his account. */
+/** Hash of the VNI and local address in the lookup key. It selects the table region and the rate limiter. */
 function containerHash(): u64 {
   const vni = load<u32>(STATE_FLOW_KEY, KIND) & 0xffffff;
   return mix(mix(vni, load<u64>(STATE_FLOW_KEY)), load<u64>(STATE_FLOW_KEY, 8));
@@ -172,13 +173,13 @@ function setOf(container: u64): usize {
   return FLOW_BASE + FLOW_HEADER_SIZE + (region * REGION_SETS + place) * FLOW_SET_SIZE;
 }
 
-/** The first of two adjacent sets, chosen by the container of `flowKey` and its own port alone. */
+/** Returns the first of two adjacent sets, selected only by the local address and port in the lookup key. */
 export function flowPairOfPort(): usize {
   const container = containerHash();
   return pairOf(container, mix(container, load<u16>(STATE_FLOW_KEY, 32)));
 }
 
-/** The same, chosen also by the address and port of the other end. */
+/** Like `flowPairOfPort`, but the remote address and port also select the sets. */
 export function flowPairOfEnds(high: u64, low: u64, port: u32): usize {
   const container = containerHash();
   const ports = (load<u16>(STATE_FLOW_KEY, 32) as u32) | (port << 16);
@@ -225,10 +226,10 @@ export function flowIsRetained(row: usize): bool {
   return isSeenNow || flowIsAlive(row) || flowIsExpired(row);
 }
 
-/** Packets of one flow mostly follow one another. */
+/** Cache of the last lookup, because consecutive packets usually belong to the same flow. */
 let last: usize = FLOW_BASE + FLOW_HEADER_SIZE;
 
-/** The row of `flowKey`, or 0. */
+/** Returns the ingress flow that matches the lookup key, or 0. */
 export function flowFind(): usize {
   if (matchesKey(last) && flowIsRetained(last)) return last;
   const set = setOf(containerHash());
@@ -241,8 +242,8 @@ export function flowFind(): usize {
 }
 
 /**
- * Notes a packet of the flow, and returns true for the first one in a second. `state` has FLOW_ANSWERED for each packet of the
- * container, and for none of the client.
+ * Updates the flow's state and last-seen time for a packet. Returns true for the flow's first packet in each second. `state`
+ * must include FLOW_ANSWERED for every packet from the container, and for no packet from the client.
  */
 export function flowTouch(row: usize, state: u32): bool {
   const before = load<u32>(row, STATE);
@@ -273,12 +274,12 @@ function noteSeen(row: usize, second: u32, state: u32): void {
   store<u32>(lastUdpOf(load<u16>(row, 32)), second);
 }
 
-/** It is not over, and somebody has spoken lately. */
+/** True if the flow is not closed and had a packet within BUSY_SECONDS. */
 export function flowIsBusy(row: usize): bool {
   return !flowIsClosed(row) && age(load<u32>(row, SEEN)) <= BUSY_SECONDS;
 }
 
-/** Nothing has come in this second. */
+/** True if the flow has had no packet in the current second. */
 export function flowIsIdle(row: usize): bool {
   return load<u32>(row, SEEN) != now();
 }
@@ -296,24 +297,24 @@ export function flowHostLow(row: usize): u64 {
   return load<u64>(row, HOST + 8);
 }
 
-/** `host`: 16 bytes. */
+/** True if the flow's ingress host (or backend) has the 16-byte address at `host`. */
 export function flowHostIs(row: usize, host: usize): bool {
   return flowHostLow(row) == load<u64>(host, 8) && flowHostHigh(row) == load<u64>(host);
 }
 
-/** The flow comes in by this host. */
+/** Sets the flow's ingress host to the 16-byte address at `host`. */
 export function flowSetHost(row: usize, host: usize): void {
   if (flowHostIs(row, host)) return;
   store<u64>(row, load<u64>(host), HOST);
   store<u64>(row, load<u64>(host, 8), HOST + 8);
 }
 
-/** Another worker has not replaced the row since it was found. */
+/** True if the row still matches the lookup key, that is, no other worker has replaced it since the lookup. */
 export function flowIsSame(row: usize): bool {
   return matchesKey(row);
 }
 
-/** The same addresses and ports have a new connection. */
+/** Resets the flow's state for a new connection with the same 5-tuple. */
 export function flowRestart(row: usize): void {
   store<u32>(row, USED, STATE);
 }
@@ -322,13 +323,16 @@ export function flowForget(row: usize): void {
   store<u32>(row, 0, STATE);
 }
 
-/** The container of `flowKey` may have another flow now. */
+/** Rate limit: true if the container in the lookup key may get another new flow. */
 export function flowMayBegin(): bool {
   const bucket = ((containerHash() >> 40) as u32) & (FLOW_BUCKETS - 1);
   return takeToken(FLOW_BUCKET_BASE + bucket * 8, FLOWS_PPS);
 }
 
-/** Adds the flow of `flowKey`, which is not there; `host`: 16 bytes. False: other workers are faster. */
+/**
+ * Adds an ingress flow for the lookup key, which must not be in the table. `host` points to the ingress host's 16-byte address.
+ * Returns false if other workers won every attempt to claim a row.
+ */
 export function flowAdd(host: usize): bool {
   const set = setOf(containerHash());
   const row = flowClaim(set, set + FLOW_SET_SIZE, false);
@@ -339,7 +343,7 @@ export function flowAdd(host: usize): bool {
   return true;
 }
 
-/** Makes a claimed row that of `flowKey`. */
+/** Fills a claimed row with the lookup key, the ingress host or backend, and the state. */
 export function flowFill(row: usize, hostHigh: u64, hostLow: u64, state: u32): void {
   memory.copy(row, STATE_FLOW_KEY, HOST);
   store<u64>(row, hostHigh, HOST);
@@ -349,7 +353,7 @@ export function flowFill(row: usize, hostHigh: u64, hostLow: u64, state: u32): v
   atomic.store<u64>(row + SEEN, (second as u64) | (((USED | state) as u64) << 32));
 }
 
-/** Makes a claimed row a link to a balanced flow. */
+/** Turns the claimed row `link` into a link to the balanced flow in `row`. */
 export function flowLink(link: usize, row: usize): void {
   memory.copy(link, row, SEEN);
   store<u32>(link, ((row - ROWS) / ROW_SIZE) as u32, LINK_INDEX);
@@ -357,7 +361,7 @@ export function flowLink(link: usize, row: usize): void {
   atomic.store<u64>(link + SEEN, (now() as u64) | ((state as u64) << 32));
 }
 
-/** The flow that a row links to. Returns 0 if the row is no link, or if the flow has since got another client or backend. */
+/** Returns the flow that a link points to. Returns 0 if the row is not a link, or if the flow's client or backend has changed. */
 export function flowLinked(link: usize): usize {
   const state = load<u32>(link, STATE);
   if (!(state & LINK)) return 0;
@@ -370,7 +374,7 @@ export function flowLinked(link: usize): usize {
   return isSame ? row : 0;
 }
 
-/** The flow that needs this row: the row itself, or the flow that it links to. Returns 0 if the row is free. */
+/** Returns the flow that occupies this row: the row itself, or the flow that it links to. Returns 0 if the row is free. */
 function userOf(row: usize): usize {
   const flow = load<u32>(row, STATE) & LINK ? flowLinked(row) : row;
   return flow && flowIsRetained(flow) ? flow : 0;
@@ -380,7 +384,7 @@ function isOpen(flow: usize): bool {
   return flow != 0 && flowIsAlive(flow) && !flowIsClosed(flow);
 }
 
-/** True if a row from `set` to `end` can be claimed without ending an open flow. */
+/** True if a row between `set` and `end` can be claimed without evicting an open connection. */
 export function flowHasRoom(set: usize, end: usize): bool {
   for (let row = set; row < end; row += ROW_SIZE) {
     if (!isOpen(userOf(row))) return true;
@@ -389,8 +393,9 @@ export function flowHasRoom(set: usize, end: usize): bool {
 }
 
 /**
- * A row from `set` to `end` that nobody else writes now, or 0. `protectsOpen`: a connection that stands is only given up where its
- * container has more than twice as many there as that of `flowKey`.
+ * Claims a row between `set` and `end` for exclusive writing, and evicts its flow if necessary. Returns 0 on failure. With
+ * `protectsOpen`, an open connection is evicted only if its container has more than twice as many rows in the range as the
+ * container in the lookup key.
  */
 export function flowClaim(set: usize, end: usize, protectsOpen: bool): usize {
   const mark = (now() as u64) | ((CLAIMED as u64) << 32);
@@ -420,8 +425,8 @@ function isClosed(state: u32): bool {
 }
 
 /**
- * In this order: a free row, the oldest expired flow, a closed flow, and the oldest flow of the container that has the most rows,
- * counting the new one.
+ * Chooses the row to reuse, in this order of preference: a free row, the oldest expired flow, a closed flow, and the oldest
+ * flow of the container that has the most rows, counting the new one.
  */
 function evictionCandidate(set: usize, end: usize): usize {
   let found = set;

@@ -1,10 +1,12 @@
 /**
- * Tracks whether a machine holds a gateway address that is not reserved for the hosts. The state is part of the gateway's row:
+ * Tracks whether another machine, such as the user's own router, holds a gateway address that is not reserved for overlayd. The
+ * state is part of the gateway's row:
  *
- *   u32 time of the last request @4 · u64 MAC of the holder @40 · u32 unanswered requests @48 · u32 vacant @52
+ *   u32 time of the last ARP or ND request @4 · u64 MAC of the holder @40 · u32 unanswered requests @48 · u32 vacant @52
  *
- * The neighbour table does not suffice, because it lacks silent machines and machines behind static peers. The host answers for the
- * address only after a request has stayed unanswered. Answering at once would send the first packets past the user's router.
+ * The neighbour table does not suffice, because it lacks silent machines and machines behind static peers. This host answers
+ * for the address only after a request has stayed unanswered. Answering at once would send the first packets past the user's
+ * router.
  */
 import { nowMs } from '../memory/config';
 import { GATEWAY_RESERVED, gatewayHas, gatewayHigh, gatewayLow } from './gateway';
@@ -15,21 +17,21 @@ const HOLDER: usize = 40;
 const UNANSWERED: usize = 48;
 const VACANT: usize = 52;
 
-/** A little less than the second after which a kernel repeats its request. */
+/** How long to wait for a reply: a little less than the second after which a kernel repeats its ARP request. */
 const WAIT_MS: u32 = 900;
-/** The interval of requests for a vacant address, which find a router that starts later. */
+/** Interval between requests for a vacant address. They discover a router that starts later. */
 const VACANT_WAIT_MS: u32 = 2000;
-/** A known holder keeps the address when a request or a reply is lost. */
+/** A known holder loses the address only after this many unanswered requests, so that a lost packet does not matter. */
 const HOLDER_REQUESTS: u32 = 3;
 
-/** The MAC of the machine that is the gateway instead of this host, or 0. */
+/** Returns the MAC of the machine that is the gateway instead of this host, or 0. */
 export function gatewayHolder(network: u32, gateway: usize): u64 {
   if (gatewayHas(gateway, GATEWAY_RESERVED)) return 0;
   const row = neighbourFind(network, gatewayHigh(gateway), gatewayLow(gateway));
   return row ? neighbourMac(row) : load<u64>(gateway, HOLDER);
 }
 
-/** True if this host may answer for the address. */
+/** True if this host may answer ARP and neighbour solicitations for the gateway address. */
 export function gatewayIsOwn(network: u32, gateway: usize): bool {
   if (gatewayHas(gateway, GATEWAY_RESERVED)) return true;
   return load<u32>(gateway, VACANT) != 0 && !gatewayHolder(network, gateway);
@@ -41,7 +43,7 @@ export function gatewaySetHolder(gateway: usize, mac: u64): void {
   store<u32>(gateway, 0, VACANT);
 }
 
-/** Call when a container uses the gateway. Returns true if the network must be asked for the address now. */
+/** Call when a container uses the gateway. Returns true if the caller must send an ARP or ND request for the address. */
 export function gatewayCheckHolder(network: u32, gateway: usize): bool {
   if (gatewayHas(gateway, GATEWAY_RESERVED)) return false;
   const row = neighbourFind(network, gatewayHigh(gateway), gatewayLow(gateway));

@@ -1,11 +1,11 @@
 /**
- * The neighbour table: (network, IP) → MAC, for answering ARP (RFC 826) and neighbour solicitations (RFC 4861).
+ * The neighbour table: maps (network, IP) to a MAC, for answering ARP (RFC 826) and neighbour solicitations (RFC 4861).
  *
- *   u8[16] ip @0, IPv4 mapped · u64 network << 48 | MAC @16 · u16 flags @24 · u16 port @26 · u32 told @28
+ *   u8[16] IP @0 (IPv4-mapped) · u64 network << 48 | MAC @16 · u16 flags @24 · u16 port @26 · u32 time of the last report @28
  *
- * Same scheme as the FDB. Commanded rows name what other hosts own; local rows are snooped from this host's own ports
- * and never override a commanded one: control is told instead, and `told` is when that was. A local row lives as long as
- * its MAC is local (ageing.ts).
+ * The hash table works like the FDB. The control thread installs remote entries for the addresses on other hosts. Local entries
+ * are snooped on this host's ports and never override a remote entry: the conflict is reported to the control thread instead. A
+ * local entry lives as long as its MAC is local.
  */
 import { NEIGHBOUR_BASE, NEIGHBOUR_SIZE, NEIGHBOUR_SLOTS, STATE_NEIGHBOUR_COUNT } from '../memory/layout';
 import { hash, hashMore } from '../memory/bytes';
@@ -15,9 +15,9 @@ import { PORT_IPS, portCount } from './port';
 
 const NEIGHBOUR_USED: u32 = 1;
 export const NEIGHBOUR_LOCAL: u32 = 2;
-/** It advertises itself as a router: an answer that lacks the R flag would unmake it (RFC 4861 §7.2.5). */
+/** The neighbour has advertised itself as a router. A reply without the R flag would revoke that (RFC 4861 §7.2.5). */
 export const NEIGHBOUR_ROUTER: u32 = 4;
-/** Of a commanded row: its owner was last seen to have the address, and may have gone since. */
+/** Remote entries only: the MAC was the last known owner of the address, but may be gone. */
 export const NEIGHBOUR_STALE: u32 = 8;
 
 const MASK: u32 = NEIGHBOUR_SLOTS - 1;
@@ -28,19 +28,19 @@ const OWNER: usize = 16;
 const FLAGS: usize = 24;
 const PORT: usize = 26;
 const REPORTED: usize = 28;
-/** A dispute over one address concerns control no more often. */
+/** Minimum interval between two reports of a conflict over the same address. */
 const REPORT_INTERVAL_MS: u32 = 100;
 
-/** The high half of every IPv4-mapped address, and what stands before the four bytes in the low half. */
+/** The high 64 bits of every IPv4-mapped address, and the fixed part of its low 64 bits (as little-endian loads). */
 export const MAPPED_HIGH: u64 = 0;
 const MAPPED_LOW: u64 = 0xffff0000;
 
-/** The low half of an IPv4 address at `at`, as the table keeps it. */
+/** Loads the IPv4 address at `at` and returns the low 64 bits of its IPv4-mapped form. */
 export function mappedLow(at: usize): u64 {
   return MAPPED_LOW | ((load<u32>(at) as u64) << 32);
 }
 
-/** Two halves are those of an IPv4 address. */
+/** True if the two 64-bit halves form an IPv4-mapped address. */
 export function isMapped(high: u64, low: u64): bool {
   return high == MAPPED_HIGH && (low & 0xffffffff) == MAPPED_LOW;
 }
@@ -93,14 +93,14 @@ function homeOf(entry: usize): u32 {
   return home(neighbourNetwork(entry), load<u64>(entry), load<u64>(entry, 8));
 }
 
-/** Control is to hear that somebody here uses the address of this commanded row. False: it has just been told. */
+/** Rate limit for reporting that a local container uses the address of this remote entry. False if it was just reported. */
 export function neighbourMayReport(entry: usize): bool {
   if (nowMs() - load<u32>(entry, REPORTED) < REPORT_INTERVAL_MS) return false;
   store<u32>(entry, nowMs(), REPORTED);
   return true;
 }
 
-/** The entry of an address given as two halves of its 16 bytes, or 0. */
+/** Returns the entry for an IP address, which is passed as two 64-bit halves, or 0. */
 export function neighbourFind(network: u32, high: u64, low: u64): usize {
   let slot = home(network, high, low);
   let entry = neighbourAt(slot);
@@ -113,7 +113,7 @@ export function neighbourFind(network: u32, high: u64, low: u64): usize {
   return 0;
 }
 
-/** Gives an existing entry another owner. */
+/** Changes the MAC, flags and port of an existing entry. */
 export function neighbourSet(entry: usize, mac: u64, flags: u32, port: u32): void {
   if (neighbourIsLocal(entry)) portCount(neighbourPort(entry), PORT_IPS, -1);
   store<u64>(entry, ((neighbourNetwork(entry) as u64) << 48) | mac, OWNER);
@@ -123,7 +123,7 @@ export function neighbourSet(entry: usize, mac: u64, flags: u32, port: u32): voi
   if (flags & NEIGHBOUR_LOCAL) portCount(port, PORT_IPS, 1);
 }
 
-/** Adds an address that is not there; false when the table is full. */
+/** Inserts an address that is not in the table yet. Returns false if the table is full. */
 export function neighbourInsert(network: u32, high: u64, low: u64, mac: u64, flags: u32, port: u32): bool {
   if (neighbourCount() >= NEIGHBOUR_LIMIT) return false;
   let slot = home(network, high, low);
@@ -168,7 +168,7 @@ export function neighbourDropNetwork(network: u32, rows: u32): void {
   }
 }
 
-/** Removes what was snooped behind a port. */
+/** Removes all entries that were snooped on a port. */
 export function neighbourDropPort(port: u32, rows: u32): void {
   for (let slot: u32 = 0; rows && slot < NEIGHBOUR_SLOTS; slot++) {
     const entry = neighbourAt(slot);

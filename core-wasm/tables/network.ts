@@ -1,17 +1,17 @@
 /**
- * Networks: index → VNI and what hangs on it.
+ * The network table: maps a network's index to its VNI, flags and ports, and a VNI back to the index.
  *
  *   u32 VNI @0 · u32 flags @4 · u32 first port + 1 @8 · u32 FDB rows @12 · u32 neighbour rows @16 · u32 flood peers @20
- *   u32 1 if it has a gateway @24 · u32 services @28
+ *   u32 1 if the network has a gateway @24 · u32 services @28
  *
- * The row counts let a deletion skip or cut short its walk over a big table.
+ * The row counts let the deletion of a network skip or shorten its scan of the large tables.
  */
 import { NETWORK_BASE, NETWORK_MAX, NETWORK_SIZE, VNI_HASH_BASE, VNI_HASH_SLOTS } from '../memory/layout';
 import { hash } from '../memory/bytes';
 
-/** Answer ARP and neighbour solicitations from the table. */
+/** ARP/ND suppression: the core answers ARP requests and neighbour solicitations from the neighbour table. */
 export const NETWORK_SUPPRESS: u32 = 1;
-/** Its frames go, and are taken, sealed only. */
+/** The network's frames are only sent and accepted encrypted. */
 export const NETWORK_ENCRYPTED: u32 = 2;
 const NETWORK_USED: u32 = 0x8000;
 
@@ -23,7 +23,7 @@ export const NETWORK_GATEWAYS: usize = 24;
 export const NETWORK_SERVICES: usize = 28;
 const NETWORK_FLAGS: usize = 4;
 
-/** VXLAN carries 24 bits. */
+/** A VNI has 24 bits. */
 const LARGEST_VNI: u32 = 0xffffff;
 export const NO_NETWORK: u32 = 0xffffffff;
 
@@ -59,7 +59,7 @@ function vniHome(vni: u32): u32 {
   return (hash(vni) >> 52) as u32;
 }
 
-/** The network that has this VNI, or NO_NETWORK. */
+/** Returns the network that has this VNI, or NO_NETWORK. */
 export function findVni(vni: u32): u32 {
   let slot = vniHome(vni);
   let found = load<u32>(vniSlot(slot));
@@ -83,7 +83,7 @@ function rehash(): void {
   }
 }
 
-/** False when the index or VNI is out of range, or another network has the VNI. */
+/** Adds or updates a network. Returns false if the index or VNI is out of range, or if another network has the VNI. */
 export function networkPut(network: u32, vni: u32, flags: u32): bool {
   if (network >= NETWORK_MAX || vni > LARGEST_VNI) return false;
   const owner = findVni(vni);
@@ -97,7 +97,7 @@ export function networkPut(network: u32, vni: u32, flags: u32): bool {
   return true;
 }
 
-/** Forgets the network itself; its rows are the caller's to drop first. Its ports stay listed for a later put. */
+/** Removes the network. The caller must first remove its rows from the other tables. Its port list is kept for a later put. */
 export function networkForget(network: u32): void {
   const at = networkAt(network);
   store<u32>(at, 0);
@@ -105,7 +105,7 @@ export function networkForget(network: u32): void {
   rehash();
 }
 
-/** Adds to one of the row counts. */
+/** Adds `amount` to one of the network's row counts. */
 export function networkCount(network: u32, field: usize, amount: i32): void {
   const at = networkAt(network) + field;
   store<i32>(at, load<i32>(at) + amount);

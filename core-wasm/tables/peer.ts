@@ -1,14 +1,13 @@
 /**
- * Peers: the other hosts' VTEPs.
+ * The peer table: the VXLAN tunnel endpoints (VTEPs) of the other hosts.
  *
- *   sockaddr_in or sockaddr_in6 @0 (28 used) · u8[16] address, IPv4 mapped @32 · u32 flags @48 · u32 sockaddr length @52
+ *   sockaddr_in or sockaddr_in6 @0 (28 used) · u8[16] address @32 (IPv4-mapped) · u32 flags @48 · u32 sockaddr length @52
  *   u32 largest payload @56 · u32 FDB rows @60 · u64 rx frames @64, rx bytes @72, tx frames @80, tx bytes @88
- *   u32 learnt rows @96 · u32 session it is sent by + 1 @100 · u32 row whose sockaddr its datagrams go to @104: its own,
- *   or its relay's · u32 what relaying sets in the first four bytes of its datagrams @108 · u32 relay id @112, 0: it takes
- *   no part in relaying · u32 networks that it takes part in, as bits of a hash @116
+ *   u32 learnt FDB rows @96 · u32 sending session + 1 @100 · u32 row of the next hop (the peer itself or its relay) @104
+ *   u32 relay header @108 · u32 relay id @112 (0: no relaying) · u32 the peer's networks, as a bitmap of hashes @116
  *
- * A datagram belongs to the peer whose address it comes from, whatever the source port: RFC 7348 senders vary the port
- * with the inner flow.
+ * The sender of a datagram is identified by its source address alone, because VXLAN senders vary the source port with the inner
+ * flow (RFC 7348).
  */
 import {
   PEER_BASE,
@@ -20,7 +19,7 @@ import {
 } from '../memory/layout';
 import { hash, hashMore, store16 } from '../memory/bytes';
 
-/** The peer speaks no gossip: learn the source MACs of its frames. */
+/** The peer is static and announces nothing by gossip, so the core learns the source MACs of its frames. */
 export const PEER_LEARN: u32 = 1;
 const PEER_USED: u32 = 0x8000;
 
@@ -44,9 +43,9 @@ const AF_INET: u32 = 2;
 const AF_INET6: u32 = 10;
 const SOCKADDR_IN_SIZE: u32 = 16;
 const SOCKADDR_IN6_SIZE: u32 = 28;
-/** Bytes 8..11 of an IPv4-mapped address, as a little-endian load sees them. */
+/** Bytes 8 to 11 of an IPv4-mapped address, as a little-endian load. */
 const MAPPED_PREFIX: u32 = 0xffff0000;
-/** What an IPv4 datagram can carry behind its IP and UDP headers. */
+/** The largest UDP payload over IPv4. */
 export const LARGEST_PAYLOAD: u32 = 65507;
 export const NO_PEER: u32 = 0xffffffff;
 const LARGEST_RELAY_ID: u32 = 0xffffff;
@@ -67,17 +66,17 @@ export function peerMaxPayload(peer: u32): u32 {
   return load<u32>(peerAt(peer), PEER_MAX_PAYLOAD);
 }
 
-/** Where the sockaddr lies that the peer's datagrams go to: its own or its relay's. */
+/** Returns a pointer to the sockaddr that datagrams for the peer are sent to: the peer's own or its relay's. */
 export function peerSockaddr(peer: u32): usize {
   return load<u32>(peerAt(peer), PEER_NEXT);
 }
 
-/** Of a sockaddr in a peer's row. */
+/** The length of a sockaddr that `peerSockaddr` returned. */
 export function nameLength(name: usize): u32 {
   return load<u32>(name, PEER_NAME_LENGTH);
 }
 
-/** To be set in the first four bytes of each datagram to the peer; 0: it is reached directly. */
+/** The bits to set in the first four bytes of each datagram for a relayed peer. 0 if the peer is reached directly. */
 export function peerRelayHeader(peer: u32): u32 {
   return load<u32>(peerAt(peer), PEER_RELAY_HEADER);
 }
@@ -94,7 +93,7 @@ export function peerNetworks(peer: u32): u32 {
   return load<u32>(peerAt(peer), PEER_NETWORKS);
 }
 
-/** Adds to a frame counter and the byte counter that follows it. */
+/** Adds to one of the peer's frame counters and to the byte counter that follows it. */
 export function peerCount(peer: u32, field: u32, frames: i32, bytes: i32): void {
   const at = peerAt(peer) + field;
   store<i64>(at, load<i64>(at) + (frames as i64));
@@ -115,7 +114,7 @@ function homeOf(high: u64, low: u64): u32 {
   return (hashMore(hash(high), low) >> 51) as u32;
 }
 
-/** The peer at an address given as two halves of its 16 bytes, or NO_PEER. */
+/** Returns the peer with this underlay address, which is passed as two 64-bit halves, or NO_PEER. */
 export function peerOf(high: u64, low: u64): u32 {
   let slot = homeOf(high, low);
   let found = load<u32>(slotAt(slot));
@@ -127,7 +126,7 @@ export function peerOf(high: u64, low: u64): u32 {
   return NO_PEER;
 }
 
-/** The peer that a received sockaddr names, or NO_PEER. */
+/** Returns the peer for the source sockaddr of a received datagram, or NO_PEER. */
 export function findSender(name: usize, length: u32): u32 {
   if (length < SOCKADDR_IN_SIZE) return NO_PEER;
   const family: u32 = load<u16>(name);
@@ -151,7 +150,10 @@ function rehash(): void {
   }
 }
 
-/** Makes or changes a peer; `ip` is the address of 16 bytes. Its counters and rows stay. False: out of range. */
+/**
+ * Adds or updates a peer, and keeps its counters and FDB rows. `ip` points to 16 bytes. Returns false if an argument is out of
+ * range.
+ */
 export function peerPut(peer: u32, ip: usize, port: u32, maxPayload: u32, flags: u32): bool {
   if (peer >= PEER_MAX || port == 0 || port > 0xffff) return false;
   if (maxPayload > LARGEST_PAYLOAD) maxPayload = LARGEST_PAYLOAD;
@@ -181,7 +183,7 @@ export function peerPut(peer: u32, ip: usize, port: u32, maxPayload: u32, flags:
   return true;
 }
 
-/** Forgets a peer whose rows are gone. */
+/** Removes a peer. The caller must first remove its rows from the other tables. */
 export function peerForget(peer: u32): void {
   const hadId = peerRelayId(peer) != 0;
   if (hadId) leaveRelay(peer);
@@ -190,7 +192,7 @@ export function peerForget(peer: u32): void {
   if (hadId) rehashRelayIds();
 }
 
-/** Peers that are reached through `relay` are sent to directly again. */
+/** Switches all peers that are reached through `relay` back to the direct path. */
 function leaveRelay(relay: u32): void {
   const name = peerAt(relay) as u32;
   for (let peer: u32 = 0; peer < PEER_MAX; peer++) {
@@ -204,8 +206,9 @@ function setRelay(peer: u32, next: u32, mark: u32): void {
 }
 
 /**
- * How a peer takes part in relaying: its id (24 bits, 0: not at all), the networks it is in, and the relay that it is
- * reached through, or itself. `mark`: what `relay.ts` wants set in datagrams to a relay. False: nothing was changed.
+ * Sets a peer's relaying state: its 24-bit relay id (0 disables relaying), its networks, and its next hop, which is a relay or
+ * the peer itself. `mark` has the flag bits for datagrams to a relay. Returns false and changes nothing if an argument is
+ * invalid.
  */
 export function peerRelayPut(peer: u32, next: u32, id: u32, networks: u32, mark: u32): bool {
   if (!peerExists(peer) || !peerExists(next) || id > LARGEST_RELAY_ID) return false;
@@ -228,7 +231,7 @@ function relayHomeOf(id: u32): u32 {
   return (hash(id) >> 51) as u32;
 }
 
-/** The one peer with this relay id; NO_PEER when there is none, or more than one. */
+/** Returns the peer with this relay id, or NO_PEER if no peer or more than one peer has the id. */
 export function findRelayId(id: u32): u32 {
   if (id == 0) return NO_PEER;
   let slot = relayHomeOf(id);

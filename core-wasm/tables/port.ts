@@ -1,9 +1,9 @@
 /**
- * Ports: one TAP each, backend of one network.
+ * The port table. A port is a switch port of the core: one TAP device, attached to one network.
  *
  *   u32 flags @0 · u32 network @4 · u32 next port of the network + 1 @8 · u32 MAC quota @12 · u32 MACs @16 · u32 IPs @20
- *   bucket: learning @24 · bucket: unknown unicast @32 · bucket: broadcast and multicast @40
- *   bucket: packets too big @48 · u16[4] second in which control was last told of a refusal, for each reason @56
+ *   token buckets: learning @24, unknown unicast @32, broadcast and multicast @40, ICMP errors @48
+ *   u16[4] time of the last reported guard drop, in seconds, for each drop reason @56
  */
 import { NETWORK_MAX, PORT_BASE, PORT_MAX, PORT_SIZE } from '../memory/layout';
 import { NETWORK_FIRST_PORT, networkAt } from './network';
@@ -17,13 +17,13 @@ import {
 } from '../memory/config';
 import { fillBucket } from '../memory/bucket';
 
-/** Frames whose destination is behind the same port go back out of it (macvlan in vepa or private mode). */
+/** Frames whose destination is behind the ingress port are sent back out of that port (macvlan in vepa or private mode). */
 export const PORT_REFLECT: u32 = 1;
-/** TCP super-frames may be written. */
+/** The TAP accepts TCP super-frames (TSO). */
 export const PORT_OFFLOAD: u32 = 2;
-/** UDP super-frames may be written. */
+/** The TAP accepts UDP super-frames (USO). */
 export const PORT_USO: u32 = 4;
-/** Containers behind it reach each other by way of the core (macvlan in vepa mode). */
+/** Set once a frame was reflected: the containers behind the port reach each other through the core (macvlan in vepa mode). */
 export const PORT_HAIRPIN: u32 = 8;
 const PORT_USED: u32 = 0x8000;
 
@@ -58,7 +58,7 @@ export function portNetwork(port: u32): u32 {
   return load<u32>(portAt(port), PORT_NETWORK);
 }
 
-/** Control is to hear of a refusal of this kind, 0 to 3. False: it was told in this second. */
+/** Rate limit for reporting guard drops to the control thread: true once per second for each port and `kind` (0 to 3). */
 export function portMayReport(port: u32, kind: u32): bool {
   const at = portAt(port) + PORT_REPORTED + (kind << 1);
   const second = nowSeconds() as u16;
@@ -67,7 +67,7 @@ export function portMayReport(port: u32, kind: u32): bool {
   return true;
 }
 
-/** First and next port of a network, as index + 1; 0 ends the list. */
+/** `firstPort` and `nextPort` iterate over a network's ports. Both return the port's index + 1, or 0 at the end. */
 export function firstPort(network: u32): u32 {
   return load<u32>(networkAt(network), NETWORK_FIRST_PORT);
 }
@@ -76,14 +76,17 @@ export function nextPort(port: u32): u32 {
   return load<u32>(portAt(port), PORT_NEXT);
 }
 
-/** Adds to the port's MACs or IPs. */
+/** Adds `amount` to the port's count of MACs or IP addresses. */
 export function portCount(port: u32, field: usize, amount: i32): void {
   const at = portAt(port) + field;
   store<i32>(at, load<i32>(at) + amount);
   assert(load<i32>(at) >= 0);
 }
 
-/** Makes or changes a port. The caller has dropped its rows if the network changes. False: out of range. */
+/**
+ * Adds or updates a port. If its network changes, the caller must first remove its FDB and neighbour rows. Returns false if an
+ * argument is out of range.
+ */
 export function portPut(port: u32, network: u32, quota: u32, flags: u32): bool {
   if (port >= PORT_MAX || network >= NETWORK_MAX) return false;
   const at = portAt(port);
@@ -101,7 +104,7 @@ export function portPut(port: u32, network: u32, quota: u32, flags: u32): bool {
   return true;
 }
 
-/** Forgets a port whose rows are gone. */
+/** Removes a port. The caller must first remove its FDB and neighbour rows. */
 export function portForget(port: u32): void {
   unlink(port);
   memory.fill(portAt(port), 0, PORT_SIZE);

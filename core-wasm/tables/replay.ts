@@ -1,13 +1,14 @@
 /**
- * Replay windows: which counters of a session have been received (RFC 6479).
+ * Anti-replay windows: record which packet counters each session has received (RFC 6479).
  *
- * A ring of 64-bit words, one bit per counter. When the highest counter grows, the words it passes are cleared, so 64
- * bits less than the ring holds are the window: 16,320. A counter is entered only after its datagram's tag was checked.
+ * A window is a ring of 64-bit words with one bit per counter. When the highest counter advances, the words that it passes are
+ * cleared. The usable window is therefore one word smaller than the ring: 16,320 counters. A counter is recorded only after the
+ * authentication tag of its datagram has been verified.
  */
 import { WINDOW_BASE, WINDOW_BITS } from '../memory/layout';
 
 const WORDS: u64 = (WINDOW_BITS >> 6) as u64;
-/** Counters so far below the highest are taken for replays. */
+/** A counter that is at least this far below the highest one is treated as a replay. */
 const WINDOW: u64 = (WINDOW_BITS - 64) as u64;
 
 function wordAt(session: u32, counter: u64): usize {
@@ -15,14 +16,14 @@ function wordAt(session: u32, counter: u64): usize {
   return WINDOW_BASE + session * (WINDOW_BITS >> 3) + (word << 3);
 }
 
-/** The counter may still be received, given the highest one so far. */
+/** True if the counter has not been received yet and is not too old. `highest` is the highest counter received so far. */
 export function isFresh(session: u32, highest: u64, counter: u64): bool {
   if (counter > highest) return true;
   if (highest - counter >= WINDOW) return false;
   return (load<u64>(wordAt(session, counter)) & ((1 as u64) << (counter & 63))) == 0;
 }
 
-/** Enters a fresh counter. Returns the highest one after it. */
+/** Marks a fresh counter as received. Returns the new highest counter. */
 export function enterCounter(session: u32, highest: u64, counter: u64): u64 {
   if (counter > highest) {
     let passed = (counter >> 6) - (highest >> 6);

@@ -1,17 +1,18 @@
 /**
- * Addresses that the router has asked for lately, so that it knows when to give up.
+ * Pending address resolutions: remembers the IP addresses for which the router has recently sent an ARP request or neighbour
+ * solicitation, so that it knows when to report them as unreachable.
  *
- *   u32 tag of the address, odd, 0: free @0 · u32 millisecond of the question @4
+ *   u32 hash tag of the address @0 (odd; 0 if free) · u32 time of the request in milliseconds @4
  *
- * An address has one place, by its hash, and takes it from another one: that is asked for once more than needed.
+ * The table is direct-mapped. A collision only causes one extra request for the displaced address.
  */
 import { RESOLUTION_BASE, RESOLUTION_SLOTS } from '../memory/layout';
 import { hash, hashMore } from '../memory/bytes';
 import { nowMs } from '../memory/config';
 
-/** Whoever has not answered by then is not there. */
+/** An address that has not replied within this time is considered unreachable. */
 const TIMEOUT_MS: u32 = 1000;
-/** After that the address is asked for again. */
+/** Minimum interval between two requests for the same address. */
 const RETRY_MS: u32 = 5000;
 
 let at: usize = 0;
@@ -23,7 +24,7 @@ function seek(network: u32, high: u64, low: u64): void {
   tag = ((place >> 20) as u32) | 1;
 }
 
-/** It is time to ask for the address, and this is noted. */
+/** Returns true, and records the time, if the caller should send a request for the address. */
 export function resolutionStart(network: u32, high: u64, low: u64): bool {
   seek(network, high, low);
   if (load<u32>(at) == tag && nowMs() - load<u32>(at, 4) < RETRY_MS) return false;
@@ -32,7 +33,7 @@ export function resolutionStart(network: u32, high: u64, low: u64): bool {
   return true;
 }
 
-/** There may be an answer yet. */
+/** True if a request for the address was sent and has not timed out. */
 export function resolutionIsPending(network: u32, high: u64, low: u64): bool {
   seek(network, high, low);
   return load<u32>(at) == tag && nowMs() - load<u32>(at, 4) < TIMEOUT_MS;

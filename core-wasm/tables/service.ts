@@ -1,9 +1,9 @@
 /**
- * Services: an address, all of it or one protocol and port, that stands for the containers in its list of backends (backend.ts).
+ * The service table: maps a virtual IP, optionally with a protocol and port, to a list of backends (backend.ts).
  *
- *   u8[16] address @0, IPv4 mapped · u32 network + 1 @16, 0: free · u32 protocol << 16 | port @20, 0 in either: all
- *   u32 next of the same key @24, next of the same address @28, first backend @32: index + 1 · u64 flows so far @40
- *   u32 flows that are open @48 (count-flows.ts)
+ *   u8[16] virtual IP @0 (IPv4-mapped) · u32 network + 1 @16 (0 if free) · u32 protocol << 16 | port @20 (0 is a wildcard)
+ *   u32 next in the hash chain by full key @24, next in the hash chain by address @28, first backend @32 (each as index + 1)
+ *   u64 total connections @40 · u32 open connections @48 (count-flows.ts)
  */
 import {
   HOST_NETWORK,
@@ -27,9 +27,9 @@ export const SERVICE_BACKENDS: usize = 32;
 export const SERVICE_FLOWS: usize = 40;
 export const SERVICE_OPEN: usize = 48;
 
-/** fd8e:6f76:6c64, as a little-endian load sees it. */
+/** The prefix fd8e:6f76:6c64::/48, as a little-endian load. */
 const VIRTUAL_PREFIX_IPV6: u64 = 0x646c766f8efd;
-/** No protocol and port has this key. */
+/** The key for lookups by address alone. No combination of protocol and port has this value. */
 const ANY_PORT: u32 = 0xffffffff;
 
 export function serviceAt(service: u32): usize {
@@ -44,12 +44,12 @@ export function serviceNetwork(row: usize): u32 {
   return load<u32>(row, NETWORK) - 1;
 }
 
-/** Notes a new flow. */
+/** Counts a new connection to the service. */
 export function serviceCount(row: usize): void {
   store<u64>(row, load<u64>(row, SERVICE_FLOWS) + 1, SERVICE_FLOWS);
 }
 
-/** Where the list begins that the key is in. Lists of addresses are linked by another field, so they have the odd buckets to themselves. */
+/** Returns the head of the key's hash chain. Chains by address use another link field, so they get the odd buckets. */
 function listOf(high: u64, low: u64, port: u32): usize {
   const pair = (hashMore(hashMore(hash(port), high), low) >> 40) as u32;
   const bucket = (pair << 1) | (port == ANY_PORT ? 1 : 0);
@@ -68,7 +68,7 @@ function find(network: u32, high: u64, low: u64, port: u32, next: usize): usize 
   return 0;
 }
 
-/** The service that has this port of an address, given as two halves; or else all its ports. 0: there is none. */
+/** Returns the most specific service for an address, protocol and port, or 0 if none matches. */
 export function serviceFind(network: u32, high: u64, low: u64, protocol: u32, port: u32): usize {
   const kind = protocol << 16;
   let row = find(network, high, low, kind | port, NEXT_OF_KEY);
@@ -77,23 +77,23 @@ export function serviceFind(network: u32, high: u64, low: u64, protocol: u32, po
   return row ? row : find(network, high, low, 0, NEXT_OF_KEY);
 }
 
-/** Addresses of this kind are kept for services, whether there is one now or not: 240.0.0.0/4 and fd8e:6f76:6c64::/48. */
+/** True for the ranges that are reserved for virtual IPs, whether in use or not: 240.0.0.0/4 and fd8e:6f76:6c64::/48. */
 function isVirtualRange(high: u64, low: u64): bool {
   if (isMapped(high, low)) return ((low >> 32) & 0xf0) == 0xf0 && low >> 32 != 0xffffffff;
   return (high & 0xffffffffffff) == VIRTUAL_PREFIX_IPV6;
 }
 
-/** The network has services, or clients of some that are no more. */
+/** True if the network has services, or may still have connections to services that were removed. */
 export function networkUsesServices(network: u32): bool {
   return load<u32>(networkAt(network), NETWORK_SERVICES) != 0 || balancedFlowsExist();
 }
 
-/** False: `isServiceAddress` need not be asked, which costs packets to anywhere else some nanoseconds. */
+/** A quick pre-check. If it is false, the caller can skip `isServiceAddress`, which saves some nanoseconds per packet. */
 export function mayBeService(network: u32, high: u64, low: u64): bool {
   return high != 0 || ((low >> 36) & 15) == 15 || load<u32>(networkAt(network), NETWORK_SERVICES) != 0;
 }
 
-/** The address is one of services, and not in the network's own subnet. */
+/** True if the address belongs to a service, or is in a virtual IP range and outside the network's own subnet. */
 export function isServiceAddress(network: u32, high: u64, low: u64): bool {
   if (isVirtualRange(high, low)) {
     if (network == HOST_NETWORK) return true;
@@ -116,7 +116,7 @@ function unlink(row: usize, port: u32, next: usize): void {
   store<u32>(at, load<u32>(row + next));
 }
 
-/** Makes or changes a service; its backends stay. `ip`: 16 bytes. False: out of range. */
+/** Adds or updates a service, and keeps its backends. `ip` points to 16 bytes. Returns false if an argument is out of range. */
 export function servicePut(service: u32, network: u32, ip: usize, protocol: u32, port: u32): bool {
   if (service >= SERVICE_MAX || protocol > 0xff || port > 0xffff) return false;
   if (!networkExists(network) && network != HOST_NETWORK) return false;
@@ -138,7 +138,7 @@ function leave(row: usize): void {
   networkCount(serviceNetwork(row), NETWORK_SERVICES, -1);
 }
 
-/** Forgets a service whose backends are gone. */
+/** Removes a service. The caller must first remove its backends. */
 export function serviceForget(service: u32): void {
   leave(serviceAt(service));
   memory.fill(serviceAt(service), 0, SERVICE_SIZE);

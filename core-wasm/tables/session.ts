@@ -1,12 +1,12 @@
 /**
- * Sessions: what this host shares with another one to seal datagrams between them. The keys are not here but in the
- * host's cipher, which knows them by handle.
+ * The session table: the state of the encrypted sessions with other hosts. The keys are not stored here. They stay in OpenSSL,
+ * and the table refers to them by handle.
  *
- *   f64 handle to open @0, to seal @8 · u32 local index @16 · u32 remote index, as on the wire @20 · u32 peer @24
- *   u32 flags @28 · u64 datagrams sealed @32 · u64 highest counter received @40
+ *   f64 decryption handle @0 · f64 encryption handle @8 · u32 local index @16 · u32 remote index, big-endian @20
+ *   u32 peer @24 · u32 flags @28 · u64 datagrams sent @32 · u64 highest counter received @40
  *
- * A datagram names its session by the receiver's index. A peer has one session that it is sent by, and may have others
- * that it is still, or already, received on.
+ * A datagram identifies its session by the receiver's index. Each peer has one session for sending. During rekeying, this host
+ * also receives on the peer's previous or next session.
  */
 import { hash } from '../memory/bytes';
 import {
@@ -30,10 +30,10 @@ export const SESSION_SENT: u32 = 32;
 export const SESSION_HIGHEST: u32 = 40;
 
 const USED: u32 = 1;
-/** Something was received on it. */
+/** At least one datagram has been received on the session. */
 const HEARD: u32 = 2;
 
-/** Far below where a counter could come round, and below what GCM bears; control makes a new session long before. */
+/** Limit of datagrams per session, far below counter wrap-around and the limits of GCM. Rekeying happens long before. */
 const SENT_MAX: u64 = 1 << 36;
 
 function sessionAt(session: u32): usize {
@@ -64,12 +64,12 @@ export function remoteIndex(session: u32): u32 {
   return load<u32>(sessionAt(session), REMOTE);
 }
 
-/** The next counter. */
+/** The counter (nonce) of the next datagram that the session will send. */
 export function nextCounter(session: u32): u64 {
   return load<u64>(sessionAt(session), SESSION_SENT);
 }
 
-/** Takes `datagrams` counters; false: there are no more. */
+/** Reserves counters for `datagrams` datagrams. Returns false if the session has used up its counters. */
 export function takeCounters(session: u32, datagrams: u32): bool {
   const at = sessionAt(session);
   const sent = load<u64>(at, SESSION_SENT) + (datagrams as u64);
@@ -82,7 +82,7 @@ export function mayReceive(session: u32, counter: u64): bool {
   return isFresh(session, load<u64>(sessionAt(session), SESSION_HIGHEST), counter);
 }
 
-/** Enters the counter of an opened datagram; false: it was there before. */
+/** Records the counter of a decrypted datagram in the replay window. Returns false if the datagram is a replay. */
 export function acceptCounter(session: u32, counter: u64): bool {
   const at = sessionAt(session);
   const highest = load<u64>(at, SESSION_HIGHEST);
@@ -91,7 +91,7 @@ export function acceptCounter(session: u32, counter: u64): bool {
   return true;
 }
 
-/** True once: at the first datagram. */
+/** Marks the session as having received a datagram. Returns true only on the first call. */
 export function markFirstReceived(session: u32): bool {
   const at = sessionAt(session);
   const flags = load<u32>(at, FLAGS);
@@ -107,7 +107,7 @@ function homeOf(index: u32): u32 {
   return (hash(index) >> 50) as u32;
 }
 
-/** The session that we gave this index, or NO_SESSION. */
+/** Returns the session with this local index, or NO_SESSION. */
 export function findSession(index: u32): u32 {
   let slot = homeOf(index);
   let found = load<u32>(slotAt(slot));
@@ -124,7 +124,7 @@ function enter(session: u32): void {
   store<u32>(slotAt(slot), session + 1);
 }
 
-/** Makes a session; it is received on from now. False: taken, out of range, or its index in use. */
+/** Adds a session, which can receive at once. Returns false if the slot or index is in use, or if an argument is invalid. */
 export function sessionPut(session: u32, index: u32, remote: u32, peer: u32, handles: usize): bool {
   if (session >= SESSION_MAX || sessionExists(session) || !peerExists(peer)) return false;
   if (findSession(index) != NO_SESSION) return false;
@@ -142,7 +142,7 @@ export function sessionPut(session: u32, index: u32, remote: u32, peer: u32, han
   return true;
 }
 
-/** Its peer is sent by it from now. */
+/** Makes this the session that is used for sending to its peer. */
 export function sessionUse(session: u32): bool {
   if (!sessionExists(session)) return false;
   store<u32>(peerAt(sessionPeer(session)), session + 1, PEER_SESSION);

@@ -1,8 +1,8 @@
 /**
- * The subnets of all overlay networks in the cluster, including networks for which this host has no other rows. The router uses
- * them to keep traffic from an encrypted network to another overlay network away from the host link.
+ * The subnets of all overlay networks in the cluster, including networks that this host is not attached to. The router uses
+ * them so that traffic from an encrypted network to another overlay network never leaves through the host link.
  *
- *   u64[2] mask @0 · u64[2] address @16 · u32 used @32: halves as in neighbour.ts, IPv4 mapped
+ *   u64[2] mask @0 · u64[2] address @16 (IPv4-mapped) · u32 used @32
  */
 import { STATE_SUBNETS, SUBNET_BASE, SUBNET_MAX, SUBNET_SIZE } from '../memory/layout';
 import { MAPPED_BITS, maskOf } from './gateway';
@@ -15,13 +15,13 @@ function rowAt(index: u32): usize {
   return SUBNET_BASE + index * SUBNET_SIZE;
 }
 
-/** The last lookup. It scans all rows, so the result is kept for packets that arrive in runs. */
+/** Cache of the last lookup. A lookup scans all rows, and consecutive packets often have the same destination. */
 let isCached: bool = false;
 let cachedHigh: u64 = 0;
 let cachedLow: u64 = 0;
 let cachedResult: bool = false;
 
-/** Whether any subnet contains the address, which is given as two halves. */
+/** True if any subnet contains the IP address, which is passed as two 64-bit halves. */
 export function subnetsContain(high: u64, low: u64): bool {
   if (isCached && high == cachedHigh && low == cachedLow) return cachedResult;
   isCached = true;
@@ -38,7 +38,10 @@ export function subnetsContain(high: u64, low: u64): bool {
   return cachedResult;
 }
 
-/** `address` has 16 bytes, and `prefix` counts bits of its own family. Returns false if an argument is out of range. */
+/**
+ * Stores a subnet. `address` points to 16 bytes, and `prefix` is the prefix length in the address's own family. Returns false
+ * if an argument is out of range.
+ */
 export function subnetPut(index: u32, prefix: u32, address: usize): bool {
   const high = load<u64>(address);
   const low = load<u64>(address, 8);
