@@ -1,7 +1,7 @@
 /** The networks of the cluster, with what `explain` needs to know about each of them on this host. */
 import { servicePrefix } from '../../proto/services/address.ts';
 import { cidrContains, ipFamily } from '../config/address.ts';
-import type { GatewayNetwork } from '../gateway/wanted.ts';
+import type { GatewayNetwork } from '../gateway/plan.ts';
 import type { NetworkDefinitions } from '../networks/definitions.ts';
 import type { JoinedNetworks } from '../networks/joined.ts';
 

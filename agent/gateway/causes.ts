@@ -1,6 +1,6 @@
 /** Explains why this host is not the gateway of a network, for the findings about outbound access and published ports. */
 import { OverlaydError } from '../base/errors.ts';
-import type { GatewayNetwork, Wanted } from './wanted.ts';
+import type { GatewayNetwork, Wanted } from './plan.ts';
 
 export interface Cause {
   /** A clause that names the network. */

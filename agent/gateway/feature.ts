@@ -17,14 +17,14 @@ import { hostLinkRoutes, localRoutes } from '../networks/local-routes.ts';
 import { failureCause, noGatewayCause, overlapCause, userGatewayCause } from './causes.ts';
 import type { Cause } from './causes.ts';
 import type { Chain } from './chains.ts';
-import { contacts } from './contacts.ts';
-import { Exit } from './exit.ts';
+import { contacts } from './remote-addresses.ts';
+import { Exit } from './egress.ts';
 import { foreignFindings } from './foreign/findings.ts';
 import { HostLink, isLinkThere } from './host-link.ts';
 import { KernelWatch } from './kernel-watch.ts';
 import type { NatListener } from './nat-changes.ts';
-import { wantedGateways } from './wanted.ts';
-import type { GatewayNetwork, GatewayRow, Link, Reached, Wanted } from './wanted.ts';
+import { wantedGateways } from './plan.ts';
+import type { GatewayNetwork, GatewayRow, Link, Reached, Wanted } from './plan.ts';
 
 export interface GatewayOptions {
   readonly running: RunningConfig;

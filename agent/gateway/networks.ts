@@ -12,7 +12,7 @@ import { hostGatewayOf } from '../networks/host-gateway.ts';
 import type { NetworkDefinition } from '../networks/interface.ts';
 import type { JoinedNetwork, JoinedNetworks } from '../networks/joined.ts';
 import { isMasqueraded } from '../networks/masquerade.ts';
-import type { GatewayNetwork } from './wanted.ts';
+import type { GatewayNetwork } from './plan.ts';
 
 const FAMILIES = [4, 6] as const;
 

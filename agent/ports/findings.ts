@@ -2,7 +2,7 @@
 import { limited } from '../base/finding.ts';
 import type { Finding } from '../base/finding.ts';
 import type { Cause } from '../gateway/causes.ts';
-import type { Obstacle } from './firewall.ts';
+import type { Obstacle } from './blocking-rules.ts';
 import { portKey } from './mesh-ports.ts';
 import type { MeshPort } from './mesh-ports.ts';
 import type { Unpublished } from './unpublished.ts';

@@ -8,8 +8,8 @@ import type { LeftOut } from '../services/service-rows.ts';
 import { meshLimits } from './limits.ts';
 import { isShared, meshPorts, portKey } from './mesh-ports.ts';
 import type { MeshNetwork, MeshPort } from './mesh-ports.ts';
-import { meshPlace, placesOf } from './mesh-places.ts';
-import type { MeshFile, MeshPlace, PublishedPlace } from './mesh-places.ts';
+import { meshPlace, placesOf } from './mesh-targets.ts';
+import type { MeshFile, MeshPlace, PublishedPlace } from './mesh-targets.ts';
 import { DYNAMIC, TRIES, taken } from './reserve.ts';
 
 export interface MeshOptions {

@@ -1,6 +1,6 @@
 import { counter, gauge } from '../metrics/metric.ts';
 import type { Metric } from '../metrics/metric.ts';
-import type { RelaySlots } from './relay.ts';
+import type { RelaySlots } from './proxy.ts';
 
 interface Source {
   readonly published: () => number;

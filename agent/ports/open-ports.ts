@@ -14,7 +14,7 @@ import { PortsFeature } from './feature.ts';
 import type { PortsOptions } from './feature.ts';
 import { Mesh } from './mesh.ts';
 import { meshNetworks } from './mesh-networks.ts';
-import { MESH_IPS, MeshFile } from './mesh-places.ts';
+import { MESH_IPS, MeshFile } from './mesh-targets.ts';
 import type { MeshPort } from './mesh-ports.ts';
 import type { PublisherOptions } from './publisher.ts';
 import { KeptServicePorts } from './service-ports.ts';

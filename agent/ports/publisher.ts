@@ -13,9 +13,9 @@ import type { PortMapping } from '../docker/driver/messages.ts';
 import { hasFamily, inFamily, ipv4SourceIn, publishedFamily, withChosenPorts } from './gateway-families.ts';
 import type { GatewayFacts } from './gateway-families.ts';
 import type { Mesh } from './mesh.ts';
-import type { PublishedPlace } from './mesh-places.ts';
-import type { RelaySlots } from './relay.ts';
-import { RelayThread } from './relay-thread.ts';
+import type { PublishedPlace } from './mesh-targets.ts';
+import type { RelaySlots } from './proxy.ts';
+import { RelayThread } from './proxy-thread.ts';
 import { Reservations } from './reservations.ts';
 import { wantedText } from './wanted-text.ts';
 

@@ -2,8 +2,8 @@
 import { OverlaydError } from '../base/errors.ts';
 import type { PublishedPort } from '../docker/driver/driver-store.ts';
 import type { PortMapping } from '../docker/driver/messages.ts';
-import type { RelayThread } from './relay-thread.ts';
-import type { PublishedPlace } from './mesh-places.ts';
+import type { RelayThread } from './proxy-thread.ts';
+import type { PublishedPlace } from './mesh-targets.ts';
 import { PORT_TAKEN, reserve, tryReserve } from './reserve.ts';
 import type { Reservation, ReserveOptions } from './reserve.ts';
 

@@ -7,8 +7,8 @@ import { formatHostPort } from '../config/address.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { PublishedPort } from '../docker/driver/driver-store.ts';
 import type { PortMapping } from '../docker/driver/messages.ts';
-import type { Address, Listener } from './relay.ts';
-import type { RelayThread } from './relay-thread.ts';
+import type { Address, Listener } from './proxy.ts';
+import type { RelayThread } from './proxy-thread.ts';
 
 export const PORT_TAKEN = 'OVL_PORT_TAKEN';
 const ALL = ['0.0.0.0', '::'] as const;

@@ -3,12 +3,12 @@ import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
 import type { Test } from 'tap';
-import { RelaySlots } from '../../agent/ports/relay.ts';
-import { RelayThread } from '../../agent/ports/relay-thread.ts';
-import type { Listen, Listener } from '../../agent/ports/relay.ts';
+import { RelaySlots } from '../../agent/ports/proxy.ts';
+import { RelayThread } from '../../agent/ports/proxy-thread.ts';
+import type { Listen, Listener } from '../../agent/ports/proxy.ts';
 import { Reservations } from '../../agent/ports/reservations.ts';
-import { listenTcp } from '../../agent/ports/tcp-relay.ts';
-import { listenUdp } from '../../agent/ports/udp-relay.ts';
+import { listenTcp } from '../../agent/ports/tcp-proxy.ts';
+import { listenUdp } from '../../agent/ports/udp-proxy.ts';
 import { until } from '../../agent/demo/process.ts';
 import { numericSocket } from '../../agent/io/numeric-socket.ts';
 import { testbedFor } from './cluster.ts';
@@ -170,7 +170,7 @@ netnsTest('published ports: datagrams are passed on', [], async (t) => {
 
 /** Says why port 80 is refused. */
 const PRIVILEGED = `(async () => {
-  const { RelayThread } = await import('${new URL('../../agent/ports/relay-thread.js', import.meta.url).href}');
+  const { RelayThread } = await import('${new URL('../../agent/ports/proxy-thread.js', import.meta.url).href}');
   const { Reservations } = await import('${new URL('../../agent/ports/reservations.js', import.meta.url).href}');
   const relay = new RelayThread();
   const mapping = { protocol: 'tcp', port: 80, hostPort: 80, hostPortEnd: 80 };

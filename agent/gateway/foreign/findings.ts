@@ -18,7 +18,7 @@ import { precedingRules } from '../../io/routing-rules.ts';
 import type { RoutingRule } from '../../io/routing-rules.ts';
 import { addressIn } from '../bypass-rules.ts';
 import { isForwarding } from '../kernel-settings.ts';
-import type { Link } from '../wanted.ts';
+import type { Link } from '../plan.ts';
 import { ForeignChains } from './chains.ts';
 import type { Blocker } from './chains.ts';
 

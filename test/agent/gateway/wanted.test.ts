@@ -1,8 +1,8 @@
 /** Which networks have a gateway and a link to the host. */
 import t from 'tap';
-import { contacts } from '../../../agent/gateway/contacts.ts';
-import { wantedGateways } from '../../../agent/gateway/wanted.ts';
-import type { GatewayNetwork } from '../../../agent/gateway/wanted.ts';
+import { contacts } from '../../../agent/gateway/remote-addresses.ts';
+import { wantedGateways } from '../../../agent/gateway/plan.ts';
+import type { GatewayNetwork } from '../../../agent/gateway/plan.ts';
 
 function network(index: number, subnet: string, gateway?: string): GatewayNetwork {
   const name = `n${index}`;

@@ -3,7 +3,7 @@ import t from 'tap';
 import { Mesh } from '../../../agent/ports/mesh.ts';
 import type { MeshOptions } from '../../../agent/ports/mesh.ts';
 import type { MeshNetwork } from '../../../agent/ports/mesh-ports.ts';
-import type { MeshPlace } from '../../../agent/ports/mesh-places.ts';
+import type { MeshPlace } from '../../../agent/ports/mesh-targets.ts';
 
 const http = { protocol: 'tcp', port: 80, hostPort: 8080, hostPortEnd: 8080 } as const;
 const blue = network('blue', 8080);

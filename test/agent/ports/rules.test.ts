@@ -1,6 +1,6 @@
 /** Published ports as firewall rules. */
 import t from 'tap';
-import { MESH_IPS } from '../../../agent/ports/mesh-places.ts';
+import { MESH_IPS } from '../../../agent/ports/mesh-targets.ts';
 import { portChains } from '../../../agent/ports/rules.ts';
 
 const SUBNETS = ['10.55.0.0/16', '10.56.0.0/16'];

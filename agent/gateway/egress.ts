@@ -19,7 +19,7 @@ import { forwardingCure, isIpv6Off } from './kernel-settings.ts';
 import type { NatListener } from './nat-changes.ts';
 import { chainsFor } from './rules.ts';
 import type { GatewayTarget } from './rules.ts';
-import type { Link } from './wanted.ts';
+import type { Link } from './plan.ts';
 
 const IPV6_OFF = 'OVL_IPV6_OFF';
 /** These failures last until the operator acts. */

@@ -2,8 +2,8 @@
 import { connect, createServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
 import { ipFamily } from '../config/address.ts';
-import { targetIp } from './relay.ts';
-import type { Listen, RelaySlots, Target } from './relay.ts';
+import { targetIp } from './proxy.ts';
+import type { Listen, RelaySlots, Target } from './proxy.ts';
 
 /** A peer that is gone without a word is found by keep-alive; this ends what both sides have forgotten. */
 const IDLE_MS = 24 * 3_600_000;

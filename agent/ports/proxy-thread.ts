@@ -1,8 +1,8 @@
-/** Starts the relay's thread (relay-worker.ts) with the first listener, and gives it orders. */
+/** Starts the relay's thread (proxy-worker.ts) with the first listener, and gives it orders. */
 import { Worker } from 'node:worker_threads';
 import { PROGRAM_ROOT } from '../base/program-root.ts';
-import { RelaySlots } from './relay.ts';
-import type { Address, Listener, Target } from './relay.ts';
+import { RelaySlots } from './proxy.ts';
+import type { Address, Listener, Target } from './proxy.ts';
 
 export type Order =
   | {
@@ -46,7 +46,7 @@ export class RelayThread {
   }
 
   #start(): Worker {
-    const worker = new Worker(new URL('build/agent/ports/relay-worker.js', PROGRAM_ROOT), {
+    const worker = new Worker(new URL('build/agent/ports/proxy-worker.js', PROGRAM_ROOT), {
       workerData: this.#counts,
       name: 'published-ports',
     });

@@ -2,8 +2,8 @@
 import type { RemoteInfo, Socket } from 'node:dgram';
 import { ipFamily } from '../config/address.ts';
 import { numericSocket, sendDatagram } from '../io/numeric-socket.ts';
-import { targetIp } from './relay.ts';
-import type { Listen, RelaySlots, Target } from './relay.ts';
+import { targetIp } from './proxy.ts';
+import type { Listen, RelaySlots, Target } from './proxy.ts';
 
 /** As the kernel's connection tracking has it for flows in both directions. */
 const IDLE_MS = 120_000;

@@ -1,10 +1,10 @@
 /** The thread that passes on connections and datagrams: however much they carry, gossip and Docker's calls do not wait for them. */
 import { parentPort, workerData } from 'node:worker_threads';
-import { RelaySlots } from './relay.ts';
-import type { Listener } from './relay.ts';
-import type { Answer, Order } from './relay-thread.ts';
-import { listenTcp } from './tcp-relay.ts';
-import { listenUdp } from './udp-relay.ts';
+import { RelaySlots } from './proxy.ts';
+import type { Listener } from './proxy.ts';
+import type { Answer, Order } from './proxy-thread.ts';
+import { listenTcp } from './tcp-proxy.ts';
+import { listenUdp } from './udp-proxy.ts';
 
 const LISTEN = { tcp: listenTcp, udp: listenUdp } as const;
 const slots = new RelaySlots(workerData as Uint32Array);
