@@ -1,4 +1,4 @@
-/** Reads the NAT rules that overlayd writes, in its own spelling or in that of `iptables-save`. */
+/** Parses the NAT rules that overlayd writes, in its own spelling or in that of `iptables-save`. */
 import { PROTOCOL_NUMBERS } from '../base/ip-protocols.ts';
 import { canonicalIp, parseHostPort } from '../config/address.ts';
 
@@ -6,7 +6,7 @@ import { canonicalIp, parseHostPort } from '../config/address.ts';
 export interface DnatRule {
   readonly kind: 'dnat';
   readonly protocol: number;
-  /** Undefined: every address of this host except the loopback addresses. */
+  /** If undefined, the rule matches every address of this host except the loopback addresses. */
   readonly hostIp: string | undefined;
   readonly hostPort: number;
   readonly toIp: string;
@@ -17,11 +17,11 @@ export interface DnatRule {
 export interface SnatRule {
   readonly kind: 'snat';
   readonly subnet: string;
-  /** Undefined: any destination. */
+  /** If undefined, the rule matches any destination. */
   readonly destination: string | undefined;
-  /** The rule is for packets that return to the host link after DNAT. Otherwise it is for packets that leave elsewhere. */
+  /** True for hairpin NAT, where packets return to the host link after DNAT. False for outbound traffic. */
   readonly isHairpin: boolean;
-  /** Undefined: the kernel chooses the address (MASQUERADE). */
+  /** The new source address; undefined if the kernel chooses it (MASQUERADE). */
   readonly toIp: string | undefined;
 }
 

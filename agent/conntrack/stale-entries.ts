@@ -15,15 +15,14 @@ import type { DnatRule, NatRule, SnatRule } from './nat-rule.ts';
 
 export type IsStale = (entry: ConntrackEntry) => boolean;
 
-/** This host after the change. */
+/** The addresses and routes of this host after the change. */
 export interface HostView {
-  /** All its addresses. */
   readonly addresses: ReadonlySet<string>;
-  /** The subnets that it routes to the host link. */
+  /** The subnets that this host routes to the host link. */
   readonly linked: readonly string[];
 }
 
-/** For rules that were added or repaired, and rules that were removed. */
+/** Selects the entries that are stale after NAT rules were added, repaired or removed. */
 export function staleAfterRules(
   added: readonly NatRule[],
   removed: readonly NatRule[],
@@ -52,7 +51,10 @@ export function staleAfterRules(
   return (entry) => !isConnection(entry) && (hasStaleDestination(entry) || hasStaleSource(entry));
 }
 
-/** For addresses that this host has gained or lost. The `rules` are unchanged, but they apply to the host's addresses only. */
+/**
+ * Selects the entries that are stale after this host gained or lost addresses. The DNAT `rules` are unchanged, but they
+ * match local addresses only.
+ */
 export function staleAfterAddresses(
   rules: readonly NatRule[],
   gained: ReadonlySet<string>,
@@ -67,7 +69,7 @@ export function staleAfterAddresses(
   return (entry) => atGained(entry) || atLost(entry) || hasLostSource(entry);
 }
 
-/** For containers that have left. The next container with such an address must not inherit their flows. */
+/** Selects the entries of removed containers. The next container with the same address must not inherit their flows. */
 export function staleAfterContainers(ips: ReadonlySet<string>): IsStale {
   return ({ original, reply }) => ips.has(original.source) || ips.has(reply.source);
 }

@@ -9,8 +9,10 @@ import { firstAddress } from '../../proto/networks/cidr.ts';
 import { lookUpRoute } from '../io/route-lookup.ts';
 import { addMainRule, precedingRules, removeMainRule } from '../io/routing-rules.ts';
 
-/** `link`: the index of the host link. Throws OverlaydError. */
-export function keepBypassRules(link: number | undefined, family: 4 | 6, subnets: readonly string[]): void {
+/**
+ * Adds and removes the bypass rules for these subnets. `link` is the host link's interface index. Throws OverlaydError.
+ */
+export function syncBypassRules(link: number | undefined, family: 4 | 6, subnets: readonly string[]): void {
   const rules = precedingRules(family);
   const firstForeign = rules.find(({ own }) => own === undefined)?.priority;
   const sources = new Map<string, string>();

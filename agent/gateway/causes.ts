@@ -1,16 +1,16 @@
 /** Explains why this host is not the gateway of a network, for the findings about outbound access and published ports. */
 import { OverlaydError } from '../base/errors.ts';
-import type { GatewayNetwork, Wanted } from './plan.ts';
+import type { GatewayNetwork, GatewayPlan } from './plan.ts';
 
 export interface Cause {
-  /** A clause that names the network. */
+  /** The reason, as a clause that names the network. */
   readonly why: string;
   readonly cure: string;
 }
 
 const USE_A_BRIDGE = 'Or start the container on a bridge network, and connect it to this one.';
 
-export function overlapCause({ network, subnet, by }: Wanted['refused'][number]): Cause {
+export function overlapCause({ network, subnet, by }: GatewayPlan['refused'][number]): Cause {
   return {
     why: `the subnet ${subnet} of network "${network}" overlaps ${by}`,
     cure: 'Remove the network and create it with another --subnet.',

@@ -1,19 +1,24 @@
 /**
- * What has to be done to have firewall chains of our own, and one jump to each: text for `iptables-restore --noflush`, from what
- * `iptables-save` says. Every chain whose name begins with OVERLAYD is ours, also one that an earlier run left.
+ * Compares the output of `iptables-save` with the chains that overlayd needs, and produces the input for
+ * `iptables-restore --noflush` that corrects the difference. Each chain gets exactly one jump from a built-in chain.
+ *
+ * Every chain whose name begins with OVERLAYD belongs to overlayd, including those that an earlier run left behind.
  */
 export interface Chain {
   readonly table: 'mangle' | 'filter' | 'nat';
   readonly name: `OVERLAYD${string}`;
-  /** The built-in chain that jumps to it. */
+  /** The built-in chain that jumps to this chain. */
   readonly hook: string;
-  /** The jump comes first, behind that to this chain; undefined: it may stand anywhere. */
-  readonly behind?: string;
-  /** As `iptables-save` writes them. */
+  /**
+   * If set, the jump must come first in `hook`, or right after the jump to the chain named here. Otherwise any position
+   * is fine.
+   */
+  readonly after?: string;
+  /** The rules in the syntax of `iptables-save`, without `-A CHAIN`. */
   readonly rules: readonly string[];
 }
 
-/** The rules of each chain, by table and chain. */
+/** The parsed output of `iptables-save`: the rules by table and chain. */
 export type Saved = ReadonlyMap<string, ReadonlyMap<string, readonly string[]>>;
 
 const OWN_JUMP = /^-j OVERLAYD/;
@@ -36,60 +41,60 @@ export function readRules(saved: string): Saved {
 }
 
 /**
- * The changes that leave exactly the `wanted` chains of overlayd; empty if there are none. `isSame` compares a wanted chain with the
+ * The changes that leave exactly the `desired` chains of overlayd; empty if actual are none. `isSame` compares a desired chain with the
  * kernel's rules, which another version of iptables may print differently.
  */
 export function repairsFor(
   saved: string,
-  wanted: readonly Chain[],
-  isSame: (chain: Chain, there: readonly string[]) => boolean = isEqual,
+  desired: readonly Chain[],
+  isSame: (chain: Chain, actual: readonly string[]) => boolean = isEqual,
 ): string {
   const tables = readRules(saved);
-  return [...new Set([...wanted.map(({ table }) => table), ...tables.keys()])]
+  return [...new Set([...desired.map(({ table }) => table), ...tables.keys()])]
     .map((table) => {
-      const there = tables.get(table) ?? new Map<string, readonly string[]>();
-      const own = wanted.filter((chain) => chain.table === table);
+      const actual = tables.get(table) ?? new Map<string, readonly string[]>();
+      const own = desired.filter((chain) => chain.table === table);
       const names = own.map(({ name }) => name);
-      // Removals last: before them, the places of rules are those that were read.
-      const lines = [...own.flatMap((chain) => repairs(chain, there, isSame)), ...removals(there, names)];
+      // Removals come last, because they shift the rule positions that the insertions refer to.
+      const lines = [...own.flatMap((chain) => repairs(chain, actual, isSame)), ...removals(actual, names)];
       return lines.length === 0 ? '' : [`*${table}`, ...lines, 'COMMIT', ''].join('\n');
     })
     .join('');
 }
 
-function isEqual({ rules }: Chain, there: readonly string[]): boolean {
-  return rules.join('\n') === there.join('\n');
+function isEqual({ rules }: Chain, actual: readonly string[]): boolean {
+  return rules.join('\n') === actual.join('\n');
 }
 
 function repairs(
   chain: Chain,
-  there: ReadonlyMap<string, readonly string[]>,
-  isSame: (chain: Chain, there: readonly string[]) => boolean,
+  actual: ReadonlyMap<string, readonly string[]>,
+  isSame: (chain: Chain, actual: readonly string[]) => boolean,
 ): string[] {
   const { name, rules } = chain;
-  const before = there.get(name);
-  const jumps = jumpsFor(chain, there.get(chain.hook) ?? []);
+  const before = actual.get(name);
+  const jumps = jumpsFor(chain, actual.get(chain.hook) ?? []);
   if (before !== undefined && isSame(chain, before)) return jumps;
-  // Named so, a chain that is there is emptied.
+  // Declaring a chain creates it, or flushes it if it exists.
   return [`:${name} - [0:0]`, ...rules.map((rule) => `-A ${name} ${rule}`), ...jumps];
 }
 
-/** Nothing where one jump stands in its place. */
-function jumpsFor({ name, hook, behind }: Chain, there: readonly string[]): string[] {
+/** Returns the commands that put the jump to the chain in its position; none if it is already there exactly once. */
+function jumpsFor({ name, hook, after }: Chain, actual: readonly string[]): string[] {
   const jump = `-j ${name}`;
-  const others = there.filter((rule) => rule !== jump);
-  const place = behind === undefined ? 0 : others.indexOf(`-j ${behind}`) + 1;
-  const count = there.length - others.length;
-  const isFirst = there.slice(place, there.indexOf(jump)).every((rule) => OWN_JUMP.test(rule));
-  if (count === 1 && (behind === undefined || isFirst)) return [];
+  const others = actual.filter((rule) => rule !== jump);
+  const position = after === undefined ? 0 : others.indexOf(`-j ${after}`) + 1;
+  const count = actual.length - others.length;
+  const isFirst = actual.slice(position, actual.indexOf(jump)).every((rule) => OWN_JUMP.test(rule));
+  if (count === 1 && (after === undefined || isFirst)) return [];
   const old = Array.from({ length: count }, () => `-D ${hook} ${jump}`);
-  return [...old, behind === undefined ? `-A ${hook} ${jump}` : `-I ${hook} ${place + 1} ${jump}`];
+  return [...old, after === undefined ? `-A ${hook} ${jump}` : `-I ${hook} ${position + 1} ${jump}`];
 }
 
-/** Chains of ours that are not `kept`, and every rule that jumps to them. */
-function removals(there: ReadonlyMap<string, readonly string[]>, kept: readonly string[]): string[] {
-  const gone = [...there.keys()].filter((name) => isOwnChain(name) && !kept.includes(name));
-  const jumps = [...there]
+/** Returns the commands that delete overlayd's chains other than `kept`, and every rule that jumps to them. */
+function removals(actual: ReadonlyMap<string, readonly string[]>, kept: readonly string[]): string[] {
+  const gone = [...actual.keys()].filter((name) => isOwnChain(name) && !kept.includes(name));
+  const jumps = [...actual]
     .filter(([name]) => !gone.includes(name))
     .flatMap(([name, rules]) =>
       rules

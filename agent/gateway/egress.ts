@@ -1,8 +1,8 @@
 /**
- * The path between overlay networks and this host for one address family: firewall rules, and routes through the host link. The rules
- * keep outsiders out of the networks, so they are set before the routes and removed after them.
+ * Outbound access for one address family: the firewall rules, and the routes through the host link. The rules keep
+ * outsiders out of the overlay networks, so they are installed before the routes and removed after them.
  *
- * A failed update takes nothing away: a link whose route exists keeps working with the rules that it has.
+ * A failed update removes nothing: a subnet whose route exists keeps working with the rules that it has.
  */
 import { OverlaydError } from '../base/errors.ts';
 import type { Finding } from '../base/finding.ts';
@@ -12,7 +12,7 @@ import { hostLinkRoutes } from '../networks/local-routes.ts';
 import type { Chain } from './chains.ts';
 import { Firewall } from './firewall.ts';
 import type { Leftover } from './firewall.ts';
-import { isLinkThere } from './host-link.ts';
+import { hostLinkExists } from './host-link.ts';
 import type { HostLink } from './host-link.ts';
 import { IPTABLES_MISSING, IPTABLES_UNUSABLE, iptablesProgram } from './iptables.ts';
 import { forwardingCure, isIpv6Off } from './kernel-settings.ts';
@@ -23,9 +23,9 @@ import type { Link } from './plan.ts';
 
 const IPV6_OFF = 'OVL_IPV6_OFF';
 /** These failures last until the operator acts. */
-const LASTING = [IPV6_OFF, IPTABLES_MISSING, IPTABLES_UNUSABLE];
+const PERMANENT_FAILURES = [IPV6_OFF, IPTABLES_MISSING, IPTABLES_UNUSABLE];
 
-export interface ExitOptions {
+export interface EgressOptions {
   readonly family: 4 | 6;
   readonly link: HostLink;
   /** The address that this host advertises. */
@@ -38,23 +38,26 @@ export interface ExitOptions {
   readonly log: Log;
 }
 
-export class Exit {
-  readonly #options: ExitOptions;
+export class Egress {
+  readonly #options: EgressOptions;
   readonly #firewall: Firewall;
   #failure: Error | undefined;
   /** Why the kernel refused rules of published ports. */
   #refused: Error | undefined;
   /** The kernel may contain rules or routes of overlayd. */
-  #isDirty = isLinkThere();
-  #wanted: readonly Link[] = [];
+  #isDirty = hostLinkExists();
+  #desired: readonly Link[] = [];
   #working: readonly Link[] = [];
 
-  constructor(options: ExitOptions) {
+  constructor(options: EgressOptions) {
     this.#options = options;
     this.#firewall = new Firewall(options.family, options.onNatChange);
   }
 
-  /** Nothing must be tried again, and the kernel announces changes of the rules. It does not for legacy iptables. */
+  /**
+   * Whether periodic syncs are unnecessary: nothing needs a retry, and the kernel reports rule changes (legacy iptables
+   * does not).
+   */
   get isSettled(): boolean {
     if (this.#refused !== undefined || this.#firewall.leftover !== undefined) return false;
     if (this.#failure !== undefined) return codeOf(this.#failure) === IPV6_OFF;
@@ -72,27 +75,27 @@ export class Exit {
   }
 
   /**
-   * The links that work or are expected to after the next attempt. Docker sets a container's default route and ports only when the
-   * container starts, so a passing failure must not withhold them.
+   * The links that work or are expected to after the next attempt. Docker sets a container's default route and ports
+   * only when the container starts, so a temporary failure must not withhold them.
    */
   get expected(): readonly Link[] {
-    return LASTING.includes(codeOf(this.#failure)) ? this.#working : this.#wanted;
+    return PERMANENT_FAILURES.includes(codeOf(this.#failure)) ? this.#working : this.#desired;
   }
 
-  /** Never rejects. Ignores the links of the other address family. */
-  async keep(links: readonly Link[]): Promise<void> {
-    const wanted = links.filter(({ family }) => family === this.#options.family);
+  /** Installs the rules and routes for these links, ignoring those of the other address family. Never rejects. */
+  async sync(links: readonly Link[]): Promise<void> {
+    const desired = links.filter(({ family }) => family === this.#options.family);
     try {
-      if (wanted.length > 0) await this.#put(wanted);
+      if (desired.length > 0) await this.#put(desired);
       else if (this.#isDirty) await this.#clear();
-      this.#working = wanted;
+      this.#working = desired;
       this.#failure = undefined;
     } catch (error) {
       const routes = hostLinkRoutes();
-      this.#working = wanted.filter(({ subnet }) => routes.includes(subnet));
+      this.#working = desired.filter(({ subnet }) => routes.includes(subnet));
       this.#fail(error as Error);
     }
-    this.#wanted = wanted;
+    this.#desired = desired;
   }
 
   async #put(links: readonly Link[]): Promise<void> {
@@ -102,18 +105,18 @@ export class Exit {
     link.open();
     if (this.#working.length === 0) this.#options.onLinkOpen();
     if (family === 6 && isIpv6Off(HOST_LINK))
-      throw new OverlaydError(IPV6_OFF, 'IPv6 is switched off on this host');
+      throw new OverlaydError(IPV6_OFF, 'IPv6 is disabled on this host');
     const targets = this.#gatewayTargets(links);
-    const { isRepaired, refused } = await this.#firewall.keep(chainsFor(links, targets), chains());
+    const { isChanged, refused } = await this.#firewall.sync(chainsFor(links, targets), chains());
     if (refused !== undefined && refused.message !== this.#refused?.message)
       log.warn({ err: refused }, `firewall rules of published ports were refused for IPv${family}`);
     this.#refused = refused;
-    if (isRepaired) log.info({}, `firewall rules of the host link were set for IPv${family}`);
-    link.keep(family, subnets, source());
+    if (isChanged) log.info({}, `firewall rules of the host link were set for IPv${family}`);
+    link.sync(family, subnets, source());
     // The kernel chooses a source address for a new route only once the route exists.
     const chosen = this.#gatewayTargets(links);
     if (chosen.some(({ host }, i) => host !== targets[i]?.host))
-      await this.#firewall.keep(chainsFor(links, chosen), chains());
+      await this.#firewall.sync(chainsFor(links, chosen), chains());
   }
 
   #gatewayTargets(links: readonly Link[]): GatewayTarget[] {
@@ -150,21 +153,21 @@ export class Exit {
     }
     const cure = forwardingCure(family);
     if (cure !== undefined) {
-      const what = `containers reach this host, but nothing beyond${withIpv6}: it does not forward packets`;
+      const what = `containers reach this host, but nothing beyond${withIpv6}: IP forwarding is off`;
       found.push({ check: 'host-link', severity: 'info', what, cure });
     }
     return found;
   }
 
   #failureFinding(failure: Error, withIpv6: string): Finding {
-    const isCutOff = this.#working.length < this.#wanted.length;
+    const isCutOff = this.#working.length < this.#desired.length;
     const effect = isCutOff
       ? `containers have no outbound access${withIpv6}`
       : `cannot update the firewall rules for outbound access and published ports${withIpv6}`;
     const fixes = [
       ...(failure instanceof OverlaydError && failure.hint !== undefined ? [failure.hint] : []),
       ...(codeOf(failure) === IPV6_OFF ? ['To use IPv6, set net.ipv6.conf.all.disable_ipv6=0.'] : []),
-      ...(this.expected.length < this.#wanted.length
+      ...(this.expected.length < this.#desired.length
         ? ['Then restart the containers, which started without a default route.']
         : []),
     ];
@@ -186,7 +189,7 @@ function leftoverFinding(family: 4 | 6, { variant, error }: Leftover): Finding {
   return {
     check: 'host-link',
     severity: 'warn',
-    what: `${program} contains old rules of overlayd, which can keep ports open, and overlayd cannot remove them: ${error.message}`,
+    what: `${program} contains old rules of overlayd, which can sync ports open, and overlayd cannot remove them: ${error.message}`,
     cure: `${program}-save | grep -v OVERLAYD | ${program}-restore`,
   };
 }

@@ -17,14 +17,14 @@ import { hostLinkRoutes, localRoutes } from '../networks/local-routes.ts';
 import { failureCause, noGatewayCause, overlapCause, userGatewayCause } from './causes.ts';
 import type { Cause } from './causes.ts';
 import type { Chain } from './chains.ts';
-import { contacts } from './remote-addresses.ts';
-import { Exit } from './egress.ts';
+import { remoteAddresses } from './remote-addresses.ts';
+import { Egress } from './egress.ts';
 import { foreignFindings } from './foreign/findings.ts';
-import { HostLink, isLinkThere } from './host-link.ts';
+import { HostLink, hostLinkExists } from './host-link.ts';
 import { KernelWatch } from './kernel-watch.ts';
 import type { NatListener } from './nat-changes.ts';
-import { wantedGateways } from './plan.ts';
-import type { GatewayNetwork, GatewayRow, Link, Reached, Wanted } from './plan.ts';
+import { planGateways } from './plan.ts';
+import type { GatewayNetwork, GatewayRow, Link, Reachable, GatewayPlan } from './plan.ts';
 
 export interface GatewayOptions {
   readonly running: RunningConfig;
@@ -57,7 +57,7 @@ const NO_NETWORK = -1;
 export class GatewayFeature implements Feature {
   readonly #options: GatewayOptions;
   readonly #link: HostLink;
-  readonly #exits: readonly Exit[];
+  readonly #exits: readonly Egress[];
   readonly #isOn: boolean;
   #stopAudits: () => void = () => undefined;
   #watch: KernelWatch | undefined;
@@ -66,7 +66,7 @@ export class GatewayFeature implements Feature {
   #next: Promise<void> | undefined;
   /** Rows that the core has: network and subnet, by both. */
   #told = new Map<string, GatewayRow>();
-  #refused: Wanted['refused'] = [];
+  #refused: GatewayPlan['refused'] = [];
   /** Subnets that had a link since the start. */
   readonly #known = new Set<string>();
   #isClosed = false;
@@ -80,7 +80,7 @@ export class GatewayFeature implements Feature {
     this.#link = new HostLink({ dataplane, mtu });
     this.#exits = FAMILIES.map(
       (family) =>
-        new Exit({
+        new Egress({
           family,
           link: this.#link,
           source: () => running.now.advertiseAddr,
@@ -97,13 +97,13 @@ export class GatewayFeature implements Feature {
       // The networks also change when a machine takes a gateway address, and when the last container leaves.
       () => `${watch.version} ${options.hostsVersion()} ${JSON.stringify(options.networks())}`,
       () => void this.refresh(),
-      { ...PACE, isPending: () => !watch.isTold || !this.#isSettled() },
+      { ...PACE, isPending: () => !watch.isSupported || !this.#isSettled() },
     );
     dataplane.onEvent((event) => {
       if (event.type !== 'tap-gone' || event.port !== dataplane.hostLink.port) return;
-      this.#link.letGo().then(
+      this.#link.release().then(
         () => this.refresh(),
-        (err: unknown) => options.log.warn({ err }, 'the host link could not be let go'),
+        (err: unknown) => options.log.warn({ err }, 'cannot close the port of the deleted host link'),
       );
     });
   }
@@ -185,7 +185,7 @@ export class GatewayFeature implements Feature {
     this.#isClosed = true;
     await this.#last;
     if (options?.removeTaps !== true) return;
-    for (const exit of this.#exits) await exit.keep([]);
+    for (const exit of this.#exits) await exit.sync([]);
     // The data path removes only the interfaces that this run has opened.
     const { taps, hostLink } = this.#options.dataplane;
     if (!taps.has(hostLink.port)) await this.#removeLeftover();
@@ -206,12 +206,12 @@ export class GatewayFeature implements Feature {
     const linked = new Set(hostLinkRoutes());
     for (const subnet of linked) this.#known.add(subnet);
     const wanted = this.#isOn
-      ? wantedGateways(networks(), this.#reached(), linked, this.#known)
+      ? planGateways(networks(), this.#reached(), linked, this.#known)
       : { rows: [], links: [], refused: [] };
     this.#refused = wanted.refused;
     const all = this.#isOn ? [...wanted.links, ...(this.#options.addresses?.() ?? []).map(linkTo)] : [];
-    for (const exit of this.#exits) await exit.keep(all);
-    if (!this.#isOn && isLinkThere()) await this.#removeLeftover();
+    for (const exit of this.#exits) await exit.sync(all);
+    if (!this.#isOn && hostLinkExists()) await this.#removeLeftover();
     this.#tell(wanted.rows);
   }
 
@@ -221,8 +221,8 @@ export class GatewayFeature implements Feature {
       .catch((err: unknown) => this.#options.log.warn({ err }, `${HOST_LINK} could not be removed`));
   }
 
-  #reached(): Reached {
-    return { routes: localRoutes(), hosts: this.#options.hosts(), contacts };
+  #reached(): Reachable {
+    return { routes: localRoutes(), hosts: this.#options.hosts(), remoteAddresses };
   }
 
   /** All rows each time: the core drops them with a network that gets another number. */

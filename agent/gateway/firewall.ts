@@ -1,8 +1,8 @@
 /**
  * Keeps overlayd's iptables chains in the kernel, for one address family.
  *
- * No program runs while neither the kernel's rules nor the wanted rules have changed. A port that is no longer published is closed
- * even if other changes fail, because its address goes to the next container.
+ * iptables is run only if the kernel's rules or the desired rules have changed. A port that is no longer published is
+ * closed even if other changes fail, because the next container may get the same address.
  */
 import { OverlaydError } from '../base/errors.ts';
 import { nftDeleteRules, nftRules } from '../io/nft-ruleset.ts';
@@ -15,9 +15,9 @@ import type { NatListener, NatRule } from './nat-changes.ts';
 import { rulesVersion, variantsWithOwnChains } from './variants.ts';
 import type { RulesVersion } from './variants.ts';
 
-interface Kept {
+interface SyncResult {
   /** Rules were added or removed. */
-  readonly isRepaired: boolean;
+  readonly isChanged: boolean;
   readonly refused?: Error;
 }
 
@@ -58,20 +58,21 @@ export class Firewall {
   }
 
   /**
-   * The kernel may refuse one of the `further` rules, such as one for a protocol that it lacks. Then those chains get no new rules.
-   * Throws OverlaydError.
+   * Makes overlayd's chains equal to the given ones. The kernel may refuse a rule in `portChains`, such as one for a
+   * protocol that it lacks. Those chains then get no new rules, and the error is returned as `refused`. Throws
+   * OverlaydError.
    */
-  async keep(chains: readonly Chain[], further: readonly Chain[] = []): Promise<Kept> {
-    const all = [...chains, ...further];
-    if (this.#isVerified(all)) return { isRepaired: false };
+  async sync(chains: readonly Chain[], portChains: readonly Chain[] = []): Promise<SyncResult> {
+    const all = [...chains, ...portChains];
+    if (this.#isVerified(all)) return { isChanged: false };
     try {
       // The first attempt may fail because another program changed the rules, or held their lock.
-      return { isRepaired: await this.#update(() => all).catch(() => this.#update(() => all)) };
+      return { isChanged: await this.#update(() => all).catch(() => this.#update(() => all)) };
     } catch (error) {
       try {
-        if (further.length === 0) throw error;
-        const isRepaired = await this.#update((saved) => [...chains, ...this.#accepted(further, saved)]);
-        return { isRepaired, refused: error as Error };
+        if (portChains.length === 0) throw error;
+        const isChanged = await this.#update((saved) => [...chains, ...this.#accepted(portChains, saved)]);
+        return { isChanged, refused: error as Error };
       } catch (lastError) {
         await this.#closeStalePorts(all);
         throw lastError;
@@ -79,9 +80,9 @@ export class Firewall {
     }
   }
 
-  /** Throws OverlaydError. Without the program, there is nothing to remove. */
+  /** Removes all chains of overlayd. Does nothing if iptables is not installed. Throws OverlaydError. */
   async remove(): Promise<void> {
-    await this.keep([]).catch((error: unknown) => {
+    await this.sync([]).catch((error: unknown) => {
       if (!(error instanceof OverlaydError) || error.code !== IPTABLES_MISSING) throw error;
     });
   }
@@ -93,11 +94,11 @@ export class Firewall {
   }
 
   /** Returns whether rules were changed. */
-  async #update(wanted: (saved: Saved) => readonly Chain[]): Promise<boolean> {
+  async #update(desired: (saved: Saved) => readonly Chain[]): Promise<boolean> {
     this.#verified = undefined;
     let { listing, version } = await this.#list();
     const saved = readRules(listing.text);
-    const chains = wanted(saved);
+    const chains = desired(saved);
     const repairs = this.#repairs(listing, chains);
     if (repairs !== '') {
       this.#noteNatRules(saved);
@@ -122,25 +123,25 @@ export class Firewall {
   }
 
   #repairs({ text }: Listing, chains: readonly Chain[]): string {
-    const isSame = ({ rules }: Chain, there: readonly string[]): boolean =>
-      rules.length === there.length &&
-      rules.every((rule, i) => (this.#printed.get(rule) ?? rule) === there[i]);
+    const isSame = ({ rules }: Chain, actual: readonly string[]): boolean =>
+      rules.length === actual.length &&
+      rules.every((rule, i) => (this.#printed.get(rule) ?? rule) === actual[i]);
     return repairsFor(text, chains, isSame);
   }
 
   #learnPrinted(saved: Saved, chains: readonly Chain[]): void {
     this.#printed.clear();
     for (const { table, name, rules } of chains) {
-      const there = saved.get(table)?.get(name);
-      // Otherwise another program has just changed the chain.
-      if (there?.length !== rules.length) continue;
-      for (const [i, rule] of rules.entries()) if (there[i] !== rule) this.#printed.set(rule, there[i]!);
+      const actual = saved.get(table)?.get(name);
+      // A different length means that another program has just changed the chain.
+      if (actual?.length !== rules.length) continue;
+      for (const [i, rule] of rules.entries()) if (actual[i] !== rule) this.#printed.set(rule, actual[i]!);
     }
   }
 
-  /** The `further` chains as the kernel last accepted them, without the ports that are no longer published. */
-  #accepted(further: readonly Chain[], saved: Saved): Chain[] {
-    return further.flatMap((chain) => {
+  /** Returns the port chains as the kernel last accepted them, without the ports that are no longer published. */
+  #accepted(portChains: readonly Chain[], saved: Saved): Chain[] {
+    return portChains.flatMap((chain) => {
       const { table, name } = chain;
       const written = this.#written?.find((each) => each.table === table && each.name === name);
       const rules = written?.rules ?? saved.get(table)?.get(name);
@@ -150,17 +151,17 @@ export class Firewall {
   }
 
   /** The last resort while iptables fails: deletes stale DNAT rules through netlink, from chains that are as they were written. */
-  async #closeStalePorts(wanted: readonly Chain[]): Promise<void> {
+  async #closeStalePorts(desired: readonly Chain[]): Promise<void> {
     if (this.#variant !== 'nft' || this.#written === undefined) return;
     const table = nftTableOf(this.#family, 'nat');
     const close = (chain: Chain): Chain => {
-      const isStale = stalePortTest(wanted.find(({ name }) => name === chain.name)?.rules ?? []);
+      const isStale = stalePortTest(desired.find(({ name }) => name === chain.name)?.rules ?? []);
       if (!chain.rules.some(isStale)) return chain;
-      const there = nftRules(table, chain.name);
-      if (there.length !== chain.rules.length) return chain;
+      const actual = nftRules(table, chain.name);
+      if (actual.length !== chain.rules.length) return chain;
       nftDeleteRules(
         table,
-        there.filter((_, i) => isStale(chain.rules[i]!)),
+        actual.filter((_, i) => isStale(chain.rules[i]!)),
       );
       return { ...chain, rules: chain.rules.filter((rule) => !isStale(rule)) };
     };
@@ -168,7 +169,7 @@ export class Firewall {
     if (left.some((chain, i) => chain !== this.#written?.[i])) await this.#noteWritten(left);
   }
 
-  /** After the host has switched between the variants, the old chains would keep their ports open. */
+  /** After the host has switched between the variants, the old chains would sync their ports open. */
   async #removeFromOtherVariant(chains: readonly Chain[]): Promise<void> {
     this.#leftover = undefined;
     const found = variantsWithOwnChains(this.#family);
@@ -186,7 +187,7 @@ export class Firewall {
     }
   }
 
-  /** Remembers the NAT rules that the kernel has before a change. Repeated failures add no further states. */
+  /** Remembers the NAT rules that the kernel has before a change. Repeated failures add no portChains states. */
   #noteNatRules(saved: Saved): void {
     const ours = new Map(Array.from(this.#printed, ([rule, printed]) => [printed, rule]));
     const rules = activeNatRules(saved).map(({ chain, rule }) => ({ chain, rule: ours.get(rule) ?? rule }));
@@ -203,13 +204,13 @@ export class Firewall {
   }
 }
 
-/** Returns a test for DNAT rules that are not among `wanted`. */
-function stalePortTest(wanted: readonly string[]): (rule: string) => boolean {
-  const kept = new Set(wanted);
+/** Returns a test for DNAT rules that are not among `desired`. */
+function stalePortTest(desired: readonly string[]): (rule: string) => boolean {
+  const kept = new Set(desired);
   return (rule) => rule.includes('-j DNAT ') && !kept.has(rule);
 }
 
-/** The rules of all programs. Throws OverlaydError. */
+/** Reads all iptables rules, including those of other programs. Throws OverlaydError. */
 export async function savedRules(family: 4 | 6): Promise<Saved> {
   return readRules((await new Iptables(family).list()).text);
 }

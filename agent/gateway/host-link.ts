@@ -1,8 +1,9 @@
 /**
- * The host link: the TAP `overlayd0` between this host's kernel and the packet core, with routes to the subnets of networks.
+ * The host link: the TAP `overlayd0` between this host's kernel and the packet core, with a route to each overlay
+ * subnet.
  *
- * Persistent, so that a restart takes no route away. Only settings that differ are written, because the kernel announces every write,
- * and the announcement would start the next comparison.
+ * The TAP is persistent, so its routes survive a restart of the daemon. Only settings that differ are written, because
+ * the kernel announces every write, and each announcement triggers another sync.
  */
 import { ipFamily, parseCidr } from '../config/address.ts';
 import { HOST_LINK } from '../config/defaults.ts';
@@ -15,11 +16,14 @@ import { lookUpRoute } from '../io/route-lookup.ts';
 import { removeLeftoverTap } from '../io/tap.ts';
 import { ownTapIndex } from '../io/tap-ownership.ts';
 import { hostLinkRoutes } from '../networks/local-routes.ts';
-import { keepBypassRules } from './bypass-rules.ts';
+import { syncBypassRules } from './bypass-rules.ts';
 import { isDeviceForwarding } from './kernel-settings.ts';
 
-/** Nobody else is on this link. The host's IPv6 end is no link-local address: containers answer to it through their gateway. */
-const ENDS = {
+/**
+ * The two addresses of this point-to-point link. The host's IPv6 address is not link-local, because containers must
+ * reach it through their gateway.
+ */
+const LINK_ADDRESSES = {
   4: { host: '169.254.77.2', router: '169.254.77.1' },
   6: { host: 'fd8e:6f76:6c64::2', router: 'fe80::1' },
 } as const;
@@ -36,31 +40,35 @@ export class HostLink {
     this.#options = options;
   }
 
-  /** `source`: what containers see the host as, if it has the address. Throws OverlaydError. */
-  keep(family: 4 | 6, subnets: readonly string[], source: string): void {
+  /**
+   * Configures the link and its routes to `subnets`. The routes get `source` as their preferred source address if this
+   * host has it. Throws OverlaydError.
+   */
+  sync(family: 4 | 6, subnets: readonly string[], source: string): void {
     const index = this.open();
-    const { host, router } = ENDS[family];
+    const { host, router } = LINK_ADDRESSES[family];
     setAddress(index, host);
     setNeighbour(index, router, this.#options.dataplane.hostLink.routerMac);
     if (family === 4 && !isDeviceForwarding(HOST_LINK)) setForwarding(index);
-    keepRoutes(index, family, subnets, ownAddress(source, family));
-    keepBypassRules(index, family, subnets);
+    syncRoutes(index, family, subnets, ownAddress(source, family));
+    syncBypassRules(index, family, subnets);
   }
 
-  /** The address from which this host sends to `ip` through the link. `source`: as for `keep`. */
+  /** Returns the address from which this host sends to `ip` through the link. `source` is the preferred address. */
   sourceTowards(ip: string, source: string): string {
     const family = ipFamily(ip);
     const route = lookUpRoute({ to: ip });
     const chosen = route?.device === ownTapIndex(HOST_LINK) ? route?.source : undefined;
-    return chosen ?? ownAddress(source, family) ?? ENDS[family].host;
+    return chosen ?? ownAddress(source, family) ?? LINK_ADDRESSES[family].host;
   }
 
-  /** Its index. Throws OverlaydError. */
+  /** Creates the TAP if necessary, brings it up and returns its interface index. Throws OverlaydError. */
   open(): number {
     const { dataplane, mtu } = this.#options;
     const { network, port, hostMac } = dataplane.hostLink;
     if (!dataplane.taps.has(port)) {
-      // Brought up here, as the TAP of a whole network is; it has no children.
+      // Like the TAP of a whole network, this one stays in the host's namespace. It has no macvlan children, so one MAC
+      // suffices.
       const kind = { macQuota: 1, persist: true, reflect: true };
       dataplane.openPort({ network, port, name: HOST_LINK, mtu, ...kind });
     }
@@ -70,26 +78,26 @@ export class HostLink {
     return index;
   }
 
-  /** The interface stays. Throws OverlaydError. */
+  /** Removes the routes and routing rules of one family, but not the interface. Throws OverlaydError. */
   removeRoutes(family: 4 | 6): void {
     const index = ownTapIndex(HOST_LINK);
-    if (index !== undefined) keepRoutes(index, family, [], undefined);
-    keepBypassRules(index, family, []);
+    if (index !== undefined) syncRoutes(index, family, [], undefined);
+    syncBypassRules(index, family, []);
   }
 
-  /** Somebody deleted the interface: it can be made again then. */
-  letGo(): Promise<void> {
+  /** Closes the data path's port after the interface was deleted, so that `open` can create it again. */
+  release(): Promise<void> {
     return this.#options.dataplane.closePort(this.#options.dataplane.hostLink.port, true);
   }
 
-  /** What an earlier run left, of a host that is to have no link any more. Throws OverlaydError. */
+  /** Deletes a host link that an earlier run created and this run has not opened. Throws OverlaydError. */
   async removeLeftover(): Promise<void> {
     await removeLeftoverTap(HOST_LINK);
   }
 }
 
-/** An earlier run may have left it. */
-export function isLinkThere(): boolean {
+/** Whether the interface exists. An earlier run may have created it. */
+export function hostLinkExists(): boolean {
   return ownTapIndex(HOST_LINK) !== undefined;
 }
 
@@ -98,15 +106,15 @@ function ownAddress(address: string, family: 4 | 6): string | undefined {
   return isOwn ? address : undefined;
 }
 
-function keepRoutes(
+function syncRoutes(
   index: number,
   family: 4 | 6,
   subnets: readonly string[],
   source: string | undefined,
 ): void {
-  const there = new Set(hostLinkRoutes().filter((to) => parseCidr(to)?.cidr.family === family));
-  for (const to of subnets) if (!there.delete(to)) addRoute(index, { to, via: ENDS[family].router, source });
-  for (const to of there) removeRoute(index, to);
+  const actual = new Set(hostLinkRoutes().filter((to) => parseCidr(to)?.cidr.family === family));
+  for (const to of subnets) if (!actual.delete(to)) addRoute(index, { to, via: LINK_ADDRESSES[family].router, source });
+  for (const to of actual) removeRoute(index, to);
 }
 
 function indexOfLink(): number {

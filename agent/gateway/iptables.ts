@@ -34,7 +34,7 @@ export interface Listing {
   readonly unprintable: readonly string[];
 }
 
-/** The name of the program; without `variant`, the one that the host has selected. */
+/** Returns the name of the iptables program. Without `variant`, it is the host's default variant. */
 export function iptablesProgram(family: 4 | 6, variant?: Variant): string {
   return `${family === 4 ? 'iptables' : 'ip6tables'}${variant === undefined ? '' : `-${variant}`}`;
 }
@@ -66,7 +66,7 @@ export class Iptables {
     return { text: texts.join('\n'), variant, unprintable };
   }
 
-  /** `changes`: input for `iptables-restore`, worked out from `listing`. Throws OverlaydError. */
+  /** Runs `iptables-restore` with `changes`, which were computed from `listing`. Throws OverlaydError. */
   async apply(changes: string, listing: Listing): Promise<void> {
     const parts = changes.split(/^(?=\*)/m).map((part) => {
       const table = listing.unprintable.find((name) => part.startsWith(`*${name}\n`));
@@ -75,7 +75,10 @@ export class Iptables {
     await run(`${this.#program}-restore`, RESTORE, parts.join(''));
   }
 
-  /** To delete a rule, iptables must parse the rules before it. So this deletes through netlink, and returns the other changes. */
+  /**
+   * Performs the deletions through netlink and returns the other changes. iptables cannot delete a rule that follows
+   * one it cannot parse.
+   */
   #deleteJumps(name: string, changes: string): string {
     const lines = changes.split('\n');
     const deletions = new Set(lines.filter((line) => line.startsWith('-D ')));
@@ -140,20 +143,20 @@ function failure(
   }
   const lines = stderr.split('\n').filter((line) => line !== '' && !/^(Error occurred|Try|#) /.test(line));
   // The program's name and version come first, sometimes twice.
-  const said = lines.join(' ').replace(/^(ip6?tables\S*( v\S+ \(\w+\))?: *)+/, '');
+  const output = lines.join(' ').replace(/^(ip6?tables\S*( v\S+ \(\w+\))?: *)+/, '');
   const reason =
-    cause.killed === true ? `no result after ${LIMIT_MS / 1000} s` : said || cause.message.trim();
+    cause.killed === true ? `no result after ${LIMIT_MS / 1000} s` : output || cause.message.trim();
   const message = `${program} failed: ${reason}`;
-  if (/Cannot initialize|Permission denied/.test(said)) {
+  if (/Cannot initialize|Permission denied/.test(output)) {
     const hint =
-      'iptables must be the one that uses nf_tables ("iptables --version"); or start overlayd with --host-link off.';
+      'Use the nf_tables variant of iptables (see "iptables --version"), or start overlayd with --host-link off.';
     return new OverlaydError(IPTABLES_UNUSABLE, message, { hint, cause });
   }
-  if (/missing kernel module|Protocol not supported|Couldn't load (match|target)/.test(said)) {
+  if (/missing kernel module|Protocol not supported|Couldn't load (match|target)/.test(output)) {
     const hint =
       'Install the kernel modules of iptables (on RHEL 10: kernel-modules-extra), or start overlayd with --host-link off.';
     return new OverlaydError(IPTABLES_UNUSABLE, message, { hint, cause });
   }
-  const hint = `overlayd tries again every five seconds. If the error stays, check that "${program}" works on this host.`;
+  const hint = `overlayd tries again every five seconds. If the error persists, check that "${program}" works on this host.`;
   return new OverlaydError('OVL_IPTABLES', message, { hint, cause });
 }

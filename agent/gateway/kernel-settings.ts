@@ -1,4 +1,7 @@
-/** Settings of this host's kernel that the way out needs. They are only read: forwarding is set by Docker, or by the user. */
+/**
+ * Reads the sysctl settings that outbound access depends on. overlayd leaves it to Docker or the user to enable IP
+ * forwarding.
+ */
 import { readFileSync } from 'node:fs';
 import { ipv6DefaultDevices } from '../networks/local-routes.ts';
 
@@ -7,12 +10,13 @@ type Read = (path: string) => string;
 const FORWARDING = { 4: 'net.ipv4.ip_forward', 6: 'net.ipv6.conf.all.forwarding' } as const;
 const readFile: Read = (path) => readFileSync(path, 'utf8');
 
-/** The commands that have the host forward packets; undefined where it does. `read` is given in tests. */
+/** Returns the commands that enable IP forwarding, or undefined if it is enabled. Tests pass their own `read`. */
 export function forwardingCure(family: 4 | 6, read: Read = readFile): string | undefined {
   if (setting(FORWARDING[family], read) !== '0') return undefined;
   const forward = `"sysctl -w ${FORWARDING[family]}=1"`;
   if (family === 4) return `${forward}, as Docker does by default.`;
-  // Else a host that forwards ignores router advertisements, and loses its own default route.
+  // With forwarding on, Linux ignores router advertisements unless accept_ra is 2, and the host would lose its default
+  // route.
   const advertised = ipv6DefaultDevices(read)
     .map((device) => settingOf(device, 'accept_ra'))
     .filter((name) => setting(name, read) === '1')
@@ -20,7 +24,9 @@ export function forwardingCure(family: 4 | 6, read: Read = readFile): string | u
   return `${advertised.join('')}${forward}.`;
 }
 
-/** Only then can the firewall lead other machines to a container. False without the address family. */
+/**
+ * Whether IP forwarding is enabled, which DNAT to a container requires. False if the kernel lacks the address family.
+ */
 export function isForwarding(family: 4 | 6): boolean {
   const value = setting(FORWARDING[family], readFile);
   return value !== undefined && value !== '0';
@@ -35,7 +41,7 @@ export function isIpv6Off(device: string, read: Read = readFile): boolean {
   return setting(settingOf(device, 'disable_ipv6'), read) !== '0';
 }
 
-/** In names of settings, dots and slashes change places: `eth0/100`. */
+/** sysctl names write a dot in an interface name as a slash: `eth0.100` becomes `eth0/100`. */
 function settingOf(device: string, name: string): string {
   return `net.ipv6.conf.${device.replaceAll('.', '/')}.${name}`;
 }

@@ -35,7 +35,7 @@ export class KernelWatch {
   }
 
   /** False where the kernel tells nothing. */
-  get isTold(): boolean {
+  get isSupported(): boolean {
     return this.#ends.every((end) => end !== undefined);
   }
 

@@ -22,7 +22,6 @@ export interface NatChange {
 /** Called after the kernel has the new rules, and awaited before the next update. Must not reject. */
 export type NatListener = (change: NatChange) => void | Promise<void>;
 
-/** The NAT rules of these chains. */
 export function natRulesOf(chains: readonly Chain[]): NatRule[] {
   return chains.flatMap(({ table, name, rules }) =>
     table === 'nat' ? rules.map((rule) => ({ chain: name, rule })) : [],
@@ -38,7 +37,9 @@ export function activeNatRules(saved: Saved): NatRule[] {
   );
 }
 
-/** `before`: every state that the rules are known to have been in since the last report. */
+/**
+ * Returns the added and removed rules. `before` lists every state in which the rules were seen since the last report.
+ */
 export function natDifference(
   before: readonly (readonly NatRule[])[],
   after: readonly NatRule[],

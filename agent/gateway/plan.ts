@@ -1,35 +1,39 @@
-/** Which networks have a gateway here, and which of them a link to this host. A pure function of what is there. */
+/**
+ * Decides which networks get a gateway row in the packet core, and which of them also get a route through the host
+ * link. A subnet gets no route if it is public, or overlaps addresses that this host already uses. The decision is a
+ * pure function.
+ */
 import { cidrsOverlap, parsePrefix } from '../../proto/networks/cidr.ts';
 import { ipFamily } from '../config/address.ts';
 import type { GatewayChange } from '../dataplane/dataplane.ts';
 import type { LocalRoute } from '../networks/local-routes.ts';
 
-/** A network that this host takes part in or reads, with its subnet of one address family. */
+/** One address family of a network that this host is attached to, or whose records it reads. */
 export interface GatewayNetwork {
   readonly index: number;
   readonly id: string;
   readonly name: string;
-  /** CIDR. */
+  /** The subnet in CIDR notation. */
   readonly subnet: string | undefined;
-  /** Undefined: this host never answers for a gateway address. */
+  /** The gateway address that this host answers for; undefined if there is none. */
   readonly gateway: string | undefined;
-  /** The gateway address if the user's own router has it, or is meant to. */
+  /** The gateway address, if it belongs to the user's own router. */
   readonly userGateway?: string | undefined;
-  /** Nobody but us may have the gateway's address. */
+  /** The gateway address is reserved for the hosts, so no container or machine may use it. */
   readonly isReserved: boolean;
   readonly masquerade: boolean;
-  /** Its containers reach those of all others that are. */
+  /** The network has `--opt routed`: its containers can reach those of all other routed networks. */
   readonly isRouted: boolean;
-  /** This host only reads it, so no container here needs a link. */
+  /** This host only reads the network's records and has no containers on it, so it needs no route. */
   readonly isPassive?: boolean;
-  /** The packet core routes for the network, but not to this host. */
+  /** The packet core routes the network's traffic, but not to this host's kernel. */
   readonly hasNoLink?: boolean;
 }
 
 export type GatewayRow = GatewayChange & { readonly op: 'gateway-put' };
 
 export interface Link {
-  /** Its index. */
+  /** The network's index in the packet core. */
   readonly network: number;
   readonly id: string;
   readonly family: 4 | 6;
@@ -39,35 +43,38 @@ export interface Link {
   readonly masquerade: boolean;
 }
 
-export interface Wanted {
-  /** Each without an exit, which it gets when its link stands. */
+export interface GatewayPlan {
+  /** All rows have `hasExit: false`. The gateway sets that flag once the subnet's route and rules are installed. */
   readonly rows: readonly GatewayRow[];
   readonly links: readonly Link[];
   readonly refused: readonly { readonly network: string; readonly subnet: string; readonly by: string }[];
 }
 
-/** What this host reaches without any network of ours. */
-export interface Reached {
+/** The addresses that this host reaches outside the overlay networks. */
+export interface Reachable {
   readonly routes: readonly LocalRoute[];
-  /** Other hosts of the cluster. */
+  /** The underlay addresses of the other hosts. */
   readonly hosts: readonly string[];
-  /** Whom it talks to now. Containers of networks that have a link are among them. Slow on a host with many connections. */
-  readonly contacts: () => readonly string[];
+  /** The peers of this host's connections, which can include containers. Slow on a host with many connections. */
+  readonly remoteAddresses: () => readonly string[];
 }
 
-/** Else whoever defines a network could have this host's traffic to anywhere. */
+/**
+ * Only private subnets get a route. Otherwise anyone who can define a network could divert this host's traffic to any
+ * address.
+ */
 const PRIVATE = ['10.0.0.0/8', '172.16.0.0/12', '192.168.0.0/16', '100.64.0.0/10', 'fc00::/7'];
 
 /**
- * `linked`: subnets that have a link now, which they keep before newer ones. `known`: those that had one before, too: whom the host talks
- * to there are containers, of other hosts as well.
+ * `linked` lists the subnets that have a route now; they win over newer networks that overlap them. `known` also lists
+ * those that had a route earlier. A connection into a known subnet is no conflict, because its peer is a container.
  */
-export function wantedGateways(
+export function planGateways(
   networks: readonly GatewayNetwork[],
-  { routes, hosts, contacts }: Reached,
+  { routes, hosts, remoteAddresses }: Reachable,
   linked: ReadonlySet<string>,
   known: ReadonlySet<string> = linked,
-): Wanted {
+): GatewayPlan {
   const rows: GatewayRow[] = [];
   const links: Link[] = [];
   const refused: { network: string; subnet: string; by: string }[] = [];
@@ -81,18 +88,18 @@ export function wantedGateways(
     taken.push({ subnet: cidr, by: `${cidr}, which this host reaches through ${device}` });
   for (const ip of hosts) taken.push({ subnet: hostRoute(ip), by: `the address ${ip} of another host` });
   const order = [...networks].sort((a, b) => Number(isLinked(b)) - Number(isLinked(a)) || a.index - b.index);
-  let talking: readonly string[] | undefined;
+  let remote: readonly string[] | undefined;
   for (const network of order) {
     const { index, id, name, subnet, gateway: address, isReserved, masquerade, isRouted } = network;
     if (subnet === undefined || address === undefined || !cidrsOverlap(subnet, hostRoute(address))) continue;
     rows.push({ op: 'gateway-put', network: index, subnet, address, isReserved, isRouted, hasExit: false });
     if (network.isPassive === true || network.hasNoLink === true) continue;
-    const talksTo = known.has(subnet)
+    const remoteIp = known.has(subnet)
       ? undefined
-      : (talking ??= contacts()).find((ip) => cidrsOverlap(subnet, hostRoute(ip)));
+      : (remote ??= remoteAddresses()).find((ip) => cidrsOverlap(subnet, hostRoute(ip)));
     const by = isPrivate(subnet)
       ? (taken.find((each) => cidrsOverlap(subnet, each.subnet))?.by ??
-        (talksTo && `${talksTo}, which this host talks to`))
+        (remoteIp && `${remoteIp}, which this host communicates with`))
       : 'public addresses';
     taken.push({ subnet, by: `network "${name}"` });
     if (by === undefined)

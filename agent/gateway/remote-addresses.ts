@@ -1,7 +1,7 @@
 /**
- * Addresses that this host talks to by its default route: a route to a network's subnet would cut it off from them.
- *
- * From /proc/self/net/tcp and tcp6 (proc(5)) and resolv.conf(5).
+ * Lists the remote addresses that this host depends on: the peers of its established TCP connections
+ * (/proc/self/net/tcp and tcp6, see proc(5)) and its DNS servers (resolv.conf(5)). A route to an overlay subnet that
+ * contains such an address would cut the host off from it.
  */
 import { readFileSync } from 'node:fs';
 import { bytesToIp } from '../../proto/address.ts';
@@ -12,8 +12,8 @@ const CONNECTIONS = ['/proc/self/net/tcp', '/proc/self/net/tcp6'];
 const RESOLVERS = '/etc/resolv.conf';
 const ESTABLISHED = '01';
 
-/** `read` is given in tests. */
-export function contacts(read: (path: string) => string = (path) => readFileSync(path, 'utf8')): string[] {
+/** Tests pass their own `read`. */
+export function remoteAddresses(read: (path: string) => string = (path) => readFileSync(path, 'utf8')): string[] {
   const lines = (path: string): string[] => {
     try {
       return read(path).split('\n');

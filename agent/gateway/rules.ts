@@ -1,13 +1,17 @@
 /**
- * The firewall rules of the host link.
+ * The iptables rules of the host link, by table.
  *
- * mangle  closes what the rules in filter would open: nobody is forwarded into a network, and containers do not reach Docker's
- *         bridges. TCP segments that conntrack cannot assign to a connection would leave without NAT, and are dropped. Other
- *         segments of an open connection pass, so that conntrack picks the connection up again after a flush.
- * filter  Docker's policy for FORWARD is DROP. Behind DOCKER-USER, so that the user's own rules come first.
- * nat     containers leave with the host's address, and their connections to the gateway address reach the host.
+ * filter: accepts forwarded traffic of the host link, because Docker's policy for FORWARD is DROP. The jump comes after
+ * DOCKER-USER, so that the user's own rules take precedence.
  *
- * The host does not get the gateway address itself. Its kernel would answer ARP for it on every interface, against the user's own router.
+ * mangle: drops what those ACCEPT rules must not let through: new connections into an overlay network other than to a
+ * published port, and connections from containers to Docker's bridges. It also drops TCP segments that conntrack
+ * considers invalid, which would leave without NAT. Other segments of an open connection pass, so that conntrack picks
+ * it up again after a flush.
+ *
+ * nat: masquerades outbound traffic, and DNATs connections to a gateway address to this host. The host does not get the
+ * gateway address itself, because its kernel would answer ARP for it on every interface, competing with the user's own
+ * router.
  */
 import { ipFamily } from '../config/address.ts';
 import { HOST_LINK } from '../config/defaults.ts';
@@ -47,7 +51,7 @@ export function chainsFor(
       table: 'filter',
       name: 'OVERLAYD',
       hook: 'FORWARD',
-      behind: 'DOCKER-USER',
+      after: 'DOCKER-USER',
       rules: [`-i ${HOST_LINK} -j ACCEPT`, `-o ${HOST_LINK} -j ACCEPT`],
     },
     {

@@ -65,10 +65,10 @@ export class SourceRouting implements Feature {
       failed.map(({ name, failure }) => ({
         check: 'published-ports',
         severity: 'warn',
-        what: `container "${name}" is on several networks, and answers clients outside by its default route only: ${failure.message}`,
+        what: `container "${name}" is on several networks, and replies to external clients only via its default route: ${failure.message}`,
         cure:
           (failure instanceof OverlaydError ? failure.hint : undefined) ??
-          'Have its default route lead by the network whose ports are published: "docker network connect --gw-priority 1", on Docker 28 or newer.',
+          'Make the network with the published ports its default route: "docker network connect --gw-priority 1", on Docker 28 or newer.',
       })),
     );
   }
@@ -118,7 +118,7 @@ export class SourceRouting implements Feature {
         if (failure !== undefined)
           throw new OverlaydError(
             'OVL_SOURCE_ROUTE',
-            `the kernel refuses a route for ${route.ip}: ${failure}`,
+            `the kernel refused a route for ${route.ip}: ${failure}`,
           );
       }
     } finally {

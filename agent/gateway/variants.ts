@@ -1,6 +1,4 @@
-/**
- * The two variants of iptables, nf_tables and legacy, as the kernel has them. Nothing here starts a program.
- */
+/** Inspects the kernel's two iptables rule sets, nf_tables and legacy, without running a program. */
 import { createHash } from 'node:crypto';
 import { nftChains, nftGeneration } from '../io/nft-ruleset.ts';
 import { legacyTables } from '../io/xtables.ts';
@@ -8,7 +6,7 @@ import { isOwnChain } from './chains.ts';
 import { nftTableOf } from './iptables.ts';
 import type { Variant } from './iptables.ts';
 
-/** For each variant a value that changes whenever its rules do; undefined if the kernel does not tell. */
+/** For each variant, a value that changes whenever its rules change; undefined if the kernel does not provide one. */
 export type RulesVersion = Readonly<Record<Variant, string | undefined>>;
 
 export function rulesVersion(family: 4 | 6): RulesVersion {

@@ -1,4 +1,4 @@
-/** Routes of published ports. */
+/** The admin API for published ports. */
 import { z } from 'zod';
 import { defineRoute, named, route } from '../api/route.ts';
 import type { Route } from '../api/route.ts';
@@ -6,12 +6,12 @@ import type { ServiceName } from './service-publisher.ts';
 
 const openPortSchema = z.object({
   network: z.string(),
-  /** Docker's ID of the container's place in the network. */
+  /** The ID of the container's endpoint. */
   endpoint: z.string(),
-  /** The container's name, where Docker has told it. */
+  /** Absent until the container runtime has reported the name. */
   container: z.string().optional(),
   protocol: z.enum(['tcp', 'udp', 'sctp']),
-  /** Absent: all addresses of this host. */
+  /** Absent if the port is open on all addresses of this host. */
   hostIp: z.string().optional(),
   hostPort: z.int(),
   containerIps: z.array(z.string()),
@@ -23,30 +23,30 @@ named('PublishedPort', openPortSchema);
 const port = z.int().min(1).max(65_535);
 const servicePortSchema = z.object({
   protocol: z.enum(['tcp', 'udp']),
-  hostPort: port.describe('Of all hosts'),
-  port: port.describe('Of the containers'),
+  hostPort: port.describe('The port on every ingress host'),
+  port: port.describe('The port on which the containers listen'),
 });
 named('ServicePort', servicePortSchema);
 const servicePortsSchema = z.array(servicePortSchema).min(1).max(256);
 export type ServicePorts = z.infer<typeof servicePortsSchema>;
 const changeSchema = z.strictObject({
-  network: z.string().optional().describe('Where several networks have the name'),
+  network: z.string().optional().describe('Required if several networks have the name'),
   ports: servicePortsSchema,
 });
 named('ServicePortsChange', changeSchema);
-const parameters = { name: 'Name that containers are found by' };
+const parameters = { name: 'The name or alias of the containers' };
 
 export const portsApi = {
   list: defineRoute({
     method: 'GET',
     path: '/v1/ports',
-    summary: 'Ports of this host that lead to containers (docker run -p)',
+    summary: 'List the ports that this host publishes for its containers (docker run -p)',
     response: z.array(openPortSchema),
   }),
   publish: defineRoute({
     method: 'POST',
     path: '/v1/services/:name/publish',
-    summary: 'Open ports of all hosts for running containers of a network with --opt mesh',
+    summary: 'Open mesh ports for running containers of a network with --opt mesh',
     response: servicePortsSchema,
     parameters,
     body: changeSchema,
@@ -54,7 +54,7 @@ export const portsApi = {
   unpublish: defineRoute({
     method: 'POST',
     path: '/v1/services/:name/unpublish',
-    summary: 'Close such ports again',
+    summary: 'Close the mesh ports of a service',
     response: servicePortsSchema,
     parameters,
     body: changeSchema,
@@ -63,7 +63,7 @@ export const portsApi = {
 
 interface PortCommands {
   list(): readonly OpenPort[];
-  /** These throw OverlaydError. */
+  /** `publish` and `unpublish` throw OverlaydError. */
   publish(service: ServiceName, ports: ServicePorts): Promise<void>;
   unpublish(service: ServiceName, ports: ServicePorts): Promise<void>;
 }

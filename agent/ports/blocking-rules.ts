@@ -1,43 +1,43 @@
 /**
- * Firewall rules of the user that keep clients from published ports. They come before ours, so they hold; who wonders why a port does
- * not answer is to find them.
+ * Finds the user's iptables rule that blocks a published port, for `overlayd doctor`. Rules that come before the jump
+ * to the OVERLAYD chain, such as those in DOCKER-USER, take precedence over overlayd's ACCEPT rules.
  */
 import type { Saved } from '../gateway/chains.ts';
 import { HOST_LINK } from '../config/defaults.ts';
 
 const START = 'FORWARD';
-const OURS = '-j OVERLAYD';
+const OWN_JUMP = '-j OVERLAYD';
 const REFUSAL = /-j (?:DROP|REJECT)\b/;
 const JUMP = /-[jg] (\S+)$/;
-/** They concern some packets of a connection, but not all. */
+/** Matches that apply to only some packets of a connection. Rules with such a match are ignored. */
 const PARTIAL = /--ctstate|--state|--tcp-flags|-m (?:limit|hashlimit|connlimit|recent)/;
 
-export interface Obstacle {
-  /** As `iptables` takes it. */
+export interface BlockingRule {
+  /** The rule in the syntax of `iptables-save`. */
   readonly rule: string;
-  /** Others may pass. */
-  readonly isForSome: boolean;
+  /** The rule matches a source address or an interface, so other clients may pass. */
+  readonly isForSomeClients: boolean;
 }
 
-/** `port`: that which the rules see, behind the translation of the address. */
-export function obstacle(
+/** Returns the first rule that drops or rejects the port. `port` is the destination port after DNAT. */
+export function findBlockingRule(
   rules: Saved,
   protocol: string,
   port: number,
   chain = START,
   seen: ReadonlySet<string> = new Set(),
-): Obstacle | undefined {
+): BlockingRule | undefined {
   for (const rule of rules.get('filter')?.get(chain) ?? []) {
-    if (rule === OURS) return undefined;
+    if (rule === OWN_JUMP) return undefined;
     if (!concerns(rule, protocol, port)) continue;
-    const isForSome = /(?:^| )(?:! )?-[si] /.test(rule);
-    if (REFUSAL.test(rule)) return { rule: `-A ${chain} ${rule}`, isForSome };
-    if (/-j (?:ACCEPT|RETURN)$/.test(rule) && !isForSome) return undefined;
+    const isForSomeClients = /(?:^| )(?:! )?-[si] /.test(rule);
+    if (REFUSAL.test(rule)) return { rule: `-A ${chain} ${rule}`, isForSomeClients };
+    if (/-j (?:ACCEPT|RETURN)$/.test(rule) && !isForSomeClients) return undefined;
     const next = JUMP.exec(rule)?.[1] ?? '';
     const found = seen.has(next)
       ? undefined
-      : obstacle(rules, protocol, port, next, new Set([...seen, chain]));
-    if (found !== undefined) return { ...found, isForSome: found.isForSome || isForSome };
+      : findBlockingRule(rules, protocol, port, next, new Set([...seen, chain]));
+    if (found !== undefined) return { ...found, isForSomeClients: found.isForSomeClients || isForSomeClients };
   }
   return undefined;
 }
@@ -52,7 +52,7 @@ function concerns(rule: string, protocol: string, port: number): boolean {
   );
 }
 
-/** `80`, `8000:8010` or a list of them. */
+/** `ports` is the argument of `--dport` or `--dports`: `80`, `8000:8010`, or a comma-separated list. */
 function hasPort(ports: string, port: number): boolean {
   return ports.split(',').some((range) => {
     const [first = 0, last = first] = range.split(':').map(Number);

@@ -14,13 +14,13 @@ type Port = ServicePorts[number];
 const PORT = /^(?:(\d{1,5}):)?(\d{1,5})(?:\/(tcp|udp))?$/;
 
 export function publishCommand(context: CliContext): Command {
-  return clientVerb('publish', 'open ports of all hosts for running containers', [
+  return clientVerb('publish', 'open mesh ports for running containers', [
     'overlayd services publish web 8080:80',
     'overlayd services publish dns 53:53/udp 53:53 --network blue',
   ])
-    .argument('<NAME>', 'a name that containers are found by, on a network with --opt mesh')
-    .argument('<PORT...>', 'port of the hosts, and that of the containers: 8080:80 or 8080:80/udp')
-    .option('--network <NAME>', 'where several networks have the name')
+    .argument('<NAME>', 'name or alias of the containers, on a network with --opt mesh')
+    .argument('<PORT...>', 'host port and container port: 8080:80 or 8080:80/udp')
+    .option('--network <NAME>', 'required if several networks have the name')
     .action(async (name: string, texts: readonly string[], _: unknown, command: Command) => {
       const { network, ...options } = command.optsWithGlobals<Flags>();
       const ports = texts.map((text) => readPort(text, true));
@@ -28,17 +28,17 @@ export function publishCommand(context: CliContext): Command {
       await withClient(options.socket, (client) =>
         client.ask(portsApi.publish, { parameters: { name }, body }),
       );
-      say(context, options, ports, ({ hostPort, port, protocol }) => {
-        return `port ${hostPort}/${protocol} of all hosts leads to port ${port} of ${name}`;
+      printPorts(context, options, ports, ({ hostPort, port, protocol }) => {
+        return `mesh port ${hostPort}/${protocol} is forwarded to port ${port} of ${name}`;
       });
     });
 }
 
 export function unpublishCommand(context: CliContext): Command {
-  return clientVerb('unpublish', 'close such ports again', ['overlayd services unpublish web 8080:80'])
-    .argument('<NAME>', 'name that they were opened for')
-    .argument('<PORT...>', 'as it was opened, or the port of the hosts alone: 8080 or 8080/udp')
-    .option('--network <NAME>', 'where several networks have the name')
+  return clientVerb('unpublish', 'close the mesh ports of a service', ['overlayd services unpublish web 8080:80'])
+    .argument('<NAME>', 'name for which the ports were published')
+    .argument('<PORT...>', 'the published mapping, or only its host port: 8080 or 8080/udp')
+    .option('--network <NAME>', 'required if several networks have the name')
     .action(async (name: string, texts: readonly string[], _: unknown, command: Command) => {
       const { network, ...options } = command.optsWithGlobals<Flags>();
       const ports = texts.map((text) => readPort(text, false));
@@ -46,7 +46,7 @@ export function unpublishCommand(context: CliContext): Command {
       await withClient(options.socket, (client) =>
         client.ask(portsApi.unpublish, { parameters: { name }, body }),
       );
-      say(context, options, ports, ({ hostPort, protocol }) => `port ${hostPort}/${protocol} is closed`);
+      printPorts(context, options, ports, ({ hostPort, protocol }) => `port ${hostPort}/${protocol} is closed`);
     });
 }
 
@@ -58,14 +58,14 @@ function readPort(text: string, needsBoth: boolean): Port {
     return { protocol: protocol === 'udp' ? 'udp' : 'tcp', hostPort, port };
   throw new OverlaydError(
     'OVL_USAGE',
-    `${JSON.stringify(text)} is no port: give it as 8080:80 or 8080:80/udp`,
+    `${JSON.stringify(text)} is not a valid port mapping: write it as 8080:80 or 8080:80/udp`,
     {
       exitCode: 2,
     },
   );
 }
 
-function say(
+function printPorts(
   context: CliContext,
   options: ClientOptions,
   ports: ServicePorts,

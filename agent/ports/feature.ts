@@ -25,8 +25,8 @@ import { portsMetrics } from './metrics.ts';
 import { Publisher } from './publisher.ts';
 import type { PublisherOptions } from './publisher.ts';
 import type { SharedPorts } from '../services/listing.ts';
-import { obstacle } from './blocking-rules.ts';
-import type { Obstacle } from './blocking-rules.ts';
+import { findBlockingRule } from './blocking-rules.ts';
+import type { BlockingRule } from './blocking-rules.ts';
 import type { Mesh } from './mesh.ts';
 import { portKey } from './mesh-ports.ts';
 import { MESH_IPS } from './mesh-targets.ts';
@@ -40,7 +40,7 @@ import type { Unpublished } from './unpublished.ts';
 export interface PortsOptions extends PublisherOptions, Pick<ServicePublisherOptions, 'othersWith'> {
   readonly mesh: Pick<
     Mesh,
-    'shares' | 'follow' | 'places' | 'choose' | 'networks' | 'ports' | 'isRestoring' | 'limits'
+    'isMeshPort' | 'follow' | 'targets' | 'choose' | 'networks' | 'ports' | 'isRestoring' | 'limits'
   >;
   /** Rises when networks, or the containers on them, may have changed. */
   readonly version: () => number;
@@ -137,7 +137,7 @@ export class PortsFeature implements Feature {
 
   /** For the gateway, which has the kernel lead them to the packet core. */
   addresses(): string[] {
-    const ips = new Set(this.#options.mesh.places().flatMap((place) => place.ips));
+    const ips = new Set(this.#options.mesh.targets().flatMap((target) => target.ips));
     return Object.values(MESH_IPS).filter((ip) => ips.has(ip));
   }
 
@@ -204,19 +204,19 @@ export class PortsFeature implements Feature {
       const cause = this.#whyClosed(id);
       return cause === undefined ? [] : { network: network(id)?.name ?? id, ...cause };
     });
-    const obstacles = await this.#obstacles();
+    const blockingRules = await this.#blockingRules();
     const { mesh, unread } = this.#options;
     const found = portsFindings({
       unpublished: this.#unpublished(),
       unreserved: this.publisher.unreserved,
       unopened: this.publisher.unopened,
       unlinked,
-      isForwarding: this.publisher.places().length === 0 || isForwarding(4),
+      isForwarding: this.publisher.targets().length === 0 || isForwarding(4),
       mesh: [...mesh.ports.values()],
       unread: unread(),
-      obstacles,
+      blockingRules,
     });
-    const reported = new Set(obstacles.flatMap(({ port, isForSome }) => (isForSome ? [] : port)));
+    const reported = new Set(blockingRules.flatMap(({ port, isForSomeClients }) => (isForSomeClients ? [] : port)));
     return [...found, ...this.#blockedPorts(4, reported), ...this.#blockedPorts(6, new Set())];
   }
 
@@ -243,14 +243,14 @@ export class PortsFeature implements Feature {
     };
   }
 
-  async #obstacles(): Promise<(Obstacle & { readonly port: string })[]> {
-    const places = this.publisher.reserved();
-    if (places.length === 0) return [];
+  async #blockingRules(): Promise<(BlockingRule & { readonly port: string })[]> {
+    const targets = this.publisher.reserved();
+    if (targets.length === 0) return [];
     // The gateway reports it if iptables fails.
     const rules = await savedRules(4).catch((): Saved => new Map());
-    return places.flatMap(({ published }) =>
+    return targets.flatMap(({ published }) =>
       published.flatMap(({ protocol, hostPort, port }) => {
-        const found = obstacle(rules, protocol, port || hostPort);
+        const found = findBlockingRule(rules, protocol, port || hostPort);
         return found === undefined ? [] : { ...found, port: portKey(protocol, hostPort) };
       }),
     );

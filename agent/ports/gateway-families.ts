@@ -42,7 +42,7 @@ export function hasFamily({ ips }: EndpointRecord, family: 4 | 6): boolean {
   return ips.some((ip) => ipFamily(ip) === family);
 }
 
-/** The ports that open on host addresses of the family. */
+/** Restricts the ports to host addresses of one family. An undefined family keeps all ports. */
 export function inFamily<T extends { readonly hostIp?: string | undefined }>(
   ports: readonly T[],
   family: 4 | 6 | undefined,

@@ -1,4 +1,4 @@
-/** Names the published ports that exceed a limit. */
+/** Findings about published ports that exceed a limit. */
 import { ENDPOINT_PORTS_MAX } from '../../proto/state/values/endpoint.ts';
 import type { PublishedPorts } from '../../proto/state/values/endpoint.ts';
 import type { Finding } from '../base/finding.ts';
@@ -24,7 +24,7 @@ function portsText({
   return `${hostPort}${count > 1 ? `-${hostPort + count - 1}` : ''}/${name}`;
 }
 
-/** The ranges of a container that do not fit its endpoint record. Its own host opens them nevertheless. */
+/** Reports the port ranges that do not fit into a container's endpoint record. They still work on its own host. */
 export function rangeLimits(
   container: string,
   published: readonly PublishedPort[],
@@ -53,7 +53,7 @@ export function meshLimits(omitted: readonly string[], leftOut: readonly LeftOut
   if (ports.length === 0) return [];
   return [
     limitFinding(
-      `this host has no room for these mesh ports, or for some of their containers: ${listed(ports)}`,
+      `these mesh ports, or some of their backends, exceed the limits of this host: ${listed(ports)}`,
       `Publish at most ${MESH_PORTS_MAX} ports on networks with --opt mesh, with at most ${BACKENDS_MAX} containers for each.`,
     ),
   ];

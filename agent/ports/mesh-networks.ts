@@ -30,18 +30,18 @@ export function meshNetworks(sources: MeshSources): MeshNetwork[] {
   ];
   return networks.flatMap((network) => {
     const ids = new Set([network.id, ...network.aliases]);
-    const place = here.find(({ id }) => ids.has(id));
-    if (place === undefined) return [];
+    const local = here.find(({ id }) => ids.has(id));
+    if (local === undefined) return [];
     const { name, subnet, subnet6 } = definitionOf(network);
     return {
       ids,
       name,
-      index: place.index,
+      index: local.index,
       families: [
         ...(subnet === undefined ? [] : [4 as const]),
         ...(subnet6 === undefined ? [] : [6 as const]),
       ],
-      endpoints: endpointsOf(ids, place.vni, sources),
+      endpoints: endpointsOf(ids, local.vni, sources),
       services: services
         .filter((port) => ids.has(port.network))
         .map(({ protocol, ...port }) => ({

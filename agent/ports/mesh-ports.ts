@@ -1,7 +1,9 @@
 /**
- * Ports that answer on every host, and the containers behind each: a pure function of what all hosts know.
+ * Computes the table of mesh ports (ports that are open on every ingress host) and the backends of each. The table is a
+ * pure function of the replicated state, so all hosts agree on it.
  *
- * A port belongs to one network. Two that have it come from hosts that did not see each other; then it is the older network's.
+ * A mesh port belongs to one network. Hosts that could not reach each other may have published the same port on two
+ * networks; the older network then gets it.
  */
 import { PROTOCOL_NAMES } from '../base/ip-protocols.ts';
 import type { PublishedPorts } from '../../proto/state/values/endpoint.ts';
@@ -9,34 +11,34 @@ import type { PublishedPort } from '../docker/driver/driver-store.ts';
 
 export interface MeshEndpoint {
   readonly ips: readonly string[];
-  /** By which services are published. */
+  /** The container's name and aliases, which `overlayd services publish` refers to. */
   readonly names: readonly string[];
   readonly ports: readonly PublishedPorts[];
   readonly isServing: boolean;
   readonly isPaused?: true;
 }
 
-/** A port that all containers of a name share, whether or not they publish any. */
+/** A port opened by `overlayd services publish`. Every container with the name is a backend, even without `-p`. */
 export interface ServicePort {
   readonly name: string;
   readonly protocol: MeshProtocol;
   readonly hostPort: number;
-  /** Of the containers. */
+  /** The port on which the backends listen. */
   readonly port: number;
 }
 
 export interface MeshNetwork {
-  /** All that it is known by. */
+  /** The network's ID, followed by the IDs of equal definitions that were merged into it. */
   readonly ids: ReadonlySet<string>;
   readonly name: string;
-  /** In the data path. */
+  /** The network's index in the packet core. */
   readonly index: number;
   readonly families: readonly (4 | 6)[];
   readonly endpoints: readonly MeshEndpoint[];
   readonly services: readonly ServicePort[];
 }
 
-export interface MeshMember {
+export interface MeshBackend {
   readonly ip: string;
   readonly port: number;
   readonly isServing: boolean;
@@ -49,30 +51,33 @@ export interface MeshPort {
   readonly protocol: MeshProtocol;
   readonly hostPort: number;
   readonly network: MeshNetwork;
-  /** By address and port. */
-  readonly members: ReadonlyMap<string, MeshMember>;
-  /** Names of other networks whose containers publish it, in vain. */
-  readonly rivals: ReadonlySet<string>;
+  /** The key is the backend's address and port. */
+  readonly backends: ReadonlyMap<string, MeshBackend>;
+  /** The names of newer networks that publish the same port and therefore get no traffic. */
+  readonly conflicts: ReadonlySet<string>;
 }
 
-interface Growing extends MeshPort {
-  readonly members: Map<string, MeshMember>;
-  readonly rivals: Set<string>;
+interface MutableMeshPort extends MeshPort {
+  readonly backends: Map<string, MeshBackend>;
+  readonly conflicts: Set<string>;
 }
 
-/** Of one host: each has a listener and a firewall rule. */
+/** The limit of mesh ports. Each one costs a listener and a firewall rule on every ingress host. */
 export const MESH_PORTS_MAX = 4_096;
-/** Of all ports together, so that no host can keep the others busy. */
-const MEMBERS_MAX = 65_536;
+/** The limit of backends of all ports together. It bounds the work that one host's records can cause on the others. */
+const MESH_BACKENDS_MAX = 65_536;
 
 export const portKey = (protocol: string, hostPort: number): string => `${hostPort}/${protocol}`;
 
-/** Whether all hosts open it; else it belongs to one host, or to one address of it. */
-export function isShared({ protocol, hostIp }: Pick<PublishedPort, 'protocol' | 'hostIp'>): boolean {
+/** SCTP ports, and ports that are bound to one host address, stay local even on a mesh network. */
+export function canBeMeshPort({ protocol, hostIp }: Pick<PublishedPort, 'protocol' | 'hostIp'>): boolean {
   return protocol !== 'sctp' && hostIp === undefined;
 }
 
-/** By `portKey`. `networks`: older ones first. `omitted` receives the ports that exceed a limit. */
+/**
+ * Returns the mesh ports by `portKey`. `networks` must be sorted oldest first. Ports that exceed a limit are added to
+ * `omitted`.
+ */
 export function meshPorts(
   networks: readonly MeshNetwork[],
   omitted: Set<string> = new Set(),
@@ -90,38 +95,38 @@ export function meshPorts(
       for (const range of endpoint.ports) table.addRange(network, range, endpoint);
     }
   }
-  for (const { members } of table.ports.values()) fallBackToPaused(members);
+  for (const { backends } of table.ports.values()) fallBackToPaused(backends);
   return table.ports;
 }
 
 /** As with services, paused containers get the connections of a port that no other container serves. */
-function fallBackToPaused(members: Map<string, MeshMember>): void {
-  if ([...members.values()].some(({ isServing }) => isServing)) return;
-  for (const [key, member] of members) if (member.isPaused) members.set(key, { ...member, isServing: true });
+function fallBackToPaused(backends: Map<string, MeshBackend>): void {
+  if ([...backends.values()].some(({ isServing }) => isServing)) return;
+  for (const [key, member] of backends) if (member.isPaused) backends.set(key, { ...member, isServing: true });
 }
 
 class MeshTable {
-  readonly ports = new Map<string, Growing>();
+  readonly ports = new Map<string, MutableMeshPort>();
   readonly #omitted: Set<string>;
-  #members = 0;
+  #backends = 0;
 
   constructor(omitted: Set<string>) {
     this.#omitted = omitted;
   }
 
-  open(network: MeshNetwork, protocol: MeshProtocol, hostPort: number): Growing | undefined {
+  open(network: MeshNetwork, protocol: MeshProtocol, hostPort: number): MutableMeshPort | undefined {
     const key = portKey(protocol, hostPort);
-    const there = this.ports.get(key);
-    if (there !== undefined) {
-      if (there.network === network) return there;
-      there.rivals.add(network.name);
+    const existing = this.ports.get(key);
+    if (existing !== undefined) {
+      if (existing.network === network) return existing;
+      existing.conflicts.add(network.name);
       return undefined;
     }
     if (this.ports.size >= MESH_PORTS_MAX) {
       this.#omitted.add(key);
       return undefined;
     }
-    const port = { protocol, hostPort, network, members: new Map(), rivals: new Set<string>() };
+    const port = { protocol, hostPort, network, backends: new Map(), conflicts: new Set<string>() };
     this.ports.set(key, port);
     return port;
   }
@@ -130,7 +135,7 @@ class MeshTable {
     const protocol = (PROTOCOL_NAMES as Readonly<Record<number, PublishedPort['protocol']>>)[range.protocol];
     if (protocol === undefined || protocol === 'sctp' || range.hostIp !== undefined) return;
     let i = 0;
-    for (; i < range.count && this.#members < MEMBERS_MAX; i++)
+    for (; i < range.count && this.#backends < MESH_BACKENDS_MAX; i++)
       this.add(network, protocol, range.hostPort + i, range.port + i, endpoint);
     if (i < range.count) this.#omitted.add(portKey(protocol, range.hostPort + i));
   }
@@ -142,13 +147,13 @@ class MeshTable {
     port: number,
     { ips, isServing, isPaused }: MeshEndpoint,
   ): void {
-    const members = this.open(network, protocol, hostPort)?.members;
-    this.#members++;
+    const backends = this.open(network, protocol, hostPort)?.backends;
+    this.#backends++;
     for (const ip of ips) {
       const key = `${ip} ${port}`;
-      // A container on a host that is down may still be listed with an address that another one has taken over.
-      if (members?.get(key)?.isServing !== true)
-        members?.set(key, { ip, port, isServing, ...(isPaused && { isPaused }) });
+      // A container on a host that is down may still be listed with an address that another one has portTaken over.
+      if (backends?.get(key)?.isServing !== true)
+        backends?.set(key, { ip, port, isServing, ...(isPaused && { isPaused }) });
     }
   }
 }

@@ -1,8 +1,9 @@
 /**
- * Where this host's kernel and listeners lead clients of ports that all hosts open: to an address that stands for them all, with the port
- * kept. The packet core chooses the container behind it.
+ * The DNAT targets of mesh ports. The firewall rules and the proxy send all mesh ports to one virtual IP per address
+ * family, with the port unchanged, and the packet core picks the backend.
  *
- * They are kept over a restart: connections go on, though the other hosts' records are not here yet.
+ * The list of open mesh ports is saved, so that their rules and connections survive a restart of the daemon, before the
+ * records of other hosts have arrived.
  */
 import { join } from 'node:path';
 import { z } from 'zod';
@@ -12,11 +13,11 @@ import { readState, replaceFile } from '../store/state-file.ts';
 import { MESH_PORTS_MAX } from './mesh-ports.ts';
 import type { MeshPort } from './mesh-ports.ts';
 
-/** Addresses of no network, which only this host uses. */
+/** The virtual IPs of all mesh ports. They belong to no network and never leave this host. */
 export const MESH_IPS = { 4: '240.0.0.1', 6: 'fd8e:6f76:6c64::f001' } as const;
 
-/** A container, or what stands for several, and the ports that lead to it. */
-export interface PublishedPlace {
+/** The addresses of a container, or the mesh virtual IPs, with the host ports that are forwarded to them. */
+export interface DnatTarget {
   readonly id: string;
   readonly ips: readonly string[];
   readonly published: readonly PublishedPort[];
@@ -27,24 +28,24 @@ const portSchema = z.object({
   hostPort: z.int().min(1).max(65_535),
   families: z.array(z.union([z.literal(4), z.literal(6)])).max(2),
 });
-export type MeshPlace = z.infer<typeof portSchema>;
+export type OpenMeshPort = z.infer<typeof portSchema>;
 const fileSchema = z.object({ version: z.literal(1), ports: z.array(portSchema).max(MESH_PORTS_MAX) });
 
-/** Its containers have an address of each family that their network has. */
-export function meshPlace({ protocol, hostPort, network: { families } }: MeshPort): MeshPlace {
+/** A mesh port is open for each address family in which its network has a subnet. */
+export function openMeshPort({ protocol, hostPort, network: { families } }: MeshPort): OpenMeshPort {
   return { protocol, hostPort, families: [...families] };
 }
 
-/** One for all ports of the same families. */
-export function placesOf(ports: Iterable<MeshPlace>): PublishedPlace[] {
-  const places = new Map<string, PublishedPlace & { readonly published: PublishedPort[] }>();
+/** Groups the ports into one target per combination of address families. Port 0 means that DNAT keeps the port. */
+export function meshTargets(ports: Iterable<OpenMeshPort>): DnatTarget[] {
+  const targets = new Map<string, DnatTarget & { readonly published: PublishedPort[] }>();
   for (const { protocol, hostPort, families } of ports) {
     const id = `mesh ${families.join(' ')}`;
-    const place = places.get(id) ?? { id, ips: families.map((family) => MESH_IPS[family]), published: [] };
-    place.published.push({ protocol, hostPort, port: 0 });
-    places.set(id, place);
+    const target = targets.get(id) ?? { id, ips: families.map((family) => MESH_IPS[family]), published: [] };
+    target.published.push({ protocol, hostPort, port: 0 });
+    targets.set(id, target);
   }
-  return [...places.values()];
+  return [...targets.values()];
 }
 
 export class MeshFile {
@@ -57,15 +58,15 @@ export class MeshFile {
     this.#log = log;
   }
 
-  read(): readonly MeshPlace[] {
+  read(): readonly OpenMeshPort[] {
     const file = readState(this.#path, fileSchema, ({ message }) =>
-      this.#log.warn({ error: message }, 'the list of ports that all hosts open could not be read'),
+      this.#log.warn({ error: message }, 'cannot read the saved list of mesh ports'),
     );
     return file?.ports ?? [];
   }
 
   /** Writes if something changed. */
-  write(ports: readonly MeshPlace[]): void {
+  write(ports: readonly OpenMeshPort[]): void {
     const text = JSON.stringify({ version: 1, ports });
     if (text === this.#written) return;
     try {
@@ -74,7 +75,7 @@ export class MeshFile {
     } catch (error) {
       this.#log.warn(
         { error: (error as Error).message },
-        'the list of ports that all hosts open could not be written',
+        'cannot save the list of mesh ports',
       );
     }
   }

@@ -6,11 +6,11 @@ import type { PublishedPort } from '../docker/driver/driver-store.ts';
 import type { PortMapping } from '../docker/driver/messages.ts';
 import type { LeftOut } from '../services/service-rows.ts';
 import { meshLimits } from './limits.ts';
-import { isShared, meshPorts, portKey } from './mesh-ports.ts';
+import { canBeMeshPort, meshPorts, portKey } from './mesh-ports.ts';
 import type { MeshNetwork, MeshPort } from './mesh-ports.ts';
-import { meshPlace, placesOf } from './mesh-targets.ts';
-import type { MeshFile, MeshPlace, PublishedPlace } from './mesh-targets.ts';
-import { DYNAMIC, TRIES, taken } from './reserve.ts';
+import { openMeshPort, meshTargets } from './mesh-targets.ts';
+import type { MeshFile, OpenMeshPort, DnatTarget } from './mesh-targets.ts';
+import { DYNAMIC_PORTS, RANDOM_PORT_ATTEMPTS, portTaken } from './reserve.ts';
 
 export interface MeshOptions {
   /** Those with `--opt mesh`, older ones first. */
@@ -28,10 +28,10 @@ export class Mesh {
   readonly #options: MeshOptions;
   readonly #keptUntilMs = monotonicMs() + RECORDS_MS;
   /** Of the run before. */
-  #kept: readonly MeshPlace[];
+  #kept: readonly OpenMeshPort[];
   #networks: readonly MeshNetwork[] = [];
   #ports: ReadonlyMap<string, MeshPort> = new Map();
-  #open = new Map<string, MeshPlace>();
+  #open = new Map<string, OpenMeshPort>();
   #limits: readonly Finding[] = [];
 
   constructor(options: MeshOptions) {
@@ -59,11 +59,11 @@ export class Mesh {
   }
 
   /** Whether all hosts open this port of a container on the network. */
-  shares(network: string, port: Pick<PublishedPort, 'protocol' | 'hostIp'>): boolean {
-    return isShared(port) && this.#networks.some(({ ids }) => ids.has(network));
+  isMeshPort(network: string, port: Pick<PublishedPort, 'protocol' | 'hostIp'>): boolean {
+    return canBeMeshPort(port) && this.#networks.some(({ ids }) => ids.has(network));
   }
 
-  /** Call when anything may have changed. Returns the ports that came or went on this host. */
+  /** Call when anything may have changed. Returns the ports that opened or closed on this host. */
   follow(): readonly PublishedPort[] {
     const { networks, setPorts, isIngress, file } = this.#options;
     this.#networks = networks();
@@ -74,19 +74,19 @@ export class Mesh {
     const before = this.#open;
     if (monotonicMs() >= this.#keptUntilMs) this.#kept = [];
     this.#open = new Map(
-      [...this.#kept, ...Array.from(this.#ports.values(), meshPlace)].map((place) => [
-        portKey(place.protocol, place.hostPort),
-        place,
+      [...this.#kept, ...Array.from(this.#ports.values(), openMeshPort)].map((target) => [
+        portKey(target.protocol, target.hostPort),
+        target,
       ]),
     );
     file.write([...this.#open.values()]);
-    const came = [...this.#open].filter(([key]) => !before.has(key));
-    const went = [...before].filter(([key]) => !this.#open.has(key));
-    return [...came, ...went].map(([, { protocol, hostPort }]) => ({ protocol, hostPort, port: 0 }));
+    const opened = [...this.#open].filter(([key]) => !before.has(key));
+    const closed = [...before].filter(([key]) => !this.#open.has(key));
+    return [...opened, ...closed].map(([, { protocol, hostPort }]) => ({ protocol, hostPort, port: 0 }));
   }
 
-  places(): PublishedPlace[] {
-    return placesOf(this.#open.values());
+  targets(): DnatTarget[] {
+    return meshTargets(this.#open.values());
   }
 
   /**
@@ -95,23 +95,23 @@ export class Mesh {
   async choose(
     network: string,
     mapping: PortMapping,
-    isFree: (place: PublishedPlace) => Promise<boolean>,
+    isFree: (target: DnatTarget) => Promise<boolean>,
   ): Promise<PublishedPort> {
     const { protocol, port, hostPort: first, hostPortEnd: last } = mapping;
     const families = this.#networks.find(({ ids }) => ids.has(network))?.families ?? [];
-    const wanted =
+    const candidates =
       first === 0
-        ? Array.from({ length: TRIES }, () => randomInt(...DYNAMIC))
+        ? Array.from({ length: RANDOM_PORT_ATTEMPTS }, () => randomInt(...DYNAMIC_PORTS))
         : Array.from({ length: last - first + 1 }, (_, i) => first + i);
-    for (const hostPort of wanted) {
-      const holder = this.#ports.get(portKey(protocol, hostPort))?.network;
-      if (holder?.ids.has(network) === true && first !== 0) return { protocol, port, hostPort };
-      if (holder !== undefined) continue;
-      const [place] = placesOf([
+    for (const hostPort of candidates) {
+      const owner = this.#ports.get(portKey(protocol, hostPort))?.network;
+      if (owner?.ids.has(network) === true && first !== 0) return { protocol, port, hostPort };
+      if (owner !== undefined) continue;
+      const [target] = meshTargets([
         { protocol: protocol === 'udp' ? 'udp' : 'tcp', hostPort, families: [...families] },
       ]);
-      if (!this.#options.isIngress || (await isFree(place!))) return { protocol, port, hostPort };
+      if (!this.#options.isIngress || (await isFree(target!))) return { protocol, port, hostPort };
     }
-    throw taken(mapping);
+    throw portTaken(mapping);
   }
 }

@@ -89,13 +89,13 @@ export function openPorts(parts: PortsParts): PortsFeature {
 }
 
 /** One of each address family. */
-function coreServices({ protocol, hostPort, network, members }: MeshPort, host: number): CoreService[] {
+function coreServices({ protocol, hostPort, network, backends }: MeshPort, host: number): CoreService[] {
   return network.families.map((family) => ({
     network: host,
     ip: MESH_IPS[family],
     protocol: PROTOCOL_NUMBERS[protocol],
     port: hostPort,
-    backends: [...members.values()]
+    backends: [...backends.values()]
       .filter(({ ip }) => ipFamily(ip) === family)
       .map(({ ip, port, isServing }) => ({ network: network.index, ip, port, isDraining: !isServing })),
   }));

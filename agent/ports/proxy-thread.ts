@@ -1,10 +1,10 @@
-/** Starts the relay's thread (proxy-worker.ts) with the first listener, and gives it orders. */
+/** The main thread's handle for the proxy thread (proxy-worker.ts), which starts with the first listener. */
 import { Worker } from 'node:worker_threads';
 import { PROGRAM_ROOT } from '../base/program-root.ts';
-import { RelaySlots } from './proxy.ts';
+import { ProxySlots } from './proxy.ts';
 import type { Address, Listener, Target } from './proxy.ts';
 
-export type Order =
+export type ProxyRequest =
   | {
       readonly op: 'listen';
       readonly id: number;
@@ -14,33 +14,33 @@ export type Order =
     }
   | { readonly op: 'close'; readonly id: number; readonly listener: number };
 
-export type Answer =
+export type ProxyResponse =
   | { readonly id: number; readonly port: number }
   | { readonly id: number; readonly code: string; readonly message: string };
 
-export class RelayThread {
+export class ProxyThread {
   readonly #counts = new Uint32Array(new SharedArrayBuffer(2 * Uint32Array.BYTES_PER_ELEMENT));
-  readonly slots = new RelaySlots(this.#counts);
-  readonly #waiting = new Map<number, (answer: Answer) => void>();
+  readonly slots = new ProxySlots(this.#counts);
+  readonly #waiting = new Map<number, (response: ProxyResponse) => void>();
   #worker: Worker | undefined;
   #ids = 0;
 
-  /** Rejects with the system's error. */
+  /** Rejects with the error of the failed system call, such as EADDRINUSE. */
   async listen(protocol: 'tcp' | 'udp', at: Address, target: Target): Promise<Listener> {
     const worker = (this.#worker ??= this.#start());
     const id = ++this.#ids;
-    const answer = await this.#ask(worker, { op: 'listen', id, protocol, at, target });
-    if ('code' in answer) throw Object.assign(new Error(answer.message), { code: answer.code });
+    const response = await this.#send(worker, { op: 'listen', id, protocol, at, target });
+    if ('code' in response) throw Object.assign(new Error(response.message), { code: response.code });
     return {
-      port: answer.port,
+      port: response.port,
       isOpen: () => this.#worker === worker,
       close: async () => {
-        if (this.#worker === worker) await this.#ask(worker, { op: 'close', id: ++this.#ids, listener: id });
+        if (this.#worker === worker) await this.#send(worker, { op: 'close', id: ++this.#ids, listener: id });
       },
     };
   }
 
-  /** With all listeners, and what they pass on. */
+  /** Stops the thread, which closes all listeners and proxied connections. */
   async close(): Promise<void> {
     await this.#worker?.terminate();
   }
@@ -50,25 +50,25 @@ export class RelayThread {
       workerData: this.#counts,
       name: 'published-ports',
     });
-    worker.on('message', (answer: Answer) => {
-      this.#waiting.get(answer.id)?.(answer);
-      this.#waiting.delete(answer.id);
+    worker.on('message', (response: ProxyResponse) => {
+      this.#waiting.get(response.id)?.(response);
+      this.#waiting.delete(response.id);
     });
-    // Listeners are opened anew, in another thread.
+    // After a crash, `isOpen` returns false, and the listeners are opened again in a new thread.
     worker.on('error', () => undefined);
     worker.on('exit', () => {
       this.#worker = undefined;
       this.#counts.fill(0, 0, 1);
-      for (const [id, answer] of this.#waiting) answer({ id, code: '', message: 'the relay has ended' });
+      for (const [id, response] of this.#waiting) response({ id, code: '', message: 'the proxy thread has stopped' });
       this.#waiting.clear();
     });
     return worker;
   }
 
-  #ask(worker: Worker, order: Order): Promise<Answer> {
+  #send(worker: Worker, request: ProxyRequest): Promise<ProxyResponse> {
     return new Promise((resolve) => {
-      this.#waiting.set(order.id, resolve);
-      worker.postMessage(order, []);
+      this.#waiting.set(request.id, resolve);
+      worker.postMessage(request, []);
     });
   }
 }

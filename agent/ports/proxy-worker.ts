@@ -1,17 +1,17 @@
-/** The thread that passes on connections and datagrams: however much they carry, gossip and Docker's calls do not wait for them. */
+/** The proxy thread. It copies the traffic of published ports, so that heavy traffic cannot delay gossip or the API. */
 import { parentPort, workerData } from 'node:worker_threads';
-import { RelaySlots } from './proxy.ts';
+import { ProxySlots } from './proxy.ts';
 import type { Listener } from './proxy.ts';
-import type { Answer, Order } from './proxy-thread.ts';
+import type { ProxyResponse, ProxyRequest } from './proxy-thread.ts';
 import { listenTcp } from './tcp-proxy.ts';
 import { listenUdp } from './udp-proxy.ts';
 
 const LISTEN = { tcp: listenTcp, udp: listenUdp } as const;
-const slots = new RelaySlots(workerData as Uint32Array);
+const slots = new ProxySlots(workerData as Uint32Array);
 const listeners = new Map<number, Listener>();
 
-async function listen(order: Order & { readonly op: 'listen' }): Promise<Answer> {
-  const { id, protocol, at, target } = order;
+async function listen(request: ProxyRequest & { readonly op: 'listen' }): Promise<ProxyResponse> {
+  const { id, protocol, at, target } = request;
   try {
     const listener = await LISTEN[protocol](at, target, slots);
     listeners.set(id, listener);
@@ -22,16 +22,16 @@ async function listen(order: Order & { readonly op: 'listen' }): Promise<Answer>
   }
 }
 
-function post(answer: Answer): void {
-  parentPort?.postMessage(answer, []);
+function post(response: ProxyResponse): void {
+  parentPort?.postMessage(response, []);
 }
 
-parentPort?.on('message', (order: Order) => {
-  if (order.op === 'listen') {
-    void listen(order).then(post);
+parentPort?.on('message', (request: ProxyRequest) => {
+  if (request.op === 'listen') {
+    void listen(request).then(post);
     return;
   }
-  void listeners.get(order.listener)?.close();
-  listeners.delete(order.listener);
-  post({ id: order.id, port: 0 });
+  void listeners.get(request.listener)?.close();
+  listeners.delete(request.listener);
+  post({ id: request.id, port: 0 });
 });

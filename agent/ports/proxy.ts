@@ -1,42 +1,46 @@
 /**
- * Clients that the firewall's rules don't lead to a container are passed on by this process: those on the host's loopback, and
- * those of an address family that the container doesn't have. Each listener also reserves its port on the host.
+ * Types and limits of the userspace proxy for published ports. The proxy handles the clients that DNAT cannot: those on
+ * the host's loopback address, and those of an address family that the container lacks. Each listener also reserves its
+ * port, so that no other program can bind it.
  */
 import { ipFamily } from '../config/address.ts';
 
-/** Connections and datagram flows at once; each takes two descriptors. */
-const RELAYED_MAX = 4_096;
+/** The limit of concurrent TCP connections and UDP flows. Each one uses two file descriptors. */
+const PROXIED_MAX = 4_096;
 
 export interface Target {
-  /** One of each family at most. */
+  /** The container's addresses, at most one per address family. */
   readonly ips: readonly string[];
-  /** 0: that of the listener. */
+  /** The container's port; 0 means the same port as the listener. */
   readonly port: number;
 }
 
 export interface Address {
   readonly ip: string;
-  /** 0: any free one. */
+  /** Port 0 lets the kernel choose a free port. */
   readonly port: number;
 }
 
 export interface Listener {
   readonly port: number;
-  /** False: it failed, and is to be opened anew. */
+  /** Returns false if the listener has failed and must be opened again. */
   isOpen(): boolean;
-  /** Also ends what it passes on. Done when the port is free. */
+  /** Closes the listener and its proxied connections. The port is free when this returns. */
   close(): void | Promise<void>;
 }
 
-/** Rejects with the system's error. */
-export type Listen = (at: Address, target: Target, slots: RelaySlots) => Promise<Listener>;
+/** Opens a listener. Rejects with the error of the failed system call, such as EADDRINUSE. */
+export type Listen = (at: Address, target: Target, slots: ProxySlots) => Promise<Listener>;
 
-/** Limits how much is passed on at the same time. The counts may be shared between threads: used, refused. */
-export class RelaySlots {
+/**
+ * Counts and limits the proxied connections. `counts` holds the used and the refused count, and may be shared between
+ * threads.
+ */
+export class ProxySlots {
   readonly #counts: Uint32Array;
   readonly #max: number;
 
-  constructor(counts: Uint32Array = new Uint32Array(2), max = RELAYED_MAX) {
+  constructor(counts: Uint32Array = new Uint32Array(2), max = PROXIED_MAX) {
     this.#counts = counts;
     this.#max = max;
   }
@@ -49,7 +53,7 @@ export class RelaySlots {
     return Atomics.load(this.#counts, 1);
   }
 
-  /** False: none is free. */
+  /** Takes a slot for one connection. Returns false, and counts a refusal, if the limit is reached. */
   take(): boolean {
     if (this.used >= this.#max) {
       this.refuse();
@@ -68,7 +72,7 @@ export class RelaySlots {
   }
 }
 
-/** The container's address of the client's family, if it has one. */
+/** Returns the container's address in the client's family, or else its other address. */
 export function targetIp({ ips }: Target, clientFamily: 4 | 6): string {
   return ips.find((ip) => ipFamily(ip) === clientFamily) ?? ips[0] ?? '';
 }

@@ -13,9 +13,9 @@ import type { PortMapping } from '../docker/driver/messages.ts';
 import { hasFamily, inFamily, ipv4SourceIn, publishedFamily, withChosenPorts } from './gateway-families.ts';
 import type { GatewayFacts } from './gateway-families.ts';
 import type { Mesh } from './mesh.ts';
-import type { PublishedPlace } from './mesh-targets.ts';
-import type { RelaySlots } from './proxy.ts';
-import { RelayThread } from './proxy-thread.ts';
+import type { DnatTarget } from './mesh-targets.ts';
+import type { ProxySlots } from './proxy.ts';
+import { ProxyThread } from './proxy-thread.ts';
 import { Reservations } from './reservations.ts';
 import { wantedText } from './wanted-text.ts';
 
@@ -30,16 +30,16 @@ export interface PublisherOptions {
     /** Address families by which this host leads out of the network. */
     exitsOf(network: string): Promise<readonly (4 | 6)[]>;
   };
-  readonly mesh: Pick<Mesh, 'shares' | 'follow' | 'places' | 'choose'>;
+  readonly mesh: Pick<Mesh, 'isMeshPort' | 'follow' | 'targets' | 'choose'>;
   readonly log: Log;
 }
 
 export type PublishedEndpoint = EndpointRecord & { readonly published: readonly PublishedPort[] };
 
 export class Publisher implements PortPublisher {
-  readonly #relay = new RelayThread();
+  readonly #proxy = new ProxyThread();
   readonly #options: PublisherOptions;
-  readonly #reservations = new Reservations(this.#relay);
+  readonly #reservations = new Reservations(this.#proxy);
   /** One change at a time. */
   #turn: Promise<unknown> = Promise.resolve();
   /** The ports as Docker asked for them, by endpoint. */
@@ -67,26 +67,26 @@ export class Publisher implements PortPublisher {
   }
 
   /** All that ports of this host lead to. */
-  places(): PublishedPlace[] {
+  targets(): DnatTarget[] {
     const { mesh } = this.#options;
     const own = this.endpoints().map(({ id, ips, overlay, published }) => {
-      return { id, ips, published: published.filter((port) => !mesh.shares(overlay, port)) };
+      return { id, ips, published: published.filter((port) => !mesh.isMeshPort(overlay, port)) };
     });
-    return [...own, ...mesh.places()];
+    return [...own, ...mesh.targets()];
   }
 
   /** Those that firewall rules may lead to: what other programs of this host serve stays theirs. */
-  reserved(): PublishedPlace[] {
-    const shared = new Set(this.#options.mesh.places().map(({ id }) => id));
-    return this.places().map((place) => {
+  reserved(): DnatTarget[] {
+    const shared = new Set(this.#options.mesh.targets().map(({ id }) => id));
+    return this.targets().map((target) => {
       const isOurs = (port: PublishedPort): boolean =>
-        !shared.has(place.id) || this.#reservations.has(place.id, port);
-      return { ...place, published: place.published.filter(isOurs) };
+        !shared.has(target.id) || this.#reservations.has(target.id, port);
+      return { ...target, published: target.published.filter(isOurs) };
     });
   }
 
-  get slots(): RelaySlots {
-    return this.#relay.slots;
+  get slots(): ProxySlots {
+    return this.#proxy.slots;
   }
 
   /** Ports that lead to a container, but are not reserved, and why. */
@@ -96,7 +96,7 @@ export class Publisher implements PortPublisher {
 
   /** Ports of all hosts that others have on this one. */
   get unopened(): readonly string[] {
-    return this.#reservations.failuresOf(new Set(this.#options.mesh.places().map(({ id }) => id)));
+    return this.#reservations.failuresOf(new Set(this.#options.mesh.targets().map(({ id }) => id)));
   }
 
   want(id: string, ports: readonly PortMapping[]): void {
@@ -177,13 +177,13 @@ export class Publisher implements PortPublisher {
   async #followAll(): Promise<readonly PublishedPort[]> {
     const changed = this.#options.mesh.follow();
     this.#followed = this.endpoints().length;
-    await this.#reservations.follow(this.places());
+    await this.#reservations.sync(this.targets());
     return changed;
   }
 
   /** The firewall rules stay, and with them the connections from outside. */
   close(): Promise<void> {
-    return this.#inTurn(() => this.#relay.close());
+    return this.#inTurn(() => this.#proxy.close());
   }
 
   /** Changes nothing if it throws. */
@@ -202,9 +202,9 @@ export class Publisher implements PortPublisher {
       own: EndpointRecord,
       its: 4 | 6 | undefined,
     ): T[] =>
-      all.flatMap((port) => (its === 4 && mesh.shares(own.overlay, port) ? port : inFamily([port], its)));
+      all.flatMap((port) => (its === 4 && mesh.isMeshPort(own.overlay, port) ? port : inFamily([port], its)));
     const left =
-      family === 6 && other !== undefined ? ports.filter((port) => !mesh.shares(other.overlay, port)) : ports;
+      family === 6 && other !== undefined ? ports.filter((port) => !mesh.isMeshPort(other.overlay, port)) : ports;
     const wanted = share(withChosenPorts(left, endpoint), endpoint, family);
     try {
       this.#record(id, undefined, undefined);
@@ -260,19 +260,19 @@ export class Publisher implements PortPublisher {
   /** In the same order; all ports or none. */
   async #reserve(endpoint: EndpointRecord, ports: readonly PortMapping[]): Promise<PublishedPort[]> {
     const { mesh } = this.#options;
-    const isShared = (port: PortMapping): boolean => mesh.shares(endpoint.overlay, port);
+    const canBeMeshPort = (port: PortMapping): boolean => mesh.isMeshPort(endpoint.overlay, port);
     const own = await this.#reservations.open(
       endpoint,
-      ports.filter((port) => !isShared(port)),
+      ports.filter((port) => !canBeMeshPort(port)),
     );
     const published: PublishedPort[] = [];
     for (const port of ports)
-      published.push(isShared(port) ? await this.#choose(endpoint.overlay, port) : own.shift()!);
+      published.push(canBeMeshPort(port) ? await this.#choose(endpoint.overlay, port) : own.shift()!);
     return published;
   }
 
   #choose(network: string, port: PortMapping): Promise<PublishedPort> {
-    return this.#options.mesh.choose(network, port, (place) => this.#reservations.openIfFree(place));
+    return this.#options.mesh.choose(network, port, (target) => this.#reservations.openIfFree(target));
   }
 
   #inTurn<T>(work: () => Promise<T>): Promise<T> {

@@ -1,38 +1,41 @@
-/** The listeners of all published ports, kept equal to what is published. */
+/** Keeps one reservation (reserve.ts) open for each published port of this host. */
 import { OverlaydError } from '../base/errors.ts';
 import type { PublishedPort } from '../docker/driver/driver-store.ts';
 import type { PortMapping } from '../docker/driver/messages.ts';
-import type { RelayThread } from './proxy-thread.ts';
-import type { PublishedPlace } from './mesh-targets.ts';
+import type { ProxyThread } from './proxy-thread.ts';
+import type { DnatTarget } from './mesh-targets.ts';
 import { PORT_TAKEN, reserve, tryReserve } from './reserve.ts';
 import type { Reservation, ReserveOptions } from './reserve.ts';
 
 export class Reservations {
-  readonly #relay: RelayThread;
+  readonly #proxy: ProxyThread;
   readonly #open = new Map<string, Reservation>();
-  /** Ports of places that are not reserved, and why. */
+  /** The reason for each port that could not be reserved. */
   readonly #failed = new Map<string, string>();
-  /** Number of ports at the last `follow`. */
-  #wanted = 0;
+  /** The number of ports that the last `sync` required. */
+  #required = 0;
 
-  constructor(relay: RelayThread) {
-    this.#relay = relay;
+  constructor(proxy: ProxyThread) {
+    this.#proxy = proxy;
   }
 
-  /** A port could not be opened, has closed by itself, or was opened since the last `follow`. */
+  /**
+   * Whether `sync` has work: a port could not be bound, a listener has failed, or `open` was called since the last
+   * `sync`.
+   */
   get isPending(): boolean {
-    if (this.#failed.size > 0 || this.#open.size !== this.#wanted) return true;
+    if (this.#failed.size > 0 || this.#open.size !== this.#required) return true;
     for (const reservation of this.#open.values()) if (!reservation.isOpen()) return true;
     return false;
   }
 
   failuresOf(ids: ReadonlySet<string>): readonly string[] {
-    return [...this.#failed].flatMap(([key, why]) => (ids.has(placeOf(key)) ? why : []));
+    return [...this.#failed].flatMap(([key, why]) => (ids.has(targetIdOf(key)) ? why : []));
   }
 
-  /** All ports or none. Throws OverlaydError. */
+  /** Reserves all ports, or none if one fails. Throws OverlaydError. */
   async open(
-    { id, ips }: Omit<PublishedPlace, 'published'>,
+    { id, ips }: Omit<DnatTarget, 'published'>,
     mappings: readonly PortMapping[],
   ): Promise<PublishedPort[]> {
     const opened: Reservation[] = [];
@@ -49,13 +52,13 @@ export class Reservations {
     return opened.map(({ published }) => published);
   }
 
-  /** False: another program or container has it. Throws OverlaydError. */
-  async openIfFree(place: PublishedPlace): Promise<boolean> {
-    const mappings = place.published.map(({ protocol, hostPort, port }) => {
+  /** Reserves the target's ports. Returns false if another program or container uses one. Throws OverlaydError. */
+  async openIfFree(target: DnatTarget): Promise<boolean> {
+    const mappings = target.published.map(({ protocol, hostPort, port }) => {
       return { protocol, port, hostPort, hostPortEnd: hostPort };
     });
     try {
-      await this.open(place, mappings);
+      await this.open(target, mappings);
       return true;
     } catch (error) {
       if (error instanceof OverlaydError && error.code === PORT_TAKEN) return false;
@@ -63,22 +66,21 @@ export class Reservations {
     }
   }
 
-  /** Whether the port is reserved for the place. */
   has(id: string, port: PublishedPort): boolean {
     return this.#open.get(keyOf(id, port))?.isOpen() === true;
   }
 
-  /** Closes what is not published any more, and opens what was published by an earlier run. */
-  async follow(places: readonly PublishedPlace[]): Promise<void> {
-    const wanted = new Map(
-      places.flatMap(({ id, ips, published }) =>
+  /** Releases the ports that the targets do not list, and tries to reserve the missing ones. Never rejects. */
+  async sync(targets: readonly DnatTarget[]): Promise<void> {
+    const required = new Map(
+      targets.flatMap(({ id, ips, published }) =>
         published.map((port) => [keyOf(id, port), { ips, port }] as const),
       ),
     );
-    this.#wanted = wanted.size;
-    for (const key of this.#open.keys()) if (!wanted.has(key)) await this.#close(key);
-    for (const key of this.#failed.keys()) if (!wanted.has(key)) this.#failed.delete(key);
-    for (const [key, { ips, port }] of wanted) {
+    this.#required = required.size;
+    for (const key of this.#open.keys()) if (!required.has(key)) await this.#close(key);
+    for (const key of this.#failed.keys()) if (!required.has(key)) this.#failed.delete(key);
+    for (const [key, { ips, port }] of required) {
       if (this.#open.get(key)?.isOpen() === true) continue;
       try {
         const reservation = await tryReserve(port, this.#options(ips));
@@ -99,10 +101,10 @@ export class Reservations {
   }
 
   #options(ips: readonly string[]): ReserveOptions {
-    return { ips, relay: this.#relay, isTaken: (port) => this.#isTaken(port) };
+    return { ips, proxy: this.#proxy, isTaken: (port) => this.#isTaken(port) };
   }
 
-  /** For protocols without a listener, which the kernel does not keep apart. */
+  /** Detects conflicts between SCTP ports. They have no listener, so the kernel cannot report a conflict. */
   #isTaken({ protocol, hostPort, hostIp }: PublishedPort): boolean {
     if (protocol !== 'sctp') return false;
     return [...this.#open.values()].some(
@@ -114,8 +116,8 @@ export class Reservations {
   }
 }
 
-/** Of a key. */
-function placeOf(key: string): string {
+/** Extracts the target's ID from a key that `keyOf` has built. */
+function targetIdOf(key: string): string {
   return key.split(' ').slice(0, -3).join(' ');
 }
 

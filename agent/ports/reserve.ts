@@ -1,6 +1,6 @@
 /**
- * Reserves a port of this host for a container, by a listener on each address. What the kernel refuses is said in Docker's words, as
- * people know them.
+ * Reserves a host port for a container by binding a proxy listener on each host address. Errors use the wording of
+ * Docker's own ("Bind for … failed"), which users already know.
  */
 import { randomInt } from 'node:crypto';
 import { formatHostPort } from '../config/address.ts';
@@ -8,19 +8,19 @@ import { OverlaydError } from '../base/errors.ts';
 import type { PublishedPort } from '../docker/driver/driver-store.ts';
 import type { PortMapping } from '../docker/driver/messages.ts';
 import type { Address, Listener } from './proxy.ts';
-import type { RelayThread } from './proxy-thread.ts';
+import type { ProxyThread } from './proxy-thread.ts';
 
 export const PORT_TAKEN = 'OVL_PORT_TAKEN';
 const ALL = ['0.0.0.0', '::'] as const;
-/** A free port of one address may be taken on the other. */
-export const TRIES = 20;
-/** IANA's dynamic ports. */
-export const DYNAMIC = [49_152, 65_536] as const;
+/** A random port that is free for IPv4 may be in use for IPv6, so several are tried. */
+export const RANDOM_PORT_ATTEMPTS = 20;
+/** The dynamic port range of RFC 6335. The upper bound is exclusive. */
+export const DYNAMIC_PORTS = [49_152, 65_536] as const;
 
-/** Node has no SCTP: such a port is reserved among those that overlayd publishes. */
-function listenNowhere({ port }: Address): Listener {
+/** Node.js cannot listen on SCTP, so an SCTP port is only checked against the other ports that overlayd publishes. */
+function fakeListener({ port }: Address): Listener {
   return {
-    port: port === 0 ? randomInt(...DYNAMIC) : port,
+    port: port === 0 ? randomInt(...DYNAMIC_PORTS) : port,
     isOpen: () => true,
     close: () => undefined,
   };
@@ -33,37 +33,37 @@ export interface Reservation {
 }
 
 export interface ReserveOptions {
-  /** Of the container. */
+  /** The addresses to which the proxy connects. */
   readonly ips: readonly string[];
-  readonly relay: RelayThread;
-  /** Whether overlayd publishes that port already. */
+  readonly proxy: ProxyThread;
+  /** Whether overlayd already publishes the port for another container. */
   readonly isTaken: (port: PublishedPort) => boolean;
 }
 
-/** Throws OverlaydError. */
+/** Reserves the first free port of the mapping's range, or a random port if it has none. Throws OverlaydError. */
 export async function reserve(mapping: PortMapping, options: ReserveOptions): Promise<Reservation> {
   const { protocol, port, hostIp, hostPort: first, hostPortEnd: last } = mapping;
-  const wanted =
+  const candidates =
     first === 0
-      ? Array.from({ length: TRIES }, () => 0)
+      ? Array.from({ length: RANDOM_PORT_ATTEMPTS }, () => 0)
       : Array.from({ length: last - first + 1 }, (_, i) => first + i);
-  for (const hostPort of wanted) {
+  for (const hostPort of candidates) {
     const published = { protocol, port, hostPort, ...(hostIp !== undefined && { hostIp }) };
     const reserved = await tryReserve(published, options);
     if (reserved !== undefined) return reserved;
   }
-  throw taken(mapping);
+  throw portTaken(mapping);
 }
 
-export function taken({ hostIp, hostPort }: Pick<PortMapping, 'hostIp' | 'hostPort'>): OverlaydError {
-  const place = formatHostPort(hostIp ?? ALL[0], hostPort);
-  return new OverlaydError(PORT_TAKEN, `Bind for ${place} failed: port is already allocated`);
+export function portTaken({ hostIp, hostPort }: Pick<PortMapping, 'hostIp' | 'hostPort'>): OverlaydError {
+  const address = formatHostPort(hostIp ?? ALL[0], hostPort);
+  return new OverlaydError(PORT_TAKEN, `Bind for ${address} failed: port is already allocated`);
 }
 
-/** Undefined: it is taken. Throws OverlaydError. */
+/** Reserves exactly this port. Returns undefined if it is in use. Throws OverlaydError for other failures. */
 export async function tryReserve(
   published: PublishedPort,
-  { ips, relay, isTaken }: ReserveOptions,
+  { ips, proxy, isTaken }: ReserveOptions,
 ): Promise<Reservation | undefined> {
   const { protocol, port, hostIp } = published;
   let { hostPort } = published;
@@ -75,16 +75,16 @@ export async function tryReserve(
     try {
       const at = { ip, port: hostPort };
       const listener =
-        protocol === 'sctp' ? listenNowhere(at) : await relay.listen(protocol, at, { ips, port });
+        protocol === 'sctp' ? fakeListener(at) : await proxy.listen(protocol, at, { ips, port });
       listeners.push(listener);
       hostPort = listener.port;
     } catch (error) {
       const { code = '' } = error as NodeJS.ErrnoException;
       // The host has no IPv6.
-      if (hostIp === undefined && ip === '::' && ABSENT.has(code)) continue;
+      if (hostIp === undefined && ip === '::' && NO_SUCH_ADDRESS.has(code)) continue;
       await close();
       if (code === 'EADDRINUSE') return undefined;
-      throw refusal(formatHostPort(ip, hostPort), code, error);
+      throw bindError(formatHostPort(ip, hostPort), code, error);
     }
   }
   const reserved = { ...published, hostPort };
@@ -94,19 +94,19 @@ export async function tryReserve(
   return undefined;
 }
 
-const ABSENT: ReadonlySet<string> = new Set(['EADDRNOTAVAIL', 'EAFNOSUPPORT', 'EINVAL']);
+const NO_SUCH_ADDRESS: ReadonlySet<string> = new Set(['EADDRNOTAVAIL', 'EAFNOSUPPORT', 'EINVAL']);
 
-function refusal(place: string, code: string, cause: unknown): OverlaydError {
-  const said = (why: string, hint: string): OverlaydError =>
-    new OverlaydError('OVL_PORT_REFUSED', `Bind for ${place} failed: ${why}`, { hint, cause });
+function bindError(address: string, code: string, cause: unknown): OverlaydError {
+  const error = (why: string, hint: string): OverlaydError =>
+    new OverlaydError('OVL_PORT_REFUSED', `Bind for ${address} failed: ${why}`, { hint, cause });
   if (code === 'EACCES')
-    return said(
+    return error(
       'permission denied',
-      'overlayd needs CAP_NET_BIND_SERVICE for ports below 1024: install its unit anew ("npm run install-host"), or choose another port.',
+      'overlayd needs CAP_NET_BIND_SERVICE for ports below 1024: reinstall its systemd unit ("npm run install-host"), or choose another port.',
     );
-  if (ABSENT.has(code))
-    return said('cannot assign requested address', 'Publish the port on an address that this host has.');
+  if (NO_SUCH_ADDRESS.has(code))
+    return error('cannot assign requested address', 'Publish the port on an address that this host has.');
   if (code === 'EMFILE')
-    return said('too many open files', 'Publish fewer ports, or raise LimitNOFILE of overlayd.');
-  return said((cause as Error).message, 'The log of overlayd says more.');
+    return error('too many open files', 'Publish fewer ports, or raise LimitNOFILE of overlayd.');
+  return error((cause as Error).message, 'See the log of overlayd for details.');
 }

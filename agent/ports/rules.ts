@@ -1,35 +1,36 @@
 /**
- * The firewall's part of published ports: the kernel leads outside clients, and those of this host, straight to the container, which
- * sees their own addresses. Containers that use such a port appear with the host's: their answers would else go past the host.
+ * The iptables NAT rules of published ports. DNAT sends external clients (OVERLAYD-PORTS) and processes of this host
+ * (OVERLAYD-OWN) straight to the container, which sees their real addresses. Clients that are containers themselves
+ * also get SNAT (hairpin NAT, OVERLAYD-BACK); otherwise the replies would bypass the host and its reverse NAT.
  */
 import { formatHostPort, ipFamily, ipKind } from '../config/address.ts';
 import { HOST_LINK } from '../config/defaults.ts';
 import type { PublishedPort } from '../docker/driver/driver-store.ts';
 import type { Chain } from '../gateway/chains.ts';
 import { MESH_IPS } from './mesh-targets.ts';
-
-interface PublishedPlace {
-  readonly ips: readonly string[];
-  readonly published: readonly PublishedPort[];
-}
+import type { DnatTarget } from './mesh-targets.ts';
 
 const LOOPBACK = { 4: '127.0.0.0/8', 6: '::1/128' } as const;
 const HOST_BITS = { 4: 32, 6: 128 } as const;
 
-/** None for no port. `subnets`: of all containers on this host. `source`: its address for others. */
+/**
+ * Returns no chains if no port is published. `subnets` are those of all containers on this host, and `source` is the
+ * address that this host advertises.
+ */
 export function portChains(
   family: 4 | 6,
-  endpoints: readonly PublishedPlace[],
+  targets: readonly Omit<DnatTarget, 'id'>[],
   subnets: readonly string[],
   source: string,
 ): Chain[] {
-  const rules = endpoints.flatMap(({ ips, published }) => {
+  const rules = targets.flatMap(({ ips, published }) => {
     const ip = ips.find((each) => ipFamily(each) === family);
     return ip === undefined ? [] : published.flatMap((port) => ruleFor(family, ip, port));
   });
   if (rules.length === 0) return [];
-  // All hosts have the same address on the link. Containers elsewhere must know them apart, to answer the right one.
-  const isMesh = ipFamily(source) === family && endpoints.some(({ ips }) => ips.includes(MESH_IPS[family]));
+  // MASQUERADE would use the host link's address, which is the same on all hosts. A backend on another host needs a
+  // unique source address to reply to the right ingress host.
+  const isMesh = ipFamily(source) === family && targets.some(({ ips }) => ips.includes(MESH_IPS[family]));
   const toMesh = `-d ${MESH_IPS[family]}/${HOST_BITS[family]} -o ${HOST_LINK}`;
   return [
     {
@@ -42,7 +43,8 @@ export function portChains(
       table: 'nat',
       name: 'OVERLAYD-OWN',
       hook: 'OUTPUT',
-      // A packet from the loopback address cannot leave it: these clients are passed on by a listener.
+      // The kernel does not route packets with a loopback source to another interface, so the proxy handles these
+      // clients.
       rules: [`-d ${LOOPBACK[family]} -j RETURN`, '-m addrtype ! --dst-type LOCAL -j RETURN', ...rules],
     },
     {
@@ -67,6 +69,6 @@ function ruleFor(family: 4 | 6, ip: string, published: PublishedPort): string[] 
   const { protocol, hostIp, hostPort, port } = published;
   const isAny = hostIp === undefined || hostIp === '0.0.0.0' || hostIp === '::';
   const to = isAny ? '' : `-d ${hostIp}/${HOST_BITS[family]} `;
-  const place = port === 0 ? ip : formatHostPort(ip, port);
-  return [`${to}-p ${protocol} -m ${protocol} --dport ${hostPort} -j DNAT --to-destination ${place}`];
+  const target = port === 0 ? ip : formatHostPort(ip, port);
+  return [`${to}-p ${protocol} -m ${protocol} --dport ${hostPort} -j DNAT --to-destination ${target}`];
 }

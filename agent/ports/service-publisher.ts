@@ -1,11 +1,14 @@
-/** Opens and closes ports of services on all hosts, as users say; containers run on. */
+/**
+ * Implements `overlayd services publish` and `unpublish`, which open and close mesh ports without restarting
+ * containers.
+ */
 import { PROTOCOL_NUMBERS } from '../base/ip-protocols.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { KeptServicePorts } from './service-ports.ts';
 import { portKey } from './mesh-ports.ts';
 import type { MeshNetwork, MeshPort, ServicePort } from './mesh-ports.ts';
 import type { Publisher } from './publisher.ts';
-import { taken } from './reserve.ts';
+import { portTaken } from './reserve.ts';
 
 export interface ServicePublisherOptions {
   readonly networks: () => readonly MeshNetwork[];
@@ -16,7 +19,7 @@ export interface ServicePublisherOptions {
   readonly publisher: Pick<Publisher, 'share' | 'follow'>;
 }
 
-/** What users name a service by. */
+/** A service as the user names it. The network is needed only if several networks have the name. */
 export interface ServiceName {
   readonly name: string;
   readonly network?: string | undefined;
@@ -31,13 +34,13 @@ export class ServicePublisher {
     this.#options = options;
   }
 
-  /** Throws OverlaydError. Those before the one that it names are open then. */
+  /** Throws OverlaydError at the first port that fails. The ports before it stay open. */
   async publish(service: ServiceName, ports: readonly Port[]): Promise<void> {
     const name = service.name.toLowerCase();
     const network = this.#networkOf({ ...service, name });
     const [id = ''] = network.ids;
     for (const port of ports) {
-      this.#refuseStrangers(network, name, port);
+      this.#refuseIfTaken(network, name, port);
       const mapping = { ...port, hostPortEnd: port.hostPort };
       await this.#options.publisher.share(id, mapping, () => this.#record(id, name, port, false));
     }
@@ -85,8 +88,8 @@ export class ServicePublisher {
     if (found.length === 1) return found[0]!;
     if (found.length > 1) {
       const names = found.map((each) => `"${each.name}"`).join(' and ');
-      throw new OverlaydError('OVL_SERVICE_AMBIGUOUS', `"${name}" is a name on the networks ${names}`, {
-        hint: 'Say which with --network.',
+      throw new OverlaydError('OVL_SERVICE_AMBIGUOUS', `the name "${name}" exists on the networks ${names}`, {
+        hint: 'Choose one with --network.',
         exitCode: 2,
       });
     }
@@ -94,7 +97,7 @@ export class ServicePublisher {
       .othersWith(name)
       .filter((each) => network === undefined || each === network);
     if (other !== undefined) {
-      throw new OverlaydError('OVL_MESH', `network "${other}" of "${name}" opens no ports on all hosts`, {
+      throw new OverlaydError('OVL_MESH', `"${name}" is on network "${other}", which is not a mesh network`, {
         hint: 'Create a network with --opt mesh, and connect the containers to it ("docker network connect").',
       });
     }
@@ -104,16 +107,16 @@ export class ServicePublisher {
     });
   }
 
-  /** The port leads to other containers of the network already. */
-  #refuseStrangers(network: MeshNetwork, name: string, { protocol, hostPort }: Port): void {
+  /** Throws if the port is already forwarded to other containers of the same network. */
+  #refuseIfTaken(network: MeshNetwork, name: string, { protocol, hostPort }: Port): void {
     const there = this.#options.ports().get(portKey(protocol, hostPort));
     if (there?.network.name !== network.name) return;
     const own = network.endpoints.filter(({ names }) => names.includes(name)).flatMap(({ ips }) => ips);
-    const isOther = [...there.members.values()].some(({ ip }) => !own.includes(ip));
+    const isOther = [...there.backends.values()].some(({ ip }) => !own.includes(ip));
     const isNamedOther = network.services.some(
       (port) => port.name !== name && port.protocol === protocol && port.hostPort === hostPort,
     );
-    if (isOther || isNamedOther) throw taken({ hostPort });
+    if (isOther || isNamedOther) throw portTaken({ hostPort });
   }
 }
 
@@ -126,7 +129,7 @@ function notPublished(name: string, port: string): OverlaydError {
     'OVL_SERVICE_PORT',
     `port ${port} of "${name}" was not opened by "overlayd services publish"`,
     {
-      hint: 'Ports of "docker run -p" close with their containers. "overlayd services" lists all.',
+      hint: 'Ports of "docker run -p" close with their containers. "overlayd services" lists all published ports.',
       exitCode: 5,
     },
   );

@@ -1,11 +1,11 @@
-/** Passes on TCP connections: back-pressure, half-close and resets reach the other end. */
+/** The TCP proxy for published ports. It propagates back-pressure, half-close and resets to the other end. */
 import { connect, createServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
 import { ipFamily } from '../config/address.ts';
 import { targetIp } from './proxy.ts';
-import type { Listen, RelaySlots, Target } from './proxy.ts';
+import type { Listen, ProxySlots, Target } from './proxy.ts';
 
-/** A peer that is gone without a word is found by keep-alive; this ends what both sides have forgotten. */
+/** TCP keep-alive detects dead peers. This timeout closes connections that both peers have left idle for a day. */
 const IDLE_MS = 24 * 3_600_000;
 const KEEP_ALIVE_MS = 60_000;
 const OPTIONS = { allowHalfOpen: true, noDelay: true, keepAlive: true, keepAliveInitialDelay: KEEP_ALIVE_MS };
@@ -14,12 +14,12 @@ export const listenTcp: Listen = (at, target, slots) => {
   const family = ipFamily(at.ip);
   const open = new Set<Socket>();
   let { port } = target;
-  const server = createServer(OPTIONS, (client) => pass(client, { ...target, port }, family, slots, open));
+  const server = createServer(OPTIONS, (client) => forward(client, { ...target, port }, family, slots, open));
   return new Promise((resolve, reject) => {
     server.once('error', reject);
     server.listen({ host: at.ip, port: at.port, ipv6Only: family === 6 }, () => {
       server.off('error', reject);
-      // Of single connections that could not be accepted: too many open files.
+      // Later errors mean that one connection could not be accepted, usually for lack of file descriptors.
       server.on('error', () => slots.refuse());
       const own = (server.address() as AddressInfo).port;
       port ||= own;
@@ -35,7 +35,7 @@ export const listenTcp: Listen = (at, target, slots) => {
   });
 };
 
-function pass(client: Socket, target: Target, family: 4 | 6, slots: RelaySlots, open: Set<Socket>): void {
+function forward(client: Socket, target: Target, family: 4 | 6, slots: ProxySlots, open: Set<Socket>): void {
   if (!slots.take()) {
     client.on('error', () => undefined);
     reset(client);
@@ -52,7 +52,7 @@ function pass(client: Socket, target: Target, family: 4 | 6, slots: RelaySlots, 
     from.on('error', () => reset(to));
     from.on('close', () => {
       open.delete(from);
-      // Without an end it was cut off.
+      // A socket that closes without a FIN was aborted, so the other side is reset too.
       if (!from.readableEnded) reset(to);
       if (--left === 0) slots.free();
     });
@@ -61,7 +61,7 @@ function pass(client: Socket, target: Target, family: 4 | 6, slots: RelaySlots, 
 }
 
 function reset(socket: Socket): void {
-  // A connection that is not there yet would be waited for.
+  // `resetAndDestroy` would wait until a pending connection is established.
   if (socket.connecting) socket.destroy();
   else socket.resetAndDestroy();
 }

@@ -1,13 +1,13 @@
-/** Passes on datagrams: each client has a socket towards the container, until both are silent. */
+/** The UDP proxy for published ports. Each client gets its own socket to the container until the flow is idle. */
 import type { RemoteInfo, Socket } from 'node:dgram';
 import { ipFamily } from '../config/address.ts';
 import { numericSocket, sendDatagram } from '../io/numeric-socket.ts';
 import { targetIp } from './proxy.ts';
-import type { Listen, RelaySlots, Target } from './proxy.ts';
+import type { Listen, ProxySlots, Target } from './proxy.ts';
 
-/** As the kernel's connection tracking has it for flows in both directions. */
+/** The same timeout as the kernel's connection tracking uses for UDP flows with replies. */
 const IDLE_MS = 120_000;
-/** More than this waits for nobody: datagrams may be lost. */
+/** Datagrams are dropped while a socket's send queue is longer than this. */
 const QUEUE_MAX_BYTES = 1 << 20;
 
 interface Flow {
@@ -27,7 +27,7 @@ export const listenUdp: Listen = (at, target, slots) => {
       socket.removeAllListeners('error').on('error', () => undefined);
       const { port } = socket.address();
       const flows = new Flows(socket, { ...target, port: target.port || port }, family, slots);
-      socket.on('message', (bytes, client) => flows.pass(bytes, client));
+      socket.on('message', (bytes, client) => flows.forward(bytes, client));
       resolve({
         port,
         isOpen: () => true,
@@ -44,17 +44,17 @@ class Flows {
   readonly #listener: Socket;
   readonly #ip: string;
   readonly #port: number;
-  readonly #slots: RelaySlots;
+  readonly #slots: ProxySlots;
   readonly #flows = new Map<string, Flow>();
 
-  constructor(listener: Socket, target: Target, family: 4 | 6, slots: RelaySlots) {
+  constructor(listener: Socket, target: Target, family: 4 | 6, slots: ProxySlots) {
     this.#listener = listener;
     this.#ip = targetIp(target, family);
     this.#port = target.port;
     this.#slots = slots;
   }
 
-  pass(bytes: Uint8Array, client: RemoteInfo): void {
+  forward(bytes: Uint8Array, client: RemoteInfo): void {
     const key = `${client.address} ${client.port}`;
     const flow = this.#flows.get(key) ?? this.#open(key, client);
     if (flow === undefined) return;

@@ -1,4 +1,6 @@
-/** Containers whose published ports (`-p`) are closed, and why: Docker accepts the option on any network. */
+/**
+ * Finds the containers whose requested ports (`-p`) are not open, and the reason. Docker accepts `-p` on any network.
+ */
 import type { EndpointRecord } from '../docker/driver/driver-store.ts';
 import type { Cause } from '../gateway/causes.ts';
 import type { NamedContainer } from '../names/feature.ts';
@@ -26,7 +28,7 @@ export function unpublished({ endpoints, containers, network, whyClosed }: Unpub
     const own = all.filter(({ sandbox }) => sandbox === namespace);
     const wanting = own.filter(({ wantedPorts }) => wantedPorts !== undefined);
     const first = wanting.find(({ overlay }) => network(overlay)?.internal === false) ?? wanting[0];
-    // Another driver publishes them then.
+    // The container is also attached to a network of another driver, which may publish the ports.
     if (first?.wantedPorts === undefined || isElsewhere) return [];
     if (own.some(({ published }) => published !== undefined)) return [];
     const { name = first.overlay, internal = false } = network(first.overlay) ?? {};

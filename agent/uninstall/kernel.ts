@@ -3,7 +3,7 @@
  * nftables table.
  */
 import { reasonOf } from '../base/reason.ts';
-import { keepBypassRules } from '../gateway/bypass-rules.ts';
+import { syncBypassRules } from '../gateway/bypass-rules.ts';
 import { Firewall } from '../gateway/firewall.ts';
 import { IsolationTable } from '../gateway/isolation/table.ts';
 import { variantsWithOwnChains } from '../gateway/variants.ts';
@@ -50,7 +50,7 @@ export async function clearKernel(): Promise<string[]> {
   for (const { name } of taps) await attempt(`the interface ${name}`, () => removeLeftoverTap(name));
   for (const family of [4, 6] as const) {
     await attempt(`the IPv${family} policy routing of overlayd`, () =>
-      keepBypassRules(undefined, family, []),
+      syncBypassRules(undefined, family, []),
     );
     await attempt(`the IPv${family} firewall of overlayd`, () => removeChains(family));
   }
@@ -62,6 +62,6 @@ export async function clearKernel(): Promise<string[]> {
 async function removeChains(family: 4 | 6): Promise<void> {
   if (variantsWithOwnChains(family).length === 0) return;
   const firewall = new Firewall(family);
-  await firewall.keep([]);
+  await firewall.sync([]);
   if (firewall.leftover !== undefined) throw firewall.leftover.error;
 }

@@ -130,7 +130,7 @@ netnsTest('iptables that does not use nf_tables', ['iptables-legacy', 'ping', 's
   await scene.run('iptables', '-t', 'nat', '-F');
   await until('the cause is named', 20_000, async () => {
     const doctor = (await weak.client('doctor')).stdout.replaceAll(/\s+/g, ' ');
-    return /iptables-save failed: Cannot initialize: .*must be the one that uses nf_tables/.test(doctor);
+    return /iptables-save failed: Cannot initialize: .*Use the nf_tables variant/.test(doctor);
   });
 });
 

@@ -90,7 +90,7 @@ netnsTest('a host without IPv6 is a gateway for IPv4', ['ping', 'iptables', 'sys
   const [off, bare] = [testbed.addHost(), testbed.addHost()] as [Host, Host];
   await off.exec(['sysctl', '-qw', 'net.ipv6.conf.all.disable_ipv6=1']);
   daemons.push(off.startDaemon(), bare.startDaemon({ join: [], wrapper: withoutIp6tables(bare) }));
-  const reasons = [/IPv6 is switched off on this host/, /the program ip6tables-save is not installed/];
+  const reasons = [/IPv6 is disabled on this host/, /the program ip6tables-save is not installed/];
   for (const [index, daemon] of daemons.entries()) {
     const { host } = daemon;
     await allKnown(daemon, 1);

@@ -209,7 +209,7 @@ netnsTest('the number of rules does not grow with the number of hosts', ['nft'],
   enter(t, host);
   const facts = { dataPort: 4789, gossipPort: 7946, hasHostLink: true };
   const table = new IsolationTable();
-  const keep = (first: number, count: number): { isRewritten: boolean; wanted: string[] } => {
+  const sync = (first: number, count: number): { isRewritten: boolean; wanted: string[] } => {
     const hosts = Array.from({ length: count }, (_, i) => ({
       ip: `10.1.${(first + i) >> 8}.${(first + i) & 0xff}`,
       port: 7946,
@@ -222,13 +222,13 @@ netnsTest('the number of rules does not grow with the number of hosts', ['nft'],
       cluster_ports4: ports,
       cluster_ports6: none,
     };
-    return { isRewritten: table.keep(facts, elements), wanted: [...ports].sort() };
+    return { isRewritten: table.sync(facts, elements), wanted: [...ports].sort() };
   };
   const rules = (): Promise<string> => nft(host.namespace, 'list chain inet overlayd cluster_ports');
-  t.ok(keep(0, 1).isRewritten);
+  t.ok(sync(0, 1).isRewritten);
   const before = await rules();
   for (const first of [0, 2_000]) {
-    const { isRewritten, wanted } = keep(first, 5_000);
+    const { isRewritten, wanted } = sync(first, 5_000);
     t.notOk(isRewritten, 'only elements are added and removed');
     t.equal(table.closedPorts().sort().join(), wanted.join());
   }

@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
 import type { Test } from 'tap';
-import { RelaySlots } from '../../agent/ports/proxy.ts';
-import { RelayThread } from '../../agent/ports/proxy-thread.ts';
+import { ProxySlots } from '../../agent/ports/proxy.ts';
+import { ProxyThread } from '../../agent/ports/proxy-thread.ts';
 import type { Listen, Listener } from '../../agent/ports/proxy.ts';
 import { Reservations } from '../../agent/ports/reservations.ts';
 import { listenTcp } from '../../agent/ports/tcp-proxy.ts';
@@ -18,18 +18,18 @@ import { netnsTest } from './guard.ts';
 const [HERE, CONTAINER] = ['127.0.0.1', '127.0.0.2'];
 const MEBIBYTE = 1 << 20;
 
-interface Relay {
+interface TcpProxy {
   readonly listener: Listener;
-  readonly slots: RelaySlots;
+  readonly slots: ProxySlots;
   /** Both ends of a new connection. */
   readonly pair: () => Promise<{ client: Socket; server: Socket }>;
 }
 
-function listen(listener: Listen, port: number, slots = new RelaySlots()): Promise<Listener> {
+function listen(listener: Listen, port: number, slots = new ProxySlots()): Promise<Listener> {
   return listener({ ip: HERE, port: 0 }, { ips: [CONTAINER], port }, slots);
 }
 
-async function tcpRelay(t: Test, slots = new RelaySlots()): Promise<Relay> {
+async function tcpProxy(t: Test, slots = new ProxySlots()): Promise<TcpProxy> {
   const container = createServer({ allowHalfOpen: true }).listen(0, CONTAINER);
   t.teardown(() => container.close());
   await once(container, 'listening');
@@ -68,7 +68,7 @@ netnsTest('published ports: connections are passed on', [], async (t) => {
   enter(t, testbedFor(t).testbed.addHost());
 
   await t.test('half-close: an answer comes after the end of the question', async (sub) => {
-    const { pair, slots } = await tcpRelay(sub);
+    const { pair, slots } = await tcpProxy(sub);
     const { client, server } = await pair();
     client.end('question');
     sub.equal(await text(server), 'question');
@@ -79,7 +79,7 @@ netnsTest('published ports: connections are passed on', [], async (t) => {
   });
 
   await t.test('resets reach the other end', async (sub) => {
-    const { pair, slots } = await tcpRelay(sub);
+    const { pair, slots } = await tcpProxy(sub);
     for (const [from, to] of [
       ['client', 'server'],
       ['server', 'client'],
@@ -93,7 +93,7 @@ netnsTest('published ports: connections are passed on', [], async (t) => {
   });
 
   await t.test('who does not read stops who writes', async (sub) => {
-    const { pair } = await tcpRelay(sub);
+    const { pair } = await tcpProxy(sub);
     const { client, server } = await pair();
     server.pause();
     const block = Buffer.alloc(MEBIBYTE, 7);
@@ -127,7 +127,7 @@ netnsTest('published ports: connections are passed on', [], async (t) => {
   });
 
   await t.test('too many, and the end of a container', async (sub) => {
-    const { pair, slots, listener } = await tcpRelay(sub, new RelaySlots(new Uint32Array(2), 1));
+    const { pair, slots, listener } = await tcpProxy(sub, new ProxySlots(new Uint32Array(2), 1));
     const { client } = await pair();
     sub.equal(await failure(connect(listener.port, HERE)), 'ECONNRESET');
     sub.equal(slots.refused, 1);
@@ -145,12 +145,12 @@ netnsTest('published ports: datagrams are passed on', [], async (t) => {
   t.teardown(() => server.close());
   await new Promise<void>((resolve) => server.bind(0, CONTAINER, resolve));
   server.on('message', (bytes, { port, address }) => server.send(bytes, port, address));
-  const slots = new RelaySlots(new Uint32Array(2), 2);
-  const relay = await listen(listenUdp, server.address().port, slots);
+  const slots = new ProxySlots(new Uint32Array(2), 2);
+  const proxy = await listen(listenUdp, server.address().port, slots);
   const ask = async (bytes: Buffer): Promise<Buffer> => {
     const client = numericSocket(4);
     t.teardown(() => client.close());
-    client.send(bytes, relay.port, HERE);
+    client.send(bytes, proxy.port, HERE);
     const [answer] = (await once(client, 'message')) as [Buffer];
     return answer;
   };
@@ -162,20 +162,20 @@ netnsTest('published ports: datagrams are passed on', [], async (t) => {
   t.equal(slots.used, 2);
   const late = numericSocket(4);
   t.teardown(() => late.close());
-  late.send('three', relay.port, HERE);
+  late.send('three', proxy.port, HERE);
   await until('a third client is refused', 5_000, () => slots.refused === 1);
-  await relay.close();
+  await proxy.close();
   t.equal(slots.used, 0);
 });
 
 /** Says why port 80 is refused. */
 const PRIVILEGED = `(async () => {
-  const { RelayThread } = await import('${new URL('../../agent/ports/proxy-thread.js', import.meta.url).href}');
+  const { ProxyThread } = await import('${new URL('../../agent/ports/proxy-thread.js', import.meta.url).href}');
   const { Reservations } = await import('${new URL('../../agent/ports/reservations.js', import.meta.url).href}');
-  const relay = new RelayThread();
+  const proxy = new ProxyThread();
   const mapping = { protocol: 'tcp', port: 80, hostPort: 80, hostPortEnd: 80 };
-  await new Reservations(relay).open({ id: 'a', ips: [] }, [mapping]).catch((e) => console.log(e.message, e.hint));
-  await relay.close();
+  await new Reservations(proxy).open({ id: 'a', ips: [] }, [mapping]).catch((e) => console.log(e.message, e.hint));
+  await proxy.close();
 })()`;
 
 netnsTest('published ports: a port below 1024 without the right', ['setpriv'], async (t) => {
@@ -191,9 +191,9 @@ netnsTest('published ports: a port below 1024 without the right', ['setpriv'], a
 
 netnsTest('published ports: which port is taken', [], async (t) => {
   enter(t, testbedFor(t).testbed.addHost());
-  const relay = new RelayThread();
-  const ports = new Reservations(relay);
-  t.teardown(() => relay.close());
+  const proxy = new ProxyThread();
+  const ports = new Reservations(proxy);
+  t.teardown(() => proxy.close());
   const mapping = { protocol: 'tcp', port: 80, hostPort: 0, hostPortEnd: 0 } as const;
   const at = (hostPort: number, hostPortEnd = hostPort) => ({ ...mapping, hostPort, hostPortEnd });
   const [one, two, three] = ['one', 'two', 'three'].map((id) => ({ id, ips: [CONTAINER] }));
@@ -241,7 +241,7 @@ netnsTest('published ports: which port is taken', [], async (t) => {
   other.close();
   await ports.follow([{ ...three!, published: [...published] }]);
   t.same(ports.failuresOf(new Set(['three'])), [], 'it is taken as soon as it is free');
-  await relay.close();
+  await proxy.close();
   t.equal(await failure(connect(9000, HERE)), 'ECONNREFUSED');
   await ports.follow([{ ...three!, published: [...published] }]);
   t.equal(await failure(connect(9000, HERE)), 'ECONNRESET', 'a thread that ended is replaced');

@@ -14,7 +14,7 @@ import { isCertainlyDropped, matchExtension } from './probe.ts';
 import type { Action, Probe, Step } from './probe.ts';
 
 export interface Blocker {
-  /** Names the chain for a message. */
+  /** The name of the chain as it appears in a message. */
   readonly chain: string;
   readonly cure: string;
 }

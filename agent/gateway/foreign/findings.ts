@@ -22,7 +22,7 @@ import type { Link } from '../plan.ts';
 import { ForeignChains } from './chains.ts';
 import type { Blocker } from './chains.ts';
 
-/** The number of published ports that are followed through the chains. */
+/** At most this many published ports are traced through the chains. */
 const PORTS_MAX = 256;
 const NAMES_SHOWN = 8;
 
@@ -35,7 +35,10 @@ export interface ForwardedPort {
   readonly port: number;
 }
 
-/** `links`: working links of one address family. `own`: the address that this host advertises. Throws OverlaydError. */
+/**
+ * Reports firewall chains and routing rules that block outbound access. `links` are the working links of one address
+ * family, and `own` is the address that this host advertises. Throws OverlaydError.
+ */
 export function foreignFindings(links: readonly Link[], own: string): Finding[] {
   const [first] = links;
   if (first === undefined) return [];
@@ -48,7 +51,7 @@ export function foreignFindings(links: readonly Link[], own: string): Finding[] 
   return [...limited(routing), ...(uplink === undefined ? [] : outboundFindings(family, networks, uplink))];
 }
 
-/** Throws OverlaydError. */
+/** Reports the published ports whose packets another program's firewall chain drops. Throws OverlaydError. */
 export function blockedPortFindings(family: 4 | 6, ports: readonly ForwardedPort[], own: string): Finding[] {
   const from = ports.length > 0 && isForwarding(family) ? uplinkOf(family, own) : undefined;
   if (from === undefined) return [];
@@ -93,7 +96,7 @@ function outboundFindings(family: 4 | 6, links: readonly Link[], uplink: string)
     }));
 }
 
-/** Otherwise the doctor's own check of firewalld reports the missing zone. */
+/** Whether the host link is in a firewalld zone. If it is not, the doctor's own check of firewalld reports that. */
 function isInFirewalldZone(): boolean {
   return nftRules({ family: 'inet', table: 'firewalld' }).some(({ expressions }) =>
     expressions.some(({ data }) =>
@@ -117,7 +120,7 @@ function byBlocker(
   });
 }
 
-/** `rules`: those that come before the main table. `uplink` is undefined on a host that does not forward. */
+/** `rules` are the routing rules that precede the main table. `uplink` is undefined if IP forwarding is off. */
 function routingFinding(
   { family, subnet }: Link,
   own: string,

@@ -23,7 +23,7 @@ const HEADERS = {
   6: { protocol: 6, source: 8, destination: 24 },
 } as const;
 const [VERDICT_REGISTER, REGISTER_BYTES] = [0, 80];
-/** By NFT_CMP_…, for the sign of a comparison. */
+/** Indexed by the NFT_CMP_… operator. Each function takes the sign of the byte comparison. */
 const COMPARISONS: readonly ((sign: number) => boolean)[] = [
   (sign) => sign === 0,
   (sign) => sign !== 0,
@@ -124,7 +124,10 @@ class Machine {
     return this.#registers.slice(at, at + length);
   }
 
-  /** An expression without a target register changes the packet. `bytes` is undefined for an unknown value of unknown length. */
+  /**
+   * Writes a register. An expression without a target register modifies the packet and is ignored. `bytes` is undefined
+   * for an unknown value of unknown length.
+   */
   #store(register: number | undefined, bytes: Bytes | undefined): Match {
     if (register === undefined) return 'yes';
     const at = offsetOf(register);

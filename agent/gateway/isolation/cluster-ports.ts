@@ -17,7 +17,8 @@ export function portKey(ip: string, protocol: number, port: number): PortKey {
 }
 
 /**
- * `absent`: gossip addresses of hosts that may be down. Their data port, like that of a seed, is assumed to be the same as this host's.
+ * Returns the gossip and data ports of all other hosts. `absent` lists the gossip addresses of hosts that may be down.
+ * Their data port, like that of a seed, is assumed to be the same as this host's.
  */
 export function clusterPorts(
   members: readonly Pick<Member, 'addr' | 'meta'>[],
@@ -46,12 +47,12 @@ export function clusterPorts(
   return ports;
 }
 
-/** Keeps each port for a while after it has disappeared from the list. */
+/** Keeps each port blocked for five minutes after it has disappeared from the list. */
 export class HeldPorts {
   /** The time at which each port disappeared; undefined while it is listed. */
   readonly #goneMs: Map<PortKey, number | undefined>;
 
-  /** `inherited`: the ports that an earlier run has closed. */
+  /** `inherited` lists the ports that an earlier run has blocked. */
   constructor(inherited: Iterable<PortKey>) {
     this.#goneMs = new Map(Array.from(inherited, (key) => [key, undefined]));
   }

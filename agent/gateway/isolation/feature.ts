@@ -64,7 +64,7 @@ export class IsolationFeature implements Feature {
     this.#stopAudits = afterChange(
       () => watch.version + options.swim.version,
       () => this.refresh(),
-      { ...PACE, isPending: () => this.#failure !== undefined && watch.isTold },
+      { ...PACE, isPending: () => this.#failure !== undefined && watch.isSupported },
     );
     options.joined.onChange(() => this.refresh());
     this.refresh();
@@ -77,7 +77,7 @@ export class IsolationFeature implements Feature {
 
   /** Brings the table up to date. Never throws. */
   refresh(): void {
-    this.#attempt(() => this.#keep(listLinks()));
+    this.#attempt(() => this.#sync(listLinks()));
   }
 
   /** `networks`: all networks of Docker. */
@@ -85,7 +85,7 @@ export class IsolationFeature implements Feature {
     this.#attempt(() => {
       const links = listLinks();
       this.#bridges.setDockerNetworks(networks, links);
-      this.#keep(links);
+      this.#sync(links);
     });
   }
 
@@ -117,7 +117,7 @@ export class IsolationFeature implements Feature {
     if (options?.removeTaps === true) this.#remove();
   }
 
-  #keep(links: readonly Link[]): void {
+  #sync(links: readonly Link[]): void {
     const { running, swim, known, joined, log } = this.#options;
     const { dataPort, gossipPort } = running.now;
     const down = (this.#downHosts?.list() ?? []).map(({ addr }) => ({ ip: addr, port: gossipPort }));
@@ -125,7 +125,7 @@ export class IsolationFeature implements Feature {
     const ports = [
       ...this.#held.update(monotonicMs(), clusterPorts(otherMembers(swim), absent, running.now)),
     ];
-    const isWritten = this.#table.keep(
+    const isWritten = this.#table.sync(
       { dataPort, gossipPort, hasHostLink: links.some(({ name }) => name === HOST_LINK) },
       {
         overlay_interfaces: new Set([HOST_LINK, ...joined.list().flatMap(({ tap }) => tap ?? [])]),
@@ -157,7 +157,7 @@ export class IsolationFeature implements Feature {
     } catch (error) {
       const err = error as Error;
       if (this.#failure?.message !== err.message)
-        this.#options.log.warn({ err }, 'cannot keep containers away from the data and gossip ports');
+        this.#options.log.warn({ err }, 'cannot sync containers away from the data and gossip ports');
       this.#failure = err;
     }
   }

@@ -46,7 +46,7 @@ const [SOURCE_PORT, DESTINATION_PORT] = [0, 2];
 /** The number of the first four bytes of REGISTER among the 32-bit registers. */
 const REGISTER32 = 8;
 
-/** Chains come before those that jump to them. */
+/** Returns the chains in the order of creation: each chain comes before the chains that jump to it. */
 export function isolationChains({ dataPort, gossipPort, hasHostLink }: RuleFacts): NewChain[] {
   const drop = [expression('counter', []), verdict(NFT_VERDICT.drop)];
   const fromOverlay = [meta(META.iifname), lookup('overlay_interfaces')];

@@ -1,8 +1,9 @@
 /**
- * Keeps the nftables table `inet overlayd` in the kernel. The table outlives the daemon, and every change of it is atomic.
+ * Keeps the nftables table `inet overlayd` in the kernel. The table outlives the daemon, and every change to it is
+ * atomic.
  *
- * It is a table of its own because nftables sets match thousands of hosts in constant time, and because a drop in it holds whatever
- * Docker, ufw or firewalld accept in theirs.
+ * It is a separate table because nftables sets match thousands of hosts in constant time, and because a drop in it
+ * applies even if Docker, ufw or firewalld accept the packet in their tables.
  */
 import { bytesToIp, ipToBytes } from '../../../proto/address.ts';
 import { textOf, viewOf } from '../../io/netlink-query.ts';
@@ -67,20 +68,23 @@ interface Written {
 export class IsolationTable {
   #written: Written | undefined;
 
-  /** The ports that the table closes at present. */
+  /** Reads from the kernel which ports of other hosts the table blocks. */
   closedPorts(): PortKey[] {
     return [...readSet('cluster_ports4'), ...readSet('cluster_ports6')];
   }
 
-  /** Returns true if the whole table was written. Throws OverlaydError. */
-  keep(facts: RuleFacts, elements: Elements): boolean {
+  /**
+   * Updates the set elements, or rewrites the whole table if its rules differ. Returns true after a rewrite. Throws
+   * OverlaydError.
+   */
+  sync(facts: RuleFacts, elements: Elements): boolean {
     const generation = nftGeneration();
-    const there = this.#intactElements(JSON.stringify(facts), generation);
+    const actual = this.#intactElements(JSON.stringify(facts), generation);
     const changes = [
-      ...(there === undefined ? [...removal(), ...creation(isolationChains(facts))] : []),
-      ...SET_NAMES.flatMap((set) => elementChanges(set, there?.[set] ?? new Set(), elements[set])),
+      ...(actual === undefined ? [...removal(), ...creation(isolationChains(facts))] : []),
+      ...SET_NAMES.flatMap((set) => elementChanges(set, actual?.[set] ?? new Set(), elements[set])),
     ];
-    const kept = there === undefined ? undefined : this.#written?.structure;
+    const kept = actual === undefined ? undefined : this.#written?.structure;
     this.#written = undefined;
     nftCommit(changes);
     // A commit adds one to the generation, so any other value shows that another program has changed something as well.
@@ -91,7 +95,7 @@ export class IsolationTable {
       elements,
       generation: expected,
     };
-    return there === undefined;
+    return actual === undefined;
   }
 
   /** Throws OverlaydError. */
@@ -110,7 +114,10 @@ export class IsolationTable {
   }
 }
 
-/** Empty without rules. A dormant table has no chains here. */
+/**
+ * Returns a fingerprint of the table's chains and rules, or '' if it has no rules. The chains of a dormant table are
+ * not listed.
+ */
 function readStructure(): string {
   const rules = nftRules(TABLE).map(({ chain, handle, expressions }) => [
     chain,
@@ -146,7 +153,7 @@ function creation(chains: readonly NewChain[]): Uint8Array[] {
   return [nftChange('newTable', TABLE), ...sets, ...chains.flatMap((chain) => newChain(TABLE, chain))];
 }
 
-function elementChanges(set: SetName, there: ReadonlySet<string>, wanted: ReadonlySet<string>): Uint8Array[] {
+function elementChanges(set: SetName, actual: ReadonlySet<string>, desired: ReadonlySet<string>): Uint8Array[] {
   const changes = (kind: 'newElements' | 'deleteElements', elements: readonly string[]): Uint8Array[] =>
     Array.from({ length: Math.ceil(elements.length / ELEMENTS_PER_MESSAGE) }, (_, part) => {
       const keys = elements
@@ -155,8 +162,8 @@ function elementChanges(set: SetName, there: ReadonlySet<string>, wanted: Readon
       const list = keys.map((key) => nftNested(1, [nftValue(1, key)]));
       return nftChange(kind, TABLE, [nftText(2, set), nftNested(3, list)]);
     });
-  const gone = [...there].filter((element) => !wanted.has(element));
-  const added = [...wanted].filter((element) => !there.has(element));
+  const gone = [...actual].filter((element) => !desired.has(element));
+  const added = [...desired].filter((element) => !actual.has(element));
   return [...changes('deleteElements', gone), ...changes('newElements', added)];
 }
 

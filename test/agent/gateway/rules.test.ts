@@ -36,7 +36,7 @@ void t.test('where all stands, nothing is done', async (sub) => {
   sub.equal(repairsFor(saved(['-j OVERLAYD'], all), CHAINS), '');
 });
 
-void t.test('the jump comes right behind the rules of the user', async (sub) => {
+void t.test('the jump comes right after the rules of the user', async (sub) => {
   const bare = repairsFor(saved(DOCKER), CHAINS);
   sub.match(bare, /\*filter\n:OVERLAYD - \[0:0\]\n(-A OVERLAYD .*\n)+-I FORWARD 2 -j OVERLAYD\nCOMMIT/);
   sub.match(
@@ -69,7 +69,7 @@ void t.test('what is no rule is skipped', async (sub) => {
   sub.same([...rules.get('filter')!], [['INPUT', ['']]]);
 });
 
-void t.test('further chains stand beside ours, and go when nobody wants them', async (sub) => {
+void t.test('port chains are added beside the gateway chains, and removed when unused', async (sub) => {
   const port: Chain = {
     table: 'nat',
     name: 'OVERLAYD-PORTS',
@@ -81,7 +81,7 @@ void t.test('further chains stand beside ours, and go when nobody wants them', a
     table: 'filter',
     name: 'OVERLAYD-IN',
     hook: 'FORWARD',
-    behind: 'DOCKER-USER',
+    after: 'DOCKER-USER',
   } as const;
   const repairs = repairsFor(saved(['-j DOCKER-USER', '-j OVERLAYD'], all), [...CHAINS, port, first]);
   sub.match(

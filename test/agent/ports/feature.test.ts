@@ -38,9 +38,9 @@ function setUp(exits: readonly (4 | 6)[], hasHostLink: boolean, mesh: Partial<Po
       isRestoring: false,
       networks: [],
       ports: new Map(),
-      shares: () => false,
+      isMeshPort: () => false,
       follow: () => [],
-      places: () => [],
+      targets: () => [],
       choose: () => Promise.reject(new Error('no network has ports on all hosts')),
       ...mesh,
     },
@@ -132,7 +132,7 @@ void t.test('what else the doctor finds', async (sub) => {
     unlinked: [],
     mesh: [],
     unread: [],
-    obstacles: [],
+    blockingRules: [],
   };
   const fine = { ...none, isForwarding: true };
   sub.same(portsFindings(fine), []);
@@ -143,8 +143,8 @@ void t.test('what else the doctor finds', async (sub) => {
     isForwarding: false,
   };
   sub.match(portsFindings(all), [
-    { what: /not reserved.*: 80\/tcp is used by another program/ },
-    { what: /network "blue" do not lead to their containers: .* overlaps a route/, cure: OVERLAP.cure },
+    { what: /cannot bind.*: 80\/tcp is used by another program/ },
+    { what: /network "blue" do not reach their containers: .* overlaps a route/, cure: OVERLAP.cure },
     { severity: 'info', cure: /ip_forward=1/ },
   ]);
 });
@@ -165,17 +165,17 @@ void t.test('ports of all hosts: shown, and what is wrong with them', async (sub
   sub.same(feature.sharedPorts('new')?.sharing(shown), { everywhere: true, conflict: 'old' });
   sub.same(feature.sharedPorts('new')?.sharing({ ...shown, hostAddress: '192.0.2.1' }), {});
   sub.match(feature.sharedPorts('old')?.opened('db'), [{ hostPort: 5432, everywhere: true }]);
-  const obstacles = [{ port: '80/tcp', rule: '-A DOCKER-USER -j DROP', isForSome: false }];
+  const blockingRules = [{ port: '80/tcp', rule: '-A DOCKER-USER -j DROP', isForSomeClients: false }];
   const unread = [{ name: 'sealed', encrypted: true }];
   const facts = { unpublished: [], unreserved: [], unlinked: [], isForwarding: true };
   const unopened = ['8080/tcp is used by another program'];
-  sub.match(portsFindings({ ...facts, unopened, mesh: [...ports.values()], unread, obstacles }), [
+  sub.match(portsFindings({ ...facts, unopened, mesh: [...ports.values()], unread, blockingRules }), [
     { what: /^conflict: port 8080\/tcp is published on the networks "old" and "new"/ },
-    { what: /^port 5432\/tcp refuses clients: .* none runs/ },
-    { what: /^port 8080\/tcp refuses clients: .* none is healthy/ },
-    { what: /network "sealed" do not answer on this host: it has no keys/ },
-    { what: /firewall of this host keeps others from the published port 80\/tcp: -A DOCKER-USER -j DROP/ },
-    { what: /is not open on this one: 8080\/tcp is used by another program/ },
+    { what: /^port 5432\/tcp refuses clients: none of its backends .* is running/ },
+    { what: /^port 8080\/tcp refuses clients: none of its backends .* is healthy/ },
+    { what: /network "sealed" are not open on this host: the network is encrypted/ },
+    { what: /firewall rule of this host blocks external clients of the published port 80\/tcp: -A DOCKER-USER -j DROP/ },
+    { what: /cannot open a mesh port on this host: 8080\/tcp is used by another program/ },
   ]);
 });
 

@@ -1,14 +1,14 @@
 /** Which rules of the user keep clients from a published port. */
 import t from 'tap';
 import { readRules } from '../../../agent/gateway/chains.ts';
-import { obstacle } from '../../../agent/ports/blocking-rules.ts';
+import { findBlockingRule } from '../../../agent/ports/blocking-rules.ts';
 
 function found(rules: readonly string[], port = 8080): string | undefined {
   const lines = ['*filter', ':FORWARD DROP [0:0]', ':DOCKER-USER - [0:0]', ':office - [0:0]'];
   const jumps = ['-A FORWARD -j DOCKER-USER', '-A FORWARD -j OVERLAYD', '-A FORWARD -j DROP'];
   const saved = readRules([...lines, ...jumps, ...rules].join('\n'));
-  const { rule, isForSome } = obstacle(saved, 'tcp', port) ?? {};
-  return rule && `${isForSome === true ? 'some: ' : ''}${rule}`;
+  const { rule, isForSomeClients } = findBlockingRule(saved, 'tcp', port) ?? {};
+  return rule && `${isForSomeClients === true ? 'some: ' : ''}${rule}`;
 }
 
 void t.test('what comes before our rules, and concerns the port', async (sub) => {

@@ -26,18 +26,18 @@ function shown(networks: readonly MeshNetwork[]): Record<string, string> {
         key,
         {
           network: { name },
-          members,
-          rivals,
+          backends,
+          conflicts,
         },
       ]) => [
         key,
         [
           name,
           ...Array.from(
-            members.values(),
+            backends.values(),
             ({ ip, port, isServing }) => `${isServing ? '' : '!'}${ip}:${port}`,
           ),
-          ...Array.from(rivals, (rival) => `not ${rival}`),
+          ...Array.from(conflicts, (conflict) => `not ${conflict}`),
         ].join(' '),
       ],
     ),

@@ -3,7 +3,7 @@ import t from 'tap';
 import { Mesh } from '../../../agent/ports/mesh.ts';
 import type { MeshOptions } from '../../../agent/ports/mesh.ts';
 import type { MeshNetwork } from '../../../agent/ports/mesh-ports.ts';
-import type { MeshPlace } from '../../../agent/ports/mesh-targets.ts';
+import type { OpenMeshPort } from '../../../agent/ports/mesh-targets.ts';
 
 const http = { protocol: 'tcp', port: 80, hostPort: 8080, hostPortEnd: 8080 } as const;
 const blue = network('blue', 8080);
@@ -15,10 +15,10 @@ function network(name: string, hostPort: number): MeshNetwork {
   return { ids: new Set([name, `${name}-2`]), name, index: 1, families: [4], endpoints, services: [] };
 }
 
-function setUp(more: Partial<MeshOptions> = {}, kept: readonly MeshPlace[] = []) {
+function setUp(more: Partial<MeshOptions> = {}, kept: readonly OpenMeshPort[] = []) {
   const networks: MeshNetwork[] = [blue, red];
-  const written: (readonly MeshPlace[])[] = [];
-  const file = { read: () => kept, write: (ports: readonly MeshPlace[]) => void written.push(ports) };
+  const written: (readonly OpenMeshPort[])[] = [];
+  const file = { read: () => kept, write: (ports: readonly OpenMeshPort[]) => void written.push(ports) };
   const mesh = new Mesh({
     networks: () => networks,
     setPorts: () => [],
@@ -54,10 +54,10 @@ void t.test('a container gets the port that its network has, else a free one', a
 
 void t.test('which ports are those of all hosts', async (sub) => {
   const { mesh } = setUp();
-  sub.ok(mesh.shares('blue', { protocol: 'udp' }));
-  sub.notOk(mesh.shares('green', { protocol: 'udp' }), 'a network without the option');
-  sub.notOk(mesh.shares('blue', { protocol: 'tcp', hostIp: '192.0.2.1' }));
-  sub.notOk(mesh.shares('blue', { protocol: 'sctp' }));
+  sub.ok(mesh.isMeshPort('blue', { protocol: 'udp' }));
+  sub.notOk(mesh.isMeshPort('green', { protocol: 'udp' }), 'a network without the option');
+  sub.notOk(mesh.isMeshPort('blue', { protocol: 'tcp', hostIp: '192.0.2.1' }));
+  sub.notOk(mesh.isMeshPort('blue', { protocol: 'sctp' }));
 });
 
 void t.test('ports come and go, and those of the run before stay until the records are here', async (sub) => {
@@ -71,14 +71,14 @@ void t.test('ports come and go, and those of the run before stay until the recor
   networks.pop();
   sub.match(mesh.follow(), [{ hostPort: 8081 }]);
   sub.same(
-    mesh.places().flatMap(({ published }) => published.map(({ hostPort }) => hostPort)),
+    mesh.targets().flatMap(({ published }) => published.map(({ hostPort }) => hostPort)),
     [9000, 8080],
   );
 });
 
 void t.test('--ingress off', async (sub) => {
   const { mesh, changed } = setUp({ isIngress: false });
-  sub.same([changed, mesh.places()], [[], []]);
+  sub.same([changed, mesh.targets()], [[], []]);
   const refuse = () => Promise.reject(new Error('nothing is opened here'));
   sub.match(await mesh.choose('green', { ...http, hostPort: 81, hostPortEnd: 81 }, refuse), { hostPort: 81 });
   await sub.rejects(mesh.choose('red', http, refuse), { code: 'OVL_PORT_TAKEN' });

@@ -7,10 +7,10 @@ const SUBNETS = ['10.55.0.0/16', '10.56.0.0/16'];
 const web = { protocol: 'tcp', port: 80, hostPort: 8080 } as const;
 const rulesOf = (
   family: 4 | 6,
-  places: Parameters<typeof portChains>[1],
+  targets: Parameters<typeof portChains>[1],
   subnets: readonly string[],
 ): string[] =>
-  portChains(family, places, subnets, '192.0.2.1').flatMap(({ name, rules }) =>
+  portChains(family, targets, subnets, '192.0.2.1').flatMap(({ name, rules }) =>
     rules.map((rule) => `${name} ${rule}`),
   );
 
