@@ -113,7 +113,8 @@ function syncRoutes(
   source: string | undefined,
 ): void {
   const actual = new Set(hostLinkRoutes().filter((to) => parseCidr(to)?.cidr.family === family));
-  for (const to of subnets) if (!actual.delete(to)) addRoute(index, { to, via: LINK_ADDRESSES[family].router, source });
+  for (const to of subnets)
+    if (!actual.delete(to)) addRoute(index, { to, via: LINK_ADDRESSES[family].router, source });
   for (const to of actual) removeRoute(index, to);
 }
 

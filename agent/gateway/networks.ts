@@ -5,10 +5,9 @@
  * host is the gateway only while the address is vacant (core-wasm/tables/gateway-holder.ts), and has no route to the network otherwise.
  */
 import type { DriverStore } from '../docker/driver/driver-store.ts';
-import { isIdle, liveGateway } from '../docker/driver/idle-gateway.ts';
-import { gatewayOf, subnetOf } from '../docker/driver/subnets.ts';
+import { isIdle, liveGateway } from '../networks/reserved-gateway.ts';
 import type { NetworkDefinitions } from '../networks/definitions.ts';
-import { hostGatewayOf } from '../networks/host-gateway.ts';
+import { gatewayOf, hostGatewayOf, subnetOf } from '../networks/host-gateway.ts';
 import type { NetworkDefinition } from '../networks/interface.ts';
 import type { JoinedNetwork, JoinedNetworks } from '../networks/joined.ts';
 import { isMasqueraded } from '../networks/masquerade.ts';

@@ -13,7 +13,9 @@ const RESOLVERS = '/etc/resolv.conf';
 const ESTABLISHED = '01';
 
 /** Tests pass their own `read`. */
-export function remoteAddresses(read: (path: string) => string = (path) => readFileSync(path, 'utf8')): string[] {
+export function remoteAddresses(
+  read: (path: string) => string = (path) => readFileSync(path, 'utf8'),
+): string[] {
   const lines = (path: string): string[] => {
     try {
       return read(path).split('\n');

@@ -10,7 +10,7 @@ import type { Finding } from '../base/finding.ts';
 import { limited } from '../base/finding.ts';
 import { ipFamily } from '../config/address.ts';
 import type { EndpointRecord } from '../docker/driver/driver-store.ts';
-import { gatewayFor } from '../docker/driver/idle-gateway.ts';
+import { gatewayFor } from '../networks/reserved-gateway.ts';
 import type { Feature } from '../feature/feature.ts';
 import { close } from '../io/libc.ts';
 import { setSourceRoute } from '../io/source-route.ts';

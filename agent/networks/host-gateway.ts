@@ -65,3 +65,17 @@ export function checkHostGateway(
     exitCode: 2,
   });
 }
+
+export function subnetOf(
+  network: Pick<NetworkDefinition, 'subnet' | 'subnet6'>,
+  family: 4 | 6,
+): string | undefined {
+  return family === 4 ? network.subnet : network.subnet6;
+}
+
+export function gatewayOf(
+  network: { readonly gateway?: string | undefined; readonly gateway6?: string | undefined },
+  family: 4 | 6,
+): string | undefined {
+  return family === 4 ? network.gateway : network.gateway6;
+}

@@ -14,6 +14,7 @@ import type { Log } from '../base/log.ts';
 import { AttachmentFile } from './attachment-file.ts';
 import { ConfiguredNetworks } from './configured-networks.ts';
 import { NetworkDefinitions } from './definitions.ts';
+import { EgressTable } from './egress.ts';
 import { HostPorts } from './host-ports.ts';
 import type { KeptEndpoints, MacDescription, NetworkDefinition } from './interface.ts';
 import { JoinedNetworks } from './joined.ts';
@@ -49,6 +50,7 @@ export interface OpenNetworks {
   readonly joined: JoinedNetworks;
   readonly local: LocalNetworks;
   readonly configured: ConfiguredNetworks;
+  readonly egress: EgressTable;
   readonly networkd: Networkd;
   readonly guard: PortGuard;
   /** All but networkd. */
@@ -133,7 +135,16 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     guard.close();
     close();
   };
-  return { definitions, joined, local, configured, networkd, guard, close: closeAll };
+  return {
+    definitions,
+    joined,
+    local,
+    configured,
+    egress: new EgressTable(),
+    networkd,
+    guard,
+    close: closeAll,
+  };
 }
 
 /** Without encryption an encrypted network must not run at all. */

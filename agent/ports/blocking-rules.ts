@@ -37,7 +37,8 @@ export function findBlockingRule(
     const found = seen.has(next)
       ? undefined
       : findBlockingRule(rules, protocol, port, next, new Set([...seen, chain]));
-    if (found !== undefined) return { ...found, isForSomeClients: found.isForSomeClients || isForSomeClients };
+    if (found !== undefined)
+      return { ...found, isForSomeClients: found.isForSomeClients || isForSomeClients };
   }
   return undefined;
 }

@@ -35,7 +35,9 @@ export function publishCommand(context: CliContext): Command {
 }
 
 export function unpublishCommand(context: CliContext): Command {
-  return clientVerb('unpublish', 'close the mesh ports of a service', ['overlayd services unpublish web 8080:80'])
+  return clientVerb('unpublish', 'close the mesh ports of a service', [
+    'overlayd services unpublish web 8080:80',
+  ])
     .argument('<NAME>', 'name for which the ports were published')
     .argument('<PORT...>', 'the published mapping, or only its host port: 8080 or 8080/udp')
     .option('--network <NAME>', 'required if several networks have the name')
@@ -46,7 +48,12 @@ export function unpublishCommand(context: CliContext): Command {
       await withClient(options.socket, (client) =>
         client.ask(portsApi.unpublish, { parameters: { name }, body }),
       );
-      printPorts(context, options, ports, ({ hostPort, protocol }) => `port ${hostPort}/${protocol} is closed`);
+      printPorts(
+        context,
+        options,
+        ports,
+        ({ hostPort, protocol }) => `port ${hostPort}/${protocol} is closed`,
+      );
     });
 }
 

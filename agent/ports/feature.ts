@@ -216,7 +216,9 @@ export class PortsFeature implements Feature {
       unread: unread(),
       blockingRules,
     });
-    const reported = new Set(blockingRules.flatMap(({ port, isForSomeClients }) => (isForSomeClients ? [] : port)));
+    const reported = new Set(
+      blockingRules.flatMap(({ port, isForSomeClients }) => (isForSomeClients ? [] : port)),
+    );
     return [...found, ...this.#blockedPorts(4, reported), ...this.#blockedPorts(6, new Set())];
   }
 

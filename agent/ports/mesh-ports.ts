@@ -102,7 +102,8 @@ export function meshPorts(
 /** As with services, paused containers get the connections of a port that no other container serves. */
 function fallBackToPaused(backends: Map<string, MeshBackend>): void {
   if ([...backends.values()].some(({ isServing }) => isServing)) return;
-  for (const [key, member] of backends) if (member.isPaused) backends.set(key, { ...member, isServing: true });
+  for (const [key, member] of backends)
+    if (member.isPaused) backends.set(key, { ...member, isServing: true });
 }
 
 class MeshTable {

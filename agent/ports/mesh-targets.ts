@@ -73,10 +73,7 @@ export class MeshFile {
       replaceFile(this.#path, text);
       this.#written = text;
     } catch (error) {
-      this.#log.warn(
-        { error: (error as Error).message },
-        'cannot save the list of mesh ports',
-      );
+      this.#log.warn({ error: (error as Error).message }, 'cannot save the list of mesh ports');
     }
   }
 }

@@ -59,7 +59,8 @@ export class ProxyThread {
     worker.on('exit', () => {
       this.#worker = undefined;
       this.#counts.fill(0, 0, 1);
-      for (const [id, response] of this.#waiting) response({ id, code: '', message: 'the proxy thread has stopped' });
+      for (const [id, response] of this.#waiting)
+        response({ id, code: '', message: 'the proxy thread has stopped' });
       this.#waiting.clear();
     });
     return worker;

@@ -204,7 +204,9 @@ export class Publisher implements PortPublisher {
     ): T[] =>
       all.flatMap((port) => (its === 4 && mesh.isMeshPort(own.overlay, port) ? port : inFamily([port], its)));
     const left =
-      family === 6 && other !== undefined ? ports.filter((port) => !mesh.isMeshPort(other.overlay, port)) : ports;
+      family === 6 && other !== undefined
+        ? ports.filter((port) => !mesh.isMeshPort(other.overlay, port))
+        : ports;
     const wanted = share(withChosenPorts(left, endpoint), endpoint, family);
     try {
       this.#record(id, undefined, undefined);

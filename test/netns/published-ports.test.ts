@@ -235,14 +235,14 @@ netnsTest('published ports: which port is taken', [], async (t) => {
   t.teardown(() => other.close());
   await once(other, 'listening');
   const published = [{ protocol: 'tcp', port: 80, hostPort: 9000 }] as const;
-  await ports.follow([{ ...three!, published: [...published] }]);
+  await ports.sync([{ ...three!, published: [...published] }]);
   t.same(ports.failuresOf(new Set(['three'])), ['9000/tcp is used by another program']);
   t.equal(await failure(connect(8080, HERE)), 'ECONNREFUSED', 'what is not published any more is closed');
   other.close();
-  await ports.follow([{ ...three!, published: [...published] }]);
+  await ports.sync([{ ...three!, published: [...published] }]);
   t.same(ports.failuresOf(new Set(['three'])), [], 'it is taken as soon as it is free');
   await proxy.close();
   t.equal(await failure(connect(9000, HERE)), 'ECONNREFUSED');
-  await ports.follow([{ ...three!, published: [...published] }]);
+  await ports.sync([{ ...three!, published: [...published] }]);
   t.equal(await failure(connect(9000, HERE)), 'ECONNRESET', 'a thread that ended is replaced');
 });

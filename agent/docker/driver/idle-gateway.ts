@@ -3,12 +3,11 @@
  * network only where the host is the gateway (agent/gateway). Elsewhere a default route to it could replace a working one. A
  * label of the network tells all hosts.
  */
-import { hostGatewayOf, needsHostGateway } from '../../networks/host-gateway.ts';
-import type { NetworkDefinition } from '../../networks/interface.ts';
+import { needsHostGateway } from '../../networks/host-gateway.ts';
 import type { NetworkDetail } from '../../networks/schemas.ts';
 import type { NetworkRecord } from './driver-store.ts';
-import { gatewayOf } from './subnets.ts';
-import { BOTH_FAMILIES, RESERVED_GATEWAY_LABEL, isGatewayReserved } from '../../networks/reserved-gateway.ts';
+import { BOTH_FAMILIES, RESERVED_GATEWAY_LABEL, liveGateway } from '../../networks/reserved-gateway.ts';
+import type { Gateways } from '../../networks/reserved-gateway.ts';
 
 /** Value of the label: `true` for all families, `4` or `6` for one; empty if no gateway is idle. */
 export type Idle = string;
@@ -28,34 +27,6 @@ export function plannedIdle({ plan4, plan6 }: Pick<NetworkRecord, 'plan4' | 'pla
   if (isIdle4 && isIdle6) return BOTH_FAMILIES;
   if (isIdle4) return '4';
   return isIdle6 && plan6 !== undefined ? '6' : '';
-}
-
-/** A network as in the cluster's records, the configuration or the admin API. */
-interface Gateways {
-  readonly labels?: Readonly<Record<string, string>> | undefined;
-  readonly gateway?: string | undefined;
-  readonly gateway6?: string | undefined;
-}
-
-/** No user requested the gateway of this family. Some networks have none but ours. */
-export function isIdle(network: Gateways, family: 4 | 6): boolean {
-  return isGatewayReserved(network.labels ?? {}, family);
-}
-
-/** The gateway that a user requested. */
-export function liveGateway(network: Gateways, family: 4 | 6): string | undefined {
-  if (isIdle(network, family)) return undefined;
-  return gatewayOf(network, family);
-}
-
-/** Where containers send what is for outside; `exits`: the families by which their host leads there. */
-export function gatewayFor(
-  network: NetworkDefinition,
-  family: 4 | 6,
-  exits: readonly (4 | 6)[],
-): string | undefined {
-  if (network.internal) return undefined;
-  return exits.includes(family) ? hostGatewayOf(network, family) : liveGateway(network, family);
 }
 
 /** Removes the default gateway addresses, which macvlan networks in Docker do not use. */

@@ -24,7 +24,8 @@ import { propose } from './proposals.ts';
 import { refused } from './refused.ts';
 import { Reservations } from './reservations.ts';
 import type { Resolver } from './resolver.ts';
-import { addressOf, firstAddress, gatewayOf, lengthOf, subnetOf } from './subnets.ts';
+import { addressOf, firstAddress, lengthOf } from './subnets.ts';
+import { gatewayOf, subnetOf } from '../../networks/host-gateway.ts';
 
 export const ADDRESS_SPACES = {
   LocalDefaultAddressSpace: 'overlayd-local',

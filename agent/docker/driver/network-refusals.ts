@@ -4,8 +4,10 @@ import { guardOf } from '../../networks/guard-mode.ts';
 import {
   allowsHostGateway,
   checkHostGateway,
+  gatewayOf,
   hostGatewayOf,
   needsHostGateway,
+  subnetOf,
 } from '../../networks/host-gateway.ts';
 import type { NetworkDefinition } from '../../networks/interface.ts';
 import { isMasqueraded } from '../../networks/masquerade.ts';
@@ -13,8 +15,7 @@ import { isMesh } from '../../networks/mesh.ts';
 import { isRouted } from '../../networks/routed.ts';
 import type { DriverDeps } from './deps.ts';
 import type { NetworkRecord } from './driver-store.ts';
-import { isIdle } from './idle-gateway.ts';
-import { gatewayOf, subnetOf } from './subnets.ts';
+import { isIdle } from '../../networks/reserved-gateway.ts';
 
 /** Throws OverlaydError. */
 export function refuseUnroutable(record: NetworkRecord, name: string): void {

@@ -9,7 +9,7 @@ import type { PoolRecord } from './driver-store.ts';
 import { isDriver } from './deps.ts';
 import type { DriverDeps } from './deps.ts';
 import { refused } from './refused.ts';
-import { subnetOf } from './subnets.ts';
+import { subnetOf } from '../../networks/host-gateway.ts';
 
 /** Docker makes all requests for a network in a row. */
 const CREATION_MS = 60_000;

@@ -9,7 +9,8 @@
 import type { PoolRecord } from './driver-store.ts';
 import type { DriverDeps } from './deps.ts';
 import { refused } from './refused.ts';
-import { freeSubnet, subnetOf } from './subnets.ts';
+import { freeSubnet } from './subnets.ts';
+import { subnetOf } from '../../networks/host-gateway.ts';
 
 const KEPT_MAX = 64;
 /** Docker requests the gateway at once. Older pools without one were left by an interrupted request. */

@@ -13,7 +13,7 @@ import { driverLine } from '../command-line.ts';
 import { ipFamily } from '../../config/address.ts';
 import { OverlaydError } from '../../base/errors.ts';
 import { guardLabels, guardOf } from '../../networks/guard-mode.ts';
-import { allowsHostGateway, hostGatewayLabels } from '../../networks/host-gateway.ts';
+import { allowsHostGateway, hostGatewayLabels, subnetOf } from '../../networks/host-gateway.ts';
 import { isMasqueraded, masqueradeLabels } from '../../networks/masquerade.ts';
 import { isMesh, meshLabels } from '../../networks/mesh.ts';
 import { isRouted, routedLabels } from '../../networks/routed.ts';
@@ -27,7 +27,7 @@ import { hasOwnGateway, refuseDifferences, refuseUnroutable } from './network-re
 import { readName, readOptions } from './options.ts';
 import { canonical } from './pool-users.ts';
 import { refused } from './refused.ts';
-import { addressOf, firstAddress, freeSubnet, subnetOf } from './subnets.ts';
+import { addressOf, firstAddress, freeSubnet } from './subnets.ts';
 
 /** Docker stores the network milliseconds after our answer. */
 const LOOKS_MS = [1, 5, 20, 100, 500, 2000] as const;

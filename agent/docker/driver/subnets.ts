@@ -3,7 +3,6 @@ import ipaddr from 'ipaddr.js';
 import type { Rng } from '../../../proto/env.ts';
 import { cidrsOverlap } from '../../../proto/networks/cidr.ts';
 import { parseCidr } from '../../config/address.ts';
-import type { NetworkDefinition } from '../../networks/interface.ts';
 
 /** 10.64.0.0/16 to 10.255.0.0/16: apart from Docker's own subnets and the default network. */
 const FIRST_V4 = 64;
@@ -39,20 +38,6 @@ export function addressOf(cidr: string): string {
 
 export function lengthOf(cidr: string): number {
   return Number(cidr.split('/')[1] ?? Number.NaN);
-}
-
-export function subnetOf(
-  network: Pick<NetworkDefinition, 'subnet' | 'subnet6'>,
-  family: 4 | 6,
-): string | undefined {
-  return family === 4 ? network.subnet : network.subnet6;
-}
-
-export function gatewayOf(
-  network: { readonly gateway?: string | undefined; readonly gateway6?: string | undefined },
-  family: 4 | 6,
-): string | undefined {
-  return family === 4 ? network.gateway : network.gateway6;
 }
 
 function hex(value: number, digits: number): string {

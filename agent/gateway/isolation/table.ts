@@ -153,7 +153,11 @@ function creation(chains: readonly NewChain[]): Uint8Array[] {
   return [nftChange('newTable', TABLE), ...sets, ...chains.flatMap((chain) => newChain(TABLE, chain))];
 }
 
-function elementChanges(set: SetName, actual: ReadonlySet<string>, desired: ReadonlySet<string>): Uint8Array[] {
+function elementChanges(
+  set: SetName,
+  actual: ReadonlySet<string>,
+  desired: ReadonlySet<string>,
+): Uint8Array[] {
   const changes = (kind: 'newElements' | 'deleteElements', elements: readonly string[]): Uint8Array[] =>
     Array.from({ length: Math.ceil(elements.length / ELEMENTS_PER_MESSAGE) }, (_, part) => {
       const keys = elements

@@ -55,11 +55,7 @@ void t.test('nor is the host cut off from whom it talks to by its default route'
   const there = new Set(['10.1.0.0/16']);
   const remote = { ...NOTHING, remoteAddresses: () => ['10.1.5.5'] };
   sub.match(planGateways(networks, remote, new Set()).refused, [{ by: /10\.1\.5\.5/ }]);
-  sub.same(
-    idsOf(planGateways(networks, remote, there).links),
-    ['n1'],
-    'a container, where there is a link',
-  );
+  sub.same(idsOf(planGateways(networks, remote, there).links), ['n1'], 'a container, where there is a link');
   sub.same(
     idsOf(planGateways(networks, remote, new Set(), there).links),
     ['n1'],

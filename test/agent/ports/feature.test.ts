@@ -174,7 +174,9 @@ void t.test('ports of all hosts: shown, and what is wrong with them', async (sub
     { what: /^port 5432\/tcp refuses clients: none of its backends .* is running/ },
     { what: /^port 8080\/tcp refuses clients: none of its backends .* is healthy/ },
     { what: /network "sealed" are not open on this host: the network is encrypted/ },
-    { what: /firewall rule of this host blocks external clients of the published port 80\/tcp: -A DOCKER-USER -j DROP/ },
+    {
+      what: /firewall rule of this host blocks external clients of the published port 80\/tcp: -A DOCKER-USER -j DROP/,
+    },
     { what: /cannot open a mesh port on this host: 8080\/tcp is used by another program/ },
   ]);
 });

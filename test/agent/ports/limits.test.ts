@@ -61,7 +61,7 @@ void tap.test('a paused container gets connections only if no other one does', a
     [
       ...meshPorts(network(...endpoints))
         .get('1000/tcp')!
-        .members.values(),
+        .backends.values(),
     ].flatMap(({ ip, isServing }) => (isServing ? ip : []));
   const paused = endpoint('10.0.0.1', 1, { isServing: false, isPaused: true });
   t.strictSame(serving(paused, endpoint('10.0.0.2', 1)), ['10.0.0.2']);

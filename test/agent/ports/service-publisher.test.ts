@@ -54,7 +54,10 @@ void t.test('what cannot be, with the cure', async (sub) => {
       (error: Error & { hint?: string }) => `${error.message} (${error.hint})`,
     );
   sub.match(await refusal('web'), /on the networks "blue" and "red" .*--network/);
-  sub.match(await refusal('inner'), /^"inner" is on network "plain", which is not a mesh network .*--opt mesh/);
+  sub.match(
+    await refusal('inner'),
+    /^"inner" is on network "plain", which is not a mesh network .*--opt mesh/,
+  );
   sub.match(await refusal('nobody'), /^no running container has the name "nobody"/);
   const other = setUp([network('blue', ['web', 'db'])]).services.publish({ name: 'web' }, [
     { ...http, hostPort: 81 },
