@@ -12,6 +12,7 @@ import type { Unwatch } from '../base/signal.ts';
 import { isNameConflictOver } from './conflicts.ts';
 import type { JoinProblems } from './join-problems.ts';
 import type { Notices } from '../base/notices.ts';
+import { CoalescedTask } from '../base/serial-queue.ts';
 import { SharedAddresses } from './shared-addresses.ts';
 import { openGossipTransport, type GossipTransport } from './transport.ts';
 
@@ -63,8 +64,7 @@ export class GossipNode {
     this.state.handleDeadline(monotonicMs());
     this.touch();
   });
-  #settling = false;
-  #closed = false;
+  readonly #settling = new CoalescedTask(() => this.#settle());
 
   private constructor(options: GossipNodeOptions) {
     this.swim = options.swim;
@@ -119,13 +119,8 @@ export class GossipNode {
 
   /** Call after any command on `swim`; commands on the state do it themselves. Performs the resulting I/O. */
   touch(): void {
-    if (this.#settling || this.#closed) return;
-    this.#settling = true;
     // Deferred, so that a command given from inside a callback of the transport does not re-enter it.
-    setImmediate(() => {
-      this.#settling = false;
-      if (!this.#closed) this.#settle();
-    });
+    this.#settling.schedule();
   }
 
   /** Push/pull with each address; resolves to the error per address (undefined: joined). */
@@ -181,7 +176,7 @@ export class GossipNode {
   }
 
   async close(): Promise<void> {
-    this.#closed = true;
+    void this.#settling.close();
     this.#timer.stop();
     await this.#transport?.close();
   }

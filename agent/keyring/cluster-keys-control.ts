@@ -6,6 +6,7 @@ import { monotonicMs } from '../base/clock.ts';
 import { systemRng } from '../base/entropy.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { Log } from '../base/log.ts';
+import { CoalescedTask } from '../base/serial-queue.ts';
 import { sha256 } from '../crypto/aes-gcm.ts';
 import type { ClusterRingFile } from './cluster-ring-file.ts';
 import type { KeyringEntry } from './schemas.ts';
@@ -22,7 +23,7 @@ export class ClusterKeysControl {
   readonly #driver: ClusterKeysDriver;
   readonly #stop: () => void;
   #primary: string | undefined;
-  #soon: NodeJS.Immediate | undefined;
+  readonly #deferredRun = new CoalescedTask(() => this.#run());
   #isSaved = true;
   #isAdoptionFailing = false;
 
@@ -36,8 +37,7 @@ export class ClusterKeysControl {
 
   /** Deferred, because the enrolment protocol must not be entered from its own callbacks. */
   runSoon(): void {
-    clearImmediate(this.#soon);
-    this.#soon = setImmediate(() => this.#run());
+    this.#deferredRun.schedule();
   }
 
   #run(): void {
@@ -98,7 +98,7 @@ export class ClusterKeysControl {
 
   close(): void {
     this.#stop();
-    clearImmediate(this.#soon);
+    void this.#deferredRun.close();
   }
 
   /** A key that cannot be saved is used anyway: a host that loses it fetches it again. */

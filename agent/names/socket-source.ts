@@ -3,6 +3,7 @@
  * overlayd-names.socket starts (helper.ts). One question at a time; the helper ends when there is none for a while.
  */
 import { OverlaydError } from '../base/errors.ts';
+import { SerialQueue } from '../base/serial-queue.ts';
 import {
   AF_UNIX,
   SOCK_CLOEXEC,
@@ -30,7 +31,7 @@ export class SocketSource {
   readonly #path: string;
   #connection: { readonly fd: number; readonly stopWatching: () => void } | undefined;
   #onReadable: () => void = () => undefined;
-  #turn: Promise<unknown> = Promise.resolve();
+  readonly #queue = new SerialQueue();
   #idle: NodeJS.Timeout | undefined;
 
   constructor(path: string = HELPER_SOCKET) {
@@ -54,9 +55,7 @@ export class SocketSource {
   }
 
   #requestInTurn(request: string, count: number): Promise<readonly number[]> {
-    const response = this.#turn.then(() => this.#request(request, count));
-    this.#turn = response.catch(() => undefined);
-    return response;
+    return this.#queue.run(() => this.#request(request, count));
   }
 
   close(): void {

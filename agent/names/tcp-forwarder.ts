@@ -7,6 +7,7 @@
 import { Socket } from 'node:net';
 import { addAbortSignal } from 'node:stream';
 import { FrameReader, frame } from '../../proto/names/tcp-framing.ts';
+import { SerialQueue } from '../base/serial-queue.ts';
 import { close } from '../io/libc.ts';
 import { connectToDocker } from './namespace-sockets.ts';
 
@@ -15,7 +16,7 @@ const RESPONSE_MAX_BYTES = 0xffff;
 export class TcpForwarder {
   readonly #openSocket: () => Promise<number>;
   /** A container requests one socket at a time, so it cannot fill the helper's queue, which all containers share. */
-  #turn: Promise<unknown> = Promise.resolve();
+  readonly #queue = new SerialQueue();
 
   /** `openSocket` opens a TCP socket in the container's network namespace. */
   constructor(openSocket: () => Promise<number>) {
@@ -24,9 +25,7 @@ export class TcpForwarder {
 
   /** Rejects if Docker does not respond. */
   async forward(query: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
-    const connecting = this.#turn.then(() => this.#connect(signal));
-    this.#turn = connecting.catch(() => undefined);
-    const socket = await connecting;
+    const socket = await this.#queue.run(() => this.#connect(signal));
     socket.write(frame(query));
     const reader = new FrameReader(RESPONSE_MAX_BYTES);
     // Leaving the loop closes the socket.

@@ -19,6 +19,7 @@ import { asInformation } from '../base/journal-priority.ts';
 import { createLog } from '../base/log.ts';
 import { keepHeapCompact } from '../base/small-heap.ts';
 import type { ChangeableLog, Log } from '../base/log.ts';
+import { SerialQueue } from '../base/serial-queue.ts';
 import type { ServiceManager } from '../io/service-manager.ts';
 import type { Daemon, StartupReport } from './report-schema.ts';
 import { EXIT } from '../cli/context.ts';
@@ -153,7 +154,7 @@ function warn(daemon: Daemon, log: Log): void {
 
 /** SIGHUP: reads the configuration again and applies it as a whole or not at all. Reloads run one at a time. */
 function reloader(sources: Sources, daemon: Daemon, log: ChangeableLog, manager: ServiceManager): () => void {
-  let last = Promise.resolve();
+  const queue = new SerialQueue();
   const reload = async (): Promise<void> => {
     manager.reloading();
     let outcome: string;
@@ -176,7 +177,5 @@ function reloader(sources: Sources, daemon: Daemon, log: ChangeableLog, manager:
     manager.ready(outcome);
     writeReloadResult(sources.environment, outcome, log);
   };
-  return () => {
-    last = last.then(reload);
-  };
+  return () => void queue.run(reload);
 }

@@ -6,6 +6,7 @@ import type { LocalAddress, Machine } from '../config/underlay.ts';
 import { afterChange } from '../base/beat.ts';
 import type { Finding } from '../base/finding.ts';
 import type { Log } from '../base/log.ts';
+import { CoalescedTask, SerialQueue } from '../base/serial-queue.ts';
 
 /**
  * Keeps the announced address of this host valid while it runs: DHCP, a restart of a cloud machine or a recreated
@@ -64,9 +65,11 @@ export class HostAddress {
   readonly #backoff = new Backoff(BACKOFF_MS.min, BACKOFF_MS.max);
   readonly #unwatch: () => void;
   readonly #stopLooking: () => void;
-  #soon: NodeJS.Timeout | undefined;
   /** Serializes checks and changes. */
-  #last: Promise<void> = Promise.resolve();
+  readonly #queue = new SerialQueue();
+  readonly #comparison = new CoalescedTask(() => this.#attempt(() => this.#compare()), {
+    queue: this.#queue,
+  });
   /** Required addresses that this host currently lacks. */
   readonly #losses = new Map<string, Loss>();
   #mismatchSinceMs: number | undefined;
@@ -76,14 +79,14 @@ export class HostAddress {
 
   constructor(options: HostAddressOptions) {
     this.#options = options;
-    this.#unwatch = options.watch(() => this.#lookIn(SETTLE_MS));
+    this.#unwatch = options.watch(() => this.#comparison.schedule(SETTLE_MS));
     // A loss without a notification leaves this host alone, and is found then.
     const isInDoubt = (): boolean => options.isAlone() || this.#losses.size > 0;
     this.#stopLooking = afterChange(isInDoubt, () => void this.look(), {
       seconds: LOOK_SECONDS,
       isPending: isInDoubt,
     });
-    this.#lookIn(0);
+    this.#comparison.schedule(0);
   }
 
   /** A joining host reached us at this address. Announce it if we know no better one. */
@@ -92,20 +95,22 @@ export class HostAddress {
     if (this.#closed || !config().isAddrChosen.advertise || !isAlone() || !this.#backoff.take(now())) return;
     // Announce immediately, so that the reply contains it; the sockets follow shortly.
     this.#announce(ip, ', at which a joining host reached it');
-    void this.#queue(() => this.#options.bind(ip));
+    void this.#queue.run(() => this.#attempt(() => this.#options.bind(ip)));
   }
 
   /** Compares the announced address with those of this machine. */
   look(): Promise<void> {
-    return this.#queue(async () => {
-      const { advertiseAddr, dataPathAddr, isAddrChosen } = this.#options.config();
-      if (isAddrChosen.advertise) await this.#follow(advertiseAddr);
-      else {
-        await this.#check(advertiseAddr);
-        await this.#checkWay(advertiseAddr);
-      }
-      if (!isAddrChosen.dataPath && dataPathAddr !== advertiseAddr) await this.#check(dataPathAddr);
-    });
+    return this.#comparison.run();
+  }
+
+  async #compare(): Promise<void> {
+    const { advertiseAddr, dataPathAddr, isAddrChosen } = this.#options.config();
+    if (isAddrChosen.advertise) await this.#follow(advertiseAddr);
+    else {
+      await this.#check(advertiseAddr);
+      await this.#checkWay(advertiseAddr);
+    }
+    if (!isAddrChosen.dataPath && dataPathAddr !== advertiseAddr) await this.#check(dataPathAddr);
   }
 
   /** Problems that need the operator. */
@@ -121,35 +126,23 @@ export class HostAddress {
     this.#closed = true;
     this.#unwatch();
     this.#stopLooking();
-    clearTimeout(this.#soon);
-    await this.#last;
+    await this.#comparison.close();
   }
 
-  #lookIn(ms: number): void {
-    if (this.#soon !== undefined || this.#closed) return;
-    this.#soon = setTimeout(() => {
-      this.#soon = undefined;
-      void this.look();
-    }, ms);
-  }
-
-  #queue(work: () => Promise<void>): Promise<void> {
-    this.#last = this.#last.then(async () => {
-      if (this.#closed) return;
-      try {
-        await work();
-      } catch (err) {
-        this.#options.log.warn({ err }, 'cannot change the address of this host yet; retrying');
-      }
-    });
-    return this.#last;
+  async #attempt(work: () => Promise<void>): Promise<void> {
+    if (this.#closed) return;
+    try {
+      await work();
+    } catch (err) {
+      this.#options.log.warn({ err }, 'cannot change the address of this host yet; retrying');
+    }
   }
 
   /** A configured address is only checked and reported. */
   async #check(ip: string): Promise<void> {
     if ((await this.#presence(ip)) !== 'gone') this.#noteBack(ip);
     else if (this.#lostForMs(ip) >= GONE_MS) this.#report(ip);
-    else this.#lookIn(GONE_MS);
+    else this.#comparison.schedule(GONE_MS);
   }
 
   async #follow(ip: string): Promise<void> {
@@ -169,7 +162,7 @@ export class HostAddress {
     }
     const leftMs = (presence === 'gone' ? GONE_MS : DOWN_MS) - this.#lostForMs(ip);
     const next = better?.ip ?? this.#inItsPlace(ip);
-    if (leftMs > 0) this.#lookIn(leftMs);
+    if (leftMs > 0) this.#comparison.schedule(leftMs);
     else if (next === undefined) this.#report(ip);
     else await this.#move(next);
   }
@@ -200,7 +193,7 @@ export class HostAddress {
   }
 
   async #move(ip: string): Promise<void> {
-    if (!this.#backoff.take(this.#options.now())) return this.#lookIn(GONE_MS);
+    if (!this.#backoff.take(this.#options.now())) return this.#comparison.schedule(GONE_MS);
     await this.#options.bind(ip);
     this.#announce(ip);
   }
