@@ -29,12 +29,13 @@ import { ClusterFile } from '../store/cluster-file.ts';
 import { KnownPeers } from '../store/known-peers.ts';
 import { isRunning, membersAt } from '../gossip/member-query.ts';
 import type { LiveMember, QueryOptions } from '../gossip/member-query.ts';
-import { isSameMachine, machineOf, readOrigin, writeOrigin } from './origin-file.ts';
+import { ORIGIN_FILE, isSameMachine, machineOf } from './origin-file.ts';
 import type { Origin } from './origin-file.ts';
 import { OriginWatch } from './origin-watch.ts';
 import { PinFile } from '../identity/pin-file.ts';
 import { resolveSeeds } from '../gossip/seeds.ts';
-import { makeFolder, stateFolderError, syncFolder } from '../store/state-file.ts';
+import { makeFolder, stateFolderError, syncFolder } from '../store/disk.ts';
+import { StateFile } from '../store/state-file.ts';
 
 export interface IdentityParts {
   readonly config: Pick<RunConfig, 'stateDir' | 'nodeName' | 'advertiseAddr' | 'gossipPort' | 'join'>;
@@ -96,14 +97,14 @@ export function watchOriginal(
 /** Assigns the state to this machine. Throws OverlaydError. */
 function claimState({ config }: IdentityParts): void {
   const { stateDir, nodeName: node, advertiseAddr: ip, gossipPort: port } = config;
-  writeOrigin(stateDir, { node, addr: { ip, port }, machine: machineOf(stateDir) });
+  new StateFile(stateDir, ORIGIN_FILE).write({ node, addr: { ip, port }, machine: machineOf(stateDir) });
 }
 
 /** Sets a copy aside. Returns the original machine if the state seems to have been moved. Throws OverlaydError. */
 async function findOrigin(parts: IdentityParts): Promise<LiveMember | undefined> {
   const { config, log } = parts;
   const { stateDir, nodeName } = config;
-  const origin = readOrigin(stateDir);
+  const origin = new StateFile(stateDir, ORIGIN_FILE).peek();
   const names = origin === undefined ? await writersOf(stateDir, log) : [origin.node];
   const isRenamed = names.length > 0 && !names.includes(nodeName);
   const isMoved =

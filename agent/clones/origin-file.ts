@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import type { Address } from '../../proto/env.ts';
 import { ipToBytes } from '../../proto/address.ts';
-import { keepDurably, readState } from '../store/state-file.ts';
+import type { StateFormat } from '../store/state-file.ts';
 
 /** Each is absent if the machine does not provide it. */
 const machineSchema = z.object({
@@ -21,7 +21,6 @@ const machineSchema = z.object({
 export type Machine = z.infer<typeof machineSchema>;
 
 const fileSchema = z.object({
-  version: z.literal(1),
   node: z.string().min(1),
   ip: z.string().refine((ip) => ipToBytes(ip) !== undefined, 'is no IP address'),
   port: z.int().min(1).max(65_535),
@@ -35,21 +34,19 @@ export interface Origin {
   readonly machine: Machine;
 }
 
-const NAME = 'machine.json';
 const HARDWARE_FILES = ['/sys/class/dmi/id/product_uuid', '/sys/firmware/devicetree/base/serial-number'];
 const SYSTEM_FILES = ['/etc/machine-id'];
 
-/** undefined: written by an earlier version, or damaged. */
-export function readOrigin(stateDir: string): Origin | undefined {
-  const file = readState(join(stateDir, NAME), fileSchema, () => undefined);
-  return file && { node: file.node, addr: { ip: file.ip, port: file.port }, machine: file.machine };
-}
-
-/** Throws OverlaydError. */
-export function writeOrigin(stateDir: string, { node, addr, machine }: Origin): void {
-  const text = JSON.stringify({ version: 1, node, ...addr, machine });
-  keepDurably(join(stateDir, NAME), 'the origin of the state', text);
-}
+/** The file is missing if an earlier version wrote the directory. */
+export const ORIGIN_FILE: StateFormat<Origin | undefined> = {
+  name: 'machine.json',
+  subject: 'the origin of the state',
+  schema: fileSchema.transform(({ node, ip, port, machine }) => ({ node, addr: { ip, port }, machine })),
+  empty: undefined,
+  encode: ({ node, addr, machine }) => ({ node, ...addr, machine }),
+  writing: 'durable',
+  ifDamaged: 'ignore',
+};
 
 /** Describes this machine and its state folder. */
 export function machineOf(stateDir: string): Machine {

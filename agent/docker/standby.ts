@@ -7,7 +7,7 @@ import { existsSync, rmSync, symlinkSync } from 'node:fs';
 import { readlink, rename, symlink } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import type { Served } from '../io/unix-socket.ts';
-import { replaceFile } from '../store/state-file.ts';
+import { replaceFile } from '../store/disk.ts';
 import { OverlaydError, sentence } from '../base/errors.ts';
 import { DEFAULT_DOCKER_PLUGIN } from '../config/resolve.ts';
 

@@ -7,23 +7,21 @@ import { configuredId } from '../../proto/networks/resolve.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import { hasWayOut } from '../docker/driver/idle-gateway.ts';
 import { RangeFile } from '../ipam/range-file.ts';
-import { AttachmentFile } from '../networks/attachment-file.ts';
-import { NetworkFile } from '../networks/network-file.ts';
+import { ATTACHMENT_FILE } from '../networks/attachment-file.ts';
+import { StateFile } from '../store/state-file.ts';
+import { NETWORK_FILE } from '../networks/network-file.ts';
 import type { OwnNetwork, OwnRange } from './own-networks.ts';
 import { ownSubnets } from './own-networks.ts';
 
 type KeptNetwork = Omit<OwnNetwork, 'mtu' | 'persistent'>;
 
-/** Unreadable files are ignored here; the daemon reports them. */
-const NO_LOG = { error: (): void => undefined, warn: (): void => undefined };
-
 export function keptNetworks({
   networks,
   stateDir,
 }: Pick<RunConfig, 'networks' | 'stateDir'>): KeptNetwork[] {
-  const made = new NetworkFile(stateDir, NO_LOG).peek()?.made ?? [];
+  const made = new StateFile(stateDir, NETWORK_FILE).peek()?.made ?? [];
   const attached = new Map(
-    new AttachmentFile(stateDir, NO_LOG).read().map(({ network, tap }) => [network, tap]),
+    new StateFile(stateDir, ATTACHMENT_FILE).peek().map(({ network, tap }) => [network, tap]),
   );
   const configured = networks.map((network) => {
     // A network that was created at run time may have replaced the configured one of the same name.
@@ -58,7 +56,7 @@ function rangesOf(
     if (subnet === undefined) return [];
     const { block, family } = subnet;
     for (const id of ids) {
-      const holding = new RangeFile(stateDir, { id, family, subnet: block }, NO_LOG).peek()?.holding;
+      const holding = new RangeFile(stateDir, { id, family, subnet: block }).peek()?.holding;
       // This host has no part in the address pool under this ID.
       if (holding === undefined || holding.incarnation === 0) continue;
       const replicas = [...holding.replicas].map(([host, { allocation }]) => ({

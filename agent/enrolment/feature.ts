@@ -10,6 +10,7 @@ import { systemRng } from '../base/entropy.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { Finding } from '../base/finding.ts';
 import type { Log } from '../base/log.ts';
+import { CoalescedTask } from '../base/serial-queue.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import { verifier } from '../crypto/ed25519.ts';
 import { tunnelCrypto, tunnelKeyOfIdentity } from '../crypto/tunnel-crypto.ts';
@@ -19,7 +20,7 @@ import { NOT_READY } from '../gossip/readiness.ts';
 import type { HostIdentity } from '../identity/identity-file.ts';
 import type { KeyringFeature } from '../keyring/feature.ts';
 import type { GossipKeys } from '../keyring/gossip-keys.ts';
-import { ClusterFile } from '../store/cluster-file.ts';
+import { ClusterFile, damagedClusterFile } from '../store/cluster-file.ts';
 import { clusterRoutes } from './api.ts';
 import { ClusterControl } from './control.ts';
 import { EventLog } from './event-log.ts';
@@ -53,7 +54,7 @@ export class ClusterFeature implements Feature {
   readonly #invitations: Invitations;
   readonly #events: EventLog;
   readonly #timer = new DeadlineTimer(() => this.#run());
-  #soon: NodeJS.Immediate | undefined;
+  readonly #rearm = new CoalescedTask(() => this.#timer.arm(this.node.nextDeadline()));
   #token: string | undefined;
   #isStopped = false;
   #hasFounded = false;
@@ -166,7 +167,7 @@ export class ClusterFeature implements Feature {
   close(): void {
     this.#isStopped = true;
     this.#timer.stop();
-    clearImmediate(this.#soon);
+    void this.#rearm.close();
   }
 
   #openNode(saved: SavedCluster | undefined): EnrolmentNode {
@@ -191,7 +192,7 @@ export class ClusterFeature implements Feature {
         onWake: () => this.#wake(),
       });
     } catch (error) {
-      throw error instanceof WireError ? this.#file.damaged() : error;
+      throw error instanceof WireError ? damagedClusterFile(this.#file.path) : error;
     }
   }
 
@@ -211,11 +212,7 @@ export class ClusterFeature implements Feature {
 
   #wake(): void {
     this.#options.gossip.touch();
-    if (this.#isStopped) return;
-    this.#soon ??= setImmediate(() => {
-      this.#soon = undefined;
-      this.#timer.arm(this.node.nextDeadline());
-    });
+    if (!this.#isStopped) this.#rearm.schedule();
   }
 
   #run(): void {

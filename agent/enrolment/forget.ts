@@ -6,7 +6,7 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { ClusterFile } from '../store/cluster-file.ts';
-import { stateFolderError, syncFolder } from '../store/state-file.ts';
+import { stateFolderError, syncFolder } from '../store/disk.ts';
 
 const FILES = [
   'identity',

@@ -13,7 +13,9 @@ import type { RunConfig } from '../config/run-config.ts';
 import { staticPeersOf } from '../config/static-peers.ts';
 import type { Dataplane } from '../dataplane/dataplane.ts';
 import type { Feature, ReloadStep } from '../feature/feature.ts';
-import { EndpointFile } from './endpoint-file.ts';
+import { ENDPOINT_FILE } from './endpoint-file.ts';
+import type { EndpointFile } from './endpoint-file.ts';
+import { StateFile } from '../store/state-file.ts';
 import { forwardingMetrics } from './metrics.ts';
 import { Reconciler } from './reconciler.ts';
 
@@ -43,7 +45,7 @@ export class Forwarding implements Feature {
 
   constructor({ config, state, records, dataplane, notices, log }: ForwardingOptions) {
     this.#taps = dataplane.taps;
-    this.#file = new EndpointFile(config.stateDir, log);
+    this.#file = new StateFile(config.stateDir, ENDPOINT_FILE, log);
     this.#restored = this.#file.read();
     const options = {
       self: config.nodeName,
@@ -92,6 +94,6 @@ export class Forwarding implements Feature {
   }
 
   #save(): void {
-    this.#isSaveDue = this.#restored !== undefined || !this.#file.write(this.reconciler.announced());
+    this.#isSaveDue = this.#restored !== undefined || !this.#file.write([...this.reconciler.announced()]);
   }
 }

@@ -5,7 +5,7 @@ import type { KeyPair } from '../../proto/tunnel/crypto.ts';
 import { SEED_BYTES, newSeed, ready, signerOf } from '../crypto/ed25519.ts';
 import { tunnelKeysOfIdentity } from '../crypto/tunnel-crypto.ts';
 import { OverlaydError } from '../base/errors.ts';
-import { makeFolder, readIfAny, stateFolderError, syncFolder, writeDurably } from '../store/state-file.ts';
+import { makeFolder, readIfAny, stateFolderError, syncFolder, writeDurably } from '../store/disk.ts';
 
 /**
  * This host's identity: an Ed25519 seed in `<state-dir>/identity`, mode 0600, created at the first start.

@@ -1,59 +1,43 @@
-import { mkdirSync } from 'node:fs';
-import { join } from 'node:path';
+/** `revocations.json`: the signed revocations. With it, a host that starts while all others are down still refuses a revoked host. */
 import { z } from 'zod';
 import type { SavedRevocation } from '../../proto/state/trust/revocations.ts';
 import type { Log } from '../base/log.ts';
-import { readOrPutAside, replaceFileDurably, stateFolderError } from '../store/state-file.ts';
+import { StateFile, listUnder } from '../store/state-file.ts';
+import type { StateFormat } from '../store/state-file.ts';
 
-/**
- * Signed revocations, kept over a restart, so that a host that starts while all others are down does not accept a
- * revoked one.
- *
- * A damaged file is logged and moved aside; other hosts send their revocations again.
- */
-const fileSchema = z.object({
-  version: z.literal(1),
-  words: z.array(z.object({ word: z.base64(), takenMs: z.number().min(0) })).max(65_536),
-});
+const revocationSchema = z
+  .object({ word: z.base64(), takenMs: z.number().min(0) })
+  .transform(({ word, takenMs }) => ({ bytes: new Uint8Array(Buffer.from(word, 'base64')), takenMs }));
+
+const REVOCATION_FILE: StateFormat<readonly SavedRevocation[]> = {
+  name: 'revocations.json',
+  subject: 'the list of revoked hosts',
+  ...listUnder('words', z.array(revocationSchema).max(65_536)),
+  encode: (saved) => ({
+    words: saved.map(({ bytes, takenMs }) => ({ word: Buffer.from(bytes).toString('base64'), takenMs })),
+  }),
+  writing: 'durable',
+  ifDamaged: 'set-aside',
+  consequence: 'it will be fetched from other hosts',
+};
 
 export class RevocationFile {
-  readonly #path: string;
-  readonly #log: Log;
-  #written: number | undefined;
+  readonly #file: StateFile<readonly SavedRevocation[]>;
+  #writtenVersion: number | undefined;
 
   constructor(stateDir: string, log: Log) {
-    mkdirSync(stateDir, { recursive: true, mode: 0o700 });
-    this.#path = join(stateDir, 'revocations.json');
-    this.#log = log;
+    this.#file = new StateFile(stateDir, REVOCATION_FILE, log);
   }
 
-  read(): SavedRevocation[] {
-    const file = readOrPutAside(this.#path, fileSchema, ({ message }, aside) =>
-      this.#log.error(
-        { error: message },
-        `the list of revoked hosts could not be read and was moved to ${aside}; it will be fetched from other hosts`,
-      ),
-    );
-    const words = file?.words ?? [];
-    return words.map(({ word, takenMs }) => ({
-      bytes: new Uint8Array(Buffer.from(word, 'base64')),
-      takenMs,
-    }));
+  read(): readonly SavedRevocation[] {
+    return this.#file.read();
   }
 
-  /** Writes the file if `version` changed, and syncs it to disk. Throws OverlaydError. */
+  /** Writes the file if `version` has changed. It is not created while there is no revocation. Throws OverlaydError. */
   write(version: number, saved: () => readonly SavedRevocation[]): void {
-    if (version === this.#written) return;
-    const words = saved().map(({ bytes, takenMs }) => {
-      return { word: Buffer.from(bytes).toString('base64'), takenMs };
-    });
-    try {
-      // Without revocations no file is created.
-      if (words.length > 0 || this.#written !== undefined)
-        replaceFileDurably(this.#path, JSON.stringify({ version: 1, words }));
-      this.#written = version;
-    } catch (cause) {
-      throw stateFolderError(`revocations in ${this.#path}`, cause);
-    }
+    if (version === this.#writtenVersion) return;
+    const revocations = saved();
+    if (revocations.length > 0 || this.#writtenVersion !== undefined) this.#file.write(revocations);
+    this.#writtenVersion = version;
   }
 }

@@ -300,8 +300,16 @@ export class NetworkPool {
     state.delete(now, 0, TABLE.range, options.pool);
     for (const name of this.pool.answered)
       state.delete(now, 0, TABLE.rangeReplica, fromHex(holding.replicaKeyHex(name)));
-    if (isGone || (!holding.hasAllocation && this.reclaimed.size === 0)) this.#file.remove();
+    if (isGone || (!holding.hasAllocation && this.reclaimed.size === 0)) this.#removeFile();
     for (const wake of this.#waiters) wake();
+  }
+
+  #removeFile(): void {
+    try {
+      this.#file.remove();
+    } catch (err) {
+      this.#deps.log.warn({ err }, 'the file with the address ranges of a network could not be removed');
+    }
   }
 }
 

@@ -17,7 +17,9 @@ import type { Log } from '../base/log.ts';
 import { readKeyringFile } from '../config/keyring-file.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import { aesGcm, hkdf, sha256 } from '../crypto/aes-gcm.ts';
-import { ClusterRingFile } from './cluster-ring-file.ts';
+import { CLUSTER_RING_FILE } from './cluster-ring-file.ts';
+import type { ClusterRingFile } from './cluster-ring-file.ts';
+import { StateFile } from '../store/state-file.ts';
 import { RingFile } from './ring-file.ts';
 
 /** The keys of the operator's file, those kept from the last run, and the rotation that manages both. */
@@ -42,7 +44,7 @@ export class GossipKeys {
   constructor(config: RunConfig, log: Log, cluster?: 'closed' | 'adopting') {
     this.#config = config;
     this.#log = log;
-    this.clusterFile = new ClusterRingFile(config.stateDir, log);
+    this.clusterFile = new StateFile(config.stateDir, CLUSTER_RING_FILE, log);
     const saved = cluster && this.clusterFile.read();
     this.#operator = cluster === 'closed' || saved !== undefined ? undefined : openOperatorKeys(config, log);
     const mode = (): SealingMode => this.#mode();

@@ -1,9 +1,7 @@
-/** Saves this host's TAPs for whole networks over a restart. */
-import { dirname, join } from 'node:path';
-import { mkdirSync } from 'node:fs';
+/** `attached.json`: the networks that have a TAP on this host, so that a restart opens the same TAPs again. */
 import { z } from 'zod';
-import { readState, replaceFile, stateFolderError } from '../store/state-file.ts';
-import type { Log } from '../base/log.ts';
+import { listUnder } from '../store/state-file.ts';
+import type { StateFile, StateFormat } from '../store/state-file.ts';
 
 const attachmentSchema = z.object({
   network: z.string().regex(/^[0-9a-f]{32}$/),
@@ -12,32 +10,13 @@ const attachmentSchema = z.object({
 });
 /** A TAP for a whole network, to which containers are attached (macvlan). */
 export type Attachment = z.infer<typeof attachmentSchema>;
-const fileSchema = z.object({ version: z.literal(1), attached: z.array(attachmentSchema).max(1024) });
 
-export class AttachmentFile {
-  readonly #path: string;
-  readonly #log: Pick<Log, 'error'>;
+export const ATTACHMENT_FILE: StateFormat<readonly Attachment[]> = {
+  name: 'attached.json',
+  subject: 'the list of attached networks',
+  ...listUnder('attached', z.array(attachmentSchema).max(1024)),
+  writing: 'required',
+  ifDamaged: 'ignore',
+};
 
-  constructor(stateDir: string, log: Pick<Log, 'error'>) {
-    this.#path = join(stateDir, 'attached.json');
-    this.#log = log;
-  }
-
-  read(): readonly Attachment[] {
-    const path = this.#path;
-    const file = readState(path, fileSchema, ({ message }) =>
-      this.#log.error({ path, error: message }, 'cannot read a file in the state directory'),
-    );
-    return file?.attached ?? [];
-  }
-
-  /** Throws OverlaydError. */
-  write(attached: readonly Attachment[]): void {
-    try {
-      mkdirSync(dirname(this.#path), { recursive: true, mode: 0o700 });
-      replaceFile(this.#path, JSON.stringify({ version: 1, attached }));
-    } catch (cause) {
-      throw stateFolderError(`this host's network attachments in ${this.#path}`, cause);
-    }
-  }
-}
+export type AttachmentFile = StateFile<readonly Attachment[]>;

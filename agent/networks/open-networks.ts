@@ -11,7 +11,8 @@ import type { Dataplane } from '../dataplane/dataplane.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { DescriptorStore } from '../io/descriptor-store.ts';
 import type { Log } from '../base/log.ts';
-import { AttachmentFile } from './attachment-file.ts';
+import { ATTACHMENT_FILE } from './attachment-file.ts';
+import { StateFile } from '../store/state-file.ts';
 import { ConfiguredNetworks } from './configured-networks.ts';
 import { NetworkDefinitions } from './definitions.ts';
 import { EgressTable } from './egress.ts';
@@ -19,7 +20,7 @@ import { HostPorts } from './host-ports.ts';
 import type { KeptEndpoints, MacDescription, NetworkDefinition } from './interface.ts';
 import { JoinedNetworks } from './joined.ts';
 import { LocalNetworks } from './local-networks.ts';
-import { NetworkFile } from './network-file.ts';
+import { NETWORK_FILE } from './network-file.ts';
 import { Networkd } from './networkd.ts';
 import { PortGuard } from './port-guard.ts';
 
@@ -71,7 +72,7 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
         return parts.keys.isEncrypted;
       },
     },
-    file: new NetworkFile(config.stateDir, log),
+    file: new StateFile(config.stateDir, NETWORK_FILE, log),
     isEncryptedByDefault: () => parts.cluster.isEncryptedByDefault(),
     isIngress: config.isIngress,
     isAway: (host) => swim.member(host)?.state === 'dead',
@@ -98,7 +99,7 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
   const local = new LocalNetworks({
     definitions,
     joined,
-    attachmentFile: new AttachmentFile(config.stateDir, log),
+    attachmentFile: new StateFile(config.stateDir, ATTACHMENT_FILE, log),
     kept: parts.kept,
     ports,
     dataplane,

@@ -19,7 +19,9 @@ import type { Log } from '../base/log.ts';
 import type { Feature } from '../feature/feature.ts';
 import type { Gossip } from '../gossip/gossip.ts';
 import { otherMembers } from '../gossip/members.ts';
-import { RosterFile } from '../store/roster-file.ts';
+import { ROSTER_FILE } from '../store/roster-file.ts';
+import type { RosterFile } from '../store/roster-file.ts';
+import { StateFile } from '../store/state-file.ts';
 import type { RosterEntry } from '../store/roster-file.ts';
 
 /** Time after the start in which the hosts of the previous run can be found again, before they count as down. */
@@ -56,7 +58,7 @@ export function openDownHosts(
   gossip: Gossip,
   log: Log,
 ): DownHosts {
-  const file = new RosterFile(stateDir, log);
+  const file = new StateFile(stateDir, ROSTER_FILE, log);
   return new DownHosts({
     swim: gossip.swim,
     identities,

@@ -1,12 +1,11 @@
-import { mkdirSync } from 'node:fs';
-import { join } from 'node:path';
 import { z } from 'zod';
 import { dropOldest } from '../../proto/maps.ts';
 import { ipFamily } from '../config/address.ts';
 import type { NetworkConfig, RunConfig } from '../config/run-config.ts';
 import { SEAL_BYTES, vxlanOverhead } from '../config/underlay.ts';
 import type { Log } from '../base/log.ts';
-import { readState, replaceFile } from '../store/state-file.ts';
+import { StateFile } from '../store/state-file.ts';
+import type { StateFormat } from '../store/state-file.ts';
 
 /**
  * Sets the MTU of each network's TAPs, and so of its containers: the configured value, or less if no path to any host
@@ -29,12 +28,19 @@ const REMEMBERED_MAX = 256;
 /** Configured networks are saved by TAP name, others by id, which is longer than any interface name. */
 const ID = /^[0-9a-f]{32}$/;
 
-const fileSchema = z.object({
-  version: z.literal(1),
-  taps: z
-    .record(z.string(), z.int().min(68).max(65_535))
-    .refine((taps) => Object.keys(taps).length <= 65_536),
-});
+const mtusSchema = z
+  .record(z.string(), z.int().min(68).max(65_535))
+  .refine((taps) => Object.keys(taps).length <= 65_536);
+
+const MTU_FILE: StateFormat<{ taps: Record<string, number> }> = {
+  name: 'tap-mtus.json',
+  subject: 'the MTUs of the TAPs',
+  schema: z.object({ taps: mtusSchema }),
+  empty: { taps: {} },
+  writing: 'best-effort',
+  ifDamaged: 'ignore',
+  consequence: 'they will be discovered again',
+};
 
 export interface TapMtusOptions {
   /** Configured networks; their index is their position. */
@@ -75,7 +81,7 @@ interface Taps {
 
 export class TapMtus {
   readonly #options: TapMtusOptions;
-  readonly #path: string;
+  readonly #file: StateFile<{ taps: Record<string, number> }>;
   /** By the network's index in the data path. */
   readonly #taps = new Map<number, Taps>();
   /** MTUs of networks that are not joined now, by id. */
@@ -84,9 +90,8 @@ export class TapMtus {
 
   constructor(options: TapMtusOptions) {
     this.#options = options;
-    mkdirSync(options.stateDir, { recursive: true, mode: 0o700 });
-    this.#path = join(options.stateDir, 'tap-mtus.json');
-    const known = this.#read();
+    this.#file = new StateFile(options.stateDir, MTU_FILE, options.log);
+    const known = this.#file.read().taps;
     for (const [index, { tap, ...facts }] of options.networks.entries())
       this.#put(index, tap, facts, known[tap]);
     this.#remembered = new Map(Object.entries(known).filter(([key]) => ID.test(key)));
@@ -215,14 +220,6 @@ export class TapMtus {
     return `the MTU of a TAP is lower than ${before}, because no path to another host takes packets of ${needed} bytes`;
   }
 
-  #read(): Readonly<Record<string, number>> {
-    // A damaged file is ignored, because everything is discovered again.
-    const file = readState(this.#path, fileSchema, ({ message }) =>
-      this.#options.log.warn({ error: message }, `${this.#path} could not be read; it is made anew`),
-    );
-    return file?.taps ?? {};
-  }
-
   /** Saves only MTUs below the configured value. */
   #write(): void {
     const lower = [...this.#taps.values()].filter(({ current, configured }) => current < configured);
@@ -230,11 +227,7 @@ export class TapMtus {
       ...this.#remembered,
       ...lower.map(({ key, current }) => [key, current] as const),
     ]);
-    try {
-      replaceFile(this.#path, JSON.stringify({ version: 1, taps }));
-    } catch (error) {
-      this.#options.log.warn({ error: (error as Error).message }, `${this.#path} could not be written`);
-    }
+    this.#file.write({ taps });
   }
 }
 

@@ -5,11 +5,10 @@
  * The list of open mesh ports is saved, so that their rules and connections survive a restart of the daemon, before the
  * records of other hosts have arrived.
  */
-import { join } from 'node:path';
 import { z } from 'zod';
-import type { Log } from '../base/log.ts';
 import type { PublishedPort } from '../docker/driver/driver-store.ts';
-import { readState, replaceFile } from '../store/state-file.ts';
+import { listUnder } from '../store/state-file.ts';
+import type { StateFormat } from '../store/state-file.ts';
 import { MESH_PORTS_MAX } from './mesh-ports.ts';
 import type { MeshPort } from './mesh-ports.ts';
 
@@ -29,7 +28,6 @@ const portSchema = z.object({
   families: z.array(z.union([z.literal(4), z.literal(6)])).max(2),
 });
 export type OpenMeshPort = z.infer<typeof portSchema>;
-const fileSchema = z.object({ version: z.literal(1), ports: z.array(portSchema).max(MESH_PORTS_MAX) });
 
 /** A mesh port is open for each address family in which its network has a subnet. */
 export function openMeshPort({ protocol, hostPort, network: { families } }: MeshPort): OpenMeshPort {
@@ -48,32 +46,10 @@ export function meshTargets(ports: Iterable<OpenMeshPort>): DnatTarget[] {
   return [...targets.values()];
 }
 
-export class MeshFile {
-  readonly #path: string;
-  readonly #log: Pick<Log, 'warn'>;
-  #written = '';
-
-  constructor(stateDir: string, log: Pick<Log, 'warn'>) {
-    this.#path = join(stateDir, 'mesh-ports.json');
-    this.#log = log;
-  }
-
-  read(): readonly OpenMeshPort[] {
-    const file = readState(this.#path, fileSchema, ({ message }) =>
-      this.#log.warn({ error: message }, 'cannot read the saved list of mesh ports'),
-    );
-    return file?.ports ?? [];
-  }
-
-  /** Writes if something changed. */
-  write(ports: readonly OpenMeshPort[]): void {
-    const text = JSON.stringify({ version: 1, ports });
-    if (text === this.#written) return;
-    try {
-      replaceFile(this.#path, text);
-      this.#written = text;
-    } catch (error) {
-      this.#log.warn({ error: (error as Error).message }, 'cannot save the list of mesh ports');
-    }
-  }
-}
+export const MESH_FILE: StateFormat<readonly OpenMeshPort[]> = {
+  name: 'mesh-ports.json',
+  subject: 'the list of mesh ports',
+  ...listUnder('ports', z.array(portSchema).max(MESH_PORTS_MAX)),
+  writing: 'best-effort',
+  ifDamaged: 'ignore',
+};

@@ -9,7 +9,7 @@ import { meshLimits } from './limits.ts';
 import { canBeMeshPort, meshPorts, portKey } from './mesh-ports.ts';
 import type { MeshNetwork, MeshPort } from './mesh-ports.ts';
 import { openMeshPort, meshTargets } from './mesh-targets.ts';
-import type { MeshFile, OpenMeshPort, DnatTarget } from './mesh-targets.ts';
+import type { OpenMeshPort, DnatTarget } from './mesh-targets.ts';
 import { DYNAMIC_PORTS, RANDOM_PORT_ATTEMPTS, portTaken } from './reserve.ts';
 
 export interface MeshOptions {
@@ -18,7 +18,7 @@ export interface MeshOptions {
   /** The containers of these ports. Returns what has no room in the packet core. */
   readonly setPorts: (ports: Iterable<MeshPort>) => readonly LeftOut[];
   readonly isIngress: boolean;
-  readonly file: Pick<MeshFile, 'read' | 'write'>;
+  readonly file: { read(): readonly OpenMeshPort[]; write(ports: readonly OpenMeshPort[]): void };
 }
 
 /** Time after a start in which the records of other hosts come. */

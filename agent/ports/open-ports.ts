@@ -10,11 +10,12 @@ import type { Reconciler } from '../forwarding/reconciler.ts';
 import type { OpenNetworks } from '../networks/open-networks.ts';
 import { ServiceRows } from '../services/service-rows.ts';
 import type { CoreService } from '../services/service-rows.ts';
+import { StateFile } from '../store/state-file.ts';
 import { PortsFeature } from './feature.ts';
 import type { PortsOptions } from './feature.ts';
 import { Mesh } from './mesh.ts';
 import { meshNetworks } from './mesh-networks.ts';
-import { MESH_IPS, MeshFile } from './mesh-targets.ts';
+import { MESH_FILE, MESH_IPS } from './mesh-targets.ts';
 import type { MeshPort } from './mesh-ports.ts';
 import type { PublisherOptions } from './publisher.ts';
 import { KeptServicePorts } from './service-ports.ts';
@@ -64,7 +65,7 @@ export function openPorts(parts: PortsParts): PortsFeature {
       return rows.leftOut;
     },
     isIngress,
-    file: new MeshFile(stateDir, log),
+    file: new StateFile(stateDir, MESH_FILE, log),
   });
   const feature: PortsFeature = new PortsFeature({
     store,

@@ -6,7 +6,8 @@ import { monotonicMs, wallMs } from '../base/clock.ts';
 import { DeadlineTimer } from '../base/deadline-timer.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { Log } from '../base/log.ts';
-import { ServicePortFile } from './service-port-file.ts';
+import { SERVICE_PORT_FILE } from './service-port-file.ts';
+import { StateFile } from '../store/state-file.ts';
 
 export interface KeptServicePortsOptions extends Pick<ServicePortsOptions, 'self' | 'state' | 'isGone'> {
   readonly stateDir: string;
@@ -26,7 +27,7 @@ export class KeptServicePorts {
 
   constructor(options: KeptServicePortsOptions) {
     this.#options = options;
-    const file = new ServicePortFile(options.stateDir, options.log);
+    const file = new StateFile(options.stateDir, SERVICE_PORT_FILE, options.log);
     this.#ports = new ServicePorts(monotonicMs(), {
       ...options,
       wall: wallMs,

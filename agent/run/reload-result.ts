@@ -5,7 +5,7 @@
 import { join } from 'node:path';
 import type { Log } from '../base/log.ts';
 import type { Environment } from '../config/environment.ts';
-import { replaceFile } from '../store/state-file.ts';
+import { replaceFile } from '../store/disk.ts';
 
 /** Does nothing outside the unit. The script takes a result that begins with "reloaded" as success. */
 export function writeReloadResult(environment: Environment, result: string, log: Log): void {

@@ -3,7 +3,7 @@ import { OverlaydError } from '../base/errors.ts';
 import type { Feature } from '../feature/feature.ts';
 import { checkStateDir } from '../store/checks.ts';
 import { lockFolder } from '../store/folder-lock.ts';
-import { makeFolder, stateFolderError } from '../store/state-file.ts';
+import { makeFolder, stateFolderError } from '../store/disk.ts';
 
 /** Two daemons with the same identity and epoch would act as one host in two places. Throws OverlaydError. */
 export function claimStateFolder(folder: string): Feature {

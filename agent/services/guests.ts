@@ -2,7 +2,6 @@
  * Members of services that Docker does not run: virtual machines and other namespaces on a network's TAP of this host. An operator names
  * them; they keep their names over restarts.
  */
-import { join } from 'node:path';
 import { z } from 'zod';
 import { ALIASES_MAX } from '../../proto/state/values/aliases.ts';
 import type { ForwardingView } from '../../proto/view/forwarding.ts';
@@ -11,7 +10,8 @@ import { OverlaydError } from '../base/errors.ts';
 import type { Log } from '../base/log.ts';
 import { canonicalIp } from '../config/address.ts';
 import type { Networks } from '../networks/interface.ts';
-import { keepDurably, readKept } from '../store/state-file.ts';
+import { StateFile, listUnder } from '../store/state-file.ts';
+import type { StateFormat } from '../store/state-file.ts';
 
 export const GUESTS_MAX = 1_024;
 const NAME = /^[a-z0-9]([a-z0-9_.-]{0,61}[a-z0-9])?$/;
@@ -24,8 +24,17 @@ const guestSchema = z.object({
   name: z.string(),
   services: z.array(z.string()),
 });
-const fileSchema = z.object({ version: z.literal(1), guests: z.array(guestSchema).max(GUESTS_MAX) });
 type Guest = z.infer<typeof guestSchema>;
+
+const GUESTS_FILE: StateFormat<readonly Guest[]> = {
+  name: 'guests.json',
+  subject: 'the backends that were added with "overlayd services join"',
+  ...listUnder('guests', z.array(guestSchema).max(GUESTS_MAX)),
+  writing: 'durable',
+  ifDamaged: 'set-aside',
+  failsOnReadError: true,
+  consequence: 'add them again',
+};
 
 export interface GuestsOptions {
   readonly self: string;
@@ -39,19 +48,13 @@ export interface GuestsOptions {
 
 export class Guests {
   readonly #options: GuestsOptions;
-  readonly #path: string;
+  readonly #file: StateFile<readonly Guest[]>;
   #guests: readonly Guest[];
 
   constructor(options: GuestsOptions) {
     this.#options = options;
-    this.#path = join(options.stateDir, 'guests.json');
-    const file = readKept(this.#path, 'members of services', fileSchema, ({ message }, aside) =>
-      options.log.error(
-        { error: message },
-        `members of services are forgotten: the damaged file is now ${aside}`,
-      ),
-    );
-    this.#guests = file?.guests ?? [];
+    this.#file = new StateFile(options.stateDir, GUESTS_FILE, options.log);
+    this.#guests = this.#file.read();
     this.announce();
   }
 
@@ -95,7 +98,7 @@ export class Guests {
   }
 
   #keep(guests: readonly Guest[]): void {
-    keepDurably(this.#path, 'members of services', JSON.stringify({ version: 1, guests }));
+    this.#file.write(guests);
     this.#guests = guests;
   }
 

@@ -2,12 +2,12 @@
  * Stores the named endpoints of other hosts and the virtual IPs of services over a restart of the daemon. The file is
  * ignored after a reboot: no connection has survived, and the other hosts may have rebooted too.
  */
-import { join } from 'node:path';
 import { z } from 'zod';
 import type { Log } from '../base/log.ts';
 import { portsSchema, roleSchema, textsSchema } from '../networks/description-schemas.ts';
-import { MirrorFile } from '../store/mirror-file.ts';
-import { readIfAny } from '../store/state-file.ts';
+import { readIfAny } from '../store/disk.ts';
+import { StateFile } from '../store/state-file.ts';
+import type { StateFormat } from '../store/state-file.ts';
 
 const BOOT_ID = '/proc/sys/kernel/random/boot_id';
 
@@ -38,22 +38,33 @@ const networkSchema = z.object({
 });
 export type StoredNetwork = z.infer<typeof networkSchema>;
 
-const fileSchema = z.object({ version: z.literal(1), boot: z.string(), networks: z.array(networkSchema) });
+const fileSchema = z.object({ boot: z.string(), networks: z.array(networkSchema) });
+type Content = z.infer<typeof fileSchema> | undefined;
+
+const NAMES_FILE: StateFormat<Content> = {
+  name: 'names.json',
+  subject: 'the names of containers on other hosts',
+  schema: fileSchema,
+  empty: undefined,
+  writing: 'best-effort',
+  ifDamaged: 'ignore',
+  consequence: 'they are missing until those hosts announce them again',
+};
 
 export class NamesFile {
   /** The networks as the last run knew them. */
   readonly restored: readonly StoredNetwork[];
-  readonly #file: MirrorFile<z.infer<typeof fileSchema>>;
+  readonly #file: StateFile<Content>;
   readonly #boot: string;
 
   constructor(stateDir: string, log: Pick<Log, 'warn'>, boot = readIfAny(BOOT_ID)?.trim() ?? '') {
-    this.#file = new MirrorFile(join(stateDir, 'names.json'), fileSchema, log);
+    this.#file = new StateFile(stateDir, NAMES_FILE, log);
     this.#boot = boot;
     const stored = this.#file.read();
     this.restored = stored?.boot === boot ? stored.networks : [];
   }
 
   write(networks: StoredNetwork[]): void {
-    this.#file.write({ version: 1, boot: this.#boot, networks });
+    this.#file.write({ boot: this.#boot, networks });
   }
 }

@@ -5,16 +5,15 @@
  * file is an error and is not moved aside. While no daemon runs, a command can leave a request in the file for the next start.
  */
 import { existsSync, rmSync } from 'node:fs';
-import { join } from 'node:path';
 import { z } from 'zod';
 import { ipToBytes } from '../../proto/address.ts';
 import type { SavedCluster } from '../../proto/enrolment/interface.ts';
 import { parseToken } from '../../proto/enrolment/token.ts';
 import type { Address } from '../../proto/env.ts';
 import { OverlaydError } from '../base/errors.ts';
-import { keepDurably, readIfAny, readState, replaceFileDurably, stateFolderError } from './state-file.ts';
+import { readIfAny, replaceFileDurably } from './disk.ts';
+import { StateFile } from './state-file.ts';
 
-const CLUSTER_FILE = 'cluster.json';
 const MEMBER_IPS_MAX = 16;
 
 const requestSchema = z.discriminatedUnion('type', [
@@ -49,36 +48,28 @@ const contentSchema = z.object({
 });
 export type ClusterContent = z.infer<typeof contentSchema>;
 
-const fileSchema = contentSchema.extend({ version: z.literal(1) });
-
-export class ClusterFile {
-  readonly path: string;
-
+export class ClusterFile extends StateFile<ClusterContent | undefined> {
   constructor(stateDir: string) {
-    this.path = join(stateDir, CLUSTER_FILE);
+    super(stateDir, {
+      name: 'cluster.json',
+      subject: 'the membership',
+      schema: contentSchema,
+      empty: undefined,
+      writing: 'durable',
+      ifDamaged: { refuse: damagedClusterFile },
+      failsOnReadError: true,
+    });
   }
 
   exists(): boolean {
     return existsSync(this.path);
   }
 
-  /** Returns undefined if there is no file. Throws OverlaydError. */
-  read(): ClusterContent | undefined {
-    return readState(this.path, fileSchema, (error) => {
-      throw 'syscall' in error ? stateFolderError(`the membership in ${this.path}`, error) : this.damaged();
-    });
-  }
-
   /** The IP addresses of some members, or none if the file cannot be read. */
   memberIps(): string[] {
-    const { request, membership } = readState(this.path, fileSchema, () => undefined) ?? {};
+    const { request, membership } = this.peek() ?? {};
     const addresses = request?.type === 'join' ? issuersOf(request.token) : (membership?.addresses ?? []);
     return addresses.slice(0, MEMBER_IPS_MAX).map(({ ip }) => ip);
-  }
-
-  /** The content is on disk when this returns. Throws OverlaydError. */
-  write(content: ClusterContent): void {
-    keepDurably(this.path, 'the membership', JSON.stringify({ version: 1, ...content }));
   }
 
   /** Returns a function that restores the file to its current state. */
@@ -87,13 +78,13 @@ export class ClusterFile {
     return () =>
       text === undefined ? rmSync(this.path, { force: true }) : replaceFileDurably(this.path, text);
   }
+}
 
-  /** The error has no cause, because the parser's message may quote a secret. */
-  damaged(): OverlaydError {
-    return new OverlaydError('OVL_CLUSTER_DAMAGED', `${this.path} is damaged`, {
-      hint: 'Restore it from a backup. Or run "overlayd leave --forget" here, and join again with a token from "overlayd invite --replace NAME".',
-    });
-  }
+/** The error has no cause, because the parser's message may quote a secret. */
+export function damagedClusterFile(path: string): OverlaydError {
+  return new OverlaydError('OVL_CLUSTER_DAMAGED', `${path} is damaged`, {
+    hint: 'Restore it from a backup. Or run "overlayd leave --forget" here, and join again with a token from "overlayd invite --replace NAME".',
+  });
 }
 
 /** Empty if the token is invalid. */

@@ -1,6 +1,6 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { readIfAny, replaceFileDurably, stateFolderError } from './state-file.ts';
+import { readIfAny, replaceFileDurably, stateFolderError } from './disk.ts';
 
 /**
  * The epoch of this run, higher than that of every earlier run of this node, so that its records supersede older

@@ -8,7 +8,7 @@
  */
 import { closeSync, ftruncateSync, mkdirSync, openSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { readIfAny, replaceFile, stateFolderError } from './state-file.ts';
+import { readIfAny, replaceFile, stateFolderError } from './disk.ts';
 
 const WHAT = 'what Docker has on this host';
 const SLACK_LINES = 256;

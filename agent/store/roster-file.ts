@@ -1,10 +1,8 @@
 /** Stores the hosts of the cluster with their states (agent/peers/down-hosts.ts). A damaged or missing file is never an error. */
-import { join } from 'node:path';
 import { z } from 'zod';
-import type { Log } from '../base/log.ts';
-import { readOrPutAside, replaceFile } from './state-file.ts';
+import { listUnder } from './state-file.ts';
+import type { StateFile, StateFormat } from './state-file.ts';
 
-const FILE = 'roster.json';
 /** The latest time that a Date can hold. */
 const TIME_MAX_MS = 8.64e15;
 
@@ -18,40 +16,15 @@ const entrySchema = z.object({
   sinceMs: z.number().min(0).max(TIME_MAX_MS),
 });
 
-const fileSchema = z.object({ version: z.literal(1), hosts: z.array(entrySchema) });
-
 export type RosterEntry = Readonly<z.infer<typeof entrySchema>>;
 
-export class RosterFile {
-  readonly #path: string;
-  readonly #log: Log;
-  #isFailing = false;
+export const ROSTER_FILE: StateFormat<readonly RosterEntry[]> = {
+  name: 'roster.json',
+  subject: 'the list of hosts',
+  ...listUnder('hosts', z.array(entrySchema)),
+  writing: 'best-effort',
+  ifDamaged: 'set-aside',
+  consequence: 'hosts that went down before this start are not listed',
+};
 
-  constructor(stateDir: string, log: Log) {
-    this.#path = join(stateDir, FILE);
-    this.#log = log;
-  }
-
-  read(): RosterEntry[] {
-    const file = readOrPutAside(this.#path, fileSchema, ({ message }) =>
-      this.#log.warn(
-        { error: message },
-        'the list of hosts could not be read; hosts that went down before this start are not listed',
-      ),
-    );
-    return file?.hosts ?? [];
-  }
-
-  /** Returns false if the file could not be written. Only the first of consecutive failures is logged. */
-  write(hosts: readonly RosterEntry[]): boolean {
-    try {
-      replaceFile(this.#path, JSON.stringify({ version: 1, hosts }));
-      this.#isFailing = false;
-    } catch (error) {
-      if (!this.#isFailing)
-        this.#log.warn({ error: (error as Error).message }, 'the list of hosts could not be written');
-      this.#isFailing = true;
-    }
-    return !this.#isFailing;
-  }
-}
+export type RosterFile = StateFile<readonly RosterEntry[]>;

@@ -1,134 +1,153 @@
-import { closeSync, fsyncSync, mkdirSync, openSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
-import { dirname, resolve } from 'node:path';
-import type { z } from 'zod';
-import { OverlaydError } from '../base/errors.ts';
-import { reasonOf } from '../base/reason.ts';
-
 /**
- * Writes a file of the state folder (mode 0600) and renames it into place, so that a crash leaves the old or the new
- * file, never a partial one.
+ * Reads, validates and writes a JSON file in the state directory. Each kind of file declares its content, its
+ * durability and its handling of damage in a `StateFormat`. Every file is an object with the key `"version": 1`.
  */
-export function replaceFile(path: string, text: string): void {
-  const beside = `${path}.new`;
-  writeFileSync(beside, text, { mode: 0o600 });
-  renameSync(beside, path);
+import { renameSync, rmSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { z } from 'zod';
+import type { Log } from '../base/log.ts';
+import { reasonOf } from '../base/reason.ts';
+import { makeFolder, readIfAny, replaceFile, replaceFileDurably, stateFolderError } from './disk.ts';
+
+const versionSchema = z.object({ version: z.literal(1) });
+
+interface StateContent<T> {
+  /** Validates the file's JSON and converts it to the value. */
+  readonly schema: z.ZodType<T>;
+  /** The value of a file that is missing or damaged. */
+  readonly empty: T;
+  /** The inverse of `schema`. Without it, the value is written as it is. */
+  readonly encode?: (value: NonNullable<T>) => object;
+  /** Passed to JSON.stringify. */
+  readonly replacer?: (key: string, part: unknown) => unknown;
 }
 
-/** Like replaceFile, but the file and its name are synced to disk on return. */
-export function replaceFileDurably(path: string, text: string): void {
-  const beside = `${path}.new`;
-  writeDurably(beside, text);
-  renameSync(beside, path);
-  syncFolder(dirname(path));
+export interface StateFormat<T> extends StateContent<T> {
+  /** The path relative to the state directory. */
+  readonly name: string;
+  /** Names the content in messages, for example "the network definitions". */
+  readonly subject: string;
+  /**
+   * - `durable`: synced to disk, and a failure is thrown. Use it for state that is announced to other hosts afterwards.
+   * - `required`: not synced, but a failure is thrown.
+   * - `best-effort`: not synced, skipped if nothing changed, and a failure is logged. The daemon works without the file.
+   */
+  readonly writing: 'durable' | 'required' | 'best-effort';
+  /** `ignore` logs and leaves the file for the next write to replace. `set-aside` also renames it to `*.damaged`. */
+  readonly ifDamaged: 'ignore' | 'set-aside' | { readonly refuse: (path: string) => Error };
+  /** An I/O error is thrown instead of being treated as damage, so that a failing disk does not reset the state. */
+  readonly failsOnReadError?: true;
+  /** Ends the log message about a damaged file: what is lost, or how it is recovered. */
+  readonly consequence?: string;
+  /** The file contains keys. The parser's message may quote them, so damage is logged as a warning without it. */
+  readonly isSecret?: true;
 }
 
-/** Syncs a folder, which makes renames and links in it durable. */
-export function syncFolder(path: string): void {
-  const fd = openSync(path, 'r');
-  try {
-    fsyncSync(fd);
-  } catch (error) {
-    // Some file systems don't support this, and don't need it.
-    if ((error as NodeJS.ErrnoException).code !== 'EINVAL') throw error;
-  } finally {
-    closeSync(fd);
+/** The content of a file that has one list under one key. */
+export function listUnder<E>(key: string, list: z.ZodType<readonly E[]>): StateContent<readonly E[]> {
+  return {
+    schema: z.object({ [key]: list }).transform((file) => file[key]!),
+    empty: [],
+    encode: (entries) => ({ [key]: entries }),
+  };
+}
+
+export class StateFile<T> {
+  readonly path: string;
+  readonly #format: StateFormat<T>;
+  readonly #log: Partial<Pick<Log, 'warn' | 'error'>>;
+  /** The text of the last successful best-effort write. */
+  #written = '';
+  #isFailing = false;
+
+  constructor(stateDir: string, format: StateFormat<T>, log: Partial<Pick<Log, 'warn' | 'error'>> = {}) {
+    this.path = join(stateDir, format.name);
+    this.#format = format;
+    this.#log = log;
   }
-}
 
-/** Creates the folder for persistent files if needed, and syncs it. */
-export function makeFolder(path: string): void {
-  const first = mkdirSync(path, { recursive: true, mode: 0o700 });
-  if (first === undefined) return;
-  const top = dirname(resolve(first));
-  for (let at = dirname(resolve(path)); at.length >= top.length; at = dirname(at)) {
-    syncFolder(at);
-    if (at === top) return;
-  }
-}
-
-/** Writes a separate file and syncs its contents; `syncFolder` makes its name durable. */
-export function writeDurably(path: string, text: string): void {
-  const fd = openSync(path, 'w', 0o600);
-  try {
-    // Writes everything or throws; writeSync may write a part on a full disk and succeed.
-    writeFileSync(fd, text);
-    fsyncSync(fd);
-  } finally {
-    closeSync(fd);
-  }
-}
-
-/** Text of a file; undefined if there is none. */
-export function readIfAny(path: string): string | undefined {
-  try {
-    return readFileSync(path, 'utf8');
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
-    throw error;
-  }
-}
-
-/** Reads and validates a file. Returns undefined if it is missing or invalid; `unusable` gets the reason. */
-export function readState<T>(
-  path: string,
-  schema: z.ZodType<T>,
-  unusable: (error: Error) => void,
-): T | undefined {
-  try {
-    const text = readIfAny(path);
-    return text === undefined ? undefined : schema.parse(JSON.parse(text));
-  } catch (error) {
-    unusable(error as Error);
-    return undefined;
-  }
-}
-
-/** Like readState, but moves a damaged file aside; `damaged` gets the reason and the new path. */
-export function readOrPutAside<T>(
-  path: string,
-  schema: z.ZodType<T>,
-  damaged: (error: Error, aside: string) => void,
-): T | undefined {
-  return readState(path, schema, (error) => {
-    const aside = `${path}.damaged`;
-    damaged(error, aside);
+  /** Throws OverlaydError only if the format has `failsOnReadError` or refuses a damaged file. */
+  read(): T {
     try {
-      renameSync(path, aside);
-    } catch {
-      // Could not be moved; the next write replaces it.
+      return this.#parse();
+    } catch (error) {
+      this.#handleUnreadable(error as Error);
+      return this.#format.empty;
     }
-  });
-}
-
-/** Like readOrPutAside, for state that must not be reset because of a disk error: throws OverlaydError then. */
-export function readKept<T>(
-  path: string,
-  what: string,
-  schema: z.ZodType<T>,
-  damaged: (error: Error, aside: string) => void,
-): T | undefined {
-  return readOrPutAside(path, schema, (error, aside) => {
-    if ('syscall' in error) throw stateFolderError(`${what} in ${path}`, error);
-    damaged(error, aside);
-  });
-}
-
-/** Writes state that must be on disk before it is announced to other hosts. Throws OverlaydError. */
-export function keepDurably(path: string, what: string, text: string): void {
-  try {
-    makeFolder(dirname(path));
-    replaceFileDurably(path, text);
-  } catch (cause) {
-    throw stateFolderError(`${what} in ${path}`, cause);
   }
-}
 
-/** For state that overlayd requires; `what` follows "cannot store". */
-export function stateFolderError(what: string, cause: unknown): OverlaydError {
-  const isFull = ['ENOSPC', 'EDQUOT'].includes((cause as NodeJS.ErrnoException).code ?? '');
-  const cure = isFull ? 'Free some space' : 'Make the folder writable for overlayd';
-  return new OverlaydError('OVL_STATE_DIR', `cannot store ${what}: ${reasonOf(cause)}`, {
-    hint: `${cure}, or set another one with --state-dir.`,
-    cause,
-  });
+  /** Like `read`, but never logs, throws or moves the file, so it is safe while a daemon uses the directory. */
+  peek(): T {
+    try {
+      return this.#parse();
+    } catch {
+      return this.#format.empty;
+    }
+  }
+
+  /** Returns false if a best-effort write failed. The other kinds of write throw OverlaydError. */
+  write(value: NonNullable<T>): boolean {
+    const { encode, replacer, writing, subject } = this.#format;
+    const text = JSON.stringify({ version: 1, ...(encode?.(value) ?? value) }, replacer);
+    if (writing === 'best-effort') return this.#tryWrite(text);
+    try {
+      makeFolder(dirname(this.path));
+      (writing === 'durable' ? replaceFileDurably : replaceFile)(this.path, text);
+      return true;
+    } catch (cause) {
+      throw stateFolderError(`${subject} in ${this.path}`, cause);
+    }
+  }
+
+  /** Throws OverlaydError. */
+  remove(): void {
+    try {
+      rmSync(this.path, { force: true });
+      this.#written = '';
+    } catch (cause) {
+      throw stateFolderError(`${this.#format.subject} in ${this.path}`, cause);
+    }
+  }
+
+  #parse(): T {
+    const text = readIfAny(this.path);
+    if (text === undefined) return this.#format.empty;
+    const json: unknown = JSON.parse(text);
+    versionSchema.parse(json);
+    return this.#format.schema.parse(json);
+  }
+
+  #handleUnreadable(error: Error): void {
+    const { path } = this;
+    const { subject, writing, ifDamaged, failsOnReadError, consequence, isSecret } = this.#format;
+    if (failsOnReadError && 'syscall' in error) throw stateFolderError(`${subject} in ${path}`, error);
+    if (typeof ifDamaged === 'object') throw ifDamaged.refuse(path);
+    let message = `${subject} could not be read`;
+    try {
+      if (ifDamaged === 'set-aside') {
+        renameSync(path, `${path}.damaged`);
+        message += `, and the file was moved to ${path}.damaged`;
+      }
+    } catch {
+      // The next write replaces the file.
+    }
+    if (consequence !== undefined) message += `; ${consequence}`;
+    const level = isSecret || writing === 'best-effort' ? 'warn' : 'error';
+    this.#log[level]?.(isSecret ? { path } : { path, error: error.message }, message);
+  }
+
+  /** Logs only the first of consecutive failures. */
+  #tryWrite(text: string): boolean {
+    if (text === this.#written) return true;
+    try {
+      replaceFile(this.path, text);
+      this.#written = text;
+      this.#isFailing = false;
+    } catch (error) {
+      const fields = { path: this.path, error: reasonOf(error) };
+      if (!this.#isFailing) this.#log.warn?.(fields, `${this.#format.subject} could not be written`);
+      this.#isFailing = true;
+    }
+    return !this.#isFailing;
+  }
 }

@@ -6,11 +6,11 @@
  * A stored container counts as running while its network namespace exists. Docker's first answer corrects the rest.
  */
 import { existsSync } from 'node:fs';
-import { join } from 'node:path';
 import { z } from 'zod';
 import type { Log } from '../../base/log.ts';
 import { portsSchema, roleSchema, textsSchema } from '../../networks/description-schemas.ts';
-import { MirrorFile } from '../../store/mirror-file.ts';
+import { StateFile } from '../../store/state-file.ts';
+import type { StateFormat } from '../../store/state-file.ts';
 
 export const CONTAINERS_FILE = 'containers.json';
 
@@ -78,29 +78,38 @@ const macSchema = z.object({
 });
 
 const fileSchema = z.object({
-  version: z.literal(1),
   containers: z.array(containerSchema),
   macs: z.array(macSchema),
 });
-export type StoredContainers = Omit<z.infer<typeof fileSchema>, 'version'>;
+export type StoredContainers = z.infer<typeof fileSchema>;
+
+const FORMAT: StateFormat<StoredContainers> = {
+  name: CONTAINERS_FILE,
+  subject: 'the list of containers',
+  schema: fileSchema,
+  empty: { containers: [], macs: [] },
+  writing: 'best-effort',
+  ifDamaged: 'ignore',
+  consequence: 'their names are missing until Docker responds',
+};
 
 export class ContainerFile {
   /** The containers of the last run that are still running. */
   readonly restored: StoredContainers;
-  readonly #file: MirrorFile<z.infer<typeof fileSchema>>;
+  readonly #file: StateFile<StoredContainers>;
 
   constructor(stateDir: string, log: Pick<Log, 'warn'>) {
-    this.#file = new MirrorFile(join(stateDir, CONTAINERS_FILE), fileSchema, log);
+    this.#file = new StateFile(stateDir, FORMAT, log);
     const stored = this.#file.read();
-    const containers = stored?.containers.filter(({ details }) => existsSync(details.namespace)) ?? [];
+    const containers = stored.containers.filter(({ details }) => existsSync(details.namespace));
     const running = new Set(containers.map(({ id }) => id));
     this.restored = {
       containers,
-      macs: stored?.macs.filter(({ container }) => running.has(container)) ?? [],
+      macs: stored.macs.filter(({ container }) => running.has(container)),
     };
   }
 
   write(stored: StoredContainers): void {
-    this.#file.write({ version: 1, ...stored });
+    this.#file.write(stored);
   }
 }

@@ -18,7 +18,7 @@ import { DEFAULT_SOCKET, DEFAULT_STATE_DIR } from '../../config/defaults.ts';
 import { readConfigFile } from '../../config/file.ts';
 import { ClusterFile } from '../../store/cluster-file.ts';
 import type { ClusterContent } from '../../store/cluster-file.ts';
-import { makeFolder, stateFolderError } from '../../store/state-file.ts';
+import { makeFolder, stateFolderError } from '../../store/disk.ts';
 import { clusterApi } from '../api.ts';
 import { forgetCluster } from '../forget.ts';
 import { checkNoFormerPeers } from '../refusals.ts';

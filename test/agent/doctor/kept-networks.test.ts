@@ -3,8 +3,9 @@ import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
 import { keptNetworks } from '../../../agent/doctor/kept-networks.ts';
-import { AttachmentFile } from '../../../agent/networks/attachment-file.ts';
-import { NetworkFile } from '../../../agent/networks/network-file.ts';
+import { ATTACHMENT_FILE } from '../../../agent/networks/attachment-file.ts';
+import { StateFile } from '../../../agent/store/state-file.ts';
+import { NETWORK_FILE } from '../../../agent/networks/network-file.ts';
 import { configuredId } from '../../../proto/networks/resolve.ts';
 import type { MadeNetwork } from '../../../proto/state/values/network.ts';
 import { CONFIGURED } from '../networks/local-host.ts';
@@ -71,9 +72,11 @@ void tap.test('the configuration alone; the ranges and copies of the state folde
 
 void tap.test('networks that were made and have a TAP here, by a word', async (t) => {
   const stateDir = t.testdir();
-  new NetworkFile(stateDir, log).write({ made: [RED], gone: [] });
+  new StateFile(stateDir, NETWORK_FILE, log).write({ made: [RED], gone: [] });
   t.strictSame(keptNetworks({ networks: [], stateDir }), [], 'known, but not on this host');
-  new AttachmentFile(stateDir, log).write([{ network: RED.made.id, tap: 'ov-red', byHand: true }]);
+  new StateFile(stateDir, ATTACHMENT_FILE, log).write([
+    { network: RED.made.id, tap: 'ov-red', byHand: true },
+  ]);
   const none = { ipRange: undefined, isGiven: false, ranges: [] };
   t.strictSame(keptNetworks({ networks: [], stateDir }), [
     {
@@ -102,7 +105,7 @@ void tap.test(
     cluster.run(5_000);
     const stateDir = join(folder, 'a');
     const made = { ...RED, name: 'blue', subnet, made: { ...RED.made, id: BLUE.id } };
-    new NetworkFile(stateDir, log).write({ made: [made], gone: [] });
+    new StateFile(stateDir, NETWORK_FILE, log).write({ made: [made], gone: [] });
     t.equal(readdirSync(join(stateDir, 'ranges')).length, 2);
     t.match(keptNetworks({ networks, stateDir }), [{ subnets: [{ ranges: [{ cidrs: [subnet] }] }] }]);
   },

@@ -1,7 +1,8 @@
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { EndpointFile } from '../../../agent/forwarding/endpoint-file.ts';
+import { ENDPOINT_FILE } from '../../../agent/forwarding/endpoint-file.ts';
+import { StateFile } from '../../../agent/store/state-file.ts';
 import { recordingLog } from '../recording-log.ts';
 
 const ENDPOINTS = [
@@ -12,9 +13,9 @@ const ENDPOINTS = [
 void t.test('what one run writes the next one reads; nothing but the file is left', (t) => {
   const dir = t.testdir();
   const { log, lines } = recordingLog();
-  t.strictSame(new EndpointFile(dir, log).read(), []);
-  new EndpointFile(dir, log).write(ENDPOINTS);
-  t.strictSame(new EndpointFile(dir, log).read(), ENDPOINTS);
+  t.strictSame(new StateFile(dir, ENDPOINT_FILE, log).read(), []);
+  new StateFile(dir, ENDPOINT_FILE, log).write(ENDPOINTS);
+  t.strictSame(new StateFile(dir, ENDPOINT_FILE, log).read(), ENDPOINTS);
   t.strictSame(readdirSync(dir), ['endpoints.json']);
   t.equal(statSync(join(dir, 'endpoints.json')).mode & 0o777, 0o600);
   t.strictSame(lines, []);
@@ -26,7 +27,7 @@ void t.test('a damaged file is a warning and an empty list', (t) => {
   for (const text of bad) {
     const { log, lines } = recordingLog();
     t.strictSame(
-      new EndpointFile(t.testdir({ 'endpoints.json': text }), log).read(),
+      new StateFile(t.testdir({ 'endpoints.json': text }), ENDPOINT_FILE, log).read(),
       [],
       JSON.stringify(text),
     );
@@ -38,7 +39,7 @@ void t.test('a damaged file is a warning and an empty list', (t) => {
 
 void t.test('nothing is written while nothing changes', (t) => {
   const dir = t.testdir();
-  const file = new EndpointFile(dir, recordingLog().log);
+  const file = new StateFile(dir, ENDPOINT_FILE);
   file.write(ENDPOINTS);
   const before = statSync(join(dir, 'endpoints.json')).ino;
   file.write([...ENDPOINTS]);

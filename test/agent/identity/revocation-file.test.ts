@@ -1,4 +1,4 @@
-import { existsSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { RevocationFile } from '../../../agent/identity/revocation-file.ts';
@@ -26,7 +26,8 @@ void t.test('words are kept over a restart; a damaged file is told and put aside
     test.ok(existsSync(`${path}.damaged`));
   }
   test.equal(lines.length, 3);
-  rmSync(dir, { recursive: true });
+  rmSync(path, { force: true });
+  mkdirSync(path);
   test.throws(
     () => file.write(2, () => words),
     { code: 'OVL_STATE_DIR' },

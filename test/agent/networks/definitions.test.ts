@@ -6,7 +6,8 @@ import type { Test } from 'tap';
 import { monotonicMs, wallMs } from '../../../agent/base/clock.ts';
 import { checkRouting, checkUnread } from '../../../agent/networks/checks.ts';
 import { NetworkDefinitions } from '../../../agent/networks/definitions.ts';
-import { NetworkFile } from '../../../agent/networks/network-file.ts';
+import { NETWORK_FILE } from '../../../agent/networks/network-file.ts';
+import { StateFile } from '../../../agent/store/state-file.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { State } from '../../../proto/state/replica/state.ts';
 import { encodeInterest, interestKey } from '../../../proto/state/values/interest.ts';
@@ -32,7 +33,7 @@ function host(test: Test, folder: string): Host {
     self: 'a',
     state,
     limits: { largestMtu: () => 1_450, hasKeyring: false },
-    file: new NetworkFile(folder, log),
+    file: new StateFile(folder, NETWORK_FILE, log),
     isAway: () => false,
     log,
   });

@@ -20,10 +20,11 @@ import { ConfiguredNetworks } from '../../../agent/networks/configured-networks.
 import { NetworkDefinitions } from '../../../agent/networks/definitions.ts';
 import { HostPorts } from '../../../agent/networks/host-ports.ts';
 import { JoinedNetworks } from '../../../agent/networks/joined.ts';
-import { AttachmentFile } from '../../../agent/networks/attachment-file.ts';
+import { ATTACHMENT_FILE } from '../../../agent/networks/attachment-file.ts';
+import { StateFile } from '../../../agent/store/state-file.ts';
 import type { EndpointSpec } from '../../../agent/networks/interface.ts';
 import { LocalNetworks } from '../../../agent/networks/local-networks.ts';
-import { NetworkFile } from '../../../agent/networks/network-file.ts';
+import { NETWORK_FILE } from '../../../agent/networks/network-file.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { State } from '../../../proto/state/replica/state.ts';
 import { toHex } from '../../../proto/bytes.ts';
@@ -195,7 +196,7 @@ export async function localHost(
     self: 'a',
     state,
     limits: { largestMtu: () => 1_450, hasKeyring: true },
-    file: new NetworkFile(folder, log),
+    file: new StateFile(folder, NETWORK_FILE, log),
     isIngress: more.isIngress ?? false,
     isAway: () => false,
     log,
@@ -226,7 +227,7 @@ export async function localHost(
   const networks = new LocalNetworks({
     definitions,
     joined,
-    attachmentFile: new AttachmentFile(folder, log),
+    attachmentFile: new StateFile(folder, ATTACHMENT_FILE, log),
     kept: { specs: () => more.kept ?? [], setFloating: () => undefined },
     ports,
     dataplane,

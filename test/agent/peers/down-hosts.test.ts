@@ -3,7 +3,9 @@ import t from 'tap';
 import { systemRng } from '../../../agent/base/entropy.ts';
 import type { MessageListener } from '../../../agent/gossip/gossip-node.ts';
 import { DownHosts } from '../../../agent/peers/down-hosts.ts';
-import { RosterFile } from '../../../agent/store/roster-file.ts';
+import { ROSTER_FILE } from '../../../agent/store/roster-file.ts';
+import type { RosterFile } from '../../../agent/store/roster-file.ts';
+import { StateFile } from '../../../agent/store/state-file.ts';
 import type { Member, MemberState } from '../../../proto/swim/interface.ts';
 import { encodeMeta } from '../../../proto/swim/meta.ts';
 import { recordingLog } from '../recording-log.ts';
@@ -28,7 +30,7 @@ class Observer {
     const { log, lines } = recordingLog();
     this.name = name;
     this.lines = lines;
-    this.#file = new RosterFile(directory, log);
+    this.#file = new StateFile(directory, ROSTER_FILE, log);
     this.restart();
   }
 

@@ -148,7 +148,7 @@ void tap.test('a damaged file is ignored', async (t) => {
   const { log, lines } = recordingLog();
   const file = new ContainerFile(t.testdir({ 'containers.json': '{"version":1,"containers":[7]}' }), log);
   t.strictSame(file.restored, { containers: [], macs: [] });
-  t.match(lines, [{ level: 'warn', message: /cannot be read/ }]);
+  t.match(lines, [{ level: 'warn', message: /could not be read/ }]);
 });
 
 void tap.test('labels of an image apply only if the operator trusts them', async (t) => {
