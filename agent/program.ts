@@ -30,7 +30,7 @@ const VERBS: Readonly<Record<string, (context: CliContext) => Promise<Command>>>
   services: async (context) => {
     const { publishCommand, unpublishCommand } = await import('./ports/cli.ts');
     const { servicesCommand } = await import('./listings/cli/services.ts');
-    const { joinServiceCommand, leaveServiceCommand } = await import('./services/guests-cli.ts');
+    const { joinServiceCommand, leaveServiceCommand } = await import('./manual/cli.ts');
     const more = [
       publishCommand(context),
       unpublishCommand(context),

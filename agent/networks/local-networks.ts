@@ -27,7 +27,7 @@ import type {
   NetworkSpec,
 } from './interface.ts';
 import type { JoinedNetwork, JoinedNetworks } from './joined.ts';
-import { LocalEndpoints, checkedEndpoint } from './local-endpoints.ts';
+import { LocalEndpoints, checkedEndpoint } from '../endpoints/links.ts';
 import { logOverlaps } from './route-overlaps.ts';
 
 export interface LocalOptions {

@@ -22,7 +22,7 @@ import { JoinedNetworks } from './joined.ts';
 import { LocalNetworks } from './local-networks.ts';
 import { NETWORK_FILE } from './network-file.ts';
 import { Networkd } from './networkd.ts';
-import { PortGuard } from './port-guard.ts';
+import { PortGuard } from '../endpoints/port-guard.ts';
 
 /** Limit of local MACs per TAP: far more than a host runs, and few enough not to harm other hosts. */
 export const MAC_QUOTA = 8_192;

@@ -28,7 +28,7 @@ import { configApi } from '../../../agent/run/config-api.ts';
 import { mirrorApi } from '../../../agent/docker/mirror/api.ts';
 import { listingsApi } from '../../../agent/listings/api.ts';
 import { ServicesFeature } from '../../../agent/services/feature.ts';
-import { guestRoutes } from '../../../agent/services/guests-api.ts';
+import { guestRoutes } from '../../../agent/manual/api.ts';
 import { statusRoutes } from '../../../agent/status/api.ts';
 import type { StatusReaders } from '../../../agent/status/api.ts';
 import type { NetworkDetail } from '../../../agent/networks/schemas.ts';

@@ -14,8 +14,8 @@ import { isAddressConflictOver, isNameConflictOver } from '../../../agent/gossip
 import type { MemberTable } from '../../../agent/gossip/conflicts.ts';
 import { JoinProblems } from '../../../agent/gossip/join-problems.ts';
 import { checkUndecryptable } from '../../../agent/keyring/key-mismatch.ts';
-import type { OpenEndpoint } from '../../../agent/networks/local-endpoints.ts';
-import { Refusals } from '../../../agent/networks/refusals.ts';
+import type { OpenEndpoint } from '../../../agent/endpoints/links.ts';
+import { Refusals } from '../../../agent/endpoints/refusals.ts';
 import type { Member } from '../../../proto/swim/interface.ts';
 import { startFakeDaemon } from '../api/fake-view.ts';
 import { recordingLog } from '../recording-log.ts';

@@ -1,7 +1,7 @@
 /** `networks update`: the rules, the stored result, and the effect on running containers. */
 import t from 'tap';
 import { isIdle } from '../../../agent/networks/reserved-gateway.ts';
-import { PortGuard } from '../../../agent/networks/port-guard.ts';
+import { PortGuard } from '../../../agent/endpoints/port-guard.ts';
 import { recordingLog } from '../recording-log.ts';
 import { WEB, folderOf, localHost } from './local-host.ts';
 

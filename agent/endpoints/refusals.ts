@@ -4,8 +4,8 @@ import type { Log } from '../base/log.ts';
 import { limited } from '../base/finding.ts';
 import type { Finding } from '../base/finding.ts';
 import { aged } from '../base/notices.ts';
-import type { EndpointSpec } from './interface.ts';
-import type { OpenEndpoint } from './local-endpoints.ts';
+import type { EndpointSpec } from '../networks/interface.ts';
+import type { OpenEndpoint } from './links.ts';
 
 export interface Refusal {
   /** A drop reason: `guard-ip`, … */

@@ -2,8 +2,8 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
-import { openDriverStore } from '../../../../agent/docker/driver/driver-store.ts';
-import { recordingLog } from '../../recording-log.ts';
+import { openDriverStore } from '../../../agent/docker/driver/driver-store.ts';
+import { recordingLog } from '../recording-log.ts';
 
 const SPEC = { id: 'e1', ifName: 'ovl1', mac: '02:42:0a:37:00:02', ips: ['10.55.0.2'] };
 const RECORD = { ...SPEC, network: 'docker1', overlay: 'n1', claimed: [], sinceMs: 1 };

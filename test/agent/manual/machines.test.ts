@@ -1,7 +1,7 @@
 /** Machines that Docker does not run, as members of services: named once, known after a restart. */
 import tap from 'tap';
-import { Guests } from '../../../agent/services/guests.ts';
-import type { GuestsOptions } from '../../../agent/services/guests.ts';
+import { Guests } from '../../../agent/manual/machines.ts';
+import type { GuestsOptions } from '../../../agent/manual/machines.ts';
 
 const MAC = 0x02_00_00_00_00_09;
 

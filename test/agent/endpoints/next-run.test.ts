@@ -3,7 +3,7 @@ import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { NO_DESCRIPTORS } from '../../../agent/io/descriptor-store.ts';
-import { WEB, folderOf, localHost } from './local-host.ts';
+import { WEB, folderOf, localHost } from '../networks/local-host.ts';
 
 void t.test(
   '5.1 the next run finds what was on this host, and takes it up when it is told where it is',

@@ -1,7 +1,7 @@
 /** Endpoints over ports that only remember: what is in use elsewhere is not forgotten. */
 import tap from 'tap';
-import type { LocalEndpointOptions } from '../../../agent/networks/local-endpoints.ts';
-import { LocalEndpoints } from '../../../agent/networks/local-endpoints.ts';
+import type { LocalEndpointOptions } from '../../../agent/endpoints/links.ts';
+import { LocalEndpoints } from '../../../agent/endpoints/links.ts';
 
 const SPEC = {
   id: 'e1',

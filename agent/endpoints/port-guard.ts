@@ -14,10 +14,10 @@ import type { Log } from '../base/log.ts';
 import { cidrContains, isReservedIn } from '../config/address.ts';
 import type { Dataplane, RefusedFrame } from '../dataplane/dataplane.ts';
 import type { Reconciler } from '../forwarding/reconciler.ts';
-import type { LocalEndpoints, OpenEndpoint } from './local-endpoints.ts';
-import type { NetworkDefinition } from './interface.ts';
-import type { GuardMode } from './guard-mode.ts';
-import type { JoinedNetworks } from './joined.ts';
+import type { LocalEndpoints, OpenEndpoint } from './links.ts';
+import type { NetworkDefinition } from '../networks/interface.ts';
+import type { GuardMode } from '../networks/guard-mode.ts';
+import type { JoinedNetworks } from '../networks/joined.ts';
 import { Refusals } from './refusals.ts';
 
 export interface PortGuardOptions {

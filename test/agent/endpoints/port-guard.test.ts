@@ -6,10 +6,10 @@ import type { RefusedFrame } from '../../../agent/dataplane/dataplane.ts';
 import { guardLabels } from '../../../agent/networks/guard-mode.ts';
 import type { GuardMode } from '../../../agent/networks/guard-mode.ts';
 import type { EndpointSpec } from '../../../agent/networks/interface.ts';
-import { PortGuard } from '../../../agent/networks/port-guard.ts';
+import { PortGuard } from '../../../agent/endpoints/port-guard.ts';
 import { recordingLog } from '../recording-log.ts';
-import { localHost } from './local-host.ts';
-import type { LocalHost } from './local-host.ts';
+import { localHost } from '../networks/local-host.ts';
+import type { LocalHost } from '../networks/local-host.ts';
 
 const WEB = {
   id: 'e1',

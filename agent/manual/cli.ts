@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 import { clientVerb, withClient } from '../cli/client-command.ts';
 import type { ClientOptions } from '../cli/client-command.ts';
-import { guestsApi } from './guests-api.ts';
+import { guestsApi } from './api.ts';
 
 export function joinServiceCommand(): Command {
   return clientVerb('join', 'make a virtual machine or namespace on this host a member of a service', [

@@ -10,9 +10,9 @@ import type { Reconciler } from '../forwarding/reconciler.ts';
 import type { OpenedTap, PortBinding } from '../dataplane/dataplane.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { interfaceIndex, isInterfaceName } from '../io/ifreq.ts';
-import type { HostPort, HostPorts } from './host-ports.ts';
-import type { EndpointSpec, KeptEndpoints, MacInfo } from './interface.ts';
-import type { JoinedNetwork, JoinedNetworks } from './joined.ts';
+import type { HostPort, HostPorts } from '../networks/host-ports.ts';
+import type { EndpointSpec, KeptEndpoints, MacInfo } from '../networks/interface.ts';
+import type { JoinedNetwork, JoinedNetworks } from '../networks/joined.ts';
 
 export interface LocalEndpointOptions {
   readonly joined: JoinedNetworks;

@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import { defineRoute, named, route } from '../api/route.ts';
 import type { Route } from '../api/route.ts';
-import type { Guests } from './guests.ts';
+import type { Guests } from './machines.ts';
 
 const memberSchema = z.object({
   address: z.string(),
