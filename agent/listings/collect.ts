@@ -1,36 +1,36 @@
 /**
- * Collects the rows of networks that this host holds no records of.
+ * Fetches the listing rows of networks whose records this host does not hold.
  *
- * Every host that is attached to a network holds all its records, so one answer per network is enough, however many
- * hosts there are. Nothing is subscribed to or kept. The number of requests at once, the rows and the time are limited,
- * and every part that is left out becomes a gap with its reason.
+ * Every host that is attached to a network holds all its records, so one response per network is enough, however many
+ * hosts there are. Nothing is subscribed to or cached. Concurrent requests, rows and total time are limited. Every
+ * omitted part is reported as a gap, with the reason.
  */
 import { monotonicMs } from '../base/clock.ts';
 import type { NetworkUse } from '../networks/schemas.ts';
 import { NETWORKS_PER_REQUEST } from './schemas.ts';
 import type { Gap, Listing, ListingResponse } from './schemas.ts';
 
-/** Responses of the largest size then fill half of the buffer that all gossip streams share. */
+/** This many responses of the maximum size fill half of the buffer that all gossip streams share. */
 const REQUESTS_AT_ONCE = 8;
 const REQUEST_TIMEOUT_MS = 4_000;
-/** Less than the 15 s that clients of the admin API wait. */
+/** The total timeout is below the 15 s that clients of the admin API wait. */
 const TOTAL_TIMEOUT_MS = 10_000;
 const ROWS_MAX = 100_000;
-/** Hosts and containers that a message names. */
+/** A message names at most this many hosts. */
 const NAMED_MAX = 4;
 
 export interface ListedNetwork {
   readonly name: string;
   readonly vni: number;
-  /** Of the other hosts that are attached to it. */
+  /** One entry for each other host that is attached to the network. */
   readonly uses: readonly NetworkUse[];
 }
 
 export interface Source<R> {
-  /** Whether a host can be asked. */
+  /** Whether a host can respond to listing requests, and if not, why. */
   stateOf(host: string): 'answers' | 'older-version' | 'host-down';
   ask(host: string, vnis: number[], timeoutMs: number): Promise<ListingResponse | undefined>;
-  /** undefined: the rows are malformed. */
+  /** Validates the rows of a response. Returns undefined if they are malformed. */
   read(rows: readonly unknown[], network: string): readonly R[] | undefined;
 }
 
@@ -90,7 +90,7 @@ function assign(
   return round;
 }
 
-/** The containers of hosts whose records have expired are missing from every host's view of the network. */
+/** Reports the hosts whose records have expired. Their containers are missing from every host's view of the network. */
 export function downHosts({ name, uses }: ListedNetwork): Gap[] {
   const down = uses.filter((use) => use.away && mayHaveContainers(use));
   return gap(name, down, 'host-down', 'the hosts are down.');
@@ -112,7 +112,7 @@ function unanswered({ name, uses }: ListedNetwork, source: Pick<Source<unknown>,
   ];
 }
 
-/** Hosts do not announce the number of endpoints on a network of their configuration. */
+/** The endpoint count is undefined for a network from a host's configuration file, because hosts do not announce it. */
 const mayHaveContainers = ({ endpoints }: NetworkUse): boolean => endpoints !== 0;
 
 function gap(network: string, uses: readonly NetworkUse[], reason: string, why: string): Gap[] {
@@ -127,6 +127,6 @@ function gap(network: string, uses: readonly NetworkUse[], reason: string, why: 
 }
 
 function tooMany({ name }: ListedNetwork): Gap {
-  const message = `network "${name}" is not listed completely: the list is too long. Ask for one network or for a name.`;
+  const message = `network "${name}" is not listed completely: the list is too long. Select one network or one name.`;
   return { network: name, reason: 'too-many', message };
 }

@@ -1,4 +1,4 @@
-/** Selects the containers that a user asks for from the forwarding entries. */
+/** Selects the forwarding entries of the containers that match the names, addresses or host that a user gave. */
 import type { FdbEntry } from '../networks/schemas.ts';
 import type { Filter } from './schemas.ts';
 

@@ -1,4 +1,4 @@
-/** Sends listing requests to other hosts, and answers theirs within a budget of bytes and CPU time. */
+/** Sends listing requests to other hosts, and responds to their requests within a budget of bytes and CPU time. */
 import { getOrInsert } from '../../proto/maps.ts';
 import {
   LISTING_MAX_BYTES,
@@ -13,17 +13,17 @@ import type { MessageListener } from '../gossip/gossip-node.ts';
 import { requestSchema, responseSchema } from './schemas.ts';
 import type { ListingRequest, ListingResponse, Row } from './schemas.ts';
 
-/** The rest of a response is for the fields around the rows. */
+/** The size limit for the rows of a response. The other half of the message is reserved for the fields around them. */
 const ROWS_MAX_BYTES = LISTING_MAX_BYTES.response / 2;
-/** Answering may take a fifth of the main thread's time, and two seconds at once. */
+/** Responding may take a fifth of the main thread's time, in bursts of up to two seconds. */
 const WORK_MS_PER_SECOND = 200;
 const WORK_BURST_MS = 2_000;
-/** The least that a request costs, which limits their rate. */
+/** Each request is charged at least this much time, which limits the request rate. */
 const REQUEST_COST_MS = 10;
 
 export interface ExchangeOptions {
   readonly send: (to: string, bytes: Uint8Array) => void;
-  /** Whether this host accepts the records of a member. */
+  /** Whether this host accepts records from that cluster member. */
   readonly isTrusted: (host: string) => boolean;
   /** The networks that this host is attached to. */
   readonly attached: () => readonly { readonly name: string; readonly vni: number }[];
@@ -46,7 +46,7 @@ export class ListingExchange implements MessageListener {
     this.#options = options;
   }
 
-  /** undefined: the host did not answer in time. */
+  /** Resolves to undefined if the host does not respond in time. */
   ask(host: string, request: ListingRequest, timeoutMs: number): Promise<ListingResponse | undefined> {
     const id = (this.#id = (this.#id + 1) >>> 0);
     return new Promise((resolve) => {
@@ -79,7 +79,7 @@ export class ListingExchange implements MessageListener {
     for (const { end } of this.#waiting.values()) end();
   }
 
-  /** A host that is too busy answers with no networks, so that the requester turns to another at once. */
+  /** If this host is too busy, it responds with no networks, so that the requester tries another host at once. */
   #respond(text: string): ListingResponse {
     const beganMs = monotonicMs();
     if (!this.#work.take(beganMs, REQUEST_COST_MS)) return [];
@@ -94,7 +94,7 @@ export class ListingExchange implements MessageListener {
   }
 }
 
-/** Takes whole networks while they fit. Only a network that does not fit a response of its own is cut short. */
+/** Adds whole networks to a response while they fit. A network is truncated only if it does not fit an empty response. */
 function fitted(
   networks: readonly { readonly vni: number; readonly rows: readonly Row[] }[],
 ): ListingResponse {

@@ -1,4 +1,7 @@
-/** Lists the containers and services of the whole cluster: from this host's records, and from other hosts for the rest. */
+/**
+ * Lists the containers and services of the whole cluster. Networks whose records this host lacks are fetched from other
+ * hosts.
+ */
 import { z } from 'zod';
 import type { Identities } from '../../proto/state/trust/identities.ts';
 import { CAPABILITY, decodeMeta } from '../../proto/swim/meta.ts';
@@ -36,8 +39,9 @@ export interface ListingsOptions {
 interface Subject<R extends Row> {
   readonly name: ListingRequest['subject'];
   readonly schema: z.ZodType<R[]>;
-  /** The rows from this host's own records, and the ids of the networks that they cover besides the attached ones. */
+  /** The rows from this host's own records. */
   readonly local: readonly R[];
+  /** The IDs of the networks that `local` covers although this host is not attached to them. */
   readonly alsoCovered: readonly string[];
 }
 

@@ -1,10 +1,10 @@
-/** JSON of the cluster-wide listings: in the admin API, and between hosts. */
+/** The JSON of the cluster-wide listings, as used in the admin API and between hosts. */
 import { z } from 'zod';
 import { fdbEntrySchema } from '../networks/schemas.ts';
 import { serviceSchema } from '../services/schemas.ts';
 
 export const gapSchema = z.object({
-  network: z.string().optional().describe('Absent: it concerns all networks'),
+  network: z.string().optional().describe('Absent if the gap affects all networks'),
   reason: z.string().describe('not-ready, host-down, older-version, no-answer or too-many'),
   message: z.string().describe('What is not listed, why, and where to look'),
 });
@@ -30,7 +30,7 @@ export const NETWORKS_PER_REQUEST = 256;
 export const NAMES_MAX = 128;
 
 export const filterSchema = z.object({
-  /** Only rows that have one of these names or addresses; empty: all. */
+  /** Selects the rows that have one of these names or addresses. An empty list selects all rows. */
   names: z.array(z.string().max(255)).max(NAMES_MAX),
   host: z.string().max(255).optional(),
 });
@@ -40,7 +40,7 @@ export const requestSchema = filterSchema.extend({
   vnis: z.array(z.int()).max(NETWORKS_PER_REQUEST),
 });
 
-/** The host leaves out networks that it is not attached to, and those that do not fit the response. */
+/** The responding host omits the networks that it is not attached to, and the networks that do not fit the response. */
 export const responseSchema = z.array(
   z.object({ vni: z.int(), rows: z.array(z.unknown()), omitted: z.int().nonnegative() }),
 );

@@ -1,28 +1,35 @@
 /**
- * Answers the DNS queries of one container over UDP and TCP, and forwards the others to Docker's resolver. A forwarded UDP
- * query changes only in its ID. All queues are bounded, and what exceeds them is dropped and counted.
+ * Answers the DNS queries of one network namespace over UDP and TCP. Queries for other names are forwarded to the
+ * upstream resolver, or refused if there is none. A forwarded UDP query changes only in its ID. All queues are bounded,
+ * and queries that exceed them are dropped and counted.
  */
+import { randomInt } from 'node:crypto';
 import { createSocket } from 'node:dgram';
 import type { RemoteInfo, Socket } from 'node:dgram';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import type { AddressInfo, Server } from 'node:net';
 import type { Verdict } from '../../proto/names/answer.ts';
+import { RCODE, writeFailure } from '../../proto/names/message.ts';
 import type { Transport } from '../../proto/names/message.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { redirectAdded, redirectRemoved } from '../conntrack/redirect.ts';
 import type { Redirect } from '../conntrack/redirect.ts';
 import { close } from '../io/libc.ts';
-import { bindToLoopback, markForDocker } from './namespace-sockets.ts';
+import { bindToLoopback, bypassRedirect } from './namespace-sockets.ts';
 import type { NamespaceSockets } from './namespace-sockets.ts';
 import { QueryGate } from './query-gate.ts';
-import { DNS_PORT, RESOLVER, redirectQueries, removeRedirect } from './redirection.ts';
+import { DNS_PORT, redirectQueries, removeRedirect } from './redirection.ts';
 import { TcpConnections } from './tcp-connections.ts';
 import { TcpForwarder } from './tcp-forwarder.ts';
 
 export type Outcome = 'answered' | 'forwarded' | 'malformed' | 'flood';
 
 export interface ResolverOptions {
+  /** The IPv4 address of the name server that the container sends its queries to. */
+  readonly intercept: string;
+  /** The IPv4 address of the resolver for all other names, as seen from the container. */
+  readonly upstream?: string;
   readonly answer: (query: Uint8Array, transport: Transport) => Verdict;
   /** Opens a TCP socket in the container's network namespace. Throws OverlaydError. */
   readonly openTcpSocket: () => Promise<number>;
@@ -38,8 +45,8 @@ export interface ResolverOptions {
 interface Sockets {
   readonly udp: Socket;
   readonly tcp: Server;
-  /** Forwards UDP queries. */
-  readonly docker: Socket;
+  /** Sends UDP queries to the upstream resolver. */
+  readonly forward: Socket;
   readonly netlink: number;
 }
 
@@ -50,9 +57,9 @@ interface Client {
   readonly port: number;
 }
 
-/** Of UDP queries that wait for Docker. At the limit, the oldest is forgotten. */
+/** The limit on forwarded UDP queries that wait for a response. At the limit, the oldest is forgotten. */
 const WAITING_MAX = 1_024;
-/** For the rate limit, a response counts as one further query for each time that it contains this size. */
+/** For the rate limit, every 512 bytes of a response count as one further query. */
 const BYTES_PER_QUERY = 512;
 /** Forwarding over TCP opens a connection, which costs as much as this number of queries. */
 const TCP_FORWARD_QUERIES = 10;
@@ -64,47 +71,48 @@ export class ContainerResolver {
   readonly #gate: QueryGate;
   readonly #connections: TcpConnections;
   readonly #waiting = new Map<number, Client>();
-  #nextId = 0;
   #isClosed = false;
 
   private constructor(options: ResolverOptions, sockets: Sockets) {
-    const { udp, tcp, docker } = sockets;
+    const { udp, tcp, forward } = sockets;
     const forwarder = new TcpForwarder(options.openTcpSocket);
     this.#options = options;
     this.#sockets = sockets;
-    this.#redirect = { address: RESOLVER, port: DNS_PORT, toPort: udp.address().port };
+    this.#redirect = { address: options.intercept, port: DNS_PORT, toPort: udp.address().port };
     this.#gate = new QueryGate(options.isReady);
     this.#connections = new TcpConnections({
       gate: this.#gate,
       answer: (query) => this.#answer(query, 'tcp'),
-      forward: (query, signal) => forwarder.forward(query, signal),
+      forward: (query, signal) => forwarder.forward(query, options.upstream!, signal),
       count: options.count,
     });
     udp.on('message', (query, from) => {
       if (!this.#gate.admit(() => this.#handleDatagram(query, from))) options.count('flood');
     });
     tcp.on('connection', (socket) => this.#connections.accept(socket));
-    docker.on('message', (response) => this.#handleDockerResponse(response));
-    for (const socket of [udp, tcp, docker]) socket.on('error', (error: Error) => options.onFailure(error));
+    forward.on('message', (response, from) => {
+ if (from.address === options.upstream) this.#handleUpstreamResponse(response);
+});
+    for (const socket of [udp, tcp, forward]) socket.on('error', (error: Error) => options.onFailure(error));
   }
 
   /** Takes ownership of the descriptors, also when it throws OverlaydError. */
   static async open(
-    [udpFd, dockerFd, netlink]: NamespaceSockets['names'],
+    [udpFd, forwardFd, netlink]: NamespaceSockets['names'],
     options: ResolverOptions,
   ): Promise<ContainerResolver> {
     // Each descriptor, with the Node.js socket that has taken it over.
     const owners = new Map<number, Socket | Server | undefined>(
-      [udpFd, dockerFd, netlink].map((fd) => [fd, undefined]),
+      [udpFd, forwardFd, netlink].map((fd) => [fd, undefined]),
     );
     try {
       const tcpFd = await options.openTcpSocket();
       owners.set(tcpFd, undefined);
       bindToLoopback(udpFd);
       bindToLoopback(tcpFd);
-      markForDocker(dockerFd);
+      bypassRedirect(forwardFd);
       const udp = createSocket('udp4');
-      const docker = createSocket('udp4');
+      const forward = createSocket('udp4');
       const tcp = createServer({ allowHalfOpen: true, noDelay: true });
       const takeOver = async (fd: number, socket: Socket | Server): Promise<void> => {
         const listening = once(socket, 'listening');
@@ -114,14 +122,14 @@ export class ContainerResolver {
         owners.set(fd, socket);
       };
       await takeOver(udpFd, udp);
-      await takeOver(dockerFd, docker);
+      await takeOver(forwardFd, forward);
       await takeOver(tcpFd, tcp);
-      const failure = redirectQueries(netlink, {
+      const failure = redirectQueries(netlink, options.intercept, {
         udp: udp.address().port,
         tcp: (tcp.address() as AddressInfo).port,
       });
       if (failure !== undefined) throw refusedRule(failure);
-      const resolver = new ContainerResolver(options, { udp, tcp, docker, netlink });
+      const resolver = new ContainerResolver(options, { udp, tcp, forward, netlink });
       await redirectAdded(netlink, resolver.#redirect).catch((error: Error) =>
         options.onConntrackFailure(error),
       );
@@ -135,23 +143,25 @@ export class ContainerResolver {
     }
   }
 
-  /** Removes the rule before it returns, so another resolver can be opened at once. Never rejects. */
+  /** Removes the redirect synchronously, so another resolver can be opened at once. Never rejects. */
   async close(): Promise<void> {
-    const { udp, tcp, docker, netlink } = this.#sockets;
+    const { udp, tcp, forward, netlink } = this.#sockets;
     this.#isClosed = true;
     this.#connections.close();
     this.#gate.close();
     removeRedirect(netlink);
-    for (const socket of [udp, tcp, docker]) socket.close();
+    for (const socket of [udp, tcp, forward]) socket.close();
     await redirectRemoved(netlink, this.#redirect).catch((error: Error) =>
       this.#options.onConntrackFailure(error),
     );
     close(netlink);
   }
 
+  /** Returns `unknown` only if there is an upstream resolver. */
   #answer(query: Uint8Array, transport: Transport): Verdict {
-    const { answer, count } = this.#options;
-    const verdict = answer(query, transport);
+    const { answer, count, upstream } = this.#options;
+    let verdict = answer(query, transport);
+    if (verdict === 'unknown' && upstream === undefined) verdict = writeFailure(query, RCODE.refused);
     if (verdict === 'malformed') count(verdict);
     else if (verdict === 'unknown') {
       count('forwarded');
@@ -171,16 +181,17 @@ export class ContainerResolver {
     if (verdict === 'malformed') return;
     if (verdict !== 'unknown') return this.#sockets.udp.send(verdict, port, address, ignore);
     const view = viewOf(query);
-    const id = this.#nextId;
-    this.#nextId = (id + 1) & 0xffff;
-    this.#waiting.delete(id);
+    // An unpredictable ID makes it harder to forge the response of a remote resolver (RFC 5452).
+    let id: number;
+    do id = randomInt(0x1_0000);
+    while (this.#waiting.has(id));
     this.#waiting.set(id, { id: view.getUint16(0), address, port });
     if (this.#waiting.size > WAITING_MAX) this.#waiting.delete(this.#waiting.keys().next().value!);
     view.setUint16(0, id);
-    this.#sockets.docker.send(query, DNS_PORT, RESOLVER, ignore);
+    this.#sockets.forward.send(query, DNS_PORT, this.#options.upstream, ignore);
   }
 
-  #handleDockerResponse(response: Uint8Array): void {
+  #handleUpstreamResponse(response: Uint8Array): void {
     if (response.length < 2) return;
     const view = viewOf(response);
     const id = view.getUint16(0);
@@ -202,9 +213,9 @@ function viewOf(bytes: Uint8Array): DataView {
 function refusedRule(failure: string): OverlaydError {
   return new OverlaydError(
     'OVL_NAMES',
-    `the kernel refuses the rule that brings DNS questions here: ${failure}`,
+    `the kernel rejected the nftables rule that redirects DNS queries to overlayd: ${failure}`,
     {
-      hint: 'Names across hosts need Linux 5.12 or newer with nf_tables (modules nft_chain_nat, nft_redir and nft_limit).',
+      hint: 'Name resolution across hosts needs Linux 5.12 or newer with nf_tables (modules nft_chain_nat, nft_redir and nft_limit).',
     },
   );
 }

@@ -1,6 +1,6 @@
 /**
  * Decides which network namespaces the privileged helper may enter: those of Docker's containers, at EXEC-ROOT/netns/ID.
- * The host's own namespace is there as `default`, and is refused.
+ * The host's own namespace appears in that directory as `default`, and is refused.
  *
  * Docker's API does not show `--exec-root`, and the helper must not trust the daemon. Outside the usual directories, the
  * path must therefore lead to a mounted namespace, which a process without CAP_SYS_ADMIN cannot forge with a link.
@@ -16,7 +16,7 @@ export function dockerNamespace(path: string): string {
   if (USUAL.test(path)) return path;
   const real = ANY_EXEC_ROOT.test(path) ? visiblePath(path) : '';
   if (ANY_EXEC_ROOT.test(real) && mountedNamespaces().includes(real)) return real;
-  throw new Error(`${path} is no network namespace of a container`);
+  throw new Error(`${path} is not the network namespace of a Docker container`);
 }
 
 function visiblePath(path: string): string {

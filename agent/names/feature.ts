@@ -225,6 +225,8 @@ export class NamesFeature implements Feature {
     const { name, namespace } = served.container;
     try {
       const resolver = await ContainerResolver.open(await this.#sockets.open(namespace, 'names'), {
+        intercept: '127.0.0.11',
+        upstream: '127.0.0.11',
         answer: (query, transport) => this.#answer(served.container, query, transport),
         openTcpSocket: async () => (await this.#sockets.open(namespace, 'tcp'))[0],
         isReady: () => isReady(served),
@@ -256,7 +258,7 @@ export class NamesFeature implements Feature {
     const { resolve, reverse } = this.#options;
     const networks = searchOrder.map((network): NamedNetwork =>
       'names' in network
-        ? { ...network, addresses: (name) => (network.names.has(name) ? 'docker' : undefined) }
+        ? { ...network, addresses: (name) => (network.names.has(name) ? 'upstream' : undefined) }
         : { ...network, addresses: (name) => resolve(network, name), nameOf: (ip) => reverse(network, ip) },
     );
     return answerQuery(query, networks, Math.random(), transport);

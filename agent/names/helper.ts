@@ -1,6 +1,7 @@
 /**
- * The program behind overlayd-names.socket, for a daemon that has no CAP_SYS_ADMIN. It opens descriptors in the network
- * namespaces of Docker's containers and passes them to the daemon. It creates no interface and sets no rule.
+ * The privileged helper, which systemd starts through overlayd-names.socket for a daemon without CAP_SYS_ADMIN.
+ * It opens descriptors in the network namespaces of Docker's containers and passes them to the daemon. It creates no
+ * interface and installs no rule.
  *
  * stdin is a connection (SOCK_SEQPACKET), and the program ends with it. Each message is one request:
  *

@@ -1,9 +1,10 @@
+/** Metrics of name resolution. */
 import { by, counter, gauge } from '../metrics/metric.ts';
 import type { Metric } from '../metrics/metric.ts';
 
 interface Source {
   readonly counts: ReadonlyMap<string, number>;
-  /** Containers whose questions come here. */
+  /** The number of containers whose DNS queries overlayd intercepts. */
   readonly containers: () => number;
 }
 
@@ -11,11 +12,11 @@ export function namesMetrics(source: Source): Metric[] {
   return [
     counter(
       'names_questions_total',
-      'DNS queries of containers over UDP and TCP: `answered`, `forwarded` to Docker, or dropped as `malformed` or `flood`.',
+      'DNS queries of containers over UDP and TCP: `answered`, `forwarded` to the upstream resolver, or dropped as `malformed` or `flood`.',
       ['outcome'],
       () => by('outcome', source.counts),
     ),
-    gauge('names_containers', 'Containers that find those of other hosts by name.', () =>
+    gauge('names_containers', 'Containers whose DNS queries overlayd answers.', () =>
       source.containers(),
     ),
   ];

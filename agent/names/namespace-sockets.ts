@@ -1,4 +1,7 @@
-/** Sockets in the network namespaces of containers. Opening them needs CAP_SYS_ADMIN; binding and connecting them does not. */
+/**
+ * Opens sockets in the network namespaces of containers. Opening them needs CAP_SYS_ADMIN; binding and connecting them
+ * does not.
+ */
 import { inNamespace } from '../io/netns.ts';
 import {
   AF_INET,
@@ -19,9 +22,9 @@ import {
 import { portBytes } from '../io/nft-rules.ts';
 import { AF_NETLINK, NETLINK_NETFILTER, NETLINK_ROUTE, u32Bytes } from '../io/rtnetlink.ts';
 import { systemError } from '../io/system-error.ts';
-import { DNS_PORT, BYPASS_MARK, RESOLVER } from './redirection.ts';
+import { BYPASS_MARK, DNS_PORT } from './redirection.ts';
 
-/** Descriptors, by what they are for. */
+/** The file descriptors that are opened for each purpose. */
 export interface NamespaceSockets {
   readonly names: readonly [queries: number, upstream: number, netfilter: number];
   readonly tcp: readonly [socket: number];
@@ -65,24 +68,24 @@ export function bindToLoopback(fd: number): void {
     throw systemError('OVL_NAMES', 'cannot bind a DNS socket');
 }
 
-/** Exempts a socket from overlayd's redirect, so that its queries reach Docker's resolver. Throws OverlaydError. */
-export function markForDocker(fd: number): void {
+/** Exempts a socket from overlayd's redirect, so that its queries reach the upstream resolver. Throws OverlaydError. */
+export function bypassRedirect(fd: number): void {
   const mark = u32Bytes(BYPASS_MARK);
   if (setsockopt(fd, SOL_SOCKET, SO_MARK, mark, mark.length) < 0)
-    throw systemError('OVL_NAMES', 'cannot mark a DNS socket');
+    throw systemError('OVL_NAMES', 'cannot set the packet mark of a DNS socket');
 }
 
-/** Starts a TCP connection to Docker's resolver, without waiting for it. Throws OverlaydError. */
-export function connectToDocker(fd: number): void {
-  markForDocker(fd);
+/** Starts a TCP connection to the upstream resolver, without waiting for it. Throws OverlaydError. */
+export function connectUpstream(fd: number, upstream: string): void {
+  bypassRedirect(fd);
   if (
-    connect(fd, addressOf(RESOLVER, DNS_PORT), SOCKADDR_IN_BYTES) < 0 &&
+    connect(fd, addressOf(upstream, DNS_PORT), SOCKADDR_IN_BYTES) < 0 &&
     errnoName(errno()) !== 'EINPROGRESS'
   )
-    throw systemError('OVL_NAMES', "cannot connect to Docker's resolver");
+    throw systemError('OVL_NAMES', `cannot connect to the DNS server ${upstream}`);
 }
 
-/** A struct sockaddr_in. */
+/** Encodes a struct sockaddr_in. */
 function addressOf(ip: string, port: number): Uint8Array {
   const address = new Uint8Array(SOCKADDR_IN_BYTES);
   address.set([AF_INET, 0, ...portBytes(port), ...ip.split('.').map(Number)]);

@@ -3,15 +3,15 @@ import { TokenBucket } from '../../proto/token-bucket.ts';
 import { monotonicMs } from '../base/clock.ts';
 import { QUERIES_PER_SECOND } from './redirection.ts';
 
-/** A client that waits for responses before it sends more queries loses none. */
-const HELD_MAX = 1_024;
-const HELD_MS = 5;
+/** The length of the queue. A client that waits for responses before it sends more queries never fills it. */
+const QUEUE_MAX = 1_024;
+const RETRY_MS = 5;
 
 export class QueryGate {
   readonly #isReady: () => boolean;
-  // The kernel lets twice as much through, so that a flood is counted here.
+  // The rate limit in the kernel is twice as high, so that a flood reaches this limit and is counted.
   readonly #allowance = new TokenBucket(QUERIES_PER_SECOND / 2, QUERIES_PER_SECOND / 2);
-  readonly #held: (() => void)[] = [];
+  readonly #queue: (() => void)[] = [];
   #timer: NodeJS.Timeout | undefined;
 
   /** Queries also wait while `isReady` returns false. */
@@ -21,16 +21,16 @@ export class QueryGate {
 
   /** Calls `handle` now or later, in order of arrival. Returns false, and never calls it, if the queue is full. */
   admit(handle: () => void): boolean {
-    if (this.#held.length === HELD_MAX) return false;
-    if (this.#held.length === 0 && this.#mayPass()) handle();
+    if (this.#queue.length === QUEUE_MAX) return false;
+    if (this.#queue.length === 0 && this.#mayPass()) handle();
     else {
-      this.#held.push(handle);
-      this.#timer ??= setTimeout(() => this.#release(), HELD_MS);
+      this.#queue.push(handle);
+      this.#timer ??= setTimeout(() => this.#release(), RETRY_MS);
     }
     return true;
   }
 
-  /** Counts work that costs as much as this number of further queries. */
+  /** Charges extra work against the rate limit, measured in queries. */
   charge(queries: number): void {
     this.#allowance.spend(monotonicMs(), queries);
   }
@@ -38,7 +38,7 @@ export class QueryGate {
   /** Calls the waiting handlers, which must check whether their socket is still open. */
   close(): void {
     clearTimeout(this.#timer);
-    for (const handle of this.#held.splice(0)) handle();
+    for (const handle of this.#queue.splice(0)) handle();
   }
 
   #mayPass(): boolean {
@@ -46,7 +46,7 @@ export class QueryGate {
   }
 
   #release(): void {
-    while (this.#held.length > 0 && this.#mayPass()) this.#held.shift()!();
-    this.#timer = this.#held.length === 0 ? undefined : setTimeout(() => this.#release(), HELD_MS);
+    while (this.#queue.length > 0 && this.#mayPass()) this.#queue.shift()!();
+    this.#timer = this.#queue.length === 0 ? undefined : setTimeout(() => this.#release(), RETRY_MS);
   }
 }

@@ -1,6 +1,7 @@
 /**
- * Sockets and TAPs in containers' network namespaces: opened here where this process may enter these, else by the helper that the unit
- * overlayd-names.socket starts (helper.ts). One question at a time; the helper ends when there is none for a while.
+ * Opens sockets and TAPs in the network namespaces of containers. If this process may not enter a namespace, it asks
+ * the privileged helper (helper.ts) that the systemd unit overlayd-names.socket starts. Requests are sent one at a
+ * time. An idle connection is closed, which ends the helper.
  */
 import { OverlaydError } from '../base/errors.ts';
 import { SerialQueue } from '../base/serial-queue.ts';
@@ -23,7 +24,7 @@ import type { NamespaceSockets, Purpose } from './namespace-sockets.ts';
 
 export const HELPER_SOCKET = '/run/overlayd-names.sock';
 const IDLE_MS = 5_000;
-/** A Node program starts in that time on a busy machine. */
+/** The time to wait for the helper. It includes the start of Node.js on a busy machine. */
 const RESPONSE_MS = 20_000;
 const TEXT_MAX_BYTES = 4_096;
 
@@ -38,7 +39,7 @@ export class SocketSource {
     this.#path = path;
   }
 
-  /** The caller closes them. Throws OverlaydError. */
+  /** The caller closes the sockets. Throws OverlaydError. */
   async open<P extends Purpose>(namespace: string, purpose: P): Promise<NamespaceSockets[P]> {
     try {
       return openSockets(namespace, purpose);
@@ -49,7 +50,7 @@ export class SocketSource {
     return (await this.#requestInTurn(request, countSockets(purpose))) as unknown as NamespaceSockets[P];
   }
 
-  /** Has the helper attach to a container's TAP. The caller closes the descriptors. Throws OverlaydError. */
+  /** Asks the helper to attach to a container's TAP. The caller closes the descriptors. Throws OverlaydError. */
   openTap(namespace: string, name: string, mac: string, queues: number): Promise<readonly number[]> {
     return this.#requestInTurn(`${namespace} tap ${name} ${mac} ${queues}`, queues);
   }
@@ -73,7 +74,7 @@ export class SocketSource {
     const response = hasResponded ? receiveDescriptors(fd, TEXT_MAX_BYTES, count) : undefined;
     if (response === undefined || response.message.length === 0) {
       this.close();
-      throw absent(this.#path, 'it ended without an answer');
+      throw absent(this.#path, 'it did not respond');
     }
     this.#idle = setTimeout(() => this.close(), IDLE_MS);
     if (response.fds.length === count) return response.fds;
@@ -86,7 +87,7 @@ export class SocketSource {
       const timer = setTimeout(() => resolve(false), RESPONSE_MS);
       this.#onReadable = () => {
         clearTimeout(timer);
-        // What is readable without a question is the end.
+        // If the socket becomes readable while no request is pending, the helper has closed the connection.
         this.#onReadable = () => this.close();
         resolve(true);
       };
@@ -98,7 +99,7 @@ export class SocketSource {
     const fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     if (fd < 0 || address === undefined || connect(fd, address, address.length) < 0) {
       if (fd >= 0) close(fd);
-      throw absent(this.#path, 'nobody listens');
+      throw absent(this.#path, 'no process listens on the socket');
     }
     return { fd, stopWatching: watchReadable(fd, () => this.#onReadable()) };
   }
@@ -109,19 +110,19 @@ export function needsHelper(error: unknown): boolean {
   return isOutOfReach(error) || isHidden(error);
 }
 
-/** True if the helper could not be asked, rather than that it refused. */
+/** True if the helper was unreachable. False if it rejected the request. */
 export function isHelperAbsent(error: unknown): boolean {
   return error instanceof OverlaydError && error.details['helperSocket'] !== undefined;
 }
 
-/** The unit does not see what Docker mounts later. */
+/** True if the namespace file could not be opened. The daemon's systemd unit does not see later mounts of Docker. */
 function isHidden(error: unknown): boolean {
   return error instanceof OverlaydError && error.code === 'OVL_NETNS' && error.details['errno'] !== 'EMFILE';
 }
 
 function absent(path: string, why: string): OverlaydError {
-  return new OverlaydError('OVL_NAMES', `the helper for names on ${path} does not serve: ${why}`, {
-    hint: 'Install the units anew ("npm run install-host") and run "systemctl enable --now overlayd-names.socket"; or run overlayd with CAP_SYS_ADMIN.',
+  return new OverlaydError('OVL_NAMES', `the privileged helper at ${path} is unavailable: ${why}`, {
+    hint: 'Reinstall the systemd units ("npm run install-host") and run "systemctl enable --now overlayd-names.socket". Alternatively, run overlayd with CAP_SYS_ADMIN.',
     details: { helperSocket: path },
   });
 }

@@ -14,19 +14,19 @@ import type { QueryGate } from './query-gate.ts';
 
 export interface TcpOptions {
   readonly gate: Pick<QueryGate, 'admit'>;
-  /** Decides about a query, and counts it. */
+  /** Returns the response to a query, or the reason why there is none, and counts the outcome. */
   readonly answer: (query: Uint8Array) => Verdict;
-  /** Resolves to Docker's response. Must settle after `signal` is aborted. */
+  /** Resolves to the response of the upstream resolver. Must settle after `signal` is aborted. */
   readonly forward: (query: Uint8Array, signal: AbortSignal) => Promise<Uint8Array>;
   readonly count: (outcome: 'malformed' | 'flood') => void;
   readonly idleMs?: number;
 }
 
 export const CONNECTIONS_MAX = 128;
-/** For all containers together, so that they cannot use up the daemon's descriptors. */
+/** The limit for all containers together, so that they cannot use up the daemon's file descriptors. */
 const ALL_CONNECTIONS_MAX = 2_048;
 export const FORWARDS_MAX = 4;
-/** Longer than the 12 s in which Docker tries three DNS servers. Only complete messages restart this time. */
+/** The idle timeout exceeds the 12 s in which Docker tries three DNS servers. Only complete messages restart it. */
 const IDLE_MS = 15_000;
 
 export class TcpConnections {

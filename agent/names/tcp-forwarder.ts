@@ -1,15 +1,16 @@
 /**
- * Forwards the DNS queries that a container sent over TCP to Docker's resolver, also over TCP. Docker asks the outside
- * server with the same transport, so UDP would truncate the response for which the client chose TCP.
+ * Forwards the DNS queries that a container sent over TCP to the upstream resolver, also over TCP. UDP would truncate
+ * the response for which the client chose TCP.
  *
- * Each query gets its own connection, because Docker handles the queries of one connection one after the other.
+ * Each query gets its own connection, because Docker's resolver handles the queries of one connection one after the
+ * other.
  */
 import { Socket } from 'node:net';
 import { addAbortSignal } from 'node:stream';
 import { FrameReader, frame } from '../../proto/names/tcp-framing.ts';
 import { SerialQueue } from '../base/serial-queue.ts';
 import { close } from '../io/libc.ts';
-import { connectToDocker } from './namespace-sockets.ts';
+import { connectUpstream } from './namespace-sockets.ts';
 
 const RESPONSE_MAX_BYTES = 0xffff;
 
@@ -23,9 +24,9 @@ export class TcpForwarder {
     this.#openSocket = openSocket;
   }
 
-  /** Rejects if Docker does not respond. */
-  async forward(query: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
-    const socket = await this.#queue.run(() => this.#connect(signal));
+  /** Rejects if the upstream resolver does not respond. */
+  async forward(query: Uint8Array, upstream: string, signal: AbortSignal): Promise<Uint8Array> {
+    const socket = await this.#queue.run(() => this.#connect(upstream, signal));
     socket.write(frame(query));
     const reader = new FrameReader(RESPONSE_MAX_BYTES);
     // Leaving the loop closes the socket.
@@ -33,15 +34,15 @@ export class TcpForwarder {
       const [response] = reader.read(chunk as Uint8Array);
       if (response instanceof Uint8Array) return response;
     }
-    throw new Error("Docker's resolver closed the connection");
+    throw new Error('the upstream resolver closed the connection');
   }
 
-  async #connect(signal: AbortSignal): Promise<Socket> {
+  async #connect(upstream: string, signal: AbortSignal): Promise<Socket> {
     signal.throwIfAborted();
     const fd = await this.#openSocket();
     try {
       signal.throwIfAborted();
-      connectToDocker(fd);
+      connectUpstream(fd, upstream);
     } catch (error) {
       close(fd);
       throw error;

@@ -1,4 +1,4 @@
-/** API route of names and published ports. */
+/** API routes that list the services and container names that this host knows. */
 import { z } from 'zod';
 import { defineRoute, named } from '../api/route.ts';
 import { serviceSchema } from './schemas.ts';
@@ -9,16 +9,16 @@ export const servicesApi = {
   list: defineRoute({
     method: 'GET',
     path: '/v1/services',
-    summary: 'Names that containers find each other by, and published ports',
+    summary: 'Service and container names, with their addresses and published ports',
     response: z.array(serviceSchema),
     query: { network: 'Only this network: its name or id' },
   }),
   show: defineRoute({
     method: 'GET',
     path: '/v1/services/:name',
-    summary: 'What a name stands for on each network, with connections from this host',
+    summary: 'The backends of a name on each network, with the connections from this host',
     response: z.array(serviceSchema),
-    parameters: { name: 'A name of containers' },
+    parameters: { name: 'A service or container name' },
     query: { network: 'Only this network: its name or id' },
   }),
 };

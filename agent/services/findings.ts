@@ -1,4 +1,4 @@
-/** What the doctor says of services. */
+/** Findings of `overlayd doctor` about services. */
 import { isServing } from '../../proto/services/backends.ts';
 import type { BackendState } from '../../proto/services/backends.ts';
 import type { Service } from '../../proto/services/services.ts';
@@ -8,7 +8,7 @@ import type { Finding } from '../base/finding.ts';
 export interface NetworkService {
   readonly network: string;
   readonly service: Service;
-  /** Of its addresses, in the core. */
+  /** The service's row indexes in the packet core, one per virtual IP. */
   readonly indexes: readonly number[];
 }
 
@@ -20,13 +20,13 @@ export function servicesFindings(services: readonly NetworkService[]): Finding[]
     down.map(({ network, service: { name, backends } }) => ({
       check,
       severity: 'warn',
-      what: `nobody serves "${name}" on network "${network}": ${statesOf(backends)}`,
-      cure: `"overlayd services inspect ${name}" names its containers and their hosts; "docker inspect" there says why a health check fails.`,
+      what: `service "${name}" on network "${network}" has no healthy backend: ${statesOf(backends)}`,
+      cure: `Run "overlayd services inspect ${name}" to list its containers and their hosts. On such a host, "docker inspect" shows why a health check fails.`,
     })),
   );
 }
 
-/** `2 unhealthy, 1 starting`. */
+/** Counts the backends by state, as in `2 unhealthy, 1 starting`. */
 function statesOf(backends: readonly { readonly state: BackendState }[]): string {
   const counts = new Map<BackendState, number>();
   for (const { state } of backends) counts.set(state, (counts.get(state) ?? 0) + 1);

@@ -1,5 +1,6 @@
 /**
- * The services of the networks that this host takes part in: who serves them, and what their names give. Their rows in the core follow.
+ * Tracks the services of the networks that this host is attached to, resolves their names, and keeps their rows in the
+ * packet core up to date.
  */
 import { getOrInsert } from '../../proto/maps.ts';
 import { endpointAddresses } from '../../proto/names/endpoint-addresses.ts';
@@ -13,7 +14,7 @@ import { monotonicMs } from '../base/clock.ts';
 import type { CoreService, ServiceRows } from './service-rows.ts';
 
 export interface AttachedNetwork {
-  /** In the data path. */
+  /** The network's index in the data path. */
   readonly index: number;
   readonly name: string;
   readonly vni: number;
@@ -24,32 +25,32 @@ export interface KnownServicesOptions {
   readonly view: Pick<ForwardingView, 'winners' | 'named'>;
   readonly networks: () => readonly AttachedNetwork[];
   readonly rows: ServiceRows;
-  /** The names that held a virtual IP in the last run. */
+  /** The names that held a virtual IP before the daemon restarted. */
   readonly restored?: (vni: number) => readonly ServiceName[];
 }
 
-/** An address that somebody else gave a service. */
+/** A virtual IP that another system, such as Docker Swarm, has assigned to a service. */
 export interface VirtualAddress {
   readonly vni: number;
   readonly ip: string;
-  /** Addresses of its containers. */
+  /** The addresses of the service's containers. */
   readonly tasks: readonly string[];
 }
 
 interface NetworkState extends BalancedNames {
   readonly network: AttachedNetwork;
   readonly source: StableAddresses;
-  /** As the core has them. */
+  /** Caches the packet core's rows for each service. */
   readonly rows: WeakMap<Service, readonly CoreService[]>;
 }
 
 const TASKS = 'tasks.';
-/** A whole address: every protocol and port. */
+/** A row with these values matches every protocol and port of the virtual IP. */
 const ALL_PORTS = { protocol: 0, port: 0 } as const;
 
 export class KnownServices {
   readonly #options: KnownServicesOptions;
-  /** By VNI. */
+  /** The state of each attached network, by VNI. */
   #known = new Map<number, NetworkState>();
   #vips: readonly VirtualAddress[] = [];
 
@@ -66,7 +67,7 @@ export class KnownServices {
     return this.#known.get(vni)?.source.held() ?? [];
   }
 
-  /** Records or networks have changed. */
+  /** Recomputes the services and their rows. Call when endpoint records or networks have changed. */
   update(): void {
     const { networks, rows } = this.#options;
     const before = this.#known;
@@ -75,7 +76,7 @@ export class KnownServices {
         const known = before.get(network.vni);
         const isSame =
           known?.network.index === network.index && known.network.encrypted === network.encrypted;
-        // The core dropped its rows with it.
+        // The packet core deleted the rows of a network when that network was recreated.
         if (!isSame) rows.forget(network.index);
         return [network.vni, this.#read(network, isSame ? known : undefined)];
       }),
@@ -90,7 +91,7 @@ export class KnownServices {
     );
   }
 
-  /** Services of others, such as swarm's, that are to be served by this host too. */
+  /** Sets the virtual IPs of other systems that this host also balances. */
   setVips(vips: readonly VirtualAddress[]): void {
     this.#vips = vips;
     this.update();
@@ -109,7 +110,10 @@ export class KnownServices {
     });
   }
 
-  /** What a name stands for; undefined: nobody has it. `routedVni`: VNI of the network whose services the asking container has a route to. */
+  /**
+   * Returns the addresses of a name, or undefined if it does not exist. A client gets a virtual IP only if it has a
+   * route to it: `routedVni` is the VNI whose service prefix the client has a route to.
+   */
   resolve(vni: number, name: string, routedVni: number | undefined): readonly string[] | undefined {
     const { view } = this.#options;
     const known = this.#known.get(vni);
@@ -123,7 +127,8 @@ export class KnownServices {
     const { addresses, backends } = service;
     const isInstalled =
       addresses.length > 0 && this.indexesOf(known.network, service).length === addresses.length;
-    // While all hosts of its backends are down, the virtual IP refuses connections. One to a backend waits instead.
+    // While all hosts of its backends are down, a virtual IP refuses connections. A connection to a backend's own
+    // address waits instead.
     const isUp = backends.some(({ state }) => state !== 'gone');
     return routedVni === vni && isInstalled && isUp ? addresses : backendAddresses(backends);
   }
@@ -136,7 +141,7 @@ export class KnownServices {
     return undefined;
   }
 
-  /** Of its addresses, in the core. */
+  /** The row indexes of a service in the packet core, one per installed virtual IP. */
   indexesOf({ index: network }: Pick<AttachedNetwork, 'index'>, { addresses }: Service): number[] {
     return addresses.flatMap((ip) => this.#options.rows.indexOf({ network, ip, ...ALL_PORTS }) ?? []);
   }
@@ -169,7 +174,7 @@ function rowsOf(
   }));
 }
 
-/** Those that serve, or else whoever is there. */
+/** The addresses of the healthy backends; failing that, of the backends on live hosts; failing that, of all backends. */
 function backendAddresses(backends: readonly Backend[]): string[] {
   const live = backends.filter(({ state }) => state !== 'gone');
   const [best = backends] = [live.filter(isServing), live].filter(({ length }) => length > 0);

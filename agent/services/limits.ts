@@ -1,11 +1,11 @@
-/** Names the services and backends for which the packet core has no room. */
+/** Reports the services and backends that exceed the table sizes of the packet core. */
 import type { Finding } from '../base/finding.ts';
 import { listed } from '../base/limits.ts';
 import type { NetworkService } from './findings.ts';
 import { BACKENDS_MAX } from './service-rows.ts';
 import type { LeftOut } from './service-rows.ts';
 
-/** `services`: those with a name. A virtual IP of swarm has none, and is called by its address. */
+/** `services` supplies the names. A virtual IP of Docker Swarm has no name, and is reported by its address. */
 export function serviceLimits(
   leftOut: readonly LeftOut[],
   services: readonly (Pick<NetworkService, 'network' | 'service'> & { readonly index: number })[],

@@ -1,3 +1,4 @@
+/** Metrics of services. */
 import { isServing } from '../../proto/services/backends.ts';
 import type { ServiceFlows } from '../dataplane/dataplane.ts';
 import { by, counter, gauge } from '../metrics/metric.ts';
@@ -7,20 +8,20 @@ import type { NetworkService } from './findings.ts';
 interface Source {
   readonly services: () => readonly NetworkService[];
   readonly refused: () => { readonly services: number; readonly backends: number };
-  /** By index in the core. */
+  /** Connection counters by row index in the packet core. */
   readonly flows: () => ReadonlyMap<number, ServiceFlows>;
 }
 
-/** Those beyond it are counted together, without a name. */
+/** Limits the cardinality of the `service` label. Further services are summed under an empty name. */
 const NAMED_MAX = 200;
 
 export function servicesMetrics(source: Source): Metric[] {
   return [
     gauge(
       'service_members',
-      `Containers of each service, by whether they get new connections (\`serving\`: yes, no); without a name: those of services beyond the first ${NAMED_MAX}.`,
+      `Backends of each service, by whether they get new connections (\`serving\`: yes, no). Services beyond the first ${NAMED_MAX} are summed under an empty name.`,
       ['network', 'service', 'serving'],
-      () => backendsOf(source.services()),
+      () => backendSamples(source.services()),
     ),
     counter(
       'service_connections_total',
@@ -30,7 +31,7 @@ export function servicesMetrics(source: Source): Metric[] {
     ),
     gauge(
       'services_refused',
-      'What this host has no room for: `services`, and `members` of others.',
+      'Services (`services`) and backends (`members`) that do not fit the tables of this host.',
       ['kind'],
       () => {
         const { services, backends } = source.refused();
@@ -50,7 +51,7 @@ function* connectionsTo(
   }
 }
 
-function* backendsOf(services: readonly NetworkService[]): Generator<Sample> {
+function* backendSamples(services: readonly NetworkService[]): Generator<Sample> {
   const rest = { yes: 0, no: 0 };
   for (const [index, { network, service }] of services.entries()) {
     const { name, backends } = service;

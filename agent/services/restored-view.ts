@@ -1,10 +1,11 @@
 /**
  * The endpoints that names, services and mesh ports are computed from: the replicated records, plus the endpoints of
- * other hosts that the last run knew, until the records of those hosts have arrived again.
+ * other hosts that were restored from disk. A restored endpoint is used until the records of its host have arrived
+ * again.
  *
  * Without the restored endpoints, a daemon that has just started would answer NXDOMAIN for running containers and
  * refuse connections to their services. If another host is restarting at the same time, that would last until it is
- * back. Remembered endpoints never become forwarding rows, so no packet is sent on their account.
+ * back. Restored endpoints never become forwarding rows, so no packet is sent on their account.
  */
 import { getOrInsert } from '../../proto/maps.ts';
 import { DEAD_HOLD_MS } from '../../proto/state/replica/options.ts';
@@ -38,7 +39,7 @@ export class RestoredView {
   readonly #options: RestoredViewOptions;
   readonly #startedMs: number;
   #groups: readonly Group[];
-  /** By VNI and name. */
+  /** The restored endpoints by VNI and name. */
   #byName = new Map<string, Winner[]>();
 
   constructor(now: number, options: RestoredViewOptions) {
@@ -92,7 +93,7 @@ export class RestoredView {
     return hasChanged;
   }
 
-  /** Omits the endpoints that a record has replaced: one with the same address, or the same name on the same host. */
+  /** Omits a restored endpoint if a record has the same address, or the same name on the same host. */
   #current(vni: number, restored: readonly Winner[]): Winner[] {
     const { view } = this.#options;
     return restored.filter(

@@ -1,49 +1,49 @@
-/** JSON of `overlayd services`. */
+/** The JSON output of `overlayd services`. */
 import { z } from 'zod';
 
 const servicePortsSchema = z.object({
   protocol: z.string().describe('tcp, udp or sctp'),
   hostPort: z.int().describe('The first port on the host'),
   port: z.int().describe('The first port of the container'),
-  count: z.int().describe('How many neighbouring ports'),
-  hostAddress: z.string().optional().describe('Absent: all addresses of the host'),
-  everywhere: z.boolean().optional().describe('true: all hosts open it'),
+  count: z.int().describe('The number of consecutive ports'),
+  hostAddress: z.string().optional().describe('The host address that the port is bound to; absent for all addresses'),
+  everywhere: z.boolean().optional().describe('True for a mesh port, which all hosts open'),
   conflict: z
     .string()
     .optional()
-    .describe('The network that has the port in its place: clients do not get to this one'),
+    .describe('Another network that owns this mesh port, so clients do not reach this one'),
 });
 
 const serviceBackendSchema = z.object({
   container: z.string(),
   host: z.string(),
-  alive: z.boolean().describe('false: its host does not answer'),
+  alive: z.boolean().describe('False if the host of the backend is down'),
   state: z
     .string()
     .optional()
     .describe(
-      'running (without a health check), healthy, starting, unhealthy, paused, draining (being stopped), gone (with its host)',
+      'running (without a health check), healthy, starting, unhealthy, paused, draining (being stopped), gone (its host is down)',
     ),
   addresses: z.array(z.string()),
   connections: z
     .int()
     .optional()
-    .describe("Of clients on this host, by the service's address; only where one name is asked for"),
-  ports: z.array(servicePortsSchema).describe('Published on its host'),
+    .describe("Connections from clients on this host through the virtual IP; present only if a single name is requested"),
+  ports: z.array(servicePortsSchema).describe('The ports that the backend publishes on its host'),
 });
 
 export const serviceSchema = z.object({
   network: z.string(),
-  name: z.string().describe('Containers of the network find the members by this name'),
+  name: z.string().describe('The DNS name on the network'),
   mode: z
     .enum(['vip', 'dnsrr'])
     .optional()
     .describe(
-      "What the name gives: the service's own address, or those of its members; absent: it is no service",
+      "Whether the name resolves to a virtual IP or to the addresses of the backends; absent if the name is not a service",
     ),
-  addresses: z.array(z.string()).optional().describe("The service's own; none: the name gives its members"),
-  ports: z.array(servicePortsSchema).optional().describe('Opened by "overlayd services publish"'),
-  members: z.array(serviceBackendSchema),
+  addresses: z.array(z.string()).optional().describe("The virtual IPs; empty if the name resolves to the addresses of the backends"),
+  ports: z.array(servicePortsSchema).optional().describe('The mesh ports opened with "overlayd services publish"'),
+  members: z.array(serviceBackendSchema).describe('The backends'),
 });
 
 export type Service = z.infer<typeof serviceSchema>;

@@ -1,18 +1,18 @@
 /**
- * Keeps services and their backends in the packet core. Only changes are sent. The core's tables are bounded: what has no room is counted
- * and gets it when some is free; what is there stays.
+ * Keeps the service and backend tables of the packet core up to date, sending only the differences. The tables are
+ * bounded. At the limit, installed rows stay, and new rows are reported and installed as soon as there is room.
  */
 import { getOrInsert } from '../../proto/maps.ts';
 import type { Dataplane, TableChange } from '../dataplane/dataplane.ts';
 
-/** A service as the core has it: one address. */
+/** A service row of the packet core: one virtual IP with its backends. */
 export interface CoreService {
-  /** In the data path. */
+  /** The network's index in the data path. */
   readonly network: number;
   readonly ip: string;
-  /** IANA number; 0: all. */
+  /** The IP protocol number, or 0 for all protocols. */
   readonly protocol: number;
-  /** 0: all. */
+  /** The destination port, or 0 for all ports. */
   readonly port: number;
   readonly backends: readonly CoreBackend[];
 }
@@ -20,28 +20,28 @@ export interface CoreService {
 export interface CoreBackend {
   readonly network: number;
   readonly ip: string;
-  /** 0: that which the client asked for. */
+  /** The backend's port, or 0 to keep the client's destination port. */
   readonly port: number;
-  /** It keeps its connections, and gets no new ones. */
+  /** A draining backend keeps its connections and gets no new ones. */
   readonly isDraining: boolean;
 }
 
 export interface ServiceRowsOptions {
   readonly dataplane: Pick<Dataplane, 'apply'>;
-  /** Indexes in the core that are to be used, from the first on. */
+  /** This instance owns `servicesMax` rows of the service table, starting at this index. */
   readonly firstIndex: number;
   readonly servicesMax: number;
-  /** Of all services. */
+  /** The limit on the backends of all services together. */
   readonly backendsMax: number;
 }
 
-/** Of one service. */
+/** The limit on the backends of one service. */
 export const BACKENDS_MAX = 256;
 
-/** A service that is not in the core, or not installed. */
+/** A service that is missing from the packet core, or that lacks some of its backends there. */
 export interface LeftOut {
   readonly service: CoreService;
-  /** The addresses of the backends without room. Absent if the service itself has none. */
+  /** The addresses of the backends that did not fit. Absent if the service itself did not fit. */
   readonly backends?: readonly string[];
 }
 
@@ -52,7 +52,7 @@ interface Row<Value> {
 
 interface ServiceRow {
   readonly index: number;
-  /** All of this is in the core. */
+  /** The version of the service that is completely installed in the packet core, if any. */
   installed?: CoreService;
   readonly backends: Map<string, Row<CoreBackend>>;
 }
@@ -68,7 +68,7 @@ export class ServiceRows {
     this.#options = options;
   }
 
-  /** What has no room now. */
+  /** The numbers of services and backends that do not fit. */
   get refused(): { readonly services: number; readonly backends: number } {
     return {
       services: this.#leftOut.filter(({ backends }) => backends === undefined).length,
@@ -80,12 +80,12 @@ export class ServiceRows {
     return this.#leftOut;
   }
 
-  /** In the core; undefined: it has no room there. */
+  /** The row index of a service in the packet core, or undefined if the service is not installed. */
   indexOf(service: Omit<CoreService, 'backends'>): number | undefined {
     return this.#rows.get(keyOf(service))?.index;
   }
 
-  /** The core has forgotten a network, with its services and backends. */
+  /** Call when the packet core has deleted a network, which also deletes the network's services and backends. */
   forget(network: number): void {
     for (const [key, row] of this.#rows) {
       const isService = key.startsWith(`${network} `);
@@ -99,7 +99,10 @@ export class ServiceRows {
     }
   }
 
-  /** `spare` services get only the room that `wanted` leaves, and are not counted as refused. */
+  /**
+   * Installs `wanted` and removes all other rows. `spare` services get only the remaining room, and are not reported if
+   * they do not fit.
+   */
   update(wanted: readonly CoreService[], spare: readonly CoreService[] = []): void {
     const services = new Map(wanted.map((service) => [keyOf(service), service]));
     let backends = wanted.reduce((sum, service) => sum + service.backends.length, 0);
@@ -109,7 +112,7 @@ export class ServiceRows {
       getOrInsert(services, keyOf(service), () => service);
     }
     this.#leftOut = [];
-    // Removals first: they make room.
+    // Rows are removed first, to make room for new ones.
     for (const [key, row] of this.#rows) {
       const service = services.get(key);
       if (service === undefined) {
@@ -187,7 +190,7 @@ function keyOf({
   return `${network} ${ip} ${port} ${protocol}`;
 }
 
-/** Numbers that are not taken, in order. */
+/** Yields the unused indexes in ascending order. */
 function* firstFree(taken: ReadonlySet<number>, from = 0): Generator<number, never> {
   for (let index = from; ; index++) if (!taken.has(index)) yield index;
 }

@@ -11,13 +11,13 @@ import type { NamedNetwork } from './lookup.ts';
 import { RCODE, TYPE, encodeName, readQuestion, writeResponse } from './message.ts';
 import type { Question, Transport } from './message.ts';
 
-/** Short, because containers move. */
+/** The TTL is short because containers move. */
 const TTL_SECONDS = 5;
 
-/** `unknown`: the query must be forwarded to Docker's resolver. */
+/** The response, or the reason why there is none. An `unknown` query is for the upstream resolver. */
 export type Verdict = Uint8Array | 'malformed' | 'unknown';
 
-/** `networks` are in Docker's search order. `random`, from 0 to below 1, chooses the first of several addresses. */
+/** `networks` are in search order. `random` is in [0, 1) and selects which of several addresses is listed first. */
 export function answerQuery(
   message: Uint8Array,
   networks: readonly NamedNetwork[],
@@ -46,13 +46,13 @@ function recordsFor(
   }
   if (type !== TYPE.a && type !== TYPE.aaaa && type !== TYPE.mx) return undefined;
   const match = lookUpName(name, networks);
-  if (match === undefined || match === 'docker') return undefined;
+  if (match === undefined || match === 'upstream') return undefined;
   // An empty response to MX makes a mail client use the address of the name (RFC 5321, section 5.1).
   const ofType = match.filter((ip) => type === (ip.includes(':') ? TYPE.aaaa : TYPE.a));
   return rotated([...new Set(ofType)], random);
 }
 
-/** Converts an address only when it is needed, because a response may have room for few of them. */
+/** Yields the addresses from a random start. They are encoded lazily, because a response may hold only a few. */
 function* rotated(addresses: readonly string[], random: number): Generator<Uint8Array> {
   const first = Math.floor(random * addresses.length);
   for (const ip of [...addresses.slice(first), ...addresses.slice(0, first)]) {

@@ -1,16 +1,19 @@
-/** Addresses that a name stands for: those that Docker gave its containers, not what they were seen to use besides. */
+/**
+ * Selects the addresses that an endpoint's name resolves to: its assigned addresses, not others learned from its
+ * traffic.
+ */
 import { ENDPOINT_NAME_MAX_BYTES } from '../state/values/endpoint.ts';
 import type { Winner } from '../view/network-table.ts';
 
-/** Good on their own link only: no answer for a name. */
+/** Link-local addresses are valid only on their own link, so DNS responses omit them. */
 const LINK_LOCAL = /^(169\.254\.|fe[89ab])/;
 
-/** Undefined: no endpoint has the name. Those of hosts that are gone count while there is no other. */
+/** Returns undefined for an empty list. Endpoints on hosts that are down count only if there is no other endpoint. */
 export function endpointAddresses(endpoints: readonly Winner[]): readonly string[] | undefined {
   if (endpoints.length === 0) return undefined;
   const live = endpoints.filter(({ held }) => !held);
   return (live.length > 0 ? live : endpoints).flatMap(({ ips }) =>
-    // The first release does not say which are given.
+    // Records of the first release do not distinguish assigned from learned addresses.
     ips
       .filter(
         ({ ip, isAssigned, isFirstRelease = false }) =>
@@ -25,7 +28,7 @@ export function endpointName(endpoint: Winner | undefined, ip: string): string |
   if (endpoint === undefined || endpoint.name === '') return undefined;
   if (endpointAddresses([endpoint])?.includes(ip) !== true) return undefined;
   const { name, aliases = [] } = endpoint;
-  // The record cuts a long name, and the whole name is among the aliases.
+  // The endpoint record truncates a long name. The full name is among the aliases.
   const isCut = name.length === ENDPOINT_NAME_MAX_BYTES;
   return (isCut && aliases.find((alias) => alias.startsWith(name.toLowerCase()))) || name;
 }

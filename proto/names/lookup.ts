@@ -7,8 +7,11 @@
 import { bytesToIp } from '../address.ts';
 import { fromHex } from '../bytes.ts';
 
-/** `docker`: the name belongs to a network of another driver, so Docker's resolver has the addresses. */
-export type Match = readonly string[] | 'docker';
+/**
+ * The addresses of a name, or `upstream` if the name is on a network of another driver, which the upstream resolver
+ * knows.
+ */
+export type Match = readonly string[] | 'upstream';
 
 /** A network that the querying container is attached to. */
 export interface NamedNetwork {
@@ -43,7 +46,10 @@ export function lookUpName(name: string, networks: readonly NamedNetwork[]): Mat
   return match;
 }
 
-/** The links of all networks come first. A link hides the name on its network, even if its target does not exist. */
+/**
+ * Searches the `--link` aliases of all networks first. A link hides the name on its network, even if its target does
+ * not exist.
+ */
 function lookUpOn(name: string, networks: readonly NamedNetwork[]): Match | undefined {
   for (const { links, addresses } of networks) {
     const target = links?.get(name);

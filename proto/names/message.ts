@@ -6,14 +6,14 @@
 import { encodeText } from '../bytes.ts';
 
 export const TYPE = { a: 1, ptr: 12, mx: 15, aaaa: 28, opt: 41 } as const;
-/** `badVersion` has more than four bits, so it needs an OPT record. */
-export const RCODE = { noError: 0, serverFailure: 2, badVersion: 16 } as const;
+/** Response codes. `badVersion` (BADVERS) has more than four bits, so it needs an OPT record. */
+export const RCODE = { noError: 0, serverFailure: 2, refused: 5, badVersion: 16 } as const;
 
 const [CLASS_IN, CLASS_ANY] = [1, 255];
 const HEADER_BYTES = 12;
 const LABEL_MAX_BYTES = 63;
 const NAME_MAX_BYTES = 255;
-/** Type, class, TTL and the length of the data. */
+/** The size of a resource record's fixed fields: type, class, TTL and RDLENGTH. */
 const RECORD_FIELDS_BYTES = 10;
 const OPT_BYTES = 1 + RECORD_FIELDS_BYTES;
 /** Every client accepts a UDP response of this size. */
@@ -44,7 +44,7 @@ interface Edns {
 }
 
 export interface Question {
-  /** In the client's spelling, without the final dot. */
+  /** The queried name in the client's spelling, without the final dot. */
   readonly name: string;
   readonly type: number;
   /** The offset of the first byte after the question. */
@@ -54,12 +54,14 @@ export interface Question {
 
 export interface Response {
   readonly rcode?: number;
-  /** The data of the records. All have the name and the type of the question. */
+  /** The RDATA of each answer record. All records have the name and the type of the question. */
   readonly records?: Iterable<Uint8Array>;
   readonly ttlSeconds?: number;
 }
 
-/** `malformed`: the message is not a query. `other`: it has a header, but only a full resolver can respond to it. */
+/**
+ * Returns `malformed` if the message is not a DNS query, and `other` for a query that only a full resolver can handle.
+ */
 export function readQuestion(message: Uint8Array): Question | 'malformed' | 'other' {
   if (message.length < HEADER_BYTES) return 'malformed';
   const view = viewOf(message);
@@ -151,11 +153,11 @@ export function writeResponse(
   return response;
 }
 
-/** Writes SERVFAIL for a query that is not malformed. */
-export function writeFailure(query: Uint8Array): Uint8Array {
+/** Writes an error response to a query that is not malformed. */
+export function writeFailure(query: Uint8Array, rcode: number = RCODE.serverFailure): Uint8Array {
   const read = readQuestion(query);
   const question = typeof read === 'string' ? { type: 0, end: HEADER_BYTES } : read;
-  return writeResponse(query, question, 'tcp', { rcode: RCODE.serverFailure });
+  return writeResponse(query, question, 'tcp', { rcode });
 }
 
 /** Encodes a name as labels. Returns undefined if a label is empty or too long, or if the name is too long. */

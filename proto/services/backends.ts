@@ -1,16 +1,16 @@
-/** Containers behind a name, as the endpoint records say. */
+/** Derives the backends of a service, with their health, from endpoint records. */
 import { endpointAddresses } from '../names/endpoint-addresses.ts';
 import type { Health } from '../state/values/endpoint.ts';
 import type { Winner } from '../view/network-table.ts';
 
-/** `gone`: its host does not answer. */
+/** The state `gone` means that the backend's host is down. */
 export type BackendState = Health | 'gone';
 
 export interface Backend {
   readonly container: string;
   readonly host: string;
   readonly state: BackendState;
-  /** Of both families. */
+  /** The backend's IPv4 and IPv6 addresses. */
   readonly addresses: readonly string[];
 }
 
@@ -20,19 +20,20 @@ export function backendOf(endpoint: Winner): Backend {
   return { container, host, state, addresses: endpointAddresses([endpoint]) ?? [] };
 }
 
-/** In an order that all hosts have. */
+/** Returns the backends in an order that is the same on all hosts. */
 export function backendsOf(endpoints: Iterable<Winner>): Backend[] {
   return Array.from(endpoints, backendOf).sort((a, b) => (orderKey(a) < orderKey(b) ? -1 : 1));
 }
 
-/** It gets new connections. */
+/** True if the backend is healthy, or is running without a health check. */
 export function isServing({ state }: Pick<Backend, 'state'>): boolean {
   return state === 'running' || state === 'healthy';
 }
 
 /**
- * Paused backends are the last resort. Their kernel accepts connections, which then wait for `docker unpause` as they do
- * on a bridge network, so a short pause such as that of `docker commit` refuses no client.
+ * Whether a backend gets new connections. Paused backends are the last resort. Their kernel accepts connections, which
+ * then wait for `docker unpause` as they do on a bridge network, so a short pause such as that of `docker commit`
+ * refuses no client.
  */
 export function takesConnections(backend: Pick<Backend, 'state'>, isAnyServing: boolean): boolean {
   return isServing(backend) || (backend.state === 'paused' && !isAnyServing);

@@ -1,6 +1,7 @@
 /**
- * The services of a network: what several containers share by name, and what a label makes one. They follow from the endpoint records
- * alone, so all hosts have the same. What did not change since the last reading is the same object.
+ * Derives the services of a network. A service is a name that several containers share, or that a label declares as a
+ * service. Services depend only on the endpoint records, so all hosts compute the same ones. An unchanged service keeps
+ * its object identity from one `read` to the next, which lets callers skip it.
  */
 import type { ForwardingView } from '../view/forwarding.ts';
 import type { Winner } from '../view/network-table.ts';
@@ -10,11 +11,14 @@ import { backendsOf } from './backends.ts';
 import type { Backend } from './backends.ts';
 
 export interface Service {
-  /** In lower case. */
+  /** The name in lower case. */
   readonly name: string;
-  /** `vip`: clients get its address; `dnsrr`: those of its backends. */
+  /** The name resolves to the virtual IPs in mode `vip`, and to the addresses of the backends in mode `dnsrr`. */
   readonly mode: 'vip' | 'dnsrr';
-  /** One of each family that its backends have. None: another service of the network has the same. */
+  /**
+   * One virtual IP per address family of the backends. Empty in mode `dnsrr`, or if another service has the same
+   * virtual IP.
+   */
   readonly addresses: readonly string[];
   readonly backends: readonly Backend[];
 }
@@ -22,12 +26,12 @@ export interface Service {
 interface Candidate {
   readonly sinceMs: number;
   readonly service: Service;
-  /** The same without an address. */
+  /** The same service without virtual IPs, for the case that it loses a hash collision. */
   readonly loser: Service;
 }
 
 const FAMILIES = [4, 6] as const;
-/** Docker's short container IDs are names too, but no user chose them. */
+/** Matches Docker's short container IDs. They resolve as names, but no user chose them. */
 export const SHORT_ID = /^[0-9a-f]{12}$/;
 
 export class NetworkServices {
@@ -42,12 +46,15 @@ export class NetworkServices {
     this.#view = view;
   }
 
-  /** The aliases that were no service at the last `read`, each with the virtual IPs that it would have. */
+  /** The aliases that were not services at the last `read`, each with the virtual IPs that it would have. */
   loneAliases(): Service[] {
     return [...this.#loneAliases.values()];
   }
 
-  /** Returns the services by name. `held` gives the name that keeps a virtual IP; any other goes to the oldest service. */
+  /**
+   * Returns the services by name. `held` maps a virtual IP to the name that keeps it; other virtual IPs go to the
+   * oldest service.
+   */
   read(held: ReadonlyMap<string, string> = new Map()): ReadonlyMap<string, Service> {
     for (const name of this.#takeChangedNames()) this.#readName(name);
     const holders = new Map<string, Candidate>();
@@ -108,7 +115,10 @@ function candidateFor(vni: number, name: string, sharing: readonly Winner[]): Ca
   };
 }
 
-/** A container that moved is still known at its old place for a while, if that host is gone. */
+/**
+ * Endpoints on hosts that are down do not count, because a container that has moved stays listed on its old host for a
+ * while.
+ */
 function isService(name: string, sharing: readonly Winner[]): boolean {
   return (
     sharing.filter(({ held }) => !held).length > 1 ||
@@ -116,7 +126,7 @@ function isService(name: string, sharing: readonly Winner[]): boolean {
   );
 }
 
-/** Of two services with one address the older one keeps it. */
+/** If two services hash to the same virtual IP, the older service keeps it. */
 function isOlder(a: Candidate, b: Candidate): boolean {
   return a.sinceMs === b.sinceMs ? a.service.name < b.service.name : a.sinceMs < b.sinceMs;
 }

@@ -11,7 +11,7 @@ import { backendsOf } from './backends.ts';
 import { NetworkServices } from './services.ts';
 import type { Service } from './services.ts';
 
-/** The facts from which the virtual IPs of a service follow. */
+/** A service's name and address families, which together determine its virtual IPs. */
 export interface ServiceName {
   readonly name: string;
   readonly families: (4 | 6)[];
@@ -21,13 +21,13 @@ export interface BalancedNames {
   readonly services: ReadonlyMap<string, Service>;
   /** Names that have been services on this host and have one container left. */
   readonly former: readonly Service[];
-  /** Other aliases of one container. They may have been services before this host was attached, or before it rebooted. */
+  /** Other aliases that only one container has. They may have been services before this host attached or rebooted. */
   readonly spare: readonly Service[];
 }
 
 interface Hold {
   readonly addresses: readonly string[];
-  /** Undefined while the name has a container. */
+  /** When the name lost its last container. Undefined while it has one. */
   emptySinceMs?: number;
 }
 
@@ -36,10 +36,10 @@ export const HOLD_MS = 3_600_000;
 export class StableAddresses {
   readonly #view: Pick<ForwardingView, 'named'>;
   readonly #source: NetworkServices;
-  /** By name. */
+  /** The virtual IPs that each name holds. */
   readonly #holds = new Map<string, Hold>();
 
-  /** `restored`: the result of `held` in the last run. */
+  /** `restored` is the result of `held` before the daemon restarted. */
   constructor(
     vni: number,
     view: Pick<ForwardingView, 'winners' | 'named'>,
@@ -95,7 +95,10 @@ export class StableAddresses {
     return holders;
   }
 
-  /** An address that fits two names goes to neither, because a client could mean the other one. */
+  /**
+   * Selects the aliases that get a spare virtual IP. If two aliases hash to the same address, neither gets it, because
+   * a client could mean the other one.
+   */
   #spare(): Service[] {
     const holders = this.#holders();
     const aliases = this.#source.loneAliases().filter(({ name }) => !this.#holds.has(name));

@@ -193,7 +193,7 @@ dockerTest('services stay while containers come and go', async (t) => {
     sub.comment(`the other host knew ${ms} ms after docker stop`);
     await release(b, 'well');
     await stopped;
-    await until('the doctor says that nobody serves it', 20_000, async () => {
+    await until('the doctor reports that it has no healthy backend', 20_000, async () => {
       const findings = await new ApiClient(hosts.daemon(0).socket).ask(doctorApi.findings);
       return findings.some(({ check: name, what }) => name === 'services' && what.includes('"checked"'));
     });

@@ -67,7 +67,7 @@ async function checkHelperLimits(
   await t.rejects(helper.openTap(sandbox, 'eth0', container.mac, 1), /does not know this request/);
   await t.rejects(
     helper.openTap('/run/docker/netns/default', name, mac, 1),
-    /no network namespace of a container/,
+    /not the network namespace of a Docker container/,
   );
   helper.close();
 }

@@ -23,6 +23,8 @@ try {
   if (failure !== undefined) throw new Error(failure);
   const sockets = await source.open(namespace, 'names');
   await ContainerResolver.open(sockets, {
+    intercept: '127.0.0.11',
+    upstream: '127.0.0.11',
     answer: (query, transport) => answerQuery(query, [blue], 0, transport),
     openTcpSocket: async () => (await source.open(namespace, 'tcp'))[0],
     isReady: () => true,

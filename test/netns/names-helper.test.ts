@@ -154,7 +154,7 @@ rootTest(
     await child.stop('SIGKILL');
     t.equal(await resolve(container), 'ECONNREFUSED', 'the rule went with it');
     const other = await serve(netnsPath(container));
-    t.match(other.said, /no network namespace of a container/, 'the helper opens nothing else');
+    t.match(other.said, /not the network namespace of a Docker container/, 'the helper opens nothing else');
   },
 );
 

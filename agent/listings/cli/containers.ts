@@ -11,7 +11,7 @@ import { listingsApi } from '../api.ts';
 import { matchingContainers } from '../container-filter.ts';
 import { listingOrLocal, printGaps, queryOf } from './listing.ts';
 
-/** Keeps the request's URL short. */
+/** The limit on names in a request, which keeps its URL short. */
 const NAMES_SENT_MAX = 32;
 
 const COLUMNS: readonly Column<FdbEntry>[] = [
@@ -31,7 +31,7 @@ export function containersCommand(context: CliContext): Command {
   return clientVerb('containers', 'containers of all hosts, with their networks and addresses', [
     'overlayd containers',
     'overlayd containers web db',
-    'overlayd containers 10.55.0.7            who has this address?',
+    'overlayd containers 10.55.0.7            find the container with this address',
     'overlayd containers --host host-b',
   ])
     .argument('[CONTAINER...]', 'only these: names, or IP or MAC addresses')
@@ -39,7 +39,7 @@ export function containersCommand(context: CliContext): Command {
     .option('--host <HOST>', 'only on this host')
     .action(async (wanted: string[], options: ContainersOptions) => {
       const { network, host } = options;
-      // A very long list of names is applied here only.
+      // A longer list of names is not sent, and filters the response here instead.
       const names = wanted.length === 0 || wanted.length > NAMES_SENT_MAX ? undefined : wanted.join(',');
       const { rows, missing } = await withClient(options.socket, (client) =>
         listingOrLocal(client.ask(listingsApi.containers, { query: queryOf({ network, host, names }) }), () =>

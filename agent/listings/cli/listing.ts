@@ -1,4 +1,4 @@
-/** What the commands `containers` and `services` share: getting a listing, and saying what it lacks. */
+/** Shared by the commands `containers` and `services`: fetches a listing and prints its gaps. */
 import { OverlaydError } from '../../base/errors.ts';
 import type { CliContext } from '../../cli/context.ts';
 import { printable } from '../../cli/output.ts';
@@ -6,7 +6,7 @@ import type { Gap, Listing } from '../schemas.ts';
 
 const GAPS_SHOWN = 10;
 
-/** After an upgrade, the old daemon runs until it is restarted. `local` asks it for what it knows. */
+/** Falls back to `local` if the daemon lacks the route. After an upgrade, the old daemon runs until it is restarted. */
 export async function listingOrLocal<R>(
   listing: Promise<Listing<R>>,
   local: () => Promise<readonly R[]>,
@@ -25,7 +25,7 @@ export async function listingOrLocal<R>(
 export function printGaps(context: CliContext, gaps: readonly Gap[]): void {
   for (const { message } of gaps.slice(0, GAPS_SHOWN)) context.err(`overlayd: ${printable(message)}\n`);
   if (gaps.length > GAPS_SHOWN)
-    context.err(`overlayd: ${gaps.length - GAPS_SHOWN} more parts are not listed; ask for one --network.\n`);
+    context.err(`overlayd: ${gaps.length - GAPS_SHOWN} more parts are not listed; select one network with --network.\n`);
 }
 
 /** Leaves out the parameters that are not set. */

@@ -47,10 +47,10 @@ const BACKEND_COLUMNS: readonly Column<ServiceBackend>[] = [
 
 const VERBS = ['ls', 'inspect'];
 
-/** `further`: subcommands of other features. */
+/** `further` adds the subcommands of other features. */
 export function servicesCommand(context: CliContext, further: readonly Command[] = []): Command {
   const verbs = [...VERBS, ...further.map((command) => command.name())];
-  const services = clientVerb('services', 'names that containers find each other by, and published ports', [
+  const services = clientVerb('services', 'service and container names, with their addresses and published ports', [
     'overlayd services',
     'overlayd services --network blue -o json',
     'overlayd services inspect web',
@@ -80,7 +80,7 @@ export function servicesCommand(context: CliContext, further: readonly Command[]
 }
 
 function inspectCommand(context: CliContext): Command {
-  return clientVerb('inspect', 'the containers behind a name, with host and health', [
+  return clientVerb('inspect', 'show the backends of a name, with their hosts and health', [
     'overlayd services inspect web',
     'overlayd services inspect web --network blue -o json',
   ])
@@ -122,7 +122,7 @@ function render(service: Service, options: ServicesOptions): string {
   return `${head}\n${renderTable(members, BACKEND_COLUMNS, options)}`;
 }
 
-/** What its name gives. */
+/** The addresses that the name resolves to. */
 function addressesOf({ addresses = [], members }: Service): string[] {
   return addresses.length > 0 ? addresses : members.flatMap((backend) => backend.addresses);
 }
@@ -135,12 +135,12 @@ function hostOf({ host, alive }: ServiceBackend): string {
   return alive ? host : `${host} (gone)`;
 }
 
-/** Like Docker's, with the host in front; `*`: all hosts. */
+/** Formats ports as `docker ps` does, prefixed with the host. The host `*` marks a mesh port. */
 function portText(host: string, ports: ServicePorts): string {
   const { hostAddress, hostPort, port, count, protocol, everywhere, conflict } = ports;
   const range = (first: number): string => (count > 1 ? `${first}-${first + count - 1}` : `${first}`);
   const address = hostAddress?.includes(':') === true ? `[${hostAddress}]` : hostAddress;
   const place = everywhere === true ? '*' : (address ?? host);
-  const note = conflict === undefined ? '' : ` (conflict: "${conflict}" has it)`;
+  const note = conflict === undefined ? '' : ` (conflict: network "${conflict}" owns this port)`;
   return `${place}:${range(hostPort)}->${range(port)}/${protocol}${note}`;
 }

@@ -17,7 +17,7 @@ const service = (name: string, index: number, ...states: BackendState[]): Networ
   indexes: [index],
 });
 
-void t.test('the doctor names services that nobody serves', async (test) => {
+void t.test('the doctor names services without a healthy backend', async (test) => {
   const services = [
     service('web', 0, 'healthy', 'unhealthy'),
     service('api', 1, 'unhealthy', 'gone', 'unhealthy'),
@@ -26,7 +26,7 @@ void t.test('the doctor names services that nobody serves', async (test) => {
   test.match(finding, {
     check: 'services',
     severity: 'warn',
-    what: 'nobody serves "api" on network "blue": 2 unhealthy, 1 gone',
+    what: 'service "api" on network "blue" has no healthy backend: 2 unhealthy, 1 gone',
   });
   test.strictSame(others, []);
 });

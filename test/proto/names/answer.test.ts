@@ -53,7 +53,7 @@ void t.test('names are answered by family, from the first network that has them'
   test.strictSame(ask('db', MX), []);
   test.equal(answerQuery(question('db', A), [], 0), 'unknown');
   test.equal(
-    answerQuery(question('DB', A), [{ name: 'bridged', addresses: () => 'docker' }, BLUE], 0),
+    answerQuery(question('DB', A), [{ name: 'bridged', addresses: () => 'upstream' }, BLUE], 0),
     'unknown',
     'another has the name',
   );

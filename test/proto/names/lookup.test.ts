@@ -15,7 +15,7 @@ function network(
     name,
     links: new Map(Object.entries(links)),
     addresses: (asked) => known.get(asked),
-    nameOf: (ip) => [...known].find(([, match]) => match !== 'docker' && match.includes(ip))?.[0],
+    nameOf: (ip) => [...known].find(([, match]) => match !== 'upstream' && match.includes(ip))?.[0],
   };
 }
 
@@ -30,7 +30,7 @@ function ask(networks: readonly NamedNetwork[], name: string, type: keyof typeof
 
 const OWN = network('own', { db: ['10.1.0.2'] });
 const SHARED = network('shared', { db: ['10.2.0.2', 'fd02::2'], proxy: ['10.2.0.3'] });
-const BRIDGE = network('bridged', { db: 'docker' });
+const BRIDGE = network('bridged', { db: 'upstream' });
 
 void t.test('the first network that has the name decides', async (test) => {
   test.equal(ask([OWN, SHARED], 'db'), '10.1.0.2');
@@ -60,7 +60,7 @@ void t.test('links come before names', async (test) => {
   test.equal(ask([OWN, linked], 'DB'), '10.1.0.2', 'Docker compares links with case');
   test.equal(ask([linked], 'cache'), 'unknown', 'a link without a target hides the name on its network');
   test.equal(ask([linked, network('z', { cache: ['10.4.0.2'] })], 'cache'), '10.4.0.2');
-  test.equal(ask([OWN, network('bridged', { pg: 'docker' }, { db: 'pg' })], 'db'), 'unknown');
+  test.equal(ask([OWN, network('bridged', { pg: 'upstream' }, { db: 'pg' })], 'db'), 'unknown');
 });
 
 void t.test('only A, AAAA, MX and PTR are answered', async (test) => {
