@@ -8,7 +8,7 @@ import { existsSync } from 'node:fs';
 import { limited } from '../base/finding.ts';
 import type { Finding } from '../base/finding.ts';
 import type { NamedContainer } from '../names/feature.ts';
-import { isHelperAbsent } from '../names/socket-source.ts';
+import { isHelperAbsent } from '../io/socket-source.ts';
 import type { DriverStore, EndpointRecord } from './driver/driver-store.ts';
 import type { LostInterface } from './schemas.ts';
 

@@ -7,7 +7,7 @@ import { existsSync } from 'node:fs';
 import type { Log } from '../base/log.ts';
 import type { DescriptorStore } from '../io/descriptor-store.ts';
 import { inNamespace } from '../io/netns.ts';
-import { SocketSource, isHelperAbsent, needsHelper } from '../names/socket-source.ts';
+import { SocketSource, isHelperAbsent, needsHelper } from '../io/socket-source.ts';
 import type { EndpointSpec } from '../networks/interface.ts';
 
 export interface TapRecoveryOptions {

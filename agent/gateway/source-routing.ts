@@ -16,7 +16,7 @@ import { close } from '../io/libc.ts';
 import { setSourceRoute } from '../io/source-route.ts';
 import type { SourceRoute } from '../io/source-route.ts';
 import type { NamedContainer } from '../names/feature.ts';
-import { SocketSource } from '../names/socket-source.ts';
+import { SocketSource } from '../io/socket-source.ts';
 import type { NetworkDefinition } from '../networks/interface.ts';
 
 export interface SourceRoutingOptions {

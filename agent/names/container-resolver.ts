@@ -16,8 +16,8 @@ import { OverlaydError } from '../base/errors.ts';
 import { redirectAdded, redirectRemoved } from '../conntrack/redirect.ts';
 import type { Redirect } from '../conntrack/redirect.ts';
 import { close } from '../io/libc.ts';
-import { bindToLoopback, bypassRedirect } from './namespace-sockets.ts';
-import type { NamespaceSockets } from './namespace-sockets.ts';
+import type { NamespaceSockets } from '../io/socket-source.ts';
+import { bindToLoopback, bypassRedirect } from './dns-sockets.ts';
 import { QueryGate } from './query-gate.ts';
 import { DNS_PORT, redirectQueries, removeRedirect } from './redirection.ts';
 import { TcpConnections } from './tcp-connections.ts';
@@ -91,8 +91,8 @@ export class ContainerResolver {
     });
     tcp.on('connection', (socket) => this.#connections.accept(socket));
     forward.on('message', (response, from) => {
- if (from.address === options.upstream) this.#handleUpstreamResponse(response);
-});
+      if (from.address === options.upstream) this.#handleUpstreamResponse(response);
+    });
     for (const socket of [udp, tcp, forward]) socket.on('error', (error: Error) => options.onFailure(error));
   }
 

@@ -20,7 +20,7 @@ import type { Metric } from '../metrics/metric.ts';
 import { ContainerResolver } from './container-resolver.ts';
 import type { Outcome } from './container-resolver.ts';
 import { namesMetrics } from './metrics.ts';
-import { SocketSource } from './socket-source.ts';
+import { SocketSource } from '../io/socket-source.ts';
 
 /** A network of ours that a container is on. */
 export interface NamingNetwork {

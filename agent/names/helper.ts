@@ -15,9 +15,9 @@
 import { parseMac } from '../../proto/state/values/mac.ts';
 import { POLLIN, poll } from '../io/libc.ts';
 import { closeAll, receiveDescriptors, sendDescriptors } from '../io/passed-descriptors.ts';
+import { openSockets } from '../io/socket-source.ts';
 import { attachEndpointTap } from '../io/tap.ts';
 import { dockerNamespace } from './docker-namespace.ts';
-import { openSockets } from './namespace-sockets.ts';
 
 /** The path may contain spaces. */
 const REQUEST = /^(.*?\/netns\/[0-9a-f]{12}) (.+)$/;

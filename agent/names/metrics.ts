@@ -16,8 +16,6 @@ export function namesMetrics(source: Source): Metric[] {
       ['outcome'],
       () => by('outcome', source.counts),
     ),
-    gauge('names_containers', 'Containers whose DNS queries overlayd answers.', () =>
-      source.containers(),
-    ),
+    gauge('names_containers', 'Containers whose DNS queries overlayd answers.', () => source.containers()),
   ];
 }

@@ -124,7 +124,10 @@ function zoneChain(intercept: string, port: number): NewChain {
   return {
     name: 'zone',
     base: { type: 'filter', hook: NFT_HOOK.output, priority: BEFORE_CONNTRACK },
-    rules: [clientQuery('udp', intercept), packet('udp', SOURCE, LOOPBACK, port)].map((match) => [...match, ...setZone]),
+    rules: [clientQuery('udp', intercept), packet('udp', SOURCE, LOOPBACK, port)].map((match) => [
+      ...match,
+      ...setZone,
+    ]),
   };
 }
 
@@ -137,12 +140,7 @@ function clientQuery(transport: Transport, intercept: string): Uint8Array[] {
   ];
 }
 
-function packet(
-  transport: Transport,
-  side: typeof SOURCE,
-  address: string,
-  port: number,
-): Uint8Array[] {
+function packet(transport: Transport, side: typeof SOURCE, address: string, port: number): Uint8Array[] {
   return [
     payload(NETWORK_HEADER, side.addressOffset, 4),
     equals(Uint8Array.from(address.split('.'), Number)),

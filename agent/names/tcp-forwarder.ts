@@ -10,7 +10,7 @@ import { addAbortSignal } from 'node:stream';
 import { FrameReader, frame } from '../../proto/names/tcp-framing.ts';
 import { SerialQueue } from '../base/serial-queue.ts';
 import { close } from '../io/libc.ts';
-import { connectUpstream } from './namespace-sockets.ts';
+import { connectUpstream } from './dns-sockets.ts';
 
 const RESPONSE_MAX_BYTES = 0xffff;
 

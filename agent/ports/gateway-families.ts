@@ -11,7 +11,7 @@ import type { EndpointRecord } from '../docker/driver/driver-store.ts';
 import type { PortMapping } from '../docker/driver/messages.ts';
 import { close } from '../io/libc.ts';
 import { lookUpRoute } from '../io/route-lookup.ts';
-import { SocketSource } from '../names/socket-source.ts';
+import { SocketSource } from '../io/socket-source.ts';
 
 const ANY = { 4: '0.0.0.0', 6: '::' } as const;
 

@@ -6,7 +6,10 @@ const servicePortsSchema = z.object({
   hostPort: z.int().describe('The first port on the host'),
   port: z.int().describe('The first port of the container'),
   count: z.int().describe('The number of consecutive ports'),
-  hostAddress: z.string().optional().describe('The host address that the port is bound to; absent for all addresses'),
+  hostAddress: z
+    .string()
+    .optional()
+    .describe('The host address that the port is bound to; absent for all addresses'),
   everywhere: z.boolean().optional().describe('True for a mesh port, which all hosts open'),
   conflict: z
     .string()
@@ -28,7 +31,9 @@ const serviceBackendSchema = z.object({
   connections: z
     .int()
     .optional()
-    .describe("Connections from clients on this host through the virtual IP; present only if a single name is requested"),
+    .describe(
+      'Connections from clients on this host through the virtual IP; present only if a single name is requested',
+    ),
   ports: z.array(servicePortsSchema).describe('The ports that the backend publishes on its host'),
 });
 
@@ -39,10 +44,16 @@ export const serviceSchema = z.object({
     .enum(['vip', 'dnsrr'])
     .optional()
     .describe(
-      "Whether the name resolves to a virtual IP or to the addresses of the backends; absent if the name is not a service",
+      'Whether the name resolves to a virtual IP or to the addresses of the backends; absent if the name is not a service',
     ),
-  addresses: z.array(z.string()).optional().describe("The virtual IPs; empty if the name resolves to the addresses of the backends"),
-  ports: z.array(servicePortsSchema).optional().describe('The mesh ports opened with "overlayd services publish"'),
+  addresses: z
+    .array(z.string())
+    .optional()
+    .describe('The virtual IPs; empty if the name resolves to the addresses of the backends'),
+  ports: z
+    .array(servicePortsSchema)
+    .optional()
+    .describe('The mesh ports opened with "overlayd services publish"'),
   members: z.array(serviceBackendSchema).describe('The backends'),
 });
 

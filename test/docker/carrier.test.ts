@@ -11,7 +11,7 @@ import { ApiClient } from '../../agent/api/client.ts';
 import { run, runNow, until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { doctorApi } from '../../agent/doctor/api.ts';
-import { SocketSource } from '../../agent/names/socket-source.ts';
+import { SocketSource } from '../../agent/io/socket-source.ts';
 import { statusApi } from '../../agent/status/api.ts';
 import { testbedFor } from '../netns/cluster.ts';
 import { missing, rootTest } from '../netns/guard.ts';

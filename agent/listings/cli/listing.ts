@@ -25,7 +25,9 @@ export async function listingOrLocal<R>(
 export function printGaps(context: CliContext, gaps: readonly Gap[]): void {
   for (const { message } of gaps.slice(0, GAPS_SHOWN)) context.err(`overlayd: ${printable(message)}\n`);
   if (gaps.length > GAPS_SHOWN)
-    context.err(`overlayd: ${gaps.length - GAPS_SHOWN} more parts are not listed; select one network with --network.\n`);
+    context.err(
+      `overlayd: ${gaps.length - GAPS_SHOWN} more parts are not listed; select one network with --network.\n`,
+    );
 }
 
 /** Leaves out the parameters that are not set. */

@@ -50,11 +50,11 @@ const VERBS = ['ls', 'inspect'];
 /** `further` adds the subcommands of other features. */
 export function servicesCommand(context: CliContext, further: readonly Command[] = []): Command {
   const verbs = [...VERBS, ...further.map((command) => command.name())];
-  const services = clientVerb('services', 'service and container names, with their addresses and published ports', [
-    'overlayd services',
-    'overlayd services --network blue -o json',
-    'overlayd services inspect web',
-  ]);
+  const services = clientVerb(
+    'services',
+    'service and container names, with their addresses and published ports',
+    ['overlayd services', 'overlayd services --network blue -o json', 'overlayd services inspect web'],
+  );
   const show = async (options: ServicesOptions): Promise<void> => {
     const { rows, missing } = await ask(options);
     printRows(context, options, rows, COLUMNS);

@@ -5,7 +5,7 @@ import { until } from '../../../agent/demo/process.ts';
 import type { EndpointRecord } from '../../../agent/docker/driver/driver-store.ts';
 import { SourceRouting } from '../../../agent/gateway/source-routing.ts';
 import type { NamedContainer } from '../../../agent/names/feature.ts';
-import { SocketSource } from '../../../agent/names/socket-source.ts';
+import { SocketSource } from '../../../agent/io/socket-source.ts';
 import type { NetworkDefinition } from '../../../agent/networks/interface.ts';
 
 const NETWORK: NetworkDefinition = {

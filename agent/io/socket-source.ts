@@ -1,26 +1,49 @@
 /**
  * Opens sockets and TAPs in the network namespaces of containers. If this process may not enter a namespace, it asks
- * the privileged helper (helper.ts) that the systemd unit overlayd-names.socket starts. Requests are sent one at a
+ * the privileged helper (names/helper.ts) that the systemd unit overlayd-names.socket starts. Requests are sent one at a
  * time. An idle connection is closed, which ends the helper.
  */
 import { OverlaydError } from '../base/errors.ts';
 import { SerialQueue } from '../base/serial-queue.ts';
 import {
+  AF_INET,
   AF_UNIX,
   SOCK_CLOEXEC,
+  SOCK_DGRAM,
   SOCK_NONBLOCK,
+  SOCK_RAW,
   SOCK_SEQPACKET,
+  SOCK_STREAM,
   close,
   connect,
   socket,
   watchReadable,
   write,
-} from '../io/libc.ts';
-import { isOutOfReach } from '../io/netns.ts';
-import { closeAll, receiveDescriptors } from '../io/passed-descriptors.ts';
-import { socketAddress } from '../io/service-manager.ts';
-import { countSockets, openSockets } from './namespace-sockets.ts';
-import type { NamespaceSockets, Purpose } from './namespace-sockets.ts';
+} from './libc.ts';
+import { inNamespace, isOutOfReach } from './netns.ts';
+import { closeAll, receiveDescriptors } from './passed-descriptors.ts';
+import { AF_NETLINK, NETLINK_NETFILTER, NETLINK_ROUTE } from './rtnetlink.ts';
+import { socketAddress } from './service-manager.ts';
+import { systemError } from './system-error.ts';
+
+/** The file descriptors that are opened for each purpose. */
+export interface NamespaceSockets {
+  readonly names: readonly [queries: number, upstream: number, netfilter: number];
+  readonly tcp: readonly [socket: number];
+  readonly routes: readonly [netlink: number];
+}
+
+type Purpose = keyof NamespaceSockets;
+
+const KINDS = {
+  names: [
+    [AF_INET, SOCK_DGRAM, 0],
+    [AF_INET, SOCK_DGRAM, 0],
+    [AF_NETLINK, SOCK_RAW, NETLINK_NETFILTER],
+  ],
+  tcp: [[AF_INET, SOCK_STREAM, 0]],
+  routes: [[AF_NETLINK, SOCK_RAW, NETLINK_ROUTE]],
+} as const;
 
 export const HELPER_SOCKET = '/run/overlayd-names.sock';
 const IDLE_MS = 5_000;
@@ -47,7 +70,7 @@ export class SocketSource {
       if (!needsHelper(error)) throw error;
     }
     const request = purpose === 'names' ? namespace : `${namespace} ${purpose}`;
-    return (await this.#requestInTurn(request, countSockets(purpose))) as unknown as NamespaceSockets[P];
+    return (await this.#requestInTurn(request, KINDS[purpose].length)) as unknown as NamespaceSockets[P];
   }
 
   /** Asks the helper to attach to a container's TAP. The caller closes the descriptors. Throws OverlaydError. */
@@ -103,6 +126,19 @@ export class SocketSource {
     }
     return { fd, stopWatching: watchReadable(fd, () => this.#onReadable()) };
   }
+}
+
+/** Opens the sockets in this process, which needs CAP_SYS_ADMIN. Throws OverlaydError. */
+export function openSockets<P extends Purpose>(namespace: string, purpose: P): NamespaceSockets[P] {
+  const fds = inNamespace(namespace, () =>
+    KINDS[purpose].map(([family, type, protocol]) =>
+      socket(family, type | SOCK_CLOEXEC | SOCK_NONBLOCK, protocol),
+    ),
+  );
+  if (fds.every((fd) => fd >= 0)) return fds as unknown as NamespaceSockets[P];
+  const failure = systemError('OVL_NAMES', `cannot open sockets in ${namespace}`);
+  for (const fd of fds) if (fd >= 0) close(fd);
+  throw failure;
 }
 
 /** True for an error from entering a namespace that the helper may be able to enter. */
