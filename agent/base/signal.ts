@@ -30,6 +30,23 @@ export class Signal<T = void> implements Watchable<T> {
   }
 }
 
+/**
+ * Makes a source of something that cannot call listeners, such as a file or the change counter of a protocol object.
+ * It signals when `read` returns another value than in the previous interval.
+ */
+export function polled(read: () => unknown, seconds = 1): Watchable {
+  return {
+    watch(listener) {
+      let last = read();
+      return everySeconds(seconds, () => {
+        const before = last;
+        last = read();
+        if (last !== before) listener();
+      });
+    },
+  };
+}
+
 export function unwatchAll(...all: readonly Unwatch[]): Unwatch {
   return () => {
     for (const unwatch of all) unwatch();

@@ -40,7 +40,7 @@ export class EventLog {
   }
 
   /** Reports once for each token that none of its issuers has answered. */
-  tick(): void {
+  reportUnanswered(): void {
     const { joining } = this.#node;
     if (joining === undefined || joining.refusal !== undefined || joining.tokenId === this.#reportedToken)
       return;

@@ -2,8 +2,8 @@
 import { WireError } from '../../proto/bytes.ts';
 import { Enrolment } from '../../proto/enrolment/enrolment.ts';
 import type { EnrolmentEvent, EnrolmentNode, Host, SavedCluster } from '../../proto/enrolment/interface.ts';
-import type { StateChange } from '../../proto/state/interface.ts';
 import type { State } from '../../proto/state/replica/state.ts';
+import { everySeconds } from '../base/beat.ts';
 import { monotonicMs, wallMs } from '../base/clock.ts';
 import { DeadlineTimer } from '../base/deadline-timer.ts';
 import { systemRng } from '../base/entropy.ts';
@@ -11,6 +11,8 @@ import { OverlaydError } from '../base/errors.ts';
 import type { Finding } from '../base/finding.ts';
 import type { Log } from '../base/log.ts';
 import { CoalescedTask } from '../base/serial-queue.ts';
+import { unwatchAll } from '../base/signal.ts';
+import type { Unwatch } from '../base/signal.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import { verifier } from '../crypto/ed25519.ts';
 import { tunnelCrypto, tunnelKeyOfIdentity } from '../crypto/tunnel-crypto.ts';
@@ -30,6 +32,8 @@ import { Invitations } from './invitations.ts';
 import { clusterMetrics } from './metrics.ts';
 import type { ClusterInfo, NewInvitation } from './schemas.ts';
 import type { ClusterStart } from './start.ts';
+
+const REPORT_SECONDS = 2;
 
 export interface ClusterOptions {
   readonly config: RunConfig;
@@ -53,6 +57,7 @@ export class ClusterFeature implements Feature {
   readonly #control: ClusterControl;
   readonly #invitations: Invitations;
   readonly #events: EventLog;
+  readonly #unwatch: Unwatch;
   readonly #timer = new DeadlineTimer(() => this.#run());
   readonly #rearm = new CoalescedTask(() => this.#timer.arm(this.node.nextDeadline()));
   #token: string | undefined;
@@ -88,6 +93,10 @@ export class ClusterFeature implements Feature {
     });
     this.routes = clusterRoutes(this.#control, this.#invitations);
     this.metrics = clusterMetrics(node, () => keys.isClosed);
+    this.#unwatch = unwatchAll(
+      gossip.changed.clusterRecords.watch(() => this.#run()),
+      everySeconds(REPORT_SECONDS, () => this.#events.reportUnanswered()),
+    );
     keyring.follow(node);
     gossip.expect({
       hasPeers: () => this.#expectsPeers(),
@@ -156,15 +165,8 @@ export class ClusterFeature implements Feature {
     };
   }
 
-  handleChanges(changes: readonly StateChange[]): void {
-    if (changes.some(({ scope }) => scope === 0)) this.#run();
-  }
-
-  tick(): void {
-    this.#events.tick();
-  }
-
   close(): void {
+    this.#unwatch();
     this.#isStopped = true;
     this.#timer.stop();
     void this.#rearm.close();

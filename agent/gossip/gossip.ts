@@ -9,7 +9,7 @@ import { monotonicMs, wallMs } from '../base/clock.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { Log } from '../base/log.ts';
 import type { Notices } from '../base/notices.ts';
-import { unwatchAll, watchBatched } from '../base/signal.ts';
+import { polled, watchBatched } from '../base/signal.ts';
 import type { Unwatch } from '../base/signal.ts';
 import { formatHostPort, ipFamily, parseHostPort } from '../config/address.ts';
 import type { RunConfig, Seed } from '../config/run-config.ts';
@@ -27,7 +27,7 @@ import { gossipMetrics } from './metrics.ts';
 import type { NotReady } from './readiness.ts';
 import type { JoinResult } from './schemas.ts';
 import { SeedKeeper, resolveSeeds } from './seeds.ts';
-import { openSignals } from './signals.ts';
+import { clusterRecordsOf } from './signals.ts';
 import type { ClusterSignals } from './signals.ts';
 
 const LEAVE_DEADLINE_MS = 2_000;
@@ -97,17 +97,17 @@ export class Gossip implements Feature {
       log,
     });
     const { identities, revocations } = state;
-    const { signals, close } = openSignals(node, {
+    this.changed = {
+      records: node,
+      clusterRecords: clusterRecordsOf(node),
       // A reload can remove the seeds of a host that is alone.
-      members: () => `${swim.version} ${this.isAlone() && this.isSettled()}`,
-      identities: () => identities.version + identities.rulesVersion + revocations.version,
-      keys: () => options.keys.sealing.keyring.version,
+      members: polled(() => `${swim.version} ${this.isAlone() && this.isSettled()}`),
+      identities: polled(() => identities.version + identities.rulesVersion + revocations.version),
+      keys: polled(() => options.keys.sealing.keyring.version),
+    };
+    this.#unwatch = watchBatched([this.changed.members], () => this.#noteMembers(), {
+      seconds: NOTE_SECONDS,
     });
-    this.changed = signals;
-    this.#unwatch = unwatchAll(
-      close,
-      watchBatched([signals.members], () => this.#noteMembers(), { seconds: NOTE_SECONDS }),
-    );
     const others = known.addresses.filter((address) => !isSameAddress(address, swim.self.addr));
     swim.setKnown(monotonicMs(), others);
     node.touch();

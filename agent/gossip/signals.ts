@@ -1,11 +1,6 @@
-/**
- * The changes of the cluster that features can watch. Protocol objects call no listeners and only count their changes,
- * so this is the one place that turns those counters into signals, once a second.
- */
+/** The changes of the cluster that features can watch. */
 import type { StateChange } from '../../proto/state/interface.ts';
-import { everySeconds } from '../base/beat.ts';
-import { Signal } from '../base/signal.ts';
-import type { Unwatch, Watchable } from '../base/signal.ts';
+import type { Watchable } from '../base/signal.ts';
 
 export interface ClusterSignals {
   /** Replicated records have changed. This includes every endpoint, so most features watch `clusterRecords`. */
@@ -20,35 +15,12 @@ export interface ClusterSignals {
   readonly keys: Watchable;
 }
 
-type Versions = Record<'members' | 'identities' | 'keys', () => unknown>;
-
-export function openSignals(
-  records: ClusterSignals['records'],
-  versions: Versions,
-): { readonly signals: ClusterSignals; readonly close: Unwatch } {
-  const checks: (() => void)[] = [];
-  const signalOf = (version: () => unknown): Watchable => {
-    const signal = new Signal();
-    let last: unknown;
-    checks.push(() => {
-      const before = last;
-      last = version();
-      if (last !== before) signal.emit();
-    });
-    return signal;
+export function clusterRecordsOf(records: ClusterSignals['records']): ClusterSignals['clusterRecords'] {
+  return {
+    watch: (listener) =>
+      records.watch((changes) => {
+        const ofCluster = changes.filter(({ scope }) => scope === 0);
+        if (ofCluster.length > 0) listener(ofCluster);
+      }),
   };
-  const signals: ClusterSignals = {
-    records,
-    clusterRecords: {
-      watch: (listener) =>
-        records.watch((changes) => {
-          const ofCluster = changes.filter(({ scope }) => scope === 0);
-          if (ofCluster.length > 0) listener(ofCluster);
-        }),
-    },
-    members: signalOf(versions.members),
-    identities: signalOf(versions.identities),
-    keys: signalOf(versions.keys),
-  };
-  return { signals, close: everySeconds(1, () => checks.forEach((check) => check())) };
 }

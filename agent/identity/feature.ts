@@ -1,7 +1,9 @@
 /** Host identities: pinned keys, revocations, `overlayd identities` and `overlayd revoke`. */
-import type { StateChange } from '../../proto/state/interface.ts';
 import type { Identities } from '../../proto/state/trust/identities.ts';
+import { everySeconds } from '../base/beat.ts';
 import type { Finding } from '../base/finding.ts';
+import { unwatchAll } from '../base/signal.ts';
+import type { Unwatch, Watchable } from '../base/signal.ts';
 import { readIdentitiesFile } from '../config/identities-file.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import type { Feature, ReloadStep } from '../feature/feature.ts';
@@ -11,8 +13,12 @@ import { IdentityControl } from './identity-control.ts';
 import type { IdentityControlOptions } from './identity-control.ts';
 import type { PinFile } from './pin-file.ts';
 
+/** The interval at which new pins and revocations are saved, and a failed write is repeated. */
+const SAVE_SECONDS = 2;
+
 export interface IdentityFeatureOptions extends IdentityControlOptions {
   readonly pins: PinFile;
+  readonly changed: { readonly clusterRecords: Watchable<unknown> };
   /** Addresses of the live hosts, by name. */
   readonly addresses: () => ReadonlyMap<string, string>;
 }
@@ -22,6 +28,7 @@ export class IdentityFeature implements Feature {
   readonly routes;
   readonly #identities: Identities;
   readonly #pins: PinFile;
+  readonly #unwatch: Unwatch;
   readonly #addresses: IdentityFeatureOptions['addresses'];
 
   constructor(options: IdentityFeatureOptions) {
@@ -30,6 +37,10 @@ export class IdentityFeature implements Feature {
     this.#identities = options.state.identities;
     this.#pins = options.pins;
     this.#addresses = options.addresses;
+    this.#unwatch = unwatchAll(
+      options.changed.clusterRecords.watch(() => this.control.tell()),
+      everySeconds(SAVE_SECONDS, () => this.#save()),
+    );
   }
 
   findings(): Finding[] {
@@ -41,16 +52,13 @@ export class IdentityFeature implements Feature {
     return { commit: () => this.control.setListed(listed) };
   }
 
-  handleChanges(changes: readonly StateChange[]): void {
-    if (changes.some(({ scope }) => scope === 0)) this.control.tell();
-  }
-
-  tick(): void {
-    this.control.tick();
-    this.#pins.write(this.#identities.version, this.#identities.pins());
-  }
-
   close(): void {
-    this.tick();
+    this.#unwatch();
+    this.#save();
+  }
+
+  #save(): void {
+    this.control.save();
+    this.#pins.write(this.#identities.version, this.#identities.pins());
   }
 }

@@ -56,8 +56,8 @@ export class IdentityControl {
     this.#checkListed();
   }
 
-  /** Call every few seconds: saves new revocations and logs them. */
-  tick(): void {
+  /** Saves new revocations and logs them. */
+  save(): void {
     const { state, file, log } = this.#options;
     try {
       file.write(state.revocations.version, () => state.revocations.saved());
@@ -203,7 +203,7 @@ export class IdentityControl {
     }
     // Request the rotation first: a crash in between then costs an unneeded key, not a missing one.
     const isRotating = action === 'restore' ? false : renewGossipKey();
-    this.tick();
+    this.save();
     const gossipKey = isRotating === undefined ? 'clear' : isRotating ? 'rotating' : 'kept';
     return {
       identity: this.#entry(name, keyHex, action === 'restore' ? 'first-sight' : 'revocation'),

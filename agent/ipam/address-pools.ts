@@ -1,16 +1,21 @@
 /**
  * Implements `Addresses` with the pools of all networks (pool-set.ts). One timer drives them: it sends, requests and
- * saves what is due. Live hosts and addresses in use are updated after changes.
+ * saves what is due.
+ *
+ * The pools avoid addresses that endpoints announce. Endpoints change often and listing them is slow, so a change does
+ * not wake the pools: they list the endpoints before they act, at most once a second.
  */
 import { WireError } from '../../proto/bytes.ts';
 import type { StateChange } from '../../proto/state/interface.ts';
 import { decodeRangeMessage, encodeRefuse } from '../../proto/ipam/ask.ts';
 import { total, without } from '../../proto/ipam/block.ts';
-import { afterChange, everySeconds } from '../base/beat.ts';
+import { everySeconds } from '../base/beat.ts';
 import { monotonicMs, wallMs } from '../base/clock.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { limited } from '../base/finding.ts';
 import type { Finding } from '../base/finding.ts';
+import { polled, unwatchAll, watchBatched } from '../base/signal.ts';
+import type { Unwatch, Watchable } from '../base/signal.ts';
 import { CollisionLog } from './collision-log.ts';
 import type { EndpointSeen } from './collisions.ts';
 import { findCollisions, seenAddresses } from './collisions.ts';
@@ -34,12 +39,15 @@ import type { Unreclaimed } from './reclaiming.ts';
 
 export interface AddressPoolsOptions extends PoolSetOptions {
   readonly endpoints: (vni: number) => Iterable<EndpointSeen>;
-  /** Another one after each change of hosts, endpoints or ranges. */
-  readonly version: () => string;
+  /** Rises with every change of `endpoints`. */
+  readonly endpointsVersion: () => number;
+  /** Signals that `alive` or `isSettled` may have changed. */
+  readonly members: Watchable;
 }
 
 const SOON_MS = 20;
 const RETRY_SECONDS = 10;
+const ENDPOINTS_CACHE_MS = 1_000;
 const PUMP_MAX_MS = 60_000;
 /** If the wall clock gains more than that on the monotonic one, the machine was suspended. */
 const SLEPT_MS = 5_000;
@@ -50,7 +58,7 @@ export class AddressPools implements Addresses {
   readonly #handOut: HandOut;
   readonly #collisionLog: CollisionLog;
   readonly #clock = { now: (): number => this.#now(), soon: (): void => this.#soon() };
-  readonly #ends: readonly (() => void)[];
+  readonly #unwatch: Unwatch;
   #timer: NodeJS.Timeout | undefined;
   #isClosed = false;
   /** Waiters that a pump wakes must not start another one. */
@@ -58,6 +66,7 @@ export class AddressPools implements Addresses {
   #isSoon = false;
   #aheadMs = wallMs() - monotonicMs();
   #alive = '';
+  #endpointsRead = { version: '', atMs: -Infinity };
 
   constructor(options: AddressPoolsOptions) {
     this.#options = options;
@@ -65,19 +74,18 @@ export class AddressPools implements Addresses {
     this.#pools = new PoolSet(options);
     this.#handOut = new HandOut({ self, endpoints, pools: this.#pools, clock: this.#clock });
     this.#collisionLog = new CollisionLog(log);
-    networks.onChange(() => this.#sync());
-    this.#sync();
-    // A new pool is told who is there, too.
-    const version = (): string => `${options.version()} ${this.#pools.opened}`;
-    this.#ends = [
-      afterChange(version, () => this.#look()),
+    this.#unwatch = unwatchAll(
+      networks.changed.watch(() => this.#sync()),
+      // A new pool must learn which hosts are alive, too.
+      watchBatched([options.members, polled(() => this.#pools.opened)], () => this.#updateMembers()),
       everySeconds(RETRY_SECONDS, () => this.#pools.retry(this.#now())),
-    ];
+    );
+    this.#sync();
   }
 
   close(): void {
     this.#isClosed = true;
-    for (const end of this.#ends) end();
+    this.#unwatch();
     clearTimeout(this.#timer);
   }
 
@@ -85,6 +93,8 @@ export class AddressPools implements Addresses {
 
   handleChanges(changes: readonly StateChange[]): void {
     this.#pools.handleChanges(changes);
+    // A change of ranges can cause or end a collision.
+    this.#endpointsRead.version = '';
     this.#soon();
   }
 
@@ -113,15 +123,32 @@ export class AddressPools implements Addresses {
 
   // Time
 
+  /** Returns the time. Every operation starts here, so this also brings the pools up to date. */
   #now(): number {
     const now = monotonicMs();
     const aheadMs = wallMs() - now;
     if (aheadMs > this.#aheadMs + SLEPT_MS) for (const { pool } of this.#pools) pool.invalidateLease(now);
     this.#aheadMs = aheadMs;
+    this.#readEndpoints(now);
     return now;
   }
 
-  #look(): void {
+  #readEndpoints(now: number): void {
+    const { self, endpoints, endpointsVersion } = this.#options;
+    const version = `${endpointsVersion()} ${this.#pools.opened}`;
+    const last = this.#endpointsRead;
+    if (version === last.version || now - last.atMs < ENDPOINTS_CACHE_MS) return;
+    this.#endpointsRead = { version, atMs: now };
+    for (const pool of this.#pools) {
+      const all = [...endpoints(pool.network.vni)];
+      pool.pool.space.setSeen(seenAddresses(pool, all));
+      this.#collisionLog.report(pool.network, findCollisions(pool, all, self));
+    }
+  }
+
+  #updateMembers(): void {
+    // Collisions also depend on the hosts that own ranges.
+    this.#endpointsRead = { version: '', atMs: -Infinity };
     const now = this.#now();
     const alive = [...this.#options.alive()].sort();
     const isSettled = this.#options.isSettled();
@@ -130,9 +157,6 @@ export class AddressPools implements Addresses {
     for (const pool of this.#pools) {
       if (isNews) pool.pool.setAlive(new Set(alive));
       pool.pool.setSettled(now, isSettled);
-      const endpoints = [...this.#options.endpoints(pool.network.vni)];
-      pool.pool.space.setSeen(seenAddresses(pool, endpoints));
-      this.#collisionLog.report(pool.network, findCollisions(pool, endpoints, this.#options.self));
     }
     this.#pump();
   }

@@ -1,7 +1,8 @@
 /** Connects the address pools to gossip, replicated state and the API. */
-import type { StateChange, StateNode } from '../../proto/state/interface.ts';
+import type { StateNode } from '../../proto/state/interface.ts';
 import type { Finding } from '../base/finding.ts';
 import type { Log } from '../base/log.ts';
+import type { Unwatch } from '../base/signal.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import type { Feature } from '../feature/feature.ts';
 import type { Reconciler } from '../forwarding/reconciler.ts';
@@ -15,8 +16,8 @@ import { ipamMetrics } from './metrics.ts';
 export interface AddressesOptions {
   readonly config: RunConfig;
   readonly state: StateNode;
-  readonly gossip: Pick<Gossip, 'swim' | 'isAlone' | 'isSettled' | 'send' | 'onMessages'>;
-  readonly reconciler: Pick<Reconciler, 'view' | 'version'>;
+  readonly gossip: Pick<Gossip, 'swim' | 'changed' | 'isAlone' | 'isSettled' | 'send' | 'onMessages'>;
+  readonly reconciler: Pick<Reconciler, 'view'>;
   readonly definitions: NetworkDefinitions;
   /** Whether the network is in this host's configuration. */
   readonly isConfigured: (name: string) => boolean;
@@ -31,6 +32,7 @@ export class AddressesFeature implements Feature {
   readonly pools: AddressPools;
   readonly routes;
   readonly metrics;
+  readonly #unwatch: Unwatch;
 
   constructor(options: AddressesOptions) {
     const { config, state, gossip, reconciler, definitions, isConfigured, epoch, log } = options;
@@ -48,8 +50,8 @@ export class AddressesFeature implements Feature {
           .flatMap(({ name, state: is }) => (is === 'alive' || is === 'suspect' ? [name] : [])),
       isSettled: () => gossip.isSettled(),
       endpoints: (vni) => reconciler.view.endpoints(vni),
-      // A reload may take the seeds of a lone host away.
-      version: () => `${gossip.swim.version} ${reconciler.version} ${gossip.isAlone() && gossip.isSettled()}`,
+      endpointsVersion: () => reconciler.view.endpointsVersion,
+      members: gossip.changed.members,
       send: (to, bytes) => gossip.send(to, bytes),
       log,
     });
@@ -57,13 +59,10 @@ export class AddressesFeature implements Feature {
       isTheirs: isRangeMessage,
       handle: (from, bytes) => pools.handleMessage(from, bytes),
     });
+    this.#unwatch = gossip.changed.clusterRecords.watch((changes) => pools.handleChanges(changes));
     this.pools = pools;
     this.routes = ipamRoutes(pools, options.nameOf);
     this.metrics = ipamMetrics(pools);
-  }
-
-  handleChanges(changes: readonly StateChange[]): void {
-    if (changes.some(({ scope }) => scope === 0)) this.pools.handleChanges(changes);
   }
 
   findings(): Finding[] {
@@ -71,6 +70,7 @@ export class AddressesFeature implements Feature {
   }
 
   close(): void {
+    this.#unwatch();
     this.pools.close();
   }
 }

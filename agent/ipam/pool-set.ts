@@ -9,6 +9,7 @@ import type { Family } from '../../proto/ipam/block.ts';
 import { parseBlock } from '../../proto/ipam/block.ts';
 import { poolOfKey } from '../../proto/ipam/records.ts';
 import { OverlaydError } from '../base/errors.ts';
+import type { Watchable } from '../base/signal.ts';
 import type { NetworkDefinition } from '../networks/interface.ts';
 import { networkNotFound } from '../networks/not-found.ts';
 import type { PoolDeps, PoolNetwork } from './network-pool.ts';
@@ -20,7 +21,7 @@ export interface PoolSetOptions extends PoolDeps {
     find(nameOrId: string): NetworkDefinition | undefined;
     /** Removed for good. */
     isGone(id: string): boolean;
-    onChange(listener: () => void): void;
+    readonly changed: Watchable;
   };
   readonly isConfigured: (network: NetworkDefinition) => boolean;
   /** Names of live hosts, this one included. */

@@ -11,6 +11,8 @@ import { monotonicMs } from '../base/clock.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { Finding } from '../base/finding.ts';
 import type { Log } from '../base/log.ts';
+import type { Unwatch, Watchable } from '../base/signal.ts';
+import { unwatchAll } from '../base/signal.ts';
 import { readKeyringFile } from '../config/keyring-file.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import type { Feature, ReloadStep } from '../feature/feature.ts';
@@ -28,6 +30,7 @@ export interface KeyringOptions {
   readonly keys: GossipKeys;
   readonly swim: SwimNode;
   readonly state: State;
+  readonly clusterRecords: Watchable<readonly StateChange[]>;
   /** Called when the keys that this host announces as a member may have changed. */
   readonly onAnnounce: () => void;
   readonly log: Log;
@@ -42,6 +45,7 @@ export class KeyringFeature implements Feature {
   };
   readonly #options: KeyringOptions;
   readonly #log: Log;
+  readonly #unwatch: Unwatch;
   #operator: KeyringControl | undefined;
   #cluster: ClusterKeysControl | undefined;
   #enrolment: ClusterMembers | undefined;
@@ -58,7 +62,12 @@ export class KeyringFeature implements Feature {
     this.#operator =
       keys.operator && new KeyringControl({ keys: keys.operator, swim, state, onAnnounce, log });
     this.#openCluster();
-    keys.onSource(() => this.#openCluster());
+    this.#unwatch = unwatchAll(
+      keys.sourceChanged.watch(() => this.#openCluster()),
+      options.clusterRecords.watch((changes) => {
+        if (changes.some(({ table }) => table === TABLE.keyring)) this.#operator?.touch();
+      }),
+    );
   }
 
   /** Takes the gossip keys from the closed cluster, as soon as this host belongs to one. */
@@ -135,11 +144,8 @@ export class KeyringFeature implements Feature {
     };
   }
 
-  handleChanges(changes: readonly StateChange[]): void {
-    if (changes.some(({ scope, table }) => scope === 0 && table === TABLE.keyring)) this.#operator?.touch();
-  }
-
   close(): void {
+    this.#unwatch();
     this.#control()?.close();
   }
 

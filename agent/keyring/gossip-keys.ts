@@ -14,6 +14,7 @@ import type { SealingDeps, SealingMode } from '../../proto/swim/sealing.ts';
 import { monotonicMs, wallMs } from '../base/clock.ts';
 import { systemRng } from '../base/entropy.ts';
 import type { Log } from '../base/log.ts';
+import { Signal } from '../base/signal.ts';
 import { readKeyringFile } from '../config/keyring-file.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import { aesGcm, hkdf, sha256 } from '../crypto/aes-gcm.ts';
@@ -38,7 +39,8 @@ export class GossipKeys {
   readonly #log: Log;
   #operator: OperatorKeys | undefined;
   #cluster: ClusterRing | undefined;
-  #onSource: () => void = () => undefined;
+  /** Signals that `operator` and `cluster` have changed. */
+  readonly sourceChanged = new Signal();
 
   /** `closed`: this host is a member of a closed cluster, or is going to be one. Throws OverlaydError. */
   constructor(config: RunConfig, log: Log, cluster?: 'closed' | 'adopting') {
@@ -80,11 +82,6 @@ export class GossipKeys {
     return this.#cluster !== undefined;
   }
 
-  /** The listener is called when `operator` and `cluster` have changed. */
-  onSource(listener: () => void): void {
-    this.#onSource = listener;
-  }
-
   /** For a host that founds or joins a closed cluster. It sends no gossip until it has a key of that cluster. */
   require(): void {
     if (this.#cluster === undefined) this.#useCluster(NO_KEYS);
@@ -119,7 +116,7 @@ export class GossipKeys {
     const options = { self, intervalMs, rng: systemRng(), sha256 };
     this.#operator = undefined;
     this.#cluster = new ClusterRing(monotonicMs(), this.sealing.keyring, saved, options);
-    this.#onSource();
+    this.sourceChanged.emit();
   }
 }
 

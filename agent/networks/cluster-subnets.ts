@@ -10,6 +10,7 @@ import type { NetworkResolution } from '../../proto/networks/resolve.ts';
 import type { Finding } from '../base/finding.ts';
 import { limitFinding } from '../base/limits.ts';
 import type { Log } from '../base/log.ts';
+import type { Unwatch } from '../base/signal.ts';
 import type { Dataplane, SubnetChange } from '../dataplane/dataplane.ts';
 import type { Feature } from '../feature/feature.ts';
 import type { NetworkDefinitions } from './definitions.ts';
@@ -20,6 +21,7 @@ const TOO_MANY = `the cluster has more than ${SUBNETS_MAX} subnets, so encrypted
 const ALL_ADDRESSES = ['0.0.0.0/0', '::/0'];
 
 export class ClusterSubnets implements Feature {
+  readonly close: Unwatch;
   readonly #definitions: Pick<NetworkDefinitions, 'resolution'>;
   readonly #dataplane: Pick<Dataplane, 'apply'>;
   readonly #log: Log;
@@ -28,19 +30,19 @@ export class ClusterSubnets implements Feature {
   #installed: NetworkResolution | undefined;
 
   constructor(
-    definitions: Pick<NetworkDefinitions, 'resolution' | 'onChange'>,
+    definitions: Pick<NetworkDefinitions, 'resolution' | 'resolved'>,
     dataplane: Pick<Dataplane, 'apply'>,
     log: Log,
   ) {
     this.#definitions = definitions;
     this.#dataplane = dataplane;
     this.#log = log;
-    definitions.onChange(() => this.tick());
-    this.tick();
+    // `changed` would miss definitions that lost a conflict.
+    this.close = definitions.resolved.watch(() => this.#update());
+    this.#update();
   }
 
-  /** Also runs regularly, because `onChange` does not report definitions that lost a conflict. */
-  tick(): void {
+  #update(): void {
     const { resolution } = this.#definitions;
     if (resolution === this.#installed) return;
     this.#installed = resolution;

@@ -20,10 +20,10 @@ import {
 } from 'node:fs';
 import { dirname } from 'node:path';
 import { promisify } from 'node:util';
-import { afterChange } from '../base/beat.ts';
 import type { Finding } from '../base/finding.ts';
 import { interfaceIndex } from '../io/ifreq.ts';
 import type { Log } from '../base/log.ts';
+import { polled, watchBatched } from '../base/signal.ts';
 
 export interface NetworkdOptions {
   /** Names of the TAPs of whole networks. */
@@ -48,12 +48,12 @@ export class Networkd {
 
   constructor(options: NetworkdOptions) {
     this.#options = options;
-    this.#stopLooking = afterChange(
-      // networkd replaces an interface's file whenever it does something to it.
+    // networkd replaces an interface's file whenever it does something to the interface.
+    const links = polled(
       () => `${statSync(LINKS, { throwIfNoEntry: false })?.mtimeMs} ${options.taps().join()}`,
-      () => void this.#look(),
-      { seconds: LOOK_SECONDS },
+      LOOK_SECONDS,
     );
+    this.#stopLooking = watchBatched([links], () => void this.#look(), { seconds: LOOK_SECONDS });
   }
 
   /** `removeFile`: the TAPs are removed too, and other interfaces may reuse their names. */

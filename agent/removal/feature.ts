@@ -9,6 +9,7 @@ import { encodeText, toHex } from '../../proto/bytes.ts';
 import { KEY_BYTES } from '../../proto/signing.ts';
 import { TABLE } from '../../proto/state/interface.ts';
 import type { State } from '../../proto/state/replica/state.ts';
+import { everySeconds } from '../base/beat.ts';
 import { monotonicMs } from '../base/clock.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { Log } from '../base/log.ts';
@@ -31,9 +32,12 @@ export interface RemovalOptions {
 
 /** By then the default lease has ended, and the ranges are taken over anyway. */
 const RECORD_KEPT_MS = 24 * 3_600_000;
+/** The interval of attempts to take over the ranges of removed hosts. */
+const RETRY_SECONDS = 2;
 
 export class RemovalFeature implements Feature {
   readonly routes = removalRoutes(this);
+  readonly close = everySeconds(RETRY_SECONDS, () => this.#reclaimRemoved());
   readonly #options: RemovalOptions;
   /** When this host wrote its records, by the name of the removed host. */
   readonly #written = new Map<string, number>();
@@ -68,7 +72,7 @@ export class RemovalFeature implements Feature {
     return { ranges: addresses.unreclaimed(name), ...(oldKeyOn !== undefined && { oldKeyOn }) };
   }
 
-  tick(): void {
+  #reclaimRemoved(): void {
     const { state, gossip } = this.#options;
     const now = monotonicMs();
     for (const [name, atMs] of this.#written) {
@@ -92,7 +96,7 @@ export class RemovalFeature implements Feature {
     try {
       await addresses.reclaim(name);
     } catch (err) {
-      // A refusal is normal until the host has been silent for ten seconds. The next tick tries again.
+      // A refusal is normal until the host has been silent for ten seconds. The next attempt follows soon.
       if (!(err instanceof OverlaydError))
         log.error({ err, peer: name }, 'the address ranges of a removed host were not taken over');
     } finally {

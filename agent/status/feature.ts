@@ -1,5 +1,6 @@
 /** Status of this host and its peers: API routes, metrics and checks. */
 import type { SwimNode } from '../../proto/swim/interface.ts';
+import { everySeconds } from '../base/beat.ts';
 import { monotonicMs } from '../base/clock.ts';
 import type { Finding } from '../base/finding.ts';
 import { thisMachine } from '../config/underlay.ts';
@@ -17,6 +18,9 @@ import { statusOf } from './status-view.ts';
 import type { StatusParts } from './status-view.ts';
 import { TransientDrops } from './transient-drops.ts';
 
+/** The interval at which drop counters are sampled, to tell drops after a change from lasting ones. */
+const SAMPLE_SECONDS = 2;
+
 export interface StatusFeatureOptions
   extends Omit<StatusParts, 'uptimeMs' | 'transientDrops'>, PeerViewParts, PingParts {
   readonly swim: SwimNode;
@@ -30,6 +34,7 @@ const PROBED_AFTER_MS = 6_000;
 const PROBED_PER_PEER_MS = 2_000;
 
 export class StatusFeature implements Feature {
+  readonly close = everySeconds(SAMPLE_SECONDS, () => this.#transientDrops());
   readonly routes;
   readonly metrics;
   readonly #options: StatusFeatureOptions;
@@ -55,10 +60,6 @@ export class StatusFeature implements Feature {
       peers: () => this.#peers.list(),
       ping: (nameOrAddress) => pingHost(options, nameOrAddress),
     });
-  }
-
-  tick(): void {
-    this.#transientDrops();
   }
 
   #transientDrops(): Record<string, number> {

@@ -3,10 +3,11 @@ import { ipFamily, ipKind } from '../config/address.ts';
 import { chooseAddress } from '../config/own-address.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import type { LocalAddress, Machine } from '../config/underlay.ts';
-import { afterChange } from '../base/beat.ts';
 import type { Finding } from '../base/finding.ts';
 import type { Log } from '../base/log.ts';
 import { CoalescedTask, SerialQueue } from '../base/serial-queue.ts';
+import { watchBatched } from '../base/signal.ts';
+import type { Watchable } from '../base/signal.ts';
 
 /**
  * Keeps the announced address of this host valid while it runs: DHCP, a restart of a cloud machine or a recreated
@@ -32,8 +33,8 @@ export interface HostAddressOptions {
   readonly announce: (ip: string) => void;
   /** Also accepts joining hosts at these addresses. */
   readonly listenAlso: (ips: readonly string[]) => Promise<void>;
-  /** Calls back when links, addresses or routes of this machine may have changed; returns a function that stops it. */
-  readonly watch: (onChange: () => void) => () => void;
+  /** Signals that the links, addresses or routes of this machine may have changed. */
+  readonly kernel: Watchable;
   readonly now: () => number;
   readonly log: Log;
 }
@@ -79,10 +80,10 @@ export class HostAddress {
 
   constructor(options: HostAddressOptions) {
     this.#options = options;
-    this.#unwatch = options.watch(() => this.#comparison.schedule(SETTLE_MS));
+    this.#unwatch = options.kernel.watch(() => this.#comparison.schedule(SETTLE_MS));
     // A loss without a notification leaves this host alone, and is found then.
     const isInDoubt = (): boolean => options.isAlone() || this.#losses.size > 0;
-    this.#stopLooking = afterChange(isInDoubt, () => void this.look(), {
+    this.#stopLooking = watchBatched([], () => void this.look(), {
       seconds: LOOK_SECONDS,
       isPending: isInDoubt,
     });

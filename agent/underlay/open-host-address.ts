@@ -53,8 +53,10 @@ export function openHostAddress(parts: HostAddressParts): HostAddress {
     },
     announce: (ip) => announce(parts, ip),
     listenAlso: (ips) => gossip.listenAlso(ips),
-    watch: (onChange) =>
-      watchNetlink(RTMGRP_LINK | RTMGRP_ADDRESSES_AND_ROUTES, onChange) ?? (() => undefined),
+    kernel: {
+      watch: (listener) =>
+        watchNetlink(RTMGRP_LINK | RTMGRP_ADDRESSES_AND_ROUTES, () => listener()) ?? (() => undefined),
+    },
     now: monotonicMs,
     log,
   });

@@ -103,7 +103,15 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
   );
   const { reconciler } = forwarding;
   const keyring = features.add(
-    new KeyringFeature({ config, keys, swim, state, onAnnounce: () => gossip.touch(), log }),
+    new KeyringFeature({
+      config,
+      keys,
+      swim,
+      state,
+      clusterRecords: gossip.changed.clusterRecords,
+      onAnnounce: () => gossip.touch(),
+      log,
+    }),
   );
   const cluster = features.add(
     new ClusterFeature({ config, clusterStart, identity, state, gossip, keys, keyring, stop: fail, log }),
@@ -117,6 +125,7 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
       file: revocations,
       enrolment: cluster.node,
       pins,
+      changed: gossip.changed,
       addresses: () => liveAddresses(swim),
       renewGossipKey: () => keyring.renew(),
       log,

@@ -204,3 +204,41 @@ void t.test('the auditor puts right what differs, and leaves local and learnt ro
   t.ok(lines.some(({ level, fields }) => level === 'warn' && fields['rows'] === 2));
   t.end();
 });
+
+void t.test(
+  'a change signals only its own kind, so a new MAC does not wake peers, services or ports',
+  async (t) => {
+    const { there, dataplane, reconciler, settle } = pair(t);
+    settle();
+    const kinds = new Set<string>();
+    for (const [kind, source] of Object.entries(reconciler.changed)) source.watch(() => kinds.add(kind));
+    const signalled = (change: () => void): string[] => {
+      kinds.clear();
+      change();
+      settle();
+      return [...kinds].sort();
+    };
+    const put = (mac: number, more: object) => () => {
+      const value = encodeEndpoint({ mobility: 0, ips: [], claims: [], flags: 0, name: '', ...more });
+      there.put(monotonicMs(), VNI, TABLE.endpoint, macKey(mac), value);
+    };
+    const address = { ips: ['10.42.0.2'], claims: [{ sinceMs: 1, isAssigned: false }] };
+    const ports = [{ protocol: 6, hostPort: 8080, port: 80, count: 1 }];
+    const learnLocally = () =>
+      dataplane.emit({ type: 'mac-learned', network: 0, port: 0, mac: MAC + 9, from: undefined });
+    const moveHost = () =>
+      there.put(monotonicMs(), 0, TABLE.vtep, vtepKey('there'), encodeVtep({ ip: '192.0.2.3', port: 4789 }));
+
+    t.same(signalled(put(MAC, address)), ['endpoints'], 'a MAC on another host');
+    t.same(signalled(learnLocally), ['endpoints'], 'a MAC on this host');
+    t.same(signalled(put(MAC + 1, { name: 'web' })), ['endpoints', 'names'], 'a container with a name');
+    t.same(
+      signalled(put(MAC + 1, { name: 'web', ports })),
+      ['endpoints', 'names', 'ports'],
+      'it publishes a port',
+    );
+    t.same(signalled(put(MAC + 1, {})), ['endpoints', 'names', 'ports'], 'it loses both');
+    t.same(signalled(put(MAC + 2, address)), ['endpoints', 'names'], 'a second claim on an address');
+    t.same(signalled(moveHost), ['peers'], 'a host has a new address');
+  },
+);

@@ -1,6 +1,8 @@
 /** `Addresses` as the daemon opens it: pools that are there already, after a restart. */
+import { mock } from 'node:test';
 import t from 'tap';
 import type { Test } from 'tap';
+import { Signal } from '../../../agent/base/signal.ts';
 import { AddressPools } from '../../../agent/ipam/address-pools.ts';
 import { decodeRangeMessage, encodeAsk } from '../../../proto/ipam/ask.ts';
 import { allocationKey } from '../../../proto/ipam/records.ts';
@@ -39,7 +41,8 @@ async function nextRun(test: Test, use: (opened: Opened) => Promise<void> | void
     isConfigured: () => false,
     alive: () => ['a'],
     isSettled: () => true,
-    version: () => '',
+    endpointsVersion: () => cluster.endpoints.length,
+    members: new Signal(),
     endpoints: (vni) => (vni === BLUE.vni ? cluster.endpoints : []),
     send: (to, bytes) => sent.push({ to, bytes }),
     log: recordingLog().log,
@@ -99,5 +102,19 @@ void t.test('who asks for a pool that is not here is told so; what is no message
     );
     pools.handleMessage('b', new Uint8Array([255, 1, 2]));
     test.equal(sent.length, 1);
+  }),
+);
+
+void t.test('the pools read announced addresses when they allocate, without a signal', (test) =>
+  nextRun(test, async ({ pools, cluster }) => {
+    pools.restore([{ network: BLUE.id, ip: '10.42.0.2' }]);
+    cluster.endpoints.push({ owner: 'b', mac: 7, ips: ['10.42.0.3'] });
+    const later = performance.now() + 2_000;
+    const clock = mock.method(performance, 'now', () => later);
+    try {
+      test.equal(await pools.request('blue', ipv4), '10.42.0.4/24');
+    } finally {
+      clock.mock.restore();
+    }
   }),
 );

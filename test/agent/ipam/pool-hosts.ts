@@ -3,6 +3,7 @@
  * a second `start` of a host is its next run, on the same disk.
  */
 import { join } from 'node:path';
+import { Signal } from '../../../agent/base/signal.ts';
 import type { EndpointSeen } from '../../../agent/ipam/collisions.ts';
 import { HandOut } from '../../../agent/ipam/hand-out.ts';
 import type { NetworkPool } from '../../../agent/ipam/network-pool.ts';
@@ -126,7 +127,7 @@ export class PoolHosts {
     find: (nameOrId: string): NetworkDefinition | undefined =>
       this.networks.find(({ id, name }) => id === nameOrId || name === nameOrId),
     isGone: (id: string): boolean => this.gone.has(id),
-    onChange: (): void => undefined,
+    changed: new Signal(),
   };
 
   /** What a host says of the pools, and what it hears of them. */

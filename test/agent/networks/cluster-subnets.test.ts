@@ -1,4 +1,5 @@
 import t from 'tap';
+import { Signal } from '../../../agent/base/signal.ts';
 import type { TableChange } from '../../../agent/dataplane/dataplane.ts';
 import { ClusterSubnets, SUBNETS_MAX } from '../../../agent/networks/cluster-subnets.ts';
 import type { NetworkResolution } from '../../../proto/networks/resolve.ts';
@@ -24,11 +25,12 @@ void t.test('the core has the subnets of all definitions, and fails closed at it
   };
   const { log, lines } = recordingLog();
   const first = resolutionOf(['10.1.0.0/16', 'fd01::/64', '', 'nonsense'], ['10.2.0.0/16']);
-  const definitions = { resolution: first, onChange: () => undefined };
+  const definitions = { resolution: first, resolved: new Signal() };
   const subnets = new ClusterSubnets(definitions, { apply }, log);
+  test.teardown(subnets.close);
   const after = (resolution: NetworkResolution): string[] => {
     definitions.resolution = resolution;
-    subnets.tick();
+    definitions.resolved.emit();
     return [...rows.values()].sort();
   };
   test.strictSame(after(first), ['10.1.0.0/16', '10.2.0.0/16', 'fd01::/64']);

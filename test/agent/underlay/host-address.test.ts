@@ -1,5 +1,6 @@
 import tap from 'tap';
 import type { Test } from 'tap';
+import { Signal } from '../../../agent/base/signal.ts';
 import type { RunConfig } from '../../../agent/config/run-config.ts';
 import type { LocalAddress } from '../../../agent/config/underlay.ts';
 import { HostAddress } from '../../../agent/underlay/host-address.ts';
@@ -49,7 +50,7 @@ function bench(t: Test, isAddrChosen = { advertise: true, dataPath: true }) {
       host.listening = ips;
       return Promise.resolve();
     },
-    watch: () => () => undefined,
+    kernel: new Signal(),
     now: () => host.now,
     log: log.log,
   });
