@@ -1,6 +1,5 @@
 /**
- * The regular work of the main thread, all on one beat a second: an idle daemon wakes once for everything that is due, and not for
- * each part of it.
+ * Runs all periodic work of the main thread from one timer, so that an idle daemon wakes only once a second.
  */
 const BEAT_MS = 1_000;
 /** Seconds after which `afterChange` looks although nothing seems to have changed. */

@@ -24,15 +24,15 @@ export interface Feature {
   readonly metrics?: readonly Metric[];
   /** Findings for `overlayd doctor`. */
   findings?(): readonly Finding[] | Promise<readonly Finding[]>;
-  /** What exceeds a limit at the moment, for the log and the doctor. Called every two seconds, so it must be cheap. */
+  /** Findings for the limits that are exceeded at the moment. It is called every two seconds, so it must be cheap. */
   limits?(): readonly Finding[];
   readonly limitCounters?: readonly LimitCounter[];
-  /** Does everything that can fail; throws OverlaydError. undefined: nothing changes. */
+  /** Does the part of a reload that can fail, and throws OverlaydError. Returns undefined if nothing changes. */
   prepareReload?(next: RunConfig): ReloadStep | undefined | Promise<ReloadStep | undefined>;
   /** Called when records of the replicated state changed. */
   handleChanges?(changes: readonly StateChange[]): void;
   /** Called every two seconds, to write files that mirror memory. */
   tick?(): void;
-  /** Without options after a failed start: removes only what that start has created. */
+  /** After a failed start there are no options, and the feature removes only what that start has created. */
   close?(options?: CloseOptions): void | Promise<void>;
 }

@@ -76,7 +76,7 @@ export class JoinProblems {
     }));
   }
 
-  /** For somebody who asked to join there. */
+  /** Explains a failure to the user who asked to join this address. */
   describe(addr: string, error: string): JoinResult['errors'][number] {
     if (!UNREACHABLE.test(error)) {
       const { what, cure } = this.#explain(addr, error);

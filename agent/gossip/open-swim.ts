@@ -26,7 +26,7 @@ export interface OpenedSwim {
   readonly reached: Watchable<string>;
 }
 
-/** By a member's Meta: it is asked for with each packet. */
+/** Caches the result for each member's metadata, because it is needed for every packet. */
 const takers = new WeakMap<Uint8Array, boolean>();
 
 function takesUserData(meta: Uint8Array): boolean {

@@ -7,7 +7,7 @@ import type { Seed } from '../config/run-config.ts';
 import type { Log } from '../base/log.ts';
 
 /**
- * Resolves the names given with --join. A name may stand for several hosts (a DNS record with all of them), so all
+ * Resolves the names given with --join. A name may resolve to several hosts (a DNS record with all of them), so all
  * its addresses are used. Names are resolved again on every try, as their addresses may change.
  */
 export interface ResolvedSeeds {

@@ -39,7 +39,7 @@ export function runCommand(context: CliContext): Command {
     const flags: FlagValues = Object.fromEntries(
       Object.entries(values).map(([attribute, value]) => [keyOfAttribute.get(attribute) ?? attribute, value]),
     );
-    // Not before it is asked for: client verbs need neither FFI nor the data path.
+    // The daemon is imported on demand, because client commands need neither FFI nor the data path.
     const { serve } = await import('./serve.ts');
     context.exitCode = await serve({ flags, environment: context.environment, configFile: config }, context);
   });

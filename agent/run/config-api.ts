@@ -1,4 +1,4 @@
-/** API route of what the daemon runs with. */
+/** The API route that returns the daemon's current configuration. */
 import { z } from 'zod';
 import { defineRoute, named } from '../api/route.ts';
 

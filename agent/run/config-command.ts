@@ -1,4 +1,4 @@
-/** `overlayd config`: what the daemon runs with, and whether a file is good before the daemon gets it. */
+/** `overlayd config`: shows the daemon's configuration, or checks a file before the daemon reads it. */
 import type { Command } from 'commander';
 import { sorted } from '../base/finding.ts';
 import { clientVerb, verb, withClient } from '../cli/client-command.ts';

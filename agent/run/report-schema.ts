@@ -1,4 +1,4 @@
-/** What `overlayd run` is told by the daemon. */
+/** The interface between `overlayd run` and the started daemon. */
 import type { RunConfig } from '../config/run-config.ts';
 import type { ClusterInfo, NewInvitation } from '../enrolment/schemas.ts';
 import type { GossipEncryption } from '../keyring/schemas.ts';
@@ -16,7 +16,7 @@ export interface StartupNetwork {
   readonly encrypted: boolean;
 }
 
-/** What the daemon says once, when it is up. */
+/** The report that is printed once, when the daemon has started. */
 export interface StartupReport {
   readonly node: string;
   readonly version: string;
@@ -24,10 +24,10 @@ export interface StartupReport {
   readonly dataPathAddr: string;
   readonly gossipPort: number;
   readonly dataPort: number;
-  /** In words: "batch (FFI, io_uring, TSO, USO, GRO)". */
+  /** The I/O mode as text, such as "batch (FFI, io_uring, TSO, USO, GRO)". */
   readonly io: string;
   readonly workers: number;
-  /** In words; undefined without an encrypted network. */
+  /** The cipher implementation as text; undefined without an encrypted network. */
   readonly sealing: string | undefined;
   readonly socket: string;
   /** The Docker driver's name and socket; undefined where there is none. */
@@ -42,16 +42,16 @@ export interface StartupReport {
   readonly warnings: readonly string[];
 }
 
-/** A daemon as `overlayd run` holds it. */
+/** A started daemon. */
 export interface Daemon {
   report(): StartupReport;
   /** Creates an invitation if this run has created the cluster. */
   firstInvitation(): Promise<NewInvitation | undefined>;
-  /** Milliseconds since the packet loop last said that it lives. */
+  /** Milliseconds since the last heartbeat of the packet loop. */
   heartbeatAgeMs(): number;
-  /** As it is now, after reloads. */
+  /** The current configuration, including reloads. */
   config(): RunConfig;
-  /** Takes over what may change while running, all or nothing; the caller has refused everything else. */
+  /** Applies all reloadable settings or none. The caller has already refused changes of other settings. */
   reload(config: RunConfig): Promise<void>;
   stop(options: { readonly removeTaps: boolean }): Promise<void>;
   /** Resolves when the daemon can no longer do its work (a worker died, a socket failed), or with a RestartRequest. */

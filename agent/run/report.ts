@@ -59,8 +59,8 @@ function networkTable(networks: readonly StartupNetwork[]): string {
 }
 
 /**
- * The same words on every host. A macvlan line is not: it has the range of this host. So that one is asked for where it is
- * used, as where there is no driver; nor does Docker before 28 make networks of IPv6 alone by one.
+ * The driver's command is the same on every host. A macvlan command contains this host's address range, so the report
+ * names the command that prints it. macvlan is needed without the driver, and for IPv6-only networks before Docker 28.
  */
 export function dockerHelp(
   { name, subnet, subnet6 }: StartupNetwork,

@@ -29,7 +29,7 @@ import { dockerHelp, renderReport } from './report.ts';
 import { StopSignals } from './signals.ts';
 import { feedWatchdog } from './watchdog.ts';
 
-/** By then the first peers are known, and what their arrival needed is done. */
+/** By this time the first peers are known and set up. */
 const SETTLED_MS = 10_000;
 /** Time to announce the leave. Peers that miss it detect it themselves. */
 const STOP_DEADLINE_MS = 15_000;
@@ -48,11 +48,11 @@ async function serveOnce(given: Sources, context: CliContext): Promise<number | 
   // The file is chosen once, so that a reload fails if it has been deleted.
   const file = chooseConfigFile(given.configFile, given.environment);
   const sources = { ...given, configFile: file.path ?? '' };
-  // A signal that comes while this starts is not to end it in the middle.
+  // A signal during the start must not leave the host half configured.
   const signals = new StopSignals(context.err);
   const standby = new StandbyFiles(context.environment);
   try {
-    // It may wait for a carrier.
+    // Resolving the configuration may wait for the underlay's carrier.
     const loaded = await Promise.race([loadConfig(sources, thisMachine), signals.stop]);
     if (loaded === undefined) return EXIT.good;
     const { config, warnings } = loaded;
@@ -108,7 +108,7 @@ async function serveOnce(given: Sources, context: CliContext): Promise<number | 
   }
 }
 
-/** True when everything came down as it should. */
+/** Returns true if the daemon stopped without an error. */
 async function stopInTime(daemon: Daemon, removeTaps: boolean, log: Log): Promise<boolean> {
   let timer: NodeJS.Timeout | undefined;
   const deadline = new Promise<false>((resolve) => {
@@ -131,14 +131,14 @@ async function stopInTime(daemon: Daemon, removeTaps: boolean, log: Log): Promis
   return inTime;
 }
 
-/** One line, for the service manager. */
+/** The status line for the service manager. */
 function reasonOf(error: unknown): string {
   const code = error instanceof OverlaydError ? ` (${error.code})` : '';
   const message = error instanceof Error ? error.message : String(error);
   return `${message.split('\n', 1)[0]}${code}`;
 }
 
-/** As the start-up report says it. */
+/** Describes the daemon's state in the words of the start-up report. */
 function sayAdded(before: readonly NetworkConfig[], now: StartupReport, log: Log): void {
   const known = new Set(before.map(({ name }) => name));
   for (const network of now.networks) {

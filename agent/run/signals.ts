@@ -1,7 +1,7 @@
 /**
  * The signals of the daemon. The first SIGTERM or SIGINT asks it to stop, a second one ends the process at once.
  *
- * Installed before anything starts, so that a signal during the start is kept until what was begun can be undone.
+ * The handlers are installed first, so that a signal during the start waits until the daemon can be stopped cleanly.
  */
 import { EXIT } from '../cli/context.ts';
 
@@ -37,7 +37,7 @@ export class StopSignals {
     for (const [signal, listener] of this.#listeners) process.on(signal, listener);
   }
 
-  /** A SIGHUP before this is kept until now: what it asks for may have come after its file was read. */
+  /** An earlier SIGHUP is delivered now, because the file may have changed after the start had read it. */
   onReload(listener: () => void): void {
     this.#reload = listener;
     if (this.#isReloadWanted) listener();

@@ -1,4 +1,4 @@
-/** Collects what the daemon says once, when it is up. */
+/** Collects the facts for the start-up report. */
 import { VERSION } from '../base/version.ts';
 import { formatHostPort } from '../config/address.ts';
 import type { RunConfig } from '../config/run-config.ts';
@@ -15,7 +15,7 @@ export interface ReportParts {
   readonly docker: DockerSide;
   readonly cluster: StartupReport['cluster'];
   readonly gossipEncryption: GossipEncryption;
-  /** Of a network of the configuration, by its name. */
+  /** Returns the TAP of a configured network. */
   readonly tapOf: (network: string) => OpenedTap | undefined;
 }
 

@@ -1,4 +1,4 @@
-/** `overlayd version`: of this program; the daemon's own is in `overlayd status`. */
+/** `overlayd version`: prints the version of this program. `overlayd status` shows the daemon's. */
 import { release } from 'node:os';
 import type { Command } from 'commander';
 import { STATE_VERSIONS, TUNNEL_VERSIONS } from '../../proto/versions.ts';

@@ -10,7 +10,7 @@ export interface Watched {
 
 const FEEDS_PER_PERIOD = 4;
 
-/** Returns what ends it. */
+/** Returns a function that stops the notifications. */
 export function feedWatchdog(manager: Watched, heartbeatAgeMs: () => number): () => void {
   const { watchdogMs } = manager;
   if (watchdogMs === undefined) return () => undefined;
