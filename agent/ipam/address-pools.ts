@@ -6,6 +6,7 @@
  * not wake the pools: they list the endpoints before they act, at most once a second.
  */
 import { WireError } from '../../proto/bytes.ts';
+import { TABLE } from '../../proto/state/interface.ts';
 import type { StateChange } from '../../proto/state/interface.ts';
 import { decodeRangeMessage, encodeRefuse } from '../../proto/ipam/ask.ts';
 import { total, without } from '../../proto/ipam/block.ts';
@@ -92,6 +93,7 @@ export class AddressPools implements Addresses {
   // Input
 
   handleChanges(changes: readonly StateChange[]): void {
+    if (!changes.some(({ table }) => table === TABLE.range || table === TABLE.rangeReplica)) return;
     this.#pools.handleChanges(changes);
     // A change of ranges can cause or end a collision.
     this.#endpointsRead.version = '';

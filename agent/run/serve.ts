@@ -138,7 +138,7 @@ function reasonOf(error: unknown): string {
   return `${message.split('\n', 1)[0]}${code}`;
 }
 
-/** Describes the daemon's state in the words of the start-up report. */
+/** Logs the networks that a reload has added, with the details that the start-up report gives. */
 function sayAdded(before: readonly NetworkConfig[], now: StartupReport, log: Log): void {
   const known = new Set(before.map(({ name }) => name));
   for (const network of now.networks) {
