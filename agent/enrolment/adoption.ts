@@ -5,6 +5,7 @@
 import type { Identities } from '../../proto/state/trust/identities.ts';
 import type { Member, SwimNode } from '../../proto/swim/interface.ts';
 import { CAPABILITY, decodeMeta } from '../../proto/swim/meta.ts';
+import { isUp } from '../../proto/swim/peer.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { sortBy } from '../base/sort-by.ts';
 import { EXIT } from '../cli/context.ts';
@@ -75,7 +76,7 @@ export class AdoptionFeature implements Feature {
     };
     for (const { name, addr } of downHosts.list()) add(name, addr, 'down');
     for (const member of swim.members())
-      if (isLive(member)) add(member.name, member.addr.ip, readinessOf(member));
+      if (isUp(member)) add(member.name, member.addr.ip, readinessOf(member));
     return [...hosts.values()];
   }
 
@@ -84,7 +85,7 @@ export class AdoptionFeature implements Feature {
     return Array.from(cluster.node.members().values(), ({ name, keyHex }) => {
       const member = swim.member(name);
       const isClosed = member !== undefined && hasCapability(member, CAPABILITY.closed);
-      const state = isClosed ? 'closed' : member !== undefined && isLive(member) ? 'closing' : 'down';
+      const state = isClosed ? 'closed' : isUp(member) ? 'closing' : 'down';
       return {
         name,
         ...(member && { addr: member.addr.ip }),
@@ -100,6 +101,5 @@ function readinessOf(member: Member): AdoptedHost['state'] {
   return hasCapability(member, CAPABILITY.adoptable) ? 'ready' : 'outdated';
 }
 
-const isLive = ({ state }: Member): boolean => state === 'alive' || state === 'suspect';
 const hasCapability = ({ meta }: Member, bit: number): boolean =>
   ((decodeMeta(meta)?.capabilities ?? 0) & bit) !== 0;

@@ -16,7 +16,7 @@ import type { EnrolmentDeps, Host, InviteOptions, Refusal } from './interface.ts
 import type { Invitation } from './invitation.ts';
 import { listMessages } from './lists.ts';
 import type { Roster } from './roster.ts';
-import { isUp } from './syncs.ts';
+import { isUp } from '../swim/peer.ts';
 import { ISSUERS_MAX, SECRET_BYTES, encodeToken, idText, tokenId, tokenPsk } from './token.ts';
 import type { Issuer } from './token.ts';
 

@@ -7,7 +7,7 @@
 import type { Address } from '../env.ts';
 import { setNewest } from '../maps.ts';
 import { below, shuffle } from '../rng.ts';
-import type { Member } from '../swim/interface.ts';
+import { isUp } from '../swim/peer.ts';
 import type { TunnelPsk } from '../tunnel/psk.ts';
 import { Channel, outOfTurn } from './channel.ts';
 import type { ChannelDeps, Conversation } from './channel.ts';
@@ -31,9 +31,6 @@ const UNKNOWN_NAME_EVERY_MS = 10_000;
 const RANDOM_EVERY_MS = 60_000;
 const RUNNING_MAX = 16;
 const REMEMBERED_MAX = 16_384;
-
-export const isUp = (member: Member | undefined): member is Member =>
-  member?.state === 'alive' || member?.state === 'suspect';
 
 export class Syncs {
   readonly psk: TunnelPsk;

@@ -5,6 +5,7 @@ import type { Rng } from '../env.ts';
 import type { Sha256 } from '../secret-key.ts';
 import type { SwimNode } from '../swim/interface.ts';
 import { CAPABILITY, announcedKeys, decodeMeta, encodeMeta } from '../swim/meta.ts';
+import { isUp } from '../swim/peer.ts';
 import { decodeClusterKeys, encodeClusterKeys } from './cluster-key.ts';
 import type { ClusterRing, ClusterView } from './cluster-ring.ts';
 import { KeyRequests } from './key-requests.ts';
@@ -81,7 +82,7 @@ export class ClusterKeysDriver {
     const names = [...enrolment.members().keys()].filter((name) => name !== swim.self.name);
     const members = names.map((name) => {
       const member = swim.member(name);
-      const isLive = member?.state === 'alive' || member?.state === 'suspect';
+      const isLive = member !== undefined && isUp(member);
       return { name, isLive, keys: (member && announcedKeys(member.meta)) ?? [] };
     });
     const isMember = enrolment.phase === 'member' || enrolment.phase === 'adopting';

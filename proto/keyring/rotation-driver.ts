@@ -3,6 +3,7 @@ import type { StateNode } from '../state/interface.ts';
 import { fromHex, toHex } from '../bytes.ts';
 import type { SwimNode } from '../swim/interface.ts';
 import { decodeMeta, encodeMeta } from '../swim/meta.ts';
+import { isUp } from '../swim/peer.ts';
 import type { KeyHolder } from './recent-primaries.ts';
 import type { Rotation } from './rotation.ts';
 
@@ -72,7 +73,7 @@ export class RotationDriver {
     return swim.members().flatMap(({ name, meta, state }) => {
       const decoded = name === swim.self.name ? undefined : decodeMeta(meta);
       if (decoded === undefined) return [];
-      return [{ name, isLive: state === 'alive' || state === 'suspect', keys: decoded.keys ?? [] }];
+      return [{ name, isLive: isUp({ state }), keys: decoded.keys ?? [] }];
     });
   }
 }

@@ -28,9 +28,9 @@ export interface Peer {
 /** A record that belongs to one table. */
 export type OwnPeer = { -readonly [K in keyof Peer]: Peer[K] };
 
-/** Whether the node gets pings and gossip. */
-export function isUp({ state }: Peer): boolean {
-  return state === 'alive' || state === 'suspect';
+/** True for a known node that is alive or suspect. Such nodes get pings and gossip. */
+export function isUp(node: { readonly state: MemberState } | undefined): boolean {
+  return node?.state === 'alive' || node?.state === 'suspect';
 }
 
 /** Index = the State number of a push/pull node. */
