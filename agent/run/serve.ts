@@ -17,7 +17,6 @@ import { RestartRequest } from '../enrolment/forget.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { asInformation } from '../base/journal-priority.ts';
 import { createLog } from '../base/log.ts';
-import { keepHeapCompact } from '../base/small-heap.ts';
 import type { ChangeableLog, Log } from '../base/log.ts';
 import { SerialQueue } from '../base/serial-queue.ts';
 import type { ServiceManager } from '../io/service-manager.ts';
@@ -64,7 +63,6 @@ async function serveOnce(given: Sources, context: CliContext): Promise<number | 
     standby.prepare(config.dockerPlugin?.path);
     const { ServiceManager } = await import('../io/service-manager.ts');
     const { openDescriptorStore } = await import('../io/descriptor-store.ts');
-    const { releaseMemory } = await import('../io/release-memory.ts');
     const { startDaemon } = await import('./daemon.ts');
     const manager = new ServiceManager(context.environment);
     const daemon = await startDaemon(config, openDescriptorStore(context.environment, manager), log);
@@ -79,13 +77,6 @@ async function serveOnce(given: Sources, context: CliContext): Promise<number | 
     standby.up(daemon.report().dockerDriver?.path);
     writeReloadResult(sources.environment, 'started', log);
     manager.ready(`${config.nodeName} is up`);
-    let stopCompacting: (() => void) | undefined;
-    const settled = setTimeout(() => {
-      // First: what compacting has needed is given back, too.
-      stopCompacting = keepHeapCompact();
-      const err = releaseMemory();
-      if (err !== undefined) log.debug({ err }, 'memory of the start is kept');
-    }, SETTLED_MS);
     const unwatch = feedWatchdog(manager, () => daemon.heartbeatAgeMs());
     signals.onReload(reloader(sources, daemon, log, manager));
     const failure = await Promise.race([signals.stop, daemon.failed]);
@@ -93,8 +84,6 @@ async function serveOnce(given: Sources, context: CliContext): Promise<number | 
     if (failure === undefined) log.info({}, 'stopping');
     else if (isRestart) log.info({}, 'restarting without the membership');
     else log.error({ err: failure }, 'stopping after a fatal error');
-    clearTimeout(settled);
-    stopCompacting?.();
     manager.stopping();
     const stopped = await stopInTime(daemon, !isRestart && daemon.config().removeTapsOnExit, log);
     unwatch();
