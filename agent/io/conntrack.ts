@@ -6,20 +6,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { bytesToIp } from '../../proto/address.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { AF_INET, AF_INET6, MSG_DONTWAIT, SOCK_CLOEXEC, SOCK_RAW, close, recv, socket } from './libc.ts';
-import {
-  AF_NETLINK,
-  NETLINK_NETFILTER,
-  NLMSG_ERROR,
-  NLM_F_DUMP,
-  NLMSG_DONE,
-  acknowledgement,
-  attributeOf,
-  bytesAttribute,
-  discardMessages,
-  netlinkMessages,
-  netlinkRequestOf,
-  sendToKernel,
-} from './rtnetlink.ts';
+import { AF_NETLINK, NETLINK_NETFILTER, NLMSG_DONE, NLMSG_ERROR, NLM_F_DUMP, acknowledgement, attributeOf, bytesAttribute, discardMessages, netlinkMessages, netlinkRequestOf, sendToKernel } from './rtnetlink.ts';
 import { systemError } from './system-error.ts';
 
 /** The addresses and ports of the packets of one direction, before NAT. Protocols without ports have port 0. */
@@ -104,7 +91,7 @@ async function listEntries(
   for (;;) {
     const length = recv(netlink, buffer, buffer.length, MSG_DONTWAIT);
     if (length < 0) throw systemError('OVL_CONNTRACK', what);
-    for (const { type, body } of netlinkMessages(buffer.subarray(0, length)).messages) {
+    for (const { type, body } of netlinkMessages(buffer.subarray(0, length))) {
       if (type === NLMSG_DONE) return;
       if (type === NLMSG_ERROR)
         throw new OverlaydError('OVL_CONNTRACK', `${what}: ${acknowledgement(buffer)}`, { hint: HINT });

@@ -5,21 +5,12 @@
  * of somebody else to the same place stays.
  */
 import { writeMac } from './mac.ts';
-import {
-  IFINFOMSG_SIZE,
-  NLM_F_ACK,
-  RTM_NEWLINK,
-  askNetlink,
-  attributeOf,
-  netlinkRequestOf,
-  u32Bytes,
-} from './rtnetlink.ts';
+import { IFINFOMSG_SIZE, NLM_F_ACK, NLM_F_CREATE, NLM_F_EXCL, NLM_F_REPLACE, RTM_NEWLINK, askNetlink, attributeOf, netlinkRequestOf, u32Bytes } from './rtnetlink.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { AF_INET, AF_INET6 } from './libc.ts';
 import { addressFamily, ipBytes } from './sockaddr.ts';
 
 const [RTM_NEWADDR, RTM_NEWROUTE, RTM_DELROUTE, RTM_NEWNEIGH] = [20, 24, 25, 28];
-const [NLM_F_REPLACE, NLM_F_EXCL, NLM_F_CREATE] = [0x100, 0x200, 0x400];
 const [IFA_ADDRESS, IFA_LOCAL, IFA_CACHEINFO, IFA_FLAGS] = [1, 2, 6, 8];
 const [IFA_F_NODAD, IFA_F_NOPREFIXROUTE] = [0x02, 0x200];
 const FOREVER = 0xffff_ffff;

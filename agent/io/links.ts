@@ -4,23 +4,8 @@
 import { OverlaydError } from '../base/errors.ts';
 import { AF_INET6 } from './libc.ts';
 import { readMac } from './mac.ts';
-import {
-  IFINFOMSG_SIZE,
-  IFLA_GSO_MAX_SEGS,
-  NLM_F_ACK,
-  RTM_GETLINK,
-  RTM_NEWLINK,
-  answerTo,
-  askNetlink,
-  attributeOf,
-  bytesAttribute,
-  dumpNetlink,
-  netlinkMessages,
-  netlinkRequestOf,
-  u32Attribute,
-  u32Bytes,
-} from './rtnetlink.ts';
-import { systemError } from './system-error.ts';
+import { IFINFOMSG_SIZE, IFLA_GSO_MAX_SEGS, NETLINK_ROUTE, NLM_F_ACK, RTM_GETLINK, RTM_NEWLINK, askNetlink, attributeMap, attributeOf, dumpNetlink, hostU32, netlinkMessages, netlinkRequestOf, queryNetlink, textOf, u32Bytes, viewOf } from './rtnetlink.ts';
+import type { Attributes } from './rtnetlink.ts';
 
 const [IFLA_ADDRESS, IFLA_IFNAME, IFLA_LINK, IFLA_MASTER, IFLA_TXQLEN] = [1, 3, 5, 10, 13];
 const [IFLA_LINKINFO, IFLA_IFALIAS, IFLA_AF_SPEC, IFLA_GROUP, IFLA_LINK_NETNSID] = [18, 20, 26, 27, 37];
@@ -30,7 +15,8 @@ const [IFLA_TUN_MULTI_QUEUE, IFLA_TUN_NUM_QUEUES] = [7, 8];
 const IFF_TAP = 2;
 const IFLA_INET6_ADDR_GEN_MODE = 8;
 const IN6_ADDR_GEN_MODE_NONE = 1;
-const ANSWER_BYTES = 32 * 1024;
+/** The kernel's errors for a name that no interface has, or that is too long for one. */
+const NO_SUCH_LINK: ReadonlySet<string> = new Set(['ENODEV', 'ERANGE', 'EINVAL']);
 
 export interface Link {
   readonly index: number;
@@ -63,9 +49,10 @@ export interface TapDetails {
 /** Returns undefined if there is no such interface. Throws OverlaydError. */
 export function readLink(name: string): Link | undefined {
   const parts = [new Uint8Array(IFINFOMSG_SIZE), attributeOf(IFLA_IFNAME, cString(name))];
-  const answer = answerTo(netlinkRequestOf(RTM_GETLINK, 0, parts), ANSWER_BYTES);
-  if (typeof answer === 'string') throw systemError('OVL_LINK', `cannot read the interface ${name}`);
-  return linksIn(answer)[0];
+  const response = queryNetlink(NETLINK_ROUTE, netlinkRequestOf(RTM_GETLINK, 0, parts));
+  if (typeof response !== 'string') return response[0] && linkOf(response[0]);
+  if (NO_SUCH_LINK.has(response)) return undefined;
+  throw new OverlaydError('OVL_LINK', `cannot read the interface ${name}: ${response}`);
 }
 
 /** Throws OverlaydError. */
@@ -76,7 +63,7 @@ export function listLinks(): Link[] {
 /** The interfaces in a buffer of netlink messages, up to the first truncated message. */
 export function linksIn(bytes: Uint8Array): Link[] {
   return netlinkMessages(bytes)
-    .messages.filter(({ type, body }) => type === RTM_NEWLINK && body.length >= IFINFOMSG_SIZE)
+    .filter(({ type, body }) => type === RTM_NEWLINK && body.length >= IFINFOMSG_SIZE)
     .map(({ body }) => linkOf(body));
 }
 
@@ -86,13 +73,9 @@ export function dumpTable(
   headerBytes: number,
   isWanted: (body: Uint8Array) => boolean,
 ): Uint8Array[] {
-  const bodies: Uint8Array[] = [];
-  const isComplete = dumpNetlink(type, headerBytes, (part) => {
-    for (const { body } of netlinkMessages(part).messages)
-      if (body.length >= headerBytes && isWanted(body)) bodies.push(body.slice());
-  });
-  if (isComplete) return bodies;
-  throw new OverlaydError('OVL_LINK', 'cannot list the interfaces, addresses or routes of the kernel');
+  const response = dumpNetlink(type, headerBytes, isWanted);
+  if (typeof response !== 'string') return response;
+  throw new OverlaydError('OVL_LINK', `cannot list the interfaces, addresses or routes of the kernel: ${response}`);
 }
 
 /** Throws OverlaydError. */
@@ -112,49 +95,53 @@ export function disableAddressGeneration(link: Link): void {
   change(link, 'IPv6 address generation mode', attribute, 'EAFNOSUPPORT');
 }
 
-function change({ index, name }: Link, setting: string, attribute: Uint8Array, harmless?: string): void {
+/** Limits the segments in the super-frames of an interface. Returns undefined, or the name of the error: old kernels refuse. */
+export function setGsoMaxSegs(index: number, segments: number): string | undefined {
+  return askNetlink(newLinkRequest(index, attributeOf(IFLA_GSO_MAX_SEGS, u32Bytes(segments))));
+}
+
+/** An RTM_NEWLINK request that changes one attribute of an existing interface. */
+export function newLinkRequest(index: number, attribute: Uint8Array): Uint8Array {
   const header = new Uint8Array(Int32Array.of(0, index, 0, 0).buffer);
-  const error = askNetlink(netlinkRequestOf(RTM_NEWLINK, NLM_F_ACK, [header, attribute]));
+  return netlinkRequestOf(RTM_NEWLINK, NLM_F_ACK, [header, attribute]);
+}
+
+function change({ index, name }: Link, setting: string, attribute: Uint8Array, harmless?: string): void {
+  const error = askNetlink(newLinkRequest(index, attribute));
   if (error === undefined || error === harmless) return;
   throw new OverlaydError('OVL_LINK', `cannot set the ${setting} of ${name}: ${error}`);
 }
 
-function linkOf(body: Uint8Array): Link {
-  const attributes = body.subarray(IFINFOMSG_SIZE);
-  const info = bytesAttribute(attributes, IFLA_LINKINFO) ?? new Uint8Array();
-  const kind = textAttribute(info, IFLA_INFO_KIND);
-  const address = bytesAttribute(attributes, IFLA_ADDRESS);
-  const isParentElsewhere = bytesAttribute(attributes, IFLA_LINK_NETNSID) !== undefined;
+export function linkOf(body: Uint8Array): Link {
+  const attributes = attributeMap(body.subarray(IFINFOMSG_SIZE));
+  const info = attributeMap(attributes.get(IFLA_LINKINFO));
+  const kind = textOf(info.get(IFLA_INFO_KIND));
+  const address = attributes.get(IFLA_ADDRESS);
+  const isParentElsewhere = attributes.get(IFLA_LINK_NETNSID) !== undefined;
   return {
-    index: new DataView(body.buffer, body.byteOffset).getInt32(4, true),
-    name: textAttribute(attributes, IFLA_IFNAME),
+    index: viewOf(body).getInt32(4, true),
+    name: textOf(attributes.get(IFLA_IFNAME)),
     kind,
-    mac: address?.length === 6 ? readMac(new DataView(address.buffer, address.byteOffset), 0) : undefined,
-    alias: textAttribute(attributes, IFLA_IFALIAS),
-    group: u32Attribute(attributes, IFLA_GROUP) ?? 0,
-    queueLength: u32Attribute(attributes, IFLA_TXQLEN),
-    gsoMaxSegs: u32Attribute(attributes, IFLA_GSO_MAX_SEGS),
-    parent: isParentElsewhere ? undefined : u32Attribute(attributes, IFLA_LINK),
-    master: u32Attribute(attributes, IFLA_MASTER),
-    tap: kind === 'tun' ? tapDetailsOf(bytesAttribute(info, IFLA_INFO_DATA) ?? new Uint8Array()) : undefined,
+    mac: address?.length === 6 ? readMac(viewOf(address), 0) : undefined,
+    alias: textOf(attributes.get(IFLA_IFALIAS)),
+    group: hostU32(attributes.get(IFLA_GROUP)) ?? 0,
+    queueLength: hostU32(attributes.get(IFLA_TXQLEN)),
+    gsoMaxSegs: hostU32(attributes.get(IFLA_GSO_MAX_SEGS)),
+    parent: isParentElsewhere ? undefined : hostU32(attributes.get(IFLA_LINK)),
+    master: hostU32(attributes.get(IFLA_MASTER)),
+    tap: kind === 'tun' ? tapDetailsOf(attributeMap(info.get(IFLA_INFO_DATA))) : undefined,
   };
 }
 
-function tapDetailsOf(data: Uint8Array): TapDetails | undefined {
-  const byte = (type: number): number | undefined => bytesAttribute(data, type)?.[0];
+function tapDetailsOf(data: Attributes): TapDetails | undefined {
+  const byte = (type: number): number | undefined => data.get(type)?.[0];
   if (byte(IFLA_TUN_TYPE) !== IFF_TAP) return undefined;
   return {
-    owner: u32Attribute(data, IFLA_TUN_OWNER),
+    owner: hostU32(data.get(IFLA_TUN_OWNER)),
     hasOnlyVnetHeader: byte(IFLA_TUN_VNET_HDR) === 1 && byte(IFLA_TUN_PI) === 0,
     isMultiQueue: byte(IFLA_TUN_MULTI_QUEUE) === 1,
-    openQueues: u32Attribute(data, IFLA_TUN_NUM_QUEUES) ?? 0,
+    openQueues: hostU32(data.get(IFLA_TUN_NUM_QUEUES)) ?? 0,
   };
-}
-
-function textAttribute(attributes: Uint8Array, type: number): string {
-  const bytes = bytesAttribute(attributes, type) ?? new Uint8Array();
-  const end = bytes.indexOf(0);
-  return new TextDecoder().decode(end < 0 ? bytes : bytes.subarray(0, end));
 }
 
 function cString(text: string): Uint8Array {

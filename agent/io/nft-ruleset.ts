@@ -1,16 +1,6 @@
 /** Reads and changes this host's nf_tables rule set through netlink (linux/netfilter/nf_tables.h). It needs no `nft` program. */
-import {
-  NLM_F_DUMP,
-  attributeList,
-  attributeMap,
-  networkU32,
-  queryNetlink,
-  queryOn,
-  requireNetlink,
-  textOf,
-} from './netlink-query.ts';
-import type { Attributes } from './netlink-query.ts';
-import { NETLINK_NETFILTER, attributeOf, discardMessages, netlinkRequestOf } from './rtnetlink.ts';
+import { NETLINK_NETFILTER, NLM_F_APPEND, NLM_F_CREATE, NLM_F_DUMP, attributeList, attributeMap, attributeOf, discardMessages, netlinkRequestOf, networkU32, queryNetlink, queryOn, requireNetlink, textOf } from './rtnetlink.ts';
+import type { Attributes } from './rtnetlink.ts';
 
 const FAMILY_NUMBERS = { inet: 1, ip: 2, ip6: 10 } as const;
 const SUBSYSTEM = 10;
@@ -32,7 +22,6 @@ const MESSAGES = {
   deleteElements: 14,
   getGeneration: 16,
 } as const;
-const [NLM_F_CREATE, NLM_F_APPEND] = [0x400, 0x800];
 const NESTED = 0x8000;
 const TABLE_DORMANT = 1;
 const ELEMENT_CATCH_ALL = 2;

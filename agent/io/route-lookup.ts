@@ -1,7 +1,6 @@
 /** Asks the kernel how it would route a packet, as `ip route get` does. No packet is sent. rtnetlink(7). */
 import { bytesToIp } from '../../proto/address.ts';
-import { attributeMap, hostU32, queryNetlink, queryOn } from './netlink-query.ts';
-import { NETLINK_ROUTE, attributeOf, netlinkRequestOf, u32Bytes } from './rtnetlink.ts';
+import { NETLINK_ROUTE, attributeMap, attributeOf, hostU32, netlinkRequestOf, queryNetlink, queryOn, u32Bytes } from './rtnetlink.ts';
 import { AF_INET } from './libc.ts';
 import { addressFamily, ipBytes } from './sockaddr.ts';
 

@@ -2,19 +2,10 @@
 import { bytesToIp } from '../../proto/address.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { AF_INET, AF_INET6 } from './libc.ts';
-import { NLM_F_DUMP, attributeMap, hostU32, queryNetlink } from './netlink-query.ts';
-import {
-  NETLINK_ROUTE,
-  NLM_F_ACK,
-  askNetlink,
-  attributeOf,
-  netlinkRequestOf,
-  u32Bytes,
-} from './rtnetlink.ts';
+import { NETLINK_ROUTE, NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, askNetlink, attributeMap, attributeOf, hostU32, netlinkRequestOf, queryNetlink, u32Bytes } from './rtnetlink.ts';
 import { addressFamily, ipBytes } from './sockaddr.ts';
 
 const [RTM_NEWRULE, RTM_DELRULE, RTM_GETRULE] = [32, 33, 34];
-const [NLM_F_EXCL, NLM_F_CREATE] = [0x200, 0x400];
 const [FRA_DST, FRA_SRC, FRA_PRIORITY, FRA_TABLE, FRA_PROTOCOL] = [1, 2, 6, 15, 21];
 const FR_ACT_TO_TBL = 1;
 const RT_TABLE_MAIN = 254;

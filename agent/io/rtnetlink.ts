@@ -1,114 +1,99 @@
 /**
- * One rtnetlink request: the largest number of segments that the stack may put into a super-frame for an interface. What
- * is needed to write others, and to read messages; and a watch of what the kernel tells of by itself.
- * rtnetlink(7), IFLA_GSO_MAX_SEGS (if_link.h).
+ * Netlink for rtnetlink and netfilter: requests, dumps and multicast notifications, and the messages and attributes in them.
+ * netlink(7), rtnetlink(7).
+ *
+ * No call waits. The kernel handles a request during the call that sends it, and fills the next part of a dump during each read.
+ * A failure is returned as the name of the error, such as "EEXIST".
  */
-import {
-  ENOBUFS,
-  MSG_DONTWAIT,
-  SOCK_CLOEXEC,
-  SOCK_NONBLOCK,
-  SOCK_RAW,
-  bind,
-  close,
-  errno,
-  errnoName,
-  recv,
-  sendTo,
-  socket,
-  watchReadable,
-  write,
-} from './libc.ts';
+import { OverlaydError } from '../base/errors.ts';
+import { EAGAIN, ENOBUFS, MSG_DONTWAIT, SOCK_CLOEXEC, SOCK_NONBLOCK, SOCK_RAW, SOL_SOCKET, bind, close, errno, errnoName, recv, sendTo, setsockopt, socket, watchReadable } from './libc.ts';
 
 export const AF_NETLINK = 16;
-export const NETLINK_ROUTE = 0;
-export const NETLINK_NETFILTER = 12;
-export const RTM_NEWLINK = 16;
-export const RTM_GETLINK = 18;
+export const [NETLINK_ROUTE, NETLINK_NETFILTER] = [0, 12];
+export const [RTM_NEWLINK, RTM_GETLINK] = [16, 18];
 const NLM_F_REQUEST = 1;
-export const NLM_F_ACK = 4;
-export const NLM_F_DUMP = 0x300;
-export const NLMSG_ERROR = 2;
-export const NLMSG_DONE = 3;
-export const NLMSG_HEADER_SIZE = 16;
+export const [NLM_F_ACK, NLM_F_DUMP] = [4, 0x300];
+export const [NLM_F_REPLACE, NLM_F_EXCL, NLM_F_CREATE, NLM_F_APPEND] = [0x100, 0x200, 0x400, 0x800];
+export const [NLMSG_ERROR, NLMSG_DONE] = [2, 3];
+const NLMSG_HEADER_SIZE = 16;
 export const IFINFOMSG_SIZE = 16;
 const ATTRIBUTE_HEADER_SIZE = 4;
+/** Removes the flags NLA_F_NESTED and NLA_F_NET_BYTEORDER from an attribute's type. */
+const TYPE_MASK = 0x3fff;
 export const IFLA_GSO_MAX_SEGS = 40;
 export const RTMGRP_LINK = 1;
 /** RTMGRP_IPV4_IFADDR, RTMGRP_IPV4_ROUTE, RTMGRP_IPV6_IFADDR, RTMGRP_IPV6_ROUTE. */
 export const RTMGRP_ADDRESSES_AND_ROUTES = 0x10 | 0x40 | 0x100 | 0x400;
+const [SO_SNDBUF, SO_SNDBUFFORCE] = [7, 32];
 const ACK_SIZE = 256;
 const SOCKADDR_NL_SIZE = 12;
-const WATCH_BUFFER_SIZE = 64 * 1024;
-/** Reads at a stretch; the rest waits for the next turn of the event loop. */
+const BUFFER_SIZE = 64 * 1024;
+/** Further notifications wait for the next turn of the event loop. */
 const READS_PER_TURN = 64;
 
-/** Sets it for interface `index`; returns undefined, or the kernel's error name (old kernels cannot). */
-export function setGsoMaxSegs(index: number, segments: number): string | undefined {
-  return askNetlink(newLinkRequest(index, IFLA_GSO_MAX_SEGS, segments));
+type BodyFilter = (body: Uint8Array) => boolean;
+
+/** Sends an rtnetlink request that has NLM_F_ACK. Returns undefined, or the name of the error. */
+export function askNetlink(request: Uint8Array): string | undefined {
+  return withSocket(NETLINK_ROUTE, (fd) => askOn(fd, request));
 }
 
-/** Sends a request that asks for an ACK; returns undefined, or the name of the error. */
-export function askNetlink(request: Uint8Array): string | undefined {
-  const answer = answerTo(request, ACK_SIZE);
-  return typeof answer === 'string' ? answer : acknowledgement(answer);
+/** Like `askNetlink`, on an open socket, which may come from another process and another network namespace. */
+export function askOn(fd: number, request: Uint8Array): string | undefined {
+  if (!sendToKernel(fd, request)) return errnoName(errno());
+  const answer = new Uint8Array(ACK_SIZE);
+  return acknowledgement(answer.subarray(0, Math.max(0, recv(fd, answer, answer.length, MSG_DONTWAIT))));
+}
+
+/** Sends a request and returns the bodies of the response's messages, or the name of the error. */
+export function queryNetlink(protocol: number, request: Uint8Array, isWanted?: BodyFilter): Uint8Array[] | string {
+  return withSocket(protocol, (fd) => queryOn(fd, request, isWanted));
+}
+
+/** Like `queryNetlink`, on an open socket. After an error, further messages may remain in the socket. */
+export function queryOn(fd: number, request: Uint8Array, isWanted?: BodyFilter): Uint8Array[] | string {
+  if (request.length > BUFFER_SIZE) growSendBuffer(fd, request.length);
+  if (!sendToKernel(fd, request)) return errnoName(errno());
+  const buffer = new Uint8Array(BUFFER_SIZE);
+  const bodies: Uint8Array[] = [];
+  for (;;) {
+    const length = recv(fd, buffer, buffer.length, MSG_DONTWAIT);
+    if (length < 0 && errno() !== EAGAIN) return errnoName(errno());
+    if (length <= 0) return bodies;
+    for (const { type, body } of netlinkMessages(buffer.subarray(0, length))) {
+      const isStatus = type === NLMSG_ERROR || type === NLMSG_DONE;
+      const error = isStatus ? errorIn(body) : undefined;
+      if (error !== undefined) return error;
+      if (!isStatus && isWanted?.(body) !== false) bodies.push(body.slice());
+    }
+  }
+}
+
+/** Like `queryNetlink`, but throws OverlaydError. `what` completes "cannot …". */
+export function requireNetlink(protocol: number, request: Uint8Array, what: string): Uint8Array[] {
+  const response = queryNetlink(protocol, request);
+  if (typeof response === 'string') throw new OverlaydError('OVL_NETLINK', `cannot ${what}: ${response}`);
+  return response;
 }
 
 /**
- * The same by a NETLINK_ROUTE socket that may have been opened by another process and in another namespace.
+ * Lists an rtnetlink table, such as RTM_GETLINK, whose entries have a fixed header of `headerBytes`. Only the wanted entries are
+ * kept, because a routing table can be very large.
  */
-export function askKernel(netlink: number, request: Uint8Array): string | undefined {
-  if (!sendToKernel(netlink, request)) return 'netlink write failed';
-  const answer = new Uint8Array(ACK_SIZE);
-  return acknowledgement(answer.subarray(0, Math.max(0, recv(netlink, answer, answer.length, MSG_DONTWAIT))));
+export function dumpNetlink(type: number, headerBytes: number, isWanted?: BodyFilter): Uint8Array[] | string {
+  const request = netlinkRequestOf(type, NLM_F_DUMP, [new Uint8Array(headerBytes)]);
+  return queryNetlink(NETLINK_ROUTE, request, (body) => body.length >= headerBytes && isWanted?.(body) !== false);
 }
 
-/** With an address: then our own right counts, and not that of the process which opened the socket. */
-export function sendToKernel(netlink: number, bytes: Uint8Array): boolean {
-  const kernel = new Uint8Array(SOCKADDR_NL_SIZE);
-  new DataView(kernel.buffer).setUint16(0, AF_NETLINK, true);
-  return sendTo(netlink, bytes, bytes.length, 0, kernel, kernel.length) === bytes.length;
+/** Names the destination, so that the kernel checks the capabilities of this process, not of the one that opened the socket. */
+export function sendToKernel(fd: number, bytes: Uint8Array): boolean {
+  return sendTo(fd, bytes, bytes.length, 0, socketAddress(0), SOCKADDR_NL_SIZE) === bytes.length;
 }
 
 /** Empties the receive queue of a netlink socket, so that the next message is the answer to the next request. */
-export function discardMessages(netlink: number): void {
+export function discardMessages(fd: number): void {
   const byte = new Uint8Array(1);
-  while (recv(netlink, byte, byte.length, MSG_DONTWAIT) >= 0 || errno() === ENOBUFS);
-}
-
-/** The first messages that answer a request, or what went wrong. */
-export function answerTo(request: Uint8Array, maxBytes: number): Uint8Array | string {
-  const fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_ROUTE);
-  if (fd < 0) return 'no netlink socket';
-  try {
-    if (write(fd, request, request.length) !== request.length) return 'netlink write failed';
-    const answer = new Uint8Array(maxBytes);
-    return answer.subarray(0, Math.max(0, recv(fd, answer, maxBytes, 0)));
-  } finally {
-    close(fd);
-  }
-}
-
-/**
- * Lists all objects of a kind, such as RTM_GETLINK, whose fixed header has `headBytes`. `onPart` gets buffers of messages, which it
- * must not keep. Returns whether the list is complete.
- */
-export function dumpNetlink(type: number, headBytes: number, onPart: (bytes: Uint8Array) => void): boolean {
-  const fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_ROUTE);
-  if (fd < 0) return false;
-  try {
-    if (!sendToKernel(fd, netlinkRequestOf(type, NLM_F_DUMP, [new Uint8Array(headBytes)]))) return false;
-    const buffer = new Uint8Array(WATCH_BUFFER_SIZE);
-    for (;;) {
-      const part = buffer.subarray(0, Math.max(0, recv(fd, buffer, buffer.length, MSG_DONTWAIT)));
-      const last = netlinkMessages(part).messages.at(-1)?.type ?? NLMSG_ERROR;
-      if (last === NLMSG_ERROR) return false;
-      onPart(part);
-      if (last === NLMSG_DONE) return true;
-    }
-  } finally {
-    close(fd);
-  }
+  while (recv(fd, byte, byte.length, MSG_DONTWAIT) >= 0 || errno() === ENOBUFS);
 }
 
 /**
@@ -123,14 +108,11 @@ export function watchNetlink(
 ): (() => void) | undefined {
   const fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK, protocol);
   if (fd < 0) return undefined;
-  const address = new DataView(new ArrayBuffer(SOCKADDR_NL_SIZE));
-  address.setUint16(0, AF_NETLINK, true);
-  address.setUint32(8, groups, true);
-  if (bind(fd, new Uint8Array(address.buffer), SOCKADDR_NL_SIZE) < 0) {
+  if (bind(fd, socketAddress(groups), SOCKADDR_NL_SIZE) < 0) {
     close(fd);
     return undefined;
   }
-  const buffer = new Uint8Array(WATCH_BUFFER_SIZE);
+  const buffer = new Uint8Array(BUFFER_SIZE);
   const stopWatching = watchReadable(fd, () => {
     for (let i = 0; i < READS_PER_TURN; i++) {
       const length = recv(fd, buffer, buffer.length, MSG_DONTWAIT);
@@ -148,59 +130,66 @@ export function watchNetlink(
   };
 }
 
-/** One message of a buffer that netlink filled. */
-export interface NetlinkMessage {
-  readonly type: number;
-  /** What is behind its header. */
-  readonly body: Uint8Array;
-}
-
-/** The messages in a buffer, up to the first that is cut short or lies about its length; then it is not whole. */
-export function netlinkMessages(bytes: Uint8Array): { messages: NetlinkMessage[]; isWhole: boolean } {
-  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  const messages: NetlinkMessage[] = [];
-  for (let at = 0; at + NLMSG_HEADER_SIZE <= bytes.length;) {
-    const length = view.getUint32(at, true);
-    if (length < NLMSG_HEADER_SIZE || at + length > bytes.length) return { messages, isWhole: false };
-    messages.push({
-      type: view.getUint16(at + 4, true),
-      body: bytes.subarray(at + NLMSG_HEADER_SIZE, at + length),
-    });
-    at += (length + 3) & ~3;
+function withSocket<T>(protocol: number, use: (fd: number) => T): T | string {
+  const fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, protocol);
+  if (fd < 0) return errnoName(errno());
+  try {
+    return use(fd);
+  } finally {
+    close(fd);
   }
-  return { messages, isWhole: true };
 }
 
-/** A request with its header written; what is behind that stays zero. */
-export function netlinkRequest(type: number, flags: number, bodyBytes: number): DataView {
-  const length = NLMSG_HEADER_SIZE + bodyBytes;
-  const view = new DataView(new ArrayBuffer(length));
-  view.setUint32(0, length, true);
+/** A struct sockaddr_nl. */
+function socketAddress(groups: number): Uint8Array {
+  return new Uint8Array(Uint32Array.of(AF_NETLINK, 0, groups).buffer);
+}
+
+function growSendBuffer(fd: number, bytes: number): void {
+  if (setsockopt(fd, SOL_SOCKET, SO_SNDBUFFORCE, u32Bytes(bytes), 4) < 0)
+    setsockopt(fd, SOL_SOCKET, SO_SNDBUF, u32Bytes(bytes), 4);
+}
+
+/** The messages in a buffer, up to the first one that is truncated or has a wrong length. */
+export function netlinkMessages(bytes: Uint8Array): { readonly type: number; readonly body: Uint8Array }[] {
+  const view = viewOf(bytes);
+  const messages = [];
+  for (let at = 0; at + NLMSG_HEADER_SIZE <= bytes.length; ) {
+    const length = view.getUint32(at, true);
+    if (length < NLMSG_HEADER_SIZE || at + length > bytes.length) break;
+    const body = bytes.subarray(at + NLMSG_HEADER_SIZE, at + length);
+    messages.push({ type: view.getUint16(at + 4, true), body });
+    at += padded(length);
+  }
+  return messages;
+}
+
+/** Returns undefined if the message is an ACK (an NLMSG_ERROR with the error 0), or else the name of the error. */
+export function acknowledgement(message: Uint8Array): string | undefined {
+  if (message.length < NLMSG_HEADER_SIZE + 4) return 'short netlink answer';
+  if (viewOf(message).getUint16(4, true) !== NLMSG_ERROR) return 'unexpected netlink answer';
+  return errorIn(message.subarray(NLMSG_HEADER_SIZE));
+}
+
+function errorIn(body: Uint8Array): string | undefined {
+  const error = body.length < 4 ? 0 : viewOf(body).getInt32(0, true);
+  return error < 0 ? errnoName(-error) : undefined;
+}
+
+/** `parts`: the fixed header of the message type, then the attributes. */
+export function netlinkRequestOf(type: number, flags: number, parts: readonly Uint8Array[]): Uint8Array {
+  const request = new Uint8Array(Buffer.concat([new Uint8Array(NLMSG_HEADER_SIZE), ...parts]));
+  const view = viewOf(request);
+  view.setUint32(0, request.length, true);
   view.setUint16(4, type, true);
   view.setUint16(6, NLM_F_REQUEST | flags, true);
-  view.setUint32(8, 1, true); // sequence
-  return view;
-}
-
-/** A request with the parts of its body: the fixed head of its kind, and attributes. */
-export function netlinkRequestOf(type: number, flags: number, parts: readonly Uint8Array[]): Uint8Array {
-  const body = Buffer.concat(parts);
-  const request = new Uint8Array(netlinkRequest(type, flags, body.length).buffer);
-  request.set(body, NLMSG_HEADER_SIZE);
+  view.setUint32(8, 1, true); // The sequence number.
   return request;
 }
 
-/** RTM_NEWLINK for an existing interface with one u32 attribute. */
-export function newLinkRequest(index: number, attribute: number, value: number): Uint8Array {
-  const head = new DataView(new ArrayBuffer(IFINFOMSG_SIZE));
-  head.setInt32(4, index, true); // ifi_index; family, flags and change mask stay zero
-  const parts = [new Uint8Array(head.buffer), attributeOf(attribute, u32Bytes(value))];
-  return netlinkRequestOf(RTM_NEWLINK, NLM_F_ACK, parts);
-}
-
-/** Padded to four bytes, which its length does not count. */
+/** The attribute is padded to four bytes. Its length field does not count the padding. */
 export function attributeOf(type: number, value: Uint8Array): Uint8Array {
-  const bytes = new Uint8Array(ATTRIBUTE_HEADER_SIZE + ((value.length + 3) & ~3));
+  const bytes = new Uint8Array(ATTRIBUTE_HEADER_SIZE + padded(value.length));
   bytes.set(new Uint8Array(Uint16Array.of(ATTRIBUTE_HEADER_SIZE + value.length, type).buffer));
   bytes.set(value, ATTRIBUTE_HEADER_SIZE);
   return bytes;
@@ -208,32 +197,53 @@ export function attributeOf(type: number, value: Uint8Array): Uint8Array {
 
 export const u32Bytes = (value: number): Uint8Array => new Uint8Array(Uint32Array.of(value).buffer);
 
-/** Value of the u32 attribute `type` in a row of attributes; undefined when it is not there or not four bytes long. */
-export function u32Attribute(attributes: Uint8Array, type: number): number | undefined {
-  const value = bytesAttribute(attributes, type);
-  if (value?.length !== 4) return undefined;
-  return new DataView(value.buffer, value.byteOffset, value.byteLength).getUint32(0, true);
-}
-
-/** Value of the attribute `type` in a row of attributes; undefined when it is not there. */
-export function bytesAttribute(attributes: Uint8Array, type: number): Uint8Array | undefined {
-  const view = new DataView(attributes.buffer, attributes.byteOffset, attributes.byteLength);
-  for (let at = 0; at + ATTRIBUTE_HEADER_SIZE <= attributes.length;) {
+/** The attributes as type and value, up to the first one with a wrong length. With `only`, just the first one of that type. */
+export function attributeList(bytes: Uint8Array = new Uint8Array(), only?: number): [number, Uint8Array][] {
+  const view = viewOf(bytes);
+  const list: [number, Uint8Array][] = [];
+  for (let at = 0; at + ATTRIBUTE_HEADER_SIZE <= bytes.length; ) {
     const length = view.getUint16(at, true);
-    if (length < ATTRIBUTE_HEADER_SIZE || at + length > attributes.length) return undefined;
-    if (view.getUint16(at + 2, true) === type) {
-      return attributes.subarray(at + ATTRIBUTE_HEADER_SIZE, at + length);
+    if (length < ATTRIBUTE_HEADER_SIZE || at + length > bytes.length) break;
+    const type = view.getUint16(at + 2, true) & TYPE_MASK;
+    if (only === undefined || type === (only & TYPE_MASK)) {
+      list.push([type, bytes.subarray(at + ATTRIBUTE_HEADER_SIZE, at + length)]);
+      if (only !== undefined) break;
     }
-    at += (length + 3) & ~3;
+    at += padded(length);
   }
-  return undefined;
+  return list;
 }
 
-/** undefined when the message is an ACK (an NLMSG_ERROR whose error is 0), else the error's name. */
-export function acknowledgement(message: Uint8Array): string | undefined {
-  if (message.length < NLMSG_HEADER_SIZE + 4) return 'short netlink answer';
-  const view = new DataView(message.buffer, message.byteOffset, message.length);
-  if (view.getUint16(4, true) !== NLMSG_ERROR) return 'unexpected netlink answer';
-  const error = view.getInt32(NLMSG_HEADER_SIZE, true);
-  return error === 0 ? undefined : errnoName(-error);
+export type Attributes = ReadonlyMap<number, Uint8Array>;
+
+export function attributeMap(bytes: Uint8Array | undefined): Attributes {
+  return new Map(attributeList(bytes));
+}
+
+export function bytesAttribute(attributes: Uint8Array, type: number): Uint8Array | undefined {
+  return attributeList(attributes, type)[0]?.[1];
+}
+
+/** A 32-bit attribute in the byte order of this machine, as rtnetlink uses it. */
+export function hostU32(bytes: Uint8Array | undefined): number | undefined {
+  return bytes?.length === 4 ? viewOf(bytes).getUint32(0, true) : undefined;
+}
+
+/** A 32-bit attribute in network byte order, as nf_tables uses it. */
+export function networkU32(bytes: Uint8Array | undefined): number | undefined {
+  return bytes?.length === 4 ? viewOf(bytes).getUint32(0) : undefined;
+}
+
+/** The text up to the first zero byte; empty for a missing attribute. */
+export function textOf(bytes: Uint8Array = new Uint8Array()): string {
+  const end = bytes.indexOf(0);
+  return Buffer.from(end < 0 ? bytes : bytes.subarray(0, end)).toString();
+}
+
+export function viewOf(bytes: Uint8Array): DataView {
+  return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+}
+
+function padded(length: number): number {
+  return (length + 3) & ~3;
 }

@@ -3,7 +3,7 @@
  * of the main table hold for it as well.
  */
 import { AF_INET } from './libc.ts';
-import { NLM_F_ACK, askKernel, attributeOf, netlinkRequestOf, u32Bytes } from './rtnetlink.ts';
+import { NLM_F_ACK, NLM_F_CREATE, NLM_F_EXCL, NLM_F_REPLACE, askOn, attributeOf, netlinkRequestOf, u32Bytes } from './rtnetlink.ts';
 import { addressFamily, ipBytes } from './sockaddr.ts';
 
 export interface SourceRoute {
@@ -14,7 +14,6 @@ export interface SourceRoute {
 }
 
 const [RTM_NEWROUTE, RTM_NEWRULE] = [24, 32];
-const [NLM_F_REPLACE, NLM_F_EXCL, NLM_F_CREATE] = [0x100, 0x200, 0x400];
 const [RTA_GATEWAY, RTA_TABLE] = [5, 15];
 const [FRA_SRC, FRA_PRIORITY, FRA_SUPPRESS_PREFIXLEN, FRA_TABLE] = [2, 6, 14, 15];
 const [RTPROT_STATIC, RTN_UNICAST, FR_ACT_TO_TBL] = [4, 1, 1];
@@ -30,7 +29,7 @@ export function setSourceRoute(netlink: number, { ip, gateway, table }: SourceRo
   const family = addressFamily(ip);
   const head = Uint8Array.of(family, 0, 0, 0, 0, RTPROT_STATIC, 0, RTN_UNICAST, 0, 0, 0, 0);
   const route = [head, attributeOf(RTA_TABLE, u32Bytes(table)), attributeOf(RTA_GATEWAY, bytesOf(gateway))];
-  const failure = askKernel(
+  const failure = askOn(
     netlink,
     netlinkRequestOf(RTM_NEWROUTE, NLM_F_ACK | NLM_F_CREATE | NLM_F_REPLACE, route),
   );
@@ -58,7 +57,7 @@ function addRule(
     ...more,
   ];
   const flags = NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL;
-  const failure = askKernel(netlink, netlinkRequestOf(RTM_NEWRULE, flags, rule));
+  const failure = askOn(netlink, netlinkRequestOf(RTM_NEWRULE, flags, rule));
   return failure === 'EEXIST' ? undefined : failure;
 }
 

@@ -10,15 +10,9 @@
  * super-frames cost a second send each, nothing more. A TAP that is itself moved into a container has the limit: there
  * the sender sizes its super-frames by it. rtnetlink(7), RTMGRP_LINK.
  */
-import { linksIn } from './links.ts';
-import {
-  IFINFOMSG_SIZE,
-  RTMGRP_LINK,
-  RTM_GETLINK,
-  dumpNetlink,
-  setGsoMaxSegs,
-  watchNetlink,
-} from './rtnetlink.ts';
+import { linkOf, linksIn, setGsoMaxSegs } from './links.ts';
+import type { Link } from './links.ts';
+import { IFINFOMSG_SIZE, RTMGRP_LINK, RTM_GETLINK, dumpNetlink, watchNetlink } from './rtnetlink.ts';
 
 /** Other kinds are not containers, and some, such as veth, use IFLA_LINK for an interface that is not their parent. */
 const CONTAINER_KINDS: ReadonlySet<string> = new Set(['macvlan', 'ipvlan']);
@@ -32,12 +26,8 @@ export interface Child {
 
 /** `limits`: segments by interface index of the TAP. Returns what ends the watch; does nothing where there is no netlink. */
 export function limitTapChildren(limits: ReadonlyMap<number, number>): () => void {
-  const limitAll = (bytes: Uint8Array): void => {
-    for (const child of childrenIn(bytes)) limit(child, limits);
-  };
   const end = watchNetlink(RTMGRP_LINK, (bytes) => {
-    if (bytes.length > 0) limitAll(bytes);
-    else dumpNetlink(RTM_GETLINK, IFINFOMSG_SIZE, limitAll);
+    for (const child of bytes.length > 0 ? childrenIn(bytes) : allChildren()) limit(child, limits);
   });
   return end ?? (() => undefined);
 }
@@ -51,7 +41,16 @@ function limit(child: Child, limits: ReadonlyMap<number, number>): void {
 
 /** The children in a buffer of netlink messages, up to the first truncated message. */
 export function childrenIn(bytes: Uint8Array): Child[] {
-  return linksIn(bytes).flatMap(({ index, kind, parent, gsoMaxSegs }) =>
+  return childrenAmong(linksIn(bytes));
+}
+
+function allChildren(): Child[] {
+  const response = dumpNetlink(RTM_GETLINK, IFINFOMSG_SIZE);
+  return typeof response === 'string' ? [] : childrenAmong(response.map(linkOf));
+}
+
+function childrenAmong(links: readonly Link[]): Child[] {
+  return links.flatMap(({ index, kind, parent, gsoMaxSegs }) =>
     parent !== undefined && CONTAINER_KINDS.has(kind) ? { index, parent, gsoMaxSegs } : [],
   );
 }

@@ -15,7 +15,7 @@ import { readFileSync } from 'node:fs';
 import { AF_INET6 } from './libc.ts';
 import { disableAddressGeneration, dumpTable, setLinkGroup } from './links.ts';
 import type { Link } from './links.ts';
-import { NLM_F_ACK, askNetlink, bytesAttribute, netlinkRequestOf, u32Attribute } from './rtnetlink.ts';
+import { NLM_F_ACK, askNetlink, bytesAttribute, hostU32, netlinkRequestOf } from './rtnetlink.ts';
 
 /** The interface group of isolated TAPs: "ov" in ASCII. */
 export const ISOLATED_GROUP = 0x6f76;
@@ -85,7 +85,7 @@ function addressesOf({ index }: Link): Uint8Array[] {
 
 function routesOf({ index }: Link): Uint8Array[] {
   const isThroughLink = (body: Uint8Array): boolean =>
-    body[7] === RTN_UNICAST && u32Attribute(body.subarray(RTMSG_SIZE), RTA_OIF) === index;
+    body[7] === RTN_UNICAST && hostU32(bytesAttribute(body.subarray(RTMSG_SIZE), RTA_OIF)) === index;
   return dumpTable(RTM_GETROUTE, RTMSG_SIZE, isThroughLink);
 }
 
@@ -103,7 +103,7 @@ function isGeneratedLinkLocal(body: Uint8Array): boolean {
 }
 
 function flagsOf(address: Uint8Array): number {
-  return u32Attribute(address.subarray(IFADDRMSG_SIZE), IFA_FLAGS) ?? 0;
+  return hostU32(bytesAttribute(address.subarray(IFADDRMSG_SIZE), IFA_FLAGS)) ?? 0;
 }
 
 function isAutomaticRoute(body: Uint8Array): boolean {

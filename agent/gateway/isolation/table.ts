@@ -6,7 +6,7 @@
  * applies even if Docker, ufw or firewalld accept the packet in their tables.
  */
 import { bytesToIp, ipToBytes } from '../../../proto/address.ts';
-import { textOf, viewOf } from '../../io/netlink-query.ts';
+import { attributeOf, textOf, viewOf } from '../../io/rtnetlink.ts';
 import { newChain } from '../../io/nft-rules.ts';
 import type { NewChain } from '../../io/nft-rules.ts';
 import {
@@ -24,7 +24,6 @@ import {
   nftValue,
 } from '../../io/nft-ruleset.ts';
 import type { NftTable } from '../../io/nft-ruleset.ts';
-import { attributeOf } from '../../io/rtnetlink.ts';
 import { portKey } from './cluster-ports.ts';
 import type { PortKey } from './cluster-ports.ts';
 import { isolationChains } from './rules.ts';

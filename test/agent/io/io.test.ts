@@ -7,7 +7,8 @@ import { describeHolders, socketInodes, tapHolders, udpPortHolders } from '../..
 import { interfaceIndex, interfaceMtu, isInterfaceName, setInterfaceMtu } from '../../../agent/io/ifreq.ts';
 import * as libc from '../../../agent/io/libc.ts';
 import { linkLocalOf } from '../../../agent/io/mac.ts';
-import { acknowledgement, newLinkRequest } from '../../../agent/io/rtnetlink.ts';
+import { newLinkRequest } from '../../../agent/io/links.ts';
+import { acknowledgement, attributeOf, u32Bytes } from '../../../agent/io/rtnetlink.ts';
 import { addressFamily, ipBytes, ipText, sockaddr } from '../../../agent/io/sockaddr.ts';
 import { holdsCapability, missingCapability, systemError } from '../../../agent/io/system-error.ts';
 import { gsoMaxSegments, openTap } from '../../../agent/io/tap.ts';
@@ -39,7 +40,7 @@ void tap.test('socket addresses', async (t) => {
 });
 
 void tap.test('rtnetlink request and answers', async (t) => {
-  const request = newLinkRequest(7, 40, 44);
+  const request = newLinkRequest(7, attributeOf(40, u32Bytes(44)));
   t.equal(request.length, 40);
   t.same([...request.subarray(0, 8)], [40, 0, 0, 0, 16, 0, 5, 0]);
   t.same([...request.subarray(20, 24)], [7, 0, 0, 0]);

@@ -1,5 +1,6 @@
 import t from 'tap';
-import { attributeOf, newLinkRequest } from '../../../agent/io/rtnetlink.ts';
+import { newLinkRequest } from '../../../agent/io/links.ts';
+import { attributeOf, u32Bytes } from '../../../agent/io/rtnetlink.ts';
 import { childrenIn } from '../../../agent/io/tap-children.ts';
 
 const IFLA_MTU = 4;
@@ -16,7 +17,7 @@ const newLink = (index: number, ...attributes: readonly Attribute[]): Uint8Array
 
 /** RTM_NEWLINK of interface `index` with u32 attributes, put together from the requests that we send ourselves. */
 function newLinkOfKind(kind: string, index: number, ...attributes: readonly Attribute[]): Uint8Array {
-  const parts = attributes.map(([type, value]) => newLinkRequest(index, type, value));
+  const parts = attributes.map(([type, value]) => newLinkRequest(index, attributeOf(type, u32Bytes(value))));
   const bytes = [...(parts[0] as Uint8Array), ...parts.slice(1).flatMap((part) => [...part.subarray(32)])];
   const info = attributeOf(IFLA_LINKINFO, attributeOf(IFLA_INFO_KIND, Buffer.from(`${kind}\0`)));
   const message = Uint8Array.from([...bytes, ...info]);

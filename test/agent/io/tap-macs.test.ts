@@ -1,5 +1,6 @@
 /** Answers of RTM_GETNEIGH as `bridge fdb show dev` gets them. */
 import t from 'tap';
+import { netlinkMessages } from '../../../agent/io/rtnetlink.ts';
 import { macsIn } from '../../../agent/io/tap-macs.ts';
 
 function message(type: number, index: number, mac: readonly number[]): Uint8Array {
@@ -15,23 +16,22 @@ function message(type: number, index: number, mac: readonly number[]): Uint8Arra
 
 const join = (...parts: readonly Uint8Array[]): Uint8Array =>
   Uint8Array.from(parts.flatMap((part) => [...part]));
+const macsOf = (bytes: Uint8Array): number[] => macsIn(netlinkMessages(bytes).map(({ body }) => body), 7);
 const CHILD = [2, 0x42, 10, 0, 0, 9];
 
 void t.test('unicast MACs of this interface alone', async (test) => {
   const other = message(28, 8, CHILD);
   const group = message(28, 7, [0x33, 0x33, 0, 0, 0, 1]);
   const bytes = join(other, group, message(28, 7, CHILD));
-  test.strictSame(macsIn(bytes, 7), { macs: [0x02_42_0a_00_00_09], isLast: false });
-  test.strictSame(macsIn(join(bytes, message(3, 0, [])), 7).isLast, true);
-  test.strictSame(macsIn(message(2, 0, []), 7), { macs: [], isLast: true }, 'an error ends it');
+  test.strictSame(macsOf(bytes), [0x02_42_0a_00_00_09]);
 });
 
 void t.test('whatever comes, the walk ends', async (test) => {
   const bytes = message(28, 7, CHILD);
-  for (let length = 0; length < bytes.length; length++) macsIn(bytes.subarray(0, length), 7);
+  for (let length = 0; length < bytes.length; length++) macsOf(bytes.subarray(0, length));
   for (const size of [0, 15, 41, 0xffff_ffff]) {
     const bad = bytes.slice();
     new DataView(bad.buffer).setUint32(0, size, true);
-    test.strictSame(macsIn(bad, 7), { macs: [], isLast: true });
+    test.strictSame(macsOf(bad), []);
   }
 });
