@@ -7,13 +7,12 @@
 
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { findProgram } from '../agent/demo/process.ts';
+import { Testbed } from '../agent/demo/testbed.ts';
 import { keepCpusAwake } from './harness/awake-cpus.ts';
 import { runCampaign } from './harness/campaign.ts';
-import { CleanupStack } from './harness/cleanup.ts';
-import { which } from './harness/command.ts';
 import { CpuGroup } from './harness/cpu-group.ts';
 import { BenchError, messageOf } from './harness/errors.ts';
-import { abortedBySignals } from './harness/interruption.ts';
 import { METRICS } from './metrics/index.ts';
 import { SERIES } from './metrics/metric.ts';
 import { parseOptions } from './options.ts';
@@ -34,7 +33,6 @@ const REQUIRED_PROGRAMS = {
   iperf3: 'iperf3',
 };
 const EXIT_FAILED = 1;
-const EXIT_INTERRUPTED = 130;
 
 const options = parseOptions(process.argv.slice(2), {
   peers: PEERS.map((peer) => peer.id),
@@ -43,19 +41,15 @@ const options = parseOptions(process.argv.slice(2), {
 process.exitCode = await main(options);
 
 async function main(given: BenchOptions): Promise<number> {
-  const signal = abortedBySignals();
-  const cleanup = new CleanupStack(progress);
   try {
     checkMachine();
-    const result = await measure(given, cleanup, signal);
+    const result = await measure(given, new Testbed());
     publish(result, given.out, given.quick ? 'quick' : 'latest');
     return result.figures.length > 0 ? 0 : EXIT_FAILED;
   } catch (error) {
-    progress(messageOf(signal.aborted ? signal.reason : error));
+    progress(messageOf(error));
     if (error instanceof BenchError && error.hint !== undefined) progress(error.hint);
-    return signal.aborted ? EXIT_INTERRUPTED : EXIT_FAILED;
-  } finally {
-    await cleanup.run();
+    return EXIT_FAILED;
   }
 }
 
@@ -64,22 +58,19 @@ function checkMachine(): void {
     throw new BenchError('the bench makes network namespaces and needs root', { hint: 'Run it with sudo.' });
   }
   for (const [program, packageName] of Object.entries(REQUIRED_PROGRAMS)) {
-    if (!which(program))
+    if (!findProgram(program))
       throw new BenchError(`${program} is missing`, { hint: `Install the package ${packageName}.` });
   }
 }
 
 async function measure(
   given: BenchOptions,
-  cleanup: CleanupStack,
-  signal: AbortSignal,
+  testbed: Testbed,
 ): Promise<BenchResult> {
   const date = new Date().toISOString();
   const machine = await describeMachine();
   const cpu = CpuGroup.join(`ovlbench-${process.pid}`);
-  cleanup.defer('the control group', () => cpu.leave());
   const awake = keepCpusAwake();
-  cleanup.defer('the CPU latency request', () => awake?.release());
   const peers = [...PEERS, ...given.node.flatMap(overlaydOnNode)];
   const isMatch = (peer: { id: string }, metric: { id: string }): boolean =>
     given.filter.test(`${peer.id}/${metric.id}`);
@@ -92,8 +83,8 @@ async function measure(
       metrics,
       isWanted: (peer, metric) => peer === REFERENCE || isMatch(peer, metric),
     },
-    { cpu, cleanup, signal, progress },
-  );
+    { cpu, testbed, progress },
+  ).finally(() => testbed.close());
   return {
     schema: 1,
     date,
@@ -106,7 +97,7 @@ async function measure(
           : 'address on the device',
       cpuAccounting: cpu.accounting,
       cpuWeighted: cpu.isWeighted,
-      cpusAwake: awake !== undefined,
+      cpusAwake: awake,
       congestionControl: 'cubic',
       underlay: 'veth, MTU 1500, offloads on',
     },

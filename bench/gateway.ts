@@ -45,8 +45,7 @@ const { values } = parseArgs({
   },
 });
 const settings = { seconds: Number(values.seconds) };
-const signal = new AbortController().signal;
-const awake = keepCpusAwake();
+keepCpusAwake();
 const testbed = new Testbed();
 try {
   const { comparisons, daemons } = await buildWays(testbed);
@@ -56,7 +55,6 @@ try {
   process.stdout.write(`${table(chosen, samples)}\n`);
 } finally {
   testbed.close();
-  awake?.release();
 }
 
 async function measureAll(
@@ -67,7 +65,7 @@ async function measureAll(
   const samples = new Map(ways.map((way): [Way, (Sample | undefined)[]] => [way, []]));
   const began = performance.now();
   // Node.js compiles what is used much while it runs.
-  for (const { endpoints } of ways) await runIperf({ endpoints, signal }, { seconds: 1 }, 1);
+  for (const { endpoints } of ways) await runIperf({ endpoints }, { seconds: 1 }, 1);
   for (let run = 0; run < Number(values.runs) && performance.now() - began < LAST_RUN_MS; run++) {
     for (const way of run % 2 === 0 ? ways : ways.toReversed()) {
       const port = CONNECT_PORTS[ways.indexOf(way)] ?? '';
@@ -84,10 +82,10 @@ async function measureAll(
 
 async function measure({ endpoints }: Way, connectPort: string, pids: readonly number[]): Promise<Sample> {
   const [{ bitsPerSecond, bytes }, cpu] = await cpuSecondsDuring(pids, () =>
-    runIperf({ endpoints, signal }, settings, 1),
+    runIperf({ endpoints }, settings, 1),
   );
-  const { p50 } = await runPingPong({ endpoints, signal }, { seconds: 1 });
-  const connects = await runConnects({ endpoints, signal }, { seconds: 1 }, connectPort);
+  const { p50 } = await runPingPong({ endpoints }, { seconds: 1 });
+  const connects = await runConnects({ endpoints }, { seconds: 1 }, connectPort);
   return { gigabits: bitsPerSecond / GIGA, roundTripUs: p50, connects, cpuSeconds: cpu / (bytes / GIGA) };
 }
 

@@ -6,12 +6,11 @@
  * With several builds of agent/main.js there are two hosts of each, and they are loaded in turns of `--seconds`.
  */
 import { parseArgs } from 'node:util';
-import { CleanupStack } from './harness/cleanup.ts';
+import { Testbed } from '../agent/demo/testbed.ts';
 import { cpuSecondsDuring, memoryMib, peakRssDuring } from './harness/daemon-usage.ts';
 import { messageOf } from './harness/errors.ts';
-import { abortedBySignals } from './harness/interruption.ts';
 import { median } from './harness/statistics.ts';
-import { Testbed } from './harness/testbed.ts';
+import { HostPair } from './harness/host-pair.ts';
 import { sharesMib } from './memory/shares.ts';
 import type { Route } from './metrics/metric.ts';
 import { runIperf } from './metrics/tcp.ts';
@@ -47,11 +46,10 @@ const seconds = Number(values.seconds);
 const say = (line: string): boolean => process.stdout.write(`${line}\n`);
 
 async function bringUp(main: string, index: number): Promise<Build> {
-  const bed = new Testbed(index, cleanup, signal);
-  await bed.create();
+  const bed = await HostPair.create(testbed, index);
   const { devices, daemonPids } = await overlaydOfBuild(main, values.encrypted).up(bed);
   const endpoints = await bed.attachEndpoints(devices, 'macvlan');
-  return { main, endpoints, signal, pids: daemonPids, turns: [] };
+  return { main, endpoints, pids: daemonPids, turns: [] };
 }
 
 async function load(build: Build): Promise<Turn> {
@@ -79,8 +77,7 @@ function summarize({ main, turns, pids }: Build): void {
   }
 }
 
-const signal = abortedBySignals();
-const cleanup = new CleanupStack(say);
+const testbed = new Testbed();
 try {
   const builds: Build[] = [];
   for (const [index, main] of values.main.split(',').entries()) builds.push(await bringUp(main, index));
@@ -98,5 +95,5 @@ try {
   say(messageOf(error));
   process.exitCode = 1;
 } finally {
-  await cleanup.run();
+  testbed.close();
 }

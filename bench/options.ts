@@ -1,7 +1,7 @@
 /** Flags of the end-to-end bench. */
 
 import { Command, InvalidArgumentError, Option } from 'commander';
-import type { EndpointKind } from './harness/testbed.ts';
+import type { EndpointKind } from './harness/host-pair.ts';
 
 export interface BenchOptions {
   readonly filter: RegExp;

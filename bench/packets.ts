@@ -9,13 +9,12 @@ import { fileURLToPath, pathToFileURL } from 'node:url';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import Table from 'cli-table3';
+import { Testbed } from '../agent/demo/testbed.ts';
 import { keepCpusAwake } from './harness/awake-cpus.ts';
-import { CleanupStack } from './harness/cleanup.ts';
 import { CpuGroup } from './harness/cpu-group.ts';
 import { cpuSeconds } from './harness/daemon-usage.ts';
-import { abortedBySignals } from './harness/interruption.ts';
 import { median } from './harness/statistics.ts';
-import { Testbed } from './harness/testbed.ts';
+import { HostPair } from './harness/host-pair.ts';
 import type { Route } from './metrics/metric.ts';
 import { packetsWithoutLoss, sendAt } from './metrics/packets.ts';
 import type { Peer } from './peers/peer.ts';
@@ -43,20 +42,17 @@ interface Subject extends Route {
   readonly rates: number[];
 }
 
-const signal = abortedBySignals();
 const progress = (line: string): boolean => process.stderr.write(`${line}\n`);
-const cleanup = new CleanupStack(progress);
+const testbed = new Testbed();
 
 async function bringUp(index: number, title: string, peer: Peer): Promise<Subject> {
   progress(`${title}: bringing up`);
-  const bed = new Testbed(index, cleanup, signal);
-  await bed.create();
+  const bed = await HostPair.create(testbed, index);
   const { devices, daemonPids: pids } = await peer.up(bed);
   return {
     title,
     pids,
     endpoints: await bed.attachEndpoints(devices, 'macvlan'),
-    signal,
     cpu: [],
     rates: [],
   };
@@ -105,10 +101,8 @@ function cells({ cpu, rates }: Subject): string[] {
 }
 
 try {
-  const group = CpuGroup.join(`ovlbench-${process.pid}`);
-  cleanup.defer('the control group', () => group.leave());
-  const awake = keepCpusAwake();
-  cleanup.defer('the CPU latency request', () => awake?.release());
+  CpuGroup.join(`ovlbench-${process.pid}`);
+  keepCpusAwake();
   const subjects = await bringUpAll();
   for (let run = 0; run < Number(values.runs); run++) {
     for (const subject of run % 2 === 0 ? subjects : subjects.toReversed()) await measure(subject);
@@ -120,5 +114,5 @@ try {
   for (const subject of subjects) table.push([subject.title, ...cells(subject)]);
   process.stdout.write(`${table.toString()}\n`);
 } finally {
-  await cleanup.run();
+  testbed.close();
 }

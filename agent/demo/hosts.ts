@@ -6,7 +6,7 @@
  */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { Background, ip, ipBatch, run } from './process.ts';
+import { Background, inNamespace, ip, ipBatch, run } from './process.ts';
 import type { Finished } from './process.ts';
 import { Daemon } from './daemon.ts';
 import type { DaemonOptions } from './daemon.ts';
@@ -34,18 +34,8 @@ class Namespace {
     this.scratch = scratch;
   }
 
-  /** The argv that runs `argv` in here. Not `ip netns exec`: that remounts /sys. */
   inside(argv: readonly string[]): string[] {
-    // Nothing in there speaks TLS, and reading certificates makes each start of Node several times as costly.
-    return [
-      'nsenter',
-      `--net=/run/netns/${this.namespace}`,
-      '--',
-      'env',
-      '-u',
-      'NODE_EXTRA_CA_CERTS',
-      ...argv,
-    ];
+    return inNamespace(this.namespace, argv);
   }
 
   exec(argv: readonly string[], timeoutMs?: number, input?: string): Promise<Finished> {
@@ -90,13 +80,11 @@ export class Host extends Namespace {
   addContainer(options: ContainerOptions = {}): Container {
     const serial = ++this.#containers;
     const name = `${this.name}c${serial}`;
-    const namespace = this.testbed.namespaceName(name);
-    this.testbed.record.addNamespaces([namespace]);
+    const namespace = this.testbed.addNamespace(name);
     const ipv4 = options.ipv4 ?? `10.42.${this.number}.${serial + 1}`;
     const ipv6 = ipv6For(ipv4);
     const mac = options.mac ?? macFor(ipv4);
     const { parent = 'tap0', mode = 'bridge' } = options;
-    ip('netns', 'add', namespace);
     // Made on the host and then moved, as Docker does it: overlayd sees it before it goes.
     const child = `ov${this.number}c${serial}`;
     this.ip('link', 'add', 'link', parent, 'name', child, 'address', mac, 'type', 'macvlan', 'mode', mode);

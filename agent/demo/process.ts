@@ -1,12 +1,13 @@
 /**
- * Child processes for the demo and the namespace tests.
+ * Runs the child processes of the demo, the benchmarks and the tests.
  *
- * Commands are argv arrays, never shell text. Long-lived children carry a parent-death signal, so that a harness killed
- * with -9 leaves no process behind; what else it leaves (namespaces, files) is the business of `run-record.ts`.
+ * Commands are argv arrays, never shell text. Children get a parent-death signal, so a test bed that is killed with SIGKILL leaves
+ * no process behind. `run-record.ts` takes care of the namespaces and files that it leaves.
  */
 import { execFile, spawn, spawnSync } from 'node:child_process';
-import type { ChildProcess } from 'node:child_process';
-import { closeSync, openSync, readFileSync } from 'node:fs';
+import type { ChildProcess, StdioOptions } from 'node:child_process';
+import { accessSync, closeSync, constants, openSync, readFileSync } from 'node:fs';
+import { delimiter, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { OverlaydError } from '../base/errors.ts';
 import { reasonOf } from '../base/reason.ts';
@@ -43,7 +44,27 @@ export function runNow(argv: readonly string[], input?: string): string {
   return done.stdout;
 }
 
-/** `ip` with the arguments given. */
+/** The argv that runs `argv` in a network namespace. Unlike `ip netns exec`, it does not remount /sys. */
+export function inNamespace(namespace: string, argv: readonly string[]): string[] {
+  // Nothing in a test bed speaks TLS, and reading certificates makes each start of Node.js several times as costly.
+  return ['nsenter', `--net=/run/netns/${namespace}`, '--', 'env', '-u', 'NODE_EXTRA_CA_CERTS', ...argv];
+}
+
+/** The full path of a program, or undefined if it is not installed. Also searches the directories of administrative tools. */
+export function findProgram(name: string): string | undefined {
+  const directories = [...(process.env['PATH'] ?? '').split(delimiter), '/usr/sbin', '/sbin'].filter(Boolean);
+  return directories.map((directory) => join(directory, name)).find(isExecutable);
+}
+
+function isExecutable(path: string): boolean {
+  try {
+    accessSync(path, constants.X_OK);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
 export function ip(...args: string[]): string {
   return runNow(['ip', ...args]);
 }
@@ -70,26 +91,34 @@ export function run(argv: readonly string[], timeoutMs = 30_000, input = ''): Pr
   });
 }
 
-/** A process that runs until it is stopped; its output goes to a file, read back by `log()`. */
+/** Starts a child that dies with this process and has none of its settings for overlayd. */
+export function spawnGuarded(argv: readonly string[], stdio: StdioOptions, environment: NodeJS.ProcessEnv = {}): ChildProcess {
+  return spawn('setpriv', guarded(argv), { env: { ...cleanEnvironment(), ...environment }, stdio });
+}
+
+/** A process that runs until it is stopped. Its output goes to `logFile`, or is kept in memory. */
 export class Background {
   readonly argv: readonly string[];
   readonly exited: Promise<{ status: number | undefined; signal: NodeJS.Signals | undefined }>;
-  readonly #logFile: string;
+  readonly #logFile: string | undefined;
   readonly #child: ChildProcess;
+  #output = '';
   #running = true;
 
-  constructor(argv: readonly string[], logFile: string) {
+  constructor(argv: readonly string[], logFile?: string) {
     this.argv = argv;
     this.#logFile = logFile;
-    const log = openSync(logFile, 'a');
-    this.#child = spawn('setpriv', guarded(argv), { env: cleanEnvironment(), stdio: ['ignore', log, log] });
-    closeSync(log);
+    const log = logFile === undefined ? 'pipe' : openSync(logFile, 'a');
+    this.#child = spawnGuarded(argv, ['ignore', log, log]);
+    if (log !== 'pipe') closeSync(log);
+    for (const stream of [this.#child.stdout, this.#child.stderr])
+      stream?.setEncoding('utf8').on('data', (text: string) => (this.#output += text));
     this.exited = new Promise((resolve) => {
       this.#child.once('error', () => {
         this.#running = false;
         resolve({ status: 127, signal: undefined });
       });
-      this.#child.once('exit', (status, signal) => {
+      this.#child.once('close', (status, signal) => {
         this.#running = false;
         resolve({ status: status ?? undefined, signal: signal ?? undefined });
       });
@@ -105,7 +134,7 @@ export class Background {
   }
 
   log(): string {
-    return readFileSync(this.#logFile, 'utf8');
+    return this.#logFile === undefined ? this.#output : readFileSync(this.#logFile, 'utf8');
   }
 
   /** Sends the signal and waits for the end; after `timeoutMs`, stretched, kills it for good. */

@@ -14,7 +14,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { OverlaydError } from '../base/errors.ts';
 import { Host } from './hosts.ts';
-import { ip, ipBatch, run, runNow } from './process.ts';
+import { inNamespace, ip, ipBatch, run, runNow } from './process.ts';
 import type { Finished } from './process.ts';
 import { RunRecord, sweepLeftovers } from './run-record.ts';
 
@@ -49,11 +49,9 @@ export class Testbed {
     this.scratch = mkdtempSync(join(realpathSync(tmpdir()), 'ovd-'));
     this.id = this.scratch.slice(-6);
     this.record = new RunRecord(this.id, this.scratch);
-    this.#underlay = this.namespaceName('ul');
     process.once('exit', this.#onExit);
     for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.once(signal, this.#onSignal);
-    this.record.addNamespaces([this.#underlay]);
-    ip('netns', 'add', this.#underlay);
+    this.#underlay = this.addNamespace('ul');
     // Snooping would need a querier to let multicast through; a forward delay would hold new ports back for seconds.
     ipBatch(
       [
@@ -67,6 +65,14 @@ export class Testbed {
 
   namespaceName(suffix: string): string {
     return `ovd-${this.id}-${suffix}`;
+  }
+
+  /** Creates an empty network namespace that is removed with the test bed, and returns its name. */
+  addNamespace(suffix: string): string {
+    const namespace = this.namespaceName(suffix);
+    this.record.addNamespaces([namespace]);
+    ip('netns', 'add', namespace);
+    return namespace;
   }
 
   /** Makes a host with an underlay address, and nothing running in it. */
@@ -111,7 +117,7 @@ export class Testbed {
   }
 
   inside(argv: readonly string[]): string[] {
-    return ['nsenter', `--net=/run/netns/${this.#underlay}`, '--', ...argv];
+    return inNamespace(this.#underlay, argv);
   }
 
   /** Ends and removes everything. Blocking, so that it also works in an exit handler; safe to call twice. */

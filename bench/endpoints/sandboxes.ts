@@ -1,10 +1,9 @@
 /** Bare network namespaces on a host of the test bed, in the place of containers. */
-import { spawn } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import type { Host } from '../../agent/demo/hosts.ts';
-import { PATIENCE, run } from '../../agent/demo/process.ts';
+import { PATIENCE, run, spawnGuarded } from '../../agent/demo/process.ts';
 import type { Settings } from './sandbox-child.ts';
 
 const MOVE_MS = 60_000;
@@ -21,17 +20,7 @@ export class Sandboxes {
 
   constructor(host: Host) {
     this.#host = host;
-    const [file = '', ...words] = host.inside([
-      'setpriv',
-      '--pdeathsig',
-      'KILL',
-      '--',
-      process.execPath,
-      CHILD,
-    ]);
-    const env = { ...process.env };
-    delete env['NODE_OPTIONS'];
-    this.#child = spawn(file, words, { env, stdio: ['pipe', 'pipe', 'inherit'] });
+    this.#child = spawnGuarded(host.inside([process.execPath, CHILD]), ['pipe', 'pipe', 'inherit']);
     this.#child.once('exit', () => {
       this.#exited = true;
       for (const { reject } of this.#answers) reject(new Error('the sandboxes have gone'));

@@ -145,9 +145,7 @@ async function addContainer(daemon: Daemon, network: string, number: number): Pr
 
 /** What Docker makes of a container on a bridge. Returns its namespace. */
 async function addBridged(host: Host): Promise<string> {
-  const netns = host.testbed.namespaceName(`${host.name}b1`);
-  host.testbed.record.addNamespaces([netns]);
-  await run(['ip', 'netns', 'add', netns]);
+  const netns = host.testbed.addNamespace(`${host.name}b1`);
   const { subnet, gateway, container } = BRIDGE;
   await on(host, 'ip link add bridge0 type bridge forward_delay 0');
   await on(host, `ip addr add ${gateway}/24 dev bridge0`);

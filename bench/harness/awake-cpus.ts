@@ -5,17 +5,16 @@
  * hide what the paths themselves cost; a busy host's CPUs do not halt. It holds for reference and peers alike.
  */
 
-import { closeSync, openSync, writeSync } from 'node:fs';
+import { openSync, writeSync } from 'node:fs';
 
 const DEVICE = '/dev/cpu_dma_latency';
 
-/** The request lasts until `release`; undefined where the kernel has no such device or no rights are given. */
-export function keepCpusAwake(): { release(): void } | undefined {
+/** The request lasts until this process ends. Returns false if the kernel has no such device or denies access. */
+export function keepCpusAwake(): boolean {
   try {
-    const fd = openSync(DEVICE, 'r+');
-    writeSync(fd, new Int32Array([0]));
-    return { release: () => closeSync(fd) };
+    writeSync(openSync(DEVICE, 'r+'), new Int32Array([0]));
+    return true;
   } catch {
-    return undefined;
+    return false;
   }
 }

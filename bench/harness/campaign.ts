@@ -5,15 +5,15 @@
  * A peer that can't be brought up, or a run that fails, is noted and the rest goes on.
  */
 
+import type { Testbed } from '../../agent/demo/testbed.ts';
 import type { Metric, MetricSettings } from '../metrics/metric.ts';
 import type { Peer, RunningPeer } from '../peers/peer.ts';
 import type { Failure, PeerNote } from '../report/result.ts';
 import { Samples } from '../report/result.ts';
-import type { CleanupStack } from './cleanup.ts';
 import type { CpuGroup } from './cpu-group.ts';
 import { BenchError, messageOf } from './errors.ts';
-import { Testbed } from './testbed.ts';
-import type { Endpoint, EndpointKind } from './testbed.ts';
+import { HostPair } from './host-pair.ts';
+import type { Endpoint, EndpointKind } from './host-pair.ts';
 
 export interface CampaignOptions extends MetricSettings {
   readonly runs: number;
@@ -26,8 +26,7 @@ export interface CampaignOptions extends MetricSettings {
 
 export interface CampaignDeps {
   readonly cpu: CpuGroup;
-  readonly cleanup: CleanupStack;
-  readonly signal: AbortSignal;
+  readonly testbed: Testbed;
   readonly progress: (line: string) => void;
 }
 
@@ -60,7 +59,6 @@ export async function runCampaign(options: CampaignOptions, deps: CampaignDeps):
         endpoint: endpointOf(contestant, options.endpoint),
       });
     } catch (error) {
-      deps.signal.throwIfAborted();
       deps.progress(`${title}: not measured: ${messageOf(error)}`);
       if (error instanceof BenchError && error.hint !== undefined) deps.progress(error.hint);
       notes.push({ id, title, unavailable: messageOf(error) });
@@ -89,8 +87,7 @@ async function bringUp(
   deps: CampaignDeps,
 ): Promise<Contestant> {
   deps.progress(`${peer.title}: bringing up`);
-  const bed = new Testbed(index, deps.cleanup, deps.signal);
-  await bed.create();
+  const bed = await HostPair.create(deps.testbed, index);
   const running = await peer.up(bed);
   const endpoints = await bed.attachEndpoints(running.devices, running.isLayer2 ? kind : 'device');
   return { peer, running, endpoints };
@@ -105,18 +102,16 @@ async function measureOne(
   samples: Samples,
   failures: Failure[],
 ): Promise<void> {
-  const { cpu, signal, progress } = deps;
+  const { cpu, progress } = deps;
   const label = `${metric.title}, run ${run + 1}/${options.runs}, ${peer.title}`;
   try {
-    signal.throwIfAborted();
-    const sample = await metric.measure({ endpoints, daemonPids: running.daemonPids, cpu, signal }, options);
+    const sample = await metric.measure({ endpoints, daemonPids: running.daemonPids, cpu }, options);
     samples.add(peer.id, run, sample);
     const values = Object.entries(sample).map(
       ([series, value]) => `${series} ${Number(value.toPrecision(4))}`,
     );
     progress(`${label}: ${values.join(', ')}`);
   } catch (error) {
-    signal.throwIfAborted();
     failures.push({ peer: peer.id, metric: metric.id, run, message: messageOf(error) });
     progress(`${label}: failed: ${messageOf(error)}`);
   }

@@ -9,7 +9,6 @@
 
 import { existsSync, mkdirSync, readFileSync, readdirSync, rmdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 
 const V1_CPU = '/sys/fs/cgroup/cpu';
 const V1_ACCOUNT = '/sys/fs/cgroup/cpuacct';
@@ -25,17 +24,15 @@ export class CpuGroup {
   readonly accounting: CpuAccounting;
   /** Weight could be raised: other jobs are kept out. */
   readonly isWeighted: boolean;
-  readonly #folders: readonly string[];
   readonly #usageSeconds: () => number;
 
-  private constructor(folders: readonly string[], isWeighted: boolean, usageSeconds?: () => number) {
-    this.#folders = folders;
+  private constructor(isWeighted: boolean, usageSeconds?: () => number) {
     this.isWeighted = isWeighted;
     this.accounting = usageSeconds ? 'cgroup and ksoftirqd' : 'whole system';
     this.#usageSeconds = usageSeconds ?? systemBusySeconds;
   }
 
-  /** Moves this process, and so its children to come, into a new group; into none where there are no rights. */
+  /** Moves this process, and so its children to come, into a new group until it exits; into none where there are no rights. */
   static join(name: string): CpuGroup {
     try {
       if (existsSync(join(V1_CPU, 'cpu.shares'))) return CpuGroup.#joinV1(name);
@@ -43,16 +40,16 @@ export class CpuGroup {
     } catch {
       // A machine that gives no groups is measured without: said in the result.
     }
-    return new CpuGroup([], false);
+    return new CpuGroup(false);
   }
 
   static #joinV1(name: string): CpuGroup {
-    const weighted = enter(V1_CPU, name, 'cpu.shares', V1_MAX_SHARES);
-    if (!existsSync(join(V1_ACCOUNT, 'cpuacct.usage'))) return new CpuGroup([weighted], true);
+    enter(V1_CPU, name, 'cpu.shares', V1_MAX_SHARES);
+    if (!existsSync(join(V1_ACCOUNT, 'cpuacct.usage'))) return new CpuGroup(true);
     const accounted = enter(V1_ACCOUNT, name);
     const softirq = softirqReader();
     const usage = (): number => readNumber(join(accounted, 'cpuacct.usage')) / 1e9 + softirq();
-    return new CpuGroup([weighted, accounted], true, usage);
+    return new CpuGroup(true, usage);
   }
 
   static #joinV2(name: string): CpuGroup {
@@ -65,25 +62,24 @@ export class CpuGroup {
       const stat = readFileSync(join(folder, 'cpu.stat'), 'utf8');
       return Number(/^usage_usec (\d+)/m.exec(stat)?.[1]) / 1e6 + softirq();
     };
-    return new CpuGroup([folder], hasWeight, usage);
+    return new CpuGroup(hasWeight, usage);
   }
 
   /** CPU seconds used so far; only differences mean something. */
   usageSeconds(): number {
     return this.#usageSeconds();
   }
+}
 
-  /** Back to the root group; the group goes when its last process has. */
-  async leave(): Promise<void> {
-    for (const folder of this.#folders) {
-      writeFileSync(join(folder, '..', 'cgroup.procs'), String(process.pid));
-      for (let attempt = 0; existsSync(folder) && attempt < 20; attempt++) {
-        try {
-          rmdirSync(folder);
-        } catch {
-          await sleep(100);
-        }
-      }
+/** Moves all processes back to the root group and removes the group. A dying process keeps it busy for a moment. */
+function remove(folder: string): void {
+  for (let attempt = 0; existsSync(folder) && attempt < 20; attempt++) {
+    try {
+      for (const pid of readFileSync(join(folder, 'cgroup.procs'), 'utf8').split('\n').filter(Boolean))
+        writeFileSync(join(folder, '..', 'cgroup.procs'), pid);
+      rmdirSync(folder);
+    } catch {
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 100);
     }
   }
 }
@@ -91,6 +87,7 @@ export class CpuGroup {
 function enter(root: string, name: string, knob?: string, value = ''): string {
   const folder = join(root, name);
   mkdirSync(folder, { recursive: true });
+  process.once('exit', () => remove(folder));
   if (knob !== undefined) writeFileSync(join(folder, knob), value);
   writeFileSync(join(folder, 'cgroup.procs'), String(process.pid));
   return folder;

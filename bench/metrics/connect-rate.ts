@@ -15,11 +15,11 @@ export async function runConnects(route: Route, { seconds }: MetricSettings, por
     port,
     seconds: '0',
   });
-  const server = new Service(serve, { netns: to.netns, signal: route.signal });
+  const server = new Service(to.netns, serve);
   try {
-    await server.waitUntil(() => server.output.includes('ready\n'), 5_000, route.signal);
+    await server.waitUntil(() => server.log().includes('ready\n'), 5_000);
     const given = { role: 'client', at: to.address, port, seconds: String(seconds) };
-    const options = { netns: from.netns, signal: route.signal, timeoutMs: (seconds + 20) * 1000 };
+    const options = { netns: from.netns, timeoutMs: (seconds + 20) * 1000 };
     const text = await run(loadProgram('connect-rate', given), options);
     return (JSON.parse(text) as { perSecond: number }).perSecond;
   } finally {

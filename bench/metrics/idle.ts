@@ -12,10 +12,10 @@ export const idleMetric: Metric = {
   title: 'idle CPU',
   needsDaemon: true,
   async measure(subject, settings) {
-    await sleep(SETTLE_MS, undefined, { signal: subject.signal });
+    await sleep(SETTLE_MS);
     const began = performance.now();
     const before = subject.daemonPids.map(cpuSeconds);
-    await sleep(Math.max(MIN_SECONDS, settings.seconds) * 1000, undefined, { signal: subject.signal });
+    await sleep(Math.max(MIN_SECONDS, settings.seconds) * 1000);
     const seconds = (performance.now() - began) / 1000;
     const used = subject.daemonPids.map((pid, index) => cpuSeconds(pid) - before[index]!);
     return { idle: (Math.max(...used) / seconds) * 100 };

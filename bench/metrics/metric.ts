@@ -5,7 +5,7 @@
  */
 
 import type { CpuGroup } from '../harness/cpu-group.ts';
-import type { Endpoint } from '../harness/testbed.ts';
+import type { Endpoint } from '../harness/host-pair.ts';
 
 export type SeriesId =
   | 'tcp1'
@@ -50,7 +50,6 @@ export const SERIES: readonly Series[] = [
 /** From the first endpoint to the second, which is reached at its address. */
 export interface Route {
   readonly endpoints: readonly [Endpoint, Endpoint];
-  readonly signal: AbortSignal;
 }
 
 /** The peer as a metric sees it. */

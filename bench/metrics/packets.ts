@@ -38,17 +38,14 @@ export async function packetsWithoutLoss(
 /** `beside` runs with it, and gets the processes that send and receive. */
 export async function sendAt(
   askedPps: number,
-  { endpoints: [from, to], signal }: Route,
+  { endpoints: [from, to] }: Route,
   seconds: number,
   bytes = String(BYTES),
   beside?: (sender: number, receiver: number) => Promise<void>,
 ): Promise<Trial> {
-  const receiver = new Service(loadProgram('udp-receiver', { on: to.address, port: PORT, bytes }), {
-    netns: to.netns,
-    signal,
-  });
+  const receiver = new Service(to.netns, loadProgram('udp-receiver', { on: to.address, port: PORT, bytes }));
   try {
-    await receiver.waitUntil(() => receiver.output.includes('ready\n'), 5_000, signal);
+    await receiver.waitUntil(() => receiver.log().includes('ready\n'), 5_000);
     const asked = {
       to: to.address,
       port: PORT,
@@ -56,10 +53,7 @@ export async function sendAt(
       pps: String(askedPps),
       seconds: String(seconds),
     };
-    const sender = new Service(loadProgram('udp-sender', asked), {
-      netns: from.netns,
-      signal,
-    });
+    const sender = new Service(from.netns, loadProgram('udp-sender', asked));
     await beside?.(sender.pid, receiver.pid);
     const sent = JSON.parse(await sender.finish((seconds + 10) * 1000)) as { sent: number; seconds: number };
     if (sent.sent === 0) throw new BenchError('the sender could send nothing');

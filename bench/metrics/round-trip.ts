@@ -26,13 +26,13 @@ export async function runPingPong(
   const common = { port: ROUND_TRIP_PORT, bytes: BYTES };
   // Any address: the endpoint may be reached at one that is not its own.
   const serve = loadProgram('ping-pong', { role: 'server', at: '0.0.0.0', ...common, seconds: '0' });
-  const server = new Service(serve, { netns: to.netns, signal: route.signal });
+  const server = new Service(to.netns, serve);
   try {
-    await server.waitUntil(() => server.output.includes('ready\n'), 5_000, route.signal);
+    await server.waitUntil(() => server.log().includes('ready\n'), 5_000);
     const seconds = String(settings.seconds);
     const client = loadProgram('ping-pong', { role: 'client', at: to.address, ...common, seconds });
     const timeoutMs = (settings.seconds + 20) * 1000;
-    const text = await run(client, { netns: from.netns, signal: route.signal, timeoutMs });
+    const text = await run(client, { netns: from.netns, timeoutMs });
     return JSON.parse(text) as { p50: number; p99: number };
   } finally {
     await server.stop();

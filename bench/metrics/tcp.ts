@@ -67,16 +67,12 @@ export async function runIperf(
   more: readonly string[] = [],
 ): Promise<{ bitsPerSecond: number; bytes: number }> {
   const [from, to] = route.endpoints;
-  const server = new Service(['iperf3', '-s', '-1', '-p', TCP_PORT, '--forceflush'], {
-    netns: to.netns,
-    signal: route.signal,
-  });
+  const server = new Service(to.netns, ['iperf3', '-s', '-1', '-p', TCP_PORT, '--forceflush']);
   try {
-    await server.waitUntil(() => server.output.includes('Server listening'), 5_000, route.signal);
+    await server.waitUntil(() => server.log().includes('Server listening'), 5_000);
     const what = ['-c', to.address, '-p', TCP_PORT, '-P', String(streams), '-t', String(settings.seconds)];
     const text = await run(['iperf3', ...what, ...more, '-C', CONGESTION_CONTROL, '-J'], {
       netns: from.netns,
-      signal: route.signal,
       timeoutMs: (settings.seconds + 20) * 1000,
     });
     const { end } = JSON.parse(text) as IperfReport;

@@ -2,10 +2,11 @@
 
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { run, which } from '../harness/command.ts';
+import { findProgram } from '../../agent/demo/process.ts';
+import { run } from '../harness/command.ts';
 import type { Service } from '../harness/command.ts';
 import { PeerUnavailable } from '../harness/errors.ts';
-import { SIDES, UNDERLAY_MTU } from '../harness/testbed.ts';
+import { SIDES, UNDERLAY_MTU } from '../harness/host-pair.ts';
 import type { Peer } from './peer.ts';
 
 const SOURCE = fileURLToPath(new URL('../../../bench/peers/c-tunnel.c', import.meta.url));
@@ -17,9 +18,9 @@ export const cTunnelPeer: Peer = {
   id: 'c-tunnel',
   title: 'the same in C, no tables',
   async up(bed) {
-    const compiler = which('cc');
+    const compiler = findProgram('cc');
     if (!compiler) throw new PeerUnavailable('no C compiler is installed (package gcc)');
-    const program = join(bed.scratch('the C program'), 'c-tunnel');
+    const program = join(bed.scratch(), 'c-tunnel');
     await run([compiler, '-O3', '-o', program, SOURCE]);
     const services: Service[] = [];
     for (const side of SIDES) {

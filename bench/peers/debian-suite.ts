@@ -21,18 +21,16 @@ export async function fetchSuiteProgram(
   suite: string,
   packageName: string,
   program: string,
-  signal: AbortSignal,
 ): Promise<string[]> {
   const folder = join(tmpdir(), `ovlbench-${suite}`);
   const root = join(folder, 'root');
   try {
     makePrivateFolder(folder);
     if (!existsSync(join(root, program)))
-      await fetchPackages(folder, root, suite, [packageName, 'libc6'], signal);
+      await fetchPackages(folder, root, suite, [packageName, 'libc6']);
     const libraries = join(root, 'usr/lib', libraryFolder(root));
     return [loaderIn(libraries), '--library-path', libraries, join(root, program)];
   } catch (error) {
-    signal.throwIfAborted();
     throw new PeerUnavailable(`${packageName} of ${suite} could not be fetched: ${messageOf(error)}`);
   }
 }
@@ -50,7 +48,6 @@ async function fetchPackages(
   root: string,
   suite: string,
   packages: readonly string[],
-  signal: AbortSignal,
 ): Promise<void> {
   const downloads = join(folder, 'downloads');
   for (const name of ['lists/partial', 'cache/archives/partial', 'state', 'downloads']) {
@@ -80,9 +77,9 @@ async function fetchPackages(
     '-q',
     ...Object.entries(settings).flatMap(([key, value]) => ['-o', `${key}=${value}`]),
   ];
-  const bounds = { signal, timeoutMs: FETCH_TIMEOUT_MS, cwd: downloads };
+  const bounds = { timeoutMs: FETCH_TIMEOUT_MS };
   await run([...apt, 'update'], bounds);
-  await run([...apt, 'download', ...packages], bounds);
+  await run(['env', '-C', downloads, ...apt, 'download', ...packages], bounds);
   for (const file of readdirSync(downloads).filter((name) => name.endsWith('.deb'))) {
     await run(['dpkg-deb', '-x', join(downloads, file), root], bounds);
   }

@@ -2,11 +2,12 @@
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { run, which } from '../harness/command.ts';
+import { findProgram } from '../../agent/demo/process.ts';
+import { run } from '../harness/command.ts';
 import type { Service } from '../harness/command.ts';
 import { PeerUnavailable } from '../harness/errors.ts';
-import { SIDES, UNDERLAY_MTU } from '../harness/testbed.ts';
-import type { Side, Testbed } from '../harness/testbed.ts';
+import { SIDES, UNDERLAY_MTU } from '../harness/host-pair.ts';
+import type { Side, HostPair } from '../harness/host-pair.ts';
 import type { Peer } from './peer.ts';
 
 const DEVICE = 'fastd0';
@@ -20,9 +21,9 @@ export const fastdPeer: Peer = {
   id: 'fastd',
   title: `fastd, ${METHOD}`,
   async up(bed) {
-    const program = which('fastd');
+    const program = findProgram('fastd');
     if (!program) throw new PeerUnavailable('fastd is not installed (package fastd)');
-    const folder = bed.scratch('keys of fastd');
+    const folder = bed.scratch();
     const files = SIDES.map((side) => join(folder, `${side}.conf`));
     const keys: string[] = [];
     for (const side of SIDES) {
@@ -47,7 +48,7 @@ export const fastdPeer: Peer = {
   },
 };
 
-function settingsOf(bed: Testbed, side: Side, otherKey: string): string {
+function settingsOf(bed: HostPair, side: Side, otherKey: string): string {
   const other: Side = side === 0 ? 1 : 0;
   return `mode tap;
 interface "${DEVICE}";

@@ -4,7 +4,7 @@
  */
 
 import { release } from 'node:os';
-import { SIDES, UNDERLAY_MTU } from '../harness/testbed.ts';
+import { SIDES, UNDERLAY_MTU } from '../harness/host-pair.ts';
 import type { Peer } from './peer.ts';
 
 const DEVICE = 'vxlan0';

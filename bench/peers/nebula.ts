@@ -5,11 +5,12 @@
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { run, which } from '../harness/command.ts';
+import { findProgram } from '../../agent/demo/process.ts';
+import { run } from '../harness/command.ts';
 import type { Service } from '../harness/command.ts';
 import { PeerUnavailable } from '../harness/errors.ts';
-import { SIDES, UNDERLAY_MTU } from '../harness/testbed.ts';
-import type { Side, Testbed } from '../harness/testbed.ts';
+import { SIDES, UNDERLAY_MTU } from '../harness/host-pair.ts';
+import type { Side, HostPair } from '../harness/host-pair.ts';
 import type { Peer } from './peer.ts';
 
 const DEVICE = 'nebula1';
@@ -21,10 +22,10 @@ export const nebulaPeer: Peer = {
   id: 'nebula',
   title: 'nebula, AES-256-GCM',
   async up(bed) {
-    const program = which('nebula');
-    const signer = which('nebula-cert');
+    const program = findProgram('nebula');
+    const signer = findProgram('nebula-cert');
     if (!program || !signer) throw new PeerUnavailable('nebula is not installed (package nebula)');
-    const folder = bed.scratch('certificates of nebula');
+    const folder = bed.scratch();
     const authority = ['-ca-crt', join(folder, 'ca.crt'), '-ca-key', join(folder, 'ca.key')];
     await run([signer, 'ca', '-name', 'bench', '-out-crt', authority[1]!, '-out-key', authority[3]!]);
     const services: Service[] = [];
@@ -56,7 +57,7 @@ export const nebulaPeer: Peer = {
   },
 };
 
-function settingsOf(bed: Testbed, side: Side, pki: { ca: string; cert: string; key: string }): object {
+function settingsOf(bed: HostPair, side: Side, pki: { ca: string; cert: string; key: string }): object {
   const other: Side = side === 0 ? 1 : 0;
   const all = [{ port: 'any', proto: 'any', host: 'any' }];
   return {
@@ -72,12 +73,12 @@ function settingsOf(bed: Testbed, side: Side, pki: { ca: string; cert: string; k
 }
 
 /** nebula puts the address of its certificate on the device; the testbed does that for all peers alike. */
-async function giveUpAddress(bed: Testbed, service: Service, side: Side): Promise<void> {
+async function giveUpAddress(bed: HostPair, service: Service, side: Side): Promise<void> {
   const own = `${bed.inner[side]}/24`;
   const isUp = async (): Promise<boolean> => {
     const text = await bed.ip(side, ['addr', 'show', 'up']);
     return text.includes(`${own} scope global ${DEVICE}`);
   };
-  await service.waitUntil(isUp, 5_000, bed.signal);
+  await service.waitUntil(isUp, 5_000);
   await bed.ip(side, ['addr', 'del', own, 'dev', DEVICE]);
 }

@@ -4,11 +4,12 @@
  */
 
 import { join } from 'node:path';
-import { run, which } from '../harness/command.ts';
+import { findProgram } from '../../agent/demo/process.ts';
+import { run } from '../harness/command.ts';
 import type { Service } from '../harness/command.ts';
 import { PeerUnavailable } from '../harness/errors.ts';
-import { SIDES, UNDERLAY_MTU } from '../harness/testbed.ts';
-import type { Side, Testbed } from '../harness/testbed.ts';
+import { SIDES, UNDERLAY_MTU } from '../harness/host-pair.ts';
+import type { Side, HostPair } from '../harness/host-pair.ts';
 import type { Peer } from './peer.ts';
 
 const DEVICE = 'ovpn0';
@@ -27,16 +28,16 @@ export const openvpnPeer: Peer = {
   id: 'openvpn',
   title: 'OpenVPN, AES-256-GCM',
   async up(bed) {
-    const program = which('openvpn');
+    const program = findProgram('openvpn');
     if (!program) throw new PeerUnavailable('openvpn is not installed (package openvpn)');
-    if (!which('openssl')) throw new PeerUnavailable('openssl is not installed (package openssl)');
-    const folder = bed.scratch('certificates of openvpn');
+    if (!findProgram('openssl')) throw new PeerUnavailable('openssl is not installed (package openssl)');
+    const folder = bed.scratch();
     const certificates = [await certify(folder, 0), await certify(folder, 1)] as const;
     const services = SIDES.map((side) => startDaemon(bed, program, side, certificates));
     for (const side of SIDES) {
       const service = services[side]!;
-      const isUp = (): boolean => service.output.includes('Initialization Sequence Completed');
-      await service.waitUntil(isUp, READY_WITHIN_MS, bed.signal);
+      const isUp = (): boolean => service.log().includes('Initialization Sequence Completed');
+      await service.waitUntil(isUp, READY_WITHIN_MS);
       await bed.ip(side, ['link', 'set', DEVICE, 'mtu', String(UNDERLAY_MTU - OVERHEAD_BYTES), 'up']);
     }
     return {
@@ -49,7 +50,7 @@ export const openvpnPeer: Peer = {
 };
 
 function startDaemon(
-  bed: Testbed,
+  bed: HostPair,
   program: string,
   side: Side,
   certificates: readonly [Certificate, Certificate],

@@ -10,8 +10,8 @@ import { fileURLToPath } from 'node:url';
 import { run } from '../harness/command.ts';
 import type { Service } from '../harness/command.ts';
 import { BenchError, PeerUnavailable, messageOf } from '../harness/errors.ts';
-import { SIDES } from '../harness/testbed.ts';
-import type { Side, Testbed } from '../harness/testbed.ts';
+import { SIDES } from '../harness/host-pair.ts';
+import type { Side, HostPair } from '../harness/host-pair.ts';
 import type { Peer, RunningPeer } from './peer.ts';
 
 export const MAIN = fileURLToPath(new URL('../../agent/main.js', import.meta.url));
@@ -25,7 +25,7 @@ interface Setting {
   readonly io: 'batch' | 'read' | 'dgram';
   readonly isSealed?: boolean;
   /** The program; absent: the one that runs the bench. */
-  readonly node?: (bed: Testbed) => Promise<string>;
+  readonly node?: (bed: HostPair) => Promise<string>;
   /** The agent/main.js of another build. */
   readonly main?: string;
 }
@@ -51,29 +51,28 @@ export const overlaydOfBuild = (main: string, isSealed = false): Peer =>
 /** Its daemons run on another version of Node.js, which is fetched once for both. */
 export function overlaydOnNode(version: string): Peer[] {
   let fetched: Promise<string> | undefined;
-  const node = (bed: Testbed): Promise<string> => (fetched ??= fetchNode(bed, version));
+  const node = (bed: HostPair): Promise<string> => (fetched ??= fetchNode(bed, version));
   const [batch, sealed] = [overlaydBatchPeer, overlaydSealedPeer];
   const on = ({ id, title }: Peer, isSealed: boolean): Peer =>
     peer(`${id}-node${version}`, `${title}, Node ${version}`, { io: 'batch', isSealed, node });
   return [on(batch, false), on(sealed, true)];
 }
 
-async function fetchNode(bed: Testbed, version: string): Promise<string> {
-  const folder = bed.scratch(`Node ${version}`);
+async function fetchNode(bed: HostPair, version: string): Promise<string> {
+  const folder = bed.scratch();
   try {
-    await run([FETCH_NODE, version, folder], { signal: bed.signal, timeoutMs: FETCH_TIMEOUT_MS });
+    await run([FETCH_NODE, version, folder], { timeoutMs: FETCH_TIMEOUT_MS });
   } catch (error) {
-    bed.signal.throwIfAborted();
     throw new PeerUnavailable(`Node ${version} could not be fetched: ${messageOf(error)}`);
   }
   return join(folder, 'node');
 }
 
-async function upOverlayd(bed: Testbed, setting: Setting): Promise<RunningPeer> {
+async function upOverlayd(bed: HostPair, setting: Setting): Promise<RunningPeer> {
   const { io, isSealed = false, main = MAIN } = setting;
   if (!existsSync(main)) throw new PeerUnavailable('overlayd is not built (npm run build)');
   const node = (await setting.node?.(bed)) ?? process.execPath;
-  const scratch = bed.scratch('state of overlayd');
+  const scratch = bed.scratch();
   const daemons: Service[] = [];
   const sealing = isSealed ? sealingOptions(scratch) : {};
   for (const side of SIDES)
@@ -89,14 +88,14 @@ async function upOverlayd(bed: Testbed, setting: Setting): Promise<RunningPeer> 
 
 /** Resolves once both see each other; a failure carries what the daemons said as its hint. */
 async function waitForCluster(
-  bed: Testbed,
+  bed: HostPair,
   daemons: readonly Service[],
   scratch: string,
   io: string,
 ): Promise<void> {
   try {
     for (const side of SIDES) {
-      await daemons[side]!.waitUntil(() => existsSync(socketIn(scratch, side)), READY_WITHIN_MS, bed.signal);
+      await daemons[side]!.waitUntil(() => existsSync(socketIn(scratch, side)), READY_WITHIN_MS);
       await client(bed, side, scratch, [
         'wait',
         '--for',
@@ -113,7 +112,7 @@ async function waitForCluster(
   } catch (error) {
     throw new BenchError(messageOf(error), {
       cause: error,
-      hint: daemons.map((daemon) => daemon.output).join('\n'),
+      hint: daemons.map((daemon) => daemon.log()).join('\n'),
     });
   }
 }
@@ -129,7 +128,7 @@ export function sealingOptions(scratch: string): Record<string, string> {
 }
 
 function startDaemon(
-  bed: Testbed,
+  bed: HostPair,
   program: readonly [node: string, main: string],
   side: Side,
   scratch: string,
@@ -152,7 +151,7 @@ function startDaemon(
 }
 
 /** A client verb against the daemon of a host; resolves with its stdout. */
-function client(bed: Testbed, side: Side, scratch: string, verb: readonly string[]): Promise<string> {
+function client(bed: HostPair, side: Side, scratch: string, verb: readonly string[]): Promise<string> {
   return bed.run(side, [process.execPath, MAIN, ...verb, '--socket', socketIn(scratch, side)]);
 }
 

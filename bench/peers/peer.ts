@@ -1,11 +1,10 @@
 /**
  * What a peer is: a way to carry Ethernet or IP between the two hosts of a testbed.
  *
- * A new peer is one file with one exported `Peer`, listed in index.ts. Whatever `up` starts through the testbed is
- * stopped by it; anything else it must hand to `bed.defer`. There is no other `down`.
+ * A new peer is one file with one exported `Peer`, listed in index.ts. The test bed stops the programs that `up` starts on its hosts.
  */
 
-import type { Testbed } from '../harness/testbed.ts';
+import type { HostPair } from '../harness/host-pair.ts';
 
 export interface RunningPeer {
   /** The overlay's interface on each host. */
@@ -22,5 +21,5 @@ export interface Peer {
   readonly id: string;
   readonly title: string;
   /** Throws PeerUnavailable when the program is not here and can't be had. */
-  up(bed: Testbed): Promise<RunningPeer>;
+  up(bed: HostPair): Promise<RunningPeer>;
 }

@@ -5,11 +5,12 @@
 
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { run, which } from '../harness/command.ts';
+import { findProgram } from '../../agent/demo/process.ts';
+import { run } from '../harness/command.ts';
 import type { Service } from '../harness/command.ts';
 import { PeerUnavailable } from '../harness/errors.ts';
-import { SIDES } from '../harness/testbed.ts';
-import type { Side, Testbed } from '../harness/testbed.ts';
+import { SIDES } from '../harness/host-pair.ts';
+import type { Side, HostPair } from '../harness/host-pair.ts';
 import type { Peer } from './peer.ts';
 
 const DEVICE = 'tinc0';
@@ -25,9 +26,9 @@ export const tincPeer: Peer = {
   id: 'tinc',
   title: 'tinc 1.0, AES-256-CBC',
   async up(bed) {
-    const program = which('tincd');
+    const program = findProgram('tincd');
     if (!program) throw new PeerUnavailable('tincd is not installed (package tinc)');
-    const folder = bed.scratch('keys of tinc');
+    const folder = bed.scratch();
     const hosts: string[] = [];
     for (const side of SIDES) hosts.push(await makeHost(bed, program, join(folder, NAMES[side]), side));
     for (const side of SIDES) {
@@ -45,7 +46,7 @@ export const tincPeer: Peer = {
 };
 
 /** Settings and key of a host; resolves with what the other has to know about it. */
-async function makeHost(bed: Testbed, program: string, folder: string, side: Side): Promise<string> {
+async function makeHost(bed: HostPair, program: string, folder: string, side: Side): Promise<string> {
   mkdirSync(join(folder, 'hosts'), { recursive: true });
   const settings = [`Name = ${NAMES[side]}`, 'Mode = switch', `Interface = ${DEVICE}`];
   if (side === 1) settings.push(`ConnectTo = ${NAMES[0]}`);
@@ -65,7 +66,7 @@ async function makeHost(bed: Testbed, program: string, folder: string, side: Sid
   return readFileSync(own, 'utf8');
 }
 
-async function startDaemon(bed: Testbed, program: string, folder: string, side: Side): Promise<Service> {
+async function startDaemon(bed: HostPair, program: string, folder: string, side: Side): Promise<Service> {
   const pidFile = join(folder, `${NAMES[side]}.pid`);
   const where = ['-c', join(folder, NAMES[side]), `--pidfile=${pidFile}`];
   const service = bed.start(side, [program, '-D', ...where]);

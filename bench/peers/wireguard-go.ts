@@ -7,11 +7,12 @@
 
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { run, which } from '../harness/command.ts';
+import { findProgram } from '../../agent/demo/process.ts';
+import { run } from '../harness/command.ts';
 import type { Service } from '../harness/command.ts';
 import { PeerUnavailable } from '../harness/errors.ts';
-import { SIDES } from '../harness/testbed.ts';
-import type { Side, Testbed } from '../harness/testbed.ts';
+import { SIDES } from '../harness/host-pair.ts';
+import type { Side, HostPair } from '../harness/host-pair.ts';
 import { fetchSuiteProgram } from './debian-suite.ts';
 import type { Peer, RunningPeer } from './peer.ts';
 
@@ -23,7 +24,7 @@ export const wireguardGoPeer: Peer = {
   id: 'wireguard-go',
   title: 'wireguard-go (installed)',
   up(bed) {
-    const program = which('wireguard-go');
+    const program = findProgram('wireguard-go');
     if (!program) throw new PeerUnavailable('wireguard-go is not installed (package wireguard-go)');
     return upWireguard(bed, [program]);
   },
@@ -33,14 +34,14 @@ export const wireguardGoTrixiePeer: Peer = {
   id: 'wireguard-go-trixie',
   title: 'wireguard-go (trixie)',
   async up(bed) {
-    const program = await fetchSuiteProgram('trixie', 'wireguard-go', '/usr/bin/wireguard-go', bed.signal);
+    const program = await fetchSuiteProgram('trixie', 'wireguard-go', '/usr/bin/wireguard-go');
     return upWireguard(bed, program);
   },
 };
 
-async function upWireguard(bed: Testbed, program: readonly string[]): Promise<RunningPeer> {
-  if (!which('wg')) throw new PeerUnavailable('wg is not installed (package wireguard-tools)');
-  const scratch = bed.scratch('keys of wireguard-go');
+async function upWireguard(bed: HostPair, program: readonly string[]): Promise<RunningPeer> {
+  if (!findProgram('wg')) throw new PeerUnavailable('wg is not installed (package wireguard-tools)');
+  const scratch = bed.scratch();
   const keys = [await makeKey(scratch, 0), await makeKey(scratch, 1)] as const;
   const services: Service[] = [];
   for (const side of SIDES) services.push(await startDaemon(bed, program, side));
@@ -54,20 +55,20 @@ async function upWireguard(bed: Testbed, program: readonly string[]): Promise<Ru
 }
 
 /** The control socket is named after the interface in one folder for all namespaces: so unique on the machine. */
-function deviceName(bed: Testbed, side: Side): string {
-  return `wgb${bed.name.replace(/\D/g, '')}${side === 0 ? 'a' : 'b'}`.slice(-15);
+function deviceName(bed: HostPair, side: Side): string {
+  return `wgb${process.pid}${bed.index}${side === 0 ? 'a' : 'b'}`.slice(-15);
 }
 
-async function startDaemon(bed: Testbed, program: readonly string[], side: Side): Promise<Service> {
+async function startDaemon(bed: HostPair, program: readonly string[], side: Side): Promise<Service> {
   const device = deviceName(bed, side);
   const socket = `/var/run/wireguard/${device}.sock`;
-  bed.defer(socket, () => rmSync(socket, { force: true }));
-  const service = bed.start(side, [...program, '-f', device], { env: { LOG_LEVEL: 'error' } });
-  await service.waitUntil(() => existsSync(socket), 5_000, bed.signal);
+  process.once('exit', () => rmSync(socket, { force: true }));
+  const service = bed.start(side, ['env', 'LOG_LEVEL=error', ...program, '-f', device]);
+  await service.waitUntil(() => existsSync(socket), 5_000);
   return service;
 }
 
-async function configure(bed: Testbed, side: Side, keyFile: string, remoteKey: string): Promise<void> {
+async function configure(bed: HostPair, side: Side, keyFile: string, remoteKey: string): Promise<void> {
   const other: Side = side === 0 ? 1 : 0;
   const device = deviceName(bed, side);
   const remote = [

@@ -1,6 +1,6 @@
-import { execFile, spawn, spawnSync } from 'node:child_process';
-import type { ChildProcess } from 'node:child_process';
+import { execFile, spawnSync } from 'node:child_process';
 import { promisify } from 'node:util';
+import { Background } from '../../agent/demo/process.ts';
 
 /** A real `serf agent` (Debian package serf) on a loopback address of its own. */
 const run = promisify(execFile);
@@ -20,39 +20,23 @@ export function whyNoSerf(): string | undefined {
 export class SerfAgent {
   readonly ip: string;
   readonly #rpc: string;
-  readonly #child: ChildProcess;
-  #log = '';
+  readonly #process: Background;
 
   /** `profile` local: suspicions of 3 s, gossip every 100 ms. */
   constructor(name: string, ip: string, ...more: string[]) {
     this.ip = ip;
     this.#rpc = `${ip}:7373`;
     const where = [`-bind=${ip}:7946`, `-rpc-addr=${this.#rpc}`];
-    // An agent that outlived its test would keep the addresses of the next run.
-    const serf = ['--pdeathsig', 'KILL', '--', 'serf'];
-    this.#child = spawn('setpriv', [
-      ...serf,
-      'agent',
-      `-node=${name}`,
-      ...where,
-      '-profile=local',
-      '-log-level=debug',
-      ...more,
-    ]);
-    const collect = (chunk: Buffer): void => {
-      this.#log += chunk.toString();
-    };
-    this.#child.stdout?.on('data', collect);
-    this.#child.stderr?.on('data', collect);
+    this.#process = new Background(['serf', 'agent', `-node=${name}`, ...where, '-profile=local', '-log-level=debug', ...more]);
   }
 
   get log(): string {
-    return this.#log;
+    return this.#process.log();
   }
 
   /** What this agent holds to be errors. Its warnings may be about a busy machine. */
   get complaints(): string[] {
-    return this.#log.split('\n').filter((line) => /\[ERR\]/.test(line));
+    return this.log.split('\n').filter((line) => /\[ERR\]/.test(line));
   }
 
   async members(): Promise<SerfMember[]> {
@@ -78,15 +62,10 @@ export class SerfAgent {
   }
 
   signal(signal: NodeJS.Signals): void {
-    this.#child.kill(signal);
+    if (this.#process.running) process.kill(this.#process.pid, signal);
   }
 
-  async stop(): Promise<void> {
-    if (this.#child.exitCode !== null || this.#child.signalCode !== null) return;
-    const exited = new Promise((resolve) => {
-      this.#child.once('exit', resolve);
-    });
-    this.#child.kill('SIGKILL');
-    await exited;
+  stop(): Promise<void> {
+    return this.#process.stop('SIGKILL');
   }
 }

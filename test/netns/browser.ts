@@ -1,10 +1,10 @@
 /** Debian's Chromium, headless, driven over its DevTools protocol by a pair of pipes: no port and no driver. */
-import { spawn } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
+import { spawnGuarded } from '../../agent/demo/process.ts';
 import { until } from '../../agent/demo/process.ts';
 
 interface Message {
@@ -47,9 +47,7 @@ export class Browser {
   /** `inside` gives the command that runs another one in a namespace. */
   constructor(inside: (argv: readonly string[]) => readonly string[] = (argv) => argv) {
     const command = inside(['chromium', ...ARGUMENTS, `--user-data-dir=${this.#profile}`, 'about:blank']);
-    this.#process = spawn('setpriv', ['--pdeathsig', 'KILL', '--', ...command], {
-      stdio: ['ignore', 'ignore', 'ignore', 'pipe', 'pipe'],
-    });
+    this.#process = spawnGuarded(command, ['ignore', 'ignore', 'ignore', 'pipe', 'pipe']);
     this.#ended = new Promise((resolve) => {
       this.#process.once('close', () => {
         const error = { message: 'the browser has ended' };

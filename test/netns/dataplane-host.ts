@@ -1,6 +1,5 @@
 /** The test's side of `dataplane-child`: a data plane with static tables in a host of the test bed. */
-import { spawn } from 'node:child_process';
-import type { ChildProcess } from 'node:child_process';
+import type { ChildProcess, StdioOptions } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import type { Host } from '../../agent/demo/hosts.ts';
 import type {
@@ -12,7 +11,7 @@ import type {
   TableChange,
   TapSpec,
 } from '../../agent/dataplane/dataplane.ts';
-import { until } from '../../agent/demo/process.ts';
+import { spawnGuarded, until } from '../../agent/demo/process.ts';
 import type { CipherName } from '../../agent/dataplane/session-keys.ts';
 import type { FakeManager } from '../agent/fake-manager.ts';
 import type { Reply, Request } from './dataplane-child.ts';
@@ -59,21 +58,10 @@ export class DataplaneHost {
    */
   constructor(host: Host, prefix: readonly string[] = [], manager?: FakeManager) {
     this.host = host;
-    const [file = '', ...rest] = host.inside([
-      'setpriv',
-      '--pdeathsig',
-      'KILL',
-      '--',
-      ...prefix,
-      ...(manager === undefined ? [] : TELL_PID),
-      process.execPath,
-      CHILD,
-    ]);
+    const argv = [...prefix, ...(manager === undefined ? [] : TELL_PID), process.execPath, CHILD];
     const handed = manager?.hand();
-    this.#child = spawn(file, rest, {
-      stdio: ['ignore', 'inherit', 'inherit', ...(handed?.fds ?? []), 'ipc'],
-      env: { ...quietEnvironment(), ...handed?.environment },
-    });
+    const stdio: StdioOptions = ['ignore', 'inherit', 'inherit', ...(handed?.fds ?? []), 'ipc'];
+    this.#child = spawnGuarded(host.inside(argv), stdio, handed?.environment);
     this.#child.on('message', (reply: Reply) => this.#take(reply));
     this.#exited = new Promise((resolve) => {
       this.#child.once('exit', (code, signal) => {
@@ -185,13 +173,6 @@ export class DataplaneHost {
     if (error === undefined) waiting?.resolve(result);
     else waiting?.reject(new RemoteError(error));
   }
-}
-
-/** What the test runner puts into the environment of Node processes is not for this one. */
-function quietEnvironment(): NodeJS.ProcessEnv {
-  return Object.fromEntries(
-    Object.entries(process.env).filter(([name]) => name !== 'NODE_OPTIONS' && !name.startsWith('TAP')),
-  );
 }
 
 /** Both sides of it once they are equal: counters are read while the worker goes on. What they were at last, if they never are. */

@@ -67,9 +67,7 @@ export class DriverCalls {
     const endpoint = { NetworkID, EndpointID: idOf(name) };
     const { Address = '' } = await this.call('IpamDriver.RequestAddress', { PoolID });
     await this.call('NetworkDriver.CreateEndpoint', { ...endpoint, Interface: { Address } });
-    const namespace = testbed.namespaceName(name);
-    testbed.record.addNamespaces([namespace]);
-    ip('netns', 'add', namespace);
+    const namespace = testbed.addNamespace(name);
     const ports = hostPort === undefined ? [] : [{ Proto: 6, Port: 80, HostPort: hostPort }];
     const Options = { 'com.docker.network.portmap': ports };
     const SandboxKey = `/run/netns/${namespace}`;

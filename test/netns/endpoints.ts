@@ -12,11 +12,9 @@ export function netnsPath({ namespace }: Container): string {
 /** Makes a namespace and moves the host's interface `tap` into it as eth0, with 10.42.HOST.`number`. */
 export function moveIn(host: Host, tap: string, number: number): Container {
   const name = `${host.name}e${number}`;
-  const namespace = host.testbed.namespaceName(name);
-  host.testbed.record.addNamespaces([namespace]);
+  const namespace = host.testbed.addNamespace(name);
   const ipv4 = `10.42.${host.number}.${number}`;
   const ipv6 = `fd42::${host.number}:${number}`;
-  ip('netns', 'add', namespace);
   host.ip('link', 'set', tap, 'netns', namespace, 'name', 'eth0');
   bringUp(namespace, ipv4, ipv6);
   const mac = /link\/ether (\S+)/.exec(ip('-n', namespace, 'link', 'show', 'eth0'))?.[1] ?? '';

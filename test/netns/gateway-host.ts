@@ -3,7 +3,7 @@ import { ApiClient } from '../../agent/api/client.ts';
 import type { Finding } from '../../agent/base/finding.ts';
 import type { Daemon } from '../../agent/demo/daemon.ts';
 import type { Container } from '../../agent/demo/hosts.ts';
-import { run, until } from '../../agent/demo/process.ts';
+import { inNamespace, run, until } from '../../agent/demo/process.ts';
 import { doctorApi } from '../../agent/doctor/api.ts';
 import { pings } from './outside.ts';
 
@@ -12,7 +12,7 @@ export const BLUE = { subnet: '10.88.0.0/16', gateway: '10.88.0.1', container: '
 /** Runs commands of nft in a namespace, and returns their output. Throws if they fail. */
 export async function nft(namespace: string, commands: string): Promise<string> {
   const done = await run(
-    ['nsenter', `--net=/run/netns/${namespace}`, 'nft', '-f', '-'],
+    inNamespace(namespace, ['nft', '-f', '-']),
     undefined,
     `${commands}\n`,
   );

@@ -6,7 +6,7 @@ import { request } from 'node:http';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Host } from '../../agent/demo/hosts.ts';
-import { Background, ip, run, until } from '../../agent/demo/process.ts';
+import { inNamespace, Background, ip, run, until } from '../../agent/demo/process.ts';
 import { ADDRESS_SPACES } from '../../agent/docker/driver/ipam-driver.ts';
 import type { Asked } from '../docker/mesh-child.ts';
 import { allKnown, testbedFor } from './cluster.ts';
@@ -61,9 +61,7 @@ netnsTest('a port of two containers on one host', ['iptables', 'sysctl'], async 
     const place = { NetworkID: NETWORK, EndpointID: Buffer.from(name).toString('hex').padEnd(64, '0') };
     const { Address = '' } = await call('IpamDriver.RequestAddress', { PoolID });
     await call('NetworkDriver.CreateEndpoint', { ...place, Interface: { Address } });
-    const namespace = testbed.namespaceName(name);
-    testbed.record.addNamespaces([namespace]);
-    ip('netns', 'add', namespace);
+    const namespace = testbed.addNamespace(name);
     const port = { Port: 81, HostPort: 8080 };
     const ports = isPublished ? [TCP, UDP].map((Proto) => ({ Proto, ...port })) : [];
     const Options = { 'com.docker.network.portmap': ports };
@@ -77,7 +75,7 @@ netnsTest('a port of two containers on one host', ['iptables', 'sysctl'], async 
     ip('-n', namespace, 'link', 'set', 'eth0', 'up');
     ip('-n', namespace, 'route', 'add', 'default', 'via', Gateway.split('/')[0] ?? '');
     t.same(await call('NetworkDriver.ProgramExternalConnectivity', { ...place, Options }), {}, name);
-    const inside = ['nsenter', `--net=/run/netns/${namespace}`, '--'];
+    const inside = inNamespace(namespace, []);
     const server = [...inside, process.execPath, CHILD, 'serve', name, '81'];
     const serving = new Background(server, join(host.scratch, `${name}.log`));
     await until(`${name} serves`, 10_000, () => serving.log().includes('ready'));

@@ -42,9 +42,7 @@ export async function pings(from: Host | Container, address: string): Promise<bo
 
 /** What a container on a bridge of Docker is, without Docker. */
 export function addBridged(host: Host): string {
-  const namespace = host.testbed.namespaceName(`${host.name}b1`);
-  host.testbed.record.addNamespaces([namespace]);
-  ip('netns', 'add', namespace);
+  const namespace = host.testbed.addNamespace(`${host.name}b1`);
   host.ip('link', 'add', 'br-abc', 'type', 'bridge');
   host.ip('addr', 'add', '172.31.9.1/24', 'dev', 'br-abc');
   host.ip('link', 'set', 'br-abc', 'up');

@@ -7,7 +7,7 @@ import { ApiClient } from '../../agent/api/client.ts';
 import { networksApi } from '../../agent/networks/api.ts';
 import { statusApi } from '../../agent/status/api.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
-import { ip, ipBatch, run, runNow, until } from '../../agent/demo/process.ts';
+import { inNamespace, ip, ipBatch, run, runNow, until } from '../../agent/demo/process.ts';
 import { Testbed, testbedProblem } from '../../agent/demo/testbed.ts';
 import { DockerSpeaker } from '../../bench/endpoints/docker-speaker.ts';
 import type { SpokenEndpoint } from '../../bench/endpoints/docker-speaker.ts';
@@ -27,25 +27,14 @@ interface Inside extends SpokenEndpoint {
 /** What Docker does with the interface after Join. */
 function enter(host: Host, endpoint: SpokenEndpoint): Inside {
   const { id, source, address, prefix } = endpoint;
-  const namespace = host.testbed.namespaceName(id.slice(0, 8));
-  host.testbed.record.addNamespaces([namespace]);
-  ip('netns', 'add', namespace);
+  const namespace = host.testbed.addNamespace(id.slice(0, 8));
   host.ip('link', 'set', source, 'netns', namespace, 'name', 'eth0');
   ipBatch([`addr add ${address}/${prefix} dev eth0`, 'link set eth0 up'], namespace);
   return { ...endpoint, namespace };
 }
 
 async function reaches(from: Inside, to: Inside): Promise<boolean> {
-  const argv = [
-    'nsenter',
-    `--net=/run/netns/${from.namespace}`,
-    '--',
-    'ping',
-    '-n',
-    '-c1',
-    '-W1',
-    to.address,
-  ];
+  const argv = inNamespace(from.namespace, ['ping', '-n', '-c1', '-W1', to.address]);
   return (await run(argv)).status === 0;
 }
 
