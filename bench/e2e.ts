@@ -63,10 +63,7 @@ function checkMachine(): void {
   }
 }
 
-async function measure(
-  given: BenchOptions,
-  testbed: Testbed,
-): Promise<BenchResult> {
+async function measure(given: BenchOptions, testbed: Testbed): Promise<BenchResult> {
   const date = new Date().toISOString();
   const machine = await describeMachine();
   const cpu = CpuGroup.join(`ovlbench-${process.pid}`);

@@ -92,7 +92,11 @@ export function run(argv: readonly string[], timeoutMs = 30_000, input = ''): Pr
 }
 
 /** Starts a child that dies with this process and has none of its settings for overlayd. */
-export function spawnGuarded(argv: readonly string[], stdio: StdioOptions, environment: NodeJS.ProcessEnv = {}): ChildProcess {
+export function spawnGuarded(
+  argv: readonly string[],
+  stdio: StdioOptions,
+  environment: NodeJS.ProcessEnv = {},
+): ChildProcess {
   return spawn('setpriv', guarded(argv), { env: { ...cleanEnvironment(), ...environment }, stdio });
 }
 

@@ -6,7 +6,20 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { bytesToIp } from '../../proto/address.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { AF_INET, AF_INET6, MSG_DONTWAIT, SOCK_CLOEXEC, SOCK_RAW, close, recv, socket } from './libc.ts';
-import { AF_NETLINK, NETLINK_NETFILTER, NLMSG_DONE, NLMSG_ERROR, NLM_F_DUMP, acknowledgement, attributeOf, bytesAttribute, discardMessages, netlinkMessages, netlinkRequestOf, sendToKernel } from './rtnetlink.ts';
+import {
+  AF_NETLINK,
+  NETLINK_NETFILTER,
+  NLMSG_DONE,
+  NLMSG_ERROR,
+  NLM_F_DUMP,
+  acknowledgement,
+  attributeOf,
+  bytesAttribute,
+  discardMessages,
+  netlinkMessages,
+  netlinkRequestOf,
+  sendToKernel,
+} from './rtnetlink.ts';
 import { systemError } from './system-error.ts';
 
 /** The addresses and ports of the packets of one direction, before NAT. Protocols without ports have port 0. */

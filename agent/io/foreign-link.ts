@@ -5,7 +5,19 @@
  * A namespace gets its id when an interface of ours is moved there, or on request. This is read-only: with the same
  * attribute, RTM_SETLINK and RTM_NEWLINK look for the interface in the namespace of the socket, and would move it.
  */
-import { IFINFOMSG_SIZE, NETLINK_ROUTE, NLM_F_ACK, RTM_GETLINK, attributeOf, bytesAttribute, hostU32, netlinkRequestOf, queryNetlink, u32Bytes, viewOf } from './rtnetlink.ts';
+import {
+  IFINFOMSG_SIZE,
+  NETLINK_ROUTE,
+  NLM_F_ACK,
+  RTM_GETLINK,
+  attributeOf,
+  bytesAttribute,
+  hostU32,
+  netlinkRequestOf,
+  queryNetlink,
+  u32Bytes,
+  viewOf,
+} from './rtnetlink.ts';
 
 const RTM_NEWNSID = 88;
 const RTM_GETNSID = 90;

@@ -5,7 +5,18 @@
  * of somebody else to the same place stays.
  */
 import { writeMac } from './mac.ts';
-import { IFINFOMSG_SIZE, NLM_F_ACK, NLM_F_CREATE, NLM_F_EXCL, NLM_F_REPLACE, RTM_NEWLINK, askNetlink, attributeOf, netlinkRequestOf, u32Bytes } from './rtnetlink.ts';
+import {
+  IFINFOMSG_SIZE,
+  NLM_F_ACK,
+  NLM_F_CREATE,
+  NLM_F_EXCL,
+  NLM_F_REPLACE,
+  RTM_NEWLINK,
+  askNetlink,
+  attributeOf,
+  netlinkRequestOf,
+  u32Bytes,
+} from './rtnetlink.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { AF_INET, AF_INET6 } from './libc.ts';
 import { addressFamily, ipBytes } from './sockaddr.ts';

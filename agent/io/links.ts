@@ -4,7 +4,25 @@
 import { OverlaydError } from '../base/errors.ts';
 import { AF_INET6 } from './libc.ts';
 import { readMac } from './mac.ts';
-import { IFINFOMSG_SIZE, IFLA_GSO_MAX_SEGS, NETLINK_ROUTE, NLM_F_ACK, RTM_GETLINK, RTM_NEWLINK, askNetlink, attributeMap, attributeOf, dumpNetlink, hostU32, netlinkMessages, netlinkRequestOf, queryNetlink, textOf, u32Bytes, viewOf } from './rtnetlink.ts';
+import {
+  IFINFOMSG_SIZE,
+  IFLA_GSO_MAX_SEGS,
+  NETLINK_ROUTE,
+  NLM_F_ACK,
+  RTM_GETLINK,
+  RTM_NEWLINK,
+  askNetlink,
+  attributeMap,
+  attributeOf,
+  dumpNetlink,
+  hostU32,
+  netlinkMessages,
+  netlinkRequestOf,
+  queryNetlink,
+  textOf,
+  u32Bytes,
+  viewOf,
+} from './rtnetlink.ts';
 import type { Attributes } from './rtnetlink.ts';
 
 const [IFLA_ADDRESS, IFLA_IFNAME, IFLA_LINK, IFLA_MASTER, IFLA_TXQLEN] = [1, 3, 5, 10, 13];
@@ -75,7 +93,10 @@ export function dumpTable(
 ): Uint8Array[] {
   const response = dumpNetlink(type, headerBytes, isWanted);
   if (typeof response !== 'string') return response;
-  throw new OverlaydError('OVL_LINK', `cannot list the interfaces, addresses or routes of the kernel: ${response}`);
+  throw new OverlaydError(
+    'OVL_LINK',
+    `cannot list the interfaces, addresses or routes of the kernel: ${response}`,
+  );
 }
 
 /** Throws OverlaydError. */

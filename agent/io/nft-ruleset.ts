@@ -1,5 +1,20 @@
 /** Reads and changes this host's nf_tables rule set through netlink (linux/netfilter/nf_tables.h). It needs no `nft` program. */
-import { NETLINK_NETFILTER, NLM_F_APPEND, NLM_F_CREATE, NLM_F_DUMP, attributeList, attributeMap, attributeOf, discardMessages, netlinkRequestOf, networkU32, queryNetlink, queryOn, requireNetlink, textOf } from './rtnetlink.ts';
+import {
+  NETLINK_NETFILTER,
+  NLM_F_APPEND,
+  NLM_F_CREATE,
+  NLM_F_DUMP,
+  attributeList,
+  attributeMap,
+  attributeOf,
+  discardMessages,
+  netlinkRequestOf,
+  networkU32,
+  queryNetlink,
+  queryOn,
+  requireNetlink,
+  textOf,
+} from './rtnetlink.ts';
 import type { Attributes } from './rtnetlink.ts';
 
 const FAMILY_NUMBERS = { inet: 1, ip: 2, ip6: 10 } as const;

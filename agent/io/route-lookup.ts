@@ -1,6 +1,15 @@
 /** Asks the kernel how it would route a packet, as `ip route get` does. No packet is sent. rtnetlink(7). */
 import { bytesToIp } from '../../proto/address.ts';
-import { NETLINK_ROUTE, attributeMap, attributeOf, hostU32, netlinkRequestOf, queryNetlink, queryOn, u32Bytes } from './rtnetlink.ts';
+import {
+  NETLINK_ROUTE,
+  attributeMap,
+  attributeOf,
+  hostU32,
+  netlinkRequestOf,
+  queryNetlink,
+  queryOn,
+  u32Bytes,
+} from './rtnetlink.ts';
 import { AF_INET } from './libc.ts';
 import { addressFamily, ipBytes } from './sockaddr.ts';
 

@@ -2,7 +2,20 @@
 import { bytesToIp } from '../../proto/address.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { AF_INET, AF_INET6 } from './libc.ts';
-import { NETLINK_ROUTE, NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, askNetlink, attributeMap, attributeOf, hostU32, netlinkRequestOf, queryNetlink, u32Bytes } from './rtnetlink.ts';
+import {
+  NETLINK_ROUTE,
+  NLM_F_ACK,
+  NLM_F_CREATE,
+  NLM_F_DUMP,
+  NLM_F_EXCL,
+  askNetlink,
+  attributeMap,
+  attributeOf,
+  hostU32,
+  netlinkRequestOf,
+  queryNetlink,
+  u32Bytes,
+} from './rtnetlink.ts';
 import { addressFamily, ipBytes } from './sockaddr.ts';
 
 const [RTM_NEWRULE, RTM_DELRULE, RTM_GETRULE] = [32, 33, 34];

@@ -6,7 +6,24 @@
  * A failure is returned as the name of the error, such as "EEXIST".
  */
 import { OverlaydError } from '../base/errors.ts';
-import { EAGAIN, ENOBUFS, MSG_DONTWAIT, SOCK_CLOEXEC, SOCK_NONBLOCK, SOCK_RAW, SOL_SOCKET, bind, close, errno, errnoName, recv, sendTo, setsockopt, socket, watchReadable } from './libc.ts';
+import {
+  EAGAIN,
+  ENOBUFS,
+  MSG_DONTWAIT,
+  SOCK_CLOEXEC,
+  SOCK_NONBLOCK,
+  SOCK_RAW,
+  SOL_SOCKET,
+  bind,
+  close,
+  errno,
+  errnoName,
+  recv,
+  sendTo,
+  setsockopt,
+  socket,
+  watchReadable,
+} from './libc.ts';
 
 export const AF_NETLINK = 16;
 export const [NETLINK_ROUTE, NETLINK_NETFILTER] = [0, 12];
@@ -46,7 +63,11 @@ export function askOn(fd: number, request: Uint8Array): string | undefined {
 }
 
 /** Sends a request and returns the bodies of the response's messages, or the name of the error. */
-export function queryNetlink(protocol: number, request: Uint8Array, isWanted?: BodyFilter): Uint8Array[] | string {
+export function queryNetlink(
+  protocol: number,
+  request: Uint8Array,
+  isWanted?: BodyFilter,
+): Uint8Array[] | string {
   return withSocket(protocol, (fd) => queryOn(fd, request, isWanted));
 }
 
@@ -82,7 +103,11 @@ export function requireNetlink(protocol: number, request: Uint8Array, what: stri
  */
 export function dumpNetlink(type: number, headerBytes: number, isWanted?: BodyFilter): Uint8Array[] | string {
   const request = netlinkRequestOf(type, NLM_F_DUMP, [new Uint8Array(headerBytes)]);
-  return queryNetlink(NETLINK_ROUTE, request, (body) => body.length >= headerBytes && isWanted?.(body) !== false);
+  return queryNetlink(
+    NETLINK_ROUTE,
+    request,
+    (body) => body.length >= headerBytes && isWanted?.(body) !== false,
+  );
 }
 
 /** Names the destination, so that the kernel checks the capabilities of this process, not of the one that opened the socket. */
@@ -154,7 +179,7 @@ function growSendBuffer(fd: number, bytes: number): void {
 export function netlinkMessages(bytes: Uint8Array): { readonly type: number; readonly body: Uint8Array }[] {
   const view = viewOf(bytes);
   const messages = [];
-  for (let at = 0; at + NLMSG_HEADER_SIZE <= bytes.length; ) {
+  for (let at = 0; at + NLMSG_HEADER_SIZE <= bytes.length;) {
     const length = view.getUint32(at, true);
     if (length < NLMSG_HEADER_SIZE || at + length > bytes.length) break;
     const body = bytes.subarray(at + NLMSG_HEADER_SIZE, at + length);
@@ -201,7 +226,7 @@ export const u32Bytes = (value: number): Uint8Array => new Uint8Array(Uint32Arra
 export function attributeList(bytes: Uint8Array = new Uint8Array(), only?: number): [number, Uint8Array][] {
   const view = viewOf(bytes);
   const list: [number, Uint8Array][] = [];
-  for (let at = 0; at + ATTRIBUTE_HEADER_SIZE <= bytes.length; ) {
+  for (let at = 0; at + ATTRIBUTE_HEADER_SIZE <= bytes.length;) {
     const length = view.getUint16(at, true);
     if (length < ATTRIBUTE_HEADER_SIZE || at + length > bytes.length) break;
     const type = view.getUint16(at + 2, true) & TYPE_MASK;

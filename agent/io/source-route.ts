@@ -3,7 +3,16 @@
  * of the main table hold for it as well.
  */
 import { AF_INET } from './libc.ts';
-import { NLM_F_ACK, NLM_F_CREATE, NLM_F_EXCL, NLM_F_REPLACE, askOn, attributeOf, netlinkRequestOf, u32Bytes } from './rtnetlink.ts';
+import {
+  NLM_F_ACK,
+  NLM_F_CREATE,
+  NLM_F_EXCL,
+  NLM_F_REPLACE,
+  askOn,
+  attributeOf,
+  netlinkRequestOf,
+  u32Bytes,
+} from './rtnetlink.ts';
 import { addressFamily, ipBytes } from './sockaddr.ts';
 
 export interface SourceRoute {

@@ -4,7 +4,14 @@
  * rtnetlink(7), RTM_GETNEIGH with AF_BRIDGE, like `bridge fdb show dev`.
  */
 import { readMac } from './mac.ts';
-import { NETLINK_ROUTE, NLM_F_DUMP, bytesAttribute, netlinkRequestOf, queryNetlink, viewOf } from './rtnetlink.ts';
+import {
+  NETLINK_ROUTE,
+  NLM_F_DUMP,
+  bytesAttribute,
+  netlinkRequestOf,
+  queryNetlink,
+  viewOf,
+} from './rtnetlink.ts';
 
 const AF_BRIDGE = 7;
 const RTM_GETNEIGH = 30;

@@ -11,8 +11,14 @@ export interface CommandOptions {
 const TAIL_CHARS = 600;
 
 /** Runs a command to its end and returns its standard output. */
-export async function run(argv: readonly string[], { netns, timeoutMs = 60_000 }: CommandOptions = {}): Promise<string> {
-  const { status, stdout, stderr } = await runToEnd(netns === undefined ? argv : inNamespace(netns, argv), timeoutMs);
+export async function run(
+  argv: readonly string[],
+  { netns, timeoutMs = 60_000 }: CommandOptions = {},
+): Promise<string> {
+  const { status, stdout, stderr } = await runToEnd(
+    netns === undefined ? argv : inNamespace(netns, argv),
+    timeoutMs,
+  );
   if (status === 0) return stdout;
   throw failure(argv, status === undefined ? 'was killed or did not end in time' : stderr.trim() || stdout);
 }

@@ -51,7 +51,10 @@ export class HostPair {
     const [a, b] = pair.#namespaces;
     ipBatch([`link add ${device} type veth peer name ${device} netns ${b}`], a);
     for (const side of SIDES) {
-      const commands = [`addr add ${pair.underlay[side]}/24 dev ${device}`, `link set ${device} mtu ${UNDERLAY_MTU} up`];
+      const commands = [
+        `addr add ${pair.underlay[side]}/24 dev ${device}`,
+        `link set ${device} mtu ${UNDERLAY_MTU} up`,
+      ];
       ipBatch(commands, pair.#namespaces[side]);
     }
     // The kernel reports the carrier late, and programs ignore the addresses of an interface without one.
@@ -86,7 +89,10 @@ export class HostPair {
   }
 
   /** Puts the inner addresses on `devices`, or on macvlan children of them, and waits until one reaches the other. */
-  async attachEndpoints(devices: readonly [string, string], kind: EndpointKind): Promise<[Endpoint, Endpoint]> {
+  async attachEndpoints(
+    devices: readonly [string, string],
+    kind: EndpointKind,
+  ): Promise<[Endpoint, Endpoint]> {
     const [from, to] = [this.#attach(0, devices[0], kind), this.#attach(1, devices[1], kind)];
     const ping = ['ping', '-n', '-q', '-c', '1', '-W', '1', to.address];
     await until('a ping passes through the overlay', REACHABLE_WITHIN_MS, () => succeeds(run(ping, from)));

@@ -26,8 +26,7 @@ export async function fetchSuiteProgram(
   const root = join(folder, 'root');
   try {
     makePrivateFolder(folder);
-    if (!existsSync(join(root, program)))
-      await fetchPackages(folder, root, suite, [packageName, 'libc6']);
+    if (!existsSync(join(root, program))) await fetchPackages(folder, root, suite, [packageName, 'libc6']);
     const libraries = join(root, 'usr/lib', libraryFolder(root));
     return [loaderIn(libraries), '--library-path', libraries, join(root, program)];
   } catch (error) {

@@ -27,7 +27,15 @@ export class SerfAgent {
     this.ip = ip;
     this.#rpc = `${ip}:7373`;
     const where = [`-bind=${ip}:7946`, `-rpc-addr=${this.#rpc}`];
-    this.#process = new Background(['serf', 'agent', `-node=${name}`, ...where, '-profile=local', '-log-level=debug', ...more]);
+    this.#process = new Background([
+      'serf',
+      'agent',
+      `-node=${name}`,
+      ...where,
+      '-profile=local',
+      '-log-level=debug',
+      ...more,
+    ]);
   }
 
   get log(): string {

@@ -11,11 +11,7 @@ export const BLUE = { subnet: '10.88.0.0/16', gateway: '10.88.0.1', container: '
 
 /** Runs commands of nft in a namespace, and returns their output. Throws if they fail. */
 export async function nft(namespace: string, commands: string): Promise<string> {
-  const done = await run(
-    inNamespace(namespace, ['nft', '-f', '-']),
-    undefined,
-    `${commands}\n`,
-  );
+  const done = await run(inNamespace(namespace, ['nft', '-f', '-']), undefined, `${commands}\n`);
   if (done.status !== 0) throw new Error(`nft ${commands}: ${done.stderr}`);
   return done.stdout;
 }

@@ -16,7 +16,11 @@ function message(type: number, index: number, mac: readonly number[]): Uint8Arra
 
 const join = (...parts: readonly Uint8Array[]): Uint8Array =>
   Uint8Array.from(parts.flatMap((part) => [...part]));
-const macsOf = (bytes: Uint8Array): number[] => macsIn(netlinkMessages(bytes).map(({ body }) => body), 7);
+const macsOf = (bytes: Uint8Array): number[] =>
+  macsIn(
+    netlinkMessages(bytes).map(({ body }) => body),
+    7,
+  );
 const CHILD = [2, 0x42, 10, 0, 0, 9];
 
 void t.test('unicast MACs of this interface alone', async (test) => {
