@@ -28,8 +28,6 @@ import { dockerHelp, renderReport } from './report.ts';
 import { StopSignals } from './signals.ts';
 import { feedWatchdog } from './watchdog.ts';
 
-/** By this time the first peers are known and set up. */
-const SETTLED_MS = 10_000;
 /** Time to announce the leave. Peers that miss it detect it themselves. */
 const STOP_DEADLINE_MS = 15_000;
 
