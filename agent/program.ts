@@ -72,10 +72,10 @@ export async function buildProgram(context: CliContext, called?: string): Promis
     'overlayd init                     create a cluster on the first host; prints a token',
     'overlayd join TOKEN               join it from another host',
     'overlayd run                      run the daemon in the foreground',
-    'overlayd status                   how is it going?',
-    'overlayd docker-command overlay   how do containers get on it?',
-    'overlayd doctor                   what is wrong, and the cure',
-  ]).version(`overlayd ${VERSION}`, '-V, --version', 'version of this program');
+    'overlayd status                   show the state of this host and its peers',
+    'overlayd docker-command overlay   print the command that creates the network in Docker',
+    'overlayd doctor                   find problems and how to fix them',
+  ]).version(`overlayd ${VERSION}`, '-V, --version', 'show the version of this program');
   // "network" is as good as "networks".
   const name = [called, `${called?.replace(/y$/, 'ie')}s`].find(
     (each) => each !== undefined && Object.hasOwn(VERBS, each),
@@ -84,7 +84,7 @@ export async function buildProgram(context: CliContext, called?: string): Promis
   const commands = await Promise.all(loaders.map((load) => load(context)));
   if (name !== undefined && name !== called) commands[0]?.alias(called!);
   for (const command of commands) program.addCommand(command);
-  program.helpCommand('help [verb...]', 'help for a verb, as --help');
+  program.helpCommand('help [verb...]', 'show help for a command, like --help');
   configure(program, context);
   return program;
 }
@@ -99,7 +99,7 @@ function configure(command: Command, context: CliContext): void {
       writeErr: context.err,
       outputError: (text) => context.err(renderError(usageError(command, text))),
     })
-    .helpOption('-h, --help', 'this help');
+    .helpOption('-h, --help', 'show this help');
   for (const child of command.commands) {
     child.helpCommand(false);
     const synonym = SYNONYMS[child.name()];
@@ -118,7 +118,9 @@ function usageError(command: Command, text: string): OverlaydError {
   const usage = command.createHelp().commandUsage(command);
   const isAboutHosts = command.name() === 'leave' ? /too many arguments/ : /unknown command '(node|host)s?'/;
   const hosts = isAboutHosts.test(message) ? 'To remove another host, run "overlayd peers rm HOST". ' : '';
-  return new OverlaydError('OVL_USAGE', message, { hint: `${hosts}Usage: ${usage}; --help tells more.` });
+  return new OverlaydError('OVL_USAGE', message, {
+    hint: `${hosts}Usage: ${usage}; see --help for details.`,
+  });
 }
 
 /** The command that `help VERB SUBVERB` or `VERB help` asks about, if the line is such a question. */

@@ -42,7 +42,7 @@ added() {
     "$root"/etc/NetworkManager/system-connections/* || true)
   if [ -n "$owned" ]; then
     rm -f "$networkd" "$manager"
-    echo "tap0 is configured by $owned: left as it is"
+    echo "tap0 is configured by $owned: it is left unchanged"
   else
     install -D -m 644 "$root/opt/overlayd/network/overlayd.network" "$networkd"
     install -D -m 644 "$root/opt/overlayd/network/overlayd.conf" "$manager"

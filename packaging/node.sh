@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# node.sh VERSION FOLDER: the newest Node.js of that version, such as 24, as FOLDER/node, with its licence as FOLDER/LICENSE.
+# node.sh VERSION DIRECTORY: the newest Node.js of that version, such as 24, as DIRECTORY/node, with its licence as DIRECTORY/LICENSE.
 # From the npm registry, as overlayd's packages are.
 set -euo pipefail
-[ $# -eq 2 ] || { echo "usage: $0 VERSION FOLDER" >&2; exit 2; }
+[ $# -eq 2 ] || { echo "usage: $0 VERSION DIRECTORY" >&2; exit 2; }
 architecture=$(uname -m | sed 's/x86_64/x64/; s/aarch64/arm64/')
 mkdir -p "$2"
 cd "$2"

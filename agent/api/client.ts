@@ -57,7 +57,7 @@ export class ApiClient {
     try {
       answer = JSON.parse(text);
     } catch {
-      throw this.#strangeAnswer(`${method} ${path}: no JSON`);
+      throw this.#strangeAnswer(`${method} ${path}: the response is not JSON`);
     }
     if (status >= 400) {
       const problem = problemSchema.safeParse(answer);
@@ -116,7 +116,7 @@ export class ApiClient {
       ENOENT: 'the socket does not exist',
       ECONNREFUSED: 'nothing listens on it',
       ENOTSOCK: 'it is not a socket',
-      ETIMEDOUT: 'the daemon does not answer',
+      ETIMEDOUT: 'the daemon does not respond',
     };
     return new OverlaydError(
       'OVL_DAEMON_UNREACHABLE',

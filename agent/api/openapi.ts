@@ -23,7 +23,7 @@ export function openApiDocument(specs: readonly RouteSpec[]): Json {
       title: 'overlayd admin API',
       version: '1',
       description:
-        'HTTP and JSON on the Unix socket of the daemon. Additive changes only; absent means unknown.',
+        "HTTP and JSON on the daemon's Unix socket. New versions only add routes and fields. An absent field means that its value is unknown.",
     },
     paths,
     components: { schemas: componentSchemas(schemas) },
@@ -44,7 +44,10 @@ function operation(spec: RouteSpec, schemas: Map<string, z.ZodType>): Json {
     ...(spec.body && { requestBody: { required: true, content: content('application/json', spec.body) } }),
     responses: {
       200: { description: 'Done', content: content('application/json', spec.response) },
-      default: { description: 'Refused or failed', content: content(PROBLEM_TYPE, problemSchema) },
+      default: {
+        description: 'The request was refused or failed',
+        content: content(PROBLEM_TYPE, problemSchema),
+      },
     },
   };
 }

@@ -37,7 +37,7 @@ export function buildApi(routes: readonly Route[], log: Log): FastifyInstance {
   });
   app.setErrorHandler((error, request, reply) => refuse(error, request, reply, log));
   app.setNotFoundHandler((request) => {
-    throw new OverlaydError('OVL_NO_SUCH_ROUTE', `there is no ${request.method} ${request.url}`, {
+    throw new OverlaydError('OVL_NO_SUCH_ROUTE', `unknown route ${request.method} ${request.url}`, {
       hint: 'GET /v1/openapi.json lists all routes.',
       exitCode: 5,
     });

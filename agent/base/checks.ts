@@ -24,7 +24,7 @@ export const CHECKS = {
     'Correct the key that the finding names.',
   ],
   daemon: [
-    'The daemon does not answer, or is not ready.',
+    'The daemon does not respond, or is not ready.',
     'Start overlayd, or join the cluster again with `overlayd join`.',
   ],
   'data-port': [
@@ -44,7 +44,7 @@ export const CHECKS = {
     'See [differences from a bridge network](docker.md#differences-from-a-bridge-network).',
   ],
   'docker-standby': [
-    'Nothing answers Docker while overlayd is down, which delays the start of dockerd by minutes.',
+    'While overlayd is down, nothing responds on its Docker plugin socket, which delays the start of dockerd by minutes.',
     'Start `overlayd-standby.socket`; see [start order](docker.md#start-order).',
   ],
   'docker-start': [
@@ -92,7 +92,7 @@ export const CHECKS = {
     'Restart one of the containers with another address or MAC.',
   ],
   'duplicate-name': [
-    'Containers on different hosts have the same name, so their names and aliases lead to all of them.',
+    'Containers on different hosts have the same name, so their names and aliases resolve to all of them.',
     'Rename unrelated containers, or label replicas; see [the same name on several hosts](docker.md#the-same-name-on-several-hosts).',
   ],
   examined: [
@@ -105,7 +105,7 @@ export const CHECKS = {
   ],
   'host-link': [
     'Containers have no outbound access, or this host cannot reach them.',
-    'See the cause that it names, and [outbound access](routing.md#outbound-access).',
+    'See the cause that the finding names, and [outbound access](routing.md#outbound-access).',
   ],
   identities: [
     'The file given with `--identities` is unreadable or invalid.',
@@ -121,7 +121,7 @@ export const CHECKS = {
   ],
   isolation: [
     'The rules that keep containers away from the data and gossip ports of the hosts cannot be set.',
-    'See the cause that it names, and [isolation from the hosts](networks.md#isolation-from-the-hosts).',
+    'See the cause that the finding names, and [isolation from the hosts](networks.md#isolation-from-the-hosts).',
   ],
   kernel: [
     'The data path is slower than it could be, because a kernel feature is missing or disabled, or because of `--io dgram`.',
@@ -136,7 +136,7 @@ export const CHECKS = {
     'Compare the keyring files and the output of `overlayd keyring ls` on the hosts.',
   ],
   guard: [
-    'overlayd drops traffic of a container that uses an address it was not given, or that acts as a DHCP server or IPv6 router.',
+    'overlayd drops traffic of a container that uses an address not assigned to it, or that acts as a DHCP server or IPv6 router.',
     'If the traffic is intended, see [containers that take addresses](networks.md#containers-that-take-addresses).',
   ],
   limits: [
@@ -144,7 +144,7 @@ export const CHECKS = {
     'See [limits](limits.md). For open files, raise `LimitNOFILE` or `ulimit -n`.',
   ],
   membership: [
-    'A token has not admitted this host, a host has dropped out of a closed cluster, or two members obey different revocations.',
+    'A token has not admitted this host, a host has dropped out of a closed cluster, or two members apply different revocations.',
     'Follow the finding; see [hosts](hosts.md#when-a-host-cannot-join).',
   ],
   names: [
@@ -169,7 +169,7 @@ export const CHECKS = {
   ],
   peer: [
     'A host is down, or no other host can be reached.',
-    'Start that host and open the gossip port. Remove a host that is gone for good with `overlayd peers rm HOST`.',
+    'Start that host and open the gossip port. Remove a host that is permanently gone with `overlayd peers rm HOST`.',
   ],
   port: [
     'Another program uses a port that overlayd needs.',

@@ -1,4 +1,4 @@
-/** Made from the comments in core-wasm/memory/reason.ts by "npm run docs". */
+/** Generated from the comments in core-wasm/memory/reason.ts by "npm run docs". */
 export const DROP_REASONS: Readonly<Record<string, string>> = {
   "truncated": "The packet is shorter than its headers, or the kernel truncated it.",
   "oversize": "The frame is longer than the largest Ethernet frame that a TAP may deliver.",

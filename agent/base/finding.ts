@@ -47,7 +47,7 @@ export function limited(findings: readonly Finding[]): Finding[] {
     {
       check,
       severity,
-      what: `${count} more of this kind`,
+      what: `${count} more findings of this kind`,
       cure: 'Fix these first, then run the doctor again.',
     },
   ];

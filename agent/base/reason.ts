@@ -2,20 +2,20 @@
 
 const WORDS: Readonly<Record<string, string>> = {
   EACCES: 'permission denied',
-  EPERM: 'not permitted',
+  EPERM: 'operation not permitted',
   ENOENT: 'it does not exist',
-  ENOTDIR: 'a part of its path is not a folder',
-  EISDIR: 'it is a folder',
-  EEXIST: 'it exists already',
+  ENOTDIR: 'a component of its path is not a directory',
+  EISDIR: 'it is a directory',
+  EEXIST: 'it already exists',
   EROFS: 'the file system is read-only',
   ENOSPC: 'the disk is full',
-  EDQUOT: 'the disk quota is used up',
+  EDQUOT: 'the disk quota is exceeded',
   EIO: 'the disk reports an error',
   EMFILE: 'this process has too many open files',
   ENFILE: 'the system has too many open files',
   EBUSY: 'it is in use',
   ENODEV: 'there is no such device',
-  EINVAL: 'the kernel does not accept it',
+  EINVAL: 'the kernel rejects it as invalid',
   EOPNOTSUPP: 'the kernel does not support it',
   ENOMEM: 'there is no memory left',
   EADDRINUSE: 'it is in use by another process',
@@ -27,8 +27,8 @@ const WORDS: Readonly<Record<string, string>> = {
   EHOSTUNREACH: 'the host cannot be reached',
   ENETUNREACH: 'there is no route to its network',
   EHOSTDOWN: 'the host is down',
-  ENOTFOUND: 'there is no host of this name',
-  EAI_AGAIN: 'the name cannot be resolved: no name server answers',
+  ENOTFOUND: 'the host name is not known',
+  EAI_AGAIN: 'the name cannot be resolved: no DNS server responds',
 };
 
 /** Errors without a known code keep their message. */

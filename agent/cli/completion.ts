@@ -12,12 +12,14 @@ export const COMPLETE = '__complete';
 export const FILES = ':files';
 
 export function completionCommand(context: CliContext): Command {
-  return verb('completion', 'completion for a shell', [
+  return verb('completion', 'print a shell completion script', [
     'overlayd completion bash > /etc/bash_completion.d/overlayd',
     'overlayd completion zsh > "${fpath[1]}/_overlayd"',
     'overlayd completion fish > ~/.config/fish/completions/overlayd.fish',
   ])
-    .addArgument(new Argument('<SHELL>', 'which shell').choices(['bash', 'zsh', 'fish']))
+    .addArgument(
+      new Argument('<SHELL>', 'the shell to print the script for').choices(['bash', 'zsh', 'fish']),
+    )
     .action((shell: Shell) => context.out(SCRIPTS[shell]));
 }
 

@@ -17,8 +17,10 @@ export function checkCopiedState(stateDir: string): Finding[] {
     return {
       check: 'clone',
       severity: 'info',
-      what: `this host was cloned from "${original}", and took an identity and addresses of its own; what was copied is in ${path}`,
-      cure: `Remove that directory. Only if this machine replaces "${original}" for good: stop overlayd, move the files in it back to ${stateDir}, and start with --node-name ${original}.`,
+      what: `this host was cloned from "${original}", and now has its own identity and addresses; the copied state is in ${path}`,
+      cure:
+        `Remove that directory. Only if this machine replaces "${original}" permanently: stop overlayd, move the files in it back to ${stateDir}, ` +
+        `and start with --node-name ${original}.`,
     };
   });
 }

@@ -87,7 +87,7 @@ export function watchOriginal(
       } catch (err) {
         log.warn(
           { err },
-          'the state folder could not be assigned to this machine; retrying at the next start',
+          'the state directory could not be assigned to this machine; retrying at the next start',
         );
       }
     },

@@ -22,7 +22,7 @@ export type Machine = z.infer<typeof machineSchema>;
 
 const fileSchema = z.object({
   node: z.string().min(1),
-  ip: z.string().refine((ip) => ipToBytes(ip) !== undefined, 'is no IP address'),
+  ip: z.string().refine((ip) => ipToBytes(ip) !== undefined, 'is not an IP address'),
   port: z.int().min(1).max(65_535),
   machine: machineSchema,
 });

@@ -40,7 +40,9 @@ export function parseConfigFile(text: string, path: string): ConfigFile {
   const [error] = document.errors;
   if (error !== undefined) {
     const message =
-      error.code === 'MULTIPLE_DOCS' ? 'a second document begins here; keep one' : error.message;
+      error.code === 'MULTIPLE_DOCS'
+        ? 'a second YAML document begins here; the file must contain only one'
+        : error.message;
     throw configError([{ where: at(error.pos[0]), message }]);
   }
   keepWords(document);
@@ -77,9 +79,10 @@ function readText(path: string): string {
     }
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
-    const what = code === 'ENOENT' ? `there is no file ${path}` : `cannot read ${path}: ${reasonOf(error)}`;
+    const what =
+      code === 'ENOENT' ? `the file ${path} does not exist` : `cannot read ${path}: ${reasonOf(error)}`;
     throw new OverlaydError('OVL_CONFIG_UNREADABLE', what, {
-      hint: code === 'EACCES' ? 'Run as root, or as its owner.' : 'Create it, or give another file.',
+      hint: code === 'EACCES' ? 'Run as root, or as its owner.' : 'Create it, or specify another file.',
       cause: error,
       exitCode: code === 'EACCES' ? 4 : 2,
     });

@@ -23,7 +23,8 @@ export function readIdentitiesFile(path: string): IdentityList {
     const twin = names.get(identity.keyHex);
     if (twin !== undefined)
       throw invalid(where, `"${name}" has the same key as "${twin}"`, 'Each host needs its own key.');
-    if (listed.size >= MAX_NAMES) throw invalid(where, `more than ${MAX_NAMES} names`, 'Remove old ones.');
+    if (listed.size >= MAX_NAMES)
+      throw invalid(where, `more than ${MAX_NAMES} names`, 'Remove the hosts that no longer exist.');
     listed.set(name, identity);
     names.set(identity.keyHex, name);
   }
@@ -44,7 +45,7 @@ function parseLine(text: string, where: string): [name: string, identity: Listed
     );
   const bytes = Buffer.from(key, 'base64');
   if (bytes.length !== KEY_BYTES || bytes.toString('base64') !== key) {
-    const hint = 'See "overlayd identities show" on that host: 44 characters of base64.';
+    const hint = 'A key is 44 characters of base64; "overlayd identities show" on that host prints it.';
     throw invalid(where, `the key of "${name}" is not an Ed25519 public key`, hint);
   }
   if ((role !== undefined && role !== 'admin') || more.length > 0)

@@ -96,7 +96,7 @@ function problemsOf(issue: z.core.$ZodIssue, locate: Locate, places: Places): Pr
 /** With the value, where the schema's own message lacks it. A key given in place of its file is never shown. */
 function messageOf({ code, input, message, path }: z.core.$ZodIssue): string {
   if (code === 'invalid_type' && input === undefined) return 'is missing';
-  if (input === null) return 'has no value: give one, or remove the line';
+  if (input === null) return 'has no value: set one, or remove the line';
   const isShown = path[0] !== 'keyring' && ['string', 'number', 'boolean'].includes(typeof input);
   return isShown && !message.includes(', got ') ? `${message}, got ${JSON.stringify(input)}` : message;
 }

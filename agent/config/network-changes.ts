@@ -13,7 +13,7 @@ export interface NetworkChanges {
 const FIXED = {
   vni: 'it identifies the network on all hosts',
   tap: 'containers are attached to that interface',
-  encrypted: 'hosts would drop the traffic of the others',
+  encrypted: "hosts would drop each other's traffic",
   subnet: 'its containers have addresses in it',
   subnet6: 'its containers have addresses in it',
   mtu: 'its containers have inherited it',

@@ -53,7 +53,9 @@ function addressing(
     const all = [...new Set([...(one === undefined ? [] : [one]), ...several])];
     const families = [all.filter((text) => !text.includes(':')), all.filter((text) => text.includes(':'))];
     if (families.some(({ length }) => length > 1))
-      messages.push(`network "${name}": two of one family: at most one ${what} of IPv4 and one of IPv6`);
+      messages.push(
+        `network "${name}": at most one IPv4 and one IPv6 ${what} are allowed, but two of one family were specified`,
+      );
     return families.flatMap((texts) => texts.slice(0, 1));
   };
   const [first, second] = sorted('subnet', subnet, subnets);
@@ -102,10 +104,10 @@ function addressMessages({ name, subnet, gateway, subnet6, gateway6, ipRange }: 
 /** A larger MTU than the underlay carries would silently drop full-sized packets. */
 function mtuMessages({ name, mtu, subnet, subnet6 }: NetworkConfig, largestMtu: number): string[] {
   if (mtu > largestMtu)
-    return [`network "${name}": mtu ${mtu} does not fit the underlay, at most ${largestMtu}`];
+    return [`network "${name}": mtu ${mtu} does not fit the underlay; the maximum is ${largestMtu}`];
   // RFC 8200 section 5: IPv6 does not run on a link below 1280.
   if ((subnet6 ?? subnet)?.includes(':') === true && mtu < 1280) {
-    return [`network "${name}": mtu ${mtu} is too small for IPv6, at least 1280`];
+    return [`network "${name}": mtu ${mtu} is too small for IPv6; the minimum is 1280`];
   }
   return [];
 }

@@ -35,7 +35,7 @@ export const OPTIONS: readonly OptionRow[] = [
     kind: 'text',
     value: 'IP',
     description: 'address at which other hosts reach this one',
-    default: 'the one that routes to the other hosts',
+    default: 'the address with a route to the other hosts',
   },
   {
     key: 'data-path-addr',
@@ -102,7 +102,7 @@ export const OPTIONS: readonly OptionRow[] = [
     kind: 'text',
     value: 'FILE',
     description:
-      'file (mode 0600) of gossip keys, one base64 key of 16, 24 or 32 bytes a line, the primary first',
+      'file (mode 0600) of gossip keys: one base64 key of 16, 24 or 32 bytes per line, the primary key first',
   },
   {
     key: 'open',
@@ -153,7 +153,7 @@ export const OPTIONS: readonly OptionRow[] = [
     kind: 'text',
     value: 'FILE',
     description:
-      'file that lists the hosts that may join, "NAME KEY [admin]" a line; without it, the first key seen under a name is accepted',
+      'file that lists the hosts that may join, "NAME KEY [admin]" per line; without it, the first key seen under a name is accepted',
     reloadable: true,
   },
   {
@@ -179,7 +179,7 @@ export const OPTIONS: readonly OptionRow[] = [
     kind: 'text',
     value: 'on|off',
     description:
-      'be the gateway of containers, with outbound access and access to this host; "off" leaves firewall and routes alone',
+      'act as the gateway of containers, giving them outbound access and access to this host; "off" leaves the firewall and routes unchanged',
     default: 'on',
   },
   {
@@ -187,7 +187,8 @@ export const OPTIONS: readonly OptionRow[] = [
     flag: 'ingress',
     kind: 'text',
     value: 'on|off',
-    description: 'open the published ports of networks with --opt mesh on this host; "off" keeps it out',
+    description:
+      'open mesh ports (the published ports of networks with --opt mesh) on this host; with "off", this host is not an ingress host',
     default: 'on',
   },
   {
@@ -212,7 +213,7 @@ export const OPTIONS: readonly OptionRow[] = [
     kind: 'text',
     value: 'batch|uring|read|dgram',
     description:
-      '"batch" uses kernel offloads, and io_uring if allowed ("uring" insists on it, "read" does without); "dgram" sends one packet per call',
+      '"batch" uses kernel offloads, and io_uring if allowed ("uring" requires io_uring, "read" never uses it); "dgram" sends one packet per call',
     default: 'batch',
   },
   {
@@ -244,7 +245,7 @@ export const OPTIONS: readonly OptionRow[] = [
     flag: 'metrics-addr',
     kind: 'text',
     value: 'IP:PORT',
-    description: 'address for /metrics, /healthz, /readyz and the page for browsers, or "none"',
+    description: 'address for /metrics, /healthz, /readyz and the status page, or "none"',
     default: '127.0.0.1:9472',
     reloadable: true,
   },
@@ -279,7 +280,7 @@ export const OPTIONS: readonly OptionRow[] = [
     kind: 'text',
     value: 'auto|on|off',
     description:
-      'create and remove a Docker network for each network made by "overlayd networks create"; auto: in a cluster made by "overlayd init"',
+      'create and remove a Docker network for each network created with "overlayd networks create"; auto: only in a cluster created with "overlayd init"',
     default: 'auto',
     reloadable: true,
   },

@@ -23,28 +23,28 @@ const EXAMPLES: Readonly<Record<string, string>> = {
 };
 
 export const NETWORK: Readonly<Record<string, readonly [example: string, meaning: string]>> = {
-  name: ['blue', 'the same on all hosts; required'],
+  name: ['blue', 'name of the network, the same on all hosts; required'],
   vni: ['100', 'VXLAN network identifier, 1 to 16777215, the same on all hosts; required'],
-  subnet: ['10.50.0.0/16', 'the same on all hosts'],
+  subnet: ['10.50.0.0/16', 'subnet of the network, the same on all hosts'],
   gateway: [
     '10.50.0.1',
     'the gateway address, the same on all hosts; default: the first address of the subnet',
   ],
-  subnets: ['[10.50.0.0/16, fd50::/64]', 'in place of subnet: one of IPv4 and one of IPv6'],
-  gateways: ['[10.50.0.1, fd50::1]', 'in place of gateway: one for each'],
+  subnets: ['[10.50.0.0/16, fd50::/64]', 'instead of subnet: one IPv4 and one IPv6 subnet'],
+  gateways: ['[10.50.0.1, fd50::1]', 'instead of gateway: one address for each subnet'],
   'ip-range': ['10.50.1.0/24', 'addresses that Docker on this host allocates; different on each host'],
   tap: [
     'tap1',
     'interface that containers are attached to; default: tap0 for the first network, tap1 for the next',
   ],
   mtu: ['1450', 'MTU of the TAP; default: the largest that fits the underlay'],
-  encrypted: ['true', 'encrypted between hosts; needs a closed cluster or a keyring'],
+  encrypted: ['true', 'encrypt traffic between hosts; needs a closed cluster or a keyring'],
 };
 
 export const STATIC_PEER: Readonly<Record<string, readonly [example: string, meaning: string]>> = {
   ip: ['192.0.2.20', 'underlay address of the VXLAN endpoint; required'],
   network: ['overlay', 'name of its network; required'],
-  macs: ['["02:00:00:00:00:09"]', 'MACs behind it; others are learned from its frames'],
+  macs: ['["02:00:00:00:00:09"]', 'MACs behind this endpoint; others are learned from its frames'],
 };
 
 export function renderReference(): string {

@@ -104,7 +104,10 @@ function closingOptions(
   const tokens = [...new Set(raw.join?.filter(isTokenText))];
   for (const token of tokens) readToken(token, locate('join'));
   if (tokens.length > 1)
-    throw configError([{ where: locate('join'), message: 'there is more than one token' }], 'Keep one.');
+    throw configError(
+      [{ where: locate('join'), message: 'join contains more than one token' }],
+      'Keep only one token.',
+    );
   if (isInit && tokens.length > 0) {
     const message = 'init creates a cluster, but join has a token for an existing one';
     throw configError([{ where: locate('init'), message }], 'Use init on the first host only.');

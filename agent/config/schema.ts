@@ -35,9 +35,9 @@ function textOf(expected: string, read: (text: string) => string | undefined): z
 }
 
 function integer(min: number, max: number): z.ZodType<number> {
-  return z.int(`expected a whole number, ${min} to ${max}`).check((context) => {
+  return z.int(`expected an integer from ${min} to ${max}`).check((context) => {
     if (context.value >= min && context.value <= max) return;
-    const message = `expected a whole number, ${min} to ${max}, got ${context.value}`;
+    const message = `expected an integer from ${min} to ${max}, got ${context.value}`;
     context.issues.push({ code: 'custom', message, input: context.value });
   });
 }
@@ -92,7 +92,7 @@ const metricsAddr = textOf('IP:PORT or "none"', (text) => {
 /** A shorter interval would overlap with the next rotation. As milliseconds the value must also fit a timer. */
 const REKEY_MIN_MS = 10_000;
 const REKEY_MAX_MS = 365 * 24 * 3_600_000;
-const rekeyInterval = textOf('a time from 10s to 8760h, or "off"', (text) => {
+const rekeyInterval = textOf('a duration from 10s to 8760h, or "off"', (text) => {
   if (text === 'off' || text === '0') return 'off';
   const intervalMs = parseInterval(text);
   return intervalMs !== undefined && intervalMs >= REKEY_MIN_MS && intervalMs <= REKEY_MAX_MS
@@ -102,14 +102,14 @@ const rekeyInterval = textOf('a time from 10s to 8760h, or "off"', (text) => {
 
 const SESSION_REKEY_MIN_MS = 1_000;
 const SESSION_REKEY_MAX_MS = 24 * 3_600_000;
-const sessionRekeyInterval = textOf('a time from 1s to 24h', (text) => {
+const sessionRekeyInterval = textOf('a duration from 1s to 24h', (text) => {
   const intervalMs = parseInterval(text) ?? 0;
   return intervalMs >= SESSION_REKEY_MIN_MS && intervalMs <= SESSION_REKEY_MAX_MS ? text : undefined;
 });
 
 const RANGE_LEASE_MIN_MS = 5_000;
 const RANGE_LEASE_MAX_MS = 30 * 24 * 3_600_000;
-const rangeLease = textOf('a time from 5s to 720h', (text) => {
+const rangeLease = textOf('a duration from 5s to 720h', (text) => {
   const leaseMs = parseInterval(text) ?? 0;
   return leaseMs >= RANGE_LEASE_MIN_MS && leaseMs <= RANGE_LEASE_MAX_MS ? text : undefined;
 });

@@ -12,7 +12,7 @@ export function demoCommand(context: CliContext): Command {
   )
     .option('--hosts <N>', 'number of hosts', parseCount, 3)
     .option('--encrypted', 'use an encrypted network', false)
-    .option('--services', 'show a port that answers on every host, while containers and hosts fail', false)
+    .option('--services', 'demonstrate a mesh port, while containers and hosts fail', false)
     .action(async (options: { hosts: number; encrypted: boolean; services: boolean }) => {
       const { runDemo } = await import('./demo.ts');
       context.exitCode = await runDemo({ ...options, out: (line) => context.out(`${line}\n`) });

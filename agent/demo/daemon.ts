@@ -83,7 +83,7 @@ export class Daemon {
   async ready(peers = 0): Promise<void> {
     await until(`${this.host.name} is ready and sees ${peers} others`, READY_MS, async () => {
       if (!this.process.running) {
-        const message = `${this.host.name}: overlayd ended: ${tail(this.log())}`;
+        const message = `${this.host.name}: overlayd exited: ${tail(this.log())}`;
         throw new OverlaydError('OVL_DEMO_DAEMON_ENDED', message);
       }
       const status = await this.status().catch(() => undefined);

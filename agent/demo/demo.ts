@@ -77,7 +77,7 @@ async function perform(
   for (let made = 0; made < hosts; made++) testbed.addHost();
   for (const host of testbed.hosts) out(`   ${host.name}  ${host.ipv4}  ${host.ipv6}`);
 
-  out('2. overlayd on every host, started with --join of the first host');
+  out('2. overlayd on every host, started with --join and the address of the first host');
   const joining = performance.now();
   const args = encrypted ? sealingArgs(testbed) : [];
   for (const host of testbed.hosts) daemons.push(host.startDaemon({ args }));
@@ -87,7 +87,7 @@ async function perform(
   out(`   all hosts have joined after ${secondsSince(joining)} s`);
   if (encrypted) await awaitSealed(daemons, out);
 
-  out('3. a container on every host: a namespace with a macvlan child of tap0, as Docker makes it');
+  out('3. a container on every host: a namespace with a macvlan child of tap0, as Docker creates it');
   const containers = testbed.hosts.map((host) => host.addContainer());
   for (const container of containers) {
     out(
@@ -95,12 +95,12 @@ async function perform(
     );
   }
 
-  out('4. ping from each container to each, IPv4 and IPv6');
+  out('4. ping between all pairs of containers, over IPv4 and IPv6');
   const pingsWell = await pingAll(containers, out);
 
   const [first, second] = containers;
   if (first === undefined || second === undefined) return false;
-  out(`5. ${TRANSFER_BYTES >> 20} MiB by TCP from ${first.name} to ${second.name}`);
+  out(`5. ${TRANSFER_BYTES >> 20} MiB over TCP from ${first.name} to ${second.name}`);
   const { received } = await transfer(first, second, second.ipv4, { bytes: TRANSFER_BYTES });
   const gigabits = (received.bytes * 8) / received.seconds / 1e9;
   const arrived = received.bytes === TRANSFER_BYTES;
@@ -126,7 +126,7 @@ function sealingArgs(testbed: Testbed): string[] {
 async function awaitSealed(daemons: readonly Daemon[], out: (line: string) => void): Promise<void> {
   const begin = performance.now();
   for (const daemon of daemons) {
-    await until(`${daemon.host.name} has keys with every other host`, 30_000, async () =>
+    await until(`${daemon.host.name} has an encrypted session with every other host`, 30_000, async () =>
       (await daemon.peers()).every(({ sealed }) => sealed),
     );
   }
@@ -145,7 +145,7 @@ async function pingAll(containers: readonly Container[], out: (line: string) => 
     for (const [index, result] of results.entries()) {
       asked++;
       if (result.status === 0) answered++;
-      else out(`   ${from.name} got no answer from ${targets[index]}`);
+      else out(`   ${from.name} got no reply from ${targets[index]}`);
     }
   }
   out(`   ${answered} of ${asked} answered`);

@@ -167,7 +167,7 @@ export async function until<T>(
     if (value !== undefined && value !== false) return value;
     const now = performance.now();
     if (now > deadline) {
-      throw new OverlaydError('OVL_TIMEOUT', `not within ${limitMs / 1000} s: ${what}`);
+      throw new OverlaydError('OVL_TIMEOUT', `timed out after ${limitMs / 1000} s waiting until: ${what}`);
     }
     // Many a probe starts a program, and what is awaited needs the processors, too.
     await sleep(Math.max(POLL_MS, now - began));

@@ -44,33 +44,33 @@ export async function demoServices(testbed: Testbed, daemons: Daemon[], out: Out
   for (const daemon of daemons) await daemon.ready(HOSTS - 1);
   for (const host of hosts) await host.exec(['sysctl', '-qw', FORWARDING]);
 
-  out(`2. a network whose published ports answer on every host, and a container on each`);
+  out('2. a network with mesh ports, and a container on each host');
   const [first] = daemons as [Daemon, ...Daemon[]];
   await succeed(first, 'networks', 'create', NETWORK, '--subnet', '10.60.0.0/16', '--opt', 'mesh');
   const members: Member[] = [];
   for (const daemon of daemons) members.push(await addMember(daemon));
 
   out(`3. overlayd services publish ${SERVICE} ${PORT}:80`);
-  await until('the name is known', LIMIT_MS, async () => {
+  await until('the service name is known', LIMIT_MS, async () => {
     const done = await first.client('services', 'publish', SERVICE, `${PORT}:80`);
     return done.status === 0;
   });
-  await until('all hosts lead to all containers', LIMIT_MS, async () => {
+  await until('every host reaches all backends', LIMIT_MS, async () => {
     const seen = await Promise.all(hosts.map((host) => ask(outside, host)));
     return seen.every((counts) => counts.size === HOSTS && allSaw(counts, outside));
   });
   const well = [await show(outside, hosts, out)];
 
   const [victim, , last] = members as [Member, Member, Member];
-  out(`4. the server of ${victim.container.name} ends without a word`);
+  out(`4. the server in ${victim.container.name} exits without notice`);
   await victim.server.stop('SIGKILL');
   well.push(await show(outside, hosts, out));
 
-  out(`5. ${last.container.host.name} is cut off, with its container`);
+  out(`5. ${last.container.host.name} is disconnected, together with its container`);
   last.container.host.ip('link', 'set', 'eth0', 'down');
   const others = hosts.filter((host) => host !== last.container.host);
   for (const daemon of daemons.filter(({ host }) => others.includes(host))) {
-    await until(`${daemon.host.name} knows it`, LIMIT_MS, async () => {
+    await until(`${daemon.host.name} has detected the failure`, LIMIT_MS, async () => {
       const services = await daemon.json<Service[]>('services');
       return services.some((service) => service.members.some(({ state }) => state === 'gone'));
     });
@@ -88,11 +88,11 @@ async function addMember(daemon: Daemon): Promise<Member> {
   const container = host.addContainer({ parent: tap, ipv4: `10.60.1.${host.number}` });
   container.ip('route', 'add', 'default', 'via', GATEWAY);
   const server = container.spawn([process.execPath, '-e', SERVER, container.name]);
-  await until(`${container.name} serves`, LIMIT_MS, () => server.log().includes('ready'));
+  await until(`${container.name} accepts connections`, LIMIT_MS, () => server.log().includes('ready'));
   await until(`${container.name} reaches its gateway`, LIMIT_MS, async () => {
     return (await container.exec(['ping', '-c1', '-W1', GATEWAY])).status === 0;
   });
-  await until(`${container.name} is a member`, LIMIT_MS, async () => {
+  await until(`${container.name} is a backend`, LIMIT_MS, async () => {
     const join = ['services', 'join', SERVICE, container.ipv4, '--as', container.name];
     return (await daemon.client(...join)).status === 0;
   });

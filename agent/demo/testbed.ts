@@ -137,7 +137,7 @@ export function testbedProblem(): { message: string; hint: string; exitCode?: nu
     return { message: 'network namespaces need Linux', hint: 'Run it on Linux.' };
   if (process.getuid?.() !== 0) {
     return {
-      message: 'making network namespaces needs root',
+      message: 'creating network namespaces needs root',
       hint: 'Run it as root, for example with sudo.',
       exitCode: 4,
     };

@@ -1,27 +1,27 @@
--- Wireshark dissector for what overlayd hosts say on VXLAN's UDP port: the handshake of sealed sessions, sealed data and
--- keepalives, path probes, echoes and relaying. proto/tunnel/messages.ts has the layout. A first byte of 0x08 is plain VXLAN and goes to Wireshark's own.
+-- Wireshark dissector for the messages that overlayd hosts exchange on the VXLAN port: session handshakes, encrypted data,
+-- keepalives, path probes, echoes and relaying. proto/tunnel/messages.ts has the layout. A first byte of 0x08 is plain VXLAN and goes to Wireshark's VXLAN dissector.
 --
 --   tshark -X lua_script:overlayd.lua -r capture.pcap
---   or copy it to the folder of personal Lua plugins (Help, About Wireshark, Folders)
+--   or copy it to the directory of personal Lua plugins (Help, About Wireshark, Folders)
 
 local UDP_PORT = 4789
--- Whoever has the port before this script takes it.
+-- The dissector that was registered for the port before this script replaces it.
 local vxlan = DissectorTable.get("udp.port"):get_dissector(UDP_PORT)
-local overlayd = Proto("overlayd", "overlayd sealed tunnel")
+local overlayd = Proto("overlayd", "overlayd tunnel")
 
 local names = {
   [1] = "Handshake initiation",
   [2] = "Handshake response",
   [3] = "Cookie reply",
-  [4] = "Sealed data",
+  [4] = "Encrypted data",
   [5] = "Keepalive",
   [6] = "Path probe",
-  [7] = "Path probe answer",
+  [7] = "Path probe reply",
   [16] = "Echo request",
-  [17] = "Echo answer",
+  [17] = "Echo reply",
   [32] = "Route probe",
 }
--- Whole size of each type; sealed data is at least a header, a VXLAN header and a tag.
+-- Total size of each message type. Encrypted data is at least a header, a VXLAN header and a tag.
 local sizes = { [1] = 152, [2] = 80, [3] = 56, [5] = 32, [16] = 48, [17] = 48, [32] = 16 }
 local DATA_MIN = 40
 local VXLAN_FIRST_BYTE = 0x08
@@ -32,9 +32,9 @@ local f = overlayd.fields
 f.type = ProtoField.uint8("overlayd.type", "Type", base.DEC, names)
 f.reserved = ProtoField.uint24("overlayd.reserved", "Reserved", base.HEX)
 f.flags = ProtoField.uint8("overlayd.flags", "Flags", base.HEX)
-f.wants_answer = ProtoField.bool("overlayd.flags.answer", "Answer wanted", 8, nil, 0x01)
-f.aside = ProtoField.bool("overlayd.flags.aside", "Answer to the source port", 8, nil, 0x01)
-f.sealed = ProtoField.bool("overlayd.flags.sealed", "Sealed", 8, nil, 0x01)
+f.wants_answer = ProtoField.bool("overlayd.flags.answer", "Reply requested", 8, nil, 0x01)
+f.aside = ProtoField.bool("overlayd.flags.aside", "Reply to the source port", 8, nil, 0x01)
+f.sealed = ProtoField.bool("overlayd.flags.sealed", "Encrypted", 8, nil, 0x01)
 f.kind = ProtoField.uint8("overlayd.kind", "Kind", base.DEC, { [1] = "request", [2] = "answer" })
 f.relay = ProtoField.uint24("overlayd.relay", "Relayed host", base.HEX)
 f.probe = ProtoField.uint16("overlayd.probe", "UDP payload of the probe")
@@ -42,16 +42,16 @@ f.token = ProtoField.uint64("overlayd.token", "Token", base.HEX)
 f.wall = ProtoField.uint64("overlayd.wall", "Wall clock, ms since 1970")
 f.sender = ProtoField.uint32("overlayd.sender", "Sender index", base.HEX)
 f.receiver = ProtoField.uint32("overlayd.receiver", "Receiver index", base.HEX)
-f.psk = ProtoField.uint32("overlayd.psk", "Cluster key id", base.HEX)
+f.psk = ProtoField.uint32("overlayd.psk", "Cluster key ID", base.HEX)
 f.ephemeral = ProtoField.bytes("overlayd.ephemeral", "Ephemeral key")
-f.static = ProtoField.bytes("overlayd.static", "Sealed static key")
-f.payload = ProtoField.bytes("overlayd.payload", "Sealed payload")
+f.static = ProtoField.bytes("overlayd.static", "Encrypted static key")
+f.payload = ProtoField.bytes("overlayd.payload", "Encrypted payload")
 f.mac1 = ProtoField.bytes("overlayd.mac1", "MAC 1")
 f.mac2 = ProtoField.bytes("overlayd.mac2", "MAC 2")
 f.nonce = ProtoField.bytes("overlayd.nonce", "Nonce")
-f.cookie = ProtoField.bytes("overlayd.cookie", "Sealed cookie")
+f.cookie = ProtoField.bytes("overlayd.cookie", "Encrypted cookie")
 f.counter = ProtoField.uint64("overlayd.counter", "Counter")
-f.data = ProtoField.bytes("overlayd.data", "Sealed frame")
+f.data = ProtoField.bytes("overlayd.data", "Encrypted frame")
 f.tag = ProtoField.bytes("overlayd.tag", "Tag")
 
 local e_size = ProtoExpert.new("overlayd.size", "Wrong size for this type", expert.group.MALFORMED, expert.severity.ERROR)
@@ -59,7 +59,7 @@ local e_type = ProtoExpert.new("overlayd.unknown", "Unknown type", expert.group.
 local e_reserved = ProtoExpert.new("overlayd.not_zero", "Reserved bytes are not zero", expert.group.PROTOCOL, expert.severity.WARN)
 overlayd.experts = { e_size, e_type, e_reserved }
 
--- Adds fields one behind the other: { field, size }.
+-- Adds consecutive fields, each given as { field, size }.
 local function add_all(tree, tvb, offset, parts)
   for _, part in ipairs(parts) do
     tree:add(part[1], tvb(offset, part[2]))
@@ -79,17 +79,17 @@ local bodies = {
 local PROBE_MIN = 64
 local probe_answers = { [0] = 16, [1] = 40 }
 
--- Path probes and their answers (proto/pmtu/messages.ts, proto/tunnel/probes.ts); zeros fill a probe.
+-- Path probes and their replies (proto/pmtu/messages.ts, proto/tunnel/probes.ts); a probe is padded with zeros.
 local function add_probe(tree, tvb)
-  local is_sealed = tvb(1, 1):uint() == 1
+  local is_encrypted = tvb(1, 1):uint() == 1
   tree:add(f.flags, tvb(1, 1)):add(f.sealed, tvb(1, 1))
   tree:add(f.probe, tvb(2, 2))
-  if is_sealed then
+  if is_encrypted then
     add_all(tree, tvb, 4, { { f.receiver, 4 }, { f.counter, 8 }, { f.payload, 24 } })
   else
     add_all(tree, tvb, 4, { { f.token, 8 } })
   end
-  return string.format("%d bytes%s", tvb(2, 2):uint(), is_sealed and ", sealed" or "")
+  return string.format("%d bytes%s", tvb(2, 2):uint(), is_encrypted and ", encrypted" or "")
 end
 
 local function body_of(kind, length)
@@ -115,7 +115,7 @@ local function summary(tvb, kind)
   return text
 end
 
--- Shows the first four bytes, and what they stand before or in place of.
+-- Shows the four-byte relay header, then the inner datagram. The header precedes a VXLAN packet, and replaces the first four bytes of any other message.
 local function add_relayed(tvb, pinfo, root, first)
   local way = first >= FROM_RELAY and "From a relay" or "To a relay"
   local tree = root:add(overlayd, tvb(0, 4), "overlayd " .. string.lower(way))

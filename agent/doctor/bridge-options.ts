@@ -10,9 +10,9 @@ const FALSE = /^(0|f|false)$/i;
 /** The fix for an option that restricts traffic on a bridge; undefined for other options. */
 function replacement(option: string, value: string): string | undefined {
   if (option === 'host_binding_ipv4' && !['0.0.0.0', '::'].includes(value))
-    return 'Its ports are open on all addresses of the host. Publish them with -p ADDRESS:PORT:PORT, and remove the option.';
+    return "The network's ports are open on all addresses of the host. Publish them with -p ADDRESS:PORT:PORT, and remove the option.";
   if (option === 'enable_icc' && FALSE.test(value))
-    return 'Its containers reach each other. Put them on separate networks, and remove the option.';
+    return "The network's containers can reach each other. Put them on separate networks, and remove the option.";
   if (option === 'enable_ip_masquerade' && FALSE.test(value))
     return 'Recreate the network with --opt masquerade=false instead.';
   return undefined;
@@ -27,7 +27,7 @@ export function checkBridgeOptions({ name, driver, options }: DockerNetwork): Fi
       check: 'docker-option',
       severity: fix === undefined ? 'info' : 'warn',
       what: `the option ${key}=${value} has no effect on network "${name}"`,
-      cure: fix ?? 'Leave the option out when you recreate the network.',
+      cure: fix ?? 'Omit the option when you recreate the network.',
     };
   });
 }

@@ -25,12 +25,12 @@ export function doctorCommand(context: CliContext): Command {
     .addOption(
       new Option(
         '--config <FILE>',
-        'configuration to check; without a daemon, by default that of the systemd unit',
+        'configuration file to check (default without a daemon: the file that the systemd unit uses)',
       ).env('OVERLAYD_CONFIG'),
     )
     .option(
       '--docker-socket <PATH>',
-      `Docker's API (default: the configured one, that of DOCKER_HOST, or ${DOCKER_SOCKET})`,
+      `Docker's API socket (default: the configured socket, DOCKER_HOST, or ${DOCKER_SOCKET})`,
     )
     .action(async (options: DoctorOptions) => {
       const { examine } = await import('./examine.ts');

@@ -162,7 +162,7 @@ async function withoutDaemon(
   environment: Environment,
   configFile: string | undefined,
 ): Promise<{ findings: Finding[]; own: OwnFacts }> {
-  const what = `no daemon is running; checked what it would find at start with ${configFile ?? 'the defaults'}`;
+  const what = `no daemon is running; checked whether one could start with ${configFile ?? 'the defaults'}`;
   const cure =
     'Use --config FILE to check another configuration. Flags of the daemon are not taken into account.';
   const findings: Finding[] = [
@@ -234,7 +234,7 @@ function nobodyAt(socket: string): Finding {
   return {
     check: 'docker',
     severity: 'warn',
-    what: `nothing answers on ${socket}, which the daemon is configured to use for Docker`,
+    what: `nothing responds on ${socket}, which the daemon is configured to use for Docker`,
     cure: 'Start Docker, or correct docker-socket (--docker-socket, OVERLAYD_DOCKER_SOCKET); set it to "none" on hosts without Docker.',
   };
 }

@@ -17,7 +17,7 @@ export function judgeZones(zones: string): Finding[] {
     {
       check: 'host-link',
       severity: 'warn',
-      what: `containers have no outbound access: firewalld rejects what comes from ${HOST_LINK}`,
+      what: `containers have no outbound access: firewalld rejects traffic from ${HOST_LINK}`,
       cure: `firewall-cmd --permanent --zone=trusted --add-interface=${HOST_LINK}; firewall-cmd --reload`,
     },
   ];

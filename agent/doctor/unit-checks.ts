@@ -34,7 +34,7 @@ export function judgeUnits(shown: string, { hasDriver, isDaemonUp }: UnitContext
     findings.push({
       check: 'docker-standby',
       severity: 'warn',
-      what: 'nothing answers Docker while overlayd is down, which delays the start of dockerd by minutes',
+      what: 'while overlayd is down, nothing responds on its Docker plugin socket, which delays the start of dockerd by minutes',
       cure: `${install}systemctl enable --now overlayd-standby.socket; systemctl restart overlayd`,
     });
   }

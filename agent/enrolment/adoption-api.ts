@@ -25,7 +25,7 @@ const requestSchema = z.strictObject({
   hosts: z
     .array(z.strictObject({ name: z.string(), fingerprint: z.string() }))
     .describe('The hosts that the operator has confirmed'),
-  without: z.array(z.string()).optional().describe('The hosts to leave out'),
+  without: z.array(z.string()).optional().describe('The hosts to exclude'),
   encrypted: z.boolean().optional().describe('Encrypt new networks by default'),
 });
 export type AdoptionRequest = z.infer<typeof requestSchema>;
@@ -42,7 +42,7 @@ export const adoptionApi = {
   start: defineRoute({
     method: 'POST',
     path: '/v1/cluster/adoption',
-    summary: 'Close the running cluster; each known host must be confirmed or left out',
+    summary: 'Close the running cluster; each known host must be confirmed or excluded',
     response: adoptionSchema,
     body: named('AdoptionRequest', requestSchema),
   }),

@@ -5,7 +5,10 @@ import type { AdoptedHost } from './adoption-api.ts';
 
 const OBSTACLES: Partial<Record<AdoptedHost['state'], readonly [what: string, fix: string]>> = {
   down: ['is down', 'Start the hosts that are down.'],
-  outdated: ['runs a version of overlayd that cannot follow', 'Upgrade the hosts that cannot follow.'],
+  outdated: [
+    'runs a version of overlayd that does not support closed clusters',
+    'Upgrade the hosts with an older version.',
+  ],
   foreign: ['does not run overlayd', 'A cluster with Serf or memberlist members needs --keyring instead.'],
   unverified: ['has no accepted key', '"overlayd doctor" says why a key is not accepted.'],
 };
@@ -29,6 +32,6 @@ export function hostsToAdopt(hosts: readonly AdoptedHost[], without: readonly st
   throw new OverlaydError(
     'OVL_ADOPTION_REFUSED',
     `cannot close the cluster: ${obstacles.map(({ what }) => what).join('; ')}`,
-    { hint: `${fixes} Or leave a host out with --without HOST; it then loses contact with the cluster.` },
+    { hint: `${fixes} Or exclude a host with --without HOST; it then loses contact with the cluster.` },
   );
 }

@@ -43,8 +43,8 @@ export class AdoptionFeature implements Feature {
     if (cluster.node.cluster !== undefined) return this.show();
     const self = swim.self.name;
     if (without.includes(self)) {
-      throw new OverlaydError('OVL_ADOPTION_REFUSED', 'a host cannot leave itself out of the cluster', {
-        hint: 'Run this on a host that is to stay.',
+      throw new OverlaydError('OVL_ADOPTION_REFUSED', 'a host cannot exclude itself from the cluster', {
+        hint: 'Run this on a host that stays in the cluster.',
         exitCode: EXIT.usage,
       });
     }

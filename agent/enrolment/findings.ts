@@ -17,7 +17,7 @@ export function checkMembership(node: Node, self: string, token: string | undefi
       check: 'membership',
       severity: name === self ? 'error' : 'warn',
       what: `"${name}" is not a member, because ${inviter} was revoked or another host has its name`,
-      cure: `If it belongs to the cluster, run "overlayd invite" on a member, and the line that it prints on "${name}". Otherwise run "overlayd peers rm ${name}".`,
+      cure: `If it belongs to the cluster, run "overlayd invite" on a member, and run the printed command on "${name}". Otherwise run "overlayd peers rm ${name}".`,
     };
   });
   return [
@@ -55,16 +55,18 @@ function disputeFinding({ host, revocations, refusal }: Dispute, self: string): 
   const finding = { check: 'membership', severity: 'error' } as const;
   if (refusal !== undefined) {
     const [why, cure] = refusalText(refusal, self);
-    return { ...finding, what: `"${host}" gives this host no gossip keys: ${why}`, cure };
+    return { ...finding, what: `"${host}" does not send gossip keys to this host: ${why}`, cure };
   }
   const differences = revocations.map(
     ({ name, byName, obeyed }) =>
-      `only ${obeyed === 'here' ? 'this host' : `"${host}"`} obeys the revocation of "${name}" by "${byName}"`,
+      `only ${obeyed === 'here' ? 'this host' : `"${host}"`} applies the revocation of "${name}" by "${byName}"`,
   );
   return {
     ...finding,
     what: `this host and "${host}" exchange no gossip keys: ${differences.join('; ') || 'they disagree about the members'}`,
-    cure: `If that revocation is right, repeat it on a member with "overlayd revoke HOST". Otherwise run "overlayd leave --forget" on the host that obeys it, and add that host again with "overlayd invite --replace HOST".`,
+    cure:
+      'If that revocation is right, repeat it on a member with "overlayd revoke HOST". Otherwise run "overlayd leave --forget" on the host that applies it, ' +
+      'and add that host again with "overlayd invite --replace HOST".',
   };
 }
 

@@ -18,7 +18,7 @@ export function clusterMetrics(node: EnrolmentNode, isClosed: () => boolean): Me
     ),
     gauge(
       'cluster_disputes',
-      'Members that obey other revocations than this host',
+      'Members that apply different revocations than this host',
       () => node.disputes().length,
     ),
     gauge(

@@ -7,7 +7,7 @@ import { formatHostPort } from '../config/address.ts';
 import { membersBefore } from '../store/known-peers.ts';
 import type { ClusterInfo } from './schemas.ts';
 
-export const NEW_TOKEN = 'Run "overlayd invite" on a member, and the line that it prints on this host.';
+export const NEW_TOKEN = 'Run "overlayd invite" on a member, and run the printed command on this host.';
 const FORGET = 'Run "overlayd leave --forget" first.';
 const PEERS_SHOWN_MAX = 3;
 

@@ -46,12 +46,14 @@ export type Invitation = z.infer<typeof invitationSchema>;
 
 export const newInvitationSchema = invitationSchema.extend({
   token: z.string().describe('The secret. No other response contains it'),
-  addresses: z.array(z.string()).describe('Where the new host connects to, as IP:PORT'),
+  addresses: z.array(z.string()).describe('The addresses that the new host connects to, as IP:PORT'),
 });
 export type NewInvitation = z.infer<typeof newInvitationSchema>;
 
 export const cancelledInvitationSchema = invitationSchema.extend({
-  unconfirmed: z.array(z.string()).describe('Issuers that could not be told, and may still accept the token'),
+  unconfirmed: z
+    .array(z.string())
+    .describe('Issuers that could not be notified, and may still accept the token'),
 });
 export type CancelledInvitation = z.infer<typeof cancelledInvitationSchema>;
 

@@ -15,9 +15,9 @@ export function gossipBindError(
     const who = holder ?? 'another process';
     return new OverlaydError(
       'OVL_PORT_TAKEN',
-      `${transport} port ${port} on ${bindAddr} is taken by ${who}`,
+      `${transport} port ${port} on ${bindAddr} is in use by ${who}`,
       {
-        hint: `Stop the holder (dockerd in swarm mode and Serf use 7946; "ss -lntup" shows it), or set --gossip-port.`,
+        hint: 'Stop the process that uses the port (dockerd in swarm mode and Serf use 7946; "ss -lntup" shows it), or set --gossip-port.',
         details: { ...details, ...(holder !== undefined && { holder }) },
         cause,
       },
@@ -34,7 +34,7 @@ export function gossipBindError(
     'OVL_GOSSIP_BIND',
     `cannot bind gossip to ${bindAddr}:${port}/${transport}: ${reasonOf(cause)}`,
     {
-      hint: 'Ports below 1024 need CAP_NET_BIND_SERVICE; see the cause for anything else.',
+      hint: 'Ports below 1024 need CAP_NET_BIND_SERVICE. For other ports, see the cause in the message.',
       details,
       cause,
     },

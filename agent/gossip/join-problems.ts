@@ -98,7 +98,7 @@ export class JoinProblems {
     if (error === NO_KEY_YET)
       return {
         what: `${addr} was not contacted: this host is not admitted to a cluster`,
-        cure: 'Run "overlayd invite" on a member, and the line that it prints on this host.',
+        cure: 'Run "overlayd invite" on a member, and run the printed command on this host.',
       };
     if (this.#keys.isClosed && (UNENCRYPTED.test(error) || CLOSED.test(error)))
       return {
@@ -126,7 +126,9 @@ export class JoinProblems {
         }
       : {
           what: `${addr} closes the connection: its gossip is probably encrypted, and this host has no keyring`,
-          cure: 'Run "overlayd invite" on that host, and the line that it prints on this one. If that cluster uses a keyring, start this host with --keyring FILE and the keyring of the other hosts.',
+          cure:
+            'Run "overlayd invite" on that host, and run the printed command on this host. If that cluster uses a keyring, ' +
+            'start this host with --keyring FILE and the keyring of the other hosts.',
         };
   }
 }

@@ -53,7 +53,7 @@ export function gossipMetrics(swim: SwimNode, state: Pick<StateNode, 'counters'>
     ),
     counter(
       'state_withheld_total',
-      'Requests to an owner because a copy differed from its signed digest',
+      'Requests sent to the owner of records, because a replica differed from the owner’s signed digest',
       () => state.counters().get('withheld') ?? 0,
     ),
     counter('state_divergences_total', 'Records that had to be repaired; must stay 0', () => {

@@ -63,7 +63,7 @@ function portFinding(
     };
   }
   const holders = (transport === 'UDP' ? udpPortHolders : tcpPortHolders)(port);
-  const who = describeHolders(holders) ?? 'a vxlan device of the kernel or a process in another container';
+  const who = describeHolders(holders) ?? 'a kernel vxlan device or a process in another container';
   const isNamesake = holders.some(({ command }) => command === NAMESAKE);
   const holder = isNamesake
     ? 'that process, an unrelated program of the same name (such as that of Junos)'
@@ -73,7 +73,7 @@ function portFinding(
   return {
     check: 'port',
     severity: 'error',
-    what: `${transport} port ${port} is taken by ${who}`,
+    what: `${transport} port ${port} is in use by ${who}`,
     cure: `Stop ${holder}, or set ${flag}${isOfHostAlone ? ' to another port or none' : ' on all hosts'}.`,
   };
 }

@@ -12,7 +12,7 @@ export const NOT_READY = {
   },
   'not-admitted': {
     what: 'it has not been admitted to a cluster',
-    cure: 'Run "overlayd invite" on a member, and the line that it prints on this host. On the first host, run "overlayd init".',
+    cure: 'Run "overlayd invite" on a member, and run the printed command on this host. On the first host, run "overlayd init".',
   },
   revoked: {
     what: 'it is revoked, so other hosts reject it',

@@ -27,7 +27,7 @@ export async function resolveSeeds(seeds: readonly Seed[], family: 4 | 6): Promi
   found.forEach((result, index) => {
     const seed = seeds[index] as Seed;
     if (result.status === 'rejected') {
-      const hint = 'Give its IP address, or have its name resolved on this host (DNS, /etc/hosts).';
+      const hint = 'Use its IP address, or make its name resolvable on this host (DNS, /etc/hosts).';
       errors.push({ addr: formatHostPort(seed.host, seed.port), error: reasonOf(result.reason), hint });
       return;
     }

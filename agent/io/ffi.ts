@@ -12,7 +12,7 @@ function load(): typeof Koffi {
   try {
     return createRequire(import.meta.url)('koffi') as typeof Koffi;
   } catch (cause) {
-    throw new OverlaydError('OVL_FFI', `the module koffi cannot be loaded: ${(cause as Error).message}`, {
+    throw new OverlaydError('OVL_FFI', `cannot load the module koffi: ${(cause as Error).message}`, {
       hint: `Install overlayd for this machine (${process.arch}, Node ${process.version}): run "npm ci" where it was built, and build again.`,
       cause,
     });

@@ -113,7 +113,7 @@ export function setInterfaceUp(name: string): void {
 /** Any socket serves as the handle of an interface ioctl. False: see errno. */
 function control(command: number, request: Uint8Array): boolean {
   const fd = libc.socket(libc.AF_INET, libc.SOCK_DGRAM | libc.SOCK_CLOEXEC, 0);
-  if (fd < 0) throw systemError('OVL_SOCKET', 'cannot make a socket');
+  if (fd < 0) throw systemError('OVL_SOCKET', 'cannot create a socket');
   const isDone = libc.ioctl(fd, command, request) === 0;
   libc.close(fd);
   return isDone;

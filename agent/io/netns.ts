@@ -53,7 +53,7 @@ function openNamespace(path: string): number {
   throw systemError(
     'OVL_NETNS',
     `cannot open the network namespace ${path}`,
-    'It ends with its container; start the container again.',
+    'The namespace is deleted when its container stops. Start the container again.',
   );
 }
 
@@ -74,6 +74,8 @@ function enterError(path: string): Error {
 }
 
 function stranded(path: string): never {
-  process.stderr.write(`overlayd: cannot leave the network namespace ${path}; ending, to be started anew\n`);
+  process.stderr.write(
+    `overlayd: cannot leave the network namespace ${path}; exiting, so that the service manager restarts overlayd\n`,
+  );
   process.abort();
 }

@@ -28,7 +28,7 @@ export function socketGroup(
   if (Number.isInteger(id)) return { name, id, isDefault };
   if (isDefault) return undefined;
   throw new OverlaydError('OVL_SOCKET_GROUP', `--socket-group: there is no group "${name}" in /etc/group`, {
-    hint: `Create it (groupadd --system ${name}), or give its number.`,
+    hint: `Create it (groupadd --system ${name}), or specify its numeric ID.`,
     exitCode: 2,
   });
 }
@@ -43,8 +43,8 @@ export async function openToGroup(
     await chown(socket, -1, id);
     log.info({ path: socket }, `members of the group "${name}" may control overlayd`);
   } catch (cause) {
-    const error = new OverlaydError('OVL_SOCKET_GROUP', `${socket} cannot be given to the group "${name}"`, {
-      hint: 'overlayd needs CAP_CHOWN for that, or to be a member of the group.',
+    const error = new OverlaydError('OVL_SOCKET_GROUP', `cannot change the group of ${socket} to "${name}"`, {
+      hint: 'overlayd needs CAP_CHOWN, or must be a member of the group.',
       cause,
       exitCode: 4,
     });

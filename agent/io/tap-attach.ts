@@ -56,7 +56,7 @@ function checkUsable(request: AttachRequest, link: Link): void {
     'OVL_TAP_MODE',
     `TAP ${name} exists with ${queues > 1 ? 'one queue' : 'several queues'}, but --workers ${queues} needs ${queues > 1 ? 'several' : 'one'}`,
     {
-      hint: `Restore the previous --workers, or "ip link delete ${name}" and restart the containers on it.`,
+      hint: `Restore the previous --workers, or run "ip link delete ${name}" and restart the containers on it.`,
       details,
     },
   );

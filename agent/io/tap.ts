@@ -196,7 +196,7 @@ function configure(request: TapRequest, existing: Link | undefined, fds: readonl
   const { name, mtu } = request;
   const link = existing ?? readLink(name);
   if (link === undefined)
-    throw new OverlaydError('OVL_TAP_ATTACH', `TAP ${name} vanished while it was opened`);
+    throw new OverlaydError('OVL_TAP_ATTACH', `TAP ${name} disappeared while overlayd was opening it`);
   const { index } = link;
   const existed = existing !== undefined;
   const isInContainer = request.endpoint?.netns !== undefined;
@@ -242,6 +242,7 @@ export function prepareQueues(
     tun.setVnetHeader(fd, name);
     accepted = tun.setOffload(fd, wanted);
   }
-  if (wanted && !accepted.offload) notes.push(`${name}: the kernel refuses segmentation offload; slower`);
+  if (wanted && !accepted.offload)
+    notes.push(`${name}: the kernel refuses segmentation offload, so throughput is lower`);
   return accepted;
 }

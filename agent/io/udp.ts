@@ -164,7 +164,7 @@ export function transmitSocket(addr: string): number {
 function newSocket(addr: string): number {
   const family = addressFamily(addr);
   const fd = libc.socket(family, libc.SOCK_DGRAM | libc.SOCK_NONBLOCK | libc.SOCK_CLOEXEC, 0);
-  if (fd < 0) throw systemError('OVL_SOCKET', 'cannot make a UDP socket');
+  if (fd < 0) throw systemError('OVL_SOCKET', 'cannot create a UDP socket');
   if (family === libc.AF_INET6) {
     setOption(fd, IPPROTO_IPV6, IPV6_V6ONLY, 1);
     setOption(fd, IPPROTO_IPV6, IPV6_MTU_DISCOVER, PMTUDISC_PROBE);
@@ -204,9 +204,9 @@ function assertPortFree(request: UdpRequest): void {
 /** Error for a UDP port that another socket uses. The port is never shared or taken over. */
 export function portTaken(addr: string, port: number): OverlaydError {
   const holder = describeHolders(udpPortHolders(port));
-  const who = holder ?? 'a vxlan device of the kernel or a process in another container';
-  return new OverlaydError('OVL_PORT_TAKEN', `UDP port ${port} on ${addr} is taken by ${who}`, {
-    hint: 'Stop the holder (dockerd in swarm mode and kernel vxlan devices use 4789), or set --data-port on all hosts.',
+  const who = holder ?? 'a kernel vxlan device or a process in another container';
+  return new OverlaydError('OVL_PORT_TAKEN', `UDP port ${port} on ${addr} is in use by ${who}`, {
+    hint: 'Stop the process or device that uses the port (dockerd in swarm mode and kernel vxlan devices use 4789), or set --data-port on all hosts.',
     details: { addr, port, ...(holder === undefined ? {} : { holder }) },
   });
 }

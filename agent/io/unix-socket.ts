@@ -34,7 +34,7 @@ export async function claimSocket(path: string, flag = '--socket'): Promise<void
       });
     }
     if (await answers(path)) {
-      throw new OverlaydError('OVL_ALREADY_RUNNING', `a daemon is running: it answers on ${path}`, {
+      throw new OverlaydError('OVL_ALREADY_RUNNING', `another daemon is already listening on ${path}`, {
         hint: `Stop it first, or set a separate ${flag} and --state-dir for this one.`,
       });
     }

@@ -9,13 +9,14 @@ import { dockerRangeSchema, networkRangesSchema, reclaimedSchema } from './schem
 named('NetworkRanges', networkRangesSchema);
 named('DockerRange', dockerRangeSchema);
 named('Reclaimed', reclaimedSchema);
-const parameters = { name: 'Name or id of the network' };
+const parameters = { name: 'Name or ID of the network' };
 
 export const ipamApi = {
   ranges: defineRoute({
     method: 'GET',
     path: '/v1/networks/:name/ranges',
-    summary: 'Which host has which addresses of a network, and addresses in use where they should not be',
+    summary:
+      'List the address ranges of each host in a network, and addresses that are in use outside their host’s ranges',
     response: networkRangesSchema,
     parameters,
   }),
@@ -23,7 +24,7 @@ export const ipamApi = {
     method: 'POST',
     path: '/v1/networks/:name/docker-range',
     summary:
-      'A block of addresses of this host for Docker’s own IPAM: marked at the first call, the same ever after',
+      'Reserve a block of this host’s addresses for Docker’s default IPAM driver. Later calls return the same block',
     response: dockerRangeSchema,
     parameters,
     body: named(
@@ -41,7 +42,7 @@ export const ipamApi = {
   reclaim: defineRoute({
     method: 'POST',
     path: '/v1/reclaim',
-    summary: 'Take over the addresses of a host that is gone for good',
+    summary: 'Take over the addresses of a host that is permanently gone',
     response: z.array(reclaimedSchema),
     body: named('ReclaimRequest', z.strictObject({ host: nodeSchema })),
   }),

@@ -30,11 +30,11 @@ const COLUMNS: readonly Column<Row>[] = [
 ];
 
 export function rangesCommand(context: CliContext): Command {
-  return clientVerb('ranges', 'which host has which addresses', [
+  return clientVerb('ranges', 'list the address ranges of each host', [
     'overlayd networks ranges',
     'overlayd networks ranges blue -o json',
   ])
-    .argument('[NETWORK]', 'name or id of the network (default: all that have a subnet)')
+    .argument('[NETWORK]', 'name or ID of the network (default: all that have a subnet)')
     .action(async (name: string | undefined, _: unknown, command: Command) => {
       const options: ClientOptions = command.optsWithGlobals();
       const all = await withClient(options.socket, async (client) => {
@@ -62,15 +62,15 @@ function describe(network: string, collision: NetworkRanges['collisions'][number
   if (kind === 'duplicate') return `duplicate: ${where} is in use twice, on ${at}`;
   if (kind === 'reclaimed')
     return `reclaimed: ${where} is in use on ${at} and belongs to ${owner ?? 'others'} now`;
-  const risk = kind === 'foreign' ? 'which keeps off it' : 'whose Docker may hand it out again';
+  const risk = kind === 'foreign' ? 'which does not allocate it' : 'whose Docker may allocate it again';
   return `${kind}: ${where} is in use on ${at}, in the range of ${owner ?? 'nobody'}, ${risk}`;
 }
 
 export function reclaimCommand(context: CliContext): Command {
-  return clientVerb('reclaim', 'take over the addresses of a host that is gone for good, now', [
-    'overlayd networks reclaim host-b    without it, after --range-lease',
+  return clientVerb('reclaim', 'immediately take over the addresses of a host that is permanently gone', [
+    'overlayd networks reclaim host-b    otherwise this happens after --range-lease',
   ])
-    .argument('<HOST>', 'node name of the host; it must not run')
+    .argument('<HOST>', 'node name of the host, which must not be running')
     .action(async (host: string, _: unknown, command: Command) => {
       const options: ClientOptions = command.optsWithGlobals();
       const done = await withClient(options.socket, (client) =>

@@ -18,7 +18,7 @@ export function unconfirmed(pool: NetworkPool, now: number, what: string): Overl
     'OVL_ADDRESSES_UNCONFIRMED',
     `no ${what} in network "${pool.network.name}": ${why}${cause}`,
     {
-      hint: `${fix}Bring ${backupHosts} back, or if it is gone for good, take over what it had: overlayd networks reclaim HOST.`,
+      hint: `${fix}Bring ${backupHosts} back. If that host is permanently gone, take over its addresses: overlayd networks reclaim HOST.`,
     },
   );
 }
@@ -71,7 +71,7 @@ function donorFindings(pool: NetworkPool, what: string, alive: ReadonlySet<strin
       check: 'addresses',
       severity: 'warn',
       what: `new containers get no ${what} in network "${pool.network.name}": this host has no range yet, and cannot get one without ${hosts}`,
-      cure: `Bring ${hosts} back. If a host is gone for good, run "overlayd networks reclaim HOST" on its backup host ("overlayd networks ranges").`,
+      cure: `Bring ${hosts} back. If a host is permanently gone, run "overlayd networks reclaim HOST" on its backup host ("overlayd networks ranges").`,
     },
   ];
 }

@@ -236,7 +236,11 @@ function gatewayOf(pool: NetworkPool, text: string | undefined): string {
 function readAddress(pool: NetworkPool, text: string): bigint {
   const address = parseAddress(text.split('/')[0]!, pool.family);
   if (address !== undefined) return address;
-  throw new OverlaydError('OVL_ADDRESS_INVALID', `${JSON.stringify(text)} is no IPv${pool.family} address`, {
-    exitCode: 2,
-  });
+  throw new OverlaydError(
+    'OVL_ADDRESS_INVALID',
+    `${JSON.stringify(text)} is not an IPv${pool.family} address`,
+    {
+      exitCode: 2,
+    },
+  );
 }

@@ -10,7 +10,12 @@ export function ipamMetrics(addresses: Pick<AddressPools, 'totals'>): Metric[] {
       addresses.totals().map((row) => [row.name, row[part]] as const),
     );
   return [
-    gauge('addresses_owned', 'Addresses that this host may hand out', ['network'], totals('owned')),
-    gauge('addresses_free', 'Of these, addresses not in use', ['network'], totals('free')),
+    gauge('addresses_owned', 'Addresses that this host may allocate', ['network'], totals('owned')),
+    gauge(
+      'addresses_free',
+      'Addresses that this host may allocate and that are not in use',
+      ['network'],
+      totals('free'),
+    ),
   ];
 }

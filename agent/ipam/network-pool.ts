@@ -211,7 +211,7 @@ export class NetworkPool {
     const still = [...this.reclaimed].map((address) => this.text(address));
     const why =
       reason === 'closed'
-        ? 'the addresses of this host were taken over while it was away'
+        ? 'the addresses of this host were taken over while it was unreachable'
         : 'this host and another created the same address pool separately; the other one is older and is kept';
     const shown = still.slice(0, NAMED_MAX).join(', ');
     const rest = still.length > NAMED_MAX ? ` and ${still.length - NAMED_MAX} more` : '';
@@ -265,7 +265,7 @@ export class NetworkPool {
       [...this.pool.refusals.values()].every((reason) => reason === 'nothing-free')
     ) {
       return new OverlaydError('OVL_ADDRESSES_EXHAUSTED', `no ${what} is free in network "${name}"`, {
-        hint: 'Release addresses, take over those of hosts that are gone (overlayd networks reclaim HOST), or make a network with a larger subnet.',
+        hint: 'Release addresses, take over the addresses of hosts that are gone (overlayd networks reclaim HOST), or create a network with a larger subnet.',
       });
     }
     const asked = refusals.length === 0 ? 'no other host is reachable' : refusals.join('; ');
@@ -277,10 +277,10 @@ export class NetworkPool {
   #cureOf(address: bigint | undefined): string {
     const reasons = [...this.pool.refusals.values()];
     if (!reasons.includes('record-full') && !reasons.includes('asker-full'))
-      return 'Look at "overlayd peers" and "overlayd networks ranges"; try again when the hosts with free ranges are back.';
+      return 'Check "overlayd peers" and "overlayd networks ranges". Try again when the hosts with free ranges are reachable.';
     return address === undefined
-      ? 'Start the container on a host that "overlayd networks ranges" shows with free addresses, or make a network with a larger subnet.'
-      : 'Choose an address out of the ranges of this host ("overlayd networks ranges"), or start the container on the host whose range it is in.';
+      ? 'Start the container on a host that "overlayd networks ranges" shows with free addresses, or create a network with a larger subnet.'
+      : 'Choose an address from the ranges of this host ("overlayd networks ranges"), or start the container on the host that owns the address.';
   }
 
   isOurs(address: bigint): boolean {

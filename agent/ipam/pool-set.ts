@@ -204,7 +204,7 @@ export class PoolSet {
     throw new OverlaydError(
       'OVL_NETWORK_WITHOUT_SUBNET',
       `network "${network.name}" has no IPv${family} subnet`,
-      { hint: 'Give it one with subnet=CIDR, or at "overlayd networks create --subnet".' },
+      { hint: 'Set one with subnet=CIDR, or with "overlayd networks create --subnet".' },
     );
   }
 

@@ -28,7 +28,7 @@ export async function reclaim(
   const [first] = told;
   if (first?.refused !== undefined) throw first.refused;
   throw new OverlaydError('OVL_RECLAIM_NOTHING', `host ${JSON.stringify(host)} has no addresses`, {
-    hint: '"overlayd networks ranges" shows who has what.',
+    hint: '"overlayd networks ranges" lists the addresses of each host.',
     exitCode: 5,
   });
 }

@@ -21,7 +21,7 @@ export function refusalOf(
         hint: 'Choose another address, or omit it to get a free one.',
       },
     );
-  const why = reason === 'special' ? 'is the network, broadcast or gateway address of' : 'does not lie in';
+  const why = reason === 'special' ? 'is the network, broadcast or gateway address of' : 'is not in';
   return new OverlaydError('OVL_ADDRESS_INVALID', `${text} ${why} ${subnet} of network "${name}"`, {
     hint: 'Choose another address.',
     exitCode: 2,

@@ -114,7 +114,7 @@ function writeNew(file: string, key: string): void {
     writeFileSync(file, `${key}\n`, { mode: 0o600, flag: 'wx' });
   } catch (cause) {
     throw new OverlaydError('OVL_KEYRING_UNWRITABLE', `cannot write ${file}: ${reasonOf(cause)}`, {
-      hint: 'Choose a new file in a folder that you can write to.',
+      hint: 'Choose a new file in a directory that you can write to.',
       exitCode: 2,
       cause,
     });

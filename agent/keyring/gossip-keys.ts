@@ -132,7 +132,7 @@ function openOperatorKeys(config: RunConfig, log: Log): OperatorKeys | undefined
     if (removed.has(fingerprint))
       log.warn(
         { fingerprint },
-        'this key was removed from the cluster by hand; delete it from the keyring file',
+        'this key was removed from the cluster manually; delete it from the keyring file',
       );
   }
   const keyring = restoreKeyring(given, saved);

@@ -40,7 +40,7 @@ export function unlessRevoked(cure: string, ip: string, revoked: readonly Banned
 
 export function closedCure(ip: string, revoked: readonly Banned[]): string {
   const cure =
-    'A member fetches the key by itself within seconds. To add a host, run "overlayd invite" here, and the line that it prints there.';
+    'A member fetches the key by itself within seconds. To add a host, run "overlayd invite" here, and run the printed command on that host.';
   const known = revoked.find(({ addr }) => addr?.ip === ip);
   return known === undefined ? unlessRevoked(cure, ip, revoked) : revokedCure(known.name, true);
 }

@@ -152,7 +152,7 @@ export class KeyringControl {
     if (only !== undefined && found.length === 1) return only;
     const what = found.length === 0 ? 'no key matches' : `${found.length} keys match`;
     throw new OverlaydError('OVL_KEY_NOT_FOUND', `${what} ${JSON.stringify(name)}`, {
-      hint: `Keys here: ${[...known].sort().join(', ')}.`,
+      hint: `Keys on this host: ${[...known].sort().join(', ')}.`,
       exitCode: 5,
     });
   }
@@ -201,7 +201,7 @@ function refusal(error: KeyCommandError, fingerprint: string): OverlaydError {
       'Add another key first: overlayd keyring add.',
     ],
     full: [
-      'cannot be added because the ring is full',
+      'cannot be added because the keyring is full',
       'Remove unused keys: overlayd keyring remove FINGERPRINT.',
     ],
   };

@@ -11,7 +11,7 @@ export const PREFIX = 'overlayd_';
 
 export const BUILD_INFO = gauge(
   'build_info',
-  'Always 1; version and node are in the labels',
+  'Always 1; the labels contain the version and the node name',
   ['version', 'node'],
   () => [[{ version: VERSION, node: process.version }, 1]],
 );

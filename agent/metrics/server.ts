@@ -96,7 +96,7 @@ function listenError(error: NodeJS.ErrnoException, host: string, port: number): 
   const who = describeHolders(tcpPortHolders(port)) ?? 'another process';
   return new OverlaydError(
     'OVL_PORT_TAKEN',
-    `TCP port ${port} on ${host} (metrics) is taken by ${who}`,
+    `TCP port ${port} on ${host} (metrics) is in use by ${who}`,
     options,
   );
 }
@@ -126,7 +126,8 @@ async function answerTo(
   request: IncomingMessage,
   { metrics, health: healthNow, site }: MetricsServerOptions,
 ): Promise<Answer> {
-  if (request.method !== 'GET' && request.method !== 'HEAD') return text(405, 'only GET and HEAD');
+  if (request.method !== 'GET' && request.method !== 'HEAD')
+    return text(405, 'only GET and HEAD are supported');
   const health = healthNow();
   if (health === undefined) return text(503, 'starting');
   switch (request.url?.split('?', 1)[0]) {
@@ -134,7 +135,9 @@ async function answerTo(
       return { status: 200, type: metrics.contentType, body: await metrics.render() };
     case '/healthz': {
       const ageMs = Math.round(health.heartbeatAgeMs());
-      return ageMs <= HEARTBEAT_MAX_MS ? text(200, 'ok') : text(503, `packet loop silent for ${ageMs} ms`);
+      return ageMs <= HEARTBEAT_MAX_MS
+        ? text(200, 'ok')
+        : text(503, `the packet loop has not responded for ${ageMs} ms`);
     }
     case '/readyz': {
       const notReady = health.notReady();

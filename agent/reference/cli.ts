@@ -6,8 +6,8 @@ import { table } from './markdown.ts';
 
 export const EXIT_CODES: Readonly<Record<keyof typeof EXIT, string>> = {
   good: 'good',
-  failed: 'failed, or degraded',
-  usage: 'wrong usage',
+  failed: 'failed or degraded',
+  usage: 'invalid usage',
   unreachable: 'the daemon cannot be reached',
   notPermitted: 'not permitted',
   notFound: 'not found',
@@ -38,7 +38,8 @@ export async function cliPage(): Promise<string> {
   return [
     '# Command line',
     '`overlayd run` is the daemon; the other commands talk to it through its socket, or work without it. Data goes to standard output, messages to standard error.',
-    'On a terminal, tables fit its width: less important columns are left out, lists are wrapped, and a long word ends in an ellipsis. `-o wide` shows everything; so does a pipe, but for the columns that only `-o wide` has.',
+    'On a terminal, tables are fitted to its width: less important columns are omitted, lists are wrapped, and long words are cut off with an ellipsis. ' +
+      '`-o wide` shows everything. Output to a pipe is never cut, but lacks the columns that only `-o wide` has.',
     '`overlayd help networks create` and `overlayd networks create --help` are the same.',
     table(
       ['Command', 'What it does'],

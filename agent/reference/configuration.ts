@@ -6,7 +6,7 @@ import { NETWORK, STATIC_PEER } from '../config/reference.ts';
 import { code, table } from './markdown.ts';
 
 const COMMANDS = [
-  ['`overlayd config check [FILE]`', 'finds mistakes before the daemon does'],
+  ['`overlayd config check [FILE]`', 'checks the file for errors without starting the daemon'],
   [
     '`overlayd config check --other-host FILE`',
     'the same for the file of another host, without looking for its addresses, keyring and identities',
@@ -18,10 +18,12 @@ const COMMANDS = [
 export function configurationPage(): string {
   return [
     '# Configuration',
-    'Each option of `overlayd run` is a flag, an environment variable and a key of the configuration file. Flags override variables, and variables override the file. A list replaces the list of a weaker source. [overlayd.yaml](../packaging/overlayd.yaml) is a file with all keys.',
+    'Each option of `overlayd run` is a flag, an environment variable and a key of the configuration file. Flags override variables, ' +
+      'and variables override the file. A list replaces the list from a source with lower precedence. ' +
+      '[overlayd.yaml](../packaging/overlayd.yaml) is a file with all keys.',
     '| | Example |\n| --- | --- |\n| Flag | `--gossip-port 7956` |\n| Variable | `OVERLAYD_GOSSIP_PORT=7956`; items of a list are separated by spaces |\n| File | `gossip-port: 7956` |',
     `The file is the one that ${code('--config')} or ${code('OVERLAYD_CONFIG')} names, or else ${code(DEFAULT_CONFIG)} if it exists. An empty name means no file. An unknown key is an error that names the line and the nearest known key.`,
-    'Times are written `30s`, `12h`, `1h 30m` or `7d`.',
+    'Durations are written `30s`, `12h`, `1h 30m` or `7d`.',
     '## Check and reload',
     table(['Command', 'What it does'], COMMANDS),
     'A reload applies everything or nothing. If it is refused, `systemctl reload` fails, and `systemctl status overlayd` and the log name the key and the reason. Without systemd, send SIGHUP and read the log.',

@@ -14,7 +14,8 @@ export function metricsPage(): string {
     '# Metrics',
     'The daemon serves them for Prometheus on `http://127.0.0.1:9472/metrics` (`--metrics-addr`), together with the `process_` and `nodejs_` metrics of prom-client. `nodejs_active_handles_total`, `…_requests_total` and `…_resources_total` are gauges in spite of their names.',
     table(['Metric', 'Type', 'Labels', 'Meaning'], rows),
-    'Every frame taken in ends in one of `overlayd_verdicts_total` or `overlayd_drops_total`. [Troubleshooting](troubleshooting.md#dropped-frames) explains the reasons of dropped frames.',
+    'Every received frame is counted in either `overlayd_verdicts_total` or `overlayd_drops_total`. ' +
+      '[Troubleshooting](troubleshooting.md#dropped-frames) explains the reasons of dropped frames.',
     '## Prometheus and Grafana',
     [
       '```yaml',
@@ -25,6 +26,7 @@ export function metricsPage(): string {
       '```',
     ].join('\n'),
     'Each host must serve its metrics at an address that Prometheus reaches, for example `--metrics-addr 192.0.2.10:9472`; [what others see there](see.md#who-sees-what).',
-    '- Alerts: [overlayd.rules.yml](../packaging/prometheus/overlayd.rules.yml), for `rule_files`. They tell of hosts that are down, clusters that are split, dropped frames, lossy or relayed paths, and networks short of addresses.\n- Dashboard: import [overlayd.json](../packaging/grafana/overlayd.json) in Grafana.',
+    '- Alerts: [overlayd.rules.yml](../packaging/prometheus/overlayd.rules.yml), for `rule_files`. They report hosts that are down, clusters that are split, ' +
+      'dropped frames, lossy or relayed paths, and networks short of addresses.\n- Dashboard: import [overlayd.json](../packaging/grafana/overlayd.json) in Grafana.',
   ].join('\n\n');
 }

@@ -9,7 +9,7 @@ import { configurationPage } from './configuration.ts';
 import { metricsPage } from './metrics.ts';
 import { dropReasonsModule, troubleshootingPage } from './troubleshooting.ts';
 
-const NOTE = '<!-- Made from the code by "npm run docs". -->\n\n';
+const NOTE = '<!-- Generated from the code by "npm run docs". -->\n\n';
 
 export async function renderPages(): Promise<ReadonlyMap<string, string>> {
   const page = (text: string): string => `${NOTE}${text}\n`;

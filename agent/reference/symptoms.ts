@@ -164,7 +164,7 @@ export const SYMPTOMS: readonly Symptom[] = [
         'Remove the configured MTU and restart overlayd; see [MTU](mtu.md).',
       ],
       [
-        'The path is narrower than the interface (finding `path-mtu`), and the sender ignores ICMP.',
+        'The path MTU is smaller than the interface MTU (finding `path-mtu`), and the sender ignores ICMP.',
         'Allow ICMP in the container, or lower the MTU of the underlay interface.',
       ],
     ],
@@ -184,7 +184,7 @@ export const SYMPTOMS: readonly Symptom[] = [
       ],
       [
         '"network blue not found": the network exists in the cluster, but not in Docker on this host.',
-        'Run the line that `overlayd docker-command blue --driver overlayd` prints.',
+        'Run the command that `overlayd docker-command blue --driver overlayd` prints.',
       ],
       [
         'The network was created without `--ipam-driver overlayd`, so Docker chooses addresses of other hosts.',
@@ -196,7 +196,7 @@ export const SYMPTOMS: readonly Symptom[] = [
       ],
       [
         'No address is free, or the free addresses belong to a host that is down.',
-        'Start that host. If it is gone for good, run `overlayd networks reclaim HOST`; see [addresses](addresses.md).',
+        'Start that host. If it is permanently gone, run `overlayd networks reclaim HOST`; see [addresses](addresses.md).',
       ],
       ['"port is already allocated".', 'Publish another port. `overlayd services` lists the ports in use.'],
     ],
@@ -227,7 +227,7 @@ export const SYMPTOMS: readonly Symptom[] = [
         'Run `overlayd identities forget HOST` on another host.',
       ],
       [
-        'The host is gone for good, and stays listed as down (finding `peer`).',
+        'The host is permanently gone, and stays listed as down (finding `peer`).',
         'Remove it with `overlayd peers rm HOST`.',
       ],
     ],
@@ -238,11 +238,11 @@ export const SYMPTOMS: readonly Symptom[] = [
     commands: [
       ['journalctl -u overlayd -n 20', 'the last lines give the error and its fix'],
       ['overlayd config check /etc/overlayd/overlayd.yaml', 'is the configuration valid?'],
-      ['overlayd doctor', 'checks ports, rights and files without a daemon'],
+      ['overlayd doctor', 'checks ports, permissions and files without a daemon'],
     ],
     causes: [
       [
-        'A port is taken, often by Docker in swarm mode or by a second overlayd (finding `port`).',
+        'A port is in use, often by Docker in swarm mode or by a second overlayd (finding `port`).',
         'Stop that program, or set `--data-port` and `--gossip-port` on all hosts.',
       ],
       [

@@ -21,7 +21,7 @@ export const removalApi = {
   remove: defineRoute({
     method: 'POST',
     path: '/v1/removals',
-    summary: 'Remove a host for good: revoke its key, free its address ranges, and replace the gossip key',
+    summary: 'Remove a host permanently: revoke its key, free its address ranges, and replace the gossip key',
     response: revokeResultSchema,
     body: named('RemovalRequest', z.strictObject({ name: nodeSchema, andInvited: z.boolean().optional() })),
   }),

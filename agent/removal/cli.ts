@@ -21,7 +21,7 @@ const TIMEOUT = '90s';
 const POLL_MS = 500;
 
 export function removeCommand(context: CliContext): Command {
-  const what = 'remove a host for good: revoke its key, free its addresses, and replace the gossip key';
+  const what = 'remove a host permanently: revoke its key, free its addresses, and replace the gossip key';
   return clientVerb('rm', what, ['overlayd peers rm host-c', 'overlayd peers rm host-c --and-invited'])
     .argument('<HOST>', 'name of the host; it may be running or down')
     .option('--and-invited', AND_INVITED)

@@ -9,9 +9,9 @@ import type { CliContext } from '../cli/context.ts';
 
 const SPEC_HELP = `
 SPEC = name=NAME,vni=N[,subnet=CIDR]...[,gateway=IP]...[,ip-range=CIDR][,tap=IFNAME][,mtu=N][,encrypted]
-       subnet and gateway twice: one of IPv4 and one of IPv6
-Flags beat environment (OVERLAYD_ADVERTISE_ADDR, …; lists parted by spaces) beats file beats default.
-SIGTERM and SIGINT leave the cluster and keep the TAPs; a second one ends at once. SIGHUP reloads.`;
+       subnet and gateway may each appear twice: once for IPv4, once for IPv6
+Flags override environment variables (OVERLAYD_ADVERTISE_ADDR, …; separate list items with spaces), which override the file.
+On SIGTERM or SIGINT, overlayd leaves the cluster and keeps the TAPs; a second signal stops it immediately. SIGHUP reloads the configuration.`;
 
 export function runCommand(context: CliContext): Command {
   const run = verb('run', 'run the daemon in the foreground', [

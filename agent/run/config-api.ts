@@ -4,7 +4,7 @@ import { defineRoute, named } from '../api/route.ts';
 
 const settingSchema = z.object({
   key: z.string(),
-  value: z.unknown().describe('As it was given; of a default, its text'),
+  value: z.unknown().describe('The value as it was specified; for a default, its description'),
   from: z.string().describe('A flag, a variable, file and line, or "default"'),
 });
 

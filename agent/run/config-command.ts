@@ -31,7 +31,7 @@ export function configCommand(context: CliContext): Command {
 }
 
 function showCommand(context: CliContext): Command {
-  return clientVerb('show', 'what the daemon runs with, and where each value came from', [
+  return clientVerb('show', "show the daemon's configuration, and where each value came from", [
     'overlayd config show',
     'overlayd config show -o json',
   ]).action(async (options: ClientOptions) => {
@@ -45,7 +45,7 @@ function checkCommand(context: CliContext): Command {
     'overlayd config check',
     'overlayd config check --other-host host-b.yaml',
   ])
-    .argument('[FILE]', `YAML file (default: that of OVERLAYD_CONFIG, or ${DEFAULT_CONFIG})`)
+    .argument('[FILE]', `YAML file (default: $OVERLAYD_CONFIG, or ${DEFAULT_CONFIG})`)
     .option(
       '--other-host',
       'the file is for another host: do not look for its addresses and files on this one',

@@ -49,7 +49,7 @@ function networkTable(networks: readonly StartupNetwork[]): string {
     [
       { title: 'NETWORK', value: ({ name }) => name },
       { title: 'VNI', value: ({ vni }) => vni },
-      { title: 'TAP', value: ({ tap, tapExisted }) => (tapExisted ? `${tap} (was there)` : tap) },
+      { title: 'TAP', value: ({ tap, tapExisted }) => (tapExisted ? `${tap} (already existed)` : tap) },
       { title: 'MTU', value: ({ mtu }) => mtu },
       { title: 'SUBNET', value: ({ subnet, subnet6 = '' }) => [subnet, subnet6].join(' ').trim() },
       { title: 'ENCRYPTION', value: ({ encrypted }) => (encrypted ? 'sealed' : 'none') },

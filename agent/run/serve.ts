@@ -80,7 +80,7 @@ async function serveOnce(given: Sources, context: CliContext): Promise<number | 
     const failure = await Promise.race([signals.stop, daemon.failed]);
     const isRestart = failure instanceof RestartRequest;
     if (failure === undefined) log.info({}, 'stopping');
-    else if (isRestart) log.info({}, 'restarting without the membership');
+    else if (isRestart) log.info({}, 'restarting without the cluster membership');
     else log.error({ err: failure }, 'stopping after a fatal error');
     manager.stopping();
     const stopped = await stopInTime(daemon, !isRestart && daemon.config().removeTapsOnExit, log);
@@ -131,7 +131,10 @@ function sayAdded(before: readonly NetworkConfig[], now: StartupReport, log: Log
   for (const network of now.networks) {
     if (known.has(network.name)) continue;
     const { name, vni, tap, mtu } = network;
-    log.info({ network: name, vni, tap, mtu }, `to attach containers to it: ${dockerHelp(network, now)}`);
+    log.info(
+      { network: name, vni, tap, mtu },
+      `to attach containers to the network: ${dockerHelp(network, now)}`,
+    );
   }
 }
 

@@ -19,7 +19,7 @@ export class StopSignals {
     });
     const onStop = (): void => {
       if (stopped === undefined) {
-        say('overlayd: stopped immediately; other hosts will detect it\n');
+        say('overlayd: stopped immediately; other hosts will detect that this host is down\n');
         process.exit(EXIT.failed);
       }
       stopped();

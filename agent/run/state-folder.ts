@@ -15,7 +15,7 @@ export function claimStateFolder(folder: string): Feature {
     throw stateFolderError(`state in ${folder}`, cause);
   }
   if (unlock !== undefined) return { findings: () => checkStateDir(folder), close: unlock };
-  throw new OverlaydError('OVL_STATE_DIR_TAKEN', `another overlayd is using the state folder ${folder}`, {
+  throw new OverlaydError('OVL_STATE_DIR_TAKEN', `another overlayd is using the state directory ${folder}`, {
     hint: 'Stop it first, or set a separate --state-dir for this one.',
   });
 }

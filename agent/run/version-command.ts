@@ -15,7 +15,7 @@ interface VersionOptions extends ClientOptions {
 export function versionCommand(context: CliContext): Command {
   return clientVerb('version', 'show the version of this program', [
     'overlayd version',
-    'overlayd version --long            with the protocol versions, which hosts must share',
+    'overlayd version --long            also show the protocol versions, which must be compatible between hosts',
     'overlayd version -o json',
   ])
     .option('--long', 'also show the kernel and protocol versions')

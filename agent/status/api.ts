@@ -26,7 +26,7 @@ export const statusApi = {
   ping: defineRoute({
     method: 'POST',
     path: '/v1/peers/:name/ping',
-    summary: 'Ping a host once, by the data path and by gossip',
+    summary: 'Ping a host once, over the data path and over gossip',
     response: pingSchema,
     parameters: { name: 'Name or address of the host' },
   }),

@@ -12,7 +12,7 @@ export function memberMetrics(counts: () => Status['peers']): Metric[] {
 }
 
 export function transientDropMetrics(drops: () => Record<string, number>): Metric[] {
-  const help = 'The part of the drops that came in short bursts, as when a host or container starts';
+  const help = 'The drops that occurred in short bursts, for example when a host or container starts';
   return [counter('transient_drops_total', help, ['reason'], () => by('reason', Object.entries(drops())))];
 }
 
@@ -28,7 +28,7 @@ export function peerMetrics(peers: () => readonly Peer[]): Metric[] {
   return [
     gauge(
       'peer_rtt_seconds',
-      'Round trip to a host',
+      'Round-trip time to a host',
       ['peer'],
       ofPeers(({ rttMs }) => rttMs && rttMs / 1_000),
     ),

@@ -46,10 +46,10 @@ export function checkPeers(facts: PeerFacts): Finding[] {
     findings.push({
       check: 'peer',
       severity: 'error',
-      what: 'no other host is reachable, though there are seeds',
+      what: 'no other host is reachable, although seeds are configured',
       cure: facts.isCauseKnown
         ? 'Another finding of this host names the cause.'
-        : `The seeds accept connections. Open UDP and TCP ${facts.gossipPort} between the hosts, both ways.`,
+        : `The seeds accept connections. Open UDP and TCP ${facts.gossipPort} between the hosts, in both directions.`,
     });
   return findings;
 }
@@ -78,8 +78,8 @@ const incompatible = ({ name }: Peer, why: string): Finding => ({
 const udpGossipShut = ({ name, addr }: Peer, port: number): Finding => ({
   check: 'gossip-port',
   severity: 'error',
-  what: `gossip with ${name} (${addr}) passes by TCP only: UDP ${port} is blocked on the way`,
-  cure: `Open UDP ${port} between the hosts, both ways.`,
+  what: `gossip with ${name} (${addr}) works only over TCP: UDP ${port} is blocked on the path`,
+  cure: `Open UDP ${port} between the hosts, in both directions.`,
 });
 
 function echoFindings(peer: Peer, echo: EchoStatus | undefined, dataPort: number): Finding[] {
@@ -139,7 +139,7 @@ function sessionFindings(
       {
         check: 'session',
         severity: 'warn',
-        what: `the encrypted session with ${name} is silent; the other host may have lost it`,
+        what: `the encrypted session with ${name} receives no traffic; the other host may have lost the session`,
         cure: 'A new session is being set up. If this persists, check the log of the other host.',
       },
     ];

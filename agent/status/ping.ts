@@ -68,13 +68,13 @@ function memberOf({ swim, reconciler, downHosts }: PingParts, text: string): Mem
   if (found !== undefined) return found;
   const down = downHosts.list().find(({ name, addr }) => name === text || addr === text);
   if (down !== undefined) {
-    throw new OverlaydError('OVL_HOST_DOWN', `${down.name} is down since ${down.since}`, {
+    throw new OverlaydError('OVL_HOST_DOWN', `${down.name} has been down since ${down.since}`, {
       hint: downHostFix(down.name),
     });
   }
   if (text === swim.self.name) {
     throw new OverlaydError('OVL_HOST_IS_SELF', `${text} is this host`, {
-      hint: 'Name another one: "overlayd peers" lists them.',
+      hint: 'Specify another host: "overlayd peers" lists them.',
       exitCode: 2,
     });
   }

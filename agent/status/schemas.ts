@@ -88,15 +88,15 @@ export const pingSchema = z.object({
   name: z.string(),
   gossip: z.object({
     addr: z.string().describe('HOST:PORT'),
-    rttMs: z.number().min(0).optional().describe('Absent: no answer'),
+    rttMs: z.number().min(0).optional().describe('Absent if there was no reply'),
   }),
   data: z.object({
-    addr: z.string().optional().describe('HOST:PORT; absent: not known yet'),
-    rttMs: z.number().min(0).optional().describe('Absent: no answer'),
+    addr: z.string().optional().describe('HOST:PORT; absent if not known yet'),
+    rttMs: z.number().min(0).optional().describe('Absent if there was no reply'),
     /** shut-here: it answers, but the answer does not reach the data port of this host. */
     state: z.enum(['open', 'silent', 'shut-here', 'unknown']),
   }),
-  relay: z.string().optional().describe('Traffic goes through this host'),
+  relay: z.string().optional().describe('The relay: the host through which the traffic goes'),
 });
 export type Ping = z.infer<typeof pingSchema>;
 

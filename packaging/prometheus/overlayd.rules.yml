@@ -7,8 +7,8 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: overlayd on {{ $labels.instance }} does not answer
-          description: Containers there may be cut off. See "systemctl status overlayd" and its log.
+          summary: overlayd on {{ $labels.instance }} does not respond
+          description: Containers on that host may be unreachable. See "systemctl status overlayd" and its log.
 
       - alert: OverlaydHostDead
         expr: max by (job) (overlayd_members{state="dead"}) > 0
@@ -16,7 +16,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $value }} hosts of the cluster are dead'
-          description: '"overlayd peers" on any other host names them. Remove a host that is gone for good with "overlayd peers rm HOST".'
+          description: '"overlayd peers" on any other host names them. Remove a host that is permanently gone with "overlayd peers rm HOST".'
 
       - alert: OverlaydDataPortBlocked
         expr: overlayd_peer_blocked == 1
@@ -24,7 +24,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: No container traffic passes between {{ $labels.instance }} and {{ $labels.peer }}
-          description: '"overlayd doctor" there names the firewall port to open.'
+          description: '"overlayd doctor" on that host names the firewall port to open.'
 
       - alert: OverlaydClusterSplit
         expr: |
@@ -32,8 +32,8 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: Hosts disagree on who is alive
-          description: Some hosts see {{ $value }} fewer than others. Run "overlayd doctor" on the one that sees the fewest.
+          summary: Hosts disagree about which hosts are alive
+          description: Some hosts see {{ $value }} fewer peers than others. Run "overlayd doctor" on the host that sees the fewest.
 
       - alert: OverlaydFramesDropped
         # Left out: what is dropped in normal operation.
@@ -45,7 +45,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }} drops {{ $value | humanize }} frames a second: {{ $labels.reason }}'
-          description: docs/troubleshooting.md says what "{{ $labels.reason }}" means, and what to do.
+          description: docs/troubleshooting.md explains what "{{ $labels.reason }}" means, and what to do.
 
       - alert: OverlaydPathLossy
         expr: overlayd_peer_loss_ratio > 0.05
@@ -53,15 +53,15 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $value | humanizePercentage }} of packets from {{ $labels.instance }} to {{ $labels.peer }} are lost'
-          description: The underlay loses them, not overlayd. Look at interfaces and switches between the two.
+          description: The packets are lost in the underlay, not in overlayd. Check the interfaces and switches between the two hosts.
 
       - alert: OverlaydPathRelayed
         expr: overlayd_relayed_peers > 0
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} reaches {{ $value }} hosts only through others'
-          description: '"overlayd doctor" there names the firewall port to open.'
+          summary: '{{ $labels.instance }} reaches {{ $value }} hosts only through a relay'
+          description: '"overlayd doctor" on that host names the firewall port to open.'
 
       - alert: OverlaydAddressesShort
         expr: |
@@ -70,11 +70,11 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'Network {{ $labels.network }} has {{ $value | humanizePercentage }} of its addresses left'
-          description: New containers will soon get none. Remove unused ones, or make a network with a larger subnet.
+          description: New containers will soon get no address. Remove unused containers, or create a network with a larger subnet.
 
       - alert: OverlaydStateDiverged
         expr: increase(overlayd_state_divergences_total[1h]) > 0
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }} had to repair records of the cluster'
-          description: This is a fault of overlayd. Please report it with the logs of that host.
+          description: This is a bug in overlayd. Please report it with the logs of that host.

@@ -27,7 +27,7 @@ tests:
         eval_time: 60m
         exp_samples: []
 
-  - name: a daemon that does not answer
+  - name: a daemon that does not respond
     interval: 1m
     input_series:
       - { series: 'up{job="overlayd", instance="a"}', values: '1x10 0x10' }
@@ -38,8 +38,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: overlayd, instance: a }
             exp_annotations:
-              summary: overlayd on a does not answer
-              description: Containers there may be cut off. See "systemctl status overlayd" and its log.
+              summary: overlayd on a does not respond
+              description: Containers on that host may be unreachable. See "systemctl status overlayd" and its log.
 
   - name: a host dies, the observer restarts, and the host is revoked half an hour later
     interval: 1m
@@ -56,7 +56,7 @@ tests:
           - exp_labels: { severity: warning, job: overlayd }
             exp_annotations:
               summary: 1 hosts of the cluster are dead
-              description: '"overlayd peers" on any other host names them. Remove a host that is gone for good with "overlayd peers rm HOST".'
+              description: '"overlayd peers" on any other host names them. Remove a host that is permanently gone with "overlayd peers rm HOST".'
       - { alertname: OverlaydHostDead, eval_time: 45m, exp_alerts: [] }
 
   - name: troubles of the cluster
@@ -95,4 +95,4 @@ tests:
           - exp_labels: { severity: warning, job: overlayd, instance: a, reason: no-session }
             exp_annotations:
               summary: 'a drops 100 frames a second: no-session'
-              description: docs/troubleshooting.md says what "no-session" means, and what to do.
+              description: docs/troubleshooting.md explains what "no-session" means, and what to do.

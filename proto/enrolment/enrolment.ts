@@ -168,7 +168,7 @@ export class Enrolment implements EnrolmentNode {
   found(now: number, options: { isEncryptedByDefault: boolean; adopt?: readonly Host[] | undefined }): void {
     const { rng, signer, wall } = this.#deps;
     if (this.#cluster !== undefined)
-      throw new EnrolmentError('has-cluster', 'this host is in a cluster already');
+      throw new EnrolmentError('has-cluster', 'this host is already in a cluster');
     const others = (options.adopt ?? []).filter(({ keyHex }) => keyHex !== this.#self.keyHex);
     const invalid = others.find(({ name }) => !isNodeName(name));
     if (invalid !== undefined)
@@ -346,7 +346,7 @@ export class Enrolment implements EnrolmentNode {
     const view = new ClusterView(crypto, listed, lists.revocations);
     const name = view.nameOf(issuer.keyHex);
     if (!view.isMember(this.#self) || !view.isMember({ name, keyHex: issuer.keyHex }))
-      throw new WireError('the answer does not admit this host');
+      throw new WireError('the response does not admit this host');
     const ledger = { ...listed, addresses: new Map([[name, issuer.addr]]) };
     this.#deps.save(savedOf(ledger, lists.revocations));
     state.revocations.clear(now);

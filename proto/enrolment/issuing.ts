@@ -83,7 +83,7 @@ export class Issuing {
   cancel(now: number, id: string): void {
     const invitation = this.#roster.ledger.invitations.get(id);
     if (invitation === undefined)
-      throw new EnrolmentError('no-such-invitation', 'there is no invitation with this id');
+      throw new EnrolmentError('no-such-invitation', 'there is no invitation with this ID');
     this.#roster.putInvitation(now, { ...invitation, isClosed: true });
   }
 

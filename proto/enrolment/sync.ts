@@ -69,7 +69,7 @@ export class Sync implements Conversation {
   }
 
   handleMessage(now: number, message: Message): void {
-    if (!this.#parts.isCurrent()) return this.#fail(now, 'this host has changed its cluster');
+    if (!this.#parts.isCurrent()) return this.#fail(now, 'this host has moved to another cluster');
     if (this.#expected === 'end' && this.#reader?.take(message) === true) return;
     if (this.#expected === 'keys' && message.type === 'secret') return this.#noteSecret(message);
     if (this.#expected === 'sync' && message.type === 'refused')
@@ -148,7 +148,7 @@ export class Sync implements Conversation {
       this.#channel.send([...secrets, { type: 'keys', bytes: deps.keys.give(now) }]);
       return undefined;
     } catch (error) {
-      return `the gossip keys could not be given: ${messageOf(error)}`;
+      return `the gossip keys could not be sent: ${messageOf(error)}`;
     }
   }
 
@@ -171,7 +171,7 @@ export class Sync implements Conversation {
     try {
       deps.keys.take(now, bytes, { name: this.#peer().name, isWelcome: false });
     } catch (error) {
-      return this.#fail(now, `the gossip keys could not be taken: ${messageOf(error)}`);
+      return this.#fail(now, `the received gossip keys could not be accepted: ${messageOf(error)}`);
     }
     const error = this.#isDialler ? (this.#obstacle() ?? this.#give(now)) : undefined;
     if (error !== undefined) return this.#fail(now, error);

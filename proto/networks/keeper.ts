@@ -98,7 +98,8 @@ export class NetworkKeeper {
    */
   make(now: number, network: MadeNetwork): void {
     encodeNetwork(network);
-    if (!this.#registry.merge(network)) throw new RangeError('no room for another network');
+    if (!this.#registry.merge(network))
+      throw new RangeError('the limit on the number of networks is reached');
     try {
       this.#keep();
     } catch (error) {

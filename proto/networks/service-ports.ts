@@ -61,7 +61,7 @@ export class ServicePorts {
     const key = keyOf(port);
     const before = this.#ports.get(key);
     if (before === undefined && this.#ports.size >= SERVICE_PORTS_MAX)
-      throw new RangeError(`there are ${SERVICE_PORTS_MAX} published ports already`);
+      throw new RangeError(`the limit of ${SERVICE_PORTS_MAX} published ports is reached`);
     const { wall, self } = this.#options;
     const atMs = Math.max(Math.floor(wall()), (before?.atMs ?? 0) + 1);
     this.#set(new Map(this.#ports).set(key, { ...port, atMs, by: self }));

@@ -85,7 +85,7 @@ export class Exchange {
     const onAnswer = (later: number, message: StreamMessage): void => {
       if (message.type !== 'pushPull') {
         const reason =
-          message.type === 'err' ? `the peer refuses: ${message.error}` : 'unexpected answer from the peer';
+          message.type === 'err' ? `the peer refuses: ${message.error}` : 'unexpected response from the peer';
         onDone(later, reason);
         return;
       }
@@ -188,7 +188,7 @@ export class Exchange {
   #incompatibleSender(from: Address, [first]: readonly PushPullNode[]): string | undefined {
     if (first === undefined || isCompatible(first.vsn)) return undefined;
     if (bytesToIp(first.addr ?? new Uint8Array(0)) !== from.ip) return undefined;
-    return `protocol version of ${first.name} does not fit ours`;
+    return `the protocol version of ${first.name} is incompatible with that of this host`;
   }
 
   /**

@@ -74,7 +74,7 @@ export function encodeMeta(meta: OverlaydMeta): Uint8Array {
   };
   if (meta.vtep !== undefined) {
     const ip = ipToBytes(meta.vtep.ip);
-    if (ip === undefined) throw new RangeError(`"${meta.vtep.ip}" is no IP address`);
+    if (ip === undefined) throw new RangeError(`"${meta.vtep.ip}" is not an IP address`);
     item(ITEM.vtepIp, [...ip]);
     item(ITEM.vtepPort, [meta.vtep.port >> 8, meta.vtep.port & 0xff]);
   }

@@ -90,7 +90,7 @@ const LAN: SwimTimers & SwimLimits = {
 export function settingsOf(options: SwimOptions): SwimSettings {
   const { name, addr, meta = new Uint8Array(0), label = '' } = options;
   if (name === '' || name.length > 255) throw new RangeError('a node name has 1 to 255 characters');
-  if (ipToBytes(addr.ip) === undefined) throw new RangeError(`"${addr.ip}" is no IP address`);
+  if (ipToBytes(addr.ip) === undefined) throw new RangeError(`"${addr.ip}" is not an IP address`);
   if (!(addr.port >= 1 && addr.port <= 65_535)) throw new RangeError('a gossip port is 1 to 65535');
   checkMeta(meta);
   const labelBytes = Uint8Array.from(label, (character) => character.charCodeAt(0));

@@ -307,7 +307,7 @@ export class Swim implements SwimNode {
     this.#enter(now);
     checkMeta(meta);
     const bytes = ipToBytes(addr.ip);
-    if (bytes === undefined) throw new RangeError(`"${addr.ip}" is no IP address`);
+    if (bytes === undefined) throw new RangeError(`"${addr.ip}" is not an IP address`);
     const { incarnation } = this.#membership.self;
     this.#membership.relocate(now, addr, bytes, meta);
     if (!this.#membership.hasLeft) this.#notices.send(now, incarnation);

@@ -86,7 +86,7 @@ export function versionConflict(nodes: Iterable<VersionHolder>): string | undefi
   const delegate = commonRange(all, D_MIN, D_MAX);
   for (const { name, vsn } of all) {
     if (!isFlexible(vsn) && !isWithin(vsn[D_CUR] as number, delegate)) {
-      return `delegate version of ${name} does not fit the cluster`;
+      return `the delegate version of ${name} is incompatible with the cluster`;
     }
   }
   return delegate.min > delegate.max ? 'delegate versions of the cluster do not overlap' : undefined;

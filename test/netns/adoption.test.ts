@@ -172,7 +172,8 @@ rootTest(
 
     t.match(await a.client('init', '--adopt', '--yes'), {
       status: 1,
-      stderr: /"h3" is down; "h4" runs a version of overlayd that cannot follow.*--without HOST/s,
+      stderr:
+        /"h3" is down; "h4" runs a version of overlayd that does not support closed clusters.*--without HOST/s,
     });
     t.match(await a.status(), { gossipEncryption: { mode: 'off' } });
     t.match(await a.client('init', '--adopt', '--yes', '--without', 'h3', '--without', 'h4'), { status: 0 });

@@ -47,7 +47,7 @@ netnsTest('ping tells a blocked port from a dead host', ['iptables'], async (t) 
   t.match(await a.client('join', 'host-zz'), {
     status: 1,
     stderr:
-      /^overlayd: host-zz:7946: (the name cannot be resolved|there is no host of this name).*\n {2}Give its IP/,
+      /^overlayd: host-zz:7946: (the name cannot be resolved|the host name is not known).*\n {2}Use its IP/,
   });
   const { stdout } = await a.host.exec(['stat', '-c', '%u %g %a', a.socket]);
   t.equal(stdout.trim(), `0 ${GROUP} 660`);

@@ -85,7 +85,7 @@ netnsTest('a port that the kernel holds', [], async (t) => {
   const dataplane = new DataplaneHost(host);
   await t.rejects(dataplane.open(), {
     code: 'OVL_PORT_TAKEN',
-    message: /vxlan device of the kernel/,
+    message: /kernel vxlan device/,
     hint: /vxlan/,
   });
   await dataplane.kill();

@@ -142,7 +142,7 @@ netnsTest('rotation by hand; no key is ever told', [], async (t) => {
     status: 1,
     stderr: /is the primary/,
   });
-  t.match(await first.client('keyring', 'remove', 'ffff0000'), { status: 5, stderr: /Keys here/ });
+  t.match(await first.client('keyring', 'remove', 'ffff0000'), { status: 5, stderr: /Keys on this host/ });
   t.match(await first.client('keyring', 'remove', old), { status: 0 });
   for (const daemon of cluster.daemons)
     await until(

@@ -81,7 +81,7 @@ netnsTest('three hosts, one of which goes down', ['chromium'], async (t) => {
 
   await ping.stop();
   await daemons[0]!.stop();
-  await tab.shows('#headline', 'No answer from overlayd');
+  await tab.shows('#headline', 'No response from overlayd');
   t.ok(
     tab.requests.every((url) => url.startsWith(HERE)),
     'nothing is fetched from elsewhere',

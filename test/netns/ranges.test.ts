@@ -114,7 +114,7 @@ netnsTest('every host has its own addresses, also after restarts and deaths', []
   daemons[2] = hosts[2]!.startDaemon({ join: [keeper.host] });
   await allKnown(daemons[2], 3);
   await dockerRange(daemons[2]);
-  t.match(daemons[2].log(), /the addresses of this host were taken over while it was away/);
+  t.match(daemons[2].log(), /the addresses of this host were taken over while it was unreachable/);
   await until('all is disjoint again', 10_000, async () => {
     const ranges = await rangesOf(other);
     return ranges.length === 3 && total(ranges.flatMap(({ cidrs }) => blocks(cidrs))) === 65_536n;

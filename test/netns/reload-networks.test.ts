@@ -49,7 +49,7 @@ netnsTest(
 
     write(one, OVERLAY, BLUE);
     await reload(a, /"msg":"reloaded: networks"/);
-    test.match(a.log(), /to attach containers to it: .*docker.* blue/);
+    test.match(a.log(), /to attach containers to the network: .*docker.* blue/);
     const containers = [one, two].map((host) =>
       host.addContainer({ parent: 'blue0', ipv4: `10.50.${host.number}.2` }),
     );

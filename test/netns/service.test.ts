@@ -173,7 +173,7 @@ netnsTest('SIGHUP: what may change is taken over, a refused reload changes nothi
   await until('a port is taken', 10_000, () => holder.log().includes('bound'));
   write({ 'metrics-addr': '127.0.0.1:9998', 'static-peers': [], 'log-format': 'json' });
   await reload(
-    /error reload refused; nothing was changed.*9998 on 127\.0\.0\.1 \(metrics\) is taken by node/,
+    /error reload refused; nothing was changed.*9998 on 127\.0\.0\.1 \(metrics\) is in use by node/,
   );
   t.ok(await metricsAt(9999));
   t.strictSame(await staticPeers(), ['10.77.0.3']);

@@ -86,7 +86,7 @@ void tap.test('5.7 a host where it is installed', async (t) => {
   const edited = join(root, 'etc/systemd/system/overlayd.service');
   writeFileSync(edited, '[Service]\n');
   const added = execFileSync(join(root, 'opt/overlayd/host'), ['added', root], { encoding: 'utf8' });
-  t.match(added, /tap0 is configured by .*50-host\.network: left as it is/);
+  t.match(added, /tap0 is configured by .*50-host\.network: it is left unchanged/);
   t.notOk(existsSync(networkd), 'tap0 is how the operator wants it');
   t.ok(existsSync(edited), 'and so is the unit');
 

@@ -112,7 +112,7 @@ function peerOf(
   place: number,
 ): Peer {
   const addrBytes = ipToBytes(addr.ip);
-  if (addrBytes === undefined) throw new RangeError(`"${addr.ip}" is no IP address`);
+  if (addrBytes === undefined) throw new RangeError(`"${addr.ip}" is not an IP address`);
   return {
     name,
     addr,

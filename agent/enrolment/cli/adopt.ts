@@ -34,8 +34,8 @@ const COLUMNS: readonly Column<AdoptedHost>[] = [
 export function addAdoptOptions(init: Command): Command {
   return init
     .option('--adopt', 'close the running cluster of this host, and admit its hosts')
-    .option('--without <HOST>', 'with --adopt: leave this host out (repeatable)', collect)
-    .option('--yes', 'with --adopt: do not ask')
+    .option('--without <HOST>', 'with --adopt: exclude this host (repeatable)', collect)
+    .option('--yes', 'with --adopt: do not ask for confirmation')
     .hook('preAction', (command) => {
       const { adopt: isAdopting, without, yes } = command.opts<AdoptOptions>();
       if (isAdopting === undefined && (without ?? yes) !== undefined)
@@ -55,9 +55,9 @@ export function adopt(context: CliContext, options: AdoptOptions): Promise<void>
     if (late.length > 0) {
       throw new OverlaydError(
         'OVL_ADOPTION_INCOMPLETE',
-        `these hosts have not followed: ${late.join(', ')}`,
+        `these hosts have not switched to the closed cluster: ${late.join(', ')}`,
         {
-          hint: 'The other hosts are closed. Run "overlayd doctor" there. A host that does not return by itself needs a token from "overlayd invite".',
+          hint: 'The other hosts have switched. Run "overlayd doctor" on the listed hosts. A host that does not rejoin by itself needs a token from "overlayd invite".',
         },
       );
     }
@@ -75,7 +75,7 @@ async function start(
   const without = [...(options.without ?? [])];
   const listed = hostsToAdopt(known, without);
   say(renderTable(listed, COLUMNS, options, context.width));
-  if (without.length > 0) say(`Left out: ${printable(without.join(', '))}\n`);
+  if (without.length > 0) say(`Excluded: ${printable(without.join(', '))}\n`);
   if (options.yes !== true) await confirm(context);
   const hosts = listed.map(({ name, fingerprint = '' }) => ({ name, fingerprint }));
   return client.ask(adoptionApi.start, { body: { hosts, without, encrypted: options.encrypted } });
@@ -99,7 +99,7 @@ async function confirm(context: CliContext): Promise<void> {
   terminal.close();
   if (/^y(es)?$/i.test(answer.trim())) return;
   throw new OverlaydError('OVL_ADOPTION_REFUSED', 'cancelled; nothing was changed', {
-    hint: 'Leave out a host that you do not know with --without HOST.',
+    hint: 'Exclude a host that you do not know with --without HOST.',
   });
 }
 

@@ -71,7 +71,7 @@ function removeCommand(context: CliContext): Command {
       else context.out(`invitation ${invitation.id} is ${invitation.state}\n`);
       for (const host of invitation.unconfirmed)
         context.err(
-          `warning: ${printable(host)} does not answer, and accepts the token until it hears of the cancellation\n`,
+          `warning: ${printable(host)} does not respond, and accepts the token until it receives the cancellation\n`,
         );
     });
 }

@@ -29,7 +29,10 @@ export function revokeCommand(context: CliContext): Command {
     ],
   )
     .argument('<HOST>', 'name of the host')
-    .option('--fingerprint <FINGERPRINT>', 'which of its keys: "overlayd identities ls", 8 digits or more')
+    .option(
+      '--fingerprint <FINGERPRINT>',
+      'the key to revoke: at least 8 digits of its fingerprint from "overlayd identities ls"',
+    )
     .option('--undo', 'undo the revocation')
     .addOption(new Option('--and-invited', AND_INVITED).conflicts('undo'))
     .action(async (node: string, options: RevokeOptions) => {
@@ -40,7 +43,7 @@ export function revokeCommand(context: CliContext): Command {
       tellRevoked(context, options, result, undo === true ? 'is no longer revoked' : 'is revoked');
       if (undo !== true && options.output !== 'json')
         context.err(
-          `if it is gone for good, free its addresses with: overlayd peers rm ${printable(node)}\n`,
+          `if it is permanently gone, free its addresses with: overlayd peers rm ${printable(node)}\n`,
         );
     });
 }

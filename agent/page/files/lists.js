@@ -101,7 +101,7 @@ function stateCell({ state, downSince, blocked, relay }) {
 
 /** @param {HostRow} host */
 function pathCell({ state, isSelf, blocked, relay, address }) {
-  if (relay !== undefined) return { text: `relayed by ${relay}`, kind: 'warn' };
+  if (relay !== undefined) return { text: `relayed via ${relay}`, kind: 'warn' };
   if (blocked !== undefined) {
     return { text: `blocked (UDP ${blocked.port} ${blocked.direction})`, kind: 'error' };
   }

@@ -51,7 +51,7 @@ async function answerTo(query) {
     if (answer.ok) return await answer.json();
     return new Error(answer.status === 503 ? 'it is starting' : `HTTP ${answer.status}`);
   } catch {
-    return new Error('trying again');
+    return new Error('retrying');
   }
 }
 
@@ -73,8 +73,8 @@ function lost({ message }) {
   document.body.classList.add('lost');
   byId('verdict').dataset['level'] = 'error';
   byId('note').hidden = true;
-  setText(byId('headline'), 'No answer from overlayd');
-  setText(byId('totals'), `${message}; what you see is old`);
+  setText(byId('headline'), 'No response from overlayd');
+  setText(byId('totals'), `${message}; the data shown is outdated`);
 }
 
 find.value = new URLSearchParams(location.search).get('find') ?? '';

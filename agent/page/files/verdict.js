@@ -37,7 +37,7 @@ function verdictOf({ node, problems, states }) {
   // The states of the hosts are newer than the findings.
   const silent = states.suspect + states.dead;
   if (error + warn === 0 && silent > 0)
-    return { level: 'warn', headline: `No answer from ${counted(silent, 'host')}` };
+    return { level: 'warn', headline: `No response from ${counted(silent, 'host')}` };
   if (error + warn === 0) return { level: 'well', headline: `No problems found on ${node}` };
   const parts = [error > 0 && counted(error, 'error'), warn > 0 && counted(warn, 'warning')].filter(Boolean);
   return { level: error > 0 ? 'error' : 'warn', headline: parts.join(', ') };

@@ -19,13 +19,14 @@ interface PingOptions extends ClientOptions {
 }
 
 export function pingCommand(context: CliContext): Command {
-  return clientVerb('ping', 'round trip to a host, by the data path of containers and by gossip', [
-    'overlayd ping host-b',
-    'overlayd ping host-b -c 3',
-  ])
+  return clientVerb(
+    'ping',
+    "measure the round-trip time to a host, over the containers' data path and over gossip",
+    ['overlayd ping host-b', 'overlayd ping host-b -c 3'],
+  )
     .argument('<HOST>', 'name or address of a host')
-    .option('-c, --count <N>', 'stop after so many (default: at Ctrl-C)', parseCount)
-    .option('-i, --interval <DURATION>', 'time between two (default: 1s)', parseDuration)
+    .option('-c, --count <N>', 'stop after this many pings (default: run until Ctrl-C)', parseCount)
+    .option('-i, --interval <DURATION>', 'time between pings (default: 1s)', parseDuration)
     .action(async (host: string, options: PingOptions) => {
       const { count = Infinity, interval = SECOND_MS } = options;
       const pings: Ping[] = [];
@@ -49,7 +50,7 @@ export function pingCommand(context: CliContext): Command {
 }
 
 function parseCount(text: string): number {
-  if (!/^[1-9]\d{0,8}$/.test(text)) throw new InvalidArgumentError('Expected a number from 1 on.');
+  if (!/^[1-9]\d{0,8}$/.test(text)) throw new InvalidArgumentError('Expected a number of at least 1.');
   return Number(text);
 }
 

@@ -21,7 +21,7 @@ export function statusCommand(context: CliContext): Command {
     'overlayd status --watch',
     'overlayd status -o json | jq .peers.alive',
   ])
-    .option('-w, --watch', 'show it anew every two seconds, until Ctrl-C')
+    .option('-w, --watch', 'refresh every two seconds, until Ctrl-C')
     .action(async (options: ClientOptions & { readonly watch?: true }) => {
       if (options.watch !== true) return context.out(await statusText(context, options));
       let count = 0;

@@ -30,7 +30,7 @@ void tap.test('what cannot be kept is refused before anything is touched', async
   const cases: [string[], number, RegExp][] = [
     [['--network', 'name=a,vni=1,encrypted', '--advertise-addr', '127.0.0.1'], 2, /OVL_KEYRING_MISSING/],
     [['--gossip-encryption', 'required'], 2, /there is no keyring\n {2}Set --keyring FILE/],
-    [['--gossip-port', '99999'], 2, /--gossip-port: expected a whole number, 1 to 65535, got 99999/],
+    [['--gossip-port', '99999'], 2, /--gossip-port: expected an integer from 1 to 65535, got 99999/],
     [['--network', 'name=a,vmi=1'], 2, /unknown key "vmi".*did you mean "vni"/],
     [
       ['--advertise-addr', '203.0.113.99'],
@@ -38,7 +38,7 @@ void tap.test('what cannot be kept is refused before anything is touched', async
       /203\.0\.113\.99 is not an address of this machine\n {2}Set --data-path/,
     ],
     [['--data-prot', '1'], 2, /did you mean "--data-port"\?/],
-    [['--config', '/nowhere/o.yaml'], 2, /no file \/nowhere\/o\.yaml/],
+    [['--config', '/nowhere/o.yaml'], 2, /the file \/nowhere\/o\.yaml does not exist/],
   ];
   for (const [args, status, message] of cases) {
     t.match(await inProcess(['run', ...args]), { status, stderr: message, stdout: '' }, args.join(' '));
@@ -71,7 +71,7 @@ void tap.test('a daemon that is alive on the socket', async (t) => {
   const args = ['run', '--socket', daemon.socket, '--advertise-addr', '127.0.0.1'];
   t.match(await overlayd(args), {
     status: 1,
-    stderr: /a daemon is running: it answers on .*\(OVL_ALREADY_RUNNING\)/s,
+    stderr: /another daemon is already listening on .*\(OVL_ALREADY_RUNNING\)/s,
   });
 });
 
@@ -83,7 +83,8 @@ void tap.test('another daemon with the same --state-dir', async (t) => {
   const flags = ['--state-dir', folder, '--socket', join(folder, 's'), '--advertise-addr', '127.0.0.1'];
   t.match(await overlayd(['run', ...flags]), {
     status: 1,
-    stderr: /another overlayd is using the state folder .*\n.* a separate --state-dir.*OVL_STATE_DIR_TAKEN/s,
+    stderr:
+      /another overlayd is using the state directory .*\n.* a separate --state-dir.*OVL_STATE_DIR_TAKEN/s,
   });
   unlock?.();
   const again = lockFolder(folder);
@@ -106,7 +107,10 @@ void tap.test('a machine where koffi does not load', async (t) => {
   const done = await overlayd(['run', ...flags], {
     NODE_OPTIONS: `--require=${join(folder, 'without.cjs')}`,
   });
-  t.match(done, { status: 1, stderr: /koffi cannot be loaded: no such binding\n.*npm ci.*\(OVL_FFI\)/s });
+  t.match(done, {
+    status: 1,
+    stderr: /cannot load the module koffi: no such binding\n.*npm ci.*\(OVL_FFI\)/s,
+  });
   t.notMatch(done.stderr, /^\s+at /m, 'no bare stack');
 });
 

@@ -189,7 +189,7 @@ void tap.test('exit codes', async (t) => {
     ['networks create', 2, /missing required argument 'NAME'/],
     ['networks create -x', 2, /unknown option '-x'/],
     ['networks create a/b', 2, /NAME: expected a name of 1 to 63 letters/],
-    ['networks create x --vni 0', 2, /--vni: expected a whole number, 1 to 16777215, got 0/],
+    ['networks create x --vni 0', 2, /--vni: expected an integer from 1 to 16777215, got 0/],
     ['networks create x --opt guard=on', 2, /--opt guard must be off or strict, not "on"/],
     [
       'networks create x --opt mtu=9',
@@ -201,7 +201,7 @@ void tap.test('exit codes', async (t) => {
       2,
       /--opt encrypted: expected either true or false/,
     ],
-    ['networks create x --vni many', 2, /--vni: expected a whole number/],
+    ['networks create x --vni many', 2, /--vni: expected an integer/],
     ['networks create x --subnet 10.1.2.3/16', 2, /--subnet: .*the subnet is 10.1.0.0\/16/],
     ['networks create x --gateway here', 2, /--gateway: expected an IP address/],
     ['networks attach', 2, /missing required argument 'NETWORK'\n {2}Usage: .*\n {2}\(OVL_USAGE\)/],
@@ -287,7 +287,7 @@ void tap.test('wait', async (t) => {
     limits.length > 0 && limits.every((limitMs) => limitMs <= 300),
     'each request gets only the remaining time',
   );
-  t.match(silent, { status: 3, stderr: /does not answer/ });
+  t.match(silent, { status: 3, stderr: /does not respond/ });
   const tookMs = performance.now() - begin;
   soakOk(t, tookMs < 5_000, `a daemon that hangs does not extend the time limit: ${Math.round(tookMs)} ms`);
   const patient = here(`wait --for ready --timeout 5m --socket ${later}`);

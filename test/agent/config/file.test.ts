@@ -75,10 +75,10 @@ void tap.test('wrong values say where and what was expected, all at once', async
   t.equal(
     messageOf('gossip-port: 70000\nio: fast\njoin: {a: b}\nworkers: 1.5\n'),
     [
-      'o.yaml:1:1: gossip-port: expected a whole number, 1 to 65535, got 70000',
+      'o.yaml:1:1: gossip-port: expected an integer from 1 to 65535, got 70000',
       'o.yaml:2:1: io: expected batch, uring, read or dgram, got "fast"',
       'o.yaml:3:1: join[0]: expected HOST or HOST:PORT',
-      'o.yaml:4:1: workers: expected a whole number, 1 to 64, got 1.5',
+      'o.yaml:4:1: workers: expected an integer from 1 to 64, got 1.5',
     ].join('\n'),
     'in the order of the file',
   );
@@ -123,7 +123,7 @@ void tap.test('forms that people and their tools write', async (t) => {
     ['metrics-addr: localhost:9472', '127.0.0.1:9472'],
   ] as const)
     t.strictSame(one(line), value, line);
-  t.match(messageOf('range-lease: 1h30'), /a time from 5s to 720h, got "1h30"/);
+  t.match(messageOf('range-lease: 1h30'), /a duration from 5s to 720h, got "1h30"/);
   t.equal(messageOf('foo: 1'), 'o.yaml:1:1: unknown key "foo"', 'no guess that is far off');
 });
 
@@ -149,7 +149,7 @@ void tap.test('what is no YAML says where', async (t) => {
   t.match(messageOf('node-name: a\nnode-name: b\n'), /^o\.yaml:2:1: Map keys must be unique/);
   t.match(messageOf('join: [a\n'), /^o\.yaml:\d+:\d+: /);
   t.match(messageOf('a:\n\tb: 1\n\tc: 1\n'), /^o\.yaml:2:1: .*[Tt]ab.*$/, 'the cause alone');
-  t.match(messageOf('workers: 1\n---\nworkers: 2\n'), /^o\.yaml:2:1: a second document begins here/);
+  t.match(messageOf('workers: 1\n---\nworkers: 2\n'), /^o\.yaml:2:1: a second YAML document begins here/);
   t.match(
     messageOf(`a: &a [1,1,1,1,1,1,1,1,1,1]
 b: &b [*a,*a,*a,*a,*a,*a,*a,*a,*a,*a]
@@ -166,7 +166,7 @@ void tap.test('files that cannot be read', async (t) => {
   t.throws(() => readConfigFile(join(directory, 'none.yaml')), {
     code: 'OVL_CONFIG_UNREADABLE',
     exitCode: 2,
-    message: /no file .*none\.yaml/,
+    message: /the file .*none\.yaml does not exist/,
     hint: /Create it/,
   });
   t.throws(() => readConfigFile(directory), { code: 'OVL_CONFIG_UNREADABLE' });
@@ -191,7 +191,7 @@ void tap.test('as people write it', async (t) => {
     'range-lease': '24 hours',
     'rekey-interval': '90 sec',
   });
-  t.match(messageOf('range-lease: 24 moons\n'), /expected a time from 5s to 720h, got "24 moons"/);
+  t.match(messageOf('range-lease: 24 moons\n'), /expected a duration from 5s to 720h, got "24 moons"/);
   t.strictSame(read('docker-socket: unix:///run/docker.sock\ndocker-plugin: off\n'), {
     'docker-socket': '/run/docker.sock',
     'docker-plugin': 'none',
@@ -209,5 +209,5 @@ void tap.test('as people write it', async (t) => {
   t.strictSame(read('networks: [{ name: blue, vni: 1, subnet: "10.1.0.0/16, fd00::/64" }]\n'), {
     networks: [{ name: 'blue', vni: 1, subnets }],
   });
-  t.match(messageOf('networks:\n  blue: { vni: 0 }\n'), /networks\[0\]\.vni: expected a whole number/);
+  t.match(messageOf('networks:\n  blue: { vni: 0 }\n'), /networks\[0\]\.vni: expected an integer/);
 });

@@ -137,10 +137,10 @@ void tap.test('errors name the flag or the variable', async (t) => {
   await t.rejects(loadConfig({ ...NOTHING, flags: { 'gossip-port': 'x' } }, machine()), {
     code: 'OVL_CONFIG_INVALID',
     exitCode: 2,
-    message: '--gossip-port: expected a whole number, 1 to 65535',
+    message: '--gossip-port: expected an integer from 1 to 65535',
   });
   await t.rejects(loadConfig({ ...NOTHING, environment: { OVERLAYD_DATA_PORT: '0' } }, machine()), {
-    message: 'OVERLAYD_DATA_PORT: expected a whole number, 1 to 65535, got 0',
+    message: 'OVERLAYD_DATA_PORT: expected an integer from 1 to 65535, got 0',
   });
   await t.rejects(loadConfig({ ...NOTHING, environment: { OVERLAYD_REMOVE_TAPS_ON_EXIT: 'x' } }, machine()), {
     message: 'OVERLAYD_REMOVE_TAPS_ON_EXIT: expected true or false',
@@ -154,7 +154,7 @@ void tap.test('a broken file is an error even where a flag overrides it', async 
   const configFile = join(t.testdir({}), 'o.yaml');
   writeFileSync(configFile, 'workers: many\n');
   await t.rejects(loadConfig({ ...NOTHING, flags: { workers: '1' }, configFile }, machine()), {
-    message: `${configFile}:1:1: workers: expected a whole number, 1 to 64`,
+    message: `${configFile}:1:1: workers: expected an integer from 1 to 64`,
   });
 });
 

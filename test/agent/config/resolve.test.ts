@@ -24,7 +24,7 @@ void tap.test('the MTU follows the interface and the family of the data path', a
   t.equal((await load({ networks: ['name=a,vni=1,mtu=1300'] })).networks[0]?.mtu, 1300);
   await t.rejects(
     load({ networks: ['name=a,vni=1,mtu=1451'] }),
-    /mtu 1451 does not fit the underlay, at most 1450/,
+    /mtu 1451 does not fit the underlay; the maximum is 1450/,
   );
   await t.rejects(load({ networks: ['name=a,vni=1,subnet=fd00::/64,mtu=1279'] }), /too small for IPv6/);
 });
@@ -86,7 +86,7 @@ void tap.test('networks fit together', async (t) => {
       'name=a,vni=1,subnet=10.0.0.0/16,gateway=fd00::1',
     ],
     'network "a": a gateway needs a subnet': ['name=a,vni=1,gateway=10.0.0.1'],
-    'network "a": two of one family: at most one subnet of IPv4 and one of IPv6': [
+    'network "a": at most one IPv4 and one IPv6 subnet are allowed, but two of one family were specified': [
       'name=a,vni=1,subnet=10.0.0.0/16,subnet=10.1.0.0/16',
     ],
     'network "a": two gateways need two subnets': [
@@ -148,11 +148,11 @@ void tap.test('what is to be sealed and cannot be is refused, never run in clear
   );
   t.equal(config.rekeyMs, 12 * 3_600_000);
   t.equal((await load({ ...plain, 'rekey-interval': '5s' })).rekeyMs, 5_000);
-  await t.rejects(load({ ...plain, 'rekey-interval': '25h' }), /a time from 1s to 24h/);
+  await t.rejects(load({ ...plain, 'rekey-interval': '25h' }), /a duration from 1s to 24h/);
   t.equal((await load(plain)).rangeLeaseMs, 24 * 3_600_000);
   t.equal((await load({ ...plain, 'range-lease': '90m' })).rangeLeaseMs, 5_400_000);
-  await t.rejects(load({ ...plain, 'range-lease': '1s' }), /a time from 5s to 720h/);
-  await t.rejects(load({ networks: ['name=b,vni=2,mtu=1419,encrypted'], keyring }), /at most 1418/);
+  await t.rejects(load({ ...plain, 'range-lease': '1s' }), /a duration from 5s to 720h/);
+  await t.rejects(load({ networks: ['name=b,vni=2,mtu=1419,encrypted'], keyring }), /the maximum is 1418/);
 });
 
 void tap.test('sealing of gossip', async (t) => {
@@ -169,7 +169,7 @@ void tap.test('sealing of gossip', async (t) => {
   });
   await t.rejects(
     load({ keyring, 'gossip-rekey-interval': '1s' }),
-    /expected a time from 10s to 8760h, or "off"/,
+    /expected a duration from 10s to 8760h, or "off"/,
   );
   await t.rejects(load({ keyring, 'gossip-encryption': 'on' }), /expected required or transition/);
 });

@@ -155,10 +155,10 @@ void tap.test('T3 ports taken, and by whom; seeds that do not answer', async (t)
     {
       check: 'port',
       severity: 'error',
-      what: new RegExp(`UDP port ${ports.dataPort} is taken by .*pid ${process.pid}`),
+      what: new RegExp(`UDP port ${ports.dataPort} is in use by .*pid ${process.pid}`),
       cure: /--data-port/,
     },
-    { what: new RegExp(`TCP port ${tcpPort} is taken by .*pid ${process.pid}`), cure: /--gossip-port/ },
+    { what: new RegExp(`TCP port ${tcpPort} is in use by .*pid ${process.pid}`), cure: /--gossip-port/ },
   ]);
   t.strictSame(await checkSeeds([{ host: '127.0.0.1', port: tcpPort }]), []);
   udp.close();
@@ -184,7 +184,7 @@ void tap.test('T2 another program of this name has the port: it is not taken for
   only(t, await checkPortsFree(ports), {
     check: 'port',
     severity: 'error',
-    what: new RegExp(`UDP port ${dataPort} is taken by overlayd \\(pid ${holder.pid}\\)`),
+    what: new RegExp(`UDP port ${dataPort} is in use by overlayd \\(pid ${holder.pid}\\)`),
     cure: /unrelated program .*\(such as that of Junos.*--data-port/,
   });
 });
@@ -199,13 +199,13 @@ void tap.test('MTUs that do not fit', async (t) => {
   t.strictSame(of(1450), []);
   const taps = [{ network: 'blue', tap: 'tap0', encrypted: false, mtu: undefined }];
   const unknown = checkMtu({ dataPathAddr: '192.0.2.1', underlayMtu: undefined, taps });
-  only(t, unknown, { check: 'tap', what: /tap0.* is not there/ });
+  only(t, unknown, { check: 'tap', what: /tap0.* does not exist/ });
   t.strictSame(of(1418, true), []);
   t.strictSame(of(1418), [], 'a little less is no matter');
   only(t, of(1450, true), { check: 'tap-mtu', severity: 'error', what: /carries 1418/ });
   only(t, of(1460), { severity: 'error', what: /carries 1450/ });
   only(t, of(1200), { severity: 'info', what: /would carry 1450/ });
-  only(t, of(undefined), { check: 'tap', severity: 'error', what: /is not there/ });
+  only(t, of(undefined), { check: 'tap', severity: 'error', what: /does not exist/ });
   const path = (pathMtu: number | undefined, state: Peer['state'] = 'alive') =>
     checkPathMtus([{ name: 'b', state, ...(pathMtu === undefined ? {} : { pathMtu }) }], 1500);
   t.strictSame([path(1500), path(undefined), path(1400, 'dead')], [[], [], []]);

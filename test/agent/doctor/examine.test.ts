@@ -49,7 +49,7 @@ void tap.test('the port of the metrics', async (t) => {
   const { port } = server.address() as AddressInfo;
   t.match(of(await findings(t, { 'metrics-addr': `127.0.0.1:${port}` }), 'port'), {
     severity: 'error',
-    what: new RegExp(`^TCP port ${port} is taken`),
+    what: new RegExp(`^TCP port ${port} is in use`),
     cure: /--metrics-addr/,
   });
 });
@@ -70,7 +70,7 @@ void tap.test('a question that fails hides nothing of what others found', async 
 });
 
 void tap.test('Docker where the daemon is to ask it', async (t) => {
-  const said = { check: 'docker', severity: 'warn', what: /nothing answers on \/nowhere\/x\.sock/ };
+  const said = { check: 'docker', severity: 'warn', what: /nothing responds on \/nowhere\/x\.sock/ };
   t.match(of(await findings(t, { 'docker-socket': '/nowhere/x.sock' }), 'docker'), said);
   const environment = { OVERLAYD_DOCKER_SOCKET: '/nowhere/x.sock' };
   t.match(of(await findings(t, {}, { environment }), 'docker'), said);

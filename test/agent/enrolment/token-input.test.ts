@@ -129,6 +129,6 @@ void tap.test('the doctor names hosts that dropped out, and revocations in dispu
   t.match(checkMembership(node, 'b', TOKEN), [
     { what: /is for cluster 7f3c9a02, but this host is a member of cluster 00000000/ },
     { what: /"d" is not a member.*"c" was revoked/, cure: /overlayd invite/ },
-    { severity: 'error', what: /only "e" obeys the revocation of "a" by "c"/, cure: /leave --forget/ },
+    { severity: 'error', what: /only "e" applies the revocation of "a" by "c"/, cure: /leave --forget/ },
   ]);
 });

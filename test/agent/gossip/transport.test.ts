@@ -65,7 +65,7 @@ void t.test('a taken port is named with its holder, and nothing stays bound', as
   await once(udp, 'listening');
   const busyUdp = await opening('127.74.2.1', 7946);
   test.equal(busyUdp.code, 'OVL_PORT_TAKEN');
-  test.match(busyUdp.message, new RegExp(`UDP port 7946 on 127.74.2.1 is taken by .*pid ${process.pid}`));
+  test.match(busyUdp.message, new RegExp(`UDP port 7946 on 127.74.2.1 is in use by .*pid ${process.pid}`));
   test.match(busyUdp.hint, /--gossip-port/);
   udp.close();
 

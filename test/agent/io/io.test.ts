@@ -81,7 +81,7 @@ void tap.test('holders of a port', async (t) => {
     const request = { addr: '127.0.0.1', port: PORT, receivers, transmitters: 1, gro: true };
     t.throws(() => openUdp(request), {
       code: 'OVL_PORT_TAKEN',
-      message: new RegExp(`UDP port ${PORT} on 127.0.0.1 is taken by .*pid ${process.pid}`),
+      message: new RegExp(`UDP port ${PORT} on 127.0.0.1 is in use by .*pid ${process.pid}`),
     });
   }
   socket.close();

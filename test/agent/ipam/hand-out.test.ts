@@ -150,10 +150,10 @@ void t.test('ranges in too many pieces have a cure of their own', async (test) =
   };
   const address = parseAddress('10.42.0.9', 4)!;
   for (const reason of ['record-full', 'asker-full'] as const) {
-    test.match(refused(reason, address), /out of the ranges of this host/);
+    test.match(refused(reason, address), /from the ranges of this host/);
     test.match(refused(reason), /larger subnet/);
   }
-  test.match(refused('backup-host-away', address), /try again when/);
+  test.match(refused('backup-host-away', address), /Try again when/);
 });
 
 void t.test('what is no address, or none for an endpoint, is refused with the cure', async (test) => {
@@ -162,8 +162,8 @@ void t.test('what is no address, or none for an endpoint, is refused with the cu
     test.rejects(handOut.request('blue', { family: 4, address }), { code: 'OVL_ADDRESS_INVALID', message });
   await refused('10.42.0.1', /gateway address/);
   await refused('10.42.0.0', /network, broadcast/);
-  await refused('10.43.0.9', /does not lie in 10\.42\.0\.0\/24/);
-  await refused('ten', /"ten" is no IPv4 address/);
+  await refused('10.43.0.9', /is not in 10\.42\.0\.0\/24/);
+  await refused('ten', /"ten" is not an IPv4 address/);
   await test.rejects(handOut.request('blue', { family: 6 }), { code: 'OVL_NETWORK_WITHOUT_SUBNET' });
   await test.rejects(handOut.request('red', ipv4), { code: 'OVL_NETWORK_NOT_FOUND', exitCode: 5 });
 });

@@ -29,7 +29,7 @@ void t.test('once it is silent, all it had; a second time there is nothing', asy
     ['10.42.0.128'],
     'who comes back knows what it still has of others',
   );
-  test.match(back.lines, [{ level: 'warn', message: /taken over while it was away.*10\.42\.0\.128/ }]);
+  test.match(back.lines, [{ level: 'warn', message: /taken over while it was unreachable.*10\.42\.0\.128/ }]);
   const again = (): number => {
     cluster.stop('b');
     const { size } = cluster.start('b').pool.reclaimed;

@@ -136,7 +136,10 @@ void tap.test('health is the heartbeat of the packet loop, readiness is the daem
   t.match(await get(server, '/healthz'), { statusCode: 200, text: 'ok\n' });
   t.match(await get(server, '/readyz'), { statusCode: 200, text: 'ready\n' });
   Object.assign(health, { ageMs: 6_000, notReady: 'left' });
-  t.match(await get(server, '/healthz'), { statusCode: 503, text: 'packet loop silent for 6000 ms\n' });
+  t.match(await get(server, '/healthz'), {
+    statusCode: 503,
+    text: 'the packet loop has not responded for 6000 ms\n',
+  });
   t.match(await get(server, '/readyz'), { statusCode: 503, text: 'not ready: left\n' });
 });
 
@@ -169,7 +172,7 @@ void tap.test('a taken port, and an address that is not ours', async (t) => {
   await t.rejects(startMetrics({ host: '127.0.0.1', port }, OPTIONS), {
     code: 'OVL_PORT_TAKEN',
     message: new RegExp(
-      String.raw`^TCP port ${port} on 127\.0\.0\.1 \(metrics\) is taken by .* \(pid ${process.pid}\)$`,
+      String.raw`^TCP port ${port} on 127\.0\.0\.1 \(metrics\) is in use by .* \(pid ${process.pid}\)$`,
     ),
     hint: /--metrics-addr/,
   });

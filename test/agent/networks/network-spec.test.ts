@@ -41,7 +41,7 @@ void t.test('what can never be is refused, with the reason', async (test) => {
     [{ name: 'blue' }, ''],
     [{ name: 'blue', subnet: '10.1.0.0/16', gateway: '10.1.0.1' }, ''],
     [{ name: 'a/b' }, /name: expected a name/],
-    [{ name: 'blue', vni: 0 }, /vni: expected a whole number/],
+    [{ name: 'blue', vni: 0 }, /vni: expected an integer/],
     [{ name: 'blue', subnet: '10.1.2.3/16' }, /subnets: .*10\.1\.0\.0\/16/],
     [{ name: 'blue', gateway: '10.1.0.1' }, /needs an IPv4 subnet/],
     [{ name: 'blue', subnet: '10.1.0.0/16', gateway: '10.2.0.1' }, /not in subnet 10.1.0.0\/16/],

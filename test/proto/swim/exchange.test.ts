@@ -125,7 +125,7 @@ void t.test('a failed join reports the reason', (test) => {
   test.match(failing(say(encodeStream({ type: 'err', error: 'go away' }, NO_LABEL))), /go away/);
   test.match(
     failing(say(encodeStream({ type: 'ack', seqNo: 1, payload: null }, NO_LABEL))),
-    /unexpected answer/,
+    /unexpected response/,
   );
   test.match(failing(say(Uint8Array.of(0x63))), /not known/);
   test.match(failing(say(Uint8Array.of(0x0a, 0, 0, 0, 9))), /encrypted/);
