@@ -1,16 +1,17 @@
-/** Services: what names of containers stand for on all hosts, and their rows in the packet core. */
+/**
+ * Services: resolves names on this host's networks, and keeps the load balancer's tables in the packet core up to date.
+ */
 import { endpointName } from '../../proto/names/endpoint-addresses.ts';
-import type { StateChange } from '../../proto/state/interface.ts';
 import { NetworkServices } from '../../proto/services/services.ts';
-import type { ServiceName } from '../../proto/services/stable-addresses.ts';
-import type { ForwardingView } from '../../proto/view/forwarding.ts';
-import { isEndpointChange } from '../../proto/view/alias-records.ts';
 import { route } from '../api/route.ts';
 import type { Route } from '../api/route.ts';
-import { afterChange } from '../base/beat.ts';
+import { everySeconds } from '../base/beat.ts';
 import { monotonicMs } from '../base/clock.ts';
 import { limited } from '../base/finding.ts';
 import type { Finding } from '../base/finding.ts';
+import { CoalescedTask } from '../base/serial-queue.ts';
+import { unwatchAll } from '../base/signal.ts';
+import type { Unwatch, Watchable } from '../base/signal.ts';
 import type { Dataplane } from '../dataplane/dataplane.ts';
 import type { Feature } from '../feature/feature.ts';
 import type { Metric } from '../metrics/metric.ts';
@@ -18,35 +19,41 @@ import { servicesApi } from './api.ts';
 import { servicesFindings } from './findings.ts';
 import type { NetworkService } from './findings.ts';
 import { KnownServices } from './known-services.ts';
-import type { KnownServicesOptions, AttachedNetwork, VirtualAddress } from './known-services.ts';
+import type { AttachedNetwork, VirtualAddress } from './known-services.ts';
 import { serviceLimits } from './limits.ts';
 import { listServices } from './listing.ts';
 import type { SharedPorts } from './listing.ts';
 import { servicesMetrics } from './metrics.ts';
+import type { NamesCache } from './names-cache.ts';
+import type { RestoredView } from './restored-view.ts';
 import { sameNameFindings } from './same-names.ts';
 import type { Service } from './schemas.ts';
 import { ServiceRows } from './service-rows.ts';
 
-export interface ServicesOptions extends Pick<KnownServicesOptions, 'restored'> {
-  readonly view: Pick<ForwardingView, 'winners' | 'named' | 'endpointWith'>;
-  /** Another one after each change of what the view shows. */
-  readonly version: () => number;
-  /** Those that this host takes part in. */
+export interface ServicesOptions {
+  readonly cache: Pick<NamesCache, 'changed' | 'restoredVipHolders' | 'saveVipHolders'> & {
+    readonly view: Pick<RestoredView, 'winners' | 'named' | 'endpointWith'>;
+  };
+  /** Signals every change of a MAC or IP address, named or not. */
+  readonly addressesChanged: Watchable;
+  readonly networksChanged: Watchable;
+  /** The networks that this host is attached to. */
   readonly networks: () => readonly AttachedNetwork[];
-  /** Those that it only reads, to open their ports. */
+  /** The networks whose records this host only reads, in order to open their mesh ports. */
   readonly others: () => readonly Pick<AttachedNetwork, 'name' | 'vni'>[];
   readonly sharedPorts: (network: string) => SharedPorts | undefined;
-  /** Throws OverlaydError if there is none. */
+  /** Returns the name of a network. Throws OverlaydError if the network does not exist. */
   readonly nameOf: (nameOrId: string) => string;
   readonly dataplane: Pick<Dataplane, 'apply' | 'memberFlows' | 'serviceFlows'>;
 }
 
-/** Of the core's 16,384 and 65,536. The others are for published ports. */
+/** Half of the packet core's 16,384 service rows and 65,536 backend rows. Mesh ports use the other half. */
 const SERVICES_MAX = 8_192;
 const BACKENDS_MAX = 32_768;
-const LOOK_SECONDS = 2;
-/** Reading all services may take no larger share of the time. */
-const REST = 4;
+/** Services are also updated at this interval without a change, which releases virtual IPs whose hold has expired. */
+const AUDIT_SECONDS = 600;
+/** The pause after an update is this multiple of the update's duration, so updates take at most a fifth of the time. */
+const PAUSE_FACTOR = 4;
 
 export class ServicesFeature implements Feature {
   readonly routes: readonly Route[];
@@ -54,17 +61,21 @@ export class ServicesFeature implements Feature {
   readonly #options: ServicesOptions;
   readonly #rows: ServiceRows;
   readonly #known: KnownServices;
-  /** Which hosts are on a network may change without a word of their containers. */
-  readonly #stopLooking: () => void;
-  #timer: NodeJS.Timeout | undefined;
-  #restUntilMs = 0;
+  readonly #task = new CoalescedTask(() => this.#update());
+  readonly #unwatch: Unwatch;
+  #pauseUntilMs = 0;
 
   constructor(options: ServicesOptions) {
-    const { dataplane } = options;
+    const { cache, networks, dataplane } = options;
     const limits = { firstIndex: 0, servicesMax: SERVICES_MAX, backendsMax: BACKENDS_MAX };
     this.#options = options;
     this.#rows = new ServiceRows({ dataplane, ...limits });
-    this.#known = new KnownServices({ ...options, rows: this.#rows });
+    this.#known = new KnownServices({
+      view: cache.view,
+      networks,
+      rows: this.#rows,
+      restored: (vni) => cache.restoredVipHolders(vni),
+    });
     this.metrics = servicesMetrics({
       services: () => this.#all(),
       refused: () => this.#rows.refused,
@@ -76,50 +87,46 @@ export class ServicesFeature implements Feature {
         this.show(name, network),
       ),
     ];
-    this.#stopLooking = afterChange(options.version, () => this.refresh(), { seconds: LOOK_SECONDS });
-    this.refresh();
+    const schedule = (): void => this.#task.schedule(Math.max(0, this.#pauseUntilMs - monotonicMs()));
+    this.#unwatch = unwatchAll(
+      cache.changed.watch(schedule),
+      // The backends of a Swarm service are identified by address, and need not have a name.
+      options.addressesChanged.watch(() => {
+        if (this.#known.hasVips) schedule();
+      }),
+      // The packet core deletes the rows of a network together with the network, so this update cannot wait.
+      options.networksChanged.watch(() => this.#update()),
+      everySeconds(AUDIT_SECONDS, schedule),
+    );
+    this.#update();
   }
 
-  /** Networks may have changed. */
-  refresh(): void {
-    this.#known.update();
-  }
-
-  /** The names of a network that hold a virtual IP. */
-  vipHolders(vni: number): ServiceName[] {
-    return this.#known.vipHolders(vni);
-  }
-
+  /** Sets the virtual IPs of Docker Swarm's services, which this host also balances. */
   setVips(vips: readonly VirtualAddress[]): void {
     this.#known.setVips(vips);
+    this.#update();
   }
 
-  /** What a name on a network stands for; undefined: nobody has it. `reaches`: see KnownServices. */
-  resolve(network: string, name: string, reaches: number | undefined): readonly string[] | undefined {
+  /** Returns the addresses of a name, or undefined if it does not exist. See `KnownServices.resolve`. */
+  resolve(network: string, name: string, routedVni: number | undefined): readonly string[] | undefined {
     const vni = this.#options.networks().find((each) => each.name === network)?.vni;
-    return vni === undefined ? undefined : this.#known.resolve(vni, name, reaches);
+    return vni === undefined ? undefined : this.#known.resolve(vni, name, routedVni);
   }
 
   /** The name of the container or service that has an address on a network. */
   reverse(network: string, ip: string): string | undefined {
-    const { networks, view } = this.#options;
+    const { networks, cache } = this.#options;
     const vni = networks().find((each) => each.name === network)?.vni;
     if (vni === undefined) return undefined;
-    return endpointName(view.endpointWith(vni, ip), ip) ?? this.#known.nameOf(vni, ip);
+    return endpointName(cache.view.endpointWith(vni, ip), ip) ?? this.#known.nameOf(vni, ip);
   }
 
-  handleChanges(changes: readonly StateChange[]): void {
-    if (!changes.some(isEndpointChange)) return;
-    const waitMs = Math.max(0, this.#restUntilMs - monotonicMs());
-    this.#timer ??= setTimeout(() => this.#follow(), waitMs);
-  }
-
-  /** The names on the networks that this host holds the records of, or on one of them. */
+  /** Lists the names on one network, or on all networks whose records this host holds. */
   list(network?: string): Service[] {
     return this.#listed(network).flatMap(({ services }) => services);
   }
 
-  /** The same for one name, with the connections from this host. */
+  /** Like `list`, but for one name, and with the connections from this host. */
   show(name: string, network?: string): Service[] {
     const connections = this.#options.dataplane.memberFlows();
     return this.#listed(network).flatMap(({ vni, services }) =>
@@ -130,8 +137,8 @@ export class ServicesFeature implements Feature {
   }
 
   findings(): Finding[] {
-    const { view, networks } = this.#options;
-    const sameNames = networks().flatMap(({ name, vni }) => sameNameFindings(name, view.winners(vni)));
+    const { cache, networks } = this.#options;
+    const sameNames = networks().flatMap(({ name, vni }) => sameNameFindings(name, cache.view.winners(vni)));
     return [...servicesFindings(this.#all()), ...limited(sameNames)];
   }
 
@@ -146,13 +153,14 @@ export class ServicesFeature implements Feature {
     return serviceLimits(leftOut, services);
   }
 
-  close(): void {
-    this.#stopLooking();
-    clearTimeout(this.#timer);
+  close(): Promise<void> {
+    this.#unwatch();
+    return this.#task.close();
   }
 
   #listed(network: string | undefined): { vni: number; services: Service[] }[] {
-    const { view, networks, others, sharedPorts, nameOf } = this.#options;
+    const { cache, networks, others, sharedPorts, nameOf } = this.#options;
+    const { view } = cache;
     const only = network === undefined ? undefined : nameOf(network);
     const attached = new Set(networks().map(({ vni }) => vni));
     return [...networks(), ...others()]
@@ -163,12 +171,13 @@ export class ServicesFeature implements Feature {
       });
   }
 
-  #follow(): void {
+  #update(): void {
+    const { cache, networks } = this.#options;
     const began = monotonicMs();
-    this.#timer = undefined;
     this.#known.update();
+    cache.saveVipHolders(new Map(networks().map(({ vni }) => [vni, this.#known.vipHolders(vni)])));
     const now = monotonicMs();
-    this.#restUntilMs = now + REST * (now - began);
+    this.#pauseUntilMs = now + PAUSE_FACTOR * (now - began);
   }
 
   #all(): NetworkService[] {

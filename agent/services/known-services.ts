@@ -91,10 +91,13 @@ export class KnownServices {
     );
   }
 
-  /** Sets the virtual IPs of other systems that this host also balances. */
+  /** Sets the virtual IPs of other systems that this host also balances. They take effect at the next `update`. */
   setVips(vips: readonly VirtualAddress[]): void {
     this.#vips = vips;
-    this.update();
+  }
+
+  get hasVips(): boolean {
+    return this.#vips.length > 0;
   }
 
   #vipRows(): CoreService[] {

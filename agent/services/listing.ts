@@ -1,4 +1,4 @@
-/** The names on a network, each with the endpoints that it stands for. A pure function of the endpoint records. */
+/** Builds the output of `overlayd services` from the endpoint records: each name on a network, with its backends. */
 import type { PublishedPorts } from '../../proto/state/values/endpoint.ts';
 import { backendOf } from '../../proto/services/backends.ts';
 import { SHORT_ID } from '../../proto/services/services.ts';
@@ -8,32 +8,32 @@ import { PROTOCOL_NAMES } from '../base/ip-protocols.ts';
 import { sortBy } from '../base/sort-by.ts';
 import type { Service, ServiceBackend, ServicePorts } from './schemas.ts';
 
-/** Ports of a network that all hosts open. */
+/** The mesh ports of a network, which all hosts open. */
 export interface SharedPorts {
-  /** While containers run, for those of a name. */
+  /** The ports that `overlayd services publish` has opened for a name. */
   opened(name: string): readonly ServicePorts[];
-  /** Whether they open this one, and which network has it if it is not this. */
+  /** Whether a published port is a mesh port, and which other network owns it in case of a conflict. */
   sharing(port: ServicePorts): Pick<ServicePorts, 'everywhere' | 'conflict'>;
 }
 
-/** `known`: which of the names are services. */
+/** `known` tells which of the names are services. */
 export function listServices(
   network: string,
   endpoints: Iterable<Winner>,
   known: ReadonlyMap<string, KnownService>,
   shared: SharedPorts | undefined,
 ): Service[] {
-  const members = new Map<string, ServiceBackend[]>();
+  const backends = new Map<string, ServiceBackend[]>();
   for (const endpoint of endpoints) {
     const names = new Set([endpoint.name.toLowerCase(), ...(endpoint.aliases ?? [])]);
     const backend = shown(endpoint, shared);
     for (const name of names) {
       if (name === '' || SHORT_ID.test(name)) continue;
-      members.set(name, [...(members.get(name) ?? []), backend]);
+      backends.set(name, [...(backends.get(name) ?? []), backend]);
     }
   }
   return sortBy(
-    Array.from(members, ([name, of]) => {
+    Array.from(backends, ([name, of]) => {
       const { mode, addresses } = known.get(name) ?? {};
       const ports = shared?.opened(name) ?? [];
       return {
@@ -56,7 +56,7 @@ function shown(endpoint: Winner, shared: SharedPorts | undefined): ServiceBacken
 }
 
 function portsOf({ protocol, hostPort, port, count, hostIp }: PublishedPorts): ServicePorts {
-  // Later versions may publish others.
+  // Hosts with a later version may publish other protocols.
   const text = (PROTOCOL_NAMES as Readonly<Record<number, string>>)[protocol] ?? `${protocol}`;
   return { protocol: text, hostPort, port, count, ...(hostIp !== undefined && { hostAddress: hostIp }) };
 }

@@ -1,11 +1,13 @@
-/** Keeps names and services over a restart: restores them from the file, and keeps the file up to date. */
-import { TABLE } from '../../proto/state/interface.ts';
-import type { StateChange } from '../../proto/state/interface.ts';
+/**
+ * Preserves names and virtual IPs across a restart of the daemon: restores them from the state directory, and keeps the
+ * file up to date. Services and mesh ports read their endpoints from `view` and watch `changed`.
+ */
 import type { ServiceName } from '../../proto/services/stable-addresses.ts';
-import { isEndpointChange } from '../../proto/view/alias-records.ts';
 import { everySeconds } from '../base/beat.ts';
 import { monotonicMs } from '../base/clock.ts';
 import type { Log } from '../base/log.ts';
+import { Signal, unwatchAll } from '../base/signal.ts';
+import type { Unwatch, Watchable } from '../base/signal.ts';
 import type { Feature } from '../feature/feature.ts';
 import { NamesFile } from './names-file.ts';
 import { RestoredView } from './restored-view.ts';
@@ -13,66 +15,78 @@ import type { RestoredViewOptions } from './restored-view.ts';
 
 export interface NamesCacheOptions extends Omit<RestoredViewOptions, 'restored'> {
   readonly stateDir: string;
+  /** Signals changes of the named endpoints in `view`. */
+  readonly namesChanged: Watchable;
   /** The networks that this host is attached to or reads. */
   readonly vnis: () => readonly number[];
-  readonly servicesOf: (vni: number) => ServiceName[];
-  /** Called when remembered endpoints were dropped or marked as down. */
-  readonly onChange: () => void;
   readonly log: Log;
 }
 
-/** After a write, the next one waits this many times its duration, which limits the cost in large clusters. */
-const REST = 100;
+/** The pause after a write is this multiple of the write's duration, which limits the cost in large clusters. */
+const PAUSE_FACTOR = 100;
 
 export class NamesCache implements Feature {
   readonly view: RestoredView;
-  readonly #parts: NamesCacheOptions;
+  readonly #changed = new Signal();
+  /** Signals changes of the named endpoints in `view`, replicated or restored. A new MAC without a name is no such change. */
+  readonly changed: Watchable = this.#changed;
+  readonly #options: NamesCacheOptions;
   readonly #file: NamesFile;
-  readonly #stopUpdates: () => void;
+  readonly #unwatch: Unwatch;
+  #vipHolders: ReadonlyMap<number, ServiceName[]>;
   #isDirty = false;
-  #restUntilMs = 0;
+  #pauseUntilMs = 0;
 
-  constructor(parts: NamesCacheOptions) {
-    this.#parts = parts;
-    this.#file = new NamesFile(parts.stateDir, parts.log);
-    this.view = new RestoredView(monotonicMs(), { ...parts, restored: this.#file.restored });
-    this.#stopUpdates = everySeconds(1, () => this.#update());
+  constructor(options: NamesCacheOptions) {
+    this.#options = options;
+    this.#file = new NamesFile(options.stateDir, options.log);
+    const { restored } = this.#file;
+    this.view = new RestoredView(monotonicMs(), { ...options, restored });
+    this.#vipHolders = new Map(restored.map(({ vni, services }) => [vni, services]));
+    this.#unwatch = unwatchAll(
+      options.namesChanged.watch(() => this.#markChanged()),
+      everySeconds(1, () => this.#update()),
+    );
   }
 
-  /** The services that had a virtual IP in the last run. */
-  restoredServices(vni: number): readonly ServiceName[] {
+  /** The names that held a virtual IP before the daemon restarted. */
+  restoredVipHolders(vni: number): readonly ServiceName[] {
     return this.#file.restored.find((network) => network.vni === vni)?.services ?? [];
   }
 
-  handleChanges(changes: readonly StateChange[]): void {
-    this.#isDirty ||= changes.some((change) => isEndpointChange(change) || change.table === TABLE.interest);
+  /** Stores the names that hold a virtual IP, by VNI. */
+  saveVipHolders(holders: ReadonlyMap<number, ServiceName[]>): void {
+    this.#vipHolders = holders;
+    this.#isDirty = true;
   }
 
   close(): void {
-    this.#stopUpdates();
+    this.#unwatch();
     if (this.#isDirty) this.#write();
   }
 
+  #markChanged(): void {
+    this.#isDirty = true;
+    this.#changed.emit();
+  }
+
   #update(): void {
-    if (this.view.update(monotonicMs())) {
-      this.#isDirty = true;
-      this.#parts.onChange();
-    }
-    if (this.#isDirty && monotonicMs() >= this.#restUntilMs) this.#write();
+    if (this.view.update(monotonicMs())) this.#markChanged();
+    if (this.#isDirty && monotonicMs() >= this.#pauseUntilMs) this.#write();
   }
 
   #write(): void {
-    const { self, vnis, servicesOf } = this.#parts;
+    const { self, vnis } = this.#options;
     const began = monotonicMs();
     this.#isDirty = false;
     this.#file.write(
       vnis().map((vni) => ({
         vni,
         endpoints: [...this.view.winners(vni)].filter(({ owner, name }) => owner !== self && name !== ''),
-        services: servicesOf(vni),
+        services: this.#vipHolders.get(vni) ?? [],
       })),
     );
     const now = monotonicMs();
-    this.#restUntilMs = now + REST * (now - began);
+    this.#pauseUntilMs = now + PAUSE_FACTOR * (now - began);
   }
 }

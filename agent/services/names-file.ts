@@ -52,7 +52,7 @@ const NAMES_FILE: StateFormat<Content> = {
 };
 
 export class NamesFile {
-  /** The networks as the last run knew them. */
+  /** The networks as they were stored before the daemon restarted. */
   readonly restored: readonly StoredNetwork[];
   readonly #file: StateFile<Content>;
   readonly #boot: string;

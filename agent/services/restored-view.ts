@@ -41,6 +41,8 @@ export class RestoredView {
   #groups: readonly Group[];
   /** The restored endpoints by VNI and name. */
   #byName = new Map<string, Winner[]>();
+  /** The number of restored endpoints that no record had replaced at the last update. */
+  #currentCount: number;
 
   constructor(now: number, options: RestoredViewOptions) {
     this.#options = options;
@@ -52,9 +54,10 @@ export class RestoredView {
       return Array.from(byOwner, ([owner, own]) => ({ vni, owner, endpoints: own, hasArrived: false }));
     });
     this.#index();
+    this.#currentCount = this.#countCurrent();
   }
 
-  *winners(vni: number): Generator<Winner> {
+  *winners(vni: number): Iterable<Winner> {
     yield* this.#options.view.winners(vni);
     for (const group of this.#groups) if (group.vni === vni) yield* this.#current(vni, group.endpoints);
   }
@@ -90,7 +93,14 @@ export class RestoredView {
     }
     this.#groups = kept;
     if (hasChanged) this.#index();
-    return hasChanged;
+    // A MAC without a name can replace a restored endpoint by taking its address, and nothing signals that.
+    const before = this.#currentCount;
+    this.#currentCount = this.#countCurrent();
+    return hasChanged || this.#currentCount !== before;
+  }
+
+  #countCurrent(): number {
+    return this.#groups.reduce((sum, { vni, endpoints }) => sum + this.#current(vni, endpoints).length, 0);
   }
 
   /** Omits a restored endpoint if a record has the same address, or the same name on the same host. */

@@ -115,27 +115,23 @@ export async function openOverlay(below: ClusterLayer, recovered: RecoveredEndpo
   const hasMeshPorts = (): boolean => ports.addresses().length > 0;
   features.add(announceDeparture({ gossip, joined, reconciler, hasMeshPorts, isCopy: () => clone.isCopy }));
   features.add(below.downHosts);
-  const remembered: NamesCache = features.add(
+  const namesCache = features.add(
     new NamesCache({
       self: config.nodeName,
       stateDir: config.stateDir,
       view: reconciler.view,
       vnis: () => networksHere().map(({ vni }) => vni),
-      servicesOf: (vni) => services.vipHolders(vni),
+      namesChanged: reconciler.changed.names,
       hasRecordsOf: (vni, owner) => state.hasRecordsOf(vni, owner),
       isAlive: (host) => swim.member(host)?.state === 'alive',
-      onChange: () => {
-        services.refresh();
-        ports.touch();
-      },
       log,
     }),
   );
-  const services: ServicesFeature = features.add(
+  const services = features.add(
     new ServicesFeature({
-      view: remembered.view,
-      restored: (vni) => remembered.restoredServices(vni),
-      version: () => reconciler.version,
+      cache: namesCache,
+      addressesChanged: reconciler.changed.endpoints,
+      networksChanged: joined.changed,
       networks: () => joined.list(),
       others: () => {
         const mesh = new Set(definitions.mesh.map(({ id }) => id));
@@ -146,7 +142,6 @@ export async function openOverlay(below: ClusterLayer, recovered: RecoveredEndpo
       dataplane,
     }),
   );
-  joined.onChange(() => services.refresh());
   const names = features.add(
     new NamesFeature({
       resolve: ({ overlay, endpoint }, name) =>
@@ -167,13 +162,12 @@ export async function openOverlay(below: ClusterLayer, recovered: RecoveredEndpo
   joined.onChange(() => guests.announce());
   // These endpoints have no names, so they come after the containers and guests, whose first records must be complete.
   forwarding.restore(joined.list());
-  services.refresh();
   const ports: PortsFeature = openPorts({
     running,
     state,
     networks: networks.open,
     reconciler,
-    view: remembered.view,
+    view: namesCache.view,
     store: driverStore,
     dataplane,
     gateway: { refresh: () => gateway.refresh(), exitsOf: (network) => gateway.exitsOf(network) },
@@ -206,6 +200,7 @@ export async function openOverlay(below: ClusterLayer, recovered: RecoveredEndpo
     }),
   );
   features.add(ports);
+  namesCache.changed.watch(() => ports.touch());
   await ports.publisher.follow();
   exitsOf = (network) => gateway.exitsNow(network);
   joined.onChange(() => {

@@ -27,6 +27,7 @@ import { removalRoutes } from '../../../agent/removal/api.ts';
 import { configApi } from '../../../agent/run/config-api.ts';
 import { mirrorApi } from '../../../agent/docker/mirror/api.ts';
 import { listingsApi } from '../../../agent/listings/api.ts';
+import { Signal } from '../../../agent/base/signal.ts';
 import { ServicesFeature } from '../../../agent/services/feature.ts';
 import { guestRoutes } from '../../../agent/manual/api.ts';
 import { statusRoutes } from '../../../agent/status/api.ts';
@@ -106,13 +107,19 @@ export function routesOf(view: FakeView): Route[] {
       view.dockerRange(name, size, family),
   };
   const services = new ServicesFeature({
-    view: {
-      winners: () => NAMED,
-      endpointWith: () => undefined,
-      named: (_vni, name) =>
-        NAMED.filter((each) => each.name === name || each.aliases?.includes(name) === true),
+    cache: {
+      changed: new Signal(),
+      restoredVipHolders: () => [],
+      saveVipHolders: () => undefined,
+      view: {
+        winners: () => NAMED,
+        endpointWith: () => undefined,
+        named: (_vni, name) =>
+          NAMED.filter((each) => each.name === name || each.aliases?.includes(name) === true),
+      },
     },
-    version: () => 0,
+    addressesChanged: new Signal(),
+    networksChanged: new Signal(),
     networks: () => [{ name: 'overlay', vni: 1, index: 0, encrypted: false }],
     others: () => [],
     sharedPorts: () => undefined,
