@@ -156,13 +156,6 @@ export const networkCreateSchema = z.strictObject({
   labels: z.record(z.string().min(1).max(LABEL_TEXT_MAX), z.string().max(LABEL_TEXT_MAX)).optional(),
 });
 export type NetworkCreate = z.infer<typeof networkCreateSchema>;
-/** `POST /v1/networks/NAME/update`: options that are missing keep their value. */
-export const networkUpdateSchema = z.strictObject({
-  mesh: z.boolean().optional(),
-  routed: z.boolean().optional(),
-  guard: z.enum(['default', 'strict', 'off']).optional(),
-});
-export type NetworkUpdate = z.infer<typeof networkUpdateSchema>;
 export const networkAttachSchema = z.strictObject({ tap: interfaceName.optional() });
 export const networkDetachSchema = z.strictObject({ force: z.boolean().optional() });
 export const staticPeerSchema = z.strictObject({

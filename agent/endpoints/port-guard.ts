@@ -16,8 +16,8 @@ import type { Dataplane, RefusedFrame } from '../dataplane/dataplane.ts';
 import type { Reconciler } from '../forwarding/reconciler.ts';
 import type { LocalEndpoints, OpenEndpoint } from './links.ts';
 import type { NetworkDefinition } from '../networks/interface.ts';
-import type { GuardMode } from '../networks/guard-mode.ts';
 import type { JoinedNetworks } from '../networks/joined.ts';
+import type { GuardMode } from '../networks/options.ts';
 import { Refusals } from './refusals.ts';
 
 export interface PortGuardOptions {

@@ -5,12 +5,17 @@
  * host is the gateway only while the address is vacant (core-wasm/tables/gateway-holder.ts), and has no route to the network otherwise.
  */
 import type { DriverStore } from '../docker/driver/driver-store.ts';
-import { isIdle, liveGateway } from '../networks/reserved-gateway.ts';
 import type { NetworkDefinitions } from '../networks/definitions.ts';
-import { gatewayOf, hostGatewayOf, subnetOf } from '../networks/host-gateway.ts';
+import {
+  gatewayOf,
+  hostGatewayOf,
+  isGatewayReserved,
+  subnetOf,
+  userGatewayOf,
+} from '../networks/host-gateway.ts';
 import type { NetworkDefinition } from '../networks/interface.ts';
 import type { JoinedNetwork, JoinedNetworks } from '../networks/joined.ts';
-import { isMasqueraded } from '../networks/masquerade.ts';
+import { optionOf } from '../networks/options.ts';
 import type { GatewayNetwork } from './plan.ts';
 
 const FAMILIES = [4, 6] as const;
@@ -53,7 +58,7 @@ export function gatewayNetworks(sources: GatewaySources): GatewayNetwork[] {
     if (definition === undefined) return [];
     return FAMILIES.map((family) => ({
       ...factsOf(sources, index, definition, family),
-      gateway: isIdle(definition, family) ? hostGatewayOf(definition, family) : undefined,
+      gateway: isGatewayReserved(definition, family) ? hostGatewayOf(definition, family) : undefined,
       isReserved: true,
       isPassive: true,
     }));
@@ -73,9 +78,9 @@ function ofMember(
   return FAMILIES.map((family) => {
     const facts = factsOf(sources, joined.index, definition, family);
     const address = hostGatewayOf(definition, family);
-    const isForHosts = !isConfigured && isIdle(definition, family);
+    const isForHosts = !isConfigured && isGatewayReserved(definition, family);
     if (address === undefined || (!isWanted && !isForHosts)) {
-      const userGateway = definition.internal ? undefined : liveGateway(definition, family);
+      const userGateway = definition.internal ? undefined : userGatewayOf(definition, family);
       return { ...facts, gateway: undefined, userGateway, isReserved: true };
     }
     if (isForHosts) return { ...facts, gateway: address, isReserved: true, hasNoLink: !isWanted };
@@ -101,7 +106,7 @@ function factsOf(
     id,
     name,
     subnet,
-    masquerade: isMasqueraded(definition),
+    masquerade: optionOf(definition, 'masquerade'),
     isRouted: definitions.isRouted(id),
   };
 }

@@ -10,13 +10,13 @@ import type { Finding } from '../base/finding.ts';
 import { limited } from '../base/finding.ts';
 import { ipFamily } from '../config/address.ts';
 import type { EndpointRecord } from '../docker/driver/driver-store.ts';
-import { gatewayFor } from '../networks/reserved-gateway.ts';
 import type { Feature } from '../feature/feature.ts';
 import { close } from '../io/libc.ts';
 import { setSourceRoute } from '../io/source-route.ts';
 import type { SourceRoute } from '../io/source-route.ts';
 import type { NamedContainer } from '../names/feature.ts';
 import { SocketSource } from '../io/socket-source.ts';
+import { gatewayFor } from '../networks/host-gateway.ts';
 import type { NetworkDefinition } from '../networks/interface.ts';
 
 export interface SourceRoutingOptions {

@@ -4,16 +4,12 @@ import { defineRoute, named, route } from '../api/route.ts';
 import { sortBy } from '../base/sort-by.ts';
 import type { Route } from '../api/route.ts';
 import { OverlaydError } from '../base/errors.ts';
-import {
-  networkAttachSchema,
-  networkCreateSchema,
-  networkDetachSchema,
-  networkUpdateSchema,
-} from '../config/schema.ts';
-import type { NetworkUpdate } from '../config/schema.ts';
+import { networkAttachSchema, networkCreateSchema, networkDetachSchema } from '../config/schema.ts';
 import type { NetworkSpec } from './interface.ts';
 import { networkNotFound } from './not-found.ts';
 import { specOf } from './network-spec.ts';
+import { networkUpdateSchema } from './options.ts';
+import type { NetworkUpdate } from './options.ts';
 import {
   fdbEntrySchema,
   networkDetailSchema,

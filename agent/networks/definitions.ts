@@ -14,17 +14,17 @@ import { monotonicMs, wallMs } from '../base/clock.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { Log } from '../base/log.ts';
 import { Signal } from '../base/signal.ts';
-import type { NetworkUpdate } from '../config/schema.ts';
 import type { NetworkRemoval, NetworkUse } from './schemas.ts';
 import { ConflictReporter } from './conflicts.ts';
+import { needsHostGateway } from './host-gateway.ts';
 import type { NetworkDefinition, NetworkSpec, Networks } from './interface.ts';
 import { localRoutes } from './local-routes.ts';
 import { networkNotFound } from './not-found.ts';
 import { logOverlaps, overlapText } from './route-overlaps.ts';
 import { checkSpec, differences } from './network-spec.ts';
 import type { SpecLimits } from './network-spec.ts';
-import { needsHostGateway } from './host-gateway.ts';
-import { isMesh } from './mesh.ts';
+import { optionOf } from './options.ts';
+import type { NetworkUpdate } from './options.ts';
 import { describeRefused, olderFirst, readable, routingOf } from './routing.ts';
 import type { Routing } from './routing.ts';
 import { updatedLabels, withLabels, withoutOptions } from './update.ts';
@@ -117,7 +117,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   /** Networks whose published ports answer on every host, older ones first. */
   get mesh(): readonly ResolvedNetwork[] {
     const { networks } = this.resolution;
-    return networks.filter(({ made }) => made !== undefined && isMesh(made.made)).sort(olderFirst);
+    return networks.filter(({ made }) => made !== undefined && optionOf(made.made, 'mesh')).sort(olderFirst);
   }
 
   /** For JoinedNetworks. */

@@ -22,7 +22,7 @@ import { NetworkView } from './network-view.ts';
 import type { NetworkViewParts } from './network-view.ts';
 import { openNetworks } from './open-networks.ts';
 import type { NetworkParts, OpenNetworks } from './open-networks.ts';
-import { isRouted } from './routed.ts';
+import { optionOf } from './options.ts';
 import type { NetworkDetail } from './schemas.ts';
 
 /** Limit of compared endpoints, so that the doctor does not block the daemon. */
@@ -137,7 +137,9 @@ export class NetworksFeature implements Feature {
   }
 
   limits(): Finding[] {
-    return checkUnread(this.open.joined.unread.filter(isRouted).map(({ name }) => name));
+    return checkUnread(
+      this.open.joined.unread.filter((network) => optionOf(network, 'routed')).map(({ name }) => name),
+    );
   }
 
   /** This cannot be undone, so it comes last: no feature behind this one may refuse a reload. */

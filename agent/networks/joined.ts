@@ -20,10 +20,10 @@ import { OverlaydError } from '../base/errors.ts';
 import { Signal } from '../base/signal.ts';
 import { interfaceMac } from '../io/ifreq.ts';
 import { configuredId } from '../../proto/networks/resolve.ts';
-import { guardOf } from './guard-mode.ts';
-import type { GuardMode } from './guard-mode.ts';
 import { IndexPool } from './index-pool.ts';
 import type { NetworkDefinition } from './interface.ts';
+import { optionOf } from './options.ts';
+import type { GuardMode } from './options.ts';
 import { PassiveNetworks } from './passive.ts';
 import type { PassiveNetwork } from './passive.ts';
 
@@ -339,6 +339,6 @@ function factsOf(
     subnet: subnet ?? subnet6,
     gateway: gateway ?? gateway6,
     encrypted,
-    guard: guardOf(definition),
+    guard: optionOf(definition, 'guard'),
   };
 }

@@ -4,10 +4,9 @@ import { cidrContains, ipFamily, isReservedIn } from '../config/address.ts';
 import { networkCreateSchema } from '../config/schema.ts';
 import type { NetworkCreate } from '../config/schema.ts';
 import { OverlaydError } from '../base/errors.ts';
+import { checkHostGateway } from './host-gateway.ts';
 import type { NetworkDefinition, NetworkSpec } from './interface.ts';
-import { allowsHostGateway, checkHostGateway } from './host-gateway.ts';
-import { isMesh } from './mesh.ts';
-import { isRouted } from './routed.ts';
+import { optionsOf } from './options.ts';
 
 /** RFC 8200 section 5: IPv6 does not run on a link below it. */
 const IPV6_MTU_MIN = 1_280;
@@ -22,10 +21,7 @@ export interface SpecLimits {
 export function specOf({ subnets = [], gateways = [], ...rest }: NetworkCreate): NetworkSpec {
   const [subnet, subnet6] = byFamily('subnet', subnets);
   const [gateway, gateway6] = byFamily('gateway', gateways);
-  const { name, internal = false, labels = {} } = rest;
-  const isHostGatewayOff = !allowsHostGateway({ labels });
-  if (isRouted({ labels })) checkHostGateway('routed', name, internal, isHostGatewayOff);
-  if (isMesh({ labels })) checkHostGateway('mesh', name, internal, isHostGatewayOff);
+  checkHostGateway(rest.name, optionsOf(rest), rest.internal ?? false);
   const given = { ...rest, subnet, subnet6, gateway, gateway6 };
   return Object.fromEntries(
     Object.entries(given).filter(([, value]) => value !== undefined),

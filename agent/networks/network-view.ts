@@ -9,8 +9,7 @@ import { definitionOf } from './definitions.ts';
 import type { NetworkDefinitions } from './definitions.ts';
 import { hostGatewayOf } from './host-gateway.ts';
 import type { JoinedNetwork } from './joined.ts';
-import { isMesh } from './mesh.ts';
-import { isRouted } from './routed.ts';
+import { optionOf } from './options.ts';
 import { describeRefused } from './routing.ts';
 import { overlapText, routeOverlaps } from './route-overlaps.ts';
 import type { NetworkDetail, NetworkSummary } from './schemas.ts';
@@ -134,8 +133,8 @@ export class NetworkView {
       encrypted,
       id,
       internal,
-      routed: isRouted({ labels }),
-      mesh: isMesh({ labels }),
+      routed: optionOf({ labels }, 'routed'),
+      mesh: optionOf({ labels }, 'mesh'),
       status: isBad ? 'conflict' : 'ok',
       peers: this.#participants(vni, network).length,
     };

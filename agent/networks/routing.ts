@@ -8,7 +8,7 @@
 import { subnetsOf } from '../../proto/networks/resolve.ts';
 import type { HostUse, NetworkResolution, ResolvedNetwork } from '../../proto/networks/resolve.ts';
 import { SubnetTree } from '../../proto/networks/subnet-tree.ts';
-import { isRouted } from './routed.ts';
+import { optionOf } from './options.ts';
 
 export interface Routing {
   /** Older ones first. */
@@ -37,7 +37,7 @@ export function routingOf({ networks }: Pick<NetworkResolution, 'networks'>): Ro
   const subnets = new SubnetTree<ResolvedNetwork>();
   const routed: ResolvedNetwork[] = [];
   const refused: RefusedRouting[] = [];
-  const wanted = networks.filter(({ made }) => made !== undefined && isRouted(made.made));
+  const wanted = networks.filter(({ made }) => made !== undefined && optionOf(made.made, 'routed'));
   for (const network of wanted.sort(olderFirst)) {
     const { ipv4, ipv6 } = subnetsOf(network.value);
     const own = [ipv4, ipv6].filter((subnet) => subnet !== undefined);

@@ -3,41 +3,41 @@ import { firstAddress } from '../../proto/networks/cidr.ts';
 import { LABELS_MAX, LABEL_BYTES_MAX, labelsFit } from '../../proto/state/values/network.ts';
 import type { MadeNetwork } from '../../proto/state/values/network.ts';
 import { OverlaydError } from '../base/errors.ts';
-import type { NetworkUpdate } from '../config/schema.ts';
-import { GUARD_LABEL, guardLabels, guardOf } from './guard-mode.ts';
-import { allowsHostGateway, needsHostGateway } from './host-gateway.ts';
+import { BOTH_FAMILIES, RESERVED_GATEWAY_LABEL, needsHostGateway, userGatewayOf } from './host-gateway.ts';
 import type { NetworkDefinition } from './interface.ts';
-import { MESH_LABEL, isMesh, meshLabels } from './mesh.ts';
-import { BOTH_FAMILIES, RESERVED_GATEWAY_LABEL, isGatewayReserved } from './reserved-gateway.ts';
-import { ROUTED_LABELS, isRouted, routedLabels } from './routed.ts';
+import {
+  NETWORK_OPTIONS,
+  OPTION_KEYS,
+  UPDATABLE_KEYS,
+  optionLabels,
+  optionOf,
+  optionsOf,
+} from './options.ts';
+import type { GivenOptions, Labels, NetworkUpdate, OptionKey } from './options.ts';
 
-type Labels = Readonly<Record<string, string>>;
+const UPDATABLE_LABELS = new Set(
+  UPDATABLE_KEYS.flatMap((key) => [NETWORK_OPTIONS[key].label, NETWORK_OPTIONS[key].alias]),
+);
 
-const OPTION_LABELS: readonly string[] = [GUARD_LABEL, MESH_LABEL, ...ROUTED_LABELS];
-
-/** Returns the labels without those that hold the options `guard`, `mesh` and `routed`. */
+/** Returns the labels without those of the options that an update can change. */
 export function withoutOptions(labels: Labels): Labels {
-  return Object.fromEntries(Object.entries(labels).filter(([key]) => !OPTION_LABELS.includes(key)));
+  return Object.fromEntries(Object.entries(labels).filter(([key]) => !UPDATABLE_LABELS.has(key)));
 }
 
 /** Returns the network's own labels if the update changes nothing. Throws OverlaydError. */
 export function updatedLabels(network: NetworkDefinition, update: NetworkUpdate): Labels {
-  const before = {
-    mesh: isMesh(network),
-    routed: isRouted(network),
-    guard: guardOf(network) ?? 'default',
-  } as const;
-  const { mesh = before.mesh, routed = before.routed, guard = before.guard } = update;
-  if (mesh === before.mesh && routed === before.routed && guard === before.guard) return network.labels;
-  if (routed && !before.routed) checkHostsAreGateway(network, 'routed');
-  if (mesh && !before.mesh) checkHostsAreGateway(network, 'mesh');
+  const before = optionsOf(network, UPDATABLE_KEYS);
+  const after: GivenOptions = Object.fromEntries(
+    UPDATABLE_KEYS.map((key) => [key, update[key] === 'default' ? undefined : (update[key] ?? before[key])]),
+  );
+  const changed = OPTION_KEYS.filter((key) => after[key] !== before[key]);
+  if (changed.length === 0) return network.labels;
+  for (const key of changed) if (after[key] === true) checkHostsAreGateway(network, key);
   const labels = {
     ...withoutOptions(network.labels),
     // `mesh` and `routed` imply that the hosts are the gateway, which must stay so when these options are turned off.
     ...(needsHostGateway(network) && { [RESERVED_GATEWAY_LABEL]: BOTH_FAMILIES }),
-    ...guardLabels(guard === 'default' ? undefined : guard),
-    ...meshLabels(mesh),
-    ...routedLabels(routed),
+    ...optionLabels(after),
   };
   if (labelsFit(labels)) return labels;
   throw new OverlaydError(
@@ -47,24 +47,23 @@ export function updatedLabels(network: NetworkDefinition, update: NetworkUpdate)
   );
 }
 
-function checkHostsAreGateway(network: NetworkDefinition, option: 'routed' | 'mesh'): void {
+function checkHostsAreGateway(network: NetworkDefinition, key: OptionKey): void {
+  const { name, needsGateway } = NETWORK_OPTIONS[key];
   const obstacle = gatewayObstacle(network);
-  if (obstacle === undefined) return;
+  if (needsGateway === undefined || obstacle === undefined) return;
   throw new OverlaydError(
-    option === 'routed' ? 'OVL_ROUTED' : 'OVL_MESH',
-    `--opt ${option} needs the hosts as the gateway, but network "${network.name}" ${obstacle}`,
-    { hint: `Remove the network, and create it again with --opt ${option}.`, exitCode: 2 },
+    needsGateway.code,
+    `--opt ${name} needs the hosts as the gateway, but network "${network.name}" ${obstacle}`,
+    { hint: `Remove the network, and create it again with --opt ${name}.`, exitCode: 2 },
   );
 }
 
-function gatewayObstacle({ internal, labels, gateway, gateway6 }: NetworkDefinition): string | undefined {
-  if (internal) return 'is internal';
-  if (!allowsHostGateway({ labels })) return 'has --opt host-gateway=false';
+function gatewayObstacle(network: NetworkDefinition): string | undefined {
+  if (network.internal) return 'is internal';
+  if (!optionOf(network, 'hostGateway')) return 'has --opt host-gateway=false';
   // A router of the user may hold an address that the user named.
-  if (gateway !== undefined && !isGatewayReserved(labels, 4)) return `was created with --gateway ${gateway}`;
-  if (gateway6 !== undefined && !isGatewayReserved(labels, 6))
-    return `was created with --gateway ${gateway6}`;
-  return undefined;
+  const named = userGatewayOf(network, 4) ?? userGatewayOf(network, 6);
+  return named === undefined ? undefined : `was created with --gateway ${named}`;
 }
 
 /**

@@ -7,11 +7,11 @@
  */
 import { canonicalMac, ipFamily } from '../../config/address.ts';
 import { OverlaydError } from '../../base/errors.ts';
+import { gatewayFor } from '../../networks/host-gateway.ts';
 import type { NetworkDefinition } from '../../networks/interface.ts';
 import { specOf } from './driver-store.ts';
 import type { EndpointRecord, NetworkRecord } from './driver-store.ts';
 import type { DriverDeps } from './deps.ts';
-import { gatewayFor } from '../../networks/reserved-gateway.ts';
 import { interfacePrefix } from './interface-prefix.ts';
 import type { Resolver } from './resolver.ts';
 import { hasServicePrefix, serviceRoutes } from './service-routes.ts';

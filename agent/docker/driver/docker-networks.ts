@@ -7,6 +7,7 @@
  */
 import { setTimeout as pause } from 'node:timers/promises';
 import { OverlaydError } from '../../base/errors.ts';
+import { checkHostGateway } from '../../networks/host-gateway.ts';
 import type { AddressPlan, NetworkRecord, PoolRecord } from './driver-store.ts';
 import type { DriverDeps } from './deps.ts';
 import type { DockerEndpoints } from './docker-endpoints.ts';
@@ -14,7 +15,7 @@ import { ADDRESS_SPACES, spaceOf } from './ipam-driver.ts';
 import type { IpamDriver } from './ipam-driver.ts';
 import type { PoolData } from './messages.ts';
 import { readOptions } from './options.ts';
-import { refuseDifferences, refuseUnroutable } from './network-refusals.ts';
+import { refuseDifferences } from './network-refusals.ts';
 import { DOCKER_LABEL } from './resolver.ts';
 import type { Resolver } from './resolver.ts';
 import { addressOf } from './subnets.ts';
@@ -170,7 +171,7 @@ export class DockerNetworks {
       );
     }
     const { name, vni } = record.options;
-    refuseUnroutable(record, name ?? record.id.slice(0, 12));
+    checkHostGateway(name ?? record.id.slice(0, 12), record.options, record.internal);
     const there =
       name === undefined ? networks.list().find((network) => network.vni === vni) : networks.find(name);
     // The VNI may belong to another network, which can be told apart only by name.

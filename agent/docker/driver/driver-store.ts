@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import type { Log } from '../../base/log.ts';
 import type { EndpointSpec, KeptEndpoints } from '../../networks/interface.ts';
+import { optionFields } from '../../networks/options.ts';
 import { Journal } from '../../store/journal.ts';
 
 export const DOCKER_FILE = 'docker.jsonl';
@@ -60,11 +61,7 @@ const networkSchema = z.object({
     vni: z.number().optional(),
     mtu: z.number().optional(),
     encrypted: z.boolean().optional(),
-    guard: z.enum(['off', 'strict']).optional(),
-    masquerade: z.boolean().optional(),
-    routed: z.boolean().optional(),
-    mesh: z.boolean().optional(),
-    hostGateway: z.boolean().optional(),
+    ...optionFields,
   }),
   internal: z.boolean(),
   /** A label in Docker says that it is routed; known with its name. */
@@ -86,11 +83,7 @@ const networkSchema = z.object({
       internal: z.boolean(),
       /** Its gateways that no user requested (idle-gateway.ts). */
       idleGateway: z.string().optional(),
-      guard: z.enum(['off', 'strict']).optional(),
-      masquerade: z.boolean().optional(),
-      routed: z.boolean().optional(),
-      mesh: z.boolean().optional(),
-      hostGateway: z.boolean().optional(),
+      ...optionFields,
     })
     .optional(),
   sinceMs: z.number(),

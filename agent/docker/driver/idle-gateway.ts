@@ -3,11 +3,15 @@
  * network only where the host is the gateway (agent/gateway). Elsewhere a default route to it could replace a working one. A
  * label of the network tells all hosts.
  */
-import { needsHostGateway } from '../../networks/host-gateway.ts';
+import {
+  BOTH_FAMILIES,
+  RESERVED_GATEWAY_LABEL,
+  needsHostGateway,
+  userGatewayOf,
+} from '../../networks/host-gateway.ts';
+import type { Addressing } from '../../networks/host-gateway.ts';
 import type { NetworkDetail } from '../../networks/schemas.ts';
 import type { NetworkRecord } from './driver-store.ts';
-import { BOTH_FAMILIES, RESERVED_GATEWAY_LABEL, liveGateway } from '../../networks/reserved-gateway.ts';
-import type { Gateways } from '../../networks/reserved-gateway.ts';
 
 /** Value of the label: `true` for all families, `4` or `6` for one; empty if no gateway is idle. */
 export type Idle = string;
@@ -16,7 +20,7 @@ export function idleLabels(idle: Idle): Readonly<Record<string, string>> {
   return idle === '' ? {} : { [RESERVED_GATEWAY_LABEL]: idle };
 }
 
-export function idleOf({ labels }: Pick<Gateways, 'labels'>): Idle {
+export function idleOf({ labels }: Pick<Addressing, 'labels'>): Idle {
   return labels?.[RESERVED_GATEWAY_LABEL] ?? '';
 }
 
@@ -45,9 +49,9 @@ export function withoutDefaultGateways(network: NetworkDetail): NetworkDetail {
 /**
  * Whether containers may have their default route in the network: it has a gateway that leads out, and is not internal.
  */
-export function hasWayOut(network: Gateways & { readonly internal?: boolean | undefined }): boolean {
+export function hasWayOut(network: Addressing & { readonly internal?: boolean | undefined }): boolean {
   const { internal = false, labels = {} } = network;
   if (internal) return false;
   if (needsHostGateway({ labels })) return (network.gateway ?? network.gateway6) !== undefined;
-  return liveGateway(network, 4) !== undefined || liveGateway(network, 6) !== undefined;
+  return userGatewayOf(network, 4) !== undefined || userGatewayOf(network, 6) !== undefined;
 }

@@ -18,6 +18,7 @@ import { isDriver } from './deps.ts';
 import type { DriverDeps } from './deps.ts';
 import type { DockerEndpoints } from './docker-endpoints.ts';
 import { didYouMean } from '../../config/nearest.ts';
+import { gatewayOf, subnetOf } from '../../networks/host-gateway.ts';
 import { readName } from './options.ts';
 import { PoolUsers, candidates, hasSubnet, onlyCandidate } from './pool-users.ts';
 import { propose } from './proposals.ts';
@@ -25,7 +26,6 @@ import { refused } from './refused.ts';
 import { Reservations } from './reservations.ts';
 import type { Resolver } from './resolver.ts';
 import { addressOf, firstAddress, lengthOf } from './subnets.ts';
-import { gatewayOf, subnetOf } from '../../networks/host-gateway.ts';
 
 export const ADDRESS_SPACES = {
   LocalDefaultAddressSpace: 'overlayd-local',

@@ -1,28 +1,16 @@
 /** Refuses networks that cannot be as `docker network create` asks: options that exclude each other, or differ from the live network. */
 import { OverlaydError } from '../../base/errors.ts';
-import { guardOf } from '../../networks/guard-mode.ts';
 import {
-  allowsHostGateway,
-  checkHostGateway,
   gatewayOf,
   hostGatewayOf,
+  isGatewayReserved,
   needsHostGateway,
   subnetOf,
 } from '../../networks/host-gateway.ts';
 import type { NetworkDefinition } from '../../networks/interface.ts';
-import { isMasqueraded } from '../../networks/masquerade.ts';
-import { isMesh } from '../../networks/mesh.ts';
-import { isRouted } from '../../networks/routed.ts';
+import { NETWORK_OPTIONS, OPTION_KEYS, optionOf, optionText } from '../../networks/options.ts';
 import type { DriverDeps } from './deps.ts';
 import type { NetworkRecord } from './driver-store.ts';
-import { isIdle } from '../../networks/reserved-gateway.ts';
-
-/** Throws OverlaydError. */
-export function refuseUnroutable(record: NetworkRecord, name: string): void {
-  for (const option of ['routed', 'mesh'] as const)
-    if (record.options[option] === true)
-      checkHostGateway(option, name, record.internal, record.options.hostGateway === false);
-}
 
 export function hasOwnGateway({ plan4, plan6 }: NetworkRecord): boolean {
   return [plan4, plan6].some((plan) => plan?.isGatewayGiven === true);
@@ -49,16 +37,16 @@ export function refuseDifferences(
   };
   compare('VNI', options.vni, there.vni);
   compare('MTU', options.mtu, there.mtu);
-  compare('guard', options.guard, guardOf(there));
-  if (options.masquerade !== undefined && options.masquerade !== isMasqueraded(there))
-    differences.push(isMasqueraded(there) ? 'it is masqueraded' : 'it is not masqueraded');
-  if (options.routed !== undefined && options.routed !== isRouted(there))
-    differences.push(isRouted(there) ? 'it is routed' : 'it is not routed');
-  if (options.mesh !== undefined && options.mesh !== isMesh(there))
-    differences.push(isMesh(there) ? 'it has --opt mesh' : 'it does not have --opt mesh');
-  // The value false needs no agreement, because it also applies to this host alone.
-  if (options.hostGateway === true && !allowsHostGateway(there))
-    differences.push('it has --opt host-gateway=false');
+  for (const key of OPTION_KEYS) {
+    const [asked, has] = [options[key], optionOf(there, key)];
+    // `host-gateway=false` needs no agreement, because it can also apply to this host alone.
+    if (asked === undefined || asked === has || (key === 'hostGateway' && asked === false)) continue;
+    differences.push(
+      has === NETWORK_OPTIONS[key].default
+        ? `it does not have --opt ${optionText(key, asked)}`
+        : `it has --opt ${optionText(key, has)}`,
+    );
+  }
   if (options.encrypted !== undefined && options.encrypted !== there.encrypted) {
     differences.push(there.encrypted ? 'it is encrypted' : 'encryption was requested, but it is unencrypted');
   }
@@ -74,7 +62,7 @@ export function refuseDifferences(
     if (!plan.isGatewayGiven) continue;
     const gateway = gatewayOf(there, family);
     // The user may mean a router of their own, which cannot take an address that is reserved for the hosts.
-    const isReserved = isIdle(there, family) && !needsHostGateway(there);
+    const isReserved = isGatewayReserved(there, family) && !needsHostGateway(there);
     if (scope === 'local')
       compare('gateway', plan.gateway, isReserved ? undefined : (gateway ?? hostGatewayOf(there, family)));
     else if (gateway !== undefined) compare('gateway', plan.gateway, gateway);

@@ -4,24 +4,15 @@
  */
 import { didYouMean } from '../../config/nearest.ts';
 import { OverlaydError } from '../../base/errors.ts';
-import { readGuard } from '../../networks/guard-mode.ts';
-import type { GuardMode } from '../../networks/guard-mode.ts';
+import { NETWORK_OPTIONS, OPTION_KEYS, parseGuardMode } from '../../networks/options.ts';
+import type { GivenOptions } from '../../networks/options.ts';
 
-export interface NetworkOptions {
+export interface NetworkOptions extends GivenOptions {
   /** The network's name in the cluster; default: its name in Docker. */
-  readonly name?: string;
-  readonly vni?: number;
-  readonly mtu?: number;
-  readonly encrypted?: boolean;
-  readonly guard?: GuardMode;
-  /** Containers leave the network with the host's address. */
-  readonly masquerade?: boolean;
-  /** Containers reach those of other routed networks. */
-  readonly routed?: boolean;
-  /** Published ports answer on every host. */
-  readonly mesh?: boolean;
-  /** False: the hosts are never the gateway of the network. */
-  readonly hostGateway?: boolean;
+  name?: string;
+  vni?: number;
+  mtu?: number;
+  encrypted?: boolean;
 }
 
 const VNI_MAX = 0xff_ffff;
@@ -29,60 +20,25 @@ const MTU_MIN = 68;
 const MTU_MAX = 65_485;
 /** Docker's own option, which its bridge driver accepts too. */
 const DOCKER_MTU = 'com.docker.network.driver.mtu';
-/** docker-drouter's name for it. */
-const DROUTER = 'drouter';
-const KNOWN = [
-  'name',
-  'vni',
-  'mtu',
-  'encrypted',
-  'guard',
-  'masquerade',
-  'routed',
-  'mesh',
-  'host-gateway',
-] as const;
+const KNOWN = ['name', 'vni', 'mtu', 'encrypted', ...OPTION_KEYS.map((key) => NETWORK_OPTIONS[key].name)];
 export const NAME_PATTERN = /^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$/;
 
 /** Throws OverlaydError. */
 export function readOptions(given: Readonly<Record<string, unknown>>): NetworkOptions {
-  const options: { -readonly [K in keyof NetworkOptions]: NetworkOptions[K] } = {};
-  for (const [key, raw] of Object.entries(given)) {
-    const value = typeof raw === 'string' ? raw : String(raw);
-    switch (key) {
-      case 'name':
-        options.name = readName(value);
-        break;
-      case 'vni':
-        options.vni = integer(key, value, 1, VNI_MAX);
-        break;
-      case 'mtu':
-      case DOCKER_MTU:
-        options.mtu = integer(key, value, MTU_MIN, MTU_MAX);
-        break;
-      case 'encrypted':
-        options.encrypted = truth(key, value);
-        break;
-      case 'masquerade':
-        options.masquerade = truth(key, value);
-        break;
-      case 'routed':
-      case DROUTER:
-        options.routed = truth(key, value);
-        break;
-      case 'mesh':
-        options.mesh = truth(key, value);
-        break;
-      case 'host-gateway':
-        options.hostGateway = truth(key, value);
-        break;
-      case 'guard':
-        options.guard = readGuard(value);
-        break;
-      default:
-        // Options added by Docker or swarm.
-        if (!key.startsWith('com.docker.')) throw unknown(key);
-    }
+  const options: NetworkOptions = {};
+  for (const [name, raw] of Object.entries(given)) {
+    const value = String(raw);
+    const key = OPTION_KEYS.find((each) =>
+      [NETWORK_OPTIONS[each].name, NETWORK_OPTIONS[each].alias].includes(name),
+    );
+    if (key === 'guard') options.guard = parseGuardMode(value);
+    else if (key !== undefined) options[key] = truth(name, value);
+    else if (name === 'name') options.name = readName(value);
+    else if (name === 'vni') options.vni = integer(name, value, 1, VNI_MAX);
+    else if (name === 'mtu' || name === DOCKER_MTU) options.mtu = integer(name, value, MTU_MIN, MTU_MAX);
+    else if (name === 'encrypted') options.encrypted = truth(name, value);
+    // Docker and swarm add options of their own.
+    else if (!name.startsWith('com.docker.')) throw unknown(name);
   }
   return options;
 }

@@ -3,13 +3,13 @@
  * whose containers use an overlayd network by its TAP, or a network that Docker is still creating.
  */
 import { parseCidr } from '../../config/address.ts';
+import { subnetOf } from '../../networks/host-gateway.ts';
 import type { NetworkDefinition } from '../../networks/interface.ts';
 import type { DockerNetwork } from '../client/schemas.ts';
 import type { PoolRecord } from './driver-store.ts';
 import { isDriver } from './deps.ts';
 import type { DriverDeps } from './deps.ts';
 import { refused } from './refused.ts';
-import { subnetOf } from '../../networks/host-gateway.ts';
 
 /** Docker makes all requests for a network in a row. */
 const CREATION_MS = 60_000;

@@ -6,11 +6,11 @@
  * missing gateway request, which follows an accepted one. Proposing the subnet of another network does no harm, because
  * Docker accepts addresses and gateways outside the pool.
  */
+import { subnetOf } from '../../networks/host-gateway.ts';
 import type { PoolRecord } from './driver-store.ts';
 import type { DriverDeps } from './deps.ts';
 import { refused } from './refused.ts';
 import { freeSubnet } from './subnets.ts';
-import { subnetOf } from '../../networks/host-gateway.ts';
 
 const KEPT_MAX = 64;
 /** Docker requests the gateway at once. Older pools without one were left by an interrupted request. */

@@ -12,18 +12,21 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { driverLine } from '../command-line.ts';
 import { ipFamily } from '../../config/address.ts';
 import { OverlaydError } from '../../base/errors.ts';
-import { guardLabels, guardOf } from '../../networks/guard-mode.ts';
-import { allowsHostGateway, hostGatewayLabels, subnetOf } from '../../networks/host-gateway.ts';
-import { isMasqueraded, masqueradeLabels } from '../../networks/masquerade.ts';
-import { isMesh, meshLabels } from '../../networks/mesh.ts';
-import { isRouted, routedLabels } from '../../networks/routed.ts';
+import { checkHostGateway, subnetOf } from '../../networks/host-gateway.ts';
 import type { NetworkDefinition, NetworkSpec } from '../../networks/interface.ts';
+import {
+  NETWORK_OPTIONS,
+  UPDATABLE_KEYS,
+  optionLabels,
+  optionOf,
+  optionsOf,
+} from '../../networks/options.ts';
 import { isAbsent } from '../client/api.ts';
 import type { AddressPlan, NetworkRecord } from './driver-store.ts';
 import { isDriver } from './deps.ts';
 import type { DriverDeps } from './deps.ts';
 import { idleLabels, idleOf, plannedIdle } from './idle-gateway.ts';
-import { hasOwnGateway, refuseDifferences, refuseUnroutable } from './network-refusals.ts';
+import { hasOwnGateway, refuseDifferences } from './network-refusals.ts';
 import { readName, readOptions } from './options.ts';
 import { canonical } from './pool-users.ts';
 import { refused } from './refused.ts';
@@ -81,10 +84,10 @@ export class Resolver {
     for (const record of store.networks.values()) {
       const definition = record.overlay && networks.find(record.overlay.id);
       if (definition === undefined || record.overlay === undefined) continue;
-      const { guard, routed, mesh, idleGateway } = snapshotOf(definition);
       const { overlay } = record;
-      if (guard !== overlay.guard || routed !== (overlay.routed ?? false) || mesh !== (overlay.mesh ?? false))
-        store.putNetwork({ ...record, overlay: { ...overlay, guard, routed, mesh, idleGateway } });
+      const options = optionsOf(definition, UPDATABLE_KEYS);
+      if (UPDATABLE_KEYS.some((key) => options[key] !== (overlay[key] ?? NETWORK_OPTIONS[key].default)))
+        store.putNetwork({ ...record, overlay: { ...overlay, ...options, idleGateway: idleOf(definition) } });
     }
   }
 
@@ -147,7 +150,7 @@ export class Resolver {
 
   /** Earlier versions don't know the label, so it refuses nothing. */
   #sayNotRouted({ hasRoutedLabel }: NetworkRecord, definition: NetworkDefinition): void {
-    if (hasRoutedLabel !== true || isRouted(definition)) return;
+    if (hasRoutedLabel !== true || optionOf(definition, 'routed')) return;
     this.#deps.log.warn(
       { network: definition.name },
       'this network is not routed, although its Docker label says so: run "overlayd networks update NAME --opt routed"',
@@ -171,7 +174,7 @@ export class Resolver {
 
   async #create(record: NetworkRecord, name: string): Promise<NetworkDefinition> {
     const { networks, scope } = this.#deps;
-    refuseUnroutable(record, name);
+    checkHostGateway(name, record.options, record.internal);
     try {
       return await networks.create(this.#specOf(record, name));
     } catch (error) {
@@ -202,22 +205,19 @@ export class Resolver {
       );
     }
     const now = store.networks.get(record.id);
-    const hasRoutedLabel = isRouted({ labels: found.Labels });
+    const hasRoutedLabel = optionOf({ labels: found.Labels }, 'routed');
     if (now !== undefined) store.putNetwork({ ...now, name: found.Name, hasRoutedLabel });
     return readName(found.Name);
   }
 
   #specOf(record: NetworkRecord, name: string): NetworkSpec {
     const { overlay, options, internal } = record;
-    const { guard, masquerade, mesh, hostGateway, routed = isRoutedByLabel(record) } = overlay ?? options;
+    const given = overlay ?? options;
+    const { hostGateway, routed = isRoutedByLabel(record) } = given;
     const labels = {
       [DOCKER_LABEL]: 'true',
       ...(hostGateway !== false && idleLabels(overlay?.idleGateway ?? plannedIdle(record))),
-      ...hostGatewayLabels(hostGateway),
-      ...guardLabels(guard),
-      ...masqueradeLabels(masquerade),
-      ...routedLabels(routed),
-      ...meshLabels(mesh),
+      ...optionLabels({ ...given, routed }),
     };
     // It existed before, so it is created with the same settings.
     if (overlay !== undefined) return { ...settingsOf(overlay), labels };
@@ -274,11 +274,7 @@ function snapshotOf(definition: NetworkDefinition): Snapshot {
     id: definition.id,
     ...settingsOf(definition),
     idleGateway: idleOf(definition),
-    guard: guardOf(definition),
-    masquerade: isMasqueraded(definition),
-    routed: isRouted(definition),
-    mesh: isMesh(definition),
-    hostGateway: allowsHostGateway(definition),
+    ...optionsOf(definition),
   };
 }
 

@@ -6,10 +6,6 @@ import { networkCreateSchema } from '../../config/schema.ts';
 import type { NetworkCreate } from '../../config/schema.ts';
 import { numberIfDigits } from '../../config/spec.ts';
 import { OverlaydError } from '../../base/errors.ts';
-import { guardLabels, readGuard } from '../guard-mode.ts';
-import { hostGatewayLabels } from '../host-gateway.ts';
-import { meshLabels } from '../mesh.ts';
-import { routedLabels } from '../routed.ts';
 import type { NetworkDetail } from '../schemas.ts';
 import { describeUse } from '../uses.ts';
 import { clientVerb, collect, withClient } from '../../cli/client-command.ts';
@@ -17,6 +13,8 @@ import { forEachName } from '../../cli/several.ts';
 import type { ClientOptions } from '../../cli/client-command.ts';
 import type { CliContext } from '../../cli/context.ts';
 import { printJson, printable } from '../../cli/output.ts';
+import { NETWORK_OPTIONS, OPTION_KEYS, optionLabels, optionText, parseGuardMode } from '../options.ts';
+import type { Labels } from '../options.ts';
 
 interface CreateFlags {
   readonly subnet?: readonly string[];
@@ -31,6 +29,11 @@ interface CreateFlags {
 
 /** The value of `--gateway` that is short for `--opt host-gateway=false`. */
 const NO_GATEWAY = 'none';
+
+const CLI_KEYS = OPTION_KEYS.filter((key) => NETWORK_OPTIONS[key].cliValues !== undefined);
+const CLI_CHOICES = CLI_KEYS.flatMap((key) =>
+  NETWORK_OPTIONS[key].values.map(({ value, help }) => ({ text: optionText(key, value), help })),
+);
 
 export function createCommand(context: CliContext): Command {
   return clientVerb('create', 'create a network on all hosts', [
@@ -63,9 +66,8 @@ export function createCommand(context: CliContext): Command {
     .addOption(
       new Option(
         '--opt <KEY=VALUE>',
-        "network option. encrypted, encrypted=false: overrides the cluster's default; routed: containers can reach all other routed networks; mesh: " +
-          'published ports are open on every host; host-gateway=false: the hosts never act as the gateway; guard=off: containers of the Docker driver may send anything, ' +
-          'such as DHCP server replies; guard=strict: they may send only from addresses that Docker assigned',
+        "network option. encrypted, encrypted=false: overrides the cluster's default; " +
+          CLI_CHOICES.map(({ text, help }) => `${text}: ${help}`).join('; '),
       ).argParser(collect),
     )
     .action(async (name: string, _: unknown, command: Command) => {
@@ -171,7 +173,7 @@ function createSpec(name: string, flags: CreateFlags): NetworkCreate {
   }
   const labelOpts = opt.filter((each) => pairOf(each)[0] !== 'encrypted');
   const opts = hasNoGateway ? [...labelOpts, 'host-gateway=false'] : labelOpts;
-  const labels = { ...Object.fromEntries(label.map(pairOf)), ...labelsOf(opts) };
+  const labels = { ...Object.fromEntries(label.map(pairOf)), ...Object.assign({}, ...opts.map(labelsOf)) };
   const given = {
     name,
     subnets,
@@ -204,24 +206,16 @@ function flagOf(key: PropertyKey | undefined): string {
   return `--${String(key).replace(/s$/, '').replace('label', 'label KEY=VALUE')}`;
 }
 
-/** The same options as for `docker network create`. */
-function labelsOf(opts: readonly string[]): Readonly<Record<string, string>> {
-  return Object.assign({}, ...opts.map((opt) => labelsOfOption(...pairOf(opt))));
-}
-
-function labelsOfOption(key: string, value: string): Readonly<Record<string, string>> {
-  if (key === 'guard') return guardLabels(readGuard(value));
-  if (key === 'routed' && ['', 'true'].includes(value)) return routedLabels(true);
-  if (key === 'mesh' && ['', 'true'].includes(value)) return meshLabels(true);
-  if (key === 'host-gateway' && ['', 'true', 'false'].includes(value))
-    return hostGatewayLabels(value !== 'false');
-  throw new OverlaydError(
-    'OVL_USAGE',
-    `unknown --opt ${key}: valid options are encrypted, routed, mesh, guard=off, guard=strict and host-gateway=false`,
-    {
-      exitCode: 2,
-    },
-  );
+function labelsOf(opt: string): Labels {
+  const [name, value] = pairOf(opt);
+  const key = CLI_KEYS.find((each) => NETWORK_OPTIONS[each].name === name);
+  if (key === 'guard') return optionLabels({ guard: parseGuardMode(value) });
+  if (key !== undefined && NETWORK_OPTIONS[key].cliValues?.includes(value))
+    return optionLabels({ [key]: value !== 'false' });
+  const choices = CLI_CHOICES.map(({ text }) => text).join(', ');
+  throw new OverlaydError('OVL_USAGE', `unknown --opt ${name}: valid options are encrypted, ${choices}`, {
+    exitCode: 2,
+  });
 }
 
 export function pairOf(text: string): [string, string] {

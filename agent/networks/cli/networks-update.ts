@@ -6,10 +6,9 @@ import { clientVerb, collect, withClient } from '../../cli/client-command.ts';
 import type { ClientOptions } from '../../cli/client-command.ts';
 import type { CliContext } from '../../cli/context.ts';
 import { printJson, printable } from '../../cli/output.ts';
-import { networkUpdateSchema } from '../../config/schema.ts';
-import type { NetworkUpdate } from '../../config/schema.ts';
 import { networksApi } from '../api.ts';
-import { guardOf } from '../guard-mode.ts';
+import { NETWORK_OPTIONS, UPDATABLE_KEYS, networkUpdateSchema, optionOf } from '../options.ts';
+import type { NetworkUpdate } from '../options.ts';
 import { pairOf } from './networks-change.ts';
 
 const CHOICES = 'mesh=true|false, routed=true|false or guard=default|strict|off';
@@ -36,9 +35,10 @@ export function updateCommand(context: CliContext): Command {
       );
       for (const warning of network.warnings ?? []) context.err(`warning: ${printable(warning)}\n`);
       if (options.output === 'json') return printJson(context, network);
-      const { mesh = false, routed = false, labels = {} } = network;
-      const guard = guardOf({ labels }) ?? 'default';
-      context.out(`network ${printable(network.name)}: mesh=${mesh}, routed=${routed}, guard=${guard}\n`);
+      const values = UPDATABLE_KEYS.map(
+        (key) => `${NETWORK_OPTIONS[key].name}=${optionOf(network, key) ?? 'default'}`,
+      );
+      context.out(`network ${printable(network.name)}: ${values.join(', ')}\n`);
     });
 }
 

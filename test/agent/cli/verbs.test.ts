@@ -194,7 +194,7 @@ void tap.test('exit codes', async (t) => {
     [
       'networks create x --opt mtu=9',
       2,
-      /unknown --opt mtu: valid options are encrypted, routed, mesh, guard=off, guard=strict/,
+      /unknown --opt mtu: valid options are encrypted, routed, mesh, host-gateway=false, guard=off, guard=strict/,
     ],
     [
       'networks create x --encrypted --opt encrypted=false',

@@ -3,10 +3,10 @@ import { setImmediate as turn } from 'node:timers/promises';
 import tap from 'tap';
 import type { Test } from 'tap';
 import type { RefusedFrame } from '../../../agent/dataplane/dataplane.ts';
-import { guardLabels } from '../../../agent/networks/guard-mode.ts';
-import type { GuardMode } from '../../../agent/networks/guard-mode.ts';
 import type { EndpointSpec } from '../../../agent/networks/interface.ts';
 import { PortGuard } from '../../../agent/endpoints/port-guard.ts';
+import { optionLabels } from '../../../agent/networks/options.ts';
+import type { GuardMode } from '../../../agent/networks/options.ts';
 import { recordingLog } from '../recording-log.ts';
 import { localHost } from '../networks/local-host.ts';
 import type { LocalHost } from '../networks/local-host.ts';
@@ -60,7 +60,12 @@ async function scene(
     return Promise.resolve(isNetAdmin);
   });
   if (networks.find('blue') === undefined) {
-    await networks.create({ name: 'blue', vni: 7, subnet: '10.55.0.0/16', labels: guardLabels(mode) });
+    await networks.create({
+      name: 'blue',
+      vni: 7,
+      subnet: '10.55.0.0/16',
+      labels: optionLabels({ guard: mode }),
+    });
     for (const endpoint of [WEB, DB]) await networks.addEndpoint(endpoint);
   }
   return {

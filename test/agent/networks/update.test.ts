@@ -1,7 +1,7 @@
 /** `networks update`: the rules, the stored result, and the effect on running containers. */
 import t from 'tap';
-import { isIdle } from '../../../agent/networks/reserved-gateway.ts';
 import { PortGuard } from '../../../agent/endpoints/port-guard.ts';
+import { isGatewayReserved } from '../../../agent/networks/host-gateway.ts';
 import { recordingLog } from '../recording-log.ts';
 import { WEB, folderOf, localHost } from './local-host.ts';
 
@@ -14,7 +14,7 @@ void t.test('options change, other labels stay, and the result is stored', async
   test.notOk(first.definitions.isRouted(blue.id), "docker-drouter's label is an option, too");
   test.match(updated, { id: blue.id, gateway: blue.gateway, labels: { team: 'web' } });
   test.equal(updated.labels['overlayd.guard'], 'strict');
-  test.ok(isIdle(updated, 4), 'the hosts are still the gateway');
+  test.ok(isGatewayReserved(updated, 4), 'the hosts are still the gateway');
   first.close();
 
   const { definitions } = await localHost(test, folder);

@@ -1,7 +1,6 @@
 /** What containers are told of their interface, their way out and their published ports. */
 import tap from 'tap';
-import { isMesh } from '../../../../agent/networks/mesh.ts';
-import { isRouted } from '../../../../agent/networks/routed.ts';
+import { optionOf } from '../../../../agent/networks/options.ts';
 import { setUp } from './plugin.ts';
 import type { CreateOptions } from './plugin.ts';
 
@@ -46,9 +45,9 @@ void tap.test('a routed network, by option or label, also as docker-drouter has 
   }
   const plain = await scene.createNetwork('plain', { options: { routed: 'false' }, subnet: '10.9.0.0/24' });
   await scene.startContainer(plain);
-  t.notOk(isRouted(scene.networks.find('plain')!));
+  t.notOk(optionOf(scene.networks.find('plain')!, 'routed'));
   await t.rejects(scene.createNetwork('x', { options: { name: 'plain', routed: '' } }), {
-    message: /it is not routed/,
+    message: /it does not have --opt routed/,
   });
   const unroutable = { options: { routed: '' }, subnet: '10.8.0.0/24' };
   await t.rejects(scene.createNetwork('x', { ...unroutable, internal: true }), {
@@ -63,7 +62,7 @@ void tap.test('a routed network, by option or label, also as docker-drouter has 
   const labels = { drouter: 'true' };
   const inner = await scene.createNetwork('inner', { labels, internal: true, subnet: '10.7.0.0/24' });
   await scene.startContainer(inner);
-  t.notOk(isRouted(scene.networks.find('inner')!));
+  t.notOk(optionOf(scene.networks.find('inner')!, 'routed'));
   const again = await scene.createNetwork('plain', { labels, subnet: '10.9.0.0/24' });
   await scene.startContainer(again);
   const said = scene.lines.filter(({ message }) => message.includes('its Docker label'));
@@ -78,7 +77,7 @@ void tap.test('a network whose ports answer on every host', async (t) => {
   const scene = setUp(t);
   const given = { options: { mesh: '' }, subnet: '10.55.0.0/24' };
   await scene.startContainer(await scene.createNetwork('front', given));
-  t.ok(isMesh(scene.networks.find('front')!));
+  t.ok(optionOf(scene.networks.find('front')!, 'mesh'));
   await t.rejects(scene.createNetwork('x', { options: { name: 'front', mesh: 'false' } }), {
     message: /it has --opt mesh/,
   });

@@ -1,7 +1,7 @@
 import tap from 'tap';
-import { guardOf } from '../../../../agent/networks/guard-mode.ts';
 import { OverlaydError } from '../../../../agent/base/errors.ts';
 import { until } from '../../../../agent/demo/process.ts';
+import { optionOf } from '../../../../agent/networks/options.ts';
 import { setUp } from './plugin.ts';
 import type { PluginScene, Json } from './plugin.ts';
 
@@ -147,9 +147,9 @@ void tap.test('options are read strictly', async (t) => {
   t.match(scene.networks.find('x'), { encrypted: true, mtu: 1300 });
   await scene.createNetwork('y', { options: { guard: 'off' } });
   await resolved(scene, 'y');
-  t.equal(guardOf(scene.networks.find('y')!), 'off');
+  t.equal(optionOf(scene.networks.find('y')!, 'guard'), 'off');
   await t.rejects(scene.createNetwork('y', { options: { name: 'y', guard: 'strict' } }), {
-    message: /guard strict was requested, but it has off/,
+    message: /it has --opt guard=off/,
   });
   scene.sealingProblem = 'there is no keyring';
   scene.start();
