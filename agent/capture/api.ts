@@ -1,4 +1,4 @@
-/** API route of captures. */
+/** The API route behind `overlayd capture`. */
 import { defineRoute, named } from '../api/route.ts';
 import { captureSchema } from './schemas.ts';
 
@@ -9,11 +9,11 @@ export const captureApi = {
     method: 'GET',
     path: '/v1/capture',
     summary:
-      'Frames since the last call, each with its network and what became of it; call it several times a second',
+      'Read the frames captured since the last call, with their networks and drop reasons; poll several times per second',
     response: captureSchema,
     query: {
-      watcher: 'Any text, the same in each call: there is one watcher at a time',
-      network: 'Only this network: its name or id',
+      watcher: 'Any text that identifies the client and is the same in each call. Only one client can capture at a time',
+      network: 'Capture only the network with this name or id',
     },
   }),
 };

@@ -1,4 +1,4 @@
-/** `overlayd capture`: frames as they pass, as text or as a pcapng file. */
+/** The `overlayd capture` command. It polls the daemon for captured frames, and prints them or writes a pcapng file. */
 import { randomUUID } from 'node:crypto';
 import { closeSync, openSync, writeSync } from 'node:fs';
 import { InvalidArgumentError } from 'commander';
@@ -14,7 +14,7 @@ import { PcapngWriter } from './pcapng.ts';
 import type { CapturedFrame } from './schemas.ts';
 import { summaryOf } from './summary.ts';
 
-const PAUSE_MS = 200;
+const POLL_INTERVAL_MS = 200;
 
 interface CaptureFlags {
   readonly socket: string;
@@ -24,17 +24,17 @@ interface CaptureFlags {
 }
 
 export function captureCommand(context: CliContext): Command {
-  return verb('capture', 'show frames as they pass through this host, with network and what became of them', [
+  return verb('capture', 'capture the frames that pass through this host, with their networks and drop reasons', [
     'overlayd capture',
     'overlayd capture --network blue --count 100 -w blue.pcapng',
     'overlayd capture -w - | wireshark -k -i -',
   ])
     .addOption(socketOption())
-    .option('--network <NAME>', 'only this network')
-    .option('-c, --count <N>', 'end after so many frames', wholeNumber)
+    .option('--network <NAME>', 'capture only this network')
+    .option('-c, --count <N>', 'stop after N frames', positiveInteger)
     .option(
       '-w, --write <FILE>',
-      'write them as pcapng, "-" for standard output; the first 240 bytes of each',
+      'write the first 240 bytes of each frame to a pcapng file, or to standard output for "-"',
     )
     .action((options: CaptureFlags) => run(context, options));
 }
@@ -52,7 +52,7 @@ async function run(
           (bytes) => void (file === undefined ? process.stdout.write(bytes) : writeSync(file, bytes)),
         );
   let [taken, lost] = [0, 0];
-  await repeat(PAUSE_MS, async () => {
+  await repeat(POLL_INTERVAL_MS, async () => {
     const captured = await withClient(socket, (client) => client.ask(captureApi.read, { query }));
     const frames = captured.frames.slice(0, count - taken);
     for (const frame of frames) {
@@ -65,17 +65,17 @@ async function run(
   });
   if (file !== undefined) closeSync(file);
   context.err(
-    `${taken} frames${lost > 0 ? `; ${lost} more came too fast, --network leaves less out` : ''}\n`,
+    `${taken} frames captured${lost > 0 ? `; ${lost} were missed because the capture buffer was full. Use --network to capture less.` : ''}\n`,
   );
 }
 
 function lineOf({ timeMs, network, fromPeer, reason, length, bytes }: CapturedFrame): string {
   const time = new Date(timeMs).toISOString().slice(11, 23);
-  const fate = reason === undefined ? '' : `  dropped: ${reason}`;
-  const way = fromPeer ? 'in ' : 'out';
+  const dropNote = reason === undefined ? '' : `  dropped: ${reason}`;
+  const direction = fromPeer ? 'in ' : 'out';
   return (
     printable(
-      `${time} ${network} ${way} ${summaryOf(Buffer.from(bytes, 'base64'))}, ${length} bytes${fate}`,
+      `${time} ${network} ${direction} ${summaryOf(Buffer.from(bytes, 'base64'))}, ${length} bytes${dropNote}`,
     ) + '\n'
   );
 }
@@ -85,13 +85,13 @@ function openFile(path: string): number {
     return openSync(path, 'w');
   } catch (error) {
     throw new OverlaydError('OVL_FILE', `cannot write ${path}: ${reasonOf(error)}`, {
-      hint: 'Give a file in a folder that you may write to.',
+      hint: 'Choose a file in a directory that you can write to.',
       cause: error,
     });
   }
 }
 
-function wholeNumber(text: string): number {
+function positiveInteger(text: string): number {
   if (/^[1-9]\d{0,8}$/.test(text)) return Number(text);
-  throw new InvalidArgumentError('Give a whole number from 1.');
+  throw new InvalidArgumentError('Expected a positive integer.');
 }

@@ -1,4 +1,4 @@
-/** Lets one watcher at a time see frames as they pass through the packet core. */
+/** Serves packet captures from the packet core to one API client at a time. */
 import { route } from '../api/route.ts';
 import type { Route } from '../api/route.ts';
 import { monotonicMs, wallMs } from '../base/clock.ts';
@@ -10,9 +10,9 @@ import type { CapturedFrame } from './schemas.ts';
 
 export interface CaptureOptions {
   readonly dataplane: Pick<Dataplane, 'captures' | 'hostLink'>;
-  /** Those that this host takes part in. */
+  /** Lists the networks that this host is attached to. */
   readonly networks: () => readonly { readonly index: number; readonly name: string }[];
-  /** Throws OverlaydError if there is none. */
+  /** Returns a network's name. Throws OverlaydError if the network does not exist. */
   readonly nameOf: (nameOrId: string) => string;
 }
 
@@ -27,21 +27,21 @@ export class CaptureFeature implements Feature {
         const name = network === undefined ? undefined : nameOf(network);
         const index = networks().find((each) => each.name === name)?.index;
         if (name !== undefined && index === undefined)
-          throw new OverlaydError('OVL_CAPTURE', `this host takes no part in network "${name}"`, {
+          throw new OverlaydError('OVL_CAPTURE', `this host is not attached to network "${name}"`, {
             exitCode: 5,
           });
         const captured = dataplane.captures.read(watcher, index);
         if (captured === undefined)
-          throw new OverlaydError('OVL_CAPTURE_BUSY', 'somebody else captures on this host', {
-            hint: 'End the other "overlayd capture"; three seconds later it is free.',
+          throw new OverlaydError('OVL_CAPTURE_BUSY', 'another capture is already running on this host', {
+            hint: 'Stop the other "overlayd capture", wait three seconds and try again.',
           });
         const names = new Map(networks().map((each) => [each.index, each.name]));
         names.set(dataplane.hostLink.network, HOST);
         const [now, wall] = [Math.floor(monotonicMs()), wallMs()];
         const frames = captured.frames.map(
-          ({ atMs, network: place, isFromPeer, reason, length, bytes }): CapturedFrame => ({
+          ({ atMs, network: networkIndex, isFromPeer, reason, length, bytes }): CapturedFrame => ({
             timeMs: wall - ((now - atMs) | 0),
-            network: names.get(place) ?? `#${place}`,
+            network: names.get(networkIndex) ?? `#${networkIndex}`,
             fromPeer: isFromPeer,
             ...(reason !== undefined && { reason }),
             length,

@@ -1,4 +1,4 @@
-/** Frames as a pcapng file (draft-ietf-opsawg-pcapng): an interface for each network, and in a comment what became of the frame. */
+/** Writes captured frames as pcapng (draft-ietf-opsawg-pcapng). Each network is an interface, and drop reasons are comments. */
 import type { CapturedFrame } from './schemas.ts';
 
 const BLOCK = { section: 0x0a0d0d0a, interface: 1, packet: 6 } as const;
@@ -14,7 +14,7 @@ export class PcapngWriter {
 
   constructor(write: (bytes: Uint8Array) => void) {
     this.#write = write;
-    // Its length is unknown.
+    // A section length of -1 means "unknown".
     this.#block(BLOCK.section, words(BYTE_ORDER, 1, 0xffff_ffff, 0xffff_ffff));
   }
 

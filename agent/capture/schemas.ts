@@ -1,18 +1,18 @@
-/** JSON of captured frames. */
+/** The JSON schemas of the capture API. */
 import { z } from 'zod';
 
 export const capturedFrameSchema = z.object({
   timeMs: z.number().describe('Milliseconds since 1970'),
   network: z.string(),
-  fromPeer: z.boolean().describe('true: from another host, false: from a container or this host'),
-  reason: z.string().optional().describe('Why it was dropped; absent: it went on'),
+  fromPeer: z.boolean().describe('True if the frame came from another host, false if from a container or this host'),
+  reason: z.string().optional().describe('The drop reason. Absent if the frame was not dropped'),
   length: z.int(),
-  bytes: z.string().describe('The first ones, base64'),
+  bytes: z.string().describe('The start of the frame, in base64'),
 });
 
 export const captureSchema = z.object({
   frames: z.array(capturedFrameSchema),
-  lost: z.int().describe('Frames that were not read in time'),
+  lost: z.int().describe('The number of frames that were missed because the client read too slowly'),
 });
 
 export type CapturedFrame = z.infer<typeof capturedFrameSchema>;

@@ -1,4 +1,4 @@
-/** A frame in a few words. */
+/** Formats a one-line summary of a frame, in the style of tcpdump. */
 import { formatHostPort } from '../config/address.ts';
 import { ipText } from '../io/sockaddr.ts';
 
@@ -26,8 +26,8 @@ export function summaryOf(frame: Uint8Array): string {
   if (type === 0x0806 && frame.length >= 42) {
     const [sender, target] = [frame.subarray(28, 32), frame.subarray(38, 42)].map(ipText);
     return view.getUint16(20) === 1
-      ? `ARP who has ${target}, asks ${sender}`
-      : `ARP ${sender} is here, to ${target}`;
+      ? `ARP request for ${target} from ${sender}`
+      : `ARP reply from ${sender} to ${target}`;
   }
   return TYPES[type] ?? `type 0x${type.toString(16).padStart(4, '0')}`;
 }
@@ -41,9 +41,9 @@ function packet(
   body: number,
 ): string {
   const hasPorts = WITH_PORTS.has(protocol) && frame.length >= body + 4;
-  const place = (index: number): string => {
+  const endpoint = (index: number): string => {
     const ip = ipText(frame.subarray(at + index * size, at + (index + 1) * size));
     return hasPorts ? formatHostPort(ip, view.getUint16(body + index * 2)) : ip;
   };
-  return `${PROTOCOLS[protocol] ?? `protocol ${protocol}`} ${place(0)} > ${place(1)}`;
+  return `${PROTOCOLS[protocol] ?? `protocol ${protocol}`} ${endpoint(0)} > ${endpoint(1)}`;
 }

@@ -1,4 +1,4 @@
-/** API route of explanations. */
+/** The API route behind `overlayd explain`. */
 import { defineRoute, named } from '../api/route.ts';
 import { explanationSchema } from './schemas.ts';
 
@@ -8,13 +8,13 @@ export const explainApi = {
   explain: defineRoute({
     method: 'GET',
     path: '/v1/explain',
-    summary: 'What would happen to the first packet of a connection, host by host',
+    summary: 'Trace the first packet of a connection from host to host, without sending it',
     response: explanationSchema,
     query: {
-      from: 'A container: name, alias or address',
-      to: 'A container, a service, or any address',
-      protocol: 'tcp, udp or icmp; default: tcp with a port, else icmp',
-      port: 'Of the destination',
+      from: 'The source container: its name, alias or address',
+      to: 'The destination: a container, a service or any IP address',
+      protocol: 'tcp, udp or icmp. The default is tcp if a port is given, and icmp otherwise',
+      port: 'The destination port',
     },
   }),
 };

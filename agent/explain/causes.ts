@@ -1,4 +1,4 @@
-/** The causes that `explain` reports, each with one statement of the fact and a fix. Pure functions. */
+/** Builds the causes that `overlayd explain` reports. Each has an id, a description for the user and usually a fix. */
 import type { Service } from '../../proto/services/services.ts';
 import { DROP_REASONS } from '../base/drop-reasons.ts';
 import { ipFamily } from '../config/address.ts';
@@ -7,13 +7,13 @@ import { sessionCause } from '../peers/session-causes.ts';
 import type { ExplainNetwork } from './networks.ts';
 import type { Cause } from './schemas.ts';
 
-/** A container or an address, and the network that it belongs to. */
+/** The source or destination of a packet: a container name or an address, and its network. */
 interface Party {
   readonly label: string;
   readonly network: ExplainNetwork;
 }
 
-/** `since` is missing for hosts that do not run overlayd. */
+/** `since` is the time at which the host went down. It is unknown for hosts that do not run overlayd. */
 export function hostDown(host: string, since: string | undefined, container?: string): Cause {
   const subject = container === undefined ? host : `${container} is on ${host}, which`;
   return {
@@ -63,7 +63,7 @@ export function unknownAddress(ip: string, network: ExplainNetwork): Cause {
   };
 }
 
-/** Undefined if the two networks are routed to each other. */
+/** Explains why two networks cannot reach each other. Returns undefined if they are routed to each other. */
 export function differentNetworks(from: Party, to: Party): Cause | undefined {
   const places = `${from.label} is on network "${from.network.name}" and ${to.label} is on "${to.network.name}"`;
   const connect = `Attach ${from.label} to "${to.network.name}"`;
@@ -94,7 +94,7 @@ export function foreignService(from: Party, to: Party): Cause {
   };
 }
 
-export function beyondReadLimit({ name }: ExplainNetwork): Cause {
+export function routingLimitReached({ name }: ExplainNetwork): Cause {
   return {
     cause: 'routing-limit',
     detail: `This host has reached its limit of routed networks, so it does not know the containers of "${name}".`,
@@ -102,7 +102,10 @@ export function beyondReadLimit({ name }: ExplainNetwork): Cause {
   };
 }
 
-/** The network has no gateway that this host runs. `userGateway`: the address of the router that its user should run. */
+/**
+ * The destination is outside the network, and this host is not the network's gateway. `userGateway` is the gateway address at
+ * which the user is expected to run a router.
+ */
 export function noGateway(
   network: ExplainNetwork,
   ip: string,
@@ -164,8 +167,8 @@ export function noBackend({ name, backends }: Service): Cause {
   };
 }
 
-/** Why this host drops a frame from the host `from`. */
-export function refusedArrival(reason: string, from: string): Cause {
+/** Explains why this host drops a frame that it receives from the host `from`. */
+export function droppedOnArrival(reason: string, from: string): Cause {
   const doctor = 'Run "overlayd doctor" on both hosts.';
   const causes: Readonly<Record<string, Cause>> = {
     'not-a-member': {
@@ -196,7 +199,7 @@ export function refusedArrival(reason: string, from: string): Cause {
   return causes[reason] ?? ofDropReason(reason);
 }
 
-/** For the drop reasons that have a single cause. */
+/** Explains a drop reason that has only one possible cause, using the reason's standard description. */
 export function ofDropReason(reason: string): Cause {
   return { cause: reason, detail: DROP_REASONS[reason] ?? reason };
 }

@@ -1,4 +1,4 @@
-/** `overlayd explain`: a line for each host on the packet's way. */
+/** The `overlayd explain` command. It prints one line for each host on the packet's path, followed by the result. */
 import type { Command } from 'commander';
 import { clientVerb, withClient } from '../cli/client-command.ts';
 import type { ClientOptions } from '../cli/client-command.ts';
@@ -16,13 +16,13 @@ interface ExplainFlags extends ClientOptions {
 export function explainCommand(context: CliContext): Command {
   return clientVerb(
     'explain',
-    'tell what would happen to a packet between containers, host by host, and why',
+    'trace a packet from a container host by host, and show why it would be dropped',
     ['overlayd explain web db --port 5432', 'overlayd explain 10.42.0.2 192.0.2.53 --port 53 --udp'],
   )
-    .argument('<FROM>', 'a container: name or address')
-    .argument('<TO>', 'a container, a service, or any address')
-    .option('--port <N>', 'TCP port of the destination; without it: ping')
-    .option('--udp', 'the port is one of UDP')
+    .argument('<FROM>', 'the source container: its name or address')
+    .argument('<TO>', 'the destination: a container, a service or any IP address')
+    .option('--port <N>', 'destination TCP port; without a port, a ping is traced')
+    .option('--udp', 'use UDP instead of TCP')
     .action(async (from: string, to: string, { port, udp, ...options }: ExplainFlags) => {
       const query = {
         from,
@@ -51,19 +51,19 @@ function render({ from, to, arrives, legs }: Explanation): string {
 }
 
 function verdict(arrives: boolean, last: Leg | undefined): string {
-  if (!arrives) return 'It does not arrive.';
-  if (last?.outcome !== 'to-host') return 'It arrives.';
-  return `It leaves the overlay network. The routes and the firewall of ${last.host} decide what happens next.`;
+  if (!arrives) return 'The packet does not arrive.';
+  if (last?.outcome !== 'to-host') return 'The packet arrives.';
+  return `The packet leaves the overlay network. The routes and the firewall of ${last.host} decide what happens next.`;
 }
 
 function describe({ outcome, to, relay, encrypted, network, reason }: Leg): string {
   const via = relay === undefined ? '' : ` via ${relay}`;
   const what: Record<Leg['outcome'], string> = {
-    sent: `sends it to ${to}${via}, ${encrypted === true ? 'encrypted' : 'unencrypted'}`,
-    delivered: `delivers it to ${to}`,
-    'to-host': 'hands it to its own network stack',
-    refused: 'refuses it, and tells the sender',
-    dropped: reason === undefined ? 'cannot deliver it' : 'drops it',
+    sent: `sends the packet to ${to}${via}, ${encrypted === true ? 'encrypted' : 'unencrypted'}`,
+    delivered: `delivers the packet to ${to}`,
+    'to-host': 'passes the packet to its own network stack',
+    refused: 'rejects the packet and notifies the sender',
+    dropped: reason === undefined ? 'cannot deliver the packet' : 'drops the packet',
   };
   const notes = [network && `network ${network}`, reason && `counted as ${reason}`].filter(Boolean);
   return `${what[outcome]}${notes.length === 0 ? '' : ` (${notes.join(', ')})`}`;

@@ -1,58 +1,61 @@
-/** Asks other hosts about their part of a packet's way, and answers them. */
+/** The RPC with which `overlayd explain` asks other hosts what they would do with a packet. It runs over the gossip port. */
 import { decodeExplain, encodeExplain, isExplainMessage } from '../../proto/explain/messages.ts';
 import { TokenBucket } from '../../proto/token-bucket.ts';
 import { monotonicMs } from '../base/clock.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { reasonOf } from '../base/reason.ts';
 import type { MessageListener } from '../gossip/gossip-node.ts';
-import { questionSchema, replySchema } from './schemas.ts';
-import type { Question, Reply } from './schemas.ts';
+import { requestSchema, responseSchema } from './schemas.ts';
+import type { ExplainRequest, ExplainResponse } from './schemas.ts';
 
-/** Packets get lost, and a host that probes a blocked path needs 1.5 s for its answer. */
-const PATIENCE_MS = 1_000;
+/**
+ * A request is sent again after this time. The attempts together allow for lost packets, and for the 1.5 s that a host needs to
+ * probe a blocked path.
+ */
+const RETRY_MS = 1_000;
 const ATTEMPTS = 3;
-/** Each question costs some milliseconds and a packet core. */
-const ANSWERS_PER_SECOND = 2;
-const ANSWERS_AT_ONCE = 10;
-/** A search for a container needs no packet core, so it costs a fraction of an answer. */
+/** Rate limit for incoming requests. Each trace takes a few milliseconds and a temporary instance of the packet core. */
+const REQUESTS_PER_SECOND = 2;
+const REQUEST_BURST = 10;
+/** A request that only locates a container needs no packet core, so it takes only this fraction of a token. */
 const LOCATE_COST = 0.25;
 
-export interface ColleaguesOptions {
+export interface ExplainRpcOptions {
   readonly send: (to: string, bytes: Uint8Array) => void;
-  /** Throws OverlaydError. */
-  readonly answer: (question: Question) => Reply | Promise<Reply>;
+  /** Handles a request from another host. An OverlaydError that it throws is sent back as the response. */
+  readonly answer: (request: ExplainRequest) => ExplainResponse | Promise<ExplainResponse>;
 }
 
-export class Colleagues implements MessageListener {
+export class ExplainRpc implements MessageListener {
   readonly isTheirs = isExplainMessage;
-  readonly #options: ColleaguesOptions;
+  readonly #options: ExplainRpcOptions;
   readonly #waiting = new Map<number, { readonly host: string; readonly resolve: (text: string) => void }>();
-  readonly #bucket = new TokenBucket(ANSWERS_PER_SECOND, ANSWERS_AT_ONCE);
+  readonly #bucket = new TokenBucket(REQUESTS_PER_SECOND, REQUEST_BURST);
   #id = 0;
 
-  constructor(options: ColleaguesOptions) {
+  constructor(options: ExplainRpcOptions) {
     this.#options = options;
   }
 
-  /** Returns undefined if the host does not answer. Throws OverlaydError if it reports an error. */
+  /** Sends a request to a host. Returns undefined if the host does not respond. Throws OverlaydError if it reports an error. */
   async ask(
     host: string,
-    question: Question,
-  ): Promise<Exclude<Reply, { readonly error: string }> | undefined> {
-    const text = await this.#answerOf(host, JSON.stringify(question));
+    request: ExplainRequest,
+  ): Promise<Exclude<ExplainResponse, { readonly error: string }> | undefined> {
+    const text = await this.#exchange(host, JSON.stringify(request));
     if (text === undefined) return undefined;
-    const reply = replySchema.safeParse(JSON.parse(text));
+    const reply = responseSchema.safeParse(JSON.parse(text));
     if (!reply.success)
-      throw new OverlaydError('OVL_EXPLAIN', `the answer of ${host} has an unknown format`, {
+      throw new OverlaydError('OVL_EXPLAIN', `the response from ${host} has an unknown format`, {
         hint: 'Run the same version of overlayd on both hosts.',
       });
     if ('error' in reply.data) throw new OverlaydError('OVL_EXPLAIN', `${host}: ${reply.data.error}`);
     return reply.data;
   }
 
-  async #answerOf(host: string, text: string): Promise<string | undefined> {
+  async #exchange(host: string, text: string): Promise<string | undefined> {
     const id = (this.#id = (this.#id + 1) >>> 0);
-    const bytes = encodeExplain({ kind: 'question', id, text });
+    const bytes = encodeExplain({ kind: 'request', id, text });
     let timer: NodeJS.Timeout | undefined;
     try {
       return await new Promise<string | undefined>((resolve) => {
@@ -60,7 +63,7 @@ export class Colleagues implements MessageListener {
         const attempt = (): void => {
           if (left-- === 0) return resolve(undefined);
           this.#options.send(host, bytes);
-          timer = setTimeout(attempt, PATIENCE_MS);
+          timer = setTimeout(attempt, RETRY_MS);
         };
         this.#waiting.set(id, { host, resolve });
         attempt();
@@ -75,32 +78,32 @@ export class Colleagues implements MessageListener {
     try {
       const { kind, id, text } = decodeExplain(bytes);
       const waiting = this.#waiting.get(id);
-      if (kind === 'answer') {
+      if (kind === 'response') {
         if (waiting?.host === from) waiting.resolve(text);
         return;
       }
-      const question = questionSchema.parse(JSON.parse(text));
-      if (this.#bucket.take(monotonicMs(), 'locate' in question ? LOCATE_COST : 1))
-        void this.#reply(from, id, question);
+      const request = requestSchema.parse(JSON.parse(text));
+      if (this.#bucket.take(monotonicMs(), 'locate' in request ? LOCATE_COST : 1))
+        void this.#respond(from, id, request);
     } catch {
-      // Malformed: nobody waits for an answer to that.
+      // Malformed messages are ignored.
     }
   }
 
-  /** Never rejects. */
-  async #reply(to: string, id: number, question: Question): Promise<void> {
-    let reply: Reply;
+  /** Handles a request and sends the response. The returned promise never rejects. */
+  async #respond(to: string, id: number, request: ExplainRequest): Promise<void> {
+    let reply: ExplainResponse;
     try {
-      reply = await this.#options.answer(question);
+      reply = await this.#options.answer(request);
     } catch (error) {
       reply = {
         error: error instanceof OverlaydError ? error.message : `internal error: ${reasonOf(error)}`,
       };
     }
     try {
-      this.#options.send(to, encodeExplain({ kind: 'answer', id, text: JSON.stringify(reply) }));
+      this.#options.send(to, encodeExplain({ kind: 'response', id, text: JSON.stringify(reply) }));
     } catch {
-      // The reply does not fit a packet. The other host reports that it got none.
+      // The response does not fit in one packet. The requesting host will report a timeout.
     }
   }
 }

@@ -1,4 +1,4 @@
-/** Finds containers and services by name or address, in what this host knows. */
+/** Finds containers and services by name or address in this host's view of the cluster. */
 import { toHex } from '../../proto/bytes.ts';
 import { endpointAddresses } from '../../proto/names/endpoint-addresses.ts';
 import { NetworkServices } from '../../proto/services/services.ts';
@@ -20,7 +20,7 @@ export interface DirectoryOptions {
   readonly view: Pick<ForwardingView, 'endpoints' | 'winners' | 'named'>;
   readonly state: Pick<State, 'hiddenRecords'>;
   readonly local: Pick<LocalNetworks, 'endpoints' | 'guarded'>;
-  /** The Docker containers of this host. */
+  /** Lists the Docker containers on this host. */
   readonly containers: () => readonly NamedContainer[];
   readonly networks: () => readonly ExplainNetwork[];
 }
@@ -31,9 +31,9 @@ export interface Endpoint {
   readonly host: string;
   readonly mac: number;
   readonly ips: readonly string[];
-  /** Empty if the name is not known. */
+  /** The container's name, or an empty string if it is unknown. */
   readonly name: string;
-  /** Only set for expired records. The view resolves the aliases of the others. */
+  /** Set only for endpoints from expired records. The forwarding view resolves the aliases of all other endpoints. */
   readonly aliases?: readonly string[];
   /** The container runs on this host, but overlayd has lost its interface. */
   readonly isLost: boolean;
@@ -43,13 +43,13 @@ export function labelOf({ name, ips }: Pick<Endpoint, 'name' | 'ips'>): string {
   return name || ips[0] || 'a container';
 }
 
-/** A snapshot for one request. */
+/** A snapshot of the known endpoints, taken for one request. */
 export class Directory {
   readonly networks: readonly ExplainNetwork[];
   readonly #options: DirectoryOptions;
-  /** The ports of containers that have a TAP of their own, by endpoint id. */
+  /** The switch port of each local container that has its own TAP, by endpoint id. */
   readonly #ports = new Map<string, { readonly port: number; readonly mac: number; readonly vni: number }>();
-  /** Without the endpoints of hosts whose records have expired. */
+  /** All known endpoints, except those of hosts whose records have expired. */
   readonly #endpoints: readonly Endpoint[];
 
   constructor(options: DirectoryOptions) {
@@ -79,14 +79,14 @@ export class Directory {
     ];
   }
 
-  /** The interfaces of a container. A name may be in use on several hosts; then this host's container is preferred. */
+  /** Returns the interfaces of a container. If the name is used on several hosts, the container on this host is preferred. */
   find(nameOrIp: string): readonly Endpoint[] {
     const found = this.#endpoints.filter(matching(nameOrIp));
     const own = found.filter(({ host }) => host === this.#options.self);
     return own.length > 0 ? own : found;
   }
 
-  /** A container in the last records of a host that has been down for a while, or is revoked. */
+  /** Finds a container in the expired records of a host that has been down for a while or is revoked. */
   findExpired(nameOrIp: string): Endpoint | undefined {
     const expired = this.#knownNetworks().flatMap((network) => this.#expiredOn(network));
     return (
@@ -99,7 +99,7 @@ export class Directory {
     return this.#endpoints.find((endpoint) => endpoint.network.vni === vni && endpoint.mac === mac);
   }
 
-  /** The port of the data path behind which a container of this host is. */
+  /** Returns the switch port that a local container is attached to. */
   portOf({ network, mac }: Endpoint): number | undefined {
     const { dataplane } = this.#options;
     const own = [...this.#ports.values()].find((each) => each.vni === network.vni && each.mac === mac);
@@ -109,7 +109,7 @@ export class Directory {
     return own?.port ?? learnt() ?? [...dataplane.taps].find(([, { name }]) => name === network.tap)?.[0];
   }
 
-  /** The addresses that a name or alias has on a network. */
+  /** Resolves a container name, service name or alias on a network. */
   addressesOf(name: string, network: ExplainNetwork): readonly string[] {
     if (network.index === undefined) return [];
     const wanted = name.toLowerCase();
@@ -160,7 +160,7 @@ export class Directory {
           isLost: false,
         });
       } catch {
-        // The forwarding view counted the malformed record while it was visible.
+        // Skip a malformed record. The forwarding view already counted it before it expired.
       }
     }
     return endpoints;

@@ -9,23 +9,23 @@ import type { Gossip } from '../gossip/gossip.ts';
 import { otherMembers } from '../gossip/members.ts';
 import { explainApi } from './api.ts';
 import { hostSilent, interfaceLost } from './causes.ts';
-import { Colleagues } from './colleagues.ts';
+import { ExplainRpc } from './colleagues.ts';
 import { Directory, labelOf } from './directory.ts';
 import type { Endpoint } from './directory.ts';
-import { Legs } from './legs.ts';
-import type { LegsOptions } from './legs.ts';
+import { HopTracer } from './legs.ts';
+import type { HopTracerOptions } from './legs.ts';
 import { Paths } from './paths.ts';
 import type { PathsOptions } from './paths.ts';
 import { TEXT_MAX, connectionSchema } from './schemas.ts';
-import type { Answer, Connection, Explanation, Leg, Location, Question, Reply } from './schemas.ts';
+import type { HopResult, Connection, Explanation, Leg, Location, ExplainRequest, ExplainResponse } from './schemas.ts';
 import { notFound } from './target.ts';
 
-/** A longer path would be a loop. */
+/** The maximum number of hosts on a path. A longer path would be a forwarding loop. */
 const LEGS_MAX = 4;
-/** Hosts that are asked for a container at the same time. */
-const ASKED_AT_ONCE = 128;
+/** The number of hosts that are queried in parallel when searching for a container. */
+const PARALLEL_REQUESTS = 128;
 
-export type ExplainOptions = LegsOptions &
+export type ExplainOptions = HopTracerOptions &
   PathsOptions & {
     readonly gossip: Pick<Gossip, 'send' | 'onMessages'>;
     readonly swim: Pick<SwimNode, 'self'>;
@@ -35,19 +35,19 @@ export class ExplainFeature implements Feature {
   readonly routes: readonly Route[];
   readonly #options: ExplainOptions;
   readonly #paths: Paths;
-  readonly #legs: Legs;
-  readonly #colleagues: Colleagues;
+  readonly #tracer: HopTracer;
+  readonly #rpc: ExplainRpc;
 
   constructor(options: ExplainOptions) {
     const { gossip } = options;
     this.#options = options;
     this.#paths = new Paths(options);
-    this.#legs = new Legs(options, this.#paths);
-    this.#colleagues = new Colleagues({
+    this.#tracer = new HopTracer(options, this.#paths);
+    this.#rpc = new ExplainRpc({
       send: (to, bytes) => gossip.send(to, bytes),
-      answer: (question) => this.#answer(question),
+      answer: (request) => this.#handleRequest(request),
     });
-    gossip.onMessages(this.#colleagues);
+    gossip.onMessages(this.#rpc);
     this.routes = [route(explainApi.explain, ({ query }) => this.#explain(connectionOf(query)))];
   }
 
@@ -65,11 +65,14 @@ export class ExplainFeature implements Feature {
     return { from: first.from ?? sender.ip, to: first.to ?? connection.to, arrives, legs };
   }
 
-  /** The sender's host knows only the containers of its own networks. If it does not know the destination, the cluster is searched. */
-  async #firstLeg(host: string, connection: Connection): Promise<Answer> {
+  /**
+   * Traces the packet on the sender's host. That host knows only the containers of its own networks, so the cluster is searched
+   * if it does not know the destination.
+   */
+  async #firstLeg(host: string, connection: Connection): Promise<HopResult> {
     const { to } = connection;
     const answer = await this.#ask(host, { connection }).catch((error: unknown) => {
-      // Errors of other hosts arrive as text. All versions use these words.
+      // Errors from other hosts arrive as plain text. Every released version uses this wording, so it must not change.
       if (error instanceof OverlaydError && error.message.includes('there is no container or service'))
         return undefined;
       throw error;
@@ -80,7 +83,7 @@ export class ExplainFeature implements Feature {
       if (answer === undefined) throw this.#notFound('container or service', to);
       return {
         ...answer,
-        leg: { ...answer.leg, detail: [answer.leg.detail, ...this.#downRemark()].join(' ') },
+        leg: { ...answer.leg, detail: [answer.leg.detail, ...this.#downHostsNote()].join(' ') },
       };
     }
     const again =
@@ -89,14 +92,14 @@ export class ExplainFeature implements Feature {
     return { ...again, ...unreachable };
   }
 
-  /** The result if the container's host is down or its interface is lost. */
-  #unreachable({ name, ip, network, host, isLost }: Location): Answer | undefined {
+  /** Returns the failure to report if the container's host is down or its interface is lost. */
+  #unreachable({ name, ip, network, host, isLost }: Location): HopResult | undefined {
     const label = labelOf({ name, ips: [ip] });
     const cause = isLost ? interfaceLost(label, network, name) : this.#paths.down(host, label);
     return cause && { leg: { host, network, outcome: 'dropped', ...cause } };
   }
 
-  /** Looks on this host, then on the other hosts, then in the last records of hosts that are down. */
+  /** Searches for a container on this host, then on the other hosts, and then in the expired records of hosts that are down. */
   async #locate(nameOrIp: string, isDestination: boolean): Promise<Location | undefined> {
     const directory = new Directory(this.#options);
     const own = this.#locateHere(directory, nameOrIp, isDestination);
@@ -104,9 +107,9 @@ export class ExplainFeature implements Feature {
     const hosts = otherMembers(this.#options.swim).filter(
       ({ state, meta }) => state === 'alive' && isOverlaydMeta(meta),
     );
-    for (let at = 0; at < hosts.length; at += ASKED_AT_ONCE) {
-      const asked = hosts.slice(at, at + ASKED_AT_ONCE).map(async ({ name }) => {
-        const reply = await this.#colleagues.ask(name, { locate: nameOrIp, isDestination });
+    for (let at = 0; at < hosts.length; at += PARALLEL_REQUESTS) {
+      const asked = hosts.slice(at, at + PARALLEL_REQUESTS).map(async ({ name }) => {
+        const reply = await this.#rpc.ask(name, { locate: nameOrIp, isDestination });
         if (reply === undefined || !('location' in reply) || reply.location === null)
           throw new Error('not found');
         return reply.location;
@@ -118,7 +121,7 @@ export class ExplainFeature implements Feature {
     return expired && this.#paths.down(expired.host) && locationOf(expired);
   }
 
-  /** Only a destination can be a service or an alias. */
+  /** Searches this host's view. Service names and aliases are accepted only for a destination. */
   #locateHere(directory: Directory, nameOrIp: string, isDestination: boolean): Location | undefined {
     const found = directory.find(nameOrIp);
     const endpoint = found.find(({ isLost }) => !isLost) ?? found[0];
@@ -133,10 +136,10 @@ export class ExplainFeature implements Feature {
 
   #notFound(what: string, name: string): OverlaydError {
     const { code, message, hint = '', exitCode } = notFound(what, name);
-    return new OverlaydError(code, message, { hint: [...this.#downRemark(), hint].join(' '), exitCode });
+    return new OverlaydError(code, message, { hint: [...this.#downHostsNote(), hint].join(' '), exitCode });
   }
 
-  #downRemark(): string[] {
+  #downHostsNote(): string[] {
     const [first, ...others] = this.#options.downHosts.list();
     if (first === undefined) return [];
     const hosts =
@@ -144,32 +147,32 @@ export class ExplainFeature implements Feature {
     return [`${hosts} down and could not be searched.`];
   }
 
-  /** Throws OverlaydError if the host is up but cannot answer. */
-  async #ask(host: string, question: Exclude<Question, { readonly locate: string }>): Promise<Answer> {
+  /** Asks a host, which may be this one, to trace its hop. Throws OverlaydError if the host is up but does not respond. */
+  async #ask(host: string, request: Exclude<ExplainRequest, { readonly locate: string }>): Promise<HopResult> {
     const reply = await (host === this.#options.self
-      ? this.#answer(question)
-      : this.#colleagues.ask(host, question));
+      ? this.#handleRequest(request)
+      : this.#rpc.ask(host, request));
     if (reply !== undefined && 'leg' in reply) return reply;
     const isMember = this.#options.swim.member(host) !== undefined;
     if (isMember && !(await this.#paths.answersGossip(host)))
       return { leg: { host, outcome: 'dropped', ...(this.#paths.down(host) ?? hostSilent(host)) } };
     const why = isMember
-      ? 'it answers gossip, but not requests of this command'
+      ? 'it responds to gossip, but not to explain requests'
       : 'it is not a member of the cluster';
     throw new OverlaydError('OVL_EXPLAIN_SILENT', `the packet cannot be followed on ${host}: ${why}`, {
       ...(isMember && { hint: `Upgrade overlayd on ${host} to the version of this host.` }),
     });
   }
 
-  async #answer(question: Question): Promise<Exclude<Reply, { readonly error: string }>> {
-    if ('locate' in question) {
+  async #handleRequest(request: ExplainRequest): Promise<Exclude<ExplainResponse, { readonly error: string }>> {
+    if ('locate' in request) {
       const directory = new Directory(this.#options);
-      return { location: this.#locateHere(directory, question.locate, question.isDestination) ?? null };
+      return { location: this.#locateHere(directory, request.locate, request.isDestination) ?? null };
     }
     const answer =
-      'connection' in question
-        ? await this.#legs.first(question.connection)
-        : this.#legs.next(question.arrival);
+      'connection' in request
+        ? await this.#tracer.fromContainer(request.connection)
+        : this.#tracer.fromPeer(request.arrival);
     return { ...answer, leg: shortened(answer.leg) };
   }
 }
@@ -178,7 +181,7 @@ function locationOf({ name, ips, network, host, isLost }: Endpoint): Location {
   return { name, ip: ips[0] ?? '', network: network.name, host, isLost };
 }
 
-/** Other hosts refuse longer texts. */
+/** Truncates the texts of a result to TEXT_MAX, because other hosts reject longer ones. */
 function shortened(leg: Leg): Leg {
   const cut = (text: string): string => (text.length > TEXT_MAX ? `${text.slice(0, TEXT_MAX - 3)}...` : text);
   const { detail, fix } = leg;

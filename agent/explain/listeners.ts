@@ -15,13 +15,16 @@ export interface Destination {
   readonly port: number;
 }
 
-/** A remark if no socket would accept the packet. Undefined if one would, or if the tables of process `pid` cannot be read. */
+/**
+ * Returns a remark for the user if no socket would accept the packet. Returns undefined if a socket would, or if the socket
+ * tables of process `pid` cannot be read.
+ */
 export function listenerRemark(
   pid: number,
   { name, ip, protocol, port }: Destination,
 ): Pick<Leg, 'detail' | 'fix'> | undefined {
   const read = (file: string): string | undefined => readIfPossible(`/proc/${pid}/net/${file}`);
-  // In another PID namespace than Docker's, the number belongs to some other process.
+  // If overlayd runs in another PID namespace than Docker, `pid` is an unrelated process. So check that it has the address.
   const addresses = read(ipFamily(ip) === 4 ? 'fib_trie' : 'if_inet6');
   const entry = ipFamily(ip) === 4 ? `-- ${ip}\n` : Buffer.from(ipToBytes(ip) ?? []).toString('hex');
   const table = read(protocol);

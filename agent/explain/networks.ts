@@ -1,4 +1,4 @@
-/** The networks of the cluster, with what `explain` needs to know about each of them on this host. */
+/** Collects what `overlayd explain` needs to know about each network of the cluster. */
 import { servicePrefix } from '../../proto/services/address.ts';
 import { cidrContains, ipFamily } from '../config/address.ts';
 import type { GatewayNetwork } from '../gateway/plan.ts';
@@ -7,7 +7,7 @@ import type { JoinedNetworks } from '../networks/joined.ts';
 
 export interface ExplainNetwork {
   readonly id: string;
-  /** The index in the data path; undefined if this host has no records of the network's containers. */
+  /** The network's index in the packet core. Undefined if this host does not receive the network's endpoint records. */
   readonly index: number | undefined;
   readonly name: string;
   readonly vni: number;
@@ -17,13 +17,13 @@ export interface ExplainNetwork {
   /** The TAP that macvlan containers share. */
   readonly tap: string | undefined;
   readonly subnets: readonly string[];
-  /** Gateway addresses that this host answers for. */
+  /** The gateway addresses for which this host is the router. */
   readonly hostGateways: readonly string[];
-  /** Gateway addresses of the definition. The user runs those that are not host gateways. */
+  /** The gateway addresses in the network's definition. Those that are not in `hostGateways` belong to the user's own router. */
   readonly gateways: readonly string[];
 }
 
-/** The networks that this host is attached to come first. */
+/** Lists all networks, starting with those that this host is attached to. */
 export function explainNetworks(
   networks: Pick<JoinedNetworks, 'list' | 'passive'>,
   definitions: Pick<NetworkDefinitions, 'find' | 'list' | 'isRouted'>,
@@ -78,7 +78,7 @@ export function isVirtualIp(ip: string): boolean {
   );
 }
 
-/** The address that is of the same family as `other`. */
+/** Returns the first address that has the same IP version as `other`. */
 export function ofFamily(addresses: readonly string[], other: string): string | undefined {
   return addresses.find((ip) => ipFamily(ip) === ipFamily(other));
 }

@@ -1,4 +1,4 @@
-/** Checks the underlay path from this host to another one, which the tables of the packet core know nothing about. */
+/** Checks the underlay path to another host. The packet core cannot tell whether that host is down or its port is blocked. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { SwimNode } from '../../proto/swim/interface.ts';
 import type { ForwardingView } from '../../proto/view/forwarding.ts';
@@ -8,7 +8,7 @@ import type { PeerLinks } from '../peers/links.ts';
 import { hostDown, portBlocked } from './causes.ts';
 import type { Cause } from './schemas.ts';
 
-/** Several probes, so that a lost one is no verdict. Together they take less time than another host waits for our answer. */
+/** Several probes are sent, so that one lost packet does not matter. Together they are shorter than the RPC timeout. */
 const PROBES = 5;
 const PROBE_EVERY_MS = 300;
 
@@ -29,7 +29,7 @@ export class Paths {
     this.#options = options;
   }
 
-  /** The cause if the host is down. `container` is the one that the user asked about. */
+  /** Returns a cause if the host is down. `container` names the container that the user asked about. */
   down(host: string, container?: string): Cause | undefined {
     const { swim, downHosts } = this.#options;
     const since = downHosts.list().find(({ name }) => name === host)?.since;
@@ -38,12 +38,12 @@ export class Paths {
       : undefined;
   }
 
-  /** The cause if the host answers gossip, but datagrams do not pass between the two data ports. */
+  /** Returns a cause if the host responds to gossip, but UDP between the two hosts' data ports is blocked. */
   async blocked(host: string): Promise<Cause | undefined> {
     const { self, dataPort, gossip, links, view } = this.#options;
     const port = view.vtep(host)?.port;
     if (port === undefined || links.relays.relayOf(host) !== undefined) return undefined;
-    // The regular checks may be minutes old in a large cluster, so the path is probed again.
+    // In a large cluster the periodic checks may be minutes old, so probe the path again.
     const answers = new Set<'data' | 'aside' | 'gossip'>();
     let onOpen = (): void => undefined;
     const opened = new Promise<void>((resolve) => (onOpen = resolve));

@@ -1,16 +1,16 @@
-/** The Ethernet frame that opens a connection: a TCP SYN, a UDP datagram or an ICMP echo request. */
+/** Builds the test frame for `overlayd explain`: a TCP SYN, a UDP datagram or an ICMP echo request. */
 import { ipFamily } from '../config/address.ts';
 import { writeMac } from '../io/mac.ts';
 import { ipBytes } from '../io/sockaddr.ts';
 
 export interface ProbePacket {
-  /** 48 bits. */
+  /** The source MAC as a 48-bit number. */
   readonly fromMac: number;
   readonly toMac: number;
   readonly from: string;
   readonly to: string;
   readonly protocol: 'tcp' | 'udp' | 'icmp';
-  /** Of the destination; none with icmp. */
+  /** The destination port. It is ignored for ICMP. */
   readonly port: number;
 }
 
@@ -44,7 +44,7 @@ export function probeFrame(packet: ProbePacket): Uint8Array {
   return Buffer.concat([ethernetHeader(packet, isIpv4 ? 0x0800 : 0x86dd), ip, body.bytes]);
 }
 
-/** Reads the destination of a frame from `probeFrame`, which the packet core may have translated to a backend. */
+/** Reads the destination address and port of a test frame. The packet core may have translated them to a backend's. */
 export function destinationOf(frame: Uint8Array): {
   readonly address: Uint8Array;
   readonly transport?: { readonly protocol: 'tcp' | 'udp'; readonly port: number };
@@ -83,7 +83,7 @@ function ipv4Header(
   return header;
 }
 
-/** With room for its checksum. */
+/** Builds the transport header with a zero checksum, and returns the offset of the checksum field. */
 function bodyOf({ protocol, port }: ProbePacket, isIpv4: boolean): { bytes: Buffer; checksum: number } {
   const { bytes: size, checksum } = { tcp: TCP, udp: UDP, icmp: ICMP }[protocol];
   const bytes = Buffer.alloc(size);
@@ -101,7 +101,7 @@ function bodyOf({ protocol, port }: ProbePacket, isIpv4: boolean): { bytes: Buff
   return { bytes, checksum };
 }
 
-/** RFC 1071. */
+/** The Internet checksum (RFC 1071). */
 function checksumOf(bytes: Uint8Array): number {
   let sum = 0;
   for (let at = 0; at < bytes.length; at += 2) sum += (bytes[at] ?? 0) * 256 + (bytes[at + 1] ?? 0);

@@ -1,47 +1,50 @@
-/** What `overlayd explain` asks and gets; also what hosts ask each other (proto/explain/messages.ts). */
+/**
+ * The JSON schemas of the explain API, and of the requests and responses between hosts (proto/explain/messages.ts). Field names
+ * are part of the wire format.
+ */
 import { z } from 'zod';
 
 export const TEXT_MAX = 255;
 const text = z.string().max(TEXT_MAX);
 
 export const connectionSchema = z.object({
-  from: text.describe('A container: name, alias or address'),
-  to: text.describe('A container, a service, or any address'),
+  from: text.describe('The source container: its name, alias or address'),
+  to: text.describe('The destination: a container, a service or any IP address'),
   toName: text.optional().describe('The name that the user gave, if `to` is its address'),
   protocol: z.enum(['tcp', 'udp', 'icmp']),
-  port: z.int().min(0).max(65_535).describe('Of the destination; 0 with icmp'),
+  port: z.int().min(0).max(65_535).describe('The destination port, or 0 for icmp'),
 });
 
-/** One host's part of the way. */
+/** One hop of the path: what one host does with the packet. */
 export const legSchema = z.object({
   host: text,
   network: text.optional(),
   outcome: z
     .enum(['sent', 'delivered', 'to-host', 'refused', 'dropped'])
     .describe(
-      'sent: to another host; to-host: to the host itself, which may send it on; refused: the sender is told',
+      'sent: forwarded to another host; to-host: passed to the network stack of the host; refused: dropped with an error to the sender',
     ),
-  to: text.optional().describe('The next host, or the container'),
-  relay: text.optional().describe('The host in between that passes it on'),
+  to: text.optional().describe('The next host, or the container that receives the packet'),
+  relay: text.optional().describe('The host that relays the packet, if the path is not direct'),
   encrypted: z.boolean().optional(),
-  reason: text.optional().describe('Why it is dropped, as in `overlayd status`'),
+  reason: text.optional().describe('The drop reason, as shown by `overlayd status`'),
   cause: text
     .optional()
     .describe(
-      'Why it does not arrive: host-down, data-port-blocked, different-networks, interface-lost, and others',
+      'Why the packet does not arrive: host-down, data-port-blocked, different-networks, interface-lost, and others',
     ),
-  detail: text.optional().describe('The cause in words, or a remark about a packet that arrives'),
-  fix: text.optional().describe('What to do about it'),
+  detail: text.optional().describe('A description of the cause, or a remark about a packet that arrives'),
+  fix: text.optional().describe('How to fix the problem'),
 });
 
 export const explanationSchema = z.object({
-  from: text.describe('Address of the sender'),
-  to: text.describe('Address that it sends to'),
+  from: text.describe('The source address'),
+  to: text.describe('The destination address'),
   arrives: z.boolean(),
   legs: z.array(legSchema),
 });
 
-/** A frame on its way to another host. */
+/** A frame that one host would send to the next host. `frame` is in hexadecimal. */
 export const arrivalSchema = z.object({
   from: text,
   vni: z.int().min(0).max(0xff_ffff),
@@ -52,26 +55,26 @@ export const arrivalSchema = z.object({
     .regex(/^([0-9a-f]{2})+$/),
 });
 
-/** Where a container or service is. */
+/** The host and network on which a container or service was found. */
 const locationSchema = z.object({ name: text, ip: text, network: text, host: text, isLost: z.boolean() });
 
-const answerSchema = z.object({
+const hopResultSchema = z.object({
   leg: legSchema,
   from: text.optional(),
   to: text.optional(),
   next: arrivalSchema.optional(),
 });
 
-/** What hosts ask each other. Earlier versions do not answer `locate`. */
-export const questionSchema = z.union([
+/** The requests between hosts. Earlier versions ignore `locate`. */
+export const requestSchema = z.union([
   z.object({ connection: connectionSchema }),
   z.object({ arrival: arrivalSchema }),
   z.object({ locate: text, isDestination: z.boolean() }),
 ]);
 
-export const replySchema = z.union([
+export const responseSchema = z.union([
   z.object({ error: z.string() }),
-  answerSchema,
+  hopResultSchema,
   z.object({ location: locationSchema.nullable() }),
 ]);
 
@@ -79,8 +82,8 @@ export type Connection = z.infer<typeof connectionSchema>;
 export type Leg = z.infer<typeof legSchema>;
 export type Cause = Pick<Leg, 'fix'> & { readonly cause: string; readonly detail: string };
 export type Location = z.infer<typeof locationSchema>;
-export type Answer = z.infer<typeof answerSchema>;
+export type HopResult = z.infer<typeof hopResultSchema>;
 export type Explanation = z.infer<typeof explanationSchema>;
 export type Arrival = z.infer<typeof arrivalSchema>;
-export type Question = z.infer<typeof questionSchema>;
-export type Reply = z.infer<typeof replySchema>;
+export type ExplainRequest = z.infer<typeof requestSchema>;
+export type ExplainResponse = z.infer<typeof responseSchema>;

@@ -1,4 +1,4 @@
-/** Works out where a container sends the first packet of a connection, and what would stop the packet at its gateway. */
+/** Resolves the destination of `overlayd explain`, and explains why the gateway would not route a packet to it. */
 import { cidrContains, canonicalIp, ipFamily } from '../config/address.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { localRoutes } from '../networks/local-routes.ts';
@@ -9,7 +9,7 @@ import { hasAddress, hasVirtualIp, ofFamily } from './networks.ts';
 import type { ExplainNetwork } from './networks.ts';
 import type { Cause } from './schemas.ts';
 
-/** Addresses to which the packet core never routes (core-wasm/stages/packet.ts). */
+/** The address ranges to which the packet core never routes. */
 const NOT_UNICAST = ['0.0.0.0/8', '127.0.0.0/8', '224.0.0.0/3', '::/64', 'ff00::/8'];
 
 export interface Target {
@@ -22,13 +22,16 @@ export interface Target {
   readonly network: ExplainNetwork | undefined;
 }
 
-/** `senders`: the interfaces of one container. Throws OverlaydError if `to` is an unknown name. */
+/**
+ * Resolves the destination and selects the sending interface from `senders`, which are the interfaces of one container. Throws
+ * OverlaydError if `to` is an unknown name.
+ */
 export function targetOf(directory: Directory, senders: readonly Endpoint[], to: string, label = to): Target {
   const ip = canonicalIp(to) ?? resolve(directory, senders, to);
   const owns = (network: ExplainNetwork): boolean => hasAddress(network, ip) || hasVirtualIp(network, ip);
   const near = senders.find(({ network }) => owns(network));
   if (near !== undefined) return { sender: near, ip, label, network: near.network };
-  // The default route of a container leads through a network that has a gateway.
+  // A container's default route points to a network that has a gateway.
   const sender =
     senders.find(({ network }) => ofFamily(network.hostGateways, ip) !== undefined) ?? senders[0]!;
   const owners = directory.networks.filter(owns);
@@ -40,7 +43,7 @@ export function targetOf(directory: Directory, senders: readonly Endpoint[], to:
   };
 }
 
-/** Looks on the container's own networks first, and prefers an address family that the container has. */
+/** Resolves a name, starting with the sender's own networks. An address of an IP version that the sender has is preferred. */
 function resolve(directory: Directory, senders: readonly Endpoint[], name: string): string {
   const own = senders.flatMap(({ ips }) => ips);
   for (const network of [...senders.map((sender) => sender.network), ...directory.networks]) {
@@ -58,8 +61,8 @@ export function notFound(what: string, name: string): OverlaydError {
   });
 }
 
-/** The cause if the target is on another overlay network to which the sender's network is not routed. */
-export function separation({ sender, ip, label, network }: Target): Cause | undefined {
+/** Returns a cause if the target is on another overlay network that the sender's network is not routed to. */
+export function whyIsolated({ sender, ip, label, network }: Target): Cause | undefined {
   if (network === undefined || network === sender.network) return undefined;
   const [from, to] = [
     { label: labelOf(sender), network: sender.network },
@@ -68,22 +71,22 @@ export function separation({ sender, ip, label, network }: Target): Cause | unde
   return hasVirtualIp(network, ip) ? causes.foreignService(from, to) : causes.differentNetworks(from, to);
 }
 
-/** Why this host's gateway has no route to the target. */
+/** Explains why this host's gateway has no route to the target. */
 export function whyNotRouted(target: Target): Cause {
   const { sender, ip, network } = target;
   if (sender.network.hostGateways.includes(ip)) return causes.gatewayHasNoPorts(ip);
   if (network !== undefined)
     return (
-      separation(target) ??
-      (network.index === undefined ? causes.beyondReadLimit(network) : causes.unknownAddress(ip, network))
+      whyIsolated(target) ??
+      (network.index === undefined ? causes.routingLimitReached(network) : causes.unknownAddress(ip, network))
     );
   const isUnicast = !NOT_UNICAST.some((range) => cidrContains(range, ip));
   return isUnicast ? causes.noOutboundAccess(sender.network, ip) : causes.notUnicast(ip);
 }
 
 /**
- * The cause if a packet that goes to the host's network stack is meant for another overlay network, and so gets lost. That is not
- * so if the host has a route of its own to the address.
+ * Returns a cause if a packet for another overlay network is passed to the host's network stack, where it would be lost.
+ * Returns undefined if the host has its own route to the address.
  */
 export function whyHostCannotDeliver(target: Target): Cause | undefined {
   if (target.sender.network.hostGateways.includes(target.ip)) return undefined;
@@ -92,7 +95,7 @@ export function whyHostCannotDeliver(target: Target): Cause | undefined {
   return whyNotRouted(target);
 }
 
-/** Throws OverlaydError if the sender has no address of the target's family. */
+/** Returns the packet's source address. Throws OverlaydError if the sender has no address of the target's IP version. */
 export function sourceOf({ sender, ip }: Target): string {
   const source = ofFamily(sender.ips, ip);
   if (source !== undefined) return source;

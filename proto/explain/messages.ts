@@ -1,21 +1,21 @@
 /**
- * What a host asks another about a packet, and the answer: messages D7, u8 version 1, u8 kind. Earlier versions ignore them. They are
- * not signed, because they change nothing.
+ * The wire format of the requests and responses of `overlayd explain`. Each message starts with the byte 0xD7, the version 1
+ * and the kind. Earlier versions of overlayd ignore these messages. They are not signed, because they change no state.
  *
- *     18 QUESTION  id u32 · text
- *     19 ANSWER    id u32 · text
+ *     18 REQUEST   id u32 · text
+ *     19 RESPONSE  id u32 · text
  *
- * Both texts are JSON, which agent/explain reads.
+ * The text is JSON, as defined in agent/explain/schemas.ts.
  */
 import { ByteReader, ByteWriter } from '../bytes.ts';
 import { STATE_MAGIC, STATE_VERSION } from '../state/wire/messages.ts';
 
-const KINDS = { question: 18, answer: 19 } as const;
-/** They fit one packet. */
+const KINDS = { request: 18, response: 19 } as const;
+/** The size limit of the text, chosen so that a message fits in one packet. */
 export const TEXT_MAX_BYTES = 1_200;
 
 export interface ExplainMessage {
-  readonly kind: 'question' | 'answer';
+  readonly kind: 'request' | 'response';
   readonly id: number;
   readonly text: string;
 }
@@ -24,7 +24,7 @@ export function isExplainMessage(bytes: Uint8Array): boolean {
   return (
     bytes[0] === STATE_MAGIC &&
     bytes[1] === STATE_VERSION &&
-    (bytes[2] === KINDS.question || bytes[2] === KINDS.answer)
+    (bytes[2] === KINDS.request || bytes[2] === KINDS.response)
   );
 }
 
@@ -35,6 +35,6 @@ export function encodeExplain({ kind, id, text }: ExplainMessage): Uint8Array {
 /** Call only if isExplainMessage is true. Throws WireError. */
 export function decodeExplain(bytes: Uint8Array): ExplainMessage {
   const r = new ByteReader(bytes, 2);
-  const kind = r.u8() === KINDS.question ? 'question' : 'answer';
+  const kind = r.u8() === KINDS.request ? 'request' : 'response';
   return { kind, id: r.u32(), text: r.text(TEXT_MAX_BYTES) };
 }

@@ -30,20 +30,20 @@ dockerTest('each problem has its own message', async (t) => {
     async () => (await explain('client', 'shop', '--port', '80')).status === 0,
   );
   const cases: [args: string, status: number, output: RegExp][] = [
-    ['client shop --port 80', 0, /h2: delivers it to web .*\nIt arrives\.\n$/],
+    ['client shop --port 80', 0, /h2: delivers the packet to web .*\nThe packet arrives\.\n$/],
     ['client shop', 0, /overlayd answers the ping itself/],
     [
       'client db --port 80',
       1,
       /client is on network "front" and db is on "blue"\. Neither network is routed\.\nFix: Attach client to "blue"/,
     ],
-    ['db web', 1, /h2: refuses it.*\n.*db is on network "blue" and web is on "front"/],
+    ['db web', 1, /h2: rejects the packet.*\n.*db is on network "blue" and web is on "front"/],
     [
       'client 10.55.9.9',
       1,
       /No container or service on network "front" is known to have the address 10\.55\.9\.9/,
     ],
-    ['client 10.55.0.1', 0, /delivers it to the gateway/],
+    ['client 10.55.0.1', 0, /delivers the packet to the gateway/],
     ['client 10.55.0.1 --port 80', 0, /It leaves the overlay network/],
     ['client 192.0.2.80 --port 80', 0, /It leaves the overlay network/],
     ['secret 192.0.2.80', 1, /outside network "vault", which is internal/],

@@ -44,7 +44,7 @@ netnsTest('a blocked data port, then a dead host', ['ping', 'iptables', 'chromiu
   const firewall = (action: string): Promise<unknown> =>
     second.exec(['iptables', '-w', action, 'INPUT', '-p', 'udp', '--dport', '4789', '-j', 'DROP']);
   await firewall('-A');
-  const blocked = /It does not arrive\. UDP port 4789 is blocked from h1 to h2\.\nFix: Open UDP 4789/;
+  const blocked = /The packet does not arrive\. UDP port 4789 is blocked from h1 to h2\.\nFix: Open UDP 4789/;
   t.match(
     await a.client('explain', one.ipv4, two.ipv4),
     { status: 1, stdout: blocked },

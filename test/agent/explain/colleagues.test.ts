@@ -1,22 +1,22 @@
 /** Questions between hosts about a packet: answered once, refused in words, and never a way to harm the one who is asked. */
 import { setImmediate as turn } from 'node:timers/promises';
 import tap from 'tap';
-import { Colleagues } from '../../../agent/explain/colleagues.ts';
-import type { Question } from '../../../agent/explain/schemas.ts';
+import { ExplainRpc } from '../../../agent/explain/colleagues.ts';
+import type { ExplainRequest } from '../../../agent/explain/schemas.ts';
 import { OverlaydError } from '../../../agent/base/errors.ts';
 import { encodeExplain } from '../../../proto/explain/messages.ts';
 
-const QUESTION: Question = { arrival: { from: 'a', vni: 7, isSealed: false, frame: '00ff' } };
+const REQUEST: ExplainRequest = { arrival: { from: 'a', vni: 7, isSealed: false, frame: '00ff' } };
 
 function pair(
-  answer: (question: Question) => ReturnType<ConstructorParameters<typeof Colleagues>[0]['answer']>,
+  answer: (request: ExplainRequest) => ReturnType<ConstructorParameters<typeof ExplainRpc>[0]['response']>,
 ) {
   const sent: string[] = [];
-  const asker: Colleagues = new Colleagues({
+  const asker: ExplainRpc = new ExplainRpc({
     send: (_, bytes) => answerer.handle('a', bytes),
     answer: () => ({ error: 'not asked' }),
   });
-  const answerer: Colleagues = new Colleagues({
+  const answerer: ExplainRpc = new ExplainRpc({
     send(to, bytes) {
       sent.push(to);
       asker.handle('b', bytes);
@@ -28,14 +28,22 @@ function pair(
 
 void tap.test('a question gets its answer', async (t) => {
   const { asker } = pair(() => ({ leg: { host: 'b', outcome: 'delivered', to: 'db' } }));
-  t.same(await asker.ask('b', QUESTION), { leg: { host: 'b', outcome: 'delivered', to: 'db' } });
+  t.same(await asker.ask('b', REQUEST), { leg: { host: 'b', outcome: 'delivered', to: 'db' } });
+});
+
+void tap.test('a request as released versions encode it is understood', async (t) => {
+  const { answerer, sent } = pair(() => ({ leg: { host: 'b', outcome: 'dropped' } }));
+  const text = '{"arrival":{"from":"a","vni":7,"isSealed":true,"frame":"00ff"}}';
+  answerer.handle('a', encodeExplain({ kind: 'request', id: 1, text }));
+  await turn();
+  t.same(sent, ['a']);
 });
 
 void tap.test('a refusal comes in words', async (t) => {
   const { asker } = pair(() => {
     throw new OverlaydError('OVL_EXPLAIN', 'there is no container "x"');
   });
-  await t.rejects(asker.ask('b', QUESTION), { message: 'b: there is no container "x"' });
+  await t.rejects(asker.ask('b', REQUEST), { message: 'b: there is no container "x"' });
 });
 
 void tap.test('malformed, endless and unasked messages', async (t) => {
@@ -47,12 +55,12 @@ void tap.test('malformed, endless and unasked messages', async (t) => {
     '{"arrival":{"vni":-1}}',
     '{"arrival":{"from":"a","vni":1,"isSealed":1,"frame":"zz"}}',
   ];
-  for (const text of texts) answerer.handle('a', encodeExplain({ kind: 'question', id: 1, text }));
+  for (const text of texts) answerer.handle('a', encodeExplain({ kind: 'request', id: 1, text }));
   answerer.handle('a', Uint8Array.of(0xd7, 1, 18));
-  answerer.handle('a', encodeExplain({ kind: 'answer', id: 9, text: '{}' }));
+  answerer.handle('a', encodeExplain({ kind: 'response', id: 9, text: '{}' }));
   await turn();
   t.same(sent, []);
-  const good = encodeExplain({ kind: 'question', id: 1, text: JSON.stringify(QUESTION) });
+  const good = encodeExplain({ kind: 'request', id: 1, text: JSON.stringify(REQUEST) });
   for (let i = 0; i < 1000; i++) answerer.handle('a', good);
   await turn();
   t.ok(sent.length > 0 && sent.length < 30, `${sent.length} answers to a flood`);
