@@ -1,7 +1,7 @@
 /** Questions between hosts about a packet: answered once, refused in words, and never a way to harm the one who is asked. */
 import { setImmediate as turn } from 'node:timers/promises';
 import tap from 'tap';
-import { ExplainRpc } from '../../../agent/explain/colleagues.ts';
+import { ExplainRpc } from '../../../agent/explain/rpc.ts';
 import type { ExplainRequest } from '../../../agent/explain/schemas.ts';
 import { OverlaydError } from '../../../agent/base/errors.ts';
 import { encodeExplain } from '../../../proto/explain/messages.ts';
