@@ -12,7 +12,8 @@ export const captureApi = {
       'Read the frames captured since the last call, with their networks and drop reasons; poll several times per second',
     response: captureSchema,
     query: {
-      watcher: 'Any text that identifies the client and is the same in each call. Only one client can capture at a time',
+      watcher:
+        'Any text that identifies the client and is the same in each call. Only one client can capture at a time',
       network: 'Capture only the network with this name or id',
     },
   }),

@@ -24,11 +24,15 @@ interface CaptureFlags {
 }
 
 export function captureCommand(context: CliContext): Command {
-  return verb('capture', 'capture the frames that pass through this host, with their networks and drop reasons', [
-    'overlayd capture',
-    'overlayd capture --network blue --count 100 -w blue.pcapng',
-    'overlayd capture -w - | wireshark -k -i -',
-  ])
+  return verb(
+    'capture',
+    'capture the frames that pass through this host, with their networks and drop reasons',
+    [
+      'overlayd capture',
+      'overlayd capture --network blue --count 100 -w blue.pcapng',
+      'overlayd capture -w - | wireshark -k -i -',
+    ],
+  )
     .addOption(socketOption())
     .option('--network <NAME>', 'capture only this network')
     .option('-c, --count <N>', 'stop after N frames', positiveInteger)

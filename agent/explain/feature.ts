@@ -17,7 +17,15 @@ import type { HopTracerOptions } from './hop-tracer.ts';
 import { Paths } from './paths.ts';
 import type { PathsOptions } from './paths.ts';
 import { TEXT_MAX, connectionSchema } from './schemas.ts';
-import type { HopResult, Connection, Explanation, Leg, Location, ExplainRequest, ExplainResponse } from './schemas.ts';
+import type {
+  HopResult,
+  Connection,
+  Explanation,
+  Leg,
+  Location,
+  ExplainRequest,
+  ExplainResponse,
+} from './schemas.ts';
 import { notFound } from './target.ts';
 
 /** The maximum number of hosts on a path. A longer path would be a forwarding loop. */
@@ -148,7 +156,10 @@ export class ExplainFeature implements Feature {
   }
 
   /** Asks a host, which may be this one, to trace its hop. Throws OverlaydError if the host is up but does not respond. */
-  async #ask(host: string, request: Exclude<ExplainRequest, { readonly locate: string }>): Promise<HopResult> {
+  async #ask(
+    host: string,
+    request: Exclude<ExplainRequest, { readonly locate: string }>,
+  ): Promise<HopResult> {
     const reply = await (host === this.#options.self
       ? this.#handleRequest(request)
       : this.#rpc.ask(host, request));
@@ -164,7 +175,9 @@ export class ExplainFeature implements Feature {
     });
   }
 
-  async #handleRequest(request: ExplainRequest): Promise<Exclude<ExplainResponse, { readonly error: string }>> {
+  async #handleRequest(
+    request: ExplainRequest,
+  ): Promise<Exclude<ExplainResponse, { readonly error: string }>> {
     if ('locate' in request) {
       const directory = new Directory(this.#options);
       return { location: this.#locateHere(directory, request.locate, request.isDestination) ?? null };

@@ -159,7 +159,11 @@ export class HopTracer {
     return this.#sent(location, directory, first);
   }
 
-  async #sent(location: HopLocation, directory: Directory, { ip, vni, frame }: SentFrame): Promise<HopResult> {
+  async #sent(
+    location: HopLocation,
+    directory: Directory,
+    { ip, vni, frame }: SentFrame,
+  ): Promise<HopResult> {
     const receiver = directory.withMac(vni, macAt(frame));
     const to = receiver?.host ?? ip;
     const relay = this.#options.links.relays.relayOf(to);
@@ -167,7 +171,8 @@ export class HopTracer {
       (network) => network.vni === vni && network.index !== undefined && network.encrypted,
     );
     const cause = this.#paths.down(to) ?? (await this.#paths.blocked(to));
-    if (encrypted && !this.#hasSession(to)) return dropped(location, cause ?? this.#noSession(to), 'no-session');
+    if (encrypted && !this.#hasSession(to))
+      return dropped(location, cause ?? this.#noSession(to), 'no-session');
     const leg: Leg = {
       ...location,
       outcome: 'sent',

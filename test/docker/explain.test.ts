@@ -44,8 +44,8 @@ dockerTest('each problem has its own message', async (t) => {
       /No container or service on network "front" is known to have the address 10\.55\.9\.9/,
     ],
     ['client 10.55.0.1', 0, /delivers the packet to the gateway/],
-    ['client 10.55.0.1 --port 80', 0, /It leaves the overlay network/],
-    ['client 192.0.2.80 --port 80', 0, /It leaves the overlay network/],
+    ['client 10.55.0.1 --port 80', 0, /The packet leaves the overlay network/],
+    ['client 192.0.2.80 --port 80', 0, /The packet leaves the overlay network/],
     ['secret 192.0.2.80', 1, /outside network "vault", which is internal/],
     ['secret shop --port 80', 1, /shop is a service of "front"/],
   ];

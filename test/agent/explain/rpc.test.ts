@@ -9,7 +9,7 @@ import { encodeExplain } from '../../../proto/explain/messages.ts';
 const REQUEST: ExplainRequest = { arrival: { from: 'a', vni: 7, isSealed: false, frame: '00ff' } };
 
 function pair(
-  answer: (request: ExplainRequest) => ReturnType<ConstructorParameters<typeof ExplainRpc>[0]['response']>,
+  answer: (request: ExplainRequest) => ReturnType<ConstructorParameters<typeof ExplainRpc>[0]['answer']>,
 ) {
   const sent: string[] = [];
   const asker: ExplainRpc = new ExplainRpc({
