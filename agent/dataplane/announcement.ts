@@ -1,6 +1,6 @@
 /**
- * Builds the frame that announces an address's new MAC and updates neighbour caches: a gratuitous ARP request (RFC 5227
- * §3) or an unsolicited neighbour advertisement (RFC 4861 §7.2.6), after the zeroed header of a TAP.
+ * Builds the frame that updates neighbour caches when an address has a new MAC: a gratuitous ARP request (RFC 5227 §3) or an
+ * unsolicited neighbour advertisement (RFC 4861 §7.2.6). The frame is preceded by a zeroed vnet header, ready for a TAP.
  */
 import { writeMac } from '../io/mac.ts';
 import { ipBytes } from '../io/sockaddr.ts';
@@ -9,8 +9,8 @@ const VNET_SIZE = 12;
 const ETHERNET = VNET_SIZE;
 const BODY = ETHERNET + 14;
 /**
- * Not the owner's MAC: macvlan assumes that a frame from one of its children has reached the others already. No machine
- * has this MAC, and only a bridge behind the TAP can learn it.
+ * The frame's source MAC, which belongs to no machine. It must not be the owner's MAC, because macvlan assumes that a frame
+ * from one of its children has already reached the others. Only a bridge behind the TAP can learn this MAC.
  */
 const SOURCE = 0x02_00_00_00_00_00;
 const BROADCAST = 0xff_ff_ff_ff_ff_ff;
@@ -48,7 +48,7 @@ function advertisement(ip: Uint8Array, mac: number): Uint8Array {
   frame.set(ip, BODY + 8);
   frame.set(ipBytes('ff02::1'), BODY + 24);
   view.setUint32(icmp, 0x8800_0000);
-  view.setUint32(icmp + 4, 0x2000_0000); // override
+  view.setUint32(icmp + 4, 0x2000_0000); // the Override flag
   frame.set(ip, icmp + 8);
   view.setUint16(icmp + 24, 0x0201); // target link-layer address
   writeMac(view, icmp + 26, mac);
@@ -57,8 +57,8 @@ function advertisement(ip: Uint8Array, mac: number): Uint8Array {
 }
 
 /**
- * RFC 4443 §2.3: over the addresses and the message, which are contiguous. The rest of the pseudo-header is length and
- * type.
+ * The ICMPv6 checksum (RFC 4443 §2.3). The addresses and the message are contiguous in the frame. The initial value is the rest
+ * of the pseudo-header: length 32 and next header 58.
  */
 function checksum(view: DataView, from: number): number {
   let sum = 32 + 58;

@@ -1,6 +1,6 @@
 /**
- * Announces changed MACs of addresses to the containers on this host's TAPs. The frames are written on the main thread
- * and paced, so that they never take more than a tenth of its time.
+ * Tells the containers on this host that an address has a new MAC. The main thread writes the frames to the TAPs, paced so that
+ * this never takes more than a tenth of its time.
  */
 import type { Ports } from './ports.ts';
 import { write } from '../io/libc.ts';
@@ -8,7 +8,10 @@ import { announcement } from './announcement.ts';
 
 const WRITES_PER_TURN = 200;
 const TURN_MS = 10;
-/** Some addresses for each possible port. Containers find the rest by neighbour discovery, some seconds later. */
+/**
+ * The queue holds a few addresses for every possible port. If it overflows, containers find the new MAC by ARP or neighbour
+ * discovery a few seconds later.
+ */
 const WAITING_MAX = 16_384;
 
 interface Waiting {
@@ -28,7 +31,7 @@ export class Announcements {
     this.#write = writeTo;
   }
 
-  /** For all ports of the network except the owner's. */
+  /** Queues an announcement for every port of the network, except the port that owns the MAC. */
   add(network: number, ip: string, mac: number): void {
     const frame = announcement(ip, mac);
     for (const { spec, binding } of this.#ports.all()) {
@@ -49,7 +52,7 @@ export class Announcements {
     for (const { network, port, frame } of this.#waiting.splice(0, WRITES_PER_TURN)) {
       const open = this.#ports.get(port);
       const fd = open?.spec.network === network && !open.isGone ? open.tap.fds[0] : undefined;
-      // A TAP that is down or full refuses the frame; no container could receive it.
+      // Errors are ignored: a TAP that is down or full could not deliver the frame anyway.
       if (fd !== undefined) this.#write(fd, frame, frame.length);
     }
     if (this.#waiting.length > 0) this.#timer = setTimeout(() => this.#turn(), TURN_MS);

@@ -1,17 +1,17 @@
-/** Frames that the cores copy while somebody watches (layout: core-wasm/rings/capture.ts). */
+/** Starts and stops packet capture in the workers, and reads their capture rings (layout: core-wasm/rings/capture.ts). */
 import { constant } from './core.ts';
 import type { Core } from './core.ts';
 
 export interface CapturedFrame {
-  /** On the monotonic clock, the last 32 bits of its milliseconds. */
+  /** The capture time: the low 32 bits of the monotonic clock in milliseconds. */
   readonly atMs: number;
-  /** In the data path. */
+  /** The network's index in the packet core. */
   readonly network: number;
   readonly isFromPeer: boolean;
-  /** Why it was dropped; undefined: it went on. */
+  /** The drop reason, or undefined if the frame was not dropped. */
   readonly reason: string | undefined;
   readonly length: number;
-  /** The first ones. */
+  /** The start of the frame. Long frames are truncated. */
   readonly bytes: Uint8Array;
 }
 
@@ -22,14 +22,14 @@ const FIRST_NETWORK = 2;
 
 export interface Captured {
   readonly frames: readonly CapturedFrame[];
-  /** Frames that were not read in time, since the capture began. */
+  /** The number of frames that were missed since the capture began, because a ring was full. */
   readonly lost: number;
 }
 
-/** Whoever watches reads several times a second; else nobody does any more. */
+/** The capture stops if its client has not read for this long. A live client reads several times per second. */
 const LEASE_MS = 3_000;
 
-/** One watcher at a time. */
+/** Only one client (the watcher) can capture at a time. */
 export class Captures {
   readonly #cores: () => readonly Core[];
   #watcher: string | undefined;
@@ -40,7 +40,10 @@ export class Captures {
     this.#cores = cores;
   }
 
-  /** Frames since the watcher's last call, of one network or all. Undefined: somebody else watches. */
+  /**
+   * Returns the frames captured since the watcher's last call, on one network or on all. Returns undefined if another watcher
+   * is capturing.
+   */
   read(watcher: string, network: number | undefined): Captured | undefined {
     this.#watcher ??= watcher;
     if (this.#watcher !== watcher) return undefined;
@@ -52,7 +55,7 @@ export class Captures {
     clearTimeout(this.#lease);
     this.#lease = setTimeout(() => this.stop(), LEASE_MS);
     this.#lease.unref();
-    // Also those that were started since.
+    // Set the filter on every call, so that it also reaches workers that were restarted.
     for (const core of cores) watch(core, network === undefined ? ALL : network + FIRST_NETWORK);
     const frames = cores.flatMap(drain).sort((a, b) => (a.atMs - b.atMs) | 0);
     return { frames, lost: lostBy(cores) - this.#lostBefore };
@@ -77,7 +80,7 @@ function lostBy(cores: readonly Core[]): number {
   );
 }
 
-/** Oldest first. */
+/** Takes all frames from a core's capture ring, oldest first. */
 function drain({ memory, constants, bytes, view, reasons }: Core): CapturedFrame[] {
   const words = new Int32Array(memory.buffer);
   const at = (name: string): number => constant(constants, name) >>> 2;

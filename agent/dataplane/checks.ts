@@ -1,4 +1,4 @@
-/** Doctor checks of the process's rights, the TUN device and limits, in the daemon or in a doctor without one. */
+/** Doctor checks for the data path: capabilities, the TUN device, the open file limit, kernel features and the workers. */
 import { accessSync, constants, readFileSync } from 'node:fs';
 import { holdsCapability } from '../io/system-error.ts';
 import type { Capability } from '../io/system-error.ts';
@@ -9,7 +9,7 @@ import { uringCure } from './uring-choice.ts';
 
 const TUN_DEVICE = '/dev/net/tun';
 const PRIVILEGED_PORTS = 1024;
-/** Two sockets for each of a thousand hosts during a gossip sync, a TAP for each of two thousand endpoints. */
+/** Enough descriptors for two sockets to each of 1,000 hosts during a gossip sync, and a TAP for each of 2,000 endpoints. */
 const DESCRIPTORS_MIN = 4_096;
 
 export function checkRights(
@@ -46,7 +46,7 @@ export function checkTun(path: string = TUN_DEVICE): Finding[] {
   }
 }
 
-/** `limits`: content of /proc/self/limits. */
+/** Checks the open file limit. `limits` is the content of /proc/self/limits. */
 export function checkLimits(limits: string = textOf('/proc/self/limits')): Finding[] {
   const soft = /^Max open files\s+(\d+)/m.exec(limits)?.[1];
   if (soft === undefined || Number(soft) >= DESCRIPTORS_MIN) return [];
@@ -60,7 +60,7 @@ export function checkLimits(limits: string = textOf('/proc/self/limits')): Findi
   ];
 }
 
-/** `io` as in the start-up report: "batch (FFI, io_uring, TSO, USO, GRO)". */
+/** Checks which offloads are in use. `io` is the I/O description, such as "batch (FFI, io_uring, TSO, USO, GRO)". */
 export function checkOffloads(io: string, release: string): Finding[] {
   if (io.startsWith('dgram')) {
     return [
@@ -101,7 +101,7 @@ function checkKernelOffloads(io: string, release: string): Finding[] {
   ];
 }
 
-/** `io` as above. Without io_uring because --io says so is as wanted. */
+/** Reports if the kernel refused io_uring, but not if --io turned it off. `io` is the I/O description. */
 export function checkUring(io: string): Finding[] {
   const problem = /no io_uring: (\w+)/.exec(io)?.[1];
   if (problem === undefined) return [];

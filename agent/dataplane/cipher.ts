@@ -1,6 +1,6 @@
 /**
- * Encrypts and decrypts in place what the core's job tables list (core-wasm/rings/encrypted.ts).
- * Hot path: `seal` and `open` allocate nothing with OpenSSL. The fallback to node:crypto does.
+ * Encrypts and decrypts, in place, the datagrams in the core's job tables (core-wasm/rings/encrypted.ts).
+ * This is the hot path: the OpenSSL implementation allocates nothing. The node:crypto fallback does allocate.
  */
 import { gcmOpen, gcmSeal } from '../crypto/gcm.ts';
 import { loadOpenSsl } from '../io/openssl.ts';
@@ -12,13 +12,13 @@ import { KEY_PAIR_BYTES } from './session-keys.ts';
 import type { CipherName } from './session-keys.ts';
 
 export interface Cipher {
-  /** Runs all jobs of the seal table. Throws if one fails, because unencrypted data must not be sent. */
+  /** Runs all encryption jobs. Throws if one fails, because unencrypted data must never be sent. */
   seal(jobs: number): void;
-  /** Runs all jobs of the open table; writes DECRYPT_OK if the tag is valid. */
+  /** Runs all decryption jobs, and writes DECRYPT_OK into each job whose authentication tag is valid. */
   open(jobs: number): void;
 }
 
-/** Call before sending transmit tables: encrypts what the core has listed. */
+/** Encrypts the datagrams that the core has queued. Call this before sending the transmit tables. */
 export function sealListed(core: CoreExports, cipher: Cipher): void {
   const jobs = core.encryptJobs();
   if (jobs === 0) return;
@@ -26,13 +26,13 @@ export function sealListed(core: CoreExports, cipher: Cipher): void {
   core.encryptReset();
 }
 
-/** Call before fromTunnel with the same messages: decrypts the encrypted ones. */
+/** Decrypts the encrypted datagrams in the received messages. Call this before `fromTunnel`, with the same messages. */
 export function openSealed(core: CoreExports, cipher: Cipher, messages: number): void {
   const jobs = core.queueEncrypted(messages);
   if (jobs > 0) cipher.open(jobs);
 }
 
-/** Layout of a job, in bytes. */
+/** The byte offsets of the fields in an encryption job and in a decryption job. */
 const SEAL = { at: 8, stride: 12, count: 16, bytes: 20, lastBytes: 24, aad: 32, lastAad: 48 } as const;
 const OPEN = { at: 8, bytes: 12, aad: 24 } as const;
 
@@ -43,7 +43,10 @@ const AAD_BYTES = 13;
 const LENGTH_AT = 11;
 const NONCE_BYTES = 12;
 
-/** `base`: process address of the core's memory. `keys`: the keys that SessionKeys shares, if the engine needs them. */
+/**
+ * Creates a worker's cipher. `base` is the process address of the core's memory. `keys` is the buffer that SessionKeys shares
+ * with the node:crypto implementation.
+ */
 export function openCipher(name: CipherName, core: Core, base: number, keys: SharedArrayBuffer): Cipher {
   const openSsl = name === 'openssl' ? loadOpenSsl() : undefined;
   return openSsl === undefined ? new NodeCipher(core, keys) : new OpenSslCipher(core, base, openSsl);
@@ -93,7 +96,7 @@ class OpenSslCipher implements Cipher {
     if (!this.#openSsl.run(context, at, lastBytes)) throw new Error('OpenSSL did not seal');
   }
 
-  /** 13 bytes of the core's memory, in words. */
+  /** Copies the 13 bytes of additional authenticated data from the core's memory to OpenSSL's buffer, as four words. */
   #setAad(at: number): void {
     const { aad } = this.#openSsl;
     const word = at >>> 2;
@@ -119,7 +122,7 @@ class OpenSslCipher implements Cipher {
   }
 }
 
-/** The same with node:crypto, for Node versions that don't export OpenSSL: equally safe, seven times slower. */
+/** The fallback for Node.js builds that do not export OpenSSL. It uses node:crypto and is equally safe, but seven times slower. */
 class NodeCipher implements Cipher {
   readonly #core: Core;
   readonly #keys: Uint8Array;
@@ -182,7 +185,7 @@ class NodeCipher implements Cipher {
     return true;
   }
 
-  /** A copy, because node:crypto does not accept shared memory. */
+  /** Returns a copy of the bytes, because node:crypto does not accept shared memory. */
   #bytes(at: number, length: number): Uint8Array {
     return this.#core.bytes.slice(at, at + length);
   }
@@ -193,7 +196,7 @@ class NodeCipher implements Cipher {
     return nonce;
   }
 
-  /** The core's length field includes what OpenSSL's TLS form would subtract. */
+  /** Returns the additional data with the plaintext length. The core writes a larger length, as OpenSSL's TLS mode expects. */
   #aad(at: number, length: number): Uint8Array {
     const aad = this.#bytes(at, AAD_BYTES);
     aad[LENGTH_AT] = length >>> 8;
@@ -201,7 +204,7 @@ class NodeCipher implements Cipher {
     return aad;
   }
 
-  /** `which`: 0 encrypts, 1 decrypts. */
+  /** Returns a copy of a session's key: the encryption key if `which` is 0, the decryption key if it is 1. */
   #key(handle: number, which: number): Uint8Array {
     const at = (handle - 1) * KEY_PAIR_BYTES + which * KEY_BYTES;
     return this.#keys.slice(at, at + KEY_BYTES);

@@ -1,4 +1,4 @@
-/** One record, before it has a sequence number. Absent fields are zero. */
+/** A command for the packet core (see core-exports.ts). Absent fields are written as zero. */
 export interface Command {
   readonly op: number;
   readonly flags?: number;
@@ -6,10 +6,10 @@ export interface Command {
   readonly b?: number;
   readonly c?: number;
   readonly d?: number;
-  /** 48 bits. */
+  /** The MAC as a 48-bit number. */
   readonly mac?: number;
-  /** Textual. */
+  /** An IP address in text form. */
   readonly ip?: string;
-  /** 16 bytes in place of an IP. */
+  /** 16 raw bytes that are written into the record's IP field. */
   readonly raw?: Uint8Array;
 }

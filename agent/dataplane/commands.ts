@@ -1,8 +1,8 @@
 /**
- * Table changes as 64-byte records in the core's command ring (layout: core-exports.ts).
+ * Encodes table changes as 64-byte records and writes them to the core's command ring (layout: core-exports.ts).
  *
- * The main thread is the only producer. A full ring never blocks it: what does not fit waits here and is written when
- * the worker has taken some. Order is kept always.
+ * The main thread is the only producer. A full ring never blocks it: further commands wait in a backlog until the worker has
+ * made room. Commands always keep their order.
  */
 import { constant } from './core.ts';
 import type { Core } from './core.ts';
@@ -13,7 +13,7 @@ import { encodeRow } from './rows/kinds.ts';
 import { writeMac } from '../io/mac.ts';
 import { ipBytes } from '../io/sockaddr.ts';
 
-/** Spells table changes in the op-codes and flags of a loaded core. */
+/** Translates table changes into commands, using the op codes and flags of a loaded core. */
 export class CommandEncoder {
   readonly #constants: CoreConstants;
   readonly #code = (name: string): number => constant(this.#constants, name);
@@ -40,7 +40,7 @@ export class CommandEncoder {
     };
   }
 
-  /** To be sent before the port's own row, so that no frame is let through unbound. */
+  /** The commands that set or remove a port's binding. Send them before the port itself, so that no frame passes unchecked. */
   binding(port: number, binding: PortBinding | undefined): Command[] {
     const code = (name: string): number => constant(this.#constants, name);
     if (binding === undefined) return [{ op: code('OP_BINDING_DEL'), a: port }];
@@ -60,13 +60,13 @@ export class CommandEncoder {
     return { op: constant(this.#constants, 'OP_PORT_DEL'), a: port };
   }
 
-  /** A MAC that another worker learnt behind a port. */
+  /** The command that adds a MAC which another worker has learnt on a local port. */
   localMac(network: number, mac: number, port: number): Command {
     const flags = constant(this.#constants, 'FDB_LOCAL');
     return { op: constant(this.#constants, 'OP_FDB_PUT'), flags, a: network, b: port, mac };
   }
 
-  /** The same of an address. */
+  /** The command that adds an IP address which another worker has learnt on a local port. */
   localIp(network: number, ip: string, mac: number, port: number): Command {
     const flags = constant(this.#constants, 'NEIGHBOUR_LOCAL');
     return { op: constant(this.#constants, 'OP_NEIGHBOUR_PUT'), flags, a: network, b: port, ip, mac };
@@ -81,7 +81,7 @@ export class CommandEncoder {
 const RECORD = { op: 0, flags: 2, a: 4, b: 8, c: 12, mac: 16, ip: 24, d: 40, sequence: 44 } as const;
 const RETRY_MS = 1;
 
-/** What a ring needs of a core. */
+/** The parts of a core that the command and event rings need. */
 export type RingCore = Pick<Core, 'constants'> & { readonly memory: Pick<Core['memory'], 'buffer'> };
 
 /** The producer's end of one worker's command ring. */
@@ -110,7 +110,7 @@ export class CommandRing {
     this.#wake = wake;
   }
 
-  /** Records that wait for room in the ring. */
+  /** The number of commands that wait for room in the ring. */
   get waiting(): number {
     return this.#backlog.length;
   }
@@ -120,9 +120,9 @@ export class CommandRing {
     return (this.#sequence + this.#backlog.length) >>> 0;
   }
 
-  /** The worker has applied, or refused, the command of this number. */
+  /** True once the worker has applied or rejected the command with this sequence number. */
   hasTaken(sequence: number): boolean {
-    // Numbers begin with 1, so the tail is that of the last record taken.
+    // Sequence numbers start at 1, so the tail equals the number of the last command that the worker took.
     return ((Atomics.load(this.#words, this.#tail) - sequence) | 0) >= 0;
   }
 
@@ -132,7 +132,7 @@ export class CommandRing {
     this.#pump();
   }
 
-  /** Forgets what waits and stops the timer. */
+  /** Discards the backlog and stops the retry timer. */
   close(): void {
     clearTimeout(this.#timer);
     this.#timer = undefined;

@@ -1,6 +1,6 @@
 /**
- * Shared memory for signals between a worker and the main thread. A batch worker never runs its event loop, so it gets
- * no posted messages: the main thread sets a flag here and writes to the worker's eventfd.
+ * Shared memory for signalling between a worker and the main thread. A batch worker never runs its event loop, so it cannot
+ * receive posted messages. The main thread sets a flag here instead and writes to the worker's eventfd.
  */
 const CONTROL_WORDS = 16;
 const STOP = 0;
@@ -30,17 +30,17 @@ export class ControlBlock {
     return Atomics.load(this.#words, STOP) !== 0;
   }
 
-  /** Main thread: the worker's socket descriptors refer to new sockets. */
+  /** Called by the main thread after it has replaced the sockets behind the worker's descriptors. */
   noteRebind(): void {
     Atomics.add(this.#words, REBINDS, 1);
   }
 
-  /** How often that has happened. */
+  /** The number of times that the sockets have been replaced. */
   get rebinds(): number {
     return Atomics.load(this.#words, REBINDS);
   }
 
-  /** Milliseconds of the monotonic clock, low 32 bits. */
+  /** Records the worker's heartbeat, as the low 32 bits of the monotonic clock in milliseconds. */
   beat(nowMs: number): void {
     Atomics.store(this.#words, HEARTBEAT_MS, nowMs | 0);
   }
@@ -55,17 +55,17 @@ export class ControlBlock {
     }
   }
 
-  /** The longest gap since the last call. */
+  /** Returns the longest gap between two loop iterations since the last call, in microseconds. */
   takeLongestGapUs(): number {
     return Atomics.exchange(this.#words, LONGEST_GAP_US, 0);
   }
 
-  /** Worker: true if the main thread has not been notified yet; then post the message. */
+  /** Called by the worker when it has events. Returns true if it must post a message, and false if one is already pending. */
   ringDoorbell(): boolean {
     return Atomics.exchange(this.#words, DOORBELL, 1) === 0;
   }
 
-  /** Main thread: call before reading the events, so that none is missed. */
+  /** Called by the main thread before it reads the events, so that later events cause a new message. */
   answerDoorbell(): void {
     Atomics.store(this.#words, DOORBELL, 0);
   }

@@ -1,7 +1,6 @@
 /**
- * Reads a running core's tables from another thread, without locks. 64-bit counters are read in two halves, so a value
- * may be wrong until the next read. A row that moves during a scan may be missed or seen twice; the next audit corrects
- * that.
+ * Reads a running core's tables from another thread, without locks. A 64-bit counter is read in two halves, so a value may be
+ * wrong until the next read. A row that moves during a scan may be missed or seen twice, which the next audit corrects.
  */
 import { bytesToIp } from '../../proto/address.ts';
 import { constant, readU64 } from './core.ts';
@@ -28,7 +27,7 @@ export function readPeer({ constants, view }: Core, peer: number): PeerCounters 
   };
 }
 
-/** Datagrams encrypted in a session, and the highest counter received. */
+/** Returns the number of datagrams sent in a session, and the highest counter received. */
 export function readSession({ constants, view }: Core, place: number): { sealed: number; highest: number } {
   const base = constant(constants, 'SESSION_BASE') + place * constant(constants, 'SESSION_SIZE');
   return {
@@ -37,7 +36,7 @@ export function readSession({ constants, view }: Core, place: number): { sealed:
   };
 }
 
-/** All rows of all workers; of a local MAC that of the worker that learnt it, which knows best. */
+/** Merges the forwarding tables of all workers. For a local MAC, the row of the worker that learnt it takes precedence. */
 export function readFdbs(cores: readonly Core[]): FdbRow[] {
   const rows = new Map<string, FdbRow>();
   for (const core of cores) {
@@ -49,7 +48,7 @@ export function readFdbs(cores: readonly Core[]): FdbRow[] {
   return [...rows.values()];
 }
 
-/** All rows of the forwarding table. Stops after as many as the core counts. */
+/** Reads one worker's forwarding table. The scan stops once it has found as many rows as the core reports. */
 export function readFdb({ constants, exports, memory }: Core): FdbRow[] {
   const rows: FdbRow[] = [];
   const count = exports.fdbCount() >>> 0;
@@ -75,10 +74,10 @@ export function readFdb({ constants, exports, memory }: Core): FdbRow[] {
   return rows;
 }
 
-/** Of a row of the flow table (core-wasm/tables/balanced.ts), in bytes. */
+/** Byte offsets in a row of the flow table (core-wasm/tables/balanced.ts). */
 const FLOW = { vni: 36, member: 40, state: 60 } as const;
 
-/** Answered connections to services, by `VNI ADDRESS` of the member. All workers share one table. */
+/** Counts the established connections to each backend, keyed by "VNI ADDRESS". All workers share one flow table. */
 export function readMemberFlows([core]: readonly Core[]): Map<string, number> {
   const counts = new Map<string, number>();
   if (core === undefined) return counts;

@@ -1,28 +1,28 @@
 /**
- * Loads the packet core: its shared memory, typed exports, constants and names of counters and drop reasons.
+ * Loads the packet core and exposes its shared memory, exports, constants, and the names of counters and drop reasons.
  *
- * No packet I/O and no FFI here. The caller passes the process address of the memory, which may be 0 if no kernel reads
- * it (tests, benches, the dgram path). Several threads may load the core over one memory: one initialises and runs it,
- * the others (`attach`) only read.
+ * This file does no packet I/O and uses no FFI. The caller supplies the process address of the memory, which may be 0 if the
+ * kernel never reads it (tests, benchmarks). Several threads may load the core over one memory: one initialises and runs it,
+ * and the others (`attach`) only read.
  */
 import { readFileSync } from 'node:fs';
 import { OverlaydError } from '../base/errors.ts';
 import { PROGRAM_ROOT } from '../base/program-root.ts';
 import type { CoreConstants, CoreExports } from './core-exports.ts';
 
-/** 64 KiB pages, as in asconfig.json: shared memories must match in initial and maximum. */
+/** The memory size in 64 KiB pages. It must match asconfig.json exactly, because the memory is shared. */
 const MEMORY_PAGES = 2560;
 
 export interface CoreOptions {
   /** The debug build keeps its assertions. */
   readonly build?: 'release' | 'debug';
-  /** An existing memory; by default a new one. */
+  /** An existing memory to use. By default a new one is created. */
   readonly memory?: WebAssembly.Memory;
-  /** Read-only: another instance runs this memory. */
+  /** Skips initialisation, for a read-only instance over a memory that another instance runs. */
   readonly attach?: boolean;
-  /** Process address of the memory, for pointers that the kernel follows. */
+  /** Returns the process address of the memory, which the core needs for pointers that it passes to the kernel. */
   readonly addressOf?: (memory: WebAssembly.Memory) => number;
-  /** Secret of the hash functions. */
+  /** The secret seed of the core's hash functions. */
   readonly seed?: number;
 }
 
@@ -41,7 +41,7 @@ export interface Core {
   readonly view: DataView;
 }
 
-/** Exports with the prefix of a family of names that belong to the layout. */
+/** Layout constants whose names start with COUNTER_ or EVENT_ although they are not counters or events. */
 const LAYOUT_NAMES = new Set([
   'COUNTER_BASE',
   'EVENT_HEAD',
@@ -51,7 +51,7 @@ const LAYOUT_NAMES = new Set([
   'EVENT_TAIL',
 ]);
 
-/** The compiled core, for worker threads or this one. */
+/** Compiles the core's WebAssembly module from the build directory. */
 export function compileCore(build: 'release' | 'debug' = 'release'): WebAssembly.Module {
   const file = build === 'release' ? 'core.wasm' : 'core.debug.wasm';
   return new WebAssembly.Module(readFileSync(new URL(`build/core-wasm/${file}`, PROGRAM_ROOT)));
@@ -84,19 +84,19 @@ export function loadCore(options: CoreOptions = {}): Core {
   };
 }
 
-/** Returns a required constant. It is missing only in a core that is older than this code. */
+/** Returns an exported constant. Throws if it is missing, which means that the core's build is outdated. */
 export function constant(constants: CoreConstants, name: string): number {
   const value = constants[name];
   if (value === undefined) throw new OverlaydError('OVL_INTERNAL', `the packet core exports no ${name}`);
   return value;
 }
 
-/** The u64 at a multiple of 8, as a number: exact below 2^53. */
+/** Reads a u64 as a number, which is exact below 2^53. */
 export function readU64(view: DataView, at: number): number {
   return view.getUint32(at, true) + view.getUint32(at + 4, true) * 0x1_0000_0000;
 }
 
-/** One of the counters, by its constant. */
+/** Reads one counter. `name` is its constant, such as COUNTER_SENT. */
 export function readCounter({ constants, view }: Core, name: string): number {
   return readU64(view, constant(constants, 'COUNTER_BASE') + constant(constants, name) * 8);
 }

@@ -1,7 +1,8 @@
 /**
- * The interface between the control plane and the data path, for both I/O variants (FFI batches in a worker, or
- * node:dgram). Tables change by idempotent rows; indexes (network, port, peer) are small integers chosen by the caller.
- * Nothing here is called per packet. Learnt local MACs arrive as events.
+ * The interface between the control plane and the data path, for both I/O modes (batched FFI calls and node:dgram).
+ *
+ * The control plane changes tables through idempotent commands, and chooses the small integers that index networks, ports and
+ * peers. Learnt local MACs come back as events. Nothing here is called per packet.
  */
 import type { Address } from '../../proto/env.ts';
 import type { RowChange } from '../../proto/view/rows.ts';
@@ -10,7 +11,6 @@ import type { Captures } from './captures.ts';
 import type { NewSession } from './sessions.ts';
 import type { Trial } from './trial.ts';
 
-/** An open TAP. */
 export interface OpenedTap {
   readonly name: string;
   readonly mtu: number;
@@ -18,156 +18,159 @@ export interface OpenedTap {
   readonly offload: boolean;
   /** UDP segmentation offload is on (Linux 6.2 and newer). */
   readonly udpOffload: boolean;
-  /** The TAP existed before: after a restart, or created manually. */
+  /** True if the TAP already existed, from an earlier run of the daemon or because the user created it. */
   readonly existed: boolean;
 }
 
-/** Allowed senders of a port: one MAC (48 bits) and at most sixteen addresses, textual. */
+/** The source addresses that a port may use: one MAC as a 48-bit number, and at most 16 IP addresses. */
 export interface PortBinding {
   readonly mac: number;
   readonly ips: readonly string[];
-  /** Allows other senders too. */
+  /** If true, the addresses are only recorded, and the port may also send from others. */
   readonly isOpen?: boolean;
 }
 
-/** A frame of a bound port that was dropped. */
+/** The event for a frame that the anti-spoofing guard dropped. */
 export interface RefusedFrame {
   readonly type: 'refused';
   readonly network: number;
   readonly port: number;
-  /** Name of the drop counter: `guard-ip`, … */
+  /** The drop reason, such as `guard-ip`. */
   readonly reason: string;
   readonly mac: number;
-  /** The address that it used. */
+  /** The IP address that the frame used or claimed. */
   readonly ip: string | undefined;
-  /** How it claimed the address by ARP or neighbour discovery: in an answer, in a question, or unsolicited. */
+  /**
+   * Whether the frame claimed the address by ARP or neighbour discovery: `stated` in a request or reply, `announced`
+   * unsolicited.
+   */
   readonly claim: 'none' | 'stated' | 'announced';
 }
 
 export interface TapSpec {
   readonly network: number;
-  /** A small integer chosen by the caller, not used by another TAP. */
+  /** The TAP's port index in the packet core. The caller chooses one that no other TAP uses. */
   readonly port: number;
   readonly name: string;
   readonly mtu: number;
-  /** Limit of local MACs learnt behind this port. */
+  /** The maximum number of MACs that are learnt on this port. */
   readonly macQuota: number;
   /** Keep the TAP (and so the containers' interfaces) when the process ends. */
   readonly persist: boolean;
   /**
-   * Containers are attached to it as macvlan children: frames between them come back out of it (vepa mode), and the
-   * size of super-frames is limited at the children. Off for the interface of a single container, which must not get
-   * its own broadcasts back and is brought up by its user.
+   * True if containers are attached to the TAP as macvlan children. Frames between them are then sent back out of the TAP (vepa
+   * mode), and the GSO limit is set on the children. False for the TAP of a single container, which must not receive its own
+   * broadcasts and is brought up by the container's runtime.
    */
   readonly reflect: boolean;
-  /** Encryption overhead per datagram; default 0. */
+  /** The encryption overhead per datagram in bytes. The default is 0. */
   readonly sealBytes?: number;
   /**
-   * If set, these frames are dropped: other source MACs or addresses, claims of other addresses by ARP or neighbour
-   * discovery, router advertisements, DHCP server answers (`guard-mac`, `guard-ip`, `guard-ra`, `guard-dhcp`). The TAP
-   * gets the MAC too.
+   * Enables anti-spoofing, and sets the TAP's MAC. The core then drops frames with other source MACs or IP addresses, ARP and
+   * neighbour discovery claims for other addresses, router advertisements and DHCP server replies (`guard-mac`, `guard-ip`,
+   * `guard-ra`, `guard-dhcp`).
    */
   readonly binding?: PortBinding;
-  /** If it is deleted, the data path stops, as with the TAPs of the options. */
+  /** If true, the data path fails when the TAP is deleted, as it does for the TAPs in DataplaneOptions. */
   readonly isNeeded?: boolean;
-  /** After a restart: path of the network namespace that the TAP was moved to; for ports that do not reflect. */
+  /** The path of the network namespace in which to find the TAP after a restart. Only used if `reflect` is false. */
   readonly netns?: string;
 }
 
 export interface DataplaneOptions {
-  /** "uring" and "read" are "batch" with io_uring for TAPs, or without; "batch" chooses. */
+  /** The I/O mode. "uring" and "read" are the batch mode with and without io_uring for TAPs. "batch" uses io_uring if possible. */
   readonly io: 'batch' | 'uring' | 'read' | 'dgram';
   readonly workers: number;
-  /** Underlay address to bind, textual IPv4 or IPv6. */
+  /** The IPv4 or IPv6 underlay address to bind the data port to. */
   readonly dataPathAddr: string;
   readonly dataPort: number;
   /** TAPs opened at start. If one is deleted, the data path stops. */
   readonly taps: readonly TapSpec[];
-  /** The next run finds connections there that came in by other hosts. */
+  /** The path of the file that holds the connection tracking table, so that connections survive a restart. */
   readonly flowFile?: string;
-  /** Holds the descriptors of persistent TAPs that do not reflect, for the next run. */
+  /** Keeps the descriptors of containers' own persistent TAPs open across a restart of the daemon. */
   readonly descriptors?: DescriptorStore;
 }
 
-/** Table rows. MACs are numbers (48 bits), IPs textual; adding a row twice has no effect. */
+/** A change to one of the core's tables. MACs are 48-bit numbers and IP addresses are text. Repeating a change has no effect. */
 export type TableChange =
   RowChange | RelayChange | GatewayChange | SubnetChange | ServiceChange | MemberChange;
 
-/** A subnet of any overlay network in the cluster, as CIDR. Packets from encrypted networks to it never go to the host link. */
+/** Adds or removes the subnet (CIDR) of an overlay network. Packets from encrypted networks to it never go to the host link. */
 export type SubnetChange =
   | { readonly op: 'subnet-put'; readonly index: number; readonly subnet: string }
   | { readonly op: 'subnet-del'; readonly index: number };
 
-/** The router that this host is for the containers of a network (core-wasm/pipeline/route.ts). */
+/** Makes this host the gateway for the containers of a network, or removes the gateway. */
 export type GatewayChange =
   | {
       readonly op: 'gateway-put';
       readonly network: number;
-      /** CIDR of either family; a network has one row of each. */
+      /** An IPv4 or IPv6 subnet in CIDR notation. A network can have one gateway per family. */
       readonly subnet: string;
-      /** In the subnet. */
+      /** The gateway's address, which must be in the subnet. */
       readonly address: string;
-      /** Nobody else may have the address; else a machine that has it is the gateway. */
+      /** True if the address is reserved for overlayd. Otherwise a machine that holds the address is the gateway. */
       readonly isReserved: boolean;
-      /** Packets pass between the network and this host's kernel. */
+      /** True if the network has outbound access through this host's kernel. */
       readonly hasExit: boolean;
-      /** Packets pass between the network and all others that are routed and, like it, encrypted or not. */
+      /** True if packets are routed to and from other routed networks that have the same encryption setting. */
       readonly isRouted?: boolean;
     }
-  /** Removes the rows of both families. */
+  /** Removes the network's IPv4 and IPv6 gateways. */
   | { readonly op: 'gateway-del'; readonly network: number };
 
-/** An address that stands for many containers, on all hosts. */
+/** Adds or removes a service: a virtual IP whose connections are load-balanced over backends on any host. */
 export type ServiceChange =
   | {
       readonly op: 'service-put';
-      /** 0 to 16,383, chosen by the caller. */
+      /** The service's index, from 0 to 16,383. The caller chooses it. */
       readonly service: number;
-      /** Whose containers reach it; that of `hostLink`: clients that come by this host's kernel. */
+      /** The network of the service's clients. Use `hostLink.network` for clients that arrive through this host's kernel. */
       readonly network: number;
       readonly ip: string;
-      /** IANA's number; 0: all. */
+      /** The IP protocol number, or 0 for all protocols. */
       readonly protocol: number;
-      /** 0: all. */
+      /** The destination port, or 0 for all ports. */
       readonly port: number;
     }
-  /** Removes its members, too. */
+  /** Also removes the service's backends. */
   | { readonly op: 'service-del'; readonly service: number };
 
-/** A container among which a service's connections are shared. Without any that takes them, they are refused. */
+/** Adds or removes a backend of a service. A service without an available backend refuses connections. */
 export type MemberChange =
   | {
       readonly op: 'member-put';
       readonly service: number;
-      /** 0 to 255, within the service. All services have 65,536 at most. */
+      /** The backend's index within its service, from 0 to 255. All services together can have 65,536 backends. */
       readonly member: number;
       readonly network: number;
       readonly ip: string;
-      /** 0: the one that the client asked for. */
+      /** The backend's port, or 0 to keep the client's destination port. */
       readonly port: number;
-      /** It keeps its connections and gets no new ones. */
+      /** A draining backend keeps its connections but gets no new ones. */
       readonly isDraining: boolean;
     }
-  /** Its connections end. */
+  /** Removing a backend ends its connections. */
   | { readonly op: 'member-del'; readonly service: number; readonly member: number };
 
-/** How peers take part in relaying (core-wasm/stages/relay.ts), and this host's limit as a relay. */
+/** Sets the relay through which a peer is reached, or this host's own rate limit as a relay. */
 export type RelayChange =
   | {
       readonly op: 'peer-relay';
       readonly peer: number;
-      /** The relay through which it is reached; itself: direct. */
+      /** The peer index of the relay. It equals `peer` if the path is direct. */
       readonly next: number;
-      /** 24 bits; 0: no relaying. */
+      /** The peer's 24-bit relay id, or 0 if the peer does not support relaying. */
       readonly id: number;
-      /** The networks that it is in, as bits of a hash. */
+      /** The networks that the peer is attached to, as a bitmap of hashes. */
       readonly networks: number;
     }
-  /** Datagrams a second; 0: none. */
+  /** The number of datagrams that this host relays per second at most. 0 disables relaying. */
   | { readonly op: 'relay-rate'; readonly perSecond: number };
 
 export type DataplaneEvent =
-  /** A local MAC appeared, or moved here from peer `from` (undefined: it was unknown). */
+  /** A local MAC appeared. If it moved from another host, `from` is that peer's index. */
   | {
       readonly type: 'mac-learned';
       readonly network: number;
@@ -195,7 +198,7 @@ export type DataplaneEvent =
       readonly bytes: Uint8Array;
       readonly relay: number | undefined;
     }
-  /** A path probe or its answer arrived (proto/pmtu): its first bytes and its length. */
+  /** A path MTU probe or its reply arrived (proto/pmtu). `bytes` is only its start, and `length` its full size. */
   | {
       readonly type: 'probe';
       readonly ip: string;
@@ -205,17 +208,17 @@ export type DataplaneEvent =
     }
   /** The first datagram arrived in a session. */
   | { readonly type: 'session-heard'; readonly localIndex: number }
-  /** Sessions that were lost with a worker and must be set up again. */
+  /** A worker died with these sessions, so they need a new handshake. */
   | { readonly type: 'sessions-lost'; readonly localIndexes: readonly number[] }
-  /** The interface of a port from `openPort` was deleted. Call closePort. */
+  /** The TAP of a port from `openPort` was deleted. The listener must call `closePort`. */
   | { readonly type: 'tap-gone'; readonly port: number; readonly name: string }
-  /** A worker could not be restarted, or a TAP of the options was deleted. The data path has stopped. */
+  /** The data path has stopped, because a worker could not be restarted or a required TAP was deleted. */
   | { readonly type: 'failed'; readonly error: Error };
 
 export interface DataplaneCounters {
-  /** Names as the core's COUNTER_ constants, lower-case with dashes: `from-tap`, `to-tap-bytes`, … */
+  /** Counters by name. The names derive from the core's COUNTER_ constants: `from-tap`, `to-tap-bytes` and so on. */
   readonly counters: Readonly<Record<string, number>>;
-  /** Names as the core's REASON_ constants: `unknown-vni`, … All reasons, zero or not. */
+  /** Drop counts by reason, such as `unknown-vni`. Every reason is present, even if its count is zero. */
   readonly drops: Readonly<Record<string, number>>;
 }
 
@@ -224,17 +227,17 @@ export interface FdbRow {
   readonly network: number;
   readonly mac: number;
   readonly local: boolean;
-  /** Port index when local, else peer index. */
+  /** A port index if `local` is true, and a peer index otherwise. */
   readonly destination: number;
   /** Learnt by the data path (local traffic or a static peer), not set by the control plane. */
   readonly learned: boolean;
 }
 
-/** Connections of clients on this host, and of those that came in by it. */
+/** A service's connection counts on this host: from local clients, and from clients that use this host for ingress. */
 export interface ServiceFlows {
-  /** Now; of UDP those that were used in the last minutes. */
+  /** The connections that are open. A UDP flow counts as open for a few minutes after its last packet. */
   readonly open: number;
-  /** Since the service is known here; it begins anew when a worker does. */
+  /** All connections since the service was added on this host. A worker's restart resets that worker's share. */
   readonly total: number;
 }
 
@@ -243,30 +246,30 @@ export interface HostLinkPlace {
   readonly port: number;
   readonly hostMac: number;
   readonly routerMac: number;
-  /** The link-local address of gateways, which follows from their MAC. */
+  /** The gateways' IPv6 link-local address, which is derived from the router MAC. */
   readonly routerLinkLocal: string;
 }
 
 export interface Dataplane {
-  /** TAPs open now, by port. */
+  /** The open TAPs, by port index. */
   readonly taps: ReadonlyMap<number, OpenedTap>;
-  /** Limits of port and network indexes. */
+  /** The maximum numbers of ports, of networks, and of IP addresses in one binding. */
   readonly limits: { readonly ports: number; readonly networks: number; readonly bindingIps: number };
-  /** Where a TAP is opened that leads to this host's own kernel, and the MACs at its two ends, 48 bits. */
+  /** The port and network indexes of the host link (the TAP that leads to this host's kernel), and the MACs at its two ends. */
   readonly hostLink: HostLinkPlace;
-  /** The I/O path for the start-up report: "batch (FFI, io_uring, TSO, USO, GRO)". */
+  /** Describes the I/O mode for the start-up report, such as "batch (FFI, io_uring, TSO, USO, GRO)". */
   readonly ioDescription: string;
-  /** TAPs are read and written by io_uring. */
+  /** True if TAPs are read and written through io_uring. */
   readonly hasUring: boolean;
-  /** The encryption engine, for people. */
+  /** Describes the encryption implementation for the user. */
   readonly cipherDescription: string;
-  /** Queues rows for every worker, in order. */
+  /** Queues table changes for every worker. They are applied in order. */
   apply(changes: readonly TableChange[]): void;
-  /** Announces to this host's endpoints that an address has another MAC. */
+  /** Tells this host's containers, by gratuitous ARP or neighbour advertisement, that an address has a new MAC. */
   announce(network: number, ip: string, mac: number): void;
   /**
-   * Opens a TAP and adds its port to every worker. Throws OverlaydError and then leaves nothing behind. Learnt MACs and
-   * all counters of the port start at zero.
+   * Opens a TAP and adds its port to every worker. The port starts without learnt MACs. On failure it undoes everything and
+   * throws OverlaydError.
    */
   openPort(spec: TapSpec): OpenedTap;
   /** Changes the binding of an open port, or removes it. Throws OverlaydError. */
@@ -274,54 +277,57 @@ export interface Dataplane {
   /** Announces an address on the network on behalf of a bound port. */
   announceFrom(port: number, ip: string): void;
   /**
-   * Removes a port from every worker, and closes its descriptors when none uses them any more. The interface is deleted
-   * if it is not persistent, or with `removeTap`. Its local MACs are reported as expired. Counters of frames and drops
-   * are totals and keep the port's share.
+   * Removes a port from every worker, and closes its descriptors once no worker uses them. The TAP is deleted if it is not
+   * persistent or if `removeTap` is true. Its local MACs are reported as expired. The frame and drop totals keep the port's
+   * share.
    */
   closePort(port: number, removeTap: boolean): Promise<void>;
-  /** Expires a local MAC that is certainly gone. It is learnt again if it sends. */
+  /** Expires a local MAC at once. The MAC is learnt again if it sends a frame. */
   forgetMac(network: number, mac: number): void;
   onEvent(listener: (event: DataplaneEvent) => void): void;
-  /** Calls the listener a few times a second while frames go to other hosts. */
+  /** Calls the listener a few times per second while this host sends frames to other hosts. */
   onTraffic(listener: () => void): void;
   /** Installs a session for receiving. Returns false if the table is full or the index is in use. */
   addSession(session: NewSession): boolean;
   /** Uses the session for sending to its peer. */
   useSession(localIndex: number): void;
   removeSession(localIndex: number): void;
-  /** Datagrams encrypted in a session so far, and the highest counter received. */
+  /** Returns the number of datagrams sent in a session, and the highest counter received. */
   sessionCounters(localIndex: number): { readonly sealed: number; readonly highest: number };
-  /** Encrypted and decrypted ones together: while it stays the same, so do the counters of all sessions. */
+  /** The total of encrypted and decrypted datagrams. While it is unchanged, no session's counters have changed. */
   sealedDatagrams(): number;
-  /** Changes the underlay address, within the same family. Throws OverlaydError. */
+  /** Rebinds the sockets to another underlay address of the same family. Throws OverlaydError. */
   setAddress(addr: string): void;
-  /** Source ports of its datagrams. */
+  /** The UDP source ports from which the data path sends. */
   sourcePorts(): readonly number[];
-  /** Sends one datagram from the data port itself. It may be lost. */
+  /** Sends one datagram with the data port as its source port. Errors are ignored. */
   sendFromDataPort(bytes: Uint8Array, to: Address): void;
   /**
-   * Sets a TAP's MTU. A lower one applies to existing children at once, a higher one to new children only. Throws
+   * Sets a TAP's MTU. A lower MTU applies to existing macvlan children at once, a higher one only to new children. Throws
    * OverlaydError.
    */
   setTapMtu(port: number, mtu: number): void;
   counters(): DataplaneCounters;
-  /** Reads the core's table: for `fdb`, audits and resynchronisation after lost events. */
+  /** Reads the forwarding table, for `overlayd fdb`, for audits, and to resynchronise after lost events. */
   fdb(): FdbRow[];
-  /** Frames as they pass. */
+  /** Packet capture, for `overlayd capture`. */
   readonly captures: Pick<Captures, 'read'>;
-  /** Tells what would become of a packet. `sealed`: peers with an encrypted session. */
+  /**
+   * Creates a copy of the packet core that shows what would happen to a packet. The argument lists the peers that get an
+   * encrypted session in the copy.
+   */
   trial(sealed: readonly number[]): Trial;
-  /** By service index. Cheap enough for each request and scrape: counted at most once a second. */
+  /** Connection counts by service index. They are recounted at most once per second, so this is cheap to call. */
   serviceFlows(): ReadonlyMap<number, ServiceFlows>;
-  /** Connections of clients here to services, by `VNI ADDRESS` of the container that has them. */
+  /** The number of connections from this host's clients to each backend, keyed by "VNI ADDRESS". */
   memberFlows(): ReadonlyMap<string, number>;
   peerCounters(peer: number): { rxFrames: number; rxBytes: number; txFrames: number; txBytes: number };
-  /** Longest pause between two loop iterations since the last call, seconds. */
+  /** Returns the longest gap between two loop iterations since the last call, in seconds. */
   takeStallSeconds(): number;
   /** Milliseconds since the last heartbeat of the slowest worker. */
   heartbeatAgeMs(): number;
-  /** Time since a worker was last restarted; Infinity if none was. */
+  /** Milliseconds since a worker was last restarted, or Infinity if none was. */
   restartAgeMs(): number;
-  /** Stops the workers and closes descriptors; TAPs stay when persistent unless `removeTaps`. */
+  /** Stops the workers and closes all descriptors. Persistent TAPs are kept unless `removeTaps` is true. */
   stop(removeTaps: boolean): Promise<void>;
 }

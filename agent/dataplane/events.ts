@@ -1,6 +1,6 @@
 /**
- * Reads the core's event ring on the main thread (layout: core-exports.ts). If the ring is full, the worker counts a
- * lost event and continues. After `takeLost` the caller compares the core's table with its own state (supervisor.ts).
+ * Reads the core's event ring on the main thread (layout: core-exports.ts). When the ring is full, the worker counts the event
+ * as lost and continues. If `takeLost` reports that, the caller must resynchronise with the core's tables.
  */
 import { readMac } from '../io/mac.ts';
 import { ipText } from '../io/sockaddr.ts';
@@ -9,7 +9,7 @@ import { constant } from './core.ts';
 import type { Core } from './core.ts';
 import type { DataplaneEvent } from './dataplane.ts';
 
-/** As reported by the core. The supervisor replaces the last two by values that outlive a worker. */
+/** An event as the core reports it. The supervisor handles the last three types itself and passes the others on. */
 export type CoreEvent =
   | Extract<
       DataplaneEvent,
@@ -110,7 +110,7 @@ export class EventRing {
       case 'command-failed':
         return { type: 'command-failed', op: this.#ops[c] ?? `op ${c}` };
       default:
-        return undefined; // a newer core's event; nothing here depends on it
+        return undefined; // Ignore event types that this code does not know.
     }
   }
 }

@@ -1,4 +1,4 @@
-/** The packet core and its TAPs as a feature of the daemon. */
+/** Opens the data path as a feature of the daemon, with its metrics and doctor checks. */
 import { release } from 'node:os';
 import type { Finding } from '../base/finding.ts';
 import type { Log } from '../base/log.ts';
@@ -14,7 +14,7 @@ export interface DataplaneFeature extends Feature {
   readonly dataplane: Dataplane;
 }
 
-/** `onFailure`: called when the data path has stopped. Throws OverlaydError. */
+/** Calls `onFailure` if the data path stops later because of an error. Throws OverlaydError if it cannot start. */
 export async function openDataplaneFeature(
   { dataPort, gossipPort }: RunConfig,
   options: DataplaneOptions,

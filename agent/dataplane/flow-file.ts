@@ -1,10 +1,10 @@
 /**
- * The file behind the core's flow table (core-wasm/tables/flow.ts). All workers map it into their memory, and so does the next run:
- * connections that came in by another host outlive a `kill -9`.
+ * The file that backs the core's connection tracking table (core-wasm/tables/flow.ts). All workers map it into their memory,
+ * and so does the next run of the daemon, so that tracked connections survive even a `kill -9`.
  *
  *   "overlayd flows\0\0" @0 · u32 version @16 · u32 size @20 · u8[16] boot id @24 · rest of the header: flow.ts
  *
- * A file with another header is replaced, never changed: somebody may have it mapped.
+ * A file with a different header is replaced and never modified, because another process may have it mapped.
  */
 import {
   closeSync,
@@ -39,7 +39,7 @@ const BOOT_ID = '/proc/sys/kernel/random/boot_id';
 const OTHERS_BITS = 0o077;
 
 export class FlowFile {
-  /** To be given to mapFlows; -1: there is none, and each worker has a table of its own. */
+  /** The descriptor for `mapFlows`. It is -1 if no file could be created, and each worker then has a private table. */
   readonly fd: number;
   readonly #size: number;
   readonly #lastSeenAt: number;
@@ -51,7 +51,7 @@ export class FlowFile {
     this.#lastSeenAt = table.lastSeenAt;
   }
 
-  /** Never throws: where there can be no file, memory of this process does. */
+  /** Opens or creates the file. Never throws: if that fails, it falls back to a memfd, which is lost on restart. */
   static open(path: string | undefined, core: CoreConstants, log: Log): FlowFile {
     const table = tableOf(core);
     if (path !== undefined) {
@@ -67,8 +67,8 @@ export class FlowFile {
   }
 
   /**
-   * Once there are flows, gives the table all its memory. What the kernel cannot provide while the core writes would end this process
-   * by SIGBUS.
+   * Allocates the whole file once the first flow exists. The file is sparse until then, and the process would die of SIGBUS if
+   * the core wrote to a page that the file system cannot provide.
    */
   reserve({ view }: Core): void {
     if (this.#isReserved || this.fd < 0 || view.getUint32(this.#lastSeenAt) === 0) return;
@@ -84,7 +84,7 @@ interface Table {
   readonly header: Uint8Array;
   readonly size: number;
   readonly secretsAt: number;
-  /** In the memory of a core that has mapped the file. */
+  /** The offset of the header's last-seen time in the memory of a core that has mapped the file. */
   readonly lastSeenAt: number;
 }
 
@@ -100,7 +100,10 @@ function tableOf(core: CoreConstants): Table {
   return { header, size, secretsAt, lastSeenAt };
 }
 
-/** Undefined: there is none, or a foreign, torn or old one. */
+/**
+ * Opens the file of an earlier run. Returns undefined if it is missing, not private to this user, or has another size or
+ * header.
+ */
 function openExisting(path: string, { header, size }: Table): number | undefined {
   let fd: number;
   try {
@@ -140,11 +143,11 @@ function write(fd: number, { header, size, secretsAt }: Table): void {
   ftruncateSync(fd, size);
   writeSync(fd, header, 0, header.length, 0);
   const secrets = randomFillSync(new Uint8Array(SECRETS_BYTES));
-  secrets[SECRETS_BYTES / 2] = (secrets[SECRETS_BYTES / 2] ?? 0) | 1; // the second is odd
+  secrets[SECRETS_BYTES / 2] = (secrets[SECRETS_BYTES / 2] ?? 0) | 1; // the second secret must be odd
   writeSync(fd, secrets, 0, secrets.length, secretsAt);
 }
 
-/** In a worker: puts the file in the place of the core's table. `base`: the address of its memory. */
+/** Called in a worker: maps the file over the core's flow table. `base` is the process address of the core's memory. */
 export function mapFlows(core: Core, base: number, fd: number): void {
   const sinceBoot = process.hrtime()[0] - Math.floor(performance.now() / 1000);
   core.view.setUint32(constant(core.constants, 'STATE_BOOT_SECONDS'), sinceBoot, true);

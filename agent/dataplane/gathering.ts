@@ -1,9 +1,11 @@
 /**
- * When a worker lets small frames gather on its TAPs, as network cards do with interrupts.
+ * Decides when a worker sleeps for a fixed time to let small frames accumulate on its TAPs, like interrupt moderation in a
+ * network card.
  *
- * It would otherwise sleep and be woken for every few frames. That takes more time than the frames do, and the worker falls
- * behind: what finds a TAP's queue full makes its sender wait, or is lost. So a backlog starts it, and it ends when an
- * interval brings few. Large frames never cause it, nor do a few hundred that wait for answers.
+ * Otherwise the worker would be woken for every few frames. The wake-ups cost more than the frames, so the worker falls behind,
+ * and senders block or lose frames when a TAP's queue is full. Moderation starts after a backlog of small frames, and stops
+ * when an interval brings only few. Large frames never start it, and neither does request-response traffic with a few hundred
+ * frames in flight.
  */
 const BACKLOG = 256;
 const FEW = 128;
@@ -13,7 +15,10 @@ export class Gathering {
   #frames = 0;
   #isOn = false;
 
-  /** After each look at the TAPs: what was read, and whether they are empty now. True: the next frames are to gather. */
+  /**
+   * Call after each pass over the TAPs, with the amount read and whether they are empty. Returns true if the worker should let
+   * the next frames accumulate.
+   */
   note(frames: number, bytes: number, isEmpty: boolean): boolean {
     if (bytes < frames * SMALL_BYTES) this.#frames += frames;
     if (!isEmpty) return false;

@@ -1,4 +1,4 @@
-/** The host link's place in the data path. */
+/** Reads the host link's port index, network index and MACs from the core's constants. */
 import { linkLocalOf } from '../io/mac.ts';
 import { constant } from './core.ts';
 import type { CoreConstants } from './core-exports.ts';

@@ -7,13 +7,13 @@ export interface IoFacts {
   readonly sockets: UdpSockets;
   /** io_uring is used for TAPs. */
   readonly hasUring: boolean;
-  /** Why it is not, though it was asked for. */
+  /** The error that prevents io_uring, if it was wanted but is not used. */
   readonly uringProblem: string | undefined;
-  /** To some peer the kernel does not segment datagrams (UDP_SEGMENT). */
+  /** True if the kernel has refused UDP_SEGMENT for some peer. */
   readonly isRunRefused: boolean;
 }
 
-/** "batch (FFI, io_uring, TSO, USO, GRO)". */
+/** Returns a description such as "batch (FFI, io_uring, TSO, USO, GRO)". */
 export function describeIo(io: DataplaneOptions['io'], facts: IoFacts): string {
   if (io === 'dgram') return 'dgram (one packet a call, no offloads)';
   const parts = ['FFI'];

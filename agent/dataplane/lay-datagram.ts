@@ -1,4 +1,4 @@
-/** Lays a datagram into the core's first receive buffer, as recvmmsg would leave it. */
+/** Copies a datagram into the core's first receive buffer and fills in the message header as recvmmsg would. */
 import { sockaddr } from '../io/sockaddr.ts';
 import { constant } from './core.ts';
 import type { Core } from './core.ts';

@@ -1,6 +1,6 @@
 /**
- * MACs and IPs that a worker learns behind ports of this host: the other workers are told, and the control plane, each once. What
- * lost events said is found by comparing tables.
+ * Distributes the MACs and IP addresses that one worker learns on a local port to the other workers and to the control plane,
+ * without duplicates. If events were lost, it reconstructs them by comparing tables.
  */
 import type { Command } from './command.ts';
 import type { CommandEncoder } from './commands.ts';
@@ -9,7 +9,7 @@ import { LocalMacs } from './local-macs.ts';
 import type { Ports } from './ports.ts';
 import type { WorkerThread } from './worker-thread.ts';
 
-/** The core's ageing time and the duration of a table scan. */
+/** The core's ageing time plus the duration of one ageing scan. */
 const RELEARN_MS = 360_000;
 const COMPARE_MS = 1_000;
 
@@ -33,7 +33,7 @@ export class Learning {
     this.#options = options;
   }
 
-  /** Of a port that is open. */
+  /** Handles a learning event that a worker reported for an open port. */
   take(event: Learnt, from: WorkerThread): void {
     const { encoder, emit } = this.#options;
     if (event.type === 'mac-learned') {
@@ -48,7 +48,7 @@ export class Learning {
     emit(event);
   }
 
-  /** The MAC is elsewhere. */
+  /** Removes a local MAC from all workers and reports it as expired. */
   forget(network: number, mac: number): void {
     const port = this.#macs.port(network, mac);
     if (port === undefined) return;
@@ -62,7 +62,7 @@ export class Learning {
       this.#options.emit({ type: 'mac-expired', network, port, mac });
   }
 
-  /** What control changes in the tables by itself. */
+  /** Updates the set of local MACs for a table change that the control plane made. */
   follow(change: TableChange): void {
     if (change.op === 'fdb-put') this.#macs.delete(change.network, change.mac);
     if (change.op !== 'network-del') return;
@@ -74,7 +74,7 @@ export class Learning {
     this.#compareSoon = setTimeout(() => this.compare(), COMPARE_MS);
   }
 
-  /** MACs that have expired meanwhile have no row whose expiry could be reported. */
+  /** Schedules a comparison after the ageing time. The new worker cannot report the expiry of MACs that it never learnt. */
   workerReplaced(): void {
     setTimeout(() => this.compare(), RELEARN_MS).unref();
   }

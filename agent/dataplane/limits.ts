@@ -1,11 +1,11 @@
-/** The limits of the packet core that show only as dropped frames or evicted rows. */
+/** Doctor findings for the limits of the packet core, which otherwise show only as dropped frames or evicted connections. */
 import { limitFinding } from '../base/limits.ts';
 import type { LimitCounter } from '../base/limits.ts';
 import type { Dataplane } from './dataplane.ts';
 
 const FIND_SENDER = 'Find the sender with "overlayd fdb" or "overlayd capture".';
 
-/** By drop reason, or by the name of a counter. */
+/** The message and fix for each limit, keyed by drop reason or counter name. */
 export const CORE_LIMITS = {
   'mac-quota': ['frames are dropped because one interface uses more MAC addresses than it may', FIND_SENDER],
   'learn-rate': ['frames are dropped because one interface uses new MAC addresses too fast', FIND_SENDER],

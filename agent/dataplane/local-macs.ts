@@ -1,8 +1,8 @@
 /**
- * Remembers the local MACs that were reported to the control plane, to find out what lost events contained.
+ * Remembers the local MACs that were reported to the control plane, so that lost events can be reconstructed.
  *
- * With several workers, one learns a MAC first and the others get its row. When that worker has not seen the MAC for
- * the ageing time, the row is removed from all; a worker that still sees it learns it again at once.
+ * With several workers, one of them learns a MAC and the others get a copy of its row. When that worker has not seen the MAC
+ * for the ageing time, the row is removed from all workers. A worker that still sees the MAC learns it again at once.
  */
 import type { DataplaneEvent, FdbRow } from './dataplane.ts';
 
@@ -13,7 +13,7 @@ export interface LocalMac {
 }
 
 export class LocalMacs {
-  /** By network, then by MAC: the port. */
+  /** The port of each local MAC, by network index and then by MAC. */
   readonly #ports = new Map<number, Map<number, number>>();
 
   port(network: number, mac: number): number | undefined {
@@ -48,7 +48,7 @@ export class LocalMacs {
     }
   }
 
-  /** Derives lost events from the current table rows, and updates the set. */
+  /** Replaces the set with the local rows of the forwarding table, and returns the differences as events. */
   resync(rows: readonly FdbRow[]): DataplaneEvent[] {
     const before = new LocalMacs();
     for (const { network, mac, port } of this) before.set(network, mac, port);

@@ -6,7 +6,7 @@ export interface Log {
   error(fields: object, message: string): void;
 }
 
-/** Each of them in a line. */
+/** Logs each note as a separate warning. */
 export function warn(log: Log, notes: readonly string[]): void {
   for (const note of notes) log.warn({}, note);
 }

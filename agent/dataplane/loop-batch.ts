@@ -1,22 +1,25 @@
 /**
- * One worker's breath, the fast way: the kernel reads and writes the core's memory, JavaScript only loops over calls.
+ * The batched packet loop of a worker. The kernel reads and writes the core's memory directly, and JavaScript only makes the
+ * system calls. One iteration has these steps:
  *
- *   1 tick      time to the core; heartbeat
+ *   1 tick      update the core's clock and the heartbeat
  *   2 pull      read each active TAP (tap-set.ts, tap-reads.ts) until it is empty or its batch is full → core.fromTap
- *   3 push      seal what is to be sealed, sendmmsg every transmit table, write every out record (tap-writes.ts)
- *   4 receive   recvmmsg → commands that wait → open what is sealed → core.fromTunnel → write every out record, sendmmsg what is relayed
- *   5 obey      commands of the control plane, and the TAPs that it gives or takes (port-board.ts); ring the doorbell when
- *               events wait
- *   6 sleep     poll, when 2 and 4 found little; the breath after it looks only at what poll named. While small frames flood
- *               in, a fixed time instead (gathering.ts)
+ *   3 push      encrypt, sendmmsg every transmit table, and write every out record to its TAP (tap-writes.ts)
+ *   4 receive   recvmmsg → run pending commands → decrypt → core.fromTunnel → write out records, send relayed datagrams
+ *   5 control   run commands, adopt and release TAPs (port-board.ts), and notify the main thread of pending events
+ *   6 sleep     poll if steps 2 and 4 found little work. During a flood of small frames, sleep for a fixed time instead
+ *               (moderation.ts).
  *
- * Measured: under load, draining first and polling last beats acting on poll's answer by 8–14 %; more than 4 messages
- * a recvmmsg gains nothing; separate sending and receiving threads lose. Small packets that leave nothing waiting are
- * the other case: polling right behind them saves calls that find nothing, on every hop of a round trip.
- * Fairness: a TAP gives way after a batch of frames, or when its frames have led to as many writes (a broadcast to
- * 2,000 ports is 2,000 writes); the tunnel's turn comes after each such batch; the next breath goes on where this ended.
- * Hot path: no allocation, closure, BigInt, promise, exception or log line per packet. The thread's event loop never
- * runs: it is stopped and woken through the control block and an eventfd.
+ * Measurements: under load, reading until empty and polling last is 8–14 % faster than reading only what poll reports. More
+ * than 4 messages per recvmmsg gain nothing, and separate threads for sending and receiving are slower. Light traffic of small
+ * packets is the exception: there, polling at once and reading only the ready descriptors saves empty system calls on every hop
+ * of a round trip.
+ *
+ * Fairness: a TAP's turn ends after one batch of frames, or when its frames have caused many writes (one broadcast to 2,000
+ * ports is 2,000 writes). The tunnel socket is read after each batch, and the next iteration continues with the next TAP.
+ *
+ * This is the hot path: no allocation, closure, BigInt, promise, exception or log line per packet. The thread's event loop
+ * never runs, so the main thread wakes and stops it through the control block and an eventfd.
  */
 import { monotonicMs } from '../base/clock.ts';
 import {
@@ -49,25 +52,28 @@ import type { WorkerMessage, WorkerOptions } from './worker-options.ts';
 const MMSGHDR_SIZE = 64;
 const RECEIVE_MESSAGES = 4;
 const COMMANDS_PER_BREATH = 256;
-const SLEEP_MS = 1000; // idle heartbeat, ageing
-const EVENT_SLEEP_MS = 5; // while events wait for the doorbell's pause to pass
+const SLEEP_MS = 1000; // An idle worker wakes this often, for the heartbeat and for ageing.
+const EVENT_SLEEP_MS = 5; // The poll timeout while the notification of pending events is being delayed.
 const DOORBELL_PAUSE_MS = 4;
 const SEND_WAIT_MS = 1;
-/** At a million frames a second this fills a quarter of the shortest queue that a TAP of ours has. */
+/** The fixed sleep during a flood of small frames. At a million frames per second, it fills a quarter of the shortest TAP queue. */
 const GATHER_MS = 0.5;
 const SENDS_PER_CALL = 1024; // UIO_MAXIOV, the kernel's own limit
-/** A breath takes no more from TAPs, so that time, commands and the heartbeat get their turn. */
+/** The limit of TAP frames per iteration, so that the clock, commands and the heartbeat are not starved. */
 const FRAMES_PER_BREATH = 1024;
 const WRITES_PER_VISIT = 1024;
-/** So much is sent on at once: what lies in the buffers is used while it is in the cache, and they stay small. */
+/** Output is flushed after this many bytes were read, so that the data is still in the CPU cache and few buffers are touched. */
 const PUSH_BYTES = 256 * 1024;
 /**
- * After so many breaths in a row that moved no more than so many bytes, the traffic is taken for small packets.
- * The streak matters: a single light breath is often a TCP acknowledgement amid bulk.
+ * Traffic counts as light after more than LIGHT_STREAK consecutive iterations of at most LIGHT_BYTES each. A streak is required
+ * because a single light iteration is often just a TCP acknowledgement within a bulk transfer.
  */
 const LIGHT_BYTES = 8192;
 const LIGHT_STREAK = 16;
-/** Such frames cost more to copy than to ask for: each is handled while it is in the cache. */
+/**
+ * Frames above this size are read one at a time and processed while they are in the CPU cache, because copying them costs more
+ * than the system call.
+ */
 const LARGE_BYTES = 4096;
 const MSG_LENGTH_WORD = 14; // msg_len in struct mmsghdr
 const MMSGHDR_WORDS = MMSGHDR_SIZE / 4;
@@ -82,7 +88,7 @@ export class BatchLoop {
   readonly #taps: TapSet;
   readonly #tapReads: TapReads;
   readonly #tapWrites: TapWrites;
-  /** How many frames a TAP is asked for at once, by port: what it had last time, and some more, unless that was a single one. */
+  /** The number of frames to request in one read, by port: slightly more than the TAP had last time, or 1 if it had only one. */
   readonly #wanted: Uint8Array;
   readonly #ports: PortFollower;
   readonly #fdOfPort: Int32Array;
@@ -104,15 +110,15 @@ export class BatchLoop {
   readonly #eventTail: number;
   readonly #reason: { sendFailed: number; sendBusy: number; writeFailed: number; writeBusy: number };
   #slot = 0;
-  /** Which active TAP is next. */
+  /** The index of the active TAP that is read next. */
   #turn = 0;
-  /** Nothing that this breath has looked at had more. */
+  /** True if this iteration has emptied every descriptor that it read. */
   #isDrained = false;
-  /** This breath follows a sleep amid small packets. */
+  /** True if this iteration follows a poll during light traffic. */
   #isLight = false;
   /** Bytes read since the last push. */
   #held = 0;
-  /** Frames read, and frames written, in this breath. */
+  /** The numbers of frames read from and written to TAPs in this iteration. */
   #read = 0;
   #written = 0;
   readonly #gathering = new Gathering();
@@ -123,11 +129,11 @@ export class BatchLoop {
   #sendWaited = false;
   #lastTick = 0;
   #lastDoorbell = 0;
-  /** Head of the event ring at the last ring of the doorbell: the main thread will read at least so far. */
+  /** The event ring's head at the last notification. The main thread will read at least up to there. */
   #rungFor = 0;
   #awakeSince = 0;
 
-  /** `base` is the address of the core's memory. */
+  /** `base` is the process address of the core's memory. */
   constructor(
     options: WorkerOptions,
     core: Core,
@@ -194,7 +200,7 @@ export class BatchLoop {
     };
   }
 
-  /** Runs until a stop is requested. Throws what the core throws (a WebAssembly trap). */
+  /** Runs the loop until a stop is requested. A WebAssembly trap in the core propagates as an exception. */
   run(): void {
     let idle = 0;
     let light = 0;
@@ -217,7 +223,7 @@ export class BatchLoop {
     }
   }
 
-  /** Looks at all descriptors, or only at those that poll named. Returns about how many bytes came in. */
+  /** Runs one iteration over all descriptors, or only over those that poll reported. Returns roughly the bytes received. */
   #breath(all: boolean): number {
     const now = monotonicMs();
     this.#control.noteGap((now - this.#awakeSince) * 1000);
@@ -256,7 +262,7 @@ export class BatchLoop {
         bytes += this.#receive();
         batchEnd = this.#read + this.#tapBatch;
         this.#written = 0;
-        if (this.#turn >= taps.count) continue; // a command has taken TAPs away
+        if (this.#turn >= taps.count) continue; // A command may have removed TAPs.
       }
       bytes += this.#visit(this.#turn);
     }
@@ -264,19 +270,19 @@ export class BatchLoop {
     return bytes;
   }
 
-  /** Reads the active TAP at `index`, and goes on to the next. */
+  /** Reads the active TAP at `index`, and selects the TAP to read next. */
   #visit(index: number): number {
     const port = this.#taps.portAt(index);
     const before = this.#read;
     const bytes = this.#pullTap(port);
-    // At rest or gone, another has its place and so the next turn.
+    // If the TAP leaves the active list, another one takes its index and is read next.
     if (bytes < 0) this.#tapFailed(port);
     else if (this.#read === before && this.#taps.isCrowded) this.#taps.rest(index);
     else this.#turn = index + 1;
     return Math.max(0, bytes);
   }
 
-  /** Returns the bytes read, or GONE. */
+  /** Reads one batch of frames from a TAP. Returns the number of bytes, or GONE if the TAP was deleted. */
   #pullTap(port: number): number {
     const fd = this.#fdOfPort[port] as number;
     const wanted = this.#wanted[port] as number;
@@ -290,7 +296,7 @@ export class BatchLoop {
       for (let i = 0; i < count; i++) bytes += this.#take(port, i, i + 1 === count);
       frames += count;
       isEmpty = count < asked;
-      // Somebody likely waits for it: it leaves before the read that finds no other.
+      // A lone frame is probably latency-sensitive, so send it before the next read, which will likely find nothing.
       if (this.#isLight && this.#read === 1 && count === 1) this.#push();
     }
     if (!isEmpty) this.#isDrained = false;
@@ -300,7 +306,7 @@ export class BatchLoop {
     return bytes;
   }
 
-  /** Hands the core a frame that was read; returns its length. */
+  /** Passes a frame that was read to the core, and returns its length. */
   #take(port: number, index: number, isLast: boolean): number {
     const slot = this.#tapReads.slots[index] as number;
     const length = this.#tapReads.lengths[index] as number;
@@ -308,7 +314,7 @@ export class BatchLoop {
     this.#slot = slot + 1;
     this.#held += length;
     const isFull = this.#core.fromTap(port, this.#slotBase + slot * this.#slotSize, length) !== 0;
-    // A slot may be sent or written from in place: it is free again only after a push.
+    // Queued output may point into a slot, so slots can be reused only after a push.
     if (isLast && (isFull || this.#slot === this.#slots || this.#held >= PUSH_BYTES)) this.#push();
     else if (isFull) this.#flush();
     return length;
@@ -364,7 +370,7 @@ export class BatchLoop {
         done++;
         continue;
       }
-      // EMSGSIZE, ENETUNREACH, EPERM…: of this message alone; the next may have another destination.
+      // Errors such as EMSGSIZE, ENETUNREACH and EPERM concern only this message. The next may have another destination.
       core.txFailed(socket, done, number === EAGAIN ? this.#reason.sendBusy : this.#reason.sendFailed);
       done++;
     }
@@ -376,7 +382,7 @@ export class BatchLoop {
     this.#post({ type: 'runs-refused', errno: number });
   }
 
-  /** Waits once per push, briefly: a longer queue than the socket's 8 MB is better dropped than kept. */
+  /** Waits briefly for room in the socket's buffer, at most once per push. Beyond its 8 MB, dropping is better than queueing. */
   #waitWritable(fd: number): boolean {
     if (this.#sendWaited) return false;
     this.#sendWaited = true;
@@ -406,9 +412,9 @@ export class BatchLoop {
     const count = recvmmsgAt(this.#receiveFd, this.#receiveTable, RECEIVE_MESSAGES, MSG_DONTWAIT);
     if (count <= 0) return 0;
     if (count === RECEIVE_MESSAGES) this.#isDrained = false;
-    let bytes = 1; // an empty datagram is one, too
+    let bytes = 1; // Start at 1, so that an empty datagram also counts as traffic.
     for (let i = 0; i < count; i++) bytes += this.#words[this.#firstLength + i * MMSGHDR_WORDS] as number;
-    // They may need what was told just before they were sent, such as a new session.
+    // The datagrams may depend on a command that was queued just before they were sent, such as a new session.
     this.#runCommands();
     openSealed(this.#core, this.#cipher, count);
     let left = this.#core.fromTunnel(count);
@@ -444,7 +450,7 @@ export class BatchLoop {
   #gather(): void {
     const before = monotonicMs();
     Atomics.wait(this.#never, 0, 0, GATHER_MS);
-    this.#awakeSince = before + GATHER_MS; // what it overslept is a gap
+    this.#awakeSince = before + GATHER_MS; // Sleeping longer than requested counts as a stall.
   }
 
   #sleep(): void {
@@ -457,10 +463,10 @@ export class BatchLoop {
     const ready = this.#taps.poll(timeout);
     if (ready > 0 && this.#taps.isEventReady) read(this.#eventFd, this.#eventCount, 8);
     this.#awakeSince = monotonicMs();
-    if (ready === 0) this.#control.noteGap((this.#awakeSince - before - timeout) * 1000); // overslept: no CPU for us
+    if (ready === 0) this.#control.noteGap((this.#awakeSince - before - timeout) * 1000); // Waking late means that the thread got no CPU.
   }
 
-  /** The interface was deleted; the descriptor stays useless until it is taken back. */
+  /** Stops reading a TAP that was deleted, and notifies the main thread, which then withdraws the descriptor. */
   #tapFailed(port: number): void {
     this.#taps.silence(port);
     this.#post({ type: 'tap-gone', port });

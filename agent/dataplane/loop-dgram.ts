@@ -1,10 +1,10 @@
 /**
- * The portable worker loop (`--io dgram`): one packet per call on node:dgram, no super-frames, the same core with the
- * same functions. A datagram is copied into receive buffer 0 as recvmmsg would leave it. Outgoing datagrams are read
- * from the core's msghdrs and split at the UDP_SEGMENT size.
+ * The portable packet loop (`--io dgram`). It drives the same core through node:dgram, with one packet per call and no
+ * super-frames. Each received datagram is copied into receive buffer 0. Outgoing datagrams are read from the core's message
+ * headers and split at the UDP_SEGMENT size.
  *
- * The TAP still needs ioctl and non-blocking reads (libc.ts), but no offload. Everything runs on this worker's event
- * loop. It is slower by a factor of ten or more; the start-up log says so.
+ * TAPs still need ioctl and non-blocking reads through libc, but no offloads. Everything runs on the worker's event loop. This
+ * loop is at least ten times slower than the batched one, and the start-up log warns about that.
  */
 import type { RemoteInfo, Socket } from 'node:dgram';
 import { monotonicMs } from '../base/clock.ts';
@@ -82,8 +82,8 @@ export class DgramLoop {
   }
 
   /**
-   * Returns at once; the event loop does the rest. Posts `ready`, because a socket opened by descriptor receives at
-   * once.
+   * Registers the handlers with the event loop and returns. It posts `ready` immediately, because a socket that is opened from
+   * a descriptor can receive at once.
    */
   start(): void {
     const { eventFd } = this.#options;
@@ -103,7 +103,7 @@ export class DgramLoop {
     const socket = numericSocket(addressFamily === 'udp4' ? 4 : 6);
     socket.on('error', (error) => this.#end(error));
     socket.on('message', (datagram, from) => this.#guarded(() => this.#receive(datagram, from)));
-    socket.bind({ fd: dup(receiveFd) }); // its own descriptor: closing the socket closes it
+    socket.bind({ fd: dup(receiveFd) }); // A duplicate, because closing the socket closes its descriptor.
     return socket;
   }
 
@@ -123,7 +123,7 @@ export class DgramLoop {
     this.#watches.delete(port);
   }
 
-  /** Reads until the TAP is empty or the slots are full; false if the TAP is gone. */
+  /** Reads until the TAP is empty or all slots are used. Returns false if the TAP was deleted. */
   #pull(port: number, fd: number): boolean {
     const size = this.#constant('TAP_SLOT_SIZE');
     const slots = this.#constant('TAP_SLOTS');
@@ -142,7 +142,7 @@ export class DgramLoop {
   }
 
   #receive(datagram: Buffer, from: RemoteInfo): void {
-    // It may need what was told just before it was sent, such as a new session.
+    // The datagram may depend on a command that was queued just before it was sent, such as a new session.
     this.#runCommands();
     layDatagram(this.#loaded, datagram, from);
     openSealed(this.#core, this.#cipher, 1);
@@ -178,8 +178,8 @@ export class DgramLoop {
   }
 
   /**
-   * The core no longer has the message, so the counters are corrected here: one datagram, and its frame's result if it
-   * had one.
+   * Corrects the counters after an asynchronous send has failed, when the core has already discarded the message. `isVerdict`
+   * is true if a frame was counted as sent because of this datagram.
    */
   #sendFailed(isVerdict: boolean): void {
     this.#add('COUNTER_BASE', 'COUNTER_TO_TUNNEL', -1n);

@@ -1,6 +1,6 @@
 /**
- * Reads a struct msghdr that the core prepared for sendmmsg: destination, data and UDP_SEGMENT size. For the portable
- * loop only; 64-bit little-endian Linux.
+ * Parses a struct msghdr that the core prepared for sendmmsg into its destination and datagrams. The dgram loop and `overlayd
+ * explain` use this. It assumes 64-bit little-endian Linux.
  */
 const MMSGHDR_SIZE = 64;
 const MSGHDR = { name: 0, iov: 16, iovLength: 24, control: 32, controlLength: 40 } as const;
@@ -11,10 +11,10 @@ const AF_INET = 2;
 const UDP_SEGMENT = 103;
 
 export interface OutgoingMessage {
-  /** 4 or 16 bytes. */
+  /** The destination address, as 4 or 16 bytes. */
   readonly ip: Uint8Array;
   readonly port: number;
-  /** Copies: the core's memory is reused before an asynchronous send ends. */
+  /** The datagrams are copies, because the core's memory is reused before an asynchronous send completes. */
   readonly datagrams: readonly Uint8Array[];
 }
 

@@ -1,10 +1,11 @@
 /**
- * Passes TAP descriptors to workers, whose event loops never run. The main thread writes which descriptor each port
- * should use. The worker adopts that between two loop iterations, and writes which one it uses.
+ * A table in shared memory that passes TAP descriptors to a worker, whose event loop never runs. The main thread writes the
+ * descriptor that each port should use. The worker adopts it between two loop iterations, and writes back the descriptor that
+ * it uses.
  *
- * A descriptor is closed only when no worker uses it; otherwise the kernel could reuse its number while a worker still
- * reads from it. The board holds a state and not a queue, so a worker that starts late sees the same. Each worker slot
- * has one board, which outlives the worker.
+ * A descriptor is closed only when no worker uses it. Otherwise the kernel could reuse its number while a worker still reads
+ * from it. The board holds the desired state rather than a queue of changes, so a restarted worker sees the same state. Each
+ * worker slot has one board, which outlives the worker.
  */
 const GENERATION = 0;
 const LIMIT = 1;
@@ -27,7 +28,7 @@ export class PortBoard {
 
   // ── Main thread ──
 
-  /** Sets the descriptor for a port; -1: release it. */
+  /** Asks the worker to use a descriptor for a port, or to release the port's descriptor if `fd` is -1. */
   want(port: number, fd: number): void {
     Atomics.store(this.#words, HEADER_WORDS + port, fd + 1);
     if (port >= Atomics.load(this.#words, LIMIT)) Atomics.store(this.#words, LIMIT, port + 1);
@@ -38,19 +39,19 @@ export class PortBoard {
     return Atomics.load(this.#words, this.#heldAt(port)) !== 0;
   }
 
-  /** Call when the worker has ended: it uses no descriptor any more. */
+  /** Marks all descriptors as released. Call this after the worker has exited. */
   releaseAll(): void {
     for (let port = 0; port < this.limit; port++) Atomics.store(this.#words, this.#heldAt(port), 0);
   }
 
   // ── Worker ──
 
-  /** Changes with each request. */
+  /** A counter that increases with each call of `want`. */
   get generation(): number {
     return Atomics.load(this.#words, GENERATION);
   }
 
-  /** One above the largest port ever used. */
+  /** The highest port index ever used, plus 1. */
   get limit(): number {
     return Atomics.load(this.#words, LIMIT);
   }
@@ -60,7 +61,7 @@ export class PortBoard {
     return Atomics.load(this.#words, HEADER_WORDS + port) - 1;
   }
 
-  /** Reports the descriptor that the worker uses, or -1. After this call it must not use the former one. */
+  /** Reports the descriptor that the worker uses for a port, or -1. The worker must not use the previous one afterwards. */
   hold(port: number, fd: number): void {
     Atomics.store(this.#words, this.#heldAt(port), fd + 1);
   }
@@ -70,15 +71,15 @@ export class PortBoard {
   }
 }
 
-/** Called when descriptors are added or removed, never per packet. */
+/** The worker's callbacks for added and removed descriptors. They are never called per packet. */
 export interface PortTaker {
-  /** Whether the core has the port's row. Frames from an unknown port would be dropped. */
+  /** True if the core knows the port. Until then the TAP is not read, because its frames would be dropped. */
   exists(port: number): boolean;
   take(port: number, fd: number): void;
   letGo(port: number, fd: number): void;
 }
 
-/** The worker's copy of the board. */
+/** The worker's side of the board: it adopts and releases descriptors as the main thread requests. */
 export class PortFollower {
   /** Descriptor of each port, or -1. */
   readonly fdOfPort: Int32Array;
@@ -93,7 +94,10 @@ export class PortFollower {
     this.fdOfPort = new Int32Array(ports).fill(-1);
   }
 
-  /** Call between two iterations, when nothing queued refers to a port. `isRowNew`: the core has just run commands. */
+  /**
+   * Applies the board's changes. Call this between two iterations, when no queued output refers to a port. `isRowNew` is true
+   * if the core has just run commands, which may have added a port that was waiting.
+   */
   follow(isRowNew: boolean): void {
     const { generation } = this.#board;
     if (generation === this.#generation && !(isRowNew && this.#waiting)) return;

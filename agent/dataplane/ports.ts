@@ -1,6 +1,6 @@
 /**
- * Keeps the open TAPs by port, and offers their descriptors to workers through port boards. A port that is being closed
- * keeps its number until no worker uses its descriptors. Callers write the table rows and wait for the workers.
+ * Keeps the open TAPs by port index, and offers their descriptors to the workers through port boards. The index of a closing
+ * port stays reserved until no worker uses its descriptors. worker-ports.ts sends the commands and waits for the workers.
  */
 import { OverlaydError } from '../base/errors.ts';
 import { addressFamily } from '../io/sockaddr.ts';
@@ -15,7 +15,7 @@ import { PortBoard } from './port-board.ts';
 const MAC_END = 2 ** 48;
 const MAC_FIRST_BYTE = 2 ** 40;
 
-/** Limits of the core. The host link has the port and the network behind the last. */
+/** The limits of the core. The indexes equal to `ports` and `networks` are reserved for the host link. */
 export interface PortLimits {
   readonly ports: number;
   readonly networks: number;
@@ -26,19 +26,19 @@ export interface OpenPort {
   readonly spec: TapSpec;
   readonly tap: Tap;
   readonly opened: OpenedTap;
-  /** Opened at start and required until the end. */
+  /** True if the data path must stop when this TAP is deleted. */
   readonly isFixed: boolean;
-  /** Current value; the specification has the initial one. */
+  /** The port's current binding. `spec.binding` is only the initial one. */
   binding: PortBinding | undefined;
-  /** Its interface was deleted, and this was reported. */
+  /** True once the deletion of the TAP has been reported. */
   isGone: boolean;
 }
 
 export class Ports {
-  /** One for each worker slot. */
+  /** One port board for each worker slot. */
   readonly boards: readonly PortBoard[];
   readonly opened = new Map<number, OpenedTap>();
-  /** Segment limit for super-frames of a TAP's children, by interface index. */
+  /** The gso_max_segs to set on each TAP's macvlan children, by the TAP's interface index. */
   readonly childLimits = new Map<number, number>();
   readonly #io: DataplaneOptions['io'];
   readonly #descriptors: DescriptorStore;
@@ -64,12 +64,12 @@ export class Ports {
     return this.#open.values();
   }
 
-  /** True if MACs may be learnt from its frames: the port is open and in that network. */
+  /** True if the port is open and attached to that network. */
   isIn(port: number, network: number): boolean {
     return this.#open.get(port)?.spec.network === network;
   }
 
-  /** Opens a TAP and offers it to every worker, which uses it once it has the port's row. */
+  /** Opens a TAP and offers it to every worker. A worker starts reading it once its core knows the port. */
   open(spec: TapSpec, isFixed: boolean): OpenPort {
     this.#check(spec);
     const { name, mtu, persist } = spec;
@@ -95,7 +95,7 @@ export class Ports {
     open.binding = binding;
   }
 
-  /** Does nothing if the port is not open. Throws OverlaydError if the kernel refuses. */
+  /** Sets the TAP's MTU. Does nothing if the port is not open. Throws OverlaydError if the kernel refuses. */
   setMtu(port: number, mtu: number): void {
     const open = this.#open.get(port);
     const opened = this.opened.get(port);
@@ -104,13 +104,13 @@ export class Ports {
     this.opened.set(port, { ...opened, mtu });
   }
 
-  /** First step of closing: withdraws the port from all workers. Throws if it is not open. */
+  /** The first step of closing a port: asks all workers to release it. Throws if the port is not open. */
   withdraw(port: number): OpenPort {
     const open = this.#mustGet(port);
     this.#open.delete(port);
     this.#closing.add(port);
     this.opened.delete(port);
-    // In another namespace the same interface index may belong to a foreign interface on this host.
+    // A container's own TAP is in another namespace, where its interface index may equal that of a shared TAP.
     if (open.spec.reflect) this.childLimits.delete(open.tap.index);
     for (const board of this.boards) board.want(port, -1);
     return open;
@@ -120,13 +120,16 @@ export class Ports {
     return this.boards.some((board) => board.isHeld(port));
   }
 
-  /** Second step, when no worker uses it any more. */
+  /** The second step of closing a port. Call it when no worker uses the port's descriptors any more. */
   async close(port: OpenPort, removeTap: boolean): Promise<void> {
     if (!port.spec.reflect) this.#descriptors.drop(port.spec.name);
     await this.#close(port, removeTap);
   }
 
-  /** Call when all workers have ended. `remove`: deletes the interfaces; otherwise they are kept for the next run. */
+  /**
+   * Closes all TAPs after the workers have exited. TAPs for which `remove` is true are deleted, and the others are kept for the
+   * next run.
+   */
   async closeAll(remove: (port: OpenPort) => boolean): Promise<void> {
     const ports = [...this.#open.values()];
     await Promise.all(

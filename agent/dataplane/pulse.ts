@@ -10,7 +10,7 @@ export class Pulse {
     this.#diedMs.delete(place);
   }
 
-  /** For the slowest worker. `aliveMs`: heartbeat ages of live workers. */
+  /** The time since the slowest worker last ran. `aliveMs` has the heartbeat ages of the live workers. */
   ageMs(nowMs: number, aliveMs: readonly number[]): number {
     return Math.max(0, ...aliveMs, ...[...this.#diedMs.values()].map((diedMs) => nowMs - diedMs));
   }

@@ -12,15 +12,15 @@ import type { DataplaneEvent } from './dataplane.ts';
 export interface Punt {
   readonly ip: string;
   readonly port: number;
-  /** For a path probe, only its first bytes. */
+  /** The message. A path probe is truncated to its first bytes. */
   readonly bytes: Uint8Array;
-  /** Length of the datagram. */
+  /** The full length of the datagram. */
   readonly length: number;
-  /** The relay that forwarded it; undefined: none. */
+  /** The peer index of the relay that forwarded the message, or undefined if it came directly. */
   readonly relay: number | undefined;
 }
 
-/** At the end of a record: length of the datagram, and its relay. */
+/** The last four bytes of a record contain the datagram's length and its relay. */
 const END_BYTES = 4;
 const RECORD = { length: 0, nameLength: 2, name: 4, message: 32 } as const;
 
@@ -47,7 +47,7 @@ export class PuntRing {
   drain(): Punt[] {
     const punts: Punt[] = [];
     let tail = this.#load(this.#tail);
-    // The core signals only if the ring was empty. Everything it wrote before we stored the tail is visible here.
+    // The core signals only when the ring was empty, so read the head again after storing the tail.
     for (let head = this.#load(this.#head); tail !== head; head = this.#load(this.#head)) {
       for (; tail !== head; tail = (tail + 1) >>> 0) {
         const slot = tail & (this.#slots - 1);

@@ -1,4 +1,4 @@
-/** How long to wait before a worker that died is replaced: longer each time, unless it had run well for a while. */
+/** Exponential backoff for restarting a worker. The delay is reset once no worker has died for CALM_MS. */
 const FIRST_MS = 10;
 const LAST_MS = 1_000;
 const CALM_MS = 10_000;

@@ -1,10 +1,13 @@
-/** Reads how many connections services have: the flow table is one for all workers, totals are each worker's own. */
+/**
+ * Reads the connection counts of services. Open connections come from the shared flow table, and totals are summed over
+ * workers.
+ */
 import { monotonicMs } from '../base/clock.ts';
 import { constant, readU64 } from './core.ts';
 import type { Core } from './core.ts';
 import type { ServiceFlows } from './dataplane.ts';
 
-/** Counting takes some milliseconds where there are many connections. */
+/** Results are cached for this long, because counting many connections takes several milliseconds. */
 const KEPT_MS = 1000;
 const NETWORK_AT = 16;
 

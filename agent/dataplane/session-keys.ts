@@ -1,14 +1,14 @@
 /**
- * Stores the keys of encrypted sessions outside the core's memory, and gives the core handles for them. With OpenSSL a
- * handle is the address of a cipher context, created here and used by the worker only. With node:crypto it is an offset
- * in memory that both threads share.
+ * Stores the keys of encrypted sessions outside the core's memory, and gives the core handles for them. With OpenSSL, a handle
+ * is the address of a cipher context that is created here and used only by the worker. With node:crypto, it is an index into a
+ * buffer that both threads share.
  */
 import { loadOpenSsl } from '../io/openssl.ts';
 
 export type CipherName = 'openssl' | 'node';
 
 export interface SessionKeyPair {
-  /** 32 bytes each. */
+  /** Both keys have 32 bytes. */
   readonly sealKey: Uint8Array;
   readonly openKey: Uint8Array;
 }
@@ -21,12 +21,12 @@ export interface Handles {
 export const KEY_PAIR_BYTES = 64;
 const KEY_BYTES = KEY_PAIR_BYTES / 2;
 
-/** The fastest engine of this Node version. */
+/** Returns the fastest cipher implementation that this Node.js build provides. */
 export function bestCipher(): CipherName {
   return loadOpenSsl() === undefined ? 'node' : 'openssl';
 }
 
-/** The first that uses the wide AES instructions of newer processors. */
+/** The first OpenSSL version that uses the vector AES instructions of newer processors. */
 const FAST_OPENSSL = '3.1';
 
 export function openSslDescription(version: string): string {
@@ -40,21 +40,21 @@ export class SessionKeys {
   readonly #block: Uint8Array;
   readonly #contexts = new Map<number, Handles>();
 
-  /** For people. */
+  /** Describes the cipher implementation for the user. */
   get description(): string {
     return this.name === 'openssl'
       ? openSslDescription(process.versions.openssl)
       : 'AES-256-GCM by node:crypto, slower';
   }
 
-  /** `sessions`: size of the core's session table. */
+  /** `sessions` is the size of the core's session table. */
   constructor(name: CipherName, sessions: number) {
     this.name = name;
     this.shared = new SharedArrayBuffer(name === 'node' ? sessions * KEY_PAIR_BYTES : 0);
     this.#block = new Uint8Array(this.shared);
   }
 
-  /** `session`: the core's index. The keys are kept until `remove`. */
+  /** Stores the keys for a slot of the core's session table until `remove` is called, and returns their handles. */
   add(session: number, { sealKey, openKey }: SessionKeyPair): Handles {
     const handles =
       this.name === 'openssl' ? contexts(sealKey, openKey) : this.#place(session, sealKey, openKey);
@@ -62,7 +62,7 @@ export class SessionKeys {
     return handles;
   }
 
-  /** Call only when no worker uses it any more. */
+  /** Erases a session's keys. Call this only when no worker uses them any more. */
   remove(session: number): void {
     const handles = this.#contexts.get(session);
     if (handles === undefined) return;
@@ -85,7 +85,7 @@ export class SessionKeys {
     }
     this.#block.set(sealKey, session * KEY_PAIR_BYTES);
     this.#block.set(openKey, session * KEY_PAIR_BYTES + KEY_BYTES);
-    // 0 means refused, in the core.
+    // Handles start at 1, because the core uses 0 for a rejected job.
     return { seal: session + 1, open: session + 1 };
   }
 }

@@ -1,8 +1,8 @@
 /**
- * Manages installed sessions: an entry in the core's table and keys in the cipher for each.
+ * Manages the installed sessions. Each has a slot in the core's session table and a pair of keys in SessionKeys.
  *
- * A session ends with its worker, because a new worker has no replay window for it. Keys of a removed session are kept
- * until the worker has certainly processed the removal.
+ * A session ends when its worker dies, because a new worker would lack its replay window. The keys of a removed session are
+ * kept until the worker has certainly processed the removal.
  */
 import type { Command } from './command.ts';
 import { constant } from './core.ts';
@@ -10,21 +10,24 @@ import type { CoreConstants } from './core-exports.ts';
 import type { Handles, SessionKeyPair, SessionKeys } from './session-keys.ts';
 
 export interface NewSession extends SessionKeyPair {
-  /** The index in received datagrams; unique on this host. */
+  /** The receiver index that identifies the session in incoming datagrams. It is unique on this host. */
   readonly localIndex: number;
   readonly remoteIndex: number;
-  /** Peer of the tables. */
+  /** The index of the other host in the core's peer table. */
   readonly peer: number;
 }
 
-/** A worker reads its commands within milliseconds, and is terminated if it hangs for five seconds. */
+/**
+ * How long the keys of a removed session are kept. A worker reads its commands within milliseconds, and is terminated if it
+ * hangs for five seconds.
+ */
 const RETIRE_MS = 15_000;
 const HANDLES_BYTES = 16;
 
 export class Sessions {
   readonly #constants: CoreConstants;
   readonly #keys: SessionKeys;
-  /** Local index → table index. */
+  /** Maps a session's local index to its slot in the core's table. */
   readonly #places = new Map<number, number>();
   readonly #indexes = new Map<number, number>();
   readonly #free: number[] = [];
@@ -36,7 +39,10 @@ export class Sessions {
     this.#keys = keys;
   }
 
-  /** Undefined if the table is full or the index is in use. */
+  /**
+   * Stores the keys and returns the command that installs the session. Returns undefined if the table is full or the index is
+   * in use.
+   */
   add(session: NewSession): Command | undefined {
     if (this.#places.has(session.localIndex)) return undefined;
     const place = this.#take();

@@ -4,22 +4,22 @@ import type { Core } from './core.ts';
 import type { CoreExports } from './core-exports.ts';
 
 /**
- * Sends datagrams singly to peers for which the kernel does not segment them (udp(7), UDP_SEGMENT). It returns EIO with
- * IPsec, and before Linux 6.10 also if the device computes no checksums; EINVAL if UDP_SEGMENT is unknown.
+ * Falls back to sending datagrams one by one when the kernel refuses UDP_SEGMENT for a peer (udp(7)). The kernel returns EIO
+ * with IPsec, and before Linux 6.10 also for devices without checksum offload. It returns EINVAL if it lacks UDP_SEGMENT.
  *
- * Single datagrams still work there (core-wasm/rings/split-run.ts). A peer for which that was necessary is remembered for
- * half a minute. Hot path for such peers.
+ * The core splits the message (core-wasm/rings/split-run.ts). The fallback is remembered per peer for 30 seconds. For those
+ * peers, this file is on the hot path.
  */
 export interface SingleSendsParts {
   readonly core: Core;
-  /** Address of the core's memory. */
+  /** The process address of the core's memory. */
   readonly base: number;
-  /** sendmmsg: returns how many were sent, or less than one. */
+  /** Calls sendmmsg. Returns the number of messages sent, or less than 1 on an error. */
   readonly send: (fd: number, at: number, count: number) => number;
   readonly errno: () => number;
-  /** Waits briefly, once per push. */
+  /** Waits briefly for room in the socket's buffer, at most once per flush. Returns true if there is room. */
   readonly waitWritable: (fd: number) => boolean;
-  /** Called when such a peer was found. */
+  /** Called when a peer is switched to single datagrams. */
   readonly onRefused: (errno: number) => void;
 }
 
@@ -33,11 +33,11 @@ export class SingleSends {
   readonly #table: number;
   readonly #sendFailed: number;
   readonly #sendBusy: number;
-  /** By peer: end of the time in which datagrams are sent singly, ms. */
+  /** For each peer, the time in milliseconds until which its datagrams are sent one by one. */
   readonly #until: Float64Array;
-  /** The latest of them. */
+  /** The latest time in `#until`. */
   #anyUntil = -Infinity;
-  /** By position in the current run: drop reason, or 0 if sent. */
+  /** For each datagram of the current run, its drop reason, or 0 if it was sent. */
   readonly #reasons = new Uint32Array(RUN_MAX);
 
   constructor(parts: SingleSendsParts) {
@@ -50,12 +50,12 @@ export class SingleSends {
     this.#until = new Float64Array(constant(core.constants, 'PEER_MAX')).fill(-Infinity);
   }
 
-  /** Whether there are such peers. */
+  /** True if any peer currently needs single datagrams. */
   isNeeded(nowMs: number): boolean {
     return nowMs < this.#anyUntil;
   }
 
-  /** Sends message `index` of table `socket` if it is a run for such a peer. Returns false if it must still be sent. */
+  /** Sends a message as single datagrams if its peer is known to need that. Returns false if the caller must send it. */
   sendKnown(nowMs: number, fd: number, socket: number, index: number): boolean {
     const peer = this.#core.runPeer(socket, index);
     if (peer < 0 || nowMs >= (this.#until[peer] as number)) return false;
@@ -64,12 +64,12 @@ export class SingleSends {
     return true;
   }
 
-  /** Handles a send error of message `index`. Returns false if segmentation was not the cause. */
+  /** Retries a failed message as single datagrams. Returns false if segmentation was not the cause of the error. */
   sendRefused(nowMs: number, fd: number, socket: number, index: number, errno: number): boolean {
     if (errno !== EIO && errno !== EINVAL) return false;
     const peer = this.#core.runPeer(socket, index);
     if (peer < 0 || this.#sendRun(fd, socket, index) === 0) return false;
-    // If only a shorter last datagram was sent, the others are too long for the path.
+    // If the first datagram failed and only a shorter last one was sent, the cause is the path MTU.
     if (this.#reasons[0] !== 0) return true;
     this.#until[peer] = nowMs + RETRY_MS;
     this.#anyUntil = nowMs + RETRY_MS;
@@ -77,7 +77,7 @@ export class SingleSends {
     return true;
   }
 
-  /** Returns how many datagrams were sent. If any were, the failed ones have been counted. */
+  /** Sends a run's datagrams one by one and returns how many were sent. Unless that is 0, the failures have been counted. */
   #sendRun(fd: number, socket: number, index: number): number {
     const { send, errno, waitWritable } = this.#parts;
     const count = this.#core.splitRun(socket, index);

@@ -1,8 +1,8 @@
 /**
- * Implements `Dataplane` (dataplane.ts): owns TAPs, sockets, workers and tables.
+ * Implements `Dataplane` (dataplane.ts). The supervisor owns the TAPs, sockets, workers and tables.
  *
- * A worker that traps is replaced without closing interfaces or the port. The new one gets the same tables and the open
- * ports. Local MACs learnt by one worker are given to the others. Counters are sums over all workers (tally.ts).
+ * A worker that crashes is replaced without closing any TAP or socket, and the new worker gets the same tables and ports. Local
+ * MACs that one worker learns are passed to the others. Counters are summed over all workers (counter-totals.ts).
  */
 import type { Address } from '../../proto/env.ts';
 import { everySeconds } from '../base/beat.ts';
@@ -59,14 +59,14 @@ import { WorkerThread } from './worker-thread.ts';
 import type { Birth, WorkerListener } from './worker-thread.ts';
 import { Workers } from './workers.ts';
 
-/** For benches and tests. */
+/** Overrides for benchmarks and tests. */
 export interface Internals {
   readonly tuning?: Partial<LoopTuning>;
   readonly startWorker?: typeof WorkerThread.start;
   readonly cipher?: CipherName;
 }
 
-/** Opens TAPs and sockets and starts the workers. All or nothing; throws OverlaydError. */
+/** Opens the TAPs and sockets and starts the workers. On failure it closes everything again and throws OverlaydError. */
 export async function openDataplane(
   options: DataplaneOptions,
   log: Log,
@@ -235,7 +235,7 @@ class Supervisor implements Dataplane, WorkerListener {
   }
 
   announceFrom(port: number, ip: string): void {
-    // One worker is enough; it got the binding before.
+    // One worker is enough to send the frame. Its ring already contains the port's binding.
     this.#workers.live()[0]?.commands.push([this.#encoder.announce(port, ip)]);
   }
 
@@ -284,7 +284,7 @@ class Supervisor implements Dataplane, WorkerListener {
 
   sessionCounters(localIndex: number): { sealed: number; highest: number } {
     const place = this.#sessions.place(localIndex);
-    const [worker] = this.#workers.live(); // sealed networks have one
+    const [worker] = this.#workers.live(); // Encryption requires a single worker.
     if (place === undefined || worker === undefined) return { sealed: 0, highest: 0 };
     return readSession(worker.core, place);
   }
@@ -348,7 +348,7 @@ class Supervisor implements Dataplane, WorkerListener {
     this.#learning.stop();
     this.#unwatchChildren();
     this.#announcements.close();
-    // A worker that is still starting may use until then what is closed below.
+    // Stop the workers first, because one that is still starting may use the descriptors that are closed below.
     await this.#workers.stop();
     await this.#workerPorts.settled();
     closeUdp(this.#sockets);
@@ -370,7 +370,7 @@ class Supervisor implements Dataplane, WorkerListener {
 
   onTapGone(_worker: WorkerThread, index: number): void {
     const port = this.#ports.get(index);
-    if (port === undefined || port.isGone) return; // being closed, or another worker said so
+    if (port === undefined || port.isGone) return; // The port is being closed, or another worker reported it.
     port.isGone = true;
     const { name } = port.opened;
     if (!port.isFixed) {
@@ -399,7 +399,7 @@ class Supervisor implements Dataplane, WorkerListener {
     const index = this.#workers.replace(worker);
     this.#ports.boards[index]?.releaseAll();
     this.#bury(worker);
-    // The received counters are lost with the worker, so these keys must not be used for decryption again.
+    // The replay windows died with the worker, so its session keys must never be used for decryption again.
     const localIndexes = this.#sessions.drop();
     if (localIndexes.length > 0) this.#emit({ type: 'sessions-lost', localIndexes });
     this.#log.error({ err: error, worker: index }, 'data plane worker died; restarting it');
@@ -407,7 +407,7 @@ class Supervisor implements Dataplane, WorkerListener {
 
   // ── Workers ──
 
-  /** Checks without a signal: remaining events, and workers that hang. */
+  /** Runs once per second: picks up events that were not signalled, and terminates workers that hang. */
   #check(): void {
     for (const worker of this.#workers.live()) {
       this.#flows.reserve(worker.core);
@@ -434,7 +434,7 @@ class Supervisor implements Dataplane, WorkerListener {
     };
   }
 
-  /** What a core without a past has to know. */
+  /** The commands that bring a new core up to date: ports, table rows and learnt local MACs. */
   #allRows(): Command[] {
     return [
       ...this.#workerPorts.rows(),
@@ -466,9 +466,9 @@ class Supervisor implements Dataplane, WorkerListener {
       if (localIndex !== undefined) this.#emit({ type: 'session-heard', localIndex });
       return;
     }
-    if (event.type === 'punted') return; // its ring is drained with this one
+    if (event.type === 'punted') return; // `onEvents` drains the punt ring anyway.
     if (event.type === 'traffic') return this.#traffic.begin();
-    // Late events of a port that is being closed.
+    // Ignore late events from a port that is being closed.
     if (event.type !== 'command-failed' && !this.#ports.isIn(event.port, event.network)) return;
     if (event.type === 'mac-learned' || event.type === 'mac-expired' || event.type === 'ip-learned')
       this.#learning.take(event, from);

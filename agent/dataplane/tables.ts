@@ -1,12 +1,12 @@
 /**
- * The rows that the control plane has commanded, for workers that start later, as after a trap. What workers learn themselves is
- * learnt again from traffic.
+ * Keeps a copy of the rows that the control plane has installed, so that they can be replayed into a restarted worker. Rows
+ * that workers learn themselves are learnt again from traffic.
  */
 import type { TableChange } from './dataplane.ts';
 import type { Rows } from './rows/kind.ts';
 import { KINDS } from './rows/kinds.ts';
 
-/** Whoever these remove has rows of other kinds. */
+/** The removals that also delete dependent rows in other tables. */
 const OWNERS: ReadonlySet<TableChange['op']> = new Set(['network-del', 'peer-del', 'service-del']);
 
 export class TableMirror {
@@ -27,7 +27,7 @@ export class TableMirror {
     if (OWNERS.has(change.op)) for (const table of this.#tables) table.kind.follow?.(change, table.rows);
   }
 
-  /** Every row, those that others refer to first. */
+  /** Yields all rows in dependency order, so that each row comes after the rows that it refers to. */
   *rows(): Generator<TableChange> {
     for (const { kind, rows } of this.#tables) yield* kind.order?.(rows) ?? rows.values();
   }

@@ -11,11 +11,11 @@ export class Tally {
   readonly #drops: Record<string, number> = {};
   readonly #peers = new Map<number, PeerCounters>();
 
-  /** Saves a dead worker's counters, also for each of `peers`. */
+  /** Adds a dead worker's counters to the totals, including its counters for each of `peers`. */
   bury(core: Core, peers: Iterable<number>): void {
     const counters = readCounters(core);
     const drops = readDrops(core);
-    // The frame that caused the trap was counted as received but has no result.
+    // The frame that caused the crash was counted as received but has no verdict.
     drops['trapped'] = (drops['trapped'] ?? 0) + withoutVerdict(counters, drops);
     addAll(this.#counters, counters);
     addAll(this.#drops, drops);
@@ -26,7 +26,7 @@ export class Tally {
     }
   }
 
-  /** The next peer with this index starts at zero. */
+  /** Clears a peer's totals, so that the next peer with this index starts at zero. */
   forgetPeer(peer: number): void {
     this.#peers.delete(peer);
   }
@@ -48,7 +48,7 @@ export class Tally {
   }
 }
 
-/** Received frames minus all counted results (core-wasm/memory/counters.ts). */
+/** The number of received frames that have neither a verdict nor a drop reason (core-wasm/memory/counters.ts). */
 function withoutVerdict(
   counters: Readonly<Record<string, number>>,
   drops: Readonly<Record<string, number>>,

@@ -1,21 +1,21 @@
-/** How a batch worker reads frames from TAPs into the core's slots: by io_uring many with a system call, or else one. */
+/** Reads frames from TAPs into the core's buffers: many per system call with io_uring, or else one per call. */
 import { EBADFD, errno, readAt } from '../io/libc.ts';
 import { RING_ENTRIES } from '../io/uring.ts';
 import type { Ring } from '../io/uring.ts';
 
-/** In the core's memory; `address` is that of the first in the process. */
+/** The core's TAP read buffers: the process address of the first slot, and the size of each. */
 export interface Slots {
   readonly address: number;
   readonly size: number;
 }
 
-/** Returned in place of a number of frames: the interface was deleted. */
+/** The result of a read from a TAP that has been deleted. */
 export const GONE = -1;
 
 export class TapReads {
-  /** With one call. */
+  /** The maximum number of frames that one call of `read` can return. */
   readonly most: number = 1;
-  /** Slot and length of each frame that the last call read, in the order in which they came. */
+  /** The slot and length of each frame from the last `read`, in order of arrival. */
   readonly slots = new Int32Array(RING_ENTRIES);
   readonly lengths = new Int32Array(RING_ENTRIES);
   protected readonly address: number;
@@ -26,7 +26,10 @@ export class TapReads {
     this.size = size;
   }
 
-  /** Reads up to `count` frames into the slots from `first` on. Fewer than `count`: there were no more. */
+  /**
+   * Reads up to `count` frames into the slots starting at `first`, and returns their number. Fewer than `count` means that the
+   * TAP is empty.
+   */
   read(fd: number, first: number, _count: number): number {
     const length = readAt(fd, this.address + first * this.size, this.size);
     if (length < 0) return errno() === EBADFD ? GONE : 0;
@@ -46,7 +49,7 @@ export class RingReads extends TapReads {
   }
 
   override read(fd: number, first: number, count: number): number {
-    if (count === 1) return super.read(fd, first, count); // cheaper than a ring of one
+    if (count === 1) return super.read(fd, first, count); // A plain read is cheaper for one frame.
     const ring = this.#ring;
     for (let slot = first; slot < first + count; slot++)
       ring.queueRead(fd, this.address + slot * this.size, this.size);
@@ -56,7 +59,7 @@ export class RingReads extends TapReads {
     let result = 0;
     for (let i = 0; i < done; i++) {
       result = ring.results[i] as number;
-      if (result < 0) continue; // one may still have come right behind
+      if (result < 0) continue; // A later read may still have received a frame.
       this.slots[frames] = first + i;
       this.lengths[frames] = result;
       frames++;

@@ -1,12 +1,12 @@
 /**
- * The TAPs that a batch worker reads, so that thousands cost no more than those that speak. epoll(7).
+ * Tracks which TAPs a batch worker needs to read, so that thousands of idle TAPs cost nothing. A TAP is in one of two states:
  *
- *   active    looked at in every breath, and polled one by one when the worker sleeps
- *   resting   in an epoll set, where one call names those that have frames; these become active
+ *   active    read in every iteration, and passed to poll individually when the worker sleeps
+ *   resting   armed in an epoll set, where one epoll_wait finds those that have frames and makes them active
  *
- * A TAP rests when it was found empty while more than a few are active. With a few TAPs in all none ever rests, and
- * nothing here costs a call: reading an empty TAP is cheaper than asking which to read. EPOLLONESHOT: a TAP that was
- * named is silent in the set until it rests again, so being active costs no call either.
+ * A TAP rests when it is found empty while more than ACTIVE_MAX are active. On a host with only a few TAPs none ever rests,
+ * because reading an empty TAP is cheaper than calling epoll_wait. EPOLLONESHOT disarms a TAP when it is reported, so
+ * activating it needs no further system call.
  */
 import {
   EPOLLIN,
@@ -22,7 +22,7 @@ import {
 } from '../io/libc.ts';
 import { systemError } from '../io/system-error.ts';
 
-/** Reading so many empty TAPs costs about as much as one epoll_wait and the read that it leads to. */
+/** Reading this many empty TAPs costs about as much as one epoll_wait and the read that follows it. */
 const ACTIVE_MAX = 4;
 const WOKEN_AT_ONCE = 64;
 const FIXED_POLLFDS = 3;
@@ -30,7 +30,7 @@ const EVENT_POLLFD = 0;
 const RECEIVE_POLLFD = 1;
 const EPOLL_POLLFD = 2;
 const POLLFD_WORDS = 2; // i32 fd, i16 events, i16 revents
-// struct epoll_event { u32 events; u64 data } is packed on x86-64 alone.
+// struct epoll_event { u32 events; u64 data } is packed only on x86-64.
 const EVENT_WORDS = process.arch === 'x64' ? 3 : 4;
 const EVENT_DATA_WORD = process.arch === 'x64' ? 1 : 2;
 const EVENTS_AT = (FIXED_POLLFDS + ACTIVE_MAX) * POLLFD_WORDS;
@@ -40,14 +40,14 @@ const NOWHERE = -1;
 
 export class TapSet {
   readonly #epollFd: number;
-  /** pollfds, then events of epoll_wait, then the one of epoll_ctl; the kernel reads and writes there. */
+  /** Memory that is passed to the kernel: the pollfd array, the events for epoll_wait, and one event for epoll_ctl. */
   readonly #words = new Int32Array(new SharedArrayBuffer(WORDS * 4));
   readonly #address: number;
   readonly #fds: Int32Array;
   readonly #active: Int32Array;
-  /** Place among the active, by port. */
+  /** The position of each port in `#active`, or NOWHERE. */
   readonly #place: Int32Array;
-  /** Known to the epoll set, armed or not. */
+  /** 1 for each port whose descriptor is registered in the epoll set, whether armed or not. */
   readonly #isInEpoll: Uint8Array;
   readonly #isResting: Uint8Array;
   #count = 0;
@@ -66,7 +66,7 @@ export class TapSet {
     this.#watch(RECEIVE_POLLFD, descriptors.receiveFd);
   }
 
-  /** Active TAPs. */
+  /** The number of active TAPs. */
   get count(): number {
     return this.#count;
   }
@@ -75,7 +75,7 @@ export class TapSet {
     return this.#resting;
   }
 
-  /** More are active than are polled one by one: each breath looks at all of them, and the empty ones rest. */
+  /** True if too many TAPs are active to poll individually. Each iteration then reads all of them and rests the empty ones. */
   get isCrowded(): boolean {
     return this.#count > ACTIVE_MAX;
   }
@@ -91,7 +91,7 @@ export class TapSet {
     if (this.isCrowded) this.rest(this.#count - 1);
   }
 
-  /** Never to be read again. */
+  /** Removes a TAP from the set for good. */
   remove(port: number): void {
     this.silence(port);
     if (this.#isInEpoll[port] === 1) this.#control(EPOLL_CTL_DEL, port);
@@ -99,7 +99,7 @@ export class TapSet {
     this.#fds[port] = -1;
   }
 
-  /** Not to be looked at any more: its interface is gone, and it would be found ready for ever. */
+  /** Stops reading and polling a deleted TAP, whose descriptor would otherwise always be reported as ready. */
   silence(port: number): void {
     const index = this.#place[port] as number;
     if (index !== NOWHERE) this.#deactivate(index);
@@ -107,7 +107,7 @@ export class TapSet {
     this.#isResting[port] = 0;
   }
 
-  /** Puts the active TAP at `index` to rest; the last one takes its place. */
+  /** Moves the active TAP at `index` to the epoll set. The last active TAP takes over its index. */
   rest(index: number): void {
     const port = this.portAt(index);
     this.#deactivate(index);
@@ -117,7 +117,7 @@ export class TapSet {
     this.#resting++;
   }
 
-  /** Makes resting TAPs that have frames active; some at a time, in the order in which they spoke. */
+  /** Activates resting TAPs that have frames: at most WOKEN_AT_ONCE, in the order in which they became readable. */
   wake(): void {
     const count = epollWaitAt(this.#epollFd, this.#address + EVENTS_AT * 4, WOKEN_AT_ONCE, 0);
     for (let i = 0; i < count; i++) {
@@ -128,7 +128,7 @@ export class TapSet {
     }
   }
 
-  /** Sleeps until something is ready; 0: nothing was. */
+  /** Sleeps until a descriptor is ready. Returns the result of poll(2), which is 0 after a timeout. */
   poll(timeoutMs: number): number {
     while (this.isCrowded) this.rest(this.#count - 1);
     this.#watch(EPOLL_POLLFD, this.#resting > 0 ? this.#epollFd : -1);
@@ -139,9 +139,9 @@ export class TapSet {
     return pollAt(this.#address, FIXED_POLLFDS + this.#count, timeoutMs);
   }
 
-  // What the last poll said. Errors count, so that the next call on the descriptor meets them.
+  // The results of the last poll. An error counts as ready, so that the next read of the descriptor reports it.
 
-  /** Of the active TAP at `index`; one that was woken since is ready. */
+  /** True if the active TAP at `index` was ready, or was activated after the poll. */
   isReady(index: number): boolean {
     return index >= this.#polled || this.#isNamed(FIXED_POLLFDS + index);
   }
@@ -159,7 +159,7 @@ export class TapSet {
   }
 
   #isNamed(pollfd: number): boolean {
-    return this.#words[pollfd * POLLFD_WORDS + 1] !== POLLIN; // events below, revents above
+    return this.#words[pollfd * POLLFD_WORDS + 1] !== POLLIN; // The low half is `events`, and the high half `revents`.
   }
 
   #watch(pollfd: number, fd: number): void {
@@ -185,7 +185,7 @@ export class TapSet {
     this.#words[CONTROL_AT + EVENT_DATA_WORD] = port;
     const fd = this.#fds[port] as number;
     if (epollControlAt(this.#epollFd, operation, fd, this.#address + CONTROL_AT * 4) === 0) return;
-    // Of memory alone; what is not in the set would never be read again.
+    // epoll_ctl fails only for lack of memory. This is fatal, because an unwatched TAP would never be read.
     if (operation !== EPOLL_CTL_DEL) throw systemError('OVL_SOCKET', 'cannot watch a TAP');
   }
 }

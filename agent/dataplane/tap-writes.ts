@@ -1,14 +1,14 @@
-/** How a batch worker writes the core's out records (core-wasm/rings/out.ts) to TAPs: by io_uring many with a system call, or else one. */
+/** Writes the core's out records (core-wasm/rings/out.ts) to TAPs: many per system call with io_uring, or else one per call. */
 import { errno, writevAt } from '../io/libc.ts';
 import { RING_ENTRIES } from '../io/uring.ts';
 import type { Ring } from '../io/uring.ts';
 
 export interface OutRecords {
   readonly words: Int32Array;
-  /** Of the first one and of each, in words. */
+  /** The offset of the first record and the size of each record, both in 32-bit words. */
   readonly at: number;
   readonly size: number;
-  /** Of the core's memory. */
+  /** The process address of the core's memory. */
   readonly address: number;
   /** Descriptor of each port, or -1. */
   readonly fdOfPort: Int32Array;
@@ -19,7 +19,7 @@ const IOVECS = 3;
 const IOVEC_COUNT = 2;
 
 export class TapWrites {
-  /** Of the records that the last call wrote: an error number, or 0. */
+  /** The errno of each record from the last `write`, or 0 if the record was written. */
   readonly errors = new Int32Array(RING_ENTRIES);
   readonly #records: OutRecords;
 
@@ -27,7 +27,7 @@ export class TapWrites {
     this.#records = records;
   }
 
-  /** Writes records from `first` on, `count` at most. Returns how many it has tried. */
+  /** Writes up to `count` records starting at `first`. Returns the number of records attempted. */
   write(first: number, _count: number): number {
     this.errors[0] = writevAt(this.fdOf(first), this.iovecsOf(first), IOVEC_COUNT) < 0 ? errno() : 0;
     return 1;
@@ -53,7 +53,7 @@ export class RingWrites extends TapWrites {
   }
 
   override write(first: number, count: number): number {
-    if (count === 1) return super.write(first, count); // cheaper than a ring of one
+    if (count === 1) return super.write(first, count); // A plain writev is cheaper for one frame.
     const ring = this.#ring;
     const batch = Math.min(count, RING_ENTRIES);
     for (let record = first; record < first + batch; record++)

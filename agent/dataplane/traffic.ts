@@ -1,13 +1,13 @@
 /**
- * Tells while frames go to other hosts, so that nobody looks at counters in silence. The core reports the first frame after a pause
- * (core-wasm/rings/transmit.ts).
+ * Notifies listeners periodically while this host sends frames to other hosts, so that an idle host need not poll counters. The
+ * core reports the first frame after an idle period (core-wasm/rings/transmit.ts).
  */
 import { monotonicMs } from '../base/clock.ts';
 import { readCounter } from './core.ts';
 import type { Core } from './core.ts';
 
 const LOOK_MS = 200;
-/** Longer than the core's pause: no frame falls between the two. */
+/** Notifications stop after this much idle time. It exceeds the core's PAUSE_MS, so the core always reports the next frame. */
 const QUIET_MS = 2_000;
 
 export class Traffic {
@@ -25,7 +25,7 @@ export class Traffic {
     this.#listeners.push(listener);
   }
 
-  /** Frames go out again. */
+  /** Starts the notifications. Call this when the core reports traffic after an idle period. */
   begin(): void {
     if (this.#timer !== undefined) return;
     this.#seenMs = monotonicMs();

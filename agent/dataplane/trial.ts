@@ -1,6 +1,6 @@
 /**
- * A packet core with the rows of the running one, but without its flows and its traffic: tells what would become of the first packet
- * of a connection.
+ * A dry run for `overlayd explain`: a temporary packet core with the same tables as the running one, but without its
+ * connections. It shows what would happen to the first packet of a connection, and sends nothing.
  */
 import { monotonicMs } from '../base/clock.ts';
 import { ipText } from '../io/sockaddr.ts';
@@ -12,24 +12,24 @@ import { layDatagram } from './lay-datagram.ts';
 import { MessageReader } from './message-reader.ts';
 
 export interface SentFrame {
-  /** The underlay address that it is sent to: of the other host, or of a relay. */
+  /** The underlay address that the frame would be sent to: the destination host's or a relay's. */
   readonly ip: string;
   readonly vni: number;
   readonly frame: Uint8Array;
 }
 
 export interface TrialOutcome {
-  /** Name of the drop reason. */
+  /** The drop reason, if the packet would be dropped. */
   readonly reason?: string;
   readonly sent: readonly SentFrame[];
-  /** To ports of this host; also answers to the sender. */
+  /** The frames that would be written to local ports, including replies to the sender. */
   readonly written: readonly { readonly port: number; readonly frame: Uint8Array }[];
 }
 
 const VNET_BYTES = 12;
 const VXLAN = { bytes: 8, flag: 8, vni: 4 } as const;
 const SEALED = { type: 4, lead: 16, tag: 16 } as const;
-/** Bits of the first byte that are for relays. */
+/** The relay flags in the first byte of a datagram. */
 const RELAY_BITS = 0x60;
 const UNDERLAY_PORT = 4789;
 
@@ -37,7 +37,7 @@ export class Trial {
   readonly #core: Core;
   readonly #sessions = new Map<number, number>();
 
-  /** `sealed`: peers with an encrypted session. */
+  /** Loads `rows` into a new core, and installs a dummy session for each peer in the second argument. */
   constructor(rows: readonly Command[], sealed: readonly number[]) {
     this.#core = loadCore({ seed: 1 });
     this.#core.exports.tick(Math.floor(monotonicMs()));
@@ -70,7 +70,7 @@ export class Trial {
     });
   }
 
-  /** As it would arrive; the contents are in clear, for nobody decrypts them here. */
+  /** Wraps a payload in the encrypted format without encrypting it, because the dry run skips decryption. */
   #seal(plain: Uint8Array, peer: number): Uint8Array {
     const datagram = new Uint8Array(SEALED.lead + plain.length + SEALED.tag);
     const view = new DataView(datagram.buffer);

@@ -1,15 +1,15 @@
-/** Whether io_uring is used for TAPs: chosen when the data path starts, by --io and what the kernel allows. */
+/** Decides at start-up whether TAPs use io_uring, based on --io and on what the kernel allows. */
 import { OverlaydError } from '../base/errors.ts';
 import { uringProblem } from '../io/uring.ts';
 import type { DataplaneOptions } from './dataplane.ts';
 
 export interface UringChoice {
   readonly isUsed: boolean;
-  /** Why not, though it was wanted: the name of an error. */
+  /** The errno name with which the kernel refused io_uring, if it was wanted. */
   readonly problem: string | undefined;
 }
 
-/** Throws OverlaydError if it was asked for and is refused. */
+/** Throws OverlaydError if --io uring was given and the kernel refuses io_uring. */
 export function chooseUring(io: DataplaneOptions['io']): UringChoice {
   if (io === 'read' || io === 'dgram') return { isUsed: false, problem: undefined };
   const problem = uringProblem();

@@ -1,6 +1,6 @@
 /**
- * The part of the WebAssembly JavaScript API in use. TypeScript keeps it in the DOM library, whose thousand other
- * globals have no business in a daemon.
+ * Declares the part of the WebAssembly JavaScript API that overlayd uses. TypeScript declares it only in the DOM library, whose
+ * other globals do not exist in Node.js.
  */
 declare namespace WebAssembly {
   interface GlobalDescriptor {

@@ -1,11 +1,11 @@
-/** Start options of a worker and the messages it sends. Plain data, because it crosses threads. */
+/** The start options of a worker and the messages that it sends. Both are plain data, because they cross threads. */
 
 import type { RingShare } from '../io/uring.ts';
 import type { CipherName } from './session-keys.ts';
 
 /** Tuning values for latency, throughput and CPU, found by measuring; see loop-batch.ts. */
 export interface LoopTuning {
-  /** Frames read from one TAP before other work. */
+  /** The number of frames that are read from one TAP before other work gets a turn. */
   readonly tapBatch: number;
   /** Idle iterations before the worker blocks in poll. */
   readonly spin: number;
@@ -19,11 +19,11 @@ export interface WorkerOptions {
   readonly control: SharedArrayBuffer;
   /** Signalled by the main thread after it wrote commands or requested a stop. */
   readonly eventFd: number;
-  /** For TAPs at rest; of the batch loop alone. */
+  /** The epoll set for idle TAPs. Only the batch loop uses it. */
   readonly epollFd: number;
-  /** For TAPs, of the batch loop alone; without it each frame is a system call. */
+  /** The io_uring instance for the batch loop's TAP I/O. Without it, each frame needs its own system call. */
   readonly ring?: RingShare | undefined;
-  /** Of PortBoard: the TAPs. */
+  /** The memory of the PortBoard, through which the worker gets its TAP descriptors. */
   readonly board: SharedArrayBuffer;
   readonly receiveFd: number;
   readonly transmitFds: readonly number[];
@@ -32,9 +32,9 @@ export interface WorkerOptions {
   readonly seed: number;
   readonly tuning: LoopTuning;
   readonly cipher: CipherName;
-  /** Of FlowFile. */
+  /** The descriptor of the connection tracking file (FlowFile), or -1. */
   readonly flowFd: number;
-  /** Of SessionKeys. */
+  /** The buffer in which SessionKeys shares keys with the node:crypto cipher. */
   readonly sessionKeys: SharedArrayBuffer;
 }
 
@@ -42,9 +42,9 @@ export type WorkerMessage =
   | { readonly type: 'ready' }
   /** Events wait in the core's ring. */
   | { readonly type: 'events' }
-  /** The kernel does not segment datagrams for some peer, so they are sent singly. Sent once. */
+  /** The kernel refuses UDP_SEGMENT for some peer, so its datagrams are sent one by one. A worker reports this only once. */
   | { readonly type: 'runs-refused'; readonly errno: number }
-  /** The interface was deleted. */
+  /** The port's TAP was deleted. */
   | { readonly type: 'tap-gone'; readonly port: number }
   /** The core trapped or the loop threw; the worker has ended. */
   | { readonly type: 'trap'; readonly message: string; readonly stack: string };

@@ -51,12 +51,12 @@ export class WorkerPorts {
     await closing.finally(() => this.#closing.delete(closing));
   }
 
-  /** Resolves when the ports that are being closed now are closed. */
+  /** Resolves when all ports that are currently closing have been closed. */
   async settled(): Promise<void> {
     await Promise.all(this.#closing);
   }
 
-  /** What a new worker has to know of the open ports. */
+  /** The commands that add all open ports and their bindings to a new worker. */
   rows(): Command[] {
     return [...this.#options.ports.all()].flatMap((port) => this.#rowsOf(port));
   }
@@ -73,7 +73,7 @@ export class WorkerPorts {
       await sleep(LET_GO_CHECK_MS);
     }
     await workers.ended;
-    // Late events of the port's last user must not be attributed to the next one.
+    // Drain the closed port's remaining events, so that they are not attributed to the next port with this index.
     for (const { worker } of told) if (workers.has(worker)) drainEvents(worker);
     await ports.close(port, removeTap);
   }

@@ -1,6 +1,6 @@
 /**
- * Controls one worker from the main thread: start, memory, rings, signals, end. After a trap the supervisor starts a
- * new worker.
+ * The main thread's handle for one worker. It starts and stops the thread, and owns its memory, rings and eventfd. After a
+ * crash, the supervisor creates a new WorkerThread.
  */
 import { randomInt } from 'node:crypto';
 import { Worker } from 'node:worker_threads';
@@ -23,12 +23,12 @@ const STOP_PATIENCE_MS = 2000;
 const SEED_LIMIT = 2 ** 32;
 
 export interface WorkerListener {
-  /** Events wait in the ring. */
+  /** The worker's event ring contains new events. */
   onEvents(worker: WorkerThread): void;
   onTapGone(worker: WorkerThread, port: number): void;
-  /** The kernel does not segment datagrams on the way to some peer. */
+  /** The kernel refuses UDP_SEGMENT for some peer. */
   onRunsRefused(worker: WorkerThread, errno: number): void;
-  /** It exited unexpectedly. */
+  /** The worker exited unexpectedly. */
   onDeath(worker: WorkerThread, error: Error): void;
 }
 
@@ -36,12 +36,12 @@ export interface Birth extends Omit<
   WorkerOptions,
   'memory' | 'control' | 'eventFd' | 'epollFd' | 'seed' | 'ring'
 > {
-  /** Use io_uring for TAPs; not, if the kernel has come to refuse it. */
+  /** Use io_uring for TAPs. The worker falls back to plain reads and writes if the kernel refuses it. */
   readonly withUring: boolean;
 }
 
 export class WorkerThread {
-  /** A read-only instance over the worker's memory. */
+  /** A read-only instance of the core over the worker's memory. */
   readonly core: Core;
   readonly control: ControlBlock;
   readonly commands: CommandRing;
@@ -89,7 +89,7 @@ export class WorkerThread {
     this.#listen(listener);
   }
 
-  /** It uses io_uring for TAPs. */
+  /** True if the worker uses io_uring for its TAPs. */
   get hasRing(): boolean {
     return this.#ring !== undefined;
   }
@@ -107,13 +107,13 @@ export class WorkerThread {
     }
   }
 
-  /** The descriptors refer to new sockets; a poll in progress still waits for the old ones. */
+  /** Tells the worker that its sockets were replaced. It must be woken, because a running poll still waits on the old ones. */
   rebound(): void {
     this.control.noteRebind();
     this.#wake();
   }
 
-  /** Stops the worker and waits for its end. Its descriptors stay open. */
+  /** Stops the worker and waits for it to exit. The TAP and socket descriptors stay open. */
   async stop(): Promise<void> {
     this.#stopping = true;
     this.commands.close();
@@ -128,7 +128,7 @@ export class WorkerThread {
   }
 
   /**
-   * True if there was no heartbeat for `patienceMs` at two consecutive calls. A single one may mean that the whole
+   * True if the heartbeat was older than the limit in two consecutive calls. One old heartbeat may only mean that the whole
    * process was suspended.
    */
   isHung(nowMs: number, patienceMs: number): boolean {
@@ -143,7 +143,7 @@ export class WorkerThread {
   }
 
   #wake(): void {
-    write(this.#eventFd, WAKE, WAKE.length); // a full counter (EAGAIN) wakes as well
+    write(this.#eventFd, WAKE, WAKE.length); // EAGAIN is harmless: a full counter also wakes the worker.
   }
 
   #ready(): Promise<void> {

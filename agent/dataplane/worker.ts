@@ -1,6 +1,6 @@
 /**
- * Entry point of a data plane worker thread: runs the core over its memory until it is stopped. A trap ends the worker,
- * never the daemon: it is reported, and the supervisor starts another one with new memory and tables.
+ * The entry point of a data path worker thread, which runs the packet loop until it is stopped. A WebAssembly trap ends only
+ * the worker, never the daemon: the worker reports it, and the supervisor starts another one with new memory and tables.
  */
 import { parentPort, workerData } from 'node:worker_threads';
 import { addressOf } from '../io/libc.ts';

@@ -1,4 +1,4 @@
-/** The workers at their places: starts them, ends those that hang, and puts a new one in the place of one that died. */
+/** Manages the worker threads: starts one in each slot, terminates workers that hang, and restarts workers that have died. */
 import { monotonicMs } from '../base/clock.ts';
 import type { Command } from './command.ts';
 import type { Core } from './core.ts';
@@ -10,15 +10,15 @@ import type { WorkerThread } from './worker-thread.ts';
 export interface WorkersOptions {
   readonly count: number;
   readonly start: (place: number) => Promise<WorkerThread>;
-  /** What a core without a past has to know. */
+  /** Returns the commands that bring a new worker's tables up to date. */
   readonly rows: () => readonly Command[];
   readonly onReplaced: () => void;
-  /** A dead one could not be replaced. */
+  /** Called if a dead worker could not be restarted. */
   readonly onFailure: (error: Error) => void;
   readonly log: Log;
 }
 
-/** A loop iteration takes microseconds; a worker without a heartbeat for this long hangs. */
+/** A worker without a heartbeat for this long is considered hung. A normal loop iteration takes microseconds. */
 const HANG_MS = 5000;
 
 export class Workers {
@@ -40,17 +40,17 @@ export class Workers {
     return monotonicMs() - this.#restartedMs;
   }
 
-  /** Since the start. */
+  /** The number of worker restarts since the daemon started. */
   get restarts(): number {
     return this.#restarts;
   }
 
-  /** From `stop` on: resolves when all have ended. */
+  /** Undefined until `stop` is called, and then a promise that resolves when all workers have exited. */
   get ended(): Promise<unknown> | undefined {
     return this.#ended;
   }
 
-  /** All or none. */
+  /** Starts all workers. If one fails to start, the others are stopped again. */
   async start(): Promise<void> {
     try {
       for (let place = 0; place < this.#options.count; place++) await this.#start(place);
@@ -76,7 +76,7 @@ export class Workers {
     for (const worker of this.live()) worker.commands.push(commands);
   }
 
-  /** Another one follows a dead one, after a pause. Returns their place. */
+  /** Schedules the restart of a dead worker after a backoff delay. Returns the worker's slot. */
   replace(dead: WorkerThread): number {
     const place = this.#places.indexOf(dead);
     this.#places[place] = undefined;
@@ -103,7 +103,7 @@ export class Workers {
     return this.#pulse.ageMs(now, alive);
   }
 
-  /** A worker that is still starting stops when it is ready, and is waited for. */
+  /** Stops all workers. A worker that is still starting is stopped as soon as it is ready. */
   async stop(): Promise<void> {
     this.#ended = Promise.all([...this.live().map((worker) => worker.stop()), ...this.#starting]);
     await this.#ended;

@@ -39,7 +39,7 @@ export class Forwarding implements Feature {
   readonly #taps: Dataplane['taps'];
   readonly #file: EndpointFile;
   readonly #unwatch: Unwatch;
-  /** Endpoints of an earlier run. The file is not overwritten before they have been announced again. */
+  /** The endpoints saved by an earlier run. The file is not overwritten until they have been announced again. */
   #restored: readonly RestoredEndpoint[] | undefined;
   #isSaveDue = true;
 

@@ -1,4 +1,4 @@
-/** The limits of endpoint records and forwarding tables. */
+/** Counts how often endpoint records and forwarding tables hit their limits, and provides the doctor findings for them. */
 import { ENDPOINT_IPS_MAX } from '../../proto/state/values/endpoint.ts';
 import { macText } from '../../proto/state/values/mac.ts';
 import type { CutEndpoint, EndpointCut } from '../../proto/view/endpoints.ts';
@@ -12,7 +12,7 @@ export class ForwardingLimits {
   readonly counters: readonly LimitCounter[];
   readonly #events = new Map<Kind, { readonly count: number; readonly finding: () => Finding }>();
 
-  /** `refusedPeers`: how often the table of peers had no room. */
+  /** `refusedPeers` returns the number of peers that were rejected because the peer table was full. */
   constructor(refusedPeers: () => number) {
     const ofEvents = (['addresses', 'record', 'rows'] as const).map((kind) => ({
       count: () => this.#events.get(kind)?.count ?? 0,
@@ -40,7 +40,7 @@ export class ForwardingLimits {
     );
   }
 
-  /** `op`: the table operation that the packet core rejected. */
+  /** Records that the packet core rejected the table operation `op`. */
   rejectedRow(op: string): void {
     this.#note('rows', () =>
       limitFinding(

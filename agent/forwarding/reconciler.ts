@@ -41,11 +41,11 @@ export class Reconciler {
   readonly limits = new ForwardingLimits(() => this.view.counters().get('peer-table-full') ?? 0);
   readonly #announcer: EndpointAnnouncer;
   readonly #dataplane: Dataplane;
-  /** VNI by network index of the data path. */
+  /** The VNI of each network that this host is attached to, by network index. */
   readonly #vnis = new Map<number, number>();
   readonly #notices: Notices | undefined;
   readonly #log: Log;
-  /** Re-arm after endpoint records may have been written. */
+  /** Runs the timeouts of the view and the announcer. `#settle` re-arms it after every change. */
   readonly #timer = new DeadlineTimer(() => {
     const now = monotonicMs();
     this.view.handleDeadline(now);
@@ -85,7 +85,7 @@ export class Reconciler {
     this.#settle();
   }
 
-  /** Sets the networks that this host takes part in or reads, and withdraws its endpoints from the others. */
+  /** Sets the networks that this host is attached to or only routes to, and withdraws its endpoints from all others. */
   setNetworks(networks: readonly OwnNetwork[]): void {
     this.#setNetworks(networks);
     this.#settle();
@@ -118,9 +118,7 @@ export class Reconciler {
     this.#settle();
   }
 
-  /**
-   * Claims an address for an endpoint of this host, as if its traffic had shown it. False if another endpoint has it.
-   */
+  /** Claims an address for a local endpoint, as if it had been learnt from traffic. Returns false if another endpoint has it. */
   takeIp(vni: number, mac: number, ip: string): boolean {
     const isTaken = this.#announcer.handleIpLearned(monotonicMs(), vni, mac, ip);
     this.#settle();
@@ -139,7 +137,7 @@ export class Reconciler {
     this.#settle();
   }
 
-  /** Whether an endpoint of this host has the address, without a later claim by another. */
+  /** True if the local endpoint has the address and no other endpoint has claimed it since. */
   hasIp(vni: number, mac: number, ip: string): boolean {
     return this.#announcer.hasIp(vni, mac, ip);
   }
@@ -152,7 +150,8 @@ export class Reconciler {
   }
 
   /**
-   * Counts the endpoints of this host on a network and returns the first `most`. `except`: the MAC of the TAP itself.
+   * Counts this host's endpoints on a network, and returns at most `most` of them. `except` is the TAP's own MAC, which is
+   * skipped.
    */
   locals(vni: number, most: number, except?: number): { count: number; first: LocalEndpoint[] } {
     const first: LocalEndpoint[] = [];
@@ -186,7 +185,7 @@ export class Reconciler {
     this.#settle();
   }
 
-  /** Largest UDP payload that reaches a peer unfragmented, bytes. `peer`: index in the data path. */
+  /** Sets the largest UDP payload, in bytes, that reaches a peer without fragmentation. `peer` is its index in the data path. */
   setMaxPayload(peer: number, maxPayload: number): void {
     this.view.setMaxPayload(peer, maxPayload);
     this.#settle();
@@ -206,7 +205,7 @@ export class Reconciler {
     return this.#version;
   }
 
-  /** Rows corrected by the audit since the start. */
+  /** The number of rows that the audit has corrected since the daemon started. */
   get repairs(): number {
     return this.#repairs;
   }
@@ -225,7 +224,7 @@ export class Reconciler {
       );
       return;
     }
-    // Undefined if the network was just left.
+    // The VNI is undefined if this host has just left the network.
     const vni = 'network' in event ? this.#vnis.get(event.network) : undefined;
     if (vni === undefined) return;
     switch (event.type) {
@@ -284,7 +283,7 @@ export class Reconciler {
       const key = rowKey(row.network, row.mac);
       const found = actual.get(key);
       actual.delete(key);
-      // A local row here is a MAC that just moved to this host, and its claim is pending.
+      // A local row means that the MAC has just moved to this host and its claim is still pending.
       if (found === undefined || (!found.local && found.destination !== row.peer)) repairs.push(row);
     }
     for (const { network, mac, local, learned } of actual.values()) {

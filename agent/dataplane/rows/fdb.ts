@@ -1,7 +1,7 @@
 import { dropRowsOf } from './kind.ts';
 import type { RowKind } from './kind.ts';
 
-/** MACs of other hosts. */
+/** Forwarding table rows, which map the MACs on other hosts to peers. */
 export const fdbRows: RowKind<'fdb-put' | 'fdb-del'> = {
   encode: {
     'fdb-put': ({ network, peer, mac, pinned }, code) => {

@@ -2,7 +2,7 @@ import { isIPv4 } from 'node:net';
 import { dropRowsOf } from './kind.ts';
 import type { RowKind } from './kind.ts';
 
-/** The router that this host is for the containers of a network: a row for each address family. */
+/** Gateway rows, which make this host the router of a network. There is one row per address family. */
 export const gatewayRows: RowKind<'gateway-put' | 'gateway-del'> = {
   encode: {
     'gateway-put': ({ network, subnet, address, isReserved, hasExit, isRouted }, code) => {

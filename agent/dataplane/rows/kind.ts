@@ -1,28 +1,28 @@
-/** A kind of table row: how it is written for the core, and how it is kept for workers that start later. */
+/** Describes one kind of table row: how its changes are encoded for the core, and how TableMirror stores it for replay. */
 import type { Command } from '../command.ts';
 import type { TableChange } from '../dataplane.ts';
 
-/** Value of a constant that the core exports. */
+/** Returns the value of a constant that the core exports. */
 export type Code = (name: string) => number;
 
 export type Rows<Change> = Map<string | number, Change>;
 
 export interface RowKind<Op extends TableChange['op'] = TableChange['op']> {
-  /** Its changes, as records of the core's command ring. */
+  /** For each operation, the function that encodes a change as a command for the core. */
   readonly encode: { readonly [O in Op]: (change: ChangeOf<O>, code: Code) => Command };
-  /** Which row a change is about. */
+  /** Returns the key of the row that a change applies to. */
   key(change: ChangeOf<Op>): string | number;
-  /** Where a removal is about two rows: the other one. */
+  /** Returns the key of a second row, for a removal that deletes two rows. */
   alsoRemoved?(change: ChangeOf<Op>): string | number;
-  /** Changes these rows as the core does when a network, a peer or a service is removed. */
+  /** Applies the side effects that removing a network, peer or service has on these rows in the core. */
   follow?(removed: TableChange, rows: Rows<ChangeOf<Op>>): void;
-  /** The rows in the order in which a core takes them; by default as they came. */
+  /** Returns the rows in the order in which they must be replayed. The default is insertion order. */
   order?(rows: Rows<ChangeOf<Op>>): Iterable<TableChange>;
 }
 
 export type ChangeOf<Op extends TableChange['op']> = Extract<TableChange, { readonly op: Op }>;
 
-/** Removes the rows that name the removed network, peer or service. */
+/** Removes the rows that refer to the removed network, peer or service. */
 export function dropRowsOf<Change extends Owned>(removed: TableChange, rows: Rows<Change>): void {
   for (const [key, { network, peer, service }] of rows as Rows<Owned>) {
     if (

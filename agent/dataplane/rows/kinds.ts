@@ -1,4 +1,7 @@
-/** All kinds of table rows, those that others refer to first. A new one is a file here, one in core-wasm/rows, and a line in each list. */
+/**
+ * All kinds of table rows, in dependency order. A new kind needs a file here, a file in core-wasm/rows, and an entry in this
+ * list and in core-wasm/rows/commands.ts.
+ */
 import type { Command } from '../command.ts';
 import type { TableChange } from '../dataplane.ts';
 import { fdbRows } from './fdb.ts';

@@ -1,7 +1,7 @@
 import { dropRowsOf } from './kind.ts';
 import type { RowKind } from './kind.ts';
 
-/** Containers among which the flows of a service are shared. */
+/** Backend rows: the containers over which a service's connections are load-balanced. */
 export const memberRows: RowKind<'member-put' | 'member-del'> = {
   encode: {
     'member-put': ({ service, member, network, ip, port, isDraining }, code) => {

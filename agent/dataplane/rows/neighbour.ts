@@ -1,7 +1,7 @@
 import { dropRowsOf } from './kind.ts';
 import type { RowKind } from './kind.ts';
 
-/** MACs by IP, for answers to ARP and neighbour discovery. */
+/** Neighbour rows, which map IP addresses to MACs so that the core can answer ARP and neighbour discovery. */
 export const neighbourRows: RowKind<'neighbour-put' | 'neighbour-del'> = {
   encode: {
     'neighbour-put': ({ network, ip, mac, isSure }, code) => {

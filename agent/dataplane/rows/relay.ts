@@ -1,6 +1,6 @@
 import type { RowKind } from './kind.ts';
 
-/** How peers take part in relaying (core-wasm/stages/relay.ts). */
+/** Relay rows: each peer's relay id, and the relay through which it is reached. */
 export const relayRows: RowKind<'peer-relay'> = {
   encode: {
     'peer-relay': ({ peer, next, id, networks }, code) => {
@@ -11,7 +11,7 @@ export const relayRows: RowKind<'peer-relay'> = {
   follow(removed, rows) {
     if (removed.op !== 'peer-del') return;
     rows.delete(removed.peer);
-    // Whoever was reached through it is reached directly.
+    // Peers that were reached through the removed relay fall back to the direct path.
     for (const [peer, row] of rows) if (row.next === removed.peer) rows.set(peer, { ...row, next: row.peer });
   },
   // A relay needs its own id before others can be reached through it.

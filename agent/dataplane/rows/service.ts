@@ -1,7 +1,7 @@
 import { dropRowsOf } from './kind.ts';
 import type { RowKind } from './kind.ts';
 
-/** Addresses that stand for many containers: their members are rows of their own (member.ts). */
+/** Service rows: the virtual IPs for load balancing. Their backends are separate rows (backend.ts). */
 export const serviceRows: RowKind<'service-put' | 'service-del'> = {
   encode: {
     'service-put': ({ service, network, ip, protocol, port }, code) => {
