@@ -40,7 +40,7 @@ import type { ControlBlock } from './control-block.ts';
 import { constant } from './core.ts';
 import type { Core } from './core.ts';
 import type { CoreExports } from './core-exports.ts';
-import { Gathering } from './gathering.ts';
+import { Gathering } from './moderation.ts';
 import type { PortBoard } from './port-board.ts';
 import { PortFollower } from './port-board.ts';
 import { SingleSends } from './single-sends.ts';

@@ -17,7 +17,7 @@ import type { ControlBlock } from './control-block.ts';
 import { constant } from './core.ts';
 import type { Core } from './core.ts';
 import type { CoreExports } from './core-exports.ts';
-import { layDatagram } from './lay-datagram.ts';
+import { layDatagram } from './inject-datagram.ts';
 import { MessageReader } from './message-reader.ts';
 import type { PortBoard } from './port-board.ts';
 import { PortFollower } from './port-board.ts';

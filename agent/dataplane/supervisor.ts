@@ -47,7 +47,7 @@ import { ServiceFlowsReader } from './service-flows.ts';
 import { Sessions } from './sessions.ts';
 import type { NewSession } from './sessions.ts';
 import { TableMirror } from './tables.ts';
-import { Tally } from './tally.ts';
+import { Tally } from './counter-totals.ts';
 import { Traffic } from './traffic.ts';
 import { chooseUring } from './uring-choice.ts';
 import type { UringChoice } from './uring-choice.ts';

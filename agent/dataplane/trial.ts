@@ -8,7 +8,7 @@ import { CommandRing } from './commands.ts';
 import type { Command } from './command.ts';
 import { constant, loadCore, readDrops } from './core.ts';
 import type { Core } from './core.ts';
-import { layDatagram } from './lay-datagram.ts';
+import { layDatagram } from './inject-datagram.ts';
 import { MessageReader } from './message-reader.ts';
 
 export interface SentFrame {

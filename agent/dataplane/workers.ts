@@ -3,7 +3,7 @@ import { monotonicMs } from '../base/clock.ts';
 import type { Command } from './command.ts';
 import type { Core } from './core.ts';
 import type { Log } from './log.ts';
-import { Pulse } from './pulse.ts';
+import { Pulse } from './liveness.ts';
 import { RestartPause } from './restart-pause.ts';
 import type { WorkerThread } from './worker-thread.ts';
 

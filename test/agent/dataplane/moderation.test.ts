@@ -1,5 +1,5 @@
 import t from 'tap';
-import { Gathering } from '../../../agent/dataplane/gathering.ts';
+import { Gathering } from '../../../agent/dataplane/moderation.ts';
 
 const SMALL = 118;
 
