@@ -22,13 +22,13 @@ export function checkRights(
     findings.push({
       check: 'rights',
       severity: 'error',
-      what: `this process lacks ${capability}, which ${forWhat}`,
-      cure: `Run as root, or grant it: systemd AmbientCapabilities=${capability}, docker run --cap-add ${capability.slice(4)}.`,
+      what: `this process lacks ${capability}, which is needed ${forWhat}`,
+      cure: `Run as root, or grant the capability with AmbientCapabilities=${capability} (systemd) or --cap-add ${capability.slice(4)} (Docker).`,
     });
   };
-  lacks('CAP_NET_ADMIN', 'TAPs are made with');
+  lacks('CAP_NET_ADMIN', 'to create TAP devices');
   const low = ports.filter((port) => port < PRIVILEGED_PORTS);
-  if (low.length > 0) lacks('CAP_NET_BIND_SERVICE', `port ${low.join(' and ')} needs`);
+  if (low.length > 0) lacks('CAP_NET_BIND_SERVICE', `to listen on port ${low.join(' and ')}`);
   return findings;
 }
 
@@ -41,7 +41,7 @@ export function checkTun(path: string = TUN_DEVICE): Finding[] {
     const cure = missing
       ? 'Load the driver with "modprobe tun"; in a container add "--device /dev/net/tun".'
       : 'Run as root; in a container add "--device /dev/net/tun".';
-    const what = missing ? `${path} is missing: there can be no TAP` : `${path} may not be opened`;
+    const what = missing ? `${path} is missing, so overlayd cannot create TAP devices` : `this process has no permission to open ${path}`;
     return [{ check: 'tun', severity: 'error', what, cure }];
   }
 }
@@ -54,8 +54,8 @@ export function checkLimits(limits: string = textOf('/proc/self/limits')): Findi
     {
       check: 'limits',
       severity: 'warn',
-      what: `${soft} files may be open at once; each TAP and each connection is one`,
-      cure: `Raise it: systemd LimitNOFILE=65536, or "ulimit -n 65536" before the start (at least ${DESCRIPTORS_MIN}).`,
+      what: `only ${soft} files can be open at once, and each TAP and each connection needs one`,
+      cure: `Raise the limit to at least ${DESCRIPTORS_MIN}: set LimitNOFILE=65536 in the systemd unit, or run "ulimit -n 65536" before starting overlayd.`,
     },
   ];
 }
@@ -67,7 +67,7 @@ export function checkOffloads(io: string, release: string): Finding[] {
       {
         check: 'kernel',
         severity: 'warn',
-        what: 'the slow I/O path is in use: one packet a call, no offloads',
+        what: 'the slow I/O path is in use, with one system call per packet and no offloads',
         cure: 'Start without "--io dgram".',
       },
     ];
@@ -81,8 +81,8 @@ function checkSegmentation(io: string, release: string): Finding[] {
     {
       check: 'kernel',
       severity: 'warn',
-      what: `kernel ${release} cuts no runs of datagrams on the way to a peer: they go one by one, slower`,
-      cure: 'With IPsec on the underlay that is so; otherwise "ethtool -K DEVICE tx on", or Linux 6.10 or newer.',
+      what: `kernel ${release} cannot use UDP segmentation offload (UDP_SEGMENT) for a peer, so datagrams are sent one by one, which is slower`,
+      cure: 'This is expected with IPsec on the underlay. Otherwise run "ethtool -K DEVICE tx on", or upgrade to Linux 6.10 or newer.',
     },
   ];
 }
@@ -95,8 +95,8 @@ function checkKernelOffloads(io: string, release: string): Finding[] {
     {
       check: 'kernel',
       severity: 'info',
-      what: `kernel ${release} lacks ${missing.map(([name]) => name).join(' and ')}: slower, otherwise the same`,
-      cure: `Linux ${missing.map(([, version]) => version).sort()[missing.length - 1]} or newer has it.`,
+      what: `kernel ${release} lacks ${missing.map(([name]) => name).join(' and ')}, which only reduces performance`,
+      cure: `Upgrade to Linux ${missing.map(([, version]) => version).sort()[missing.length - 1]} or newer.`,
     },
   ];
 }
@@ -109,7 +109,7 @@ export function checkUring(io: string): Finding[] {
     {
       check: 'kernel',
       severity: 'info',
-      what: `the kernel refuses io_uring (${problem}): small packets take more CPU, otherwise the same`,
+      what: `the kernel refuses io_uring (${problem}), so small packets take more CPU`,
       cure: uringCure(problem),
     },
   ];
@@ -135,7 +135,7 @@ export function checkLoop(
     findings.push({
       check: 'workers',
       severity: 'error',
-      what: `the packet loop has been silent for ${Math.round(ageMs / 1_000)} s`,
+      what: `the packet loop has not run for ${Math.round(ageMs / 1_000)} s`,
       cure: 'overlayd restarts the loop automatically. If this happens again, the machine is short of CPU.',
     });
   }

@@ -13,28 +13,28 @@ import type { CipherName } from './session-keys.ts';
 
 export interface Cipher {
   /** Runs all encryption jobs. Throws if one fails, because unencrypted data must never be sent. */
-  seal(jobs: number): void;
+  encrypt(jobs: number): void;
   /** Runs all decryption jobs, and writes DECRYPT_OK into each job whose authentication tag is valid. */
-  open(jobs: number): void;
+  decrypt(jobs: number): void;
 }
 
 /** Encrypts the datagrams that the core has queued. Call this before sending the transmit tables. */
-export function sealListed(core: CoreExports, cipher: Cipher): void {
+export function encryptQueued(core: CoreExports, cipher: Cipher): void {
   const jobs = core.encryptJobs();
   if (jobs === 0) return;
-  cipher.seal(jobs);
+  cipher.encrypt(jobs);
   core.encryptReset();
 }
 
 /** Decrypts the encrypted datagrams in the received messages. Call this before `fromTunnel`, with the same messages. */
-export function openSealed(core: CoreExports, cipher: Cipher, messages: number): void {
+export function decryptReceived(core: CoreExports, cipher: Cipher, messages: number): void {
   const jobs = core.queueEncrypted(messages);
-  if (jobs > 0) cipher.open(jobs);
+  if (jobs > 0) cipher.decrypt(jobs);
 }
 
 /** The byte offsets of the fields in an encryption job and in a decryption job. */
-const SEAL = { at: 8, stride: 12, count: 16, bytes: 20, lastBytes: 24, aad: 32, lastAad: 48 } as const;
-const OPEN = { at: 8, bytes: 12, aad: 24 } as const;
+const ENCRYPT = { at: 8, stride: 12, count: 16, bytes: 20, lastBytes: 24, aad: 32, lastAad: 48 } as const;
+const DECRYPT = { at: 8, bytes: 12, aad: 24 } as const;
 
 const KEY_BYTES = KEY_PAIR_BYTES / 2;
 const COUNTER_BYTES = 8;
@@ -57,8 +57,8 @@ class OpenSslCipher implements Cipher {
   readonly #base: number;
   readonly #handles: Float64Array;
   readonly #words: Int32Array;
-  readonly #sealTable: number;
-  readonly #openTable: number;
+  readonly #encryptTable: number;
+  readonly #decryptTable: number;
   readonly #jobSize: number;
   readonly #status: number;
   readonly #ok: number;
@@ -68,32 +68,32 @@ class OpenSslCipher implements Cipher {
     this.#base = base;
     this.#handles = new Float64Array(core.memory.buffer);
     this.#words = new Int32Array(core.memory.buffer);
-    this.#sealTable = constant(core.constants, 'ENCRYPT_TABLE');
-    this.#openTable = constant(core.constants, 'DECRYPT_TABLE');
+    this.#encryptTable = constant(core.constants, 'ENCRYPT_TABLE');
+    this.#decryptTable = constant(core.constants, 'DECRYPT_TABLE');
     this.#jobSize = constant(core.constants, 'JOB_SIZE');
     this.#status = constant(core.constants, 'DECRYPT_STATUS');
     this.#ok = constant(core.constants, 'DECRYPT_OK');
   }
 
-  seal(jobs: number): void {
-    for (let i = 0; i < jobs; i++) this.#sealRun(this.#sealTable + i * this.#jobSize);
+  encrypt(jobs: number): void {
+    for (let i = 0; i < jobs; i++) this.#encryptRun(this.#encryptTable + i * this.#jobSize);
   }
 
-  #sealRun(job: number): void {
+  #encryptRun(job: number): void {
     const words = this.#words;
     const context = this.#handles[job >>> 3] as number;
-    const stride = words[(job + SEAL.stride) >>> 2] as number;
-    const bytes = words[(job + SEAL.bytes) >>> 2] as number;
-    const last = (words[(job + SEAL.count) >>> 2] as number) - 1;
-    this.#setAad(job + SEAL.aad);
-    let at = this.#base + (words[(job + SEAL.at) >>> 2] as number);
+    const stride = words[(job + ENCRYPT.stride) >>> 2] as number;
+    const bytes = words[(job + ENCRYPT.bytes) >>> 2] as number;
+    const last = (words[(job + ENCRYPT.count) >>> 2] as number) - 1;
+    this.#setAad(job + ENCRYPT.aad);
+    let at = this.#base + (words[(job + ENCRYPT.at) >>> 2] as number);
     for (let i = 0; i < last; i++) {
-      if (!this.#openSsl.run(context, at, bytes)) throw new Error('OpenSSL did not seal');
+      if (!this.#openSsl.run(context, at, bytes)) throw new Error('OpenSSL failed to encrypt a datagram');
       at += stride;
     }
-    const lastBytes = words[(job + SEAL.lastBytes) >>> 2] as number;
-    if (lastBytes !== bytes) this.#setAad(job + SEAL.lastAad);
-    if (!this.#openSsl.run(context, at, lastBytes)) throw new Error('OpenSSL did not seal');
+    const lastBytes = words[(job + ENCRYPT.lastBytes) >>> 2] as number;
+    if (lastBytes !== bytes) this.#setAad(job + ENCRYPT.lastAad);
+    if (!this.#openSsl.run(context, at, lastBytes)) throw new Error('OpenSSL failed to encrypt a datagram');
   }
 
   /** Copies the 13 bytes of additional authenticated data from the core's memory to OpenSSL's buffer, as four words. */
@@ -106,15 +106,15 @@ class OpenSslCipher implements Cipher {
     aad[3] = this.#words[word + 3] as number;
   }
 
-  open(jobs: number): void {
+  decrypt(jobs: number): void {
     const words = this.#words;
     for (let i = 0; i < jobs; i++) {
-      const job = this.#openTable + i * this.#jobSize;
+      const job = this.#decryptTable + i * this.#jobSize;
       const context = this.#handles[job >>> 3] as number;
       if (context === 0) continue;
-      const at = this.#base + (words[(job + OPEN.at) >>> 2] as number);
-      const bytes = words[(job + OPEN.bytes) >>> 2] as number;
-      this.#setAad(job + OPEN.aad);
+      const at = this.#base + (words[(job + DECRYPT.at) >>> 2] as number);
+      const bytes = words[(job + DECRYPT.bytes) >>> 2] as number;
+      this.#setAad(job + DECRYPT.aad);
       if (this.#openSsl.run(context, at, bytes)) {
         words[(job + this.#status) >>> 2] = this.#ok;
       }
@@ -134,51 +134,51 @@ class NodeCipher implements Cipher {
     this.#constant = (name) => constant(core.constants, name);
   }
 
-  seal(jobs: number): void {
+  encrypt(jobs: number): void {
     const { view } = this.#core;
     for (let i = 0; i < jobs; i++) {
       const job = this.#constant('ENCRYPT_TABLE') + i * this.#constant('JOB_SIZE');
       const key = this.#key(view.getFloat64(job, true), 0);
-      const count = view.getUint32(job + SEAL.count, true);
-      let at = view.getUint32(job + SEAL.at, true);
+      const count = view.getUint32(job + ENCRYPT.count, true);
+      let at = view.getUint32(job + ENCRYPT.at, true);
       for (let left = count; left > 0; left--) {
-        const bytes = view.getUint32(job + (left > 1 ? SEAL.bytes : SEAL.lastBytes), true);
-        this.#sealOne(key, at, bytes, job + (left > 1 ? SEAL.aad : SEAL.lastAad));
-        at += view.getUint32(job + SEAL.stride, true);
+        const bytes = view.getUint32(job + (left > 1 ? ENCRYPT.bytes : ENCRYPT.lastBytes), true);
+        this.#encryptOne(key, at, bytes, job + (left > 1 ? ENCRYPT.aad : ENCRYPT.lastAad));
+        at += view.getUint32(job + ENCRYPT.stride, true);
       }
       key.fill(0);
     }
   }
 
-  #sealOne(key: Uint8Array, at: number, bytes: number, aad: number): void {
+  #encryptOne(key: Uint8Array, at: number, bytes: number, aad: number): void {
     const text = this.#bytes(at + COUNTER_BYTES, bytes - COUNTER_BYTES - TAG_BYTES);
-    const sealed = gcmSeal('aes-256-gcm', key, this.#nonce(at), this.#aad(aad, text.length), text);
-    this.#core.bytes.set(sealed, at + COUNTER_BYTES);
+    const ciphertext = gcmSeal('aes-256-gcm', key, this.#nonce(at), this.#aad(aad, text.length), text);
+    this.#core.bytes.set(ciphertext, at + COUNTER_BYTES);
   }
 
-  open(jobs: number): void {
+  decrypt(jobs: number): void {
     const { view } = this.#core;
     for (let i = 0; i < jobs; i++) {
       const job = this.#constant('DECRYPT_TABLE') + i * this.#constant('JOB_SIZE');
       const handle = view.getFloat64(job, true);
       if (handle === 0) continue;
       const key = this.#key(handle, 1);
-      const at = view.getUint32(job + OPEN.at, true);
-      if (this.#openOne(key, at, view.getUint32(job + OPEN.bytes, true), job + OPEN.aad)) {
+      const at = view.getUint32(job + DECRYPT.at, true);
+      if (this.#decryptOne(key, at, view.getUint32(job + DECRYPT.bytes, true), job + DECRYPT.aad)) {
         view.setUint32(job + this.#constant('DECRYPT_STATUS'), this.#constant('DECRYPT_OK'), true);
       }
       key.fill(0);
     }
   }
 
-  #openOne(key: Uint8Array, at: number, bytes: number, aad: number): boolean {
-    const sealed = this.#bytes(at + COUNTER_BYTES, bytes - COUNTER_BYTES);
+  #decryptOne(key: Uint8Array, at: number, bytes: number, aad: number): boolean {
+    const ciphertext = this.#bytes(at + COUNTER_BYTES, bytes - COUNTER_BYTES);
     const text = gcmOpen(
       'aes-256-gcm',
       key,
       this.#nonce(at),
-      this.#aad(aad, sealed.length - TAG_BYTES),
-      sealed,
+      this.#aad(aad, ciphertext.length - TAG_BYTES),
+      ciphertext,
     );
     if (text === undefined) return false;
     this.#core.bytes.set(text, at + COUNTER_BYTES);

@@ -47,7 +47,7 @@ export class CommandEncoder {
     const { mac, ips, isOpen } = binding;
     const flags = isOpen === true ? code('BINDING_UNGUARDED') : 0;
     return [
-      ...ips.map((ip, place): Command => ({ op: code('OP_BINDING_IP'), a: port, b: place, ip })),
+      ...ips.map((ip, position): Command => ({ op: code('OP_BINDING_IP'), a: port, b: position, ip })),
       { op: code('OP_BINDING_PUT'), flags, a: port, b: ips.length, mac },
     ];
   }

@@ -5,7 +5,9 @@
 import { bytesToIp } from '../../proto/address.ts';
 import { constant, readU64 } from './core.ts';
 import type { Core } from './core.ts';
-import type { FdbRow } from './dataplane.ts';
+import type { FdbRow, HostLinkInfo } from './dataplane.ts';
+import { linkLocalOf } from '../io/mac.ts';
+import type { CoreConstants } from './core-exports.ts';
 
 const ENTRY = { keyLow: 0, keyHigh: 1, destinationAndFlags: 2, words: 4 } as const;
 
@@ -28,8 +30,8 @@ export function readPeer({ constants, view }: Core, peer: number): PeerCounters 
 }
 
 /** Returns the number of datagrams sent in a session, and the highest counter received. */
-export function readSession({ constants, view }: Core, place: number): { sealed: number; highest: number } {
-  const base = constant(constants, 'SESSION_BASE') + place * constant(constants, 'SESSION_SIZE');
+export function readSession({ constants, view }: Core, slot: number): { sealed: number; highest: number } {
+  const base = constant(constants, 'SESSION_BASE') + slot * constant(constants, 'SESSION_SIZE');
   return {
     sealed: readU64(view, base + constant(constants, 'SESSION_SENT')),
     highest: readU64(view, base + constant(constants, 'SESSION_HIGHEST')),
@@ -75,10 +77,10 @@ export function readFdb({ constants, exports, memory }: Core): FdbRow[] {
 }
 
 /** Byte offsets in a row of the flow table (core-wasm/tables/balanced.ts). */
-const FLOW = { vni: 36, member: 40, state: 60 } as const;
+const FLOW = { vni: 36, backend: 40, state: 60 } as const;
 
 /** Counts the established connections to each backend, keyed by "VNI ADDRESS". All workers share one flow table. */
-export function readMemberFlows([core]: readonly Core[]): Map<string, number> {
+export function readBackendFlows([core]: readonly Core[]): Map<string, number> {
   const counts = new Map<string, number>();
   if (core === undefined) return counts;
   const { constants, exports, memory, view } = core;
@@ -90,8 +92,21 @@ export function readMemberFlows([core]: readonly Core[]): Map<string, number> {
     if ((view.getUint32(row + FLOW.state, true) & wanted) !== wanted || exports.flowIsAlive(row) === 0)
       continue;
     const vni = view.getUint32(row + FLOW.vni, true) & 0xff_ffff;
-    const key = `${vni} ${bytesToIp(new Uint8Array(memory.buffer, row + FLOW.member, 16))}`;
+    const key = `${vni} ${bytesToIp(new Uint8Array(memory.buffer, row + FLOW.backend, 16))}`;
     counts.set(key, (counts.get(key) ?? 0) + 1);
   }
   return counts;
+}
+
+/** Reads the host link's port index, network index and MACs from the core's constants. */
+export function hostLinkInfo(constants: CoreConstants): HostLinkInfo {
+  const mac = (low: string): number =>
+    constant(constants, 'ROUTER_MAC_HIGH') * 2 ** 32 + constant(constants, low);
+  return {
+    network: constant(constants, 'HOST_NETWORK'),
+    port: constant(constants, 'HOST_PORT'),
+    hostMac: mac('HOST_MAC_LOW'),
+    routerMac: mac('ROUTER_MAC_LOW'),
+    routerLinkLocal: linkLocalOf(mac('ROUTER_MAC_LOW')),
+  };
 }

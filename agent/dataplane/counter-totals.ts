@@ -6,13 +6,13 @@ import type { PeerCounters } from './core-reader.ts';
 
 const NO_TRAFFIC: PeerCounters = { rxFrames: 0, rxBytes: 0, txFrames: 0, txBytes: 0 };
 
-export class Tally {
+export class CounterTotals {
   readonly #counters: Record<string, number> = {};
   readonly #drops: Record<string, number> = {};
   readonly #peers = new Map<number, PeerCounters>();
 
   /** Adds a dead worker's counters to the totals, including its counters for each of `peers`. */
-  bury(core: Core, peers: Iterable<number>): void {
+  retire(core: Core, peers: Iterable<number>): void {
     const counters = readCounters(core);
     const drops = readDrops(core);
     // The frame that caused the crash was counted as received but has no verdict.

@@ -94,7 +94,7 @@ export interface DataplaneOptions {
 
 /** A change to one of the core's tables. MACs are 48-bit numbers and IP addresses are text. Repeating a change has no effect. */
 export type TableChange =
-  RowChange | RelayChange | GatewayChange | SubnetChange | ServiceChange | MemberChange;
+  RowChange | RelayChange | GatewayChange | SubnetChange | ServiceChange | BackendChange;
 
 /** Adds or removes the subnet (CIDR) of an overlay network. Packets from encrypted networks to it never go to the host link. */
 export type SubnetChange =
@@ -138,7 +138,7 @@ export type ServiceChange =
   | { readonly op: 'service-del'; readonly service: number };
 
 /** Adds or removes a backend of a service. A service without an available backend refuses connections. */
-export type MemberChange =
+export type BackendChange =
   | {
       readonly op: 'member-put';
       readonly service: number;
@@ -241,7 +241,7 @@ export interface ServiceFlows {
   readonly total: number;
 }
 
-export interface HostLinkPlace {
+export interface HostLinkInfo {
   readonly network: number;
   readonly port: number;
   readonly hostMac: number;
@@ -256,7 +256,7 @@ export interface Dataplane {
   /** The maximum numbers of ports, of networks, and of IP addresses in one binding. */
   readonly limits: { readonly ports: number; readonly networks: number; readonly bindingIps: number };
   /** The port and network indexes of the host link (the TAP that leads to this host's kernel), and the MACs at its two ends. */
-  readonly hostLink: HostLinkPlace;
+  readonly hostLink: HostLinkInfo;
   /** Describes the I/O mode for the start-up report, such as "batch (FFI, io_uring, TSO, USO, GRO)". */
   readonly ioDescription: string;
   /** True if TAPs are read and written through io_uring. */

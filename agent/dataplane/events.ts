@@ -15,7 +15,7 @@ export type CoreEvent =
       DataplaneEvent,
       { type: 'mac-learned' | 'mac-expired' | 'ip-learned' | 'refused' | 'command-failed' }
     >
-  | { readonly type: 'session-heard'; readonly place: number }
+  | { readonly type: 'session-heard'; readonly slot: number }
   | { readonly type: 'punted' }
   | { readonly type: 'traffic' };
 
@@ -102,7 +102,7 @@ export class EventRing {
         return { type: 'refused', network, port, reason, mac, ip: ip === '::' ? undefined : ip, claim };
       }
       case 'session-heard':
-        return { type: 'session-heard', place: c };
+        return { type: 'session-heard', slot: c };
       case 'punted':
         return { type: 'punted' };
       case 'traffic':

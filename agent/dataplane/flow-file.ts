@@ -56,9 +56,9 @@ export class FlowFile {
     const table = tableOf(core);
     if (path !== undefined) {
       try {
-        return new FlowFile(openExisting(path, table) ?? makeAnew(path, table), table);
+        return new FlowFile(openExisting(path, table) ?? createFile(path, table), table);
       } catch (err) {
-        log.warn({ err, path }, 'connections that come in by other hosts will not outlive this process');
+        log.warn({ err, path }, 'cannot create the connection tracking file; connections to services and mesh ports may break when overlayd restarts');
       }
     }
     const fd = memfdCreate('overlayd-flows');
@@ -121,11 +121,11 @@ function openExisting(path: string, { header, size }: Table): number | undefined
   return undefined;
 }
 
-function makeAnew(path: string, table: Table): number {
-  const folder = dirname(path);
-  mkdirSync(folder, { recursive: true, mode: 0o755 });
-  const { bavail, bsize } = statfsSync(folder);
-  if (bavail * bsize < 2 * table.size) throw new Error(`${folder} has too little room`);
+function createFile(path: string, table: Table): number {
+  const directory = dirname(path);
+  mkdirSync(directory, { recursive: true, mode: 0o755 });
+  const { bavail, bsize } = statfsSync(directory);
+  if (bavail * bsize < 2 * table.size) throw new Error(`${directory} has too little free space`);
   const draft = `${path}.new`;
   rmSync(draft, { force: true });
   const fd = openSync(draft, constants.O_RDWR | constants.O_CREAT | constants.O_EXCL, 0o600);

@@ -5,7 +5,7 @@ import type { Core } from './core.ts';
 
 const MSGHDR = { nameLength: 8, controlLength: 40, flags: 48, length: 56 } as const;
 
-export function layDatagram(
+export function injectDatagram(
   { bytes, view, constants }: Pick<Core, 'bytes' | 'view' | 'constants'>,
   datagram: Uint8Array,
   from: { readonly address: string; readonly port: number },

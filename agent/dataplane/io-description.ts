@@ -10,7 +10,7 @@ export interface IoFacts {
   /** The error that prevents io_uring, if it was wanted but is not used. */
   readonly uringProblem: string | undefined;
   /** True if the kernel has refused UDP_SEGMENT for some peer. */
-  readonly isRunRefused: boolean;
+  readonly isGsoRefused: boolean;
 }
 
 /** Returns a description such as "batch (FFI, io_uring, TSO, USO, GRO)". */
@@ -21,7 +21,7 @@ export function describeIo(io: DataplaneOptions['io'], facts: IoFacts): string {
   if (facts.taps.every((tap) => tap.offload)) parts.push('TSO');
   if (facts.taps.every((tap) => tap.udpOffload)) parts.push('USO');
   if (facts.sockets.gro) parts.push('GRO');
-  if (facts.isRunRefused) parts.push('no UDP_SEGMENT');
+  if (facts.isGsoRefused) parts.push('no UDP_SEGMENT');
   if (facts.uringProblem !== undefined) parts.push(`no io_uring: ${facts.uringProblem}`);
   return `batch (${parts.join(', ')})`;
 }

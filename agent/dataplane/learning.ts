@@ -40,11 +40,11 @@ export class Learning {
       // Already known: another worker saw it at the same time, or it was learnt again after a restart.
       if (this.#macs.port(event.network, event.mac) === event.port) return;
       this.#macs.set(event.network, event.mac, event.port);
-      this.#tell(encoder.localMac(event.network, event.mac, event.port), from);
+      this.#broadcast(encoder.localMac(event.network, event.mac, event.port), from);
     } else if (event.type === 'mac-expired') {
       this.#macs.delete(event.network, event.mac);
-      this.#tell(encoder.localMacGone(event.network, event.mac), from);
-    } else this.#tell(encoder.localIp(event.network, event.ip, event.mac, event.port), from);
+      this.#broadcast(encoder.localMacGone(event.network, event.mac), from);
+    } else this.#broadcast(encoder.localIp(event.network, event.ip, event.mac, event.port), from);
     emit(event);
   }
 
@@ -53,7 +53,7 @@ export class Learning {
     const port = this.#macs.port(network, mac);
     if (port === undefined) return;
     this.#macs.delete(network, mac);
-    this.#tell(this.#options.encoder.localMacGone(network, mac));
+    this.#broadcast(this.#options.encoder.localMacGone(network, mac));
     this.#options.emit({ type: 'mac-expired', network, port, mac });
   }
 
@@ -91,7 +91,7 @@ export class Learning {
     clearTimeout(this.#compareSoon);
   }
 
-  #tell(command: Command, from?: WorkerThread): void {
+  #broadcast(command: Command, from?: WorkerThread): void {
     for (const worker of this.#options.workers()) if (worker !== from) worker.commands.push([command]);
   }
 }

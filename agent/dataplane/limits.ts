@@ -7,7 +7,7 @@ const FIND_SENDER = 'Find the sender with "overlayd fdb" or "overlayd capture".'
 
 /** The message and fix for each limit, keyed by drop reason or counter name. */
 export const CORE_LIMITS = {
-  'mac-quota': ['frames are dropped because one interface uses more MAC addresses than it may', FIND_SENDER],
+  'mac-quota': ['frames are dropped because one interface has exceeded its limit of MAC addresses', FIND_SENDER],
   'learn-rate': ['frames are dropped because one interface uses new MAC addresses too fast', FIND_SENDER],
   'storm-limit': [
     'frames are dropped because one interface sends too many broadcasts and multicasts',
@@ -15,11 +15,11 @@ export const CORE_LIMITS = {
   ],
   'fdb-full': ['frames are dropped because the forwarding table is full', FIND_SENDER],
   'flows-full': [
-    'new connections to services are dropped because the connection table has no room for them',
+    'new connections to services are dropped because the connection tracking table is full',
     'Open fewer connections at a time, or use the label overlayd.endpoint=dnsrr.',
   ],
   'flows-evicted': [
-    'connections are forgotten because the connection table is full',
+    'connections are evicted because the connection tracking table is full',
     'Spread the clients over more hosts, or open fewer connections at a time.',
   ],
 } as const satisfies Record<string, readonly [what: string, fix: string]>;

@@ -1,13 +1,13 @@
 /** Measures the time since the packet loop last ran. A dead worker counts from its death until it is replaced. */
-export class Pulse {
+export class Liveness {
   readonly #diedMs = new Map<number, number>();
 
-  died(place: number, nowMs: number): void {
-    this.#diedMs.set(place, nowMs);
+  died(slot: number, nowMs: number): void {
+    this.#diedMs.set(slot, nowMs);
   }
 
-  revived(place: number): void {
-    this.#diedMs.delete(place);
+  restarted(slot: number): void {
+    this.#diedMs.delete(slot);
   }
 
   /** The time since the slowest worker last ran. `aliveMs` has the heartbeat ages of the live workers. */

@@ -33,7 +33,7 @@ export class LocalMacs {
   /** Removes the MACs behind a port and returns them. */
   takePort(network: number, port: number): number[] {
     const macs = this.#ports.get(network) ?? new Map<number, number>();
-    const taken = [...macs].filter(([, place]) => place === port).map(([mac]) => mac);
+    const taken = [...macs].filter(([, each]) => each === port).map(([mac]) => mac);
     for (const mac of taken) macs.delete(mac);
     return taken;
   }

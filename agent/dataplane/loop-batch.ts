@@ -34,13 +34,13 @@ import {
   sendmmsgAt,
 } from '../io/libc.ts';
 import { Ring } from '../io/uring.ts';
-import { openSealed, sealListed } from './cipher.ts';
+import { decryptReceived, encryptQueued } from './cipher.ts';
 import type { Cipher } from './cipher.ts';
 import type { ControlBlock } from './control-block.ts';
 import { constant } from './core.ts';
 import type { Core } from './core.ts';
 import type { CoreExports } from './core-exports.ts';
-import { Gathering } from './moderation.ts';
+import { InterruptModeration } from './moderation.ts';
 import type { PortBoard } from './port-board.ts';
 import { PortFollower } from './port-board.ts';
 import { SingleSends } from './single-sends.ts';
@@ -51,16 +51,16 @@ import type { WorkerMessage, WorkerOptions } from './worker-options.ts';
 
 const MMSGHDR_SIZE = 64;
 const RECEIVE_MESSAGES = 4;
-const COMMANDS_PER_BREATH = 256;
+const COMMANDS_PER_ITERATION = 256;
 const SLEEP_MS = 1000; // An idle worker wakes this often, for the heartbeat and for ageing.
 const EVENT_SLEEP_MS = 5; // The poll timeout while the notification of pending events is being delayed.
 const DOORBELL_PAUSE_MS = 4;
 const SEND_WAIT_MS = 1;
 /** The fixed sleep during a flood of small frames. At a million frames per second, it fills a quarter of the shortest TAP queue. */
-const GATHER_MS = 0.5;
+const MODERATION_MS = 0.5;
 const SENDS_PER_CALL = 1024; // UIO_MAXIOV, the kernel's own limit
 /** The limit of TAP frames per iteration, so that the clock, commands and the heartbeat are not starved. */
-const FRAMES_PER_BREATH = 1024;
+const FRAMES_PER_ITERATION = 1024;
 const WRITES_PER_VISIT = 1024;
 /** Output is flushed after this many bytes were read, so that the data is still in the CPU cache and few buffers are touched. */
 const PUSH_BYTES = 256 * 1024;
@@ -121,11 +121,11 @@ export class BatchLoop {
   /** The numbers of frames read from and written to TAPs in this iteration. */
   #read = 0;
   #written = 0;
-  readonly #gathering = new Gathering();
-  #isGathering = false;
+  readonly #moderation = new InterruptModeration();
+  #isModerating = false;
   readonly #never = new Int32Array(new SharedArrayBuffer(4));
   readonly #singles: SingleSends;
-  #wasRunRefused = false;
+  #wasGsoRefused = false;
   #sendWaited = false;
   #lastTick = 0;
   #lastDoorbell = 0;
@@ -155,7 +155,7 @@ export class BatchLoop {
     this.#ports = new PortFollower(board, number('PORT_MAX'), {
       exists: (port) => core.exports.portExists(port) !== 0,
       take: (port, fd) => taps.add(port, fd),
-      letGo: (port) => taps.remove(port),
+      release: (port) => taps.remove(port),
     });
     this.#fdOfPort = this.#ports.fdOfPort;
     this.#transmitFds = Int32Array.from(options.transmitFds);
@@ -190,7 +190,7 @@ export class BatchLoop {
       send: (fd, at, count) => sendmmsgAt(fd, at, count, MSG_DONTWAIT),
       errno,
       waitWritable: (fd) => this.#waitWritable(fd),
-      onRefused: (refusal) => this.#runsRefused(refusal),
+      onRefused: (refusal) => this.#reportGsoRefused(refusal),
     });
     this.#reason = {
       sendFailed: number('REASON_SEND_FAILED'),
@@ -207,14 +207,14 @@ export class BatchLoop {
     let all = true;
     this.#awakeSince = monotonicMs();
     while (!this.#control.stopRequested) {
-      const bytes = this.#breath(all);
+      const bytes = this.#iterate(all);
       all = true;
       if (bytes > LIGHT_BYTES) light = 0;
       else if (bytes > 0) light++;
       idle = bytes > 0 ? 0 : idle + 1;
-      if (this.#isGathering && this.#isDrained) {
+      if (this.#isModerating && this.#isDrained) {
         idle = 0;
-        this.#gather();
+        this.#waitForFrames();
       } else if (idle > this.#spin || (bytes > 0 && this.#isDrained && light > LIGHT_STREAK)) {
         idle = 0;
         this.#sleep();
@@ -224,7 +224,7 @@ export class BatchLoop {
   }
 
   /** Runs one iteration over all descriptors, or only over those that poll reported. Returns roughly the bytes received. */
-  #breath(all: boolean): number {
+  #iterate(all: boolean): number {
     const now = monotonicMs();
     this.#control.noteGap((now - this.#awakeSince) * 1000);
     this.#awakeSince = now;
@@ -237,9 +237,9 @@ export class BatchLoop {
     this.#isDrained = true;
     this.#isLight = !all;
     let bytes = this.#pull(all);
-    this.#isGathering = this.#gathering.note(this.#read, bytes, this.#isDrained);
+    this.#isModerating = this.#moderation.note(this.#read, bytes, this.#isDrained);
     if (all || this.#taps.isReceiveReady) bytes += this.#receive();
-    this.#obey(now);
+    this.#handleControl(now);
     return bytes;
   }
 
@@ -251,7 +251,7 @@ export class BatchLoop {
     this.#written = 0;
     let bytes = 0;
     let batchEnd = this.#tapBatch;
-    for (let visits = taps.count; visits > 0 && taps.count > 0 && this.#read < FRAMES_PER_BREATH; visits--) {
+    for (let visits = taps.count; visits > 0 && taps.count > 0 && this.#read < FRAMES_PER_ITERATION; visits--) {
       if (this.#turn >= taps.count) this.#turn = 0;
       if (!whole && !taps.isReady(this.#turn)) {
         this.#turn++;
@@ -333,7 +333,7 @@ export class BatchLoop {
 
   #transmit(): void {
     const core = this.#core;
-    sealListed(core, this.#cipher);
+    encryptQueued(core, this.#cipher);
     let pending = core.txPending();
     if (pending === 0) return;
     this.#sendWaited = false;
@@ -352,12 +352,12 @@ export class BatchLoop {
     const count = core.txCount(socket);
     let done = 0;
     while (done < count) {
-      const isApart = this.#singles.isNeeded(this.#lastTick);
-      if (isApart && this.#singles.sendKnown(this.#lastTick, fd, socket, done)) {
+      const sendsSingly = this.#singles.isNeeded(this.#lastTick);
+      if (sendsSingly && this.#singles.sendKnown(this.#lastTick, fd, socket, done)) {
         done++;
         continue;
       }
-      const most = isApart ? 1 : SENDS_PER_CALL;
+      const most = sendsSingly ? 1 : SENDS_PER_CALL;
       const batch = count - done < most ? count - done : most;
       const sent = sendmmsgAt(fd, table + done * MMSGHDR_SIZE, batch, MSG_DONTWAIT);
       if (sent > 0) {
@@ -376,10 +376,10 @@ export class BatchLoop {
     }
   }
 
-  #runsRefused(number: number): void {
-    if (this.#wasRunRefused) return;
-    this.#wasRunRefused = true;
-    this.#post({ type: 'runs-refused', errno: number });
+  #reportGsoRefused(number: number): void {
+    if (this.#wasGsoRefused) return;
+    this.#wasGsoRefused = true;
+    this.#post({ type: 'gso-refused', errno: number });
   }
 
   /** Waits briefly for room in the socket's buffer, at most once per push. Beyond its 8 MB, dropping is better than queueing. */
@@ -416,7 +416,7 @@ export class BatchLoop {
     for (let i = 0; i < count; i++) bytes += this.#words[this.#firstLength + i * MMSGHDR_WORDS] as number;
     // The datagrams may depend on a command that was queued just before they were sent, such as a new session.
     this.#runCommands();
-    openSealed(this.#core, this.#cipher, count);
+    decryptReceived(this.#core, this.#cipher, count);
     let left = this.#core.fromTunnel(count);
     for (; left === 1; left = this.#core.fromTunnel(count)) this.#deliver();
     if (left !== 0) this.#transmit();
@@ -426,15 +426,15 @@ export class BatchLoop {
 
   #runCommands(): void {
     const words = this.#words;
-    const isTold = Atomics.load(words, this.#commandHead) !== Atomics.load(words, this.#commandTail);
-    if (isTold) {
-      this.#core.runCommands(COMMANDS_PER_BREATH);
+    const hasCommands = Atomics.load(words, this.#commandHead) !== Atomics.load(words, this.#commandTail);
+    if (hasCommands) {
+      this.#core.runCommands(COMMANDS_PER_ITERATION);
       this.#push();
     }
-    this.#ports.follow(isTold);
+    this.#ports.follow(hasCommands);
   }
 
-  #obey(now: number): void {
+  #handleControl(now: number): void {
     this.#runCommands();
     if (!this.#eventsWait() || now - this.#lastDoorbell < DOORBELL_PAUSE_MS) return;
     this.#rungFor = this.#words[this.#eventHead] as number;
@@ -447,10 +447,10 @@ export class BatchLoop {
     return this.#words[this.#eventHead] !== Atomics.load(this.#words, this.#eventTail);
   }
 
-  #gather(): void {
+  #waitForFrames(): void {
     const before = monotonicMs();
-    Atomics.wait(this.#never, 0, 0, GATHER_MS);
-    this.#awakeSince = before + GATHER_MS; // Sleeping longer than requested counts as a stall.
+    Atomics.wait(this.#never, 0, 0, MODERATION_MS);
+    this.#awakeSince = before + MODERATION_MS; // Sleeping longer than requested counts as a stall.
   }
 
   #sleep(): void {
@@ -458,8 +458,8 @@ export class BatchLoop {
     if (Atomics.load(words, this.#commandHead) !== Atomics.load(words, this.#commandTail)) return;
     const before = monotonicMs();
     this.#control.noteGap((before - this.#awakeSince) * 1000);
-    const isToRing = this.#eventsWait() && words[this.#eventHead] !== this.#rungFor;
-    const timeout = isToRing ? EVENT_SLEEP_MS : SLEEP_MS;
+    const needsNotification = this.#eventsWait() && words[this.#eventHead] !== this.#rungFor;
+    const timeout = needsNotification ? EVENT_SLEEP_MS : SLEEP_MS;
     const ready = this.#taps.poll(timeout);
     if (ready > 0 && this.#taps.isEventReady) read(this.#eventFd, this.#eventCount, 8);
     this.#awakeSince = monotonicMs();

@@ -11,13 +11,13 @@ import { monotonicMs } from '../base/clock.ts';
 import { EAGAIN, EBADFD, dup, errno, read, readAt, watchReadable, writevAt } from '../io/libc.ts';
 import { numericSocket, sendDatagram } from '../io/numeric-socket.ts';
 import { ipText } from '../io/sockaddr.ts';
-import { openSealed, sealListed } from './cipher.ts';
+import { decryptReceived, encryptQueued } from './cipher.ts';
 import type { Cipher } from './cipher.ts';
 import type { ControlBlock } from './control-block.ts';
 import { constant } from './core.ts';
 import type { Core } from './core.ts';
 import type { CoreExports } from './core-exports.ts';
-import { layDatagram } from './inject-datagram.ts';
+import { injectDatagram } from './inject-datagram.ts';
 import { MessageReader } from './message-reader.ts';
 import type { PortBoard } from './port-board.ts';
 import { PortFollower } from './port-board.ts';
@@ -76,7 +76,7 @@ export class DgramLoop {
     this.#ports = new PortFollower(board, this.#constant('PORT_MAX'), {
       exists: (port) => this.#core.portExists(port) !== 0,
       take: (port, fd) => this.#watchTap(port, fd),
-      letGo: (port) => this.#unwatchTap(port),
+      release: (port) => this.#unwatchTap(port),
     });
     this.#socket = this.#openSocket();
   }
@@ -90,7 +90,7 @@ export class DgramLoop {
     const count = new Uint8Array(8);
     const unwatch = watchReadable(eventFd, () => {
       read(eventFd, count, count.length);
-      this.#guarded(() => this.#obey());
+      this.#guarded(() => this.#handleControl());
     });
     const timer = setInterval(() => this.#guarded(() => this.#beat()), BEAT_MS);
     this.#closers.push(unwatch, () => clearInterval(timer));
@@ -144,8 +144,8 @@ export class DgramLoop {
   #receive(datagram: Buffer, from: RemoteInfo): void {
     // The datagram may depend on a command that was queued just before it was sent, such as a new session.
     this.#runCommands();
-    layDatagram(this.#loaded, datagram, from);
-    openSealed(this.#core, this.#cipher, 1);
+    injectDatagram(this.#loaded, datagram, from);
+    decryptReceived(this.#core, this.#cipher, 1);
     while (this.#core.fromTunnel(1) === 1) this.#push();
     this.#push();
   }
@@ -153,7 +153,7 @@ export class DgramLoop {
   #push(): void {
     this.#deliver();
     const core = this.#core;
-    sealListed(core, this.#cipher);
+    encryptQueued(core, this.#cipher);
     const pending = core.txPending();
     for (let socket = 0; pending >>> socket !== 0; socket++) {
       const count = core.txCount(socket);
@@ -213,19 +213,19 @@ export class DgramLoop {
     this.#lastBeat = now;
     this.#core.tick(Math.floor(now));
     this.#control.beat(now);
-    this.#obey();
+    this.#handleControl();
   }
 
   #runCommands(): void {
-    let isTold = false;
+    let hasCommands = false;
     while (this.#core.runCommands(COMMANDS_PER_TURN) > 0) {
-      isTold = true;
+      hasCommands = true;
       this.#push();
     }
-    this.#ports.follow(isTold);
+    this.#ports.follow(hasCommands);
   }
 
-  #obey(): void {
+  #handleControl(): void {
     if (this.#control.stopRequested) {
       this.#close();
       return;

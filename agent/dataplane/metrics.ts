@@ -20,7 +20,7 @@ export function dataplaneMetrics(dataplane: Pick<Dataplane, 'counters' | 'takeSt
     );
   return [
     counter('frames_total', 'Ethernet frames, by direction', ['direction'], frames('')),
-    counter('bytes_total', 'Bytes of these frames', ['direction'], frames('-bytes')),
+    counter('bytes_total', 'Bytes of Ethernet frames, by direction', ['direction'], frames('-bytes')),
     counter('verdicts_total', 'Frames that were not dropped, by outcome', ['verdict'], () =>
       by(
         'verdict',
@@ -30,16 +30,16 @@ export function dataplaneMetrics(dataplane: Pick<Dataplane, 'counters' | 'takeSt
     counter('drops_total', 'Frames and datagrams dropped, by reason', ['reason'], () =>
       by('reason', Object.entries(dataplane.counters().drops)),
     ),
-    counter('frames_shrunk_total', 'Frames cut to fit the path MTU', () => count('shrunk')),
+    counter('frames_shrunk_total', 'Frames that were segmented or fragmented to fit the path MTU', () => count('shrunk')),
     counter('too_big_told_total', 'ICMP errors sent for packets too big for their path', () =>
       count('too-big-told'),
     ),
-    counter('relayed_datagrams_total', 'Datagrams forwarded for two other hosts', () => count('relayed')),
-    counter('relayed_bytes_total', 'UDP payload bytes of these datagrams', () => count('relayed-bytes')),
-    counter('flows_total', 'Connections to containers here that came in by other hosts', () =>
+    counter('relayed_datagrams_total', 'Datagrams that this host relayed between other hosts', () => count('relayed')),
+    counter('relayed_bytes_total', 'UDP payload bytes that this host relayed between other hosts', () => count('relayed-bytes')),
+    counter('flows_total', 'Connections to local containers that entered through another host', () =>
       count('flows'),
     ),
-    counter('flows_evicted_total', 'Such connections forgotten because their table was full', () =>
+    counter('flows_evicted_total', 'Tracked connections that were evicted because the table was full', () =>
       count('flows-evicted'),
     ),
     gauge('loop_stall_seconds', 'Longest pause of the packet loop since the last scrape', () =>

@@ -11,7 +11,7 @@ const BACKLOG = 256;
 const FEW = 128;
 const SMALL_BYTES = 512;
 
-export class Gathering {
+export class InterruptModeration {
   #frames = 0;
   #isOn = false;
 

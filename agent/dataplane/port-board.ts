@@ -72,11 +72,11 @@ export class PortBoard {
 }
 
 /** The worker's callbacks for added and removed descriptors. They are never called per packet. */
-export interface PortTaker {
+export interface PortListener {
   /** True if the core knows the port. Until then the TAP is not read, because its frames would be dropped. */
   exists(port: number): boolean;
   take(port: number, fd: number): void;
-  letGo(port: number, fd: number): void;
+  release(port: number, fd: number): void;
 }
 
 /** The worker's side of the board: it adopts and releases descriptors as the main thread requests. */
@@ -84,23 +84,23 @@ export class PortFollower {
   /** Descriptor of each port, or -1. */
   readonly fdOfPort: Int32Array;
   readonly #board: PortBoard;
-  readonly #taker: PortTaker;
+  readonly #listener: PortListener;
   #generation = -1;
   #waiting = false;
 
-  constructor(board: PortBoard, ports: number, taker: PortTaker) {
+  constructor(board: PortBoard, ports: number, listener: PortListener) {
     this.#board = board;
-    this.#taker = taker;
+    this.#listener = listener;
     this.fdOfPort = new Int32Array(ports).fill(-1);
   }
 
   /**
-   * Applies the board's changes. Call this between two iterations, when no queued output refers to a port. `isRowNew` is true
+   * Applies the board's changes. Call this between two iterations, when no queued output refers to a port. `hasRunCommands` is true
    * if the core has just run commands, which may have added a port that was waiting.
    */
-  follow(isRowNew: boolean): void {
+  follow(hasRunCommands: boolean): void {
     const { generation } = this.#board;
-    if (generation === this.#generation && !(isRowNew && this.#waiting)) return;
+    if (generation === this.#generation && !(hasRunCommands && this.#waiting)) return;
     this.#generation = generation;
     this.#waiting = false;
     const { limit } = this.#board;
@@ -114,16 +114,16 @@ export class PortFollower {
     const former = this.fdOfPort[port] as number;
     if (former >= 0) {
       this.fdOfPort[port] = -1;
-      this.#taker.letGo(port, former);
+      this.#listener.release(port, former);
       this.#board.hold(port, -1);
     }
     if (fd < 0) return;
-    if (!this.#taker.exists(port)) {
+    if (!this.#listener.exists(port)) {
       this.#waiting = true;
       return;
     }
     this.#board.hold(port, fd);
     this.fdOfPort[port] = fd;
-    this.#taker.take(port, fd);
+    this.#listener.take(port, fd);
   }
 }

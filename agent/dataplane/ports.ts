@@ -168,7 +168,7 @@ export class Ports {
     const { ports, networks } = this.limits;
     const isHostLink = port === ports && network === networks;
     if (!isHostLink && (!isIndex(port, ports) || !isIndex(network, networks))) {
-      throw new OverlaydError('OVL_PORT', `there is no port ${port} in a network ${network}`, {
+      throw new OverlaydError('OVL_PORT', `port ${port} or network ${network} is out of range`, {
         hint: `A host has at most ${ports} ports and ${networks} networks.`,
       });
     }

@@ -8,7 +8,7 @@ import type { Core } from './core.ts';
 import type { ServiceFlows } from './dataplane.ts';
 
 /** Results are cached for this long, because counting many connections takes several milliseconds. */
-const KEPT_MS = 1000;
+const CACHE_MS = 1000;
 const NETWORK_AT = 16;
 
 export class ServiceFlowsReader {
@@ -16,7 +16,7 @@ export class ServiceFlowsReader {
   #readAt = -Infinity;
 
   read(cores: readonly Core[], now = monotonicMs()): ReadonlyMap<number, ServiceFlows> {
-    if (now - this.#readAt < KEPT_MS) return this.#flows;
+    if (now - this.#readAt < CACHE_MS) return this.#flows;
     this.#readAt = now;
     const flows = new Map<number, ServiceFlows>();
     for (const [worker, { exports, constants, view }] of cores.entries()) {

@@ -57,7 +57,7 @@ export class SessionKeys {
   /** Stores the keys for a slot of the core's session table until `remove` is called, and returns their handles. */
   add(session: number, { sealKey, openKey }: SessionKeyPair): Handles {
     const handles =
-      this.name === 'openssl' ? contexts(sealKey, openKey) : this.#place(session, sealKey, openKey);
+      this.name === 'openssl' ? contexts(sealKey, openKey) : this.#storeShared(session, sealKey, openKey);
     this.#contexts.set(session, handles);
     return handles;
   }
@@ -79,9 +79,9 @@ export class SessionKeys {
     for (const session of this.#contexts.keys()) this.remove(session);
   }
 
-  #place(session: number, sealKey: Uint8Array, openKey: Uint8Array): Handles {
+  #storeShared(session: number, sealKey: Uint8Array, openKey: Uint8Array): Handles {
     if (sealKey.length !== KEY_BYTES || openKey.length !== KEY_BYTES) {
-      throw new RangeError('a session key has 32 bytes');
+      throw new RangeError('a session key must have 32 bytes');
     }
     this.#block.set(sealKey, session * KEY_PAIR_BYTES);
     this.#block.set(openKey, session * KEY_PAIR_BYTES + KEY_BYTES);
@@ -92,7 +92,7 @@ export class SessionKeys {
 
 function contexts(sealKey: Uint8Array, openKey: Uint8Array): Handles {
   const openSsl = loadOpenSsl();
-  if (openSsl === undefined) throw new Error('OpenSSL is gone');
+  if (openSsl === undefined) throw new Error('OpenSSL is not available');
   const seal = openSsl.sealer(sealKey);
   try {
     return { seal, open: openSsl.opener(openKey) };

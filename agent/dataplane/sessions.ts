@@ -28,7 +28,7 @@ export class Sessions {
   readonly #constants: CoreConstants;
   readonly #keys: SessionKeys;
   /** Maps a session's local index to its slot in the core's table. */
-  readonly #places = new Map<number, number>();
+  readonly #slots = new Map<number, number>();
   readonly #indexes = new Map<number, number>();
   readonly #free: number[] = [];
   readonly #retiring = new Map<number, NodeJS.Timeout>();
@@ -44,25 +44,25 @@ export class Sessions {
    * in use.
    */
   add(session: NewSession): Command | undefined {
-    if (this.#places.has(session.localIndex)) return undefined;
-    const place = this.#take();
-    if (place === undefined) return undefined;
-    const handles = this.#handles(place, session);
-    this.#places.set(session.localIndex, place);
-    this.#indexes.set(place, session.localIndex);
+    if (this.#slots.has(session.localIndex)) return undefined;
+    const slot = this.#take();
+    if (slot === undefined) return undefined;
+    const handles = this.#handles(slot, session);
+    this.#slots.set(session.localIndex, slot);
+    this.#indexes.set(slot, session.localIndex);
     const raw = new Uint8Array(HANDLES_BYTES);
     const view = new DataView(raw.buffer);
     view.setFloat64(0, handles.open, true);
     view.setFloat64(8, handles.seal, true);
     const { localIndex, remoteIndex, peer } = session;
-    return { op: this.#op('OP_SESSION_PUT'), a: place, b: localIndex, c: remoteIndex, d: peer, raw };
+    return { op: this.#op('OP_SESSION_PUT'), a: slot, b: localIndex, c: remoteIndex, d: peer, raw };
   }
 
-  #handles(place: number, session: NewSession): Handles {
+  #handles(slot: number, session: NewSession): Handles {
     try {
-      return this.#keys.add(place, session);
+      return this.#keys.add(slot, session);
     } catch (error) {
-      this.#free.push(place);
+      this.#free.push(slot);
       throw error;
     }
   }
@@ -73,25 +73,25 @@ export class Sessions {
 
   remove(localIndex: number): Command | undefined {
     const command = this.#command('OP_SESSION_DEL', localIndex);
-    const place = this.#places.get(localIndex);
-    if (place === undefined) return undefined;
-    this.#forget(place);
+    const slot = this.#slots.get(localIndex);
+    if (slot === undefined) return undefined;
+    this.#forget(slot);
     const timer = setTimeout(() => {
-      this.#retiring.delete(place);
-      this.#keys.remove(place);
-      this.#free.push(place);
+      this.#retiring.delete(slot);
+      this.#keys.remove(slot);
+      this.#free.push(slot);
     }, RETIRE_MS);
     timer.unref();
-    this.#retiring.set(place, timer);
+    this.#retiring.set(slot, timer);
     return command;
   }
 
   /** Removes all sessions after their worker has ended. Returns their local indexes. */
   drop(): number[] {
-    const lost = [...this.#places.keys()];
+    const lost = [...this.#slots.keys()];
     for (const timer of this.#retiring.values()) clearTimeout(timer);
     this.#retiring.clear();
-    this.#places.clear();
+    this.#slots.clear();
     this.#indexes.clear();
     this.#keys.removeAll();
     this.#free.length = 0;
@@ -99,29 +99,29 @@ export class Sessions {
     return lost;
   }
 
-  place(localIndex: number): number | undefined {
-    return this.#places.get(localIndex);
+  slot(localIndex: number): number | undefined {
+    return this.#slots.get(localIndex);
   }
 
-  localIndex(place: number): number | undefined {
-    return this.#indexes.get(place);
+  localIndex(slot: number): number | undefined {
+    return this.#indexes.get(slot);
   }
 
   #take(): number | undefined {
-    const place = this.#free.pop();
-    if (place !== undefined) return place;
+    const slot = this.#free.pop();
+    if (slot !== undefined) return slot;
     return this.#used < constant(this.#constants, 'SESSION_MAX') ? this.#used++ : undefined;
   }
 
-  #forget(place: number): void {
-    const index = this.#indexes.get(place);
-    this.#indexes.delete(place);
-    if (index !== undefined) this.#places.delete(index);
+  #forget(slot: number): void {
+    const index = this.#indexes.get(slot);
+    this.#indexes.delete(slot);
+    if (index !== undefined) this.#slots.delete(index);
   }
 
   #command(name: string, localIndex: number): Command | undefined {
-    const place = this.#places.get(localIndex);
-    return place === undefined ? undefined : { op: this.#op(name), a: place };
+    const slot = this.#slots.get(localIndex);
+    return slot === undefined ? undefined : { op: this.#op(name), a: slot };
   }
 
   #op(name: string): number {

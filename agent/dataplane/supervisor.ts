@@ -18,7 +18,7 @@ import { CommandEncoder } from './commands.ts';
 import type { Command } from './command.ts';
 import { constant, loadCore, readCounter } from './core.ts';
 import type { CoreConstants } from './core-exports.ts';
-import { readFdb, readFdbs, readMemberFlows, readSession } from './core-reader.ts';
+import { hostLinkInfo, readFdb, readFdbs, readBackendFlows, readSession } from './core-reader.ts';
 import type { PeerCounters } from './core-reader.ts';
 import type {
   Dataplane,
@@ -32,7 +32,6 @@ import type {
   TableChange,
   TapSpec,
 } from './dataplane.ts';
-import { hostLinkPlace } from './host-link-place.ts';
 import { describeIo } from './io-description.ts';
 import { Learning } from './learning.ts';
 import type { CoreEvent } from './events.ts';
@@ -47,7 +46,7 @@ import { ServiceFlowsReader } from './service-flows.ts';
 import { Sessions } from './sessions.ts';
 import type { NewSession } from './sessions.ts';
 import { TableMirror } from './tables.ts';
-import { Tally } from './counter-totals.ts';
+import { CounterTotals } from './counter-totals.ts';
 import { Traffic } from './traffic.ts';
 import { chooseUring } from './uring-choice.ts';
 import type { UringChoice } from './uring-choice.ts';
@@ -56,7 +55,7 @@ import { DEFAULT_TUNING } from './worker-options.ts';
 import type { LoopTuning } from './worker-options.ts';
 import { WorkerPorts } from './worker-ports.ts';
 import { WorkerThread } from './worker-thread.ts';
-import type { Birth, WorkerListener } from './worker-thread.ts';
+import type { WorkerSpec, WorkerListener } from './worker-thread.ts';
 import { Workers } from './workers.ts';
 
 /** Overrides for benchmarks and tests. */
@@ -126,11 +125,11 @@ class Supervisor implements Dataplane, WorkerListener {
   readonly #flows: FlowFile;
   readonly #listeners: ((event: DataplaneEvent) => void)[] = [];
   readonly #workers: Workers;
-  readonly #tally = new Tally();
+  readonly #totals = new CounterTotals();
   readonly #serviceFlows = new ServiceFlowsReader();
   #stopChecks: () => void = () => undefined;
   #stopped = false;
-  #isRunRefused = false;
+  #isGsoRefused = false;
   #unwatchChildren: () => void = () => undefined;
 
   constructor(
@@ -157,11 +156,11 @@ class Supervisor implements Dataplane, WorkerListener {
     this.#sockets = sockets;
     this.taps = ports.opened;
     this.limits = ports.limits;
-    this.hostLink = hostLinkPlace(constants);
-    const start = internals.startWorker ?? ((birth, listener) => WorkerThread.start(birth, listener));
+    this.hostLink = hostLinkInfo(constants);
+    const start = internals.startWorker ?? ((spec, listener) => WorkerThread.start(spec, listener));
     this.#workers = new Workers({
       count: options.workers,
-      start: (place) => start(this.#birth(place), this),
+      start: (slot) => start(this.#workerSpec(slot), this),
       rows: () => this.#allRows(),
       onReplaced: () => this.#learning.workerReplaced(),
       onFailure: (error) => this.#emit({ type: 'failed', error }),
@@ -202,7 +201,7 @@ class Supervisor implements Dataplane, WorkerListener {
       sockets: this.#sockets,
       hasUring: this.hasUring,
       uringProblem: this.#uring.problem,
-      isRunRefused: this.#isRunRefused,
+      isGsoRefused: this.#isGsoRefused,
     });
   }
 
@@ -253,9 +252,9 @@ class Supervisor implements Dataplane, WorkerListener {
       commands.push(this.#encoder.change(change));
       this.#mirror.apply(change);
       this.#learning.follow(change);
-      if (change.op === 'peer-del') this.#tally.forgetPeer(change.peer);
+      if (change.op === 'peer-del') this.#totals.forgetPeer(change.peer);
     }
-    this.#workers.tell(commands);
+    this.#workers.broadcast(commands);
   }
 
   announce(network: number, ip: string, mac: number): void {
@@ -283,10 +282,10 @@ class Supervisor implements Dataplane, WorkerListener {
   }
 
   sessionCounters(localIndex: number): { sealed: number; highest: number } {
-    const place = this.#sessions.place(localIndex);
+    const slot = this.#sessions.slot(localIndex);
     const [worker] = this.#workers.live(); // Encryption requires a single worker.
-    if (place === undefined || worker === undefined) return { sealed: 0, highest: 0 };
-    return readSession(worker.core, place);
+    if (slot === undefined || worker === undefined) return { sealed: 0, highest: 0 };
+    return readSession(worker.core, slot);
   }
 
   sealedDatagrams(): number {
@@ -296,7 +295,7 @@ class Supervisor implements Dataplane, WorkerListener {
 
   #command(command: Command | undefined): boolean {
     if (command === undefined) return false;
-    this.#workers.tell([command]);
+    this.#workers.broadcast([command]);
     return true;
   }
 
@@ -309,7 +308,7 @@ class Supervisor implements Dataplane, WorkerListener {
   }
 
   counters(): DataplaneCounters {
-    const { counters, drops } = this.#tally.counters(this.#workers.cores());
+    const { counters, drops } = this.#totals.counters(this.#workers.cores());
     return { counters: { ...counters, 'worker-restarts': this.#workers.restarts }, drops };
   }
 
@@ -325,10 +324,10 @@ class Supervisor implements Dataplane, WorkerListener {
     return new Trial(this.#allRows(), sealed);
   }
 
-  readonly memberFlows = (): ReadonlyMap<string, number> => readMemberFlows(this.#workers.cores());
+  readonly memberFlows = (): ReadonlyMap<string, number> => readBackendFlows(this.#workers.cores());
 
   peerCounters(peer: number): PeerCounters {
-    return this.#tally.peer(peer, this.#workers.cores());
+    return this.#totals.peer(peer, this.#workers.cores());
   }
 
   takeStallSeconds(): number {
@@ -378,17 +377,17 @@ class Supervisor implements Dataplane, WorkerListener {
       return;
     }
     const error = new OverlaydError('OVL_TAP_GONE', `TAP ${name} was deleted while in use`, {
-      hint: 'Restart overlayd to make it again, then restart the containers that were on it.',
+      hint: 'Restart overlayd to recreate the TAP, then restart the containers that were attached to it.',
       details: { tap: name },
     });
     this.#emit({ type: 'failed', error });
   }
 
-  onRunsRefused(_worker: WorkerThread, errno: number): void {
-    if (this.#isRunRefused) return;
-    this.#isRunRefused = true;
+  onGsoRefused(_worker: WorkerThread, errno: number): void {
+    if (this.#isGsoRefused) return;
+    this.#isGsoRefused = true;
     const hint =
-      'With IPsec on the underlay that is so; otherwise "ethtool -K DEVICE tx on", or Linux 6.10 or newer, makes it fast.';
+      'This is expected with IPsec on the underlay. Otherwise run "ethtool -K DEVICE tx on", or upgrade to Linux 6.10 or newer.';
     this.#log.warn(
       { error: errnoName(errno), hint },
       'the kernel does not segment datagrams to a peer (UDP_SEGMENT); they are sent singly, which is slower',
@@ -398,7 +397,7 @@ class Supervisor implements Dataplane, WorkerListener {
   onDeath(worker: WorkerThread, error: Error): void {
     const index = this.#workers.replace(worker);
     this.#ports.boards[index]?.releaseAll();
-    this.#bury(worker);
+    this.#retire(worker);
     // The replay windows died with the worker, so its session keys must never be used for decryption again.
     const localIndexes = this.#sessions.drop();
     if (localIndexes.length > 0) this.#emit({ type: 'sessions-lost', localIndexes });
@@ -416,16 +415,16 @@ class Supervisor implements Dataplane, WorkerListener {
     this.#workers.endHung();
   }
 
-  #birth(place: number): Birth {
+  #workerSpec(slot: number): WorkerSpec {
     const { io, dataPathAddr } = this.#options;
-    const board = this.#ports.boards[place];
-    if (board === undefined) throw new RangeError(`no worker has place ${place}`);
+    const board = this.#ports.boards[slot];
+    if (board === undefined) throw new RangeError(`no worker has slot ${slot}`);
     return {
       io: io === 'dgram' ? io : 'batch',
       withUring: this.#uring.isUsed,
       board: board.buffer,
-      receiveFd: this.#sockets.receive[place] ?? -1,
-      transmitFds: this.#sockets.transmit[place] ?? [],
+      receiveFd: this.#sockets.receive[slot] ?? -1,
+      transmitFds: this.#sockets.transmit[slot] ?? [],
       addressFamily: addressFamily(dataPathAddr) === AF_INET ? 'udp4' : 'udp6',
       tuning: this.#tuning,
       cipher: this.#keys.name,
@@ -451,10 +450,10 @@ class Supervisor implements Dataplane, WorkerListener {
   }
 
   /** Saves a dead worker's counters and remaining events. */
-  #bury(worker: WorkerThread): void {
+  #retire(worker: WorkerThread): void {
     for (const event of worker.events.drain()) this.#take(event, worker);
     const peers = [...this.#mirror.rows()].flatMap((row) => (row.op === 'peer-put' ? [row.peer] : []));
-    this.#tally.bury(worker.core, peers);
+    this.#totals.retire(worker.core, peers);
     void worker.stop();
   }
 
@@ -462,7 +461,7 @@ class Supervisor implements Dataplane, WorkerListener {
 
   #take(event: CoreEvent, from: WorkerThread): void {
     if (event.type === 'session-heard') {
-      const localIndex = this.#sessions.localIndex(event.place);
+      const localIndex = this.#sessions.localIndex(event.slot);
       if (localIndex !== undefined) this.#emit({ type: 'session-heard', localIndex });
       return;
     }

@@ -46,7 +46,7 @@ export class TapSet {
   readonly #fds: Int32Array;
   readonly #active: Int32Array;
   /** The position of each port in `#active`, or NOWHERE. */
-  readonly #place: Int32Array;
+  readonly #position: Int32Array;
   /** 1 for each port whose descriptor is registered in the epoll set, whether armed or not. */
   readonly #isInEpoll: Uint8Array;
   readonly #isResting: Uint8Array;
@@ -59,7 +59,7 @@ export class TapSet {
     this.#address = addressOf(new Uint8Array(this.#words.buffer));
     this.#fds = new Int32Array(ports).fill(-1);
     this.#active = new Int32Array(ports);
-    this.#place = new Int32Array(ports).fill(NOWHERE);
+    this.#position = new Int32Array(ports).fill(NOWHERE);
     this.#isInEpoll = new Uint8Array(ports);
     this.#isResting = new Uint8Array(ports);
     this.#watch(EVENT_POLLFD, descriptors.eventFd);
@@ -101,7 +101,7 @@ export class TapSet {
 
   /** Stops reading and polling a deleted TAP, whose descriptor would otherwise always be reported as ready. */
   silence(port: number): void {
-    const index = this.#place[port] as number;
+    const index = this.#position[port] as number;
     if (index !== NOWHERE) this.#deactivate(index);
     this.#resting -= this.#isResting[port] as number;
     this.#isResting[port] = 0;
@@ -143,22 +143,22 @@ export class TapSet {
 
   /** True if the active TAP at `index` was ready, or was activated after the poll. */
   isReady(index: number): boolean {
-    return index >= this.#polled || this.#isNamed(FIXED_POLLFDS + index);
+    return index >= this.#polled || this.#wasReported(FIXED_POLLFDS + index);
   }
 
   get isReceiveReady(): boolean {
-    return this.#isNamed(RECEIVE_POLLFD);
+    return this.#wasReported(RECEIVE_POLLFD);
   }
 
   get isEventReady(): boolean {
-    return this.#isNamed(EVENT_POLLFD);
+    return this.#wasReported(EVENT_POLLFD);
   }
 
   get isAnyRestingReady(): boolean {
-    return this.#isNamed(EPOLL_POLLFD);
+    return this.#wasReported(EPOLL_POLLFD);
   }
 
-  #isNamed(pollfd: number): boolean {
+  #wasReported(pollfd: number): boolean {
     return this.#words[pollfd * POLLFD_WORDS + 1] !== POLLIN; // The low half is `events`, and the high half `revents`.
   }
 
@@ -168,16 +168,16 @@ export class TapSet {
   }
 
   #activate(port: number): void {
-    this.#place[port] = this.#count;
+    this.#position[port] = this.#count;
     this.#active[this.#count++] = port;
   }
 
   #deactivate(index: number): void {
     const last = this.#active[--this.#count] as number;
-    this.#place[this.#active[index] as number] = NOWHERE;
+    this.#position[this.#active[index] as number] = NOWHERE;
     if (index === this.#count) return;
     this.#active[index] = last;
-    this.#place[last] = index;
+    this.#position[last] = index;
   }
 
   #control(operation: number, port: number): void {

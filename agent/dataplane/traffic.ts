@@ -6,7 +6,7 @@ import { monotonicMs } from '../base/clock.ts';
 import { readCounter } from './core.ts';
 import type { Core } from './core.ts';
 
-const LOOK_MS = 200;
+const NOTIFY_MS = 200;
 /** Notifications stop after this much idle time. It exceeds the core's PAUSE_MS, so the core always reports the next frame. */
 const QUIET_MS = 2_000;
 
@@ -42,7 +42,7 @@ export class Traffic {
     const now = monotonicMs();
     if (sent !== this.#seen) this.#seenMs = now;
     this.#seen = sent;
-    this.#timer = now - this.#seenMs > QUIET_MS ? undefined : setTimeout(() => this.#look(), LOOK_MS);
+    this.#timer = now - this.#seenMs > QUIET_MS ? undefined : setTimeout(() => this.#look(), NOTIFY_MS);
     for (const listener of this.#listeners) listener();
   }
 }

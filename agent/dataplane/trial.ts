@@ -8,7 +8,7 @@ import { CommandRing } from './commands.ts';
 import type { Command } from './command.ts';
 import { constant, loadCore, readDrops } from './core.ts';
 import type { Core } from './core.ts';
-import { layDatagram } from './inject-datagram.ts';
+import { injectDatagram } from './inject-datagram.ts';
 import { MessageReader } from './message-reader.ts';
 
 export interface SentFrame {
@@ -28,7 +28,7 @@ export interface TrialOutcome {
 
 const VNET_BYTES = 12;
 const VXLAN = { bytes: 8, flag: 8, vni: 4 } as const;
-const SEALED = { type: 4, lead: 16, tag: 16 } as const;
+const ENCRYPTED = { type: 4, lead: 16, tag: 16 } as const;
 /** The relay flags in the first byte of a datagram. */
 const RELAY_BITS = 0x60;
 const UNDERLAY_PORT = 4789;
@@ -41,8 +41,8 @@ export class Trial {
   constructor(rows: readonly Command[], sealed: readonly number[]) {
     this.#core = loadCore({ seed: 1 });
     this.#core.exports.tick(Math.floor(monotonicMs()));
-    sealed.forEach((peer, place) => this.#sessions.set(peer, place + 1));
-    this.#run([...rows, ...sealed.flatMap((peer, place) => this.#session(peer, place))]);
+    sealed.forEach((peer, slot) => this.#sessions.set(peer, slot + 1));
+    this.#run([...rows, ...sealed.flatMap((peer, slot) => this.#session(peer, slot))]);
   }
 
   fromPort(port: number, frame: Uint8Array): TrialOutcome {
@@ -59,8 +59,8 @@ export class Trial {
     plain[0] = VXLAN.flag;
     new DataView(plain.buffer).setUint32(VXLAN.vni, vni * 256);
     plain.set(frame, VXLAN.bytes);
-    const datagram = isSealed ? this.#seal(plain, peer) : plain;
-    layDatagram(this.#core, datagram, { address: ip, port: UNDERLAY_PORT });
+    const datagram = isSealed ? this.#wrap(plain, peer) : plain;
+    injectDatagram(this.#core, datagram, { address: ip, port: UNDERLAY_PORT });
     return this.#watch(() => {
       if (exports.queueEncrypted(1) > 0) {
         const status = this.#constant('DECRYPT_TABLE') + this.#constant('DECRYPT_STATUS');
@@ -71,21 +71,21 @@ export class Trial {
   }
 
   /** Wraps a payload in the encrypted format without encrypting it, because the dry run skips decryption. */
-  #seal(plain: Uint8Array, peer: number): Uint8Array {
-    const datagram = new Uint8Array(SEALED.lead + plain.length + SEALED.tag);
+  #wrap(plain: Uint8Array, peer: number): Uint8Array {
+    const datagram = new Uint8Array(ENCRYPTED.lead + plain.length + ENCRYPTED.tag);
     const view = new DataView(datagram.buffer);
-    datagram[0] = SEALED.type;
+    datagram[0] = ENCRYPTED.type;
     view.setUint32(4, this.#sessions.get(peer) ?? 0);
     view.setBigUint64(8, 1n);
-    datagram.set(plain, SEALED.lead);
+    datagram.set(plain, ENCRYPTED.lead);
     return datagram;
   }
 
-  #session(peer: number, place: number): Command[] {
-    const index = place + 1;
+  #session(peer: number, slot: number): Command[] {
+    const index = slot + 1;
     return [
-      { op: this.#constant('OP_SESSION_PUT'), a: place, b: index, c: index, d: peer },
-      { op: this.#constant('OP_SESSION_USE'), a: place },
+      { op: this.#constant('OP_SESSION_PUT'), a: slot, b: index, c: index, d: peer },
+      { op: this.#constant('OP_SESSION_USE'), a: slot },
     ];
   }
 
@@ -148,8 +148,8 @@ export class Trial {
 }
 
 function frameOf(datagram: Uint8Array): { vni: number; frame: Uint8Array } {
-  const isSealed = ((datagram[0] as number) & ~RELAY_BITS) === SEALED.type;
-  const plain = isSealed ? datagram.slice(SEALED.lead, -SEALED.tag) : datagram;
+  const isSealed = ((datagram[0] as number) & ~RELAY_BITS) === ENCRYPTED.type;
+  const plain = isSealed ? datagram.slice(ENCRYPTED.lead, -ENCRYPTED.tag) : datagram;
   const vni = new DataView(plain.buffer, plain.byteOffset).getUint32(VXLAN.vni) >>> 8;
   return { vni, frame: plain.slice(VXLAN.bytes) };
 }

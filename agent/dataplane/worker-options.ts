@@ -43,7 +43,7 @@ export type WorkerMessage =
   /** Events wait in the core's ring. */
   | { readonly type: 'events' }
   /** The kernel refuses UDP_SEGMENT for some peer, so its datagrams are sent one by one. A worker reports this only once. */
-  | { readonly type: 'runs-refused'; readonly errno: number }
+  | { readonly type: 'gso-refused'; readonly errno: number }
   /** The port's TAP was deleted. */
   | { readonly type: 'tap-gone'; readonly port: number }
   /** The core trapped or the loop threw; the worker has ended. */

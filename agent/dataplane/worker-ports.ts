@@ -20,7 +20,7 @@ export interface WorkerPortsOptions {
   readonly log: Log;
 }
 
-const LET_GO_CHECK_MS = 1;
+const RELEASE_CHECK_MS = 1;
 
 export class WorkerPorts {
   readonly #options: WorkerPortsOptions;
@@ -35,14 +35,14 @@ export class WorkerPorts {
     if (workers.ended !== undefined) throw new OverlaydError('OVL_PORT', 'the data path has been stopped');
     const port = ports.open(spec, spec.isNeeded === true);
     warn(log, port.tap.notes);
-    workers.tell(this.#rowsOf(port));
+    workers.broadcast(this.#rowsOf(port));
     return port.opened;
   }
 
   bind(port: number, binding: PortBinding | undefined): void {
     const { ports, workers, encoder } = this.#options;
     ports.bind(port, binding);
-    workers.tell(encoder.binding(port, binding));
+    workers.broadcast(encoder.binding(port, binding));
   }
 
   async close(port: number, removeTap: boolean): Promise<void> {
@@ -64,17 +64,17 @@ export class WorkerPorts {
   async #close(port: OpenPort, removeTap: boolean): Promise<void> {
     const { ports, workers, encoder, learning, drainEvents } = this.#options;
     const { spec } = port;
-    workers.tell([encoder.portGone(spec.port)]);
-    const told = workers.live().map((worker) => ({ worker, sequence: worker.commands.last }));
+    workers.broadcast([encoder.portGone(spec.port)]);
+    const pending = workers.live().map((worker) => ({ worker, sequence: worker.commands.last }));
     learning.portGone(spec.network, spec.port);
-    const isDone = ({ worker, sequence }: (typeof told)[number]): boolean =>
+    const isDone = ({ worker, sequence }: (typeof pending)[number]): boolean =>
       !workers.has(worker) || worker.commands.hasTaken(sequence);
-    while (workers.ended === undefined && (ports.isHeld(spec.port) || !told.every(isDone))) {
-      await sleep(LET_GO_CHECK_MS);
+    while (workers.ended === undefined && (ports.isHeld(spec.port) || !pending.every(isDone))) {
+      await sleep(RELEASE_CHECK_MS);
     }
     await workers.ended;
     // Drain the closed port's remaining events, so that they are not attributed to the next port with this index.
-    for (const { worker } of told) if (workers.has(worker)) drainEvents(worker);
+    for (const { worker } of pending) if (workers.has(worker)) drainEvents(worker);
     await ports.close(port, removeTap);
   }
 

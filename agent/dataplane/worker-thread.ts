@@ -19,7 +19,7 @@ import { PuntRing } from './punts.ts';
 import type { WorkerMessage, WorkerOptions } from './worker-options.ts';
 
 /** A worker that does not stop within this time is terminated. */
-const STOP_PATIENCE_MS = 2000;
+const STOP_TIMEOUT_MS = 2000;
 const SEED_LIMIT = 2 ** 32;
 
 export interface WorkerListener {
@@ -27,12 +27,12 @@ export interface WorkerListener {
   onEvents(worker: WorkerThread): void;
   onTapGone(worker: WorkerThread, port: number): void;
   /** The kernel refuses UDP_SEGMENT for some peer. */
-  onRunsRefused(worker: WorkerThread, errno: number): void;
+  onGsoRefused(worker: WorkerThread, errno: number): void;
   /** The worker exited unexpectedly. */
   onDeath(worker: WorkerThread, error: Error): void;
 }
 
-export interface Birth extends Omit<
+export interface WorkerSpec extends Omit<
   WorkerOptions,
   'memory' | 'control' | 'eventFd' | 'epollFd' | 'seed' | 'ring'
 > {
@@ -52,28 +52,28 @@ export class WorkerThread {
   readonly #epollFd: number;
   readonly #ring: RingShare | undefined;
   readonly #exited: Promise<void>;
-  #born = false;
+  #hasStarted = false;
   #stopping = false;
   #suspect = false;
 
-  private constructor(birth: Birth, listener: WorkerListener) {
+  private constructor(spec: WorkerSpec, listener: WorkerListener) {
     const memory = createCoreMemory();
     this.core = loadCore({ memory, attach: true });
     this.control = ControlBlock.create();
     this.#eventFd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
-    if (this.#eventFd < 0) throw systemError('OVL_SOCKET', 'cannot make an eventfd');
+    if (this.#eventFd < 0) throw systemError('OVL_SOCKET', 'cannot create an eventfd');
     this.#epollFd = epollCreate(EPOLL_CLOEXEC);
     if (this.#epollFd < 0) {
-      const error = systemError('OVL_SOCKET', 'cannot make an epoll set');
+      const error = systemError('OVL_SOCKET', 'cannot create an epoll set');
       close(this.#eventFd);
       throw error;
     }
     this.commands = new CommandRing(this.core, () => this.#wake());
     this.events = new EventRing(this.core);
     this.punts = new PuntRing(this.core);
-    this.#ring = birth.withUring ? openRing() : undefined;
+    this.#ring = spec.withUring ? openRing() : undefined;
     const workerData: WorkerOptions = {
-      ...birth,
+      ...spec,
       memory,
       control: this.control.buffer,
       eventFd: this.#eventFd,
@@ -95,11 +95,11 @@ export class WorkerThread {
   }
 
   /** Resolves when the worker runs; rejects if it fails before that. */
-  static async start(birth: Birth, listener: WorkerListener): Promise<WorkerThread> {
-    const worker = new WorkerThread(birth, listener);
+  static async start(spec: WorkerSpec, listener: WorkerListener): Promise<WorkerThread> {
+    const worker = new WorkerThread(spec, listener);
     try {
       await worker.#ready();
-      worker.#born = true;
+      worker.#hasStarted = true;
       return worker;
     } catch (error) {
       await worker.stop();
@@ -119,9 +119,9 @@ export class WorkerThread {
     this.commands.close();
     this.control.requestStop();
     this.#wake();
-    const patience = setTimeout(() => void this.#worker.terminate(), STOP_PATIENCE_MS);
+    const timeout = setTimeout(() => void this.#worker.terminate(), STOP_TIMEOUT_MS);
     await this.#exited;
-    clearTimeout(patience);
+    clearTimeout(timeout);
     close(this.#eventFd);
     close(this.#epollFd);
     if (this.#ring !== undefined) close(this.#ring.fd);
@@ -131,9 +131,9 @@ export class WorkerThread {
    * True if the heartbeat was older than the limit in two consecutive calls. One old heartbeat may only mean that the whole
    * process was suspended.
    */
-  isHung(nowMs: number, patienceMs: number): boolean {
+  isHung(nowMs: number, limitMs: number): boolean {
     const wasSuspect = this.#suspect;
-    this.#suspect = this.control.heartbeatAgeMs(nowMs) > patienceMs;
+    this.#suspect = this.control.heartbeatAgeMs(nowMs) > limitMs;
     return wasSuspect && this.#suspect;
   }
 
@@ -167,8 +167,8 @@ export class WorkerThread {
         listener.onEvents(this);
       } else if (message.type === 'tap-gone') {
         listener.onTapGone(this, message.port);
-      } else if (message.type === 'runs-refused') {
-        listener.onRunsRefused(this, message.errno);
+      } else if (message.type === 'gso-refused') {
+        listener.onGsoRefused(this, message.errno);
       } else if (message.type === 'trap') {
         reason = deathError(message);
       }
@@ -177,7 +177,7 @@ export class WorkerThread {
       reason = error;
     });
     this.#worker.once('exit', () => {
-      if (!this.#born || this.#stopping) return;
+      if (!this.#hasStarted || this.#stopping) return;
       listener.onDeath(
         this,
         reason ?? new OverlaydError('OVL_WORKER', 'the data plane worker exited unexpectedly'),

@@ -3,13 +3,12 @@ import { monotonicMs } from '../base/clock.ts';
 import type { Command } from './command.ts';
 import type { Core } from './core.ts';
 import type { Log } from './log.ts';
-import { Pulse } from './liveness.ts';
-import { RestartPause } from './restart-pause.ts';
+import { Liveness } from './liveness.ts';
 import type { WorkerThread } from './worker-thread.ts';
 
 export interface WorkersOptions {
   readonly count: number;
-  readonly start: (place: number) => Promise<WorkerThread>;
+  readonly start: (slot: number) => Promise<WorkerThread>;
   /** Returns the commands that bring a new worker's tables up to date. */
   readonly rows: () => readonly Command[];
   readonly onReplaced: () => void;
@@ -23,9 +22,9 @@ const HANG_MS = 5000;
 
 export class Workers {
   readonly #options: WorkersOptions;
-  readonly #places: (WorkerThread | undefined)[] = [];
-  readonly #pulse = new Pulse();
-  readonly #pause = new RestartPause();
+  readonly #slots: (WorkerThread | undefined)[] = [];
+  readonly #liveness = new Liveness();
+  readonly #backoff = new RestartBackoff();
   /** Replacements that are still starting. */
   readonly #starting = new Set<Promise<void>>();
   #restarts = 0;
@@ -53,7 +52,7 @@ export class Workers {
   /** Starts all workers. If one fails to start, the others are stopped again. */
   async start(): Promise<void> {
     try {
-      for (let place = 0; place < this.#options.count; place++) await this.#start(place);
+      for (let slot = 0; slot < this.#options.count; slot++) await this.#start(slot);
     } catch (error) {
       await Promise.all(this.live().map((worker) => worker.stop()));
       throw error;
@@ -61,7 +60,7 @@ export class Workers {
   }
 
   live(): WorkerThread[] {
-    return this.#places.filter((worker) => worker !== undefined);
+    return this.#slots.filter((worker) => worker !== undefined);
   }
 
   cores(): Core[] {
@@ -69,30 +68,30 @@ export class Workers {
   }
 
   has(worker: WorkerThread): boolean {
-    return this.#places.includes(worker);
+    return this.#slots.includes(worker);
   }
 
-  tell(commands: readonly Command[]): void {
+  broadcast(commands: readonly Command[]): void {
     for (const worker of this.live()) worker.commands.push(commands);
   }
 
   /** Schedules the restart of a dead worker after a backoff delay. Returns the worker's slot. */
   replace(dead: WorkerThread): number {
-    const place = this.#places.indexOf(dead);
-    this.#places[place] = undefined;
+    const slot = this.#slots.indexOf(dead);
+    this.#slots[slot] = undefined;
     this.#restarts++;
     this.#restartedMs = monotonicMs();
     const now = monotonicMs();
-    this.#pulse.died(place, now);
-    setTimeout(() => this.#revive(place), this.#pause.next(now));
-    return place;
+    this.#liveness.died(slot, now);
+    setTimeout(() => this.#restart(slot), this.#backoff.next(now));
+    return slot;
   }
 
   endHung(): void {
     const now = monotonicMs();
     for (const worker of this.live()) {
       if (!worker.isHung(now, HANG_MS)) continue;
-      this.#options.log.error({}, 'a data plane worker hangs; ending it');
+      this.#options.log.error({}, 'a data plane worker is hung; terminating it');
       worker.terminate();
     }
   }
@@ -100,7 +99,7 @@ export class Workers {
   heartbeatAgeMs(): number {
     const now = monotonicMs();
     const alive = this.live().map((worker) => worker.control.heartbeatAgeMs(now));
-    return this.#pulse.ageMs(now, alive);
+    return this.#liveness.ageMs(now, alive);
   }
 
   /** Stops all workers. A worker that is still starting is stopped as soon as it is ready. */
@@ -109,28 +108,44 @@ export class Workers {
     await this.#ended;
   }
 
-  async #start(place: number): Promise<void> {
-    const worker = await this.#options.start(place);
+  async #start(slot: number): Promise<void> {
+    const worker = await this.#options.start(slot);
     if (this.#ended !== undefined) return worker.stop();
     worker.commands.push(this.#options.rows());
-    this.#places[place] = worker;
-    this.#pulse.revived(place);
+    this.#slots[slot] = worker;
+    this.#liveness.restarted(slot);
   }
 
-  #revive(place: number): void {
+  #restart(slot: number): void {
     if (this.#ended !== undefined) return;
-    const starting = this.#startAgain(place);
+    const starting = this.#startAgain(slot);
     this.#starting.add(starting);
     void starting.finally(() => this.#starting.delete(starting));
   }
 
-  async #startAgain(place: number): Promise<void> {
+  async #startAgain(slot: number): Promise<void> {
     try {
-      await this.#start(place);
+      await this.#start(slot);
       this.#options.onReplaced();
     } catch (error) {
       if (this.#ended !== undefined) return;
       this.#options.onFailure(error instanceof Error ? error : new Error(String(error)));
     }
+  }
+}
+
+const FIRST_MS = 10;
+const LAST_MS = 1_000;
+const STABLE_MS = 10_000;
+
+/** Exponential backoff for restarting a worker. The delay is reset once no worker has died for STABLE_MS. */
+class RestartBackoff {
+  #pauseMs = FIRST_MS;
+  #diedMs = -Infinity;
+
+  next(now: number): number {
+    this.#pauseMs = now - this.#diedMs > STABLE_MS ? FIRST_MS : Math.min(this.#pauseMs * 2, LAST_MS);
+    this.#diedMs = now;
+    return this.#pauseMs;
   }
 }

@@ -2,7 +2,7 @@ import { dropRowsOf } from './kind.ts';
 import type { RowKind } from './kind.ts';
 
 /** Backend rows: the containers over which a service's connections are load-balanced. */
-export const memberRows: RowKind<'member-put' | 'member-del'> = {
+export const backendRows: RowKind<'member-put' | 'member-del'> = {
   encode: {
     'member-put': ({ service, member, network, ip, port, isDraining }, code) => {
       const flags = isDraining ? code('BACKEND_DRAINING') : 0;

@@ -8,7 +8,7 @@ import { fdbRows } from './fdb.ts';
 import { floodRows } from './flood.ts';
 import { gatewayRows } from './gateway.ts';
 import type { Code, RowKind } from './kind.ts';
-import { memberRows } from './backend.ts';
+import { backendRows } from './backend.ts';
 import { neighbourRows } from './neighbour.ts';
 import { networkRows } from './network.ts';
 import { peerRows } from './peer.ts';
@@ -27,7 +27,7 @@ export const KINDS = [
   subnetRows,
   gatewayRows,
   serviceRows,
-  memberRows,
+  backendRows,
 ] as unknown as readonly RowKind[];
 
 const ENCODERS: RowKind['encode'] = Object.assign({}, ...KINDS.map(({ encode }) => encode));

@@ -25,7 +25,7 @@ void tap.test(
     const follower = new PortFollower(new PortBoard(board.buffer), PORTS, {
       exists: (port) => rows.has(port),
       take: (port, fd) => calls.push(`take ${port} ${fd}`),
-      letGo: (port, fd) => calls.push(`let go ${port} ${fd} ${board.isHeld(port)}`),
+      release: (port, fd) => calls.push(`let go ${port} ${fd} ${board.isHeld(port)}`),
     });
     board.want(5, 0);
     board.want(7, 31);
@@ -52,7 +52,7 @@ void tap.test(
     board.releaseAll();
     t.equal(board.isHeld(5), false, 'the worker has ended');
     const next: number[] = [];
-    const revived = { exists: () => true, take: (port: number) => next.push(port), letGo: () => undefined };
+    const revived = { exists: () => true, take: (port: number) => next.push(port), release: () => undefined };
     new PortFollower(board, PORTS, revived).follow(false);
     t.strictSame(next, [5], 'its successor sees what is wanted');
   },

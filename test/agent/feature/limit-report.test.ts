@@ -35,7 +35,7 @@ void tap.test('dropped frames are a warning, then a note, and are logged once', 
   t.strictSame(severities(2), ['warn']);
   drops['mac-quota']++;
   t.strictSame([60, 140, 160, 300, 700].map(severities), [['warn'], ['warn'], ['info'], ['info'], []]);
-  t.match(lines, [{ level: 'warn', message: /more MAC addresses than it may \(mac-quota\)/ }]);
+  t.match(lines, [{ level: 'warn', message: /exceeded its limit of MAC addresses \(mac-quota\)/ }]);
   t.equal(lines.length, 1);
 });
 
