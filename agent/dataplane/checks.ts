@@ -41,7 +41,9 @@ export function checkTun(path: string = TUN_DEVICE): Finding[] {
     const cure = missing
       ? 'Load the driver with "modprobe tun"; in a container add "--device /dev/net/tun".'
       : 'Run as root; in a container add "--device /dev/net/tun".';
-    const what = missing ? `${path} is missing, so overlayd cannot create TAP devices` : `this process has no permission to open ${path}`;
+    const what = missing
+      ? `${path} is missing, so overlayd cannot create TAP devices`
+      : `this process has no permission to open ${path}`;
     return [{ check: 'tun', severity: 'error', what, cure }];
   }
 }

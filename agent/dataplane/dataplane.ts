@@ -140,10 +140,10 @@ export type ServiceChange =
 /** Adds or removes a backend of a service. A service without an available backend refuses connections. */
 export type BackendChange =
   | {
-      readonly op: 'member-put';
+      readonly op: 'backend-put';
       readonly service: number;
       /** The backend's index within its service, from 0 to 255. All services together can have 65,536 backends. */
-      readonly member: number;
+      readonly backend: number;
       readonly network: number;
       readonly ip: string;
       /** The backend's port, or 0 to keep the client's destination port. */
@@ -152,7 +152,7 @@ export type BackendChange =
       readonly isDraining: boolean;
     }
   /** Removing a backend ends its connections. */
-  | { readonly op: 'member-del'; readonly service: number; readonly member: number };
+  | { readonly op: 'backend-del'; readonly service: number; readonly backend: number };
 
 /** Sets the relay through which a peer is reached, or this host's own rate limit as a relay. */
 export type RelayChange =
@@ -320,7 +320,7 @@ export interface Dataplane {
   /** Connection counts by service index. They are recounted at most once per second, so this is cheap to call. */
   serviceFlows(): ReadonlyMap<number, ServiceFlows>;
   /** The number of connections from this host's clients to each backend, keyed by "VNI ADDRESS". */
-  memberFlows(): ReadonlyMap<string, number>;
+  backendFlows(): ReadonlyMap<string, number>;
   peerCounters(peer: number): { rxFrames: number; rxBytes: number; txFrames: number; txBytes: number };
   /** Returns the longest gap between two loop iterations since the last call, in seconds. */
   takeStallSeconds(): number;

@@ -58,7 +58,10 @@ export class FlowFile {
       try {
         return new FlowFile(openExisting(path, table) ?? createFile(path, table), table);
       } catch (err) {
-        log.warn({ err, path }, 'cannot create the connection tracking file; connections to services and mesh ports may break when overlayd restarts');
+        log.warn(
+          { err, path },
+          'cannot create the connection tracking file; connections to services and mesh ports may break when overlayd restarts',
+        );
       }
     }
     const fd = memfdCreate('overlayd-flows');

@@ -7,7 +7,10 @@ const FIND_SENDER = 'Find the sender with "overlayd fdb" or "overlayd capture".'
 
 /** The message and fix for each limit, keyed by drop reason or counter name. */
 export const CORE_LIMITS = {
-  'mac-quota': ['frames are dropped because one interface has exceeded its limit of MAC addresses', FIND_SENDER],
+  'mac-quota': [
+    'frames are dropped because one interface has exceeded its limit of MAC addresses',
+    FIND_SENDER,
+  ],
   'learn-rate': ['frames are dropped because one interface uses new MAC addresses too fast', FIND_SENDER],
   'storm-limit': [
     'frames are dropped because one interface sends too many broadcasts and multicasts',

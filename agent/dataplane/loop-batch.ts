@@ -251,7 +251,11 @@ export class BatchLoop {
     this.#written = 0;
     let bytes = 0;
     let batchEnd = this.#tapBatch;
-    for (let visits = taps.count; visits > 0 && taps.count > 0 && this.#read < FRAMES_PER_ITERATION; visits--) {
+    for (
+      let visits = taps.count;
+      visits > 0 && taps.count > 0 && this.#read < FRAMES_PER_ITERATION;
+      visits--
+    ) {
       if (this.#turn >= taps.count) this.#turn = 0;
       if (!whole && !taps.isReady(this.#turn)) {
         this.#turn++;

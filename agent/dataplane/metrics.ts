@@ -30,12 +30,18 @@ export function dataplaneMetrics(dataplane: Pick<Dataplane, 'counters' | 'takeSt
     counter('drops_total', 'Frames and datagrams dropped, by reason', ['reason'], () =>
       by('reason', Object.entries(dataplane.counters().drops)),
     ),
-    counter('frames_shrunk_total', 'Frames that were segmented or fragmented to fit the path MTU', () => count('shrunk')),
+    counter('frames_shrunk_total', 'Frames that were segmented or fragmented to fit the path MTU', () =>
+      count('shrunk'),
+    ),
     counter('too_big_told_total', 'ICMP errors sent for packets too big for their path', () =>
       count('too-big-told'),
     ),
-    counter('relayed_datagrams_total', 'Datagrams that this host relayed between other hosts', () => count('relayed')),
-    counter('relayed_bytes_total', 'UDP payload bytes that this host relayed between other hosts', () => count('relayed-bytes')),
+    counter('relayed_datagrams_total', 'Datagrams that this host relayed between other hosts', () =>
+      count('relayed'),
+    ),
+    counter('relayed_bytes_total', 'UDP payload bytes that this host relayed between other hosts', () =>
+      count('relayed-bytes'),
+    ),
     counter('flows_total', 'Connections to local containers that entered through another host', () =>
       count('flows'),
     ),

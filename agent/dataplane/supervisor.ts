@@ -324,7 +324,7 @@ class Supervisor implements Dataplane, WorkerListener {
     return new Trial(this.#allRows(), sealed);
   }
 
-  readonly memberFlows = (): ReadonlyMap<string, number> => readBackendFlows(this.#workers.cores());
+  readonly backendFlows = (): ReadonlyMap<string, number> => readBackendFlows(this.#workers.cores());
 
   peerCounters(peer: number): PeerCounters {
     return this.#totals.peer(peer, this.#workers.cores());

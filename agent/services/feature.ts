@@ -44,7 +44,7 @@ export interface ServicesOptions {
   readonly sharedPorts: (network: string) => SharedPorts | undefined;
   /** Returns the name of a network. Throws OverlaydError if the network does not exist. */
   readonly nameOf: (nameOrId: string) => string;
-  readonly dataplane: Pick<Dataplane, 'apply' | 'memberFlows' | 'serviceFlows'>;
+  readonly dataplane: Pick<Dataplane, 'apply' | 'backendFlows' | 'serviceFlows'>;
 }
 
 /** Half of the packet core's 16,384 service rows and 65,536 backend rows. Mesh ports use the other half. */
@@ -128,7 +128,7 @@ export class ServicesFeature implements Feature {
 
   /** Like `list`, but for one name, and with the connections from this host. */
   show(name: string, network?: string): Service[] {
-    const connections = this.#options.dataplane.memberFlows();
+    const connections = this.#options.dataplane.backendFlows();
     return this.#listed(network).flatMap(({ vni, services }) =>
       services
         .filter((service) => service.name === name.toLowerCase())

@@ -149,7 +149,7 @@ export class ServiceRows {
       if (kept.has(key)) continue;
       backends.delete(key);
       this.#backends--;
-      this.#changes.push({ op: 'member-del', service, member: backend });
+      this.#changes.push({ op: 'backend-del', service, backend });
     }
   }
 
@@ -171,7 +171,7 @@ export class ServiceRows {
       const backend = before?.index ?? free.next().value;
       if (before === undefined) this.#backends++;
       backends.set(key, { index: backend, value });
-      this.#changes.push({ op: 'member-put', service, member: backend, ...value });
+      this.#changes.push({ op: 'backend-put', service, backend, ...value });
     }
     if (refused.length === 0) row.installed = wanted;
     else {

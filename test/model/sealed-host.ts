@@ -40,7 +40,9 @@ export class SealedHost {
   }
 
   receive(from: string, data: Uint8Array, segment?: number): void {
-    this.h.tunnel(from, data, segment, (messages) => decryptReceived(this.h.core.exports, this.#cipher, messages));
+    this.h.tunnel(from, data, segment, (messages) =>
+      decryptReceived(this.h.core.exports, this.#cipher, messages),
+    );
   }
 
   close(): void {

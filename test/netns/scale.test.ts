@@ -68,7 +68,7 @@ netnsTest(`${ENDPOINTS} endpoints on one host come up and reach each other`, ['p
   }
   t.comment(`${counters['from-tap']} frames in, ${counters['to-tap']} written: ${JSON.stringify(drops)}`);
   const health = (await dataplane.call({ call: 'health' })) as { stallSeconds: number };
-  t.comment(`longest gap between two breaths ${health.stallSeconds.toFixed(3)} s`);
+  t.comment(`longest gap between two loop iterations ${health.stallSeconds.toFixed(3)} s`);
   const { in: taken, out } = await settledBalance(dataplane);
   t.equal(taken, out, 'every frame ended in exactly one way');
 

@@ -87,9 +87,9 @@ export const remote = ({ host, containers }: Side): TableChange[] => [
 export function services(members: readonly Container[], isDraining = false): TableChange[] {
   const put = (service: number, network: number, ip: string, of: 'ipv4' | 'ipv6'): TableChange[] => [
     { op: 'service-put', service, network, ip, protocol: 0, port: 0 },
-    ...members.map((container, member): TableChange => {
+    ...members.map((container, backend): TableChange => {
       const to = { network: NETWORK, ip: container[of], port: 0, isDraining };
-      return { op: 'member-put', service, member, ...to };
+      return { op: 'backend-put', service, backend, ...to };
     }),
   ];
   return [

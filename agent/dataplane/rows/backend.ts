@@ -2,14 +2,14 @@ import { dropRowsOf } from './kind.ts';
 import type { RowKind } from './kind.ts';
 
 /** Backend rows: the containers over which a service's connections are load-balanced. */
-export const backendRows: RowKind<'member-put' | 'member-del'> = {
+export const backendRows: RowKind<'backend-put' | 'backend-del'> = {
   encode: {
-    'member-put': ({ service, member, network, ip, port, isDraining }, code) => {
+    'backend-put': ({ service, backend, network, ip, port, isDraining }, code) => {
       const flags = isDraining ? code('BACKEND_DRAINING') : 0;
-      return { op: code('OP_BACKEND_PUT'), flags, a: service, b: member, c: network, d: port, ip };
+      return { op: code('OP_BACKEND_PUT'), flags, a: service, b: backend, c: network, d: port, ip };
     },
-    'member-del': ({ service, member }, code) => ({ op: code('OP_BACKEND_DEL'), a: service, b: member }),
+    'backend-del': ({ service, backend }, code) => ({ op: code('OP_BACKEND_DEL'), a: service, b: backend }),
   },
-  key: ({ service, member }) => service * 256 + member,
+  key: ({ service, backend }) => service * 256 + backend,
   follow: dropRowsOf,
 };

@@ -126,7 +126,7 @@ export function routesOf(view: FakeView): Route[] {
     nameOf,
     dataplane: {
       apply: () => undefined,
-      memberFlows: () => new Map([['1 10.42.0.2', 3]]),
+      backendFlows: () => new Map([['1 10.42.0.2', 3]]),
       serviceFlows: () => new Map(),
     },
   });

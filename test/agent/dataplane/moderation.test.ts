@@ -5,7 +5,8 @@ const SMALL = 118;
 
 void t.test('a backlog of small frames starts it, an interval with few ends it', async (test) => {
   const moderation = new InterruptModeration();
-  const note = (frames: number, isEmpty: boolean): boolean => moderation.note(frames, frames * SMALL, isEmpty);
+  const note = (frames: number, isEmpty: boolean): boolean =>
+    moderation.note(frames, frames * SMALL, isEmpty);
   test.notOk(note(255, true), 'fewer than a backlog');
   for (let batch = 0; batch < 4; batch++) test.notOk(note(64, false), 'more are waiting');
   test.ok(note(0, true), 'all were read');

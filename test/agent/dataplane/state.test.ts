@@ -64,10 +64,10 @@ void tap.test('a service takes its members along, a network both', async (t) => 
     protocol: 6,
     port: 80,
   };
-  const member: TableChange = {
-    op: 'member-put',
+  const backend: TableChange = {
+    op: 'backend-put',
     service: 4,
-    member: 0,
+    backend: 0,
     network: 1,
     ip: '10.42.0.5',
     port: 8080,
@@ -75,11 +75,12 @@ void tap.test('a service takes its members along, a network both', async (t) => 
   };
   const others: TableChange[] = [
     { ...service, service: 5, network: 1023 },
-    { ...member, service: 5 },
+    { ...backend, service: 5 },
   ];
-  for (const change of [member, { ...member, member: 1 }, ...others, service, network]) mirror.apply(change);
-  t.same([...mirror.rows()], [network, others[0], service, member, { ...member, member: 1 }, others[1]]);
-  mirror.apply({ op: 'member-del', service: 4, member: 1 });
+  for (const change of [backend, { ...backend, backend: 1 }, ...others, service, network])
+    mirror.apply(change);
+  t.same([...mirror.rows()], [network, others[0], service, backend, { ...backend, backend: 1 }, others[1]]);
+  mirror.apply({ op: 'backend-del', service: 4, backend: 1 });
   mirror.apply({ op: 'service-del', service: 4 });
   t.same([...mirror.rows()], [network, ...others]);
   mirror.apply({ op: 'network-del', network: 1 });

@@ -43,7 +43,7 @@ function start(test: Test, stateDir: string) {
     nameOf: (name) => name,
     dataplane: {
       apply: (changes) => void (seen.rows += changes.length),
-      memberFlows: () => new Map(),
+      backendFlows: () => new Map(),
       serviceFlows: () => new Map(),
     },
   });

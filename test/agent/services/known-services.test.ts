@@ -68,22 +68,22 @@ void t.test('a name of one gives its address, a name of several that of the serv
   const { known, say, remove, told } = scene();
   say(1);
   test.strictSame(known.resolve(VNI, 'web', VNI), ['10.0.0.1']);
-  test.strictSame(told(), ['service-put', 'member-put'], 'the virtual IP works with one backend');
+  test.strictSame(told(), ['service-put', 'backend-put'], 'the virtual IP works with one backend');
   say(2);
   test.strictSame(known.resolve(VNI, 'web', VNI), [WEB]);
   test.strictSame(known.resolve(VNI, 'c2', VNI), ['10.0.0.2']);
   test.strictSame(known.resolve(VNI, 'tasks.web', VNI), ['10.0.0.1', '10.0.0.2']);
   test.equal(known.resolve(VNI, 'tasks.nobody', VNI), undefined);
-  test.strictSame(told(), ['member-put']);
+  test.strictSame(told(), ['backend-put']);
 
   remove(1);
   test.strictSame(known.resolve(VNI, 'web', VNI), ['10.0.0.2']);
-  test.strictSame(told(), ['member-del'], 'who is connected to the service stays so');
+  test.strictSame(told(), ['backend-del'], 'who is connected to the service stays so');
   say(3);
-  test.strictSame(told(), ['member-put']);
+  test.strictSame(told(), ['backend-put']);
   remove(2);
   remove(3);
-  test.strictSame(told(), ['member-del', 'service-del']);
+  test.strictSame(told(), ['backend-del', 'service-del']);
 });
 
 void t.test('where the service cannot be reached, its name gives those who serve', async (test) => {

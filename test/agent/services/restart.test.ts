@@ -100,7 +100,7 @@ void t.test(
     test.strictSame(run.resolve('c1'), ['10.0.0.1']);
     test.strictSame(run.resolve('web'), [WEB]);
     test.equal(
-      run.ops.filter((op) => op === 'member-put').length,
+      run.ops.filter((op) => op === 'backend-put').length,
       4,
       'so the core refuses no new connection',
     );
@@ -132,7 +132,7 @@ void t.test('a virtual IP with one backend left survives a restart', async (test
   before.receive('b', 1);
   before.receive('b', 2);
   before.withdraw('b', 2);
-  test.strictSame(new Run(before.stored()).ops, ['service-put', 'member-put']);
+  test.strictSame(new Run(before.stored()).ops, ['service-put', 'backend-put']);
 });
 
 void t.test(
@@ -141,7 +141,7 @@ void t.test(
     const run = new Run();
     run.receive('b', 1, { isLabelled: true });
     run.receive('b', 1, { isLabelled: true, held: true });
-    test.strictSame(run.ops, ['service-put', 'member-put', 'member-del']);
+    test.strictSame(run.ops, ['service-put', 'backend-put', 'backend-del']);
     test.strictSame(run.resolve('web'), ['10.0.0.1']);
   },
 );

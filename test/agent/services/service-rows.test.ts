@@ -20,7 +20,7 @@ function scene(limits: { readonly servicesMax?: number; readonly backendsMax?: n
     told = changes.map((change) => {
       if (!('service' in change)) return change.op;
       const { op, service: index } = change;
-      const at = 'member' in change ? `${index}/${change.member}` : `${index}`;
+      const at = 'backend' in change ? `${index}/${change.backend}` : `${index}`;
       const ip = 'ip' in change ? ` ${change.ip}` : '';
       return `${op} ${at}${ip}${'isDraining' in change && change.isDraining ? ' draining' : ''}`;
     });
@@ -41,16 +41,16 @@ void t.test('the core is told what changed, and no more', async (test) => {
   const { rows, follow } = scene();
   test.strictSame(follow([service(1, [backend(1), backend(2)]), service(2, [])]), [
     'service-put 10 240.1.0.1',
-    'member-put 10/0 10.0.0.1',
-    'member-put 10/1 10.0.0.2',
+    'backend-put 10/0 10.0.0.1',
+    'backend-put 10/1 10.0.0.2',
     'service-put 11 240.1.0.2',
   ]);
   test.strictSame(follow([service(2, []), service(1, [backend(2), backend(1)])]), []);
   test.strictSame(follow([service(1, [backend(3), backend(2, true)]), service(2, [backend(1)])]), [
-    'member-del 10/0',
-    'member-put 10/0 10.0.0.3',
-    'member-put 10/1 10.0.0.2 draining',
-    'member-put 11/0 10.0.0.1',
+    'backend-del 10/0',
+    'backend-put 10/0 10.0.0.3',
+    'backend-put 10/1 10.0.0.2 draining',
+    'backend-put 11/0 10.0.0.1',
   ]);
   test.strictSame(follow([service(2, [backend(1)])]), ['service-del 10']);
   rows.forget(2);
@@ -58,7 +58,7 @@ void t.test('the core is told what changed, and no more', async (test) => {
   rows.forget(1);
   test.strictSame(follow([service(2, [backend(1)])]), [
     'service-put 10 240.1.0.2',
-    'member-put 10/0 10.0.0.1',
+    'backend-put 10/0 10.0.0.1',
   ]);
 });
 
@@ -71,9 +71,9 @@ void t.test('what has no room waits, and what is there stays', async (test) => {
   test.equal(rows.indexOf(service(1, [])), undefined);
   test.strictSame(follow([service(1, [backend(1)]), service(6, [backend(5)])]), [
     'service-del 10',
-    'member-del 11/1',
+    'backend-del 11/1',
     'service-put 10 240.1.0.1',
-    'member-put 10/0 10.0.0.1',
+    'backend-put 10/0 10.0.0.1',
   ]);
   test.strictSame(rows.refused, { services: 0, backends: 0 });
   const crowd = Array.from({ length: 300 }, (_, i) => ({ ...backend(1), ip: `10.0.${i >> 8}.${i & 255}` }));

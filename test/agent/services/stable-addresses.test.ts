@@ -83,8 +83,8 @@ class Run {
   #apply(change: TableChange): void {
     if (change.op === 'service-put') this.#table.set(change.service, { ip: change.ip, members: new Map() });
     if (change.op === 'service-del') this.#table.delete(change.service);
-    if (change.op === 'member-put') this.#table.get(change.service)?.members.set(change.member, change.ip);
-    if (change.op === 'member-del') this.#table.get(change.service)?.members.delete(change.member);
+    if (change.op === 'backend-put') this.#table.get(change.service)?.members.set(change.backend, change.ip);
+    if (change.op === 'backend-del') this.#table.get(change.service)?.members.delete(change.backend);
   }
 }
 
