@@ -4,8 +4,8 @@
  * its object identity from one `read` to the next, which lets callers skip it.
  */
 import type { ForwardingView } from '../view/forwarding.ts';
+import { servicesSince } from '../view/network-table.ts';
 import type { Winner } from '../view/network-table.ts';
-import { servicesSince } from '../view/services-since.ts';
 import { serviceAddress } from './address.ts';
 import { backendsOf } from './backends.ts';
 import type { Backend } from './backends.ts';

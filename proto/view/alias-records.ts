@@ -44,7 +44,7 @@ export class AliasWriter {
   }
 }
 
-/** All aliases of an owner's endpoint. Records that are malformed or have not arrived yet contribute none. */
+/** All aliases of an endpoint. Alias records that are malformed or have not arrived yet are skipped. */
 export function readAliases(
   source: Pick<StateNode, 'claims'>,
   { vni, mac, owner }: { readonly vni: number; readonly mac: number; readonly owner: string },

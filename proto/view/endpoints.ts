@@ -1,15 +1,17 @@
 /**
- * Announces the endpoints on this host: maintains our endpoint records from what the data path learns.
+ * Announces the endpoints on this host: writes this host's endpoint records from the MACs and IP addresses that the
+ * data path learns, and from the endpoints that the agent declares.
  *
- * A MAC seen here that another host claims is announced with the next mobility sequence, so that all hosts follow it.
- * If another live claim outranks ours, ours is withdrawn. The same applies to IP addresses, where the later claim
- * wins (ip-owner.ts). A MAC or IP that moves here too often is ignored for a while; otherwise two machines with one
- * address would raise the sequence forever.
+ * If another host claims a MAC that is seen here, the MAC is announced with the next mobility sequence number, so that
+ * all hosts follow it. If another live claim outranks this host's claim, this host withdraws it. The same applies to IP
+ * addresses, where the later claim wins (ip-owner.ts). A MAC or IP address that moves here too often is ignored for a
+ * while; otherwise two machines with one address would raise the sequence number forever.
  *
- * Nothing else writes our endpoint records. Failures are counted and never block the data path.
+ * Nothing else writes this host's endpoint records. Failures are counted and never block the data path.
  */
 import { bytesToIp, ipToBytes } from '../address.ts';
 import { encodeText } from '../bytes.ts';
+import { getOrInsert } from '../maps.ts';
 import type { Claim, StateChange, StateNode } from '../state/interface.ts';
 import { TABLE } from '../state/interface.ts';
 import { limitAliases } from '../state/values/aliases.ts';
@@ -19,46 +21,44 @@ import {
   ENDPOINT_PORTS_MAX,
   MOBILITY_MAX,
   NO_ROLE,
-  SINCE_MAX_MS,
   decodeEndpoint,
   encodeEndpoint,
   mobilityOf,
 } from '../state/values/endpoint.ts';
 import type { PublishedPorts, ServiceRole } from '../state/values/endpoint.ts';
 import { macKey, macKeyHex, macOfKeyHex } from '../state/values/mac.ts';
+import { AddressClaims } from './address-claims.ts';
+import type { AddressClaimsOptions } from './address-claims.ts';
 import { AliasWriter } from './alias-records.ts';
 import type { ForwardingView } from './forwarding.ts';
-import { claimedIps, outranks } from './ip-owner.ts';
-import type { ClaimedIp, IpOwner } from './ip-owner.ts';
+import { claimedIps } from './ip-owner.ts';
+import type { ClaimedIp } from './ip-owner.ts';
 import { MOVE_LIMIT, MOVE_WINDOW_MS, MoveDamper } from './move-damper.ts';
-import { servicesSince } from './services-since.ts';
+import { servicesSince } from './network-table.ts';
 
-/** `addresses`: the endpoint uses more addresses than a record holds. `record`: the state has no room for its record. */
+/** The limit that an endpoint has hit: `addresses` per record, or the replicated state has no room for its `record`. */
 export type EndpointCut = 'addresses' | 'record';
 export type CutEndpoint = { readonly vni: number; readonly mac: number; readonly name: string };
 
-export interface EndpointOptions {
-  readonly self: string;
-  /** Ms since 1970. Orders the claims on an IP. */
-  readonly wall: () => number;
+export interface EndpointOptions extends AddressClaimsOptions {
   /**
-   * The current owners of MACs and IPs. It must process a change before this object does. Claims of foreign owners
-   * are ignored.
+   * The current owners of MACs and IP addresses. The view must process each change before the announcer does. Claims of
+   * foreign hosts are ignored.
    */
   readonly view: Pick<ForwardingView, 'isForeign' | 'ipOwner' | 'ipsOf' | 'named'>;
   readonly onCut?: (kind: EndpointCut, endpoint: CutEndpoint) => void;
-  /** Restored MACs without traffic for this long are withdrawn. Equals the ageing time of the data path. */
+  /** A restored MAC is withdrawn after this time without traffic. It equals the ageing time of the data path. */
   readonly ageingMs?: number;
   readonly moveLimit?: number;
   readonly moveWindowMs?: number;
 }
 
-/** An endpoint that is known from Docker or an operator, not only from its frames. */
+/** An endpoint that a runtime or an operator has declared, as opposed to one that was only learned from its frames. */
 export interface AnnouncedEndpoint {
   readonly ips: readonly string[];
-  /** Short name for display; may be empty. */
+  /** The endpoint's name, which may be empty. */
   readonly name: string;
-  /** Its other DNS names. */
+  /** The endpoint's other DNS names. */
   readonly aliases?: readonly string[];
   readonly ports?: readonly PublishedPorts[];
   readonly role?: Omit<ServiceRole, 'sinceMs'>;
@@ -79,14 +79,16 @@ interface Local {
   readonly role: ServiceRole;
   readonly ips: readonly ClaimedIp[];
   /**
-   * When to withdraw a restored MAC that was not seen yet. Infinity: the data path knows it and reports when it ages.
+   * The time at which a restored MAC is withdrawn unless it is seen. Infinity for all other MACs, because the data path
+   * reports when those expire.
    */
   confirmByMs: number;
-  /** The data path has seen it and not reported that it aged. */
+  /** The data path has seen the MAC, and has not reported it as expired. */
   isSeen: boolean;
 }
 
 const AGEING_MS = 300_000;
+const UNNAMED = { name: '', aliases: [], ports: [], role: NO_ROLE } as const;
 const RESTORED = { sinceMs: 0, isAssigned: false } as const;
 /** Counter names. */
 const REFUSED = 'endpoint-refused';
@@ -101,10 +103,9 @@ export class EndpointAnnouncer {
   readonly #ageingMs: number;
   readonly #damper: MoveDamper;
   readonly #locals = new Map<number, Map<number, Local>>();
-  readonly #macOfIp = new Map<string, number>();
-  /** Endpoints that were announced explicitly. They stay without traffic. */
-  readonly #said = new Map<number, Map<number, AnnouncedEndpoint>>();
-  readonly #wall: () => number;
+  readonly #addresses: AddressClaims;
+  /** The declared endpoints, by VNI and MAC. They stay announced without traffic. */
+  readonly #declared = new Map<number, Map<number, AnnouncedEndpoint>>();
   readonly #view: EndpointOptions['view'];
   readonly #onCut: EndpointOptions['onCut'];
   readonly #counters = new Map<string, number>();
@@ -114,14 +115,14 @@ export class EndpointAnnouncer {
     this.#state = state;
     this.#aliases = new AliasWriter(state);
     this.#self = options.self;
-    this.#wall = options.wall;
+    this.#addresses = new AddressClaims(options);
     this.#view = options.view;
     this.#onCut = options.onCut;
     this.#ageingMs = options.ageingMs ?? AGEING_MS;
     this.#damper = new MoveDamper(options.moveLimit ?? MOVE_LIMIT, options.moveWindowMs ?? MOVE_WINDOW_MS);
   }
 
-  /** The data path saw a MAC on a local port: new, moved here, or moved between ports. */
+  /** Call when the data path sees a MAC on a local port: a new MAC, or one that moved from another host or port. */
   handleMacLearned(now: number, vni: number, mac: number): void {
     const local = this.#locals.get(vni)?.get(mac);
     if (local !== undefined) {
@@ -137,90 +138,82 @@ export class EndpointAnnouncer {
     if (rival === undefined && local !== undefined) return;
     if (rival !== undefined && local !== undefined && local.mobility > rival) return;
     if (rival !== undefined) this.#damper.moved(now, key);
-    const said = this.#said.get(vni)?.get(mac);
-    const ips = local?.ips ?? (said ? this.#assign(vni, mac, said) : this.#rivalIps(vni, mac));
-    const { name, aliases = [], ports = [] } = local ?? said ?? { name: '' };
-    const role = local?.role ?? { ...NO_ROLE, ...said?.role };
+    const declared = this.#declared.get(vni)?.get(mac);
+    const ips =
+      local?.ips ?? (declared ? this.#addresses.assign(vni, mac, declared.ips) : this.#rivalIps(vni, mac));
+    const { name, aliases = [], ports = [] } = local ?? declared ?? { name: '' };
+    const role = local?.role ?? { ...NO_ROLE, ...declared?.role };
     const seen = { confirmByMs: Infinity, isSeen: true };
     this.#write(now, vni, mac, { mobility: mobilityAfter(rival), name, aliases, ports, role, ips, ...seen });
   }
 
   /**
-   * Announces an endpoint immediately, whether or not it sends traffic, until it is withdrawn. Cuts off what exceeds
-   * the limits; omits and counts malformed addresses.
+   * Announces an endpoint immediately, whether or not it sends traffic, until it is withdrawn. Names and lists that
+   * exceed the limits of a record are truncated. Malformed addresses are omitted and counted.
    */
   announce(now: number, vni: number, mac: number, announced: AnnouncedEndpoint): void {
     const { ips, name, aliases = [], ports = [], role } = announced;
     const texts = ips.map(canonical).filter((ip) => ip !== undefined);
     if (texts.length < ips.length) this.#count(BAD_IP);
-    const said = {
+    const declared = {
       ips: [...new Set(texts)].slice(0, ENDPOINT_IPS_MAX),
       name: shortName(name),
       aliases: limitAliases(aliases).kept,
       ports: ports.slice(0, ENDPOINT_PORTS_MAX),
       ...(role && { role }),
     };
-    const all = this.#said.get(vni);
-    if (all === undefined) this.#said.set(vni, new Map([[mac, said]]));
-    else all.set(mac, said);
-    this.#announceNow(now, vni, mac, said);
+    getOrInsert(this.#declared, vni, () => new Map<number, AnnouncedEndpoint>()).set(mac, declared);
+    this.#announceNow(now, vni, mac, declared);
   }
 
-  /** Withdraws an endpoint. If the data path still sees its MAC, that stays announced without a name. */
+  /** Withdraws a declared endpoint. If the data path still sees its MAC, the MAC stays announced without a name. */
   withdraw(now: number, vni: number, mac: number): void {
-    const all = this.#said.get(vni);
+    const all = this.#declared.get(vni);
     if (all?.delete(mac) !== true) return;
-    if (all.size === 0) this.#said.delete(vni);
+    if (all.size === 0) this.#declared.delete(vni);
     const local = this.#locals.get(vni)?.get(mac);
     if (local?.isSeen !== true) return this.#deleteRecord(now, vni, mac);
     const ips = local.ips.map((claimed) => ({ ...claimed, isAssigned: false }));
-    this.#write(now, vni, mac, { ...local, name: '', aliases: [], ports: [], role: NO_ROLE, ips });
+    this.#write(now, vni, mac, { ...local, ...UNNAMED, ips });
   }
 
-  #announceNow(now: number, vni: number, mac: number, said: AnnouncedEndpoint): void {
+  #announceNow(now: number, vni: number, mac: number, declared: AnnouncedEndpoint): void {
     const local = this.#locals.get(vni)?.get(mac);
     if (local !== undefined) this.#confirm(local);
     const rival = this.#rivalMobility(vni, mac);
-    const isOurs = local !== undefined && (rival === undefined || local.mobility > rival);
-    const mobility = isOurs ? local.mobility : mobilityAfter(rival);
-    const assigned = this.#assign(vni, mac, said);
+    const isOwn = local !== undefined && (rival === undefined || local.mobility > rival);
+    const mobility = isOwn ? local.mobility : mobilityAfter(rival);
+    const assigned = this.#addresses.assign(vni, mac, declared.ips, local?.ips);
     for (const { ip } of assigned) this.#dropFromOther(now, vni, mac, ip);
-    const others = local?.ips.filter(({ ip, isAssigned }) => !isAssigned && !said.ips.includes(ip)) ?? [];
+    const others = local?.ips.filter(({ ip, isAssigned }) => !isAssigned && !declared.ips.includes(ip)) ?? [];
     const ips = [...assigned, ...others].slice(0, ENDPOINT_IPS_MAX);
     const isSeen = local?.isSeen ?? false;
-    const { name, aliases = [], ports = [] } = said;
-    const role = { ...NO_ROLE, ...said.role, sinceMs: this.#servicesSince(vni, said, assigned) };
+    const { name, aliases = [], ports = [] } = declared;
+    const role = { ...NO_ROLE, ...declared.role, sinceMs: this.#servicesSince(vni, declared, assigned) };
     this.#write(now, vni, mac, { mobility, name, aliases, ports, role, ips, confirmByMs: Infinity, isSeen });
   }
 
-  /** A service is as old as its first member, also when that has gone: so each member takes it from those before. */
+  /**
+   * The time at which the oldest of an endpoint's services began, or 0 if this endpoint is the first backend. Each
+   * backend copies the time from the existing backends, so a service keeps its age after its first backend has gone.
+   */
   #servicesSince(vni: number, { name, aliases = [] }: AnnouncedEndpoint, ips: readonly ClaimedIp[]): number {
     const others = [name.toLowerCase(), ...aliases].flatMap((each) => this.#view.named(vni, each));
     const first = Math.min(...others.map(servicesSince));
     return first < servicesSince({ ips }) ? first : 0;
   }
 
-  /** Keeps the time of an existing claim, unless another endpoint has the IP now. */
-  #assign(vni: number, mac: number, { ips }: AnnouncedEndpoint): ClaimedIp[] {
-    const known = this.#locals.get(vni)?.get(mac)?.ips ?? [];
-    return ips.map((ip) => {
-      const before = known.find((claimed) => claimed.ip === ip && claimed.isAssigned);
-      if (before !== undefined && !this.#isOutranked(vni, mac, before)) return before;
-      return { ip, sinceMs: this.#sinceNow(vni, ip), isAssigned: true };
-    });
-  }
-
-  /** The data path has not seen a local MAC for the ageing time. */
+  /** Call when the data path has not seen a local MAC for the ageing time. */
   handleMacExpired(now: number, vni: number, mac: number): void {
     const local = this.#locals.get(vni)?.get(mac);
     if (local === undefined) return;
     local.isSeen = false;
-    if (this.#said.get(vni)?.has(mac) !== true) this.#deleteRecord(now, vni, mac);
+    if (this.#declared.get(vni)?.has(mac) !== true) this.#deleteRecord(now, vni, mac);
   }
 
   /**
-   * A local MAC uses an address. Each address belongs to one MAC: the one that it was assigned to, or else the last
-   * one that used it. False if this MAC doesn't get it.
+   * Call when a local MAC uses an IP address. Each address belongs to one MAC: the MAC that it was assigned to, or else
+   * the last MAC that used it. Returns false if this MAC does not get the address.
    */
   handleIpLearned(now: number, vni: number, mac: number, ip: string): boolean {
     const text = canonical(ip);
@@ -231,11 +224,11 @@ export class EndpointAnnouncer {
     const local = this.#locals.get(vni)?.get(mac);
     if (local === undefined) return false;
     this.#confirm(local);
-    const ours = local.ips.find((claimed) => claimed.ip === text);
-    if (ours !== undefined && ours.sinceMs > 0 && !this.#isOutranked(vni, mac, ours)) return true;
-    const claim = { ip: text, sinceMs: this.#sinceNow(vni, text), isAssigned: ours?.isAssigned ?? false };
-    const holder = this.#otherHolder(vni, mac, text);
-    if (holder?.isAssigned === true || this.#isOutranked(vni, mac, claim)) {
+    const own = local.ips.find((claimed) => claimed.ip === text);
+    if (own !== undefined && own.sinceMs > 0 && !this.#addresses.isOutranked(vni, mac, own)) return true;
+    const claim = this.#addresses.newClaim(vni, text, own?.isAssigned ?? false);
+    const holder = this.#addresses.localRival(vni, mac, text);
+    if (holder?.isAssigned === true || this.#addresses.isOutranked(vni, mac, claim)) {
       this.#count(ASSIGNED);
       return false;
     }
@@ -244,11 +237,12 @@ export class EndpointAnnouncer {
       this.#count(FROZEN);
       return false;
     }
-    if (holder !== undefined || this.#rivalFor(vni, mac, text) !== undefined) this.#damper.moved(now, key);
+    if (holder !== undefined || this.#addresses.remoteRival(vni, mac, text) !== undefined)
+      this.#damper.moved(now, key);
     this.#dropFromOther(now, vni, mac, text);
-    const ips = [...local.ips.filter((known) => known !== ours), claim];
+    const ips = [...local.ips.filter((known) => known !== own), claim];
     if (ips.length > ENDPOINT_IPS_MAX) {
-      // The endpoint's name resolves to its assigned addresses, so the oldest of the others gives way.
+      // The endpoint's name resolves to its assigned addresses, so the oldest learned address is dropped.
       const oldest = ips.findIndex(({ isAssigned }) => !isAssigned);
       ips.splice(oldest, 1);
       this.#onCut?.('addresses', { vni, mac, name: local.name });
@@ -256,71 +250,71 @@ export class EndpointAnnouncer {
     return this.#write(now, vni, mac, { ...local, ips });
   }
 
-  /** Restores an address that a local MAC used in an earlier run. All other claims count as later. */
+  /**
+   * Restores an address that a local MAC used before the daemon restarted. Every other claim on the address outranks
+   * it.
+   */
   restoreIp(now: number, vni: number, mac: number, ip: string): void {
     const local = this.#locals.get(vni)?.get(mac);
     if (local === undefined || this.hasIp(vni, mac, ip)) return;
-    if (this.#otherHolder(vni, mac, ip) !== undefined || this.#rivalFor(vni, mac, ip) !== undefined) return;
+    if (
+      this.#addresses.localRival(vni, mac, ip) !== undefined ||
+      this.#addresses.remoteRival(vni, mac, ip) !== undefined
+    )
+      return;
     const ips = [...local.ips, { ip, ...RESTORED }].slice(0, ENDPOINT_IPS_MAX);
     this.#write(now, vni, mac, { ...local, ips });
   }
 
-  /** Withdraws all other addresses of a local MAC. */
+  /** Withdraws all addresses of a local MAC except `ips`. */
   keepOnlyIps(now: number, vni: number, mac: number, ips: readonly string[]): void {
     for (const { ip } of this.#locals.get(vni)?.get(mac)?.ips ?? [])
       if (!ips.includes(ip)) this.#dropIp(now, vni, mac, ip);
   }
 
-  /** Whether we announce this IP for this local MAC. */
+  /** Whether this host announces the IP address for this local MAC. */
   hasIp(vni: number, mac: number, ip: string): boolean {
-    return this.#macOfIp.get(`${vni} ${ip}`) === mac;
+    return this.#addresses.has(vni, mac, ip);
   }
 
-  /** Handles a change of a key. Withdraws our claim if another live owner outranks it. */
+  /** Handles a changed record. Withdraws this host's claim if the claim of another live host outranks it. */
   handleChange(now: number, change: StateChange): void {
     if (change.table !== TABLE.endpoint) return;
     const mac = macOfKeyHex(change.keyHex);
     const vni = change.scope;
     if (mac === undefined) return;
     for (const { ip } of this.#view.ipsOf(vni, mac)) this.#yieldIp(now, vni, mac, ip);
-    const said = this.#said.get(vni)?.get(mac);
+    const declared = this.#declared.get(vni)?.get(mac);
     const isLocal = this.#locals.get(vni)?.has(mac) === true;
-    if (!isLocal && said === undefined) return;
+    if (!isLocal && declared === undefined) return;
     const [best] = this.#claims(vni, mac);
-    const isOthers = best !== undefined && best.owner !== this.#self && !best.held;
-    if (isLocal && isOthers) this.#deleteRecord(now, vni, mac);
-    // Another host had it for a while and is gone.
-    else if (!isLocal && !isOthers) this.#announceNow(now, vni, mac, said!);
+    const isRemote = best !== undefined && best.owner !== this.#self && !best.held;
+    if (isLocal && isRemote) this.#deleteRecord(now, vni, mac);
+    // Another host claimed the MAC of a declared endpoint for a while, and has withdrawn it or is down.
+    else if (!isLocal && !isRemote) this.#announceNow(now, vni, mac, declared!);
   }
 
   /**
-   * Announces the endpoints of the last run again, so that no host's tables change. Those that show no traffic
-   * expire.
+   * Announces the endpoints from before a restart again, so that no host's tables change. They expire unless they send
+   * traffic.
    */
   restore(now: number, endpoints: readonly RestoredEndpoint[]): void {
     for (const { vni, mac, ips } of endpoints) {
       if (this.#locals.get(vni)?.has(mac) === true || this.#rivalMobility(vni, mac) !== undefined) continue;
-      const texts = ips.map(canonical).filter((ip) => ip !== undefined && !this.#rivalFor(vni, mac, ip));
-      // Older than every other claim, because the address may have been unused for a long time.
+      const texts = ips
+        .map(canonical)
+        .filter((ip) => ip !== undefined && !this.#addresses.remoteRival(vni, mac, ip));
+      // A restored claim counts as older than every other, because the address may have been unused for a long time.
       const claimed = texts.slice(0, ENDPOINT_IPS_MAX).map((ip) => ({ ip: ip!, ...RESTORED }));
       const confirmByMs = now + this.#ageingMs;
-      const local = {
-        mobility: 0,
-        name: '',
-        aliases: [],
-        ports: [],
-        role: NO_ROLE,
-        ips: claimed,
-        confirmByMs,
-        isSeen: false,
-      };
+      const local = { ...UNNAMED, mobility: 0, ips: claimed, confirmByMs, isSeen: false };
       if (this.#write(now, vni, mac, local)) this.#restoredLeft++;
     }
   }
 
-  /** This host left the network: withdraws all our claims in it. */
+  /** Withdraws all of this host's claims in a network that it has left. */
   removeNetwork(now: number, vni: number): void {
-    this.#said.delete(vni);
+    this.#declared.delete(vni);
     for (const mac of this.#locals.get(vni)?.keys() ?? []) this.#deleteRecord(now, vni, mac);
   }
 
@@ -341,14 +335,14 @@ export class EndpointAnnouncer {
     return next;
   }
 
-  /** The endpoints to restore in the next run. */
+  /** The endpoints to restore after the next restart. */
   *announced(): Generator<RestoredEndpoint> {
     for (const [vni, locals] of this.#locals) {
       for (const [mac, { ips }] of locals) yield { vni, mac, ips: ips.map(({ ip }) => ip) };
     }
   }
 
-  /** Number of endpoints of this host on a network, optionally without one of them. */
+  /** The number of this host's endpoints on a network, not counting the MAC `except`. */
   count(vni: number, except?: number): number {
     const locals = this.#locals.get(vni);
     if (locals === undefined) return 0;
@@ -361,14 +355,14 @@ export class EndpointAnnouncer {
   }
 
   /**
-   * "endpoint-refused" (state is full), "endpoint-frozen" (moves too often), "ip-assigned-elsewhere" (in use here,
-   * but assigned to another endpoint), "bad-ip".
+   * Counts failures by cause: "endpoint-refused" (the replicated state is full), "endpoint-frozen" (an address moves
+   * too often), "ip-assigned-elsewhere" (an address is used here but assigned to another endpoint) and "bad-ip".
    */
   counters(): ReadonlyMap<string, number> {
     return this.#counters;
   }
 
-  /** Highest mobility sequence among the claims of others; undefined when there is none. */
+  /** The highest mobility sequence number among the claims of other hosts on a MAC, if there is such a claim. */
   #rivalMobility(vni: number, mac: number): number | undefined {
     let highest: number | undefined;
     for (const { owner, value } of this.#claims(vni, mac)) {
@@ -378,7 +372,7 @@ export class EndpointAnnouncer {
     return highest;
   }
 
-  /** A MAC that moves here keeps its addresses until it uses others. */
+  /** The addresses that a MAC had on its previous host. It keeps them after a move until it uses others. */
   #rivalIps(vni: number, mac: number): readonly ClaimedIp[] {
     for (const { owner, value, hlc } of this.#claims(vni, mac)) {
       if (owner === this.#self || mobilityOf(value) === undefined) continue;
@@ -387,43 +381,19 @@ export class EndpointAnnouncer {
     return [];
   }
 
-  /** The endpoint of another host that has this IP now, with another MAC. */
-  #rivalFor(vni: number, mac: number, ip: string): IpOwner | undefined {
-    const best = this.#view.ipOwner(vni, ip);
-    return best === undefined || best.owner === this.#self || best.mac === mac ? undefined : best;
-  }
-
-  #isOutranked(vni: number, mac: number, claimed: ClaimedIp): boolean {
-    const rival = this.#rivalFor(vni, mac, claimed.ip);
-    return rival !== undefined && outranks(rival, { owner: this.#self, held: false, mac, ...claimed });
-  }
-
-  /** The time for a new claim: now, or later than the superseded claim if clocks differ. */
-  #sinceNow(vni: number, ip: string): number {
-    const before = this.#view.ipOwner(vni, ip)?.sinceMs ?? 0;
-    return Math.min(Math.max(Math.floor(this.#wall()), before + 1), SINCE_MAX_MS);
-  }
-
-  /** The claim on this IP by another MAC of this host. */
-  #otherHolder(vni: number, mac: number, ip: string): (ClaimedIp & { readonly mac: number }) | undefined {
-    const holder = this.#macOfIp.get(`${vni} ${ip}`);
-    if (holder === undefined || holder === mac) return undefined;
-    const claimed = this.#locals
-      .get(vni)
-      ?.get(holder)
-      ?.ips.find((known) => known.ip === ip);
-    return claimed && { ...claimed, mac: holder };
-  }
-
   #dropFromOther(now: number, vni: number, mac: number, ip: string): void {
-    const holder = this.#otherHolder(vni, mac, ip);
+    const holder = this.#addresses.localRival(vni, mac, ip);
     if (holder !== undefined) this.#dropIp(now, vni, holder.mac, ip);
   }
 
-  /** Another host's MAC claims an IP. If it wins, withdraws our claim, unless the IP was assigned to ours. */
+  /**
+   * Withdraws a local claim on an IP address that a MAC on another host has won, unless the address was assigned
+   * locally.
+   */
   #yieldIp(now: number, vni: number, mac: number, ip: string): void {
-    const holder = this.#otherHolder(vni, mac, ip);
-    if (holder === undefined || holder.isAssigned || !this.#isOutranked(vni, holder.mac, holder)) return;
+    const holder = this.#addresses.localRival(vni, mac, ip);
+    if (holder === undefined || holder.isAssigned || !this.#addresses.isOutranked(vni, holder.mac, holder))
+      return;
     this.#dropIp(now, vni, holder.mac, ip);
   }
 
@@ -445,11 +415,9 @@ export class EndpointAnnouncer {
       this.#onCut?.('record', { vni, mac, name: local.name });
       return false;
     }
-    this.#forgetIps(vni, mac);
-    for (const { ip } of local.ips) this.#macOfIp.set(`${vni} ${ip}`, mac);
-    const locals = this.#locals.get(vni);
-    if (locals === undefined) this.#locals.set(vni, new Map([[mac, local]]));
-    else locals.set(mac, local);
+    const locals = getOrInsert(this.#locals, vni, () => new Map<number, Local>());
+    this.#addresses.replace(vni, mac, locals.get(mac)?.ips ?? [], local.ips);
+    locals.set(mac, local);
     return true;
   }
 
@@ -459,7 +427,7 @@ export class EndpointAnnouncer {
     const local = locals?.get(mac);
     if (local === undefined) return;
     this.#confirm(local);
-    this.#forgetIps(vni, mac);
+    this.#addresses.replace(vni, mac, local.ips, []);
     locals!.delete(mac);
     if (locals!.size === 0) this.#locals.delete(vni);
     this.#state.delete(now, vni, TABLE.endpoint, macKey(mac));
@@ -469,12 +437,6 @@ export class EndpointAnnouncer {
     const local = this.#locals.get(vni)?.get(mac);
     if (local === undefined) return;
     this.#write(now, vni, mac, { ...local, ips: local.ips.filter((known) => known.ip !== ip) });
-  }
-
-  #forgetIps(vni: number, mac: number): void {
-    for (const { ip } of this.#locals.get(vni)?.get(mac)?.ips ?? []) {
-      if (this.#macOfIp.get(`${vni} ${ip}`) === mac) this.#macOfIp.delete(`${vni} ${ip}`);
-    }
   }
 
   #confirm(local: Local): void {
@@ -492,14 +454,14 @@ function mobilityAfter(rival: number | undefined): number {
   return rival === undefined ? 0 : Math.min(rival + 1, MOBILITY_MAX);
 }
 
-/** Cuts a name to the maximum length. */
+/** Truncates a name to the length that fits a record. */
 function shortName(name: string): string {
   let short = name;
   while (encodeText(short).length > ENDPOINT_NAME_MAX_BYTES) short = short.slice(0, -1);
   return short;
 }
 
-/** Canonical text of an address; undefined if it is malformed. */
+/** The canonical text of an IP address, or undefined if the address is malformed. */
 function canonical(ip: string): string | undefined {
   const bytes = ipToBytes(ip);
   return bytes && bytesToIp(bytes);

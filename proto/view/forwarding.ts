@@ -1,12 +1,12 @@
 /**
- * Computes the rows of the data path's tables from the replicated state, own networks and static peers.
+ * Computes the rows of the data path's tables from the replicated state, this host's networks and the static peers.
  *
- * Each changed key is evaluated again and gives row changes, which are safe to apply in order: a peer is added before
- * the rows that refer to it, and deleted after the last of them. `wanted()` returns all rows, for the audit. The
+ * Each changed record is evaluated again and yields row changes, which are safe to apply in order: a peer is added
+ * before the rows that refer to it, and deleted after the last of them. `wanted()` returns all rows, for the audit. The
  * result depends only on the state, with one exception: a MAC that moves too often stays where it is for a while
  * (MoveDamper).
  *
- * Covers remote endpoints only. Reads no clock and writes no state.
+ * Only remote endpoints get rows. The view reads no clock and writes no state.
  */
 import type { Claim, StateChange, StateNode } from '../state/interface.ts';
 import { TABLE } from '../state/interface.ts';
@@ -26,29 +26,29 @@ import { PeerTable } from './peer-table.ts';
 import type { VniResolver, OwnNetwork, PeerRow, RowChange, StaticPeer, WantedRow } from './rows.ts';
 
 export interface ForwardingOptions {
-  /** Our member name. Our own claims give no rows. */
+  /** This host's name. Its own claims yield no rows. */
   readonly self: string;
-  /** Maximum UDP payload for peers with an unknown path MTU, bytes. */
+  /** The maximum UDP payload in bytes for peers whose path MTU is unknown. */
   readonly maxPayload: number;
   /** Size of the data path's peer table. */
   readonly peerMax?: number;
   readonly moveLimit?: number;
   readonly moveWindowMs?: number;
   /**
-   * Which network an owner refers to by a VNI. Owners that refer to a different one than we do are foreign: no frames
-   * are exchanged with them.
+   * Tells which network a host means by a VNI. A host that means another network than this host does is called foreign,
+   * and no frames are exchanged with it.
    */
   readonly resolveVni?: VniResolver;
 }
 
-/** The part of the state that is needed here. */
+/** The part of the replicated state that the view reads. */
 export type ForwardingSource = Pick<StateNode, 'claims' | 'records'>;
 
 export interface DuplicateMac {
   readonly type: 'duplicate-mac';
   readonly vni: number;
   readonly mac: number;
-  /** Owners that claim it. The first one keeps it while it is frozen. */
+  /** The hosts that claim the MAC. The first host keeps the MAC while it is frozen. */
   readonly owners: readonly string[];
 }
 
@@ -61,7 +61,7 @@ export interface ReassignedIp {
   readonly mac: number;
 }
 
-/** A line of the forwarding table, for display. */
+/** An entry of the forwarding table, for display. */
 export interface EndpointEntry {
   readonly vni: number;
   readonly mac: number;
@@ -90,8 +90,8 @@ interface PlacedStatic extends StaticPeer {
   readonly peer: number;
 }
 
-const NOBODY: ReadonlySet<string> = new Set();
-/** Above this number the oldest events are dropped. */
+const NO_HOSTS: ReadonlySet<string> = new Set();
+/** The length of the event queue. When it is full, the oldest event is dropped. */
 const EVENTS_MAX = 1_024;
 /** The core has 4,096 peer entries, and index 0 is not used. */
 const PEER_MAX = 4_095;
@@ -106,7 +106,7 @@ export class ForwardingView {
   readonly #ownersOfVtepKey = new Map<string, Set<string>>();
   readonly #interested = new Map<number, Set<string>>();
   #resolveVni: VniResolver;
-  /** Foreign owners by VNI, as in the current rows. */
+  /** The foreign hosts by VNI, as the current rows reflect them. */
   readonly #foreign = new Map<number, Set<string>>();
   #statics: PlacedStatic[] = [];
   #staticConfig: readonly StaticPeer[] = [];
@@ -127,7 +127,7 @@ export class ForwardingView {
     for (const record of source.records(0, TABLE.vtep)) this.#refreshVtepKey(toHex(record.key));
   }
 
-  /** Sets the networks of this host. Unchanged ones keep their rows. */
+  /** Sets the networks of this host. Unchanged networks keep their rows. */
   setNetworks(now: number, networks: readonly OwnNetwork[]): void {
     const wanted = new Map(networks.map((n) => [n.vni, n]));
     for (const [vni, table] of this.#networks) {
@@ -146,7 +146,7 @@ export class ForwardingView {
     this.#placeStatics(peers);
   }
 
-  /** Evaluates a changed key. Other tables and networks are ignored. */
+  /** Evaluates a changed record. Records that do not affect forwarding on this host's networks are ignored. */
   handleChange(now: number, change: StateChange): void {
     if (isEndpointChange(change)) {
       const table = this.#networks.get(change.scope);
@@ -169,7 +169,7 @@ export class ForwardingView {
     for (const [vni, table] of this.#networks) this.#refreshMembers(now, vni, table);
   }
 
-  /** Releases frozen MACs. */
+  /** Evaluates the MACs whose freeze has ended. */
   handleDeadline(now: number): void {
     for (const key of this.#damper.takeThawed(now)) {
       const [vni, mac] = key.split(' ').map(Number) as [number, number];
@@ -211,7 +211,7 @@ export class ForwardingView {
     for (const table of this.#networks.values()) yield* table.wanted();
   }
 
-  /** Owners of MACs on one or all of our networks, this host included. */
+  /** The endpoints of all hosts, including this one, on one network or on all networks of this host. */
   *endpoints(vni?: number): Generator<EndpointEntry> {
     for (const [key, table] of this.#networks) {
       if (vni !== undefined && vni !== key) continue;
@@ -221,16 +221,19 @@ export class ForwardingView {
     }
   }
 
-  /** The data path address of an owner, from its vtep record. */
+  /** The VXLAN address of a host, from its VTEP record. */
   vtep(
     owner: string,
   ): { readonly ip: string; readonly port: number; readonly peer: number | undefined } | undefined {
     return this.#vteps.get(owner);
   }
 
-  /** The other hosts on each of our networks, without those that only read it. */
+  /**
+   * For each network of this host, the other hosts that are attached to it. Hosts that only read its records are
+   * omitted.
+   */
   *participants(): Generator<{ readonly own: OwnNetwork; readonly owners: ReadonlySet<string> }> {
-    for (const [vni, { own }] of this.#networks) yield { own, owners: this.#interested.get(vni) ?? NOBODY };
+    for (const [vni, { own }] of this.#networks) yield { own, owners: this.#interested.get(vni) ?? NO_HOSTS };
   }
 
   /** Sets the maximum UDP payload for a peer. */
@@ -242,12 +245,12 @@ export class ForwardingView {
     return this.#peers.row(peer);
   }
 
-  /** "bad-endpoint", "bad-vtep": malformed records; "peer-table-full". */
+  /** Counts malformed records ("bad-endpoint", "bad-vtep") and peers that did not fit ("peer-table-full"). */
   counters(): ReadonlyMap<string, number> {
     return this.#counters;
   }
 
-  /** The owner of an IP on one of our networks, which may be this host. */
+  /** The winning claim on an IP address. Its owner may be this host. */
   ipOwner(vni: number, ip: string): IpOwner | undefined {
     return this.#networks.get(vni)?.ipOwner(ip);
   }
@@ -257,12 +260,12 @@ export class ForwardingView {
     return this.#networks.get(vni)?.winner(mac)?.ips ?? [];
   }
 
-  /** Endpoints of a network with this name or alias, in lower case. */
+  /** The endpoints of a network that have this name or alias. `name` must be in lower case. */
   named(vni: number, name: string): readonly Winner[] {
     return this.#networks.get(vni)?.named(name) ?? [];
   }
 
-  /** The endpoint that has an IP. */
+  /** The endpoint that owns an IP address. */
   endpointWith(vni: number, ip: string): Winner | undefined {
     const owner = this.ipOwner(vni, ip);
     return owner && this.#networks.get(vni)?.winner(owner.mac);
@@ -337,7 +340,7 @@ export class ForwardingView {
     if (winner.ports?.length) this.#changedKinds.add('ports');
   }
 
-  /** The best candidate, unless the MAC is frozen at another owner that still claims it. */
+  /** Returns the best candidate, unless the MAC is frozen at another host that still claims it. */
   #damp(
     now: number,
     vni: number,
@@ -373,7 +376,7 @@ export class ForwardingView {
     }
   }
 
-  // Data path addresses and networks of owners
+  // VTEPs of other hosts, and the networks that they are attached to
 
   #refreshVtepKey(keyHex: string): void {
     this.#changedKinds.add('peers');
@@ -395,7 +398,7 @@ export class ForwardingView {
     else this.#ownersOfVtepKey.delete(keyHex);
   }
 
-  /** Changes an owner's address: adds the new peer, updates the rows, then deletes the old peer. */
+  /** Changes a host's VTEP address: adds the new peer, updates the rows, then deletes the old peer. */
   #setVtep(owner: string, ip: string | undefined, port: number): void {
     const before = this.#vteps.get(owner);
     if (ip === before?.ip && (ip === undefined || port === before?.port)) return;

@@ -1,9 +1,9 @@
 /**
- * Decides which endpoint has an IP that several claim. All hosts with the same records agree.
+ * Decides which endpoint owns an IP address that several endpoints claim. All hosts with the same records agree.
  *
- * Live owners come before held ones. Then an endpoint that was assigned the IP wins over one that was only seen using
- * it, so that a frame can't take over the address of a live container. Then the later claim wins, then the lower
- * owner name and MAC.
+ * Endpoints on live hosts rank before endpoints on hosts that are down. Next, an endpoint that was assigned the address
+ * wins over one that was only seen using it, so that a frame cannot take over the address of a live container. Next,
+ * the later claim wins, and finally the lower host name and the lower MAC.
  */
 import { hlcMs } from '../state/records/hlc.ts';
 import type { EndpointValue, IpClaim } from '../state/values/endpoint.ts';
@@ -11,14 +11,14 @@ import type { EndpointValue, IpClaim } from '../state/values/endpoint.ts';
 /** An IP of one endpoint. */
 export interface ClaimedIp extends IpClaim {
   readonly ip: string;
-  /** The claim has no details, because its host runs the first release. */
+  /** The claim has no time and no assigned flag of its own, because its host runs the first release. */
   readonly isFirstRelease?: boolean;
 }
 
 /** One endpoint's claim on one IP. */
 export interface IpOwner extends IpClaim {
   readonly owner: string;
-  /** The owner is dead, but its hold time has not expired. */
+  /** The owning host is down, and its records are kept until their hold time expires. */
   readonly held: boolean;
   readonly mac: number;
   readonly isFirstRelease?: boolean;
@@ -34,7 +34,7 @@ export function claimedIps({ ips, claims }: EndpointValue, hlc: bigint): Claimed
   return claimed.filter(({ ip }, i) => ips.indexOf(ip) === i);
 }
 
-/** Whether the first claim wins. */
+/** Whether claim `a` wins over claim `b`. */
 export function outranks(a: IpOwner, b: IpOwner): boolean {
   if (a.held !== b.held) return b.held;
   if (a.isAssigned !== b.isAssigned) return a.isAssigned;

@@ -1,8 +1,9 @@
 /**
- * Duplicate MAC detection (RFC 7432 15.1). A MAC that moves more than `limit` times within the window belongs to two
- * machines. It is frozen in its place for one window, so that it doesn't keep changing the tables.
+ * Duplicate MAC detection (RFC 7432, section 15.1). A MAC that moves more than `limit` times within the window is
+ * assumed to belong to two machines. It is frozen at its current location for one window, so that it does not keep
+ * changing the tables.
  *
- * Only MACs that have moved are stored, up to a limit.
+ * Only MACs that have moved are tracked, up to a limit.
  */
 interface Moves {
   times: number[];
@@ -27,7 +28,7 @@ export class MoveDamper {
     return (this.#moves.get(key)?.frozenUntilMs ?? 0) > now;
   }
 
-  /** Counts a move. True if it froze the MAC. */
+  /** Counts a move. Returns true if this move froze the MAC. */
   moved(now: number, key: string): boolean {
     const moves = this.#moves.get(key) ?? { times: [], frozenUntilMs: 0 };
     this.#moves.delete(key);

@@ -1,27 +1,30 @@
 /**
- * Rows of one network: the owner of each MAC, and the resulting forwarding, neighbour and flood rows.
+ * Tracks the owner of each MAC on one network, and computes the network's FDB, neighbour and flood rows.
  *
- * Each refresh* compares the wanted row of one key with the last emitted one and emits only the difference. So the
- * cost is proportional to the change, and deleting a losing claim never deletes the winner's row.
+ * Each refresh method compares the wanted row of one key with the row that was last emitted, and emits only the
+ * difference. The cost is therefore proportional to the change, and deleting a losing claim never deletes the winner's
+ * row.
  */
 import type { PublishedPorts, ServiceRole } from '../state/values/endpoint.ts';
 import type { ClaimedIp, IpOwner } from './ip-owner.ts';
 import { RankedMacs } from './ranked-macs.ts';
 import type { OwnNetwork, RowChange, WantedRow } from './rows.ts';
 
-/** The winning claim on a MAC. */
+/** An endpoint, as described by the winning claim on its MAC. */
 export interface Winner {
+  /** The host that the endpoint is on. */
   readonly owner: string;
+  /** The host is down, and its records are kept until their hold time expires. */
   readonly held: boolean;
   readonly ips: readonly ClaimedIp[];
   readonly name: string;
   readonly aliases?: readonly string[];
   readonly ports?: readonly PublishedPorts[];
-  /** Undefined: it only has a name. */
+  /** The endpoint's health and service labels, if its record has any. */
   readonly role?: ServiceRole;
 }
 
-/** The peer index of an owner; undefined if it is unknown or this host. */
+/** Returns the peer index of a host, or undefined for an unknown host and for this host. */
 export type PeerOf = (owner: string) => number | undefined;
 
 interface Neighbour {
@@ -32,7 +35,7 @@ interface Neighbour {
 /** Called when an IP is assigned to another MAC than before. Local containers must update their neighbour entry. */
 export type OnReassigned = (ip: string, mac: number) => void;
 
-/** Number of IPs for which the last assigned MAC is stored. */
+/** The limit on IP addresses whose last assigned MAC is remembered. */
 const ASSIGNED_MAX = 65_536;
 
 export class NetworkTable {
@@ -46,11 +49,11 @@ export class NetworkTable {
   readonly #macsOfOwner = new Map<string, Set<number>>();
   readonly #macsOfIp = new Map<string, RankedMacs>();
   readonly #macsOfName = new Map<string, Set<number>>();
-  /** The last MAC that each IP was assigned to, even if it is gone; oldest first. */
+  /** The last MAC that each IP address was assigned to, even if that endpoint is gone. The oldest entry is first. */
   readonly #assigned = new Map<string, number>();
   readonly #pinned = new Map<number, number>();
   readonly #floodHolders = new Map<number, number>();
-  /** Rows as emitted. */
+  /** The FDB and neighbour rows as they were last emitted. */
   readonly #fdb = new Map<number, { peer: number; pinned: boolean }>();
   readonly #neighbours = new Map<string, Neighbour>();
 
@@ -73,7 +76,7 @@ export class NetworkTable {
     return this.#own;
   }
 
-  /** Its endpoints stay reachable, whether it gets broadcasts or not. */
+  /** A passive network has no flood rows. Its endpoints stay reachable by unicast. */
   setPassive(isPassive: boolean): void {
     const { network, isPassive: wasPassive = false } = this.#own;
     if (isPassive === wasPassive) return;
@@ -107,12 +110,12 @@ export class NetworkTable {
     for (const { ip } of winner?.ips ?? []) this.#refreshNeighbour(ip);
   }
 
-  /** Endpoints with this name or alias, in lower case. */
+  /** The endpoints that have this name or alias. `name` must be in lower case. */
   named(name: string): readonly Winner[] {
     return Array.from(this.#macsOfName.get(name) ?? [], (mac) => this.#winners.get(mac)!);
   }
 
-  /** The endpoint that has an IP. */
+  /** The winning claim on an IP address. */
   ipOwner(ip: string): IpOwner | undefined {
     return this.#macsOfIp.get(ip)?.best();
   }
@@ -122,19 +125,19 @@ export class NetworkTable {
     return winner?.ips.some(({ ip }) => (this.#macsOfIp.get(ip)?.size ?? 0) > 1) === true;
   }
 
-  /** Call when the peer index of the owner has changed. */
+  /** Call when the peer index of a host has changed. */
   refreshOwner(owner: string): void {
     for (const mac of this.#macsOfOwner.get(owner) ?? []) this.#refreshFdb(mac);
   }
 
-  /** Sets a configured MAC of a static peer, which overrides all claims. */
+  /** Pins a MAC to a static peer, which overrides all claims. An undefined peer removes the pin. */
   pin(mac: number, peer: number | undefined): void {
     if (peer === undefined) this.#pinned.delete(mac);
     else this.#pinned.set(mac, peer);
     this.#refreshFdb(mac);
   }
 
-  /** Changes the number of owners that need broadcast frames at this peer. */
+  /** Changes a peer's reference count in the flood list. Several hosts can share one peer address. */
   holdFlood(peer: number, delta: 1 | -1): void {
     const holders = (this.#floodHolders.get(peer) ?? 0) + delta;
     const { network, isPassive } = this.own;
@@ -145,7 +148,7 @@ export class NetworkTable {
     if (holders === 0) this.#emit({ op: 'flood-del', network, peer });
   }
 
-  /** All rows of this network except peers. */
+  /** All rows of this network, without the peer rows. */
   *wanted(): Generator<WantedRow> {
     const { network, isPassive } = this.own;
     yield rowOf(this.own);
@@ -177,8 +180,8 @@ export class NetworkTable {
   }
 
   /**
-   * There is no row for unclaimed IPs and for those on this host, which answer themselves. Only assigned addresses
-   * are certain. One that was merely seen may have moved without notice.
+   * There is no neighbour row for an unclaimed address, or for an endpoint on this host, which answers ARP and ND
+   * itself. Only an assigned address is marked as certain, because a learned address may have moved without notice.
    */
   #refreshNeighbour(ip: string): void {
     const { network } = this.own;
@@ -235,6 +238,12 @@ export function namesOf(winner: Winner | undefined): readonly string[] {
   if (winner === undefined) return [];
   const { name, aliases = [] } = winner;
   return name === '' ? aliases : [name.toLowerCase(), ...aliases];
+}
+
+/** The time at which the first backend of an endpoint's services appeared, or Infinity if the record does not tell. */
+export function servicesSince({ role, ips }: Pick<Winner, 'role' | 'ips'>): number {
+  if (role !== undefined && role.sinceMs > 0) return role.sinceMs;
+  return Math.min(...ips.flatMap(({ sinceMs, isAssigned }) => (isAssigned && sinceMs > 0 ? sinceMs : [])));
 }
 
 function addTo(sets: Map<string, Set<number>>, key: string, member: number): void {

@@ -1,18 +1,18 @@
 /**
- * Peer indexes: a small, stable integer for each underlay endpoint (address and port).
+ * Assigns peer indexes: a small, stable integer for each underlay address and port.
  *
- * Several owners at one address share an index, for example when a host was renamed; it is freed with the last of
- * them. The longest free index is used first, so that a late counter or event rarely refers to a new peer.
+ * Several hosts at one address share an index, for example after a host was renamed, so indexes are reference-counted.
+ * The index that has been free for longest is used first, so that a late counter or event rarely refers to a new peer.
  */
 import type { PeerRow, RowChange } from './rows.ts';
 
 interface Entry {
   row: PeerRow;
-  holders: number;
+  references: number;
   learners: number;
 }
 
-/** 0 means no peer. */
+/** Index 0 means "no peer". */
 const FIRST_PEER = 1;
 
 export class PeerTable {
@@ -30,13 +30,13 @@ export class PeerTable {
     this.#emit = emit;
   }
 
-  /** The index of an address, with one more holder; undefined when the table is full. */
+  /** Returns the index of an address and adds a reference to it. Returns undefined if the table is full. */
   acquire(addr: string, port: number, learn: boolean): number | undefined {
     const address = `${addr} ${port}`;
     const known = this.#byAddress.get(address);
     if (known !== undefined) {
       const entry = this.#entries.get(known)!;
-      entry.holders++;
+      entry.references++;
       if (learn) entry.learners++;
       this.#refreshLearn(entry);
       return known;
@@ -44,18 +44,18 @@ export class PeerTable {
     if (this.#entries.size >= this.#max) return undefined;
     const peer = this.#next < FIRST_PEER + this.#max ? this.#next++ : this.#freed.shift()!;
     const row = { peer, addr, port, maxPayload: this.#maxPayload, learn };
-    this.#entries.set(peer, { row, holders: 1, learners: learn ? 1 : 0 });
+    this.#entries.set(peer, { row, references: 1, learners: learn ? 1 : 0 });
     this.#byAddress.set(address, peer);
     this.#emit({ op: 'peer-put', ...row });
     return peer;
   }
 
-  /** Removes a holder. Rows that refer to the peer must be gone before the last one. */
+  /** Drops a reference. Rows that refer to the peer must be deleted before the last reference is dropped. */
   release(peer: number, learn: boolean): void {
     const entry = this.#entries.get(peer)!;
-    entry.holders--;
+    entry.references--;
     if (learn) entry.learners--;
-    if (entry.holders > 0) {
+    if (entry.references > 0) {
       this.#refreshLearn(entry);
       return;
     }
@@ -65,7 +65,7 @@ export class PeerTable {
     this.#emit({ op: 'peer-del', peer });
   }
 
-  /** The path MTU to the peer has changed. */
+  /** Call when the path MTU to the peer has changed. */
   setMaxPayload(peer: number, maxPayload: number): void {
     const entry = this.#entries.get(peer);
     if (entry === undefined || entry.row.maxPayload === maxPayload) return;

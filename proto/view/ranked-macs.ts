@@ -1,8 +1,8 @@
 /**
- * The claims of several MACs on one IP, ordered by a binary heap. So changes take logarithmic time, however many MACs
- * share the IP.
+ * Ranks the claims of several MACs on one IP address in a binary heap, so a change takes logarithmic time however many
+ * MACs share the address.
  *
- * Deleted claims stay in the heap until they reach the top or are the majority.
+ * A deleted claim stays in the heap until it reaches the top, or until deleted claims are the majority.
  */
 import type { IpOwner } from './ip-owner.ts';
 import { outranks } from './ip-owner.ts';

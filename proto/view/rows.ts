@@ -1,16 +1,16 @@
 /**
- * Rows of the data path's tables.
+ * The rows of the data path's tables.
  *
- * Structurally equal to the agent's TableChange, and declared here because proto must not import agent. MACs are
- * numbers (48 bits), IPs canonical text; `network` and `peer` are small integers.
+ * These types match the agent's TableChange structurally, and are declared here because proto must not import agent.
+ * MACs are 48-bit numbers, IP addresses are canonical text, and `network` and `peer` are table indexes.
  */
 export interface PeerRow {
   readonly peer: number;
   readonly addr: string;
   readonly port: number;
-  /** Largest UDP payload that reaches it without fragmentation, bytes. */
+  /** The largest UDP payload in bytes that reaches the peer without fragmentation. */
   readonly maxPayload: number;
-  /** Learn MACs from its frames, because it doesn't gossip (static peer). */
+  /** True for a static peer. It does not gossip, so MACs are learned from its frames. */
   readonly learn: boolean;
 }
 
@@ -27,7 +27,7 @@ export interface NeighbourPut {
   readonly network: number;
   readonly ip: string;
   readonly mac: number;
-  /** Requests for this IP are answered from this row. Otherwise they are forwarded. */
+  /** If true, ARP and ND requests for the address are answered from this row. Otherwise they are forwarded. */
   readonly isSure: boolean;
 }
 
@@ -39,7 +39,9 @@ export interface FdbPut {
   readonly pinned: boolean;
 }
 
-/** A change to apply in order. Puts replace; deletes refer to existing rows. */
+/**
+ * A change of a table. Changes must be applied in order. A put replaces a row, and a delete refers to an existing row.
+ */
 export type RowChange =
   | WantedRow
   | { readonly op: 'network-del'; readonly network: number }
@@ -55,9 +57,9 @@ export interface OwnNetwork {
   readonly vni: number;
   /** Answer ARP and neighbour discovery from the table. */
   readonly suppress: boolean;
-  /** Encrypted: frames are never sent or accepted in clear. */
+  /** The network is encrypted, so unencrypted frames are never sent or accepted. */
   readonly sealed: boolean;
-  /** This host has no endpoint on it, but sends to it from others: there are no broadcasts, in either direction. */
+  /** This host has no endpoint on the network and only routes into it. It neither sends nor receives its broadcasts. */
   readonly isPassive?: boolean;
 }
 
@@ -66,12 +68,12 @@ export interface StaticPeer {
   readonly addr: string;
   readonly port: number;
   readonly vni: number;
-  /** MACs known to be behind it. */
+  /** The MACs that are configured as reachable through this peer. */
   readonly macs: readonly number[];
 }
 
 /**
- * The network that an owner refers to by a VNI, from its interest record; undefined: any network with this VNI.
- * Owners that refer to different networks are foreign to each other.
+ * Returns the network that a host means by a VNI, according to its interest record, or undefined for any network with
+ * this VNI. Hosts that mean different networks are foreign to each other, and exchange no frames.
  */
 export type VniResolver = (vni: number, owner: string, interest: Uint8Array) => string | undefined;
