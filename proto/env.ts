@@ -1,4 +1,4 @@
-/** Interfaces of what protocol code gets from its caller: randomness, addresses, faults to simulate. */
+/** Interfaces of the dependencies that callers pass to protocol code: randomness, addresses and fault injection. */
 
 /** A source of randomness; seeded in tests and simulation. */
 export interface Rng {

@@ -1,4 +1,4 @@
-/** What Map lacks: entries that are made when they are first needed, and a limit that drops the oldest. */
+/** Helpers for Map: entries that are created on first use, and a size limit that drops the oldest entries. */
 
 interface Entries<Key, Value> {
   get(key: Key): Value | undefined;

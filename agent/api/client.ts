@@ -13,7 +13,7 @@ import { errorOf, problemSchema } from './problem.ts';
 import type { RouteSpec } from './route.ts';
 
 const ANSWER_TIMEOUT_MS = 15_000;
-/** Joining tries every address in turn, and a silent one takes until its timeout. */
+/** A join request tries every address in turn, and waits for a timeout at each address that does not respond. */
 const JOIN_TIMEOUT_MS = 120_000;
 
 type Method = RouteSpec['method'];

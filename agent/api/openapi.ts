@@ -69,7 +69,7 @@ function reference(schema: z.ZodType, schemas: Map<string, z.ZodType>): Json {
 function componentSchemas(schemas: ReadonlyMap<string, z.ZodType>): Json {
   return Object.fromEntries(
     [...schemas].map(([name, schema]) => {
-      // 'input' leaves objects open: a newer daemon may say more.
+      // With 'input', objects allow additional properties, because a newer daemon may return more fields.
       const { $schema: _, ...rest } = z.toJSONSchema(schema, { io: 'input' });
       return [name, rest];
     }),

@@ -26,10 +26,10 @@ const TITLES: Readonly<Record<number, string>> = {
   500: 'Failed',
 };
 
-/** Exit codes of the contract and the HTTP status that carries them; everything else is 500 and 1. */
+/** Maps exit codes to HTTP status codes and back. All other errors have status 500 and exit code 1. */
 const STATUS_OF_EXIT: Readonly<Record<number, number>> = { 2: 400, 4: 403, 5: 404 };
 
-/** Refused for what there is, not failed. */
+/** Error codes of requests that conflict with the current state (HTTP 409). */
 const CONFLICTS = new Set([
   'OVL_BUSY',
   'OVL_CLUSTER_LIMIT',
@@ -53,7 +53,7 @@ export function problemOf(error: unknown): Problem {
     const { message: detail, code, hint } = error;
     return { title: titleOf(status), status, detail, code, ...(hint !== undefined && { hint }) };
   }
-  // Fastify's own refusals (body too large, bad JSON) carry the status; what else is thrown is a fault of ours.
+  // Fastify's own errors (body too large, invalid JSON) carry a status code. Any other exception is a bug in overlayd.
   const { statusCode = 500, message } = error as { statusCode?: number; message?: string };
   const status = statusCode >= 400 && statusCode < 500 ? statusCode : 500;
   const detail = status === 500 ? 'internal error; see the log of the daemon' : String(message);

@@ -1,16 +1,16 @@
 /**
- * Routes of the admin API. A RouteSpec is what server and client agree on; a Route is one with its answer. Each feature has its
- * own, in a file `api.ts`.
+ * Routes of the admin API. A RouteSpec is the contract between server and client; a Route adds the handler. Each feature defines its routes in a file
+ * `api.ts`.
  */
 import { z } from 'zod';
 
 export interface RouteSpec<Answer = unknown, Body = unknown> {
   readonly method: 'GET' | 'POST' | 'DELETE';
-  /** Fastify's spelling: `/v1/networks/:name`. */
+  /** In Fastify's syntax: `/v1/networks/:name`. */
   readonly path: string;
   readonly summary: string;
   readonly response: z.ZodType<Answer>;
-  /** Name and meaning of each. */
+  /** The description of each path parameter, by name. */
   readonly parameters?: Readonly<Record<string, string>>;
   readonly query?: Readonly<Record<string, string>>;
   readonly body?: z.ZodType<Body>;
@@ -19,7 +19,7 @@ export interface RouteSpec<Answer = unknown, Body = unknown> {
 export interface RouteInput<Body = unknown> {
   readonly parameters: Readonly<Record<string, string | undefined>>;
   readonly query: Readonly<Record<string, string | undefined>>;
-  /** As `body` of the spec reads it. */
+  /** The request body, parsed with the spec's `body` schema. */
   readonly body: Body;
 }
 
@@ -28,14 +28,14 @@ export interface Route {
   handle(input: RouteInput): unknown;
 }
 
-/** Infers the types of answer and body from their schemas. */
+/** Infers the types of response and request body from their schemas. */
 export function defineRoute<Answer, Body = undefined>(
   spec: RouteSpec<Answer, Body>,
 ): RouteSpec<Answer, Body> {
   return spec;
 }
 
-/** An answer becomes JSON: arrays may be read-only, and what is undefined is absent. */
+/** A value that serializes to the JSON type T: arrays may be read-only, and undefined fields are omitted. */
 type Jsonable<T> = T extends readonly (infer Item)[]
   ? readonly Jsonable<Item>[]
   : T extends object

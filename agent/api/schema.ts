@@ -1,9 +1,9 @@
-/** Parts of many schemas. */
+/** Schema fragments that several API schemas share. */
 import { z } from 'zod';
 
 export const count = z.int().min(0);
 
 export const countsByName = z.record(z.string(), count);
 
-/** Names of members have 255 bytes at most. */
+/** A node name has at most 255 bytes. */
 export const nodeSchema = z.string().min(1).max(255);

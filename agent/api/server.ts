@@ -23,7 +23,7 @@ export function startApi(routes: readonly Route[], socket: string, log: Log): Pr
   return serveOn(socket, SOCKET, () => buildApi(routes, log));
 }
 
-/** The API without its socket. */
+/** Builds the HTTP server without binding its socket. */
 export function buildApi(routes: readonly Route[], log: Log): FastifyInstance {
   const app = fastify({
     bodyLimit: BODY_MAX_BYTES,
@@ -55,7 +55,7 @@ function refuse(error: unknown, request: FastifyRequest, reply: FastifyReply, lo
   return reply.code(problem.status).type(PROBLEM_TYPE).send(problem);
 }
 
-/** Somebody asked for what cannot be: nothing failed here, and the answer tells them. */
+/** Whether the error is the client's fault. Such an error is reported in the response, and is not a failure of the daemon. */
 function isRefusal(error: unknown): boolean {
   return error instanceof OverlaydError && error.cause === undefined && error.details['errno'] === undefined;
 }

@@ -1,4 +1,4 @@
-/** What may follow on a command line: verbs, options, their values, and names that the daemon knows. */
+/** Finds the shell completion candidates for a command line: commands, options, their values, and names that the daemon knows. */
 import type { Argument, Command, Option } from 'commander';
 import { FILES } from './completion.ts';
 
@@ -7,17 +7,17 @@ export interface Candidate {
   readonly description?: string | undefined;
 }
 
-/** Words for a placeholder of the help, such as NETWORK. `socket`: as given on the line. */
+/** Candidate providers by placeholder in the help, such as NETWORK. `socket` is the value of --socket on the command line. */
 export type Sources = Readonly<
   Record<string, (socket: string | undefined) => Promise<readonly Candidate[]> | readonly Candidate[]>
 >;
 
-/** Places where the names of files belong. */
+/** Placeholders that are completed with file names. */
 const FILE_PLACES = new Set(['FILE', 'PATH', 'DIR']);
 /** Words of these characters alone need no quoting in any shell. */
 const PLAIN = /^[\w.:@%+,/=-]+$/;
 
-/** `words`: behind the program's name; the last is being typed, and may be empty. */
+/** `words` are the words after the program's name. The last one is being typed, and may be empty. */
 export async function candidatesFor(
   program: Command,
   words: readonly string[],
@@ -36,12 +36,12 @@ export async function candidatesFor(
 /** A command line up to the cursor. */
 interface Line {
   readonly command: Command;
-  /** Whose value is being typed. */
+  /** The option whose value is being typed. */
   readonly option: Option | undefined;
-  /** Arguments before the one that is being typed. */
+  /** The number of arguments before the one that is being typed. */
   readonly position: number;
   readonly typed: string;
-  /** What the shell takes for the same word: `--output=`. */
+  /** The prefix that the shell treats as part of the word being typed, such as `--output=`. */
   readonly before: string;
   readonly socket: string | undefined;
 }
@@ -53,7 +53,7 @@ function read(program: Command, words: readonly string[]): Line {
   let socket: string | undefined;
   const typed = words.at(-1) ?? '';
   for (const word of words.slice(0, -1)) {
-    // bash cuts words at =.
+    // bash splits words at "=".
     if (word === '=') continue;
     if (option !== undefined) {
       if (option.long === '--socket') socket = word;
@@ -92,7 +92,7 @@ function candidatesAt({ command, option, position, typed, socket }: Line, source
   return argument === undefined ? [] : valuesOf(argument, `<${placeOf(command, argument)}>`, sources, socket);
 }
 
-/** `services inspect <NAME>` takes a SERVICE. */
+/** The placeholder of an argument. NAME is derived from the parent command: in `services inspect <NAME>` it becomes SERVICE. */
 function placeOf(command: Command, argument: Argument): string {
   const name = argument.name();
   const isKnown = name === 'NAME' && command.name() !== 'create';
@@ -101,7 +101,7 @@ function placeOf(command: Command, argument: Argument): string {
 
 type Found = Promise<readonly Candidate[]> | readonly Candidate[];
 
-/** `text` has the placeholder: `--network <NETWORK>`, `--relay <on|off>`. */
+/** `text` contains the placeholder: `--network <NETWORK>`, `--relay <on|off>`. */
 function valuesOf(
   { argChoices }: Pick<Argument | Option, 'argChoices'>,
   text: string,
@@ -112,7 +112,7 @@ function valuesOf(
   const choices = argChoices ?? (/^[\w-]+(\|[\w-]+)+$/.test(place) ? place.split('|') : undefined);
   if (choices !== undefined) return choices.map((word) => ({ word }));
   if (FILE_PLACES.has(place)) return [{ word: FILES }];
-  // --network <NAME> is a network, too.
+  // The placeholder NAME is derived from the flag: `--network <NAME>` takes a NETWORK.
   const flag = /^--(\w+) <NAME>/.exec(text)?.[1]?.toUpperCase();
   return (sources[place] ?? sources[flag ?? ''])?.(socket) ?? [];
 }

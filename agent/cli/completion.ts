@@ -1,4 +1,4 @@
-/** `overlayd completion`: scripts that ask the program itself what may follow (candidates.ts). */
+/** `overlayd completion`: prints shell scripts that call overlayd for the completion candidates (candidates.ts). */
 import { Argument } from 'commander';
 import type { Command } from 'commander';
 import { verb } from './client-command.ts';
@@ -6,9 +6,9 @@ import type { CliContext } from './context.ts';
 
 type Shell = 'bash' | 'zsh' | 'fish';
 
-/** Not in the help: what the scripts call, with the words up to the cursor. */
+/** The hidden command that the scripts call with the words up to the cursor. */
 export const COMPLETE = '__complete';
-/** A line of its answer: names of files may follow. */
+/** An output line of that command, which tells the shell to complete file names. */
 export const FILES = ':files';
 
 export function completionCommand(context: CliContext): Command {
@@ -23,7 +23,7 @@ export function completionCommand(context: CliContext): Command {
     .action((shell: Shell) => context.out(SCRIPTS[shell]));
 }
 
-/** Candidates are never expanded: they are names that other hosts chose. */
+/** The scripts never expand candidates, because other hosts choose these names. */
 const SCRIPTS: Readonly<Record<Shell, string>> = {
   bash: `# overlayd completion for bash
 _overlayd() {

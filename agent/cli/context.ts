@@ -1,4 +1,4 @@
-/** What every command gets: output streams, environment, and a place for its exit code. */
+/** The context of every command: output streams, environment and exit code. */
 import type { OverlaydError } from '../base/errors.ts';
 
 /** Exit codes are part of the public interface: scripts depend on them. */
@@ -13,7 +13,7 @@ export interface CliContext {
   readonly environment: Record<string, string | undefined>;
   /** Stdout is a terminal and NO_COLOR is not set. */
   readonly colour: boolean;
-  /** Columns of the terminal that stdout is; undefined for anything else, which gets tables in full. */
+  /** The terminal's width in columns. Undefined if stdout is not a terminal; tables are then printed in full. */
   readonly width?: number | undefined;
   exitCode: number;
 }

@@ -12,7 +12,7 @@ export interface Column<T> {
   readonly title: string;
   /** Only with `-o wide`. */
   readonly wide?: true;
-  /** Left out where the terminal is too narrow; the rightmost first. */
+  /** The column is omitted if the terminal is too narrow, starting with the rightmost such column. */
   readonly spare?: true;
   readonly align?: 'right';
   /** Undefined means unknown and is printed as a dash. */
@@ -83,7 +83,7 @@ export function renderTable<T>(
 interface Filled {
   readonly cells: readonly string[];
   readonly width: number;
-  /** Of its longest word. */
+  /** The length of the column's longest word. */
   readonly word: number;
   /** Some cells are longer than `width`. */
   readonly isCut: boolean;
@@ -92,12 +92,12 @@ interface Filled {
 }
 
 const GAP = 3;
-/** Narrower columns say nothing. */
+/** Columns are not cut below this width, because they would be unreadable. */
 const CUT_MIN = 12;
 
 const longest = (texts: readonly string[]): number => Math.max(0, ...texts.map(({ length }) => length));
 
-/** Leaves columns out, then wraps cells, then cuts words, until a line has at most `width` characters. */
+/** Omits columns, then wraps cells, then cuts words, until a line has at most `width` characters. */
 function fitted(columns: readonly Filled[], width: number): readonly Filled[] {
   const excess = columns.reduce((sum, column) => sum + column.width + GAP, -GAP) - width;
   if (excess <= 0) return columns;

@@ -1,6 +1,6 @@
-/** Repeats something until Ctrl-C, or until nobody reads it any more. */
+/** Repeats a step until Ctrl-C, or until the reader of stdout closes the pipe. */
 
-/** `step` is called every `everyMs`, and never while it still runs; false: that was the last time. */
+/** Calls `step` every `everyMs`, but never while it is still running. Stops when it returns false. */
 export async function repeat(everyMs: number, step: () => Promise<boolean>): Promise<void> {
   let end: () => void = () => undefined;
   const ended = new Promise<boolean>((resolve) => {

@@ -1,4 +1,4 @@
-/** Commands on several names, as docker has them: what fails is told, and the rest is still done. */
+/** Runs a command for several names, as the docker CLI does: a failure is reported, and the remaining names are still processed. */
 import type { ApiClient } from '../api/client.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { withClient } from './client-command.ts';
@@ -9,11 +9,11 @@ import { printJson } from './output.ts';
 
 export interface Several<Answer> {
   readonly ask: (client: ApiClient, name: string) => Promise<Answer>;
-  /** Without `-o json`. */
+  /** Prints one response. It is not called with `-o json`. */
   readonly show: (answer: Answer) => void;
 }
 
-/** The JSON of one name is its answer, that of several a list. */
+/** With `-o json`, prints the response for a single name, and an array of responses for several names. */
 export async function forEachName<Answer>(
   context: CliContext,
   options: ClientOptions,
@@ -28,7 +28,7 @@ export async function forEachName<Answer>(
         answers.push(answer);
         if (options.output !== 'json') show(answer);
       } catch (error) {
-        // Without a daemon, the others would fail alike.
+        // If the daemon is unreachable, stop: the remaining names would fail in the same way.
         const isLast = names.length === 1 || !(error instanceof OverlaydError);
         if (isLast || error.exitCode === EXIT.unreachable) throw error;
         context.err(renderError(error));

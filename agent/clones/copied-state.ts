@@ -1,15 +1,15 @@
 /**
- * Opens this host's identity, and detects a state folder that was copied from a live host: two hosts with one identity
- * would allocate the same addresses.
+ * Opens this host's identity, and detects a state directory that was copied from a live host: two hosts with one identity would allocate the same
+ * addresses.
  *
- * The folder names the machine and node name that wrote it (origin-file.ts). The same machine continues, even with
- * another name or address. On another machine:
+ * The directory names the machine and node name that wrote it (origin-file.ts). The same machine continues, even with another name or address. On
+ * another machine:
  *
  * - With another name it is a clone. It sets the copied state aside and starts as a new host.
  * - With the same name the disk was moved, or restored from a backup. If the original is alive or returns within a day,
  *   the state was a copy after all and is refused, because two hosts cannot share a name.
  *
- * Folders of earlier versions do not name their machine. Then the cluster decides, or else the operator.
+ * Directories of earlier versions do not name their machine. Then the cluster decides, or else the operator.
  */
 import { copyFileSync, existsSync, renameSync, statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -44,13 +44,13 @@ export interface IdentityParts {
   readonly log: Log;
 }
 
-/** Prefix of folders with copied state; the doctor lists them. */
+/** Prefix of directories with copied state; the doctor lists them. */
 export const ASIDE_PREFIX = 'copied-from-';
 /**
  * Files that belong to one host only. The identity is moved last: while it is there, an interrupted start is repeated.
  */
 const HOST_FILES = ['ranges', 'endpoints', 'endpoints.json', CONTAINERS_FILE, 'epoch', 'identity'];
-/** Long enough for a busy host. Only used if the folder leaves a doubt. */
+/** How long to wait for the original's reply; long enough for a busy host. Only used if the state directory's origin is unclear. */
 const ANSWER_MS = 2_000;
 const ASKED_MAX = 16;
 /** A file's time is set just after its creation. If it is much older than the inode, the file was copied. */
@@ -189,7 +189,7 @@ const isElsewhere = (
   { ip, port }: Address,
 ): boolean => ip !== advertiseAddr || port !== gossipPort;
 
-/** Continues an interrupted move: if the folder has the identity, it is complete. */
+/** Continues an interrupted move: if the directory has the identity, it is complete. */
 function freeFolder(path: string): string {
   for (let number = 1; ; number++) {
     const folder = number === 1 ? path : `${path}-${number}`;

@@ -1,6 +1,6 @@
 /**
- * `machine.json` in the state folder: the machine that wrote the folder, its node name and its address. It shows that a
- * folder was copied to another machine. Earlier versions do not write it and ignore it.
+ * `machine.json` in the state directory: the machine that wrote the directory, its node name and its address. It shows that a directory was copied to
+ * another machine. Earlier versions do not write it and ignore it.
  */
 import { readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -29,7 +29,7 @@ const fileSchema = z.object({
 
 export interface Origin {
   readonly node: string;
-  /** Of its gossip. */
+  /** The machine's gossip address. */
   readonly addr: Address;
   readonly machine: Machine;
 }
@@ -48,7 +48,7 @@ export const ORIGIN_FILE: StateFormat<Origin | undefined> = {
   ifDamaged: 'ignore',
 };
 
-/** Describes this machine and its state folder. */
+/** Describes this machine and its state directory. */
 export function machineOf(stateDir: string): Machine {
   const { birthtimeNs } = statSync(join(stateDir, 'identity'), { bigint: true });
   return {

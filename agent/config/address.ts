@@ -31,7 +31,7 @@ export function ipFamily(ip: string): 4 | 6 {
   return isIPv4(ip) ? 4 : 6;
 }
 
-/** `unicast`, `private`, `loopback`, `linkLocal`, `multicast`, `unspecified`, … as ipaddr.js names them. */
+/** The kind of an address, as ipaddr.js names it: `unicast`, `private`, `loopback`, `linkLocal`, `multicast`, `unspecified`, … */
 export function ipKind(ip: string): string {
   return parse(ip)?.range() ?? 'invalid';
 }
@@ -64,7 +64,7 @@ export function cidrContains(cidr: string, ip: string): boolean {
   return address?.kind() === network.kind() && address.match(network, length);
 }
 
-/** Whether all addresses of `inner` lie in `outer`. */
+/** Whether `outer` contains all addresses of `inner`. */
 export function cidrWithin(inner: string, outer: string): boolean {
   const [address = '', length = '0'] = inner.split('/');
   return cidrContains(outer, address) && Number(length) >= ipaddr.parseCIDR(outer)[1];

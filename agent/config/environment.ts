@@ -21,7 +21,7 @@ export function readEnvironment(environment: Environment): RawConfig {
   for (const option of OPTIONS) {
     const text = environment[environmentName(option.flag)];
     if (text === undefined || text === '') continue;
-    // Specs contain commas, so white space separates the items.
+    // Network and peer specifications contain commas, so white space separates the items.
     values[option.key] = option.kind === 'list' ? text.trim().split(/\s+/) : text;
   }
   return checkLayer(values, locateEnvironment, 'named');

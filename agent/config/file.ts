@@ -10,7 +10,7 @@ import type { Locate, Path } from './layer.ts';
 import type { RawConfig } from './schema.ts';
 import { decodeText } from './text.ts';
 
-/** Keys of the file, of networks and of static peers. */
+/** The keys whose values are always text: at the top level, in networks and in static peers. */
 const TEXTS = new Set([
   ...OPTIONS.flatMap(({ key, kind }) => (kind === 'text' ? [key] : [])),
   'name',
@@ -36,7 +36,7 @@ export function parseConfigFile(text: string, path: string): ConfigFile {
     const { line, col } = lines.linePos(offset);
     return `${path}:${line}:${col}`;
   };
-  // Those behind the first follow from it.
+  // Only the first error is reported, because later errors are usually caused by it.
   const [error] = document.errors;
   if (error !== undefined) {
     const message =
@@ -54,7 +54,7 @@ export function parseConfigFile(text: string, path: string): ConfigFile {
   return { values: checkLayer(root as Record<string, unknown>, locate, 'numbered'), locate };
 }
 
-/** Where text belongs, `007` is no number. */
+/** Keeps the original spelling of text values, which YAML would convert: `007` must not become the number 7. */
 function keepWords(document: Document.Parsed): void {
   visit(document, {
     Pair(_, { key, value }) {

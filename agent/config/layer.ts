@@ -1,5 +1,5 @@
 /**
- * Validates one source of configuration (file, environment or flags) against the schema; errors name the place.
+ * Validates one source of configuration (file, environment or flags) against the schema; errors name the location.
  *
  * Every source is validated completely, including values that another source overrides.
  */
@@ -13,10 +13,10 @@ import { parseNetworkSpec, parseStaticPeer } from './spec.ts';
 
 export type Path = readonly PropertyKey[];
 
-/** The place of a value, for messages: `overlayd.yaml:3:1`, `--gossip-port`, `OVERLAYD_JOIN`. */
+/** Returns the location of a value, for messages: `overlayd.yaml:3:1`, `--gossip-port`, `OVERLAYD_JOIN`. */
 export type Locate = (path: Path) => string;
 
-/** Whether the place already names the top-level key: a flag or a variable does, a line number doesn't. */
+/** Whether the location already names the top-level key: a flag or a variable does, a line number doesn't. */
 export type Places = 'named' | 'numbered';
 
 export interface Problem {
@@ -53,7 +53,7 @@ export function checkLayer(
   return result.data;
 }
 
-/** Sorted by place, with line 9 before line 10. */
+/** Sorted by location, with line 9 before line 10. */
 function inFileOrder(problems: readonly Problem[]): Problem[] {
   return problems.toSorted((a, b) => a.where.localeCompare(b.where, 'en', { numeric: true }));
 }
@@ -93,7 +93,7 @@ function problemsOf(issue: z.core.$ZodIssue, locate: Locate, places: Places): Pr
   return [{ where: locate(issue.path), message: name === '' ? message : `${name}: ${message}` }];
 }
 
-/** With the value, where the schema's own message lacks it. A key given in place of its file is never shown. */
+/** The message for a schema violation, with the value added if the message lacks it. A gossip key given instead of a file name is never shown. */
 function messageOf({ code, input, message, path }: z.core.$ZodIssue): string {
   if (code === 'invalid_type' && input === undefined) return 'is missing';
   if (input === null) return 'has no value: set one, or remove the line';
@@ -107,7 +107,7 @@ function knownKeys(path: Path): string[] {
   return Object.keys(configSchema.shape);
 }
 
-/** `networks[0].vni` */
+/** Formats a path like `networks[0].vni`. */
 function keyName(path: Path): string {
   return path.reduce<string>((name, part) => {
     if (typeof part === 'number') return `${name}[${part}]`;

@@ -63,7 +63,7 @@ export async function loadConfig(sources: Sources, machine: Machine): Promise<Lo
   return { config: { ...config, settings }, origins, warnings };
 }
 
-/** A list from a stronger source replaces that of a weaker one; lists are not merged. */
+/** A list replaces the list from a source with lower precedence; lists are not merged. */
 function merge(layers: readonly Layer[]): { merged: RawConfig; origins: Map<ConfigKey, Origin> } {
   const merged: Record<string, unknown> = {};
   const origins = new Map<ConfigKey, Origin>();

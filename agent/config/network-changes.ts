@@ -5,7 +5,7 @@ import type { NetworkConfig } from './run-config.ts';
 export interface NetworkChanges {
   readonly added: readonly NetworkConfig[];
   readonly removed: readonly NetworkConfig[];
-  /** In gateway or ip-range. */
+  /** Networks whose gateway or ip-range has changed. */
   readonly changed: readonly NetworkConfig[];
 }
 

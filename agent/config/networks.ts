@@ -44,7 +44,7 @@ export function resolveNetworks(
 
 type Addressing = Pick<NetworkConfig, 'subnet' | 'gateway' | 'subnet6' | 'gateway6'>;
 
-/** IPv4 first, if there is any. */
+/** The subnets and gateways of a network, IPv4 first. */
 function addressing(
   { name, subnet, subnets = [], gateway, gateways = [] }: RawNetwork,
   messages: string[],

@@ -4,19 +4,19 @@ import { reasonOf } from '../base/reason.ts';
 import { decodeText } from './text.ts';
 
 /**
- * A file written by the operator that decides whom to trust: one entry a line; empty lines are ignored, and a word that
- * begins with # starts a comment. Mode and contents are read through one descriptor, so the file cannot be swapped in between.
+ * A file written by the operator that decides whom to trust: one entry per line; empty lines are ignored, and a word that begins with # starts a
+ * comment. Mode and contents are read through one descriptor, so the file cannot be swapped in between.
  */
 export interface OperatorFileRules {
   /** Errors are OVL_code_UNREADABLE, _PERMISSIONS and _INVALID. */
   readonly code: string;
-  /** In "cannot read …". */
+  /** The name of the file in the message "cannot read …". */
   readonly what: string;
   readonly maxBytes: number;
   /** Mode bits that only the owner may have. */
   readonly forbidden: number;
   readonly unreadableHint: (errno: string | undefined) => string;
-  /** The problem with such a mode, to follow the path in the message, and the fix. */
+  /** Describes the problem with a forbidden mode, and the fix. The message is appended to the path. */
   readonly exposed: (mode: number) => { readonly message: string; readonly hint: string };
   /** Hints for a path that is not a regular file, and for a file that is too large. */
   readonly noFileHint: string;

@@ -76,7 +76,7 @@ function valueLines({ key, kind, default: fallback }: OptionRow): string[] {
   return [`#${key}: ${EXAMPLES[key] ?? (kind === 'switch' ? 'false' : (fallback ?? ''))}`];
 }
 
-/** One list item that is a mapping, one key a line. */
+/** Formats a list item that is a mapping, with one key per line. */
 function listLines(
   key: string,
   fields: readonly string[],

@@ -1,7 +1,6 @@
 /**
- * Turns the merged raw values into the configuration of the daemon: applies defaults, and checks values against each
- * other and against the machine. If encryption is requested but impossible, the start is refused; there is no
- * fallback to clear text.
+ * Turns the merged raw values into the configuration of the daemon: applies defaults, and checks values against each other and against the machine. If
+ * encryption is requested but impossible, the start is refused; there is no fallback to unencrypted traffic.
  */
 import { TUNNEL_VERSIONS } from '../../proto/versions.ts';
 import { OverlaydError } from '../base/errors.ts';
@@ -27,7 +26,7 @@ const DEFAULT_RANGE_LEASE = '24h';
 const ETHERNET_MTU = 1500;
 const CARRIER_LOOK_MS = 250;
 
-/** Throws OverlaydError. `locate` returns the place a raw value came from. */
+/** Throws OverlaydError. `locate` returns the location of a raw value. */
 export async function resolveConfig(
   raw: RawConfig,
   machine: Machine,
@@ -119,7 +118,7 @@ function closingOptions(
   return { token: tokens[0], isInit, isEncryptedByDefault };
 }
 
-/** Refuses encrypted networks that could only run in clear text. */
+/** Refuses networks that are marked as encrypted if this host cannot encrypt them. */
 function checkSealing(raw: RawConfig, isClosed: boolean, locate: (key: keyof RawConfig) => string): void {
   const encrypted = new Set(raw.networks?.flatMap(({ name, encrypted: is }) => (is === true ? [name] : [])));
   const [first] = encrypted;

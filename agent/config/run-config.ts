@@ -7,7 +7,7 @@ export interface NetworkConfig {
   /** Canonical CIDR (network address and prefix); undefined if overlayd does not manage the network's addresses. */
   readonly subnet: string | undefined;
   readonly gateway: string | undefined;
-  /** The IPv6 subnet beside one of IPv4. */
+  /** The IPv6 subnet of a dual-stack network. */
   readonly subnet6?: string | undefined;
   readonly gateway6?: string | undefined;
   /** Addresses that Docker on this host may allocate, inside `subnet`. */
@@ -34,10 +34,10 @@ export interface Seed {
   readonly port: number;
 }
 
-/** An option as it was given, for people. */
+/** An option as the user specified it, for `overlayd config show`. */
 export interface Setting {
   readonly key: string;
-  /** Of a default: its text. */
+  /** For a default value, this is its description. */
   readonly value: unknown;
   /** `--join`, `OVERLAYD_JOIN`, `overlayd.yaml:3:1` or `default`. */
   readonly from: string;
@@ -71,7 +71,7 @@ export interface RunConfig {
   readonly gossipEncryption: 'off' | 'required' | 'transition';
   /** The operator accepts that machines without a key can join, and wants no warning. */
   readonly isOpen: boolean;
-  /** Infinity: never. */
+  /** Interval of gossip key rotation. Infinity turns rotation off. */
   readonly gossipRekeyMs: number;
   /** Age at which sessions of encrypted networks are replaced, ms. */
   readonly rekeyMs: number;
@@ -81,20 +81,20 @@ export interface RunConfig {
   readonly isRelay: boolean;
   /** This host is the gateway of its containers. */
   readonly hasHostLink: boolean;
-  /** Published ports of `mesh` networks are open on this host, whose kernel has the host link for them. */
+  /** This host is an ingress host: it opens mesh ports, which requires the host link. */
   readonly isIngress: boolean;
-  /** Highest version of the tunnel protocol to speak. */
+  /** Highest version of the tunnel protocol to use. */
   readonly wireVersion: number;
   /** File that lists the hosts that may join; undefined: the first key seen under a name is accepted. */
   readonly identitiesFile: string | undefined;
   readonly workers: number;
-  /** Undefined: batch. */
+  /** The I/O mode. Undefined means batch. */
   readonly io: 'batch' | 'uring' | 'read' | 'dgram' | undefined;
   readonly socket: string;
-  /** Undefined: the default one, if it exists. */
+  /** The group of the admin socket. Undefined means the default group, if it exists. */
   readonly socketGroup: string | undefined;
   readonly stateDir: string;
-  /** Undefined: off. */
+  /** Undefined turns the metrics server off. */
   readonly metricsAddr: { readonly host: string; readonly port: number } | undefined;
   /** Docker API socket; undefined: the daemon never queries Docker. */
   readonly dockerSocket: string | undefined;
@@ -109,7 +109,7 @@ export interface RunConfig {
   readonly logLevel: LogLevel;
   readonly logFormat: LogFormat;
   readonly removeTapsOnExit: boolean;
-  /** Take part in all networks, with a TAP on each. */
+  /** Attach this host to all networks, with a TAP on each. */
   readonly joinAll: boolean;
   /** MTU of the underlay interface that carries `dataPathAddr`, bytes. */
   readonly underlayMtu: number;

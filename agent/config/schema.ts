@@ -74,7 +74,7 @@ const keyringPath = z.string().refine((text) => /^\/[^\0]+$/.test(text) && !BASE
 const groupName = textOf('the name or number of a group', matching(/^([A-Za-z_][\w.-]*\$?|\d{1,9})$/));
 const pathOrNone = textOf('an absolute path or "none"', (text) => {
   if (['none', 'off'].includes(text.toLowerCase())) return 'none';
-  // As DOCKER_HOST has it.
+  // Accepts the unix:// prefix that DOCKER_HOST uses.
   return matching(/^\/[^\0]+$/)(text.replace(/^unix:\/\//, ''));
 });
 // resolve.ts checks tokens, with an error that does not quote them.
@@ -83,7 +83,7 @@ const joinValue = textOf('HOST or HOST:PORT', (text) =>
 );
 const metricsAddr = textOf('IP:PORT or "none"', (text) => {
   if (['none', 'off'].includes(text.toLowerCase())) return 'none';
-  // As other programs read it: all addresses.
+  // As in other programs, ":PORT" means all addresses.
   const whole = text.startsWith(':') ? `0.0.0.0${text}` : text.replace(/^localhost:/i, '127.0.0.1:');
   const target = parseHostPort(whole, 0);
   return target !== undefined && target.port > 0 && canonicalIp(target.host) ? whole : undefined;
@@ -132,7 +132,7 @@ export const networkSchema = z.strictObject({
   vni: integer(1, VNI_MAX),
   subnet: cidr.optional(),
   gateway: ip.optional(),
-  /** One of each family. */
+  /** At most one IPv4 and one IPv6 subnet. */
   subnets: z.array(cidr, 'expected a list of subnets').max(2).optional(),
   gateways: z.array(ip, 'expected a list of addresses').max(2).optional(),
   'ip-range': cidr.optional(),
@@ -146,7 +146,7 @@ const LABEL_TEXT_MAX = 255;
 /** `POST /v1/networks`: missing values are chosen automatically. */
 export const networkCreateSchema = z.strictObject({
   name: networkName,
-  /** At most one of each family. */
+  /** At most one IPv4 and one IPv6 subnet. */
   subnets: z.array(cidr).max(2).optional(),
   gateways: z.array(ip).max(2).optional(),
   vni: integer(1, VNI_MAX).optional(),

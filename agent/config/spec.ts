@@ -9,7 +9,7 @@
 import { didYouMean } from './nearest.ts';
 import { networkSchema } from './schema.ts';
 
-/** Lists of the file, which a spec gives one by one. */
+/** Keys that a specification may repeat, and the list that collects their values in the file format. */
 export const PLURALS: Readonly<Record<string, string>> = { subnet: 'subnets', gateway: 'gateways' };
 const NETWORK_KEYS = Object.keys(networkSchema.shape).filter((key) => !Object.values(PLURALS).includes(key));
 export const NUMBERS = new Set(['vni', 'mtu']);

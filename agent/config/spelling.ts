@@ -1,4 +1,7 @@
-/** Values as people write them, brought to what the schema takes. What is not understood stays, for the schema's message. */
+/**
+ * Normalizes common alternative spellings of configuration values to the form that the schema expects. Unrecognized values are left unchanged, so that
+ * the schema reports them.
+ */
 import { z } from 'zod';
 import { OPTIONS } from './options.ts';
 import type { OptionRow } from './options.ts';
@@ -11,7 +14,7 @@ const YES = ['1', 'true', 'yes', 'on'];
 const NO = ['0', 'false', 'no', 'off'];
 const SYNONYMS: Readonly<Record<string, string>> = { warning: 'warn' };
 
-/** By key of the configuration. */
+/** `values` and the result are indexed by configuration key. */
 export function spellValues(values: Values): Record<string, unknown> {
   const options = new Map<string, OptionRow>(OPTIONS.map((option) => [option.key, option]));
   return Object.fromEntries(
@@ -32,7 +35,7 @@ function spell({ key, kind }: OptionRow, value: unknown): unknown {
   return key === 'join' ? list.flatMap(partsOf) : list;
 }
 
-/** `{ blue: { vni: 1 } }`, as in a compose file, is a network called blue. */
+/** Converts a mapping in the style of a Compose file, such as `{ blue: { vni: 1 } }`, to a list of named networks. */
 function withNames(value: unknown): unknown {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return value;
   const entries: [string, unknown][] = Object.entries(value);
@@ -41,7 +44,7 @@ function withNames(value: unknown): unknown {
   return isNamed ? entries.map(([name, network]) => ({ name, ...(network as object) })) : value;
 }
 
-/** No name of a host has a comma or a space in it. */
+/** Splits an item at commas and spaces, which cannot occur in a host name or an address. */
 function partsOf(item: unknown): unknown[] {
   const parts = typeof item === 'string' ? item.split(/[\s,]+/).filter((part) => part !== '') : [];
   return parts.length === 0 ? [item] : parts;
@@ -61,7 +64,7 @@ function spellNetwork(network: unknown): unknown {
   );
 }
 
-/** A single item is a list of one. */
+/** Wraps a single item in a list. */
 function listOf(value: unknown): unknown {
   return Array.isArray(value) || value === null ? value : [value];
 }
@@ -76,7 +79,7 @@ function switchOf(value: unknown): unknown {
   return NO.includes(word) ? false : value;
 }
 
-/** A bare `on` may have been read as true. */
+/** Matches a value to one of `choices`, ignoring case. YAML may have parsed an unquoted `on` or `off` as a boolean. */
 function wordOf(choices: readonly string[], value: unknown): unknown {
   if (typeof value === 'boolean') return choices.includes('on') ? (value ? 'on' : 'off') : value;
   if (typeof value !== 'string') return value;

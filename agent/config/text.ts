@@ -1,14 +1,14 @@
-/** Text of files that people wrote: in the encodings and with the line ends that their editors choose. */
+/** Decodes files that were written in a text editor, in any common encoding and with any line endings. */
 
-/** Line ends become \n, so that line numbers are those of an editor, and no-break spaces of web pages become spaces. */
+/** Line endings become \n, so that line numbers match an editor's. No-break spaces, as pasted from web pages, become spaces. */
 export function decodeText(bytes: Uint8Array): string {
   return decode(bytes).replaceAll(/\r\n?/g, '\n').replaceAll('\u00a0', ' ');
 }
 
-/** The decoder takes a byte-order mark away. */
+/** TextDecoder removes a byte-order mark. */
 function decode(bytes: Uint8Array): string {
   const [first, second] = bytes;
-  // Without a mark, UTF-16 shows by the empty half of its first letter.
+  // Without a byte-order mark, UTF-16 is recognized by the zero byte in its first character.
   if ((first === 0xff && second === 0xfe) || (first !== 0 && second === 0))
     return new TextDecoder('utf-16le').decode(bytes);
   if ((first === 0xfe && second === 0xff) || (first === 0 && second !== 0 && second !== undefined))

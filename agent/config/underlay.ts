@@ -56,7 +56,7 @@ export interface Machine {
   sourceTo(ip: string): Promise<string | undefined>;
   /** Resolves a name; empty on failure or timeout. */
   lookup(host: string): Promise<readonly string[]>;
-  /** Addresses of the members last seen by an earlier run with this state folder. */
+  /** Addresses of the members last seen by an earlier run with this state directory. */
   membersBefore(stateDir: string): readonly string[];
   /** Local addresses of interfaces that are up. */
   addresses(): readonly LocalAddress[];
@@ -64,7 +64,7 @@ export interface Machine {
   owns(ip: string): Promise<boolean>;
   /** Undefined if the kernel does not report it. */
   mtu(interfaceName: string): Promise<number | undefined>;
-  /** Waits before the next look at the machine. */
+  /** Waits before the machine is polled again. */
   pause(ms: number): Promise<void>;
   /** How long to wait for the carrier of the underlay. */
   readonly carrierMs: number;

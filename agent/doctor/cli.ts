@@ -54,7 +54,7 @@ function dockerHost(url: string | undefined): string {
   return url?.startsWith('unix://') === true ? url.slice('unix://'.length) : DOCKER_SOCKET;
 }
 
-/** Most severe first. The cure is on a separate line, for copying. */
+/** Most severe first. The fix is on a separate line, for copying. */
 function print(context: CliContext, options: ClientOptions, findings: readonly Finding[]): void {
   const order = { error: 0, warn: 1, info: 2 };
   const worstFirst = findings.toSorted((a, b) => order[a.severity] - order[b.severity]);

@@ -12,7 +12,7 @@ import type { OwnNetwork } from './own-networks.ts';
 
 export interface OwnFacts {
   readonly networks: readonly OwnNetwork[];
-  /** All networks of the cluster, including those without this host. */
+  /** All networks of the cluster, including those to which this host is not attached. */
   readonly known: readonly KnownNetwork[];
   readonly ports: readonly number[];
   /** Endpoints on other hosts. */

@@ -1,7 +1,6 @@
 /**
- * Collects the findings of `overlayd doctor`. A running daemon examines itself (agent/feature/stack.ts). Without
- * one, the doctor checks what is visible from outside: configuration, rights, ports, files. It queries Docker in both
- * cases.
+ * Collects the findings of `overlayd doctor`. A running daemon examines itself (agent/feature/stack.ts). Without one, the doctor checks what is visible
+ * from outside: configuration, permissions, ports, files. It queries Docker in both cases.
  */
 import { existsSync } from 'node:fs';
 import { basename } from 'node:path';
@@ -100,7 +99,7 @@ async function examineDaemon(options: ExamineOptions, configFile: string | undef
     const local = await withoutDaemon(environment, configFile);
     return { findings: [...findings, ...local.findings], own: local.own, isDaemonUp: false };
   }
-  // A file that was asked about is read, whatever the daemon runs with.
+  // A file given with --config is always checked, even if the daemon runs with another one.
   if (options.configFile) findings.push(...(await checkConfigFile(options.configFile)));
   // The daemon refuses this user, or has another version.
   if (status === undefined) return { findings, own: NO_FACTS, isDaemonUp: true };

@@ -1,4 +1,7 @@
-/** firewalld rejects what comes in by an interface that is in none of its zones, whatever other firewall rules accept. */
+/**
+ * Detects that firewalld blocks the host link: it rejects traffic from an interface that is in none of its zones, even if other firewall rules accept
+ * it.
+ */
 import type { Finding } from '../base/finding.ts';
 import { HOST_LINK } from '../config/defaults.ts';
 import { interfaceIndex } from '../io/ifreq.ts';
@@ -10,7 +13,7 @@ export async function checkFirewalld(): Promise<Finding[]> {
     : judgeZones(await output('firewall-cmd', ['--list-all-zones']));
 }
 
-/** `zones`: what firewalld lists; empty where it does not run. */
+/** `zones` is firewalld's list of zones; it is empty if firewalld is not running. */
 export function judgeZones(zones: string): Finding[] {
   if (zones === '' || new RegExp(`^ *interfaces:.* ${HOST_LINK}( |$)`, 'm').test(zones)) return [];
   return [

@@ -27,13 +27,13 @@ export interface OwnNetwork {
   readonly tap: string;
   /** One of each family at most. */
   readonly subnets: readonly OwnSubnet[];
-  /** It has a gateway to the outside. */
+  /** The network has a gateway for outbound access. */
   readonly hasWayOut: boolean;
   /** Current MTU; undefined if the TAP does not exist. */
   readonly mtu: number | undefined;
   /** The kernel keeps the TAP when overlayd stops; undefined if unknown. */
   readonly persistent: boolean | undefined;
-  /** Number of other hosts that take part. */
+  /** Number of other hosts that are attached to the network. */
   readonly peers: number;
 }
 

@@ -1,9 +1,8 @@
 /**
  * Finds networks for which Docker shows the wrong subnet.
  *
- * Docker asks its IPAM driver for a subnet before the driver can know which network it is for, and shows that subnet
- * for good. Without --subnet it may be another network's. Containers still get correct addresses, but `docker network
- * inspect` is wrong and --ip is refused.
+ * Docker asks its IPAM driver for a subnet before the driver can know which network it is for, and shows that subnet permanently. Without --subnet it
+ * may be another network's. Containers still get correct addresses, but `docker network inspect` is wrong and --ip is refused.
  */
 import { parseCidr } from '../config/address.ts';
 import { driverLine, quoted } from '../docker/command-line.ts';

@@ -6,7 +6,7 @@ import type { Finding } from '../base/finding.ts';
 const ANSWER_MS = 5_000;
 
 export interface StartContext {
-  /** As Docker knows the driver. */
+  /** The name under which Docker knows the driver. */
   readonly driverName: string;
   readonly isDaemonUp: boolean;
 }

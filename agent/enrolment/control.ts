@@ -30,7 +30,7 @@ import { waitUntil } from './wait.ts';
 
 /** Longer than one attempt at an issuer takes. */
 const ATTEMPT_MS = 15_000;
-/** The time for further attempts if the first ones leave a doubt. */
+/** The time for further attempts if the first ones are inconclusive. */
 const RETRIES_MS = 5_000;
 /** The time for the first exchange of gossip, so that the next command finds the cluster's networks. */
 const GOSSIP_MS = 5_000;

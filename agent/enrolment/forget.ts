@@ -1,7 +1,7 @@
 /**
- * `overlayd leave --forget`: deletes what ties this host to its cluster. Networks and containers stay.
+ * `overlayd leave --forget`: deletes the membership, keys and identity of this host. Networks and containers stay.
  *
- * The identity goes too, because the cluster would hand its gossip keys to any machine that has it. The host stays closed.
+ * The identity is deleted too, because the cluster would hand its gossip keys to any machine that has it. The host stays closed.
  */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';

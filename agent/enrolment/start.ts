@@ -8,7 +8,7 @@ import { checkNoFormerPeers } from './refusals.ts';
 export interface ClusterStart {
   /** For the gossip keys. Undefined: the cluster is open, or uses a keyring. */
   readonly mode: 'closed' | 'adopting' | undefined;
-  /** What the options `init` and `join` ask for. A request in cluster.json comes first. */
+  /** The request from the options `init` and `join`. A request in cluster.json takes precedence. */
   readonly configured: ClusterRequest | undefined;
 }
 

@@ -40,7 +40,7 @@ export const identityApi = {
   }),
 };
 
-/** The last two throw OverlaydError. */
+/** `revoke` and `forget` throw OverlaydError. */
 export interface IdentityCommands {
   /** All, sorted by name. */
   list(): Identity[];

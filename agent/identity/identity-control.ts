@@ -145,7 +145,7 @@ export class IdentityControl {
         'restore',
         this.#keyOf(node, fingerprint, ({ state }) => state === 'revoked'),
       );
-    // A host that was left out of a closed cluster, or has dropped out of it, has a known key that is not accepted.
+    // A host that was excluded from a closed cluster, or has dropped out of it, has a known key that is not accepted.
     const hasMember = this.#options.enrolment.members().has(node);
     const isMeant = ({ state, known }: Identity): boolean =>
       state === 'pinned' ||

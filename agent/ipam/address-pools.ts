@@ -50,7 +50,7 @@ const SOON_MS = 20;
 const RETRY_SECONDS = 10;
 const ENDPOINTS_CACHE_MS = 1_000;
 const PUMP_MAX_MS = 60_000;
-/** If the wall clock gains more than that on the monotonic one, the machine was suspended. */
+/** If the wall clock gains more than this on the monotonic clock, the machine was suspended. */
 const SLEPT_MS = 5_000;
 
 export class AddressPools implements Addresses {
@@ -62,7 +62,7 @@ export class AddressPools implements Addresses {
   readonly #unwatch: Unwatch;
   #timer: NodeJS.Timeout | undefined;
   #isClosed = false;
-  /** Waiters that a pump wakes must not start another one. */
+  /** Prevents re-entry: requests that are resumed during a pump must not start another pump. */
   #isPumping = false;
   #isSoon = false;
   #aheadMs = wallMs() - monotonicMs();

@@ -1,4 +1,4 @@
-/** Routes of address ranges. */
+/** API routes for address ranges. */
 import { z } from 'zod';
 import { defineRoute, named, route } from '../api/route.ts';
 import type { Route } from '../api/route.ts';

@@ -1,4 +1,4 @@
-/** Logs each address collision once, as long as it lasts; of many, the first. */
+/** Logs each address collision once while it lasts. At most REPORTED_MAX collisions are logged at a time. */
 import type { Log } from '../base/log.ts';
 import type { AddressCollision } from './interface.ts';
 
@@ -19,7 +19,7 @@ export class CollisionLog {
     const current = new Map<string, AddressCollision>();
     for (const collision of collisions) {
       const { address, hosts, kind } = collision;
-      // Those were logged when the range was lost.
+      // Reclaimed addresses were already logged when the range was lost.
       if (kind !== 'reclaimed') current.set(`${network.id} ${address} ${kind} ${hosts.join()}`, collision);
     }
     for (const key of this.#reported)

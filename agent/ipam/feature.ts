@@ -23,7 +23,7 @@ export interface AddressesOptions {
   readonly isConfigured: (name: string) => boolean;
   /** Resolves a network's name or id. Throws OverlaydError. */
   readonly nameOf: (nameOrId: string) => string;
-  /** Of this run. */
+  /** The epoch of this run of the daemon. */
   readonly epoch: bigint;
   readonly log: Log;
 }

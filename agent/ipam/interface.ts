@@ -77,6 +77,6 @@ export interface Addresses {
   dockerRange(networkId: string, options?: DockerRangeOptions): Promise<string>;
   ranges(networkId: string): readonly HostRange[];
   collisions(networkId: string): readonly AddressCollision[];
-  /** Takes over the ranges of a host that is gone for good. */
+  /** Takes over the ranges of a host that is permanently gone. */
   reclaim(host: string): Promise<readonly Reclaimed[]>;
 }

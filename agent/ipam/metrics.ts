@@ -1,4 +1,4 @@
-/** Metrics of the addresses that this host may hand out. */
+/** Metrics of the addresses that this host may allocate. */
 import { by, gauge } from '../metrics/metric.ts';
 import type { Metric } from '../metrics/metric.ts';
 import type { AddressPools } from './address-pools.ts';

@@ -292,7 +292,7 @@ export class NetworkPool {
     return `${id}/${family}`;
   }
 
-  /** Withdraws all records. `isGone`: the network was removed for good. */
+  /** Withdraws all records. `isGone`: the network was removed permanently. */
   remove(now: number, isGone: boolean): void {
     const { state } = this.#deps;
     this.#isRemoved = true;

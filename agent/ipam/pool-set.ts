@@ -19,7 +19,7 @@ export interface PoolSetOptions extends PoolDeps {
   readonly networks: {
     list(): readonly NetworkDefinition[];
     find(nameOrId: string): NetworkDefinition | undefined;
-    /** Removed for good. */
+    /** Whether the network was removed permanently. */
     isGone(id: string): boolean;
     readonly changed: Watchable;
   };

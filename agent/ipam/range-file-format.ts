@@ -1,7 +1,4 @@
-/**
- * How the file of a range names the parts of an allocation. The names are those of released versions, so they differ from
- * the ones in the code.
- */
+/** Maps the fields of an allocation to their keys in the range file. The keys are those of released versions, so they differ from the names in the code. */
 import { z } from 'zod';
 import type { Allocation, BackupHost } from '../../proto/ipam/allocation.ts';
 import type { Block } from '../../proto/ipam/block.ts';
@@ -86,7 +83,7 @@ export const holdingSchema = z
     replicas: new Map(Object.entries(wards)),
   }));
 
-/** What `holdingSchema` reads, but for its blocks, which are still objects. */
+/** Converts the saved state to the format that `holdingSchema` reads, except that blocks remain objects. */
 export function holdingContent(holding: SavedHolding): object {
   const { storeId, incarnation, allocation, replicas, ...rest } = holding;
   const wards = [...replicas].map(([name, replica]) => {

@@ -1,4 +1,4 @@
-/** Takes over the ranges of a host that is gone for good, in each network where this host has the copy. */
+/** Takes over the ranges of a host that is permanently gone, in each network where this host has the copy. */
 import type { Block } from '../../proto/ipam/block.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { PoolClock } from './hand-out.ts';

@@ -5,24 +5,26 @@ export const hostRangeSchema = z.object({
   host: z.string(),
   family: z.union([z.literal(4), z.literal(6)]),
   cidrs: z.array(z.string()),
-  /** Of these, what Docker's own IPAM on that host hands out from. */
+  /** The blocks of the range from which Docker's default IPAM driver on that host allocates. */
   docker: z.array(z.string()),
-  /** Hosts that keep a copy, and take over after --range-lease. */
+  /** The backup hosts, which keep a copy of the range and take it over after --range-lease. */
   guardians: z.array(z.string()),
-  /** Blocks on their way to another host. */
+  /** Blocks that are being transferred to another host. */
   moving: z.array(z.object({ cidr: z.string(), to: z.string() })),
-  /** Free addresses: exact of this host, `>=N` of others. */
+  /** The number of free addresses: exact for this host, `>=N` for other hosts. */
   free: z.string(),
 });
 
 export const addressCollisionSchema = z.object({
   address: z.string(),
-  /** Hosts that say they have it. */
+  /** The hosts that announce the address. */
   hosts: z.array(z.string()),
-  /** In whose range it lies. */
+  /** The host whose range contains the address. */
   owner: z.string().optional(),
-  /** `duplicate`: two have it; `docker-range`: another host's Docker may hand it out; `foreign`: in another host's range, which
-   *  keeps off it; `reclaimed`: handed out here, another host's since. */
+  /**
+   * `duplicate`: two endpoints have the address. `docker-range`: Docker on another host may allocate it. `foreign`: it is in the range of another host,
+   * which does not allocate it. `reclaimed`: this host allocated it, but another host has since taken over the range.
+   */
   kind: z.enum(['duplicate', 'docker-range', 'foreign', 'reclaimed']),
 });
 
@@ -38,8 +40,8 @@ export const dockerRangeSchema = z.object({ ipRange: z.string() });
 
 export const reclaimedSchema = z.object({
   network: z.string(),
-  /** Taken over: none where it was refused. */
+  /** The blocks that were taken over; empty if the takeover was refused. */
   cidrs: z.array(z.string()),
-  /** Why not, beside others where it was done. */
+  /** Why the takeover was refused in this network, although it succeeded in others. */
   refused: z.object({ code: z.string(), message: z.string(), hint: z.string().optional() }).optional(),
 });

@@ -91,7 +91,7 @@ export class ClusterKeysControl {
     this.#options.ring.intervalMs = intervalMs;
   }
 
-  /** A revocation makes all keys unfit, so a new one always follows. */
+  /** A revocation makes all existing keys unusable, so the cluster always creates a new key. */
   renew(): boolean {
     return true;
   }

@@ -1,6 +1,6 @@
 /**
- * Who asks for the page. The whole of it is for people on this host, or who come through it (`ssh -L`); the metrics address
- * may be open to others.
+ * Decides how much of the status page a client may see. The metrics address may be reachable from other machines, but the full page is only for clients
+ * on this host, including those that connect through `ssh -L`.
  */
 import type { IncomingMessage } from 'node:http';
 import { isIP } from 'node:net';
@@ -10,8 +10,8 @@ type Asked = Pick<IncomingMessage, 'headers'> & {
 };
 
 /**
- * The connection begins and ends on this host, and the browser was given an address, not a name: a foreign site could have
- * its name resolved to 127.0.0.1 and read the page as its own (DNS rebinding).
+ * True if the connection is local and the Host header is an IP address or localhost. Other names are refused, because a foreign site could resolve its
+ * name to 127.0.0.1 and read the page as its own (DNS rebinding).
  */
 export function isFromInside({ socket, headers }: Asked): boolean {
   const [from = '', to = ''] = [socket.remoteAddress, socket.localAddress].map(plain);
@@ -19,7 +19,7 @@ export function isFromInside({ socket, headers }: Asked): boolean {
   return isOwn && isUnforgeable(headers.host ?? '');
 }
 
-/** Another site in the same browser asks, for what its own scripts could not read. */
+/** True for a cross-site request, which the browser sends on behalf of another site. */
 export function isFromOtherSite({ headers }: Pick<IncomingMessage, 'headers'>): boolean {
   const site = headers['sec-fetch-site'] ?? 'none';
   return site !== 'none' && site !== 'same-origin';
@@ -30,7 +30,7 @@ function isUnforgeable(host: string): boolean {
   return name.toLowerCase() === 'localhost' || isIP(name) !== 0;
 }
 
-/** An IPv4 address as a socket of both families has it. */
+/** Removes the prefix with which a dual-stack socket reports IPv4 addresses. */
 const plain = (address = ''): string => address.replace(/^::ffff:/, '');
 
 const isLoopback = (address: string): boolean => address === '::1' || address.startsWith('127.');

@@ -1,10 +1,10 @@
 /**
- * An answer that is kept for a while: nothing is read while nobody asks, and however many ask, reading takes only a small
- * share of the daemon's time.
+ * Caches the result of an expensive read. Nothing is read without a request, and reading takes only a small share of the daemon's time, however many
+ * requests arrive.
  */
 import { monotonicMs } from '../base/clock.ts';
 
-/** An answer is kept for as many times the time that it took. */
+/** A result is cached for at least this multiple of the time that the read took. */
 const REST = 20;
 
 export class Kept<T> {
@@ -26,9 +26,9 @@ export class Kept<T> {
     return this.#reading;
   }
 
-  /** The last answer, unless it expired more than `overdueMs` ago. Starts to read a new one if that is due. */
+  /** Returns the cached result, unless it expired more than `overdueMs` ago. Starts a new read if it has expired. */
   latest(overdueMs = Infinity): T | undefined {
-    // Who waits for it gets the error.
+    // Callers that await `get` receive the error.
     this.get().catch(() => undefined);
     const last = this.#last;
     return last !== undefined && this.#clock() - last.untilMs <= overdueMs ? last.value : undefined;

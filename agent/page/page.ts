@@ -1,4 +1,4 @@
-/** The page at the metrics address: its files, and its state as JSON. Read-only. */
+/** Serves the read-only status page at the metrics address: its files, and its data as JSON. */
 import { existsSync, readFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
 import type { Route } from '../api/route.ts';
@@ -10,7 +10,7 @@ import { searchOf } from './search.ts';
 import { PageState } from './state.ts';
 import type { View } from './view.ts';
 
-/** Browsers run these files as they are. */
+/** These files are served as they are, without a build step. */
 const FILES = new URL('agent/page/files/', PROGRAM_ROOT);
 
 const TYPES: Readonly<Record<string, string>> = {
@@ -20,7 +20,7 @@ const TYPES: Readonly<Record<string, string>> = {
   svg: 'image/svg+xml',
 };
 
-/** Nothing from elsewhere, no inline code, and no text that becomes markup. */
+/** The content security policy forbids external resources, inline code and conversion of strings to markup. */
 const HEADERS = {
   'content-security-policy': [
     "default-src 'none'",
@@ -44,7 +44,7 @@ const HEADERS = {
 export class Page implements Site {
   readonly #state: PageState;
 
-  /** What the features of the daemon bring. */
+  /** `routes` and `metrics` are those of all features of the daemon. */
   constructor(routes: readonly Route[], metrics: readonly Metric[]) {
     this.#state = new PageState(routes, metrics);
   }

@@ -1,4 +1,4 @@
-/** The rows of the page's lists, from the answers of the admin API. Pure functions. */
+/** Builds the rows of the status page's lists from the responses of the admin API. These are pure functions. */
 import { sortBy } from '../base/sort-by.ts';
 import type { FdbEntry, NetworkSummary } from '../networks/schemas.ts';
 import type { Service, ServicePorts } from '../services/schemas.ts';
@@ -6,12 +6,12 @@ import { relayOf } from '../status/schemas.ts';
 import type { Peer, Status } from '../status/schemas.ts';
 import type { ContainerRow, HostRow, NetworkRow, OutsideHost, OutsideNetwork, ServiceRow } from './view.ts';
 
-/** Without the interfaces that hosts themselves have on a network: they send, but have neither name nor address. */
+/** Omits the hosts' own interfaces on a network, which send frames but have neither a name nor an address. */
 export function containersOf(fdb: readonly FdbEntry[]): FdbEntry[] {
   return fdb.filter(({ name, ips, owner }) => name !== undefined || ips.length > 0 || owner === undefined);
 }
 
-/** Those that need attention first, then this host. */
+/** Sorts hosts that need attention first, then this host, then the others. */
 export function hostRows(status: Status, peers: readonly Peer[], endpoints: readonly FdbEntry[]): HostRow[] {
   const containers = countBy(endpoints, ({ owner }) => owner);
   const self: HostRow = { name: status.node, isSelf: true, address: status.advertiseAddr, state: 'alive' };
@@ -66,7 +66,7 @@ export function networkRows(
   return inOrder(rows, ({ name, isConflict }) => `${isConflict ? 0 : 1} ${name}`);
 }
 
-/** Without address and whereabouts of its containers. */
+/** The row for clients on other hosts: it omits the address and the number of containers. */
 export function outsideHost(row: HostRow): OutsideHost {
   const { name, isSelf, state, downSince, blocked, relay, rttMs, loss, pathMtu } = row;
   return {
@@ -85,7 +85,7 @@ export function outsideNetwork({ name, containers }: NetworkRow): OutsideNetwork
   return { name, ...(containers !== undefined && { containers }) };
 }
 
-/** Those with names first. */
+/** Sorts named containers first. */
 export function containerRows(endpoints: readonly FdbEntry[]): ContainerRow[] {
   const rows = endpoints.map(({ mac, name, network, ips, owner, vtep }) => ({
     mac,
@@ -99,7 +99,7 @@ export function containerRows(endpoints: readonly FdbEntry[]): ContainerRow[] {
 
 const SERVING: ReadonlySet<string> = new Set(['running', 'healthy']);
 
-/** Without names that only repeat that of one container. */
+/** Omits a service that is just the name of a single container and has no published ports. */
 export function serviceRows(services: readonly Service[]): ServiceRow[] {
   const rows = services.flatMap(({ name, network, members }): ServiceRow[] => {
     const ports = [...new Set(members.flatMap((member) => member.ports.map(portText)))];
@@ -129,7 +129,7 @@ function countBy<T, Key>(items: Iterable<T>, key: (item: T) => Key): Map<Key, nu
 
 const DIGITS = 10;
 
-/** Numbers in a key count as numbers: web-2 comes before web-10. Each key is made once, for lists may be long. */
+/** Natural sort order: web-2 comes before web-10. Each key is computed once, because lists may be long. */
 function inOrder<T>(rows: readonly T[], keyOf: (row: T) => string): T[] {
   const keyed = rows.map((row) => ({
     row,

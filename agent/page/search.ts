@@ -1,10 +1,10 @@
-/** Lists that are searched and cut on the daemon's side, so that the page stays small however large the cluster is. */
+/** Searches and truncates the lists in the daemon, so that the page stays small in a cluster of any size. */
 import type { Listed } from './view.ts';
 
 export interface Search {
-  /** All of these must occur in a row, in any letter case. */
+  /** A row matches if it contains all of these words, ignoring case. */
   readonly words: readonly string[];
-  /** The name of a list of which more is wanted. */
+  /** The name of the list that the user has expanded. */
   readonly more: string | undefined;
 }
 
@@ -17,7 +17,7 @@ export function searchOf(query: URLSearchParams): Search {
   return { words: words.slice(0, WORDS_MAX), more: query.get('more') ?? undefined };
 }
 
-/** Rows with their texts, made once for many searches. */
+/** Rows with their search texts, which are computed once for many searches. */
 export class Searchable<T extends object> {
   readonly #rows: readonly T[];
   #texts: readonly string[] | undefined;

@@ -1,4 +1,4 @@
-/** What the page shows, read from the admin API and the metrics when somebody looks. */
+/** Reads the data of the status page from the admin API and the metrics, on request. */
 import type { Route } from '../api/route.ts';
 import type { Finding } from '../base/finding.ts';
 import { doctorApi } from '../doctor/api.ts';
@@ -40,13 +40,13 @@ interface Lists {
   readonly networks: Searchable<NetworkRow>;
   readonly containers: Searchable<ContainerRow>;
   readonly services: Searchable<ServiceRow>;
-  /** Searched apart, or else a search would tell what is not shown. */
+  /** Clients on other hosts search a separate list, because a search would otherwise reveal hidden fields. */
   readonly outsideHosts: Searchable<OutsideHost>;
   readonly outsideNetworks: Searchable<OutsideNetwork>;
 }
 
 const LISTS_MS = 1_500;
-/** The doctor may try connections, too. */
+/** Findings are cached longer than other data, because the checks may open connections. */
 const FINDINGS_MS = 10_000;
 /** Older findings are from an earlier visit, and must not be shown as the current verdict. */
 const FINDINGS_OVERDUE_MS = 20_000;
@@ -87,7 +87,7 @@ export class PageState {
     };
   }
 
-  /** Most severe first; undefined while they are looked for. */
+  /** Returns the findings, most severe first, or undefined while the checks are still running. */
   #findingsNow({ ready, notReady = 'alone' }: Status): Finding[] | undefined {
     const found = this.#findings.latest(FINDINGS_OVERDUE_MS);
     if (found === undefined) return undefined;

@@ -4,7 +4,7 @@ import { splitDrops } from '../base/harmless-drops.ts';
 import type { Metric } from '../metrics/metric.ts';
 import type { Traffic } from './view.ts';
 
-/** Only the counters asked for are read: some gauges start anew with each scrape. */
+/** Reads only the needed counters, because some gauges are reset by each scrape. */
 export function trafficOf(metrics: readonly Metric[]): Traffic {
   const values = (name: string): Record<string, number> => {
     const samples = metrics.find((metric) => metric.name === name)?.samples() ?? [];

@@ -1,10 +1,10 @@
-/** What the page shows, as JSON. */
+/** The JSON data of the status page. */
 import type { Finding } from '../base/finding.ts';
 import type { Peer, Status } from '../status/schemas.ts';
 
 export interface Listed<T> {
   readonly total: number;
-  /** Those that the search matches. */
+  /** The number of rows that match the search. */
   readonly found: number;
   readonly rows: readonly T[];
 }
@@ -21,11 +21,11 @@ export interface HostRow {
   readonly rttMs?: number;
   /** Share of lost path probes, 0 to 1. */
   readonly loss?: number;
-  /** Bytes of an underlay packet that reach it. */
+  /** The largest underlay packet that reaches the host, in bytes. */
   readonly pathMtu?: number;
   /** `missing`: an encrypted network is shared, but there is no session. Absent: nothing to encrypt. */
   readonly encryption?: 'on' | 'missing';
-  /** The host that passes traffic on, as there is no direct way. */
+  /** The relay that forwards the traffic, if there is no direct path. */
   readonly relay?: string;
   readonly containers?: number;
 }
@@ -38,25 +38,25 @@ export interface NetworkRow {
   readonly encrypted: boolean;
   readonly isConflict: boolean;
   readonly hosts: number;
-  /** Absent if this host takes no part in it. */
+  /** Absent if this host is not attached to the network. */
   readonly containers?: number;
 }
 
 export interface ContainerRow {
   readonly mac: string;
-  /** Absent if Docker has not told it. */
+  /** Absent if Docker has not reported the name. */
   readonly name?: string;
   readonly network: string;
   readonly addresses: readonly string[];
   readonly host: string;
 }
 
-/** A name that stands for several containers, or has published ports. */
+/** A name that several containers share, or that has published ports. */
 export interface ServiceRow {
   readonly name: string;
   readonly network: string;
   readonly containers: number;
-  /** Those that cannot serve now, by state. */
+  /** The number of backends that cannot accept connections, by state. */
   readonly away: Readonly<Record<string, number>>;
   readonly hosts: readonly string[];
   readonly ports: readonly string[];
@@ -81,9 +81,9 @@ export interface Summary extends Pick<Status, 'node' | 'version' | 'uptimeSecond
   readonly problems?: Readonly<Record<Finding['severity'], number>>;
 }
 
-/** Everything, for who looks from the host itself. */
+/** The full view, for clients on this host. */
 export interface InsideView extends Summary {
-  /** The first ones, most severe first. */
+  /** The first findings, most severe first. */
   readonly findings: readonly Finding[];
   readonly hosts: Listed<HostRow>;
   readonly networks: Listed<NetworkRow>;
@@ -91,7 +91,7 @@ export interface InsideView extends Summary {
   readonly services: Listed<ServiceRow>;
 }
 
-/** For others: what `/metrics` tells them, and the states of the hosts. */
+/** The view for clients on other hosts: the data that `/metrics` also exposes, and the states of the hosts. */
 export interface OutsideView extends Summary {
   readonly hosts: Listed<OutsideHost>;
   readonly networks: Listed<OutsideNetwork>;

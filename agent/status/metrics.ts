@@ -1,4 +1,4 @@
-/** Metrics of the other hosts, and of drops that are no problem. */
+/** Metrics of the other hosts, and of transient drops, which do not indicate a problem. */
 import { by, counter, gauge } from '../metrics/metric.ts';
 import type { Metric } from '../metrics/metric.ts';
 import type { Peer, Status } from './schemas.ts';

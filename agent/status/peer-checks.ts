@@ -16,7 +16,7 @@ export interface PeerFacts {
   readonly echoes: readonly EchoStatus[];
   /** Hosts alive for a while whose gossip arrives by TCP only. */
   readonly tcpOnly: readonly string[];
-  /** Names of encrypted networks that this host takes part in. */
+  /** Names of encrypted networks that this host is attached to. */
   readonly encrypted: ReadonlySet<string>;
   readonly gossipPort: number;
   readonly dataPort: number;

@@ -91,7 +91,7 @@ export class PeerView {
     };
   }
 
-  /** Names of the networks that each host takes part in. */
+  /** Names of the networks that each host is attached to. */
   #networksByOwner(): Map<string, string[]> {
     const { state, definitions } = this.#parts;
     const { networks, apart } = definitions.resolution;

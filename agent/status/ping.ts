@@ -1,4 +1,4 @@
-/** Pings another host on both ways that lead to it: the data port, and gossip. */
+/** Pings another host on both of its ports: the data port and the gossip port. */
 import type { Member, SwimNode } from '../../proto/swim/interface.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { formatHostPort } from '../config/address.ts';
@@ -20,7 +20,7 @@ export interface PingParts {
   readonly reconciler: Pick<Reconciler, 'view'>;
 }
 
-/** Ends once both ways have answered, or after a second. Throws OverlaydError for an unknown host. */
+/** Returns when both ports have replied, or after a second. Throws OverlaydError for an unknown host. */
 export function pingHost(parts: PingParts, nameOrAddress: string): Promise<Ping> {
   const { gossip, links, reconciler } = parts;
   const { name, addr } = memberOf(parts, nameOrAddress);

@@ -46,7 +46,7 @@ export const statusSchema = z.object({
   /** Containers' frames are read and written by io_uring; absent from older daemons. */
   ioUring: z.boolean().optional(),
   workers: z.int(),
-  /** How encrypted networks are encrypted here; absent without any. */
+  /** The cipher implementation that encrypted networks use on this host; absent if there are no such networks. */
   sealing: z.string().optional(),
   /** Other hosts by state; this one is not counted. */
   peers: z.object({ alive: count, suspect: count, dead: count, left: count }),
@@ -83,7 +83,7 @@ export const peerSessionSchema = z.object({
   error: z.string().optional(),
 });
 
-/** Answer to one ping, on both ways between two hosts. */
+/** The result of one ping, for the data port and the gossip port. */
 export const pingSchema = z.object({
   name: z.string(),
   gossip: z.object({
@@ -93,7 +93,7 @@ export const pingSchema = z.object({
   data: z.object({
     addr: z.string().optional().describe('HOST:PORT; absent if not known yet'),
     rttMs: z.number().min(0).optional().describe('Absent if there was no reply'),
-    /** shut-here: it answers, but the answer does not reach the data port of this host. */
+    /** shut-here: the other host replies, but the reply does not reach the data port of this host. */
     state: z.enum(['open', 'silent', 'shut-here', 'unknown']),
   }),
   relay: z.string().optional().describe('The relay: the host through which the traffic goes'),
@@ -112,7 +112,7 @@ export const peerSchema = z.object({
   /** Absent when no encrypted network is shared. */
   session: peerSessionSchema.optional(),
   rttMs: z.number().min(0).optional(),
-  /** Bytes of an underlay IP packet that reach it unfragmented. */
+  /** The largest underlay IP packet that reaches the host unfragmented, in bytes. */
   pathMtu: z.int().optional(),
   /** Share of recent small path probes without an answer, 0 to 1. */
   loss: z.number().min(0).max(1).optional(),

@@ -14,7 +14,7 @@ export interface StatusParts {
   readonly running: RunningConfig;
   readonly dataplane: Dataplane;
   readonly networks: () => NetworkSummary[];
-  /** Whether this host takes part in an encrypted network. */
+  /** Whether this host is attached to an encrypted network. */
   readonly isSealing: () => boolean;
   readonly notReady: () => NotReady | undefined;
   readonly cluster: () => NonNullable<Status['cluster']>;

@@ -1,6 +1,6 @@
 /**
- * Tells the drops at the start of a host, container or session from those that show a fault. The reasons are the same, so a short
- * burst counts as normal, and the rest of a long or large burst as a problem.
+ * Separates the drops at the start of a host, container or session from drops that indicate a fault. The reasons are the same, so a short burst counts
+ * as normal, and the rest of a long or large burst as a problem.
  */
 
 /**

@@ -47,7 +47,7 @@ const SETTLE_MS = 300;
 const GONE_MS = 1_000;
 /** A cable may be plugged in again. */
 const DOWN_MS = 10_000;
-/** Seeds may not be running yet, so a configured address is not questioned before this time. */
+/** Seeds may not be running yet, so a configured address is not reported as wrong before this time. */
 const MISMATCH_MS = 10_000;
 /** Backoff for an address that changes repeatedly, because every change costs all hosts work. */
 const BACKOFF_MS = { min: 1_000, max: 20_000 };
@@ -81,7 +81,7 @@ export class HostAddress {
   constructor(options: HostAddressOptions) {
     this.#options = options;
     this.#unwatch = options.kernel.watch(() => this.#comparison.schedule(SETTLE_MS));
-    // A loss without a notification leaves this host alone, and is found then.
+    // If an address is lost without a notification, this host loses its peers, and polling then detects the loss.
     const isInDoubt = (): boolean => options.isAlone() || this.#losses.size > 0;
     this.#stopLooking = watchBatched([], () => void this.look(), {
       seconds: LOOK_SECONDS,
@@ -185,7 +185,7 @@ export class HostAddress {
     return chooseAddress(machine, { others: others(), family, isExcluded });
   }
 
-  /** Works without any route: all hosts of a network may have moved to another subnet and will look for us there. */
+  /** Finds a replacement for `ip` on the same interface. This needs no route: all hosts of a LAN may have moved to another subnet. */
   #inItsPlace(ip: string): string | undefined {
     const usable = this.#underlayAddresses(ipFamily(ip));
     const { machine } = this.#options;
@@ -242,7 +242,7 @@ export class HostAddress {
     const mismatch = await this.#mismatch();
     this.#mismatchSinceMs = mismatch && (this.#mismatchSinceMs ?? now);
     if (mismatch === undefined || now - (this.#mismatchSinceMs ?? now) < MISMATCH_MS) return;
-    this.#mismatchSinceMs = Infinity; // reported
+    this.#mismatchSinceMs = Infinity; // The mismatch is reported only once.
     this.#options.log.warn({ addr: ip }, `${mismatch.what}. ${mismatch.cure}`);
   }
 

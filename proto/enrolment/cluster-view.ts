@@ -16,9 +16,9 @@ export const hashOfLines = (crypto: TunnelCrypto, lines: Iterable<string>): stri
 export class ClusterView {
   readonly membership: Membership;
   readonly members: ReadonlyMap<string, AdmittedHost>;
-  /** A hash of the keys that are shut out: the revoked ones, and those that were admitted but are not members. */
+  /** A hash of the keys that are excluded: the revoked ones, and those that were admitted but are not members. */
   readonly shutOutHash: string;
-  /** Equal on two hosts if they have the same members, and shut out the same keys. */
+  /** Equal on two hosts if they have the same members, and exclude the same keys. */
   readonly hash: string;
   /** The admissions that each invitation led to, by its id. */
   readonly #uses = new Map<string, (Host & { readonly byKeyHex: string })[]>();

@@ -71,9 +71,8 @@ export interface EnrolmentDeps {
 }
 
 /**
- * `none`: this host has not been admitted to a cluster. `adopting`: the running cluster is being closed,
- * and hosts without an admission are not shut out yet. `member`: admitted. `excluded`: revoked, or admitted only by a
- * revoked host.
+ * `none`: this host has not been admitted to a cluster. `adopting`: the running cluster is being closed, and hosts without an admission are not excluded
+ * yet. `member`: admitted. `excluded`: revoked, or admitted only by a revoked host.
  */
 export type EnrolmentPhase = 'none' | 'adopting' | 'member' | 'excluded';
 
@@ -142,10 +141,10 @@ export interface JoinStatus {
   readonly refusal: Refusal | undefined;
 }
 
-/** A member with which the last SYNC passed no keys, because the two hosts obey different revocations. */
+/** A member with which the last SYNC passed no keys, because the two hosts apply different revocations. */
 export interface Dispute {
   readonly host: string;
-  /** `name` was revoked (or restored) by `byName`, and only one of the two hosts obeys that. */
+  /** `name` was revoked (or restored) by `byName`, and only one of the two hosts applies that. */
   readonly revocations: readonly {
     readonly name: string;
     readonly byName: string;
@@ -216,7 +215,7 @@ export interface EnrolmentNode {
    * creates the first gossip key.
    */
   found(now: number, options: { isEncryptedByDefault: boolean; adopt?: readonly Host[] | undefined }): void;
-  /** Ends the phase `adopting`: the cluster id is final, and hosts without an admission are shut out. */
+  /** Ends the phase `adopting`: the cluster id is final, and hosts without an admission are excluded. */
   finishAdoption(now: number): void;
   /**
    * Asks the issuers of the token until one answers, in place of any earlier token. Nothing is stored or changed before

@@ -1,8 +1,8 @@
 /**
- * The issuer's side: makes tokens, and answers a newcomer's JOIN.
+ * The issuer's side: creates tokens, and answers a newcomer's JOIN.
  *
- * The admission names the invitation, so one write to the disk both admits the host and uses up the token. It happens
- * before WELCOME is sent. The same key may ask again, so a lost answer costs nothing.
+ * The admission names the invitation, so one write to the disk both admits the host and uses up the token. It happens before WELCOME is sent. The same
+ * key may ask again, so a lost answer costs nothing.
  */
 import type { Address } from '../env.ts';
 import { random } from '../tunnel/crypto.ts';

@@ -23,7 +23,7 @@ export function listMessages({ state }: EnrolmentDeps, { admissions, invitations
   ];
 }
 
-/** Equal on two hosts that have nothing to tell each other. */
+/** A hash of the lists. It is equal on two hosts that need not exchange anything. */
 export function listsHash({ crypto, state }: EnrolmentDeps, { admissions, invitations }: Ledger): string {
   return hashOfLines(crypto, [
     ...admissions.keys(),

@@ -21,7 +21,7 @@ import { ADMISSIONS_MAX, savedOf, withAdmissions, withInvitations } from './ledg
 import type { Ledger } from './ledger.ts';
 import { invitedBy, membershipOf, toAdmitAgain } from './membership.ts';
 
-/** What one member tells another. The signatures have been verified. */
+/** The lists that one member sends to another. Their signatures have been verified. */
 export interface Lists {
   readonly admissions: Admission[];
   readonly revocations: Revocation[];

@@ -2,15 +2,14 @@
  * A SYNC between two members. After the first message both sides do the same:
  *
  *   SYNC with a hash of the lists; if the hashes differ, the lists and END
- *   VIEW with a hash of the members and the shut-out keys that follow from the merged lists
+ *   VIEW with a hash of the members and the excluded keys that follow from the merged lists
  *   if those are equal: SECRET for each reusable token that the other side issues too, and KEYS
  *   DONE when the other side's keys are stored
  *
  * The dialler gives its keys last. It usually dials because it lacks a key, and would otherwise create one to give.
  *
- * Keys are given and taken only while both hosts are members, this host's view is still the agreed one, and that view
- * is on disk. A host that was away therefore stores a revocation before it gets a key, and a host that a revoked one
- * has misled gets none.
+ * Keys are given and taken only while both hosts are members, this host's view is still the agreed one, and that view is on disk. A host that was away
+ * therefore stores a revocation before it gets a key, and a host that a revoked one has misled gets none.
  */
 import { WireError } from '../bytes.ts';
 import { isLater } from '../state/trust/revocation.ts';

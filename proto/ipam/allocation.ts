@@ -68,7 +68,7 @@ export const isEarlier = (a: Lineage, b: Lineage): boolean =>
 
 /** A host's own record. */
 export interface AllocationRecord {
-  /** Grows with every start and every reset of the host. */
+  /** Increases with every start and every reset of the host. */
   readonly session: number;
   readonly storeId: number;
   /** 0: no allocation in this session yet. */

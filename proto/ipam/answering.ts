@@ -1,4 +1,4 @@
-/** Answers another host that asks for addresses: with a transfer to it, or the reason why there is none. */
+/** Handles another host's request for addresses: starts a transfer to that host, or returns the reason for a refusal. */
 import type { Ask, Refusal } from './ask.ts';
 import { anyHolds } from './block.ts';
 import type { Holding } from './holding.ts';

@@ -11,7 +11,7 @@ import type { Allocation, BackupHost, ReplicaRecord } from './allocation.ts';
 import { isEarlier, isSameBackupHost } from './allocation.ts';
 import type { Holding } from './holding.ts';
 
-/** Of two pools that were created separately, the later is void. */
+/** If two pools were created separately, discards the later one. */
 export function yieldToEarlierPool(now: number, holding: Holding): void {
   for (const [name, { allocation }] of holding.peers) {
     const theirs = allocation?.lineage;

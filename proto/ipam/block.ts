@@ -1,7 +1,7 @@
 /**
- * Address blocks: aligned prefixes, as bigints, since IPv6 has no smaller number for them (this is no hot path).
+ * Arithmetic on address blocks, which are aligned prefixes. Addresses are bigints, because IPv6 needs 128 bits; this is not a hot path.
  *
- * A range of addresses is a list of blocks, disjoint, sorted, and with neighbours merged: equal sets have equal lists.
+ * A range of addresses is a sorted list of disjoint blocks in which adjacent halves are merged, so equal sets have equal lists.
  */
 import { bytesToIp, ipToBytes } from '../address.ts';
 
@@ -16,13 +16,13 @@ export interface Block {
 
 export const widthOf = (family: Family): 32 | 128 => (family === 4 ? 32 : 128);
 export const sizeOf = ({ bits }: Block): bigint => 1n << BigInt(bits);
-/** The first address after it. */
+/** The first address after the block. */
 export const endOf = (block: Block): bigint => block.base + sizeOf(block);
 
 export const holds = (block: Block, address: bigint): boolean =>
   address >= block.base && address < endOf(block);
 
-/** Blocks are aligned: they are disjoint, or one lies in the other. */
+/** Blocks are aligned, so two blocks are either disjoint or one contains the other. */
 export const overlaps = (a: Block, b: Block): boolean => a.base < endOf(b) && b.base < endOf(a);
 
 export const isInside = (inner: Block, outer: Block): boolean =>
@@ -45,7 +45,7 @@ export function total(blocks: readonly Block[]): bigint {
   return sum;
 }
 
-/** The union, in its one form. */
+/** The union of the blocks, in canonical form. */
 export function merge(blocks: readonly Block[]): Block[] {
   const sorted = [...blocks].sort((a, b) => (a.base === b.base ? b.bits - a.bits : a.base < b.base ? -1 : 1));
   const merged: Block[] = [];
@@ -58,7 +58,7 @@ export function merge(blocks: readonly Block[]): Block[] {
   return merged;
 }
 
-/** Two halves at the end of the list become what they are halves of, as often as that can be. */
+/** While the last two blocks of the list are the halves of a larger block, replaces them with that block. */
 function joinLast(blocks: Block[]): void {
   for (;;) {
     const [low, high] = blocks.slice(-2);
@@ -69,7 +69,7 @@ function joinLast(blocks: Block[]): void {
   }
 }
 
-/** What is left of `blocks` without `gone`. */
+/** The addresses of `blocks` that are not in `gone`. */
 export function subtract(blocks: readonly Block[], gone: Block): Block[] {
   const left: Block[] = [];
   for (const block of blocks) {
@@ -79,7 +79,7 @@ export function subtract(blocks: readonly Block[], gone: Block): Block[] {
   return merge(left);
 }
 
-/** `outer` without `inner`, which lies in it and is smaller. */
+/** Yields the blocks of `outer` that remain without `inner`. `inner` must be a smaller block inside `outer`. */
 function* around(outer: Block, inner: Block): Generator<Block> {
   let rest = outer;
   while (rest.bits > inner.bits) {
@@ -90,7 +90,7 @@ function* around(outer: Block, inner: Block): Generator<Block> {
   }
 }
 
-/** What is in both. */
+/** The addresses that are in both lists. */
 export function intersect(a: readonly Block[], b: readonly Block[]): Block[] {
   const both: Block[] = [];
   for (const x of a) {
@@ -99,7 +99,7 @@ export function intersect(a: readonly Block[], b: readonly Block[]): Block[] {
   return merge(both);
 }
 
-/** undefined when it is no address of that family. */
+/** Returns undefined if the text is not an address of that family. */
 export function parseAddress(text: string, family: Family): bigint | undefined {
   const bytes = ipToBytes(text);
   if (bytes?.length !== widthOf(family) / 8) return undefined;
@@ -115,7 +115,7 @@ export function addressText(address: bigint, family: Family): string {
   return bytesToIp(bytes)!;
 }
 
-/** `10.42.0.0/16`; undefined when it is no prefix with its host bits clear. */
+/** Parses a prefix such as `10.42.0.0/16`. Returns undefined if the text is invalid or has host bits set. */
 export function parseBlock(text: string): { block: Block; family: Family } | undefined {
   const [address = '', length = '', ...rest] = text.split('/');
   if (rest.length > 0 || !/^\d{1,3}$/.test(length)) return undefined;

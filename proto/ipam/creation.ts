@@ -1,4 +1,4 @@
-/** Creates the pool when there is none: on one host alone, after it has waited for an existing one. */
+/** Creates the pool if none exists. Only one host does this, after it has waited to learn of an existing pool. */
 import { isSameLineage } from './allocation.ts';
 import type { Holding } from './holding.ts';
 

@@ -1,4 +1,4 @@
-/** What this host needs beyond its own addresses: counts those that are free, and asks other hosts for more when few are left. */
+/** Counts this host's free addresses, and requests more from other hosts when few are left. */
 import type { Ask, Refusal } from './ask.ts';
 import { Asking } from './asking.ts';
 import type { Block } from './block.ts';
@@ -17,7 +17,7 @@ export class Demand {
   readonly #holding: Holding;
   readonly #space: Space;
   readonly #asking: Asking;
-  /** More addresses are needed than we owned then. */
+  /** A pending need for more addresses, with the number that this host owned when the need arose. */
   #more: { readonly why: Shortage; readonly owned: bigint } | undefined;
   /** This specific address is needed. */
   #address: bigint | undefined;
@@ -65,12 +65,12 @@ export class Demand {
     this.#asking.refused(now, from, reason);
   }
 
-  /** Blocks were given away: the next count is not put off. */
+  /** Call after blocks were transferred away, so that the next count is not delayed. */
   countSoon(): void {
     this.#countedMs = -Infinity;
   }
 
-  /** Counts free addresses; few are a reason to ask for more. */
+  /** Counts the free addresses, and requests more if few are left. */
   count(now: number): void {
     const { committedOwn, hasAllocation } = this.#holding;
     if (now < this.#countedMs + COUNT_MS && committedOwn === this.#countedOwn) return;

@@ -9,7 +9,7 @@ export function renewalMs(leaseMs: number): number {
   return Math.min(BEAT_MAX_MS, Math.max(BEAT_MIN_MS, leaseMs / 4));
 }
 
-/** When the next one is due, if the last one was answered. */
+/** When the next heartbeat is due, if the last one was answered. */
 export function nextBeatMs({ beatSentMs, options: { leaseMs } }: Holding): number {
   return beatSentMs + renewalMs(leaseMs);
 }

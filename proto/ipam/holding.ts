@@ -1,6 +1,6 @@
 /**
- * This host's state in one pool: what it keeps on disk, and the records of other hosts. The rules are in the files
- * beside it; they change the allocation through `change` only, which counts revisions.
+ * This host's state in one pool: the part that it keeps on disk, and the records of other hosts. The rules are in the other files of this directory.
+ * They change the allocation only through `change`, which counts revisions.
  */
 import type { Rng } from '../env.ts';
 import type { Block, Family } from './block.ts';

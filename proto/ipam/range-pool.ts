@@ -259,7 +259,7 @@ export class RangePool {
     return block;
   }
 
-  /** Takes over the allocation of a host that is gone for good, at an operator's request. */
+  /** Takes over the allocation of a host that is permanently gone, at an operator's request. */
   reclaim(now: number, host: string): ReclaimAnswer {
     const replica = this.#holding.replicas.get(host);
     const theirs = this.#holding.peers.get(host)?.allocation;

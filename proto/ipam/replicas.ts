@@ -258,7 +258,7 @@ function isOwnReplica(holding: Holding, name: string): boolean {
   return isBackupHost(record.allocation, holding.asBackupHost);
 }
 
-/** Alive in the incarnation that we named, and still answering. */
+/** Whether a backup host is alive, in the incarnation that our record names, and still answers our heartbeats. */
 function isServing(holding: Holding, alive: ReadonlySet<string>, { name, incarnation }: BackupHost): boolean {
   return (
     alive.has(name) &&
@@ -267,7 +267,7 @@ function isServing(holding: Holding, alive: ReadonlySet<string>, { name, incarna
   );
 }
 
-/** It has promised our successor never to answer us again. */
+/** Whether that host has promised our successor never to answer us again. */
 function hasPromised(holding: Holding, name: string): boolean {
   const answer = holding.answerOf(name, holding.self);
   return answer?.status === 'promised' && answer.incarnation === holding.incarnation;

@@ -7,8 +7,8 @@
  * - An operator ran `reclaim`. So every live host is asked as a witness whether it knows of a takeover. A host that had witnesses
  *   before its restart needs at least one.
  *
- * Without a witness, as in a cluster of two, a `reclaim` cannot be told from a plain failure of the backup host. The operator's word
- * that the host is gone for good must then hold. As a safeguard, a host allocates addresses that it took over last (range-pool.ts).
+ * Without a witness, as in a cluster of two, a `reclaim` cannot be told from a plain failure of the backup host. Safety then depends on the operator
+ * running `reclaim` only for a host that is permanently gone. As a safeguard, a host allocates addresses that it took over last (range-pool.ts).
  *
  * A resumed lease allows only the allocation of addresses that were usable before. Transfers and takeovers need `Holding.isValid`.
  */

@@ -1,15 +1,15 @@
 /**
  * Decides which gossip keys a member of a closed cluster holds, and which one it encrypts with.
  *
- * A key is *fit* if it was made in this cluster, under the same set of revoked hosts that this host knows. Only fit keys are handed
- * out, taken or made primary, so a revoked host never holds a fit key. The newest fit key becomes primary when all
- * live members announce it, or after a time limit. The other keys are deleted a little later.
+ * A key is *fit* if it was created in this cluster, under the same set of revoked hosts that this host knows. Only fit keys are handed out, taken or
+ * made primary, so a revoked host never holds a fit key. The newest fit key becomes primary when all live members announce it, or after a time limit.
+ * The other keys are deleted a little later.
  *
- * Any member may make a key: when it has no fit one, or when the rotation interval is over. Members take turns in the
- * order of their names. If several make one, the newest key wins everywhere.
+ * Any member may create a key: when it has no fit one, or when the rotation interval is over. Members take turns in the order of their names. If several
+ * create one, the newest key wins everywhere.
  *
- * Keys are never written to a record, and none is encrypted under another one, so an old key reveals no later key.
- * A host that missed a key asks for it (key-requests.ts). Old keys therefore need not be kept for absent hosts.
+ * Keys are never written to a record, and none is encrypted under another one, so an old key reveals no later key. A host that missed a key asks for it
+ * (key-requests.ts). Old keys therefore need not be kept for absent hosts.
  */
 import type { Rng } from '../env.ts';
 import { RING_MAX } from '../memberlist/keyring.ts';
@@ -21,7 +21,7 @@ import type { ClusterKey } from './cluster-key.ts';
 import type { KeyHolder } from './recent-primaries.ts';
 import type { KeyStatus } from './rotation.ts';
 
-/** What the cluster was before, while it is being closed. `open`: unencrypted gossip is still accepted. */
+/** The kind of the cluster before it was closed, while the adoption is in progress. `open`: unencrypted gossip is still accepted. */
 export type Adoption = 'open' | 'keyring';
 
 export interface SavedClusterRing {

@@ -6,7 +6,7 @@ export interface KeyHolder {
   readonly name: string;
   /** Alive or suspect. */
   readonly isLive: boolean;
-  /** Announced fingerprints, the primary first; empty if it gossips in clear. */
+  /** Announced fingerprints, the primary first; empty if it gossips unencrypted. */
   readonly keys: readonly string[];
 }
 

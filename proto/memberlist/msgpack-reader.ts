@@ -16,7 +16,7 @@ const MAX_SKIPPED_BYTES = 16_384;
 /** Longest byte field accepted as an array of integers. */
 const MAX_SMALL_INTS = 4096;
 const NIL = 0xc0;
-/** Bytes behind the lead byte of the types from `FIXED_FROM` on: floats, unsigned and signed integers, extensions. */
+/** Bytes after the lead byte of the types from `FIXED_FROM` on: floats, unsigned and signed integers, extensions. */
 const FIXED_BYTES = [4, 8, 1, 2, 4, 8, 1, 2, 4, 8, 2, 3, 5, 9, 17];
 const FIXED_FROM = 0xca;
 

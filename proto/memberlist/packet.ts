@@ -17,7 +17,7 @@ export interface PacketSettings {
   /** Cluster label; empty for none. Packets with a different label are refused. */
   readonly label: Uint8Array;
   readonly compress: boolean;
-  /** Without one, packets are sent in clear. */
+  /** Without it, packets are sent unencrypted. */
   readonly sealer?: Sealer | undefined;
 }
 

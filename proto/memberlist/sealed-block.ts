@@ -25,7 +25,7 @@ export interface Sealer {
   readonly nonce: () => Uint8Array;
 }
 
-/** Decrypts a block with this associated data or throws WireError. May also accept clear text. */
+/** Decrypts a block with this associated data or throws WireError. May also accept unencrypted input. */
 export type Opener = (block: Uint8Array, aad: Uint8Array) => Uint8Array;
 
 const NONCE_BYTES = 12;

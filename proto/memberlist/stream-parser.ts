@@ -11,9 +11,8 @@ import { WireError, limitLength } from './wire-error.ts';
 /**
  * Reads the single message of a memberlist TCP stream, from chunks of any size.
  *
- * Streams in clear have no outer length. The parser therefore keeps what it has parsed (header, nodes) and how many
- * bytes the next attempt needs, so the cost is linear in the size of the message however it is split. A message is
- * returned only when it is complete, and an error ends the stream.
+ * Unencrypted streams have no outer length. The parser therefore keeps what it has parsed (header, nodes) and how many bytes the next attempt needs, so
+ * the cost is linear in the size of the message however it is split. A message is returned only when it is complete, and an error ends the stream.
  */
 export type StreamMessage =
   | Extract<Message, { type: 'ping' | 'ack' | 'err' }>
@@ -38,7 +37,7 @@ export interface StreamParserOptions {
   readonly open?: Opener | undefined;
   /** The cluster label. It is associated data even where the stream does not begin with it. */
   readonly sealLabel?: Uint8Array;
-  /** A stream in clear is an error, 'clear'. */
+  /** An unencrypted stream is an error, 'clear'. */
   readonly isSealRequired?: boolean;
   /** Recognises nodes of a push/pull that contain nothing new. They are counted, not decoded. */
   readonly known?: KnownNodes | undefined;

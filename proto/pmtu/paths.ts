@@ -15,12 +15,11 @@ import type { PathState } from './path-search.ts';
 import { ProbeBudget } from './probe-budget.ts';
 
 /**
- * The paths of one host to its peers, as a pure object: handle, then poll transmits and changes until undefined, then
- * sleep until `nextDeadline`.
+ * Path MTU discovery for all peers of one host. Has no I/O: call a `handle` method, then poll transmits and changes until undefined, then sleep until
+ * `nextDeadline`.
  *
- * Accepts probes only from addresses of peers, and answers only with the token of a pending probe. With peers on an
- * encrypted network both must be encrypted in the session. Other messages are counted as `drop:<reason>`. Each host
- * measures its own direction.
+ * Accepts probes only from addresses of peers, and answers only with the token of a pending probe. With peers on an encrypted network both must be
+ * encrypted in the session. Other messages are counted as `drop:<reason>`. Each host measures its own direction.
  */
 export interface PathPeer {
   /** Data path address. */
@@ -208,7 +207,7 @@ export class Paths {
     return undefined;
   }
 
-  /** Another number after `proven` of a path has changed. */
+  /** Changes whenever `proven` of any path changes. */
   get provenVersion(): number {
     return this.#provenVersion;
   }

@@ -11,7 +11,7 @@ import { TokenBucket } from '../token-bucket.ts';
 const CONFIRMATION = 2;
 /** Share of the budget for confirmations of active paths. */
 const ACTIVE_SHARE = 0.6;
-/** For confirmations of all idle paths: whoever begins to send has his path confirmed at once. */
+/** The budget for confirmations of all idle paths. It can be small, because a path is confirmed as soon as traffic starts. */
 const IDLE_PER_SECOND = 0.2;
 
 export class ProbeBudget {

@@ -47,7 +47,7 @@ export class Route {
   #relay: string | undefined;
   #activeUntilMs = -Infinity;
   #trafficMs = -Infinity;
-  /** The last traffic came after a pause. */
+  /** The last traffic was a single message after a pause. */
   #isLone = false;
   #dueMs = Infinity;
   /** Token of the last probe of the current path, until it is answered. */

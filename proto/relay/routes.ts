@@ -30,7 +30,7 @@ export interface RouteTransmit {
 }
 
 const REQUESTS_PER_SECOND = 1_000;
-/** Share of them for probing current paths. */
+/** The share of the request limit that is used to probe current paths. */
 const STEADY_SHARE = 0.5;
 const ANSWERS_PER_SECOND = 2_000;
 const TRANSMITS_MAX = 4_096;
@@ -39,7 +39,7 @@ interface Entry {
   readonly route: Route;
   canRelay: boolean;
   timer: Timer | undefined;
-  /** Relay at the last change reported. */
+  /** The relay that was last reported through `pollChange`. */
   told: string | undefined;
 }
 

@@ -2,9 +2,8 @@ import type { Banned } from '../swim/bans.ts';
 import type { SwimDelegate } from '../swim/interface.ts';
 
 /**
- * The replicated state as a pure object: logs in memberlist's user messages, each written by its owner and read by
- * all. It has the same contract as the membership object: handle or command, poll until undefined, sleep until
- * nextDeadline.
+ * The interface of the replicated state. Each host writes its own logs, all hosts read them, and memberlist's user messages carry them. Like the
+ * membership object, it has no I/O: call a `handle` method or a command, poll until undefined, then sleep until `nextDeadline`.
  */
 export const TABLE = {
   vtep: 1,
@@ -91,7 +90,7 @@ export interface StateNode {
   claims(scope: number, table: Table, keyHex: string): readonly Claim[];
   /** All visible records of a table in a scope. */
   records(scope: number, table: Table): Iterable<StateRecord>;
-  /** Scopes (VNIs) of the networks that this host takes part in, from its own interest records. */
+  /** Scopes (VNIs) of the networks that this host is attached to, from its own interest records. */
   interests(): ReadonlySet<number>;
   /** Live owners with an interest record for the scope, us included. */
   interested(scope: number): readonly string[];

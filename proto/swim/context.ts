@@ -19,7 +19,7 @@ export interface SwimContext {
   readonly streamActions: Fifo<StreamAction>;
   readonly events: Fifo<SwimEvent>;
   readonly counts: Counters;
-  /** undefined: gossip is sent in clear. */
+  /** undefined: gossip is sent unencrypted. */
   readonly sealing: Sealing | undefined;
   /** Recognises unchanged nodes in push/pulls. */
   readonly known: KnownNodes;

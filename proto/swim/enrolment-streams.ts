@@ -40,7 +40,7 @@ interface Stream {
 
 const TIMEOUT_MS = 10_000;
 const RECEIVED_MAX_BYTES = 8 << 20;
-/** A stream that times out held its place much longer than one that fails. */
+/** A stream that times out held its slot much longer than one that fails. */
 const SILENCE_COST = 5;
 
 export class EnrolmentStreams {
@@ -69,7 +69,7 @@ export class EnrolmentStreams {
     stream.reader = makeReader(this.#handleOf(stream));
   }
 
-  /** Takes over an accepted stream and its place in the gate. */
+  /** Takes over an accepted stream and its slot in the gate. */
   accept(now: number, id: number, from: Address, ticket: StreamTicket): void {
     const stream = this.#open(now, id, ticket);
     if (!this.#guard.isMuted(now, from.ip)) stream.reader = this.serve?.(from, this.#handleOf(stream));

@@ -130,7 +130,7 @@ export interface SwimNode {
   setMeta(now: number, meta: Uint8Array): void;
   /** Changes our address to `addr`; `meta` contains the signature for it (relocation.ts). */
   relocate(now: number, addr: Address, meta: Uint8Array): void;
-  /** Pings a known member once, for somebody who waits. Answers after `waitMs` are dropped. */
+  /** Pings a known member once, for `overlayd ping`. Answers after `waitMs` are dropped. */
   ping(now: number, name: string, waitMs: number, onAnswer: (now: number) => void): void;
   /** Sends one UDP user message; throws RangeError above `userPacketBytes`. */
   sendUser(now: number, to: Address, bytes: Uint8Array): void;
@@ -141,7 +141,7 @@ export interface SwimNode {
   undecryptableSenders(): ReadonlyMap<string, number>;
 
   readonly self: Member;
-  /** Another number after each change of another member. */
+  /** Changes whenever another member changes. */
   readonly version: number;
   readonly userPacketBytes: number;
   /** All known members, this one included. Dead ones and those that left are kept for half a minute. */

@@ -8,7 +8,7 @@ import { ProbeOrder } from './probe-order.ts';
 import { VersionKinds } from './versions.ts';
 import type { VersionHolder } from './versions.ts';
 
-/** Known nodes by name, by address, and by place for random picks and probe rounds. */
+/** Known nodes by name, by address, and by position for random picks and probe rounds. */
 export class MemberTable {
   readonly #rng: Rng;
   readonly #order: ProbeOrder;

@@ -14,9 +14,9 @@ export interface OverlaydMeta {
   readonly vtep?: Address;
   readonly zone?: string;
   readonly capabilities?: number;
-  /** Source ports of what it sends to data ports. Peers open their firewalls to them (RFC 5128 §3.3). */
+  /** The source ports from which the host sends to data ports. Peers open their firewalls to them (RFC 5128 §3.3). */
   readonly sourcePorts?: readonly number[];
-  /** Fingerprints of its gossip keys, the primary first. Absent if it gossips in clear. */
+  /** Fingerprints of its gossip keys, the primary first. Absent if it gossips unencrypted. */
   readonly keys?: readonly string[];
   /** Present if it changed its gossip address during this run. */
   readonly relocation?: Relocation;
@@ -41,7 +41,7 @@ export const CAPABILITY = {
   relay: 8,
   /** Lists its networks' containers for other hosts (proto/state/wire/listing.ts). */
   listing: 16,
-  /** Follows when `overlayd init --adopt` closes its cluster. */
+  /** Supports the switch to a closed cluster with `overlayd init --adopt`. */
   adoptable: 32,
   /** Is a member of a closed cluster, and accepts only the gossip keys of that cluster. */
   closed: 64,
@@ -141,7 +141,7 @@ export function isOverlaydMeta(meta: Uint8Array): boolean {
   );
 }
 
-/** Fingerprints that a member announces: none if it gossips in clear, undefined if it doesn't run overlayd. */
+/** Fingerprints that a member announces: none if it gossips unencrypted, undefined if it doesn't run overlayd. */
 export function announcedKeys(meta: Uint8Array): readonly string[] | undefined {
   const decoded = decodeMeta(meta);
   return decoded && (decoded.keys ?? []);

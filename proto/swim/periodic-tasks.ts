@@ -8,7 +8,7 @@ import { isUp } from './peer.ts';
 import type { Prober } from './prober.ts';
 import { pushPullScale, suspicionMinMs } from './timing.ts';
 
-/** The periodic tasks of a member: probes, gossip and push/pulls. Also what it does after it was stalled. */
+/** The periodic tasks of a member: probes, gossip and push/pulls. Also the recovery after this host was stalled. */
 const LEAVE_GOSSIP_MS = 50;
 
 export interface PeriodicTaskParts {

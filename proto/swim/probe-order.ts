@@ -2,12 +2,12 @@ import type { Rng } from '../env.ts';
 import { below } from '../rng.ts';
 
 /**
- * A random order over the places 0 .. n-1, computed on demand: a Fisher–Yates shuffle that stores only its swaps.
- * Each place comes once in a round. A place that is added during a round gets a random position in the rest of it.
+ * A random permutation of the indexes 0 .. n-1, computed on demand: a Fisher–Yates shuffle that stores only its swaps. Each index occurs once in a
+ * round. An index that is added during a round gets a random position in the rest of it.
  */
 export class ProbeOrder {
   readonly #rng: Rng;
-  /** Position → the place that was swapped there. */
+  /** Position → the index that was swapped there. */
   readonly #swapped = new Map<number, number>();
   #next = 0;
 
@@ -15,7 +15,7 @@ export class ProbeOrder {
     this.#rng = rng;
   }
 
-  /** The next of `size` places; undefined at the end of the round. */
+  /** The next of `size` indexes; undefined at the end of the round. */
   next(size: number): number | undefined {
     if (this.#next >= size) return undefined;
     const from = this.#next++;

@@ -44,8 +44,8 @@ interface Relay {
 }
 
 /**
- * A relay sends its nack after this share of the probe time-out. At its end, as in memberlist, a nack always arrives
- * too late, and every host that finds a dead one lowers its own health.
+ * A relay sends its nack after this share of the probe time-out. memberlist sends it at the end of the time-out, so it always arrives too late, and
+ * every host that probes a dead one lowers its own health.
  */
 const NACK_SHARE = 0.8;
 
@@ -274,7 +274,7 @@ export class Prober {
     const { self } = this.#membership;
     const { peer, seqNo } = probe;
     probe.isIndirect = true;
-    // Try all ways at once, because the rest of the interval is short.
+    // Probe indirectly and over TCP at the same time, because the rest of the interval is short.
     const relays = this.#table.pick(indirectChecks, (other) => {
       return other !== self && other.name !== peer.name && other.state === 'alive';
     });

@@ -52,7 +52,7 @@ interface SealingParts {
   readonly maxMembers: number;
 }
 
-/** Why a silent host does not join. */
+/** The reason why a host without a gossip key does not join. */
 export const NO_KEY_YET = 'this host has no gossip key yet';
 
 const NO_BYTES = new Uint8Array(0);
@@ -96,7 +96,7 @@ export class Sealing {
     return this.#undecryptable;
   }
 
-  /** undefined: send in clear. */
+  /** Returns undefined if the message is to be sent unencrypted. */
   sealerFor(to: Address): Sealer | undefined {
     const key = this.#keyFor(to);
     return key === undefined ? this.#inClear() : this.sealerWith(key);
@@ -126,7 +126,7 @@ export class Sealing {
         return plain;
       } catch (error) {
         if (!(error instanceof WireError)) throw error;
-        // Encrypted packets have no marker, so this one may be in clear.
+        // Encrypted packets have no marker, so this one may be unencrypted.
         if (!this.isRequired) {
           this.#parts.counts.add('seal:clear-in');
           return block;

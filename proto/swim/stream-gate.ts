@@ -1,22 +1,20 @@
 import { FloodGuard } from './flood-guard.ts';
 
 /**
- * Limits accepted streams, so that no host can use up all of them: an open connection costs the dialler nothing, and
- * us one place for ten seconds.
+ * Limits accepted streams, so that no host can use up all of them: an open connection costs the dialler nothing, and us one slot for ten seconds.
  *
- * An IP address of no live member gets 1/16 of the places, all such addresses together 3/4; the rest is reserved for
- * members. A member's IP gets half, because several members and containers may share it. Addresses whose streams
- * often fail or time out are muted.
+ * An IP address of no live member gets 1/16 of the slots, all such addresses together 3/4; the rest is reserved for members. A member's IP gets half,
+ * because several members and containers may share it. Addresses whose streams often fail or time out are muted.
  */
 export interface StreamTicket {
   readonly ip: string;
   readonly isNonMember: boolean;
 }
 
-/** `busy`: all places are taken; `crowded`: all places available to this address are taken. */
+/** `busy`: all slots are in use; `crowded`: all slots available to this address are in use. */
 export type StreamRefusal = 'muted' | 'busy' | 'crowded';
 
-/** A stream that times out held its place much longer than one that fails. */
+/** A stream that times out held its slot much longer than one that fails. */
 const SILENCE_COST = 5;
 
 export class StreamGate {

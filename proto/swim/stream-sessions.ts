@@ -210,7 +210,7 @@ export class StreamSessions {
    */
   answer(id: number, message: StreamMessage): void {
     const peerKey = this.#sessions.get(id)?.peerKey;
-    // Answer in clear only to a request in clear. Where encryption is required, such requests are refused earlier.
+    // Send an unencrypted answer only to an unencrypted request. Where encryption is required, such requests are refused earlier.
     const sealer = peerKey && this.#context.sealing?.sealerWith(peerKey);
     this.#write(id, message, NO_LABEL, sealer);
     this.#context.streamActions.push({ type: 'end', id });

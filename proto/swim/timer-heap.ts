@@ -86,7 +86,7 @@ export class TimerHeap {
     if (this.#heap.length > 0) this.#down(last);
   }
 
-  /** Inserts the entry between the free place `from` and the top. */
+  /** Inserts the entry between the free slot `from` and the top. */
   #up(entry: Entry, from: number): void {
     const heap = this.#heap;
     let i = from;

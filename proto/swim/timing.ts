@@ -48,10 +48,7 @@ export function retransmitLimit(mult: number, n: number): number {
   return mult * digits;
 }
 
-/**
- * Nodes for each unit of the scale. A push/pull costs about 90 bytes a node, and a host takes part in two per
- * interval.
- */
+/** Nodes for each unit of the scale. A push/pull costs about 90 bytes a node, and a host is involved in two per interval. */
 const PUSH_PULL_NODES = 100;
 
 /**

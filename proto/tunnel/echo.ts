@@ -41,12 +41,12 @@ const ANSWER_TIMEOUT_MS = 1_500;
 const PERIOD_MS = 4_000;
 const PERIOD_PER_PEER_MS = 250;
 /**
- * Beyond a few, ports that answer take turns, and each adds PERIOD_MS to the pause: a request wakes both hosts.
- * A sign of trouble has them asked out of turn.
+ * With more peers than this, open ports are checked in turn, and each peer adds PERIOD_MS to the interval, because a request wakes both hosts. After a
+ * sign of trouble, a port is checked early.
  */
 const FEW_PEERS = 3;
 const OPEN_PERIOD_MAX_MS = 400_000;
-/** How much a request may come before its time, to go with others. */
+/** How much earlier than scheduled a request may be sent, so that it goes out together with other requests. */
 const TOGETHER_MS = PERIOD_MS / 2;
 /** Consecutive losses until a port counts as blocked. */
 const FAILURES_MAX = 3;
@@ -89,7 +89,7 @@ interface Watched {
   peer: EchoPeer;
   state: EchoState;
   nextMs: number;
-  /** `nextMs` is its regular time. */
+  /** `nextMs` is the peer's regular turn, not an early check. */
   isInTurn: boolean;
   failures: number;
   /** The latest requests of both kinds, because answers may be late. */
@@ -108,7 +108,7 @@ export interface EchoOptions {
   readonly wall: () => number;
 }
 
-/** Of one request for `ping`. */
+/** A pending request of `ping`. */
 interface Asked {
   readonly ms: number;
   readonly aside: boolean;
@@ -120,7 +120,7 @@ interface EchoKey {
   readonly mac: Uint8Array;
 }
 
-/** Longest time between two requests to one of so many peers. */
+/** The longest interval between two requests to one peer, for this number of peers. */
 export function echoPeriodMs(peers: number, isOpen: boolean): number {
   const stretchedMs = isOpen ? Math.min((peers - FEW_PEERS) * PERIOD_MS, OPEN_PERIOD_MAX_MS) : 0;
   return Math.max(PERIOD_MS, peers * PERIOD_PER_PEER_MS, stretchedMs);
@@ -181,8 +181,8 @@ export class DataPathEcho {
   }
 
   /**
-   * Asks a peer at once, for somebody who waits. It answers twice: to our data port and, `aside`, to where the request
-   * came from. False: it is not one of those that are checked.
+   * Sends a request to a peer at once, for `overlayd ping`. The peer answers twice: to our data port and, with `aside`, to the source address of the
+   * request. Returns false if the peer is not among those that are checked.
    */
   ping(now: number, name: string, onAnswer: Asked['onAnswer']): boolean {
     const watched = this.#watched.get(name);
@@ -193,7 +193,7 @@ export class DataPathEcho {
     return true;
   }
 
-  /** Something else that was sent to the peer got no answer: it is asked out of turn. */
+  /** Call when other traffic to the peer got no answer. The peer is then checked early. */
   doubt(now: number, name: string): void {
     const watched = this.#watched.get(name);
     if (watched !== undefined) askBy(watched, now);
@@ -250,8 +250,8 @@ export class DataPathEcho {
   }
 
   /**
-   * Asks the open ports whose turn comes soon, since this host is awake: the hosts of a small cluster then fall into step, and
-   * each wakes once in a period for all requests and answers.
+   * Sends the requests to open ports that are due soon, while this host is awake anyway. The hosts of a small cluster then synchronize, and each wakes
+   * once per period for all requests and answers.
    */
   #askEarly(now: number): void {
     for (const watched of this.#watched.values()) {
@@ -276,7 +276,7 @@ export class DataPathEcho {
     watched.nextMs = now + (isSettled ? this.#periodMs() : ANSWER_TIMEOUT_MS);
   }
 
-  /** What has closed one way, such as a new firewall here, has often closed more. */
+  /** Checks all peers early. A cause that blocks one path, such as a new firewall on this host, often blocks others too. */
   #doubtAll(now: number): void {
     const periodMs = echoPeriodMs(this.#watched.size, false);
     for (const watched of this.#watched.values()) {
@@ -288,7 +288,7 @@ export class DataPathEcho {
     watched.sent = [...watched.sent, { nonce: this.#ask(watched, aside), ms: now, aside }].slice(-4);
   }
 
-  /** Returns the name of its nonce. */
+  /** Sends a request, and returns the key under which its nonce is stored. */
   #ask(watched: Watched, aside: boolean): string {
     // Try the keys in turn: during a rotation not every host has all of them.
     const key = watched.peer.keyed
@@ -308,7 +308,7 @@ export class DataPathEcho {
     const asker = this.#askerAt(from.ip);
     if (asker !== undefined) asker.heardAtMs = now;
     const isAside = ((bytes[1] as number) & FLAG_ASIDE) !== 0;
-    // It has missed an answer.
+    // A request for an answer to its source address shows that the peer has missed an answer.
     if (isAside && asker !== undefined) askBy(asker, now);
     const to = isAside ? from : asker?.peer.addr;
     if (to === undefined) return;
@@ -401,7 +401,7 @@ export class DataPathEcho {
 
 const isAnswered = ({ state, sent }: Watched): boolean => state === 'open' && sent.length === 0;
 
-/** Brings the next request to an open port forward; whoever causes that, it is due a period after the last one at the earliest. */
+/** Schedules the next request to an open port earlier, but never less than one period after the last request. */
 function askBy(watched: Watched, ms: number): void {
   const atMs = Math.max(ms, watched.answeredMs + PERIOD_MS);
   if (!isAnswered(watched) || atMs >= watched.nextMs) return;

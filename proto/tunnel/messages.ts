@@ -52,7 +52,7 @@ const COOKIE_NONCE_BYTES = 16;
 const KEEPALIVE_HEADER_BYTES = 16;
 const FLAG_ANSWER = 1;
 
-/** The version without version fields, which are zero then. */
+/** The protocol version that has no version fields; they are zero in its messages. */
 export const SILENT_VERSION = 1;
 const NO_VERSION = 0xff;
 

@@ -18,7 +18,7 @@ const CONFIRM_TRIES = 6;
 const UNCONFIRMED_MS = 15_000;
 const PROBE_EVERY_MS = 1_000;
 const PROBE_TRIES = 4;
-/** Sessions on which nothing is sent take turns, because each check wakes both hosts. */
+/** Idle sessions are checked in turn, because each check wakes both hosts. */
 const REST_PER_PEER_MS = 5_000;
 const REST_MAX_MS = 500_000;
 const SUPERSEDED_MAX = 4;
@@ -95,7 +95,7 @@ export class PeerSessions {
     this.#delegate.onReceived();
   }
 
-  /** The data path has sent so many datagrams on this session. */
+  /** Reports how many datagrams the data path has sent on this session. */
   sent(now: number, session: Session, count: number): void {
     if (count === session.sent) return;
     session.sent = count;
@@ -163,7 +163,7 @@ export class PeerSessions {
     this.#after(now, session, wait, (later) => this.#confirm(later, session));
   }
 
-  /** Monitors the session in use for age and silence. `isUnused`: nothing was sent on it since the last look. */
+  /** Monitors the session in use for age and silence. `isUnused`: nothing was sent on it since the last check. */
   #watch(now: number, session: Session, isUnused = false): void {
     if (this.#endIfTooOld(now, session)) return;
     const { timing, rng, peerCount } = this.#context;

@@ -40,7 +40,7 @@ export class Session {
   receivedMs: number;
   /** Datagrams that the data path has sent on it. */
   sent = 0;
-  /** Its next check is a late one, unless something is sent before. */
+  /** The session is idle, so its next check is delayed, unless something is sent on it first. */
   isResting = false;
   /** Consecutive keepalives without an answer. */
   unanswered = 0;

@@ -105,10 +105,9 @@ export class Tunnels {
   }
 
   /**
-   * Adds or updates a peer. A changed static key makes it a different peer, whose sessions start anew. If another
-   * name has this key at this address, the host was renamed, and the sessions of that name end. The same key at
-   * another address is a copy of that host and becomes a separate peer, so that neither takes over the other's
-   * sessions. False for our own key, which is refused. Throws RangeError for a key that is not 32 bytes.
+   * Adds or updates a peer. A changed static key makes it a different peer, whose sessions start from scratch. If another name has this key at this
+   * address, the host was renamed, and the sessions of that name end. The same key at another address is a copy of that host and becomes a separate
+   * peer, so that neither takes over the other's sessions. False for our own key, which is refused. Throws RangeError for a key that is not 32 bytes.
    */
   setPeer(now: number, name: string, wanted: TunnelPeer): boolean {
     if (wanted.staticKey.length !== KEY_BYTES) throw new RangeError('a static key has 32 bytes');

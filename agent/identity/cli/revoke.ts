@@ -66,7 +66,7 @@ export function tellRevoked(
   if (limit !== undefined) context.err(`${limit}\n`);
 }
 
-/** Lines about the hosts and tokens that a revoked host of a closed cluster had to do with. */
+/** Output lines about the hosts that a revoked host of a closed cluster had invited, and about its cancelled invitations. */
 export function invitedText({ invited = [], cancelledInvitations = [] }: RevokeResult): string {
   const namesOf = (isRevoked: boolean): string[] =>
     invited.flatMap(({ name, state }) => ((state === 'revoked') === isRevoked ? name : []));

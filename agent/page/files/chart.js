@@ -1,8 +1,8 @@
-/** A rate over the last minutes, as a line. The page remembers it; the daemon does not. */
+/** A line chart of a rate over the last minutes. The history is kept in the browser, not in the daemon. */
 import { byId, element, setText } from './element.js';
 
 const SVG = 'http://www.w3.org/2000/svg';
-/** The chart begins short and grows to this length. */
+/** The chart's time span starts short and grows to this length. */
 const SPAN_MS = 300_000;
 const FIRST_SPAN_MS = 60_000;
 const [WIDTH, HEIGHT] = [300, 48];
@@ -20,7 +20,7 @@ export class Chart {
 
   /**
    * @param {string} id
-   * @param {number} least The height of the chart stands for at least this much, so that next to nothing looks like it.
+   * @param {number} least The minimum value at the top of the chart, so that a negligible rate looks flat.
    */
   constructor(id, least) {
     this.#least = least;

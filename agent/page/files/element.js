@@ -1,5 +1,5 @@
 /**
- * Makes an element. Texts are only ever set as text: names come from whoever runs containers.
+ * Creates an element. Strings are never parsed as HTML, because container names are untrusted.
  *
  * @template {keyof HTMLElementTagNameMap} Tag
  * @param {Tag} tag
@@ -20,11 +20,11 @@ export function byId(id) {
   return found;
 }
 
-/** Changes the text only where it differs, so that a selection stays. @param {Element} node @param {string} text */
+/** Changes the text only if it differs, so that the user's selection is preserved. @param {Element} node @param {string} text */
 export function setText(node, text) {
   const shown = plain(text);
   if (node.textContent !== shown) node.textContent = shown;
 }
 
-/** Without characters that turn the direction of what follows. @param {string} text */
+/** Replaces bidirectional formatting characters, which would reorder the following text. @param {string} text */
 const plain = (text) => text.replaceAll(/[\u202a-\u202e\u2066-\u2069]/g, '\uFFFD');

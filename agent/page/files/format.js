@@ -1,4 +1,4 @@
-/** Numbers as people read them. */
+/** Formats numbers, rates and times for display. */
 
 const COUNT = new Intl.NumberFormat('en');
 const STEPS = ['', 'k', 'M', 'G', 'T'];

@@ -1,4 +1,4 @@
-/** The lists of the page: what stands in their columns. */
+/** Defines the lists of the status page and the contents of their columns. */
 import { byId, element, setText } from './element.js';
 import { count, localTime } from './format.js';
 import { Table } from './table.js';
@@ -8,7 +8,7 @@ import { Table } from './table.js';
  * @import { Column } from './table.js'
  */
 
-/** Kinds: `code` is set like a terminal, `number` to the right; `extra` goes first where there is little room. */
+/** Column kinds: `code` is monospaced, `number` is right-aligned, and `extra` is hidden first on narrow screens. */
 
 /** @type {readonly Column<HostRow>[]} */
 const HOSTS = [
@@ -44,7 +44,7 @@ const HOSTS = [
   { title: 'Containers', kind: 'number', cell: ({ containers }) => numberText(containers) },
 ];
 
-/** Outside the host only names and numbers are known. @typedef {Pick<NetworkRow, 'name'> & Partial<NetworkRow>} Network */
+/** Clients on other hosts receive only names and counts. @typedef {Pick<NetworkRow, 'name'> & Partial<NetworkRow>} Network */
 
 /** @type {readonly Column<Network>[]} */
 const NETWORKS = [
@@ -95,7 +95,7 @@ const CONTAINERS = [
 /** @param {HostRow} host */
 function stateCell({ state, downSince, blocked, relay }) {
   const text = downSince === undefined ? state : `${state} since ${localTime(downSince)}`;
-  // A green dot would say that traffic passes.
+  // A green dot would suggest that traffic passes.
   return { text, kind: `state ${blocked !== undefined && relay === undefined ? 'dead' : state}` };
 }
 
@@ -105,7 +105,7 @@ function pathCell({ state, isSelf, blocked, relay, address }) {
   if (blocked !== undefined) {
     return { text: `blocked (UDP ${blocked.port} ${blocked.direction})`, kind: 'error' };
   }
-  // Visitors from other hosts are told neither addresses nor relays, so the path is unknown to them.
+  // Clients on other hosts receive neither addresses nor relays, so the path is unknown to them.
   return state === 'alive' && !isSelf && address !== undefined ? 'direct' : '';
 }
 
@@ -162,7 +162,7 @@ class List {
   }
 }
 
-/** @param {(id: string) => void} onMore Called with the name of a list that is to be longer, or short again. */
+/** @param {(id: string) => void} onMore Called with the name of a list to expand or collapse. */
 export function openLists(onMore) {
   /** @type {List<HostRow>} */
   const hosts = new List('hosts', HOSTS, ({ name }) => name, onMore);
@@ -173,7 +173,7 @@ export function openLists(onMore) {
   return {
     /**
      * @param {View} view
-     * @param {string | undefined} long The list of which more was asked for.
+     * @param {string | undefined} long The name of the expanded list.
      */
     show(view, long) {
       hosts.show(view.hosts, long === 'hosts');

@@ -1,4 +1,4 @@
-/** Asks the daemon every two seconds while the page is visible, and shows the answer. */
+/** Polls the daemon every two seconds while the page is visible, and shows the response. */
 import { byId, setText } from './element.js';
 import { duration } from './format.js';
 import { openLists } from './lists.js';
@@ -13,7 +13,7 @@ const TYPING_MS = 150;
 
 const find = /** @type {HTMLInputElement} */ (byId('find'));
 const traffic = openTraffic();
-/** The list of which more is shown. @type {string | undefined} */
+/** The name of the expanded list. @type {string | undefined} */
 let long;
 const lists = openLists((id) => {
   long = long === id ? undefined : id;
@@ -34,7 +34,7 @@ function askIn(ms) {
 async function ask() {
   const question = ++questions;
   const answer = await answerTo(new URLSearchParams({ find: find.value, ...(long && { more: long }) }));
-  // Something else has been searched for meanwhile.
+  // A newer request has been sent in the meantime, so this response is outdated.
   if (question !== questions) return;
   if (!document.hidden) askIn(EVERY_MS);
   if (answer instanceof Error) lost(answer);
@@ -58,7 +58,7 @@ async function answerTo(query) {
 /** @param {View} view */
 function show(view) {
   version ??= view.version;
-  // The daemon was upgraded, and so was this page.
+  // The daemon was upgraded, so load the new version of the page.
   if (version !== view.version) location.reload();
   document.body.classList.remove('lost');
   setText(byId('node'), view.node);
@@ -68,7 +68,7 @@ function show(view) {
   lists.show(view, long);
 }
 
-/** What was shown stays, and looks old. @param {Error} why */
+/** Keeps the last data on the page, and marks it as outdated. @param {Error} why */
 function lost({ message }) {
   document.body.classList.add('lost');
   byId('verdict').dataset['level'] = 'error';

@@ -1,7 +1,4 @@
-/**
- * A table whose rows stay where they are while their texts change: a selection, the scroll position and a screen reader keep
- * their place.
- */
+/** A table that updates its rows in place, so that the selection, the scroll position and a screen reader's position are preserved. */
 import { element, setText } from './element.js';
 
 /**
@@ -12,7 +9,7 @@ import { element, setText } from './element.js';
  * @typedef {{ title: string, kind?: string, cell: (row: Row) => string | Cell }} Column
  */
 
-/** Characters; a longer text is broken into lines. */
+/** Texts with more characters than this are wrapped. */
 const LONG = 28;
 /** On narrow screens only words of this length may be broken. */
 const LONG_WORD = /\S{11}/;

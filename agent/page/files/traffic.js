@@ -1,10 +1,10 @@
-/** Rates from counters: what went to other hosts, what came from them, what was dropped. */
+/** Computes rates from counters: traffic sent to other hosts, traffic received from them, and drops. */
 import { Chart } from './chart.js';
 import { bitRate, frameRate } from './format.js';
 
 /** @import { Traffic } from '../view.ts' */
 
-/** Answers to a search come sooner; so short a time gives no steady rate. */
+/** The minimum interval between samples. Responses to a search arrive sooner, and would make the rate jitter. */
 const BETWEEN_MS = 1_000;
 const REASONS = 2;
 
@@ -21,7 +21,7 @@ export function openTraffic() {
       const before = last;
       if (before !== undefined && now.atMs >= before.atMs && now.atMs - before.atMs < BETWEEN_MS) return;
       last = now;
-      // A daemon that was started again counts from zero.
+      // A restarted daemon counts from zero.
       if (before === undefined || now.atMs < before.atMs || now.sentBytes < before.sentBytes) return;
       const seconds = (now.atMs - before.atMs) / 1_000;
       const { atMs } = now;

@@ -96,7 +96,7 @@ function item({ severity, what, cure }) {
   return element('li', severity, element('b', '', WORDS[severity]), text);
 }
 
-/** Commands in quotes, to be copied. @param {string} text */
+/** Marks up quoted commands as code, for copying. @param {string} text */
 function withCode(text) {
   return text.split(/"([a-z]+ [^"]+)"/).map((part, i) => (i % 2 === 1 ? element('code', '', part) : part));
 }

@@ -1,13 +1,13 @@
-/** Names for shell completion, from the daemon. Without one there are none, and nobody is told. */
+/** Fetches names for shell completion from the daemon. If no daemon is running, completion silently offers no names. */
 import type { ApiClient } from '../../api/client.ts';
 import { LOG_LEVELS } from '../../base/log-options.ts';
 import type { Candidate, Sources } from '../../cli/candidates.ts';
 import { withClient } from '../../cli/client-command.ts';
 
-/** Somebody has pressed a key and waits. */
+/** A short timeout, because the user is waiting at the prompt. */
 const PATIENCE_MS = 1_000;
 
-/** By placeholder of the help. Only what is asked for is loaded. */
+/** Name providers by placeholder in the help. Each loads its modules on demand. */
 const NAMES: Readonly<Record<string, (client: ApiClient) => Promise<readonly Candidate[]>>> = {
   async NETWORK(client) {
     const { networksApi } = await import('../../networks/api.ts');
@@ -43,7 +43,7 @@ const NAMES: Readonly<Record<string, (client: ApiClient) => Promise<readonly Can
   },
 };
 
-/** `defaultSocket`: where none is given on the line. */
+/** `defaultSocket` is used if the command line has no --socket. */
 export function knownNames(defaultSocket: string): Sources {
   const asked = Object.entries(NAMES).map(([place, names]) => [
     place,

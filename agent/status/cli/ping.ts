@@ -1,4 +1,4 @@
-/** `overlayd ping`: the round trip to another host, on the data path and by gossip. Exit code 1 without any answer. */
+/** `overlayd ping`: measures the round-trip time to another host, over the data path and over gossip. The exit code is 1 if there is no reply at all. */
 import { InvalidArgumentError } from 'commander';
 import type { Command } from 'commander';
 import { clientVerb, withClient } from '../../cli/client-command.ts';
@@ -61,7 +61,7 @@ function lineOf({ name, gossip, data }: Ping, number: number): string {
   );
 }
 
-/** What is in the way, and the cure; nothing where both answer. */
+/** Describes what blocks the traffic and how to fix it. Returns an empty string if both ports reply. */
 function adviceOf({ name, data, gossip, relay }: Ping): string {
   const port = portOf(data.addr);
   const way = relay === undefined ? '' : ` Until then, traffic goes through ${relay}.`;

@@ -42,13 +42,13 @@ async function statusText(context: CliContext, options: ClientOptions): Promise<
   return options.output === 'json' ? jsonText(status) : renderStatus(context, status, options);
 }
 
-/** The daemon may come back: a restart takes a second. */
+/** With --watch an error is shown, but is not final: the daemon may only be restarting. */
 function textOfError(error: unknown): string {
   if (error instanceof OverlaydError) return renderError(error);
   throw error;
 }
 
-/** In place of what a terminal shows, without a blank screen in between. */
+/** Overwrites the terminal's contents without clearing the screen first, which would flicker. */
 const redrawn = (text: string): string => `\u001B[H${text.replaceAll('\n', '\u001B[K\n')}\u001B[J`;
 
 function sealingText(gossip: Status['gossipEncryption']): string {

@@ -73,7 +73,7 @@ export class Store {
     return log;
   }
 
-  /** A quarter of the places in a scope is reserved for members. */
+  /** A quarter of the owner slots of a scope is reserved for members. */
   hasRoomForUnknownOwners(scope: number): boolean {
     return (this.#scopes.get(scope)?.logs.size ?? 0) < this.#ownersMax * UNKNOWN_OWNERS_SHARE;
   }
@@ -145,14 +145,14 @@ export class Store {
     return scope === 0 || this.#interests.has(scope);
   }
 
-  /** Whether the owner takes part in the scope, by its latest interest record. */
+  /** Whether the owner is attached to the scope, by its latest interest record. */
   takesPart(owner: string, scope: number): boolean {
     const log = this.log(0, owner);
     const record = log?.records.get(recordId(TABLE.interest, interestKeyHex(scope)));
     return record !== undefined && !record.tombstone && record.epoch === log!.epoch;
   }
 
-  /** Live owners that take part in the scope, this host included. */
+  /** Live owners that are attached to the scope, this host included. */
   interested(scope: number): readonly string[] {
     const cached = this.#interestedCache.get(scope);
     if (cached !== undefined) return cached;
@@ -167,7 +167,7 @@ export class Store {
     return names;
   }
 
-  /** A cheap upper limit for their number. */
+  /** A cheap upper bound for the length of `interested`. */
   interestedAtMost(scope: number): number {
     if (scope === 0) return this.#owners.size + 1;
     const known = this.#scopes.get(0)?.claimants.get(recordId(TABLE.interest, interestKeyHex(scope)));
@@ -197,7 +197,7 @@ export class Store {
     return this.#changes.take();
   }
 
-  // Inside
+  // Internals
 
   #scope(scope: number): Scope {
     return getOrInsert(this.#scopes, scope, () => ({

@@ -1,4 +1,4 @@
-/** Compares two lists of the same leaf. */
+/** Compares this host's and a peer's record lists for the same leaf of the hash tree. */
 import { toHex } from '../../bytes.ts';
 import type { OwnerLog } from '../log/owner-log.ts';
 import type { LogRecord } from '../records/record.ts';
@@ -12,10 +12,7 @@ export const entryOf = (record: LogRecord): TreeEntry => ({
   hash: Number(recordHash(record) & 0xffff_ffffn),
 });
 
-/**
- * `behind`: keys for which they have a later version or a different content; `ahead`: our records that are later or
- * missing there.
- */
+/** `behind`: keys for which the peer has a later version or a different content; `ahead`: our records that are later or missing there. */
 export function compareLeaf(
   log: OwnerLog,
   ours: ReadonlyMap<string, LogRecord>,

@@ -38,7 +38,7 @@ const AVOID_SILENT_MS = 10_000;
 const QUIET_MS = 1_000;
 const SPACING_MS = 1_000;
 const NO_PEER_MS = 1_000;
-/** Roots leave out the logs of dead owners, so they stand in for only so many exchanges in a row. */
+/** Roots omit the logs of dead owners, so equal roots may replace only this many consecutive exchanges. */
 const SKIPPED_MAX = 10;
 
 export class SyncClient {
@@ -96,7 +96,7 @@ export class SyncClient {
     clock.dueMs = Math.min(clock.dueMs, Math.max(now + delayMs, clock.sentMs + SPACING_MS));
   }
 
-  /** A peer has the same root: that is what the regular exchange would find out, on two more connections. */
+  /** A peer has the same root. The periodic exchange would only confirm that, at the cost of two connections, so it is skipped. */
   handleEqualRoot(now: number, scope: number): void {
     const clock = this.#clocks.get(scope);
     if (clock === undefined || clock.toJoin > 0 || clock.isWanted) return;

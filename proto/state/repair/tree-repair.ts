@@ -139,7 +139,7 @@ export class TreeRepair {
     return next;
   }
 
-  // Who compares what with whom
+  // Starting a comparison
 
   #open(
     now: number,
@@ -196,7 +196,7 @@ export class TreeRepair {
     return undefined;
   }
 
-  // Down the tree
+  // Inner nodes
 
   #handleNodes(comparison: Comparison, level: number, nodes: readonly TreeNode[]): void {
     const { log } = comparison;
@@ -243,7 +243,7 @@ export class TreeRepair {
     else requestSnapshot(log);
   }
 
-  // At the leaves
+  // Leaves
 
   #handleLeaves(now: number, comparison: Comparison, leaves: readonly TreeLeaf[]): void {
     const { log, peer } = comparison;

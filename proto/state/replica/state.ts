@@ -124,9 +124,7 @@ export class State implements StateNode {
     this.#command(now, () => this.#parts.ownLogs.renumber(now, this.epoch + 1n));
   }
 
-  /**
-   * Revokes or restores a key. All hosts that receive the revocation obey it. It is sent before it takes effect here.
-   */
+  /** Revokes or restores a key. All hosts that receive the revocation apply it. It is sent before it takes effect here. */
   revoke(now: number, content: Omit<RevocationContent, 'stamp'>): Revocation {
     return this.#command(now, () => {
       const { revocations, outbox, owners, counters } = this.#parts;
@@ -360,7 +358,7 @@ export class State implements StateNode {
     return result;
   }
 
-  /** For input from other hosts: what is malformed is counted. */
+  /** Runs a handler for input from another host, and counts malformed input instead of throwing. */
   #handle(now: number, work: () => void): void {
     this.#enter(now);
     try {
@@ -384,7 +382,7 @@ export class State implements StateNode {
     );
   }
 
-  // What the caller takes, and readers
+  // Output and readers
 
   pollTransmit(): StateTransmit | undefined {
     return this.#parts.outbox.poll();

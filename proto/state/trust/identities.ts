@@ -65,7 +65,7 @@ export class Identities {
   readonly #revokedKeys = new Set<string>();
   /** Increases with every change that must be stored. */
   version = 0;
-  /** Rises when the operator's list, or what is revoked, may have changed. */
+  /** Increases when the operator's list or the set of revoked keys may have changed. */
   rulesVersion = 0;
   /** Called when a name used a wrong or unlisted key, once for each pair. */
   onRefusedKey: (name: string, keyHex: string, why: 'other-key' | 'unlisted') => void = () => {};

@@ -1,14 +1,13 @@
 /**
- * Which keys are revoked. Each replica accepts signed revocations (revocation.ts) from the logs of all valid hosts
- * and obeys the latest one for each key permanently, whatever happens to its signer.
+ * Which keys are revoked. Each replica accepts signed revocations (revocation.ts) from the logs of all valid hosts and applies the latest one for each
+ * key permanently, whatever happens to its signer.
  *
- * A revocation is accepted only if its signer may revoke and isn't revoked itself as far as known here. So a revoked
- * host can't revoke others any more, while its earlier revocations stay in force. When several arrive together, as on
- * a newcomer, those with the most carriers are accepted first, so that a single malicious host can't pre-empt the
- * others.
+ * A revocation is accepted only if its signer may revoke and isn't revoked itself as far as known here. So a revoked host can't revoke others any more,
+ * while its earlier revocations stay in force. When several arrive together, as on a newcomer, those with the most carriers are accepted first, so that
+ * a single malicious host can't pre-empt the others.
  *
- * revocation-carriers.ts keeps each revocation available when its signer is gone. The caller stores `saved` on disk.
- * Call `run` after records or visibility changed (`note`), and at the deadline.
+ * revocation-carriers.ts keeps each revocation available when its signer is gone. The caller stores `saved` on disk. Call `run` after records or
+ * visibility changed (`note`), and at the deadline.
  */
 import type { Banned } from '../../swim/bans.ts';
 import { WireError, toHex } from '../../bytes.ts';
@@ -79,7 +78,7 @@ export class Revocations {
   readonly #heldOfSigner = new Map<string, number>();
   /** Decoded values; `revocation` is undefined if a value is malformed or not signed. Values of records never change. */
   readonly #opened = new WeakMap<Uint8Array, { readonly revocation: Revocation | undefined }>();
-  /** Revocations by revoked hosts. Not obeyed, only listed. */
+  /** Revocations by revoked hosts. They are listed, but not applied. */
   readonly #refused = new Map<string, Revocation>();
   /** Logs that contain revocations, or did. */
   readonly #logs = new Set<OwnerLog>();
@@ -232,10 +231,7 @@ export class Revocations {
     return held?.action === 'restore' ? undefined : held;
   }
 
-  /**
-   * The same, or else a recent notice. The latter must be reported as unconfirmed: perhaps only its sender believes
-   * it.
-   */
+  /** Like `heldOfSelf`, or else a recent notice. A notice must be reported as unconfirmed, because perhaps only its sender believes it. */
   ofSelf(now: number): Revocation | undefined {
     const held = this.heldOfSelf();
     if (held !== undefined) return held;

@@ -23,7 +23,7 @@ export interface IpClaim {
   readonly isAssigned: boolean;
 }
 
-/** Ports of the host that lead to the endpoint: `count` neighbouring ones. */
+/** Published ports: `count` consecutive host ports that are forwarded to the endpoint. */
 export interface PublishedPorts {
   /** IANA number. */
   readonly protocol: number;
@@ -36,17 +36,17 @@ export interface PublishedPorts {
 
 /** In the order of their numbers on the wire. */
 export const HEALTH = ['running', 'healthy', 'starting', 'unhealthy', 'draining', 'paused'] as const;
-/** `running`: nobody checks its health. `draining`: it is about to end. `paused`: by `docker pause`. */
+/** `running`: the container has no health check. `draining`: it is about to stop. `paused`: it was paused with `docker pause`. */
 export type Health = (typeof HEALTH)[number];
 
-/** How an endpoint takes part in services. */
+/** The role of an endpoint as a backend of services. */
 export interface ServiceRole {
   readonly health: Health;
-  /** Its services answer with the addresses of their members. */
+  /** DNS responses for its services contain the addresses of the backends instead of a virtual IP (dnsrr). */
   readonly isRoundRobin: boolean;
   /** A label names its service, which is the first alias. */
   readonly isLabelled: boolean;
-  /** When the first member of its services came; 0: no other was there before. */
+  /** When the first backend of its services started; 0 if there was no earlier backend. */
   readonly sinceMs: number;
 }
 
@@ -84,7 +84,7 @@ export const ENDPOINT_NAME_MAX_BYTES = 64;
 export const ENDPOINT_ALIASES_MAX = 32;
 /** Of all aliases together, with a length byte each. A record with the most addresses still has room for them. */
 export const ENDPOINT_ALIASES_MAX_BYTES = 512;
-/** Neighbouring ports count as one. */
+/** A run of consecutive ports counts as one entry. */
 export const ENDPOINT_PORTS_MAX = 16;
 const PORT_MAX = 0xffff;
 const HEALTH_BITS = 7;
@@ -157,7 +157,7 @@ function writeRole(out: ByteWriter, { health, isRoundRobin, isLabelled, sinceMs 
 function readRole(r: ByteReader): ServiceRole {
   const flags = r.u8();
   return {
-    // Later versions may know others.
+    // Later versions may define further health states.
     health: HEALTH[flags & HEALTH_BITS] ?? 'running',
     isRoundRobin: (flags & ROUND_ROBIN) !== 0,
     isLabelled: (flags & LABELLED) !== 0,

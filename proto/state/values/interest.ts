@@ -1,15 +1,14 @@
 /**
- * Interest record (table 2, scope 0, key = VNI as u32 big-endian): its owner takes part in a network.
+ * Interest record (table 2, scope 0, key = VNI as u32 big-endian): its owner is attached to a network.
  *
- *   nothing, or: u8 flags (1 used, 2 attached by hand, 4 reads) · network id 16 bytes · endpoints varint · u8 n · n × text
+ *   nothing, or: u8 flags (1 used, 2 attached manually, 4 reads) · network id 16 bytes · endpoints varint · u8 n · n × text
  *
- * A host that only reads gets the network's records, but no broadcasts, for it has no endpoint there: its own networks are routed
- * to this one. Its id has all bits inverted. So earlier versions, which don't know the flag, take it for a member of another network
- * with the same VNI: they send it records, too, but no frames.
+ * A host that only reads gets the network's records, but no broadcasts, because it has no endpoint there: its own networks are routed to this one. Its
+ * id has all bits inverted. So earlier versions, which don't know the flag, take it for a member of another network with the same VNI: they send it
+ * records, too, but no frames.
  *
- * The id distinguishes two networks that got the same VNI in a split cluster. Without it (earlier versions) the
- * record applies to any network with this VNI. The texts name the first few endpoints, for display. Bytes after them
- * belong to later versions.
+ * The id distinguishes two networks that got the same VNI in a split cluster. Without it (earlier versions) the record applies to any network with this
+ * VNI. The texts name the first few endpoints, for display. Bytes after them belong to later versions.
  */
 import { ByteReader, ByteWriter, WireError, fromHex, toHex } from '../../bytes.ts';
 
@@ -20,10 +19,10 @@ export interface InterestValue {
   readonly id: string | undefined;
   /** A TAP was attached manually, so there may be containers that have sent nothing yet. */
   readonly isAttached: boolean;
-  /** It has nothing on the network, but sends to it from others. */
+  /** The host has no endpoint on the network, but routes traffic to it from other networks. */
   readonly isReading?: boolean;
   readonly endpoints: number;
-  /** Names of the first few. */
+  /** Names of the first few endpoints. */
   readonly names: readonly string[];
 }
 

@@ -1,10 +1,10 @@
 /**
- * Port of a service that all hosts open (table 5, scope 0):
+ * Record of a service's mesh port (table 5, scope 0):
  *
- *   key    network id 16 bytes · u8 protocol · u16 port of the hosts
- *   value  u8 flags (1 closed again) · changed at, ms since 1970, varint · port of the containers varint · name text · changed by text
+ *   key    network id 16 bytes · u8 protocol · u16 host port
+ *   value  u8 flags (1 closed again) · changed at, ms since 1970, varint · backend port varint · name text · changed by text
  *
- * It belongs to the cluster: others carry it on for its author. Bytes after the end belong to later versions.
+ * The record belongs to the cluster: other hosts republish it when its author is gone. Bytes after the end belong to later versions.
  */
 import { ByteReader, ByteWriter, WireError, fromHex, toHex } from '../../bytes.ts';
 
@@ -19,11 +19,11 @@ export interface ServicePortKey {
 export interface ServicePortValue {
   readonly isClosed: boolean;
   readonly atMs: number;
-  /** Of the containers. */
+  /** The backends' port. */
   readonly port: number;
-  /** Of the service, in lower case. */
+  /** The service's name, in lower case. */
   readonly name: string;
-  /** The host whose user said so. */
+  /** The host on which the command was run. */
   readonly by: string;
 }
 

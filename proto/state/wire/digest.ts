@@ -1,4 +1,9 @@
-/** The two small digests in memberlist's messages: */
+/**
+ * The two small digests that the state layer adds to memberlist's messages:
+ *
+ *   user state of a push/pull   D7 · u8 version 1 · epoch varint · n varint · n × (scope varint · root u64)
+ *   payload of an ack           D7 · u8 version 1 · HLC u64 · root of scope 0 u64
+ */
 import { ByteReader, ByteWriter, WireError } from '../../bytes.ts';
 import { STATE_MAGIC, STATE_VERSION } from './messages.ts';
 
