@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-/** The one binary: `overlayd run` is the daemon, every other verb talks to it. */
+/** The entry point of the program: `overlayd run` is the daemon, and the other commands are its clients. */
 import { platformProblem } from './base/platform.ts';
 import { keepHeapSmall } from './base/small-heap.ts';
 
@@ -10,15 +10,15 @@ if (problem !== undefined) {
   process.stderr.write(`overlayd: ${problem}\n`);
   process.exitCode = 1;
 } else {
-  // A reader that has seen enough (`overlayd fdb | head`) is no error.
+  // A reader that closes the pipe early (`overlayd fdb | head`) is not an error.
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
     if (error.code !== 'EPIPE') throw error;
   });
   if (process.argv[2] === 'run') keepHeapSmall();
-  // Only now: these load the FFI, and need more than an older Node.js has.
+  // These modules are imported after the platform check, because they load the FFI and fail on an older Node.js.
   const { processContext } = await import('./cli/context.ts');
   const { runCli } = await import('./program.ts');
   process.exitCode = await runCli(process.argv.slice(2), processContext());
-  // Output is flushed by a natural end; a handle that somebody forgot must not keep the process for ever.
+  // The process exits by itself, which flushes its output. This timer only prevents a leaked handle from keeping it alive.
   setTimeout(() => process.exit(), STRAGGLERS_MS).unref();
 }

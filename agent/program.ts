@@ -1,4 +1,4 @@
-/** The command line: all verbs, and how their errors become words and exit codes. */
+/** The command line: registers all commands, and turns their errors into messages and exit codes. */
 import { CommanderError } from 'commander';
 import type { Command } from 'commander';
 import { OverlaydError } from './base/errors.ts';
@@ -10,10 +10,10 @@ import { didYouMean } from './config/nearest.ts';
 import { EXIT, renderError } from './cli/context.ts';
 import type { CliContext } from './cli/context.ts';
 
-/** Help of the same width for everybody: what is pasted into a document does not depend on a window. */
+/** The help has a fixed width, so that generated documents do not depend on the terminal. */
 const HELP_WIDTH = 110;
 
-/** Verbs in the order of the help. Each is in a module of its own, loaded when it is called or help lists them all. */
+/** The commands in the order of the help. Each has its own module, which is loaded when the command is called or the help lists all commands. */
 const VERBS: Readonly<Record<string, (context: CliContext) => Promise<Command>>> = {
   init: async (context) => (await import('./enrolment/cli/init.ts')).initCommand(context),
   invite: async (context) => (await import('./enrolment/cli/invite.ts')).inviteCommand(context),
@@ -56,7 +56,7 @@ const VERBS: Readonly<Record<string, (context: CliContext) => Promise<Command>>>
   version: async (context) => (await import('./run/version-command.ts')).versionCommand(context),
   completion: async (context) => (await import('./cli/completion.ts')).completionCommand(context),
 };
-/** What people call the same elsewhere. */
+/** Names that other tools use for the same commands. */
 const SYNONYMS: Readonly<Record<string, string>> = {
   ls: 'list',
   rm: 'remove',
@@ -66,7 +66,7 @@ const SYNONYMS: Readonly<Record<string, string>> = {
 };
 const HELP = 'help';
 
-/** The program with the verb `called` alone, or with all of them when that is none of ours. */
+/** Builds the program with only the command `called`, or with all commands if that name is unknown. */
 export async function buildProgram(context: CliContext, called?: string): Promise<Command> {
   const program = verb('overlayd', 'One Ethernet for the containers of many hosts.', [
     'overlayd init                     create a cluster on the first host; prints a token',
@@ -76,7 +76,7 @@ export async function buildProgram(context: CliContext, called?: string): Promis
     'overlayd docker-command overlay   print the command that creates the network in Docker',
     'overlayd doctor                   find problems and how to fix them',
   ]).version(`overlayd ${VERSION}`, '-V, --version', 'show the version of this program');
-  // "network" is as good as "networks".
+  // The singular is accepted too: "network" means "networks".
   const name = [called, `${called?.replace(/y$/, 'ie')}s`].find(
     (each) => each !== undefined && Object.hasOwn(VERBS, each),
   );
@@ -89,7 +89,7 @@ export async function buildProgram(context: CliContext, called?: string): Promis
   return program;
 }
 
-/** Commander hands settings on only to commands that it makes itself; ours are made in their own files. */
+/** Commander copies settings only to subcommands that it creates itself, but these are created in their own files. */
 function configure(command: Command, context: CliContext): void {
   command
     .exitOverride()
@@ -109,7 +109,7 @@ function configure(command: Command, context: CliContext): void {
   }
 }
 
-/** Commander's text, such as "error: unknown option '-x'", as an error like all others. */
+/** Converts a message of Commander, such as "error: unknown option '-x'", to an OverlaydError. */
 function usageError(command: Command, text: string): OverlaydError {
   const message = text
     .trim()
@@ -123,7 +123,7 @@ function usageError(command: Command, text: string): OverlaydError {
   });
 }
 
-/** The command that `help VERB SUBVERB` or `VERB help` asks about, if the line is such a question. */
+/** The command that `help VERB SUBVERB` or `VERB help` refers to, if the command line is such a help request. */
 function askedAbout(program: Command, argv: readonly string[]): Command | undefined {
   const isFirst = argv[0] === HELP;
   let command = program;
@@ -131,7 +131,7 @@ function askedAbout(program: Command, argv: readonly string[]): Command | undefi
     const child = command.commands.find((each) => [each.name(), ...each.aliases()].includes(word));
     if (child === undefined) {
       if (isFirst) command.error(`unknown command '${word}'${didYouMean(word, namesOf(command))}`);
-      // It may be the name of a network.
+      // If the command takes arguments, "help" may be an argument, such as the name of a network.
       return word === HELP && command.registeredArguments.length === 0 ? command : undefined;
     }
     command = child;
@@ -139,7 +139,7 @@ function askedAbout(program: Command, argv: readonly string[]): Command | undefi
   return isFirst ? command : undefined;
 }
 
-/** What may follow on the line that is being typed, for the scripts of `overlayd completion`. */
+/** Prints the completion candidates for the scripts of `overlayd completion`. */
 async function complete(words: readonly string[], context: CliContext): Promise<void> {
   const { candidatesFor } = await import('./cli/candidates.ts');
   const { printable } = await import('./cli/output.ts');
@@ -175,7 +175,7 @@ export async function runCli(argv: readonly string[], context: CliContext): Prom
       context.err(renderError(error));
       return error.exitCode;
     }
-    // Nobody expected this one: whoever mends it wants the stack.
+    // An unexpected error is a bug, so print the stack trace.
     context.err(`overlayd: ${error instanceof Error ? (error.stack ?? error.message) : String(error)}\n`);
     return EXIT.failed;
   }

@@ -1,6 +1,6 @@
 /**
- * Compiles the daemon into few files, in the place of its entry points: it starts in less time, and takes less memory. The modules
- * that tsc has made stay beside them; tests import these.
+ * Bundles the daemon into a few files that replace its entry points, so that it starts faster and needs less memory. The modules from tsc remain beside
+ * them, and tests import those.
  */
 import { chmodSync, rmSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
@@ -19,7 +19,7 @@ await build({
   platform: 'node',
   target: 'node20.18',
   packages: 'external',
-  // V8 keeps the text in memory, and with two bytes a character if one comment has a sign such as →.
+  // V8 keeps the source text in memory, with two bytes per character if any comment contains a character such as →.
   minifyWhitespace: true,
   lineLimit: 120,
   sourcemap: true,

@@ -1,5 +1,5 @@
 /**
- * copy-program.js FOLDER: the compiled daemon and the packages that it needs at run time, and nothing else. After the build.
+ * copy-program.js DIRECTORY: copies the compiled daemon and only the packages that it needs at run time. Run it after the build.
  *
  * Packages are found as Node finds them: in a clone, and in an install by npm, where they may be beside overlayd.
  */
@@ -8,7 +8,7 @@ import { dirname, join, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url));
-/** For reading, not for running; and nested packages, each of which is looked at by itself. */
+/** Files that are not needed at run time, and nested packages, which are examined separately. */
 const LEFT_OUT = /\.(map|d\.[cm]?ts|md)$|(^|\/)core\.debug\.wasm$|(^|\/)node_modules$/;
 
 const [out] = process.argv.slice(2).map((path) => resolve(path));
@@ -29,14 +29,14 @@ function copy(from, to) {
   });
 }
 
-/** Undefined for one that is optional and not for this platform. */
+/** Returns undefined for an optional package that is not installed on this platform. */
 function find(name, from) {
   const folder = join(from, 'node_modules', name);
   if (existsSync(folder)) return folder;
   return dirname(from) === from ? undefined : find(name, dirname(from));
 }
 
-/** By place. */
+/** The copied packages, by destination path. */
 const placed = new Map();
 
 function addPackagesOf(folder, place) {
@@ -47,7 +47,7 @@ function addPackagesOf(folder, place) {
     const found = find(name, folder);
     if (found === undefined && name in optionalDependencies) continue;
     if (found === undefined) throw new Error(`the package ${name} is missing: npm ci`);
-    // At the top, or where another version is there, beside whoever needs it.
+    // A package goes to the top level or, if another version is there, below the package that needs it.
     const places = [out, place].map((above) => join(above, 'node_modules', name));
     const free = places.find((each) => !placed.has(each) || placed.get(each) === found);
     if (placed.has(free)) continue;

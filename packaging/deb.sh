@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# deb.sh [FOLDER]: a Debian package of this build in FOLDER (default: here), by dpkg-deb alone. For the architecture of this machine.
+# deb.sh [DIRECTORY]: builds a Debian package for this machine's architecture in DIRECTORY (default: the current one), using only dpkg-deb.
 #
 # The package contains its own Node.js, which is fetched now (node.sh). To use another one, or to build offline, set NODE_DIST to an
 # unpacked archive from nodejs.org.

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# image.sh FILE: a Docker image of this build, for "docker load -i FILE". After the build; needs no Docker.
+# image.sh FILE: writes a Docker image for "docker load -i FILE". Run it after the build. It needs no Docker.
 #
-# In it are overlayd, its Node.js (agent/docker/managed/pack.sh), and iptables as it is on this machine, with the libraries that they are linked to, and nothing else.
+# The image contains only overlayd, its Node.js (agent/docker/managed/pack.sh), this machine's iptables, and their shared libraries.
 set -euo pipefail
 [ $# -eq 1 ] || { echo "usage: $0 FILE" >&2; exit 2; }
 here=$(cd "$(dirname "$0")" && pwd)
@@ -17,7 +17,7 @@ add() { # PROGRAM, with its libraries
   done
 }
 PATH=$PATH:/usr/sbin:/sbin
-# How it is called tells iptables what it is.
+# iptables is a multi-call binary: the name of the link selects the program.
 for family in iptables ip6tables; do
   for program in "$family" "$family-save" "$family-restore"; do add "/usr/sbin/$program"; done
 done

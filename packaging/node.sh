@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# node.sh VERSION DIRECTORY: the newest Node.js of that version, such as 24, as DIRECTORY/node, with its licence as DIRECTORY/LICENSE.
-# From the npm registry, as overlayd's packages are.
+# node.sh VERSION DIRECTORY: fetches the newest Node.js of that version, such as 24, as DIRECTORY/node, with its licence as DIRECTORY/LICENSE.
+# It comes from the npm registry, like overlayd's packages.
 set -euo pipefail
 [ $# -eq 2 ] || { echo "usage: $0 VERSION DIRECTORY" >&2; exit 2; }
 architecture=$(uname -m | sed 's/x86_64/x64/; s/aarch64/arm64/')

@@ -1,6 +1,7 @@
 /**
- * Makes a clone ready to run: installs its packages and compiles it, only where something has changed. What takes time is said first.
- * With --tests it also compiles what the tests need. Any version of Node has to understand this file, to be told which one is needed.
+ * Prepares a clone for running: installs its packages and compiles it, but only the parts that have changed. It announces slow steps before it starts
+ * them. With --tests it also compiles what the tests need. Every version of Node must be able to parse this file, so that it can report the required
+ * version.
  */
 import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
@@ -47,7 +48,7 @@ function run(command, args, env = process.env) {
   });
 }
 
-/** Those of the lock file, but for other platforms. */
+/** Whether all packages of the lock file are installed, except those for other platforms. */
 function arePackagesThere() {
   if (!fs.existsSync('node_modules/.package-lock.json')) return false;
   const { packages: there } = read('node_modules/.package-lock.json');
@@ -69,10 +70,10 @@ function isGlobalGitInstall() {
 }
 
 async function installPackages() {
-  // A link leads to the packages of another clone.
+  // A symbolic link points to the packages of another clone.
   if (arePackagesThere() || fs.lstatSync('node_modules', { throwIfNoEntry: false })?.isSymbolicLink()) return;
   say('installing packages ...');
-  // What the npm that called this was told is about another folder.
+  // The settings of the calling npm refer to another directory, so they are removed.
   const env = Object.entries(process.env).filter(
     ([name]) => !/^npm_config_(global|location|prefix|local_prefix|omit|dry_run)$/i.test(name),
   );
@@ -87,7 +88,7 @@ function filesIn(path) {
     .flatMap((name) => filesIn(`${path}/${name}`));
 }
 
-/** Of what goes in, and of when it came out: somebody may have compiled something else since. */
+/** A stamp of the inputs and of the output's modification time, because another build may have replaced the output since. */
 function stampOf({ from, into }) {
   const hash = createHash('sha1');
   for (const file of from.flatMap(filesIn)) hash.update(`${file}\0`).update(fs.readFileSync(file));

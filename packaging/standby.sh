@@ -1,8 +1,8 @@
 #!/bin/sh
-# Answers one HTTP call of Docker's on stdin and stdout, while overlayd is down (overlayd-standby.socket).
+# Responds to one HTTP request from Docker on stdin and stdout, while overlayd is down (overlayd-standby.socket).
 #
-# What asks for something is refused with the reason. What gives something back succeeds, so that containers can be stopped
-# and removed: overlayd compares what it has with Docker when it is back. While overlayd restarts, the call waits, and
+# Requests that allocate are refused with the reason. Requests that release succeed, so that containers can be stopped
+# and removed: overlayd reconciles its state with Docker when it is back. While overlayd restarts, the call waits, and
 # Docker is redirected to the same path, where overlayd's own socket is by then.
 set -u
 export LC_ALL=C
@@ -38,10 +38,10 @@ length=0
 while read -r name value && [ "${name%"$cr"}" != '' ]; do
   case $name in [Cc]ontent-[Ll]ength:) length=${value%"$cr"} ;; esac
 done
-# To the end, or closing the connection would take the answer with it.
+# Read the whole request. Otherwise closing the connection would reset it and discard the response.
 head -c "$length" >/dev/null
 
-# What overlayd always answers the same (agent/docker/driver/server.ts).
+# Requests to which overlayd always gives the same response (agent/docker/driver/server.ts).
 case $path in
   /Plugin.Activate) answer '200 OK' '{"Implements":["NetworkDriver","IpamDriver"]}' ;;
   /NetworkDriver.GetCapabilities) answer '200 OK' '{"Scope":"local","ConnectivityScope":"global"}' ;;

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# tree.sh FOLDER NODE: overlayd's files as they are on a host, below FOLDER. After the build. NODE is the path of the host's
+# tree.sh DIRECTORY NODE: lays out overlayd's installed files below DIRECTORY. Run it after the build. NODE is the path of the host's
 # Node.js, or "bundled" if the caller puts one into /opt/overlayd/node.
 #
-#   /opt/overlayd             the program, readable to all: the units see no home folder
+#   /opt/overlayd             the program, readable to all: the units see no home directory
 #   /usr/bin/overlayd         the command
 #   /etc/overlayd             empty until host.sh adds the configuration; 0700, because it may hold keys
-#   /usr/lib/systemd/system   the service; what answers Docker while that is down; what opens sockets in containers, for names
+#   /usr/lib/systemd/system   the service, the standby socket for Docker, and the helper that opens DNS sockets in containers
 #   /usr/share, /usr/lib      manual page, completion for bash, zsh and fish, dissector for Wireshark
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)

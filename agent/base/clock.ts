@@ -1,5 +1,5 @@
 /** The only real clocks. Everything else takes time as an argument. */
-// The global of this name is a getter, which the packet loop would call each time.
+// Imported, because the global of this name is a getter, which the packet loop would call each time.
 import { performance } from 'node:perf_hooks';
 
 /** Monotonic milliseconds since an arbitrary point; never goes backwards. */

@@ -62,7 +62,7 @@ export interface LogFields {
   readonly fingerprint?: string;
   /** ID of an invitation. Tokens are never logged. */
   readonly invitation?: string;
-  /** Of an HTTP request, or of a file. */
+  /** The path of an HTTP request, or of a file. */
   readonly path?: string;
   /** Why: a drop reason, a close reason. */
   readonly reason?: string;

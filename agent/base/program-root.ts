@@ -1,4 +1,4 @@
-/** The folder that overlayd is installed in, wherever in it this code has been compiled to. Also an old Node must be able to load this. */
+/** The directory that overlayd is installed in, wherever this code has been compiled to. An old Node.js must be able to load this file too. */
 import { existsSync } from 'node:fs';
 
 function rootAbove(folder: URL): URL {

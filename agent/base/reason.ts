@@ -1,4 +1,4 @@
-/** Why a file, a socket or a name failed, in words for people in place of the kernel's. */
+/** Readable descriptions of the error codes of files, sockets and name resolution. */
 
 const WORDS: Readonly<Record<string, string>> = {
   EACCES: 'permission denied',

@@ -1,4 +1,4 @@
-/** What package.json says. Also an old Node must be able to load this. */
+/** The version information from package.json. An old Node.js must be able to load this file too. */
 import { readFileSync } from 'node:fs';
 import { PROGRAM_ROOT } from './program-root.ts';
 
@@ -8,5 +8,5 @@ const { version, engines } = JSON.parse(readFileSync(new URL('package.json', PRO
 };
 
 export const VERSION = version;
-/** The oldest Node that will do. */
+/** The oldest supported version of Node.js. */
 export const NODE_NEEDED = engines.node.replace('>=', '');

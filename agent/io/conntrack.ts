@@ -68,8 +68,8 @@ export async function deleteHostEntries(
 }
 
 /**
- * The same for the namespace of a NETLINK_NETFILTER socket, which another process may have opened. The caller must not use or
- * close the socket meanwhile. A table can hold millions of entries, so the event loop runs between the parts of the work.
+ * Like `deleteHostEntries`, for the namespace of a NETLINK_NETFILTER socket, which another process may have opened. The caller must not use or close the
+ * socket meanwhile. A table can hold millions of entries, so the event loop runs between the parts of the work.
  */
 export async function deleteEntries(
   netlink: number,

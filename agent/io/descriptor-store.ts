@@ -57,7 +57,7 @@ export function openDescriptorStore(
   );
 }
 
-/** What the manager hands over starts at this number. */
+/** The number of the first descriptor that the service manager passes (SD_LISTEN_FDS_START). */
 const FIRST_FD = 3;
 /** Far more than the core has ports. */
 const HANDED_MAX = 65_536;
@@ -81,7 +81,7 @@ export function handedOver(
 
 class ManagedDescriptors implements DescriptorStore {
   readonly #manager: Manager;
-  /** Not taken yet. */
+  /** The descriptors that have not been taken yet, by name. */
   readonly #left = new Map<string, number[]>();
 
   constructor(manager: Manager, handed: readonly Handed[]) {
@@ -122,7 +122,7 @@ class ManagedDescriptors implements DescriptorStore {
   }
 }
 
-/** What systemd takes for FDNAME=, and an interface name need not be. */
+/** Whether systemd accepts the name for FDNAME=. Some valid interface names are not accepted. */
 function isStorableName(name: string): boolean {
   return /^[\x20-\x39\x3b-\x7e]{1,255}$/.test(name);
 }

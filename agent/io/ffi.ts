@@ -1,8 +1,8 @@
 /**
- * Loads koffi, which all TAPs, sockets and the data path need, whatever --io is set to.
+ * Loads koffi, the FFI library that all TAPs, sockets and the data path need, in every --io mode.
  *
- * Without `await`: a module that waits makes those that import it asynchronous, and Node 22 and 24 end the whole process when a
- * worker is terminated inside such a module, as the packet loop is.
+ * This file avoids top-level `await`, which would make all importing modules asynchronous. Node 22 and 24 end the whole process when a worker is
+ * terminated inside such a module, and the packet loop is terminated in that way.
  */
 import { createRequire } from 'node:module';
 import type Koffi from 'koffi';

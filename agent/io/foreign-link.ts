@@ -30,12 +30,12 @@ const IFLA_MTU = 4;
 const IFLA_TARGET_NETNSID = 46;
 
 export interface ForeignLink {
-  /** There. */
+  /** The interface index in the other namespace. */
   readonly index: number;
   readonly mtu: number;
 }
 
-/** Undefined where the kernel does not tell. `namespace` is a descriptor. */
+/** `namespace` is a file descriptor. Returns undefined if the kernel does not report the interface. */
 export function foreignLink(namespace: number, name: string): ForeignLink | undefined {
   const id = namespaceId(namespace);
   if (id === undefined) return undefined;

@@ -22,8 +22,8 @@ const SCRAP_BYTES = 64;
 const SCRAPS_MAX = 2 * ENDPOINT_QUEUE_FRAMES;
 
 /**
- * Opens the interface of a container: by what an earlier run has left of it, else where it is. Its descriptors are stored
- * from now on, if it is to outlive us. Throws OverlaydError.
+ * Opens a container's TAP through the descriptors of an earlier run, or else in its current namespace. The descriptors of a persistent TAP are stored
+ * for the next run. Throws OverlaydError.
  */
 export function openStoredTap(request: TapRequest, store: DescriptorStore): Tap {
   const held = store.take(request.name);
@@ -43,7 +43,7 @@ export function openStoredTap(request: TapRequest, store: DescriptorStore): Tap 
   return { ...tap, notes: [...tap.notes, note] };
 }
 
-/** Undefined: these are no TAP of this kind, or its interface is gone. Throws OverlaydError. */
+/** Returns undefined if the descriptors do not belong to a matching TAP, or if the interface is gone. Throws OverlaydError. */
 function adoptTap(request: TapRequest, fds: readonly number[]): Tap | undefined {
   const name = sharedName(request, fds);
   if (name === undefined) return undefined;
@@ -70,7 +70,7 @@ function adoptTap(request: TapRequest, fds: readonly number[]): Tap | undefined 
   return { name, index: link?.index ?? 0, mtu, fds, ...offloads, existed: true, isOwn: true, notes };
 }
 
-/** All queues of one TAP, and of the mode that is asked for. */
+/** Returns the TAP's name if the descriptors are all the queues of one TAP with the requested mode. */
 function sharedName({ queues }: TapRequest, fds: readonly number[]): string | undefined {
   if (fds.length !== queues) return undefined;
   const found = fds.map((fd) => tun.attachedTo(fd));

@@ -1,7 +1,7 @@
 /**
- * Who holds a TAP or a port: read from /proc, for error messages only.
+ * Finds the processes that hold a TAP or a port, for error messages only. It reads /proc.
  *
- * Best effort: processes of other users or of other PID namespaces may be invisible, then the answer is empty.
+ * This is best effort: processes of other users or PID namespaces may be invisible, and the result is then empty.
  */
 import { readFileSync, readdirSync, readlinkSync } from 'node:fs';
 
@@ -12,7 +12,7 @@ export interface Holder {
 
 /** Processes with an open descriptor on the TAP `name`, in this network namespace. */
 export function tapHolders(name: string): Holder[] {
-  const line = new RegExp(`^iff:\\t${escapeRegExp(name)}$`, 'm'); // fdinfo of a tun descriptor ends with it
+  const line = new RegExp(`^iff:\\t${escapeRegExp(name)}$`, 'm'); // a line in the fdinfo of a tun descriptor
   const namespace = networkNamespace('self');
   return processes().filter(
     (holder) =>
@@ -30,7 +30,7 @@ export function udpPortHolders(port: number): Holder[] {
   return socketHolders(['/proc/net/udp', '/proc/net/udp6'], port);
 }
 
-/** The same for TCP: listeners, and what they accepted. */
+/** Processes with a listening or accepted TCP socket on `port` in this network namespace. */
 export function tcpPortHolders(port: number): Holder[] {
   return socketHolders(['/proc/net/tcp', '/proc/net/tcp6'], port);
 }
@@ -57,7 +57,7 @@ export function socketInodes(table: string, port: number): string[] {
   return inodes;
 }
 
-/** "overlayd (pid 4711)", several joined by commas, or undefined when nobody was found. */
+/** Formats holders as "overlayd (pid 4711)", joined by commas. Returns undefined for an empty list. */
 export function describeHolders(holders: readonly Holder[]): string | undefined {
   if (holders.length === 0) return undefined;
   return holders.map((holder) => `${holder.command} (pid ${holder.pid})`).join(', ');
@@ -77,7 +77,7 @@ function escapeRegExp(literal: string): string {
   return literal.replaceAll(/[.*+?^${}()|[\]\\]/g, String.raw`\$&`);
 }
 
-// A process may end between two looks, and some are not ours to read: both mean "nothing here".
+// A process may exit between two reads, and some processes are not readable. Both cases give an empty result.
 function entries(path: string): string[] {
   try {
     return readdirSync(path);

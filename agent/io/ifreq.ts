@@ -18,10 +18,10 @@ const SIOCSIFTXQLEN = 0x8943;
 const IFF_UP = 1;
 const ARPHRD_ETHER = 1;
 const IFREQ_SIZE = 40;
-const IFREQ_VALUE = 16; // behind the name: a union of flags, MTU, index
+const IFREQ_VALUE = 16; // after the name: a union of flags, MTU and index
 const NAME_MAX_BYTES = 15;
 
-/** A request for interface `name`, its value zero. */
+/** A struct ifreq for the interface `name`, with a value of zero. */
 export function ifreq(name: string): Uint8Array {
   const request = new Uint8Array(IFREQ_SIZE);
   request.set(new TextEncoder().encode(name).subarray(0, NAME_MAX_BYTES));
@@ -41,7 +41,7 @@ export function ifreqValue(request: Uint8Array): DataView {
   return new DataView(request.buffer, request.byteOffset + IFREQ_VALUE, IFREQ_SIZE - IFREQ_VALUE);
 }
 
-/** The rule of the kernel (dev_valid_name). */
+/** The same rule as the kernel's dev_valid_name. */
 export function isInterfaceName(name: string): boolean {
   return (
     /^[^\s/:]+$/.test(name) && Buffer.byteLength(name) <= NAME_MAX_BYTES && name !== '.' && name !== '..'
@@ -54,13 +54,13 @@ export function interfaceIndex(name: string): number | undefined {
   return control(SIOCGIFINDEX, request) ? ifreqValue(request).getInt32(0, true) : undefined;
 }
 
-/** 48 bits; undefined when there is none, or no Ethernet interface. */
+/** The MAC as a 48-bit number. Undefined if the interface does not exist or is not Ethernet. */
 export function interfaceMac(name: string): number | undefined {
   const request = ifreq(name);
   return control(SIOCGIFHWADDR, request) ? ifreqMac(request) : undefined;
 }
 
-/** The MAC that the kernel has written into a request; undefined when it is none of Ethernet. */
+/** The MAC that the kernel has written into a request; undefined if it is not an Ethernet address. */
 export function ifreqMac(request: Uint8Array): number | undefined {
   const value = ifreqValue(request);
   return value.getUint16(0, true) === ARPHRD_ETHER ? readMac(value, 2) : undefined;
@@ -90,7 +90,7 @@ export function setInterfaceMtu(name: string, mtu: number): void {
   setNumber(name, 'MTU', SIOCSIFMTU, mtu);
 }
 
-/** Frames that may wait to be read from a TAP. */
+/** Sets txqueuelen: the number of frames that may wait to be read from a TAP. */
 export function setQueueLength(name: string, frames: number): void {
   setNumber(name, 'queue length', SIOCSIFTXQLEN, frames);
 }
@@ -110,7 +110,7 @@ export function setInterfaceUp(name: string): void {
   if (!control(SIOCSIFFLAGS, request)) throw systemError('OVL_LINK', `cannot bring ${name} up`);
 }
 
-/** Any socket serves as the handle of an interface ioctl. False: see errno. */
+/** Runs an interface ioctl, which works on any socket. Returns false on failure; see errno. */
 function control(command: number, request: Uint8Array): boolean {
   const fd = libc.socket(libc.AF_INET, libc.SOCK_DGRAM | libc.SOCK_CLOEXEC, 0);
   if (fd < 0) throw systemError('OVL_SOCKET', 'cannot create a socket');

@@ -1,8 +1,8 @@
 /**
- * IP of an interface by rtnetlink(7): its addresses, permanent neighbours, routes through it, whether it forwards.
+ * Configures IP on an interface through rtnetlink(7): addresses, permanent neighbours, routes and forwarding.
  *
- * Not by /proc/sys, which services may find read-only, nor by `ip`, which a host need not have. Only what is ours is changed: a route
- * of somebody else to the same place stays.
+ * It uses neither /proc/sys, which may be read-only for a service, nor `ip`, which may not be installed. It changes only overlayd's own entries: another
+ * program's route to the same destination is kept.
  */
 import { writeMac } from './mac.ts';
 import {
@@ -42,13 +42,13 @@ export interface Route {
   /** CIDR. */
   readonly to: string;
   readonly via: string;
-  /** Undefined: that of the interface. */
+  /** The preferred source address. Undefined means the address of the interface. */
   readonly source: string | undefined;
 }
 
 /**
- * The address alone, without a subnet. One of IPv6 is the host's source only where it has no other that fits (RFC 6724, rule 3: it is
- * deprecated). An existing address is left alone, so that the kernel announces no change. Throws OverlaydError.
+ * Adds an address without a subnet route. An IPv6 address is marked as deprecated, so that the host uses it as a source only if no other address fits
+ * (RFC 6724, rule 3). An existing address is left alone, so that the kernel announces no change. Throws OverlaydError.
  */
 export function setAddress(index: number, address: string): void {
   const family = addressFamily(address);
@@ -58,7 +58,7 @@ export function setAddress(index: number, address: string): void {
   if (family === AF_INET6)
     attributes.push(
       attributeOf(IFA_FLAGS, u32Bytes(IFA_F_NODAD | IFA_F_NOPREFIXROUTE)),
-      // Preferred, valid, created, changed.
+      // struct ifa_cacheinfo: preferred lifetime, valid lifetime, creation time, update time.
       attributeOf(IFA_CACHEINFO, new Uint8Array(Uint32Array.of(0, FOREVER, 0, 0).buffer)),
     );
   ask(
@@ -84,14 +84,14 @@ export function setNeighbour(index: number, address: string, mac: number): void 
   ask(RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_REPLACE, parts, `set the neighbour ${address}`);
 }
 
-/** IPv4 packets that come in by the interface may be forwarded; IPv6 has no such setting for one alone. Throws OverlaydError. */
+/** Enables forwarding of IPv4 packets that arrive on the interface. IPv6 has no such setting per interface. Throws OverlaydError. */
 export function setForwarding(index: number): void {
   const value = attributeOf(IPV4_DEVCONF_FORWARDING, Uint8Array.of(1, 0, 0, 0));
   const nested = attributeOf(IFLA_AF_SPEC, attributeOf(AF_INET, attributeOf(IFLA_INET_CONF, value)));
   ask(RTM_NEWLINK, 0, [u32s(index, IFINFOMSG_SIZE), nested], 'let it forward');
 }
 
-/** Nothing where there is a route to the same place. Throws OverlaydError. */
+/** Does nothing if a route to the same destination exists. Throws OverlaydError. */
 export function addRoute(index: number, { to, via, source }: Route): void {
   const preferred = source === undefined ? [] : [attributeOf(RTA_PREFSRC, bytesOf(source))];
   const parts = [...routeTo(index, to, 0), attributeOf(RTA_GATEWAY, bytesOf(via)), ...preferred];
@@ -109,7 +109,7 @@ function routeTo(index: number, to: string, scope: number): Uint8Array[] {
   const [protocol, type] = isRemoved ? [0, 0] : [RTPROT_STATIC, RTN_UNICAST];
   const family = addressFamily(address);
   const head = Uint8Array.of(family, Number(length), 0, 0, RT_TABLE_MAIN, protocol, scope, type, 0, 0, 0, 0);
-  // A gateway with a link-local address of IPv6 is always on the link.
+  // An IPv6 gateway needs no such flag, because a link-local address is always on-link.
   if (!isRemoved && family === AF_INET) head[8] = RTNH_F_ONLINK;
   return [head, attributeOf(RTA_DST, bytesOf(address)), attributeOf(RTA_OIF, u32s(index, 4, [], 0))];
 }
@@ -126,7 +126,7 @@ function ask(
   throw new OverlaydError('OVL_HOST_LINK', `the kernel does not ${what}: ${error}`);
 }
 
-/** `size` bytes that begin with `first` and have the index at `at`. */
+/** Returns `size` bytes that begin with `first` and contain the interface index at offset `at`. */
 function u32s(index: number, size: number, first: readonly number[] = [], at = 4): Uint8Array {
   const view = new DataView(new ArrayBuffer(size));
   first.forEach((byte, place) => view.setUint8(place, byte));

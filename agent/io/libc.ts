@@ -1,10 +1,10 @@
 /**
- * System calls that Node does not offer, through koffi over libc. With openssl.ts the only FFI there is.
+ * System calls that Node does not offer, called in libc through koffi. This file and openssl.ts are the only users of the FFI.
  *
- * Synchronous calls only (koffi's asynchronous calls are unsafe in workers, and a packet loop wants none). Two spellings
- * of a pointer exist: `At` functions take an address as a number (inside WASM memory, prepared once; no allocation, no
- * BigInt), the others take a typed array and serve set-up. Every call returns -1 on failure, and `errno()` is its number
- * until another call fails. Structure layouts elsewhere in this folder are those of 64-bit little-endian Linux.
+ * All calls are synchronous: koffi's asynchronous calls are unsafe in workers, and the packet loop does not need them. Pointers are passed in two ways.
+ * Functions whose names end in `At` take a numeric address in WASM memory that was prepared once, so they need no allocation and no BigInt. The others
+ * take a typed array, and are for set-up. Every call returns -1 on failure, and `errno()` returns the error until another call fails. The structure
+ * layouts in this directory are those of 64-bit little-endian Linux.
  */
 import { constants } from 'node:os';
 import { koffi } from './ffi.ts';
@@ -13,7 +13,7 @@ const library = koffi.load(null);
 
 type Bytes = Uint8Array;
 
-/** The number of the last failed call, read at once: whatever runs in between may set it, a line of the log for one. */
+/** The errno of the last failed call. It is saved at once, because any other code, such as logging, may overwrite errno. */
 let failure = 0;
 
 function noted(result: number): number {
@@ -25,10 +25,10 @@ type Values = readonly (number | string | Bytes | Int32Array)[];
 
 type Call<Named extends Values> = (...values: Named) => number;
 
-/** By its C prototype. */
+/** Binds a libc function by its C prototype. */
 const native = (prototype: string): Call<Values> => library.func(prototype);
 
-/** For set-up: the values of each call are an array. The calls of the packet loop are written out, and allocate nothing. */
+/** Binds a function for set-up, where each call may allocate an argument array. The calls of the packet loop are written out, and allocate nothing. */
 function setUp(prototype: string): Call<Values> {
   const run = native(prototype);
   return (...values) => noted(run(...values));
@@ -37,7 +37,7 @@ function setUp(prototype: string): Call<Values> {
 export const open: Call<[path: string, flags: number]> = setUp('int open(str, int)');
 export const close: Call<[fd: number]> = setUp('int close(int)');
 export const dup: Call<[fd: number]> = setUp('int dup(int)');
-/** Makes `to` another name of what `from` stands for; what `to` stood for is closed in the same step. */
+/** Makes `to` a duplicate of `from`, and atomically closes the file that `to` referred to. */
 export const dup3: Call<[from: number, to: number, flags: number]> = setUp('int dup3(int, int, int)');
 export const fcntl: Call<[fd: number, command: number, argument: number]> = setUp('int fcntl(int, int, int)');
 /** `operation`: LOCK_EX and LOCK_NB of flock(2), as 2 and 4. */
@@ -59,7 +59,7 @@ export const ioctlValue: Call<[fd: number, request: number, argument: number]> =
 export const socket: Call<[domain: number, type: number, protocol: number]> =
   setUp('int socket(int, int, int)');
 export const bind: Call<[fd: number, address: Bytes, length: number]> = setUp('int bind(int, void *, uint)');
-/** `length`: one 32-bit number, the room in `address`. */
+/** `length` contains one 32-bit number: the size of the buffer `address`. */
 export const getsockname: Call<[fd: number, address: Bytes, length: Bytes]> = setUp(
   'int getsockname(int, void *, void *)',
 );
@@ -68,7 +68,6 @@ export const connect: Call<[fd: number, address: Bytes, length: number]> = setUp
 );
 export const setsockopt: Call<[fd: number, level: number, name: number, value: Bytes, length: number]> =
   setUp('int setsockopt(int, int, int, void *, uint)');
-/** One datagram to an address. */
 export const getsockopt: Call<[fd: number, level: number, name: number, value: Bytes, length: Bytes]> = setUp(
   'int getsockopt(int, int, int, void *, void *)',
 );
@@ -100,13 +99,13 @@ export function writevAt(fd: number, iov: number, count: number): number {
 }
 
 const sendmmsgAtNative = native('int sendmmsg(int, uintptr_t, uint, int)');
-/** `table` is struct mmsghdr[count]; returns how many messages went out. */
+/** `table` is struct mmsghdr[count]. Returns the number of messages sent. */
 export function sendmmsgAt(fd: number, table: number, count: number, flags: number): number {
   return noted(sendmmsgAtNative(fd, table, count, flags));
 }
 
 const recvmmsgAtNative = native('int recvmmsg(int, uintptr_t, uint, int, uintptr_t)');
-/** Returns how many messages came in; no timeout (the kernel's is not what its manual says). */
+/** Returns the number of messages received. It passes no timeout, because the kernel's timeout does not work as documented. */
 export function recvmmsgAt(fd: number, table: number, count: number, flags: number): number {
   return noted(recvmmsgAtNative(fd, table, count, flags, 0));
 }
@@ -123,7 +122,7 @@ export function pollAt(fds: number, count: number, timeoutMs: number): number {
 }
 
 const epollControlAtNative = native('int epoll_ctl(int, int, int, uintptr_t)');
-/** `event` is struct epoll_event, packed on x86-64 alone; see tap-set.ts. */
+/** `event` is struct epoll_event, packed only on x86-64; see tap-set.ts. */
 export function epollControlAt(epoll: number, operation: number, fd: number, event: number): number {
   return noted(epollControlAtNative(epoll, operation, fd, event));
 }
@@ -141,7 +140,7 @@ export function ringSetup(entries: number, params: Bytes): number {
 }
 
 const ringEnterNative = native('int64 syscall(int64, int, uint, uint, uint, uintptr_t, size_t)');
-/** io_uring_enter(2): hands over `submit` entries, and returns when `complete` are done. */
+/** io_uring_enter(2): submits `submit` entries, and returns when `complete` entries have completed. */
 export function ringEnter(ring: number, submit: number, complete: number): number {
   return noted(ringEnterNative(SYS_IO_URING_ENTER, ring, submit, complete, IORING_ENTER_GETEVENTS, 0, 0));
 }
@@ -151,27 +150,27 @@ const memmove: (to: Bytes, from: Bytes, length: number) => number | bigint = lib
 );
 
 /**
- * The process address of a buffer's first byte. Stays right only for memory that never moves: a shared
- * WebAssembly.Memory whose initial size is its maximum, or a SharedArrayBuffer.
+ * The process address of a buffer's first byte. It stays valid only for memory that never moves: a shared WebAssembly.Memory whose initial size is its
+ * maximum, or a SharedArrayBuffer.
  */
 export function addressOf(view: Uint8Array): number {
-  return Number(memmove(view, view, 0)); // a move of nothing returns its target
+  return Number(memmove(view, view, 0)); // memmove returns its destination
 }
 
 const memfdCreateNative = native('int memfd_create(str, uint)');
-/** A file that is in memory alone. */
+/** Creates an anonymous file in memory. */
 export function memfdCreate(name: string): number {
   return noted(memfdCreateNative(name, MFD_CLOEXEC));
 }
 
 const fallocateNative = native('int fallocate(int, int, int64, int64)');
-/** Provides the memory or disk space of a file's first `length` bytes. */
+/** Allocates the memory or disk space for a file's first `length` bytes. */
 export function fallocate(fd: number, length: number): number {
   return noted(fallocateNative(fd, 0, 0, length));
 }
 
 const mmapNative = native('int64 mmap(uintptr_t, size_t, int, int, int, int64)');
-/** Puts the file in the place of the memory at `address`, for reading and writing; returns 0, or -1. */
+/** Maps the file over the memory at `address`, shared and writable. Returns 0, or -1 on failure. */
 export function mmapShared(address: number, length: number, fd: number): number {
   const got = mmapNative(address, length, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_FIXED, fd, 0);
   return noted(got === address ? 0 : -1);
@@ -226,10 +225,10 @@ export const {
   EMFILE,
   ENFILE,
 } = constants.errno;
-/** Descriptor of a TAP that was deleted; Node has no name for it. */
+/** The error for a descriptor whose TAP was deleted. Node has no constant for it. */
 export const EBADFD = 77;
 
-// The C library has no function for these. They have the same number everywhere.
+// The C library has no wrappers for these system calls. Their numbers are the same on all supported architectures.
 const SYS_IO_URING_SETUP = 425;
 const SYS_IO_URING_ENTER = 426;
 const IORING_ENTER_GETEVENTS = 1;
@@ -250,7 +249,7 @@ export const EPOLL_CTL_ADD = 1;
 export const EPOLL_CTL_DEL = 2;
 export const EPOLL_CTL_MOD = 3;
 export const EPOLLIN = 1;
-/** After one report the descriptor is silent until it is armed again. */
+/** After one event, the descriptor reports nothing until it is re-armed. */
 export const EPOLLONESHOT = 1 << 30;
 export const POLLIN = 1;
 export const POLLOUT = 4;

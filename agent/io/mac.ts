@@ -1,4 +1,4 @@
-/** A MAC as the wire has it, six bytes, and as tables have it, a number of 48 bits. */
+/** Converts a MAC between its wire form (six bytes) and its table form (a 48-bit number). */
 import { ipText } from './sockaddr.ts';
 
 export function readMac(view: DataView, at: number): number {
@@ -10,7 +10,7 @@ export function writeMac(view: DataView, at: number, mac: number): void {
   view.setUint32(at + 2, mac >>> 0);
 }
 
-/** The IPv6 address that an interface takes by itself (RFC 4291 appendix A). */
+/** The EUI-64 link-local IPv6 address of an interface with this MAC (RFC 4291 appendix A). */
 export function linkLocalOf(mac: number): string {
   const bytes = new Uint8Array(16);
   bytes.set([0xfe, 0x80]);

@@ -1,9 +1,9 @@
 /**
- * Work in another network namespace: setns(2), network_namespaces(7).
+ * Runs code in another network namespace: setns(2), network_namespaces(7).
  *
- * CLONE_NEWNET moves the calling thread alone. What runs here is synchronous, so no other work of this thread can fall
- * into the wrong namespace, and no thread is made that would inherit it; workers and Node's own threads stay where they
- * are. A child that opens descriptors and passes them on would cost a process for each and gain nothing.
+ * CLONE_NEWNET moves only the calling thread. The code is synchronous, so no other work of this thread can run in the wrong namespace, and no thread is
+ * created that would inherit it. Workers and Node's own threads are not affected. A child process that opens descriptors and passes them back would cost
+ * one process per call and gain nothing.
  */
 import { readlinkSync } from 'node:fs';
 import { OverlaydError } from '../base/errors.ts';
@@ -13,8 +13,8 @@ import { holdsCapability, missingCapability, systemError } from './system-error.
 const OWN = '/proc/thread-self/ns/net';
 
 /**
- * Runs `use` in the namespace that `path` names, and comes back. Throws OverlaydError when it cannot be entered; ends
- * the process when there is no way back, for everything after that would happen in a container.
+ * Runs `use` in the namespace at `path`, and switches back. Throws OverlaydError if the namespace cannot be entered. Aborts the process if switching
+ * back fails, because all later work would happen in a container's namespace.
  */
 export function inNamespace<T>(path: string, use: () => T): T {
   const there = openNamespace(path);
@@ -25,7 +25,7 @@ export function inNamespace<T>(path: string, use: () => T): T {
   }
 }
 
-/** The same for a namespace that is open already. In our own it just runs. `path` is what errors call it. */
+/** Like `inNamespace`, for an open namespace descriptor. For the current namespace it just calls `use`. `path` is used in error messages. */
 export function inNamespaceOf<T>(there: number, path: string, use: () => T): T {
   if (isOwnNamespace(there)) return use();
   const home = readlinkSync(OWN);
@@ -42,7 +42,7 @@ export function inNamespaceOf<T>(there: number, path: string, use: () => T): T {
   }
 }
 
-/** The descriptor is of the namespace that this thread is in. */
+/** Whether the descriptor refers to this thread's current namespace. */
 export function isOwnNamespace(namespace: number): boolean {
   return readlinkSync(`/proc/thread-self/fd/${namespace}`) === readlinkSync(OWN);
 }
@@ -57,7 +57,7 @@ function openNamespace(path: string): number {
   );
 }
 
-/** A namespace is there, and we may not enter it: a capability lacks, or a filter of system calls forbids it. */
+/** True if the namespace exists but may not be entered: a capability is missing, or a system call filter forbids it. */
 export function isOutOfReach(error: unknown): boolean {
   return (
     error instanceof OverlaydError && (error.code === 'OVL_CAPABILITY' || error.code === 'OVL_NETNS_DENIED')

@@ -1,12 +1,12 @@
 /**
- * AES-256-GCM by the OpenSSL inside Node, through koffi: in place in WASM memory, two calls a packet.
+ * AES-256-GCM with the OpenSSL inside Node, called through koffi. It works in place in WASM memory, with two calls per packet.
  *
- * The TLS form of its AEAD interface (OSSL_CIPHER_PARAM_AEAD_TLS1_AAD, EVP_EncryptInit(3)) is the only one that needs no call for
- * the nonce: a context steps it by itself, four zero bytes and a counter from 0, as Noise counts (Noise §12). The buffer is
- * [counter 8][text][tag 16]; sealing writes the counter, opening reads it. The additional data are passed by a parameter that is made once, which
- * saves a tenth against EVP_CIPHER_CTX_ctrl. node:crypto takes seven times as long.
+ * The TLS form of the AEAD interface (OSSL_CIPHER_PARAM_AEAD_TLS1_AAD, EVP_EncryptInit(3)) is the only one that needs no call to set the nonce: the
+ * context increments it by itself. The nonce is four zero bytes and a counter from 0, as in Noise §12. The buffer is [counter 8][text][tag 16];
+ * encryption writes the counter, and decryption reads it. The additional data are passed in a parameter that is created once, which saves a tenth of the
+ * time compared with EVP_CIPHER_CTX_ctrl. node:crypto takes seven times as long.
  *
- * A context belongs to one thread at a time, whichever made it. Its key lies in OpenSSL's heap and nowhere else.
+ * Any thread may use a context, but only one at a time. The key is stored only in OpenSSL's heap.
  */
 import { koffi } from './ffi.ts';
 import { addressOf } from './libc.ts';
@@ -15,7 +15,7 @@ const EVP_CTRL_AEAD_SET_IV_FIXED = 0x12;
 const AAD_BYTES = 13;
 const IV_FIXED_BYTES = 4;
 const IV_BYTES = 12;
-/** As the length of SET_IV_FIXED: take all of the nonce, and step it from there. */
+/** As the length argument of SET_IV_FIXED: set the whole nonce, and increment it from there. */
 const WHOLE_IV = -1;
 export const KEY_BYTES = 32;
 
@@ -26,26 +26,26 @@ type SetParams = (ctx: number, params: number) => number;
 type CipherAt = (ctx: number, to: number, from: number, length: number) => number;
 
 export interface OpenSsl {
-  /** A context that seals under this key, counting from 0; throws when OpenSSL refuses. */
+  /** Creates a context that encrypts with this key, with a counter from 0. Throws if OpenSSL refuses. */
   sealer(key: Uint8Array): number;
   opener(key: Uint8Array): number;
   free(context: number): void;
   /** The first 13 bytes are the additional data of the next `run`. */
   readonly aad: Int32Array;
-  /** Seals or opens `bytes` bytes at `at`, counter and tag included. False: bad tag. */
+  /** Encrypts or decrypts `bytes` bytes at address `at`, including counter and tag. Returns false if the tag is invalid. */
   run(context: number, at: number, bytes: number): boolean;
 }
 
 const AAD_KEY = Buffer.from('tlsaad\0');
 const OCTET_STRING = 5;
-/** key, type, data, size, size returned. */
+/** The fields of OSSL_PARAM: key, type, data, size, returned size. */
 const PARAM_WORDS = 5;
-/** What OpenSSL is given by address: not to be collected. */
+/** Buffers whose addresses OpenSSL has received. This reference protects them from garbage collection. */
 const kept: Uint8Array[] = [];
 
 let loaded: OpenSsl | undefined | null = null;
 
-/** undefined where Node does not export OpenSSL's functions. */
+/** Returns undefined if this build of Node does not export OpenSSL's functions. */
 export function loadOpenSsl(): OpenSsl | undefined {
   if (loaded === null) loaded = load();
   return loaded;
@@ -93,7 +93,7 @@ function bindFunctions(library: ReturnType<typeof koffi.load>): OpenSsl {
   };
 }
 
-/** OSSL_PARAM[2] (OSSL_PARAM(3)): the additional data at `aad`, and the end. OpenSSL keeps neither. */
+/** Builds OSSL_PARAM[2] (OSSL_PARAM(3)): the additional data at `aad`, and the end marker. OpenSSL keeps neither. */
 function aadParams(aad: Uint8Array): Uint8Array {
   kept.push(AAD_KEY, aad);
   const params = new BigUint64Array(2 * PARAM_WORDS);

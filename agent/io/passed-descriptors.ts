@@ -1,14 +1,14 @@
-/** Open files passed between processes over a Unix socket: SCM_RIGHTS in unix(7), cmsg(3). */
+/** Passes file descriptors between processes over a Unix socket: SCM_RIGHTS in unix(7), cmsg(3). */
 import { MSG_DONTWAIT, SCM_RIGHTS, SOL_SOCKET, addressOf, close, recvmmsgAt, sendmsgAt } from './libc.ts';
 
-// struct msghdr { name*, namelen, iov*, iovlen, control*, controllen, flags }; struct mmsghdr has the length behind it.
+// struct msghdr { name*, namelen, iov*, iovlen, control*, controllen, flags }; struct mmsghdr appends the length.
 const MSGHDR_BYTES = 56;
 const MMSGHDR_BYTES = 64;
 const IOVEC_BYTES = 16;
 const CMSGHDR_BYTES = 16;
 const MSG_CMSG_CLOEXEC = 0x4000_0000;
 
-/** Returns how many bytes of the message went out, or -1. `address`: of a socket that is not connected. */
+/** Returns the number of message bytes sent, or -1. `address` is the destination for a socket that is not connected. */
 export function sendDescriptors(
   socketFd: number,
   message: Uint8Array,
@@ -27,8 +27,8 @@ export function sendDescriptors(
 }
 
 /**
- * The next message of a connected socket that keeps messages apart, and what came with it. Undefined: there is none, or the
- * other side has gone (then `message` is empty).
+ * Receives the next message and its descriptors from a connected socket that preserves message boundaries. Returns undefined if no message is waiting.
+ * An empty `message` means that the peer has closed the connection.
  */
 export function receiveDescriptors(
   socketFd: number,
@@ -58,7 +58,7 @@ interface Buffer {
   readonly messageAt: number;
 }
 
-/** A struct mmsghdr with all that it points to. */
+/** Lays out a struct mmsghdr and all buffers that it points to in one block of memory. */
 function layOut(descriptors: number, addressBytes: number, messageBytes: number): Buffer {
   const control = CMSGHDR_BYTES + 4 * descriptors;
   const iovAt = MMSGHDR_BYTES;

@@ -1,4 +1,4 @@
-/** Bytes of an address in /proc/net (proc(5)): words of four bytes, which little-endian machines write backwards. No others are supported. */
+/** Parses an address in /proc/net (proc(5)), which consists of 32-bit words in host byte order. Only little-endian machines are supported. */
 export function procNetBytes(hex: string): Uint8Array {
   return Buffer.from(hex, 'hex').swap32();
 }

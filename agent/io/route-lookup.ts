@@ -16,7 +16,7 @@ import { addressFamily, ipBytes } from './sockaddr.ts';
 const RTM_GETROUTE = 26;
 const [RTA_DST, RTA_SRC, RTA_IIF, RTA_OIF, RTA_PREFSRC, RTA_TABLE] = [1, 2, 3, 4, 7, 15];
 const RTM_F_LOOKUP_TABLE = 0x1000;
-/** Of struct rtmsg. */
+/** The size of struct rtmsg. */
 const HEAD_SIZE = 12;
 
 export interface RouteQuery {

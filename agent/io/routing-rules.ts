@@ -26,7 +26,7 @@ const RT_TABLE_MAIN = 254;
 const MAIN_PRIORITY = 32_766;
 /** Marks overlayd's rules. linux/rtnetlink.h assigns this number to no routing protocol. */
 const OWN_PROTOCOL = 79;
-/** Of struct fib_rule_hdr. */
+/** The size of struct fib_rule_hdr. */
 const HEAD_SIZE = 12;
 
 /** `from FROM to TO lookup main`. */

@@ -42,10 +42,9 @@ export class ServiceManager {
   }
 
   /**
-   * Has descriptors kept until `discard`, also when this process ends; the next run is given them under `name`. What is
-   * said with them is in the manager's queue when this returns, whatever becomes of us then. FDPOLL=0: the manager is not
-   * to watch them, or each frame that comes out of a TAP would have to look at its wait queue as well. False: there is a
-   * manager, and it could not be told.
+   * Asks the manager to keep the descriptors until `discard`, even after this process ends, and to pass them to the next run under `name`. When this
+   * returns, the message is in the manager's queue, so it survives a crash. FDPOLL=0 stops the manager from polling the descriptors, which would add a
+   * wait queue check to every frame from a TAP. Returns false if a manager exists but could not be notified.
    */
   store(name: string, fds: readonly number[]): boolean {
     return this.#send(['FDSTORE=1', 'FDPOLL=0', `FDNAME=${name}`], fds);
@@ -57,7 +56,7 @@ export class ServiceManager {
 
   #send(lines: readonly string[], fds: readonly number[] = []): boolean {
     if (this.#address === undefined) return true;
-    // A socket each time: these are few, and a manager that was restarted has a new one.
+    // A new socket for each message: messages are rare, and a restarted manager has a new socket.
     const fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     if (fd < 0) return false;
     const message = new TextEncoder().encode(lines.map((line) => line.replaceAll('\n', ' ')).join('\n'));
@@ -70,7 +69,7 @@ export class ServiceManager {
   }
 }
 
-/** struct sockaddr_un; undefined when there is nobody to be told. */
+/** Builds a struct sockaddr_un. Returns undefined if the name is missing or invalid. */
 export function socketAddress(name: string | undefined): Uint8Array | undefined {
   if (name === undefined || !/^[/@]./.test(name)) return undefined;
   const path = new TextEncoder().encode(name);

@@ -1,4 +1,4 @@
-/** struct sockaddr_in and sockaddr_in6 from text. ip(7), ipv6(7). */
+/** Converts between IP address text and struct sockaddr_in or sockaddr_in6. ip(7), ipv6(7). */
 import ipaddr from 'ipaddr.js';
 import { OverlaydError } from '../base/errors.ts';
 import { AF_INET, AF_INET6 } from './libc.ts';
@@ -6,7 +6,7 @@ import { AF_INET, AF_INET6 } from './libc.ts';
 const SOCKADDR_IN_SIZE = 16;
 const SOCKADDR_IN6_SIZE = 28;
 
-/** The address family of a textual IP. Throws OverlaydError when it is none. */
+/** The address family of an IP address. Throws OverlaydError if the text is not an address. */
 export function addressFamily(ip: string): typeof AF_INET | typeof AF_INET6 {
   return parse(ip).kind() === 'ipv4' ? AF_INET : AF_INET6;
 }
@@ -22,7 +22,7 @@ export function sockaddr(ip: string, port: number): Uint8Array {
   return bytes;
 }
 
-/** What a sockaddr says; undefined when it is of neither family. */
+/** Parses a sockaddr. Returns undefined if it is neither IPv4 nor IPv6. */
 export function readSockaddr(bytes: Uint8Array): { readonly ip: string; readonly port: number } | undefined {
   if (bytes.length < SOCKADDR_IN_SIZE) return undefined;
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
@@ -40,7 +40,7 @@ export function ipBytes(ip: string): Uint8Array {
   return Uint8Array.from(v6.toByteArray());
 }
 
-/** The reverse: dotted when IPv4-mapped, else compressed lower-case IPv6. */
+/** The reverse of `ipBytes`: dotted IPv4 for an IPv4-mapped address, otherwise compressed lower-case IPv6. */
 export function ipText(bytes: Uint8Array): string {
   const address = ipaddr.fromByteArray([...bytes]);
   if (address instanceof ipaddr.IPv6 && address.isIPv4MappedAddress())

@@ -4,7 +4,7 @@ import { chown } from 'node:fs/promises';
 import { OverlaydError, sentence } from '../base/errors.ts';
 import type { Log } from '../base/log.ts';
 
-/** Used where it exists and no other is configured. */
+/** This group is used if it exists and no other is configured. */
 const DEFAULT_GROUP = 'overlayd';
 
 export interface SocketGroup {
@@ -13,7 +13,7 @@ export interface SocketGroup {
   readonly isDefault: boolean;
 }
 
-/** Undefined: nobody but the owner of the process and its own group. Throws OverlaydError if `wanted` does not exist. */
+/** Returns undefined if only the process's user and group get access. Throws OverlaydError if `wanted` does not exist. */
 export function socketGroup(
   wanted: string | undefined,
   groups: () => string = () => readFileSync('/etc/group', 'utf8'),
@@ -33,7 +33,7 @@ export function socketGroup(
   });
 }
 
-/** Throws OverlaydError, unless nobody asked for this group. */
+/** Throws OverlaydError on failure. For the default group, a failure is only logged. */
 export async function openToGroup(
   socket: string,
   { name, id, isDefault }: SocketGroup,

@@ -1,6 +1,6 @@
 /**
- * Source-based routing, ip-rule(8): what leaves from an address takes a gateway of its own instead of the default route. The other routes
- * of the main table hold for it as well.
+ * Source-based routing, ip-rule(8): packets from a given address use their own gateway instead of the default route. The other routes of the main table
+ * still apply to them.
  */
 import { AF_INET } from './libc.ts';
 import {
@@ -18,7 +18,7 @@ import { addressFamily, ipBytes } from './sockaddr.ts';
 export interface SourceRoute {
   readonly ip: string;
   readonly gateway: string;
-  /** Its routing table, with nothing else in it. */
+  /** A routing table that is used only for this route. */
   readonly table: number;
 }
 
@@ -31,8 +31,8 @@ const RT_TABLE_MAIN = 254;
 const [MAIN_PRIORITY, OWN_PRIORITY] = [32_764, 32_765];
 
 /**
- * By a NETLINK_ROUTE socket of the namespace that it is for. What is there stays. Returns undefined, or the kernel's name for what is
- * wrong.
+ * Adds the route and its rules through a NETLINK_ROUTE socket of the target namespace. Existing rules are kept. Returns undefined, or the name of the
+ * error.
  */
 export function setSourceRoute(netlink: number, { ip, gateway, table }: SourceRoute): string | undefined {
   const family = addressFamily(ip);

@@ -1,4 +1,4 @@
-/** Turns a failed system call into an OverlaydError: the reason in words, with the kernel's name for searching, and a hint. */
+/** Turns a failed system call into an OverlaydError with a readable reason, the errno name for searching, and a hint. */
 import { readFileSync } from 'node:fs';
 import { OverlaydError } from '../base/errors.ts';
 import { reasonOf } from '../base/reason.ts';
@@ -11,10 +11,10 @@ const EXIT_NOT_PERMITTED = 4;
 const CAPABILITIES = { CAP_NET_BIND_SERVICE: 10, CAP_NET_ADMIN: 12, CAP_SYS_ADMIN: 21 } as const;
 export type Capability = keyof typeof CAPABILITIES;
 
-/** Whatever it was that wanted one more descriptor. */
+/** The hint for EMFILE and ENFILE, whichever call failed. */
 const DESCRIPTORS_HINT = 'Raise the limit of open files: systemd LimitNOFILE=, ulimit -Hn.';
 
-/** Wraps the error number of the call that just failed. Give `number` when another call came in between. */
+/** Wraps the errno of the call that just failed. Pass `number` if another call has run since. */
 export function systemError(code: string, what: string, hint?: string, number = errno()): OverlaydError {
   const name = errnoName(number);
   const cure = number === EMFILE || number === ENFILE ? DESCRIPTORS_HINT : hint;
@@ -26,7 +26,7 @@ export function systemError(code: string, what: string, hint?: string, number = 
   });
 }
 
-/** The error for a call that the kernel refused for want of `capability`. */
+/** The error for a call that the kernel refused because `capability` is missing. */
 export function missingCapability(capability: Capability, what: string): OverlaydError {
   return new OverlaydError('OVL_CAPABILITY', `${what}: this process lacks ${capability}`, {
     hint: `Run as root or grant it: systemd AmbientCapabilities=${capability}, docker run --cap-add ${capability.slice('CAP_'.length)}.`,
@@ -35,7 +35,7 @@ export function missingCapability(capability: Capability, what: string): Overlay
   });
 }
 
-/** Whether the capability is in this process's effective set. Unknown counts as held: the call itself will tell. */
+/** Whether the capability is in this process's effective set. If that cannot be determined, it returns true, and the system call decides. */
 export function holdsCapability(capability: Capability): boolean {
   try {
     const mask = /^CapEff:\s*([0-9a-f]+)$/m.exec(readFileSync('/proc/self/status', 'utf8'))?.[1];

@@ -1,14 +1,14 @@
 /**
- * Watches for interfaces that are made on top of a TAP (macvlan children: containers) and limits their super-frames to
- * what fits one UDP_SEGMENT send.
- * 44 segments fit its 65,507 bytes, 46 of a full TCP super-frame do not.
+ * Watches for interfaces that are created on top of a TAP (the macvlan interfaces of containers), and limits their super-frames to the size of one
+ * UDP_SEGMENT send. Its 65,507 bytes hold 44 segments, but a full TCP super-frame has 46.
  *
- * Why here and not on the TAP: a child does not take over `gso_max_segs` (Linux ≥ 5.19 passes on only what a driver
- * sets), and a TAP whose limit is lower than the child's makes the kernel cut each super-frame into single frames before
- * we read it (measured: a tenth of the speed). So the TAP takes everything and the child sends less at once. Docker
- * moves the child into the container milliseconds after it made it; if it is gone before we get to it, its larger
- * super-frames cost a second send each, nothing more. A TAP that is itself moved into a container has the limit: there
- * the sender sizes its super-frames by it. rtnetlink(7), RTMGRP_LINK.
+ * The limit is set on the child, not on the TAP, for two reasons. A child does not inherit `gso_max_segs` (Linux ≥ 5.19 propagates only a driver's
+ * limit). And if the TAP's limit is lower than the child's, the kernel splits each super-frame into single frames before overlayd reads it (measured: a
+ * tenth of the speed).
+ *
+ * Docker moves the child into the container milliseconds after creating it. If that happens before the limit is set, each larger super-frame only costs
+ * a second send. A TAP that is itself moved into a container does get the limit, because the sender sizes its super-frames by it. rtnetlink(7),
+ * RTMGRP_LINK.
  */
 import { linkOf, linksIn, setGsoMaxSegs } from './links.ts';
 import type { Link } from './links.ts';
@@ -24,7 +24,7 @@ export interface Child {
   readonly gsoMaxSegs: number | undefined;
 }
 
-/** `limits`: segments by interface index of the TAP. Returns what ends the watch; does nothing where there is no netlink. */
+/** `limits` maps the interface index of a TAP to a number of segments. Returns a function that ends the watch. Does nothing if netlink is unavailable. */
 export function limitTapChildren(limits: ReadonlyMap<number, number>): () => void {
   const end = watchNetlink(RTMGRP_LINK, (bytes) => {
     for (const child of bytes.length > 0 ? childrenIn(bytes) : allChildren()) limit(child, limits);
@@ -35,7 +35,7 @@ export function limitTapChildren(limits: ReadonlyMap<number, number>): () => voi
 function limit(child: Child, limits: ReadonlyMap<number, number>): void {
   const segments = limits.get(child.parent);
   if (segments === undefined || (child.gsoMaxSegs ?? Infinity) <= segments) return;
-  // An error means that it has moved away already.
+  // An error means that the interface has already moved to another namespace.
   setGsoMaxSegs(child.index, segments);
 }
 

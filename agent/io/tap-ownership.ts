@@ -1,9 +1,9 @@
 /**
- * Tells overlayd's TAPs from other interfaces, so that overlayd changes and deletes only its own.
+ * Distinguishes overlayd's TAPs from other interfaces, so that overlayd changes and deletes only its own.
  *
- * A TAP that overlayd creates gets an alias that contains its original name. The alias outlives the daemon, and stays when
- * Docker moves and renames the interface. Releases without aliases left TAPs that are recognized by their frame format, together
- * with their queue length, name or MAC. An operator's TAP gets the same settings when overlayd uses it for a network, so it gets a different alias.
+ * A TAP that overlayd creates gets an alias that contains its original name. The alias outlives the daemon, and stays when Docker moves and renames the
+ * interface. Releases without aliases left TAPs that are recognized by their frame format, together with their queue length, name or MAC. An operator's
+ * TAP gets the same settings when overlayd uses it for a network, so it gets a different alias.
  */
 import { listLinks, readLink, setLinkAlias } from './links.ts';
 import type { Link } from './links.ts';

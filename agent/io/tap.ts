@@ -36,10 +36,10 @@ export interface TapRequest {
   readonly mtu: number;
   /** Descriptors to open; more than one makes a multi-queue TAP. */
   readonly queues: number;
-  /** Take super-frames and unfinished checksums. Off: the kernel hands over finished frames of at most MTU + 14. */
+  /** Accept super-frames and partial checksums. If false, the kernel delivers complete frames of at most MTU + 14 bytes. */
   readonly offload: boolean;
   readonly persist: boolean;
-  /** Given: the interface of one container. It is brought up there; up on this host, the host itself would speak from it. */
+  /** Set for the TAP of a single container. Such a TAP is only brought up in the container; otherwise this host would send frames from it. */
   readonly endpoint?: EndpointTap;
   /** True for the TAP between the host and the packet core, whose addresses and routes overlayd sets. */
   readonly isHostLink?: boolean;
@@ -49,11 +49,11 @@ export interface EndpointTap {
   /** 48 bits. */
   readonly mac?: number;
   /**
-   * Segments of the super-frames that its owner may send: here on the TAP itself, because the container's own stack
-   * sends through it and sizes them by it. A TAP with children is another matter: tap-children.ts.
+   * The maximum number of segments in the container's super-frames. It is set on the TAP itself, because the container's stack sends directly through
+   * it. For a TAP with macvlan children, see tap-children.ts.
    */
   readonly gsoMaxSegs: number;
-  /** Path of the namespace that it has been moved to. It must be there, under any name. */
+  /** The path of the namespace that the TAP has been moved to. The TAP must exist there, under any name. */
   readonly netns?: string;
 }
 
@@ -68,7 +68,7 @@ export interface Tap {
   readonly existed: boolean;
   /** False for a TAP that the operator created. overlayd never deletes such a TAP. */
   readonly isOwn: boolean;
-  /** What a person should know about how it was opened; for the log. */
+  /** Remarks for the log about how the TAP was opened. */
   readonly notes: readonly string[];
 }
 
@@ -138,8 +138,8 @@ export async function removeLeftoverTap(name: string): Promise<void> {
 }
 
 /**
- * Closes every queue, on threads of Node's: with the last one the kernel takes the interface down, which takes 20 ms on
- * a busy machine. A persistent TAP stays with its children unless `remove`.
+ * Closes all queues on Node's thread pool, because closing the last one takes the interface down, which takes 20 ms on a busy machine. A persistent TAP
+ * and its children remain, unless `remove` is set.
  */
 export async function closeTap({ fds, isOwn }: Pick<Tap, 'fds' | 'isOwn'>, remove: boolean): Promise<void> {
   if (remove && isOwn && fds[0] !== undefined) tun.setPersistent(fds[0], false);
@@ -147,9 +147,8 @@ export async function closeTap({ fds, isOwn }: Pick<Tap, 'fds' | 'isOwn'>, remov
 }
 
 /**
- * Sets its MTU, wherever it has been moved and whatever it is called there. In another namespace that takes CAP_SYS_ADMIN:
- * rtnetlink reads interfaces of a namespace by its id (IFLA_TARGET_NETNSID), but looks for what it is to change in its own
- * alone, and a tun descriptor has no call for it. Throws OverlaydError.
+ * Sets the MTU of a TAP, even if it has been moved or renamed. In another namespace this needs CAP_SYS_ADMIN: rtnetlink can read interfaces of another
+ * namespace (IFLA_TARGET_NETNSID) but cannot change them, and a tun descriptor has no ioctl for the MTU. Throws OverlaydError.
  */
 export function setTapMtu({ name, fds }: Pick<Tap, 'name' | 'fds'>, mtu: number): void {
   const fd = fds[0] as number;
@@ -181,12 +180,15 @@ function changeMtu(name: string, mtu: number): number {
   return previousMtu;
 }
 
-/** Segments of a super-frame that still fit one UDP_SEGMENT send when every segment becomes a datagram; `seal`: bytes around it. */
+/**
+ * The number of segments of a super-frame that fit one UDP_SEGMENT send, with one datagram per segment. The second argument is the encryption overhead
+ * per datagram.
+ */
 export function gsoMaxSegments(mtu: number, seal = 0): number {
   return Math.max(1, Math.floor(UDP_PAYLOAD_MAX / (mtu + ETHERNET_HEADER_SIZE + VXLAN_HEADER_SIZE + seal)));
 }
 
-/** At once; a new TAP goes with them. */
+/** Closes the queues synchronously. With `remove`, the TAP is deleted too. */
 export function closeQueues(fds: readonly number[], remove: boolean): void {
   if (remove && fds[0] !== undefined) tun.setPersistent(fds[0], false);
   for (const fd of fds) libc.close(fd);
@@ -216,21 +218,21 @@ function configure(request: TapRequest, existing: Link | undefined, fds: readonl
         `${name}: this host has no configured address on it, so IPv6 autoconfiguration was turned off`,
       );
   }
-  // On a TAP with children a lower limit, left by somebody else, would cut their super-frames: see tap-children.ts.
+  // If another program left a lower limit on a TAP with children, the kernel would split their super-frames: see tap-children.ts.
   const gsoError = setGsoMaxSegs(index, request.endpoint?.gsoMaxSegs ?? GSO_MAX_SEGS);
   if (gsoError !== undefined) notes.push(`${name}: gso_max_segs not set (${gsoError})`);
   setQueueLength(name, request.endpoint === undefined ? QUEUE_FRAMES : ENDPOINT_QUEUE_FRAMES);
   if (request.endpoint === undefined) setInterfaceUp(name);
   else if (request.endpoint.mac !== undefined) tun.setMac(fds[0] as number, name, request.endpoint.mac);
 
-  // Last, so that a failure above takes a new TAP away again.
+  // This is the last step, so that a new TAP disappears again if an earlier step fails.
   if (request.persist && !tun.setPersistent(fds[0] as number, true)) {
     throw systemError('OVL_TAP_ATTACH', `cannot make ${name} persistent`);
   }
   return { name, index, mtu, fds, ...accepted, existed, isOwn, notes };
 }
 
-/** What every queue of ours has, whoever opened it. */
+/** Applies the settings that every queue needs, whether it was opened in this run or inherited. */
 export function prepareQueues(
   { offload: wanted }: Pick<TapRequest, 'offload'>,
   name: string,

@@ -1,5 +1,5 @@
 /**
- * What is asked of a tun descriptor itself, wherever its interface has been moved and whatever it is called there.
+ * The ioctls of a tun descriptor. They work even if the interface has been moved to another namespace or renamed.
  *
  * Kernel: Documentation/networking/tuntap.rst, include/uapi/linux/if_tun.h.
  */
@@ -32,31 +32,31 @@ const MODE = IFF_TAP | IFF_NO_PI | IFF_VNET_HDR | IFF_MULTI_QUEUE | IFF_DETACH_Q
 /** virtio_net_hdr_v1. */
 const VNET_HEADER_SIZE = 12;
 
-/** It is a tun descriptor, whatever became of its interface. The path it was opened by may lead nowhere any more. */
+/** Whether this is a tun descriptor, even if its interface is gone. It uses an ioctl, because the device path may have disappeared. */
 export function isTun(fd: number): boolean {
   return libc.ioctl(fd, TUNGETFEATURES, new Uint8Array(4)) === 0;
 }
 
-/** The flags of one of our TAPs with so many queues. */
+/** The TUNSETIFF flags of an overlayd TAP with this number of queues. */
 export function tapMode(queues: number): number {
   return IFF_TAP | IFF_NO_PI | IFF_VNET_HDR | (queues > 1 ? IFF_MULTI_QUEUE : 0);
 }
 
-/** Attaches the descriptor to the TAP `name` of this namespace, made if there is none. False: see errno. */
+/** Attaches the descriptor to the TAP `name` in this namespace, and creates the TAP if needed. Returns false on failure; see errno. */
 export function attach(fd: number, name: string, mode: number): boolean {
   const request = ifreq(name);
   ifreqValue(request).setUint16(0, mode, true);
   return libc.ioctl(fd, TUNSETIFF, request) === 0;
 }
 
-/** The interface that the descriptor is attached to; undefined when that is gone, or it is no tun descriptor. */
+/** The interface that the descriptor is attached to. Undefined if the interface is gone, or if this is not a tun descriptor. */
 export function attachedTo(fd: number): { readonly name: string; readonly mode: number } | undefined {
   const request = ifreq('');
   if (libc.ioctl(fd, TUNGETIFF, request) < 0) return undefined;
   return { name: ifreqName(request), mode: ifreqValue(request).getUint16(0, true) & MODE };
 }
 
-/** A descriptor of the network namespace that the interface is in, to be closed. Undefined: Linux before 5.8 cannot tell. */
+/** Opens the network namespace of the interface; the caller closes the descriptor. Returns undefined before Linux 5.8. */
 export function namespaceOf(fd: number): number | undefined {
   const namespace = libc.ioctlValue(fd, TUNGETDEVNETNS, 0);
   return namespace < 0 ? undefined : namespace;
@@ -69,7 +69,7 @@ export function setVnetHeader(fd: number, name: string): void {
   throw systemError('OVL_TAP_ATTACH', `cannot set the vnet header size of ${name}`);
 }
 
-/** What the kernel took: all, no UDP segmentation (kernels before 6.2), or nothing. */
+/** Returns the offloads that the kernel accepted: all, all but UDP segmentation (kernels before 6.2), or none. */
 export function setOffload(
   fd: number,
   wanted: boolean,
@@ -84,7 +84,7 @@ export function setOffload(
   return { offload: false, udpOffload: false };
 }
 
-/** A TAP that is not persistent goes with its last descriptor. */
+/** A TAP that is not persistent is deleted when its last descriptor is closed. */
 export function setPersistent(fd: number, isPersistent: boolean): boolean {
   return libc.ioctlValue(fd, TUNSETPERSIST, isPersistent ? 1 : 0) === 0;
 }
@@ -95,7 +95,7 @@ export function macOf(fd: number): number | undefined {
   return libc.ioctl(fd, SIOCGIFHWADDR, request) === 0 ? ifreqMac(request) : undefined;
 }
 
-/** Gives the interface this MAC (48 bits), unless it has it. Throws OverlaydError. */
+/** Sets the MAC of the interface (48 bits), unless it already has that MAC. Throws OverlaydError. */
 export function setMac(fd: number, name: string, mac: number): void {
   if (macOf(fd) === mac) return;
   if (libc.ioctl(fd, SIOCSIFHWADDR, ifreqOfMac(name, mac)) < 0)

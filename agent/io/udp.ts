@@ -1,11 +1,11 @@
 /**
- * Underlay UDP sockets with segmentation offload, made through FFI because node:dgram cannot reach these options.
- * udp(7), ip(7); source-port entropy: RFC 7348 §5.
+ * Underlay UDP sockets with segmentation offload, created through FFI because node:dgram cannot reach these options. udp(7), ip(7); source-port entropy:
+ * RFC 7348 §5.
  *
- * Receive: one socket on the data port, UDP_GRO on. Transmit: several sockets bound to ports 49152–65535, so that the
- * underlay's ECMP and receive hashing see more than one flow; the core picks one by inner flow hash. UDP_SEGMENT is set
- * per message by the core's control data. Nothing is ever fragmented: DF is always set and the kernel's path-MTU cache
- * is not consulted, so a forged ICMP cannot shrink the path; a datagram larger than the link gives EMSGSIZE.
+ * Receive: one socket on the data port, UDP_GRO on. Transmit: several sockets bound to ports 49152–65535, so that the underlay's ECMP and receive
+ * hashing see more than one flow; the core picks one by inner flow hash. UDP_SEGMENT is set per message by the core's control data. Nothing is ever
+ * fragmented: DF is always set and the kernel's path-MTU cache is not consulted, so a forged ICMP cannot shrink the path; a datagram larger than the
+ * link gives EMSGSIZE.
  */
 import type { Address } from '../../proto/env.ts';
 import { OverlaydError } from '../base/errors.ts';
@@ -47,7 +47,7 @@ export interface UdpRequest {
   readonly receivers: number;
   /** Transmit sockets per worker. */
   readonly transmitters: number;
-  /** Ask for merged datagrams. */
+  /** Request coalesced datagrams (UDP_GRO). */
   readonly gro: boolean;
 }
 
@@ -60,7 +60,7 @@ export interface UdpSockets {
   readonly notes: readonly string[];
 }
 
-/** Binds all sockets or none. Throws OverlaydError; a taken port names its holder. */
+/** Binds all sockets or none. Throws OverlaydError; if the port is in use, the error names the process. */
 export function openUdp(request: UdpRequest): UdpSockets {
   const opened: number[] = [];
   const notes: string[] = [];
@@ -69,7 +69,7 @@ export function openUdp(request: UdpRequest): UdpSockets {
     return fd;
   };
   try {
-    if (request.receivers > 1) assertPortFree(request); // SO_REUSEPORT would let a second daemon in beside us
+    if (request.receivers > 1) assertPortFree(request); // SO_REUSEPORT would let a second daemon share the port
     const receive = range(request.receivers).map(() => track(receiveSocket(request, notes)));
     const gro = request.gro && receive.every((fd) => setOption(fd, SOL_UDP, UDP_GRO, 1));
     if (request.gro && !gro) notes.push('UDP_GRO is not available; receiving one datagram at a time');
@@ -84,8 +84,8 @@ export function openUdp(request: UdpRequest): UdpSockets {
 }
 
 /**
- * Binds all sockets to another address, or none, under the descriptors that they have: whoever reads and writes them goes
- * on without a pause. Throws OverlaydError.
+ * Rebinds all sockets to another address, or none of them. The descriptor numbers stay the same, so the packet loops continue without a pause. Throws
+ * OverlaydError.
  */
 export function rebindUdp(sockets: UdpSockets, request: UdpRequest): void {
   const next = openUdp(request);
@@ -99,7 +99,7 @@ export function rebindUdp(sockets: UdpSockets, request: UdpRequest): void {
   }
 }
 
-/** The ports that datagrams leave from, of all workers. */
+/** The source ports of outgoing datagrams, for all workers. */
 export function sourcePorts({ receive, transmit }: UdpSockets): number[] {
   const sending = transmit.flat();
   return (sending.length > 0 ? sending : receive.slice(0, 1)).flatMap((fd) => {
@@ -110,7 +110,7 @@ export function sourcePorts({ receive, transmit }: UdpSockets): number[] {
   });
 }
 
-/** One datagram from the port that is received on; what the kernel does not take is lost. */
+/** Sends one datagram from the data port. It is dropped if the kernel does not accept it. */
 export function sendFromDataPort({ receive }: UdpSockets, bytes: Uint8Array, { ip, port }: Address): void {
   const address = sockaddr(ip, port);
   const [fd = -1] = receive;
@@ -146,7 +146,7 @@ function receiveSocket(request: UdpRequest, notes: string[]): number {
 /** A socket that only sends, with DF on all that it sends. Throws OverlaydError. */
 export function transmitSocket(addr: string): number {
   const fd = newSocket(addr);
-  setOption(fd, SOL_SOCKET, SO_RCVBUF, STRAY_BUFFER_SIZE); // never read: what strays in is dropped by the kernel
+  setOption(fd, SOL_SOCKET, SO_RCVBUF, STRAY_BUFFER_SIZE); // never read: the kernel drops stray datagrams
   if (!setOption(fd, SOL_SOCKET, SO_SNDBUFFORCE, BUFFER_SIZE))
     setOption(fd, SOL_SOCKET, SO_SNDBUF, BUFFER_SIZE);
   const start = Math.floor(Math.random() * EPHEMERAL_COUNT);
@@ -191,7 +191,7 @@ function bindOrExplain(fd: number, addr: string, port: number): void {
   throw systemError('OVL_SOCKET', `cannot bind UDP ${addr}:${port}`, undefined, number);
 }
 
-/** Binds the port once without SO_REUSEPORT, to meet whoever has it. */
+/** Binds the port once without SO_REUSEPORT, which fails if another socket uses it. */
 function assertPortFree(request: UdpRequest): void {
   const fd = newSocket(request.addr);
   try {

@@ -1,4 +1,4 @@
-/** A UDP socket of the control plane at this host's underlay address; it follows the host to another one. */
+/** A UDP socket of the control plane, bound to this host's underlay address. It can be rebound when that address changes. */
 import type { Socket } from 'node:dgram';
 import { isIPv6 } from 'node:net';
 import type { Address } from '../../proto/env.ts';
@@ -12,30 +12,30 @@ export interface UnderlaySocketOptions {
 }
 
 export class UnderlaySocket {
-  /** How often any of them has got a port. */
+  /** The number of binds of all such sockets, each of which assigns a new port. */
   static binds = 0;
   readonly #options: UnderlaySocketOptions;
   #socket: Socket;
 
-  /** Throws OverlaydError where DF is wanted and no such socket can be had. */
+  /** Throws OverlaydError if `neverFragments` is set and such a socket cannot be created. */
   constructor(addr: string, options: UnderlaySocketOptions = {}) {
     this.#options = options;
     this.#socket = this.#open(addr);
   }
 
-  /** Throws as the constructor does; the old socket stays then. */
+  /** Throws like the constructor, and then keeps the old socket. */
   setAddress(addr: string): void {
     const next = this.#open(addr);
     this.#socket.close();
     this.#socket = next;
   }
 
-  /** What is lost is repeated by the protocols above; `done` hears why, where somebody wants to know. */
+  /** The protocols above retransmit lost datagrams. The optional `done` receives the send error. */
   send(bytes: Uint8Array, to: Address, done?: (error: Error | null) => void): void {
     sendDatagram(this.#socket, bytes, to, done);
   }
 
-  /** That it sends from; undefined: not bound yet. */
+  /** The source port; undefined until the socket is bound. */
   get port(): number | undefined {
     try {
       return this.#socket.address().port;

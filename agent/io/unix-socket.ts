@@ -21,7 +21,7 @@ export function checkSocketPath(path: string, flag = '--socket'): void {
   });
 }
 
-/** Makes `path`, given with `flag`, free to listen on; throws OverlaydError when it is not ours to take. */
+/** Frees `path` for listening. `flag` is the option that set the path, for hints. Throws OverlaydError if the path is in use. */
 export async function claimSocket(path: string, flag = '--socket'): Promise<void> {
   checkSocketPath(path, flag);
   try {
@@ -54,16 +54,16 @@ interface Listener {
 export interface SocketOptions {
   readonly mode: number;
   readonly connectionsMax: number;
-  /** That the path is given with. */
+  /** The option that sets the path, for hints. */
   readonly flag?: string;
 }
 
-/** What was opened, and ends with `close`. */
+/** A running server. */
 export interface Served {
   close(): Promise<void>;
 }
 
-/** Listens on `path`, taking over a file that nobody answers on. Throws OverlaydError. */
+/** Listens on `path`, and replaces a stale socket file. Throws OverlaydError. */
 export async function serveOn(
   path: string,
   { mode, connectionsMax, flag }: SocketOptions,
@@ -76,10 +76,10 @@ export async function serveOn(
   return { close: () => app.close() };
 }
 
-/** Listens on the socket `path`, whose file is never there with a wider mode than `mode`. Closes `app` when it throws. */
+/** Listens on the socket `path`. The file never has wider permissions than `mode`. Closes `app` on failure. */
 export async function listenOn(app: Listener, path: string, mode: number, flag = '--socket'): Promise<void> {
-  // So the umask and not only the chmod narrows it. It holds for the whole process: a folder that is made meanwhile must
-  // stay one that its owner can use.
+  // The umask restricts the file from its creation on, before the chmod. It applies to the whole process, so it keeps the owner's permissions, which a
+  // directory that is created meanwhile needs.
   const umask = process.umask(0o077 & ~mode);
   try {
     await app.listen({ path });
@@ -92,7 +92,7 @@ export async function listenOn(app: Listener, path: string, mode: number, flag =
   }
 }
 
-/** What went wrong with making, claiming or binding the socket, for people. */
+/** Explains a failure to create, claim or bind the socket. */
 function socketError(path: string, error: unknown, flag = '--socket'): OverlaydError {
   const { code } = error as NodeJS.ErrnoException;
   const denied = code === 'EACCES' || code === 'EPERM';
@@ -103,7 +103,7 @@ function socketError(path: string, error: unknown, flag = '--socket'): OverlaydE
   });
 }
 
-/** True when somebody accepts; a socket that we may not even try counts as alive. */
+/** True if a process accepts connections on the socket. A socket that this process may not connect to counts as alive. */
 function answers(path: string): Promise<boolean> {
   return new Promise((resolve) => {
     const probe = connect(path);

@@ -1,24 +1,23 @@
 /**
- * io_uring(7): many system calls in one. Kernel: include/uapi/linux/io_uring.h.
+ * Batches many system calls into one with io_uring(7). Kernel: include/uapi/linux/io_uring.h.
  *
- * Only calls that end at once are made here, and `submit` returns when all have. So nothing is under way in between: no
- * read can land in memory that is gone or serves another purpose, a descriptor may be closed then, and a process that is
- * killed leaves nothing. RWF_NOWAIT sees to it: without it a read waits for ever where there is nothing to read, even if
- * the descriptor is non-blocking.
+ * Only calls that complete immediately are queued, and `submit` returns when all have completed. So no call is in flight between two submits: no read
+ * can write to freed or reused memory, descriptors can be closed safely, and a killed process leaves nothing behind. RWF_NOWAIT ensures this. Without
+ * it, a read waits for data even if the descriptor is non-blocking.
  *
- * The kernel keeps both rings in our memory (IORING_SETUP_NO_MMAP, Linux 6.5), so JavaScript writes and reads them.
+ * The kernel keeps both rings in this process's memory (IORING_SETUP_NO_MMAP, Linux 6.5), so JavaScript accesses them directly.
  */
 import * as libc from './libc.ts';
 import { TUN_DEVICE } from './tun.ts';
 
-/** They fill a page: more would have to be contiguous in the machine's memory. */
+/** The entries fill one page. More would need physically contiguous memory. */
 export const RING_ENTRIES = 64;
 
 const IORING_SETUP_NO_MMAP = 1 << 14;
 const IORING_OP_READ = 22;
 const IORING_OP_WRITEV = 2;
 const RWF_NOWAIT = 8;
-/** Of WebAssembly; no machine has larger ones. */
+/** The page size of WebAssembly. No supported machine has larger pages. */
 const PAGE = 65_536;
 const MASK = RING_ENTRIES - 1;
 /** The kernel makes the completion ring twice as long. */
@@ -41,11 +40,11 @@ const PARAMS = {
   ringsAddress: 112,
 } as const;
 
-/** A ring as threads hand it on. Only one at a time may use it; who opened it closes `fd`. */
+/** A ring in a form that can be passed between threads. Only one thread may use it at a time. The thread that opened it closes `fd`. */
 export interface RingShare {
   readonly fd: number;
   readonly memory: WebAssembly.Memory;
-  /** Where they begin in `memory`, in words. */
+  /** The offsets of the ring's fields in `memory`, in 32-bit words. */
   readonly at: {
     readonly submissionTail: number;
     readonly submissionArray: number;
@@ -55,9 +54,10 @@ export interface RingShare {
   };
 }
 
-/** Undefined: the kernel refuses; see errno. */
+/** Returns undefined if the kernel refuses; see errno. */
 export function openRing(): RingShare | undefined {
-  // Pages of its own, entries in one and both rings in the other: the kernel lets go of them some time after `fd` is closed.
+  // One page for the entries and one for both rings. They are not shared with other data, because the kernel releases them only some time after `fd` is
+  // closed.
   const memory = new WebAssembly.Memory({ initial: 2, maximum: 2, shared: true });
   const start = libc.addressOf(new Uint8Array(memory.buffer));
   const params = new DataView(new ArrayBuffer(PARAMS.size));
@@ -80,7 +80,7 @@ export function openRing(): RingShare | undefined {
   };
 }
 
-/** Why TAPs cannot be read so: the name of an error, or undefined if they can. Tried on one without an interface. */
+/** Tests whether TAPs can be read through io_uring, using a tun descriptor without an interface. Returns undefined, or the name of the error. */
 export function uringProblem(): string | undefined {
   const share = openRing();
   if (share === undefined) return libc.errnoName(libc.errno());
@@ -99,7 +99,7 @@ export function uringProblem(): string | undefined {
 }
 
 export class Ring {
-  /** Of the calls of the last submit, in the order in which they were queued: what each returned, or its error number, negative. */
+  /** The results of the last `submit`, in queue order: each call's return value, or its negated errno. */
   readonly results = new Int32Array(RING_ENTRIES);
   readonly #fd: number;
   readonly #words: Int32Array;
@@ -141,7 +141,7 @@ export class Ring {
     words[at + ENTRY.userData] = this.#queued++;
   }
 
-  /** Makes the queued calls. Returns how many, from the first: fewer if the kernel was short of memory. */
+  /** Executes the queued calls. Returns how many were executed, from the first on: fewer than queued if the kernel was short of memory. */
   submit(): number {
     const words = this.#words;
     const { submissionTail, completionHead, completionTail, completions } = this.#at;
@@ -151,7 +151,7 @@ export class Ring {
     const taken = Math.max(0, libc.ringEnter(this.#fd, queued, queued));
     this.#tail = (this.#tail + taken) | 0;
     if (taken !== queued) Atomics.store(words, submissionTail, this.#tail);
-    // All are done already, unless a signal came.
+    // All calls have already completed, unless a signal interrupted the wait.
     while (((Atomics.load(words, completionTail) - this.#head) | 0) < taken)
       libc.ringEnter(this.#fd, 0, taken);
     for (let i = 0; i < taken; i++) {

@@ -119,7 +119,7 @@ export class NetworkPool {
     this.pool.handleMessage(now, from, message);
   }
 
-  /** Releases an address, whoever owns it now. Returns whether the state must be saved. */
+  /** Releases an address, even if another host now owns its range. Returns whether the state must be saved. */
   release(address: bigint): boolean {
     const wasReclaimed = this.reclaimed.delete(address);
     if (wasReclaimed) this.pool.holding.isDirty = true;

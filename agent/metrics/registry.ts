@@ -39,7 +39,7 @@ export class Metrics {
     }
   }
 
-  /** Reads all samples afresh, so that series of removed objects disappear. */
+  /** Reads all samples again, so that series of removed objects disappear. */
   render(): Promise<string> {
     for (const { metric, copy } of this.#ours) {
       copy.reset();

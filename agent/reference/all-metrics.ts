@@ -12,7 +12,7 @@ import { linkMetrics } from '../peers/metrics.ts';
 import { servicesMetrics } from '../services/metrics.ts';
 import { memberMetrics, peerMetrics, transientDropMetrics } from '../status/metrics.ts';
 
-/** Samples are read at a scrape only, so there is nothing to read them from. */
+/** Samples are only read during a scrape, so the metrics need no real data source here. */
 const NOTHING = undefined as never;
 
 export const METRICS: readonly Metric[] = [

@@ -6,7 +6,7 @@ import { EXIT } from '../cli/context.ts';
 import { buildProgram } from '../program.ts';
 import { EXIT_CODES } from './cli.ts';
 
-/** Where the options stand between the other texts of a command's help. */
+/** A marker for the position of the options in a command's help text. */
 const OPTIONS = '\0';
 const FILES = {
   '/etc/overlayd/overlayd.yaml': 'configuration of the service',
@@ -24,7 +24,7 @@ const context = {
   exitCode: EXIT.good,
 };
 
-/** What roff would take for a command or a special sign. */
+/** Escapes characters that roff would interpret. */
 function plain(text: string): string {
   return text
     .replaceAll('\\', String.raw`\e`)

@@ -1,4 +1,4 @@
-/** All files that are made from the code, by path in the repository. write.ts writes them; a test says when one is stale. */
+/** All files that are generated from the code, by path in the repository. write.ts writes them, and a test fails if one is outdated. */
 import { readFileSync } from 'node:fs';
 import { openApiDocument } from '../api/openapi.ts';
 import { PROGRAM_ROOT } from '../base/program-root.ts';

@@ -46,7 +46,7 @@ function symptomSection({ title, seen, commands, causes }: Symptom): string[] {
 
 const anchorOf = (title: string): string => title.toLowerCase().replaceAll(',', '').replaceAll(' ', '-');
 
-/** agent/base/drop-reasons.ts: the program has no sources to read them from. */
+/** Generates agent/base/drop-reasons.ts, because the installed program cannot read the comments in the sources. */
 export function dropReasonsModule(source: string): string {
   const rows = dropReasons(source).map(
     ([reason, cause]) => `  ${JSON.stringify(reason)}: ${JSON.stringify(cause)},`,

@@ -1,4 +1,4 @@
-/** `npm run docs`: renews the files that are made from the code. */
+/** `npm run docs`: regenerates the files that are derived from the code. */
 import { writeFileSync } from 'node:fs';
 import { PROGRAM_ROOT } from '../base/program-root.ts';
 import { renderPages } from './pages.ts';

@@ -1,4 +1,4 @@
-/** API routes that remove a host from the cluster for good. */
+/** API routes that remove a host from the cluster permanently. */
 import { z } from 'zod';
 import { defineRoute, named, route } from '../api/route.ts';
 import type { Route } from '../api/route.ts';

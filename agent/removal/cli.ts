@@ -1,4 +1,4 @@
-/** `overlayd peers rm`: removes a host for good, and reports each step when it is complete. */
+/** `overlayd peers rm`: removes a host permanently, and reports each step when it is complete. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
 import type { ApiClient } from '../api/client.ts';

@@ -1,9 +1,9 @@
 /**
- * Removes a host for good. The revocation excludes it and replaces the gossip key. Its address ranges can only be taken
- * over by its backup hosts, which differ from network to network, so a removal record asks all hosts to do that.
+ * Removes a host permanently. The revocation excludes it and replaces the gossip key. Its address ranges can only be taken over by its backup hosts,
+ * which differ from network to network, so a removal record asks all hosts to do that.
  *
- * A revocation alone frees no addresses, because it can be undone. A record alone has no effect either: it counts only
- * while the key in it is revoked, and the name has no valid key.
+ * A revocation alone frees no addresses, because it can be undone. A record alone has no effect either: it counts only while the key in it is revoked,
+ * and the name has no valid key.
  */
 import { encodeText, toHex } from '../../proto/bytes.ts';
 import { KEY_BYTES } from '../../proto/signing.ts';

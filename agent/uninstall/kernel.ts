@@ -20,7 +20,7 @@ export function ownTaps(): Link[] {
   return listLinks().filter(isOwnTap);
 }
 
-/** Says how something other than Docker, such as a virtual machine, uses the TAP; undefined if nothing does. */
+/** Describes how something other than Docker, such as a virtual machine, uses the TAP; undefined if nothing does. */
 export function tapUsage({ name, index, master }: Link): string | undefined {
   const bridge = listLinks().find((link) => link.index === master);
   if (bridge !== undefined) return `The interface ${name} is a port of ${bridge.name}.`;

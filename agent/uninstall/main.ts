@@ -82,7 +82,7 @@ async function release(docker: DockerApi): Promise<number> {
       if (!isForced) return EXIT.failed;
     }
   }
-  // Otherwise the other hosts could list this one as down for good.
+  // Otherwise the other hosts could list this one as down permanently.
   await daemon.ask(gossipApi.leave).catch(() => undefined);
   return EXIT.good;
 }
