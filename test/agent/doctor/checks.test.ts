@@ -279,7 +279,7 @@ void tap.test('4.6 a peer without a sealed session, and why', async (t) => {
   t.strictSame(of({ sealed: true, session: { state: 'established', rekeys: 0 } }), []);
   only(t, of({ sealed: true, session: { state: 'silent', rekeys: 0 } }), {
     severity: 'warn',
-    what: /silent/,
+    what: /receives no traffic/,
   });
   t.strictSame(of({ networks: ['red'] }), [], 'no encrypted network is shared');
 });
@@ -294,7 +294,7 @@ void tap.test('networks that differ, keys that lack, addresses that are there tw
     what: /"blue" is encrypted on b and unencrypted on a/,
   });
   only(t, conflict({ mtu: 1400 }), { severity: 'warn', what: /mtu 1400 and 1450/ });
-  only(t, conflict({ name: 'red' }, 'same-vni'), { what: /b has VNI 7 for network "red", a for "blue"/ });
+  only(t, conflict({ name: 'red' }, 'same-vni'), { what: /b uses VNI 7 for network "red", and a uses it for "blue"/ });
   const key = { fingerprint: '3f1c000000000001', bits: 256, origin: 'file' as const, primaryOf: [] };
   only(t, checkKeys([{ ...key, state: 'next', missing: ['b'] }]), {
     check: 'keyring',
