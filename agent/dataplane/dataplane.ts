@@ -313,10 +313,10 @@ export interface Dataplane {
   /** Packet capture, for `overlayd capture`. */
   readonly captures: Pick<Captures, 'read'>;
   /**
-   * Creates a copy of the packet core that shows what would happen to a packet. The argument lists the peers that get an
+   * Creates a copy of the packet core that shows what would happen to a packet. `sessionPeers` lists the peers that get an
    * encrypted session in the copy.
    */
-  trial(sealed: readonly number[]): Trial;
+  trial(sessionPeers: readonly number[]): Trial;
   /** Connection counts by service index. They are recounted at most once per second, so this is cheap to call. */
   serviceFlows(): ReadonlyMap<number, ServiceFlows>;
   /** The number of connections from this host's clients to each backend, keyed by "VNI ADDRESS". */

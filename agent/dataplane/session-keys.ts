@@ -14,8 +14,8 @@ export interface SessionKeyPair {
 }
 
 export interface Handles {
-  readonly seal: number;
-  readonly open: number;
+  readonly encrypt: number;
+  readonly decrypt: number;
 }
 
 export const KEY_PAIR_BYTES = 64;
@@ -68,8 +68,8 @@ export class SessionKeys {
     if (handles === undefined) return;
     this.#contexts.delete(session);
     if (this.name === 'openssl') {
-      loadOpenSsl()?.free(handles.seal);
-      loadOpenSsl()?.free(handles.open);
+      loadOpenSsl()?.free(handles.encrypt);
+      loadOpenSsl()?.free(handles.decrypt);
     } else {
       this.#block.fill(0, session * KEY_PAIR_BYTES, (session + 1) * KEY_PAIR_BYTES);
     }
@@ -86,18 +86,18 @@ export class SessionKeys {
     this.#block.set(sealKey, session * KEY_PAIR_BYTES);
     this.#block.set(openKey, session * KEY_PAIR_BYTES + KEY_BYTES);
     // Handles start at 1, because the core uses 0 for a rejected job.
-    return { seal: session + 1, open: session + 1 };
+    return { encrypt: session + 1, decrypt: session + 1 };
   }
 }
 
 function contexts(sealKey: Uint8Array, openKey: Uint8Array): Handles {
   const openSsl = loadOpenSsl();
   if (openSsl === undefined) throw new Error('OpenSSL is not available');
-  const seal = openSsl.sealer(sealKey);
+  const encrypt = openSsl.sealer(sealKey);
   try {
-    return { seal, open: openSsl.opener(openKey) };
+    return { encrypt, decrypt: openSsl.opener(openKey) };
   } catch (error) {
-    openSsl.free(seal);
+    openSsl.free(encrypt);
     throw error;
   }
 }

@@ -52,8 +52,8 @@ export class Sessions {
     this.#indexes.set(slot, session.localIndex);
     const raw = new Uint8Array(HANDLES_BYTES);
     const view = new DataView(raw.buffer);
-    view.setFloat64(0, handles.open, true);
-    view.setFloat64(8, handles.seal, true);
+    view.setFloat64(0, handles.decrypt, true);
+    view.setFloat64(8, handles.encrypt, true);
     const { localIndex, remoteIndex, peer } = session;
     return { op: this.#op('OP_SESSION_PUT'), a: slot, b: localIndex, c: remoteIndex, d: peer, raw };
   }

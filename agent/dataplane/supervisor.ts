@@ -320,8 +320,8 @@ class Supervisor implements Dataplane, WorkerListener {
     return this.#serviceFlows.read(this.#workers.cores());
   }
 
-  trial(sealed: readonly number[]): Trial {
-    return new Trial(this.#allRows(), sealed);
+  trial(sessionPeers: readonly number[]): Trial {
+    return new Trial(this.#allRows(), sessionPeers);
   }
 
   readonly backendFlows = (): ReadonlyMap<string, number> => readBackendFlows(this.#workers.cores());

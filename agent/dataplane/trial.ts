@@ -37,12 +37,12 @@ export class Trial {
   readonly #core: Core;
   readonly #sessions = new Map<number, number>();
 
-  /** Loads `rows` into a new core, and installs a dummy session for each peer in the second argument. */
-  constructor(rows: readonly Command[], sealed: readonly number[]) {
+  /** Loads `rows` into a new core, and installs a dummy session for each of `sessionPeers`. */
+  constructor(rows: readonly Command[], sessionPeers: readonly number[]) {
     this.#core = loadCore({ seed: 1 });
     this.#core.exports.tick(Math.floor(monotonicMs()));
-    sealed.forEach((peer, slot) => this.#sessions.set(peer, slot + 1));
-    this.#run([...rows, ...sealed.flatMap((peer, slot) => this.#session(peer, slot))]);
+    sessionPeers.forEach((peer, slot) => this.#sessions.set(peer, slot + 1));
+    this.#run([...rows, ...sessionPeers.flatMap((peer, slot) => this.#session(peer, slot))]);
   }
 
   fromPort(port: number, frame: Uint8Array): TrialOutcome {
@@ -53,13 +53,13 @@ export class Trial {
     return this.#watch(() => exports.fromTap(port, slot, VNET_BYTES + frame.length));
   }
 
-  fromPeer({ ip, vni, frame }: SentFrame, peer: number, isSealed: boolean): TrialOutcome {
+  fromPeer({ ip, vni, frame }: SentFrame, peer: number, isEncrypted: boolean): TrialOutcome {
     const { view, exports } = this.#core;
     const plain = new Uint8Array(VXLAN.bytes + frame.length);
     plain[0] = VXLAN.flag;
     new DataView(plain.buffer).setUint32(VXLAN.vni, vni * 256);
     plain.set(frame, VXLAN.bytes);
-    const datagram = isSealed ? this.#wrap(plain, peer) : plain;
+    const datagram = isEncrypted ? this.#wrap(plain, peer) : plain;
     injectDatagram(this.#core, datagram, { address: ip, port: UNDERLAY_PORT });
     return this.#watch(() => {
       if (exports.queueEncrypted(1) > 0) {
@@ -148,8 +148,8 @@ export class Trial {
 }
 
 function frameOf(datagram: Uint8Array): { vni: number; frame: Uint8Array } {
-  const isSealed = ((datagram[0] as number) & ~RELAY_BITS) === ENCRYPTED.type;
-  const plain = isSealed ? datagram.slice(ENCRYPTED.lead, -ENCRYPTED.tag) : datagram;
+  const isEncrypted = ((datagram[0] as number) & ~RELAY_BITS) === ENCRYPTED.type;
+  const plain = isEncrypted ? datagram.slice(ENCRYPTED.lead, -ENCRYPTED.tag) : datagram;
   const vni = new DataView(plain.buffer, plain.byteOffset).getUint32(VXLAN.vni) >>> 8;
   return { vni, frame: plain.slice(VXLAN.bytes) };
 }

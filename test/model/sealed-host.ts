@@ -26,7 +26,7 @@ export class SealedHost {
 
   /** Session `place` with peer 7; receives under `local`, sends under `remote`. */
   session(place: number, local: number, remote: number, sealKey: Uint8Array, openKey: Uint8Array): boolean {
-    const { seal, open } = this.#keys.add(place, { sealKey, openKey });
+    const { encrypt: seal, decrypt: open } = this.#keys.add(place, { sealKey, openKey });
     const raw = new Uint8Array(new Float64Array([open, seal]).buffer);
     return this.h.command('SESSION_PUT', { a: place, b: local, c: remote, d: 7, ip: raw });
   }

@@ -1,4 +1,4 @@
-/** Questions between hosts about a packet: answered once, refused in words, and never a way to harm the one who is asked. */
+/** The explain RPC between hosts: responses, errors, the released encoding, malformed messages and the rate limit. */
 import { setImmediate as turn } from 'node:timers/promises';
 import tap from 'tap';
 import { ExplainRpc } from '../../../agent/explain/rpc.ts';
