@@ -32,6 +32,11 @@ export class DeadlineTimer {
     this.#timer = setTimeout(this.#due, Math.min(LONGEST_MS, Math.max(0, Math.ceil(delayMs)) + LATE_MS));
   }
 
+  /** Fires after this delay at the latest. It never postpones the timer, so constant changes cannot starve the work. */
+  armWithin(delayMs: number): void {
+    this.arm(Math.min(this.#deadlineMs, monotonicMs() + delayMs));
+  }
+
   stop(): void {
     clearTimeout(this.#timer);
     this.#deadlineMs = Infinity;

@@ -12,6 +12,7 @@ import { decodeRangeMessage, encodeRefuse } from '../../proto/ipam/ask.ts';
 import { total, without } from '../../proto/ipam/block.ts';
 import { everySeconds } from '../base/beat.ts';
 import { monotonicMs, wallMs } from '../base/clock.ts';
+import { DeadlineTimer } from '../base/deadline-timer.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { limited } from '../base/finding.ts';
 import type { Finding } from '../base/finding.ts';
@@ -60,11 +61,10 @@ export class AddressPools implements Addresses {
   readonly #collisionLog: CollisionLog;
   readonly #clock = { now: (): number => this.#now(), soon: (): void => this.#soon() };
   readonly #unwatch: Unwatch;
-  #timer: NodeJS.Timeout | undefined;
+  readonly #timer = new DeadlineTimer(() => this.#pump());
   #isClosed = false;
   /** Prevents re-entry: requests that are resumed during a pump must not start another pump. */
   #isPumping = false;
-  #isSoon = false;
   #aheadMs = wallMs() - monotonicMs();
   #alive = '';
   #endpointsRead = { version: '', atMs: -Infinity };
@@ -87,7 +87,7 @@ export class AddressPools implements Addresses {
   close(): void {
     this.#isClosed = true;
     this.#unwatch();
-    clearTimeout(this.#timer);
+    this.#timer.stop();
   }
 
   // Input
@@ -164,17 +164,12 @@ export class AddressPools implements Addresses {
   }
 
   #soon(): void {
-    // Resetting the timer with every change would postpone it forever under load.
-    if (this.#isClosed || this.#isPumping || this.#isSoon) return;
-    clearTimeout(this.#timer);
-    this.#isSoon = true;
-    this.#timer = setTimeout(() => this.#pump(), SOON_MS);
+    if (!this.#isClosed && !this.#isPumping) this.#timer.armWithin(SOON_MS);
   }
 
   #pump(): void {
     if (this.#isClosed || this.#isPumping) return;
-    clearTimeout(this.#timer);
-    this.#isSoon = false;
+    this.#timer.stop();
     this.#isPumping = true;
     const now = this.#now();
     let next = now + PUMP_MAX_MS;
@@ -184,7 +179,7 @@ export class AddressPools implements Addresses {
       next = Math.min(next, pool.pool.nextDeadline());
     }
     this.#isPumping = false;
-    this.#timer = setTimeout(() => this.#pump(), Math.max(SOON_MS, next - now));
+    this.#timer.armWithin(Math.max(SOON_MS, next - now));
   }
 
   /** Saves before announcing; retried if the disk fails. */

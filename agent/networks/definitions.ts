@@ -25,6 +25,7 @@ import { checkSpec, differences } from './network-spec.ts';
 import type { SpecLimits } from './network-spec.ts';
 import { optionOf } from './options.ts';
 import type { NetworkUpdate } from './options.ts';
+import { RecordTimer } from './record-timer.ts';
 import { describeRefused, olderFirst, readable, routingOf } from './routing.ts';
 import type { Routing } from './routing.ts';
 import { updatedLabels, withLabels, withoutOptions } from './update.ts';
@@ -44,8 +45,6 @@ export interface DefinitionsOptions {
   readonly log: Log;
 }
 
-/** Changes come in bursts. */
-const SOON_MS = 50;
 const ID_BYTES = 16;
 const SHORT_ID_MIN = 8;
 
@@ -58,9 +57,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   readonly #keeper: NetworkKeeper;
   readonly #reporter: ConflictReporter;
   readonly #away: AwayHosts;
-  #timer: NodeJS.Timeout | undefined;
-  #isClosed = false;
-  #isSoon = false;
+  readonly #timer: RecordTimer;
   #told = '';
   #version = 0;
   #routing: { readonly of: NetworkResolution; readonly routing: Routing } | undefined;
@@ -78,16 +75,14 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
       routes: () => localRoutes().map(({ cidr }) => cidr),
       keep: (networks) => file.write(networks),
     });
-    this.#step();
+    const afterStep = (): void => this.#afterStep();
+    this.#timer = new RecordTimer({ protocol: this.#keeper, subject: 'networks', afterStep, log });
+    this.#timer.step();
   }
 
   /** Call when network records or the live hosts may have changed. */
   touch(): void {
-    // Resetting the timer with every change would postpone it forever under load.
-    if (this.#isClosed || this.#isSoon) return;
-    clearTimeout(this.#timer);
-    this.#isSoon = true;
-    this.#timer = setTimeout(() => this.#step(), SOON_MS);
+    this.#timer.stepSoon();
   }
 
   onChange(listener: () => void): void {
@@ -172,7 +167,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
 
   create(spec: NetworkSpec): NetworkDefinition {
     checkSpec(spec, this.#options.limits);
-    this.#step();
+    this.#timer.step();
     const standing = this.find(spec.name);
     if (standing !== undefined) return sameOrThrow(spec, standing);
     // The default applies to new networks only, and lowers the largest MTU.
@@ -194,7 +189,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
         },
       );
     }
-    this.#afterStep();
+    this.#timer.afterCommand();
     const made = definitionOf(this.known(spec.name));
     logOverlaps(made, this.#options.log);
     for (const refused of this.routing.refused) {
@@ -206,7 +201,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
 
   /** Changes options of a network on all hosts. Throws OverlaydError, and then nothing has changed. */
   update(nameOrId: string, update: NetworkUpdate): NetworkDefinition {
-    this.#step();
+    this.#timer.step();
     const network = this.known(nameOrId);
     const definition = definitionOf(network);
     if (network.made === undefined || network.definers.length > 0) {
@@ -224,12 +219,12 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
       .map((alias) => withLabels(alias, withoutOptions(alias.made.labels)));
     this.#keeper.revise(monotonicMs(), [...aliases, withLabels(network.made, labels)]);
     this.#options.log.info({ network: definition.name }, 'the options of a network were changed');
-    this.#afterStep();
+    this.#timer.afterCommand();
     return definitionOf(this.known(network.id));
   }
 
   remove(nameOrId: string, force: boolean): NetworkRemoval {
-    this.#step();
+    this.#timer.step();
     const network = this.known(nameOrId);
     const { name } = network.value;
     if (network.definers.length > 0) {
@@ -247,7 +242,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     if (used.length > 0 && !force) throw inUse(name, used);
     this.#keeper.remove(monotonicMs(), [network.id, ...network.aliases], name);
     this.#options.log.info({ network: name, vni: network.value.vni }, 'network removed');
-    this.#afterStep();
+    this.#timer.afterCommand();
     return { name, id: network.id, cut: used };
   }
 
@@ -280,8 +275,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   }
 
   close(): void {
-    this.#isClosed = true;
-    clearTimeout(this.#timer);
+    this.#timer.close();
   }
 
   #newNetwork(spec: NetworkSpec): MadeNetwork {
@@ -333,36 +327,15 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     return [...networks, ...apart].find(({ value }) => value.vni === vni)?.value.name;
   }
 
-  #step(): void {
-    clearTimeout(this.#timer);
-    this.#isSoon = false;
-    try {
-      this.#keeper.step(monotonicMs());
-    } catch (err) {
-      if (!(err instanceof OverlaydError)) throw err;
-      this.#options.log.error({ err }, 'networks announced by other hosts could not be saved');
-    }
-    this.#afterStep();
-  }
-
   #afterStep(): void {
     this.#version++;
     this.#reporter.check(this.resolution);
     this.#away.note(this.#keeper.uses, monotonicMs());
-    this.#sleep();
     this.resolved.emit();
     const now = JSON.stringify(this.list());
     if (now === this.#told) return;
     this.#told = now;
     this.changed.emit();
-  }
-
-  #sleep(): void {
-    if (this.#isSoon) return;
-    clearTimeout(this.#timer);
-    const waitMs = this.#keeper.nextDeadline() - monotonicMs();
-    if (this.#isClosed || !Number.isFinite(waitMs)) return;
-    this.#timer = setTimeout(() => this.#step(), Math.max(SOON_MS, waitMs));
   }
 }
 

@@ -5,14 +5,13 @@
  * Sans I/O. Call `step` after records or members have changed, then sleep until `nextDeadline`. Changes are stored by
  * `keep` before they are announced. If it throws, nothing was announced.
  */
-import { WireError, fromHex, toHex } from '../bytes.ts';
+import { toHex } from '../bytes.ts';
 import { TABLE } from '../state/interface.ts';
-import type { StateNode } from '../state/interface.ts';
 import { decodeInterest, vniOfKeyHex } from '../state/values/interest.ts';
-import { decodeNetwork, encodeNetwork, isMade, networkIdKey } from '../state/values/network.ts';
+import { decodeNetwork, encodeNetwork, isMade } from '../state/values/network.ts';
 import type { MadeNetwork } from '../state/values/network.ts';
 import { decodeGone, encodeGone } from '../state/values/network-gone.ts';
-import { RepublishPlanner } from './republish-planner.ts';
+import type { GoneNetwork } from '../state/values/network-gone.ts';
 import { chooseSubnet, chooseVni } from './choose.ts';
 import { NetworkRegistry } from './registry.ts';
 import type { SavedNetworks } from './registry.ts';
@@ -24,10 +23,10 @@ import type {
   Renumbering,
   ResolvedNetwork,
 } from './resolve.ts';
+import { SharedRecords, unlessMalformed } from './shared-records.ts';
+import type { RecordType, SharedRecordsHost } from './shared-records.ts';
 
-export interface KeeperOptions {
-  readonly self: string;
-  readonly state: Pick<StateNode, 'records' | 'put' | 'delete' | 'interested'>;
+export interface KeeperOptions extends SharedRecordsHost {
   /** ms since 1970. */
   readonly wall: () => number;
   readonly saved?: SavedNetworks | undefined;
@@ -41,11 +40,31 @@ const RENUMBER_AFTER_MS = 3_000;
 /** Creation times further ahead come from a wrong clock and are ignored. */
 const AHEAD_MAX_MS = 5_000;
 const HLC_COUNTER_BITS = 16n;
+const ID_BYTES = 16;
+
+const DEFINITION: RecordType<MadeNetwork> = {
+  table: TABLE.network,
+  decode(_, value) {
+    const network = decodeNetwork(value);
+    return isMade(network) ? [network.made.id, network] : undefined;
+  },
+  encode: encodeNetwork,
+  authorOf: ({ made }) => made.creator,
+  isOutdated: (announced, known) => announced.made.revision < known.made.revision,
+};
+
+const REMOVAL: RecordType<GoneNetwork> = {
+  table: TABLE.networkGone,
+  decode: (key, value) => (key.length === ID_BYTES ? [toHex(key), decodeGone(value)] : undefined),
+  encode: encodeGone,
+  authorOf: ({ by }) => by,
+};
 
 export class NetworkKeeper {
   readonly #options: KeeperOptions;
   readonly #registry: NetworkRegistry;
-  readonly #planner: RepublishPlanner;
+  readonly #definitions: SharedRecords<MadeNetwork>;
+  readonly #removals: SharedRecords<GoneNetwork>;
   readonly #renumberSinceMs = new Map<string, number>();
   #uses: readonly HostUse[] = [];
   #resolution: NetworkResolution = { networks: [], apart: [], conflicts: [], renumberings: [] };
@@ -55,7 +74,8 @@ export class NetworkKeeper {
   constructor(now: number, options: KeeperOptions) {
     this.#options = options;
     this.#registry = new NetworkRegistry(options.saved);
-    this.#planner = new RepublishPlanner(now);
+    this.#definitions = new SharedRecords(now, options, DEFINITION);
+    this.#removals = new SharedRecords(now, options, REMOVAL);
     this.#keptVersion = this.#registry.version;
   }
 
@@ -78,18 +98,21 @@ export class NetworkKeeper {
   }
 
   step(now: number): void {
-    const { state } = this.#options;
-    const announcers = this.#collect();
-    this.#registry.forgetOld(this.#options.wall());
+    const registry = this.#registry;
+    const wallMs = this.#options.wall();
+    const removals = this.#removals.received();
+    const definitions = this.#definitions.received();
+    for (const { key, value } of removals) registry.remove(key, value, wallMs);
+    for (const { value } of definitions) registry.merge(value);
+    registry.forgetOld(wallMs);
     this.#resolve();
     const renumberMs = this.#renumber(now);
     this.#keep();
-    const live = state.interested(0);
-    const plan = this.#planner.plan(now, this.#items(), { self: this.#options.self, live, announcers });
-    for (const key of plan.announce) this.#announce(now, key);
-    for (const key of plan.withdraw) this.#withdraw(now, key);
-    this.#refresh(now, announcers, plan.withdraw);
-    this.#nextMs = Math.min(plan.nextMs, renumberMs);
+    this.#nextMs = Math.min(
+      renumberMs,
+      this.#removals.publish(now, registry.gone, removals),
+      this.#definitions.publish(now, registry.made, definitions),
+    );
   }
 
   /**
@@ -120,7 +143,7 @@ export class NetworkKeeper {
       for (const network of before) this.#registry.undoChange(network);
       throw error;
     }
-    for (const { made } of before) this.#announce(now, `made ${made.id}`);
+    for (const { made } of before) this.#definitions.announce(now, made.id, this.#registry.made.get(made.id)!);
     this.step(now);
   }
 
@@ -167,57 +190,22 @@ export class NetworkKeeper {
     return [...this.#resolution.networks, ...this.#resolution.apart];
   }
 
-  /**
-   * Merges all announced records. Returns the hosts that announce each key. Another host that announces an outdated
-   * revision does not count, so that a newer revision is announced until those hosts have it.
-   */
-  #collect(): Map<string, Set<string>> {
-    const { self, state, wall } = this.#options;
-    const announcers = new Map<string, Set<string>>();
-    const note = (key: string, owner: string): void => {
-      const known = announcers.get(key);
-      if (known === undefined) announcers.set(key, new Set([owner]));
-      else known.add(owner);
-    };
-    for (const { owner, key, value } of state.records(0, TABLE.networkGone)) {
-      const gone = readable(() => decodeGone(value));
-      const id = toHex(key);
-      if (gone === undefined || id.length !== 32) continue;
-      this.#registry.remove(id, gone, wall());
-      note(`gone ${id}`, owner);
-    }
-    const announced: [string, MadeNetwork][] = [];
-    for (const { owner, value } of state.records(0, TABLE.network)) {
-      const network = readable(() => decodeNetwork(value));
-      if (network === undefined || !isMade(network)) continue;
-      this.#registry.merge(network);
-      announced.push([owner, network]);
-    }
-    for (const [owner, { made }] of announced) {
-      const isOutdated = made.revision < (this.#registry.made.get(made.id)?.made.revision ?? 0);
-      if (owner === self || !isOutdated) note(`made ${made.id}`, owner);
-    }
-    return announcers;
-  }
-
   #resolve(): void {
     const { state } = this.#options;
     const configured: ConfiguredNetwork[] = [];
     for (const { owner, hlc, value: bytes } of state.records(0, TABLE.network)) {
-      const value = readable(() => decodeNetwork(bytes));
+      const value = unlessMalformed(() => decodeNetwork(bytes));
       if (value !== undefined && !isMade(value)) configured.push({ owner, hlc, value });
     }
     const uses: HostUse[] = [];
     for (const { owner, key, value } of state.records(0, TABLE.interest)) {
       const vni = vniOfKeyHex(toHex(key));
-      const use = readable(() => decodeInterest(value));
+      const use = unlessMalformed(() => decodeInterest(value));
       if (vni !== undefined && use !== undefined) uses.push({ owner, vni, ...use });
     }
     this.#uses = uses;
     this.#resolution = resolveNetworks({ made: this.#registry.made.values(), configured, uses });
   }
-
-  // Numbers
 
   /**
    * Chooses new values for unused networks that lost a conflict. Their author does this, or else the live host whose
@@ -254,58 +242,9 @@ export class NetworkKeeper {
     return this.#registry.merge({ ...network, vni, subnet, made });
   }
 
-  // Saying
-
-  *#items(): Generator<{ key: string; author: string }> {
-    for (const [id, { made }] of this.#registry.made) yield { key: `made ${id}`, author: made.creator };
-    for (const [id, { by }] of this.#registry.gone) yield { key: `gone ${id}`, author: by };
-  }
-
-  #announce(now: number, item: string): void {
-    const [kind, id = ''] = item.split(' ');
-    const { state } = this.#options;
-    if (kind === 'gone') {
-      const gone = this.#registry.gone.get(id);
-      if (gone !== undefined) state.put(now, 0, TABLE.networkGone, fromHex(id), encodeGone(gone));
-      return;
-    }
-    const network = this.#registry.made.get(id);
-    if (network !== undefined) state.put(now, 0, TABLE.network, networkIdKey(id), encodeNetwork(network));
-  }
-
-  #withdraw(now: number, item: string): void {
-    const [kind, id = ''] = item.split(' ');
-    const table = kind === 'gone' ? TABLE.networkGone : TABLE.network;
-    this.#options.state.delete(now, 0, table, fromHex(id));
-  }
-
-  /** Updates the records that we announce, and withdraws those of deleted networks. */
-  #refresh(
-    now: number,
-    announcers: ReadonlyMap<string, ReadonlySet<string>>,
-    withdrawn: readonly string[],
-  ): void {
-    for (const [key, owners] of announcers) {
-      if (!owners.has(this.#options.self) || withdrawn.includes(key)) continue;
-      const [kind, id = ''] = key.split(' ');
-      const isKnown = (kind === 'gone' ? this.#registry.gone : this.#registry.made).has(id);
-      if (isKnown) this.#announce(now, key);
-      else this.#withdraw(now, key);
-    }
-  }
-
   #keep(): void {
     if (this.#registry.version === this.#keptVersion) return;
     this.#options.keep(this.#registry.saved());
     this.#keptVersion = this.#registry.version;
-  }
-}
-
-function readable<T>(read: () => T): T | undefined {
-  try {
-    return read();
-  } catch (error) {
-    if (!(error instanceof WireError)) throw error;
-    return undefined;
   }
 }

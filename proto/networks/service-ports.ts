@@ -1,13 +1,12 @@
 /**
- * Ports of services that users open and close while containers run. They belong to the cluster, as networks do: every host keeps them,
- * and few announce them (republish-planner.ts). Of two changes of one port the later one stands, on all hosts.
+ * The ports of services that users open and close while containers run. Like networks, they belong to the cluster and
+ * not to a host (shared-records.ts). Of two changes of one port, the later one wins on all hosts.
  *
- * Sans I/O: `step` after records or members have changed, then sleep until `nextDeadline`. `keep` stores changes before they are
- * announced; if it throws, nothing was.
+ * Sans I/O. Call `step` after records or members have changed, then sleep until `nextDeadline`. Changes are stored by
+ * `keep` before they are announced. If it throws, nothing was announced.
  */
-import { WireError, fromHex, toHex } from '../bytes.ts';
+import { toHex } from '../bytes.ts';
 import { TABLE } from '../state/interface.ts';
-import type { StateNode } from '../state/interface.ts';
 import {
   decodeServicePort,
   decodeServicePortKey,
@@ -16,38 +15,44 @@ import {
 } from '../state/values/service-port.ts';
 import type { ServicePortKey, ServicePortValue } from '../state/values/service-port.ts';
 import { GONE_KEEP_MS } from './registry.ts';
-import { RepublishPlanner } from './republish-planner.ts';
+import { SharedRecords } from './shared-records.ts';
+import type { RecordType, SharedRecordsHost } from './shared-records.ts';
 
 export type ServicePortRecord = ServicePortKey & ServicePortValue;
 
-export interface ServicePortsOptions {
-  readonly self: string;
-  readonly state: Pick<StateNode, 'records' | 'put' | 'delete' | 'interested'>;
+export interface ServicePortsOptions extends SharedRecordsHost {
   /** ms since 1970. */
   readonly wall: () => number;
   readonly saved: readonly ServicePortRecord[];
-  /** Removed for good, with its ports. */
+  /** Whether the network was removed. Its ports are then removed too. */
   readonly isGone: (network: string) => boolean;
   readonly keep: (ports: readonly ServicePortRecord[]) => void;
 }
 
-/** Closed ones included, for a host that was away must not open them again. */
+/** Closed ports count too. They are remembered so that a host that was down does not open them again. */
 export const SERVICE_PORTS_MAX = 4_096;
+
+const SERVICE_PORT: RecordType<ServicePortRecord> = {
+  table: TABLE.service,
+  decode: (key, value) => [toHex(key), { ...decodeServicePortKey(key), ...decodeServicePort(value) }],
+  encode: encodeServicePort,
+  authorOf: ({ by }) => by,
+};
 
 export class ServicePorts {
   readonly #options: ServicePortsOptions;
-  readonly #planner: RepublishPlanner;
+  readonly #records: SharedRecords<ServicePortRecord>;
   /** By key in hex. */
   #ports: ReadonlyMap<string, ServicePortRecord>;
   #nextMs = 0;
 
   constructor(now: number, options: ServicePortsOptions) {
     this.#options = options;
-    this.#planner = new RepublishPlanner(now);
+    this.#records = new SharedRecords(now, options, SERVICE_PORT);
     this.#ports = new Map(options.saved.map((port) => [keyOf(port), port]));
   }
 
-  /** Those that are open. */
+  /** The open ports. */
   list(): ServicePortRecord[] {
     return [...this.#ports.values()].filter(({ isClosed }) => !isClosed);
   }
@@ -69,41 +74,17 @@ export class ServicePorts {
   }
 
   step(now: number): void {
-    const { state, self } = this.#options;
-    const { ports, announcers } = this.#collect();
-    this.#set(ports);
-    const items = Array.from(ports, ([key, { by: author }]) => ({ key, author }));
-    const plan = this.#planner.plan(now, items, { self, live: state.interested(0), announcers });
-    this.#nextMs = plan.nextMs;
-    for (const [key, owners] of announcers)
-      if (owners.has(self) && !plan.withdraw.includes(key)) this.#announce(now, key);
-    for (const key of plan.announce) this.#announce(now, key);
-    for (const key of plan.withdraw) state.delete(now, 0, TABLE.service, fromHex(key));
-  }
-
-  #announce(now: number, key: string): void {
-    const port = this.#ports.get(key);
-    const { state } = this.#options;
-    if (port === undefined) state.delete(now, 0, TABLE.service, fromHex(key));
-    else state.put(now, 0, TABLE.service, fromHex(key), encodeServicePort(port));
-  }
-
-  /** What is known with what others say, and who says it. */
-  #collect(): { ports: Map<string, ServicePortRecord>; announcers: Map<string, Set<string>> } {
-    const { state, wall, isGone } = this.#options;
+    const { wall, isGone } = this.#options;
+    const received = this.#records.received();
     const ports = new Map(this.#ports);
-    const announcers = new Map<string, Set<string>>();
-    for (const { owner, key, value } of state.records(0, TABLE.service)) {
-      const port = readPort(key, value);
-      if (port === undefined) continue;
-      const id = toHex(key);
-      announcers.set(id, (announcers.get(id) ?? new Set()).add(owner));
-      const known = ports.get(id);
-      if (known === undefined ? ports.size < SERVICE_PORTS_MAX : isLater(port, known)) ports.set(id, port);
+    for (const { key, value } of received) {
+      const known = ports.get(key);
+      if (known === undefined ? ports.size < SERVICE_PORTS_MAX : isLater(value, known)) ports.set(key, value);
     }
     for (const [key, { network, isClosed, atMs }] of ports)
       if (isGone(network) || (isClosed && wall() - atMs > GONE_KEEP_MS)) ports.delete(key);
-    return { ports, announcers };
+    this.#set(ports);
+    this.#nextMs = this.#records.publish(now, ports, received);
   }
 
   #set(ports: ReadonlyMap<string, ServicePortRecord>): void {
@@ -122,13 +103,4 @@ function isLater(a: ServicePortRecord, b: ServicePortRecord): boolean {
   if (a.atMs !== b.atMs) return a.atMs > b.atMs;
   const [textA, textB] = [a, b].map((port) => toHex(encodeServicePort(port)));
   return textA! > textB!;
-}
-
-function readPort(key: Uint8Array, value: Uint8Array): ServicePortRecord | undefined {
-  try {
-    return { ...decodeServicePortKey(key), ...decodeServicePort(value) };
-  } catch (error) {
-    if (!(error instanceof WireError)) throw error;
-    return undefined;
-  }
 }

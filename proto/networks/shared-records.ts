@@ -1,0 +1,91 @@
+/**
+ * Replicates cluster-wide records that must outlive their author: network definitions, network removals and service ports.
+ *
+ * An ordinary record disappears with the host that announces it. So every host stores these records, and a few hosts
+ * announce them (republish-planner.ts). The owner of a `SharedRecords` merges what `received` returns by its own rules,
+ * stores the result, and only then passes it to `publish`. So no host announces a record that it would lose in a restart.
+ */
+import { WireError, fromHex } from '../bytes.ts';
+import type { StateNode } from '../state/interface.ts';
+import { RepublishPlanner } from './republish-planner.ts';
+
+export interface SharedRecordsHost {
+  readonly self: string;
+  readonly state: Pick<StateNode, 'records' | 'put' | 'delete' | 'interested'>;
+}
+
+export interface RecordType<V> {
+  readonly table: Parameters<StateNode['records']>[1];
+  /** Returns the key in hex, and the value. A record is skipped if this returns undefined or throws WireError. */
+  readonly decode: (key: Uint8Array, value: Uint8Array) => readonly [string, V] | undefined;
+  readonly encode: (value: V) => Uint8Array;
+  readonly authorOf: (value: V) => string;
+  /** An outdated announcement does not count as a copy, so the newer value is announced until the other hosts have it. */
+  readonly isOutdated?: (announced: V, known: V) => boolean;
+}
+
+export interface Announcement<V> {
+  readonly owner: string;
+  readonly key: string;
+  readonly value: V;
+}
+
+export class SharedRecords<V> {
+  readonly #host: SharedRecordsHost;
+  readonly #type: RecordType<V>;
+  readonly #planner: RepublishPlanner;
+
+  constructor(now: number, host: SharedRecordsHost, type: RecordType<V>) {
+    this.#host = host;
+    this.#type = type;
+    this.#planner = new RepublishPlanner(now);
+  }
+
+  /** The records that hosts announce, including those of this host. */
+  received(): Announcement<V>[] {
+    const found: Announcement<V>[] = [];
+    for (const { owner, key, value } of this.#host.state.records(0, this.#type.table)) {
+      const decoded = unlessMalformed(() => this.#type.decode(key, value));
+      if (decoded !== undefined) found.push({ owner, key: decoded[0], value: decoded[1] });
+    }
+    return found;
+  }
+
+  /** Announces this host's share of the `known` records and withdraws the rest. Returns the time of the next call. */
+  publish(now: number, known: ReadonlyMap<string, V>, received: readonly Announcement<V>[]): number {
+    const { self, state } = this.#host;
+    const { table, authorOf, isOutdated } = this.#type;
+    const announcers = new Map<string, Set<string>>();
+    const ours = new Set<string>();
+    for (const { owner, key, value } of received) {
+      const current = known.get(key);
+      if (owner === self) ours.add(key);
+      else if (current !== undefined && isOutdated?.(value, current)) continue;
+      announcers.set(key, (announcers.get(key) ?? new Set()).add(owner));
+    }
+    const items = Array.from(known, ([key, value]) => ({ key, author: authorOf(value) }));
+    const plan = this.#planner.plan(now, items, { self, live: state.interested(0), announcers });
+    const withdrawn = new Set(plan.withdraw);
+    for (const key of [...plan.announce, ...ours]) {
+      const value = known.get(key);
+      if (value === undefined || withdrawn.has(key)) state.delete(now, 0, table, fromHex(key));
+      else this.announce(now, key, value);
+    }
+    return plan.nextMs;
+  }
+
+  /** Announces a record at once, even if this host is not responsible for it. */
+  announce(now: number, key: string, value: V): void {
+    this.#host.state.put(now, 0, this.#type.table, fromHex(key), this.#type.encode(value));
+  }
+}
+
+/** Returns undefined if `decode` throws WireError. */
+export function unlessMalformed<T>(decode: () => T): T | undefined {
+  try {
+    return decode();
+  } catch (error) {
+    if (!(error instanceof WireError)) throw error;
+    return undefined;
+  }
+}
