@@ -3,15 +3,20 @@
  * in RFC 5952), so that equal addresses are equal strings. IPv4-mapped IPv6 addresses become IPv4: Go treats the two
  * forms as different addresses, so we always write 4 bytes and read both.
  */
-const MAPPED_PREFIX = [0, 0, 0, 0, 0, 0xffff];
+export const MAPPED_PREFIX: readonly number[] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff];
 
-/** undefined when the length is neither 4 nor 16. */
+/** Returns undefined if the length is neither 4 nor 16. */
 export function bytesToIp(bytes: Uint8Array): string | undefined {
+  if (bytes.length !== 4 && bytes.length !== 16) return undefined;
+  const isMapped = bytes.length === 16 && MAPPED_PREFIX.every((byte, i) => bytes[i] === byte);
+  return formatIp(isMapped ? bytes.subarray(12) : bytes);
+}
+
+/** Formats 4 or 16 bytes. Unlike `bytesToIp`, it leaves an IPv4-mapped address in its IPv6 form. */
+export function formatIp(bytes: Uint8Array): string {
   if (bytes.length === 4) return `${bytes[0]}.${bytes[1]}.${bytes[2]}.${bytes[3]}`;
-  if (bytes.length !== 16) return undefined;
   const groups: number[] = [];
   for (let i = 0; i < 16; i += 2) groups.push(((bytes[i] as number) << 8) | (bytes[i + 1] as number));
-  if (MAPPED_PREFIX.every((group, i) => groups[i] === group)) return bytes.subarray(12).join('.');
   return formatGroups(groups);
 }
 

@@ -1,5 +1,5 @@
 /**
- * Bounds-checked reading and writing of the byte formats of the state layer.
+ * Bounds-checked reading and writing of the byte formats of the control protocols.
  *
  * Integers are unsigned LEB128 varints unless stated otherwise; bytes and strings are preceded by their length as a
  * varint. A reader throws only WireError, and never allocates more than the size of its input.
@@ -110,6 +110,10 @@ export class ByteReader {
   }
 }
 
+/** Up to this size, copying byte by byte is faster than a call of `set`. */
+const SHORT_BYTES = 24;
+
+/** A growing output buffer. Integers of fixed size are big-endian. */
 export class ByteWriter {
   #bytes: Uint8Array;
   #length = 0;
@@ -136,11 +140,12 @@ export class ByteWriter {
     return this;
   }
 
+  u16(value: number): this {
+    return this.u8(value >>> 8).u8(value);
+  }
+
   u32(value: number): this {
-    return this.u8(value >>> 24)
-      .u8((value >>> 16) & 255)
-      .u8((value >>> 8) & 255)
-      .u8(value & 255);
+    return this.u16(value >>> 16).u16(value);
   }
 
   u64(value: bigint): this {
@@ -150,10 +155,25 @@ export class ByteWriter {
     return this;
   }
 
+  /** Writes the bytes without their length. */
   raw(bytes: Uint8Array): this {
-    this.#room(bytes.length);
-    this.#bytes.set(bytes, this.#length);
-    this.#length += bytes.length;
+    const { length } = bytes;
+    this.#room(length);
+    const out = this.#bytes;
+    const at = this.#length;
+    if (length > SHORT_BYTES) out.set(bytes, at);
+    else for (let i = 0; i < length; i++) out[at + i] = bytes[i] as number;
+    this.#length = at + length;
+    return this;
+  }
+
+  /** Writes text that has only ASCII characters, without its length. */
+  ascii(text: string): this {
+    this.#room(text.length);
+    const out = this.#bytes;
+    const at = this.#length;
+    for (let i = 0; i < text.length; i++) out[at + i] = text.charCodeAt(i);
+    this.#length = at + text.length;
     return this;
   }
 
@@ -187,7 +207,12 @@ export class ByteWriter {
     return this.bytes(encodeText(text));
   }
 
-  /** Returns a copy. */
+  /** The bytes written so far, without a copy. */
+  view(): Uint8Array {
+    return this.#bytes.subarray(0, this.#length);
+  }
+
+  /** Returns a copy, which does not hold on to the unused capacity. */
   finish(): Uint8Array {
     return this.#bytes.slice(0, this.#length);
   }

@@ -6,8 +6,8 @@
  */
 import { isIPv4, isIPv6 } from 'node:net';
 import ipaddr from 'ipaddr.js';
-
-type IpAddress = ipaddr.IPv4 | ipaddr.IPv6;
+import { formatIp, ipToBytes } from '../../proto/address.ts';
+import { cidrsOverlap, parsePrefix } from '../../proto/networks/cidr.ts';
 
 export interface Cidr {
   /** Canonical `address/length`, host bits zero. */
@@ -16,15 +16,9 @@ export interface Cidr {
   readonly prefixLength: number;
 }
 
-/** ipaddr.js accepts "10.1" and "0x7f000001" as addresses. Node's parsers don't, so they check first. */
-function parse(text: string): IpAddress | undefined {
-  if (isIPv4(text)) return ipaddr.IPv4.parse(text);
-  if (isIPv6(text) && !text.includes('%')) return ipaddr.IPv6.parse(text);
-  return undefined;
-}
-
 export function canonicalIp(text: string): string | undefined {
-  return parse(text)?.toString();
+  const bytes = ipToBytes(text);
+  return bytes && formatIp(bytes);
 }
 
 export function ipFamily(ip: string): 4 | 6 {
@@ -33,49 +27,44 @@ export function ipFamily(ip: string): 4 | 6 {
 
 /** The kind of an address, as ipaddr.js names it: `unicast`, `private`, `loopback`, `linkLocal`, `multicast`, `unspecified`, … */
 export function ipKind(ip: string): string {
-  return parse(ip)?.range() ?? 'invalid';
+  const bytes = ipToBytes(ip);
+  return bytes === undefined ? 'invalid' : ipaddr.fromByteArray([...bytes]).range();
 }
 
 /** Parses `address/length`. If host bits are set, returns the prefix with them cleared and `hostBitsSet`. */
 export function parseCidr(text: string): { cidr: Cidr; hostBitsSet: boolean } | undefined {
-  const [addressText, lengthText, ...rest] = text.split('/');
-  const address = parse(addressText ?? '');
-  if (address === undefined || rest.length > 0 || !/^\d{1,3}$/.test(lengthText ?? '')) return undefined;
-  const prefixLength = Number(lengthText);
-  const family = address.kind() === 'ipv4' ? 4 : 6;
-  if (prefixLength > (family === 4 ? 32 : 128)) return undefined;
-  const network = networkAddress(address, prefixLength).toString();
+  const prefix = parsePrefix(text);
+  if (prefix === undefined) return undefined;
+  const { bytes, length: prefixLength } = prefix;
+  const network = formatIp(bytes.map((byte, i) => byte & ~hostBits(prefixLength, i)));
   return {
-    cidr: { text: `${network}/${prefixLength}`, family, prefixLength },
-    hostBitsSet: network !== address.toString(),
+    cidr: { text: `${network}/${prefixLength}`, family: bytes.length === 4 ? 4 : 6, prefixLength },
+    hostBitsSet: network !== formatIp(bytes),
   };
 }
 
-function networkAddress(address: IpAddress, prefixLength: number): IpAddress {
-  const cidr = `${address.toString()}/${prefixLength}`;
-  return address.kind() === 'ipv4'
-    ? ipaddr.IPv4.networkAddressFromCIDR(cidr)
-    : ipaddr.IPv6.networkAddressFromCIDR(cidr);
+/** The mask of the host bits in one byte of an address. */
+function hostBits(prefixLength: number, byteIndex: number): number {
+  return 0xff >> Math.min(8, Math.max(0, prefixLength - 8 * byteIndex));
 }
 
 export function cidrContains(cidr: string, ip: string): boolean {
-  const address = parse(ip);
-  const [network, length] = ipaddr.parseCIDR(cidr);
-  return address?.kind() === network.kind() && address.match(network, length);
+  return cidrsOverlap(cidr, `${ip}/${ip.includes(':') ? 128 : 32}`);
 }
 
 /** Whether `outer` contains all addresses of `inner`. */
 export function cidrWithin(inner: string, outer: string): boolean {
-  const [address = '', length = '0'] = inner.split('/');
-  return cidrContains(outer, address) && Number(length) >= ipaddr.parseCIDR(outer)[1];
+  return cidrsOverlap(inner, outer) && parsePrefix(inner)!.length >= parsePrefix(outer)!.length;
 }
 
 /** True for the network or (IPv4) broadcast address of a subnet, which no endpoint may have. */
 export function isReservedIn(cidr: string, ip: string): boolean {
-  const [network, length] = ipaddr.parseCIDR(cidr);
-  if (network.kind() === 'ipv6') return length < 127 && ip === network.toString();
-  if (length >= 31) return false;
-  return ip === network.toString() || ip === ipaddr.IPv4.broadcastAddressFromCIDR(cidr).toString();
+  const prefix = parsePrefix(cidr);
+  // Point-to-point subnets reserve no address (RFC 3021, RFC 6164).
+  if (prefix === undefined || prefix.length >= prefix.bytes.length * 8 - 1) return false;
+  const { bytes, length } = prefix;
+  if (ip === formatIp(bytes)) return true;
+  return bytes.length === 4 && ip === formatIp(bytes.map((byte, i) => byte | hostBits(length, i)));
 }
 
 /** Lower-case with colons; undefined unless it is a unicast MAC address. */

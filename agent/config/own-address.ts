@@ -5,8 +5,7 @@
  * VirtualBox, Vagrant and some clouds all have the same one there, behind NAT. So the routes to known hosts decide:
  * seeds first, then the members of an earlier run. The default route is the last resort.
  */
-import ipaddr from 'ipaddr.js';
-import { ipFamily, ipKind } from './address.ts';
+import { cidrContains, ipFamily, ipKind } from './address.ts';
 import type { LocalAddress, Machine } from './underlay.ts';
 
 export interface AddressChoice {
@@ -71,5 +70,5 @@ async function chooseOfFamily(
 
 function isOnLink(local: LocalAddress | undefined, other: string): boolean {
   if (local?.prefixLength === undefined) return false;
-  return ipaddr.parse(other).match(ipaddr.parse(local.ip), local.prefixLength);
+  return cidrContains(`${local.ip}/${local.prefixLength}`, other);
 }

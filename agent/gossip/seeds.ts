@@ -1,5 +1,5 @@
 import { lookup } from 'node:dns/promises';
-import ipaddr from 'ipaddr.js';
+import { bytesToIp, ipToBytes } from '../../proto/address.ts';
 import type { Address } from '../../proto/env.ts';
 import { reasonOf } from '../base/reason.ts';
 import { formatHostPort } from '../config/address.ts';
@@ -37,9 +37,16 @@ export async function resolveSeeds(seeds: readonly Seed[], family: 4 | 6): Promi
 }
 
 async function addressesOf(seed: Seed, family: 4 | 6): Promise<Address[]> {
-  if (ipaddr.isValid(seed.host)) return [{ ip: ipaddr.process(seed.host).toString(), port: seed.port }];
+  const ip = numericIp(seed.host);
+  if (ip !== undefined) return [{ ip, port: seed.port }];
   const found = await lookup(seed.host, { all: true, family });
-  return found.map((entry) => ({ ip: ipaddr.process(entry.address).toString(), port: seed.port }));
+  return found.map(({ address }) => ({ ip: numericIp(address) ?? address, port: seed.port }));
+}
+
+/** The canonical text of an IP address, or undefined for a host name. */
+function numericIp(host: string): string | undefined {
+  const bytes = ipToBytes(host);
+  return bytes && bytesToIp(bytes);
 }
 
 export interface SeedKeeperOptions {
@@ -110,7 +117,7 @@ export class SeedKeeper {
     for (const { addr, error } of errors) {
       this.#options.log.warn({ addr, error, retryMs: this.#retryMs }, 'cannot resolve a seed yet; retrying');
     }
-    const allNumeric = seeds.every((seed) => ipaddr.isValid(seed.host));
+    const allNumeric = seeds.every((seed) => numericIp(seed.host) !== undefined);
     if (allNumeric) return;
     if (errors.length > 0) this.#timer = setTimeout(() => void this.#resolve(), this.#retryMs);
     else this.#resolveIn(LOOKUP_INTERVAL_MS);

@@ -1,5 +1,5 @@
 /** Converts between IP address text and struct sockaddr_in or sockaddr_in6. ip(7), ipv6(7). */
-import ipaddr from 'ipaddr.js';
+import { MAPPED_PREFIX, bytesToIp, ipToBytes } from '../../proto/address.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { AF_INET, AF_INET6 } from './libc.ts';
 
@@ -8,17 +8,17 @@ const SOCKADDR_IN6_SIZE = 28;
 
 /** The address family of an IP address. Throws OverlaydError if the text is not an address. */
 export function addressFamily(ip: string): typeof AF_INET | typeof AF_INET6 {
-  return parse(ip).kind() === 'ipv4' ? AF_INET : AF_INET6;
+  return parse(ip).length === 4 ? AF_INET : AF_INET6;
 }
 
 export function sockaddr(ip: string, port: number): Uint8Array {
   const address = parse(ip);
-  const v4 = address.kind() === 'ipv4';
+  const v4 = address.length === 4;
   const bytes = new Uint8Array(v4 ? SOCKADDR_IN_SIZE : SOCKADDR_IN6_SIZE);
   const view = new DataView(bytes.buffer);
   view.setUint16(0, v4 ? AF_INET : AF_INET6, true);
   view.setUint16(2, port);
-  bytes.set(address.toByteArray(), v4 ? 4 : 8);
+  bytes.set(address, v4 ? 4 : 8);
   return bytes;
 }
 
@@ -36,21 +36,17 @@ export function readSockaddr(bytes: Uint8Array): { readonly ip: string; readonly
 /** 16 bytes; IPv4 as ::ffff:a.b.c.d. */
 export function ipBytes(ip: string): Uint8Array {
   const address = parse(ip);
-  const v6 = address instanceof ipaddr.IPv4 ? address.toIPv4MappedAddress() : address;
-  return Uint8Array.from(v6.toByteArray());
+  return address.length === 4 ? Uint8Array.of(...MAPPED_PREFIX, ...address) : address;
 }
 
 /** The reverse of `ipBytes`: dotted IPv4 for an IPv4-mapped address, otherwise compressed lower-case IPv6. */
 export function ipText(bytes: Uint8Array): string {
-  const address = ipaddr.fromByteArray([...bytes]);
-  if (address instanceof ipaddr.IPv6 && address.isIPv4MappedAddress())
-    return address.toIPv4Address().toString();
-  return address.toString();
+  return bytesToIp(bytes)!;
 }
 
-function parse(ip: string): ipaddr.IPv4 | ipaddr.IPv6 {
-  if (!ipaddr.IPv4.isValidFourPartDecimal(ip) && !ipaddr.IPv6.isValid(ip)) {
-    throw new OverlaydError('OVL_ADDRESS', `"${ip}" is not an IP address`, { exitCode: 2 });
-  }
-  return ipaddr.parse(ip);
+/** The zone that Node appends to a link-local address is ignored. */
+function parse(ip: string): Uint8Array {
+  const bytes = ipToBytes(ip.includes(':') ? ip.split('%', 1)[0]! : ip);
+  if (bytes !== undefined) return bytes;
+  throw new OverlaydError('OVL_ADDRESS', `"${ip}" is not an IP address`, { exitCode: 2 });
 }

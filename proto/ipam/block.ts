@@ -4,6 +4,7 @@
  * A range of addresses is a sorted list of disjoint blocks in which adjacent halves are merged, so equal sets have equal lists.
  */
 import { bytesToIp, ipToBytes } from '../address.ts';
+import { parsePrefix } from '../networks/cidr.ts';
 
 export type Family = 4 | 6;
 
@@ -102,7 +103,10 @@ export function intersect(a: readonly Block[], b: readonly Block[]): Block[] {
 /** Returns undefined if the text is not an address of that family. */
 export function parseAddress(text: string, family: Family): bigint | undefined {
   const bytes = ipToBytes(text);
-  if (bytes?.length !== widthOf(family) / 8) return undefined;
+  return bytes?.length === widthOf(family) / 8 ? valueOf(bytes) : undefined;
+}
+
+function valueOf(bytes: Uint8Array): bigint {
   let value = 0n;
   for (const byte of bytes) value = (value << 8n) | BigInt(byte);
   return value;
@@ -117,13 +121,11 @@ export function addressText(address: bigint, family: Family): string {
 
 /** Parses a prefix such as `10.42.0.0/16`. Returns undefined if the text is invalid or has host bits set. */
 export function parseBlock(text: string): { block: Block; family: Family } | undefined {
-  const [address = '', length = '', ...rest] = text.split('/');
-  if (rest.length > 0 || !/^\d{1,3}$/.test(length)) return undefined;
-  const family = address.includes(':') ? 6 : 4;
-  const base = parseAddress(address, family);
-  const bits = widthOf(family) - Number(length);
-  if (base === undefined || bits < 0 || base % (1n << BigInt(bits)) !== 0n) return undefined;
-  return { block: { base, bits }, family };
+  const prefix = parsePrefix(text);
+  if (prefix === undefined) return undefined;
+  const family = prefix.bytes.length === 4 ? 4 : 6;
+  const block = { base: valueOf(prefix.bytes), bits: widthOf(family) - prefix.length };
+  return block.base % sizeOf(block) === 0n ? { block, family } : undefined;
 }
 
 export const blockText = ({ base, bits }: Block, family: Family): string =>

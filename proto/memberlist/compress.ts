@@ -1,4 +1,4 @@
-import { ByteWriter } from './byte-writer.ts';
+import { ByteWriter } from '../bytes.ts';
 import { lzwDecode, lzwEncode } from './lzw.ts';
 import { COMPRESS, MESSAGE_TYPE } from './messages.ts';
 import { MsgpackReader } from './msgpack-reader.ts';
@@ -25,5 +25,5 @@ export function wrapCompressed(message: Uint8Array): Uint8Array {
   const out = new ByteWriter(message.length + 32);
   out.u8(MESSAGE_TYPE.compress);
   writeStruct(new MsgpackWriter(out), COMPRESS, { algo: LZW, buf: lzwEncode(message) });
-  return out.finish();
+  return out.view();
 }

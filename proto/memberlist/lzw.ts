@@ -1,4 +1,4 @@
-import { ByteWriter } from './byte-writer.ts';
+import { ByteWriter } from '../bytes.ts';
 import { WireError } from './wire-error.ts';
 
 /**
@@ -145,5 +145,5 @@ export function lzwEncode(input: Uint8Array): Uint8Array {
   }
   emit(END);
   if (bitCount > 0) out.u8(bits & 0xff);
-  return out.finish();
+  return out.view();
 }

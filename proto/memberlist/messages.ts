@@ -1,4 +1,4 @@
-import { ByteWriter } from './byte-writer.ts';
+import { ByteWriter } from '../bytes.ts';
 import { MsgpackReader } from './msgpack-reader.ts';
 import { MsgpackWriter } from './msgpack-writer.ts';
 import { readStruct, schema, writeStruct } from './struct.ts';
@@ -144,12 +144,12 @@ export function decodeMessage(bytes: Uint8Array): Message {
 }
 
 export function encodeMessage(message: Message): Uint8Array {
-  const out = new ByteWriter();
+  const out = new ByteWriter(128);
   out.u8(MESSAGE_TYPE[message.type]);
   if (message.type === 'user') {
-    out.bytes(message.bytes);
+    out.raw(message.bytes);
   } else {
     writeStruct(new MsgpackWriter(out), SCHEMAS[message.type] as Schema<Shape>, message as never);
   }
-  return out.finish();
+  return out.view();
 }

@@ -1,4 +1,4 @@
-import type { ByteWriter } from './byte-writer.ts';
+import type { ByteWriter } from '../bytes.ts';
 import { isAscii, textToBytes } from './text.ts';
 
 /**
@@ -34,7 +34,7 @@ export class MsgpackWriter {
 
   raw(value: Uint8Array): void {
     this.#rawHeader(value.length);
-    this.out.bytes(value);
+    this.out.raw(value);
   }
 
   bool(value: boolean): void {

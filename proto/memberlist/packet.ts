@@ -1,4 +1,4 @@
-import { ByteWriter } from './byte-writer.ts';
+import { ByteWriter } from '../bytes.ts';
 import { unwrapCompressed, wrapCompressed } from './compress.ts';
 import { crc32 } from './crc32.ts';
 import { MESSAGE_TYPE } from './messages.ts';
@@ -131,8 +131,8 @@ export function encodeCompound(messages: readonly Uint8Array[]): Uint8Array {
   out.u8(MESSAGE_TYPE.compound);
   out.u8(messages.length);
   for (const message of messages) out.u16(message.length);
-  for (const message of messages) out.bytes(message);
-  return out.finish();
+  for (const message of messages) out.raw(message);
+  return out.view();
 }
 
 /** Builds a packet from the chosen messages. Set `crc` if the receiver supports it. */
@@ -153,21 +153,21 @@ export function sealPacket(
   if (label.length === 0) return body;
   const out = new ByteWriter(body.length + 2 + label.length);
   writeLabel(out, label);
-  out.bytes(body);
-  return out.finish();
+  out.raw(body);
+  return out.view();
 }
 
 function withCrc(body: Uint8Array): Uint8Array {
   const out = new ByteWriter(CRC_HEADER_BYTES + body.length);
   out.u8(MESSAGE_TYPE.crc);
   out.u32(crc32(body));
-  out.bytes(body);
-  return out.finish();
+  out.raw(body);
+  return out.view();
 }
 
 export function writeLabel(out: ByteWriter, label: Uint8Array): void {
   if (label.length === 0) return;
   out.u8(MESSAGE_TYPE.label);
   out.u8(label.length);
-  out.bytes(label);
+  out.raw(label);
 }

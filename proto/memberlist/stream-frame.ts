@@ -1,4 +1,4 @@
-import { ByteWriter } from './byte-writer.ts';
+import { ByteWriter } from '../bytes.ts';
 import { MESSAGE_TYPE } from './messages.ts';
 import { sealBlock, sealedBytes } from './sealed-block.ts';
 import type { Sealer } from './sealed-block.ts';
@@ -14,9 +14,9 @@ export function sealFrame(sealer: Sealer, label: Uint8Array, body: Uint8Array): 
   const out = new ByteWriter(FRAME_HEADER_BYTES + blockBytes);
   out.u8(MESSAGE_TYPE.encrypt);
   out.u32(blockBytes);
-  const aad = frameAad(out.finish(), label);
-  out.bytes(sealBlock(sealer, aad, body));
-  return out.finish();
+  const aad = frameAad(out.view(), label);
+  out.raw(sealBlock(sealer, aad, body));
+  return out.view();
 }
 
 export function frameAad(header: Uint8Array, label: Uint8Array): Uint8Array {

@@ -1,4 +1,4 @@
-import { ByteWriter } from './byte-writer.ts';
+import { ByteWriter } from '../bytes.ts';
 import { wrapCompressed } from './compress.ts';
 import { MESSAGE_TYPE, PUSH_PULL_HEADER, PUSH_PULL_NODE, USER_HEADER, encodeMessage } from './messages.ts';
 import type { PushPullNode } from './messages.ts';
@@ -27,8 +27,8 @@ export function encodeStream(
   const body = compress ? wrapCompressed(plain) : plain;
   const out = new ByteWriter(body.length + 64 + label.length);
   writeLabel(out, label);
-  out.bytes(sealer === undefined ? body : sealFrame(sealer, sealLabel, body));
-  return out.finish();
+  out.raw(sealer === undefined ? body : sealFrame(sealer, sealLabel, body));
+  return out.view();
 }
 
 function encodeBody(message: StreamMessage): Uint8Array {
@@ -41,19 +41,19 @@ function encodeBody(message: StreamMessage): Uint8Array {
       const header = { join, nodes: nodes.length + (packed?.count ?? 0), userStateLen: userState.length };
       writeStruct(writer, PUSH_PULL_HEADER, header, signedInts);
       for (const node of nodes) writeStruct(writer, PUSH_PULL_NODE, node, signedInts);
-      for (const wire of packed?.wires ?? []) out.bytes(wire);
-      out.bytes(userState);
+      for (const wire of packed?.wires ?? []) out.raw(wire);
+      out.raw(userState);
       break;
     }
     case 'user':
       out.u8(MESSAGE_TYPE.user);
       writeStruct(writer, USER_HEADER, { userMsgLen: message.bytes.length }, message.signedInts);
-      out.bytes(message.bytes);
+      out.raw(message.bytes);
       break;
     default:
-      out.bytes(encodeMessage(message));
+      out.raw(encodeMessage(message));
   }
-  return out.finish();
+  return out.view();
 }
 
 /** Appends one node of a push/pull. */

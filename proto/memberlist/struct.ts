@@ -108,7 +108,7 @@ export function writeStruct<S extends Shape>(
   for (const { name, key, kind, omitEmpty } of fields) {
     const value: unknown = values[name];
     if (omitEmpty && isZero(value)) continue;
-    writer.out.bytes(key);
+    writer.out.raw(key);
     if (kind === 'text') writer.text(value as string);
     else if (kind === 'bytes') writer.bytesOrNil(value as Uint8Array | null);
     else if (kind === 'bool') writer.bool(value as boolean);

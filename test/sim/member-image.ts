@@ -1,6 +1,6 @@
 import type { Address } from '../../proto/env.ts';
 import { ipToBytes } from '../../proto/address.ts';
-import { ByteWriter } from '../../proto/memberlist/byte-writer.ts';
+import { ByteWriter } from '../../proto/bytes.ts';
 import { writeNode } from '../../proto/memberlist/stream-message.ts';
 import { addressKey, isUp, nodeOf } from '../../proto/swim/peer.ts';
 import type { Peer } from '../../proto/swim/peer.ts';
@@ -53,9 +53,9 @@ export class MemberImage {
     const out = new ByteWriter(128 * this.peers.length);
     for (const peer of this.peers) {
       writeNode(out, nodeOf(peer));
-      this.#starts[peer.place + 1] = out.finish().length;
+      this.#starts[peer.place + 1] = out.length;
     }
-    this.#wire = out.finish();
+    this.#wire = out.view();
     this.#placeOf = new Map(
       this.peers.map(({ place }) => [this.#addressAt(this.#wire, this.#start(place)), place]),
     );

@@ -9,6 +9,7 @@
  * Docker repeats a call without an answer, so an address may be allocated and unused. A request for this very address
  * gets it, and the reconciler releases it.
  */
+import { firstAddress } from '../../../proto/networks/cidr.ts';
 import { canonicalIp, cidrContains, ipFamily, parseCidr } from '../../config/address.ts';
 import { OverlaydError } from '../../base/errors.ts';
 import type { NetworkDefinition } from '../../networks/interface.ts';
@@ -25,7 +26,7 @@ import { propose } from './proposals.ts';
 import { refused } from './refused.ts';
 import { Reservations } from './reservations.ts';
 import type { Resolver } from './resolver.ts';
-import { addressOf, firstAddress, lengthOf } from './subnets.ts';
+import { addressOf, lengthOf } from './subnets.ts';
 
 export const ADDRESS_SPACES = {
   LocalDefaultAddressSpace: 'overlayd-local',

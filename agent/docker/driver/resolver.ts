@@ -9,6 +9,7 @@
  * Each network is resolved once at a time; other callers wait for the result.
  */
 import { setTimeout as pause } from 'node:timers/promises';
+import { firstAddress } from '../../../proto/networks/cidr.ts';
 import { driverLine } from '../command-line.ts';
 import { ipFamily } from '../../config/address.ts';
 import { OverlaydError } from '../../base/errors.ts';
@@ -30,7 +31,7 @@ import { hasOwnGateway, refuseDifferences } from './network-refusals.ts';
 import { readName, readOptions } from './options.ts';
 import { canonical } from './pool-users.ts';
 import { refused } from './refused.ts';
-import { addressOf, firstAddress, freeSubnet } from './subnets.ts';
+import { addressOf, freeSubnet } from './subnets.ts';
 
 /** Docker stores the network milliseconds after our answer. */
 const LOOKS_MS = [1, 5, 20, 100, 500, 2000] as const;

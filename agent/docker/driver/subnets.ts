@@ -1,5 +1,4 @@
 /** Chooses subnets when the user gives none, and calculates with prefixes. */
-import ipaddr from 'ipaddr.js';
 import type { Rng } from '../../../proto/env.ts';
 import { cidrsOverlap } from '../../../proto/networks/cidr.ts';
 import { parseCidr } from '../../config/address.ts';
@@ -22,13 +21,6 @@ export function freeSubnet(family: 4 | 6, taken: Iterable<string>, rng: Rng): st
     if (!others.some((other) => cidrsOverlap(cidr, other))) return cidr;
   }
   return undefined;
-}
-
-/** `10.1.2.0/24` → `10.1.2.1`. */
-export function firstAddress(cidr: string): string {
-  const bytes = ipaddr.parse(addressOf(cidr)).toByteArray();
-  bytes[bytes.length - 1] = (bytes.at(-1) ?? 0) + 1;
-  return ipaddr.fromByteArray(bytes).toString();
 }
 
 /** `10.1.2.3/24` → `10.1.2.3`. */
