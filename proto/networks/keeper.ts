@@ -143,7 +143,8 @@ export class NetworkKeeper {
       for (const network of before) this.#registry.undoChange(network);
       throw error;
     }
-    for (const { made } of before) this.#definitions.announce(now, made.id, this.#registry.made.get(made.id)!);
+    for (const { made } of before)
+      this.#definitions.announce(now, made.id, this.#registry.made.get(made.id)!);
     this.step(now);
   }
 
