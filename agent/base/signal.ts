@@ -82,3 +82,20 @@ export function watchBatched(
     }),
   );
 }
+
+/** A signal whose source waits for the listeners, for changes that must be applied before the source continues. */
+export class AwaitedSignal<T> implements Watchable<T> {
+  readonly #signal = new Signal<{ readonly change: T; readonly results: Promise<void>[] }>();
+
+  watch(listener: (change: T) => void | Promise<void>): Unwatch {
+    return this.#signal.watch(({ change, results }) => void results.push((async () => listener(change))()));
+  }
+
+  /** Calls all listeners synchronously, waits for all of them, and then rejects with the first error, if any. */
+  async emit(change: T): Promise<void> {
+    const results: Promise<void>[] = [];
+    this.#signal.emit({ change, results });
+    for (const result of await Promise.allSettled(results))
+      if (result.status === 'rejected') throw result.reason;
+  }
+}

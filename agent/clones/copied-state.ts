@@ -18,7 +18,8 @@ import { toHex } from '../../proto/bytes.ts';
 import { wallMs } from '../base/clock.ts';
 import { ipFamily } from '../config/address.ts';
 import type { RunConfig } from '../config/run-config.ts';
-import { DOCKER_FILE, forgetContainers } from '../docker/driver/driver-store.ts';
+import { DOCKER_FILE } from '../endpoints/endpoint-journal.ts';
+import { forgetContainers } from '../docker/driver/driver-store.ts';
 import { CONTAINERS_FILE } from '../docker/watcher/container-file.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { Log } from '../base/log.ts';
@@ -216,7 +217,7 @@ function setAside({ config, keys, log }: IdentityParts, original: string): undef
     setMembershipAside(stateDir, aside);
     for (const name of ['machine.json', DOCKER_FILE])
       if (existsSync(join(stateDir, name))) copyFileSync(join(stateDir, name), join(aside, name));
-    forgetContainers(join(stateDir, DOCKER_FILE), log);
+    forgetContainers(stateDir, log);
     for (const name of HOST_FILES)
       if (existsSync(join(stateDir, name))) renameSync(join(stateDir, name), join(aside, name));
     syncFolder(aside);

@@ -2,10 +2,10 @@
  * Keeps the host's connection tracking in line with overlayd's NAT rules. It deletes the stale entries (stale-entries.ts) when
  * rules change, when the host's addresses change, and when a container leaves. redirect.ts does the same inside containers.
  */
-import { afterChange } from '../base/beat.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { Finding } from '../base/finding.ts';
 import type { Log } from '../base/log.ts';
+import { Signal, watchBatched } from '../base/signal.ts';
 import { ipFamily } from '../config/address.ts';
 import { deleteHostEntries } from '../io/conntrack.ts';
 import { RTMGRP_ADDRESSES, hostAddresses } from '../io/host-addresses.ts';
@@ -32,7 +32,6 @@ export class HostConntrack {
   readonly #options: HostConntrackOptions;
   #stops: readonly ((() => void) | undefined)[] = [];
   #addresses: ReadonlySet<string> = new Set();
-  #addressEvents = 0;
   /** The error of the last sweep. */
   #failure: Error | undefined;
 
@@ -45,14 +44,12 @@ export class HostConntrack {
    * earlier run died between a change and its sweep. Never rejects.
    */
   start(): Promise<void> {
+    const addressesChanged = new Signal();
     this.#stops = [
-      watchNetlink(RTMGRP_ADDRESSES, () => void this.#addressEvents++),
-      afterChange(
-        () => this.#addressEvents,
-        () => void this.#followAddresses(),
-      ),
+      watchNetlink(RTMGRP_ADDRESSES, () => addressesChanged.emit()),
+      watchBatched([addressesChanged], () => void this.#checkAddresses()),
     ];
-    return this.#followAddresses();
+    return this.#checkAddresses();
   }
 
   /** Call after the kernel has the new rules. A repaired rule counts as added. Never rejects. */
@@ -77,7 +74,7 @@ export class HostConntrack {
   }
 
   async findings(): Promise<Finding[]> {
-    // The cause may be gone since the last change.
+    // An empty sweep shows whether the failure persists.
     if (this.#failure !== undefined) await this.#sweep(4, () => false);
     const failure = this.#failure;
     if (failure === undefined) return [];
@@ -90,7 +87,7 @@ export class HostConntrack {
     for (const stop of this.#stops) stop?.();
   }
 
-  async #followAddresses(): Promise<void> {
+  async #checkAddresses(): Promise<void> {
     const before = this.#addresses;
     const now = (this.#addresses = hostAddresses() ?? before);
     for (const family of FAMILIES) {

@@ -7,20 +7,25 @@
 import { existsSync } from 'node:fs';
 import { limited } from '../base/finding.ts';
 import type { Finding } from '../base/finding.ts';
-import type { NamedContainer } from '../names/feature.ts';
+import type { Endpoint } from '../endpoints/endpoint.ts';
 import { isHelperAbsent } from '../io/socket-source.ts';
-import type { DriverStore, EndpointRecord } from './driver/driver-store.ts';
+import type { DriverStore } from './driver/driver-store.ts';
 import type { LostInterface } from './schemas.ts';
+import type { RunningContainer } from './watcher/container-details.ts';
 
 export interface LostInterfacesOptions {
-  readonly store: Pick<DriverStore, 'endpoints' | 'networks'>;
+  readonly store: Pick<DriverStore, 'networks'>;
+  /** The endpoints of the driver. */
+  readonly endpoints: () => readonly Endpoint[];
+  /** Docker's containers on overlay networks; undefined until Docker has listed them. */
+  readonly containers: () => Iterable<Pick<RunningContainer, 'name' | 'networks'>> | undefined;
   /** True if the TAP of the endpoint with this ID is open. */
   readonly isOpen: (endpoint: string) => boolean;
   readonly isDockerUp: () => boolean;
   /** Why the last attempt to reopen the TAP failed. */
   readonly failureOf: (endpoint: string) => unknown;
   /** Never rejects. */
-  readonly reopen: (endpoint: EndpointRecord) => Promise<void>;
+  readonly reopen: (endpoint: Endpoint) => Promise<void>;
 }
 
 /** Docker's list of containers lags behind the driver's calls, so an endpoint without a record must stay listed this long. */
@@ -28,8 +33,6 @@ const UNKNOWN_TICKS = 3;
 
 export class LostInterfaces {
   readonly #options: LostInterfacesOptions;
-  /** Undefined until Docker has listed them. */
-  #containers: readonly Pick<NamedContainer, 'name' | 'networks'>[] | undefined;
   /** For how many ticks each endpoint has been without its TAP. */
   #ticks = new Map<string, number>();
   #isRetrying = false;
@@ -37,10 +40,6 @@ export class LostInterfaces {
 
   constructor(options: LostInterfacesOptions) {
     this.#options = options;
-  }
-
-  setContainers(containers: readonly Pick<NamedContainer, 'name' | 'networks'>[]): void {
-    this.#containers = containers;
   }
 
   list(): LostInterface[] {
@@ -60,6 +59,7 @@ export class LostInterfaces {
     );
   }
 
+  /** Call every two seconds. */
   tick(): void {
     const candidates = this.#candidates();
     this.#ticks = new Map(candidates.map(({ id }) => [id, (this.#ticks.get(id) ?? 0) + 1]));
@@ -83,24 +83,26 @@ export class LostInterfaces {
 
   #candidates(): Candidate[] {
     const { store, isOpen, isDockerUp } = this.#options;
+    const endpoints = new Map(this.#options.endpoints().map((endpoint) => [endpoint.id, endpoint]));
+    const containers = this.#options.containers();
     const driverNetworks = new Set(Array.from(store.networks.values(), ({ name }) => name));
     const listed = new Map<string, string>();
     const found: Candidate[] = [];
-    for (const { name: container, networks } of this.#containers ?? []) {
+    for (const { name: container, networks } of containers ?? []) {
       for (const { endpoint: id, name: network } of networks) {
         listed.set(id, container);
         // The state directory was replaced while the container ran.
-        if (isDockerUp() && driverNetworks.has(network) && !store.endpoints.has(id))
+        if (isDockerUp() && driverNetworks.has(network) && !endpoints.has(id))
           found.push({ id, container, network, record: undefined });
       }
     }
-    const isListCurrent = isDockerUp() && this.#containers !== undefined;
-    for (const record of store.endpoints.values()) {
-      const { id, sandbox } = record;
-      if (sandbox === undefined || isOpen(id)) continue;
-      if (!(isListCurrent ? listed.has(id) : existsSync(sandbox))) continue;
-      const network = store.networks.get(record.network);
-      const name = network?.name ?? network?.overlay?.name ?? record.network;
+    const isListCurrent = isDockerUp() && containers !== undefined;
+    for (const record of endpoints.values()) {
+      const { id, netns, runtimeNetwork = '' } = record;
+      if (netns === undefined || isOpen(id)) continue;
+      if (!(isListCurrent ? listed.has(id) : existsSync(netns))) continue;
+      const network = store.networks.get(runtimeNetwork);
+      const name = network?.name ?? network?.overlay?.name ?? runtimeNetwork;
       found.push({ id, container: listed.get(id), network: name, record });
     }
     return found;
@@ -112,7 +114,7 @@ interface Candidate {
   readonly id: string;
   readonly container: string | undefined;
   readonly network: string;
-  readonly record: EndpointRecord | undefined;
+  readonly record: Endpoint | undefined;
 }
 
 function describe({ container, network, record }: Candidate, failure: unknown): LostInterface {

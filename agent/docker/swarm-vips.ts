@@ -1,55 +1,52 @@
 /**
- * The virtual addresses of swarm's services. Swarm balances them on networks of its own driver only, but tells every node which they are,
- * and which tasks stand behind them.
+ * Reads the virtual IPs of swarm's services, so that overlayd can balance them. Swarm itself balances only on networks of
+ * its own overlay driver, but it tells every node the virtual IPs and the tasks behind them.
  */
 import { everySeconds } from '../base/beat.ts';
 import { OverlaydError } from '../base/errors.ts';
+import type { Unwatch } from '../base/signal.ts';
 import { canonicalIp } from '../config/address.ts';
+import type { Networks } from '../networks/interface.ts';
+import type { ServicesFeature } from '../services/feature.ts';
 import type { DockerApi } from './client/api.ts';
-
-export interface SwarmVip {
-  /** Id of the overlayd network. */
-  readonly network: string;
-  readonly ip: string;
-  readonly tasks: readonly string[];
-}
+import type { DriverStore } from './driver/driver-store.ts';
 
 export interface SwarmVipsOptions {
   readonly api: Pick<DockerApi, 'swarmServices'>;
-  /** Docker's id and ours of each network of the driver. */
-  readonly networks: () => readonly { readonly docker: string; readonly id: string }[];
-  readonly onVips: (vips: readonly SwarmVip[]) => void;
+  readonly store: Pick<DriverStore, 'networks'>;
+  readonly networks: Pick<Networks, 'find'>;
+  readonly services: Pick<ServicesFeature, 'setVips'>;
 }
 
-/** No event tells of services on other nodes. */
-const LOOK_SECONDS = 2;
+/** Docker sends no events about services on other nodes. */
+const POLL_SECONDS = 2;
 
-/** Returns how to end it. */
-export function watchSwarmVips({ api, networks, onVips }: SwarmVipsOptions): () => void {
-  let isLooking = false;
+export function watchSwarmVips({ api, store, networks, services }: SwarmVipsOptions): Unwatch {
+  let isPolling = false;
   let before = '[]';
-  const look = async (): Promise<void> => {
-    if (isLooking) return;
-    isLooking = true;
+  const poll = async (): Promise<void> => {
+    if (isPolling) return;
+    isPolling = true;
     try {
-      const vips: SwarmVip[] = [];
-      for (const { docker, id } of networks()) {
-        for (const { VIP, Tasks } of await api.swarmServices(docker)) {
-          // "<nil>": the service has none.
+      const vips: { vni: number; ip: string; tasks: string[] }[] = [];
+      for (const { id, overlay } of store.networks.values()) {
+        const vni = overlay && networks.find(overlay.id)?.vni;
+        if (vni === undefined) continue;
+        for (const { VIP, Tasks } of await api.swarmServices(id)) {
+          // Docker reports "<nil>" for a service without a virtual IP.
           const ip = canonicalIp(VIP);
-          if (ip !== undefined)
-            vips.push({ network: id, ip, tasks: Tasks.map(({ EndpointIP }) => EndpointIP) });
+          if (ip !== undefined) vips.push({ vni, ip, tasks: Tasks.map(({ EndpointIP }) => EndpointIP) });
         }
       }
       const text = JSON.stringify(vips);
-      if (text !== before) onVips(vips);
+      if (text !== before) services.setVips(vips);
       before = text;
     } catch (error) {
-      // Docker is away, or the network is being removed: what was known stays until the next look.
+      // Docker is down, or the network is being removed. The known virtual IPs stay until the next poll.
       if (!(error instanceof OverlaydError)) throw error;
     } finally {
-      isLooking = false;
+      isPolling = false;
     }
   };
-  return everySeconds(LOOK_SECONDS, () => void look());
+  return everySeconds(POLL_SECONDS, () => void poll());
 }

@@ -5,6 +5,7 @@
  * Endpoints are immutable. A change replaces the whole object, and unchanged fields keep their identity.
  */
 import type { ServiceRole } from '../../proto/state/values/endpoint.ts';
+import type { Unwatch } from '../base/signal.ts';
 
 export interface Endpoint {
   readonly id: string;
@@ -131,7 +132,17 @@ export interface EndpointChange {
 
 /** A field that is set to undefined is cleared. */
 export type EndpointUpdate = Partial<
-  Pick<Endpoint, 'workload' | 'wantedPorts' | 'portRequest' | 'published' | 'publishedFamily' | 'floating'>
+  Pick<
+    Endpoint,
+    | 'workload'
+    | 'networkName'
+    | 'dns'
+    | 'wantedPorts'
+    | 'portRequest'
+    | 'published'
+    | 'publishedFamily'
+    | 'floating'
+  >
 >;
 
 /** The part of the store (endpoints.ts) that names, services, ports and routing use. */
@@ -146,7 +157,17 @@ export interface EndpointSource {
   /**
    * Calls the listener after each change, when `get` and `list` already show it. The operation that made the change waits
    * for the listener. A listener refuses a change by throwing: the store then undoes the change and reports that as another
-   * change. A removal cannot be refused. Returns a function that ends the subscription.
+   * change. A removal cannot be refused.
    */
-  watch(listener: (change: EndpointChange) => void | Promise<void>): () => void;
+  watch(listener: (change: EndpointChange) => void | Promise<void>): Unwatch;
+}
+
+/** The name of the endpoint's own TAP; undefined if it shares the network's TAP. */
+export function tapOf({ link }: Pick<Endpoint, 'link'>): string | undefined {
+  return link === 'shared' ? undefined : link.tap;
+}
+
+/** The endpoint's name in messages. */
+export function nameOf(endpoint: Endpoint): string {
+  return endpoint.workload?.name ?? tapOf(endpoint) ?? endpoint.mac;
 }

@@ -1,280 +1,289 @@
 /**
- * Endpoints of this host with a TAP of their own each: opened, announced at once, taken up again after a restart.
+ * Connects endpoints to the data path and announces them to the cluster. An endpoint with its own TAP keeps this host
+ * attached to its network. An endpoint on a shared TAP is only announced, and only while the host is attached.
  *
- * First the TAP, then the word to the cluster; and back the other way.
+ * A TAP is opened before its endpoint is announced, and the endpoint is withdrawn before its TAP is closed.
  */
 import { existsSync } from 'node:fs';
 import { parseMac } from '../../proto/state/values/mac.ts';
-import { canonicalIp, canonicalMac } from '../config/address.ts';
-import type { Reconciler } from '../forwarding/reconciler.ts';
-import type { OpenedTap, PortBinding } from '../dataplane/dataplane.ts';
 import { OverlaydError } from '../base/errors.ts';
-import { interfaceIndex, isInterfaceName } from '../io/ifreq.ts';
-import type { HostPort, HostPorts } from '../networks/host-ports.ts';
-import type { EndpointSpec, KeptEndpoints, MacInfo } from '../networks/interface.ts';
-import type { JoinedNetwork, JoinedNetworks } from '../networks/joined.ts';
+import type { Log } from '../base/log.ts';
+import { unwatchAll } from '../base/signal.ts';
+import type { Unwatch } from '../base/signal.ts';
+import type { Dataplane, PortBinding } from '../dataplane/dataplane.ts';
+import type { Reconciler } from '../forwarding/reconciler.ts';
+import { interfaceIndex } from '../io/ifreq.ts';
+import type { JoinedNetwork } from '../networks/joined.ts';
+import type { NetworkUser } from '../networks/local-networks.ts';
+import type { OpenNetworks } from '../networks/open-networks.ts';
+import { nameOf, tapOf } from './endpoint.ts';
+import type { Endpoint } from './endpoint.ts';
+import { publishedRanges } from './published-ranges.ts';
 
-export interface LocalEndpointOptions {
-  readonly joined: JoinedNetworks;
-  readonly kept: Pick<KeptEndpoints, 'setFloating'>;
-  readonly ports: Pick<HostPorts, 'open' | 'close' | 'bind' | 'sweep' | 'isHeld'>;
-  readonly reconciler: Pick<Reconciler, 'announce' | 'withdraw' | 'restoreIp'>;
-  /** What somebody else calls a MAC of that network: said once, it has to be there whenever the endpoint is announced. */
-  readonly described: (
-    network: string,
-    mac: string,
-  ) => Pick<MacInfo, 'name' | 'aliases' | 'ports' | 'role'> | undefined;
+export interface LinksOptions {
+  readonly networks: Pick<OpenNetworks, 'local' | 'joined' | 'ports'>;
+  readonly dataplane: Pick<Dataplane, 'onEvent'>;
+  readonly reconciler: Pick<Reconciler, 'announce' | 'withdraw' | 'remove' | 'restoreIp'>;
+  readonly log: Log;
 }
 
-interface Endpoint {
-  spec: EndpointSpec;
+/** An endpoint whose own TAP is open. */
+export interface OpenLink {
+  readonly endpoint: Endpoint;
   readonly mac: number;
-  /** Of its network. */
-  readonly index: number;
-  /** undefined: its TAP is not to be found, or was deleted. */
-  tap: HostPort | undefined;
-}
-
-/** An endpoint whose TAP is open. */
-export interface OpenEndpoint {
-  readonly spec: EndpointSpec;
-  readonly mac: number;
+  /** The TAP's port in the data path. */
   readonly port: number;
   readonly network: JoinedNetwork;
-  /** For people. */
-  readonly name: string;
 }
 
-/** What one container's interface may be seen to send from. */
+interface Link {
+  endpoint: Endpoint;
+  readonly mac: number;
+  /** Set while an endpoint with its own TAP keeps the host attached to the network with this index. */
+  joined?: { readonly index: number; readonly user: NetworkUser };
+  /** Undefined if the TAP was not found, or was deleted. */
+  port?: number | undefined;
+  /** The VNI in which the endpoint is announced. */
+  vni?: number | undefined;
+  closing?: Promise<void> | undefined;
+  isFailureLogged?: boolean;
+}
+
+/** The limit of source MACs that are learned on the TAP of one endpoint. */
 const MACS_MAX = 16;
 
-export class LocalEndpoints {
-  readonly #options: LocalEndpointOptions;
-  readonly #byId = new Map<string, Endpoint>();
-  readonly #byIndex = new Map<number, Set<Endpoint>>();
-  readonly #byTap = new Map<string, Endpoint>();
-  /** The last that had a port. */
-  readonly #byPort = new Map<number, Endpoint>();
-  /** Of an earlier run, on networks that cannot be joined yet. */
-  #waiting: readonly EndpointSpec[] = [];
+export class Links {
+  readonly #options: LinksOptions;
+  readonly #links = new Map<string, Link>();
+  readonly #byPort = new Map<number, Link>();
+  /** Endpoints of an earlier run whose network is unknown or cannot be joined yet. */
+  readonly #waiting = new Set<Link>();
+  readonly stop: Unwatch;
 
-  constructor(options: LocalEndpointOptions) {
+  constructor(options: LinksOptions) {
     this.#options = options;
-  }
-
-  specs(): EndpointSpec[] {
-    return [...Array.from(this.#byId.values(), ({ spec }) => spec), ...this.#waiting];
-  }
-
-  get(id: string): EndpointSpec | undefined {
-    return this.#byId.get(id)?.spec;
-  }
-
-  isOpen(id: string): boolean {
-    return this.#byId.get(id)?.tap !== undefined;
-  }
-
-  isOn(index: number): boolean {
-    return this.#byIndex.has(index);
-  }
-
-  on(index: number): readonly { readonly spec: EndpointSpec; readonly mac: number }[] {
-    return [...(this.#byIndex.get(index) ?? [])];
-  }
-
-  /** The endpoint that has a TAP of this name. */
-  withTap(ifName: string): EndpointSpec | undefined {
-    return this.#byTap.get(ifName)?.spec;
-  }
-
-  onPort(port: number): OpenEndpoint | undefined {
-    const endpoint = this.#byPort.get(port);
-    return endpoint?.tap?.port === port ? this.#shown(endpoint, port) : undefined;
-  }
-
-  /** The endpoints with an open TAP in the network of this index. */
-  openOn(index: number): OpenEndpoint[] {
-    return [...(this.#byIndex.get(index) ?? [])].flatMap(
-      (endpoint) => (endpoint.tap && this.#shown(endpoint, endpoint.tap.port)) ?? [],
+    const { local, joined } = options.networks;
+    options.dataplane.onEvent((event) => {
+      if (event.type === 'tap-gone') this.#handleDeletedTap(event.port);
+    });
+    this.stop = unwatchAll(
+      local.changed.watch(() => this.#restoreWaiting()),
+      joined.changed.watch(() => this.#followVnis()),
     );
   }
 
-  /** Those that took addresses themselves. */
-  withFloating(): OpenEndpoint[] {
-    return [...this.#byId.values()].flatMap((endpoint) => {
-      const { spec, tap } = endpoint;
-      const isIt = spec.floating !== undefined && spec.floating.length > 0 && tap !== undefined;
-      return (isIt && this.#shown(endpoint, tap.port)) || [];
-    });
-  }
-
-  #shown({ spec, mac, index }: Endpoint, port: number): OpenEndpoint | undefined {
-    const network = this.#options.joined.byIndex(index);
-    if (network === undefined) return undefined;
-    const name = spec.name ?? this.#options.described(network.name, spec.mac)?.name ?? spec.ifName;
-    return { spec, mac, port, network, name };
-  }
-
-  /** Binds it to these addresses, besides those that it was given. Throws OverlaydError. */
-  setFloating({ spec: { id }, port, network }: OpenEndpoint, floating: readonly string[]): void {
-    const endpoint = this.#byId.get(id)!;
-    this.#options.kept.setFloating(id, floating);
-    endpoint.spec = { ...endpoint.spec, floating };
-    this.#options.ports.bind(port, bindingOf(network, endpoint));
-  }
-
-  get waiting(): readonly EndpointSpec[] {
-    return this.#waiting;
-  }
-
-  set waiting(waiting: readonly EndpointSpec[]) {
-    this.#waiting = waiting;
-  }
-
-  /** Throws OverlaydError; nothing is left then. */
-  add(network: JoinedNetwork, spec: EndpointSpec): OpenedTap {
-    const other = this.#byTap.get(spec.ifName);
-    if (other !== undefined) {
-      throw new OverlaydError('OVL_TAP_BUSY', `TAP ${spec.ifName} belongs to endpoint ${other.spec.id}`, {
-        hint: 'Choose another interface name.',
-      });
+  /** Connects the endpoints of an earlier run. Failures are logged, and the endpoints are kept. */
+  restore(endpoints: Iterable<Endpoint>): void {
+    for (const endpoint of endpoints) {
+      const link = this.#add(endpoint);
+      if (endpoint.link !== 'shared') this.#waiting.add(link);
     }
-    const endpoint = this.#enter(network, { ...spec, network: network.id });
+    this.#restoreWaiting();
+    this.#followVnis();
+  }
+
+  isOpen(id: string): boolean {
+    return this.#links.get(id)?.port !== undefined;
+  }
+
+  onPort(port: number): OpenLink | undefined {
+    const link = this.#byPort.get(port);
+    const network = link && this.#networkOf(link);
+    return link && network && { endpoint: link.endpoint, mac: link.mac, port, network };
+  }
+
+  /** The endpoints whose own TAP is open and that match the filter. */
+  listOpen(filter: (endpoint: Endpoint) => boolean = () => true): OpenLink[] {
+    return [...this.#byPort].flatMap(([port, { endpoint }]) => (filter(endpoint) && this.onPort(port)) || []);
+  }
+
+  /** Opens the endpoint's TAP unless it is open, and announces the endpoint. Throws OverlaydError and then changes nothing. */
+  open(endpoint: Endpoint): void {
+    const known = this.#links.get(endpoint.id);
+    const link = known ?? this.#add(endpoint);
+    link.endpoint = endpoint;
+    const tap = tapOf(endpoint);
+    if (tap === undefined) return this.#announce(link);
     try {
-      return this.#open(network, endpoint);
+      const network = this.#join(link, tap);
+      if (link.port === undefined) this.#openTap(link, network, tap, endpoint.netns);
+      // A host that removes the network in this moment must know that it is in use.
+      this.#options.networks.joined.announce(network.index);
     } catch (error) {
-      this.#forget(endpoint);
+      if (known === undefined) this.#forget(link);
       throw error;
     }
   }
 
-  /** The caller says it again: after a restart it may know better where the TAP is. Throws OverlaydError. */
-  again(network: JoinedNetwork | undefined, wanted: EndpointSpec): OpenedTap {
-    const known = this.#byId.get(wanted.id)!;
-    const { spec } = known;
-    if (network === undefined || network.index !== known.index || core(spec) !== core(wanted)) {
-      const message = `endpoint ${wanted.id} already exists with other settings`;
-      throw new OverlaydError('OVL_ENDPOINT_EXISTS', message, { hint: 'Remove it first.' });
+  /** Applies a changed endpoint to its port and its announcement. Throws OverlaydError. */
+  update(endpoint: Endpoint): void {
+    const link = this.#links.get(endpoint.id);
+    if (link === undefined) return;
+    const before = link.endpoint;
+    link.endpoint = endpoint;
+    const open = link.port === undefined ? undefined : this.onPort(link.port);
+    if (open !== undefined && endpoint.floating !== before.floating)
+      this.#options.networks.ports.bind(open.port, bindingOf(link, open.network));
+    if (link.closing !== undefined) return;
+    if (endpoint.workload === undefined) {
+      // The runtime no longer lists the container, although it has not removed the endpoint yet.
+      if (before.workload !== undefined) this.#withdraw(link, true);
+    } else if (endpoint.workload !== before.workload || endpoint.published !== before.published)
+      this.#announce(link);
+  }
+
+  /**
+   * Withdraws an endpoint, and removes its TAP from whichever namespace has it. With `isPresent`, the MAC on a shared TAP
+   * stays announced, without names. Rejects with OverlaydError while the TAP is busy; the endpoint is kept then.
+   */
+  async close(id: string, isPresent = false): Promise<void> {
+    const link = this.#links.get(id);
+    if (link === undefined) return;
+    const tap = tapOf(link.endpoint);
+    if (tap !== undefined) {
+      link.closing ??= this.#closeTap(link, tap).finally(() => (link.closing = undefined));
+      return link.closing;
     }
-    const { floating } = spec;
-    known.spec = { ...wanted, network: spec.network, ...(floating !== undefined && { floating }) };
-    return known.tap?.opened ?? this.#open(network, known);
+    this.#forget(link);
+    if (isPresent) this.#announce({ ...link, endpoint: { ...link.endpoint, workload: undefined } });
+    else if (!this.#hasSuccessor(link)) this.#withdraw(link, true);
   }
 
-  /** Of an earlier run: kept also when it cannot be opened now. Throws OverlaydError then. */
-  retake(network: JoinedNetwork, spec: EndpointSpec): void {
-    const { ports } = this.#options;
-    const { netns, ...onHost } = spec;
-    const { ifName } = spec;
-    const isThere = netns !== undefined && existsSync(netns);
-    const endpoint = this.#enter(network, isThere ? spec : onHost);
-    // Else it was never made, or went with its container.
-    const isToBeFound = ports.isHeld(ifName) || isThere || interfaceIndex(ifName) !== undefined;
-    if (isToBeFound) this.#open(network, endpoint);
+  /** A restarted container has a new endpoint with the same MAC, whose announcement must stay. */
+  #hasSuccessor({ endpoint: { runtime, network }, mac }: Link): boolean {
+    return [...this.#links.values()].some(
+      (other) =>
+        other.mac === mac && other.endpoint.network === network && other.endpoint.runtime === runtime,
+    );
   }
 
-  /** Throws OverlaydError while its TAP cannot be taken away: it is not forgotten then. */
-  async remove(id: string): Promise<void> {
-    const endpoint = this.#byId.get(id);
-    if (endpoint === undefined) return this.#removeWaiting(id);
-    const { tap } = endpoint;
-    endpoint.tap = undefined;
-    this.#withdraw(endpoint);
-    if (tap === undefined) await this.#sweep(endpoint.spec.ifName);
-    else await this.#options.ports.close(tap.port);
-    this.#forget(endpoint);
+  #add(endpoint: Endpoint): Link {
+    const link = { endpoint, mac: parseMac(endpoint.mac) };
+    this.#links.set(endpoint.id, link);
+    return link;
   }
 
-  /** Its the VNI of a network has changed. */
-  sayAgain(network: JoinedNetwork): void {
-    for (const endpoint of this.#byIndex.get(network.index) ?? []) {
-      if (endpoint.tap !== undefined) this.#say(network, endpoint);
+  #forget(link: Link): void {
+    this.#links.delete(link.endpoint.id);
+    this.#waiting.delete(link);
+    if (link.joined !== undefined) this.#options.networks.local.leave(link.joined.index, link.joined.user);
+  }
+
+  #networkOf({ endpoint, joined }: Link): JoinedNetwork | undefined {
+    const { networks } = this.#options;
+    return joined ? networks.joined.byIndex(joined.index) : networks.local.joinedAs(endpoint.network);
+  }
+
+  #join(link: Link, tap: string): JoinedNetwork {
+    const { id, network: networkId } = link.endpoint;
+    const user: NetworkUser = link.joined?.user ?? {
+      tap,
+      mac: link.mac,
+      name: () => nameOf(link.endpoint),
+      disconnect: () => this.close(id),
+    };
+    const network = this.#options.networks.local.join(networkId, user);
+    link.joined = { index: network.index, user };
+    this.#waiting.delete(link);
+    return network;
+  }
+
+  #openTap(link: Link, network: JoinedNetwork, name: string, netns: string | undefined): void {
+    const spec = { name, macQuota: MACS_MAX, reflect: false, binding: bindingOf(link, network) };
+    link.port = this.#options.networks.ports.open(network, { ...spec, ...(netns && { netns }) }).port;
+    this.#byPort.set(link.port, link);
+    link.vni = undefined;
+    this.#announce(link);
+  }
+
+  async #closeTap(link: Link, tap: string): Promise<void> {
+    const { ports } = this.#options.networks;
+    const port = this.#releasePort(link);
+    if (port !== undefined) await ports.close(port);
+    else if (!(await ports.sweep(tap))) {
+      throw new OverlaydError('OVL_TAP_BUSY', `TAP ${tap} cannot be removed: it is in use`, {
+        hint: 'Stop the process that uses it, or wait until it ends.',
+      });
+    }
+    this.#forget(link);
+  }
+
+  #releasePort(link: Link): number | undefined {
+    const { port } = link;
+    if (port !== undefined) this.#byPort.delete(port);
+    link.port = undefined;
+    this.#withdraw(link, false);
+    return port;
+  }
+
+  #handleDeletedTap(port: number): void {
+    const { networks, log } = this.#options;
+    const link = this.#byPort.get(port);
+    if (link === undefined) return;
+    const tap = tapOf(link.endpoint)!;
+    this.#releasePort(link);
+    log.info({ tap }, 'the interface of an endpoint is gone');
+    networks.ports.releaseDeleted(port, tap);
+  }
+
+  #restoreWaiting(): void {
+    const { local, ports } = this.#options.networks;
+    const { log } = this.#options;
+    for (const link of this.#waiting) {
+      const { network: networkId, netns: path } = link.endpoint;
+      const tap = tapOf(link.endpoint)!;
+      if (local.isGone(networkId)) {
+        log.warn({ tap }, 'removing an interface, because its network was removed while this host was down');
+        ports.sweep(tap).catch((err: unknown) => log.warn({ err, tap }, 'an interface could not be removed'));
+        this.#forget(link);
+      }
+      if (local.find(networkId) === undefined || !this.#waiting.has(link)) continue;
+      try {
+        const network = this.#join(link, tap);
+        const netns = path !== undefined && existsSync(path) ? path : undefined;
+        // Otherwise the TAP was never created, or it was deleted with its container.
+        if (ports.isHeld(tap) || netns !== undefined || interfaceIndex(tap) !== undefined)
+          this.#openTap(link, network, tap, netns);
+      } catch (err) {
+        if (!link.isFailureLogged)
+          log.error({ err, tap }, 'an interface of an earlier run could not be restored');
+        link.isFailureLogged = true;
+      }
     }
   }
 
-  /** Its name, when the port was one of these: it is no more announced. */
-  gone(port: number): string | undefined {
-    const endpoint = [...this.#byId.values()].find(({ tap }) => tap?.port === port);
-    if (endpoint === undefined) return undefined;
-    endpoint.tap = undefined;
-    this.#withdraw(endpoint);
-    return endpoint.spec.ifName;
+  /** Announces endpoints again after the host has joined their network, or after its VNI has changed. */
+  #followVnis(): void {
+    for (const link of this.#links.values()) {
+      if (link.port === undefined && link.endpoint.link !== 'shared') continue;
+      if (link.vni !== this.#networkOf(link)?.vni) this.#announce(link);
+    }
   }
 
-  async #removeWaiting(id: string): Promise<void> {
-    const spec = this.#waiting.find((each) => each.id === id);
-    if (spec === undefined) return;
-    await this.#sweep(spec.ifName);
-    this.#waiting = this.#waiting.filter((each) => each !== spec);
+  #announce(link: Link): void {
+    const { reconciler } = this.#options;
+    const { ips, floating = [], workload, published = [] } = link.endpoint;
+    const vni = this.#networkOf(link)?.vni;
+    const isFirst = link.vni !== vni;
+    link.vni = vni;
+    if (vni === undefined) return;
+    // Ports are announced together with the workload, so that other hosts do not send to a container before it starts.
+    const ports = workload === undefined ? [] : publishedRanges(published);
+    const { name = '', aliases = [], role } = workload ?? {};
+    reconciler.announce(vni, link.mac, { ips, name, aliases, ports, ...(role && { role }) });
+    if (isFirst && link.port !== undefined)
+      for (const ip of floating) reconciler.restoreIp(vni, link.mac, ip);
   }
 
-  async #sweep(tap: string): Promise<void> {
-    if (await this.#options.ports.sweep(tap)) return;
-    throw new OverlaydError('OVL_TAP_BUSY', `TAP ${tap} cannot be removed: it is in use`, {
-      hint: 'Stop the process that uses it, or wait until it ends.',
-    });
-  }
-
-  #enter(network: JoinedNetwork, spec: EndpointSpec): Endpoint {
-    const { index } = network;
-    const endpoint: Endpoint = { spec, mac: parseMac(spec.mac), index, tap: undefined };
-    this.#byId.set(spec.id, endpoint);
-    this.#byTap.set(spec.ifName, endpoint);
-    const on = this.#byIndex.get(index);
-    if (on === undefined) this.#byIndex.set(index, new Set([endpoint]));
-    else on.add(endpoint);
-    return endpoint;
-  }
-
-  #forget(endpoint: Endpoint): void {
-    const { spec, index } = endpoint;
-    this.#byId.delete(spec.id);
-    this.#byTap.delete(spec.ifName);
-    const on = this.#byIndex.get(index);
-    if (on?.delete(endpoint) === true && on.size === 0) this.#byIndex.delete(index);
-  }
-
-  #open(network: JoinedNetwork, endpoint: Endpoint): OpenedTap {
-    const { ifName: name, netns } = endpoint.spec;
-    const binding = bindingOf(network, endpoint);
-    const rest = { name, macQuota: MACS_MAX, reflect: false, binding };
-    endpoint.tap = this.#options.ports.open(network, { ...rest, ...(netns !== undefined && { netns }) });
-    this.#byPort.set(endpoint.tap.port, endpoint);
-    this.#say(network, endpoint);
-    return endpoint.tap.opened;
-  }
-
-  #say({ vni, name: network }: JoinedNetwork, { mac, spec }: Endpoint): void {
-    const { name = '', ...described } = this.#options.described(network, spec.mac) ?? {};
-    this.#options.reconciler.announce(vni, mac, { ...described, ips: spec.ips, name: spec.name ?? name });
-    for (const ip of spec.floating ?? []) this.#options.reconciler.restoreIp(vni, mac, ip);
-  }
-
-  #withdraw({ index, mac }: Endpoint): void {
-    const network = this.#options.joined.byIndex(index);
-    if (network !== undefined) this.#options.reconciler.withdraw(network.vni, mac);
+  #withdraw(link: Link, forgetsMac: boolean): void {
+    const { reconciler } = this.#options;
+    const network = this.#networkOf(link);
+    if (network === undefined) return;
+    if (forgetsMac) reconciler.remove(network.index, link.mac);
+    else reconciler.withdraw(network.vni, link.mac);
   }
 }
 
-function bindingOf({ guard }: JoinedNetwork, { mac, spec }: Pick<Endpoint, 'mac' | 'spec'>): PortBinding {
-  const ips = [...spec.ips, ...(spec.floating ?? [])];
-  return { mac, ips, ...(guard === 'off' && { isOpen: true }) };
-}
-
-/** Canonical. Throws OverlaydError. */
-export function checkedEndpoint(spec: EndpointSpec): EndpointSpec {
-  const mac = canonicalMac(spec.mac);
-  const ips = spec.ips.map(canonicalIp).filter((ip) => ip !== undefined);
-  const isGood = ips.length === spec.ips.length && isInterfaceName(spec.ifName) && spec.id !== '';
-  if (mac !== undefined && isGood) return { ...spec, mac, ips };
-  const message = `endpoint ${JSON.stringify(spec.id)} has an invalid MAC, address or interface name`;
-  throw new OverlaydError('OVL_ENDPOINT_INVALID', message, {
-    hint: `The request had ${spec.mac}, ${spec.ips.join(' ') || 'no address'} and ${spec.ifName}.`,
-    exitCode: 2,
-  });
-}
-
-/** What makes an endpoint the same. */
-function core({ ifName, mac, ips }: EndpointSpec): string {
-  return JSON.stringify([ifName, mac, ips]);
+function bindingOf({ mac, endpoint: { ips, floating = [] } }: Link, { guard }: JoinedNetwork): PortBinding {
+  return { mac, ips: [...ips, ...floating], ...(guard === 'off' && { isOpen: true }) };
 }

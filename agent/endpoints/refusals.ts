@@ -4,8 +4,9 @@ import type { Log } from '../base/log.ts';
 import { limited } from '../base/finding.ts';
 import type { Finding } from '../base/finding.ts';
 import { aged } from '../base/notices.ts';
-import type { EndpointSpec } from '../networks/interface.ts';
-import type { OpenEndpoint } from './links.ts';
+import { nameOf } from './endpoint.ts';
+import type { Endpoint } from './endpoint.ts';
+import type { OpenLink } from './links.ts';
 
 export interface Refusal {
   /** A drop reason: `guard-ip`, … */
@@ -40,30 +41,30 @@ export class Refusals {
     this.#now = now;
   }
 
-  /** `subnets`: those of its network. */
-  note(endpoint: OpenEndpoint, refusal: Refusal, subnets: readonly string[]): void {
-    const finding = findingOf(endpoint, refusal, subnets);
-    const key = `${endpoint.spec.id} ${refusal.reason}`;
+  /** `subnets`: the subnets of the endpoint's network. */
+  note(link: OpenLink, refusal: Refusal, subnets: readonly string[]): void {
+    const finding = findingOf(link, refusal, subnets);
+    const key = `${link.endpoint.id} ${refusal.reason}`;
     const before = this.#entries.get(key);
     const earlier = before === undefined || this.#isOver(before) ? undefined : before.finding.severity;
     // A harmless drop neither hides a harmful one nor prolongs its finding.
     if (earlier === 'warn' && finding.severity === 'info') return;
     this.#entries.delete(key);
-    this.#entries.set(key, { endpoint: endpoint.spec.id, ip: refusal.ip, finding, atMs: this.#now() });
+    this.#entries.set(key, { endpoint: link.endpoint.id, ip: refusal.ip, finding, atMs: this.#now() });
     if (earlier === finding.severity) return;
     if (this.#entries.size > ENTRIES_MAX) this.#entries.delete(this.#entries.keys().next().value!);
     const { reason, mac, ip } = refusal;
-    const fields = { network: endpoint.network.name, mac, reason, ...(ip !== undefined && { ip }) };
+    const fields = { network: link.network.name, mac, reason, ...(ip !== undefined && { ip }) };
     const text = `${finding.what}. ${finding.cure}`;
     if (finding.severity === 'warn') this.#log.warn(fields, text);
     else this.#log.info(fields, text);
   }
 
   /** Leaves out containers that are gone, or that have since been allowed to use the address. */
-  findings(endpointOf: (id: string) => Pick<EndpointSpec, 'floating'> | undefined): Finding[] {
+  findings(endpointOf: (id: string) => Pick<Endpoint, 'floating'> | undefined): Finding[] {
     const findings = [...this.#entries.values()].flatMap(({ endpoint, ip, finding, atMs }) => {
-      const spec = endpointOf(endpoint);
-      const isOver = spec === undefined || (ip !== undefined && spec.floating?.includes(ip) === true);
+      const known = endpointOf(endpoint);
+      const isOver = known === undefined || (ip !== undefined && known.floating?.includes(ip) === true);
       return isOver ? [] : aged(finding, this.#now() - atMs);
     });
     return limited(findings);
@@ -75,14 +76,14 @@ export class Refusals {
 }
 
 function findingOf(
-  { name, network }: OpenEndpoint,
+  { endpoint, network }: OpenLink,
   { reason, mac, ip, why }: Refusal,
   subnets: readonly string[],
 ): Finding & { readonly cure: string } {
   const finding = (what: string, cure: string, severity: Finding['severity'] = 'warn') => ({
     check: 'guard' as const,
     severity,
-    what: `container ${name} on network "${network.name}": ${what}`,
+    what: `container ${nameOf(endpoint)} on network "${network.name}": ${what}`,
     cure,
   });
   switch (reason) {

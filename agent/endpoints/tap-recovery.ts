@@ -8,10 +8,11 @@ import type { Log } from '../base/log.ts';
 import type { DescriptorStore } from '../io/descriptor-store.ts';
 import { inNamespace } from '../io/netns.ts';
 import { SocketSource, isHelperAbsent, needsHelper } from '../io/socket-source.ts';
-import type { EndpointSpec } from '../networks/interface.ts';
+import { tapOf } from './endpoint.ts';
+import type { Endpoint } from './endpoint.ts';
 
 export interface TapRecoveryOptions {
-  readonly descriptors: Pick<DescriptorStore, 'holds' | 'add'>;
+  readonly descriptors: Pick<DescriptorStore, 'holds' | 'add' | 'dropRest'>;
   readonly workers: number;
   readonly log: Log;
 }
@@ -24,25 +25,41 @@ export class TapRecovery {
     this.#options = options;
   }
 
-  /** Call at the start, before the endpoints are restored. The Docker driver retries and reports what fails here. */
-  async recoverAll(endpoints: readonly EndpointSpec[]): Promise<void> {
+  /** Call at the start, before the endpoints are restored. The runtime's adapter retries and reports failures. */
+  async recoverAll(endpoints: readonly Endpoint[]): Promise<void> {
     for (const endpoint of endpoints) {
       if (endpoint.netns === undefined || !existsSync(endpoint.netns)) continue;
       try {
         await this.recover(endpoint);
       } catch (err) {
-        this.#options.log.debug({ err, tap: endpoint.ifName }, "the helper could not open a container's TAP");
+        this.#options.log.debug(
+          { err, tap: tapOf(endpoint) ?? '' },
+          "the helper could not open a container's TAP",
+        );
         if (isHelperAbsent(err)) return;
       }
     }
   }
 
   /** Returns true if the helper was needed and has opened the TAP. Throws OverlaydError. */
-  async recover({ ifName, mac, netns }: EndpointSpec): Promise<boolean> {
+  async recover({ link, mac, netns }: Endpoint): Promise<boolean> {
     const { descriptors, workers } = this.#options;
-    if (netns === undefined || descriptors.holds(ifName) || !isClosedToUs(netns)) return false;
-    descriptors.add(ifName, await this.#helper.openTap(netns, ifName, mac, workers));
+    if (link === 'shared' || netns === undefined || descriptors.holds(link.tap) || !isClosedToUs(netns))
+      return false;
+    descriptors.add(link.tap, await this.#helper.openTap(netns, link.tap, mac, workers));
     return true;
+  }
+
+  /**
+   * Closes the descriptors of the earlier run that nothing has taken, so call it when all other TAPs are open. The TAPs of
+   * `endpoints` are kept, because their networks may still be unknown.
+   */
+  closeUnused(endpoints: readonly Endpoint[]): void {
+    const { descriptors, log } = this.#options;
+    const wanted = new Set(endpoints.map(tapOf));
+    const names = descriptors.dropRest((name) => wanted.has(name));
+    if (names.length > 0)
+      log.info({ tap: names.join(',') }, 'closed TAPs from an earlier run that belong to no endpoint');
   }
 
   close(): void {

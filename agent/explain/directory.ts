@@ -10,8 +10,8 @@ import { macOfKeyHex, parseMac } from '../../proto/state/values/mac.ts';
 import type { ForwardingView } from '../../proto/view/forwarding.ts';
 import { canonicalIp } from '../config/address.ts';
 import type { Dataplane } from '../dataplane/dataplane.ts';
-import type { NamedContainer } from '../names/feature.ts';
-import type { LocalNetworks } from '../networks/local-networks.ts';
+import type { EndpointSource } from '../endpoints/endpoint.ts';
+import type { Links } from '../endpoints/links.ts';
 import type { ExplainNetwork } from './networks.ts';
 
 export interface DirectoryOptions {
@@ -19,9 +19,8 @@ export interface DirectoryOptions {
   readonly dataplane: Pick<Dataplane, 'fdb' | 'taps'>;
   readonly view: Pick<ForwardingView, 'endpoints' | 'winners' | 'named'>;
   readonly state: Pick<State, 'hiddenRecords'>;
-  readonly local: Pick<LocalNetworks, 'endpoints' | 'guarded'>;
-  /** Lists the Docker containers on this host. */
-  readonly containers: () => readonly NamedContainer[];
+  readonly endpoints: Pick<EndpointSource, 'list'>;
+  readonly endpointLinks: Pick<Links, 'listOpen'>;
   readonly networks: () => readonly ExplainNetwork[];
 }
 
@@ -53,13 +52,11 @@ export class Directory {
   readonly #endpoints: readonly Endpoint[];
 
   constructor(options: DirectoryOptions) {
-    const { dataplane, local, view } = options;
+    const { endpointLinks, view } = options;
     this.#options = options;
     this.networks = options.networks();
-    for (const port of dataplane.taps.keys()) {
-      const open = local.guarded.onPort(port);
-      if (open !== undefined) this.#ports.set(open.spec.id, { port, mac: open.mac, vni: open.network.vni });
-    }
+    for (const { endpoint, port, mac, network } of endpointLinks.listOpen())
+      this.#ports.set(endpoint.id, { port, mac, vni: network.vni });
     const announced = this.#knownNetworks().flatMap((network) =>
       Array.from(view.endpoints(network.vni), ({ owner, mac, ips, name }) => ({
         network,
@@ -132,13 +129,11 @@ export class Directory {
   }
 
   #lostEndpoints(): Endpoint[] {
-    const { local, containers, self: host } = this.#options;
-    return local.endpoints().flatMap(({ id, network: networkId, mac: macText, ips, name }) => {
+    const { endpoints, self: host } = this.#options;
+    return endpoints.list().flatMap(({ id, network: networkId, link, mac, ips, workload }) => {
       const network = this.networks.find((each) => each.id === networkId);
-      if (network === undefined || this.#ports.has(id)) return [];
-      const mac = parseMac(macText);
-      const known = containers().find(({ networks }) => networks.some(({ endpoint }) => endpoint === id));
-      return { network, host, mac, ips, name: name ?? known?.name ?? '', isLost: true };
+      if (network === undefined || link === 'shared' || this.#ports.has(id)) return [];
+      return { network, host, mac: parseMac(mac), ips, name: workload?.name ?? '', isLost: true };
     });
   }
 

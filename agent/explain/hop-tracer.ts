@@ -196,7 +196,8 @@ export class HopTracer {
           detail: 'That container is the gateway of the network, and decides what happens next.',
         },
       };
-    const pid = this.#options.containers().find(({ name }) => name === receiver.name)?.pid;
+    const pid = this.#options.endpoints.list().find(({ workload }) => workload?.name === receiver.name)
+      ?.workload?.container?.pid;
     if (pid === undefined || transport === undefined) return { leg };
     return { leg: { ...leg, ...listenerRemark(pid, { name: receiver.name, ip, ...transport }) } };
   }

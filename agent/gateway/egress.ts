@@ -8,6 +8,7 @@ import { OverlaydError } from '../base/errors.ts';
 import type { Finding } from '../base/finding.ts';
 import type { Log } from '../base/log.ts';
 import { HOST_LINK } from '../config/defaults.ts';
+import type { HostConntrack } from '../conntrack/host.ts';
 import { hostLinkRoutes } from '../networks/local-routes.ts';
 import type { Chain } from './chains.ts';
 import { Firewall } from './firewall.ts';
@@ -15,8 +16,8 @@ import type { Leftover } from './firewall.ts';
 import { hostLinkExists } from './host-link.ts';
 import type { HostLink } from './host-link.ts';
 import { IPTABLES_MISSING, IPTABLES_UNUSABLE, iptablesProgram } from './iptables.ts';
+import type { IsolationFeature } from './isolation/feature.ts';
 import { forwardingCure, isIpv6Off } from './kernel-settings.ts';
-import type { NatListener } from './nat-changes.ts';
 import { chainsFor } from './rules.ts';
 import type { GatewayTarget } from './rules.ts';
 import type { Link } from './plan.ts';
@@ -32,9 +33,8 @@ export interface EgressOptions {
   readonly source: () => string;
   /** The chains of published ports. */
   readonly chains: () => readonly Chain[];
-  readonly onNatChange: NatListener;
-  /** Called when the host link exists, before its first rules and routes let packets through. */
-  readonly onLinkOpen: () => void;
+  readonly conntrack: HostConntrack;
+  readonly isolation: Pick<IsolationFeature, 'refresh'>;
   readonly log: Log;
 }
 
@@ -45,13 +45,13 @@ export class Egress {
   /** Why the kernel refused rules of published ports. */
   #refused: Error | undefined;
   /** The kernel may contain rules or routes of overlayd. */
-  #isDirty = hostLinkExists();
+  #mayHaveRules = hostLinkExists();
   #desired: readonly Link[] = [];
   #working: readonly Link[] = [];
 
   constructor(options: EgressOptions) {
     this.#options = options;
-    this.#firewall = new Firewall(options.family, options.onNatChange);
+    this.#firewall = new Firewall(options.family, options.conntrack);
   }
 
   /**
@@ -86,8 +86,8 @@ export class Egress {
   async sync(links: readonly Link[]): Promise<void> {
     const desired = links.filter(({ family }) => family === this.#options.family);
     try {
-      if (desired.length > 0) await this.#put(desired);
-      else if (this.#isDirty) await this.#clear();
+      if (desired.length > 0) await this.#install(desired);
+      else if (this.#mayHaveRules) await this.#clear();
       this.#working = desired;
       this.#failure = undefined;
     } catch (error) {
@@ -98,12 +98,13 @@ export class Egress {
     this.#desired = desired;
   }
 
-  async #put(links: readonly Link[]): Promise<void> {
+  async #install(links: readonly Link[]): Promise<void> {
     const { family, link, source, chains, log } = this.#options;
     const subnets = links.map(({ subnet }) => subnet);
-    this.#isDirty = true;
+    this.#mayHaveRules = true;
     link.open();
-    if (this.#working.length === 0) this.#options.onLinkOpen();
+    // The isolation rules must cover the new interface before its first route lets packets through.
+    if (this.#working.length === 0) this.#options.isolation.refresh();
     if (family === 6 && isIpv6Off(HOST_LINK))
       throw new OverlaydError(IPV6_OFF, 'IPv6 is disabled on this host');
     const targets = this.#gatewayTargets(links);
@@ -129,7 +130,7 @@ export class Egress {
     this.#refused = undefined;
     this.#options.link.removeRoutes(this.#options.family);
     await this.#firewall.remove();
-    this.#isDirty = this.#firewall.leftover !== undefined;
+    this.#mayHaveRules = this.#firewall.leftover !== undefined;
   }
 
   #fail(err: Error): void {

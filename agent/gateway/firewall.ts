@@ -5,13 +5,14 @@
  * closed even if other changes fail, because the next container may get the same address.
  */
 import { OverlaydError } from '../base/errors.ts';
+import type { HostConntrack } from '../conntrack/host.ts';
 import { nftDeleteRules, nftRules } from '../io/nft-ruleset.ts';
 import { readRules, repairsFor } from './chains.ts';
 import type { Chain, Saved } from './chains.ts';
 import { IPTABLES_MISSING, Iptables, nftTableOf } from './iptables.ts';
 import type { Listing, Variant } from './iptables.ts';
 import { activeNatRules, natDifference, natRulesOf } from './nat-changes.ts';
-import type { NatListener, NatRule } from './nat-changes.ts';
+import type { NatRule } from './nat-changes.ts';
 import { rulesVersion, variantsWithOwnChains } from './variants.ts';
 import type { RulesVersion } from './variants.ts';
 
@@ -30,7 +31,7 @@ export interface Leftover {
 export class Firewall {
   readonly #family: 4 | 6;
   readonly #iptables: Iptables;
-  readonly #onNatChange: NatListener | undefined;
+  readonly #conntrack: HostConntrack | undefined;
   #variant: Variant | undefined;
   #leftover: Leftover | undefined;
   /** How iptables printed rules that had just been written, where that differs from how overlayd writes them. */
@@ -39,13 +40,14 @@ export class Firewall {
   #written: readonly Chain[] | undefined;
   /** The kernel's rules at this version were found equal to these chains. */
   #verified: { readonly version: RulesVersion; readonly chains: string } | undefined;
-  /** The states of the NAT rules since the last report to the listener. */
+  /** The states of the NAT rules since the last report to `#conntrack`. */
   #natStates: (readonly NatRule[])[] = [];
 
-  constructor(family: 4 | 6, onNatChange?: NatListener) {
+  /** `conntrack` is told of every change of a NAT rule, and the sync waits until it has deleted the stale entries. */
+  constructor(family: 4 | 6, conntrack?: HostConntrack) {
     this.#family = family;
     this.#iptables = new Iptables(family);
-    this.#onNatChange = onNatChange;
+    this.#conntrack = conntrack;
   }
 
   /** The variant that the program `iptables` uses; undefined until a table exists. */
@@ -200,7 +202,7 @@ export class Firewall {
     this.#written = chains;
     this.#natStates = [rules];
     if (change.added.length + change.removed.length > 0)
-      await this.#onNatChange?.({ family: this.#family, ...change });
+      await this.#conntrack?.rulesChanged({ family: this.#family, ...change });
   }
 }
 

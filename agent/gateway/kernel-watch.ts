@@ -1,7 +1,8 @@
 /**
- * Notes that interfaces, addresses, routes or firewall rules of this host have changed, so that they need not be read again and again.
- * The kernel tells of rules of nf_tables only, not of those of the older iptables.
+ * Subscribes to the kernel's netlink notifications about interfaces, addresses, routes and firewall rules, so that they
+ * need not be polled. The kernel reports changes of nf_tables rules, but not of legacy iptables rules.
  */
+import { Signal } from '../base/signal.ts';
 import {
   NETLINK_NETFILTER,
   NETLINK_ROUTE,
@@ -16,30 +17,21 @@ const NF_TABLES = 1 << 6;
 const NETCONF = (1 << 23) | (1 << 24);
 /** RTNLGRP_IPV4_RULE and RTNLGRP_IPV6_RULE, as bits. */
 const ROUTING_RULES = (1 << 7) | (1 << 18);
+const ROUTE_GROUPS = RTMGRP_LINK | RTMGRP_ADDRESSES_AND_ROUTES | NETCONF | ROUTING_RULES;
 
 export class KernelWatch {
-  #version = 0;
-  readonly #ends: readonly ((() => void) | undefined)[];
+  readonly changed = new Signal();
+  readonly #stops = [
+    watchNetlink(ROUTE_GROUPS, () => this.changed.emit(), NETLINK_ROUTE),
+    watchNetlink(NF_TABLES, () => this.changed.emit(), NETLINK_NETFILTER),
+  ];
 
-  constructor() {
-    const noted = (): void => void this.#version++;
-    this.#ends = [
-      watchNetlink(RTMGRP_LINK | RTMGRP_ADDRESSES_AND_ROUTES | NETCONF | ROUTING_RULES, noted, NETLINK_ROUTE),
-      watchNetlink(NF_TABLES, noted, NETLINK_NETFILTER),
-    ];
-  }
-
-  /** Another number after each change. */
-  get version(): number {
-    return this.#version;
-  }
-
-  /** False where the kernel tells nothing. */
+  /** False if a netlink subscription has failed, so that changes can only be found by polling. */
   get isSupported(): boolean {
-    return this.#ends.every((end) => end !== undefined);
+    return this.#stops.every((stop) => stop !== undefined);
   }
 
   close(): void {
-    for (const end of this.#ends) end?.();
+    for (const stop of this.#stops) stop?.();
   }
 }

@@ -19,9 +19,6 @@ export interface NatChange {
   readonly removed: readonly NatRule[];
 }
 
-/** Called after the kernel has the new rules, and awaited before the next update. Must not reject. */
-export type NatListener = (change: NatChange) => void | Promise<void>;
-
 export function natRulesOf(chains: readonly Chain[]): NatRule[] {
   return chains.flatMap(({ table, name, rules }) =>
     table === 'nat' ? rules.map((rule) => ({ chain: name, rule })) : [],

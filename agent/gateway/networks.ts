@@ -4,7 +4,7 @@
  * A gateway address is either reserved for the hosts, or belongs to whichever container or machine holds it. In the second case the
  * host is the gateway only while the address is vacant (core-wasm/tables/gateway-holder.ts), and has no route to the network otherwise.
  */
-import type { DriverStore } from '../docker/driver/driver-store.ts';
+import type { EndpointSource } from '../endpoints/endpoint.ts';
 import type { NetworkDefinitions } from '../networks/definitions.ts';
 import {
   gatewayOf,
@@ -23,24 +23,24 @@ const FAMILIES = [4, 6] as const;
 export interface GatewaySources {
   readonly joined: Pick<JoinedNetworks, 'list' | 'passive'>;
   readonly definitions: Pick<NetworkDefinitions, 'find' | 'isRouted' | 'resolve' | 'usesOf'>;
-  readonly store: Pick<DriverStore, 'networks' | 'endpoints'>;
-  /** Knows which container or machine has an address. */
+  readonly endpoints: Pick<EndpointSource, 'list'>;
+  readonly runtimeUse: (network: string) => RuntimeUse;
   readonly view: { ipOwner(vni: number, ip: string): unknown };
 }
 
-/** How the Docker of this host uses a network. */
-interface DockerUse {
-  readonly hasContainers: boolean;
-  /** Docker's network has `--internal` or `--opt host-gateway=false`, whatever the cluster's definition says. */
+/** The settings that the container runtime on this host has for a network. */
+export interface RuntimeUse {
+  /** The runtime's network has `--internal` or `--opt host-gateway=false`, whatever the cluster's definition says. */
   readonly isOptedOut: boolean;
+  /** The user gave the runtime a gateway address. */
   readonly isGatewayGiven: boolean;
 }
 
 export function gatewayNetworks(sources: GatewaySources): GatewayNetwork[] {
   const { joined, definitions } = sources;
-  const members = joined.list().flatMap((network) => {
+  const attached = joined.list().flatMap((network) => {
     const definition = definitions.find(network.id);
-    if (definition !== undefined) return ofMember(sources, network, definition);
+    if (definition !== undefined) return attachedNetwork(sources, network, definition);
     const { index, id, name, subnet } = network;
     return {
       index,
@@ -53,7 +53,7 @@ export function gatewayNetworks(sources: GatewaySources): GatewayNetwork[] {
       isRouted: false,
     };
   });
-  const read = joined.passive().flatMap(({ index, definition: { id } }) => {
+  const passive = joined.passive().flatMap(({ index, definition: { id } }) => {
     const definition = definitions.find(id);
     if (definition === undefined) return [];
     return FAMILIES.map((family) => ({
@@ -63,31 +63,33 @@ export function gatewayNetworks(sources: GatewaySources): GatewayNetwork[] {
       isPassive: true,
     }));
   });
-  return [...members, ...read];
+  return [...attached, ...passive];
 }
 
-function ofMember(
+function attachedNetwork(
   sources: GatewaySources,
   joined: JoinedNetwork,
   definition: NetworkDefinition,
 ): GatewayNetwork[] {
-  const docker = dockerUse(sources, definition);
+  const runtime = sources.runtimeUse(definition.id);
   // Every host is attached to its configured networks. It changes its firewall and routes for them only when containers need that.
   const isConfigured = joined.isConfigured || definition.createdBy === '';
-  const isWanted = !docker.isOptedOut && (docker.hasContainers || !isConfigured);
+  const isLinkNeeded =
+    !runtime.isOptedOut && (!isConfigured || hasContainers(sources.endpoints, definition.id));
   return FAMILIES.map((family) => {
     const facts = factsOf(sources, joined.index, definition, family);
     const address = hostGatewayOf(definition, family);
     const isForHosts = !isConfigured && isGatewayReserved(definition, family);
-    if (address === undefined || (!isWanted && !isForHosts)) {
+    if (address === undefined || (!isLinkNeeded && !isForHosts)) {
       const userGateway = definition.internal ? undefined : userGatewayOf(definition, family);
       return { ...facts, gateway: undefined, userGateway, isReserved: true };
     }
-    if (isForHosts) return { ...facts, gateway: address, isReserved: true, hasNoLink: !isWanted };
+    if (isForHosts) return { ...facts, gateway: address, isReserved: true, hasNoLink: !isLinkNeeded };
     if (sources.view.ipOwner(definition.vni, address) !== undefined)
       return { ...facts, gateway: address, userGateway: address, isReserved: false, hasNoLink: true };
-    // Looking for a holder delays the first packet. That is needless if nobody named the address and no machine can have it.
-    const isNamed = gatewayOf(definition, family) !== undefined || docker.isGatewayGiven;
+    // Probing for another owner of the address delays the first packet. It is skipped if no user named the address and
+    // no machine can have it.
+    const isNamed = gatewayOf(definition, family) !== undefined || runtime.isGatewayGiven;
     const mayBeHeld = isNamed || isConfigured || joined.tap !== undefined || hasTaps(sources, definition);
     return { ...facts, gateway: address, isReserved: !mayBeHeld };
   });
@@ -111,17 +113,12 @@ function factsOf(
   };
 }
 
-function dockerUse({ store }: GatewaySources, { id }: NetworkDefinition): DockerUse {
-  const records = [...store.networks.values()].filter(({ overlay }) => overlay?.id === id);
-  const optedOut = records.filter(({ internal, options }) => internal || options.hostGateway === false);
-  return {
-    hasContainers: [...store.endpoints.values()].some(({ overlay }) => overlay === id),
-    isOptedOut: optedOut.length > 0 && optedOut.length === records.length,
-    isGatewayGiven: records.some(({ plan4, plan6 }) => [plan4, plan6].some((plan) => plan?.isGatewayGiven)),
-  };
+/** Whether a container on this host has its own TAP on the network. */
+export function hasContainers(endpoints: GatewaySources['endpoints'], id: string): boolean {
+  return endpoints.list().some(({ network, link }) => network === id && link !== 'shared');
 }
 
-/** Machines behind a TAP choose their own addresses. */
+/** Whether any host has a TAP for the whole network. Machines behind such a TAP choose their own addresses. */
 function hasTaps({ definitions }: GatewaySources, { id }: NetworkDefinition): boolean {
   const network = definitions.resolve(id);
   if (network === undefined) return false;

@@ -109,7 +109,7 @@ export function planGateways(
   return { rows, links, refused };
 }
 
-function hostRoute(ip: string): string {
+export function hostRoute(ip: string): string {
   return `${ip}/${ipFamily(ip) === 4 ? 32 : 128}`;
 }
 

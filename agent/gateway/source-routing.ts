@@ -1,64 +1,70 @@
 /**
- * Containers on several networks answer by the one that they were asked on. Their default route leads by one network alone; clients of a
- * port that another one publishes would get the answer from there, where the guard drops it.
+ * Sets up source-based routing in containers that are on several networks, so that a reply leaves through the network
+ * on which the request arrived. Otherwise the reply would follow the default route into another network, where the
+ * source address guard drops it.
  *
- * Rules and routes stand in the container and end with it, so they stay while overlayd is down.
+ * The rules and routes are in the container's namespace. They end with the container, and stay while overlayd is down.
  */
-import { everySeconds } from '../base/beat.ts';
+import { getOrInsert } from '../../proto/maps.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { Finding } from '../base/finding.ts';
 import { limited } from '../base/finding.ts';
+import { CoalescedTask } from '../base/serial-queue.ts';
+import { unwatchAll, watchBatched } from '../base/signal.ts';
+import type { Unwatch } from '../base/signal.ts';
 import { ipFamily } from '../config/address.ts';
-import type { EndpointRecord } from '../docker/driver/driver-store.ts';
+import type { Endpoint, EndpointSource } from '../endpoints/endpoint.ts';
+import { gatewayFor } from '../networks/host-gateway.ts';
 import type { Feature } from '../feature/feature.ts';
 import { close } from '../io/libc.ts';
 import { setSourceRoute } from '../io/source-route.ts';
 import type { SourceRoute } from '../io/source-route.ts';
-import type { NamedContainer } from '../names/feature.ts';
 import { SocketSource } from '../io/socket-source.ts';
-import { gatewayFor } from '../networks/host-gateway.ts';
-import type { NetworkDefinition } from '../networks/interface.ts';
+import type { NetworkDefinitions } from '../networks/definitions.ts';
+import type { EgressTable } from '../networks/egress.ts';
 
 export interface SourceRoutingOptions {
-  readonly endpoints: ReadonlyMap<string, EndpointRecord>;
-  readonly network: (id: string) => NetworkDefinition | undefined;
-  /** Address families by which this host leads out of a network. */
-  readonly exitsOf: (network: string) => readonly (4 | 6)[];
+  readonly endpoints: Pick<EndpointSource, 'list' | 'watch'>;
+  readonly definitions: Pick<NetworkDefinitions, 'find' | 'changed'>;
+  readonly egress: EgressTable;
 }
 
-interface Routed {
-  /** What was set last, or tried. */
+/** The last attempt to set the routes of a container. */
+interface Attempt {
+  readonly name: string;
+  /** The routes, as JSON. */
   readonly routes: string;
   failure?: Error;
 }
 
-/** Past the numbers of VNIs, and of tables that people use. */
+/** A network's routing table is this number plus its VNI, which is far above the table numbers that people choose. */
 const FIRST_TABLE = 1 << 24;
 const RETRY_SECONDS = 10;
 
 export class SourceRouting implements Feature {
   readonly #options: SourceRoutingOptions;
   readonly #sockets: SocketSource;
-  #containers: readonly NamedContainer[] = [];
-  readonly #routed = new Map<string, Routed>();
-  readonly #stopRetrying = everySeconds(RETRY_SECONDS, () => this.#retry());
+  /** By network namespace. */
+  readonly #attempts = new Map<string, Attempt>();
+  readonly #task = new CoalescedTask(() => this.#sync());
+  readonly #unwatch: Unwatch;
 
   constructor(options: SourceRoutingOptions, sockets = new SocketSource()) {
+    const { endpoints, definitions, egress } = options;
     this.#options = options;
     this.#sockets = sockets;
-  }
-
-  /** All containers of this host that are on networks of ours. */
-  setContainers(containers: readonly NamedContainer[]): void {
-    this.#containers = containers;
-    const there = new Set(containers.map(({ namespace }) => namespace));
-    for (const namespace of this.#routed.keys()) if (!there.has(namespace)) this.#routed.delete(namespace);
-    this.#follow();
+    this.#unwatch = unwatchAll(
+      endpoints.watch(() => this.#task.schedule()),
+      watchBatched([definitions.changed, egress.changed], () => this.#retry(), {
+        seconds: RETRY_SECONDS,
+        isPending: () => [...this.#attempts.values()].some(({ failure }) => failure !== undefined),
+      }),
+    );
   }
 
   findings(): Finding[] {
-    const failed = this.#containers.flatMap(({ name, namespace }) => {
-      const failure = this.#routed.get(namespace)?.failure;
+    const failed = [...this.#containers().keys()].flatMap((netns) => {
+      const { name, failure } = this.#attempts.get(netns) ?? {};
       return failure === undefined ? [] : { name, failure };
     });
     return limited(
@@ -74,38 +80,48 @@ export class SourceRouting implements Feature {
   }
 
   close(): void {
-    this.#stopRetrying();
+    this.#unwatch();
+    void this.#task.close();
     this.#sockets.close();
   }
 
-  /** Networks may have got a way out, and what failed may have been a matter of the moment. */
   #retry(): void {
-    for (const [namespace, { failure }] of this.#routed)
-      if (failure !== undefined) this.#routed.delete(namespace);
-    this.#follow();
+    for (const [netns, { failure }] of this.#attempts)
+      if (failure !== undefined) this.#attempts.delete(netns);
+    this.#sync();
   }
 
-  #follow(): void {
-    for (const { namespace, networks, isElsewhere } of this.#containers) {
-      if (networks.length < 2 && !isElsewhere) continue;
-      const routes = networks.flatMap(({ endpoint }) => this.#routesOf(endpoint));
-      const text = JSON.stringify(routes);
-      if (routes.length === 0 || this.#routed.get(namespace)?.routes === text) continue;
-      const routed: Routed = { routes: text };
-      this.#routed.set(namespace, routed);
-      this.#set(namespace, routes).catch((error: unknown) => {
-        routed.failure = error as Error;
+  /** The endpoints of started containers, by network namespace. */
+  #containers(): Map<string, Endpoint[]> {
+    const containers = new Map<string, Endpoint[]>();
+    for (const endpoint of this.#options.endpoints.list())
+      if (endpoint.netns !== undefined && endpoint.workload?.container !== undefined)
+        getOrInsert(containers, endpoint.netns, () => []).push(endpoint);
+    return containers;
+  }
+
+  #sync(): void {
+    const containers = this.#containers();
+    for (const netns of this.#attempts.keys()) if (!containers.has(netns)) this.#attempts.delete(netns);
+    for (const [netns, endpoints] of containers) {
+      const { name, container } = endpoints[0]!.workload!;
+      if (endpoints.length < 2 && container?.hasOtherNetworks !== true) continue;
+      const routes = endpoints.flatMap((endpoint) => this.#routesOf(endpoint));
+      const attempt: Attempt = { name, routes: JSON.stringify(routes) };
+      if (routes.length === 0 || this.#attempts.get(netns)?.routes === attempt.routes) continue;
+      this.#attempts.set(netns, attempt);
+      this.#set(netns, routes).catch((error: unknown) => {
+        attempt.failure = error as Error;
       });
     }
   }
 
-  #routesOf(id: string): SourceRoute[] {
-    const { endpoints, network, exitsOf } = this.#options;
-    const endpoint = endpoints.get(id);
-    const definition = endpoint && network(endpoint.overlay);
-    if (endpoint === undefined || definition === undefined) return [];
-    return endpoint.ips.flatMap((ip) => {
-      const gateway = gatewayFor(definition, ipFamily(ip), exitsOf(endpoint.overlay));
+  #routesOf({ network, ips }: Endpoint): SourceRoute[] {
+    const { definitions, egress } = this.#options;
+    const definition = definitions.find(network);
+    if (definition === undefined) return [];
+    return ips.flatMap((ip) => {
+      const gateway = gatewayFor(definition, ipFamily(ip), egress.working(network));
       return gateway === undefined ? [] : { ip, gateway, table: FIRST_TABLE + definition.vni };
     });
   }

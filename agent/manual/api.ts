@@ -1,43 +1,43 @@
-/** API routes of members that Docker does not run. */
+/** The API routes of `overlayd services join` and `leave`. */
 import { z } from 'zod';
 import { defineRoute, named, route } from '../api/route.ts';
 import type { Route } from '../api/route.ts';
-import type { Guests } from './machines.ts';
+import type { Machines } from './machines.ts';
 
-const memberSchema = z.object({
+const machineSchema = z.object({
   address: z.string(),
   as: z.string().optional().describe("The machine's own name"),
 });
-named('ServiceGuest', memberSchema);
+named('ServiceGuest', machineSchema);
 const parameters = { name: 'Name of the service' };
 
-export const guestsApi = {
+export const machinesApi = {
   join: defineRoute({
     method: 'POST',
     path: '/v1/services/:name/join',
     summary: 'Make a machine on this host that Docker does not run a member of a service',
-    response: memberSchema,
+    response: machineSchema,
     parameters,
-    body: memberSchema,
+    body: machineSchema,
   }),
   leave: defineRoute({
     method: 'POST',
     path: '/v1/services/:name/leave',
     summary: 'Undo that',
-    response: memberSchema,
+    response: machineSchema,
     parameters,
-    body: memberSchema,
+    body: machineSchema,
   }),
 };
 
-export function guestRoutes(guests: Pick<Guests, 'join' | 'leave'>): Route[] {
+export function machineRoutes(machines: Pick<Machines, 'join' | 'leave'>): Route[] {
   return [
-    route(guestsApi.join, ({ parameters: { name = '' }, body }) => {
-      guests.join(name, body.address, body.as);
+    route(machinesApi.join, async ({ parameters: { name = '' }, body }) => {
+      await machines.join(name, body.address, body.as);
       return body;
     }),
-    route(guestsApi.leave, ({ parameters: { name = '' }, body }) => {
-      guests.leave(name, body.address);
+    route(machinesApi.leave, async ({ parameters: { name = '' }, body }) => {
+      await machines.leave(name, body.address);
       return body;
     }),
   ];

@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 import { clientVerb, withClient } from '../cli/client-command.ts';
 import type { ClientOptions } from '../cli/client-command.ts';
-import { guestsApi } from './api.ts';
+import { machinesApi } from './api.ts';
 
 export function joinServiceCommand(): Command {
   return clientVerb('join', 'make a virtual machine or namespace on this host a member of a service', [
@@ -14,7 +14,7 @@ export function joinServiceCommand(): Command {
     .action(async (name: string, address: string, _: unknown, command: Command) => {
       const { socket, as } = command.optsWithGlobals<ClientOptions & { readonly as?: string }>();
       const body = { address, ...(as !== undefined && { as }) };
-      await withClient(socket, (client) => client.ask(guestsApi.join, { parameters: { name }, body }));
+      await withClient(socket, (client) => client.ask(machinesApi.join, { parameters: { name }, body }));
     });
 }
 
@@ -25,7 +25,7 @@ export function leaveServiceCommand(): Command {
     .action(async (name: string, address: string, _: unknown, command: Command) => {
       const { socket } = command.optsWithGlobals<ClientOptions>();
       await withClient(socket, (client) =>
-        client.ask(guestsApi.leave, { parameters: { name }, body: { address } }),
+        client.ask(machinesApi.leave, { parameters: { name }, body: { address } }),
       );
     });
 }

@@ -1,6 +1,6 @@
 /**
- * Members of services that Docker does not run: virtual machines and other namespaces on a network's TAP of this host. An operator names
- * them; they keep their names over restarts.
+ * The adapter behind `overlayd services join`. It makes virtual machines and other network namespaces on a network's TAP
+ * of this host backends of services. Each machine is a shared endpoint, and a file keeps it over restarts.
  */
 import { z } from 'zod';
 import { ALIASES_MAX } from '../../proto/state/values/aliases.ts';
@@ -9,118 +9,135 @@ import { macText } from '../../proto/state/values/mac.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { Log } from '../base/log.ts';
 import { canonicalIp } from '../config/address.ts';
-import type { Networks } from '../networks/interface.ts';
+import type { Endpoint } from '../endpoints/endpoint.ts';
+import type { Endpoints, NewEndpoint } from '../endpoints/endpoints.ts';
+import type { Runtime } from '../endpoints/feature.ts';
 import { StateFile, listUnder } from '../store/state-file.ts';
 import type { StateFormat } from '../store/state-file.ts';
 
-export const GUESTS_MAX = 1_024;
+const RUNTIME = 'manual';
+const MACHINES_MAX = 1_024;
 const NAME = /^[a-z0-9]([a-z0-9_.-]{0,61}[a-z0-9])?$/;
 
-const guestSchema = z.object({
-  /** Id. */
+const rowSchema = z.object({
+  /** The ID of the network. */
   network: z.string(),
   mac: z.string(),
   ip: z.string(),
   name: z.string(),
   services: z.array(z.string()),
 });
-type Guest = z.infer<typeof guestSchema>;
+type Row = z.infer<typeof rowSchema>;
 
-const GUESTS_FILE: StateFormat<readonly Guest[]> = {
+const FORMAT: StateFormat<readonly Row[]> = {
   name: 'guests.json',
   subject: 'the backends that were added with "overlayd services join"',
-  ...listUnder('guests', z.array(guestSchema).max(GUESTS_MAX)),
+  ...listUnder('guests', z.array(rowSchema).max(MACHINES_MAX)),
   writing: 'durable',
   ifDamaged: 'set-aside',
   failsOnReadError: true,
   consequence: 'add them again',
 };
 
-export interface GuestsOptions {
-  readonly self: string;
-  readonly stateDir: string;
-  readonly view: Pick<ForwardingView, 'ipOwner'>;
-  readonly networks: Pick<Networks, 'describeMac'>;
-  /** Those that this host takes part in. */
-  readonly joined: () => readonly { readonly id: string; readonly name: string; readonly vni: number }[];
-  readonly log: Pick<Log, 'error'>;
+export interface ManualRuntime extends Runtime {
+  readonly file: StateFile<readonly Row[]>;
 }
 
-export class Guests {
-  readonly #options: GuestsOptions;
-  readonly #file: StateFile<readonly Guest[]>;
-  #guests: readonly Guest[];
+/** Reads the machines of the earlier run. Throws OverlaydError. */
+export function openManualRuntime(stateDir: string, log: Log): ManualRuntime {
+  const file = new StateFile(stateDir, FORMAT, log);
+  return { name: RUNTIME, file, restored: file.read().map(endpointOf) };
+}
 
-  constructor(options: GuestsOptions) {
+export interface MachinesOptions {
+  readonly self: string;
+  readonly runtime: ManualRuntime;
+  readonly endpoints: Pick<Endpoints, 'list' | 'create' | 'remove'>;
+  readonly view: Pick<ForwardingView, 'ipOwner'>;
+  /** The networks that this host is attached to. */
+  readonly joined: () => readonly { readonly id: string; readonly vni: number }[];
+}
+
+export class Machines {
+  readonly #options: MachinesOptions;
+
+  constructor(options: MachinesOptions) {
     this.#options = options;
-    this.#file = new StateFile(options.stateDir, GUESTS_FILE, options.log);
-    this.#guests = this.#file.read();
-    this.announce();
   }
 
-  /** To all hosts; again where networks have changed. */
-  announce(): void {
-    for (const guest of this.#guests) this.#describe(guest, true);
-  }
-
-  /** `as`: the machine's own name; default: its address with dashes. Throws OverlaydError. */
-  join(service: string, address: string, as?: string): void {
+  /** `as` is the machine's own name; the default is its address with dashes. Throws OverlaydError. */
+  join(service: string, address: string, as?: string): Promise<unknown> {
     const [name, own] = [service.toLowerCase(), as?.toLowerCase()];
     for (const each of [name, own ?? name])
       if (!NAME.test(each))
-        throw usage(`${JSON.stringify(each)} is no name: letters, digits, dashes and dots`);
+        throw usage(`${JSON.stringify(each)} is not a valid name: use letters, digits, dashes and dots`);
     const { network, mac, ip } = this.#find(address);
-    const before = this.#guests.find((guest) => guest.network === network && guest.mac === mac);
+    const rows = this.#rows();
+    const before = rows.find((row) => row.network === network && row.mac === mac);
     const services = [...new Set([...(before?.services ?? []), name])];
-    const guest = { network, mac, ip, name: own ?? before?.name ?? ip.replaceAll(/[.:]+/g, '-'), services };
-    if (before === undefined && this.#guests.length >= GUESTS_MAX)
-      throw new OverlaydError('OVL_SERVICE_MEMBERS', `this host names at most ${GUESTS_MAX} machines`);
+    const row = { network, mac, ip, name: own ?? before?.name ?? ip.replaceAll(/[.:]+/g, '-'), services };
+    if (before === undefined && rows.length >= MACHINES_MAX)
+      throw new OverlaydError(
+        'OVL_SERVICE_MEMBERS',
+        `at most ${MACHINES_MAX} machines of this host can join services`,
+      );
     if (services.length > ALIASES_MAX)
       throw new OverlaydError('OVL_SERVICE_MEMBERS', `a machine can join at most ${ALIASES_MAX} services`);
-    this.#keep([...this.#guests.filter((each) => each !== before), guest]);
-    this.#describe(guest, true);
+    this.#options.runtime.file.write([...rows.filter((each) => each !== before), row]);
+    return this.#options.endpoints.create(endpointOf(row));
   }
 
   /** Throws OverlaydError. */
-  leave(service: string, address: string): void {
+  leave(service: string, address: string): Promise<unknown> {
+    const { runtime, endpoints } = this.#options;
     const name = service.toLowerCase();
     const ip = canonicalIp(address);
-    const guest = this.#guests.find((each) => each.ip === ip && each.services.includes(name));
-    if (guest === undefined)
+    const rows = this.#rows();
+    const row = rows.find((each) => each.ip === ip && each.services.includes(name));
+    if (row === undefined)
       throw new OverlaydError('OVL_SERVICE_MEMBERS', `${address} has not joined ${service} on this host`, {
         exitCode: 5,
       });
-    const left = { ...guest, services: guest.services.filter((each) => each !== name) };
-    this.#keep(
-      this.#guests.flatMap((each) => (each !== guest ? each : left.services.length > 0 ? left : [])),
-    );
-    this.#describe(left, left.services.length > 0);
+    row.services = row.services.filter((each) => each !== name);
+    runtime.file.write(rows.filter(({ services }) => services.length > 0));
+    const endpoint = endpointOf(row);
+    return row.services.length > 0
+      ? endpoints.create(endpoint)
+      : endpoints.remove(endpoint.id, { isPresent: true });
   }
 
-  #keep(guests: readonly Guest[]): void {
-    this.#file.write(guests);
-    this.#guests = guests;
+  #rows(): Row[] {
+    return this.#options.endpoints
+      .list()
+      .flatMap((endpoint) => (endpoint.runtime === RUNTIME ? rowOf(endpoint) : []));
   }
 
-  #describe({ network, mac, ip, name, services }: Guest, isMember: boolean): void {
-    if (!this.#options.joined().some(({ id }) => id === network)) return;
-    const role = { health: 'running', isLabelled: true, isRoundRobin: false } as const;
-    const info = isMember ? { ips: [ip], name, aliases: services, role } : { ips: [ip] };
-    this.#options.networks.describeMac(network, mac, info);
-  }
-
-  #find(address: string): Pick<Guest, 'network' | 'mac' | 'ip'> {
+  #find(address: string): Pick<Row, 'network' | 'mac' | 'ip'> {
     const ip = canonicalIp(address);
-    if (ip === undefined) throw usage(`${JSON.stringify(address)} is no address`);
+    if (ip === undefined) throw usage(`${JSON.stringify(address)} is not an IP address`);
     for (const { id, vni } of this.#options.joined()) {
       const owner = this.#options.view.ipOwner(vni, ip);
       if (owner?.owner === this.#options.self) return { network: id, mac: macText(owner.mac), ip };
     }
     throw new OverlaydError('OVL_SERVICE_MEMBERS', `no machine on this host has ${ip}`, {
-      hint: 'Run this on its host, after it has sent something. "overlayd fdb" lists what is known.',
+      hint: 'Run this command on the host of the machine, after the machine has sent a packet. "overlayd fdb" lists the known addresses.',
       exitCode: 5,
     });
   }
+}
+
+function endpointOf({ network, mac, ip, name, services: aliases }: Row): NewEndpoint {
+  const workload = {
+    name,
+    aliases,
+    role: { health: 'running', isLabelled: true, isRoundRobin: false },
+  } as const;
+  const id = `${RUNTIME} ${network} ${mac}`;
+  return { id, runtime: RUNTIME, network, runtimeNetwork: network, link: 'shared', mac, ips: [ip], workload };
+}
+
+function rowOf({ runtimeNetwork: network = '', mac, ips: [ip = ''], workload }: Endpoint): Row {
+  return { network, mac, ip, name: workload?.name ?? '', services: [...(workload?.aliases ?? [])] };
 }
 
 function usage(message: string): OverlaydError {

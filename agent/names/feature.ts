@@ -1,69 +1,45 @@
 /**
- * Names on all hosts: answers the DNS questions of containers on our networks, in their own network namespaces.
+ * Name resolution across hosts. Watches the endpoints, and runs one DNS resolver in each network namespace whose endpoints
+ * ask for one.
  *
- * Whatever ends this process takes the rules along (redirection.ts), so Docker's resolver answers while overlayd is down.
+ * The kernel removes the redirect when this process ends (redirection.ts). If the runtime has a resolver of its own, as
+ * Docker does, that resolver therefore answers while overlayd is down.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Verdict } from '../../proto/names/answer.ts';
+import { getOrInsert } from '../../proto/maps.ts';
 import { answerQuery } from '../../proto/names/answer.ts';
 import type { NamedNetwork } from '../../proto/names/lookup.ts';
-import type { Transport } from '../../proto/names/message.ts';
-import { getOrInsert } from '../../proto/maps.ts';
+import { everySeconds } from '../base/beat.ts';
 import { monotonicMs } from '../base/clock.ts';
 import { findingOf, limited } from '../base/finding.ts';
 import type { Finding } from '../base/finding.ts';
 import { limitFinding } from '../base/limits.ts';
 import type { LimitCounter } from '../base/limits.ts';
 import type { Log } from '../base/log.ts';
+import { unwatchAll } from '../base/signal.ts';
+import type { Unwatch } from '../base/signal.ts';
+import type {
+  Container,
+  Endpoint,
+  EndpointChange,
+  EndpointSource,
+  SearchedNetwork,
+} from '../endpoints/endpoint.ts';
 import type { Feature } from '../feature/feature.ts';
+import { SocketSource } from '../io/socket-source.ts';
 import type { Metric } from '../metrics/metric.ts';
 import { ContainerResolver } from './container-resolver.ts';
 import type { Outcome } from './container-resolver.ts';
 import { namesMetrics } from './metrics.ts';
-import { SocketSource } from '../io/socket-source.ts';
-
-/** A network of ours that a container is on. */
-export interface NamingNetwork {
-  readonly overlay: string;
-  /** Docker's name for it here. */
-  readonly name: string;
-  /** Docker's ID of the container's endpoint on it. */
-  readonly endpoint: string;
-}
-
-/** A network on which the names in a container's queries are looked up. */
-export type SearchedNetwork = Pick<NamedNetwork, 'name' | 'links'> & (NamingNetwork | OtherNetwork);
-
-/** A network of another driver. Docker's resolver answers for its names. */
-interface OtherNetwork {
-  /** In lower case. */
-  readonly names: ReadonlySet<string>;
-}
-
-/** A container that runs, with Docker's resolver in its network namespace. */
-export interface NamedContainer {
-  readonly id: string;
-  readonly name: string;
-  /** Its main process, in Docker's PID namespace. */
-  readonly pid?: number;
-  /** Path of its network namespace. */
-  readonly namespace: string;
-  /** Another one after each start of Docker: its resolver has another port then. */
-  readonly run: number;
-  readonly networks: readonly NamingNetwork[];
-  /** Its networks of all drivers, in the order in which Docker's resolver searches them. */
-  readonly searchOrder: readonly SearchedNetwork[];
-  /** True while some of its networks, or the names on them, are still being read from Docker. */
-  readonly isIncomplete?: boolean;
-  /** It is on networks of other drivers too. */
-  readonly isElsewhere: boolean;
-}
 
 export interface NamesOptions {
-  /** What a name, in lower case, stands for to a container on this network; undefined: nobody has it. */
-  readonly resolve: (network: NamingNetwork, name: string) => readonly string[] | undefined;
-  /** The name of the container or service that has an address on this network. */
-  readonly reverse: (network: NamingNetwork, ip: string) => string | undefined;
+  readonly endpoints: Pick<EndpointSource, 'list' | 'watch'>;
+  readonly networks: { find(id: string): { readonly name: string } | undefined };
+  /** Looks up names and addresses on an overlay network, which is given by its name. */
+  readonly services: {
+    resolve(network: string, name: string, routedVni: number | undefined): readonly string[] | undefined;
+    reverse(network: string, ip: string): string | undefined;
+  };
   readonly log: Log;
 }
 
@@ -71,24 +47,29 @@ const FLOOD = limitFinding(
   'DNS queries are dropped because a container sends too many, or opens too many TCP connections for them',
   'Let the application reuse connections or cache DNS responses.',
 );
-const RETRY_TICKS = 5;
-/** A container that Docker starts is listed by then. */
-const EXPECTED_MS = 60_000;
-/** Docker waits for it; the helper takes a moment to start. */
-const EXPECTING_MS = 2_000;
-/** The first queries of a container wait at most this long for its search order. Most resolvers give up after 5 s. */
+/** The interval at which a resolver that failed is opened again. */
+const RETRY_SECONDS = 10;
+/** A provisional resolver is closed if the runtime has not described the container within this time. */
+const PROVISIONAL_MS = 60_000;
+/** An attach waits at most this long for the resolver. The privileged helper takes a moment to start. */
+const ATTACH_WAIT_MS = 2_000;
+/** The first queries of a container wait at most this long for its search order. Most DNS clients give up after 5 s. */
 const SEARCH_ORDER_MS = 4_000;
-const INSIST_MS = 10_000;
-const INSIST_PAUSE_MS = 5;
+/** After an attach, a namespace that cannot be opened is tried again for this long, at very short intervals. */
+const FAST_RETRY_MS = 10_000;
+const FAST_RETRY_PAUSE_MS = 5;
 
-interface Served {
-  container: NamedContainer;
-  /** Undefined while it is opened, or when it cannot be. */
+/** The resolver of one network namespace, and the state of opening it. */
+interface Interception {
+  readonly netns: string;
+  readonly dns: NonNullable<Endpoint['dns']>;
+  /** Undefined while the runtime has not described the container. */
+  container: Container | undefined;
+  readonly sinceMs: number;
+  /** Undefined while the resolver is being opened, and after a failure. */
   resolver?: ContainerResolver;
   failure?: Error;
-  /** Docker has not listed it yet. */
-  expectedMs?: number;
-  /** Its queries wait until this time while its search order is incomplete. The first query sets it. */
+  /** Queries wait until this time while the search order is incomplete. The first query sets it. */
   waitUntilMs?: number;
 }
 
@@ -96,7 +77,9 @@ export class NamesFeature implements Feature {
   readonly metrics: readonly Metric[];
   readonly #options: NamesOptions;
   readonly #sockets = new SocketSource();
-  readonly #served = new Map<string, Served>();
+  /** The endpoints in each network namespace, by path. The endpoint that changed last is the last in its list. */
+  readonly #endpoints = new Map<string, readonly Endpoint[]>();
+  readonly #interceptions = new Map<string, Interception>();
   readonly #counts = new Map<Outcome, number>([
     ['answered', 0],
     ['forwarded', 0],
@@ -106,168 +89,201 @@ export class NamesFeature implements Feature {
   readonly limitCounters: readonly LimitCounter[] = [
     { count: () => this.#counts.get('flood') ?? 0, finding: () => FLOOD },
   ];
-  #ticks = 0;
-  #isClosed = false;
+  readonly #unwatch: Unwatch;
 
   constructor(options: NamesOptions) {
     this.#options = options;
-    this.metrics = namesMetrics({ counts: this.#counts, containers: () => this.#open });
+    this.metrics = namesMetrics({
+      counts: this.#counts,
+      containers: () => this.#all().filter(({ resolver }) => resolver !== undefined).length,
+    });
+    for (const after of options.endpoints.list()) void this.#handleChange({ before: undefined, after });
+    this.#unwatch = unwatchAll(
+      options.endpoints.watch((change) => this.#handleChange(change)),
+      everySeconds(RETRY_SECONDS, () => this.#retryAndExpire()),
+    );
   }
 
-  /**
-   * A container joins a network, and may be about to start: its first process may send a query at once. Docker reports
-   * the container's other networks only after the start.
-   */
-  async expect(namespace: string, network: NamingNetwork): Promise<void> {
-    if (this.#isClosed) return;
-    const known = [...this.#served.values()].find(({ container }) => container.namespace === namespace);
-    if (known !== undefined) {
-      const { container, expectedMs } = known;
-      // Docker tells of a container that runs.
-      if (expectedMs === undefined) return;
-      const networks = [...container.networks, network].sort((a, b) => (a.name < b.name ? -1 : 1));
-      known.container = { ...container, networks, searchOrder: networks };
-      return;
-    }
-    const container = { id: namespace, name: '', namespace, run: 0, networks: [network] };
-    const served = {
-      container: { ...container, searchOrder: [network], isIncomplete: true, isElsewhere: false },
-      expectedMs: monotonicMs(),
-    };
-    const limit = sleep(EXPECTING_MS, undefined, { ref: false });
-    await Promise.race([this.#serve(namespace, served), limit]);
-    void this.#insist(served);
-  }
-
-  /** Before Docker 28 the namespace is made after this call, and some 50 ms before the process. */
-  async #insist(served: Served): Promise<void> {
-    const { id, namespace } = served.container;
-    const until = monotonicMs() + INSIST_MS;
-    while (served.failure !== undefined && monotonicMs() < until) {
-      await sleep(INSIST_PAUSE_MS, undefined, { ref: false });
-      if (this.#served.get(namespace) !== served) return;
-      delete served.failure;
-      await this.#serve(id, served);
-    }
-  }
-
-  /** All containers of this host that are on networks of ours. */
-  setContainers(containers: readonly NamedContainer[]): void {
-    if (this.#isClosed) return;
-    const wanted = new Map(containers.map((container) => [container.id, container]));
-    for (const [id, container] of wanted) {
-      const expected = this.#served.get(container.namespace);
-      if (expected === undefined || this.#served.has(id)) continue;
-      this.#served.delete(container.namespace);
-      if (expected.failure !== undefined) continue;
-      delete expected.expectedMs;
-      expected.container = container;
-      this.#served.set(id, expected);
-    }
-    for (const [id, served] of this.#served) {
-      if (served.expectedMs !== undefined) continue;
-      const next = wanted.get(id);
-      const { namespace, run } = served.container;
-      if (next?.namespace === namespace && next.run === run) served.container = next;
-      else this.#end(id, served);
-    }
-    for (const [id, container] of wanted) if (!this.#served.has(id)) void this.#serve(id, { container });
-  }
-
-  /** Whether the DNS socket of a container is still being opened. */
+  /** Whether the resolver of a container is still being opened. */
   get isOpening(): boolean {
-    return [...this.#served.values()].some(({ resolver, failure }) => (resolver ?? failure) === undefined);
-  }
-
-  /** What failed may have been a matter of the moment. */
-  tick(): void {
-    for (const [id, served] of this.#served)
-      if (monotonicMs() - (served.expectedMs ?? Infinity) > EXPECTED_MS) this.#end(id, served);
-    if (++this.#ticks % RETRY_TICKS !== 0) return;
-    for (const [id, { container, failure }] of this.#served)
-      if (failure !== undefined) void this.#serve(id, { container });
+    return this.#all().some(({ resolver, failure }) => (resolver ?? failure) === undefined);
   }
 
   findings(): Finding[] {
-    const failed = [...this.#served.values()].flatMap(({ failure, expectedMs }) =>
-      expectedMs === undefined ? (failure ?? []) : [],
-    );
     const byCause = new Map<string, Error[]>();
-    for (const failure of failed) getOrInsert(byCause, failure.message, () => []).push(failure);
+    for (const { failure } of this.#all().filter((each) => !isProvisional(each)))
+      if (failure !== undefined) getOrInsert(byCause, failure.message, () => []).push(failure);
     const findings = Array.from(byCause, ([message, failures]): Finding => ({
       ...findingOf('names', failures[0]),
       severity: 'warn',
-      what: `containers do not find those of other hosts by name (${failures.length} here): ${message}`,
+      what: `containers cannot resolve the names of containers on other hosts (${failures.length} affected): ${message}`,
     }));
     return limited(findings);
   }
 
   async close(): Promise<void> {
-    this.#isClosed = true;
-    const closing = [...this.#served.values()].flatMap(({ resolver }) => resolver?.close() ?? []);
-    this.#served.clear();
+    this.#unwatch();
+    const closing = this.#all().map((interception) => this.#stop(interception));
     this.#sockets.close();
     await Promise.all(closing);
   }
 
-  get #open(): number {
-    return [...this.#served.values()].filter(({ resolver }) => resolver !== undefined).length;
+  #all(): Interception[] {
+    return [...this.#interceptions.values()];
   }
 
-  #end(id: string, served: Served): void {
-    this.#served.delete(id);
-    void served.resolver?.close();
+  /** Never rejects: a container starts even if it cannot resolve names. */
+  async #handleChange({ before, after }: EndpointChange): Promise<void> {
+    const id = (after ?? before)?.id;
+    const updates = [...new Set([before?.netns, after?.netns])].flatMap((netns) => {
+      if (netns === undefined) return [];
+      const others = this.#endpoints.get(netns)?.filter((endpoint) => endpoint.id !== id) ?? [];
+      const endpoints = after?.netns === netns ? [...others, after] : others;
+      if (endpoints.length === 0) this.#endpoints.delete(netns);
+      else this.#endpoints.set(netns, endpoints);
+      return this.#update(netns, endpoints, before !== undefined && before.netns !== netns);
+    });
+    await Promise.all(updates);
   }
 
-  async #serve(id: string, served: Served): Promise<void> {
-    this.#served.set(id, served);
-    const { log } = this.#options;
-    const { name, namespace } = served.container;
-    try {
-      const resolver = await ContainerResolver.open(await this.#sockets.open(namespace, 'names'), {
-        intercept: '127.0.0.11',
-        upstream: '127.0.0.11',
-        answer: (query, transport) => this.#answer(served.container, query, transport),
-        openTcpSocket: async () => (await this.#sockets.open(namespace, 'tcp'))[0],
-        isReady: () => isReady(served),
-        count: (outcome) => this.#counts.set(outcome, this.#counts.get(outcome)! + 1),
-        onFailure: (err) => {
-          log.warn({ err, container: name }, 'a DNS socket in a container failed; it is opened anew');
-          void served.resolver?.close();
-          delete served.resolver;
-          served.failure = err;
-        },
-        onConntrackFailure: (err) =>
-          log.warn(
-            { err, container: name },
-            'cannot delete the stale conntrack entries of DNS queries in a container',
-          ),
-      });
-      // It may have ended meanwhile, or been listed.
-      if ([...this.#served.values()].includes(served) && served.failure === undefined)
-        served.resolver = resolver;
-      else await resolver.close();
-    } catch (error) {
-      served.failure = error as Error;
-      if (served.expectedMs !== undefined) return;
-      log.debug({ err: error, container: name }, 'names of other hosts cannot be answered in a container');
+  /** Starts, updates or stops the resolver of a namespace. `isAttach`: an endpoint has just been attached to it. */
+  async #update(netns: string, endpoints: readonly Endpoint[], isAttach: boolean): Promise<void> {
+    const dns = endpoints.findLast((endpoint) => endpoint.dns)?.dns;
+    const container = endpoints.findLast(({ workload }) => workload?.container)?.workload?.container;
+    const current = this.#interceptions.get(netns);
+    if (current !== undefined && isReusable(current, dns, container)) {
+      current.container = container;
+      return;
+    }
+    if (current !== undefined) void this.#stop(current);
+    if (dns === undefined) return;
+    const next: Interception = { netns, dns, container, sinceMs: monotonicMs() };
+    if (isProvisional(next) && !isAttach) return;
+    this.#interceptions.set(netns, next);
+    const opening = this.#open(next);
+    if (container !== undefined) return;
+    // The container is about to start, and its first process may send a query at once.
+    void opening.then(() => this.#retryFast(next));
+    await Promise.race([opening, sleep(ATTACH_WAIT_MS, undefined, { ref: false })]);
+  }
+
+  /** Docker before version 28 creates the namespace only after the attach, about 50 ms before it starts the process. */
+  async #retryFast(interception: Interception): Promise<void> {
+    const endMs = monotonicMs() + FAST_RETRY_MS;
+    while (
+      interception.failure !== undefined &&
+      interception.container === undefined &&
+      monotonicMs() < endMs
+    ) {
+      await sleep(FAST_RETRY_PAUSE_MS, undefined, { ref: false });
+      if (!this.#isCurrent(interception) || interception.failure === undefined) return;
+      await this.#open(interception);
     }
   }
 
-  #answer({ searchOrder }: NamedContainer, query: Uint8Array, transport: Transport): Verdict {
-    const { resolve, reverse } = this.#options;
-    const networks = searchOrder.map((network): NamedNetwork =>
-      'names' in network
-        ? { ...network, addresses: (name) => (network.names.has(name) ? 'upstream' : undefined) }
-        : { ...network, addresses: (name) => resolve(network, name), nameOf: (ip) => reverse(network, ip) },
-    );
-    return answerQuery(query, networks, Math.random(), transport);
+  #retryAndExpire(): void {
+    for (const each of this.#all()) {
+      if (isProvisional(each) && monotonicMs() - each.sinceMs > PROVISIONAL_MS) void this.#stop(each);
+      else if (each.failure !== undefined) void this.#open(each);
+    }
+  }
+
+  #isCurrent(interception: Interception): boolean {
+    return this.#interceptions.get(interception.netns) === interception;
+  }
+
+  async #stop({ netns, resolver }: Interception): Promise<void> {
+    this.#interceptions.delete(netns);
+    await resolver?.close();
+  }
+
+  /** Never rejects. An error is stored as `failure`. */
+  async #open(interception: Interception): Promise<void> {
+    const { log } = this.#options;
+    const { netns, dns } = interception;
+    const name = (): string => this.#endpoints.get(netns)?.at(-1)?.workload?.name ?? netns;
+    delete interception.failure;
+    try {
+      const resolver = await ContainerResolver.open(await this.#sockets.open(netns, 'names'), {
+        ...dns,
+        answer: (query, transport) =>
+          answerQuery(query, this.#networksOf(interception), Math.random(), transport),
+        openTcpSocket: async () => (await this.#sockets.open(netns, 'tcp'))[0],
+        isReady: () => isReady(interception),
+        count: (outcome) => this.#counts.set(outcome, this.#counts.get(outcome)! + 1),
+        onFailure: (err) => {
+          log.warn({ err, container: name() }, 'a DNS socket in a container failed and will be reopened');
+          void interception.resolver?.close();
+          delete interception.resolver;
+          interception.failure = err;
+        },
+        onConntrackFailure: (err) =>
+          log.warn(
+            { err, container: name() },
+            'cannot delete the stale conntrack entries of DNS queries in a container',
+          ),
+      });
+      // The endpoints may have left the namespace while the resolver was being opened.
+      if (this.#isCurrent(interception) && interception.failure === undefined)
+        interception.resolver = resolver;
+      else await resolver.close();
+    } catch (error) {
+      interception.failure = error as Error;
+      if (interception.container !== undefined)
+        log.debug({ err: error, container: name() }, 'cannot intercept the DNS queries of a container');
+    }
+  }
+
+  /** The networks on which a namespace's queries are looked up, in search order. */
+  #networksOf({ netns, container }: Interception): NamedNetwork[] {
+    const { services } = this.#options;
+    const endpoints = this.#endpoints.get(netns) ?? [];
+    return (container?.searchOrder ?? this.#alphabeticalOrder(endpoints)).map((network): NamedNetwork => {
+      if ('names' in network)
+        return { ...network, addresses: (name) => (network.names.has(name) ? 'upstream' : undefined) };
+      const routedVni = endpoints.find(({ id }) => id === network.endpoint)?.servicesVni;
+      return {
+        ...network,
+        addresses: (name) => services.resolve(network.overlay, name, routedVni),
+        nameOf: (ip) => services.reverse(network.overlay, ip),
+      };
+    });
+  }
+
+  /** The search order of a namespace for which the runtime has not given one. */
+  #alphabeticalOrder(endpoints: readonly Endpoint[]): SearchedNetwork[] {
+    return endpoints
+      .flatMap(({ id, network, networkName }) => {
+        const overlay = this.#options.networks.find(network)?.name;
+        return overlay === undefined ? [] : { name: networkName ?? overlay, overlay, endpoint: id };
+      })
+      .sort((a, b) => (a.name < b.name ? -1 : 1));
   }
 }
 
-/** A response from some of a container's networks could name the wrong container, so its first queries wait for all. */
-function isReady(served: Served): boolean {
-  if (served.container.isIncomplete !== true) served.waitUntilMs = 0;
-  served.waitUntilMs ??= monotonicMs() + SEARCH_ORDER_MS;
-  return monotonicMs() >= served.waitUntilMs;
+/**
+ * True while a runtime that has its own resolver at the intercepted address has not described the container. That resolver
+ * may know further networks, which Docker reports only after the container has started.
+ */
+function isProvisional({ dns, container }: Interception): boolean {
+  return container === undefined && dns.upstream === dns.intercept;
+}
+
+/** Whether a resolver can be kept after the endpoints of its namespace have changed. */
+function isReusable(current: Interception, dns: Endpoint['dns'], container: Container | undefined): boolean {
+  if (dns?.intercept !== current.dns.intercept || dns.upstream !== current.dns.upstream) return false;
+  // Once the runtime describes the container, its namespace exists, so a failed resolver is replaced without delay.
+  if (current.container === undefined) return container === undefined || current.failure === undefined;
+  return (
+    container?.id === current.container.id &&
+    container.resolverGeneration === current.container.resolverGeneration
+  );
+}
+
+/** A lookup on only some of a container's networks could find the wrong container, so its first queries wait for all. */
+function isReady(interception: Interception): boolean {
+  if (!isProvisional(interception) && interception.container?.isIncomplete !== true)
+    interception.waitUntilMs = 0;
+  interception.waitUntilMs ??= monotonicMs() + SEARCH_ORDER_MS;
+  return monotonicMs() >= interception.waitUntilMs;
 }

@@ -48,7 +48,7 @@ export interface DefinitionsOptions {
 const ID_BYTES = 16;
 const SHORT_ID_MIN = 8;
 
-export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isGone' | 'onChange'> {
+export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isGone' | 'changed'> {
   /** The list of networks has changed. */
   readonly changed = new Signal();
   /** The networks, their conflicts or the hosts that use them may have changed. */

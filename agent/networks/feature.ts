@@ -3,6 +3,7 @@ import { NETWORKS_MAX } from '../../proto/networks/registry.ts';
 import { TABLE } from '../../proto/state/interface.ts';
 import type { StateChange } from '../../proto/state/interface.ts';
 import { macKeyHex, macText } from '../../proto/state/values/mac.ts';
+import type { Route } from '../api/route.ts';
 import type { Finding } from '../base/finding.ts';
 import { limitFinding } from '../base/limits.ts';
 import type { LimitCounter } from '../base/limits.ts';
@@ -19,7 +20,6 @@ import type { DockerState, NetworkDefinition } from './interface.ts';
 import { networkMetrics } from './metrics.ts';
 import { checkMtu } from './mtu-checks.ts';
 import { NetworkView } from './network-view.ts';
-import type { NetworkViewParts } from './network-view.ts';
 import { openNetworks } from './open-networks.ts';
 import type { NetworkParts, OpenNetworks } from './open-networks.ts';
 import { optionOf } from './options.ts';
@@ -32,7 +32,7 @@ const TOO_MANY_NETWORKS = limitFinding(
   'Remove unused networks.',
 );
 
-export interface NetworksFeatureOptions extends NetworkParts, Pick<NetworkViewParts, 'exitsOf'> {
+export interface NetworksFeatureOptions extends NetworkParts {
   readonly running: RunningConfig;
 }
 
@@ -46,35 +46,44 @@ export class NetworksFeature implements Feature {
   readonly open: OpenNetworks;
   readonly view: NetworkView;
   readonly fdb: FdbView;
-  readonly routes;
   readonly metrics = networkMetrics(() => this.#macsByName());
   readonly limitCounters: readonly LimitCounter[] = [
     { count: () => this.open.definitions.refusedCount, finding: () => TOO_MANY_NETWORKS },
   ];
   readonly #options: NetworksFeatureOptions;
-  #docker: DockerNetworks | undefined;
 
   private constructor(options: NetworksFeatureOptions, open: OpenNetworks) {
     this.#options = options;
     this.open = open;
-    const { definitions, local } = open;
+    const { definitions, egress } = open;
     const joined = () => open.joined.list();
     const passive = () => open.joined.passive().map(({ index, definition }) => ({ ...definition, index }));
     this.fdb = new FdbView({ ...options, networks: () => [...joined(), ...passive()] });
-    this.view = new NetworkView({ ...options, definitions, joined, macs: () => this.fdb.countsByVni() });
+    this.view = new NetworkView({
+      ...options,
+      definitions,
+      egress,
+      joined,
+      macs: () => this.fdb.countsByVni(),
+    });
+  }
+
+  /** The API routes of networks. They include Docker's state, so they are added after the Docker adapter has opened. */
+  routesWith(docker: DockerNetworks | undefined): Route[] {
+    const { definitions, local } = this.open;
     /** Waits for Docker, so that the next command of a script finds the network there. */
     const changed = async (nameOrId: string): Promise<NetworkDetail> => {
-      await this.#docker?.sync();
+      await docker?.sync();
       return knownNetwork(commands, nameOrId);
     };
     const commands: NetworkCommands = {
       list: () => this.view.list(),
-      find: (nameOrId) => this.#detail(nameOrId),
+      find: (nameOrId) => this.#detail(nameOrId, docker),
       create: async (spec) => changed((await local.create(spec)).id),
       update: (nameOrId, update) => changed(definitions.update(nameOrId, update).id),
       remove: async (nameOrId, force) => {
         const removal = await local.removeNetwork(nameOrId, force);
-        await this.#docker?.sync();
+        await docker?.sync();
         return removal;
       },
       attach: async (nameOrId, tap) => changed((await local.attach(nameOrId, tap)).id),
@@ -83,17 +92,11 @@ export class NetworksFeature implements Feature {
         return changed(nameOrId);
       },
     };
-    this.routes = [...networkRoutes(commands), ...fdbRoutes(this.fdb, (nameOrId) => this.nameOf(nameOrId))];
+    return [...networkRoutes(commands), ...fdbRoutes(this.fdb, (nameOrId) => this.nameOf(nameOrId))];
   }
 
-  /** Restores TAPs and endpoints of earlier runs. */
   static async open(options: NetworksFeatureOptions): Promise<NetworksFeature> {
     return new NetworksFeature(options, await openNetworks(options));
-  }
-
-  /** Call when the Docker driver is open. */
-  useDocker(docker: DockerNetworks | undefined): void {
-    this.#docker = docker;
   }
 
   /** By name or id. Throws OverlaydError. */
@@ -113,15 +116,6 @@ export class NetworksFeature implements Feature {
     });
   }
 
-  /** Endpoints whose network is still unknown open their TAPs later. TAPs without an endpoint are removed. */
-  dropForgotten(): void {
-    const { descriptors, log } = this.#options;
-    const wanted = new Set(this.open.local.endpoints().map(({ ifName }) => ifName));
-    const names = descriptors.dropRest((name) => wanted.has(name));
-    if (names.length > 0)
-      log.info({ tap: names.join(',') }, 'closed TAPs from an earlier run that belong to no endpoint');
-  }
-
   async findings(): Promise<Finding[]> {
     const { running } = this.#options;
     return [
@@ -132,7 +126,6 @@ export class NetworksFeature implements Feature {
       ...checkDuplicates(this.fdb.entries(), this.#contested()),
       ...checkTaps(running.now),
       ...this.open.networkd.findings(),
-      ...this.open.guard.findings(),
     ];
   }
 
@@ -156,10 +149,10 @@ export class NetworksFeature implements Feature {
     await this.open.networkd.close(options?.removeTaps ?? false);
   }
 
-  #detail(nameOrId: string): NetworkDetail | undefined {
+  #detail(nameOrId: string, mirror: DockerNetworks | undefined): NetworkDetail | undefined {
     const detail = this.view.find(nameOrId);
     const definition = this.open.definitions.find(detail?.id ?? '');
-    const docker = definition && this.#docker?.stateOf(definition);
+    const docker = definition && mirror?.stateOf(definition);
     return detail && docker ? { ...detail, docker } : detail;
   }
 

@@ -80,6 +80,13 @@ export class HostPorts {
     this.#numbers.free(monotonicMs(), port);
   }
 
+  /** Frees the port of a TAP that another program has deleted. Failures are logged. */
+  releaseDeleted(port: number, tap: string): void {
+    this.close(port, true).catch((err: unknown) =>
+      this.#options.log.warn({ err, tap }, 'a deleted TAP could not be released'),
+    );
+  }
+
   /**
    * Sets the MTU of all TAPs of a network, by index, in any namespace. A TAP that refuses it is logged and keeps its
    * MTU. Throws OverlaydError if all refuse, except if all of these are in containers that cannot be reached: they get

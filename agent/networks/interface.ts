@@ -1,12 +1,11 @@
 /**
- * Interface of networks to the rest of the daemon: definitions that the cluster shares, and this host's endpoints.
+ * Interface of networks to the rest of the daemon: the definitions that the cluster shares.
  *
- * Every host knows all definitions, but takes part in a network only while it has an endpoint or a TAP on it. All
+ * Every host knows all definitions, but is attached to a network only while it has an endpoint or a TAP on it. All
  * functions throw OverlaydError and then leave nothing behind.
  */
 import type { NetworkDetail } from './schemas.ts';
-import type { PublishedPorts, ServiceRole } from '../../proto/state/values/endpoint.ts';
-import type { OpenedTap } from '../dataplane/dataplane.ts';
+import type { Watchable } from '../base/signal.ts';
 
 export interface NetworkDefinition {
   /** 32 hex digits, chosen at creation, the same on every host. */
@@ -40,57 +39,12 @@ export interface NetworkSpec {
   readonly labels?: Readonly<Record<string, string>>;
 }
 
-export interface EndpointSpec {
-  /** The caller's id, such as Docker's EndpointID. */
-  readonly id: string;
-  /** Name or id. */
-  readonly network: string;
-  readonly ifName: string;
-  readonly mac: string;
-  /** Without prefix length. */
-  readonly ips: readonly string[];
-  /** Addresses that the container added itself (port-guard.ts). */
-  readonly floating?: readonly string[];
-  /** Shown in `fdb`. */
-  readonly name?: string;
-  /** After a restart: path of the network namespace that has the TAP. */
-  readonly netns?: string;
-}
-
-/**
- * Endpoints to restore after a restart. The caller saves an endpoint before adding it, and removes its record after
- * removing it.
- */
-export interface KeptEndpoints {
-  /** From an earlier run. */
-  specs(): readonly EndpointSpec[];
-  /** Throws OverlaydError. */
-  setFloating(id: string, floating: readonly string[]): void;
-}
-
-/** Details of a MAC on a shared TAP, from another source. */
-export interface MacInfo {
-  readonly ips: readonly string[];
-  readonly name?: string;
-  /** Aliases. */
-  readonly aliases?: readonly string[];
-  /** Ports of this host that lead to it. */
-  readonly ports?: readonly PublishedPorts[];
-  readonly role?: Omit<ServiceRole, 'sinceMs'>;
-}
-
-/** The details of a MAC from an earlier run. */
-export interface MacDescription {
-  /** Name of the network. */
-  readonly network: string;
-  readonly mac: string;
-  readonly info: MacInfo;
-}
-
 /** Whether Docker on this host has a network. */
 export type DockerState = NonNullable<NetworkDetail['docker']>;
 
 export interface Networks {
+  /** The list of networks has changed. */
+  readonly changed: Watchable;
   /** One for each name, sorted by it. */
   list(): readonly NetworkDefinition[];
   find(nameOrId: string): NetworkDefinition | undefined;
@@ -100,12 +54,4 @@ export interface Networks {
   create(spec: NetworkSpec): Promise<NetworkDefinition>;
   /** Refused while any host has endpoints on it, unless `force`. */
   remove(nameOrId: string, options: { readonly force: boolean }): Promise<void>;
-  /** Creates a TAP for one endpoint, or returns the existing equal endpoint with this id. */
-  addEndpoint(spec: EndpointSpec): Promise<OpenedTap>;
-  /** Removes its TAP in any namespace. Does nothing for an unknown id. */
-  removeEndpoint(id: string): Promise<void>;
-  endpoints(): readonly EndpointSpec[];
-  /** Sets addresses and name in the endpoint record of a MAC on a shared TAP; undefined clears them. */
-  describeMac(network: string, mac: string, info: MacInfo | undefined): void;
-  onChange(listener: () => void): void;
 }

@@ -1,13 +1,13 @@
 /**
- * Implements interface.ts: combines the cluster's definitions (definitions.ts) with joined networks (joined.ts), TAPs
- * (attachments.ts) and endpoints (local-endpoints.ts), and applies changes of the definitions.
+ * Keeps this host attached to the networks that it uses, and applies changes of the cluster's definitions to them. A
+ * network is in use while it has a TAP for the whole network (attachments.ts) or the TAP of an endpoint (agent/endpoints).
  */
+import { getOrInsert } from '../../proto/maps.ts';
 import { vniResolverOf } from '../../proto/networks/vni-resolver.ts';
-import { parseMac } from '../../proto/state/values/mac.ts';
-import { afterChange } from '../base/beat.ts';
-import { canonicalMac } from '../config/address.ts';
+import { unwatchAll, watchBatched } from '../base/signal.ts';
+import type { Unwatch, Watchable } from '../base/signal.ts';
 import type { Reconciler } from '../forwarding/reconciler.ts';
-import type { Dataplane, OpenedTap } from '../dataplane/dataplane.ts';
+import type { Dataplane } from '../dataplane/dataplane.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { KeyedQueue } from '../base/serial-queue.ts';
 import type { Log } from '../base/log.ts';
@@ -15,32 +15,19 @@ import type { NetworkRemoval } from './schemas.ts';
 import { Attachments, tapFor } from './attachments.ts';
 import type { NetworkDefinitions } from './definitions.ts';
 import { definitionOf } from './definitions.ts';
-import type { AttachmentFile } from './attachment-file.ts';
+import type { Attachment, AttachmentFile } from './attachment-file.ts';
 import type { HostPorts } from './host-ports.ts';
-import type {
-  EndpointSpec,
-  KeptEndpoints,
-  MacDescription,
-  MacInfo,
-  NetworkDefinition,
-  Networks,
-  NetworkSpec,
-} from './interface.ts';
+import type { NetworkDefinition, Networks, NetworkSpec } from './interface.ts';
 import type { JoinedNetwork, JoinedNetworks } from './joined.ts';
-import { LocalEndpoints, checkedEndpoint } from '../endpoints/links.ts';
 import { logOverlaps } from './route-overlaps.ts';
 
 export interface LocalOptions {
   readonly definitions: NetworkDefinitions;
   readonly joined: JoinedNetworks;
   readonly attachmentFile: AttachmentFile;
-  readonly kept: KeptEndpoints;
   readonly ports: HostPorts;
   readonly dataplane: Pick<Dataplane, 'onEvent'>;
-  readonly reconciler: Pick<
-    Reconciler,
-    'announce' | 'withdraw' | 'remove' | 'restoreIp' | 'setVniResolver' | 'locals' | 'version'
-  >;
+  readonly reconciler: Pick<Reconciler, 'setVniResolver' | 'locals' | 'changed'>;
   /** Create a TAP for every network. */
   readonly joinAll: boolean;
   readonly macQuota: number;
@@ -49,21 +36,31 @@ export interface LocalOptions {
   readonly retryMs?: number;
 }
 
+/** An endpoint whose own TAP keeps this host attached to a network. */
+export interface NetworkUser {
+  readonly tap: string;
+  readonly mac: number;
+  /** For messages. */
+  name(): string;
+  /** Removes the TAP and calls `leave`, because the network was removed. Rejects with OverlaydError. */
+  disconnect(): Promise<void>;
+}
+
 /** Interval for retrying failed work. */
 const RETRY_MS = 5_000;
 /** Key for messages that concern no single network. */
 const FOLLOWING = 'following';
 
 export class LocalNetworks implements Networks {
+  readonly changed: Watchable;
   readonly #options: LocalOptions;
   readonly #attachments: Attachments;
-  readonly #endpoints: LocalEndpoints;
+  /** By the index of the network. */
+  readonly #users = new Map<number, Set<NetworkUser>>();
   readonly #queue = new KeyedQueue();
-  /** Names by describeMac, by network and MAC. */
-  readonly #described = new Map<string, MacInfo>();
-  readonly #ends: readonly (() => void)[];
+  readonly #unwatch: Unwatch;
   /** Failures of --join-all, restored TAPs and removed networks that were logged. */
-  #toldOf = new Set<string>();
+  #logged = new Set<string>();
   /** The labels of each network as text, by id. */
   #labels = new Map<string, string>();
   #retry: NodeJS.Timeout | undefined;
@@ -72,46 +69,28 @@ export class LocalNetworks implements Networks {
   constructor(options: LocalOptions) {
     this.#options = options;
     this.#attachments = new Attachments(options);
-    this.#endpoints = new LocalEndpoints({
-      ...options,
-      described: (network, mac) => this.#described.get(`${network} ${mac}`),
-    });
+    const { definitions, joined, reconciler } = options;
+    this.changed = definitions.changed;
     options.dataplane.onEvent((event) => {
       if (event.type === 'tap-gone') this.#tapGone(event.port);
     });
-    options.definitions.onChange(() => void this.#followAll());
-    this.#ends = [
-      afterChange(
-        () => options.reconciler.version,
-        () => options.joined.announce(),
-      ),
-      afterChange(
-        () => options.definitions.version + options.reconciler.version,
-        () => options.joined.read(),
-      ),
-    ];
+    this.#unwatch = unwatchAll(
+      definitions.changed.watch(() => void this.#followAll()),
+      watchBatched([reconciler.changed.endpoints], () => joined.announce()),
+      watchBatched([definitions.resolved, reconciler.changed.peers], () => joined.read()),
+    );
   }
 
-  /** Restores TAPs and endpoints of an earlier run. Failures are logged and retried later. */
-  async start(described: readonly MacDescription[] = []): Promise<void> {
-    const { attachmentFile, kept } = this.#options;
-    // Set before any endpoint is announced, so that its first record is complete.
-    for (const { network, mac, info } of described) this.describeMac(network, mac, info);
-    this.#attachments.waiting = attachmentFile.read();
-    this.#endpoints.waiting = kept.specs();
+  /** Restores the TAPs of whole networks from an earlier run. Failures are logged and retried later. */
+  async start(): Promise<void> {
+    this.#attachments.waiting = this.#options.attachmentFile.read();
     await this.#followAll();
-    // The TAPs of attached networks are open only now, and their macvlan containers are not announced yet.
-    for (const { network, mac, info } of described) {
-      const definition = this.find(network);
-      if (definition && this.#joinedAs(definition.id)?.tap !== undefined)
-        this.describeMac(network, mac, info);
-    }
   }
 
   close(): void {
     this.#isClosed = true;
     clearTimeout(this.#retry);
-    for (const end of this.#ends) end();
+    this.#unwatch();
   }
 
   // Definitions
@@ -126,10 +105,6 @@ export class LocalNetworks implements Networks {
 
   isGone(id: string): boolean {
     return this.#options.definitions.isGone(id);
-  }
-
-  onChange(listener: () => void): void {
-    this.#options.definitions.onChange(listener);
   }
 
   async create(spec: NetworkSpec): Promise<NetworkDefinition> {
@@ -152,10 +127,10 @@ export class LocalNetworks implements Networks {
 
   attach(nameOrId: string, wanted?: string): Promise<JoinedNetwork> {
     const { id } = this.#options.definitions.known(nameOrId);
-    return this.#queue.run(`network ${id}`, async () => {
+    return this.#queue.run(id, async () => {
       const definition = definitionOf(this.#options.definitions.known(id));
       const { name } = definition;
-      const here = this.#joinedAs(id);
+      const here = this.joinedAs(id);
       if (here?.tap !== undefined) {
         if (wanted === undefined || wanted === here.tap) return here;
         const message = `network "${name}" is already attached, as ${here.tap}`;
@@ -170,8 +145,8 @@ export class LocalNetworks implements Networks {
   /** Attached containers lose their interface, so it is refused while any are seen, unless `force`. */
   detach(nameOrId: string, force: boolean): Promise<void> {
     const { id, value } = this.#options.definitions.known(nameOrId);
-    return this.#queue.run(`network ${id}`, async () => {
-      const here = this.#joinedAs(id);
+    return this.#queue.run(id, async () => {
+      const here = this.joinedAs(id);
       if (here === undefined || !this.#attachments.has(here.index)) throw notAttached(value.name, here);
       if (this.#options.joinAll) {
         throw new OverlaydError('OVL_JOIN_ALL', 'this host attaches every network (--join-all)', {
@@ -185,7 +160,7 @@ export class LocalNetworks implements Networks {
   }
 
   #refuseDetach({ index, vni, name, tap = '', tapMac }: JoinedNetwork): void {
-    const own = new Set(this.#endpoints.on(index).map(({ mac }) => mac));
+    const own = new Set(this.#usersOf(index).map(({ mac }) => mac));
     const { first } = this.#options.reconciler.locals(vni, own.size + 1, tapMac);
     const other = first.find(({ mac }) => !own.has(mac));
     if (other === undefined) return;
@@ -214,93 +189,53 @@ export class LocalNetworks implements Networks {
   /** Whether one of our interfaces has this name. */
   usesTap(tap: string): boolean {
     const isOfNetwork = this.#options.joined.list().some((network) => network.tap === tap);
-    return isOfNetwork || this.#endpoints.withTap(tap) !== undefined;
+    return isOfNetwork || this.#userWithTap(tap) !== undefined;
   }
 
   // Endpoints
 
-  /** The name of an endpoint with its own interface in the network of this index. */
+  /** The name of an endpoint with its own TAP on the network with this index. */
   endpointOn(index: number): string | undefined {
-    const [first] = this.#endpoints.on(index);
-    return first && (first.spec.name ?? first.spec.ifName);
+    return this.#usersOf(index)[0]?.name();
   }
 
-  addEndpoint(given: EndpointSpec): Promise<OpenedTap> {
-    return this.#queue.run(`endpoint ${given.id}`, async () => {
-      const spec = checkedEndpoint(given);
-      const definition = definitionOf(this.#options.definitions.known(spec.network));
-      this.#endpoints.waiting = this.#endpoints.waiting.filter(({ id }) => id !== spec.id);
-      if (this.#endpoints.get(spec.id) !== undefined) {
-        return this.#endpoints.again(this.#joinedAs(definition.id), spec);
-      }
-      if (this.#attachments.isTap(spec.ifName)) {
-        throw new OverlaydError('OVL_TAP_BUSY', `TAP ${spec.ifName} is the macvlan parent of a network`, {
-          hint: 'Choose another interface name.',
-        });
-      }
-      const network = this.#join(definition);
-      try {
-        const opened = this.#endpoints.add(network, spec);
-        // Joining announced no endpoints yet. A host that removes the network meanwhile must know about this one.
-        this.#options.joined.announce(network.index);
-        return opened;
-      } finally {
-        this.#leaveIfUnused(network.index);
-      }
-    });
+  /** Attaches this host to a network until the user leaves. A user may join the same network again. Throws OverlaydError. */
+  join(nameOrId: string, user: NetworkUser): JoinedNetwork {
+    const definition = definitionOf(this.#options.definitions.known(nameOrId));
+    const here = this.joinedAs(definition.id);
+    if (here !== undefined && this.#users.get(here.index)?.has(user) === true) return here;
+    const other = this.#userWithTap(user.tap);
+    if (other !== undefined || this.#attachments.isTap(user.tap)) {
+      const use = other ? `belongs to endpoint ${other.name()}` : 'is the macvlan parent of a network';
+      throw new OverlaydError('OVL_TAP_BUSY', `TAP ${user.tap} ${use}`, {
+        hint: 'Choose another interface name.',
+      });
+    }
+    const network = this.#join(definition);
+    getOrInsert(this.#users, network.index, () => new Set()).add(user);
+    return network;
   }
 
-  removeEndpoint(id: string): Promise<void> {
-    return this.#queue.run(`endpoint ${id}`, async () => {
-      const spec = this.#endpoints.get(id);
-      const network = spec && this.#joinedAs(spec.network);
-      await this.#endpoints.remove(id);
-      if (network !== undefined) this.#leaveIfUnused(network.index);
-    });
+  leave(index: number, user: NetworkUser): void {
+    const users = this.#users.get(index);
+    if (users?.delete(user) === true && users.size === 0) this.#users.delete(index);
+    this.#leaveIfUnused(index);
   }
 
-  /** True if the TAP of the endpoint with this ID is open. */
-  hasInterface(id: string): boolean {
-    return this.#endpoints.isOpen(id);
+  #usersOf(index: number): NetworkUser[] {
+    return [...(this.#users.get(index) ?? [])];
   }
 
-  /** For the guard. */
-  get guarded(): Pick<LocalEndpoints, 'get' | 'onPort' | 'withFloating' | 'setFloating' | 'openOn'> {
-    return this.#endpoints;
-  }
-
-  endpoints(): readonly EndpointSpec[] {
-    return this.#endpoints.specs();
-  }
-
-  describeMac(network: string, mac: string, info: MacInfo | undefined): void {
-    const definition = this.find(network);
-    const here = definition && this.#joinedAs(definition.id);
-    const canonical = canonicalMac(mac);
-    if (canonical === undefined) return;
-    const key = `${definition?.name ?? network} ${canonical}`;
-    if (info?.name === undefined) this.#described.delete(key);
-    else this.#described.set(key, info);
-    if (here === undefined) return;
-    const { reconciler } = this.#options;
-    if (info === undefined) reconciler.remove(here.index, parseMac(canonical));
-    else reconciler.announce(here.vni, parseMac(canonical), { name: '', ...info });
+  #userWithTap(tap: string): NetworkUser | undefined {
+    return [...this.#users.values()].flatMap((users) => [...users]).find((user) => user.tap === tap);
   }
 
   #tapGone(port: number): void {
-    const { log, ports } = this.#options;
-    const endpoint = this.#endpoints.gone(port);
-    const attached = endpoint === undefined ? this.#attachments.gone(port) : undefined;
-    const tap = endpoint ?? attached;
+    const tap = this.#attachments.gone(port);
     if (tap === undefined) return;
-    if (endpoint !== undefined) log.info({ tap }, 'the interface of an endpoint is gone');
-    else {
-      const cure = 'run "overlayd networks detach" and "attach" to recreate it, then restart its containers';
-      log.error({ tap }, `the TAP of a network was deleted: ${cure}`);
-    }
-    ports
-      .close(port, true)
-      .catch((err: unknown) => log.warn({ err, tap }, 'a deleted TAP could not be released'));
+    const fix = 'run "overlayd networks detach" and "attach" to recreate it, then restart its containers';
+    this.#options.log.error({ tap }, `the TAP of a network was deleted: ${fix}`);
+    this.#options.ports.releaseDeleted(port, tap);
   }
 
   // Changes from the cluster
@@ -310,18 +245,18 @@ export class LocalNetworks implements Networks {
     let isDone = false;
     try {
       isDone = await this.#follow();
-      if (isDone) this.#toldOf.delete(FOLLOWING);
+      if (isDone) this.#logged.delete(FOLLOWING);
     } catch (err) {
-      this.#tellOnce(FOLLOWING, { err }, "changes of the cluster's networks could not be applied; retrying");
+      this.#logOnce(FOLLOWING, { err }, "changes of the cluster's networks could not be applied; retrying");
     }
     clearTimeout(this.#retry);
     if (!isDone && !this.#isClosed)
       this.#retry = setTimeout(() => void this.#followAll(), this.#options.retryMs ?? RETRY_MS);
   }
 
-  #tellOnce(key: string, fields: object, words: string): void {
-    if (!this.#toldOf.has(key)) this.#options.log.error(fields, words);
-    this.#toldOf.add(key);
+  #logOnce(key: string, fields: object, message: string): void {
+    if (!this.#logged.has(key)) this.#options.log.error(fields, message);
+    this.#logged.add(key);
   }
 
   /**
@@ -329,7 +264,7 @@ export class LocalNetworks implements Networks {
    * all. Returns false if something of a removed network is left.
    */
   async #follow(): Promise<boolean> {
-    const { definitions, joined, reconciler } = this.#options;
+    const { definitions, joined, reconciler, log } = this.#options;
     const gone: JoinedNetwork[] = [];
     for (const network of joined.list()) {
       if (network.isConfigured) continue;
@@ -337,16 +272,17 @@ export class LocalNetworks implements Networks {
       if (definition === undefined) {
         // A network from another host's configuration exists only while that host does.
         if (definitions.isGone(network.id)) gone.push(network);
-      } else if (joined.follow(network.index, definition)) this.#renumbered(network.index);
+      } else if (joined.follow(network.index, definition))
+        log.info({ network: definition.name, vni: definition.vni }, 'the VNI of a network has changed');
     }
-    this.#retake();
+    this.#restoreWaiting();
     reconciler.setVniResolver(vniResolverOf(definitions.resolution));
     joined.announce();
     joined.read();
     this.#followOptions();
-    const cut = await Promise.all(gone.map((network) => this.#cut(network)));
+    const results = await Promise.all(gone.map((network) => this.#disconnect(network)));
     if (this.#options.joinAll) this.#attachAll();
-    return cut.every(Boolean);
+    return results.every(Boolean);
   }
 
   /** The guard, the gateway and published ports depend on the options of a network, which are among its labels. */
@@ -357,26 +293,14 @@ export class LocalNetworks implements Networks {
     if (isChanged) this.#options.joined.optionsChanged();
   }
 
-  #renumbered(index: number): void {
-    const network = this.#options.joined.byIndex(index)!;
-    this.#options.log.info({ network: network.name, vni: network.vni }, 'the VNI of a network has changed');
-    this.#endpoints.sayAgain(network);
+  #restoreWaiting(): void {
+    const waiting = this.#attachments.waiting.filter((attachment) => this.#restore(attachment));
+    if (waiting.length < this.#attachments.waiting.length) this.#attachments.waiting = waiting;
   }
 
-  #retake(): void {
-    const attachments = this.#attachments.waiting.filter((attachment) =>
-      this.#retakeOne(attachment.network, attachment.tap, (network) =>
-        this.#attachments.retake(network, attachment),
-      ),
-    );
-    if (attachments.length < this.#attachments.waiting.length) this.#attachments.waiting = attachments;
-    this.#endpoints.waiting = this.#endpoints.waiting.filter((spec) =>
-      this.#retakeOne(spec.network, spec.ifName, (network) => this.#endpoints.retake(network, spec)),
-    );
-  }
-
-  /** True while its network is unknown or cannot be joined. */
-  #retakeOne(id: string, tap: string, work: (network: JoinedNetwork) => void): boolean {
+  /** Returns true while the attachment's network is unknown or cannot be joined. */
+  #restore(attachment: Attachment): boolean {
+    const { network: id, tap } = attachment;
     const { definitions, ports, log } = this.#options;
     if (definitions.isGone(id)) {
       log.warn({ tap }, 'removing an interface, because its network was removed while this host was down');
@@ -388,44 +312,44 @@ export class LocalNetworks implements Networks {
     let network: JoinedNetwork | undefined;
     try {
       network = this.#join(definition);
-      work(network);
+      this.#attachments.retake(network, attachment);
     } catch (err) {
-      this.#tellOnce(`retake ${tap}`, { err, tap }, 'an interface of an earlier run could not be restored');
+      this.#logOnce(`retake ${tap}`, { err, tap }, 'an interface of an earlier run could not be restored');
     }
     return network === undefined;
   }
 
   /** Continues after failures. Returns false if something is left. */
-  #cut({ id, index, name, vni }: JoinedNetwork): Promise<boolean> {
-    return this.#queue.run(`network ${id}`, async () => {
+  #disconnect({ id, index, name, vni }: JoinedNetwork): Promise<boolean> {
+    return this.#queue.run(id, async () => {
       const { log, joined } = this.#options;
       if (joined.byIndex(index)?.id !== id) return true;
-      const endpoints = this.#endpoints.on(index);
+      const endpoints = this.#usersOf(index);
       const tap = this.#attachments.tapOf(index);
-      if ((endpoints.length > 0 || tap !== undefined) && !this.#toldOf.has(id)) {
+      if ((endpoints.length > 0 || tap !== undefined) && !this.#logged.has(id)) {
         const fields = { network: name, vni, count: endpoints.length, ...(tap !== undefined && { tap }) };
         log.warn(fields, 'a network was removed; removing its interfaces on this host');
-        this.#toldOf.add(id);
+        this.#logged.add(id);
       }
       let isDone = true;
-      for (const { spec } of endpoints)
-        isDone = (await this.#cutOne(name, spec.ifName, () => this.removeEndpoint(spec.id))) && isDone;
+      for (const user of endpoints)
+        isDone = (await this.#removeInterface(name, user.tap, () => user.disconnect())) && isDone;
       if (tap !== undefined)
-        isDone = (await this.#cutOne(name, tap, () => this.#attachments.close(index))) && isDone;
-      if (isDone) this.#toldOf.delete(id);
+        isDone = (await this.#removeInterface(name, tap, () => this.#attachments.close(index))) && isDone;
+      if (isDone) this.#logged.delete(id);
       this.#leaveIfUnused(index);
       return isDone;
     });
   }
 
-  async #cutOne(network: string, tap: string, work: () => Promise<void>): Promise<boolean> {
+  async #removeInterface(network: string, tap: string, work: () => Promise<void>): Promise<boolean> {
     const key = `cut ${tap}`;
     try {
       await work();
-      this.#toldOf.delete(key);
+      this.#logged.delete(key);
       return true;
     } catch (err) {
-      this.#tellOnce(
+      this.#logOnce(
         key,
         { err, network, tap },
         'an interface of a removed network could not be removed; retrying',
@@ -438,12 +362,12 @@ export class LocalNetworks implements Networks {
     const { definitions } = this.#options;
     for (const definition of definitions.list()) {
       const { id, name, vni } = definition;
-      if (this.#joinedAs(id)?.tap !== undefined) continue;
+      if (this.joinedAs(id)?.tap !== undefined) continue;
       try {
         this.#attach(definition, tapFor(definition, undefined), false);
-        this.#toldOf.delete(id);
+        this.#logged.delete(id);
       } catch (err) {
-        this.#tellOnce(id, { err, network: name, vni }, 'a network cannot be joined (--join-all)');
+        this.#logOnce(id, { err, network: name, vni }, 'a network cannot be joined (--join-all)');
       }
     }
   }
@@ -451,7 +375,7 @@ export class LocalNetworks implements Networks {
   // Internal
 
   #join(definition: NetworkDefinition): JoinedNetwork {
-    const known = this.#joinedAs(definition.id);
+    const known = this.joinedAs(definition.id);
     if (known !== undefined) return known;
     const joined = this.#options.joined.join(definition);
     // Creation checked overlaps on the creating host's LAN only.
@@ -459,8 +383,8 @@ export class LocalNetworks implements Networks {
     return joined;
   }
 
-  /** A configured network may also exist as a created one, under another id. */
-  #joinedAs(id: string): JoinedNetwork | undefined {
+  /** The joined network with this ID or name. A configured network may also exist as a created one, under another ID. */
+  joinedAs(id: string): JoinedNetwork | undefined {
     const { definitions, joined } = this.#options;
     const found = joined.get(id);
     if (found !== undefined) return found;
@@ -471,7 +395,7 @@ export class LocalNetworks implements Networks {
   }
 
   #leaveIfUnused(index: number): void {
-    if (this.#attachments.has(index) || this.#endpoints.isOn(index)) return;
+    if (this.#attachments.has(index) || this.#users.has(index)) return;
     this.#options.joined.leave(index);
   }
 }

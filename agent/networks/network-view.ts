@@ -6,6 +6,7 @@ import { sortBy } from '../base/sort-by.ts';
 import type { RunningConfig } from '../config/running.ts';
 import { conflictsOf } from './conflicts.ts';
 import { definitionOf } from './definitions.ts';
+import type { EgressTable } from './egress.ts';
 import type { NetworkDefinitions } from './definitions.ts';
 import { hostGatewayOf } from './host-gateway.ts';
 import type { JoinedNetwork } from './joined.ts';
@@ -22,8 +23,7 @@ export interface NetworkViewParts {
   readonly joined: () => readonly JoinedNetwork[];
   /** Forwarding entries by VNI. */
   readonly macs: () => ReadonlyMap<number, number>;
-  /** Address families in which containers here get out of a network, by its id. */
-  readonly exitsOf: (id: string) => readonly (4 | 6)[];
+  readonly egress: Pick<EgressTable, 'working'>;
 }
 
 export class NetworkView {
@@ -65,7 +65,7 @@ export class NetworkView {
       exits:
         resolved === undefined
           ? []
-          : this.#parts.exitsOf(resolved.id).map((family) => `IPv${family}` as const),
+          : this.#parts.egress.working(resolved.id).map((family) => `IPv${family}` as const),
       members: this.#participants(vni, resolved),
       staticPeers: sortBy(
         running.now.staticPeers.filter((peer) => peer.network === name),

@@ -17,12 +17,10 @@ import { ConfiguredNetworks } from './configured-networks.ts';
 import { NetworkDefinitions } from './definitions.ts';
 import { EgressTable } from './egress.ts';
 import { HostPorts } from './host-ports.ts';
-import type { KeptEndpoints, MacDescription, NetworkDefinition } from './interface.ts';
 import { JoinedNetworks } from './joined.ts';
 import { LocalNetworks } from './local-networks.ts';
 import { NETWORK_FILE } from './network-file.ts';
 import { Networkd } from './networkd.ts';
-import { PortGuard } from '../endpoints/port-guard.ts';
 
 /** Limit of local MACs per TAP: far more than a host runs, and few enough not to harm other hosts. */
 export const MAC_QUOTA = 8_192;
@@ -34,9 +32,6 @@ export interface NetworkParts {
   readonly reconciler: Reconciler;
   readonly dataplane: Dataplane;
   readonly descriptors: DescriptorStore;
-  readonly kept: KeptEndpoints;
-  /** The names, aliases and health of the containers of an earlier run. */
-  readonly described: readonly MacDescription[];
   readonly tapMtus: TapMtus;
   readonly paths: Pick<PathKeeper, 'takenBy'>;
   readonly keys: { readonly isEncrypted: boolean };
@@ -53,12 +48,12 @@ export interface OpenNetworks {
   readonly configured: ConfiguredNetworks;
   readonly egress: EgressTable;
   readonly networkd: Networkd;
-  readonly guard: PortGuard;
+  readonly ports: HostPorts;
   /** All but networkd. */
   close(): void;
 }
 
-/** Restores TAPs and endpoints of earlier runs. */
+/** Restores the TAPs of whole networks from an earlier run. */
 export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
   const { config, state, swim, reconciler, dataplane, descriptors, tapMtus, paths, log } = parts;
   const family = ipFamily(config.dataPathAddr);
@@ -100,7 +95,6 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     definitions,
     joined,
     attachmentFile: new StateFile(config.stateDir, ATTACHMENT_FILE, log),
-    kept: parts.kept,
     ports,
     dataplane,
     reconciler,
@@ -124,18 +118,12 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     definitions.close();
   };
   try {
-    await local.start(parts.described);
+    await local.start();
   } catch (error) {
     close();
     throw error;
   }
   const networkd = new Networkd({ taps: () => joined.list().flatMap(({ tap }) => tap ?? []), log });
-  const find = (network: string): NetworkDefinition | undefined => local.find(network);
-  const guard = new PortGuard({ endpoints: local.guarded, joined, dataplane, reconciler, find, log });
-  const closeAll = (): void => {
-    guard.close();
-    close();
-  };
   return {
     definitions,
     joined,
@@ -143,8 +131,8 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     configured,
     egress: new EgressTable(),
     networkd,
-    guard,
-    close: closeAll,
+    ports,
+    close,
   };
 }
 

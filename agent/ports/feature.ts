@@ -1,22 +1,24 @@
-/** Published ports: those of containers on this host (`docker run -p`), and those that all hosts open. */
-import type { StateChange } from '../../proto/state/interface.ts';
+/**
+ * Published ports: those of this host's containers (`docker run -p`), and mesh ports, which every ingress host opens.
+ * This file has the API routes, metrics and findings; publisher.ts opens and closes the ports.
+ */
 import { ENDPOINT_PORTS_MAX } from '../../proto/state/values/endpoint.ts';
-import { isEndpointChange } from '../../proto/view/alias-records.ts';
 import type { Route } from '../api/route.ts';
-import { afterChange } from '../base/beat.ts';
 import type { Finding } from '../base/finding.ts';
 import { PROTOCOL_NUMBERS } from '../base/ip-protocols.ts';
 import type { LimitCounter } from '../base/limits.ts';
+import { unwatchAll, watchBatched } from '../base/signal.ts';
+import type { Unwatch, Watchable } from '../base/signal.ts';
 import { ipFamily } from '../config/address.ts';
+import type { Endpoint, EndpointChange } from '../endpoints/endpoint.ts';
 import type { Feature } from '../feature/feature.ts';
 import type { Cause } from '../gateway/causes.ts';
-import type { Chain, Saved } from '../gateway/chains.ts';
+import type { Saved } from '../gateway/chains.ts';
+import type { GatewayFeature } from '../gateway/feature.ts';
 import { savedRules } from '../gateway/firewall.ts';
 import { blockedPortFindings } from '../gateway/foreign/findings.ts';
 import { isForwarding } from '../gateway/kernel-settings.ts';
 import type { Metric } from '../metrics/metric.ts';
-import type { NamedContainer } from '../names/feature.ts';
-import type { NetworkDefinition } from '../networks/interface.ts';
 import { portsRoutes } from './api.ts';
 import type { OpenPort } from './api.ts';
 import { portsFindings } from './findings.ts';
@@ -29,8 +31,7 @@ import { findBlockingRule } from './blocking-rules.ts';
 import type { BlockingRule } from './blocking-rules.ts';
 import type { Mesh } from './mesh.ts';
 import { portKey } from './mesh-ports.ts';
-import { MESH_IPS } from './mesh-targets.ts';
-import { isForwarded, portChains } from './rules.ts';
+import { isForwarded } from './rules.ts';
 import type { ServicePublisherOptions } from './service-publisher.ts';
 import { ServicePublisher } from './service-publisher.ts';
 import type { KeptServicePorts } from './service-ports.ts';
@@ -38,28 +39,20 @@ import { unpublished } from './unpublished.ts';
 import type { Unpublished } from './unpublished.ts';
 
 export interface PortsOptions extends PublisherOptions, Pick<ServicePublisherOptions, 'othersWith'> {
-  readonly mesh: Pick<
-    Mesh,
-    'isMeshPort' | 'follow' | 'targets' | 'choose' | 'networks' | 'ports' | 'isRestoring' | 'limits'
-  >;
-  /** Rises when networks, or the containers on them, may have changed. */
-  readonly version: () => number;
-  readonly services: Pick<KeptServicePorts, 'change' | 'list' | 'handleChanges' | 'close'>;
-  /** Networks whose ports all hosts open, but not this one, for it cannot read them. */
+  readonly gateway: PublisherOptions['gateway'] & Pick<GatewayFeature, 'whyNoGateway'>;
+  readonly mesh: PublisherOptions['mesh'] & Pick<Mesh, 'networks' | 'ports' | 'isRestoring' | 'limits'>;
+  /** Signals for every change of the mesh networks, their backends or their service ports. */
+  readonly meshChanges: readonly Watchable<unknown>[];
+  readonly services: Pick<KeptServicePorts, 'change' | 'list' | 'close'>;
+  /** Returns the mesh networks whose endpoint records this host cannot read, so that their ports are closed here. */
   readonly unread: () => readonly { readonly name: string; readonly encrypted: boolean }[];
-  /** This host's address for others. */
+  /** Returns the address that this host advertises. */
   readonly source: () => string;
-  readonly network: (
-    id: string,
-  ) => Pick<NetworkDefinition, 'name' | 'internal' | 'subnet' | 'subnet6'> | undefined;
   readonly hasHostLink: boolean;
-  /** Why this host is not the gateway of the network with this ID; undefined if it is. */
-  readonly whyNoGateway: (network: string) => Cause | undefined;
 }
 
-/** Changes come in bursts. */
-const SOON_MS = 50;
-const PACE = { seconds: 2, auditSeconds: 60 };
+const RETRY_SECONDS = 2;
+const AUDIT_SECONDS = 60;
 
 export class PortsFeature implements Feature {
   readonly metrics: readonly Metric[];
@@ -67,14 +60,11 @@ export class PortsFeature implements Feature {
   readonly limitCounters: readonly LimitCounter[] = [
     { count: () => this.publisher.slots.refused, finding: () => PROXY_LIMIT },
   ];
-  /** For Docker's calls. */
   readonly publisher: Publisher;
   readonly #options: PortsOptions;
-  #containers: readonly NamedContainer[] = [];
-  /** Endpoints whose unpublished ports were logged. */
-  readonly #said = new Set<string>();
-  readonly #stopLooking: () => void;
-  #soon: NodeJS.Timeout | undefined;
+  /** The IDs of the endpoints whose unpublished ports have been logged. */
+  readonly #logged = new Set<string>();
+  readonly #unwatch: Unwatch;
 
   constructor(options: PortsOptions) {
     this.#options = options;
@@ -96,52 +86,33 @@ export class PortsFeature implements Feature {
       publish: (service, ports) => services.publish(service, ports),
       unpublish: (service, ports) => services.unpublish(service, ports),
     });
-    this.#stopLooking = afterChange(options.version, () => void this.#follow(), {
-      ...PACE,
-      isPending: () => mesh.isRestoring || this.publisher.isPending,
-    });
-  }
-
-  /** The rules also depend on reservations and endpoints, whose changes the kernel does not announce. */
-  async #follow(): Promise<void> {
-    await this.publisher.follow();
-    await this.#options.gateway.refresh();
+    const schedule = (): void => this.publisher.schedule();
+    this.#unwatch = unwatchAll(
+      options.endpoints.watch((change) => this.publisher.handleEndpoint(change)),
+      options.endpoints.watch((change) => this.#logUnpublished(change)),
+      ...options.meshChanges.map((source) => source.watch(schedule)),
+      watchBatched([], schedule, {
+        seconds: RETRY_SECONDS,
+        auditSeconds: AUDIT_SECONDS,
+        isPending: () => mesh.isRestoring || this.publisher.isPending,
+      }),
+    );
   }
 
   published(): readonly OpenPort[] {
-    return this.publisher.endpoints().flatMap(({ id: endpoint, overlay, sandbox, ips, published }) => {
-      const container = this.#containers.find(({ namespace }) => namespace === sandbox)?.name;
-      return published.map(({ port, ...host }) => ({
-        network: this.#options.network(overlay)?.name ?? overlay,
-        endpoint,
-        ...(container !== undefined && { container }),
+    return this.publisher.endpoints().flatMap(({ id, network, workload, ips, published }) =>
+      published.map(({ port, ...host }) => ({
+        network: this.#options.network(network)?.name ?? network,
+        endpoint: id,
+        ...(workload !== undefined && { container: workload.name }),
         ...host,
         containerIps: [...ips],
         containerPort: port,
-      }));
-    });
+      })),
+    );
   }
 
-  /** For the gateway, which keeps them in the kernel. */
-  chains(family: 4 | 6): Chain[] {
-    // The listeners serve all clients then.
-    if (!isForwarding(family)) return [];
-    const { store, network } = this.#options;
-    const overlays = new Set(Array.from(store.endpoints.values(), ({ overlay }) => overlay));
-    const subnets = [...overlays].flatMap((id) => {
-      const { subnet, subnet6 } = network(id) ?? {};
-      return (family === 4 ? subnet : subnet6) ?? [];
-    });
-    return portChains(family, this.publisher.reserved(), subnets, this.#options.source());
-  }
-
-  /** For the gateway, which has the kernel lead them to the packet core. */
-  addresses(): string[] {
-    const ips = new Set(this.#options.mesh.targets().flatMap((target) => target.ips));
-    return Object.values(MESH_IPS).filter((ip) => ips.has(ip));
-  }
-
-  /** For `overlayd services`; undefined: ports of this network open on single hosts. */
+  /** Describes the mesh ports of a network for `overlayd services`. Returns undefined if it is not a mesh network. */
   sharedPorts(network: string): SharedPorts | undefined {
     const { networks, ports } = this.#options.mesh;
     const services = networks.find(({ name }) => name === network)?.services;
@@ -161,37 +132,12 @@ export class PortsFeature implements Feature {
     return { opened, sharing };
   }
 
-  /** Containers, networks or their ports may have changed. */
-  touch(): void {
-    this.#soon ??= setTimeout(() => {
-      this.#soon = undefined;
-      void this.publisher.follow();
-    }, SOON_MS);
-  }
-
-  handleChanges(changes: readonly StateChange[]): void {
-    this.#options.services.handleChanges(changes);
-    if (changes.some(isEndpointChange)) this.touch();
-  }
-
-  /** All containers of this host that are on networks of ours. */
-  setContainers(containers: readonly NamedContainer[]): void {
-    this.#containers = containers;
-    for (const { endpoint, container, network, ports, why } of this.#unpublished()) {
-      if (this.#said.has(endpoint)) continue;
-      this.#said.add(endpoint);
-      this.#options.log.warn({ container, network }, `published ports (-p) are not open: ${ports}; ${why}`);
-    }
-    for (const id of this.#said) if (!this.#options.store.endpoints.has(id)) this.#said.delete(id);
-  }
-
   limits(): Finding[] {
-    const { store, mesh } = this.#options;
-    const ofContainers = [...store.endpoints.values()].flatMap(({ overlay, sandbox, published = [] }) => {
-      if (published.length <= ENDPOINT_PORTS_MAX) return [];
-      const container = this.#containers.find(({ namespace }) => namespace === sandbox);
-      const isMesh = mesh.networks.some(({ ids }) => ids.has(overlay));
-      return container === undefined ? [] : rangeLimits(container.name, published, isMesh);
+    const { endpoints, mesh } = this.#options;
+    const ofContainers = endpoints.list().flatMap(({ network, workload, published = [] }) => {
+      if (workload === undefined || published.length <= ENDPOINT_PORTS_MAX) return [];
+      const isMesh = mesh.networks.some(({ ids }) => ids.has(network));
+      return rangeLimits(workload.name, published, isMesh);
     });
     return [...mesh.limits, ...ofContainers];
   }
@@ -200,14 +146,14 @@ export class PortsFeature implements Feature {
     const { gateway, network } = this.#options;
     const endpoints = this.publisher.endpoints();
     await gateway.refresh();
-    const unlinked = [...new Set(endpoints.map(({ overlay }) => overlay))].flatMap((id) => {
+    const unlinked = [...new Set(endpoints.map((each) => each.network))].flatMap((id) => {
       const cause = this.#whyClosed(id);
       return cause === undefined ? [] : { network: network(id)?.name ?? id, ...cause };
     });
     const blockingRules = await this.#blockingRules();
     const { mesh, unread } = this.#options;
     const found = portsFindings({
-      unpublished: this.#unpublished(),
+      unpublished: this.#options.endpoints.list().flatMap((each) => this.#unpublished(each) ?? []),
       unreserved: this.publisher.unreserved,
       unopened: this.publisher.unopened,
       unlinked,
@@ -222,7 +168,10 @@ export class PortsFeature implements Feature {
     return [...found, ...this.#blockedPorts(4, reported), ...this.#blockedPorts(6, new Set())];
   }
 
-  /** Ports that a chain of another program closes. `reported`: ports that already have such a finding. */
+  /**
+   * Reports the ports that another program's firewall chain blocks, except those in `reported`, which already have a
+   * finding.
+   */
   #blockedPorts(family: 4 | 6, reported: ReadonlySet<string>): Finding[] {
     const ports = this.publisher.reserved().flatMap(({ ips, published }) => {
       const ip = ips.find((each) => ipFamily(each) === family);
@@ -237,8 +186,8 @@ export class PortsFeature implements Feature {
   }
 
   #whyClosed(network: string): Cause | undefined {
-    const { hasHostLink, whyNoGateway } = this.#options;
-    if (hasHostLink) return whyNoGateway(network);
+    const { hasHostLink, gateway } = this.#options;
+    if (hasHostLink) return gateway.whyNoGateway(network);
     return {
       why: 'this host runs with --host-link off',
       cure: 'Start overlayd without that option and restart the container. Or start the container on a bridge network, and connect it to this one.',
@@ -248,7 +197,7 @@ export class PortsFeature implements Feature {
   async #blockingRules(): Promise<(BlockingRule & { readonly port: string })[]> {
     const targets = this.publisher.reserved();
     if (targets.length === 0) return [];
-    // The gateway reports it if iptables fails.
+    // If iptables fails, the gateway has a finding about that.
     const rules = await savedRules(4).catch((): Saved => new Map());
     return targets.flatMap(({ published }) =>
       published.flatMap(({ protocol, hostPort, port }) => {
@@ -259,16 +208,23 @@ export class PortsFeature implements Feature {
   }
 
   close(): Promise<void> {
-    this.#stopLooking();
-    clearTimeout(this.#soon);
+    this.#unwatch();
     this.#options.services.close();
     return this.publisher.close();
   }
 
-  #unpublished(): Unpublished[] {
-    const { store, network } = this.#options;
-    const endpoints = store.endpoints.values();
-    const whyClosed = (id: string): Cause | undefined => this.#whyClosed(id);
-    return unpublished({ endpoints, containers: this.#containers, network, whyClosed });
+  #logUnpublished({ before, after }: EndpointChange): void {
+    if (after === undefined) this.#logged.delete(before?.id ?? '');
+    if (after === undefined || after.workload === before?.workload || this.#logged.has(after.id)) return;
+    const found = this.#unpublished(after);
+    if (found === undefined) return;
+    const { container, network, ports, why } = found;
+    this.#logged.add(after.id);
+    this.#options.log.warn({ container, network }, `published ports (-p) are not open: ${ports}; ${why}`);
+  }
+
+  #unpublished(endpoint: Endpoint): Unpublished | undefined {
+    const { endpoints, network } = this.#options;
+    return unpublished(endpoint, { all: endpoints.list(), network, whyClosed: (id) => this.#whyClosed(id) });
   }
 }

@@ -7,8 +7,7 @@
  */
 import { ipFamily } from '../config/address.ts';
 import { FAR_AWAY } from '../config/underlay.ts';
-import type { EndpointRecord } from '../docker/driver/driver-store.ts';
-import type { PortMapping } from '../docker/driver/messages.ts';
+import type { Endpoint, PortMapping } from '../endpoints/endpoint.ts';
 import { close } from '../io/libc.ts';
 import { lookUpRoute } from '../io/route-lookup.ts';
 import { SocketSource } from '../io/socket-source.ts';
@@ -19,14 +18,14 @@ export interface GatewayFacts {
   /** Docker has set `no_proxy_6to4`. */
   readonly isSplit: boolean;
   /** Another endpoint of the container that has published ports. */
-  readonly other: EndpointRecord | undefined;
+  readonly other: Endpoint | undefined;
   /** The source address of the container's IPv4 default route, if known. */
   readonly ipv4Source: string | undefined;
 }
 
 /** The only address family for which the endpoint publishes ports; undefined for both. */
 export function publishedFamily(
-  endpoint: EndpointRecord,
+  endpoint: Endpoint,
   { isSplit, other, ipv4Source }: GatewayFacts,
 ): 4 | 6 | undefined {
   if (!hasFamily(endpoint, 6)) return isSplit ? 4 : undefined;
@@ -38,7 +37,7 @@ export function publishedFamily(
   return hasFamily(endpoint, 4) ? 4 : 6;
 }
 
-export function hasFamily({ ips }: EndpointRecord, family: 4 | 6): boolean {
+export function hasFamily({ ips }: Endpoint, family: 4 | 6): boolean {
   return ips.some((ip) => ipFamily(ip) === family);
 }
 
@@ -55,10 +54,7 @@ export function inFamily<T extends { readonly hostIp?: string | undefined }>(
 }
 
 /** Keeps the host ports that were chosen when the endpoint's ports were first published. */
-export function withChosenPorts(
-  ports: readonly PortMapping[],
-  { published = [] }: EndpointRecord,
-): PortMapping[] {
+export function withChosenPorts(ports: readonly PortMapping[], { published = [] }: Endpoint): PortMapping[] {
   const isFixed = ({ hostPort, hostPortEnd }: PortMapping): boolean =>
     hostPort !== 0 && hostPort === hostPortEnd;
   const fixed = new Set(ports.filter(isFixed).map(({ protocol, hostPort }) => `${protocol} ${hostPort}`));

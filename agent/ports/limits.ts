@@ -4,7 +4,7 @@ import type { PublishedPorts } from '../../proto/state/values/endpoint.ts';
 import type { Finding } from '../base/finding.ts';
 import { PROTOCOL_NAMES, PROTOCOL_NUMBERS } from '../base/ip-protocols.ts';
 import { limitFinding, listed } from '../base/limits.ts';
-import type { PublishedPort } from '../docker/driver/driver-store.ts';
+import type { PublishedPort } from '../endpoints/endpoint.ts';
 import { publishedRanges } from '../endpoints/published-ranges.ts';
 import { BACKENDS_MAX } from '../services/service-rows.ts';
 import type { LeftOut } from '../services/service-rows.ts';
@@ -44,7 +44,10 @@ export function rangeLimits(
   return [limitFinding(what, 'The ports work. Consecutive ports count as one range.', 'info')];
 }
 
-/** `omitted`: mesh ports that are missing or incomplete in the table. `leftOut`: the same for the packet core. */
+/**
+ * `omitted` lists the ports that are missing or incomplete in the table of mesh ports, `leftOut` those in the packet
+ * core.
+ */
 export function meshLimits(omitted: readonly string[], leftOut: readonly LeftOut[]): Finding[] {
   const crowded = leftOut.map(({ service: { protocol, port } }) =>
     portsText({ protocol, hostPort: port, count: 1 }),

@@ -1,11 +1,11 @@
-/** Reads the networks whose ports all hosts open, and the containers on them, from what this host knows of the cluster. */
+/** Collects the mesh networks, with their endpoints and service ports, from this host's view of the cluster. */
 import type { ServicePortRecord } from '../../proto/networks/service-ports.ts';
 import type { ResolvedNetwork } from '../../proto/networks/resolve.ts';
 import { isServing, backendOf } from '../../proto/services/backends.ts';
 import type { ForwardingView } from '../../proto/view/forwarding.ts';
 import type { Winner } from '../../proto/view/network-table.ts';
 import { PROTOCOL_NUMBERS } from '../base/ip-protocols.ts';
-import type { EndpointRecord } from '../docker/driver/driver-store.ts';
+import type { Endpoint } from '../endpoints/endpoint.ts';
 import { publishedRanges } from '../endpoints/published-ranges.ts';
 import { definitionOf } from '../networks/definitions.ts';
 import type { JoinedNetworks } from '../networks/joined.ts';
@@ -13,13 +13,16 @@ import type { MeshEndpoint, MeshNetwork } from './mesh-ports.ts';
 
 export interface MeshSources {
   readonly self: string;
-  /** Older ones first. */
+  /** Sorted oldest first. */
   readonly networks: readonly ResolvedNetwork[];
   readonly joined: Pick<JoinedNetworks, 'list' | 'passive'>;
   readonly view: Pick<ForwardingView, 'winners'>;
   readonly services: readonly ServicePortRecord[];
-  /** Of containers here: their records follow. */
-  readonly endpoints: ReadonlyMap<string, EndpointRecord>;
+  /**
+   * The endpoints of this host. Their ports are taken from the store, because a replicated record lists ports only once
+   * the container has started, and only a limited number of ranges.
+   */
+  readonly endpoints: readonly Endpoint[];
 }
 
 export function meshNetworks(sources: MeshSources): MeshNetwork[] {
@@ -53,26 +56,26 @@ export function meshNetworks(sources: MeshSources): MeshNetwork[] {
 }
 
 function endpointsOf(
-  network: ReadonlySet<string>,
+  ids: ReadonlySet<string>,
   vni: number,
   { self, view, endpoints }: MeshSources,
 ): MeshEndpoint[] {
   const own = new Map(
-    [...endpoints.values()].flatMap(({ overlay, ips, published = [] }) =>
-      network.has(overlay) ? ips.map((ip) => [ip, published] as const) : [],
+    endpoints.flatMap(({ network, ips, published = [] }) =>
+      ids.has(network) ? ips.map((ip) => [ip, published] as const) : [],
     ),
   );
   // A container on a host that is down keeps its ports open, because its connections continue when the host returns.
   const found: MeshEndpoint[] = [];
   for (const endpoint of view.winners(vni)) {
-    const member = backendOf(endpoint);
+    const backend = backendOf(endpoint);
     const published = endpoint.owner === self ? own.get(endpoint.ips[0]?.ip ?? '') : undefined;
     found.push({
-      ips: member.addresses,
+      ips: backend.addresses,
       names: namesOf(endpoint),
       ports: published === undefined ? (endpoint.ports ?? []) : publishedRanges(published),
-      isServing: isServing(member),
-      ...(member.state === 'paused' && { isPaused: true }),
+      isServing: isServing(backend),
+      ...(backend.state === 'paused' && { isPaused: true }),
     });
   }
   return found;

@@ -7,7 +7,7 @@
  */
 import { PROTOCOL_NAMES } from '../base/ip-protocols.ts';
 import type { PublishedPorts } from '../../proto/state/values/endpoint.ts';
-import type { PublishedPort } from '../docker/driver/driver-store.ts';
+import type { PublishedPort } from '../endpoints/endpoint.ts';
 
 export interface MeshEndpoint {
   readonly ips: readonly string[];

@@ -6,7 +6,8 @@
  * records of other hosts have arrived.
  */
 import { z } from 'zod';
-import type { PublishedPort } from '../docker/driver/driver-store.ts';
+import type { PublishedPort } from '../endpoints/endpoint.ts';
+import { hostLinkRoutes } from '../networks/local-routes.ts';
 import { listUnder } from '../store/state-file.ts';
 import type { StateFormat } from '../store/state-file.ts';
 import { MESH_PORTS_MAX } from './mesh-ports.ts';
@@ -14,6 +15,11 @@ import type { MeshPort } from './mesh-ports.ts';
 
 /** The virtual IPs of all mesh ports. They belong to no network and never leave this host. */
 export const MESH_IPS = { 4: '240.0.0.1', 6: 'fd8e:6f76:6c64::f001' } as const;
+
+/** Whether connections can enter the cluster through a mesh port of this host. */
+export function hasMeshRoute(): boolean {
+  return hostLinkRoutes().some((route) => Object.values(MESH_IPS).some((ip) => route.startsWith(`${ip}/`)));
+}
 
 /** The addresses of a container, or the mesh virtual IPs, with the host ports that are forwarded to them. */
 export interface DnatTarget {

@@ -1,9 +1,10 @@
-/** The ports that all hosts open, as this host knows them now: which network has each, and what leads there. */
+/**
+ * Holds the current table of mesh ports, writes it to the packet core, and chooses the host port for a new mesh port.
+ */
 import { randomInt } from 'node:crypto';
 import { monotonicMs } from '../base/clock.ts';
 import type { Finding } from '../base/finding.ts';
-import type { PublishedPort } from '../docker/driver/driver-store.ts';
-import type { PortMapping } from '../docker/driver/messages.ts';
+import type { PortMapping, PublishedPort } from '../endpoints/endpoint.ts';
 import type { LeftOut } from '../services/service-rows.ts';
 import { meshLimits } from './limits.ts';
 import { canBeMeshPort, meshPorts, portKey } from './mesh-ports.ts';
@@ -13,22 +14,22 @@ import type { OpenMeshPort, DnatTarget } from './mesh-targets.ts';
 import { DYNAMIC_PORTS, RANDOM_PORT_ATTEMPTS, portTaken } from './reserve.ts';
 
 export interface MeshOptions {
-  /** Those with `--opt mesh`, older ones first. */
+  /** Returns the networks with `--opt mesh`, oldest first. */
   readonly networks: () => readonly MeshNetwork[];
-  /** The containers of these ports. Returns what has no room in the packet core. */
+  /** Writes the ports and their backends to the packet core. Returns the ports that did not fit completely. */
   readonly setPorts: (ports: Iterable<MeshPort>) => readonly LeftOut[];
   readonly isIngress: boolean;
   readonly file: { read(): readonly OpenMeshPort[]; write(ports: readonly OpenMeshPort[]): void };
 }
 
-/** Time after a start in which the records of other hosts come. */
-const RECORDS_MS = 10_000;
+/** After a start, the saved mesh ports stay open this long, while the records of other hosts arrive. */
+const RESTORE_MS = 10_000;
 
 export class Mesh {
   readonly #options: MeshOptions;
-  readonly #keptUntilMs = monotonicMs() + RECORDS_MS;
-  /** Of the run before. */
-  #kept: readonly OpenMeshPort[];
+  readonly #restoredUntilMs = monotonicMs() + RESTORE_MS;
+  /** The mesh ports that the previous run had open. */
+  #restored: readonly OpenMeshPort[];
   #networks: readonly MeshNetwork[] = [];
   #ports: ReadonlyMap<string, MeshPort> = new Map();
   #open = new Map<string, OpenMeshPort>();
@@ -36,10 +37,10 @@ export class Mesh {
 
   constructor(options: MeshOptions) {
     this.#options = options;
-    this.#kept = options.isIngress ? options.file.read() : [];
+    this.#restored = options.isIngress ? options.file.read() : [];
   }
 
-  /** With what is on them. */
+  /** The mesh networks with their endpoints, as of the last `update`. */
   get networks(): readonly MeshNetwork[] {
     return this.#networks;
   }
@@ -53,36 +54,32 @@ export class Mesh {
     return this.#limits;
   }
 
-  /** Ports of the run before are still open for want of records. */
+  /** Whether saved ports are still being kept open without records. */
   get isRestoring(): boolean {
-    return this.#kept.length > 0;
+    return this.#restored.length > 0;
   }
 
-  /** Whether all hosts open this port of a container on the network. */
+  /** Whether this published port of a container on the network is a mesh port. */
   isMeshPort(network: string, port: Pick<PublishedPort, 'protocol' | 'hostIp'>): boolean {
     return canBeMeshPort(port) && this.#networks.some(({ ids }) => ids.has(network));
   }
 
-  /** Call when anything may have changed. Returns the ports that opened or closed on this host. */
-  follow(): readonly PublishedPort[] {
+  /** Recomputes the table from the networks and their endpoints. */
+  update(): void {
     const { networks, setPorts, isIngress, file } = this.#options;
     this.#networks = networks();
     const omitted = new Set<string>();
     this.#ports = meshPorts(this.#networks, omitted);
-    if (!isIngress) return [];
+    if (!isIngress) return;
     this.#limits = meshLimits([...omitted], setPorts(this.#ports.values()));
-    const before = this.#open;
-    if (monotonicMs() >= this.#keptUntilMs) this.#kept = [];
+    if (monotonicMs() >= this.#restoredUntilMs) this.#restored = [];
     this.#open = new Map(
-      [...this.#kept, ...Array.from(this.#ports.values(), openMeshPort)].map((target) => [
+      [...this.#restored, ...Array.from(this.#ports.values(), openMeshPort)].map((target) => [
         portKey(target.protocol, target.hostPort),
         target,
       ]),
     );
     file.write([...this.#open.values()]);
-    const opened = [...this.#open].filter(([key]) => !before.has(key));
-    const closed = [...before].filter(([key]) => !this.#open.has(key));
-    return [...opened, ...closed].map(([, { protocol, hostPort }]) => ({ protocol, hostPort, port: 0 }));
   }
 
   targets(): DnatTarget[] {
@@ -90,7 +87,8 @@ export class Mesh {
   }
 
   /**
-   * The port of all hosts that a container of the network gets: one that the network has, or one that `isFree`. Throws OverlaydError.
+   * Chooses the mesh port for a mapping: a port in its range that the network already has, or one that no other network
+   * has and that `isFree` on this host. Throws OverlaydError.
    */
   async choose(
     network: string,

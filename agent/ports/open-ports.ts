@@ -1,13 +1,13 @@
-/** Connects published ports to the cluster's records, the packet core and Docker's containers. */
+/** Connects published ports to the cluster's records, the endpoint store, the packet core and the gateway. */
 import type { StateNode } from '../../proto/state/interface.ts';
 import { PROTOCOL_NUMBERS } from '../base/ip-protocols.ts';
-import type { Log } from '../base/log.ts';
 import { ipFamily } from '../config/address.ts';
 import type { RunningConfig } from '../config/running.ts';
 import type { Dataplane } from '../dataplane/dataplane.ts';
-import type { DriverStore } from '../docker/driver/driver-store.ts';
 import type { Reconciler } from '../forwarding/reconciler.ts';
+import type { Gossip } from '../gossip/gossip.ts';
 import type { OpenNetworks } from '../networks/open-networks.ts';
+import type { NamesCache } from '../services/names-cache.ts';
 import { ServiceRows } from '../services/service-rows.ts';
 import type { CoreService } from '../services/service-rows.ts';
 import { StateFile } from '../store/state-file.ts';
@@ -17,36 +17,36 @@ import { Mesh } from './mesh.ts';
 import { meshNetworks } from './mesh-networks.ts';
 import { MESH_FILE, MESH_IPS } from './mesh-targets.ts';
 import type { MeshPort } from './mesh-ports.ts';
-import type { PublisherOptions } from './publisher.ts';
 import { KeptServicePorts } from './service-ports.ts';
 
-export interface PortsParts {
+export interface PortsParts extends Pick<PortsOptions, 'endpoints' | 'gateway' | 'log'> {
   readonly running: RunningConfig;
   readonly state: StateNode;
-  readonly networks: Pick<OpenNetworks, 'definitions' | 'joined' | 'local'>;
-  readonly reconciler: Pick<Reconciler, 'version'>;
-  readonly view: Pick<Reconciler['view'], 'winners' | 'named'>;
-  readonly store: DriverStore;
+  readonly gossip: Pick<Gossip, 'changed'>;
+  readonly reconciler: Pick<Reconciler, 'changed'>;
   readonly dataplane: Pick<Dataplane, 'apply' | 'hostLink'>;
-  readonly gateway: PublisherOptions['gateway'];
-  readonly whyNoGateway: PortsOptions['whyNoGateway'];
-  readonly log: Log;
+  readonly networks: Pick<OpenNetworks, 'definitions' | 'joined' | 'local' | 'egress'>;
+  /** Provides the named endpoints of all hosts, including those that are cached from the previous run. */
+  readonly namesCache: Pick<NamesCache, 'view' | 'changed'>;
 }
 
-/** In the core. Those before are of services in networks. */
+/**
+ * The rows of mesh ports in the packet core's service table. The lower indexes belong to the virtual IPs of services.
+ */
 const ROWS = { firstIndex: 8_192, servicesMax: 8_192, backendsMax: 32_768 } as const;
 
-/** Throws OverlaydError. */
+/** Nothing is reserved until the publisher's first sync. Throws OverlaydError. */
 export function openPorts(parts: PortsParts): PortsFeature {
-  const { running, state, networks, reconciler, view, store, dataplane, gateway, log } = parts;
+  const { running, state, gossip, networks, reconciler, endpoints, dataplane, gateway, log } = parts;
+  const { view, changed } = parts.namesCache;
   const { nodeName: self, stateDir, isIngress, hasHostLink } = running.now;
-  const { definitions, joined, local } = networks;
+  const { definitions, joined, local, egress } = networks;
   const services = new KeptServicePorts({
     self,
     state,
     isGone: (network) => definitions.isGone(network),
     stateDir,
-    onChange: () => feature.touch(),
+    clusterRecords: gossip.changed.clusterRecords,
     log,
   });
   const rows = new ServiceRows({ dataplane, ...ROWS });
@@ -58,7 +58,7 @@ export function openPorts(parts: PortsParts): PortsFeature {
         joined,
         view,
         services: services.list(),
-        endpoints: store.endpoints,
+        endpoints: endpoints.list(),
       }),
     setPorts: (ports) => {
       rows.update([...ports].flatMap((port) => coreServices(port, dataplane.hostLink.network)));
@@ -67,12 +67,13 @@ export function openPorts(parts: PortsParts): PortsFeature {
     isIngress,
     file: new StateFile(stateDir, MESH_FILE, log),
   });
-  const feature: PortsFeature = new PortsFeature({
-    store,
+  return new PortsFeature({
+    endpoints,
+    egress,
     gateway,
     mesh,
     services,
-    version: () => definitions.version + reconciler.version,
+    meshChanges: [definitions.changed, joined.changed, changed, reconciler.changed.ports, services.changed],
     network: (id) => local.find(id),
     othersWith: (name) =>
       joined.list().flatMap(({ name: network, vni }) => (view.named(vni, name).length > 0 ? network : [])),
@@ -83,13 +84,11 @@ export function openPorts(parts: PortsParts): PortsFeature {
     },
     source: () => running.now.advertiseAddr,
     hasHostLink,
-    whyNoGateway: parts.whyNoGateway,
     log,
   });
-  return feature;
 }
 
-/** One of each address family. */
+/** A mesh port is one service per address family, at the mesh virtual IP on the host link's network. */
 function coreServices({ protocol, hostPort, network, backends }: MeshPort, host: number): CoreService[] {
   return network.families.map((family) => ({
     network: host,

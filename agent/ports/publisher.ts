@@ -1,87 +1,101 @@
 /**
- * Opens and closes published ports, as Docker says.
+ * Opens and closes the published ports of this host.
  *
- * What is published stands in the driver's store, with the endpoint. Firewall rules (rules.ts) and listeners (reservations.ts) follow
- * from it, so they come back after whatever took them away, and go with the endpoint.
+ * A runtime asks for ports by setting an endpoint's `portRequest`. The publisher reserves them and stores the result in the
+ * endpoint's `published`. The listeners (reservations.ts) and the firewall rules (rules.ts) are derived from the stored
+ * endpoints and the mesh ports, so they are restored after a failure or restart, and removed with their endpoint.
  */
 import { existsSync } from 'node:fs';
 import { OverlaydError } from '../base/errors.ts';
 import type { Log } from '../base/log.ts';
-import type { PortPublisher } from '../docker/driver/deps.ts';
-import type { DriverStore, EndpointRecord, PublishedPort } from '../docker/driver/driver-store.ts';
-import type { PortMapping } from '../docker/driver/messages.ts';
+import { CoalescedTask, SerialQueue } from '../base/serial-queue.ts';
+import type {
+  Endpoint,
+  EndpointChange,
+  EndpointSource,
+  PortMapping,
+  PortRequest,
+  PublishedPort,
+} from '../endpoints/endpoint.ts';
+import type { GatewayFeature } from '../gateway/feature.ts';
+import type { EgressTable } from '../networks/egress.ts';
+import type { NetworkDefinition } from '../networks/interface.ts';
 import { hasFamily, inFamily, ipv4SourceIn, publishedFamily, withChosenPorts } from './gateway-families.ts';
 import type { GatewayFacts } from './gateway-families.ts';
 import type { Mesh } from './mesh.ts';
+import { MESH_IPS } from './mesh-targets.ts';
 import type { DnatTarget } from './mesh-targets.ts';
 import type { ProxySlots } from './proxy.ts';
 import { ProxyThread } from './proxy-thread.ts';
 import { Reservations } from './reservations.ts';
-import { wantedText } from './wanted-text.ts';
+import { portChains } from './rules.ts';
 
-/** Of this host: each has listeners and firewall rules. */
+/** The limit of published ports on this host. Each one costs listeners and firewall rules. */
 const PORTS_MAX = 4_096;
+/** Changes come in bursts, so a scheduled sync waits this long for further ones. */
+const DELAY_MS = 50;
 
 export interface PublisherOptions {
-  readonly store: Pick<DriverStore, 'endpoints' | 'putEndpoint' | 'isInherited'>;
-  readonly gateway: {
-    /** Puts the firewall rules in the kernel, and deletes the conntrack entries that they make stale. */
-    refresh(): Promise<void>;
-    /** Address families by which this host leads out of the network. */
-    exitsOf(network: string): Promise<readonly (4 | 6)[]>;
-  };
-  readonly mesh: Pick<Mesh, 'isMeshPort' | 'follow' | 'targets' | 'choose'>;
+  readonly endpoints: EndpointSource;
+  readonly gateway: Pick<GatewayFeature, 'refresh' | 'setPortForwarding'>;
+  readonly egress: Pick<EgressTable, 'expected'>;
+  readonly mesh: Pick<Mesh, 'isMeshPort' | 'update' | 'targets' | 'choose'>;
+  readonly network: (
+    id: string,
+  ) => Pick<NetworkDefinition, 'name' | 'internal' | 'subnet' | 'subnet6'> | undefined;
   readonly log: Log;
 }
 
-export type PublishedEndpoint = EndpointRecord & { readonly published: readonly PublishedPort[] };
+type PublishedEndpoint = Endpoint & { readonly published: readonly PublishedPort[] };
 
-export class Publisher implements PortPublisher {
-  readonly #proxy = new ProxyThread();
+export class Publisher {
   readonly #options: PublisherOptions;
+  readonly #proxy = new ProxyThread();
   readonly #reservations = new Reservations(this.#proxy);
-  /** One change at a time. */
-  #turn: Promise<unknown> = Promise.resolve();
-  /** The ports as Docker asked for them, by endpoint. */
-  readonly #asked = new Map<string, readonly PortMapping[]>();
-  /** Number of `endpoints` at the last `follow`. */
-  #followed = 0;
+  /** Serializes all changes of reservations. */
+  readonly #queue = new SerialQueue();
+  readonly #task = new CoalescedTask(() => this.sync(), { delayMs: DELAY_MS });
+  /** The number of endpoints with published ports at the last sync. */
+  #syncedCount = 0;
+  /** The targets and subnets that the gateway got last, as JSON. */
+  #forwarded = '';
 
   constructor(options: PublisherOptions) {
     this.#options = options;
   }
 
-  /** After a restart of the host there are endpoints whose containers are gone, until Docker deletes them. */
+  /** The endpoints with published ports. After a reboot the store still lists dead containers, which are left out. */
   endpoints(): PublishedEndpoint[] {
-    const { store } = this.#options;
-    return [...store.endpoints.values()].filter(
-      (endpoint): endpoint is PublishedEndpoint =>
-        endpoint.published !== undefined &&
-        (!store.isInherited(endpoint) || existsSync(endpoint.sandbox ?? '')),
-    );
+    return this.#options.endpoints
+      .list()
+      .filter(
+        (endpoint): endpoint is PublishedEndpoint =>
+          endpoint.published !== undefined &&
+          (endpoint.isRestored !== true || existsSync(endpoint.netns ?? '')),
+      );
   }
 
-  /** There is work for `follow`, whatever the other hosts do. */
+  /** Whether a sync is needed without any signal: a namespace has disappeared, or a reservation must be retried. */
   get isPending(): boolean {
-    return this.endpoints().length !== this.#followed || this.#reservations.isPending;
+    return this.endpoints().length !== this.#syncedCount || this.#reservations.isPending;
   }
 
-  /** All that ports of this host lead to. */
+  /** The DNAT targets of this host's published ports and of the mesh ports. */
   targets(): DnatTarget[] {
     const { mesh } = this.#options;
-    const own = this.endpoints().map(({ id, ips, overlay, published }) => {
-      return { id, ips, published: published.filter((port) => !mesh.isMeshPort(overlay, port)) };
+    const own = this.endpoints().map(({ id, ips, network, published }) => {
+      return { id, ips, published: published.filter((port) => !mesh.isMeshPort(network, port)) };
     });
     return [...own, ...mesh.targets()];
   }
 
-  /** Those that firewall rules may lead to: what other programs of this host serve stays theirs. */
+  /** Like `targets`, without the mesh ports that another process has bound here. A DNAT rule would take its clients away. */
   reserved(): DnatTarget[] {
-    const shared = new Set(this.#options.mesh.targets().map(({ id }) => id));
+    const meshIds = this.#meshIds();
     return this.targets().map((target) => {
-      const isOurs = (port: PublishedPort): boolean =>
-        !shared.has(target.id) || this.#reservations.has(target.id, port);
-      return { ...target, published: target.published.filter(isOurs) };
+      const isReserved = (port: PublishedPort): boolean =>
+        !meshIds.has(target.id) || this.#reservations.has(target.id, port);
+      return { ...target, published: target.published.filter(isReserved) };
     });
   }
 
@@ -89,197 +103,200 @@ export class Publisher implements PortPublisher {
     return this.#proxy.slots;
   }
 
-  /** Ports that lead to a container, but are not reserved, and why. */
+  /** For each port of a local container that could not be bound, the reason. */
   get unreserved(): readonly string[] {
     return this.#reservations.failuresOf(new Set(this.endpoints().map(({ id }) => id)));
   }
 
-  /** Ports of all hosts that others have on this one. */
+  /** For each mesh port that could not be bound on this host, the reason. */
   get unopened(): readonly string[] {
-    return this.#reservations.failuresOf(new Set(this.#options.mesh.targets().map(({ id }) => id)));
+    return this.#reservations.failuresOf(this.#meshIds());
   }
 
-  want(id: string, ports: readonly PortMapping[]): void {
-    const { store } = this.#options;
-    const endpoint = store.endpoints.get(id);
-    if (endpoint !== undefined && ports.length > 0)
-      store.putEndpoint({ ...endpoint, wantedPorts: wantedText(ports) });
-  }
-
-  async publish(id: string, ports: readonly PortMapping[], isSplit = false): Promise<void> {
-    const { store, gateway } = this.#options;
-    const endpoint = store.endpoints.get(id);
-    if (endpoint === undefined)
-      throw new OverlaydError('OVL_DOCKER_ENDPOINT', `endpoint ${id.slice(0, 12)} is not known to overlayd`, {
-        hint: 'Start the container again.',
-      });
-    // The container starts all the same; unpublished.ts says why its ports are closed.
-    if (ports.length === 0 || (await gateway.exitsOf(endpoint.overlay)).length === 0) return;
-    const { sandbox } = endpoint;
-    const ipv4Source =
-      sandbox !== undefined && hasFamily(endpoint, 6) ? await ipv4SourceIn(sandbox) : undefined;
-    try {
-      await this.#inTurn(() => this.#open(id, ports, { isSplit, ipv4Source }));
-    } finally {
-      await gateway.refresh();
+  /** The listener for the endpoint store. It refuses a port request by throwing OverlaydError. */
+  async handleEndpoint({ before, after }: EndpointChange): Promise<void> {
+    if (
+      before !== undefined &&
+      (after === undefined || (before.netns !== undefined && after.netns === undefined))
+    ) {
+      await this.#revoke(before);
+      await this.#takeOverIpv6(before);
+    } else if (after?.portRequest !== undefined && after.portRequest !== before?.portRequest) {
+      await (after.portRequest.ports.length > 0
+        ? this.#publish(after, after.portRequest)
+        : this.#revoke(before ?? after));
     }
+    // The hairpin rules list the subnets of all local containers.
+    if (before?.network !== after?.network) this.schedule();
   }
 
-  async revoke(id: string, isLeaving = false): Promise<void> {
-    const { store, gateway } = this.#options;
-    const isRevoked = await this.#inTurn(async () => {
-      const endpoint = store.endpoints.get(id);
-      this.#asked.delete(id);
-      if (endpoint?.published === undefined) return false;
-      this.#record(id, undefined, undefined);
-      await this.#followAll();
-      return true;
+  /** Requests a sync soon. */
+  schedule(): void {
+    this.#task.schedule();
+  }
+
+  /** Brings the mesh ports, the listeners and the firewall rules up to date. */
+  async sync(): Promise<void> {
+    const isChanged = await this.#queue.run(async () => {
+      await this.#syncReservations();
+      return this.#updateGateway();
     });
-    if (isRevoked) await gateway.refresh();
-    if (isLeaving) await this.#takeOverIpv6(id);
+    if (isChanged) await this.#options.gateway.refresh();
   }
 
-  /** Docker 29 does not tell the IPv4 gateway that the IPv6 gateway has left. */
-  async #takeOverIpv6(leaving: string): Promise<void> {
-    const { store, log } = this.#options;
-    const endpoint = store.endpoints.get(leaving);
-    const other = endpoint !== undefined && hasFamily(endpoint, 6) ? this.#otherOf(endpoint) : undefined;
-    const ports = other?.publishedFamily === 4 ? this.#asked.get(other.id) : undefined;
-    if (other === undefined || ports === undefined) return;
-    await this.publish(other.id, ports).catch((err: unknown) =>
-      log.debug({ err }, 'another network has the IPv6 ports of the container'),
+  /** Reserves a mesh port for the network, and then calls `announce` to tell the other hosts. Throws OverlaydError. */
+  openMeshPort(network: string, port: PortMapping, announce: () => void): Promise<void> {
+    return this.#change(async () => {
+      await this.#syncReservations();
+      await this.#chooseMeshPort(network, port);
+      announce();
+    });
+  }
+
+  /** Stops the proxy. The firewall rules stay, so connections that the kernel forwards continue. */
+  async close(): Promise<void> {
+    await this.#task.close();
+    await this.#queue.run(() => this.#proxy.close());
+  }
+
+  async #publish(endpoint: Endpoint, { ports, isSplit = false }: PortRequest): Promise<void> {
+    const { gateway, egress } = this.#options;
+    const { id, network, netns } = endpoint;
+    await gateway.refresh();
+    // The container starts anyway, and unpublished.ts explains why its ports are closed.
+    if (egress.expected(network).length === 0) return;
+    const ipv4Source = netns !== undefined && hasFamily(endpoint, 6) ? await ipv4SourceIn(netns) : undefined;
+    await this.#change(() => this.#open(id, ports, { isSplit, ipv4Source }));
+  }
+
+  async #revoke({ id, published, portRequest }: Endpoint): Promise<void> {
+    const mayBeOpen = published !== undefined || (portRequest?.ports.length ?? 0) > 0;
+    if (mayBeOpen) await this.#change(() => this.#store(id, undefined, undefined));
+  }
+
+  /** Moves the IPv6 ports to the container's IPv4 gateway. Docker 29 sends no new request when the IPv6 gateway leaves. */
+  async #takeOverIpv6(left: Endpoint): Promise<void> {
+    const other = hasFamily(left, 6) ? this.#otherOf(left) : undefined;
+    if (other?.publishedFamily !== 4 || other.portRequest === undefined) return;
+    await this.#publish(other, { ports: other.portRequest.ports }).catch((err: unknown) =>
+      this.#options.log.debug({ err }, "another network publishes the container's IPv6 ports"),
     );
   }
 
-  /** Reserves the ports of an earlier run, without a change of the firewall rules. */
-  async restore(): Promise<void> {
-    await this.#inTurn(() => this.#followAll());
+  /** Runs `work` in the queue. Whether or not it throws, the listeners and firewall rules are up to date afterwards. */
+  async #change(work: () => Promise<void>): Promise<void> {
+    try {
+      await this.#queue.run(async () => {
+        try {
+          await work();
+        } finally {
+          await this.#syncReservations();
+          this.#updateGateway();
+        }
+      });
+    } finally {
+      await this.#options.gateway.refresh();
+    }
   }
 
-  /** Listeners for what is published, also by an earlier run, and on other hosts. */
-  async follow(): Promise<void> {
-    const changed = await this.#inTurn(() => this.#followAll());
-    if (changed.length > 0) await this.#options.gateway.refresh();
-  }
-
-  /** A port that all hosts open for the network, with a container or not: `record` has them know. Throws OverlaydError. */
-  async share(network: string, port: PortMapping, record: () => void): Promise<void> {
-    await this.#inTurn(async () => {
-      await this.#followAll();
-      await this.#choose(network, port);
-      record();
-      await this.#followAll();
-    });
-    await this.#options.gateway.refresh();
-  }
-
-  /** Returns the ports of all hosts that came or went. */
-  async #followAll(): Promise<readonly PublishedPort[]> {
-    const changed = this.#options.mesh.follow();
-    this.#followed = this.endpoints().length;
+  async #syncReservations(): Promise<void> {
+    this.#options.mesh.update();
+    this.#syncedCount = this.endpoints().length;
     await this.#reservations.sync(this.targets());
-    return changed;
   }
 
-  /** The firewall rules stay, and with them the connections from outside. */
-  close(): Promise<void> {
-    return this.#inTurn(() => this.#proxy.close());
+  /** Passes the rules and routes of the reserved ports to the gateway. Returns whether they have changed. */
+  #updateGateway(): boolean {
+    const { endpoints, gateway, network } = this.#options;
+    const targets = this.reserved();
+    const used = new Set(endpoints.list().flatMap((each) => (each.link === 'shared' ? [] : each.network)));
+    const subnets = {
+      4: [...used].flatMap((id) => network(id)?.subnet ?? []),
+      6: [...used].flatMap((id) => network(id)?.subnet6 ?? []),
+    };
+    const before = this.#forwarded;
+    this.#forwarded = JSON.stringify([targets, subnets]);
+    gateway.setPortForwarding({
+      addresses: Object.values(MESH_IPS).filter((ip) => targets.some(({ ips }) => ips.includes(ip))),
+      chains: (family, source) => portChains(family, targets, subnets[family], source),
+    });
+    return this.#forwarded !== before;
   }
 
-  /** Changes nothing if it throws. */
+  /** Reserves and stores the endpoint's ports. If that fails, the endpoint keeps the ports that it had. */
   async #open(id: string, ports: readonly PortMapping[], facts: Omit<GatewayFacts, 'other'>): Promise<void> {
-    const { store, mesh } = this.#options;
-    // Containers that are gone may have had these ports.
-    await this.#followAll();
-    const endpoint = store.endpoints.get(id);
+    const { endpoints, mesh } = this.#options;
+    // Containers that are gone may still have reservations for these ports.
+    await this.#syncReservations();
+    const endpoint = endpoints.get(id);
     if (endpoint === undefined) return;
     const other = this.#otherOf(endpoint);
     const family = publishedFamily(endpoint, { ...facts, other });
     if (endpoint.published !== undefined && endpoint.publishedFamily === family) return;
     // A mesh port is open for both families. It belongs to the network of the IPv4 gateway.
-    const share = <T extends PublishedPort>(
-      all: readonly T[],
-      own: EndpointRecord,
-      its: 4 | 6 | undefined,
-    ): T[] =>
-      all.flatMap((port) => (its === 4 && mesh.isMeshPort(own.overlay, port) ? port : inFamily([port], its)));
-    const left =
+    const portsOf = <T extends PublishedPort>(all: readonly T[], { network }: Endpoint, only?: 4 | 6): T[] =>
+      all.flatMap((port) => (only === 4 && mesh.isMeshPort(network, port) ? port : inFamily([port], only)));
+    const remaining =
       family === 6 && other !== undefined
-        ? ports.filter((port) => !mesh.isMeshPort(other.overlay, port))
+        ? ports.filter((port) => !mesh.isMeshPort(other.network, port))
         : ports;
-    const wanted = share(withChosenPorts(left, endpoint), endpoint, family);
+    const requested = portsOf(withChosenPorts(remaining, endpoint), endpoint, family);
     try {
-      this.#record(id, undefined, undefined);
+      await this.#store(id, undefined, undefined);
       if (other !== undefined && family !== undefined) {
-        const its = family === 4 ? 6 : 4;
-        this.#record(other.id, share(other.published, other, its), its);
+        const otherFamily = family === 4 ? 6 : 4;
+        await this.#store(other.id, portsOf(other.published, other, otherFamily), otherFamily);
       }
-      await this.#followAll();
-      this.#record(id, await this.#reserveAndLog(endpoint, wanted), family);
-      this.#asked.set(id, ports);
+      await this.#syncReservations();
+      await this.#store(id, await this.#reserve(endpoint, requested), family);
     } catch (error) {
       for (const before of [endpoint, other ?? []].flat())
-        this.#record(before.id, before.published, before.publishedFamily);
+        await this.#store(before.id, before.published, before.publishedFamily);
       throw error;
-    } finally {
-      await this.#followAll();
     }
   }
 
   /** Another endpoint of the same container that has published ports. */
-  #otherOf({ id, sandbox }: EndpointRecord): PublishedEndpoint | undefined {
-    if (sandbox === undefined) return undefined;
-    return this.endpoints().find((other) => other.id !== id && other.sandbox === sandbox);
+  #otherOf({ id, netns }: Endpoint): PublishedEndpoint | undefined {
+    if (netns === undefined) return undefined;
+    return this.endpoints().find((other) => other.id !== id && other.netns === netns);
   }
 
-  /** Reads the record again, because other calls may have changed it. */
-  #record(id: string, published: PublishedPort[] | undefined, family: 4 | 6 | undefined): void {
-    const { store } = this.#options;
-    const endpoint = store.endpoints.get(id);
-    if (endpoint === undefined || endpoint.published === published) return;
-    const { published: _, publishedFamily: _family, ...rest } = endpoint;
-    store.putEndpoint({
-      ...rest,
-      ...(published !== undefined && { published }),
-      ...(family !== undefined && { publishedFamily: family }),
-    });
+  async #store(id: string, published: Endpoint['published'], family: 4 | 6 | undefined): Promise<void> {
+    const { endpoints } = this.#options;
+    if (endpoints.get(id)?.published !== published)
+      await endpoints.update(id, { published, publishedFamily: family });
   }
 
-  async #reserveAndLog(endpoint: EndpointRecord, ports: readonly PortMapping[]): Promise<PublishedPort[]> {
+  /** Reserves all ports or none, and returns them in the order of the request. */
+  async #reserve(endpoint: Endpoint, ports: readonly PortMapping[]): Promise<PublishedPort[]> {
+    const { mesh, log } = this.#options;
     const count = this.endpoints().reduce((sum, { published }) => sum + published.length, ports.length);
     if (count > PORTS_MAX)
       throw new OverlaydError('OVL_PORTS_MAX', `this host publishes at most ${PORTS_MAX} ports`, {
         hint: 'Publish fewer ports (-p), or run the container with --network host.',
       });
-    const published = await this.#reserve(endpoint, ports);
-    for (const { hostPort, port, protocol } of published.filter((_, i) => ports[i]?.hostPort === 0)) {
-      const said = `port ${port}/${protocol} of a container is published as ${hostPort}`;
-      this.#options.log.info({ ip: endpoint.ips.join(',') }, said);
-    }
-    return published;
-  }
-
-  /** In the same order; all ports or none. */
-  async #reserve(endpoint: EndpointRecord, ports: readonly PortMapping[]): Promise<PublishedPort[]> {
-    const { mesh } = this.#options;
-    const canBeMeshPort = (port: PortMapping): boolean => mesh.isMeshPort(endpoint.overlay, port);
-    const own = await this.#reservations.open(
+    const isMeshPort = (port: PortMapping): boolean => mesh.isMeshPort(endpoint.network, port);
+    const local = await this.#reservations.open(
       endpoint,
-      ports.filter((port) => !canBeMeshPort(port)),
+      ports.filter((port) => !isMeshPort(port)),
     );
     const published: PublishedPort[] = [];
     for (const port of ports)
-      published.push(canBeMeshPort(port) ? await this.#choose(endpoint.overlay, port) : own.shift()!);
+      published.push(isMeshPort(port) ? await this.#chooseMeshPort(endpoint.network, port) : local.shift()!);
+    for (const { hostPort, port, protocol } of published.filter((_, i) => ports[i]?.hostPort === 0))
+      log.info(
+        { ip: endpoint.ips.join(',') },
+        `port ${port}/${protocol} of a container is published as ${hostPort}`,
+      );
     return published;
   }
 
-  #choose(network: string, port: PortMapping): Promise<PublishedPort> {
+  #chooseMeshPort(network: string, port: PortMapping): Promise<PublishedPort> {
     return this.#options.mesh.choose(network, port, (target) => this.#reservations.openIfFree(target));
   }
 
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const done = this.#turn.then(work);
-    this.#turn = done.catch(() => undefined);
-    return done;
+  #meshIds(): Set<string> {
+    return new Set(this.#options.mesh.targets().map(({ id }) => id));
   }
 }

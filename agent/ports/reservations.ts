@@ -1,7 +1,6 @@
 /** Keeps one reservation (reserve.ts) open for each published port of this host. */
 import { OverlaydError } from '../base/errors.ts';
-import type { PublishedPort } from '../docker/driver/driver-store.ts';
-import type { PortMapping } from '../docker/driver/messages.ts';
+import type { PortMapping, PublishedPort } from '../endpoints/endpoint.ts';
 import type { ProxyThread } from './proxy-thread.ts';
 import type { DnatTarget } from './mesh-targets.ts';
 import { PORT_TAKEN, reserve, tryReserve } from './reserve.ts';

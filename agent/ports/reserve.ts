@@ -5,8 +5,7 @@
 import { randomInt } from 'node:crypto';
 import { formatHostPort } from '../config/address.ts';
 import { OverlaydError } from '../base/errors.ts';
-import type { PublishedPort } from '../docker/driver/driver-store.ts';
-import type { PortMapping } from '../docker/driver/messages.ts';
+import type { PortMapping, PublishedPort } from '../endpoints/endpoint.ts';
 import type { Address, Listener } from './proxy.ts';
 import type { ProxyThread } from './proxy-thread.ts';
 

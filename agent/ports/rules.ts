@@ -5,7 +5,7 @@
  */
 import { formatHostPort, ipFamily, ipKind } from '../config/address.ts';
 import { HOST_LINK } from '../config/defaults.ts';
-import type { PublishedPort } from '../docker/driver/driver-store.ts';
+import type { PublishedPort } from '../endpoints/endpoint.ts';
 import type { Chain } from '../gateway/chains.ts';
 import { MESH_IPS } from './mesh-targets.ts';
 import type { DnatTarget } from './mesh-targets.ts';

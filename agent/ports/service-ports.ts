@@ -1,17 +1,18 @@
 /** `overlayd services publish` and `unpublish`: ports of running services, the same on all hosts. */
 import { SERVICE_PORTS_MAX, ServicePorts } from '../../proto/networks/service-ports.ts';
 import type { ServicePortRecord, ServicePortsOptions } from '../../proto/networks/service-ports.ts';
-import type { StateChange } from '../../proto/state/interface.ts';
 import { monotonicMs, wallMs } from '../base/clock.ts';
 import { DeadlineTimer } from '../base/deadline-timer.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { Log } from '../base/log.ts';
+import { Signal } from '../base/signal.ts';
+import type { Unwatch, Watchable } from '../base/signal.ts';
 import { SERVICE_PORT_FILE } from './service-port-file.ts';
 import { StateFile } from '../store/state-file.ts';
 
 export interface KeptServicePortsOptions extends Pick<ServicePortsOptions, 'self' | 'state' | 'isGone'> {
   readonly stateDir: string;
-  readonly onChange: () => void;
+  readonly clusterRecords: Watchable<unknown>;
   readonly log: Log;
 }
 
@@ -19,6 +20,8 @@ export interface KeptServicePortsOptions extends Pick<ServicePortsOptions, 'self
 const SOON_MS = 50;
 
 export class KeptServicePorts {
+  readonly changed = new Signal();
+  readonly #unwatch: Unwatch;
   readonly #options: KeptServicePortsOptions;
   readonly #ports: ServicePorts;
   readonly #timer = new DeadlineTimer(() => this.#step());
@@ -34,18 +37,19 @@ export class KeptServicePorts {
       saved: file.read(),
       keep: (ports) => {
         file.write(ports);
-        options.onChange();
+        this.changed.emit();
       },
     });
     this.#timer.arm(monotonicMs() + SOON_MS);
+    this.#unwatch = options.clusterRecords.watch(() => this.#stepSoon());
   }
 
   list(): readonly ServicePortRecord[] {
     return this.#ports.list();
   }
 
-  handleChanges(changes: readonly StateChange[]): void {
-    if (this.#isSoon || !changes.some(({ scope }) => scope === 0)) return;
+  #stepSoon(): void {
+    if (this.#isSoon) return;
     this.#isSoon = true;
     this.#arm(monotonicMs() + SOON_MS);
   }
@@ -66,6 +70,7 @@ export class KeptServicePorts {
 
   close(): void {
     this.#isClosed = true;
+    this.#unwatch();
     this.#timer.stop();
   }
 

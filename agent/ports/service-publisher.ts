@@ -16,7 +16,7 @@ export interface ServicePublisherOptions {
   /** Networks without `--opt mesh` that have containers of this name. */
   readonly othersWith: (name: string) => readonly string[];
   readonly kept: Pick<KeptServicePorts, 'change' | 'list'>;
-  readonly publisher: Pick<Publisher, 'share' | 'follow'>;
+  readonly publisher: Pick<Publisher, 'openMeshPort' | 'sync'>;
 }
 
 /** A service as the user names it. The network is needed only if several networks have the name. */
@@ -42,7 +42,7 @@ export class ServicePublisher {
     for (const port of ports) {
       this.#refuseIfTaken(network, name, port);
       const mapping = { ...port, hostPortEnd: port.hostPort };
-      await this.#options.publisher.share(id, mapping, () => this.#record(id, name, port, false));
+      await this.#options.publisher.openMeshPort(id, mapping, () => this.#record(id, name, port, false));
     }
   }
 
@@ -67,7 +67,7 @@ export class ServicePublisher {
       if (found === undefined) throw notPublished(name, portKey(protocol, hostPort));
       this.#record(found.network, name, { protocol, hostPort, port: found.port }, true);
     }
-    await publisher.follow();
+    await publisher.sync();
   }
 
   #record(network: string, name: string, { protocol, hostPort, port }: Port, isClosed: boolean): void {

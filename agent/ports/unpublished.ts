@@ -1,12 +1,10 @@
 /**
  * Finds the containers whose requested ports (`-p`) are not open, and the reason. Docker accepts `-p` on any network.
  */
-import type { EndpointRecord } from '../docker/driver/driver-store.ts';
+import type { Endpoint } from '../endpoints/endpoint.ts';
 import type { Cause } from '../gateway/causes.ts';
-import type { NamedContainer } from '../names/feature.ts';
 
 export interface Unpublished {
-  readonly endpoint: string;
   readonly container: string;
   readonly network: string;
   readonly ports: string;
@@ -15,32 +13,34 @@ export interface Unpublished {
 }
 
 export interface UnpublishedFacts {
-  readonly endpoints: Iterable<EndpointRecord>;
-  readonly containers: readonly NamedContainer[];
+  /** All endpoints of this host. */
+  readonly all: readonly Endpoint[];
   readonly network: (id: string) => { readonly name: string; readonly internal: boolean } | undefined;
   /** Why this host does not forward ports to the network with this ID; undefined if it does. */
   readonly whyClosed: (network: string) => Cause | undefined;
 }
 
-export function unpublished({ endpoints, containers, network, whyClosed }: UnpublishedFacts): Unpublished[] {
-  const all = [...endpoints];
-  return containers.flatMap(({ name: container, namespace, isElsewhere }) => {
-    const own = all.filter(({ sandbox }) => sandbox === namespace);
-    const wanting = own.filter(({ wantedPorts }) => wantedPorts !== undefined);
-    const first = wanting.find(({ overlay }) => network(overlay)?.internal === false) ?? wanting[0];
-    // The container is also attached to a network of another driver, which may publish the ports.
-    if (first?.wantedPorts === undefined || isElsewhere) return [];
-    if (own.some(({ published }) => published !== undefined)) return [];
-    const { name = first.overlay, internal = false } = network(first.overlay) ?? {};
-    const { why, cure } = internal
-      ? {
-          why: `network "${name}" is internal`,
-          cure: 'Connect the container to a network that is not internal, and start it again.',
-        }
-      : (whyClosed(first.overlay) ?? {
-          why: `Docker did not publish them, or this host was not the gateway of network "${name}" when the container started`,
-          cure: `docker restart ${container}`,
-        });
-    return [{ endpoint: first.id, container, network: name, ports: first.wantedPorts, why, cure }];
-  });
+/** Returns undefined unless the endpoint is the one that should have published its started container's ports, and has not. */
+export function unpublished(
+  { id, netns, network: networkId, workload, wantedPorts: ports }: Endpoint,
+  { all, network, whyClosed }: UnpublishedFacts,
+): Unpublished | undefined {
+  // If the container is also attached to a network of another driver, that driver may have published the ports.
+  if (ports === undefined || netns === undefined || workload?.container?.hasOtherNetworks !== false)
+    return undefined;
+  const siblings = all.filter((each) => each.netns === netns);
+  const requesting = siblings.filter(({ wantedPorts }) => wantedPorts !== undefined);
+  const responsible = requesting.find((each) => network(each.network)?.internal === false) ?? requesting[0];
+  if (responsible?.id !== id || siblings.some(({ published }) => published !== undefined)) return undefined;
+  const { name = networkId, internal = false } = network(networkId) ?? {};
+  const { why, cure } = internal
+    ? {
+        why: `network "${name}" is internal`,
+        cure: 'Connect the container to a network that is not internal, and start it again.',
+      }
+    : (whyClosed(networkId) ?? {
+        why: `Docker did not publish them, or this host was not the gateway of network "${name}" when the container started`,
+        cure: `docker restart ${workload.name}`,
+      });
+  return { container: workload.name, network: name, ports, why, cure };
 }

@@ -15,9 +15,9 @@ import { waitForFirstSync } from './first-sync.ts';
 import { openCluster, readCredentials } from './layers/cluster.ts';
 import { openDatapath } from './layers/datapath.ts';
 import { openInspect } from './layers/inspect.ts';
-import { openOverlay, recoverEndpoints } from './layers/overlay.ts';
+import { openOverlay } from './layers/overlay.ts';
 import { openPlatform } from './layers/platform.ts';
-import { openRuntimes } from './layers/runtimes.ts';
+import { openRuntimes, recoverRuntimes } from './layers/runtimes.ts';
 import type { RuntimesLayer } from './layers/runtimes.ts';
 import { MetricsListener } from './metrics-listener.ts';
 import type { Daemon } from './report-schema.ts';
@@ -40,13 +40,13 @@ export async function startDaemon(
     const metrics = features.add(
       await MetricsListener.open(config.metricsAddr, { metrics: new Metrics(), log }),
     );
-    const recovered = await recoverEndpoints(datapath);
+    const recovered = await recoverRuntimes(datapath);
     const cluster = await openCluster(datapath, credentials);
     const overlay = await openOverlay(cluster, recovered);
-    const runtimes = await openRuntimes(overlay);
+    const runtimes = await openRuntimes(overlay, recovered);
     openInspect(runtimes);
 
-    if (overlay.containerFile?.restored.macs.length)
+    if (recovered.runtimes[0].restored.length > 0)
       await waitForFirstSync(cluster.gossip, cluster.state, overlay.names);
     const daemon = daemonOf(runtimes);
     metrics.serve(features.metrics, {

@@ -18,7 +18,7 @@ import { networksApi } from '../networks/api.ts';
 import { portsApi } from '../ports/api.ts';
 import { removalApi } from '../removal/api.ts';
 import { servicesApi } from '../services/api.ts';
-import { guestsApi } from '../manual/api.ts';
+import { machinesApi } from '../manual/api.ts';
 import { statusApi } from '../status/api.ts';
 import { configApi } from './config-api.ts';
 
@@ -36,7 +36,7 @@ const APIS = [
   portsApi,
   doctorApi,
   configApi,
-  guestsApi,
+  machinesApi,
   captureApi,
   explainApi,
   listingsApi,

@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path';
 import type { DockerApi } from '../docker/client/api.ts';
-import { DOCKER_FILE } from '../docker/driver/driver-store.ts';
+import { DOCKER_FILE } from '../endpoints/endpoint-journal.ts';
 import { MANAGED_LABEL } from '../docker/mirror/mirror.ts';
 import { journalKinds } from '../store/journal.ts';
 

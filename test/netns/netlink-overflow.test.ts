@@ -19,6 +19,8 @@ netnsTest('netlink watches survive an overflow', [], async (t) => {
   enter(t, host);
   let overflows = 0;
   const kernel = new KernelWatch();
+  let changes = 0;
+  kernel.changed.watch(() => void changes++);
   const stops = [
     limitTapChildren(new Map([[Number.parseInt(host.ip('-o', 'link', 'show', 'tap0')), SEGMENTS]])),
     watchNetlink(RTMGRP_LINK, (bytes) => void (overflows += Number(bytes.length === 0))),
@@ -37,10 +39,10 @@ netnsTest('netlink watches survive an overflow', [], async (t) => {
     await until('the overflow is reported', 5_000, () => overflows === round);
     await until('the interface whose message was lost is limited', 5_000, () => isLimited(`missed${round}`));
 
-    const { version } = kernel;
+    const seen = changes;
     host.ip('link', 'add', 'link', 'tap0', 'name', `later${round}`, 'type', 'macvlan');
     await until('a later interface is limited', 5_000, () => isLimited(`later${round}`));
-    await until('the gateway learns of a later change', 5_000, () => kernel.version !== version);
+    await until('the gateway learns of a later change', 5_000, () => changes !== seen);
     t.pass(`the watches work after overflow ${round}`);
   }
 });

@@ -1,25 +1,29 @@
 /**
- * Docker's network driver: endpoints of containers.
+ * Translates Docker's calls about endpoints into operations of the endpoint store.
  *
- * Each endpoint is a TAP. overlayd keeps the descriptor. Docker moves the interface into the container, and back to the
- * host (under its first name, down) when the container leaves. Docker repeats a call without an answer, so every call
- * may arrive twice. An endpoint is saved before its TAP is created, so that nothing is forgotten after a crash.
+ * Each endpoint is a TAP whose descriptor overlayd keeps. Docker moves the interface into the container, and back to the
+ * host (under its first name, down) when the container leaves. Docker repeats a call that got no response, so every call
+ * may arrive twice.
  */
-import { canonicalMac, ipFamily } from '../../config/address.ts';
 import { OverlaydError } from '../../base/errors.ts';
-import { gatewayFor } from '../../networks/host-gateway.ts';
+import { KeyedQueue } from '../../base/serial-queue.ts';
+import { canonicalMac, ipFamily } from '../../config/address.ts';
+import { tapOf } from '../../endpoints/endpoint.ts';
+import type { Endpoint, PortRequest } from '../../endpoints/endpoint.ts';
 import type { NetworkDefinition } from '../../networks/interface.ts';
-import { specOf } from './driver-store.ts';
-import type { EndpointRecord, NetworkRecord } from './driver-store.ts';
+import { wantedText } from '../../ports/wanted-text.ts';
+import { DOCKER_DNS, RUNTIME } from '../runtime.ts';
+import type { NetworkRecord } from './driver-store.ts';
 import type { DriverDeps } from './deps.ts';
 import { interfacePrefix } from './interface-prefix.ts';
 import type { Resolver } from './resolver.ts';
-import { hasServicePrefix, serviceRoutes } from './service-routes.ts';
 import { addressOf } from './subnets.ts';
 
 /** Interface names have 15 characters. */
 const IF_PREFIX = 'ovl';
 const IF_ID_DIGITS = 12;
+/** Docker's type for a route without a next hop. */
+const CONNECTED = 1;
 
 interface EndpointKey {
   readonly NetworkID: string;
@@ -30,16 +34,19 @@ export class DockerEndpoints {
   readonly #deps: DriverDeps;
   readonly #resolver: Resolver;
   /** Serializes CreateEndpoint and DeleteEndpoint of an endpoint. */
-  readonly #busy = new Map<string, Promise<unknown>>();
+  readonly #queue = new KeyedQueue();
 
   constructor(deps: DriverDeps, resolver: Resolver) {
     this.#deps = deps;
     this.#resolver = resolver;
   }
 
-  /** A call for this endpoint is in progress. */
-  isBusy(endpoint: string): boolean {
-    return this.#busy.has(endpoint);
+  /** The driver's endpoints, or those on one Docker network. */
+  list(network?: string): Endpoint[] {
+    return this.#deps.endpoints
+      .list()
+      .filter(({ runtime, link }) => runtime === RUNTIME && link !== 'shared')
+      .filter(({ runtimeNetwork }) => network === undefined || runtimeNetwork === network);
   }
 
   create(
@@ -52,100 +59,92 @@ export class DockerEndpoints {
       readonly Options: Readonly<Record<string, unknown>>;
     },
   ): Promise<object> {
-    return this.#inTurn(request.EndpointID, async () => {
-      const { store, networks, rng, now } = this.#deps;
+    return this.#queue.run(request.EndpointID, async () => {
+      const { store, endpoints, rng } = this.#deps;
       const given = request.Interface.MacAddress === '' ? undefined : readMac(request.Interface.MacAddress);
       const answer = (mac: string): object => (given === undefined ? { Interface: { MacAddress: mac } } : {});
-      const before = store.endpoints.get(request.EndpointID);
-      if (before !== undefined) {
-        await networks.addEndpoint(specOf(before));
-        return answer(before.mac);
-      }
+      const before = endpoints.get(request.EndpointID);
+      if (before !== undefined) return answer((await endpoints.create(before)).mac);
       const definition = await this.#resolver.resolve(request.NetworkID);
       const ips = [request.Interface.Address, request.Interface.AddressIPv6].flatMap(
         (address) => addressOf(address) || [],
       );
       const mac = given ?? macFor(ips, rng.u32());
       await this.#makeRoom(request, ips);
-      const claimed = await this.#claimForeign(store.networks.get(request.NetworkID), definition, ips);
-      const prefix = interfacePrefix(request.Options, this.#deps.log);
-      const endpoint: EndpointRecord = {
+      await endpoints.create({
         id: request.EndpointID,
-        network: request.NetworkID,
-        overlay: definition.id,
-        ifName: `${IF_PREFIX}${request.EndpointID.slice(0, IF_ID_DIGITS)}`,
+        runtime: RUNTIME,
+        network: definition.id,
+        runtimeNetwork: request.NetworkID,
+        link: { tap: `${IF_PREFIX}${request.EndpointID.slice(0, IF_ID_DIGITS)}` },
+        interfacePrefix: interfacePrefix(request.Options, this.#deps.log),
         mac,
         ips,
-        claimed,
-        ...(prefix !== undefined && { prefix }),
-        sinceMs: now(),
-      };
-      try {
-        store.putEndpoint(endpoint);
-        await networks.addEndpoint(specOf(endpoint));
-      } catch (error) {
-        await this.#releaseClaims(endpoint);
-        store.deleteEndpoint(endpoint.id);
-        throw error;
-      }
+        claimed: await this.#claimForeign(store.networks.get(request.NetworkID), definition, ips),
+      });
       return answer(mac);
     });
   }
 
-  async join(request: EndpointKey & { readonly SandboxKey: string }): Promise<object> {
-    const { store, networks } = this.#deps;
-    const { isLeft: _, servicesVni: _vni, ...known } = this.#known(request);
-    const definition = networks.find(known.overlay);
-    const { SandboxKey: sandbox, EndpointID: id } = request;
-    const others = [...store.endpoints.values()].filter((each) => each.id !== id);
-    const hasServices = definition !== undefined && !hasServicePrefix(others, sandbox, definition.vni);
-    const endpoint = { ...known, sandbox, ...(hasServices && { servicesVni: definition.vni }) };
-    store.putEndpoint(endpoint);
-    if (definition !== undefined) {
-      const name = store.networks.get(endpoint.network)?.name ?? definition.name;
-      await this.#deps.onJoin?.(sandbox, { overlay: definition.name, name, endpoint: id });
-    }
-    const record = store.networks.get(endpoint.network);
-    const isInternal = definition?.internal === true || record?.internal === true;
-    const exits =
-      isInternal || record?.options.hostGateway === false ? [] : await this.#deps.exitsOf(endpoint.overlay);
-    const gateway = (family: 4 | 6): string => {
-      const isThere = endpoint.ips.some((ip) => ipFamily(ip) === family);
-      if (!isThere || isInternal || definition === undefined) return '';
-      return gatewayFor(definition, family, exits) ?? '';
-    };
+  async join(
+    request: EndpointKey & { readonly SandboxKey: string; readonly Options: PortRequest },
+  ): Promise<object> {
+    const { store, endpoints } = this.#deps;
+    const endpoint = endpoints.known(request.EndpointID);
+    const network = store.networks.get(endpoint.runtimeNetwork ?? '');
+    const restriction = network?.options.hostGateway === false ? 'not-host' : undefined;
+    const { gateways, routes } = await endpoints.attach(endpoint.id, {
+      netns: request.SandboxKey,
+      networkName: network?.name,
+      dns: DOCKER_DNS,
+      gateways: network?.internal === true ? 'none' : restriction,
+    });
+    const { ports } = request.Options;
+    if (ports.length > 0) await endpoints.update(endpoint.id, { wantedPorts: wantedText(ports) });
     return {
-      InterfaceName: { SrcName: endpoint.ifName, DstPrefix: endpoint.prefix ?? 'eth' },
-      Gateway: gateway(4),
-      GatewayIPv6: gateway(6),
-      StaticRoutes: serviceRoutes(endpoint),
+      InterfaceName: { SrcName: tapOf(endpoint), DstPrefix: endpoint.interfacePrefix ?? 'eth' },
+      Gateway: gateways[4] ?? '',
+      GatewayIPv6: gateways[6] ?? '',
+      StaticRoutes: routes.map((Destination) => ({ Destination, RouteType: CONNECTED, NextHop: '' })),
       // Otherwise Docker gives the container a second interface, on a bridge of its own.
       DisableGatewayService: true,
     };
   }
 
-  leave(request: EndpointKey): object {
-    const { store } = this.#deps;
-    const endpoint = store.endpoints.get(request.EndpointID);
-    if (endpoint?.sandbox === undefined) return {};
-    const { sandbox: _, ...rest } = endpoint;
-    store.putEndpoint({ ...rest, isLeft: true });
+  /** Resolves when the ports are open. Rejects if one of them cannot be opened. */
+  async publish({ EndpointID, Options }: EndpointKey & { readonly Options: PortRequest }): Promise<object> {
+    const { endpoints } = this.#deps;
+    const { id } = endpoints.known(EndpointID);
+    if (Options.ports.length > 0) await endpoints.update(id, { portRequest: Options });
+    return {};
+  }
+
+  async revoke({ EndpointID: id }: EndpointKey): Promise<object> {
+    const { endpoints } = this.#deps;
+    const { portRequest, published } = endpoints.get(id) ?? {};
+    if (portRequest?.ports.length || published) await endpoints.update(id, { portRequest: { ports: [] } });
+    return {};
+  }
+
+  /** Also revokes the ports, because Docker's call for that may have been lost. */
+  async leave(request: EndpointKey): Promise<object> {
+    await this.revoke(request);
+    await this.#deps.endpoints.detach(request.EndpointID);
     return {};
   }
 
   delete(request: EndpointKey): Promise<object> {
-    return this.#inTurn(request.EndpointID, async () => {
-      const endpoint = this.#deps.store.endpoints.get(request.EndpointID);
-      if (endpoint !== undefined) await this.#remove(endpoint);
+    return this.#queue.run(request.EndpointID, async () => {
+      await this.revoke(request);
+      const endpoint = this.#deps.endpoints.get(request.EndpointID);
+      if (endpoint !== undefined) await this.discard(endpoint);
       return {};
     });
   }
 
-  /** The endpoint of a Docker network with this address. */
-  withIp(network: string, ip: string): EndpointRecord | undefined {
-    return [...this.#deps.store.endpoints.values()].find(
-      (endpoint) => endpoint.network === network && endpoint.ips.includes(ip),
-    );
+  /** The endpoint with this address on a Docker network. */
+  withIp(network: string, ip: string): Endpoint | undefined {
+    return this.list(network).find(({ ips }) => ips.includes(ip));
   }
 
   /**
@@ -156,45 +155,29 @@ export class DockerEndpoints {
   async giveUp(network: string, ip: string): Promise<boolean> {
     const endpoint = this.withIp(network, ip);
     if (endpoint === undefined) return true;
-    if (!this.#deps.store.isInherited(endpoint)) return false;
+    if (endpoint.isRestored !== true) return false;
     await this.discard(endpoint);
     return true;
   }
 
   /** Removes an endpoint that Docker no longer has. */
-  discard(endpoint: EndpointRecord): Promise<void> {
-    return this.#inTurn(endpoint.id, () => this.#remove(endpoint));
+  discard({ id, runtimeNetwork = '', ips }: Endpoint): Promise<void> {
+    this.#deps.store.expectRelease(runtimeNetwork, ips);
+    return this.#deps.endpoints.remove(id);
   }
 
-  /**
-   * Reopens an endpoint's TAP after a restart or a failure. Meanwhile the endpoint may have been deleted, or its
-   * container may have left. Throws OverlaydError.
-   */
-  reopen(id: string): Promise<void> {
-    return this.#inTurn(id, async () => {
-      const { store, networks } = this.#deps;
-      const before = store.endpoints.get(id);
-      if (before === undefined || before.isLeft === true) return;
-      const overlay = await this.#overlayOf(before);
-      // Join and Leave are not serialized.
-      const now = store.endpoints.get(id);
-      if (now === undefined || now.isLeft === true) return;
-      const endpoint = { ...now, overlay };
-      if (overlay !== now.overlay) store.putEndpoint(endpoint);
-      const spec = specOf(endpoint);
-      try {
-        await networks.addEndpoint(spec);
-      } catch (error) {
-        if ((await this.#deps.recoverTap?.(spec)) !== true) throw error;
-        await networks.addEndpoint(spec);
-      }
-    });
+  /** Reopens an endpoint's TAP after a restart or a failure. Rejects with OverlaydError. */
+  async reopen(id: string): Promise<void> {
+    const { endpoints } = this.#deps;
+    const endpoint = endpoints.get(id);
+    if (endpoint !== undefined && endpoint.isDetached !== true)
+      await endpoints.reopen(id, await this.#overlayOf(endpoint));
   }
 
-  async #overlayOf({ overlay, network }: EndpointRecord): Promise<string> {
+  async #overlayOf({ network: overlay, runtimeNetwork: network = '' }: Endpoint): Promise<string> {
     const { networks, store } = this.#deps;
     if (networks.find(overlay) !== undefined || !store.networks.has(network)) return overlay;
-    // At an operator's request. Containers stay disconnected until they are restarted.
+    // An operator removed the network. Its containers stay disconnected until they are restarted.
     if (networks.isGone(overlay)) {
       throw new OverlaydError('OVL_NETWORK_GONE', "the container's network was removed", {
         hint: 'Start the container again, which also creates the network.',
@@ -210,7 +193,7 @@ export class DockerEndpoints {
       const other = this.withIp(NetworkID, ip);
       if (other === undefined) continue;
       // The address was released and allocated again, so the old endpoint's DeleteEndpoint was lost.
-      if (other.claimed.includes(ip)) {
+      if (other.claimed?.includes(ip) === true) {
         await this.discard(other);
         continue;
       }
@@ -242,35 +225,6 @@ export class DockerEndpoints {
         `Docker's default IPAM driver chose an address that this host cannot assign: ${(error as Error).message}`,
         { hint: 'Create the network with "--ipam-driver overlayd".', cause: error },
       );
-    }
-  }
-
-  async #remove(endpoint: EndpointRecord): Promise<void> {
-    await this.#deps.onLeft?.(endpoint.ips);
-    await this.#deps.networks.removeEndpoint(endpoint.id);
-    await this.#releaseClaims(endpoint);
-    this.#deps.store.deleteEndpoint(endpoint.id);
-  }
-
-  async #releaseClaims(endpoint: EndpointRecord): Promise<void> {
-    for (const ip of endpoint.claimed) await this.#deps.addresses.release(endpoint.overlay, ip);
-  }
-
-  #known({ EndpointID: id }: EndpointKey): EndpointRecord {
-    const endpoint = this.#deps.store.endpoints.get(id);
-    if (endpoint !== undefined) return endpoint;
-    throw new OverlaydError('OVL_DOCKER_ENDPOINT', `endpoint ${id.slice(0, 12)} is not known to overlayd`, {
-      hint: 'Start the container again.',
-    });
-  }
-
-  async #inTurn<T>(id: string, work: () => Promise<T>): Promise<T> {
-    const done = (this.#busy.get(id) ?? Promise.resolve()).catch(() => undefined).then(work);
-    this.#busy.set(id, done);
-    try {
-      return await done;
-    } finally {
-      if (this.#busy.get(id) === done) this.#busy.delete(id);
     }
   }
 }

@@ -93,9 +93,7 @@ export class DockerNetworks {
   async delete({ NetworkID: id }: { readonly NetworkID: string }): Promise<object> {
     const { store, scope } = this.#deps;
     const overlay = store.networks.get(id)?.overlay;
-    for (const endpoint of store.endpoints.values()) {
-      if (endpoint.network === id) await this.#endpoints.discard(endpoint);
-    }
+    for (const endpoint of this.#endpoints.list(id)) await this.#endpoints.discard(endpoint);
     // Docker has released its pools, or that call was lost.
     for (const pool of store.poolsOf(id)) {
       if (pool.space === 'local') await this.#ipam.releasePool(pool.id);

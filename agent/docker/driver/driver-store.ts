@@ -1,17 +1,17 @@
 /**
- * Stores the pools, addresses, networks and endpoints that Docker on this host got from overlayd, before Docker gets
- * the answer. Docker tells a driver each object only once, not even again after its own restart, so all of them are
- * kept. Records are immutable: a change replaces the whole record.
+ * Stores the pools, addresses and networks that Docker on this host got from overlayd, before Docker gets the response.
+ * Docker tells a driver about each object only once, not even again after its own restart, so all of them are kept.
+ * Records are immutable: a change replaces the whole record. They share a journal with the endpoints (agent/endpoints).
  */
-import { existsSync, rmSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import type { Log } from '../../base/log.ts';
-import type { EndpointSpec, KeptEndpoints } from '../../networks/interface.ts';
+import { Signal } from '../../base/signal.ts';
+import type { RuntimeUse } from '../../gateway/networks.ts';
+import { DOCKER_FILE, EndpointJournal } from '../../endpoints/endpoint-journal.ts';
 import { optionFields } from '../../networks/options.ts';
-import { Journal } from '../../store/journal.ts';
-
-export const DOCKER_FILE = 'docker.jsonl';
+import type { Journal } from '../../store/journal.ts';
 
 const poolSchema = z.object({
   id: z.string(),
@@ -90,81 +90,22 @@ const networkSchema = z.object({
 });
 export type NetworkRecord = z.infer<typeof networkSchema>;
 
-const publishedPortSchema = z.object({
-  protocol: z.enum(['tcp', 'udp', 'sctp']),
-  /** Absent: on all addresses of the host. */
-  hostIp: z.string().optional(),
-  hostPort: z.number(),
-  /** Of the container. */
-  port: z.number(),
-});
-export type PublishedPort = z.infer<typeof publishedPortSchema>;
-
-const endpointSchema = z.object({
-  id: z.string(),
-  /** Docker's network. */
-  network: z.string(),
-  /** Id of the overlayd network. */
-  overlay: z.string(),
-  ifName: z.string(),
-  /** Of its name in the container; absent: eth. */
-  prefix: z.string().optional(),
-  mac: z.string(),
-  ips: z.array(z.string()),
-  /** Addresses that another IPAM driver chose and we claimed. */
-  claimed: z.array(z.string()),
-  /** Addresses that the container added itself. */
-  floating: z.array(z.string()).optional(),
-  /** Network namespace of the container, while it is connected. */
-  sandbox: z.string().optional(),
-  /**
-   * The container has left. Docker moves the interface back to the host and then deletes it. If overlayd starts in
-   * between, it must not create a TAP of that name on the host: Docker could not move its interface back, which would
-   * then stay in the container.
-   */
-  isLeft: z.boolean().optional(),
-  /** VNI of the network whose services the container has a route to. */
-  servicesVni: z.number().optional(),
-  /** Ports that the container wants published (`-p`), as text for people. */
-  wantedPorts: z.string().optional(),
-  /** Ports of this host that lead to it. */
-  published: z.array(publishedPortSchema).optional(),
-  /** Its ports are open for this address family only, because another network provides the container's other gateway. */
-  publishedFamily: z.union([z.literal(4), z.literal(6)]).optional(),
-  sinceMs: z.number(),
-});
-export type EndpointRecord = z.infer<typeof endpointSchema>;
-
-export function specOf(endpoint: EndpointRecord): EndpointSpec {
-  const { id, overlay: network, ifName, mac, ips, floating, sandbox: netns } = endpoint;
-  return {
-    id,
-    network,
-    ifName,
-    mac,
-    ips,
-    ...(floating && { floating }),
-    ...(netns !== undefined && { netns }),
-  };
-}
-
 const addressKey = (pool: string, ip: string): string => `${pool} ${ip}`;
 
-export class DriverStore implements KeptEndpoints {
+export class DriverStore {
   readonly pools = new Map<string, PoolRecord>();
   readonly networks = new Map<string, NetworkRecord>();
-  readonly endpoints = new Map<string, EndpointRecord>();
   /** By pool, then by address. */
   readonly #addresses = new Map<string, Map<string, AddressRecord>>();
-  /** Endpoints and pools (by ID) and addresses (by key) of an earlier run. */
+  /** Pools (by ID) and addresses (by key) of an earlier run. */
   readonly #inherited = new Set<string>();
   readonly #journal: Journal;
+  readonly networksChanged = new Signal();
 
-  /** Throws OverlaydError. */
-  constructor(path: string, log: Log) {
-    this.#journal = new Journal(path);
+  constructor({ journal, otherRows, path }: EndpointJournal, log: Log) {
+    this.#journal = journal;
     let unread = 0;
-    for (const [kind, key, value] of this.#journal.entries()) if (!this.#take(kind, key, value)) unread++;
+    for (const [kind, key, value] of otherRows) if (!this.#take(kind, key, value)) unread++;
     if (unread > 0) log.warn({ path, rows: unread }, 'ignoring invalid stored records of Docker objects');
   }
 
@@ -201,8 +142,8 @@ export class DriverStore implements KeptEndpoints {
     return this.#addresses.get(pool)?.get(ip);
   }
 
-  /** Whether an earlier run allocated this address or pool, or created this endpoint. */
-  isInherited(what: AddressRecord | EndpointRecord | PoolRecord): boolean {
+  /** Whether an earlier run allocated this address or pool. */
+  isInherited(what: AddressRecord | PoolRecord): boolean {
     return this.#inherited.has('pool' in what ? addressKey(what.pool, what.ip) : what.id);
   }
 
@@ -218,36 +159,30 @@ export class DriverStore implements KeptEndpoints {
   putNetwork(network: NetworkRecord): void {
     this.#journal.put('network', network.id, network);
     this.networks.set(network.id, network);
+    this.networksChanged.emit();
   }
 
   deleteNetwork(id: string): void {
     this.#journal.delete('network', id);
     this.networks.delete(id);
+    this.networksChanged.emit();
   }
 
-  putEndpoint(endpoint: EndpointRecord): void {
-    this.#journal.put('endpoint', endpoint.id, endpoint);
-    this.endpoints.set(endpoint.id, endpoint);
+  /** The gateway settings of Docker's networks for the overlay network with this ID. */
+  useOf(id: string): RuntimeUse {
+    const records = [...this.networks.values()].filter(({ overlay }) => overlay?.id === id);
+    return {
+      isOptedOut:
+        records.length > 0 &&
+        records.every(({ internal, options }) => internal || options.hostGateway === false),
+      isGatewayGiven: records.some(({ plan4, plan6 }) => [plan4, plan6].some((plan) => plan?.isGatewayGiven)),
+    };
   }
 
-  specs(): EndpointSpec[] {
-    return Array.from(this.endpoints.values(), specOf);
-  }
-
-  setFloating(id: string, floating: readonly string[]): void {
-    const endpoint = this.endpoints.get(id);
-    if (endpoint !== undefined) this.putEndpoint({ ...endpoint, floating: [...floating] });
-  }
-
-  deleteEndpoint(id: string): void {
-    const endpoint = this.endpoints.get(id);
-    this.#journal.delete('endpoint', id);
-    this.endpoints.delete(id);
-    this.#inherited.delete(id);
-    // Its addresses are being released, so a restart must not restore them.
-    if (endpoint === undefined) return;
-    for (const pool of this.poolsOf(endpoint.network)) {
-      for (const ip of endpoint.ips) this.#inherited.delete(addressKey(pool.id, ip));
+  /** Docker is about to release these addresses of a Docker network, so they are not left over from an earlier run. */
+  expectRelease(network: string, ips: readonly string[]): void {
+    for (const pool of this.poolsOf(network)) {
+      for (const ip of ips) this.#inherited.delete(addressKey(pool.id, ip));
     }
   }
 
@@ -257,13 +192,6 @@ export class DriverStore implements KeptEndpoints {
       for (const { ip, claimedIn } of ofPool.values())
         if (claimedIn !== undefined) yield { network: claimedIn, ip };
     }
-    for (const { overlay, claimed } of this.endpoints.values()) {
-      for (const ip of claimed) yield { network: overlay, ip };
-    }
-  }
-
-  close(): void {
-    this.#journal.close();
   }
 
   #setAddress(address: AddressRecord): void {
@@ -285,11 +213,6 @@ export class DriverStore implements KeptEndpoints {
         });
       case 'network':
         return keep(networkSchema, value, (network) => this.networks.set(key, network));
-      case 'endpoint':
-        return keep(endpointSchema, value, (endpoint) => {
-          this.#inherited.add(key);
-          this.endpoints.set(key, endpoint);
-        });
       default:
         return false;
     }
@@ -302,22 +225,15 @@ function keep<T>(schema: z.ZodType<T>, value: unknown, store: (value: T) => void
   return read.success;
 }
 
-/** Throws OverlaydError. */
-export function openDriverStore(stateDir: string, log: Log): DriverStore {
-  const store = new DriverStore(join(stateDir, DOCKER_FILE), log);
-  // Earlier versions had a copy of each endpoint there.
-  rmSync(join(stateDir, 'endpoints'), { recursive: true, force: true });
-  return store;
-}
-
 /**
  * Keeps Docker's networks in the file, and removes the containers with their addresses, which belong to another host.
  * Throws OverlaydError.
  */
-export function forgetContainers(path: string, log: Log): void {
-  if (!existsSync(path)) return;
-  const store = new DriverStore(path, log);
-  for (const id of store.endpoints.keys()) store.deleteEndpoint(id);
+export function forgetContainers(stateDir: string, log: Log): void {
+  if (!existsSync(join(stateDir, DOCKER_FILE))) return;
+  const journal = new EndpointJournal(stateDir);
+  const store = new DriverStore(journal, log);
+  for (const { id } of journal.restored) journal.delete(id);
   for (const pool of store.pools.keys()) {
     for (const address of store.addresses(pool)) {
       const { claimedIn, ...unclaimed } = address;
@@ -325,5 +241,5 @@ export function forgetContainers(path: string, log: Log): void {
       else if (claimedIn !== undefined) store.putAddress(unclaimed);
     }
   }
-  store.close();
+  journal.close();
 }

@@ -129,7 +129,8 @@ export class IpamDriver {
       if (!(await this.#endpoints.giveUp(pool.network, ip))) return;
     }
     // For a macvlan network, this call is the only sign that a container has left.
-    if (pool?.network === undefined && record.use === 'endpoint') await this.#deps.onLeft?.([ip]);
+    if (pool?.network === undefined && record.use === 'endpoint')
+      await this.#deps.conntrack?.containerLeft([ip]);
     // Removing a network releases all its addresses.
     const stands = record.claimedIn !== undefined && networks.find(record.claimedIn) !== undefined;
     if (record.claimedIn !== undefined && stands) await addresses.release(record.claimedIn, ip);

@@ -91,7 +91,6 @@ const portMappingSchema = z
     /** One port of this range is to be taken. */
     hostPortEnd: Math.max(HostPort, HostPortEnd),
   }));
-export type PortMapping = z.infer<typeof portMappingSchema>;
 /** Docker gives all ports of the container each time. */
 const PORT_MAP = 'com.docker.network.portmap';
 /** True if different networks provide the container's IPv4 and IPv6 gateways. */

@@ -8,15 +8,17 @@
 import type { Served } from '../../io/unix-socket.ts';
 import { OverlaydError } from '../../base/errors.ts';
 import type { Log } from '../../base/log.ts';
+import { Signal } from '../../base/signal.ts';
 
 export class PluginSocket {
+  /** A retry has succeeded. */
+  readonly opened = new Signal();
   readonly #start: () => Promise<Served>;
   readonly #log: Log;
   #server: Served | undefined;
   #timer: NodeJS.Timeout | undefined;
   #attempt: Promise<void> | undefined;
   #isClosed = false;
-  #onOpen: () => void = () => undefined;
 
   /** `start` opens the socket; throws OverlaydError. */
   constructor(start: () => Promise<Served>, log: Log) {
@@ -26,11 +28,6 @@ export class PluginSocket {
 
   get isOpen(): boolean {
     return this.#server !== undefined;
-  }
-
-  /** Called when a retry succeeded. */
-  onOpen(listener: () => void): void {
-    this.#onOpen = listener;
   }
 
   /**
@@ -71,11 +68,11 @@ export class PluginSocket {
     try {
       this.#server = await this.#start();
     } catch {
-      return; // it was said once
+      return; // The first failure was logged.
     }
     clearInterval(this.#timer);
     if (this.#isClosed) return;
     this.#log.info({ path }, 'the Docker driver is ready');
-    this.#onOpen();
+    this.opened.emit();
   }
 }

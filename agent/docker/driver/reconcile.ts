@@ -11,9 +11,11 @@
  */
 import { existsSync } from 'node:fs';
 import { ipFamily } from '../../config/address.ts';
+import { tapOf } from '../../endpoints/endpoint.ts';
+import type { Endpoint } from '../../endpoints/endpoint.ts';
 import type { NetworkDefinition } from '../../networks/interface.ts';
 import type { DockerNetwork } from '../client/schemas.ts';
-import type { EndpointRecord, NetworkRecord, PoolRecord } from './driver-store.ts';
+import type { NetworkRecord, PoolRecord } from './driver-store.ts';
 import { isDriver } from './deps.ts';
 import type { DriverDeps } from './deps.ts';
 import type { IpamDriver } from './ipam-driver.ts';
@@ -57,12 +59,9 @@ export class DockerReconciler {
 
   /** At the start, with or without Docker: reopens TAPs of endpoints, in the container or on the host. */
   async restore(): Promise<void> {
-    for (const endpoint of this.#deps.store.endpoints.values()) {
+    for (const endpoint of this.#parts.endpoints.list()) {
       // After a reboot the TAP is gone with its container, and Docker will delete the endpoint.
-      if (endpoint.sandbox !== undefined && !isJoined(endpoint)) continue;
-      // Docker is about to move it back to the host. A new TAP with its name would prevent that, and the old one would
-      // stay in the container.
-      if (endpoint.isLeft === true) continue;
+      if (endpoint.netns !== undefined && !isJoined(endpoint)) continue;
       await this.reopen(endpoint);
     }
   }
@@ -73,16 +72,18 @@ export class DockerReconciler {
   }
 
   /** Never rejects. */
-  async reopen(endpoint: EndpointRecord): Promise<void> {
+  async reopen(endpoint: Endpoint): Promise<void> {
     try {
       await this.#parts.endpoints.reopen(endpoint.id);
       this.#lost.delete(endpoint.id);
     } catch (error) {
-      this.#sayLost(endpoint, error);
+      this.#logLost(endpoint, error);
     }
   }
 
-  #sayLost({ id, ifName: tap, ips }: EndpointRecord, err: unknown): void {
+  #logLost(endpoint: Endpoint, err: unknown): void {
+    const { id, ips } = endpoint;
+    const tap = tapOf(endpoint)!;
     const isLogged = this.#lost.has(id);
     this.#lost.set(id, err);
     if (isLogged) return;
@@ -97,7 +98,7 @@ export class DockerReconciler {
     for (const { Id, Driver } of found) {
       if (this.#isOurs(Driver) && !store.networks.has(Id)) await this.#parts.resolver.adopt(Id);
     }
-    for (const id of this.#lost.keys()) if (!store.endpoints.has(id)) this.#lost.delete(id);
+    for (const id of this.#lost.keys()) if (this.#deps.endpoints.get(id) === undefined) this.#lost.delete(id);
     this.#parts.resolver.followUpdates();
     // Dependent objects are removed first.
     const endpoints = await this.#endpoints();
@@ -106,7 +107,7 @@ export class DockerReconciler {
     this.#claimReserved(found);
     await this.#keepFixed(found);
     const done = { endpoints, addresses, pools, networks: await this.#networks(ids) };
-    if (Object.values(done).some((count) => count > 0)) this.#say(done);
+    if (Object.values(done).some((count) => count > 0)) this.#logRemovals(done);
     return done;
   }
 
@@ -122,20 +123,20 @@ export class DockerReconciler {
   }
 
   async #endpoints(): Promise<number> {
-    const { store, docker, networks } = this.#deps;
+    const { docker, endpoints } = this.#deps;
     let count = 0;
-    for (const id of new Set([...store.endpoints.values()].map(({ network }) => network))) {
+    for (const id of new Set(
+      this.#parts.endpoints.list().flatMap(({ runtimeNetwork }) => runtimeNetwork ?? []),
+    )) {
       const network = await docker?.network(id);
       const live = new Set(Object.values(network?.Containers ?? {}).map(({ EndpointID }) => EndpointID));
-      const open = new Set(networks.endpoints().map((endpoint) => endpoint.id));
-      for (const endpoint of store.endpoints.values()) {
-        if (endpoint.network !== id || this.#isSpared(endpoint)) continue;
+      for (const endpoint of this.#parts.endpoints.list(id)) {
+        if (this.#isYoung(endpoint) || endpoints.isBusy(endpoint.id)) continue;
         // Its container runs but this Docker does not know its network, so it belongs to another Docker.
         if (network === undefined && isJoined(endpoint)) continue;
         if (live.has(endpoint.id)) {
           // A TAP that could not be opened before may be accessible now.
-          const isOpen = open.has(endpoint.id) && !this.#lost.has(endpoint.id);
-          if (!isOpen && endpoint.isLeft !== true) await this.reopen(endpoint);
+          if (!endpoints.isOpen(endpoint.id) || this.#lost.has(endpoint.id)) await this.reopen(endpoint);
           continue;
         }
         if (await this.#discard(endpoint)) count++;
@@ -145,14 +146,14 @@ export class DockerReconciler {
   }
 
   /** False: failed for now; the record is kept. */
-  async #discard(endpoint: EndpointRecord): Promise<boolean> {
+  async #discard(endpoint: Endpoint): Promise<boolean> {
     try {
       await this.#parts.endpoints.discard(endpoint);
       this.#lost.delete(endpoint.id);
       return true;
     } catch (error) {
       this.#deps.log.warn(
-        { err: error, tap: endpoint.ifName },
+        { err: error, tap: tapOf(endpoint)! },
         'an endpoint that Docker no longer has could not be removed yet',
       );
       return false;
@@ -166,11 +167,7 @@ export class DockerReconciler {
   }
 
   #hasEndpoints(network: string): boolean {
-    return [...this.#deps.store.endpoints.values()].some((endpoint) => endpoint.network === network);
-  }
-
-  #isSpared(endpoint: EndpointRecord): boolean {
-    return this.#isYoung(endpoint) || this.#parts.endpoints.isBusy(endpoint.id);
+    return this.#parts.endpoints.list(network).length > 0;
   }
 
   async #pools(found: readonly DockerNetwork[], ids: ReadonlySet<string>): Promise<number> {
@@ -205,7 +202,7 @@ export class DockerReconciler {
   async #addresses(found: readonly DockerNetwork[]): Promise<number> {
     const { store } = this.#deps;
     const used = new Map<string, Set<string>>();
-    for (const { network, ips } of store.endpoints.values()) {
+    for (const { runtimeNetwork: network = '', ips } of this.#deps.endpoints.addressHolders()) {
       for (const ip of ips) used.set(network, (used.get(network) ?? new Set<string>()).add(ip));
     }
     let count = 0;
@@ -278,7 +275,7 @@ export class DockerReconciler {
     return age >= 0 && age < this.#graceMs;
   }
 
-  #say({ endpoints, addresses, networks, pools }: Reconciled): void {
+  #logRemovals({ endpoints, addresses, networks, pools }: Reconciled): void {
     const counts = Object.entries({ endpoints, addresses, networks, pools }).filter(([, count]) => count > 0);
     this.#deps.log.info(
       { rows: endpoints + addresses + networks + pools },
@@ -296,6 +293,6 @@ export class DockerReconciler {
 }
 
 /** Whether the container's network namespace still exists. */
-function isJoined({ sandbox }: EndpointRecord): boolean {
-  return sandbox !== undefined && existsSync(sandbox);
+function isJoined({ netns }: Endpoint): boolean {
+  return netns !== undefined && existsSync(netns);
 }

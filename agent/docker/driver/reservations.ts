@@ -4,6 +4,7 @@
  * host reserved the same address with the same options, that host has it.
  */
 import { OverlaydError } from '../../base/errors.ts';
+import { KeyedQueue } from '../../base/serial-queue.ts';
 import type { NetworkDefinition } from '../../networks/interface.ts';
 import type { AddressRecord, PoolRecord } from './driver-store.ts';
 import type { DriverDeps } from './deps.ts';
@@ -13,7 +14,7 @@ type Overlay = Pick<NetworkDefinition, 'id' | 'name' | 'gateway' | 'gateway6'>;
 export class Reservations {
   readonly #deps: Pick<DriverDeps, 'store' | 'networks' | 'addresses' | 'log'>;
   /** Serialized by pool, because two concurrent claims would look like two hosts. */
-  readonly #running = new Map<string, Promise<void>>();
+  readonly #queue = new KeyedQueue();
   /** Network in which an address could not be claimed, by pool and address; logged once. */
   readonly #tried = new Map<string, string>();
 
@@ -27,13 +28,10 @@ export class Reservations {
     const { store } = this.#deps;
     // Thousands of containers may start on it.
     if (!store.addresses(pool.id).some(isOpen)) return;
-    const done = (this.#running.get(pool.id) ?? Promise.resolve()).then(async () => {
+    await this.#queue.run(pool.id, async () => {
       for (const address of store.addresses(pool.id).filter(isOpen))
         await this.#claim(pool, address, overlay);
     });
-    this.#running.set(pool.id, done);
-    await done;
-    if (this.#running.get(pool.id) === done) this.#running.delete(pool.id);
   }
 
   #isOpen(address: AddressRecord, { id, gateway, gateway6 }: Overlay, what: 'new' | 'all'): boolean {

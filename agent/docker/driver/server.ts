@@ -13,7 +13,6 @@ import { serveOn } from '../../io/unix-socket.ts';
 import { OverlaydError, sentence } from '../../base/errors.ts';
 import type { Log } from '../../base/log.ts';
 import { takeOver } from '../standby.ts';
-import type { PortPublisher } from './deps.ts';
 import type { DockerEndpoints } from './docker-endpoints.ts';
 import type { DockerNetworks } from './docker-networks.ts';
 import { ADDRESS_SPACES } from './ipam-driver.ts';
@@ -31,7 +30,6 @@ export interface PluginDrivers {
   readonly networks: DockerNetworks;
   readonly endpoints: DockerEndpoints;
   readonly ipam: IpamDriver;
-  readonly ports: PortPublisher;
   readonly scope: 'local' | 'global';
 }
 
@@ -93,36 +91,24 @@ export const CALLS: Readonly<Record<string, Call>> = {
     ({ endpoints }, request) => endpoints.create(request),
     PORTS_MAX_BYTES,
   ),
-  'NetworkDriver.DeleteEndpoint': call(messages.endpointSchema, async ({ endpoints, ports }, request) => {
-    await ports.revoke(request.EndpointID);
-    return endpoints.delete(request);
-  }),
+  'NetworkDriver.DeleteEndpoint': call(messages.endpointSchema, ({ endpoints }, request) =>
+    endpoints.delete(request),
+  ),
   'NetworkDriver.EndpointOperInfo': call(messages.endpointSchema, () => ({ Value: {} })),
   'NetworkDriver.Join': call(
     messages.joinSchema,
-    async ({ endpoints, ports }, request) => {
-      const answer = await endpoints.join(request);
-      ports.want(request.EndpointID, request.Options.ports);
-      return answer;
-    },
+    ({ endpoints }, request) => endpoints.join(request),
     PORTS_MAX_BYTES,
   ),
-  'NetworkDriver.Leave': call(messages.endpointSchema, async ({ endpoints, ports }, request) => {
-    await ports.revoke(request.EndpointID, true);
-    return endpoints.leave(request);
-  }),
+  'NetworkDriver.Leave': call(messages.endpointSchema, ({ endpoints }, request) => endpoints.leave(request)),
   'NetworkDriver.ProgramExternalConnectivity': call(
     messages.connectivitySchema,
-    async ({ ports }, { EndpointID, Options }) => {
-      await ports.publish(EndpointID, Options.ports, Options.isSplit);
-      return {};
-    },
+    ({ endpoints }, request) => endpoints.publish(request),
     PORTS_MAX_BYTES,
   ),
-  'NetworkDriver.RevokeExternalConnectivity': call(messages.endpointSchema, async ({ ports }, request) => {
-    await ports.revoke(request.EndpointID);
-    return {};
-  }),
+  'NetworkDriver.RevokeExternalConnectivity': call(messages.endpointSchema, ({ endpoints }, request) =>
+    endpoints.revoke(request),
+  ),
   // Gossip tracks the members, so swarm's node discovery is ignored.
   'NetworkDriver.DiscoverNew': call(messages.anySchema, nothing),
   'NetworkDriver.DiscoverDelete': call(messages.anySchema, nothing),

@@ -10,7 +10,7 @@ import type { Finding } from '../../base/finding.ts';
 import type { Log } from '../../base/log.ts';
 import { reasonOf } from '../../base/reason.ts';
 import type { DockerState, NetworkDefinition, Networks } from '../../networks/interface.ts';
-import { SerialQueue } from '../../base/serial-queue.ts';
+import { CoalescedTask, SerialQueue } from '../../base/serial-queue.ts';
 import { isAbsent, isReadOnly } from '../client/api.ts';
 import type { DockerApi } from '../client/api.ts';
 import type { DockerNetwork } from '../client/schemas.ts';
@@ -39,13 +39,11 @@ export interface MirrorOptions {
 export class DockerMirror {
   readonly #options: MirrorOptions;
   readonly #queue = new SerialQueue();
-  /** A pass that has not begun yet. It will see all changes up to its start, so callers share it. */
-  #waiting: Promise<void> | undefined;
+  readonly #syncing = new CoalescedTask(() => this.#tryPass(), { queue: this.#queue });
   /** Docker's networks as last read. */
   #found: readonly DockerNetwork[] = [];
   /** The problems of the last pass, by network name. */
   #problems = new Map<string, Finding>();
-  #wasEnabled = false;
   #isStopped = false;
 
   constructor(options: MirrorOptions) {
@@ -60,17 +58,16 @@ export class DockerMirror {
 
   /** Resolves when Docker has the networks that the cluster has at this moment, or has refused them. Never rejects. */
   sync(): Promise<void> {
-    const { api, isEnabled, log } = this.#options;
-    if (api === undefined || this.#isStopped || !isEnabled()) {
-      this.#problems.clear();
-      return Promise.resolve();
-    }
-    this.#waiting ??= this.#queue.run(async () => {
-      this.#waiting = undefined;
-      // The watcher reads the networks again when Docker returns, and every minute.
-      await this.#pass(api).catch((err: unknown) => log.debug({ err }, "cannot list Docker's networks"));
-    });
-    return this.#waiting;
+    const { api, isEnabled } = this.#options;
+    if (api !== undefined && !this.#isStopped && isEnabled()) return this.#syncing.run();
+    this.#problems.clear();
+    return Promise.resolve();
+  }
+
+  /** A failed pass needs no retry: the watcher reads the networks again when Docker returns, and every minute. */
+  async #tryPass(): Promise<void> {
+    const { api, log } = this.#options;
+    await this.#pass(api!).catch((err: unknown) => log.debug({ err }, "Docker's networks cannot be read"));
   }
 
   /** Whether `docker run --network NAME` works here. Undefined for a network from a configuration file. */
@@ -93,13 +90,6 @@ export class DockerMirror {
         result[(await removeIfUnused(api, Id)) ? 'removed' : 'inUse'].push(Name);
       return result;
     });
-  }
-
-  /** Notices that mirroring was turned on or off, by a reload or because the cluster was closed. */
-  tick(): void {
-    const isEnabled = this.#options.isEnabled();
-    if (isEnabled !== this.#wasEnabled) void this.sync();
-    this.#wasEnabled = isEnabled;
   }
 
   findings(): Finding[] {

@@ -3,14 +3,14 @@
  * are requested for each start of a container, after a change of its name or networks, and whenever events may have been
  * missed.
  *
- * Docker answers only when a container has started, so nothing waits for this: `onDetails` reports the result.
+ * Docker answers only when a container has started, so nothing waits for this: `inspected` signals the result.
  */
 import { getOrInsert } from '../../../proto/maps.ts';
 import { ENDPOINT_NAME_MAX_BYTES } from '../../../proto/state/values/endpoint.ts';
 import type { Finding } from '../../base/finding.ts';
 import type { Log } from '../../base/log.ts';
-import type { NamedContainer } from '../../names/feature.ts';
-import type { MacInfo } from '../../networks/interface.ts';
+import { Signal } from '../../base/signal.ts';
+import type { Container, Workload } from '../../endpoints/endpoint.ts';
 import type { DockerApi } from '../client/api.ts';
 import type { Attachment, DockerContainer, DockerEvent } from '../client/schemas.ts';
 import type { Attached, Details, StoredContainer } from './container-file.ts';
@@ -21,11 +21,16 @@ import type { ContainerState } from './service-role.ts';
 
 export interface DetailsDeps {
   readonly api: Pick<DockerApi, 'container' | 'imageLabels'>;
-  /** All containers on overlayd networks whose details are known. */
-  onContainers(containers: readonly NamedContainer[]): void;
-  /** The aliases on these Docker networks are now known. */
-  onDetails(networks: readonly string[]): void;
   readonly log: Log;
+}
+
+/** A container on an overlay network whose details are known. */
+export interface RunningContainer {
+  readonly name: string;
+  readonly netns: string;
+  /** Its overlay networks, with Docker's name of the network and the ID of the endpoint. */
+  readonly networks: readonly { readonly name: string; readonly endpoint: string }[];
+  readonly container: Container;
 }
 
 /** An overlayd network, or another Docker network that containers of an overlayd network are attached to. */
@@ -50,12 +55,16 @@ interface NamesOnNetwork {
   readonly isComplete: boolean;
 }
 
-const QUESTIONS_AT_ONCE = 4;
+const REQUESTS_AT_ONCE = 4;
 const RETRY_MS = 1_000;
 /** Docker networks without name resolution. */
 const NAMELESS = new Set(['bridge', 'host', 'none']);
 
 export class ContainerDetails {
+  /** The details of a container have arrived. Carries the IDs of its Docker networks. */
+  readonly inspected = new Signal<readonly string[]>();
+  /** By container ID; undefined until Docker has reported a container. */
+  running: ReadonlyMap<string, RunningContainer> | undefined;
   readonly #deps: DetailsDeps;
   readonly #containers = new Map<string, Watched>();
   readonly #queue = new Set<string>();
@@ -75,7 +84,7 @@ export class ContainerDetails {
       const unasked = { askedAs: '', run: this.#run, events: 0 };
       this.#containers.set(id, { ...stored, ...unasked, attached: new Map(Object.entries(attached)) });
     }
-    if (containers.length > 0) this.#tell();
+    if (containers.length > 0) this.#updateRunning();
   }
 
   /** The containers to restore in the next run. */
@@ -102,9 +111,9 @@ export class ContainerDetails {
 
   /** Sets the containers on a Docker network. */
   see(network: string, seen: SeenNetwork, containers: Readonly<Record<string, Attachment>>): void {
-    let isLess = false;
+    let hasLeft = false;
     for (const [id, { attached }] of this.#containers) {
-      if (containers[id] === undefined && attached.delete(network)) isLess = true;
+      if (containers[id] === undefined && attached.delete(network)) hasLeft = true;
       if (attached.size === 0) this.#containers.delete(id);
     }
     for (const [id, { Name: name, EndpointID: endpoint }] of Object.entries(containers)) {
@@ -125,9 +134,9 @@ export class ContainerDetails {
       this.#containers.set(id, watched);
       if (watched.askedAs !== this.#signature(watched)) this.#queue.add(id);
     }
-    if (isLess) {
+    if (hasLeft) {
       this.#dropOthers();
-      this.#tell();
+      this.#updateRunning();
     }
     this.#ask();
   }
@@ -142,11 +151,11 @@ export class ContainerDetails {
   }
 
   /** Other networks of the same containers. Docker resolves the names on them. */
-  beside(): Set<string> {
-    return new Set([...this.#containers.values()].flatMap(besides));
+  otherNetworks(): Set<string> {
+    return new Set([...this.#containers.values()].flatMap(otherNetworksOf));
   }
 
-  /** The service of its label first. */
+  /** The container's aliases on a Docker network. The service that its label names comes first. */
   aliases(id: string, network: string): readonly string[] {
     const { name = '', details } = this.#containers.get(id) ?? {};
     const { networks = [], labels = {} } = details ?? {};
@@ -158,8 +167,8 @@ export class ContainerDetails {
     return found === undefined ? [] : [...names, ...found.aliases, id.slice(0, 12), ...longName];
   }
 
-  /** Undefined: not known yet. */
-  role(id: string): MacInfo['role'] {
+  /** Undefined until the container has been inspected. */
+  role(id: string): Workload['role'] {
     const watched = this.#containers.get(id);
     return watched?.details && roleOf(watched.details.labels, watched);
   }
@@ -206,7 +215,7 @@ export class ContainerDetails {
 
   #ask(): void {
     for (const id of this.#queue) {
-      if (this.#isClosed || this.#asking.size >= QUESTIONS_AT_ONCE) return;
+      if (this.#isClosed || this.#asking.size >= REQUESTS_AT_ONCE) return;
       if (this.#asking.has(id)) continue;
       this.#queue.delete(id);
       const watched = this.#containers.get(id);
@@ -226,15 +235,15 @@ export class ContainerDetails {
       const details = detailsOf(inspected, watched.details ?? (await readLabels(this.#deps.api, inspected)));
       if (watched.details?.pid !== details.pid) {
         watched.isEnding &&= watched.details === undefined;
-        this.#sayProblems(watched, details);
+        this.#logIgnoredLabels(watched, details);
       }
       if (watched.events === events) {
         watched.health = inspected.State.Health?.Status ?? '';
         watched.isPaused = inspected.State.Paused;
       } else this.renew(id); // An event has overtaken the answer.
       Object.assign(watched, { details, run });
-      this.#deps.onDetails([...new Set([...watched.attached.keys(), ...besides(watched)])]);
-      this.#tell();
+      this.#updateRunning();
+      this.inspected.emit([...new Set([...watched.attached.keys(), ...otherNetworksOf(watched)])]);
     } catch (error) {
       watched.askedAs = '';
       this.#deps.log.debug({ err: error }, 'a container could not be inspected; retrying');
@@ -245,7 +254,7 @@ export class ContainerDetails {
     }
   }
 
-  #sayProblems(watched: Watched, details: Details): void {
+  #logIgnoredLabels(watched: Watched, details: Details): void {
     if (!isOnOverlay(watched) || details.pid === 0) return;
     for (const { problem, fix } of ignoredLabels(details))
       this.#deps.log.warn(
@@ -254,12 +263,12 @@ export class ContainerDetails {
       );
   }
 
-  /** Networks without containers of overlayd networks. */
+  /** Forgets the networks of other drivers that no container of an overlay network is attached to. */
   #dropOthers(): void {
-    const beside = this.beside();
+    const others = this.otherNetworks();
     for (const [id, { attached }] of this.#containers) {
       for (const [network, { overlay }] of attached)
-        if (overlay === undefined && !beside.has(network)) attached.delete(network);
+        if (overlay === undefined && !others.has(network)) attached.delete(network);
       if (attached.size === 0) this.#containers.delete(id);
     }
   }
@@ -273,33 +282,28 @@ export class ContainerDetails {
     }, RETRY_MS);
   }
 
-  #tell(): void {
+  #updateRunning(): void {
     const cache = new Map<string, NamesOnNetwork>();
     const namesOn = (network: string): NamesOnNetwork =>
       getOrInsert(cache, network, () => this.#namesOn(network));
-    const known = [...this.#containers].flatMap(([id, watched]): NamedContainer | [] => {
+    const running = new Map<string, RunningContainer>();
+    for (const [id, watched] of this.#containers) {
       const { name, attached, details, run } = watched;
-      const networks = [...attached.values()].flatMap((network) =>
-        network.overlay === undefined
-          ? []
-          : [{ name: network.name, overlay: network.overlay, endpoint: network.endpoint }],
-      );
-      if (details === undefined || details.namespace === '' || networks.length === 0) return [];
-      return {
+      const networks = [...attached.values()].filter(({ overlay }) => overlay !== undefined);
+      if (details === undefined || details.namespace === '' || networks.length === 0) continue;
+      const container: Container = {
         id,
-        name,
         pid: details.pid,
-        namespace: details.namespace,
-        run,
-        networks,
+        hasOtherNetworks: details.networks.length > networks.length,
+        resolverGeneration: run,
         searchOrder: searchOrder(attached, details, (network) => namesOn(network).names),
-        isIncomplete: besides(watched).some(
+        isIncomplete: otherNetworksOf(watched).some(
           (network) => !attached.has(network) || !namesOn(network).isComplete,
         ),
-        isElsewhere: details.networks.length > networks.length,
       };
-    });
-    this.#deps.onContainers(known);
+      running.set(id, { name, netns: details.namespace, networks, container });
+    }
+    this.running = running;
   }
 
   #namesOn(network: string): NamesOnNetwork {
@@ -337,7 +341,7 @@ function isOnOverlay({ attached }: Watched): boolean {
   return [...attached.values()].some(({ overlay }) => overlay !== undefined);
 }
 
-function besides(watched: Watched): string[] {
+function otherNetworksOf(watched: Watched): string[] {
   if (!isOnOverlay(watched)) return [];
   return (watched.details?.networks ?? []).flatMap(({ id, name }) =>
     NAMELESS.has(name) || watched.attached.get(id)?.overlay !== undefined ? [] : [id],

@@ -81,7 +81,7 @@ const fileSchema = z.object({
   containers: z.array(containerSchema),
   macs: z.array(macSchema),
 });
-export type StoredContainers = z.infer<typeof fileSchema>;
+type StoredContainers = z.infer<typeof fileSchema>;
 
 const FORMAT: StateFormat<StoredContainers> = {
   name: CONTAINERS_FILE,
@@ -95,18 +95,23 @@ const FORMAT: StateFormat<StoredContainers> = {
 
 export class ContainerFile {
   /** The containers of the last run that are still running. */
-  readonly restored: StoredContainers;
+  readonly restored: {
+    readonly containers: StoredContainer[];
+    /** With the ID of the endpoint, and Docker's name of the network. */
+    readonly macs: (z.infer<typeof macSchema> & { readonly id: string; readonly networkName: string })[];
+  };
   readonly #file: StateFile<StoredContainers>;
 
   constructor(stateDir: string, log: Pick<Log, 'warn'>) {
     this.#file = new StateFile(stateDir, FORMAT, log);
     const stored = this.#file.read();
     const containers = stored.containers.filter(({ details }) => existsSync(details.namespace));
-    const running = new Set(containers.map(({ id }) => id));
-    this.restored = {
-      containers,
-      macs: stored.macs.filter(({ container }) => running.has(container)),
-    };
+    const running = new Map(containers.map(({ id, attached }) => [id, attached]));
+    const macs = stored.macs.flatMap((mac) => {
+      const attached = running.get(mac.container)?.[mac.dockerNetwork];
+      return attached === undefined ? [] : { ...mac, id: attached.endpoint, networkName: attached.name };
+    });
+    this.restored = { containers, macs };
   }
 
   write(stored: StoredContainers): void {

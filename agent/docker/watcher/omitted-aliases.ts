@@ -2,9 +2,9 @@
 import { ALIASES_MAX, ALIAS_MAX_BYTES, limitAliases } from '../../../proto/state/values/aliases.ts';
 import type { Finding } from '../../base/finding.ts';
 import { limitFinding, listed } from '../../base/limits.ts';
-import type { MacInfo } from '../../networks/interface.ts';
+import type { Workload } from '../../endpoints/endpoint.ts';
 
-export function omittedAliases(network: string, { name = '', aliases = [] }: MacInfo): Finding[] {
+export function omittedAliases(network: string, { name, aliases = [] }: Workload): Finding[] {
   const { omitted } = limitAliases(aliases);
   if (omitted.length === 0) return [];
   const shown = listed(omitted.map((alias) => JSON.stringify(alias.slice(0, ALIAS_MAX_BYTES + 1))));

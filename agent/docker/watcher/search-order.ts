@@ -2,7 +2,7 @@
  * Sorts the networks of a container into the order in which Docker's resolver searches them (moby, libnetwork/sandbox.go:
  * Endpoint.Less and ByNetworkType). Docker's API does not show that order, only the facts from which it follows.
  */
-import type { SearchedNetwork } from '../../names/feature.ts';
+import type { SearchedNetwork } from '../../endpoints/endpoint.ts';
 import type { Attached, Details } from './container-file.ts';
 
 type Settings = Details['networks'][number];

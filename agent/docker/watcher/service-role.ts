@@ -1,7 +1,7 @@
 /** How a container takes part in services: from its labels, its health, and the signals that it gets. */
 import { constants } from 'node:os';
 import type { Health } from '../../../proto/state/values/endpoint.ts';
-import type { MacInfo } from '../../networks/interface.ts';
+import type { Workload } from '../../endpoints/endpoint.ts';
 
 const SERVICE = 'overlayd.service';
 const ENDPOINT = 'overlayd.endpoint';
@@ -34,7 +34,7 @@ function healthOf({ health, isEnding, isPaused }: ContainerState): Health {
   return CHECKED.includes(health) ? (health as Health) : 'running';
 }
 
-export function roleOf(labels: Labels, state: ContainerState): NonNullable<MacInfo['role']> {
+export function roleOf(labels: Labels, state: ContainerState): NonNullable<Workload['role']> {
   return {
     health: healthOf(state),
     isRoundRobin: labels[ENDPOINT] === 'dnsrr',

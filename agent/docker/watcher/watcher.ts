@@ -1,24 +1,33 @@
 /**
- * Follows which containers are on overlayd networks, with MAC, addresses and name, and updates the endpoint records.
+ * Follows which containers are on overlay networks, and keeps the endpoint store up to date. It sets the workload of each
+ * endpoint that the driver created, and it creates and removes the shared endpoints of macvlan containers.
  *
- * An event only causes its network to be read again, and each connection causes all to be read. While Docker is down
- * nothing is withdrawn, because containers may continue without it (live-restore). A read that fails is repeated.
+ * An event only causes its network to be read again, and each connection causes all networks to be read. While Docker is
+ * down nothing is removed, because containers may continue without it (live-restore). A read that fails is repeated.
  */
+import { isDeepStrictEqual } from 'node:util';
 import { getOrInsert } from '../../../proto/maps.ts';
 import { ENDPOINT_NAME_MAX_BYTES } from '../../../proto/state/values/endpoint.ts';
-import { canonicalMac } from '../../config/address.ts';
-import type { MacInfo } from '../../networks/interface.ts';
 import { limited } from '../../base/finding.ts';
 import type { Finding } from '../../base/finding.ts';
 import { limitFinding } from '../../base/limits.ts';
 import type { Log } from '../../base/log.ts';
+import { CoalescedTask, SerialQueue } from '../../base/serial-queue.ts';
+import { AwaitedSignal, Signal } from '../../base/signal.ts';
+import { canonicalMac } from '../../config/address.ts';
+import type { Endpoint, Workload } from '../../endpoints/endpoint.ts';
+import type { Endpoints } from '../../endpoints/endpoints.ts';
+import { publishedRanges } from '../../endpoints/published-ranges.ts';
+import type { AddressHolder } from '../../ipam/interface.ts';
+import type { Networks } from '../../networks/interface.ts';
 import type { DockerApi } from '../client/api.ts';
 import type { EventListener } from '../client/events.ts';
 import type { Attachment, DockerEvent, DockerNetwork } from '../client/schemas.ts';
-import type { NamedContainer } from '../../names/feature.ts';
+import { addressOf } from '../driver/subnets.ts';
+import { DOCKER_DNS, RUNTIME } from '../runtime.ts';
 import { ContainerDetails } from './container-details.ts';
-import type { SeenNetwork } from './container-details.ts';
-import type { ContainerFile, StoredContainers } from './container-file.ts';
+import type { RunningContainer, SeenNetwork } from './container-details.ts';
+import type { ContainerFile } from './container-file.ts';
 import { omittedAliases } from './omitted-aliases.ts';
 
 /** A container causes several events; its network is read once for all of them. */
@@ -32,40 +41,43 @@ const NETWORK_ACTIONS = new Set(['connect', 'disconnect', 'create', 'destroy', '
 
 export interface WatcherDeps {
   readonly api: Pick<DockerApi, 'network' | 'networks' | 'container' | 'imageLabels'>;
-  /** Keeps the containers over a restart. The caller has announced the restored ones. */
+  readonly endpoints: Pick<Endpoints, 'get' | 'create' | 'update' | 'remove'>;
+  readonly networks: Pick<Networks, 'find'>;
+  /** Keeps the containers over a restart. The store already has the restored endpoints (runtime.ts). */
   readonly file?: Pick<ContainerFile, 'restored' | 'write'> | undefined;
   /** Name of the network that a TAP belongs to, if containers can be attached to it. */
   tapNetwork(interfaceName: string): string | undefined;
   /** The overlayd network behind a network of overlayd's Docker driver. */
   driverNetwork(dockerId: string): string | undefined;
-  describeMac(network: string, mac: string, info: MacInfo | undefined): void;
-  /** Published ports of an endpoint of the driver. */
-  portsOf(endpoint: string): NonNullable<MacInfo['ports']>;
-  /** All running containers on an overlayd network, by Docker network. */
-  onContainers?(network: string, containers: readonly Attachment[]): void;
-  /** All containers on overlayd networks, with their details. */
-  onDetails?(containers: readonly NamedContainer[]): void;
-  /** All of Docker's networks were read: after a connection, or when a network was created or removed. */
-  onNetworks?(networks: readonly DockerNetwork[]): Promise<void>;
   readonly log: Log;
 }
 
-/** What was announced for a MAC. It must be announced again if the endpoint changes. */
-interface Said {
-  readonly network: string;
-  readonly container: string;
-  readonly info: MacInfo;
-  /** The endpoint and `info` as text, for comparison. Empty if an earlier run announced the MAC. */
-  readonly text: string;
+/** The interface of a container on one network, as Docker lists it. */
+interface Listed {
+  /** The ID of the endpoint. */
+  readonly id: string;
+  readonly mac: string;
+  readonly ips: readonly string[];
+  /** The name of the container; may be empty. */
+  readonly name: string;
 }
 
 interface Watched {
+  /** The name of the overlay network. */
   readonly overlay: string;
-  readonly containers: DockerNetwork['Containers'];
-  readonly macs: Map<string, Said>;
+  /** Docker's name of the network. */
+  readonly name: string;
+  /** It is a macvlan network, so the driver has no endpoints on it. */
+  readonly isShared: boolean;
+  /** By container ID. */
+  readonly interfaces: Map<string, Listed>;
 }
 
 export class DockerWatcher implements EventListener {
+  /** All of Docker's networks were read. Their containers are read when the listeners have finished. */
+  readonly networksRead = new AwaitedSignal<readonly DockerNetwork[]>();
+  /** The running containers of a Docker network were read. `network` is the name of the overlay network. */
+  readonly containersRead = new Signal<{ readonly network: string; readonly holders: AddressHolder[] }>();
   readonly #deps: WatcherDeps;
   readonly #details: ContainerDetails;
   /** By Docker's network ID. */
@@ -74,24 +86,25 @@ export class DockerWatcher implements EventListener {
   #relist = false;
   /** Networks whose last read failed. */
   readonly #failed = new Set<string>();
-  #timer: NodeJS.Timeout | undefined;
+  /** The endpoints that Docker listed at the last update of the store. */
+  #listed = new Set<string>();
+  /** Reads are sequential, because an older response must not overwrite a newer one. */
+  readonly #queue = new SerialQueue();
+  readonly #reading = new CoalescedTask(() => this.#readDirty(), { delayMs: SETTLE_MS, queue: this.#queue });
   #retry: NodeJS.Timeout | undefined;
-  #storing: NodeJS.Immediate | undefined;
-  /** Sequential, because an older answer must not overwrite a newer one. */
-  #reading: Promise<void> = Promise.resolve();
+  /** Writes the file in the current iteration of the event loop, which is before gossip sends the change. */
+  readonly #storing = new CoalescedTask(() => this.#store());
+  #isUnsaved = false;
   #closed = false;
   #isConnected = false;
 
   constructor(deps: WatcherDeps) {
     this.#deps = deps;
-    this.#details = new ContainerDetails({
-      api: deps.api,
-      onContainers: (containers) => deps.onDetails?.(containers),
-      onDetails: (networks) => {
-        for (const id of networks) this.#dirty.add(id);
-        this.#arm();
-      },
-      log: deps.log,
+    this.#details = new ContainerDetails(deps);
+    this.#details.inspected.watch((networks) => {
+      this.#updateEndpoints();
+      for (const id of networks) this.#dirty.add(id);
+      this.#arm();
     });
     if (deps.file !== undefined) this.#restore(deps.file.restored);
   }
@@ -103,8 +116,10 @@ export class DockerWatcher implements EventListener {
 
   /** Aliases and container names that exceed a limit. Docker allows only ASCII in container names. */
   limits(): Finding[] {
-    const all = [...this.#watched.values()].flatMap(({ macs }) => [...macs.values()]);
-    const names = all.map(({ info }) => info.name ?? '');
+    const all = this.#endpoints().flatMap(({ overlay, endpoint: { workload } }) =>
+      workload === undefined ? [] : { overlay, workload },
+    );
+    const names = all.map(({ workload }) => workload.name);
     const cutNames = Array.from(
       new Set(names.filter(({ length }) => length > ENDPOINT_NAME_MAX_BYTES)),
       (name) =>
@@ -114,15 +129,20 @@ export class DockerWatcher implements EventListener {
           'info',
         ),
     );
-    return [...all.flatMap(({ network, info }) => omittedAliases(network, info)), ...cutNames];
+    return [...all.flatMap(({ overlay, workload }) => omittedAliases(overlay, workload)), ...cutNames];
   }
 
   get isConnected(): boolean {
     return this.#isConnected;
   }
 
+  /** Undefined until Docker has reported a container. */
+  get containers(): Iterable<RunningContainer> | undefined {
+    return this.#details.running?.values();
+  }
+
   async connected(): Promise<void> {
-    await this.#inTurn(() => this.#readAll());
+    await this.#queue.run(() => this.#readAll());
     this.#isConnected = true;
     if (this.#failed.size > 0) this.#retryLater();
   }
@@ -151,22 +171,19 @@ export class DockerWatcher implements EventListener {
       Action,
       Actor: { ID },
     } = event;
-    const on = [...this.#watched].filter(([, { containers }]) => containers[ID] !== undefined);
-    // Without a question to Docker: others are to know it before the container ends.
-    if (this.#details.handleEvent(event))
-      for (const [id, { overlay, containers }] of on) this.#describe(id, overlay, containers);
+    // Docker is not asked first, because other hosts must learn that a container is draining before it ends.
+    if (this.#details.handleEvent(event)) this.#updateEndpoints();
     if (!CONTAINER_ACTIONS.has(Action)) return;
-    for (const [id] of on) this.#dirty.add(id);
-    if (Action === 'start') {
-      // While a container starts, Docker shows its endpoint without it.
-      for (const [id, { containers }] of this.#watched)
-        if (Object.keys(containers).some((each) => each.startsWith('ep-'))) this.#dirty.add(id);
+    for (const [id, { interfaces }] of this.#watched) {
+      // While a container starts, Docker lists its endpoint under the ID `ep-…` instead of the container's.
+      const isStarting = Action === 'start' && [...interfaces.keys()].some((each) => each.startsWith('ep-'));
+      if (isStarting || interfaces.has(ID)) this.#dirty.add(id);
     }
-    for (const id of this.#details.beside()) this.#dirty.add(id);
+    for (const id of this.#details.otherNetworks()) this.#dirty.add(id);
     this.#arm();
   }
 
-  /** overlayd networks were created or removed, so their containers must be read again. */
+  /** Reads all networks and their containers again soon. */
   refresh(): void {
     this.#relist = true;
     if (this.#isConnected) this.#arm(REFRESH_MS);
@@ -174,50 +191,47 @@ export class DockerWatcher implements EventListener {
 
   close(): void {
     this.#closed = true;
-    clearTimeout(this.#timer);
+    void this.#reading.close();
+    void this.#storing.close();
     clearTimeout(this.#retry);
     this.#details.close();
-    if (this.#storing !== undefined) this.#store();
+    if (this.#isUnsaved) this.#store();
   }
 
-  #restore({ containers, macs }: StoredContainers): void {
-    for (const { dockerNetwork, mac, ...said } of macs) {
-      const empty = (): Watched => ({ overlay: said.network, containers: {}, macs: new Map() });
-      getOrInsert(this.#watched, dockerNetwork, empty).macs.set(mac, { ...said, text: '' });
+  #restore({ containers, macs }: ContainerFile['restored']): void {
+    for (const { id, networkName: name, dockerNetwork, container, network: overlay, mac, info } of macs) {
+      const isShared = this.#deps.driverNetwork(dockerNetwork) === undefined;
+      const empty = (): Watched => ({ overlay, name, isShared, interfaces: new Map() });
+      const listed = { id, mac, ips: info.ips, name: info.name ?? '' };
+      getOrInsert(this.#watched, dockerNetwork, empty).interfaces.set(container, listed);
     }
     this.#details.restore(containers);
-  }
-
-  /** The file is written in this iteration of the event loop, which is before gossip sends the change. */
-  #storeSoon(): void {
-    if (!this.#closed) this.#storing ??= setImmediate(() => this.#store());
+    if (macs.length > 0) this.#updateEndpoints();
   }
 
   #store(): void {
-    clearImmediate(this.#storing);
-    this.#storing = undefined;
-    const macs = [...this.#watched].flatMap(([dockerNetwork, watched]) =>
-      Array.from(watched.macs, ([mac, { container, network, info }]) => {
-        return { container, dockerNetwork, network, mac, info };
-      }),
-    );
+    this.#isUnsaved = false;
+    const macs = this.#endpoints().map(({ container, dockerNetwork, overlay: network, endpoint }) => {
+      const { mac, ips, workload, published = [] } = endpoint;
+      const { container: _, ...announced } = workload ?? {};
+      const ports = workload && published.length > 0 && { ports: publishedRanges(published) };
+      return { container, dockerNetwork, network, mac, info: { ips, ...announced, ...ports } };
+    });
     this.#deps.file?.write({ containers: this.#details.stored(), macs });
   }
 
-  #arm(waitMs = SETTLE_MS): void {
-    if (this.#closed || this.#timer !== undefined) return;
-    this.#timer = setTimeout(() => void this.#work(), waitMs);
+  /** The endpoints that Docker lists and the store has. */
+  #endpoints(): { container: string; dockerNetwork: string; overlay: string; endpoint: Endpoint }[] {
+    return [...this.#watched].flatMap(([dockerNetwork, { overlay, interfaces }]) =>
+      [...interfaces].flatMap(([container, { id }]) => {
+        const endpoint = this.#deps.endpoints.get(id);
+        return endpoint === undefined ? [] : { container, dockerNetwork, overlay, endpoint };
+      }),
+    );
   }
 
-  async #work(): Promise<void> {
-    this.#timer = undefined;
-    try {
-      await this.#inTurn(() => this.#readDirty());
-    } catch (error) {
-      this.#relist = true;
-      this.#deps.log.debug({ err: error }, "Docker's networks could not be listed; retrying");
-      this.#retryLater();
-    }
+  #arm(waitMs = SETTLE_MS): void {
+    this.#reading.schedule(waitMs);
   }
 
   /** Nothing is repeated while Docker is down, because the next connection reads everything. */
@@ -230,14 +244,14 @@ export class DockerWatcher implements EventListener {
     }, RETRY_MS);
   }
 
-  #inTurn(read: () => Promise<void>): Promise<void> {
-    const done = this.#reading.then(read);
-    this.#reading = done.catch(() => undefined);
-    return done;
-  }
-
   async #readDirty(): Promise<void> {
-    if (this.#relist) await this.#readAll();
+    try {
+      if (this.#relist) await this.#readAll();
+    } catch (error) {
+      this.#relist = true;
+      this.#deps.log.debug({ err: error }, "Docker's networks could not be listed; retrying");
+      return this.#retryLater();
+    }
     for (const id of this.#dirty) {
       this.#dirty.delete(id);
       await this.#read(id);
@@ -248,7 +262,9 @@ export class DockerWatcher implements EventListener {
   async #read(id: string): Promise<void> {
     try {
       const network = await this.#deps.api.network(id);
-      if (!this.#isOurs(network, id)) this.#forget(id, network);
+      const overlay = network && this.#overlayOf(network);
+      if (network === undefined || overlay === undefined) this.#forget(id, network);
+      else this.#see(network, overlay);
       this.#failed.delete(id);
     } catch (error) {
       this.#failed.add(id);
@@ -260,7 +276,7 @@ export class DockerWatcher implements EventListener {
   async #readAll(): Promise<void> {
     this.#relist = false;
     const networks = await this.#deps.api.networks();
-    await this.#deps.onNetworks?.(networks);
+    await this.networksRead.emit(networks);
     const ours = networks.filter((network) => this.#overlayOf(network) !== undefined);
     for (const { Id } of ours) await this.#read(Id);
     const ids = new Set(ours.map(({ Id }) => Id));
@@ -272,67 +288,90 @@ export class DockerWatcher implements EventListener {
     return this.#deps.tapNetwork(network.Options['parent'] ?? '');
   }
 
-  /** Updates the records of a network's containers. Returns false if it is not an overlayd network (any more). */
-  #isOurs(network: DockerNetwork | undefined, id: string): boolean {
-    const overlay = network && this.#overlayOf(network);
-    if (network === undefined || overlay === undefined) return false;
-    this.#deps.onContainers?.(overlay, Object.values(network.Containers));
-    this.#details.see(id, { overlay, ...factsOf(network) }, network.Containers);
-    this.#describe(id, overlay, network.Containers);
-    return true;
-  }
-
-  /** Says what is new of a network's containers. */
-  #describe(id: string, overlay: string, containers: DockerNetwork['Containers']): void {
-    const macs = new Map<string, Said>();
-    const before = this.#watched.get(id)?.macs ?? new Map<string, Said>();
-    for (const [container, attachment] of Object.entries(containers)) {
+  #see(network: DockerNetwork, overlay: string): void {
+    const holders = Object.values(network.Containers).flatMap((attachment) =>
+      attachment.Name === '' ? [] : ipsOf(attachment).map((ip) => ({ name: attachment.Name, ip })),
+    );
+    this.containersRead.emit({ network: overlay, holders });
+    this.#details.see(network.Id, { overlay, ...factsOf(network) }, network.Containers);
+    const interfaces = new Map<string, Listed>();
+    for (const [container, attachment] of Object.entries(network.Containers)) {
+      const { EndpointID: id, Name: name } = attachment;
       const mac = canonicalMac(attachment.MacAddress);
-      if (mac === undefined) continue;
-      const info = infoOf(attachment, {
-        aliases: this.#details.aliases(container, id),
-        ports: this.#deps.portsOf(attachment.EndpointID),
-        role: this.#details.role(container),
-      });
-      const said = { network: overlay, container, info, text: JSON.stringify([attachment.EndpointID, info]) };
-      macs.set(mac, said);
-      const last = before.get(mac);
-      if (last?.network === said.network && last.text === said.text) continue;
-      this.#deps.describeMac(overlay, mac, info);
+      if (mac !== undefined) interfaces.set(container, { id, mac, ips: ipsOf(attachment), name });
     }
-    for (const [mac, last] of before) {
-      if (macs.get(mac)?.network !== last.network) this.#deps.describeMac(last.network, mac, undefined);
-    }
-    this.#watched.set(id, { overlay, containers, macs });
-    this.#storeSoon();
+    const isShared = network.Driver === 'macvlan';
+    this.#watched.set(network.Id, { overlay, name: network.Name, isShared, interfaces });
+    this.#updateEndpoints();
   }
 
   #forget(id: string, network?: DockerNetwork): void {
-    const isBeside = network !== undefined && this.#details.beside().has(id);
-    this.#details.see(id, network ? factsOf(network) : { name: '' }, isBeside ? network.Containers : {});
-    for (const [mac, last] of this.#watched.get(id)?.macs ?? []) {
-      this.#deps.describeMac(last.network, mac, undefined);
-    }
+    const isRelevant = network !== undefined && this.#details.otherNetworks().has(id);
+    this.#details.see(id, network ? factsOf(network) : { name: '' }, isRelevant ? network.Containers : {});
     this.#watched.delete(id);
-    this.#storeSoon();
+    this.#updateEndpoints();
   }
+
+  /** New endpoints come first, so that the MAC of a restarted container is not withdrawn in between. */
+  #updateEndpoints(): void {
+    if (this.#closed) return;
+    const { endpoints, log } = this.#deps;
+    const before = this.#listed;
+    this.#listed = new Set();
+    const changes: (Promise<unknown> | undefined)[] = [];
+    for (const [networkId, network] of this.#watched) {
+      for (const [container, listed] of network.interfaces) {
+        this.#listed.add(listed.id);
+        changes.push(this.#describe(listed, network, container, networkId));
+      }
+    }
+    for (const id of before) {
+      if (this.#listed.has(id)) continue;
+      const isShared = endpoints.get(id)?.link === 'shared';
+      changes.push(isShared ? endpoints.remove(id) : endpoints.update(id, { workload: undefined }));
+    }
+    for (const change of changes)
+      change?.catch((err: unknown) => log.warn({ err }, 'the endpoint of a container could not be updated'));
+    this.#isUnsaved = true;
+    this.#storing.schedule();
+  }
+
+  /** Returns undefined if the store is up to date. */
+  #describe(
+    { id, mac, ips, name }: Listed,
+    { overlay, name: networkName, isShared }: Watched,
+    containerId: string,
+    runtimeNetwork: string,
+  ): Promise<unknown> | undefined {
+    const { endpoints, networks } = this.#deps;
+    const known = endpoints.get(id);
+    const running = this.#details.running?.get(containerId);
+    // After a restart of the container, the details of its previous run remain until it has been inspected again.
+    const container = isShared || running?.netns === known?.netns ? running?.container : undefined;
+    const aliases = this.#details.aliases(containerId, runtimeNetwork);
+    const role = this.#details.role(containerId);
+    const details = { ...(aliases.length > 0 && { aliases }), ...(role && { role }) };
+    const workload: Workload | undefined =
+      name === '' ? undefined : { name, ...details, ...(container && { container }) };
+    const description = { workload, networkName, ...(container && { dns: DOCKER_DNS }) };
+    if (!isShared)
+      return known && !matches(known, description) ? endpoints.update(id, description) : undefined;
+    const network = networks.find(overlay)?.id ?? overlay;
+    const wanted = { ...description, id, runtime: RUNTIME, network, mac, ips, netns: running?.netns };
+    return known && matches(known, wanted) ? undefined : endpoints.create({ ...wanted, link: 'shared' });
+  }
+}
+
+function matches(endpoint: Endpoint, fields: Partial<Endpoint>): boolean {
+  return Object.entries(fields).every(([key, value]) =>
+    isDeepStrictEqual(endpoint[key as keyof Endpoint], value),
+  );
 }
 
 function factsOf({ Name, Internal, Scope }: DockerNetwork): SeenNetwork {
   return { name: Name, isInternal: Internal, isSwarm: Scope === 'swarm' };
 }
 
-function infoOf(
-  { Name: name, IPv4Address, IPv6Address }: Attachment,
-  { aliases = [], ports = [], role }: { readonly [K in 'aliases' | 'ports' | 'role']: MacInfo[K] },
-): MacInfo {
-  const ips = [IPv4Address, IPv6Address].flatMap((address) => address.split('/')[0] || []);
-  if (name === '') return { ips };
-  return {
-    ips,
-    name,
-    ...(aliases.length > 0 && { aliases }),
-    ...(ports.length > 0 && { ports }),
-    ...(role && { role }),
-  };
+function ipsOf({ IPv4Address, IPv6Address }: Attachment): string[] {
+  return [IPv4Address, IPv6Address].flatMap((address) => addressOf(address) || []);
 }

@@ -4,36 +4,33 @@
  * Docker knows its bridges, but it may be down or out of reach, and it lists a bridge only after creating it. So a bridge with nothing
  * but veth ports counts as a container bridge until Docker has listed its networks without it.
  */
-import type { DockerNetwork } from '../../docker/client/schemas.ts';
 import type { Link } from '../../io/links.ts';
 
 type LinkFacts = Pick<Link, 'index' | 'name' | 'kind' | 'master'>;
 
-const NAME_OPTION = 'com.docker.network.bridge.name';
 const DOCKER_NAME = /^(docker0|docker_gwbridge|br-[0-9a-f]{12})$/;
 
 export class Bridges {
-  #dockers: ReadonlySet<string> = new Set();
+  #containerBridges: ReadonlySet<string> = new Set();
   /** Indexes of the interfaces that existed when Docker last listed its networks. */
   #compared: ReadonlySet<number> = new Set();
 
-  setDockerNetworks(
-    networks: readonly Pick<DockerNetwork, 'Driver' | 'Options'>[],
-    links: readonly LinkFacts[],
-  ): void {
-    const bridges = networks.filter(({ Driver }) => Driver === 'bridge');
-    this.#dockers = new Set(bridges.flatMap(({ Options }) => Options[NAME_OPTION] ?? []));
+  setContainerBridges(names: readonly string[], links: readonly LinkFacts[]): void {
+    this.#containerBridges = new Set(names);
     this.#compared = new Set(links.map(({ index }) => index));
   }
 
-  /** The names of the bridges without containers. `underlay`: interfaces through which other hosts reach this one, even if containers use them too. */
+  /**
+   * Returns the names of the bridges that are exempt from isolation. `underlay` lists the interfaces through which
+   * other hosts reach this one; they are exempt even if containers use them too.
+   */
   others(links: readonly LinkFacts[], underlay: ReadonlySet<string>): string[] {
     const withOtherPorts = new Set(
       links.flatMap(({ kind, master }) => (kind === 'veth' ? [] : (master ?? []))),
     );
     const hasContainers = ({ index, name }: LinkFacts): boolean =>
       DOCKER_NAME.test(name) ||
-      this.#dockers.has(name) ||
+      this.#containerBridges.has(name) ||
       !(this.#compared.has(index) || withOtherPorts.has(index));
     return links
       .filter((link) => link.kind === 'bridge' && (underlay.has(link.name) || !hasContainers(link)))

@@ -5,17 +5,17 @@
  * container must drop such packets, whether or not it has an overlay network with a gateway.
  */
 import { TABLE } from '../../../proto/state/interface.ts';
-import type { StateChange } from '../../../proto/state/interface.ts';
-import type { SwimNode } from '../../../proto/swim/interface.ts';
-import { afterChange } from '../../base/beat.ts';
 import { monotonicMs } from '../../base/clock.ts';
 import type { Finding } from '../../base/finding.ts';
 import type { Log } from '../../base/log.ts';
+import { CoalescedTask } from '../../base/serial-queue.ts';
+import { unwatchAll, watchBatched } from '../../base/signal.ts';
+import type { Unwatch } from '../../base/signal.ts';
 import { HOST_LINK } from '../../config/defaults.ts';
 import type { RunningConfig } from '../../config/running.ts';
 import { FAR_AWAY, thisMachine } from '../../config/underlay.ts';
-import type { DockerNetwork } from '../../docker/client/schemas.ts';
 import type { CloseOptions, Feature } from '../../feature/feature.ts';
+import type { Gossip } from '../../gossip/gossip.ts';
 import { otherMembers } from '../../gossip/members.ts';
 import { listLinks } from '../../io/links.ts';
 import type { Link } from '../../io/links.ts';
@@ -30,16 +30,18 @@ import { IsolationTable } from './table.ts';
 
 export interface IsolationOptions {
   readonly running: RunningConfig;
-  readonly swim: Pick<SwimNode, 'self' | 'members' | 'version'>;
+  readonly gossip: Pick<Gossip, 'swim' | 'changed'>;
+  /** The ports of these hosts stay blocked for as long as the hosts are listed. */
+  readonly downHosts: Pick<DownHosts, 'list'>;
   readonly known: Pick<KnownPeers, 'addresses'>;
   /** Containers on the TAP of a whole network can send frames straight to this host's kernel. */
-  readonly joined: Pick<JoinedNetworks, 'list' | 'onChange'>;
+  readonly joined: Pick<JoinedNetworks, 'list' | 'changed'>;
   readonly log: Log;
 }
 
-const PACE = { seconds: 1, auditSeconds: 60 };
-/** Hosts join in bursts. */
-const SOON_MS = 50;
+const AUDIT_SECONDS = 60;
+/** Hosts join in bursts, so the update waits this long for further ones. */
+const DELAY_MS = 50;
 
 export class IsolationFeature implements Feature {
   readonly #options: IsolationOptions;
@@ -47,11 +49,8 @@ export class IsolationFeature implements Feature {
   readonly #bridges = new Bridges();
   readonly #held = new HeldPorts(this.#table.closedPorts());
   /** Undefined with `--host-link off`, and after `close`. */
-  #watch: KernelWatch | undefined;
-  #stopAudits: () => void = () => undefined;
-  #soon: NodeJS.Timeout | undefined;
+  #unwatch: Unwatch | undefined;
   #failure: Error | undefined;
-  #downHosts: Pick<DownHosts, 'list'> | undefined;
 
   constructor(options: IsolationOptions) {
     this.#options = options;
@@ -59,20 +58,22 @@ export class IsolationFeature implements Feature {
       this.#remove();
       return;
     }
-    const watch = new KernelWatch();
-    this.#watch = watch;
-    this.#stopAudits = afterChange(
-      () => watch.version + options.swim.version,
-      () => this.refresh(),
-      { ...PACE, isPending: () => this.#failure !== undefined && watch.isSupported },
+    const { gossip, joined } = options;
+    const kernel = new KernelWatch();
+    const task = new CoalescedTask(() => this.refresh(), { delayMs: DELAY_MS });
+    this.#unwatch = unwatchAll(
+      () => kernel.close(),
+      () => void task.close(),
+      joined.changed.watch(() => this.refresh()),
+      gossip.changed.clusterRecords.watch((changes) => {
+        if (changes.some(({ table }) => table === TABLE.vtep)) task.schedule();
+      }),
+      watchBatched([kernel.changed, gossip.changed.members], () => this.refresh(), {
+        auditSeconds: AUDIT_SECONDS,
+        isPending: () => this.#failure !== undefined && kernel.isSupported,
+      }),
     );
-    options.joined.onChange(() => this.refresh());
     this.refresh();
-  }
-
-  /** The ports of these hosts stay closed for as long as the hosts are listed. */
-  includeDownHosts(hosts: Pick<DownHosts, 'list'>): void {
-    this.#downHosts = hosts;
   }
 
   /** Brings the table up to date. Never throws. */
@@ -80,21 +81,13 @@ export class IsolationFeature implements Feature {
     this.#attempt(() => this.#sync(listLinks()));
   }
 
-  /** `networks`: all networks of Docker. */
-  setDockerNetworks(networks: readonly DockerNetwork[]): void {
+  /** The container runtime calls this with the names of its bridges whenever it has listed its networks. */
+  setContainerBridges(names: readonly string[]): void {
     this.#attempt(() => {
       const links = listLinks();
-      this.#bridges.setDockerNetworks(networks, links);
+      this.#bridges.setContainerBridges(names, links);
       this.#sync(links);
     });
-  }
-
-  handleChanges(changes: readonly StateChange[]): void {
-    if (!changes.some(({ table }) => table === TABLE.vtep)) return;
-    this.#soon ??= setTimeout(() => {
-      this.#soon = undefined;
-      this.refresh();
-    }, SOON_MS).unref();
   }
 
   findings(): Finding[] {
@@ -110,20 +103,18 @@ export class IsolationFeature implements Feature {
   }
 
   close(options?: CloseOptions): void {
-    this.#stopAudits();
-    this.#watch?.close();
-    this.#watch = undefined;
-    clearTimeout(this.#soon);
+    this.#unwatch?.();
+    this.#unwatch = undefined;
     if (options?.removeTaps === true) this.#remove();
   }
 
   #sync(links: readonly Link[]): void {
-    const { running, swim, known, joined, log } = this.#options;
+    const { running, gossip, known, downHosts, joined, log } = this.#options;
     const { dataPort, gossipPort } = running.now;
-    const down = (this.#downHosts?.list() ?? []).map(({ addr }) => ({ ip: addr, port: gossipPort }));
+    const down = downHosts.list().map(({ addr }) => ({ ip: addr, port: gossipPort }));
     const absent = [...known.addresses, ...down];
     const ports = [
-      ...this.#held.update(monotonicMs(), clusterPorts(otherMembers(swim), absent, running.now)),
+      ...this.#held.update(monotonicMs(), clusterPorts(otherMembers(gossip.swim), absent, running.now)),
     ];
     const isWritten = this.#table.sync(
       { dataPort, gossipPort, hasHostLink: links.some(({ name }) => name === HOST_LINK) },
@@ -150,7 +141,7 @@ export class IsolationFeature implements Feature {
   }
 
   #attempt(update: () => void): void {
-    if (this.#watch === undefined) return;
+    if (this.#unwatch === undefined) return;
     try {
       update();
       this.#failure = undefined;

@@ -14,7 +14,7 @@ export function openInspect(below: RuntimesLayer): void {
   const { state, swim, gossip, keyring, cluster, identities, links, hostAddress, downHosts, notReady } =
     below;
   const { reconciler } = below.forwarding;
-  const { definitions, joined, local } = networks.open;
+  const { definitions, joined } = networks.open;
   const nameOf = (nameOrId: string): string => networks.nameOf(nameOrId);
   features.add(new CaptureFeature({ dataplane, networks: () => joined.list(), nameOf }));
   features.add(
@@ -23,12 +23,12 @@ export function openInspect(below: RuntimesLayer): void {
       dataplane,
       view: reconciler.view,
       networks: () => explainNetworks(joined, definitions, gateway.networks()),
-      containers: below.containers,
+      endpoints: below.endpoints,
+      endpointLinks: below.endpointLinks,
       hasHostLink: config.hasHostLink,
       dataPort: config.dataPort,
       state,
       swim,
-      local,
       links,
       downHosts,
       gossip,

@@ -1,58 +1,44 @@
 /** Opens the overlay layer: networks, addresses, endpoints, and what endpoints get (names, services, egress and ports). */
-import { HostConntrack } from '../../conntrack/host.ts';
-import { openDriverStore } from '../../docker/driver/driver-store.ts';
-import type { DriverStore } from '../../docker/driver/driver-store.ts';
-import { TapRecovery } from '../../endpoints/tap-recovery.ts';
-import { ContainerFile } from '../../docker/watcher/container-file.ts';
+import type { EndpointJournal } from '../../endpoints/endpoint-journal.ts';
+import type { Endpoints } from '../../endpoints/endpoints.ts';
+import { EndpointsFeature } from '../../endpoints/feature.ts';
+import type { Runtime } from '../../endpoints/feature.ts';
+import type { Links } from '../../endpoints/links.ts';
+import type { TapRecovery } from '../../endpoints/tap-recovery.ts';
 import { GatewayFeature } from '../../gateway/feature.ts';
+import type { GatewayOptions } from '../../gateway/feature.ts';
 import { IsolationFeature } from '../../gateway/isolation/feature.ts';
-import { natRulesOf } from '../../gateway/nat-changes.ts';
-import { gatewayNetworks } from '../../gateway/networks.ts';
 import { SourceRouting } from '../../gateway/source-routing.ts';
-import { liveAddresses } from '../../gossip/members.ts';
 import { AddressesFeature } from '../../ipam/feature.ts';
 import { NamesFeature } from '../../names/feature.ts';
 import { ClusterSubnets } from '../../networks/cluster-subnets.ts';
 import { NetworksFeature } from '../../networks/feature.ts';
-import { hostLinkRoutes } from '../../networks/local-routes.ts';
 import type { PeerLinksOptions } from '../../peers/links.ts';
-import type { PortsFeature } from '../../ports/feature.ts';
+import { hasMeshRoute } from '../../ports/mesh-targets.ts';
 import { openPorts } from '../../ports/open-ports.ts';
 import { RemovalFeature } from '../../removal/feature.ts';
 import { ServicesFeature } from '../../services/feature.ts';
-import { guestRoutes } from '../../manual/api.ts';
-import { Guests } from '../../manual/machines.ts';
 import { NamesCache } from '../../services/names-cache.ts';
 import { announceDeparture } from '../departure.ts';
 import type { ClusterLayer } from './cluster.ts';
-import type { DatapathLayer } from './datapath.ts';
 
+/** The state of the earlier run. */
 export interface RecoveredEndpoints {
-  readonly driverStore: DriverStore;
+  readonly journal: EndpointJournal;
+  readonly runtimes: readonly Runtime[];
+  readonly runtimeNetworks: GatewayOptions['runtimeNetworks'];
   readonly tapRecovery: TapRecovery;
 }
 
-export interface OverlayLayer extends ClusterLayer, RecoveredEndpoints {
-  readonly containerFile: ContainerFile | undefined;
+export interface OverlayLayer extends ClusterLayer {
+  readonly endpoints: Endpoints;
+  readonly endpointLinks: Links;
   readonly networks: NetworksFeature;
   readonly addresses: AddressesFeature['pools'];
   readonly isolation: IsolationFeature;
   readonly names: NamesFeature;
   readonly services: ServicesFeature;
   readonly gateway: GatewayFeature;
-  readonly sourceRouting: SourceRouting;
-  readonly conntrack: HostConntrack;
-  readonly ports: PortsFeature;
-}
-
-/** Reopens the TAPs of running containers. Call it before gossip starts, so that other hosts never see this run without them. */
-export async function recoverEndpoints(below: DatapathLayer): Promise<RecoveredEndpoints> {
-  const { config, descriptors, features, log } = below;
-  const driverStore = openDriverStore(config.stateDir, log);
-  features.add({ close: () => driverStore.close() });
-  const tapRecovery = features.add(new TapRecovery({ descriptors, workers: config.workers, log }));
-  await tapRecovery.recoverAll(driverStore.specs());
-  return { driverStore, tapRecovery };
 }
 
 export async function openOverlay(below: ClusterLayer, recovered: RecoveredEndpoints): Promise<OverlayLayer> {
@@ -60,13 +46,8 @@ export async function openOverlay(below: ClusterLayer, recovered: RecoveredEndpo
   const { epoch, state, swim, gossip, known, forwarding, keys, keyring, cluster, identities, clone, links } =
     below;
   const { reconciler } = forwarding;
-  const { driverStore } = recovered;
-  const containerFile =
-    config.dockerSocket === undefined ? undefined : new ContainerFile(config.stateDir, log);
-  let exitsOf: (network: string) => readonly (4 | 6)[] = () => [];
   const networks = features.add(
     await NetworksFeature.open({
-      exitsOf: (network) => exitsOf(network),
       config,
       running,
       state,
@@ -74,8 +55,6 @@ export async function openOverlay(below: ClusterLayer, recovered: RecoveredEndpo
       reconciler,
       dataplane,
       descriptors,
-      kept: driverStore,
-      described: containerFile?.restored.macs ?? [],
       tapMtus,
       paths: links.paths,
       keys,
@@ -85,16 +64,6 @@ export async function openOverlay(below: ClusterLayer, recovered: RecoveredEndpo
     }),
   );
   const { definitions, configured, joined, local } = networks.open;
-  features.add(new ClusterSubnets(definitions, dataplane, log));
-  const networksHere: PeerLinksOptions['networks'] = () => [
-    ...joined.list(),
-    ...joined.passive().map(({ definition }) => definition),
-  ];
-  below.setNetworksHere(networksHere);
-  features.add({ findings: () => below.tapFilter.check(joined.list().flatMap(({ tap }) => tap ?? [])) });
-  links.refresh();
-  const isolation = features.add(new IsolationFeature({ running, swim, known, joined, log }));
-  isolation.includeDownHosts(below.downHosts);
   const isConfigured = (name: string): boolean => configured.has(name);
   const nameOf = (nameOrId: string): string => networks.nameOf(nameOrId);
   const { pools: addresses } = features.add(
@@ -110,10 +79,38 @@ export async function openOverlay(below: ClusterLayer, recovered: RecoveredEndpo
       log,
     }),
   );
+  const { endpoints, links: endpointLinks } = features.add(
+    new EndpointsFeature({
+      ...recovered,
+      networks: networks.open,
+      addresses,
+      egress: async (network) => {
+        await networks.firstRecords();
+        return networks.open.egress.expected(network);
+      },
+      dataplane,
+      reconciler,
+      log,
+    }),
+  );
+  // These MACs have no names, so they come after the endpoints, whose first records must be complete.
+  forwarding.restore(joined.list());
+  features.add(new ClusterSubnets(definitions, dataplane, log));
+  const networksHere: PeerLinksOptions['networks'] = () => [
+    ...joined.list(),
+    ...joined.passive().map(({ definition }) => definition),
+  ];
+  below.setNetworksHere(networksHere);
+  features.add({ findings: () => below.tapFilter.check(joined.list().flatMap(({ tap }) => tap ?? [])) });
+  links.refresh();
+  const isolation = features.add(
+    new IsolationFeature({ running, gossip, downHosts: below.downHosts, known, joined, log }),
+  );
   features.add(new RemovalFeature({ state, gossip, identities, keyring, addresses, log }));
   // The stop is announced while gossip and the data path still run. Calls from Docker have ended by then.
-  const hasMeshPorts = (): boolean => ports.addresses().length > 0;
-  features.add(announceDeparture({ gossip, joined, reconciler, hasMeshPorts, isCopy: () => clone.isCopy }));
+  features.add(
+    announceDeparture({ gossip, joined, reconciler, hasMeshPorts: hasMeshRoute, isCopy: () => clone.isCopy }),
+  );
   features.add(below.downHosts);
   const namesCache = features.add(
     new NamesCache({
@@ -127,6 +124,10 @@ export async function openOverlay(below: ClusterLayer, recovered: RecoveredEndpo
       log,
     }),
   );
+  const { runtimeNetworks } = recovered;
+  const shared = { running, gossip, reconciler, dataplane, networks: networks.open, endpoints, log };
+  const gateway = features.add(new GatewayFeature({ ...shared, runtimeNetworks, isolation }));
+  const ports = features.add(openPorts({ ...shared, state, namesCache, gateway }));
   const services = features.add(
     new ServicesFeature({
       cache: namesCache,
@@ -142,92 +143,10 @@ export async function openOverlay(below: ClusterLayer, recovered: RecoveredEndpo
       dataplane,
     }),
   );
-  const names = features.add(
-    new NamesFeature({
-      resolve: ({ overlay, endpoint }, name) =>
-        services.resolve(overlay, name, driverStore.endpoints.get(endpoint)?.servicesVni),
-      reverse: ({ overlay }, ip) => services.reverse(overlay, ip),
-      log,
-    }),
-  );
-  const guests = new Guests({
-    self: config.nodeName,
-    stateDir: config.stateDir,
-    view: reconciler.view,
-    networks: local,
-    joined: () => joined.list(),
-    log,
-  });
-  features.add({ routes: guestRoutes(guests) });
-  joined.onChange(() => guests.announce());
-  // These endpoints have no names, so they come after the containers and guests, whose first records must be complete.
-  forwarding.restore(joined.list());
-  const ports: PortsFeature = openPorts({
-    running,
-    state,
-    networks: networks.open,
-    reconciler,
-    view: namesCache.view,
-    store: driverStore,
-    dataplane,
-    gateway: { refresh: () => gateway.refresh(), exitsOf: (network) => gateway.exitsOf(network) },
-    whyNoGateway: (network) => gateway.whyNoGateway(network),
-    log,
-  });
-  const conntrack = features.add(
-    new HostConntrack({
-      portRules: (family) => natRulesOf(ports.chains(family)),
-      linked: hostLinkRoutes,
-      log,
-    }),
-  );
-  // The gateway removes the rules of mesh ports that are not reserved, which would reset their connections.
-  await ports.publisher.restore();
-  const gateway = features.add(
-    new GatewayFeature({
-      onLinkOpen: () => isolation.refresh(),
-      running,
-      dataplane,
-      networks: () => gatewayNetworks({ joined, definitions, store: driverStore, view: reconciler.view }),
-      hosts: () => [...liveAddresses(swim).values()],
-      hostsVersion: () => swim.version,
-      chains: (family) => ports.chains(family),
-      addresses: () => ports.addresses(),
-      onNatChange: (change) => conntrack.rulesChanged(change),
-      endpoints: driverStore.endpoints,
-      isHeld: (network, ip) => reconciler.view.ipOwner(definitions.find(network)?.vni ?? 0, ip) !== undefined,
-      log,
-    }),
-  );
-  features.add(ports);
-  namesCache.changed.watch(() => ports.touch());
-  await ports.publisher.follow();
-  exitsOf = (network) => gateway.exitsNow(network);
-  joined.onChange(() => {
-    void gateway.refresh();
-    ports.touch();
-  });
-  await gateway.refresh();
-  await conntrack.start();
-  const sourceRouting = features.add(
-    new SourceRouting({
-      endpoints: driverStore.endpoints,
-      network: (id) => definitions.find(id),
-      exitsOf: (network) => gateway.exitsNow(network),
-    }),
-  );
-  return {
-    ...below,
-    ...recovered,
-    containerFile,
-    networks,
-    addresses,
-    isolation,
-    names,
-    services,
-    gateway,
-    sourceRouting,
-    conntrack,
-    ports,
-  };
+  const names = features.add(new NamesFeature({ endpoints, networks: local, services, log }));
+  // The gateway removes the rules of ports that are not reserved, which would reset their connections.
+  await ports.publisher.sync();
+  await gateway.start();
+  features.add(new SourceRouting({ endpoints, definitions, egress: networks.open.egress }));
+  return { ...below, endpoints, endpointLinks, networks, addresses, isolation, names, services, gateway };
 }

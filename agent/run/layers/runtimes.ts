@@ -1,60 +1,71 @@
-/** Opens the runtimes layer: the adapters that turn containers into endpoints. */
+/** Opens the runtimes layer: the adapters that turn containers and machines into endpoints. */
 import { openDocker } from '../../docker/docker.ts';
 import type { DockerSide } from '../../docker/docker.ts';
-import type { NamedContainer } from '../../names/feature.ts';
-import type { OverlayLayer } from './overlay.ts';
+import { openDockerRuntime } from '../../docker/runtime.ts';
+import type { DockerRuntime } from '../../docker/runtime.ts';
+import { EndpointJournal } from '../../endpoints/endpoint-journal.ts';
+import { TapRecovery } from '../../endpoints/tap-recovery.ts';
+import { machineRoutes } from '../../manual/api.ts';
+import { Machines, openManualRuntime } from '../../manual/machines.ts';
+import type { ManualRuntime } from '../../manual/machines.ts';
+import type { DatapathLayer } from './datapath.ts';
+import type { OverlayLayer, RecoveredEndpoints } from './overlay.ts';
+
+export interface RecoveredRuntimes extends RecoveredEndpoints {
+  readonly runtimes: readonly [DockerRuntime, ManualRuntime];
+}
 
 export interface RuntimesLayer extends OverlayLayer {
   readonly docker: DockerSide;
-  readonly containers: () => readonly NamedContainer[];
 }
 
-export async function openRuntimes(below: OverlayLayer): Promise<RuntimesLayer> {
-  const { config, running, features, log, keys, cluster, driverStore, tapRecovery, containerFile } = below;
-  const { networks, addresses, isolation, names, services, gateway, sourceRouting, conntrack, ports } = below;
-  const { definitions, guard, joined, local } = networks.open;
-  let containersHere: readonly NamedContainer[] = [];
+/**
+ * Reads the endpoints of the earlier run, and gets the descriptors of their TAPs back. Call it before gossip starts, so
+ * that other hosts never see this run without its containers.
+ */
+export async function recoverRuntimes(below: DatapathLayer): Promise<RecoveredRuntimes> {
+  const { config, descriptors, features, log } = below;
+  const journal = features.add(new EndpointJournal(config.stateDir));
+  const docker = features.add(openDockerRuntime(config, journal, log));
+  const manual = openManualRuntime(config.stateDir, log);
+  const tapRecovery = features.add(new TapRecovery({ descriptors, workers: config.workers, log }));
+  await tapRecovery.recoverAll(journal.restored);
+  return { journal, tapRecovery, runtimes: [docker, manual], runtimeNetworks: docker.store };
+}
+
+export async function openRuntimes(
+  below: OverlayLayer,
+  recovered: RecoveredRuntimes,
+): Promise<RuntimesLayer> {
+  const { config, running, features, log, keys, cluster } = below;
+  const { networks, endpoints, addresses, isolation, services, gateway } = below;
+  const { joined, local } = networks.open;
+  const [dockerRuntime, manualRuntime] = recovered.runtimes;
+  const machines = new Machines({
+    self: config.nodeName,
+    runtime: manualRuntime,
+    endpoints,
+    view: below.forwarding.reconciler.view,
+    joined: () => joined.list(),
+  });
   const docker = features.add(
     await openDocker({
+      runtime: dockerRuntime,
       plugin: config.dockerPlugin,
-      socket: config.dockerSocket,
       scope: config.dockerScope,
-      store: driverStore,
-      containerFile,
       sealingProblem: () => (keys.isEncrypted ? undefined : 'this host has no keyring'),
-      networks: local,
       isMirroring: () => ({ on: true, off: false, auto: cluster.isClosed() })[running.now.dockerNetworks],
-      isAttached: (id) => joined.isAttachedByHand(id),
+      networks: local,
+      joined,
+      endpoints,
       addresses,
-      tapNetwork: (name) => joined.list().find(({ tap }) => tap === name)?.name,
-      exitsOf: async (network) => {
-        await networks.firstRecords();
-        return gateway.exitsOf(network);
-      },
-      ports: ports.publisher,
-      onLeft: (ips) => conntrack.containerLeft(ips),
-      hasInterface: (endpoint) => local.hasInterface(endpoint),
-      recoverTap: (endpoint) => tapRecovery.recover(endpoint),
-      onJoin: (sandbox, network) => names.expect(sandbox, network),
-      onNetworks: (found) => isolation.setDockerNetworks(found),
-      onSwarmVips: (vips) =>
-        services.setVips(
-          vips.flatMap(({ network, ...vip }) => {
-            const vni = definitions.find(network)?.vni;
-            return vni === undefined ? [] : { vni, ...vip };
-          }),
-        ),
-      onContainers: (containers) => {
-        names.setContainers(containers);
-        containersHere = containers;
-        ports.setContainers(containers);
-        sourceRouting.setContainers(containers);
-      },
+      conntrack: gateway.conntrack,
+      isolation,
+      services,
       log,
     }),
   );
-  guard.askBy((endpoint) => docker.isNetAdmin(endpoint));
-  networks.useDocker(docker.mirror);
-  networks.dropForgotten();
-  return { ...below, docker, containers: () => containersHere };
+  features.add({ routes: [...networks.routesWith(docker.mirror), ...machineRoutes(machines)] });
+  recovered.tapRecovery.closeUnused(endpoints.list());
+  return { ...below, docker };
 }

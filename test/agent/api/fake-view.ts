@@ -29,7 +29,7 @@ import { mirrorApi } from '../../../agent/docker/mirror/api.ts';
 import { listingsApi } from '../../../agent/listings/api.ts';
 import { Signal } from '../../../agent/base/signal.ts';
 import { ServicesFeature } from '../../../agent/services/feature.ts';
-import { guestRoutes } from '../../../agent/manual/api.ts';
+import { machineRoutes } from '../../../agent/manual/api.ts';
 import { statusRoutes } from '../../../agent/status/api.ts';
 import type { StatusReaders } from '../../../agent/status/api.ts';
 import type { NetworkDetail } from '../../../agent/networks/schemas.ts';
@@ -161,7 +161,7 @@ export function routesOf(view: FakeView): Route[] {
     }),
     ...removalRoutes({ remove: (node) => view.revoke({ node }), progress: () => ({ ranges: [] }) }),
     ...portsRoutes({ list: () => [], publish: async () => undefined, unpublish: async () => undefined }),
-    ...guestRoutes({ join: () => undefined, leave: () => undefined }),
+    ...machineRoutes({ join: async () => undefined, leave: async () => undefined }),
     route(captureApi.read, () => ({
       frames: [{ timeMs: 1, network: 'overlay', fromPeer: false, length: 60, bytes: 'AAAA' }],
       lost: 0,

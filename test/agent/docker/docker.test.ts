@@ -17,7 +17,9 @@ import type { Test } from 'tap';
 import { Pool } from 'undici';
 import { until } from '../../../agent/demo/process.ts';
 import { openDocker } from '../../../agent/docker/docker.ts';
-import { openDriverStore } from '../../../agent/docker/driver/driver-store.ts';
+import { openDockerRuntime } from '../../../agent/docker/runtime.ts';
+import { EndpointJournal } from '../../../agent/endpoints/endpoint-journal.ts';
+import { memoryStore } from '../endpoints/fake-links.ts';
 import type { DockerSide } from '../../../agent/docker/docker.ts';
 import { recordingLog } from '../recording-log.ts';
 import { FakeAddresses, FakeNetworks } from './driver/fakes.ts';
@@ -50,23 +52,25 @@ function setUp(t: Test): Scene {
     plugin,
     lines,
     async open({ isDefault = false } = {}) {
-      const store = openDriverStore(folder, log);
+      const journal = new EndpointJournal(folder);
+      const runtime = openDockerRuntime({ stateDir: folder, dockerSocket: docker.socket }, journal, log);
       const side = await openDocker({
         plugin: { path: plugin, isDefault },
-        socket: docker.socket,
+        runtime,
         scope: 'local',
-        store,
+        endpoints: memoryStore(networks, runtime.restored, { journal, networks, addresses }),
         sealingProblem: () => undefined,
         networks,
         addresses,
-        tapNetwork: () => undefined,
-        ports: { want: () => undefined, publish: async () => undefined, revoke: async () => undefined },
+        joined: { list: () => [], isAttachedByHand: () => false },
+        isMirroring: () => false,
         log,
         retryMs: 20,
       });
       t.teardown(async () => {
         await side.close();
-        store.close();
+        runtime.close();
+        journal.close();
       });
       return side;
     },
@@ -135,7 +139,7 @@ void tap.test(
       Containers: { c1: attachment },
     });
     docker.emit('network', 'connect', NETWORK, { container: 'c1' });
-    await until('the name is told', 5000, () => networks.said.get(MacAddress)?.name === 'web');
+    await until('the name is told', 5000, () => networks.taps.get(ENDPOINT)?.workload?.name === 'web');
 
     await first.close();
     networks.taps.clear();

@@ -1,26 +1,36 @@
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
-import type { EndpointRecord, NetworkRecord } from '../../../agent/docker/driver/driver-store.ts';
+import type { NetworkRecord } from '../../../agent/docker/driver/driver-store.ts';
+import type { Endpoint } from '../../../agent/endpoints/endpoint.ts';
 import { LostInterfaces } from '../../../agent/docker/lost-interfaces.ts';
 
 const NETWORK: NetworkRecord = { id: 'n1', name: 'blue', options: {}, internal: false, sinceMs: 0 };
-const ENDPOINT: EndpointRecord = {
+const ENDPOINT: Endpoint = {
   id: 'e1',
-  network: 'n1',
-  overlay: 'o1',
-  ifName: 'ovl0123456789ab',
+  runtime: 'docker',
+  runtimeNetwork: 'n1',
+  network: 'o1',
+  link: { tap: 'ovl0123456789ab' },
   mac: '02:42:0a:37:00:02',
   ips: ['10.55.0.2'],
   claimed: [],
-  sandbox: '/proc/self/ns/net',
+  netns: '/proc/self/ns/net',
   sinceMs: 0,
 };
 const WEB = { name: 'web', networks: [{ name: 'blue', overlay: 'blue', endpoint: 'e1' }] };
 
 function begin() {
-  const world = { isOpen: false, isDockerUp: true, attempts: 0, endpoints: new Map([['e1', ENDPOINT]]) };
+  const world = {
+    isOpen: false,
+    isDockerUp: true,
+    attempts: 0,
+    containers: undefined as (typeof WEB)[] | undefined,
+    endpoints: new Map([['e1', ENDPOINT]]),
+  };
   const lost = new LostInterfaces({
-    store: { endpoints: world.endpoints, networks: new Map([['n1', NETWORK]]) },
+    store: { networks: new Map([['n1', NETWORK]]) },
+    endpoints: () => [...world.endpoints.values()],
+    containers: () => world.containers,
     isOpen: () => world.isOpen,
     isDockerUp: () => world.isDockerUp,
     failureOf: () => undefined,
@@ -31,14 +41,14 @@ function begin() {
 
 void t.test('only a running container without its TAP is reported', async (t) => {
   const { world, lost } = begin();
-  lost.setContainers([WEB]);
+  world.containers = [WEB];
   t.match(lost.findings(), [
     { severity: 'error', what: /container web .* blue/, cure: '"docker restart web"' },
   ]);
   world.isOpen = true;
   t.strictSame(lost.findings(), []);
   world.isOpen = false;
-  lost.setContainers([]);
+  world.containers = [];
   t.strictSame(lost.findings(), [], 'the container has stopped');
 });
 
@@ -46,7 +56,7 @@ void t.test('without Docker, a container runs while its namespace exists', async
   const { world, lost } = begin();
   world.isDockerUp = false;
   t.match(lost.list(), [{ what: '10.55.0.2', fix: 'docker network inspect blue' }]);
-  world.endpoints.set('e1', { ...ENDPOINT, sandbox: '/no/such/namespace' });
+  world.endpoints.set('e1', { ...ENDPOINT, netns: '/no/such/namespace' });
   t.strictSame(lost.list(), []);
 });
 
@@ -54,7 +64,7 @@ void t.test('an endpoint without a record is reported if Docker keeps listing it
   const { world, lost } = begin();
   world.endpoints.clear();
   const macvlan = { name: 'other', networks: [{ name: 'lan', overlay: 'overlay', endpoint: 'e2' }] };
-  lost.setContainers([WEB, macvlan]);
+  world.containers = [WEB, macvlan];
   t.strictSame(lost.list(), [], 'it may be stopping');
   for (let tick = 0; tick < 3; tick++) lost.tick();
   t.strictSame(
@@ -65,7 +75,7 @@ void t.test('an endpoint without a record is reported if Docker keeps listing it
 
 void t.test('the pauses between attempts double', async (t) => {
   const { world, lost } = begin();
-  lost.setContainers([WEB]);
+  world.containers = [WEB];
   for (let tick = 0; tick < 20; tick++) {
     lost.tick();
     await setImmediate();

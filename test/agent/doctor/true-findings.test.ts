@@ -14,7 +14,7 @@ import { isAddressConflictOver, isNameConflictOver } from '../../../agent/gossip
 import type { MemberTable } from '../../../agent/gossip/conflicts.ts';
 import { JoinProblems } from '../../../agent/gossip/join-problems.ts';
 import { checkUndecryptable } from '../../../agent/keyring/key-mismatch.ts';
-import type { OpenEndpoint } from '../../../agent/endpoints/links.ts';
+import type { OpenLink } from '../../../agent/endpoints/links.ts';
 import { Refusals } from '../../../agent/endpoints/refusals.ts';
 import type { Member } from '../../../proto/swim/interface.ts';
 import { startFakeDaemon } from '../api/fake-view.ts';
@@ -70,7 +70,10 @@ void tap.test('a restarted worker is not a problem for ever', async (t) => {
 
 void tap.test('findings of the guard follow the container', async (t) => {
   const refusals = new Refusals(recordingLog().log, () => 0);
-  const endpoint = { name: 'web', spec: { id: 'e1' }, network: { name: 'blue' } } as OpenEndpoint;
+  const endpoint = {
+    endpoint: { id: 'e1', workload: { name: 'web' } },
+    network: { name: 'blue' },
+  } as OpenLink;
   for (const ip of ['172.17.0.2', '10.55.0.9'])
     refusals.note(endpoint, { reason: 'guard-ip', mac: '02:00:00:00:00:01', ip }, ['10.55.0.0/16']);
   t.ok(degraded(refusals.findings(() => ({}))), 'the harmless drop does not hide the later one');

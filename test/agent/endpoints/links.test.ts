@@ -1,48 +1,54 @@
-/** Endpoints over ports that only remember: what is in use elsewhere is not forgotten. */
+/** An endpoint whose TAP another process uses is kept until the TAP can be removed. */
 import tap from 'tap';
-import type { LocalEndpointOptions } from '../../../agent/endpoints/links.ts';
-import { LocalEndpoints } from '../../../agent/endpoints/links.ts';
+import { Links } from '../../../agent/endpoints/links.ts';
+import type { LinksOptions } from '../../../agent/endpoints/links.ts';
+import { WEB } from '../networks/local-host.ts';
+import { recordingLog } from '../recording-log.ts';
 
-const SPEC = {
-  id: 'e1',
-  network: 'n1',
-  ifName: 'ovl1',
-  mac: '02:42:0a:37:00:02',
-  ips: ['10.55.0.2'],
-  netns: '/proc/self/ns/net',
-};
-
-void tap.test('an endpoint whose TAP somebody else has stays until that can be taken away', async (t) => {
-  let isBusy = true;
-  const fail = (): never => {
-    throw new Error('it is in use');
-  };
-  const network = { id: 'n1', index: 1, vni: 7, name: 'blue' };
-  const endpoints = new LocalEndpoints({
-    joined: { byIndex: () => network } as unknown as LocalEndpointOptions['joined'],
-    kept: { setFloating: fail },
-    ports: {
-      open: fail,
-      close: fail,
-      bind: fail,
-      isHeld: () => true,
-      sweep: () => Promise.resolve(!isBusy),
+for (const isNetworkKnown of [true, false]) {
+  void tap.test(
+    `a busy TAP on a network that is ${isNetworkKnown ? 'known' : 'still unknown'}`,
+    async (t) => {
+      const world = { isBusy: true, sweeps: 0, isJoined: false };
+      const network = isNetworkKnown ? { id: 'n1', index: 1, vni: 7, name: 'blue' } : undefined;
+      const changed = { watch: () => () => undefined };
+      const { log, lines } = recordingLog();
+      const links = new Links({
+        networks: {
+          joined: { changed, byIndex: () => network },
+          local: {
+            changed,
+            isGone: () => false,
+            find: () => network,
+            joinedAs: () => network,
+            join: () => {
+            world.isJoined = true;
+            return network;
+          },
+            leave: () => (world.isJoined = false),
+          },
+          ports: {
+            open: () => {
+              throw new Error('it is in use');
+            },
+            isHeld: () => true,
+            sweep: async () => ++world.sweeps > 0 && !world.isBusy,
+          },
+        },
+        dataplane: { onEvent: () => undefined },
+        reconciler: { withdraw: () => undefined },
+        log,
+      } as unknown as LinksOptions);
+      links.restore([{ ...WEB, sinceMs: 0 }]);
+      t.equal(lines.length, isNetworkKnown ? 1 : 0);
+      if (isNetworkKnown) t.match(lines[0], { fields: { err: { message: 'it is in use' } } });
+      await t.rejects(links.close(WEB.id), { code: 'OVL_TAP_BUSY', hint: /Stop the process/ });
+      t.equal(world.isJoined, isNetworkKnown, 'the host stays attached');
+      world.isBusy = false;
+      await links.close(WEB.id);
+      t.strictSame([world.sweeps, world.isJoined], [2, false], 'the endpoint was kept, so it is tried again');
+      await links.close(WEB.id);
+      t.equal(world.sweeps, 2, 'the endpoint is forgotten');
     },
-    described: () => undefined,
-    reconciler: { announce: fail, withdraw: () => undefined, restoreIp: fail },
-  });
-  t.throws(() => endpoints.retake(network as never, SPEC), { message: 'it is in use' });
-  await t.rejects(endpoints.remove(SPEC.id), { code: 'OVL_TAP_BUSY', hint: /Stop the process/ });
-  t.match(endpoints.specs(), [{ id: SPEC.id }]);
-  isBusy = false;
-  await endpoints.remove(SPEC.id);
-  t.equal(endpoints.specs().length, 0);
-
-  endpoints.waiting = [SPEC];
-  isBusy = true;
-  await t.rejects(endpoints.remove(SPEC.id), { code: 'OVL_TAP_BUSY' }, 'its network may be unknown yet');
-  t.equal(endpoints.waiting.length, 1);
-  isBusy = false;
-  await endpoints.remove(SPEC.id);
-  t.equal(endpoints.specs().length, 0);
-});
+  );
+}

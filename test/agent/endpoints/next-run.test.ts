@@ -2,6 +2,7 @@
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { EndpointJournal } from '../../../agent/endpoints/endpoint-journal.ts';
 import { NO_DESCRIPTORS } from '../../../agent/io/descriptor-store.ts';
 import { WEB, folderOf, localHost } from '../networks/local-host.ts';
 
@@ -11,11 +12,11 @@ void t.test(
     const folder = folderOf(test);
     const first = await localHost(test, folder);
     const { vni } = await first.networks.create({ name: 'blue' });
-    await first.networks.addEndpoint(WEB);
+    await first.endpoints.create(WEB);
     await first.networks.attach('blue', 'ovd-test-blue');
     first.close();
-    const second = await localHost(test, folder, { kept: first.networks.endpoints() });
-    test.match(second.networks.endpoints(), [{ id: 'e1', ifName: WEB.ifName }]);
+    const second = await localHost(test, folder, { restored: first.endpoints.list() });
+    test.match(second.endpoints.list(), [{ id: 'e1', link: { tap: WEB.link.tap } }]);
     test.same(second.interests(), [4_096, vni], 'the network is joined again');
     test.same(
       [...second.dataplane.open.values()].map(({ name }) => name),
@@ -24,25 +25,29 @@ void t.test(
     );
     const netns = join(folder, 'netns');
     writeFileSync(netns, '');
-    await second.networks.addEndpoint({ ...WEB, netns });
-    test.match([...second.dataplane.open.values()][1], { name: WEB.ifName, netns });
+    await second.endpoints.attach(WEB.id, { netns });
+    await second.endpoints.reopen(WEB.id);
+    test.match([...second.dataplane.open.values()][1], { name: WEB.link.tap, netns });
     test.same(second.records(vni), ['02420a2b0002 web 10.43.0.2']);
     second.close();
-    const third = await localHost(test, folder, { kept: second.networks.endpoints() });
+    const third = await localHost(test, folder, { restored: second.endpoints.list() });
     test.match([...third.dataplane.open.values()][1], { netns }, 'which the next run remembers');
-    third.dataplane.emit({ type: 'tap-gone', port: [...third.dataplane.open.keys()][1]!, name: WEB.ifName });
+    third.dataplane.emit({
+      type: 'tap-gone',
+      port: [...third.dataplane.open.keys()][1]!,
+      name: WEB.link.tap,
+    });
     await new Promise((resolve) => setImmediate(resolve));
     test.same(
       [third.records(vni), third.dataplane.open.size],
       [[], 1],
       'an interface that vanished is announced no more',
     );
-    await third.networks.addEndpoint(WEB);
+    await third.endpoints.create(WEB);
     test.equal(third.dataplane.open.size, 2, 'and can be made again');
-    await third.networks.addEndpoint({ ...WEB, netns });
     third.close();
     rmSync(netns);
-    const fourth = await localHost(test, folder, { kept: third.networks.endpoints() });
+    const fourth = await localHost(test, folder, { restored: third.endpoints.list() });
     test.equal(fourth.dataplane.open.size, 1, 'it is not looked for after its container ended');
   },
 );
@@ -52,17 +57,20 @@ void t.test('killed between two steps: what was begun is known, and goes', async
   const first = await localHost(test, folder);
   const { id } = await first.networks.create({ name: 'blue' });
   first.close();
-  // It was written down, the TAP not yet made.
-  const second = await localHost(test, folder, { kept: [{ ...WEB, network: id }] });
-  test.match(second.networks.endpoints(), [{ id: 'e1' }]);
-  await second.networks.removeEndpoint('e1');
+  // The endpoint was stored, but its TAP was not created yet.
+  const journal = new EndpointJournal(folder);
+  journal.put({ ...WEB, network: id, sinceMs: 0 });
+  journal.close();
+  const second = await localHost(test, folder);
+  test.match(second.endpoints.list(), [{ id: 'e1' }]);
+  await second.endpoints.remove('e1');
   test.same([second.interests(), second.dataplane.open.size], [[4_096], 0]);
   // The network was removed, and the daemon killed before it had cut everything off.
-  await second.networks.addEndpoint(WEB);
+  await second.endpoints.create(WEB);
   second.definitions.remove('blue', true);
   second.close();
-  const third = await localHost(test, folder, { kept: [{ ...WEB, network: id }] });
-  test.same([third.interests(), third.networks.endpoints()], [[4_096], []]);
+  const third = await localHost(test, folder);
+  test.same([third.interests(), third.links.listOpen()], [[4_096], []]);
 });
 
 void t.test('what an earlier run left open is taken up without being told where it is', async (test) => {
@@ -70,10 +78,10 @@ void t.test('what an earlier run left open is taken up without being told where 
   const first = await localHost(test, folder);
   await first.networks.create({ name: 'blue' });
   for (const id of ['e1', 'e2'])
-    await first.networks.addEndpoint({
+    await first.endpoints.create({
       ...WEB,
       id,
-      ifName: `ovd-test-${id}`,
+      link: { tap: `ovd-test-${id}` },
       mac: `02:42:0a:2b:00:0${id[1]}`,
     });
   first.close();
@@ -83,16 +91,11 @@ void t.test('what an earlier run left open is taken up without being told where 
     holds: (name: string) => held.has(name),
     drop: (name: string) => void held.delete(name),
   };
-  const next = await localHost(test, folder, { descriptors, kept: first.networks.endpoints() });
+  const next = await localHost(test, folder, { descriptors, restored: first.endpoints.list() });
   const names = (): string[] => Array.from(next.dataplane.open.values(), ({ name }) => name);
   test.same(names(), ['ovd-test-e1'], 'the other is in a container, or was never made');
-  await next.networks.addEndpoint({
-    ...WEB,
-    id: 'e2',
-    ifName: 'ovd-test-e2',
-    mac: '02:42:0a:2b:00:02',
-    netns: '/n',
-  });
+  await next.endpoints.attach('e2', { netns: '/n' });
+  await next.endpoints.reopen('e2');
   test.same(names(), ['ovd-test-e1', 'ovd-test-e2']);
 });
 
@@ -100,7 +103,7 @@ void t.test('what was left open of an endpoint that goes is let go', async (test
   const folder = folderOf(test);
   const first = await localHost(test, folder);
   await first.networks.create({ name: 'blue' });
-  await first.networks.addEndpoint(WEB);
+  await first.endpoints.create(WEB);
   first.close();
   rmSync(join(folder, 'networks.json'));
   const dropped: string[] = [];
@@ -109,11 +112,11 @@ void t.test('what was left open of an endpoint that goes is let go', async (test
     holds: () => true,
     drop: (name: string) => void dropped.push(name),
   };
-  const next = await localHost(test, folder, { descriptors, kept: first.networks.endpoints() });
-  const again = next.networks.addEndpoint({ ...WEB, network: next.networks.endpoints()[0]!.network });
+  const next = await localHost(test, folder, { descriptors, restored: first.endpoints.list() });
+  const again = next.endpoints.create({ ...WEB, network: next.endpoints.list()[0]!.network });
   await test.rejects(again, { code: 'OVL_NETWORK_NOT_FOUND' });
-  test.match(next.networks.endpoints(), [{ id: 'e1' }], 'it still waits for its network');
-  await next.networks.removeEndpoint('e1');
-  test.same(dropped, [WEB.ifName]);
-  test.same(next.networks.endpoints(), []);
+  test.match(next.endpoints.list(), [{ id: 'e1' }], 'it still waits for its network');
+  await next.endpoints.remove('e1');
+  test.same(dropped, [WEB.link.tap]);
+  test.same(next.endpoints.list(), []);
 });

@@ -3,7 +3,7 @@ import { setImmediate as turn } from 'node:timers/promises';
 import tap from 'tap';
 import type { Test } from 'tap';
 import type { RefusedFrame } from '../../../agent/dataplane/dataplane.ts';
-import type { EndpointSpec } from '../../../agent/networks/interface.ts';
+import type { Endpoint } from '../../../agent/endpoints/endpoint.ts';
 import { PortGuard } from '../../../agent/endpoints/port-guard.ts';
 import { optionLabels } from '../../../agent/networks/options.ts';
 import type { GuardMode } from '../../../agent/networks/options.ts';
@@ -14,20 +14,22 @@ import type { LocalHost } from '../networks/local-host.ts';
 const WEB = {
   id: 'e1',
   network: 'blue',
-  ifName: 'ovl1',
+  link: { tap: 'ovl1' },
   mac: '02:42:0a:37:00:02',
   ips: ['10.55.0.2'],
-  name: 'web',
+  runtime: 'test',
+  workload: { name: 'web' },
   // Or the next run would take it for gone with its container.
   netns: '/proc/self/ns/net',
 };
 const DB = {
   id: 'e2',
   network: 'blue',
-  ifName: 'ovl2',
+  link: { tap: 'ovl2' },
   mac: '02:42:0a:37:00:03',
   ips: ['10.55.0.3'],
-  name: 'db',
+  runtime: 'test',
+  workload: { name: 'db' },
 };
 const WEB_MAC = 0x0242_0a37_0002;
 const WEB_PORT = 1;
@@ -46,19 +48,22 @@ async function scene(
   folder: string,
   mode?: GuardMode,
   isNetAdmin = true,
-  kept: readonly EndpointSpec[] = [],
+  restored: readonly Endpoint[] = [],
 ): Promise<Scene> {
-  const host = await localHost(t, folder, { kept });
-  const { networks, dataplane, reconciler } = host;
+  const host = await localHost(t, folder, { restored });
+  const { endpoints, networks, dataplane } = host;
   const { log, lines } = recordingLog();
-  const options = { endpoints: networks.guarded, joined: host.joined, dataplane, reconciler, log };
-  const guard = new PortGuard({ ...options, find: (name) => networks.find(name) });
-  t.teardown(() => guard.close());
   const asked: string[] = [];
-  guard.askBy(async (endpoint) => {
-    asked.push(endpoint);
-    return Promise.resolve(isNetAdmin);
+  const guard = new PortGuard({
+    ...host,
+    networks: { local: networks, joined: host.joined },
+    isNetAdmin: async ({ id }) => {
+      asked.push(id);
+      return isNetAdmin;
+    },
+    log,
   });
+  t.teardown(() => guard.close());
   if (networks.find('blue') === undefined) {
     await networks.create({
       name: 'blue',
@@ -66,7 +71,7 @@ async function scene(
       subnet: '10.55.0.0/16',
       labels: optionLabels({ guard: mode }),
     });
-    for (const endpoint of [WEB, DB]) await networks.addEndpoint(endpoint);
+    for (const endpoint of [WEB, DB]) await endpoints.create(endpoint);
   }
   return {
     ...host,
@@ -95,7 +100,7 @@ void tap.test('a free address is taken, announced, and kept over a restart', asy
   t.same(first.guard.findings(), []);
   first.close();
 
-  const second = await scene(t, folder, undefined, true, first.networks.endpoints());
+  const second = await scene(t, folder, undefined, true, first.endpoints.list());
   t.same(second.ips(), ['10.55.0.2', '10.55.9.9']);
   t.match(second.records(7)[0], '10.55.9.9');
 });

@@ -46,10 +46,6 @@ void t.test('container bridges', async (sub) => {
     ['virbr0', 'br-lan'],
     'before Docker has answered',
   );
-  const networks = ['shop', 'br-lan'].map((name) => ({
-    Driver: 'bridge',
-    Options: { 'com.docker.network.bridge.name': name },
-  }));
-  bridges.setDockerNetworks(networks, links.slice(0, -1));
+  bridges.setContainerBridges(['shop', 'br-lan'], links.slice(0, -1));
   sub.same(bridges.others([...links, ...ports], underlay), ['lxcbr0', 'virbr0', 'br-lan']);
 });

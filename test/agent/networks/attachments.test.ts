@@ -15,11 +15,12 @@ void t.test('TAPs for whole networks', async (test) => {
   await test.rejects(networks.attach('overlay', 'x'), { code: 'OVL_NETWORK_ATTACHED' });
   await test.rejects(networks.detach('red', false), { code: 'OVL_NETWORK_NOT_ATTACHED' });
   await test.rejects(networks.detach('overlay', true), { code: 'OVL_NETWORK_NOT_ATTACHED' });
-  networks.describeMac('blue', '02:42:0A:2B:00:09', { ips: ['10.43.0.9'], name: 'db' });
+  const db = { id: 'db', runtime: 'test', link: 'shared', mac: '02:42:0A:2B:00:09' } as const;
+  await host.endpoints.create({ ...db, network: 'blue', ips: ['10.43.0.9'], workload: { name: 'db' } });
   test.same(host.records(vni), ['02420a2b0009 db 10.43.0.9'], 'what a watcher says is announced');
   await test.rejects(networks.detach('blue', false), { code: 'OVL_NETWORK_IN_USE', message: /such as db/ });
-  networks.describeMac('blue', '02:42:0a:2b:00:09', undefined);
-  networks.describeMac('red', '02:42:0a:2b:00:09', { ips: [] });
+  await host.endpoints.remove('db');
+  await host.endpoints.create({ ...db, network: 'red', ips: [] });
   await networks.detach('blue', false);
   test.same(host.interests(), [4_096]);
 });

@@ -81,15 +81,21 @@ void t.test('one with an endpoint does not go, and nothing of the rest changes',
   const here = await newHost(test);
   await here.configured.prepare([FIRST, blue]).commit();
   await settled();
-  const spec = { id: 'e1', network: 'blue', ifName: 'ep9x', mac: '02:42:0a:32:00:02', ips: ['10.50.0.2'] };
-  await here.networks.addEndpoint({ ...spec, name: 'web' });
+  const spec = {
+    id: 'e1',
+    network: 'blue',
+    link: { tap: 'ep9x' },
+    mac: '02:42:0a:32:00:02',
+    ips: ['10.50.0.2'],
+  };
+  await here.endpoints.create({ ...spec, runtime: 'test', workload: { name: 'web' } });
   const before = pictureOf(here);
   test.throws(() => here.configured.prepare([{ ...FIRST, gateway: '10.42.0.1' }, red]), {
     code: 'OVL_NETWORK_IN_USE',
     message: /"blue" was removed from the configuration, but containers still use blue9x, such as web/,
   });
   test.strictSame(pictureOf(here), before);
-  await here.networks.removeEndpoint('e1');
+  await here.endpoints.remove('e1');
   await here.configured.prepare([{ ...FIRST, gateway: '10.42.0.1', ipRange: '10.42.7.0/24' }, red]).commit();
   await settled();
   test.strictSame(here.interests(), [4_096, 5_001]);

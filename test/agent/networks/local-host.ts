@@ -22,7 +22,10 @@ import { HostPorts } from '../../../agent/networks/host-ports.ts';
 import { JoinedNetworks } from '../../../agent/networks/joined.ts';
 import { ATTACHMENT_FILE } from '../../../agent/networks/attachment-file.ts';
 import { StateFile } from '../../../agent/store/state-file.ts';
-import type { EndpointSpec } from '../../../agent/networks/interface.ts';
+import { EndpointJournal } from '../../../agent/endpoints/endpoint-journal.ts';
+import { Endpoints } from '../../../agent/endpoints/endpoints.ts';
+import type { EndpointsOptions, NewEndpoint } from '../../../agent/endpoints/endpoints.ts';
+import { Links } from '../../../agent/endpoints/links.ts';
 import { LocalNetworks } from '../../../agent/networks/local-networks.ts';
 import { NETWORK_FILE } from '../../../agent/networks/network-file.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
@@ -36,14 +39,15 @@ import { fakeSigner, fakeVerifier } from '../../proto/state/fake-identity.ts';
 import { scratchDirectory } from '../api/fake-view.ts';
 import { recordingLog, type Line } from '../recording-log.ts';
 
-export const WEB: EndpointSpec = {
+export const WEB = {
   id: 'e1',
+  runtime: 'test',
   network: 'blue',
-  ifName: 'ovd-test-e1',
+  link: { tap: 'ovd-test-e1' },
   mac: '02:42:0a:2b:00:02',
   ips: ['10.43.0.2'],
-  name: 'web',
-};
+  workload: { name: 'web' },
+} satisfies NewEndpoint;
 
 /** Of state, removed with the test. */
 export function folderOf(test: Test): string {
@@ -141,6 +145,10 @@ export interface LocalHost {
   readonly dataplane: FakeDataplane;
   readonly definitions: NetworkDefinitions;
   readonly networks: LocalNetworks;
+  readonly endpoints: Endpoints;
+  readonly links: Links;
+  /** The addresses that the store has released. */
+  readonly released: string[];
   readonly configured: ConfiguredNetworks;
   readonly joined: JoinedNetworks;
   readonly reconciler: Reconciler;
@@ -174,8 +182,8 @@ export async function localHost(
     readonly isIngress?: boolean;
     readonly paths?: (number | undefined)[];
     readonly descriptors?: DescriptorStore;
-    /** Endpoints of an earlier run. */
-    readonly kept?: readonly EndpointSpec[];
+    /** What the adapters have stored in the earlier run. */
+    readonly restored?: EndpointsOptions['restored'];
   } = {},
 ): Promise<LocalHost> {
   const { log, lines } = recordingLog();
@@ -228,7 +236,6 @@ export async function localHost(
     definitions,
     joined,
     attachmentFile: new StateFile(folder, ATTACHMENT_FILE, log),
-    kept: { specs: () => more.kept ?? [], setFloating: () => undefined },
     ports,
     dataplane,
     reconciler,
@@ -248,18 +255,35 @@ export async function localHost(
     macQuota: 100,
     log,
   });
+  await networks.start();
+  const journal = new EndpointJournal(folder);
+  const links = new Links({ networks: { local: networks, joined, ports }, dataplane, reconciler, log });
+  const released: string[] = [];
+  const endpoints = new Endpoints({
+    journal,
+    restored: more.restored ?? [],
+    links,
+    networks,
+    addresses: { release: async (_network, ip) => void released.push(ip) },
+    egress: async () => [4],
+    log,
+  });
   const close = (): void => {
+    links.stop();
+    journal.close();
     networks.close();
     definitions.close();
     reconciler.close();
   };
   test.teardown(close);
-  await networks.start();
   return {
     state,
     dataplane,
     definitions,
     networks,
+    endpoints,
+    links,
+    released,
     configured,
     joined,
     reconciler,

@@ -7,7 +7,7 @@ import { WEB, folderOf, localHost } from './local-host.ts';
 
 void t.test('a host on a routed network reads the others, as long as it is there', async (test) => {
   const host = await localHost(test, folderOf(test));
-  const { networks, dataplane, joined } = host;
+  const { endpoints, networks, dataplane, joined } = host;
   const labels = { 'overlayd.routed': 'true' };
   const [blue, red] = [
     await networks.create({ name: 'blue', subnet: '10.43.0.0/24', labels }),
@@ -20,22 +20,28 @@ void t.test('a host on a routed network reads the others, as long as it is there
     return own && decodeInterest(own.value).isReading === true;
   };
   const state = (): unknown => [isReading(blue), isReading(red), dataplane.networks.size];
-  await networks.addEndpoint(WEB);
+  await endpoints.create(WEB);
   test.same(state(), [false, true, 3]);
   test.same(joined.list().length, 2, 'it takes part in blue');
   const [read] = joined.passive();
   test.equal(read?.definition.name, 'red');
-  await networks.addEndpoint({ ...WEB, id: 'e2', network: 'red', ifName: 'ovd-test-e2', ips: ['10.44.0.2'] });
+  await endpoints.create({
+    ...WEB,
+    id: 'e2',
+    network: 'red',
+    link: { tap: 'ovd-test-e2' },
+    ips: ['10.44.0.2'],
+  });
   test.same(state(), [false, false, 3]);
   test.equal(joined.get(red.id)?.index, read?.index, 'nothing was interrupted');
-  await networks.removeEndpoint('e1');
+  await endpoints.remove('e1');
   test.same(state(), [true, false, 3]);
   test.same(host.records(blue.vni), [], 'what it had there is withdrawn');
   const late = await networks.create({ name: 'late', subnet: '10.46.0.0/24', labels });
   test.equal(isReading(late), undefined, 'half of the room is for networks to join');
   await networks.remove('blue', { force: false });
   test.same([isReading(blue), isReading(late)], [undefined, true], 'readers keep no network alive');
-  await networks.removeEndpoint('e2');
+  await endpoints.remove('e2');
   test.same([host.interests(), [...dataplane.networks.values()]], [[4_096], [4_096]]);
 });
 

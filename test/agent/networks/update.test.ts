@@ -51,13 +51,17 @@ void t.test('an impossible update is refused and changes nothing', async (test) 
 void t.test('the guard follows on the ports of running containers', async (test) => {
   const floating = '10.43.9.9';
   const host = await localHost(test, folderOf(test));
-  const { definitions, networks, joined, dataplane, reconciler } = host;
+  const { definitions, endpoints, networks, joined, dataplane } = host;
   const { log } = recordingLog();
-  const find = (name: string) => networks.find(name);
-  const guard = new PortGuard({ endpoints: networks.guarded, joined, dataplane, reconciler, find, log });
+  const guard = new PortGuard({
+    ...host,
+    networks: { local: networks, joined },
+    log,
+    isNetAdmin: async () => false,
+  });
   test.teardown(() => guard.close());
   definitions.create({ name: 'blue', vni: 7, subnet: '10.43.0.0/16' });
-  await networks.addEndpoint({ ...WEB, floating: [floating] });
+  await endpoints.create({ ...WEB, floating: [floating] });
   const binding = () => [...dataplane.bindings.values()][0];
 
   definitions.update('blue', { guard: 'off' });

@@ -1,12 +1,12 @@
 /** What people are told of ports that are closed. */
 import t from 'tap';
-import type { EndpointRecord } from '../../../agent/docker/driver/driver-store.ts';
 import { PortsFeature } from '../../../agent/ports/feature.ts';
 import type { PortsOptions } from '../../../agent/ports/feature.ts';
 import { meshPorts } from '../../../agent/ports/mesh-ports.ts';
 import type { MeshNetwork } from '../../../agent/ports/mesh-ports.ts';
 import { portsFindings } from '../../../agent/ports/findings.ts';
 import { wantedText } from '../../../agent/ports/wanted-text.ts';
+import { MemoryEndpoints, containerEndpoint } from '../endpoint-source.ts';
 import { recordingLog } from '../recording-log.ts';
 
 const NETWORKS: Readonly<Record<string, { name: string; internal: boolean }>> = {
@@ -16,22 +16,20 @@ const NETWORKS: Readonly<Record<string, { name: string; internal: boolean }>> = 
 const OVERLAP = { why: 'the subnet of network "blue" overlaps a route', cure: 'Choose another subnet.' };
 const http = { protocol: 'tcp', port: 80, hostPort: 8080, hostPortEnd: 8080 } as const;
 
-function endpoint(id: string, overlay: string): EndpointRecord {
-  const sandbox = `/run/docker/netns/${id}`;
-  const own = { id, overlay, sandbox, ips: ['10.55.0.2'], network: overlay };
-  return { ...own, ifName: `ovl${id}`, mac: '02:42:0a:37:00:02', claimed: [], sinceMs: 0 };
-}
+const endpoint = (id: string, network: string, hasOtherNetworks = false) =>
+  containerEndpoint(id, network, `/run/docker/netns/${id}`, hasOtherNetworks);
 
 function setUp(exits: readonly (4 | 6)[], hasHostLink: boolean, mesh: Partial<PortsOptions['mesh']> = {}) {
-  const endpoints = new Map<string, EndpointRecord>();
+  const endpoints = new MemoryEndpoints();
   const { log, lines } = recordingLog();
   const feature = new PortsFeature({
-    store: {
-      endpoints,
-      putEndpoint: (record) => void endpoints.set(record.id, record),
-      isInherited: () => false,
+    endpoints,
+    gateway: {
+      refresh: async () => undefined,
+      setPortForwarding: () => undefined,
+      whyNoGateway: () => (exits.length === 0 ? OVERLAP : undefined),
     },
-    gateway: { refresh: async () => undefined, exitsOf: async () => exits },
+    egress: { expected: () => [...exits] },
     network: (id) => NETWORKS[id],
     mesh: {
       limits: [],
@@ -39,7 +37,7 @@ function setUp(exits: readonly (4 | 6)[], hasHostLink: boolean, mesh: Partial<Po
       networks: [],
       ports: new Map(),
       isMeshPort: () => false,
-      follow: () => [],
+      update: () => undefined,
       targets: () => [],
       choose: () => Promise.reject(new Error('no network has ports on all hosts')),
       ...mesh,
@@ -47,24 +45,20 @@ function setUp(exits: readonly (4 | 6)[], hasHostLink: boolean, mesh: Partial<Po
     services: {
       list: () => [],
       change: () => undefined,
-      handleChanges: () => undefined,
       close: () => undefined,
     },
-    version: () => 0,
+    meshChanges: [],
     othersWith: () => [],
     unread: () => [],
     source: () => '192.0.2.1',
     hasHostLink,
-    whyNoGateway: () => (exits.length === 0 ? OVERLAP : undefined),
     log,
   });
-  const start = async (id: string, overlay: string, isElsewhere = false) => {
-    endpoints.set(id, endpoint(id, overlay));
-    feature.publisher.want(id, [http]);
-    await feature.publisher.publish(id, [http]);
-    const namespace = `/run/docker/netns/${id}`;
-    const container = { id, name: `c-${id}`, namespace, run: 1, networks: [], searchOrder: [] };
-    feature.setContainers([{ ...container, isElsewhere }]);
+  const start = async (id: string, network: string, hasOtherNetworks = false) => {
+    const { workload, ...attached } = endpoint(id, network, hasOtherNetworks);
+    await endpoints.set(id, attached);
+    await endpoints.update(id, { wantedPorts: wantedText([http]), portRequest: { ports: [http] } });
+    await endpoints.update(id, { workload: { ...workload, name: `c-${id}` } });
   };
   return { feature, lines, start, endpoints };
 }
@@ -99,28 +93,27 @@ void t.test('a network without a way in', async (sub) => {
   sub.match(await feature.findings(), [{ what: /when the container started/, cure: 'docker restart c-a1' }]);
 });
 
-void t.test('calls that come late, twice or for what is gone', async (sub) => {
+void t.test('requests for no ports, and for too many', async (sub) => {
   const { feature, endpoints } = setUp([4], true);
-  const { publisher } = feature;
-  await publisher.revoke('gone');
-  publisher.want('gone', [http]);
-  await sub.rejects(publisher.publish('gone', [http]), { code: 'OVL_DOCKER_ENDPOINT' });
-  endpoints.set('a1', endpoint('a1', 'blue'));
-  await publisher.publish('a1', []);
+  await endpoints.set('a1', endpoint('a1', 'blue'));
+  await endpoints.update('a1', { portRequest: { ports: [] } });
+  await endpoints.update('a1', { portRequest: { ports: [] } });
   sub.same(feature.published(), [], 'no port is asked for');
   const many = Array.from({ length: 4097 }, (_, i) => ({ ...http, hostPort: i + 1, hostPortEnd: i + 1 }));
-  await sub.rejects(publisher.publish('a1', many), { message: 'this host publishes at most 4096 ports' });
+  await sub.rejects(endpoints.update('a1', { portRequest: { ports: many } }), {
+    message: 'this host publishes at most 4096 ports',
+  });
   sub.notOk(endpoints.get('a1')?.published);
 });
 
 void t.test('ports are worked out again only when there is a reason', async (sub) => {
   const { feature, endpoints } = setUp([4], true);
   const { publisher } = feature;
-  endpoints.set('a1', { ...endpoint('a1', 'blue'), published: [] });
+  endpoints.byId.set('a1', { ...endpoint('a1', 'blue'), published: [] });
   sub.ok(publisher.isPending, 'a container came');
-  await publisher.follow();
+  await publisher.sync();
   sub.notOk(publisher.isPending);
-  endpoints.delete('a1');
+  endpoints.byId.delete('a1');
   sub.ok(publisher.isPending, 'it went without a word');
 });
 

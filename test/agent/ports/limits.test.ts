@@ -1,6 +1,6 @@
 /** Published ports that exceed a limit are named, and paused containers are the last resort of a mesh port. */
 import tap from 'tap';
-import type { PublishedPort } from '../../../agent/docker/driver/driver-store.ts';
+import type { PublishedPort } from '../../../agent/endpoints/endpoint.ts';
 import { meshLimits, rangeLimits } from '../../../agent/ports/limits.ts';
 import { MESH_PORTS_MAX, meshPorts } from '../../../agent/ports/mesh-ports.ts';
 import type { MeshEndpoint, MeshNetwork } from '../../../agent/ports/mesh-ports.ts';

@@ -15,6 +15,18 @@ function network(name: string, hostPort: number): MeshNetwork {
   return { ids: new Set([name, `${name}-2`]), name, index: 1, families: [4], endpoints, services: [] };
 }
 
+/** Updates the mesh, and returns the ports that it opened or closed. */
+function update(mesh: Mesh): { hostPort: number }[] {
+  const open = (): number[] =>
+    mesh.targets().flatMap(({ published }) => published.map(({ hostPort }) => hostPort));
+  const before = open();
+  mesh.update();
+  const after = open();
+  return [...after, ...before].flatMap((hostPort) =>
+    before.includes(hostPort) === after.includes(hostPort) ? [] : { hostPort },
+  );
+}
+
 function setUp(more: Partial<MeshOptions> = {}, kept: readonly OpenMeshPort[] = []) {
   const networks: MeshNetwork[] = [blue, red];
   const written: (readonly OpenMeshPort[])[] = [];
@@ -26,7 +38,7 @@ function setUp(more: Partial<MeshOptions> = {}, kept: readonly OpenMeshPort[] = 
     file,
     ...more,
   });
-  const changed = mesh.follow().map(({ hostPort }) => hostPort);
+  const changed = update(mesh).map(({ hostPort }) => hostPort);
   return { mesh, networks, changed, written };
 }
 
@@ -69,7 +81,7 @@ void t.test('ports come and go, and those of the run before stay until the recor
   sub.same(changed, [9000, 8080, 8081]);
   sub.equal(written.at(-1)?.length, 3);
   networks.pop();
-  sub.match(mesh.follow(), [{ hostPort: 8081 }]);
+  sub.match(update(mesh), [{ hostPort: 8081 }]);
   sub.same(
     mesh.targets().flatMap(({ published }) => published.map(({ hostPort }) => hostPort)),
     [9000, 8080],

@@ -28,8 +28,8 @@ function setUp(networks: readonly MeshNetwork[]) {
       },
     },
     publisher: {
-      share: async (_, __, record) => Promise.resolve(record()),
-      follow: () => Promise.resolve(),
+      openMeshPort: async (_, __, record) => Promise.resolve(record()),
+      sync: () => Promise.resolve(),
     },
   });
   return { services, records };

@@ -120,7 +120,8 @@ void tap.test('published ports, as Docker says them', async (t) => {
     { protocol: 'sctp', port: 5, hostPort: 7, hostPortEnd: 9 },
   ]);
   for (const last of ['RevokeExternalConnectivity', 'Leave', 'DeleteEndpoint']) {
-    scene.published.set(endpoint, []);
+    const ports = [{ protocol: 'tcp', port: 80, hostPort: 0, hostPortEnd: 0 }] as const;
+    await scene.endpoints.update(endpoint, { portRequest: { ports } });
     await scene.call(`NetworkDriver.${last}`, { NetworkID: blue, EndpointID: endpoint });
     t.notOk(scene.published.has(endpoint), `${last} may be the only call that arrives`);
   }

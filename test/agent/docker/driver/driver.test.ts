@@ -59,7 +59,7 @@ void tap.test('a network and a container from birth to death leave nothing', asy
   t.equal(scene.addresses.held.size, 0);
   await scene.removeNetwork(blue);
   t.equal(scene.networks.find('blue'), undefined, 'it was Docker who wanted it');
-  t.equal(scene.store.pools.size + scene.store.networks.size + scene.store.endpoints.size, 0);
+  t.equal(scene.store.pools.size + scene.store.networks.size + scene.endpoints.list().length, 0);
 });
 
 void tap.test('the same name on another host is the same network', async (t) => {
@@ -213,7 +213,7 @@ void tap.test('an endpoint whose TAP cannot be had leaves nothing', async (t) =>
     hint: 'Load it.',
   });
   await t.rejects(scene.startContainer(blue), { message: 'cannot open /dev/net/tun. Load it.' });
-  t.equal(scene.store.endpoints.size, 0);
+  t.equal(scene.endpoints.list().length, 0);
 });
 
 void tap.test('addresses that another IPAM driver chose are claimed, or refused', async (t) => {

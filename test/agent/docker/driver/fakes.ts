@@ -3,25 +3,16 @@ import type { AddressHolder } from '../../../../agent/ipam/interface.ts';
 import type { Askers } from '../../../../proto/ipam/holders.ts';
 import type { DriverAddresses } from '../../../../agent/docker/driver/deps.ts';
 import { addressOf, lengthOf } from '../../../../agent/docker/driver/subnets.ts';
-import type { OpenedTap } from '../../../../agent/dataplane/dataplane.ts';
+import { Signal } from '../../../../agent/base/signal.ts';
+import type { Endpoint } from '../../../../agent/endpoints/endpoint.ts';
+import { FakeLinks } from '../../endpoints/fake-links.ts';
 import { OverlaydError } from '../../../../agent/base/errors.ts';
-import type {
-  EndpointSpec,
-  MacInfo,
-  NetworkDefinition,
-  NetworkSpec,
-  Networks,
-} from '../../../../agent/networks/interface.ts';
+import type { NetworkDefinition, NetworkSpec, Networks } from '../../../../agent/networks/interface.ts';
 
-export class FakeNetworks implements Networks {
+export class FakeNetworks extends FakeLinks implements Networks {
   readonly definitions = new Map<string, NetworkDefinition>();
-  readonly taps = new Map<string, EndpointSpec>();
-  /** What was said of MACs. */
-  readonly said = new Map<string, MacInfo>();
-  /** The next addEndpoint fails with it. */
-  failure: OverlaydError | undefined;
-  /** Endpoints that cannot be removed. */
-  readonly stuck = new Map<string, OverlaydError>();
+  /** Never fires, because only the driver changes these networks. */
+  readonly changed = new Signal();
   /** Hears the name of a network that is removed. */
   onRemoved: (name: string) => void = () => undefined;
   readonly #gone = new Set<string>();
@@ -73,33 +64,9 @@ export class FakeNetworks implements Networks {
     return Promise.resolve();
   }
 
-  addEndpoint(spec: EndpointSpec): Promise<OpenedTap> {
-    const { failure } = this;
-    this.failure = undefined;
-    if (failure !== undefined) return Promise.reject(failure);
-    if (this.find(spec.network) === undefined) return Promise.reject(new Error(`no network ${spec.network}`));
-    this.taps.set(spec.id, spec);
-    return Promise.resolve({ name: spec.ifName, mtu: 1450, offload: true, udpOffload: true, existed: false });
-  }
-
-  removeEndpoint(id: string): Promise<void> {
-    const failure = this.stuck.get(id);
-    if (failure !== undefined) return Promise.reject(failure);
-    this.taps.delete(id);
-    return Promise.resolve();
-  }
-
-  endpoints(): EndpointSpec[] {
-    return [...this.taps.values()];
-  }
-
-  describeMac(_network: string, mac: string, info: MacInfo | undefined): void {
-    if (info === undefined) this.said.delete(mac);
-    else this.said.set(mac, info);
-  }
-
-  onChange(): void {
-    // Nothing changes but by the one who asks.
+  override open(endpoint: Endpoint): void {
+    if (this.find(endpoint.network) === undefined) throw new Error(`no network ${endpoint.network}`);
+    super.open(endpoint);
   }
 }
 

@@ -38,7 +38,7 @@ void tap.test('with its address goes an endpoint whose deletion was lost', async
   await restart(scene);
   // The next container may have the address and the MAC in this moment.
   await scene.call('IpamDriver.ReleaseAddress', { PoolID: pool, Address: container.address });
-  t.equal(scene.networks.taps.size + scene.store.endpoints.size + scene.addresses.held.size, 0);
+  t.equal(scene.networks.taps.size + scene.endpoints.list().length + scene.addresses.held.size, 0);
 });
 
 void tap.test('an address whose answer was lost is there for who asks again', async (t) => {
@@ -87,7 +87,7 @@ void tap.test('what a container has left is not made anew while Docker moves it 
   scene.nowMs += 120_000;
   await scene.reconciler.reconcile([...scene.shown.values()]);
   t.equal(scene.networks.taps.size, 0);
-  t.ok(scene.store.endpoints.has(container.endpoint), 'Docker shows it still');
+  t.ok(scene.endpoints.get(container.endpoint), 'Docker shows it still');
   await scene.call('NetworkDriver.Join', { ...key, SandboxKey: '/proc/self/ns/net' });
   await restart(scene);
   t.match(
@@ -142,11 +142,11 @@ void tap.test('what cannot be taken away, or opened, now is tried again', async 
   scene.networks.stuck.set(gone.endpoint, busy);
   const reconcile = (): Promise<object> => scene.reconciler.reconcile([...scene.shown.values()]);
   t.match(await reconcile(), { endpoints: 1 });
-  t.ok(scene.store.endpoints.has(gone.endpoint), 'still written down');
-  t.notOk(scene.store.endpoints.has(other.endpoint), 'the others are not kept up by it');
+  t.ok(scene.endpoints.get(gone.endpoint), 'still written down');
+  t.notOk(scene.endpoints.get(other.endpoint), 'the others are not kept up by it');
   scene.networks.stuck.clear();
   t.match(await reconcile(), { endpoints: 1 });
-  t.notOk(scene.store.endpoints.has(gone.endpoint));
+  t.notOk(scene.endpoints.get(gone.endpoint));
 
   await restart(scene);
   scene.networks.taps.clear();
@@ -170,10 +170,10 @@ void tap.test('what cannot be written down is not kept from others', async (t) =
 
   // Addresses that Docker's own IPAM chose are claimed with the endpoint.
   const green = await scene.createNetworkOfDocker('green');
-  scene.store.putEndpoint = isFull;
+  scene.journal.put = isFull;
   await t.rejects(createEndpoint(scene, green, 'b', '10.55.0.5'), full);
   t.equal(scene.addresses.held.size, 0);
-  Reflect.deleteProperty(scene.store, 'putEndpoint');
+  Reflect.deleteProperty(scene.journal, 'put');
   await createEndpoint(scene, green, 'b', '10.55.0.5');
   t.match(await ask(scene, pool), { Address: `${IP}/24` });
 });
@@ -232,5 +232,5 @@ void tap.test('an endpoint that is deleted while it is opened again is gone', as
   for (let turn = 0; turn < 50; turn++) await new Promise((resolve) => setImmediate(resolve));
   gate.open();
   await Promise.all([reconciled, deleted]);
-  t.equal(scene.store.endpoints.size + scene.networks.taps.size, 0);
+  t.equal(scene.endpoints.list().length + scene.networks.taps.size, 0);
 });

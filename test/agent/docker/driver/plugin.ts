@@ -1,14 +1,17 @@
 /** The plugin with everything around it in memory, and Docker's side of the conversation as it was recorded. */
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import type { Test } from 'tap';
 import { SeededRng } from '../../../../proto/rng.ts';
 import { containerSchema, networkSchema } from '../../../../agent/docker/client/schemas.ts';
 import type { DockerNetwork, ExistingContainer } from '../../../../agent/docker/client/schemas.ts';
 import { DriverStore } from '../../../../agent/docker/driver/driver-store.ts';
-import type { DriverDeps, PortPublisher } from '../../../../agent/docker/driver/deps.ts';
-import type { PortMapping } from '../../../../agent/docker/driver/messages.ts';
+import type { DriverDeps } from '../../../../agent/docker/driver/deps.ts';
+import type { PortMapping } from '../../../../agent/endpoints/endpoint.ts';
+import { EndpointJournal } from '../../../../agent/endpoints/endpoint-journal.ts';
+import type { Endpoints } from '../../../../agent/endpoints/endpoints.ts';
+import { memoryStore } from '../../endpoints/fake-links.ts';
 import { IpamDriver } from '../../../../agent/docker/driver/ipam-driver.ts';
 import { DockerEndpoints } from '../../../../agent/docker/driver/docker-endpoints.ts';
 import { DockerNetworks } from '../../../../agent/docker/driver/docker-networks.ts';
@@ -45,11 +48,6 @@ export class PluginScene {
   readonly lines: Line[];
   /** What Docker said of published ports, by endpoint. */
   readonly published = new Map<string, readonly PortMapping[]>();
-  readonly ports: PortPublisher = {
-    want: () => undefined,
-    publish: async (endpoint, ports) => void this.published.set(endpoint, ports),
-    revoke: async (endpoint) => void this.published.delete(endpoint),
-  };
   /** Containers that Docker's API lists, and names of those that it is starting. */
   containers: ExistingContainer[] = [];
   readonly starting = new Set<string>();
@@ -62,7 +60,9 @@ export class PluginScene {
   scope: 'local' | 'global' = 'local';
   exits: readonly (4 | 6)[] = [];
   sealingProblem: string | undefined;
+  journal!: EndpointJournal;
   store!: DriverStore;
+  endpoints!: Endpoints;
   reconciler!: DockerReconciler;
   #app!: ReturnType<typeof buildPlugin>;
   #resolver: Resolver | undefined;
@@ -80,11 +80,25 @@ export class PluginScene {
   /** Also after a kill -9: only the file is what it was. */
   start(): void {
     this.#resolver?.close();
-    this.store = new DriverStore(this.file, this.#log);
+    this.journal = new EndpointJournal(dirname(this.file));
+    this.store = new DriverStore(this.journal, this.#log);
+    this.endpoints = memoryStore(this.networks, [], {
+      journal: this.journal,
+      networks: this.networks,
+      addresses: this.addresses,
+      egress: async () => this.exits,
+      now: () => this.nowMs,
+    });
+    this.endpoints.watch(({ before, after }) => {
+      const { id, portRequest } = (after ?? before)!;
+      if (portRequest?.ports.length) this.published.set(id, portRequest.ports);
+      else this.published.delete(id);
+    });
     const ask = <T>(value: T): Promise<T> =>
       this.isDockerThere ? Promise.resolve(value) : Promise.reject(new Error('Docker is away'));
     const deps: DriverDeps = {
       store: this.store,
+      endpoints: this.endpoints,
       networks: this.networks,
       addresses: this.addresses,
       docker: {
@@ -100,7 +114,6 @@ export class PluginScene {
             : ask(containerSchema.parse({ State: {}, NetworkSettings: { Networks: {} } })),
       },
       isDockerUp: () => this.isDockerThere,
-      exitsOf: async () => this.exits,
       driverName: 'overlayd',
       scope: this.scope,
       sealingProblem: () => this.sealingProblem,
@@ -115,13 +128,13 @@ export class PluginScene {
     this.#networks?.close();
     this.#networks = networks;
     this.reconciler = new DockerReconciler(deps, { networks, endpoints, ipam, resolver: this.#resolver });
-    this.#app = buildPlugin({ networks, endpoints, ipam, ports: this.ports, scope: this.scope }, this.#log);
+    this.#app = buildPlugin({ networks, endpoints, ipam, scope: this.scope }, this.#log);
   }
 
   close(): void {
     this.#resolver?.close();
     this.#networks?.close();
-    this.store.close();
+    this.journal.close();
   }
 
   async raw(method: string, payload: string): Promise<{ status: number; body: Json }> {

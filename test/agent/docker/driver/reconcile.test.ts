@@ -30,7 +30,7 @@ void tap.test('after kill -9 endpoints are there again, with their container', a
   const container = await scene.startContainer(blue);
   await restart(scene);
   t.equal(scene.networks.taps.size, 0, 'its namespace is not on this machine: left to Docker to tell');
-  t.ok(scene.store.endpoints.has(container.endpoint));
+  t.ok(scene.endpoints.get(container.endpoint));
   scene.nowMs += LATER_MS;
   await reconcile(scene);
   t.match(scene.networks.taps.get(container.endpoint), { netns: '/run/docker/netns/1089eac5f408' });
@@ -58,7 +58,7 @@ void tap.test('kill -9 at each step of a start: nothing leaks once Docker has go
     scene.nowMs += LATER_MS;
     await reconcile(scene);
     t.equal(scene.addresses.held.size, 0, `${steps}: the address is back`);
-    t.equal(scene.store.endpoints.size + scene.networks.taps.size, 0, `${steps}: the endpoint is gone`);
+    t.equal(scene.endpoints.list().length + scene.networks.taps.size, 0, `${steps}: the endpoint is gone`);
     t.ok(scene.networks.find('blue'), `${steps}: the network stays`);
   }
 });
@@ -74,7 +74,7 @@ void tap.test('kill -9 between the calls of a stop', async (t) => {
     await restart(scene);
     scene.nowMs += LATER_MS;
     await reconcile(scene);
-    t.equal(scene.addresses.held.size + scene.store.endpoints.size + scene.networks.taps.size, 0, missed);
+    t.equal(scene.addresses.held.size + scene.endpoints.list().length + scene.networks.taps.size, 0, missed);
   }
 });
 
@@ -85,7 +85,7 @@ void tap.test('networks and pools that Docker dropped in our absence', async (t)
   await restart(scene);
   scene.nowMs += LATER_MS;
   await reconcile(scene);
-  t.equal(scene.store.networks.size + scene.store.pools.size + scene.store.endpoints.size, 0);
+  t.equal(scene.store.networks.size + scene.store.pools.size + scene.endpoints.list().length, 0);
   t.equal(scene.networks.find('blue'), undefined);
   t.equal(scene.addresses.held.size, 0);
   t.match(scene.lines.at(-1)?.message, /Docker no longer has/);
@@ -165,15 +165,25 @@ void tap.test('a record cut short by a crash, and records that make no sense', a
   );
   await restart(scene);
   t.ok(scene.store.networks.has(blue));
-  t.equal(scene.store.endpoints.size, 0);
+  t.equal(scene.endpoints.list().length, 0);
   t.match(scene.lines.at(-1), { level: 'warn', fields: { rows: 2 } });
   const container = await scene.startContainer(blue);
   await restart(scene);
-  t.ok(scene.store.endpoints.has(container.endpoint));
+  t.ok(scene.endpoints.get(container.endpoint));
 });
 
 void tap.test('the file stays small over many starts and stops', async (t) => {
   const { scene, blue } = await withBlue(t);
   for (let i = 0; i < 300; i++) await scene.stopContainer(blue, await scene.startContainer(blue));
   t.ok(readFileSync(scene.file).length < 150_000, `${readFileSync(scene.file).length} bytes`);
+});
+
+void tap.test('the endpoints of other runtimes are left alone', async (t) => {
+  const { scene, blue } = await withBlue(t);
+  const pod = { id: 'pod', runtime: 'cni', network: 'blue', runtimeNetwork: blue, link: { tap: 'ovlpod' } };
+  await scene.endpoints.create({ ...pod, mac: '02:42:0a:37:00:09', ips: ['10.55.0.9'] });
+  await restart(scene);
+  scene.nowMs += LATER_MS;
+  t.match(await reconcile(scene), { endpoints: 0 });
+  t.match(scene.endpoints.get('pod'), { runtime: 'cni' });
 });

@@ -3,9 +3,10 @@ import { until } from '../../../../agent/demo/process.ts';
 import { DockerApi } from '../../../../agent/docker/client/api.ts';
 import { EventStream } from '../../../../agent/docker/client/events.ts';
 import { DockerWatcher } from '../../../../agent/docker/watcher/watcher.ts';
-import type { NamedContainer } from '../../../../agent/names/feature.ts';
-import type { MacInfo } from '../../../../agent/networks/interface.ts';
+import type { Container } from '../../../../agent/endpoints/endpoint.ts';
+import type { Announced } from '../../endpoints/fake-links.ts';
 import { recordingLog } from '../../recording-log.ts';
+import { watchedStore } from '../../endpoints/fake-links.ts';
 import { FakeDocker } from '../fake-docker.ts';
 import type { FakeAttachment } from '../fake-docker.ts';
 
@@ -28,15 +29,14 @@ const details = (sandbox: string, aliases: Readonly<Record<string, string>>): ob
   },
 });
 
-const isDockersName = (container: NamedContainer | undefined, name: string): boolean =>
+const isDockersName = (container: Container | undefined, name: string): boolean =>
   container?.searchOrder.some((network) => 'names' in network && network.names.has(name)) === true;
 
 void tap.test('aliases and namespaces of containers, and names on their other networks', async (t) => {
   const docker = new FakeDocker();
   const { log } = recordingLog();
   const api = new DockerApi(docker.socket);
-  const said = new Map<string, MacInfo | undefined>();
-  let containers: readonly NamedContainer[] = [];
+  const said = new Map<string, Announced | undefined>();
   const network = { Driver: 'macvlan', Options: { parent: 'tap0' } };
   docker.networks.set('n1', { Id: 'n1', Name: 'lan', ...network, Containers: { c1: attachment('app', 1) } });
   const inner = { c1: attachment('app', 2), c2: attachment('shop-db-1', 3) };
@@ -44,13 +44,13 @@ void tap.test('aliases and namespaces of containers, and names on their other ne
   docker.others.set('/containers/c1/json', details('/run/docker/netns/1', { n1: 'Web', n2: 'app' }));
   docker.others.set('/containers/c2/json', details('/run/docker/netns/2', { n2: 'db' }));
   await docker.start();
+  const store = watchedStore((_network, mac, info) => void said.set(mac, info));
+  const container = (): Container | undefined => store.endpoints.get('e1')?.workload?.container;
   const watcher = new DockerWatcher({
     api,
     tapNetwork: () => 'overlay',
     driverNetwork: () => undefined,
-    describeMac: (_network, mac, info) => void said.set(mac, info),
-    portsOf: () => [],
-    onDetails: (all) => (containers = all),
+    ...store,
     log,
   });
   const stream = new EventStream(api, watcher, log);
@@ -64,11 +64,16 @@ void tap.test('aliases and namespaces of containers, and names on their other ne
   const role = { health: 'running', isRoundRobin: false, isLabelled: false };
   const app = { ips: ['10.42.0.1'], name: 'app', aliases: ['Web', 'c1'], role };
   t.strictSame(said.get('02:42:0a:2a:00:01'), app);
-  await until('the other network was read', 5_000, () => isDockersName(containers[0], 'db'));
-  t.match(containers, [
-    { id: 'c1', namespace: '/run/docker/netns/1', networks: [{ name: 'lan', overlay: 'overlay' }] },
+  await until('the other network was read', 5_000, () => isDockersName(container(), 'db'));
+  t.match(store.endpoints.list(), [
+    {
+      workload: { container: { id: 'c1' } },
+      netns: '/run/docker/netns/1',
+      networkName: 'lan',
+      network: 'overlay',
+    },
   ]);
-  t.equal(containers.length, 1, 'one that is on none of our networks is left alone');
+  t.equal(store.endpoints.list().length, 1, 'one that is on none of our networks is left alone');
 
   const cache = { c1: attachment('app', 4), c3: attachment('cache', 5) };
   docker.networks.set('n3', { Id: 'n3', Name: 'later', Driver: 'bridge', Containers: cache });
@@ -77,11 +82,11 @@ void tap.test('aliases and namespaces of containers, and names on their other ne
     details('/run/docker/netns/1', { n1: 'Web', n2: 'app', n3: 'app' }),
   );
   docker.emit('network', 'connect', 'n3', { container: 'c1' });
-  await until('a network that it joins later was read', 5_000, () => isDockersName(containers[0], 'cache'));
+  await until('a network that it joins later was read', 5_000, () => isDockersName(container(), 'cache'));
 
   docker.networks.get('n1')!.Containers = {};
   docker.emit('network', 'disconnect', 'n1', { container: 'c1' });
-  await until('it is forgotten', 5_000, () => containers.length === 0);
+  await until('it is forgotten', 5_000, () => store.endpoints.list().length === 0);
   t.equal(watcher.isConnected, true);
 });
 
@@ -89,7 +94,7 @@ void tap.test('health, labels and the end of a container are told at once', asyn
   const docker = new FakeDocker();
   const { log, lines } = recordingLog();
   const api = new DockerApi(docker.socket);
-  const said: (MacInfo | undefined)[] = [];
+  const said: (Announced | undefined)[] = [];
   const network = { Driver: 'macvlan', Options: { parent: 'tap0' } };
   docker.networks.set('n1', { Id: 'n1', Name: 'lan', ...network, Containers: { c1: attachment('app', 1) } });
   const labels = { 'overlayd.service': 'Shop', 'overlayd.endpoint': 'dns' };
@@ -103,8 +108,7 @@ void tap.test('health, labels and the end of a container are told at once', asyn
     api,
     tapNetwork: () => 'overlay',
     driverNetwork: () => undefined,
-    describeMac: (_network, _mac, info) => void said.push(info),
-    portsOf: () => [],
+    ...watchedStore((_network, _mac, info) => void said.push(info)),
     log,
   });
   const stream = new EventStream(api, watcher, log);

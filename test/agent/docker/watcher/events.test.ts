@@ -5,8 +5,9 @@ import { until } from '../../../../agent/demo/process.ts';
 import { DockerApi } from '../../../../agent/docker/client/api.ts';
 import { EventStream } from '../../../../agent/docker/client/events.ts';
 import { DockerWatcher } from '../../../../agent/docker/watcher/watcher.ts';
-import type { MacInfo } from '../../../../agent/networks/interface.ts';
+import type { Announced } from '../../endpoints/fake-links.ts';
 import { recordingLog } from '../../recording-log.ts';
+import { watchedStore } from '../../endpoints/fake-links.ts';
 import { FakeDocker } from '../fake-docker.ts';
 
 const WAIT_MS = 5_000;
@@ -14,7 +15,7 @@ const mac = (number: number): string => `02:42:0a:2a:00:0${number}`;
 
 class Scene {
   readonly docker = new FakeDocker();
-  readonly announced = new Map<string, MacInfo | undefined>();
+  readonly announced = new Map<string, Announced | undefined>();
 
   constructor() {
     for (const Id of ['n1', 'n2'])
@@ -35,8 +36,7 @@ class Scene {
       api,
       tapNetwork: (name) => name,
       driverNetwork: () => undefined,
-      describeMac: (_network, address, info) => void this.announced.set(address, info),
-      portsOf: () => [],
+      ...watchedStore((_network, address, info) => void this.announced.set(address, info)),
       log,
     });
     const stream = new EventStream(api, watcher, log);

@@ -3,6 +3,7 @@ import { until } from '../../../../agent/demo/process.ts';
 import { DockerApi } from '../../../../agent/docker/client/api.ts';
 import { DockerWatcher } from '../../../../agent/docker/watcher/watcher.ts';
 import { recordingLog } from '../../recording-log.ts';
+import { watchedStore } from '../../endpoints/fake-links.ts';
 import { FakeDocker } from '../fake-docker.ts';
 
 void tap.test('aliases beyond the limit are reported by name', async (t) => {
@@ -24,12 +25,14 @@ void tap.test('aliases beyond the limit are reported by name', async (t) => {
   });
   await docker.start();
   let announced: readonly string[] = [];
+  const store = watchedStore((_network, _mac, info) => (announced = info?.aliases ?? []));
+  const endpoint = { id: 'e1', runtime: 'docker', network: 'blue', link: { tap: 'ovl1' } };
+  await store.endpoints.create({ ...endpoint, mac: c1.MacAddress, ips: ['10.42.0.1'] });
   const watcher = new DockerWatcher({
     api,
     tapNetwork: () => undefined,
     driverNetwork: () => 'blue',
-    describeMac: (_network, _mac, info) => (announced = info?.aliases ?? []),
-    portsOf: () => [],
+    ...store,
     log: recordingLog().log,
   });
   t.teardown(async () => {

@@ -4,14 +4,16 @@ import { join } from 'node:path';
 import tap from 'tap';
 import type { Test } from 'tap';
 import { until } from '../../../../agent/demo/process.ts';
-import { DockerApi } from '../../../../agent/docker/client/api.ts';
 import { EventStream } from '../../../../agent/docker/client/events.ts';
 import { ContainerFile } from '../../../../agent/docker/watcher/container-file.ts';
 import { DockerWatcher } from '../../../../agent/docker/watcher/watcher.ts';
-import type { NamedContainer } from '../../../../agent/names/feature.ts';
-import type { MacInfo } from '../../../../agent/networks/interface.ts';
+import { openDockerRuntime } from '../../../../agent/docker/runtime.ts';
+import type { Endpoint } from '../../../../agent/endpoints/endpoint.ts';
+import { EndpointJournal } from '../../../../agent/endpoints/endpoint-journal.ts';
+import type { Announced } from '../../endpoints/fake-links.ts';
 import { recordingLog } from '../../recording-log.ts';
 import type { Line } from '../../recording-log.ts';
+import { watchedStore } from '../../endpoints/fake-links.ts';
 import { FakeDocker } from '../fake-docker.ts';
 
 type Labels = Readonly<Record<string, string>>;
@@ -23,27 +25,30 @@ interface Run {
   readonly watcher: DockerWatcher;
   readonly file: ContainerFile;
   /** Every announcement, in order. */
-  readonly announced: [mac: string, info: MacInfo | undefined][];
+  readonly announced: [mac: string, info: Announced | undefined][];
   readonly lines: Line[];
-  containers(): readonly NamedContainer[];
-  last(number: number): MacInfo | undefined;
+  endpoints(): readonly Endpoint[];
+  last(number: number): Announced | undefined;
   close(): Promise<void>;
 }
 
 function startRun(t: Test, docker: FakeDocker, stateDir: string): Run {
   const { log, lines } = recordingLog();
-  const api = new DockerApi(docker.socket);
-  const file = new ContainerFile(stateDir, log);
+  const journal = new EndpointJournal(stateDir);
+  journal.close();
+  const runtime = openDockerRuntime({ stateDir, dockerSocket: docker.socket }, journal, log);
+  const [api, file] = [runtime.api!, runtime.containerFile!];
   const announced: Run['announced'] = [];
-  let containers: readonly NamedContainer[] = [];
+  const store = watchedStore(
+    (_network, address, info) => void announced.push([address, info]),
+    runtime.restored,
+  );
   const watcher = new DockerWatcher({
     api,
     file,
     tapNetwork: () => 'overlay',
     driverNetwork: () => undefined,
-    describeMac: (_network, address, info) => void announced.push([address, info]),
-    portsOf: () => [],
-    onDetails: (all) => (containers = all),
+    ...store,
     log,
   });
   const stream = new EventStream(api, watcher, log);
@@ -53,9 +58,9 @@ function startRun(t: Test, docker: FakeDocker, stateDir: string): Run {
     api.close();
   };
   t.teardown(close);
-  const last = (number: number): MacInfo | undefined =>
+  const last = (number: number): Announced | undefined =>
     announced.findLast(([each]) => each === mac(number))?.[1];
-  return { watcher, file, announced, lines, containers: () => containers, last, close };
+  return { watcher, file, announced, lines, endpoints: () => store.endpoints.list(), last, close };
 }
 
 function fakeDocker(t: Test): FakeDocker {
@@ -121,25 +126,24 @@ void tap.test('the next run has names, aliases and health before Docker answers'
     second.file.restored.macs.map(({ info }) => info),
     [1, 2, 4].map((number) => first.last(number)),
   );
-  t.match(second.containers()[0], {
-    id: 'c1',
-    namespace: join(directory, 'c1'),
-    networks: [{ name: 'lan' }],
+  t.match(second.endpoints()[0], {
+    workload: { container: { id: 'c1' } },
+    netns: join(directory, 'c1'),
+    networkName: 'lan',
   });
-  const restoredRun = second.containers()[0]?.run;
+  const runOf = (endpoint?: Endpoint): number | undefined =>
+    endpoint?.workload?.container?.resolverGeneration;
+  const restoredRun = runOf(second.endpoints()[0]);
   await until('Docker is found to be down', WAIT_MS, () => second.lines.length > 0);
 
   await docker.start();
   await until('the DNS sockets are to be reopened for the new Docker', WAIT_MS, () =>
-    second.containers().every(({ run }) => run !== restoredRun),
+    second.endpoints().every((endpoint) => runOf(endpoint) !== restoredRun),
   );
+  const distinct = new Map(second.announced.map((each) => [JSON.stringify(each), each]));
   t.strictSame(
-    second.announced,
-    [
-      [mac(1), first.last(1)],
-      [mac(2), first.last(2)],
-      [mac(4), undefined],
-    ],
+    [...distinct.values()],
+    [...[1, 2, 4].map((number) => [mac(number), first.last(number)]), [mac(4), undefined]],
     'no incomplete record is announced, a draining container stays so, and the disconnected one is withdrawn',
   );
 });

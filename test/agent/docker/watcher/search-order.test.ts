@@ -2,7 +2,7 @@ import tap from 'tap';
 import { until } from '../../../../agent/demo/process.ts';
 import { containerSchema } from '../../../../agent/docker/client/schemas.ts';
 import { ContainerDetails } from '../../../../agent/docker/watcher/container-details.ts';
-import type { NamedContainer } from '../../../../agent/names/feature.ts';
+import type { Container } from '../../../../agent/endpoints/endpoint.ts';
 import { recordingLog } from '../../recording-log.ts';
 
 const GATEWAY = { Gateway: '10.0.0.1' };
@@ -41,7 +41,6 @@ void tap.test("a container's networks of all drivers are searched in Docker's or
     });
   let letNeighbourStart = (): void => undefined;
   const started = new Promise<void>((resolve) => (letNeighbourStart = resolve));
-  let app: NamedContainer | undefined;
   const details = new ContainerDetails({
     api: {
       container: (id) =>
@@ -50,25 +49,24 @@ void tap.test("a container's networks of all drivers are searched in Docker's or
           : started.then(() => inspected([['bridged', {}, { Aliases: ['DB'] }]])),
       imageLabels: () => Promise.resolve({}),
     },
-    onContainers: (containers) => ([app] = containers),
-    onDetails: () => undefined,
     log: recordingLog().log,
   });
+  const app = (): Container | undefined => details.running?.get('app')?.container;
   t.teardown(() => details.close());
   details.see('lower', { name: 'lower', overlay: 'l' }, { app: attachment('app') });
-  await until('the container was inspected', 5_000, () => app !== undefined);
-  t.equal(app?.isIncomplete, true, 'its other networks have not been read');
+  await until('the container was inspected', 5_000, () => app() !== undefined);
+  t.equal(app()?.isIncomplete, true, 'its other networks have not been read');
 
   for (const [name, facts] of NETWORKS.toReversed()) {
     const neighbour = name === 'bridged' && { neighbour: attachment('shop-db-1') };
     details.see(name, { name, ...facts }, { app: attachment('app'), ...neighbour });
   }
-  await until('all networks are known', 5_000, () => app?.searchOrder.length === NETWORKS.length);
-  t.equal(app?.isIncomplete, true, 'the aliases of a container on a bridge have not been read');
+  await until('all networks are known', 5_000, () => app()?.searchOrder.length === NETWORKS.length);
+  t.equal(app()?.isIncomplete, true, 'the aliases of a container on a bridge have not been read');
   letNeighbourStart();
-  await until('the search order is complete', 5_000, () => app?.isIncomplete === false);
+  await until('the search order is complete', 5_000, () => app()?.isIncomplete === false);
 
-  const order = app?.searchOrder ?? [];
+  const order = app()?.searchOrder ?? [];
   t.strictSame(
     order.map(({ name }) => name),
     NETWORKS.map(([name]) => name),

@@ -4,9 +4,10 @@ import { until } from '../../../../agent/demo/process.ts';
 import { DockerApi } from '../../../../agent/docker/client/api.ts';
 import { EventStream } from '../../../../agent/docker/client/events.ts';
 import { DockerWatcher } from '../../../../agent/docker/watcher/watcher.ts';
-import type { MacInfo } from '../../../../agent/networks/interface.ts';
+import type { Announced } from '../../endpoints/fake-links.ts';
 import { recordingLog } from '../../../agent/recording-log.ts';
 import type { Line } from '../../../agent/recording-log.ts';
+import { watchedStore } from '../../endpoints/fake-links.ts';
 import { FakeDocker } from '../fake-docker.ts';
 import type { FakeAttachment } from '../fake-docker.ts';
 
@@ -23,7 +24,7 @@ interface Scene {
   readonly docker: FakeDocker;
   readonly watcher: DockerWatcher;
   /** What is said of each MAC now. */
-  readonly said: Map<string, MacInfo>;
+  readonly said: Map<string, Announced>;
   readonly lines: Line[];
   /** Gives `tap0` to another network. */
   readonly setTap: (network: string | undefined) => void;
@@ -33,17 +34,16 @@ function setUp(t: Test): Scene {
   const docker = new FakeDocker();
   const api = new DockerApi(docker.socket);
   const { log, lines } = recordingLog();
-  const said = new Map<string, MacInfo>();
+  const said = new Map<string, Announced>();
   let tapNetwork: string | undefined = 'overlay';
   const watcher = new DockerWatcher({
     api,
     tapNetwork: (name) => (name === 'tap0' ? tapNetwork : undefined),
     driverNetwork: () => undefined,
-    portsOf: () => [],
-    describeMac: (network, address, info) => {
+    ...watchedStore((network, address, info) => {
       if (info === undefined) said.delete(`${network} ${address}`);
       else said.set(`${network} ${address}`, info);
-    },
+    }),
     log,
   });
   const stream = new EventStream(api, watcher, log);
