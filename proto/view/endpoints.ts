@@ -64,7 +64,7 @@ export interface AnnouncedEndpoint {
   readonly role?: Omit<ServiceRole, 'sinceMs'>;
 }
 
-/** An endpoint of an earlier run of this daemon. */
+/** An endpoint that this host announced before the daemon restarted. */
 export interface RestoredEndpoint {
   readonly vni: number;
   readonly mac: number;
