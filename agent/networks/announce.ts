@@ -19,7 +19,7 @@ export function announceHost(
   });
 }
 
-/** For a network in the configuration: that this host takes part, and the definition. */
+/** Announces that this host is attached to a configured network, and how its configuration defines it. */
 export function announceConfigured(
   now: number,
   { name, vni, subnet = '', gateway = '', subnet6, gateway6 = '', encrypted }: NetworkConfig,

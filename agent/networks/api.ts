@@ -1,4 +1,4 @@
-/** Routes of networks. */
+/** The admin API's routes for networks and for the forwarding table. */
 import { z } from 'zod';
 import { defineRoute, named, route } from '../api/route.ts';
 import { sortBy } from '../base/sort-by.ts';
@@ -91,11 +91,11 @@ export const networksApi = {
 export interface NetworkCommands {
   list(): readonly NetworkSummary[];
   find(nameOrId: string): NetworkDetail | undefined;
-  /** These throw OverlaydError if the definition is invalid or the network is in use. */
+  /** All commands throw OverlaydError if the definition is invalid or the network is in use. */
   create(spec: NetworkSpec): Promise<NetworkDetail>;
   update(nameOrId: string, update: NetworkUpdate): Promise<NetworkDetail>;
   remove(nameOrId: string, force: boolean): Promise<NetworkRemoval>;
-  /** Creates a TAP for the whole network on this host. By default its name is chosen. */
+  /** Creates a TAP for the whole network on this host. Without `tap`, its name is derived from the VNI. */
   attach(nameOrId: string, tap: string | undefined): Promise<NetworkDetail>;
   detach(nameOrId: string, force: boolean): Promise<NetworkDetail>;
 }
@@ -126,10 +126,10 @@ export function networkRoutes(networks: NetworkCommands): Route[] {
   ];
 }
 
-/** Shorter ones are more likely names with a typing error. */
+/** A shorter text is more likely a mistyped name than the prefix of an ID. */
 const SHORT_ID_MIN = 4;
 
-/** A name or id as it is, and the beginning of an id completed. Throws OverlaydError if several begin so. */
+/** Expands a prefix of an ID, and returns any other text unchanged. Throws OverlaydError if the prefix is ambiguous. */
 function wholeId(networks: Pick<NetworkCommands, 'list'>, text: string): string {
   const known = networks.list();
   if (text.length < SHORT_ID_MIN || known.some(({ name }) => name === text)) return text;
@@ -147,7 +147,7 @@ function wholeId(networks: Pick<NetworkCommands, 'list'>, text: string): string 
 
 /** `nameOf` resolves a network's name or id. Throws OverlaydError. */
 export function fdbRoutes(
-  /** All networks, or one by name. */
+  /** Lists the entries of the network with this name, or of all networks. */
   fdb: { entries(network?: string): readonly FdbEntry[] },
   nameOf: (nameOrId: string) => string,
 ): Route[] {
@@ -162,7 +162,7 @@ export function fdbRoutes(
   ];
 }
 
-/** Throws OverlaydError, which lists the existing networks. */
+/** Finds a network by name or ID. Otherwise throws an OverlaydError that lists the existing networks. */
 export function knownNetwork(
   networks: Pick<NetworkCommands, 'list' | 'find'>,
   nameOrId: string,

@@ -21,15 +21,15 @@ interface Attached {
   readonly index: number;
   readonly tap: string;
   readonly byHand: boolean;
-  /** undefined: it could not be opened, or was deleted. */
+  /** Undefined if the TAP could not be opened, or was deleted. */
   port: number | undefined;
 }
 
 export class Attachments {
   readonly #options: AttachmentOptions;
-  /** By index of the network. */
+  /** The key is the network's index in the data path. */
   readonly #attached = new Map<number, Attached>();
-  /** From an earlier run, on networks that cannot be joined yet. */
+  /** Attachments of an earlier run whose networks cannot be joined yet. */
   #waiting: readonly Attachment[] = [];
 
   constructor(options: AttachmentOptions) {
@@ -48,7 +48,7 @@ export class Attachments {
     return [...this.#attached.values()].some(({ tap }) => tap === name);
   }
 
-  /** Joins the network if necessary. Throws OverlaydError and then leaves nothing behind. */
+  /** Opens the TAP of a network. Throws OverlaydError and then leaves nothing behind. */
   open(network: JoinedNetwork, tap: string, byHand: boolean): void {
     const { index } = network;
     const attached: Attached = { index, tap, byHand, port: undefined };
@@ -64,9 +64,7 @@ export class Attachments {
     this.#options.joined.setTap(index, tap, byHand);
   }
 
-  /**
-   * Restores a TAP of an earlier run. Its record is kept if the TAP cannot be opened now. Throws OverlaydError then.
-   */
+  /** Restores a TAP of an earlier run. If the TAP cannot be opened, this keeps its record and throws OverlaydError. */
   retake(network: JoinedNetwork, { tap, byHand }: Attachment): void {
     const { index } = network;
     const attached: Attached = { index, tap, byHand, port: undefined };
@@ -95,7 +93,7 @@ export class Attachments {
     }
   }
 
-  /** The TAP's name if the port is one of these. */
+  /** Records that the TAP of this port was deleted. Returns its name, or undefined if the port is not an attachment. */
   gone(port: number): string | undefined {
     const attached = [...this.#attached.values()].find((each) => each.port === port);
     if (attached !== undefined) attached.port = undefined;
@@ -126,7 +124,7 @@ export class Attachments {
   }
 }
 
-/** The TAP's name for a request. Throws OverlaydError. */
+/** Returns the requested name of the TAP, or the default name. Throws OverlaydError if the name is invalid. */
 export function tapFor({ vni }: NetworkDefinition, wanted: string | undefined): string {
   const tap = wanted ?? `ov${vni}`;
   // Docker interprets a dot as a VLAN.

@@ -25,7 +25,7 @@ export function checkRouting(refused: readonly RefusedRouting[]): Finding[] {
   return limited(findings);
 }
 
-/** `unread`: names of routed networks for which this host has no room. */
+/** Reports the routed networks whose endpoints this host does not track, because it has reached a limit. */
 export function checkUnread(unread: readonly string[]): Finding[] {
   const [first] = unread;
   if (first === undefined) return [];
@@ -41,7 +41,7 @@ export function checkUnread(unread: readonly string[]): Finding[] {
   ];
 }
 
-/** Without endpoints on this host (`macs` is absent) nothing is lost yet. */
+/** Reports subnets that overlap this host's routes. This is a warning only if the host is attached (`macs` is present). */
 export function checkRoutes(
   networks: readonly (AddressedNetwork & Pick<NetworkSummary, 'macs'>)[],
   overlapsOf: (network: AddressedNetwork) => readonly RouteOverlap[] = routeOverlaps,
@@ -64,7 +64,7 @@ export function checkDuplicates(
   return [...limited(duplicateIps(entries)), ...limited(duplicateMacs(claims))];
 }
 
-/** An address with two MACs in one network: one container gets traffic for the other. */
+/** Finds IP addresses that have two MACs in one network, so that one container receives the other's traffic. */
 function duplicateIps(entries: readonly FdbEntry[]): Finding[] {
   const holders = new Map<string, FdbEntry[]>();
   for (const entry of entries) {

@@ -15,7 +15,7 @@ import type { Dataplane, SubnetChange } from '../dataplane/dataplane.ts';
 import type { Feature } from '../feature/feature.ts';
 import type { NetworkDefinitions } from './definitions.ts';
 
-/** SUBNET_MAX of the core: twice the number of subnets that networks created at run time can have. */
+/** Equals SUBNET_MAX of the packet core: twice the number of subnets that the networks created at run time can have. */
 export const SUBNETS_MAX = 16_384;
 const TOO_MANY = `the cluster has more than ${SUBNETS_MAX} subnets, so encrypted networks have no outbound access`;
 const ALL_ADDRESSES = ['0.0.0.0/0', '::/0'];
@@ -37,7 +37,7 @@ export class ClusterSubnets implements Feature {
     this.#definitions = definitions;
     this.#dataplane = dataplane;
     this.#log = log;
-    // `changed` would miss definitions that lost a conflict.
+    // The signal `changed` would miss definitions that lost a conflict.
     this.close = definitions.resolved.watch(() => this.#update());
     this.#update();
   }

@@ -126,12 +126,12 @@ export class ConfiguredNetworks {
     }
   }
 
-  /** The first part runs synchronously. */
+  /** Leaves the network synchronously. The promise resolves when its TAP is closed. */
   #leave({ name, vni, tap }: NetworkConfig): Promise<void> {
     const { joined, log } = this.#options;
     const { index } = this.#joinedBy(name);
     const port = joined.portOf(index);
-    // Removed only if overlayd created it.
+    // The TAP is removed only if overlayd created it.
     const stays = this.tapOf(name)?.existed === true;
     joined.leaveConfigured(index);
     const words = stays
@@ -173,7 +173,10 @@ export class ConfiguredNetworks {
     );
   }
 
-  /** A learnt MAC may belong to a container that is gone, so the kernel's list counts, except for bridges. */
+  /**
+   * Describes what still uses the TAP. A learnt MAC may be stale, so the kernel's list decides, unless the TAP is in a
+   * bridge.
+   */
   #userOf({ vni, tap }: NetworkConfig): string | undefined {
     const index = interfaceIndex(tap);
     if (index === undefined) return undefined;

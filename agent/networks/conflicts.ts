@@ -1,4 +1,4 @@
-/** Describes conflicts between network definitions, with the cure. */
+/** Describes conflicts between network definitions, and how to fix them. */
 import type { NetworkConflict, NetworkResolution, ResolvedNetwork } from '../../proto/networks/resolve.ts';
 import type { NetworkValue } from '../../proto/state/values/network.ts';
 import type { Log } from '../base/log.ts';
@@ -52,7 +52,7 @@ export function describeConflict(conflict: NetworkConflict): NetworkConflictEntr
   }
 }
 
-/** The most severe difference: each side drops the other's frames. */
+/** Whether only one of the two definitions is encrypted. Each side then drops the other's frames. */
 export function isHalfSealed({ rejected, standing }: NetworkConflict): boolean {
   return rejected.vni === standing.value.vni && rejected.encrypted !== standing.value.encrypted;
 }
@@ -68,7 +68,7 @@ function authorOf({ made, definers }: ResolvedNetwork): string {
   return made?.made.creator ?? definers[0] ?? 'another host';
 }
 
-/** Conflicts of a network, on either side. */
+/** The conflicts that a network has won or lost. */
 export function conflictsOf(
   network: ResolvedNetwork,
   { conflicts }: NetworkResolution,

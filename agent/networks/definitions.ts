@@ -1,6 +1,6 @@
 /**
- * Keeps the cluster's network definitions on this host: the protocol object (proto/networks) with its timer, file and
- * log, and the operator's commands. Joining networks is done elsewhere.
+ * Maintains the cluster's network definitions on this host. It gives the protocol object (proto/networks/keeper.ts) its
+ * timer, file and log, and runs the operator's commands on it. joined.ts attaches this host to networks.
  */
 import { randomBytes } from 'node:crypto';
 import { NetworkKeeper } from '../../proto/networks/keeper.ts';
@@ -38,7 +38,7 @@ export interface DefinitionsOptions {
   readonly file: { read(): SavedNetworks | undefined; write(networks: SavedNetworks): void };
   /** Whether a new network is encrypted if its request does not say. Throws OverlaydError. */
   readonly isEncryptedByDefault?: () => boolean;
-  /** Published ports of `mesh` networks are open on this host. */
+  /** Whether this host opens mesh ports. */
   readonly isIngress?: boolean;
   /** Whether a host failed without leaving. */
   readonly isAway: (host: string) => boolean;
@@ -104,18 +104,18 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     return this.#routing.routing;
   }
 
-  /** Whether containers of the network reach those of other networks. */
+  /** Whether the network is routed, so that its containers reach those of other routed networks. */
   isRouted(id: string): boolean {
     return this.routing.networks.some((network) => network.id === id || network.aliases.includes(id));
   }
 
-  /** Networks whose published ports answer on every host, older ones first. */
+  /** The networks with `--opt mesh`, oldest first. */
   get mesh(): readonly ResolvedNetwork[] {
     const { networks } = this.resolution;
     return networks.filter(({ made }) => made !== undefined && optionOf(made.made, 'mesh')).sort(olderFirst);
   }
 
-  /** For JoinedNetworks. */
+  /** Selects the networks that this host tracks without being attached to them. See `readable` for the parameters. */
   toRead(
     members: ReadonlySet<string>,
     reading: ReadonlySet<string>,
@@ -135,17 +135,17 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     return found && definitionOf(found);
   }
 
-  /** How often a network found no room in this host's registry. */
+  /** How often a network was refused because this host's registry was full. */
   get refusedCount(): number {
     return this.#keeper.registry.counters().get('networks-full') ?? 0;
   }
 
-  /** Removed for good. */
+  /** Whether the network was removed from the cluster. */
   isGone(id: string): boolean {
     return this.#keeper.registry.gone.has(id);
   }
 
-  /** By name, then by id or a unique prefix of it. */
+  /** Finds a network by name, or else by its ID or a unique prefix of it. */
   resolve(nameOrId: string): ResolvedNetwork | undefined {
     const { networks, apart } = this.resolution;
     const named = networks.find(({ value }) => value.name === nameOrId);
@@ -157,7 +157,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     return found.length === 1 ? found[0] : undefined;
   }
 
-  /** Throws OverlaydError, exit code 5. */
+  /** Like `resolve`, but throws OverlaydError with exit code 5 for an unknown network. */
   known(nameOrId: string): ResolvedNetwork {
     const found = this.resolve(nameOrId);
     if (found !== undefined) return found;
@@ -170,7 +170,8 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     this.#timer.step();
     const standing = this.find(spec.name);
     if (standing !== undefined) return sameOrThrow(spec, standing);
-    // The default applies to new networks only, and lowers the largest MTU.
+    // The default for encryption applies only to new networks. Encryption lowers the largest MTU, so the check is
+    // repeated.
     const complete = {
       ...spec,
       encrypted: spec.encrypted ?? this.#options.isEncryptedByDefault?.() ?? false,
@@ -246,12 +247,12 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     return { name, id: network.id, cut: used };
   }
 
-  /** Number of endpoints that hosts say they have on this VNI. */
+  /** The number of endpoints that all hosts announce for this VNI. */
   endpointsOn(vni: number): number {
     return this.#keeper.uses.reduce((sum, use) => sum + (use.vni === vni ? use.endpoints : 0), 0);
   }
 
-  /** Participating hosts, sorted, including those that failed. */
+  /** The hosts that are attached to the network, including failed ones, sorted by name. */
   usesOf({ id, aliases, value, definers }: ResolvedNetwork): NetworkUse[] {
     const ids = new Set([id, ...aliases]);
     const isPart = (use: HostUse): boolean =>
@@ -265,7 +266,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     return [...here, ...away].sort((a, b) => (a.host < b.host ? -1 : 1));
   }
 
-  /** Hosts that use the VNI of this network for another one, or only read it. */
+  /** The hosts that use this network's VNI for another network, or track the network without being attached. */
   strangersTo({ id, aliases, value }: ResolvedNetwork): Set<string> {
     const ids = new Set([id, ...aliases]);
     const others = this.#keeper.uses.filter(
@@ -291,7 +292,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     const subnet = choosesSubnet
       ? this.#choose('subnet', this.#keeper.chooseSubnet(name), '--subnet')
       : (spec.subnet ?? '');
-    // Its hosts are its gateway, so it needs an address for them, and keeps its subnet.
+    // If the hosts must be the gateway, the record names their address, and the subnet is never renumbered.
     const isGateway = needsHostGateway({ labels });
     const gatewayIn = (cidr: string): string => (isGateway ? firstAddress(cidr) : '');
     return {

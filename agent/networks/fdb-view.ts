@@ -10,7 +10,7 @@ export interface FdbViewParts {
   readonly running: RunningConfig;
   readonly reconciler: Pick<Reconciler, 'view'>;
   readonly dataplane: Pick<Dataplane, 'fdb'>;
-  /** Those that this host takes part in or reads. */
+  /** The networks that this host is attached to or tracks passively. */
   readonly networks: () => readonly Pick<JoinedNetwork, 'index' | 'name' | 'vni'>[];
 }
 
@@ -21,7 +21,7 @@ export class FdbView {
     this.#parts = parts;
   }
 
-  /** Endpoints from replicated state, and MACs learnt from static peers. */
+  /** Lists the endpoints from the replicated state, and the MACs that were learnt from static peers. */
   entries(name?: string): FdbEntry[] {
     const { reconciler, dataplane } = this.#parts;
     const config = this.#parts.running.now;

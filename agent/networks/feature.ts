@@ -1,4 +1,4 @@
-/** Adds networks to the daemon: routes, metrics, findings, reload. */
+/** Adds networks to the daemon: their API routes, metrics, doctor findings and reload step. */
 import { NETWORKS_MAX } from '../../proto/networks/registry.ts';
 import { TABLE } from '../../proto/state/interface.ts';
 import type { StateChange } from '../../proto/state/interface.ts';
@@ -25,7 +25,7 @@ import type { NetworkParts, OpenNetworks } from './open-networks.ts';
 import { optionOf } from './options.ts';
 import type { NetworkDetail } from './schemas.ts';
 
-/** Limit of compared endpoints, so that the doctor does not block the daemon. */
+/** The doctor compares at most this many endpoints, so that it does not block the daemon. */
 const CLAIMS_MAX = 20_000;
 const TOO_MANY_NETWORKS = limitFinding(
   `additional networks are ignored, because the cluster has reached the limit of ${NETWORKS_MAX}`,
@@ -99,13 +99,13 @@ export class NetworksFeature implements Feature {
     return new NetworksFeature(options, await openNetworks(options));
   }
 
-  /** By name or id. Throws OverlaydError. */
+  /** Returns the name of the network with this name or ID. Throws OverlaydError. */
   nameOf(nameOrId: string): string {
     const { view } = this;
     return knownNetwork({ list: () => view.list(), find: (wanted) => view.find(wanted) }, nameOrId).name;
   }
 
-  /** Call before a container starts. */
+  /** Waits briefly for the endpoints of newly tracked networks. Call it before a container starts. */
   firstRecords(): Promise<void> {
     const { definitions, joined } = this.open;
     const { view } = this.#options.reconciler;
@@ -135,7 +135,7 @@ export class NetworksFeature implements Feature {
     );
   }
 
-  /** This cannot be undone, so it comes last: no feature behind this one may refuse a reload. */
+  /** This step cannot be undone, so it must come last: no later feature may refuse a reload. */
   prepareReload(next: RunConfig): ReloadStep {
     return this.open.configured.prepare(next.networks);
   }
@@ -197,7 +197,7 @@ function checkTaps({ removeTapsOnExit }: RunConfig): Finding[] {
   return [
     {
       check: 'docker-t5',
-      // Requested by a user, so it is information and not a problem.
+      // The user asked for this behaviour, so it is information and not a problem.
       severity: 'info',
       what: 'with --remove-taps-on-exit, containers lose their interfaces whenever overlayd stops',
       cure: 'Remove this flag, unless no container uses the TAPs.',

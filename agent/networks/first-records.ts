@@ -1,6 +1,7 @@
 /**
- * A container may open connections as soon as it runs, and an address that is unknown yet would refuse them. So its start waits for the
- * records of networks that this host has just begun to read.
+ * Delays the start of a container until the endpoints of the networks that this host has just begun to track have
+ * arrived. A container may connect as soon as it runs, and a connection to an address that is still unknown would be
+ * refused.
  */
 import { setTimeout as pause } from 'node:timers/promises';
 import { monotonicMs } from '../base/clock.ts';
@@ -8,15 +9,15 @@ import type { PassiveNetwork } from './passive.ts';
 
 export interface RecordCounts {
   readonly passive: () => readonly PassiveNetwork[];
-  /** Endpoints that the network's hosts say they have, by VNI. */
+  /** The number of endpoints that the hosts of a network announce. */
   readonly announced: (vni: number) => number;
-  /** Those whose records are here. */
+  /** The number of endpoints of a network whose records this host has received. */
   readonly known: (vni: number) => number;
 }
 
-/** Together a little over a second. */
+/** The pauses between checks. They add up to a little over a second. */
 const WAITS_MS = [5, 10, 20, 40, 80, 160, 320, 480] as const;
-/** What is missing then has gone, or comes too late. */
+/** A network counts as newly tracked for this long. Records that are still missing afterwards are not waited for. */
 const NEW_MS = 3_000;
 
 /** Never rejects. */

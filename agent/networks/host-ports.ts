@@ -12,14 +12,14 @@ import type { JoinedNetwork } from './joined.ts';
 
 export interface HostPortOptions {
   readonly dataplane: Pick<Dataplane, 'openPort' | 'closePort' | 'updateBinding' | 'setTapMtu' | 'limits'>;
-  /** Ports from here on are allocated at run time. Lower ones belong to the configured networks, by their index. */
+  /** The first port number that is allocated at run time. Lower numbers are the indexes of the configured networks. */
   readonly firstPort: number;
-  /** TAPs that an earlier run left open; the data path takes them from there. */
+  /** The descriptors of TAPs that an earlier run left open. The data path takes them over. */
   readonly descriptors: Pick<DescriptorStore, 'holds' | 'take' | 'drop'>;
   readonly log: Log;
 }
 
-/** What an open TAP is known by. */
+/** An open TAP with its port number in the data path. */
 export interface HostPort {
   readonly port: number;
   readonly opened: OpenedTap;
@@ -71,7 +71,7 @@ export class HostPorts {
     this.#options.dataplane.updateBinding(port, binding);
   }
 
-  /** Removes the TAP with everything attached to it, unless it is gone already or is to stay. */
+  /** Closes the port. Unless `keepsTap` is set, this also removes the TAP and all interfaces that are attached to it. */
   async close(port: number, keepsTap = false): Promise<void> {
     for (const [network, ports] of this.#byNetwork) {
       if (ports.delete(port) && ports.size === 0) this.#byNetwork.delete(network);

@@ -9,13 +9,13 @@ export class IndexPool {
   readonly #freed: { readonly index: number; readonly atMs: number }[] = [];
   #next: number;
 
-  /** From `first` to below `end`. */
+  /** The pool has the integers from `first` up to, but not including, `end`. */
   constructor(first: number, end: number) {
     this.#next = first;
     this.#end = end;
   }
 
-  /** undefined: all are in use or were freed just now. */
+  /** Returns undefined if all integers are in use or were freed too recently. */
   take(nowMs: number): number | undefined {
     if (this.#next < this.#end) return this.#next++;
     const [oldest] = this.#freed;

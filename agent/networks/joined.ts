@@ -1,10 +1,11 @@
 /**
- * Keeps the networks that this host takes part in, each with its index in the data path: configured ones always, others
- * while something on this host uses them. Those that they are routed to are read (passive.ts), and those whose ports answer on all hosts.
+ * Keeps the networks that this host is attached to, each with its index in the data path. Configured networks are always
+ * attached, and others while something on this host uses them. The host also tracks, without an interface, the networks
+ * that these are routed to and the networks with mesh ports (passive.ts).
  *
- * Joining updates the cluster's records, the forwarding view and the data path; leaving undoes that. Endpoints are
- * announced when they are created, not when they first send. Indexes are reused only after a pause. TAPs are opened
- * elsewhere: callers join a network before they use it, and leave it when nothing is left on it.
+ * Joining updates the cluster's records, the forwarding view and the data path, and leaving undoes that. Endpoints are
+ * announced when they are created, not when they first send. An index is reused only after a pause. This file opens no
+ * TAP: callers join a network before they use it, and leave it when nothing is left on it.
  */
 import { TABLE } from '../../proto/state/interface.ts';
 import type { StateNode } from '../../proto/state/interface.ts';
@@ -30,16 +31,16 @@ import type { PassiveNetwork } from './passive.ts';
 export interface JoinedNetwork {
   /** Index in the data path. */
   readonly index: number;
-  /** The cluster's definition. */
+  /** The ID of the network's definition in the cluster. */
   readonly id: string;
   readonly isConfigured: boolean;
   readonly name: string;
   readonly vni: number;
-  /** MTU of the TAP for the whole network, if there is one. */
+  /** The name of the TAP for the whole network, if there is one. */
   readonly tap: string | undefined;
-  /** The TAP's own MAC, from which this host's network stack sends; it is no endpoint. */
+  /** The TAP's own MAC, from which this host's network stack sends. It does not count as an endpoint. */
   readonly tapMac: number | undefined;
-  /** Current MTU of its TAPs, which follows the paths to other hosts. */
+  /** The current MTU of the network's TAPs, which follows the path MTU to other hosts. */
   readonly mtu: number;
   readonly subnet: string | undefined;
   readonly gateway: string | undefined;
@@ -48,10 +49,10 @@ export interface JoinedNetwork {
   readonly guard?: GuardMode;
 }
 
-/** Values that may change while it is joined. */
+/** The stored form of a joined network. Its values may change while this host is attached. */
 type Mutable = { -readonly [K in keyof Omit<JoinedNetwork, 'mtu'>]: JoinedNetwork[K] } & {
   isAttachedByHand: boolean;
-  /** For the TAP of a configured network. */
+  /** The port number of a configured network's TAP. */
   port?: number;
 };
 
@@ -68,7 +69,8 @@ export interface JoinedOptions {
   readonly prepareSealing: (network: string) => void;
   readonly networksMax: number;
   /**
-   * The networks to read, of which there can be `most`, on a host that takes part in `members` and reads `reading` now; all by id.
+   * Selects at most `most` networks to track passively. `members` has the IDs of the attached networks, and `reading`
+   * those of the networks that are tracked already.
    */
   readonly toRead: (
     members: ReadonlySet<string>,
@@ -111,17 +113,17 @@ export class JoinedNetworks {
     return Array.from(this.#joined.values(), (joined) => this.#shown(joined));
   }
 
-  /** Networks that this host only reads. */
+  /** The networks that this host tracks without being attached to them. */
   passive(): readonly PassiveNetwork[] {
     return this.#passive.list();
   }
 
-  /** Networks that ours are routed to, but for which there is no room. */
+  /** The networks that this host should track passively, but cannot because it has reached a limit. */
   get unread(): readonly NetworkDefinition[] {
     return this.#unread;
   }
 
-  /** Call when the cluster's networks may have changed. */
+  /** Updates the set of passively tracked networks. Call it when the cluster's networks may have changed. */
   read(): void {
     if (!this.#passive.isSame(this.#toRead())) this.#setNetworks();
   }
@@ -136,7 +138,7 @@ export class JoinedNetworks {
     return [...this.#joined.values()].some((joined) => joined.id === id && joined.isAttachedByHand);
   }
 
-  /** By any of its ids in the cluster. */
+  /** Finds a joined network by its ID. */
   get(id: string): JoinedNetwork | undefined {
     return this.list().find((joined) => joined.id === id);
   }
@@ -172,7 +174,7 @@ export class JoinedNetworks {
     const { index } = joined;
     this.#joined.set(index, joined);
     this.#tell();
-    // The other participants are known from here on.
+    // The other hosts of the network, and so the paths to them, are known only after this host has announced itself.
     this.#options.tapMtus.add(index, facts, this.#options.pathsOf(index));
     return this.#shown(joined);
   }
@@ -182,7 +184,7 @@ export class JoinedNetworks {
     if (joined !== undefined) joined.port = port;
   }
 
-  /** The port of a network of the configuration. */
+  /** The port number of a configured network's TAP. */
   portOf(index: number): number | undefined {
     return this.#joined.get(index)?.port;
   }
@@ -219,7 +221,7 @@ export class JoinedNetworks {
     return index;
   }
 
-  /** Withdraws its records. Configured networks stay joined. */
+  /** Leaves the network and withdraws this host's records of it. Configured networks stay joined. */
   leave(index: number): void {
     if (this.#joined.get(index)?.isConfigured === false) this.#leave(index);
   }
@@ -229,7 +231,7 @@ export class JoinedNetworks {
     if (joined === undefined) return;
     this.#leave(index);
     withdrawConfigured(monotonicMs(), joined, this.#options.state);
-    // Another network with its VNI may be read now.
+    // This host may track another network with the same VNI, whose interest record was just withdrawn.
     this.#passive.announce();
   }
 
@@ -251,7 +253,7 @@ export class JoinedNetworks {
     this.changed.emit();
   }
 
-  /** The network got another id or other numbers. Returns true if its endpoints must be announced again. */
+  /** Applies a new ID, VNI or subnet. Returns true if the network's endpoints must be announced again. */
   follow(index: number, definition: NetworkDefinition): boolean {
     const joined = this.#joined.get(index);
     if (joined === undefined || joined.isConfigured) return false;
@@ -267,7 +269,7 @@ export class JoinedNetworks {
     return true;
   }
 
-  /** Announces what this host has on each network, or on one. Call when that may have changed. */
+  /** Announces this host's use of each network, or of the network with this index. Call it when the use may have changed. */
   announce(only?: number): void {
     const now = monotonicMs();
     for (const joined of this.#joined.values()) {
@@ -285,7 +287,7 @@ export class JoinedNetworks {
     return { ...joined, mtu: this.#options.tapMtus.mtu(joined.index) };
   }
 
-  /** Replicated state first: endpoint records arrive only for networks that this host subscribed to. */
+  /** Announces the interest before it updates the data path, because endpoint records arrive only for subscribed networks. */
   #tell(): void {
     this.announce();
     this.#setNetworks();

@@ -1,9 +1,9 @@
 /**
- * Reads this host's routes, without default routes: a network with the same addresses would take their traffic, or get
- * none.
+ * Reads this host's routes, except default routes. An overlay network with the same addresses would take their traffic,
+ * or would get none itself.
  *
- * From /proc/self/net/route and ipv6_route (proc(5), net/ipv6/route.c): numbers in hex, for IPv4 in the kernel's byte
- * order.
+ * The sources are /proc/self/net/route and ipv6_route (proc(5), net/ipv6/route.c). Their numbers are hexadecimal, and
+ * IPv4 addresses are in the kernel's byte order.
  */
 import { readFileSync } from 'node:fs';
 import { bytesToIp } from '../../proto/address.ts';
@@ -14,35 +14,35 @@ export interface LocalRoute {
   readonly cidr: string;
   /** `*` or `lo` for routes that reject traffic. */
   readonly device: string;
-  /** Reached without a gateway: a LAN of this host. */
+  /** The route has no gateway, so it leads to a LAN of this host. */
   readonly isConnected: boolean;
 }
 
 const IPV4_PATH = '/proc/self/net/route';
 const IPV6_PATH = '/proc/self/net/ipv6_route';
 const RTF_GATEWAY = 0x0002;
-/** Routes to the kernel's own addresses, which also have a route for their subnet. */
+/** These flags mark routes to the host's own addresses. They are skipped, because the subnet has its own route. */
 const RTF_ANYCAST = 0x0010_0000;
 const RTF_LOCAL = 0x8000_0000;
 /** Link-local and multicast addresses are on every interface. */
 const EVERYWHERE = /^f(?:e[89ab]|f)/;
 
-/** Given in tests. */
+/** Reads a file. Tests replace it. */
 type Read = (path: string) => string;
 
-/** All but those that overlayd made. Empty where the kernel does not tell. */
+/** All routes except those that overlayd created. The list is empty if the kernel's tables cannot be read. */
 export function localRoutes(read?: Read): LocalRoute[] {
   return allRoutes(read).filter(({ device }) => device !== HOST_LINK);
 }
 
-/** Those that overlayd made. */
+/** The destinations of the routes that overlayd created through the host link. */
 export function hostLinkRoutes(): string[] {
   return allRoutes()
     .filter(({ device }) => device === HOST_LINK)
     .map(({ cidr }) => cidr);
 }
 
-/** Interfaces with a default route of IPv6. */
+/** The interfaces that have an IPv6 default route. */
 export function ipv6DefaultDevices(read?: Read): string[] {
   const devices = rowsOf(IPV6_PATH, read).flatMap(([destination = '', prefix, , , , , , , , device = '']) =>
     /^0{32}$/.test(destination) && prefix === '00' && device !== 'lo' ? [device] : [],

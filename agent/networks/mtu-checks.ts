@@ -55,5 +55,5 @@ export function checkMtu({ dataPathAddr, underlayMtu, taps }: MtuFacts): Finding
   });
 }
 
-/** Of encrypted and plain hosts, or IPv4 and IPv6 underlays, the smaller MTU counts. */
+/** A smaller difference is not reported: the MTU must also fit encryption, or a host with an IPv6 underlay. */
 const MTU_WASTE_BYTES = 100;

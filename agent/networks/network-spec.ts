@@ -8,11 +8,11 @@ import { checkHostGateway } from './host-gateway.ts';
 import type { NetworkDefinition, NetworkSpec } from './interface.ts';
 import { optionsOf } from './options.ts';
 
-/** RFC 8200 section 5: IPv6 does not run on a link below it. */
+/** IPv6 does not run on a link with a smaller MTU (RFC 8200 section 5). */
 const IPV6_MTU_MIN = 1_280;
 
 export interface SpecLimits {
-  /** MTU of the underlay, bytes. */
+  /** The largest MTU of a network that fits this host's underlay, in bytes. */
   readonly largestMtu: (encrypted: boolean) => number;
   readonly hasKeyring: boolean;
 }

@@ -1,4 +1,4 @@
-/** Shows networks to users: those that this host takes part in, and the others it knows. Read-only. */
+/** Builds the listings of networks for users: those that this host is attached to, and the others in the cluster. */
 import type { ResolvedNetwork } from '../../proto/networks/resolve.ts';
 import type { StateNode } from '../../proto/state/interface.ts';
 import type { SwimNode } from '../../proto/swim/interface.ts';
@@ -21,7 +21,7 @@ export interface NetworkViewParts {
   readonly state: Pick<StateNode, 'interested'>;
   readonly definitions: NetworkDefinitions;
   readonly joined: () => readonly JoinedNetwork[];
-  /** Forwarding entries by VNI. */
+  /** The number of forwarding entries for each VNI. */
   readonly macs: () => ReadonlyMap<number, number>;
   readonly egress: Pick<EgressTable, 'working'>;
 }
@@ -33,7 +33,7 @@ export class NetworkView {
     this.#parts = parts;
   }
 
-  /** Networks that this host takes part in, and the others it knows. */
+  /** Lists the networks that this host is attached to, and the others in the cluster. */
   list(): NetworkSummary[] {
     const macs = this.#parts.macs();
     const rows = this.#parts.joined().map((joined) => this.#summaryOfJoined(joined, macs));
@@ -116,7 +116,7 @@ export class NetworkView {
     };
   }
 
-  /** The definition of one of our networks; undefined if another network of this name won. */
+  /** The cluster's definition of an attached network. Undefined if another network with this name won a conflict. */
   #resolvedOf({ id }: JoinedNetwork): ResolvedNetwork | undefined {
     return this.#parts.definitions.resolve(id);
   }

@@ -33,7 +33,7 @@ export interface NetworkdOptions {
 
 const LINKS = '/run/systemd/netif/links';
 const FILE = '/run/systemd/network/05-overlayd.network';
-/** TAPs that `networks attach` names, those of containers before Docker moves them, and the host link. */
+/** Matches the TAPs that `networks attach` names, those of containers before Docker moves them, and the host link. */
 const NAMES = 'ov[0-9]* ovl???????????? overlayd0';
 const LOOK_SECONDS = 2;
 const RELOAD_LIMIT_MS = 10_000;
@@ -43,7 +43,7 @@ export class Networkd {
   readonly #options: NetworkdOptions;
   readonly #stopLooking: () => void;
   #isBusy = false;
-  /** TAPs that it still configures despite our file. */
+  /** The TAPs that networkd still configures despite overlayd's file. */
   readonly #refused = new Set<string>();
 
   constructor(options: NetworkdOptions) {
@@ -56,7 +56,7 @@ export class Networkd {
     this.#stopLooking = watchBatched([links], () => void this.#look(), { seconds: LOOK_SECONDS });
   }
 
-  /** `removeFile`: the TAPs are removed too, and other interfaces may reuse their names. */
+  /** Set `removeFile` if the TAPs are removed too, because other interfaces may then reuse their names. */
   async close(removeFile: boolean): Promise<void> {
     this.#stopLooking();
     if (!removeFile || !isOurNetworkd() || !existsSync(FILE)) return;
@@ -93,7 +93,7 @@ export class Networkd {
         'systemd-networkd configures a TAP, and overlayd cannot write the .network file that marks it as unmanaged',
       );
     }
-    // If it still has a TAP at the next check, it keeps it; "overlayd doctor" reports it.
+    // If networkd still configures one of these TAPs at the next check, "overlayd doctor" reports it.
     for (const { tap } of taken) this.#refused.add(tap);
     this.#isBusy = false;
   }
@@ -107,7 +107,7 @@ export class Networkd {
   }
 }
 
-/** The file by which networkd configures the interface; undefined if it does not, or if that is intended. */
+/** The .network file that makes networkd configure the interface. Undefined if there is none, or if it names the interface. */
 function fileManaging(tap: string): string | undefined {
   const index = interfaceIndex(tap);
   const state = textOf(`${LINKS}/${index}`);
@@ -119,18 +119,18 @@ function fileManaging(tap: string): string | undefined {
   return names.includes(tap) ? undefined : file;
 }
 
-/** Containers and namespaces with other interfaces may share its /run. */
+/** Whether networkd manages this network namespace. A process in another namespace may share its /run. */
 function isOurNetworkd(): boolean {
   if (!existsSync(LINKS)) return false;
   try {
     return readlinkSync('/proc/1/ns/net') === readlinkSync('/proc/self/ns/net');
   } catch {
-    // Unreadable without CAP_SYS_PTRACE. Services started by systemd are in its own namespace.
+    // The link is unreadable without CAP_SYS_PTRACE. A service that systemd started is in systemd's network namespace.
     return process.env['SYSTEMD_EXEC_PID'] === `${process.pid}`;
   }
 }
 
-/** networkd reads it as another user, so the mode must not depend on our umask. */
+/** networkd reads the file as another user, so its mode must not depend on this process's umask. */
 function write(text: string): void {
   const folder = dirname(FILE);
   if (mkdirSync(folder, { recursive: true }) !== undefined) chmodSync(folder, 0o755);

@@ -1,7 +1,7 @@
 /** Error for an unknown network name or id. */
 import { OverlaydError } from '../base/errors.ts';
 
-/** Limit of listed names. */
+/** The hint lists at most this many names. */
 const SHOWN_MAX = 32;
 
 export function networkNotFound(nameOrId: string, known: readonly string[]): OverlaydError {

@@ -1,4 +1,4 @@
-/** Creates the parts of networks on this host. */
+/** Creates and connects the objects that manage networks on this host. */
 import type { State } from '../../proto/state/replica/state.ts';
 import { ipFamily } from '../config/address.ts';
 import type { RunConfig } from '../config/run-config.ts';
@@ -49,7 +49,7 @@ export interface OpenNetworks {
   readonly egress: EgressTable;
   readonly networkd: Networkd;
   readonly ports: HostPorts;
-  /** All but networkd. */
+  /** Closes all parts except `networkd`, which closes asynchronously. */
   close(): void;
 }
 

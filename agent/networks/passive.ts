@@ -1,6 +1,7 @@
 /**
- * Networks that this host only reads, to send to their containers from its own networks, or what comes by their published ports. Each
- * has an index in the data path and an interest record, but no interface.
+ * Tracks the endpoints of networks that this host is not attached to. The host needs them to route packets from its own
+ * networks, and to forward connections to mesh ports. Each such network has an index in the data path and an interest
+ * record, but no interface.
  */
 import type { StateNode } from '../../proto/state/interface.ts';
 import { TABLE } from '../../proto/state/interface.ts';
@@ -10,9 +11,9 @@ import type { IndexPool } from './index-pool.ts';
 import type { NetworkDefinition } from './interface.ts';
 
 export interface PassiveNetwork {
-  /** In the data path. */
+  /** The network's index in the data path. */
   readonly index: number;
-  /** Its records are here since then, or on their way. */
+  /** When this host subscribed to the network's records. */
   readonly sinceMs: number;
   readonly definition: Pick<NetworkDefinition, 'id' | 'name' | 'vni' | 'encrypted'>;
 }
@@ -40,19 +41,25 @@ export class PassiveNetworks {
     return wanted.length === this.#networks.size && wanted.every(isKnown);
   }
 
-  /** This host joins the network, under the same index, so that nothing is interrupted. Undefined: it was not read. */
+  /**
+   * Hands over the index of a network that this host joins, so that traffic is not interrupted. Undefined if it was not
+   * tracked.
+   */
   giveUp(vni: number): number | undefined {
     const index = this.#networks.get(vni)?.index;
     this.#networks.delete(vni);
     return index;
   }
 
-  /** This host has left the network. `follow` decides whether it goes on reading. */
+  /** Takes over a network that this host has left. `follow` decides whether it stays tracked. */
   takeOver(network: PassiveNetwork): void {
     this.#networks.set(network.definition.vni, network);
   }
 
-  /** Reads these and no others. Returns those that are left; call `withdraw` with them when the data path has dropped them. */
+  /**
+   * Tracks exactly these networks. Returns those that were dropped: pass them to `withdraw` once the data path has
+   * removed them.
+   */
   follow(wanted: readonly PassiveNetwork['definition'][]): readonly PassiveNetwork[] {
     const before = this.#networks;
     this.#networks = new Map();

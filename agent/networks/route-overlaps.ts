@@ -1,5 +1,5 @@
 /**
- * Finds networks whose subnet overlaps addresses that this host reaches otherwise: its LAN, a VPN, another bridge, the
+ * Finds networks whose subnet overlaps addresses that this host reaches in another way: its LAN, a VPN, a bridge or the
  * Internet.
  */
 import { readdirSync } from 'node:fs';
@@ -22,8 +22,8 @@ export interface RouteOverlap {
   readonly message: string;
   readonly hint: string;
   /**
-   * LAN addresses and specific routes are certainly in use. A wide route that happens to cover the subnet is not
-   * reported.
+   * True for LAN addresses and specific routes, which are certainly in use. False for a wide route that merely covers the
+   * subnet.
    */
   readonly isCertain: boolean;
 }
@@ -85,7 +85,7 @@ function localOverlaps(
 
 const lengthOf = (cidr: string): number => parsePrefix(cidr)?.length ?? 0;
 
-/** A TAP's bridge and macvlan interfaces lead to the same network. */
+/** The bridge and the macvlan interfaces on top of a TAP. Their routes lead to the same network, so they are no overlap. */
 function upperDevices(device: string): string[] {
   try {
     const uppers = readdirSync(`/sys/class/net/${device}`)
@@ -97,7 +97,7 @@ function upperDevices(device: string): string[] {
   }
 }
 
-/** For logs and warnings to the user. */
+/** Joins the message and the hint into one line for a log or a warning. */
 export const overlapText = ({ message, hint }: Pick<RouteOverlap, 'message' | 'hint'>): string =>
   `${message}. ${hint}`;
 

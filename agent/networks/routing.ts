@@ -1,9 +1,9 @@
 /**
- * Which networks are routed to each other, and which of them a host reads to reach their containers. Pure functions of what all
- * hosts know.
+ * Decides which networks are routed to each other, and which of them a host tracks in order to reach their containers.
+ * The functions are pure and use only what all hosts know.
  *
- * Of two networks with common addresses the older one is routed, so packets go the same way on all hosts. Encrypted networks are
- * routed to encrypted ones only: what a container sends in one of them must not go on in clear.
+ * If two networks overlap, only the older one is routed, so packets take the same path on all hosts. Encrypted networks
+ * are routed only to encrypted ones, so that their traffic never continues unencrypted.
  */
 import { subnetsOf } from '../../proto/networks/resolve.ts';
 import type { HostUse, NetworkResolution, ResolvedNetwork } from '../../proto/networks/resolve.ts';
@@ -11,9 +11,9 @@ import { SubnetTree } from '../../proto/networks/subnet-tree.ts';
 import { optionOf } from './options.ts';
 
 export interface Routing {
-  /** Older ones first. */
+  /** The routed networks, oldest first. */
   readonly networks: readonly ResolvedNetwork[];
-  /** Those that are not routed, because an older one has some of their addresses. */
+  /** The networks that have `--opt routed` but are not routed, because they overlap an older one. */
   readonly refused: readonly RefusedRouting[];
 }
 
@@ -24,13 +24,16 @@ export interface RefusedRouting {
 
 export interface Readable {
   readonly read: readonly ResolvedNetwork[];
-  /** Beyond the limits. */
+  /** The networks that are not tracked, because they would exceed a limit. */
   readonly left: readonly ResolvedNetwork[];
 }
 
-/** With an address of each family, half of the core's neighbour rows: the rest is for the host's own networks. */
+/**
+ * The limit of tracked endpoints. With two addresses each they fill half of the core's neighbour table, and attached
+ * networks get the rest.
+ */
 export const READ_ENDPOINTS_MAX = 32_768;
-/** Networks that are not read yet need more room, so that none comes and goes with every container. */
+/** A network is added only below this share of the limit, so that it is not added and dropped with every container. */
 const ENTRY_SHARE = 0.9;
 
 export function routingOf({ networks }: Pick<NetworkResolution, 'networks'>): Routing {
@@ -51,8 +54,9 @@ export function routingOf({ networks }: Pick<NetworkResolution, 'networks'>): Ro
 }
 
 /**
- * `members`: ids of the networks that this host takes part in; `reading`: of those that it reads now. `networksMax`: how many it can
- * read. `first`: those that it reads whether or not its own are routed to them.
+ * Selects at most `networksMax` networks that this host tracks without being attached to them. `members` has the IDs of
+ * the attached networks, and `reading` those that are tracked already. The networks in `first` are wanted even if no
+ * attached network is routed to them.
  */
 export function readable(
   { networks }: Routing,

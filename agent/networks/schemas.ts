@@ -5,28 +5,26 @@ import { count } from '../api/schema.ts';
 export const networkSummarySchema = z.object({
   name: z.string(),
   vni: z.int(),
-  /** Absent if this host does not take part in the network. */
+  /** Absent if this host is not attached to the network. */
   tap: z.string().optional(),
   mtu: z.int().optional(),
   subnet: z.string().optional(),
-  /** The second family. A configured network with IPv6 only has it as `subnet`. */
+  /** The IPv6 subnet of a dual-stack network. A network with only IPv6 has it in `subnet`. */
   subnet6: z.string().optional(),
   encrypted: z.boolean(),
   /** 32 hex digits, the same on every host. Like the next two, absent from daemons that cannot create networks. */
   id: z.string().optional(),
   /** Internal network: no external connectivity. */
   internal: z.boolean().optional(),
-  /** Its containers reach those of other routed networks. */
+  /** The network's containers reach those of other routed networks. */
   routed: z.boolean().optional(),
-  /** Ports that its containers publish answer on every host. */
+  /** The ports that the network's containers publish are open on every host. */
   mesh: z.boolean().optional(),
-  /**
-   * `conflict`: hosts defined the network or its numbers differently; `networks inspect` shows details and the cure.
-   */
+  /** `conflict` means that hosts defined the network differently. `networks inspect` shows the details and the fix. */
   status: z.enum(['ok', 'conflict']).optional(),
-  /** Other hosts that take part in it. */
+  /** The number of other hosts that are attached to the network. */
   peers: count,
-  /** Forwarding entries, local and remote. Absent if this host does not take part, because it gets no records then. */
+  /** The number of local and remote forwarding entries. Absent if this host is not attached, because it then receives none. */
   macs: count.optional(),
 });
 
@@ -34,13 +32,13 @@ export type NetworkSummary = z.infer<typeof networkSummarySchema>;
 
 export const networkUseSchema = z.object({
   host: z.string(),
-  /** Unknown for hosts with a configured network, unless this host has it too. */
+  /** The host's number of endpoints. For a configured network it is known only if this host has the network too. */
   endpoints: count.optional(),
-  /** For the first few endpoints. */
+  /** The names and addresses of the host's first few endpoints. */
   names: z.array(z.string()),
   /** A TAP was created with `networks attach`. */
   attached: z.boolean(),
-  /** Unreachable: shows its last records. */
+  /** The host is unreachable, and the values are from its last records. */
   away: z.boolean(),
 });
 
@@ -48,7 +46,7 @@ export type NetworkUse = z.infer<typeof networkUseSchema>;
 
 export const networkConflictSchema = z.object({
   reason: z.enum(['same-name', 'same-vni', 'same-subnet']),
-  /** The problem and the cure. */
+  /** Describes the conflict and how to fix it. */
   message: z.string(),
   hint: z.string(),
 });
@@ -65,14 +63,14 @@ export const networkDetailSchema = networkSummarySchema.extend({
       "Gateway addresses that the network's definition does not specify: the first address of each subnet.",
     ),
   labels: z.record(z.string(), z.string()).optional(),
-  /** The host that created it; absent for networks from configurations. */
+  /** The host that created the network. Absent for configured networks. */
   createdBy: z.string().optional(),
   /** Hosts with the network in their configuration, sorted. */
   configuredOn: z.array(z.string()).optional(),
-  /** Participating hosts, including this one. */
+  /** The hosts that are attached to the network, including this one. */
   uses: z.array(networkUseSchema).optional(),
   conflicts: z.array(networkConflictSchema).optional(),
-  /** Problems that this host sees, with the cure. */
+  /** Problems that this host sees, each with its fix. */
   warnings: z.array(z.string()).optional(),
   /** Addresses that Docker on this host may allocate. */
   ipRange: z.string().optional(),
@@ -88,9 +86,9 @@ export const networkDetailSchema = networkSummarySchema.extend({
     })
     .optional()
     .describe('Absent on a host without the Docker driver, and for networks from a configuration'),
-  /** Names of the other hosts that take part, sorted. */
+  /** The names of the other attached hosts, sorted. */
   members: z.array(z.string()),
-  /** Plain VXLAN endpoints without gossip. */
+  /** VTEPs that speak plain VXLAN and do not gossip. */
   staticPeers: z.array(z.object({ ip: z.string(), macs: z.array(z.string()) })),
 });
 
@@ -99,7 +97,7 @@ export type NetworkDetail = z.infer<typeof networkDetailSchema>;
 export const networkRemovalSchema = z.object({
   name: z.string(),
   id: z.string(),
-  /** Hosts whose endpoint list was truncated. */
+  /** The hosts whose endpoints or TAPs were disconnected by a forced removal. */
   cut: z.array(networkUseSchema),
 });
 
@@ -110,9 +108,9 @@ export const fdbEntrySchema = z.object({
   vni: z.int(),
   mac: z.string(),
   ips: z.array(z.string()),
-  /** Node name of its host; absent behind a static peer. */
+  /** The name of the endpoint's host. Absent for an endpoint behind a static peer. */
   owner: z.string().optional(),
-  /** Underlay address for frames to it. */
+  /** The underlay address to which frames for this MAC are sent. */
   vtep: z.string().optional(),
   local: z.boolean(),
   /** The container's name, if its host knows it from Docker. */

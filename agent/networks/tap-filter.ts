@@ -25,7 +25,7 @@ import { NFT_HOOK, NFT_VERDICT, nftCommitOn, nftU32 } from '../io/nft-ruleset.ts
 import { AF_NETLINK, NETLINK_NETFILTER, u32Bytes } from '../io/rtnetlink.ts';
 import { ISOLATED_GROUP, acceptRaSetting } from '../io/tap-isolation.ts';
 
-/** After the mangle table, where policy routing sets marks, and before NAT. */
+/** The chain runs after the mangle table, where policy routing sets marks, and before NAT. */
 const PRIORITY = -140;
 const ICMPV6 = 58;
 const [NEIGHBOUR_SOLICITATION, NEIGHBOUR_ADVERTISEMENT] = [135, 136];

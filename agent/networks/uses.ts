@@ -2,7 +2,7 @@
 import type { HostUse } from '../../proto/networks/resolve.ts';
 import type { NetworkUse } from './schemas.ts';
 
-/** As long as replicated state keeps the records of a dead host. */
+/** A dead host is remembered for as long as the replicated state keeps its records. */
 const KEEP_MS = 24 * 3_600_000;
 
 /**
@@ -18,7 +18,7 @@ export class AwayHosts {
     this.#isAway = isAway;
   }
 
-  /** Hosts whose records are valid now. */
+  /** Records the current uses, which come from the hosts that are alive. */
   note(uses: readonly HostUse[], nowMs: number): void {
     const byHost = new Map<string, HostUse[]>();
     for (const use of uses) byHost.set(use.owner, [...(byHost.get(use.owner) ?? []), use]);
@@ -36,7 +36,7 @@ export class AwayHosts {
   }
 }
 
-/** "host-b: 3 endpoints (web 10.43.0.2, 02:42:0a:2b:00:03, …)". */
+/** Describes a host's use, for example "host-b: 3 endpoints (web 10.43.0.2, 02:42:0a:2b:00:03, …)". */
 export function describeUse({ host, endpoints = 0, names, attached, away }: NetworkUse): string {
   const more = endpoints > names.length ? ', …' : '';
   const shown = names.length === 0 ? '' : ` (${names.join(', ')}${more})`;

@@ -1,4 +1,4 @@
-/** Compares subnets given as text. Malformed ones overlap nothing. */
+/** Parses and compares subnets that are given as text. A malformed subnet overlaps nothing. */
 import { bytesToIp, ipToBytes } from '../address.ts';
 
 interface Prefix {
@@ -6,7 +6,7 @@ interface Prefix {
   readonly length: number;
 }
 
-/** undefined when malformed. Host bits are ignored. */
+/** Parses `address/length`, and keeps the host bits. Returns undefined if the text is malformed. */
 export function parsePrefix(text: string): Prefix | undefined {
   const [address = '', lengthText = '', ...rest] = text.split('/');
   const bytes = ipToBytes(address);
@@ -15,7 +15,7 @@ export function parsePrefix(text: string): Prefix | undefined {
   return length > bytes.length * 8 ? undefined : { bytes, length };
 }
 
-/** The first address behind that of the subnet itself: `10.1.0.0/16` → `10.1.0.1`. Empty when malformed. */
+/** The first host address of a subnet: `10.1.0.0/16` → `10.1.0.1`. Empty if the subnet is malformed. */
 export function firstAddress(subnet: string): string {
   const bytes = parsePrefix(subnet)?.bytes;
   if (bytes === undefined) return '';

@@ -161,7 +161,7 @@ export function detachCommand(context: CliContext): Command {
     });
 }
 
-/** Also checked here, so that an error names the flag. */
+/** Builds the request. The daemon validates it too, but only the CLI can name the flag in an error. */
 function createSpec(name: string, flags: CreateFlags): NetworkCreate {
   const { subnet: subnets, gateway, vni, mtu, internal, label = [], opt = [] } = flags;
   const hasNoGateway = gateway?.includes(NO_GATEWAY) === true;
@@ -192,7 +192,7 @@ function createSpec(name: string, flags: CreateFlags): NetworkCreate {
   throw new OverlaydError('OVL_USAGE', messages.join('\n'), { exitCode: 2 });
 }
 
-/** Undefined: the default of the cluster applies. */
+/** Returns undefined if the flags leave encryption to the cluster's default. */
 function encryptionOf({ encrypted, opt = [] }: CreateFlags): boolean | undefined {
   const values = opt.map(pairOf).flatMap(([key, value]) => (key === 'encrypted' ? [value || 'true'] : []));
   const [value, ...others] = new Set([...values, ...(encrypted === true ? ['true'] : [])]);

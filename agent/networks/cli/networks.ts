@@ -28,7 +28,7 @@ export const NETWORK_COLUMNS: readonly Column<NetworkSummary>[] = [
 ];
 const VERBS = ['ls', 'create', 'inspect', 'update', 'attach', 'detach', 'ranges', 'reclaim', 'rm'];
 
-/** `further`: subcommands of other features. */
+/** `further` lists the subcommands that other features add. */
 export function networksCommand(context: CliContext, further: readonly Command[]): Command {
   const list = async (options: ClientOptions): Promise<void> => {
     const networks = await withClient(options.socket, (client) => client.ask(networksApi.list));
