@@ -8,8 +8,8 @@ import type { RunConfig } from '../config/run-config.ts';
 import { hasWayOut } from '../docker/driver/idle-gateway.ts';
 import { RangeFile } from '../ipam/range-file.ts';
 import { ATTACHMENT_FILE } from '../networks/attachment-file.ts';
-import { StateFile } from '../store/state-file.ts';
 import { NETWORK_FILE } from '../networks/network-file.ts';
+import { StateFile } from '../store/state-file.ts';
 import type { OwnNetwork, OwnRange } from './own-networks.ts';
 import { ownSubnets } from './own-networks.ts';
 

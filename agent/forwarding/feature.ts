@@ -13,9 +13,9 @@ import type { RunConfig } from '../config/run-config.ts';
 import { staticPeersOf } from '../config/static-peers.ts';
 import type { Dataplane } from '../dataplane/dataplane.ts';
 import type { Feature, ReloadStep } from '../feature/feature.ts';
+import { StateFile } from '../store/state-file.ts';
 import { ENDPOINT_FILE } from './endpoint-file.ts';
 import type { EndpointFile } from './endpoint-file.ts';
-import { StateFile } from '../store/state-file.ts';
 import { forwardingMetrics } from './metrics.ts';
 import { Reconciler } from './reconciler.ts';
 

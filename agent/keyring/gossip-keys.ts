@@ -18,9 +18,9 @@ import { Signal } from '../base/signal.ts';
 import { readKeyringFile } from '../config/keyring-file.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import { aesGcm, hkdf, sha256 } from '../crypto/aes-gcm.ts';
+import { StateFile } from '../store/state-file.ts';
 import { CLUSTER_RING_FILE } from './cluster-ring-file.ts';
 import type { ClusterRingFile } from './cluster-ring-file.ts';
-import { StateFile } from '../store/state-file.ts';
 import { RingFile } from './ring-file.ts';
 
 /** The keys of the operator's file, those kept from the last run, and the rotation that manages both. */

@@ -2,6 +2,7 @@
  * Binds and connects the DNS sockets in a container's network namespace. Unlike opening them, this does not need
  * CAP_SYS_ADMIN.
  */
+import { ipToBytes } from '../../proto/address.ts';
 import { AF_INET, SOL_SOCKET, bind, connect, errno, errnoName, setsockopt } from '../io/libc.ts';
 import { portBytes } from '../io/nft-rules.ts';
 import { u32Bytes } from '../io/rtnetlink.ts';
@@ -37,6 +38,6 @@ export function connectUpstream(fd: number, upstream: string): void {
 /** Encodes a struct sockaddr_in. */
 function addressOf(ip: string, port: number): Uint8Array {
   const address = new Uint8Array(SOCKADDR_IN_BYTES);
-  address.set([AF_INET, 0, ...portBytes(port), ...ip.split('.').map(Number)]);
+  address.set([AF_INET, 0, ...portBytes(port), ...ipToBytes(ip)!]);
   return address;
 }

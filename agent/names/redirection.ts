@@ -9,6 +9,7 @@
  * closed port. The redirected UDP queries therefore have a conntrack zone of their own, which no packet enters once the
  * table is gone. TCP needs no zone, because the kernel closes the connections of a killed process.
  */
+import { ipToBytes } from '../../proto/address.ts';
 import type { Transport } from '../../proto/names/message.ts';
 import { PROTOCOL_NUMBERS } from '../base/ip-protocols.ts';
 import {
@@ -143,7 +144,7 @@ function clientQuery(transport: Transport, intercept: string): Uint8Array[] {
 function packet(transport: Transport, side: typeof SOURCE, address: string, port: number): Uint8Array[] {
   return [
     payload(NETWORK_HEADER, side.addressOffset, 4),
-    equals(Uint8Array.from(address.split('.'), Number)),
+    equals(ipToBytes(address)!),
     meta(META.l4proto),
     equals(Uint8Array.of(PROTOCOL_NUMBERS[transport])),
     payload(TRANSPORT_HEADER, side.portOffset, 2),

@@ -1,12 +1,12 @@
 /** Adds networks to the daemon: their API routes, metrics, doctor findings and reload step. */
 import { NETWORKS_MAX } from '../../proto/networks/registry.ts';
 import { TABLE } from '../../proto/state/interface.ts';
-import type { StateChange } from '../../proto/state/interface.ts';
 import { macKeyHex, macText } from '../../proto/state/values/mac.ts';
 import type { Route } from '../api/route.ts';
 import type { Finding } from '../base/finding.ts';
 import { limitFinding } from '../base/limits.ts';
 import type { LimitCounter } from '../base/limits.ts';
+import type { Unwatch, Watchable } from '../base/signal.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import type { RunningConfig } from '../config/running.ts';
 import { thisMachine } from '../config/underlay.ts';
@@ -34,6 +34,7 @@ const TOO_MANY_NETWORKS = limitFinding(
 
 export interface NetworksFeatureOptions extends NetworkParts {
   readonly running: RunningConfig;
+  readonly clusterRecords: Watchable<unknown>;
 }
 
 /** Keeps Docker's networks on this host in step with those of the cluster. */
@@ -51,11 +52,13 @@ export class NetworksFeature implements Feature {
     { count: () => this.open.definitions.refusedCount, finding: () => TOO_MANY_NETWORKS },
   ];
   readonly #options: NetworksFeatureOptions;
+  readonly #unwatch: Unwatch;
 
   private constructor(options: NetworksFeatureOptions, open: OpenNetworks) {
     this.#options = options;
     this.open = open;
     const { definitions, egress } = open;
+    this.#unwatch = options.clusterRecords.watch(() => definitions.touch());
     const joined = () => open.joined.list();
     const passive = () => open.joined.passive().map(({ index, definition }) => ({ ...definition, index }));
     this.fdb = new FdbView({ ...options, networks: () => [...joined(), ...passive()] });
@@ -140,11 +143,8 @@ export class NetworksFeature implements Feature {
     return this.open.configured.prepare(next.networks);
   }
 
-  handleChanges(changes: readonly StateChange[]): void {
-    if (changes.some(({ scope }) => scope === 0)) this.open.definitions.touch();
-  }
-
   async close(options?: CloseOptions): Promise<void> {
+    this.#unwatch();
     this.open.close();
     await this.open.networkd.close(options?.removeTaps ?? false);
   }

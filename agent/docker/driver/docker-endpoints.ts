@@ -5,6 +5,7 @@
  * host (under its first name, down) when the container leaves. Docker repeats a call that got no response, so every call
  * may arrive twice.
  */
+import { ipToBytes } from '../../../proto/address.ts';
 import { OverlaydError } from '../../base/errors.ts';
 import { KeyedQueue } from '../../base/serial-queue.ts';
 import { canonicalMac, ipFamily } from '../../config/address.ts';
@@ -235,7 +236,7 @@ export function macFor(ips: readonly string[], random: number): string {
   const bytes =
     ipv4 === undefined
       ? [random >>> 24, (random >>> 16) & 0xff, (random >>> 8) & 0xff, random & 0xff]
-      : ipv4.split('.').map(Number);
+      : [...ipToBytes(ipv4)!];
   const prefix = ipv4 === undefined ? [0x02, 0x66] : [0x02, 0x42];
   return [...prefix, ...bytes].map((byte) => byte.toString(16).padStart(2, '0')).join(':');
 }

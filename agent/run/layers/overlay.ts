@@ -48,6 +48,7 @@ export async function openOverlay(below: ClusterLayer, recovered: RecoveredEndpo
   const { reconciler } = forwarding;
   const networks = features.add(
     await NetworksFeature.open({
+      clusterRecords: gossip.changed.clusterRecords,
       config,
       running,
       state,

@@ -17,3 +17,13 @@ void t.test('the same deadline counts again after it came, and after a stop', as
   mock.timers.reset();
   test.same(seen, [1, 1, 0, 1]);
 });
+
+void t.test('armWithin brings the deadline forward, and never postpones it', async (test) => {
+  mock.timers.enable({ apis: ['setTimeout'] });
+  let calls = 0;
+  const timer = new DeadlineTimer(() => calls++);
+  for (const delayMs of [50_000, 5, 50_000]) timer.armWithin(delayMs);
+  mock.timers.tick(10);
+  mock.timers.reset();
+  test.equal(calls, 1);
+});
