@@ -17,7 +17,7 @@ export interface PathsOptions {
   readonly dataPort: number;
   readonly swim: Pick<SwimNode, 'member'>;
   readonly gossip: Pick<Gossip, 'ping'>;
-  readonly links: Pick<PeerLinks, 'watch' | 'relays'>;
+  readonly links: Pick<PeerLinks, 'echo' | 'relays'>;
   readonly view: Pick<ForwardingView, 'vtep'>;
   readonly downHosts: Pick<DownHosts, 'list'>;
 }
@@ -48,7 +48,7 @@ export class Paths {
     let onOpen = (): void => undefined;
     const opened = new Promise<void>((resolve) => (onOpen = resolve));
     for (let probe = 0; probe < PROBES; probe++) {
-      const isSent = links.watch.ping(host, (_, aside) => {
+      const isSent = links.echo.ping(host, (_, aside) => {
         answers.add(aside ? 'aside' : 'data');
         if (!aside) onOpen();
       });

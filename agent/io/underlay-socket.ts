@@ -6,14 +6,13 @@ import { numericSocket, sendDatagram } from './numeric-socket.ts';
 import { transmitSocket } from './udp.ts';
 
 export interface UnderlaySocketOptions {
+  readonly onBound?: () => void;
   readonly onMessage?: (bytes: Uint8Array, from: Address) => void;
   /** Sets DF on everything that it sends. */
   readonly neverFragments?: boolean;
 }
 
 export class UnderlaySocket {
-  /** The number of binds of all such sockets, each of which assigns a new port. */
-  static binds = 0;
   readonly #options: UnderlaySocketOptions;
   #socket: Socket;
 
@@ -49,12 +48,12 @@ export class UnderlaySocket {
   }
 
   #open(addr: string): Socket {
-    const { onMessage, neverFragments = false } = this.#options;
+    const { onMessage, onBound, neverFragments = false } = this.#options;
     const fd = neverFragments ? transmitSocket(addr) : undefined;
     const socket = numericSocket(isIPv6(addr) ? 6 : 4);
     socket.on('error', () => undefined);
     socket.on('message', (bytes, { address, port }) => onMessage?.(bytes, { ip: address, port }));
-    socket.bind(fd === undefined ? { address: addr, port: 0 } : { fd }, () => UnderlaySocket.binds++);
+    socket.bind(fd === undefined ? { address: addr, port: 0 } : { fd }, onBound);
     return socket;
   }
 }

@@ -5,7 +5,7 @@ import type { RunConfig } from '../config/run-config.ts';
 import { defaultTapMtu } from '../config/underlay.ts';
 import type { SwimNode } from '../../proto/swim/interface.ts';
 import type { Reconciler } from '../forwarding/reconciler.ts';
-import type { PathKeeper } from '../peers/path-keeper.ts';
+import type { PathMtuDriver } from '../peers/path-mtu-driver.ts';
 import type { TapMtus } from '../peers/tap-mtus.ts';
 import type { Dataplane } from '../dataplane/dataplane.ts';
 import { OverlaydError } from '../base/errors.ts';
@@ -33,11 +33,9 @@ export interface NetworkParts {
   readonly dataplane: Dataplane;
   readonly descriptors: DescriptorStore;
   readonly tapMtus: TapMtus;
-  readonly paths: Pick<PathKeeper, 'takenBy'>;
+  readonly paths: Pick<PathMtuDriver, 'mtusOf'>;
   readonly keys: { readonly isEncrypted: boolean };
   readonly cluster: { isEncryptedByDefault(): boolean };
-  /** Starts encrypted sessions; false if gossip is not encrypted. */
-  readonly startSealing: () => boolean;
   readonly log: Log;
 }
 
@@ -78,7 +76,7 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     state,
     reconciler,
     tapMtus,
-    pathsOf: (index) => paths.takenBy(index),
+    pathsOf: (index) => paths.mtusOf(index),
     largestMtu,
     prepareSealing: (network) => prepareSealing(network, parts),
     networksMax: dataplane.limits.networks,
@@ -90,7 +88,7 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     descriptors,
     log,
   });
-  tapMtus.onChange((network, mtu) => ports.setMtu(network, mtu));
+  tapMtus.changing.watch(({ network, mtu }) => ports.setMtu(network, mtu));
   const local = new LocalNetworks({
     definitions,
     joined,
@@ -137,7 +135,7 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
 }
 
 /** Without encryption an encrypted network must not run at all. */
-function prepareSealing(network: string, { config, startSealing }: NetworkParts): void {
+function prepareSealing(network: string, { config, keys }: NetworkParts): void {
   if (config.workers > 1) {
     throw new OverlaydError(
       'OVL_WORKERS_SEALED',
@@ -147,7 +145,7 @@ function prepareSealing(network: string, { config, startSealing }: NetworkParts)
       },
     );
   }
-  if (startSealing()) return;
+  if (keys.isEncrypted) return;
   throw new OverlaydError(
     'OVL_KEYRING_MISSING',
     `network "${network}" is encrypted, and this host has no keyring`,

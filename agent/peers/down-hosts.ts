@@ -16,6 +16,8 @@ import { decodeMeta } from '../../proto/swim/meta.ts';
 import { monotonicMs, wallMs } from '../base/clock.ts';
 import { systemRng } from '../base/entropy.ts';
 import type { Log } from '../base/log.ts';
+import { watchBatched } from '../base/signal.ts';
+import type { Unwatch, Watchable } from '../base/signal.ts';
 import type { Feature } from '../feature/feature.ts';
 import type { Gossip } from '../gossip/gossip.ts';
 import { otherMembers } from '../gossip/members.ts';
@@ -27,7 +29,7 @@ import type { RosterEntry } from '../store/roster-file.ts';
 /** Time after the start in which the hosts of the previous run can be found again, before they count as down. */
 const REJOIN_MS = 10_000;
 const QUERY_EVERY_MS = 10_000;
-/** For each of the states `down` and `left`. The oldest entries are dropped first. */
+/** The most entries in each of the states `down` and `left`. The oldest entries are dropped first. */
 const KEPT_MAX = 4_096;
 const STATES = { alive: 'up', suspect: 'up', dead: 'down', left: 'left' } as const;
 
@@ -47,6 +49,8 @@ export interface DownHostsOptions {
   readonly swim: Pick<SwimNode, 'self' | 'members' | 'version'>;
   readonly identities: Pick<Identities, 'usableKeyOf' | 'version' | 'rulesVersion'>;
   readonly gossip: Pick<Gossip, 'send' | 'onMessages'>;
+  /** The signals for changes of the members and their identities. */
+  readonly changes: readonly Watchable[];
   readonly file: Pick<RosterFile, 'read' | 'write'>;
   readonly clock: { monotonicMs(): number; wallMs(): number };
   readonly rng: Rng;
@@ -63,6 +67,7 @@ export function openDownHosts(
     swim: gossip.swim,
     identities,
     gossip,
+    changes: [gossip.changed.members, gossip.changed.identities],
     file,
     clock: { monotonicMs, wallMs },
     rng: systemRng(),
@@ -74,6 +79,8 @@ export class DownHosts implements Feature {
   /** By name, in the order of the last change. */
   readonly #hosts: Map<string, RosterEntry>;
   readonly #startedMs: number;
+  readonly #unwatch: Unwatch;
+  #hasRejoined = false;
   /** The inputs of the last update, to skip the next one if nothing has changed. */
   #inputs = '';
   #down: readonly RosterEntry[] = [];
@@ -88,6 +95,10 @@ export class DownHosts implements Feature {
       isTheirs: isDepartureMessage,
       handle: (from, bytes) => this.#handle(from, bytes),
     });
+    this.#unwatch = watchBatched(options.changes, () => this.sync(), {
+      seconds: 2,
+      isPending: () => !this.#hasRejoined || !this.#isSaved || this.#down.length > 0,
+    });
   }
 
   list(): DownHost[] {
@@ -99,13 +110,15 @@ export class DownHosts implements Feature {
     }));
   }
 
-  tick(): void {
+  /** Saves the list, and asks another host whether the hosts that are down have left. */
+  sync(): void {
     this.#save();
     this.#queryDepartures();
   }
 
   /** Must run before the daemon announces its stop, which looks like `overlayd leave` here. */
   close(): void {
+    this.#unwatch();
     this.#save();
   }
 
@@ -117,6 +130,7 @@ export class DownHosts implements Feature {
   #update(): void {
     const { swim, identities, clock } = this.#options;
     const hasRejoined = clock.monotonicMs() - this.#startedMs >= REJOIN_MS;
+    this.#hasRejoined = hasRejoined;
     const hasLeft = swim.self.state === 'left';
     const inputs = [swim.version, identities.version, identities.rulesVersion, hasRejoined, hasLeft].join();
     if (inputs === this.#inputs) return;

@@ -1,170 +1,119 @@
-import type { SealingDeps } from '../../proto/swim/sealing.ts';
-import type { SwimNode } from '../../proto/swim/interface.ts';
+/** Runs the echo protocol (proto/tunnel/echo.ts), which finds data ports that are blocked although gossip works, and logs them. */
+import type { Address } from '../../proto/env.ts';
 import { CAPABILITY, decodeMeta } from '../../proto/swim/meta.ts';
 import { DataPathEcho, isEcho } from '../../proto/tunnel/echo.ts';
-import type { EchoChange, EchoPeer, EchoStatus } from '../../proto/tunnel/echo.ts';
-import { afterChange } from '../base/beat.ts';
+import type { EchoChange, EchoStatus } from '../../proto/tunnel/echo.ts';
+import type { TunnelPsk } from '../../proto/tunnel/psk.ts';
 import { monotonicMs, wallMs } from '../base/clock.ts';
-import { formatHostPort } from '../config/address.ts';
-import type { RunConfig } from '../config/run-config.ts';
-import { tunnelCrypto } from '../crypto/tunnel-crypto.ts';
-import type { Dataplane, DataplaneEvent } from '../dataplane/dataplane.ts';
 import { systemRng } from '../base/entropy.ts';
-import { UnderlaySocket } from '../io/underlay-socket.ts';
-import type { Log } from '../base/log.ts';
-import { DeadlineTimer } from '../base/deadline-timer.ts';
-import type { Reconciler } from '../forwarding/reconciler.ts';
-import { psksOf } from './open-tunnels.ts';
-import type { RelayKeeper } from './relay-keeper.ts';
+import { Signal } from '../base/signal.ts';
+import { formatHostPort } from '../config/address.ts';
+import { tunnelCrypto } from '../crypto/tunnel-crypto.ts';
+import type { DataplaneEvent } from '../dataplane/dataplane.ts';
+import { PeerDriver } from './peer-driver.ts';
+import type { DriverParts } from './peer-driver.ts';
+import type { Datagram, RelayDriver } from './relay-driver.ts';
 
-/**
- * Detects hosts whose data port is blocked although gossip works, and logs them by name. Runs proto/tunnel/echo.ts with
- * a socket, a clock and the data path, which passes on what arrives at the data port.
- */
-export interface DataPathWatchOptions {
-  readonly config: RunConfig;
-  readonly swim: SwimNode;
-  readonly reconciler: Reconciler;
-  readonly dataplane: Dataplane;
-  readonly sealing: Pick<SealingDeps, 'keyring' | 'mode'>;
-  readonly relays: RelayKeeper;
-  readonly log: Log;
+/** The pause after this host's address has changed. Earlier releases need this long to learn it, and ignore unknown addresses. */
+const PAUSE_MS = 15_000;
+
+interface Peer extends Address {
+  /** The peer announces gossip keys. */
+  readonly keyed: boolean;
 }
 
-/**
- * After a change of address: hosts of earlier releases need that long to learn it, and don't answer unknown addresses.
- */
-const SETTLE_MS = 15_000;
+export class EchoDriver extends PeerDriver<Peer, Datagram> {
+  /** The data port of a peer has started or stopped answering. */
+  readonly changed = new Signal();
+  protected protocol = newEcho();
+  readonly #relays: RelayDriver;
+  #psks: readonly TunnelPsk[] = [];
+  #pausedUntilMs = 0;
 
-export class DataPathWatch {
-  readonly #options: DataPathWatchOptions;
-  #echo = newEcho();
-  readonly #socket: UnderlaySocket;
-  readonly #stopLooking: () => void;
-  readonly #timer = new DeadlineTimer(() => {
-    this.#echo.handleDeadline(monotonicMs());
-    this.#settle();
-  });
-  #keyVersion: number | undefined;
-  #quietUntilMs = 0;
-  #changes = 0;
-  #closed = false;
-
-  constructor(options: DataPathWatchOptions) {
-    this.#options = options;
-    this.#socket = new UnderlaySocket(options.config.dataPathAddr, {
-      onMessage: (bytes, from) => {
-        this.#echo.handleDatagram(monotonicMs(), bytes, from, true);
-        this.#settle();
-      },
-    });
-    options.dataplane.onEvent((event) => this.#handle(event));
-    options.relays.onSilence((peer) => {
-      this.#echo.doubt(monotonicMs(), peer);
-      this.#settle();
-    });
-    this.#stopLooking = afterChange(
-      () => this.#version(),
-      () => this.#refresh(),
-      { isPending: () => this.#quietUntilMs > 0 },
+  constructor(parts: DriverParts, relays: RelayDriver) {
+    super(parts);
+    this.#relays = relays;
+    this.untilClosed(
+      relays.silent.watch((peer) => {
+        this.protocol.doubt(monotonicMs(), peer);
+        this.settle();
+      }),
     );
-    this.#refresh();
+    const { members, keys } = parts.gossip.changed;
+    this.start([members, keys], () => this.#pausedUntilMs > 0);
   }
 
   status(): EchoStatus[] {
-    return this.#echo.status(monotonicMs());
+    return this.protocol.status(monotonicMs());
   }
 
-  /** How often the state of a peer has changed. */
-  get changes(): number {
-    return this.#changes;
-  }
-
-  /** Asks a peer's data port at once. `onAnswer`: see DataPathEcho. */
+  /** Sends an echo request at once, as `DataPathEcho.ping` describes. */
   ping(peer: string, onAnswer: (rttMs: number, aside: boolean) => void): boolean {
-    const isAsked = this.#echo.ping(monotonicMs(), peer, onAnswer);
-    this.#settle();
-    return isAsked;
+    const isSent = this.protocol.ping(monotonicMs(), peer, onAnswer);
+    this.settle();
+    return isSent;
   }
 
-  /** Source port of its messages; undefined if not known yet. */
-  get sourcePort(): number | undefined {
-    return this.#socket.port;
+  /** Discards all results, because they were measured from the old address. */
+  override setAddress(ip: string): void {
+    super.setAddress(ip);
+    this.protocol = newEcho();
+    this.setKeys(monotonicMs(), this.#psks);
+    this.#pausedUntilMs = monotonicMs() + PAUSE_MS;
+    this.refresh();
   }
 
-  /** Results from the old address are no longer valid. */
-  setAddress(addr: string): void {
-    this.#socket.setAddress(addr);
-    this.#echo = newEcho();
-    this.#keyVersion = undefined;
-    this.#quietUntilMs = monotonicMs() + SETTLE_MS;
-    this.#refresh();
-  }
-
-  close(): void {
-    if (this.#closed) return;
-    this.#closed = true;
-    this.#stopLooking();
-    this.#timer.stop();
-    this.#socket.close();
-  }
-
-  /** Of the peers and keys. */
-  #version(): number {
-    const { sealing, swim, reconciler } = this.#options;
-    return sealing.keyring.version + swim.version + reconciler.version;
-  }
-
-  #refresh(): void {
-    // The version of the keyring also rises when the mode changes.
-    const { keyring, mode } = this.#options.sealing;
-    const keyVersion = keyring.version;
-    if (this.#keyVersion !== keyVersion) {
-      this.#keyVersion = keyVersion;
-      this.#echo.setKeys(psksOf(keyring), mode !== 'required');
-    }
-    const now = monotonicMs();
-    if (now >= this.#quietUntilMs) {
-      this.#quietUntilMs = 0;
-      this.#echo.setPeers(now, this.#peers());
-    }
-    this.#settle();
-  }
-
-  /** Live hosts that announce echo support, with their data ports. */
-  #peers(): ReadonlyMap<string, EchoPeer> {
-    const { config, swim, reconciler } = this.#options;
-    const peers = new Map<string, EchoPeer>();
-    for (const { name, state, meta: bytes } of swim.members()) {
-      if (name === config.nodeName || state !== 'alive') continue;
-      const meta = decodeMeta(bytes);
-      const addr = reconciler.view.vtep(name);
-      if (addr === undefined || ((meta?.capabilities ?? 0) & CAPABILITY.echo) === 0) continue;
-      peers.set(name, { addr: { ip: addr.ip, port: addr.port }, keyed: (meta?.keys?.length ?? 0) > 0 });
+  /** The live hosts that announce support for echoes. */
+  protected selectPeers(now: number): ReadonlyMap<string, Peer> {
+    const { swim } = this.parts.gossip;
+    const peers = new Map<string, Peer>();
+    if (now < this.#pausedUntilMs) return peers;
+    this.#pausedUntilMs = 0;
+    for (const member of swim.members()) {
+      if (member.name === swim.self.name || member.state !== 'alive') continue;
+      const meta = decodeMeta(member.meta);
+      const vtep = this.parts.reconciler.view.vtep(member.name);
+      if (vtep === undefined || ((meta?.capabilities ?? 0) & CAPABILITY.echo) === 0) continue;
+      peers.set(member.name, { ip: vtep.ip, port: vtep.port, keyed: (meta?.keys?.length ?? 0) > 0 });
     }
     return peers;
   }
 
-  #handle(event: DataplaneEvent): void {
-    if (this.#closed || event.type !== 'handshake' || !isEcho(event.bytes)) return;
-    this.#echo.handleDatagram(monotonicMs(), event.bytes, event, false);
-    this.#settle();
+  protected override handlePeers(now: number): void {
+    const peers = Array.from(this.peers, ([name, { keyed, ...addr }]) => [name, { addr, keyed }] as const);
+    this.protocol.setPeers(now, new Map(peers));
   }
 
-  #settle(): void {
-    if (this.#closed) return;
-    for (let out = this.#echo.pollTransmit(); out !== undefined; out = this.#echo.pollTransmit())
-      this.#socket.send(out.bytes, out.to);
-    for (let change = this.#echo.pollChange(); change !== undefined; change = this.#echo.pollChange()) {
-      this.#changes++;
-      this.#tell(change);
+  protected override setKeys(_now: number, psks: readonly TunnelPsk[]): void {
+    this.#psks = psks;
+    this.protocol.setKeys(psks, this.parts.sealing.mode !== 'required');
+  }
+
+  protected handleEvent(now: number, event: DataplaneEvent): boolean {
+    if (event.type !== 'handshake' || !isEcho(event.bytes)) return false;
+    this.protocol.handleDatagram(now, event.bytes, event, false);
+    return true;
+  }
+
+  protected override handleSocketMessage(now: number, bytes: Uint8Array, from: Address): boolean {
+    this.protocol.handleDatagram(now, bytes, from, true);
+    return true;
+  }
+
+  protected send({ bytes, to }: Datagram): void {
+    this.socket.send(bytes, to);
+  }
+
+  protected applyResults(): void {
+    for (let change = this.protocol.pollChange(); change !== undefined; change = this.protocol.pollChange()) {
+      this.#logChange(change);
+      this.changed.emit();
     }
-    this.#timer.arm(this.#echo.nextDeadline());
   }
 
-  #tell({ peer, addr, state, before }: EchoChange): void {
-    const { log, config, relays } = this.#options;
-    const relay = relays.relayOf(peer);
+  #logChange({ peer, addr, state, before }: EchoChange): void {
+    const { log, running } = this.parts;
+    const relay = this.#relays.relayOf(peer);
     const fields = { peer, addr: formatHostPort(addr.ip, addr.port) };
     if (state === 'open' && before === 'unknown') log.debug(fields, 'the data port of this peer answers');
     else if (state === 'open') log.info(fields, `datagrams pass between ${peer} and this host again`);
@@ -176,10 +125,11 @@ export class DataPathWatch {
     else if (state === 'shut-here')
       log.warn(
         fields,
-        `${peer} answers, but not to UDP port ${config.dataPort} of this host: ${relay === undefined ? 'no traffic comes in' : 'traffic comes through a relay'}; open it in this host's firewall or security group`,
+        `${peer} answers, but not to UDP port ${running.now.dataPort} of this host: ${relay === undefined ? 'no traffic comes in' : 'traffic comes through a relay'}; open it in this host's firewall or security group`,
       );
   }
 }
 
-const newEcho = (): DataPathEcho =>
-  new DataPathEcho({ crypto: tunnelCrypto, rng: systemRng(), wall: wallMs });
+function newEcho(): DataPathEcho {
+  return new DataPathEcho({ crypto: tunnelCrypto, rng: systemRng(), wall: wallMs });
+}

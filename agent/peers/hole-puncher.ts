@@ -1,83 +1,48 @@
-import { decodeMeta } from '../../proto/swim/meta.ts';
-import { afterChange } from '../base/beat.ts';
-import { monotonicMs } from '../base/clock.ts';
-import type { Dataplane } from '../dataplane/dataplane.ts';
-import type { Gossip } from '../gossip/gossip.ts';
-import { UnderlaySocket } from '../io/underlay-socket.ts';
-import type { DataPathWatch } from './data-path-watch.ts';
-
 /**
- * Reaches hosts behind a stateful firewall that lets nothing in but answers: UDP hole punching (RFC 5128 §3.3).
+ * UDP hole punching (RFC 5128 §3.3), for a host behind a stateful firewall that admits only replies.
  *
- * Hosts send to a data port from other ports than their own data port, so a firewall does not take their datagrams for answers.
- * Each host announces these source ports. If a peer's datagrams do not arrive, this host sends one byte from its data
- * port to each of them every 10 s. The firewall then accepts the peer's datagrams as answers.
+ * Hosts send to a data port from other ports than their own data port, so a firewall does not take their datagrams for replies.
+ * Each host announces these source ports. If a peer's datagrams do not arrive, this host sends one byte from its data port to each
+ * of them every 10 s. The firewall then accepts the peer's datagrams as replies.
  */
-export interface HolePuncherOptions {
-  readonly gossip: Pick<Gossip, 'swim' | 'setSourcePorts'>;
-  readonly dataplane: Pick<Dataplane, 'sourcePorts' | 'sendFromDataPort'>;
-  readonly watch: Pick<DataPathWatch, 'status' | 'changes'>;
-  /** Parts of the main thread that send to data ports. */
-  readonly senders: () => readonly ({ readonly sourcePort: number | undefined } | undefined)[];
-}
+import { decodeMeta } from '../../proto/swim/meta.ts';
+import { monotonicMs } from '../base/clock.ts';
+import { watchBatched } from '../base/signal.ts';
+import type { Unwatch } from '../base/signal.ts';
+import type { EchoDriver } from './echo-driver.ts';
+import type { DriverParts } from './peer-driver.ts';
 
-/** Firewalls forget a flow without answers after about 30 s. */
+/** Firewalls forget a flow without replies after about 30 s. */
 const REPEAT_MS = 10_000;
-/** Limit of what a host can announce. With more than five workers it announces none. */
+/** The most ports that a host can announce. A host with more than five workers has too many, and announces none. */
 const PORTS_MAX = 48;
 const PRIVILEGED_PORTS = 1_024;
 const BYTE = new Uint8Array(1);
 
-export class HolePuncher {
-  readonly #options: HolePuncherOptions;
-  /** Next time to send to each peer whose datagrams did not arrive at some time. */
-  readonly #due = new Map<string, number>();
-  readonly #ends: readonly (() => void)[];
+/** Announces the source ports of the data path, and `driverPorts`, those of the main thread. */
+export function announceSourcePorts({ gossip, dataplane }: DriverParts, driverPorts: readonly number[]): void {
+  const ports = [...dataplane.sourcePorts(), ...driverPorts];
+  gossip.setSourcePorts(ports.length > PORTS_MAX ? [] : ports);
+}
 
-  constructor(options: HolePuncherOptions) {
-    this.#options = options;
-    this.#ends = [
-      // With this host's address all its sockets change, those of the data path before the others.
-      afterChange(
-        () => UnderlaySocket.binds,
-        () => this.#announcePorts(),
-      ),
-      afterChange(
-        () => options.watch.changes,
-        () => this.#punch(),
-        { isPending: () => this.#due.size > 0 },
-      ),
-    ];
-  }
-
-  close(): void {
-    for (const end of this.#ends) end();
-  }
-
-  #punch(): void {
-    const { dataplane, watch } = this.#options;
+export function punchHoles({ gossip, dataplane }: DriverParts, echo: EchoDriver): Unwatch {
+  /** The next time to send, for each peer whose datagrams have ever failed to arrive. */
+  const dueMs = new Map<string, number>();
+  const portsOf = (peer: string): readonly number[] => {
+    const member = gossip.swim.member(peer);
+    const ports = (member && decodeMeta(member.meta)?.sourcePorts) ?? [];
+    return ports.slice(0, PORTS_MAX).filter((port) => port >= PRIVILEGED_PORTS);
+  };
+  const punch = (): void => {
     const now = monotonicMs();
-    const echoes = watch.status();
+    const echoes = echo.status();
     for (const { peer, addr, state } of echoes) {
-      const due = this.#due.get(peer) ?? (state === 'silent' || state === 'shut-here' ? now : Infinity);
-      if (now < due) continue;
-      this.#due.set(peer, now + REPEAT_MS);
-      for (const port of this.#portsOf(peer)) dataplane.sendFromDataPort(BYTE, { ip: addr.ip, port });
+      if (now < (dueMs.get(peer) ?? (state === 'silent' || state === 'shut-here' ? now : Infinity))) continue;
+      dueMs.set(peer, now + REPEAT_MS);
+      for (const port of portsOf(peer)) dataplane.sendFromDataPort(BYTE, { ip: addr.ip, port });
     }
-    const there = new Set(echoes.map(({ peer }) => peer));
-    for (const peer of this.#due.keys()) if (!there.has(peer)) this.#due.delete(peer);
-  }
-
-  #announcePorts(): void {
-    const { gossip, dataplane, senders } = this.#options;
-    const others = senders().flatMap((sender) => sender?.sourcePort ?? []);
-    const ports = [...dataplane.sourcePorts(), ...others];
-    gossip.setSourcePorts(ports.length > PORTS_MAX ? [] : ports);
-  }
-
-  #portsOf(peer: string): readonly number[] {
-    const member = this.#options.gossip.swim.member(peer);
-    const ports = member && decodeMeta(member.meta)?.sourcePorts;
-    return (ports ?? []).slice(0, PORTS_MAX).filter((port) => port >= PRIVILEGED_PORTS);
-  }
+    const current = new Set(echoes.map(({ peer }) => peer));
+    for (const peer of dueMs.keys()) if (!current.has(peer)) dueMs.delete(peer);
+  };
+  return watchBatched([echo.changed], punch, { isPending: () => dueMs.size > 0 });
 }

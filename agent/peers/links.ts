@@ -1,47 +1,35 @@
-/** Manages what this host has with each peer: encrypted sessions, the path MTU, echo checks of data ports. */
-import type { StateChange } from '../../proto/state/interface.ts';
-import type { State } from '../../proto/state/replica/state.ts';
-import type { SealingDeps } from '../../proto/swim/sealing.ts';
+/**
+ * Opens the protocols that this host runs with each peer: relays, echoes, path MTU discovery and encrypted sessions. They read this
+ * host's networks from the forwarding view, which the overlay layer updates.
+ */
 import type { KeyPair } from '../../proto/tunnel/crypto.ts';
 import type { TunnelStatus } from '../../proto/tunnel/interface.ts';
-import type { Log } from '../base/log.ts';
+import { Signal, unwatchAll, watchBatched } from '../base/signal.ts';
+import type { Unwatch } from '../base/signal.ts';
 import type { RunConfig } from '../config/run-config.ts';
-import type { RunningConfig } from '../config/running.ts';
-import type { Dataplane } from '../dataplane/dataplane.ts';
-import type { Gossip } from '../gossip/gossip.ts';
-import { otherMembers } from '../gossip/members.ts';
 import type { Feature, ReloadStep } from '../feature/feature.ts';
-import type { Reconciler } from '../forwarding/reconciler.ts';
-import { DataPathWatch } from './data-path-watch.ts';
-import { HolePuncher } from './hole-puncher.ts';
+import { otherMembers } from '../gossip/members.ts';
+import { EchoDriver } from './echo-driver.ts';
+import { announceSourcePorts, punchHoles } from './hole-puncher.ts';
 import { linkMetrics } from './metrics.ts';
-import { openRelays } from './open-relays.ts';
-import { openTunnels } from './open-tunnels.ts';
-import { PathKeeper } from './path-keeper.ts';
-import type { RelayKeeper } from './relay-keeper.ts';
+import { PathMtuDriver } from './path-mtu-driver.ts';
+import type { DriverParts } from './peer-driver.ts';
+import { RelayDriver } from './relay-driver.ts';
 import type { TapMtus } from './tap-mtus.ts';
-import type { TunnelKeeper } from './tunnel-keeper.ts';
+import { TunnelDriver } from './tunnel-driver.ts';
 
-export interface PeerLinksOptions {
-  readonly running: RunningConfig;
-  readonly gossip: Pick<Gossip, 'swim' | 'setCapability' | 'setSourcePorts'>;
-  readonly state: State;
-  readonly reconciler: Reconciler;
-  readonly dataplane: Dataplane;
-  /** While gossip is not encrypted, no network can be. */
-  readonly sealing: Pick<SealingDeps, 'keyring' | 'mode'>;
-  /** X25519 key of this host's identity. */
+export interface PeerLinksOptions extends DriverParts {
+  /** The X25519 keys of this host's identity. */
   readonly staticKeys: KeyPair;
   readonly tapMtus: TapMtus;
-  /** Networks that this host takes part in. */
-  readonly networks: () => readonly { readonly vni: number; readonly encrypted: boolean }[];
-  readonly log: Log;
 }
 
+type Driver = RelayDriver | EchoDriver | PathMtuDriver | TunnelDriver;
+
 export class PeerLinks implements Feature {
-  readonly paths: PathKeeper;
-  readonly watch: DataPathWatch;
-  readonly relays: RelayKeeper;
+  readonly relays: RelayDriver;
+  readonly echo: EchoDriver;
+  readonly paths: PathMtuDriver;
   readonly metrics = linkMetrics({
     pathProbes: () => this.paths.counters(),
     sessions: () => this.sessions(),
@@ -52,52 +40,35 @@ export class PeerLinks implements Feature {
         .length,
   });
   readonly #options: PeerLinksOptions;
-  readonly #puncher: HolePuncher;
+  readonly #drivers: Driver[] = [];
+  readonly #bound = new Signal();
+  readonly #unwatch: Unwatch;
   /** Opened with the first encrypted network. */
-  #tunnels: TunnelKeeper | undefined;
+  #tunnels: TunnelDriver | undefined;
 
   constructor(options: PeerLinksOptions) {
     this.#options = options;
-    const config = options.running.now;
-    this.relays = openRelays({ ...options, config });
-    if (config.networks.some(({ encrypted }) => encrypted)) this.startSealing();
-    this.watch = new DataPathWatch({ ...options, config, relays: this.relays, swim: options.gossip.swim });
-    this.paths = new PathKeeper({ ...options, config, relays: this.relays, tunnels: () => this.#tunnels });
-    const senders = () => [this.paths, this.relays, this.watch, this.#tunnels];
-    this.#puncher = new HolePuncher({ ...options, watch: this.watch, senders });
-  }
-
-  /** Starts encrypted sessions; false if gossip is not encrypted. */
-  startSealing(): boolean {
-    const { running, gossip, reconciler, sealing, networks } = this.#options;
-    if (sealing.mode === 'off') return false;
-    this.#tunnels ??= openTunnels({
-      ...this.#options,
-      config: running.now,
-      relays: this.relays,
-      view: reconciler.view,
-      version: () => gossip.swim.version + reconciler.version,
-      keyring: sealing.keyring,
-      sealedVnis: () => networks().flatMap(({ vni, encrypted }) => (encrypted ? [vni] : [])),
-    });
-    return true;
+    this.relays = this.#add(new RelayDriver(options));
+    this.#openTunnels();
+    this.echo = this.#add(new EchoDriver(options, this.relays));
+    this.paths = this.#add(new PathMtuDriver(options, this.relays, options.tapMtus, () => this.#tunnels?.probeEncryption));
+    const driverPorts = (): number[] => this.#drivers.flatMap(({ sourcePort }) => sourcePort ?? []);
+    this.#unwatch = unwatchAll(
+      options.reconciler.changed.peers.watch(() => this.#openTunnels()),
+      // When this host's address changes, the data path gets its new ports before the drivers do.
+      watchBatched([this.#bound], () => announceSourcePorts(options, driverPorts())),
+      punchHoles(options, this.echo),
+    );
   }
 
   sessions(): readonly TunnelStatus[] {
     return this.#tunnels?.sessions() ?? [];
   }
 
-  /** Updates the set of sessions. */
-  refresh(): void {
-    this.#tunnels?.refresh();
-  }
-
-  /** Call when this host's data path address has changed. */
+  /** Call when this host's data path address has changed. `underlayMtu` is the MTU of the interface that has it. */
   setAddress(ip: string, underlayMtu: number): void {
-    this.paths.setAddress(ip, underlayMtu);
-    this.relays.setAddress(ip);
-    this.watch.setAddress(ip);
-    this.#tunnels?.setAddress(ip);
+    this.paths.setUnderlayMtu(underlayMtu);
+    for (const driver of this.#drivers) driver.setAddress(ip);
   }
 
   prepareReload({ rekeyMs, isRelay }: RunConfig): ReloadStep {
@@ -109,15 +80,22 @@ export class PeerLinks implements Feature {
     };
   }
 
-  handleChanges(changes: readonly StateChange[]): void {
-    if (changes.some(({ scope }) => scope === 0)) this.refresh();
+  close(): void {
+    this.#unwatch();
+    for (const driver of this.#drivers) driver.close();
   }
 
-  close(): void {
-    this.#puncher.close();
-    this.paths.close();
-    this.#tunnels?.close();
-    this.relays.close();
-    this.watch.close();
+  /** Sessions need the gossip keys, so no network can be encrypted while gossip is not. */
+  #openTunnels(): void {
+    const { sealing, reconciler, staticKeys } = this.#options;
+    if (this.#tunnels !== undefined || sealing.mode === 'off') return;
+    if ([...reconciler.view.participants()].some(({ own }) => own.sealed))
+      this.#tunnels = this.#add(new TunnelDriver(this.#options, this.relays, staticKeys));
+  }
+
+  #add<T extends Driver>(driver: T): T {
+    this.#drivers.push(driver);
+    driver.bound.watch(() => this.#bound.emit());
+    return driver;
   }
 }

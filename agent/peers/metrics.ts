@@ -1,4 +1,4 @@
-/** Metrics of paths and sealed sessions. */
+/** Metrics of path MTU discovery, relays and encrypted sessions. */
 import type { TunnelStatus } from '../../proto/tunnel/interface.ts';
 import { by, counter, gauge } from '../metrics/metric.ts';
 import type { Metric } from '../metrics/metric.ts';
@@ -7,9 +7,9 @@ export interface LinkSources {
   /** proto/pmtu/paths.ts lists the keys. */
   pathProbes(): ReadonlyMap<string, number>;
   sessions(): readonly TunnelStatus[];
-  /** Of all sessions since the start, including closed ones. */
+  /** The rekeys of all sessions since the start, including closed ones. */
   rekeys(): number;
-  /** Hosts that are reached through a relay. */
+  /** The number of hosts that are reached through a relay. */
   relayedPeers(): number;
   /** proto/relay/routes.ts lists the keys. */
   relayProbes(): ReadonlyMap<string, number>;

@@ -1,261 +1,170 @@
-import { Paths, headersOf } from '../../proto/pmtu/paths.ts';
-import type { PathStatus } from '../../proto/pmtu/paths.ts';
-import type { ForwardingView } from '../../proto/view/forwarding.ts';
-import { afterChange } from '../base/beat.ts';
-import { monotonicMs } from '../base/clock.ts';
-import type { RunConfig } from '../config/run-config.ts';
-import type { Dataplane, DataplaneEvent } from '../dataplane/dataplane.ts';
-import { systemRng } from '../base/entropy.ts';
-import { UnderlaySocket } from '../io/underlay-socket.ts';
-import type { Log } from '../base/log.ts';
-import { DeadlineTimer } from '../base/deadline-timer.ts';
-import type { Reconciler } from '../forwarding/reconciler.ts';
-import type { RelayKeeper } from './relay-keeper.ts';
-import type { TapMtus } from './tap-mtus.ts';
-import type { TunnelKeeper } from './tunnel-keeper.ts';
-
 /**
- * Discovers the path MTU to the other hosts of our networks: runs proto/pmtu with the peers from replicated state, and
- * writes the results into the data path's peer rows.
- *
- * Probes are sent with DF set from a separate socket to the peers' data port. Answers arrive at our data port, which
- * passes on their first bytes. Hosts without a common network and static peers are not probed.
+ * Runs path MTU discovery (proto/pmtu) to the other hosts of this host's networks, and writes the results into the data path's peer
+ * rows. Probes are sent with DF set. Hosts without a common network and static peers are not probed.
  */
-export interface PathKeeperOptions {
-  readonly config: RunConfig;
-  readonly reconciler: Reconciler;
-  readonly dataplane: Dataplane;
-  /** Undefined without encryption. */
-  readonly tunnels: () => TunnelKeeper | undefined;
-  readonly tapMtus: TapMtus;
-  readonly relays: RelayKeeper;
-  readonly log: Log;
-}
+import { Paths, headersOf } from '../../proto/pmtu/paths.ts';
+import type { PathStatus, PathTransmit, ProbeSeal } from '../../proto/pmtu/paths.ts';
+import { monotonicMs } from '../base/clock.ts';
+import { systemRng } from '../base/entropy.ts';
+import { Signal, watchBatched } from '../base/signal.ts';
+import type { DataplaneEvent } from '../dataplane/dataplane.ts';
+import { PeerDriver } from './peer-driver.ts';
+import type { DriverParts, PeerRow } from './peer-driver.ts';
+import type { RelayDriver } from './relay-driver.ts';
+import type { TapMtus } from './tap-mtus.ts';
 
-/** What is sent in this time makes a path one with traffic or not. */
+/** The interval in which the bytes sent to each peer are counted, to tell busy paths from idle ones. */
 const TRAFFIC_MS = 500;
 
-type Participants = ReturnType<ForwardingView['participants']> extends Iterable<infer T> ? T : never;
-
-interface Known {
-  readonly peer: number;
-  /** Bytes sent to it at the last check. */
-  sent: number;
-  /** Last logged state. */
-  mtu: number;
+interface Peer extends PeerRow {
+  /** The peer shares an encrypted network with this host, so its probes are encrypted. */
+  readonly isSealed: boolean;
+  /** The bytes sent to the peer until the last count. */
+  sentBytes: number;
+  loggedMtu: number;
 }
 
-export class PathKeeper {
-  readonly #options: PathKeeperOptions;
-  readonly #view: ForwardingView;
-  readonly #paths: Paths;
-  readonly #socket: UnderlaySocket;
-  readonly #known = new Map<string, Known>();
+export class PathMtuDriver extends PeerDriver<Peer, PathTransmit> {
+  protected readonly protocol: Paths;
+  readonly #relays: RelayDriver;
+  /** The proven MTU of a path has changed, or the hosts of a network may have. */
+  readonly #provenChanged = new Signal();
+  #provenVersion = 0;
   #underlayMtu: number;
-  #networks: readonly Participants[] = [];
-  #wanted: ReadonlyMap<string, boolean> = new Map();
-  #refused = 0;
-  readonly #ends: readonly (() => void)[];
-  #trafficMs = 0;
-  /** How often this host's address was set, and how often hosts and networks were compared. */
-  #moves = 0;
-  #refreshes = 0;
-  readonly #timer = new DeadlineTimer(() => {
-    this.#paths.handleDeadline(monotonicMs());
-    this.#settle();
-  });
-  #closed = false;
+  #failedSends = 0;
+  #countedMs = 0;
 
-  /** Throws OverlaydError if no socket can be opened. */
-  constructor(options: PathKeeperOptions) {
-    this.#options = options;
-    this.#view = options.reconciler.view;
-    this.#underlayMtu = options.config.underlayMtu;
-    this.#paths = new Paths({ rng: systemRng(), seal: () => options.tunnels()?.seal });
-    this.#socket = new UnderlaySocket(options.config.dataPathAddr, { neverFragments: true });
-    options.dataplane.onEvent((event) => this.#handle(event));
-    options.dataplane.onTraffic(() => this.#noteTraffic());
-    this.#ends = [
-      afterChange(
-        () => options.reconciler.version + this.#moves,
-        () => this.#refresh(),
-      ),
-      afterChange(
-        () => this.#paths.provenVersion + this.#refreshes,
-        () => options.tapMtus.look(monotonicMs(), this.#pathsOfNetworks()),
-        { isPending: () => options.tapMtus.isPending },
-      ),
-    ];
-    this.#refresh();
+  /** `encryption` returns undefined while this host has no encrypted network. */
+  constructor(parts: DriverParts, relays: RelayDriver, tapMtus: TapMtus, encryption: () => ProbeSeal | undefined) {
+    super(parts, { neverFragments: true });
+    this.#relays = relays;
+    this.#underlayMtu = parts.running.now.underlayMtu;
+    this.protocol = new Paths({ rng: systemRng(), seal: encryption });
+    this.start([]);
+    const updateTaps = (): void => tapMtus.update(monotonicMs(), this.#provenByNetwork());
+    this.untilClosed(watchBatched([this.#provenChanged], updateTaps, { isPending: () => tapMtus.isPending }));
   }
 
-  /** State of the path to a host; undefined without a common network. */
+  /** The state of the path to a host. Undefined for a host without a common network. */
   path(name: string): PathStatus | undefined {
-    return this.#paths.path(name);
+    return this.protocol.path(name);
   }
 
-  /** Path MTU to the hosts of a network, by index; undefined while it is being discovered. */
-  takenBy(network: number): (number | undefined)[] {
-    for (const { own, owners } of this.#view.participants()) {
-      if (own.network !== network) continue;
-      return Array.from(owners, (name) => {
-        const path = this.#paths.path(name);
-        return path?.state === 'complete' ? path.proven : undefined;
-      });
-    }
-    return [];
+  /** The path MTU to each host of the network with this index. It is undefined for a path that is still being probed. */
+  mtusOf(network: number): (number | undefined)[] {
+    const found = [...this.parts.reconciler.view.participants()].find(({ own }) => own.network === network);
+    return Array.from(found?.owners ?? [], (name) => {
+      const path = this.path(name);
+      return path?.state === 'complete' ? path.proven : undefined;
+    });
   }
 
   counters(): ReadonlyMap<string, number> {
-    return this.#paths.counters();
+    return this.protocol.counters();
   }
 
-  /** Source port of its messages; undefined if not known yet. */
-  get sourcePort(): number | undefined {
-    return this.#socket.port;
+  /** Call together with `setAddress`, with the MTU of the interface that has the new address. */
+  setUnderlayMtu(mtu: number): void {
+    this.#underlayMtu = mtu;
   }
 
-  /** `underlayMtu`: MTU of the interface with the address. */
-  setAddress(addr: string, underlayMtu: number): void {
-    this.#socket.setAddress(addr);
-    this.#underlayMtu = underlayMtu;
-    this.#moves++;
+  protected selectPeers(): ReadonlyMap<string, Peer> {
+    const isSealed = new Map<string, boolean>();
+    for (const { own, owners } of this.parts.reconciler.view.participants())
+      for (const name of owners) isSealed.set(name, own.sealed || isSealed.get(name) === true);
+    const peers = new Map<string, Peer>();
+    for (const [name, sealed] of isSealed) {
+      const row = this.rowOf(name);
+      if (row === undefined) continue;
+      const before = this.peers.get(name);
+      const history = before?.index === row.index ? before : { sentBytes: 0, loggedMtu: this.#underlayMtu };
+      peers.set(name, { ...history, ...row, isSealed: sealed });
+    }
+    return peers;
   }
 
-  close(): void {
-    if (this.#closed) return;
-    this.#closed = true;
-    for (const end of this.#ends) end();
-    this.#timer.stop();
-    this.#socket.close();
+  protected override setPeer(now: number, name: string, { ip, port, isSealed }: Peer): boolean {
+    this.protocol.setPeer(now, name, { addr: { ip, port }, linkBytes: this.#underlayMtu, isSealed });
+    return true;
   }
 
-  #refresh(): void {
-    if (this.#closed) return;
-    this.#comparePeers(monotonicMs());
-    this.#settle();
+  protected override removePeer(_now: number, name: string): void {
+    this.protocol.removePeer(name);
+  }
+
+  protected override handlePeers(): void {
     this.#writeRows();
-    this.#refreshes++;
+    this.#provenChanged.emit();
   }
 
-  #comparePeers(now: number): void {
-    const underlayMtu = this.#underlayMtu;
-    const wanted = this.#whoTakesPart();
-    for (const name of this.#known.keys()) if (!wanted.has(name)) this.#forget(name);
-    for (const [name, isSealed] of wanted) {
-      const vtep = this.#view.vtep(name);
-      if (vtep?.peer === undefined) {
-        this.#forget(name);
-        continue;
-      }
-      const { ip, port, peer } = vtep;
-      if (this.#known.get(name)?.peer !== peer) this.#known.set(name, { peer, sent: 0, mtu: underlayMtu });
-      this.#paths.setPeer(now, name, { addr: { ip, port }, linkBytes: underlayMtu, isSealed });
+  protected override handleTraffic(now: number): boolean {
+    if (now - this.#countedMs < TRAFFIC_MS) return false;
+    this.#countedMs = now;
+    const { dataplane } = this.parts;
+    const failedSends = dataplane.counters().drops['send-failed'] ?? 0;
+    const hasFailed = failedSends > this.#failedSends;
+    this.#failedSends = failedSends;
+    for (const [name, peer] of this.peers) {
+      const { txBytes } = dataplane.peerCounters(peer.index);
+      // The counter omits datagrams that the kernel refused. They may have been too large, so every path counts as busy then.
+      this.protocol.noteTraffic(now, name, hasFailed ? Infinity : txBytes - peer.sentBytes);
+      peer.sentBytes = txBytes;
     }
+    return true;
   }
 
-  /** Hosts with a common network, and whether one is encrypted. Cached, because many networks change rarely. */
-  #whoTakesPart(): ReadonlyMap<string, boolean> {
-    const networks = [...this.#view.participants()];
-    const before = this.#networks;
-    const isSame = ({ own, owners }: Participants, i: number): boolean =>
-      before[i]?.own === own && before[i].owners === owners;
-    if (networks.length === before.length && networks.every(isSame)) return this.#wanted;
-    const wanted = new Map<string, boolean>();
-    for (const { own, owners } of networks) {
-      for (const name of owners) wanted.set(name, own.sealed || wanted.get(name) === true);
-    }
-    this.#networks = networks;
-    this.#wanted = wanted;
-    return wanted;
+  protected handleEvent(now: number, event: DataplaneEvent): boolean {
+    if (event.type !== 'probe') return false;
+    this.protocol.handleDatagram(now, event.bytes, event.length, event);
+    return true;
   }
 
-  #forget(name: string): void {
-    this.#known.delete(name);
-    this.#paths.removePeer(name);
+  protected send(transmit: PathTransmit): void {
+    const { probe } = transmit;
+    const { bytes, to } = this.#relays.route(transmit);
+    this.socket.send(bytes, to, (error) => {
+      if (probe === undefined || error === null || !('code' in error) || error.code !== 'EMSGSIZE') return;
+      this.protocol.handleTooLong(probe.peer, probe.token);
+    });
   }
 
-  #noteTraffic(): void {
-    const now = monotonicMs();
-    if (this.#closed || now - this.#trafficMs < TRAFFIC_MS) return;
-    this.#trafficMs = now;
-    const isRefused = this.#isSendingRefused();
-    for (const [name, known] of this.#known) {
-      const { txBytes } = this.#options.dataplane.peerCounters(known.peer);
-      // Datagrams that our own kernel refused don't count as sent, because they may be the large ones.
-      this.#paths.noteTraffic(now, name, isRefused ? Infinity : txBytes - known.sent);
-      known.sent = txBytes;
-    }
-    this.#settle();
-  }
-
-  /** Whether the kernel refused a datagram since the last call. */
-  #isSendingRefused(): boolean {
-    const refused = this.#options.dataplane.counters().drops['send-failed'] ?? 0;
-    const isMore = refused > this.#refused;
-    this.#refused = refused;
-    return isMore;
-  }
-
-  #handle(event: DataplaneEvent): void {
-    if (event.type !== 'probe' || this.#closed) return;
-    this.#paths.handleDatagram(monotonicMs(), event.bytes, event.length, event);
-    this.#settle();
-  }
-
-  #settle(): void {
-    if (this.#closed) return;
-    for (let out = this.#paths.pollTransmit(); out !== undefined; out = this.#paths.pollTransmit()) {
-      const { probe } = out;
-      const { to, bytes } = this.#options.relays.route(out.bytes, out.to);
-      this.#socket.send(bytes, to, (error) => {
-        if (probe === undefined || error === null || !('code' in error) || error.code !== 'EMSGSIZE') return;
-        this.#paths.handleTooLong(probe.peer, probe.token);
-      });
-    }
+  protected applyResults(): void {
     let isChanged = false;
-    for (let name = this.#paths.pollChange(); name !== undefined; name = this.#paths.pollChange()) {
+    for (let name = this.protocol.pollChange(); name !== undefined; name = this.protocol.pollChange()) {
       isChanged = true;
-      this.#tell(name);
+      this.#logChange(name);
     }
     if (isChanged) this.#writeRows();
-    this.#timer.arm(this.#paths.nextDeadline());
+    if (this.#provenVersion !== this.protocol.provenVersion) this.#provenChanged.emit();
+    this.#provenVersion = this.protocol.provenVersion;
   }
 
-  #tell(name: string): void {
-    const known = this.#known.get(name);
-    const path = this.#paths.path(name);
-    if (known === undefined || path === undefined || path.mtu === known.mtu) return;
-    const words = path.mtu < known.mtu ? 'takes less than was thought' : 'takes more than was thought';
-    this.#options.log.info({ peer: name, mtu: path.mtu, before: known.mtu }, `the path to a peer ${words}`);
-    known.mtu = path.mtu;
+  #logChange(name: string): void {
+    const peer = this.peers.get(name);
+    const mtu = this.path(name)?.mtu;
+    if (peer === undefined || mtu === undefined || mtu === peer.loggedMtu) return;
+    const before = peer.loggedMtu;
+    peer.loggedMtu = mtu;
+    const change = mtu < before ? 'decreased' : 'increased';
+    this.parts.log.info({ peer: name, mtu, before }, `the path MTU to a peer has ${change}`);
   }
 
-  /**
-   * Compares all rows with the wanted values, because a new row starts with the link's MTU. Names with the same address
-   * share a row.
-   */
+  /** Compares all rows, because a new row starts with the link's MTU. Hosts with the same address share a row. */
   #writeRows(): void {
-    const wanted = new Map<number, number>();
-    for (const [name, { peer }] of this.#known) {
-      const path = this.#paths.path(name);
-      const row = this.#view.peerRow(peer);
+    const { reconciler } = this.parts;
+    const payloads = new Map<number, number>();
+    for (const [name, { index }] of this.peers) {
+      const path = this.path(name);
+      const row = reconciler.view.peerRow(index);
       if (path === undefined || row === undefined) continue;
-      const payload = path.mtu - headersOf(row.addr);
-      wanted.set(peer, Math.min(payload, wanted.get(peer) ?? Infinity));
+      payloads.set(index, Math.min(path.mtu - headersOf(row.addr), payloads.get(index) ?? Infinity));
     }
-    for (const [peer, payload] of wanted) {
-      if (this.#view.peerRow(peer)?.maxPayload !== payload)
-        this.#options.reconciler.setMaxPayload(peer, payload);
-    }
+    for (const [index, payload] of payloads)
+      if (reconciler.view.peerRow(index)?.maxPayload !== payload) reconciler.setMaxPayload(index, payload);
   }
 
-  /** By the network's index in the data path: the proven path MTU to its hosts; undefined if not known yet. */
-  *#pathsOfNetworks(): Generator<{ readonly network: number; readonly proven: (number | undefined)[] }> {
-    for (const { own, owners } of this.#networks) {
-      if (!this.#options.tapMtus.has(own.network)) continue;
-      const proven = Array.from(owners, (name) => this.#paths.path(name)?.proven);
-      yield { network: own.network, proven };
-    }
+  *#provenByNetwork(): Generator<{ readonly network: number; readonly proven: (number | undefined)[] }> {
+    for (const { own, owners } of this.parts.reconciler.view.participants())
+      yield { network: own.network, proven: Array.from(owners, (name) => this.path(name)?.proven) };
   }
 }

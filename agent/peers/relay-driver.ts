@@ -1,251 +1,212 @@
+/** Runs proto/relay, which finds a third host to forward traffic when the direct path fails, and sets each peer's relay in the data path. */
+import { toHex } from '../../proto/bytes.ts';
 import type { Address } from '../../proto/env.ts';
-import { relayIdOf } from '../../proto/relay/id.ts';
+import { getOrInsert } from '../../proto/maps.ts';
+import { networkBits, relayIdOf } from '../../proto/relay/id.ts';
 import { wrapForRelay } from '../../proto/relay/messages.ts';
 import { Routes } from '../../proto/relay/routes.ts';
-import type { ForwardingView } from '../../proto/view/forwarding.ts';
-import { afterChange } from '../base/beat.ts';
+import type { RouteTransmit } from '../../proto/relay/routes.ts';
+import { TABLE } from '../../proto/state/interface.ts';
+import { vniOfKeyHex } from '../../proto/state/values/interest.ts';
+import { CAPABILITY, decodeMeta } from '../../proto/swim/meta.ts';
+import { isUp } from '../../proto/swim/peer.ts';
 import { monotonicMs } from '../base/clock.ts';
-import type { Dataplane, DataplaneEvent, RelayChange } from '../dataplane/dataplane.ts';
 import { systemRng } from '../base/entropy.ts';
-import { UnderlaySocket } from '../io/underlay-socket.ts';
-import type { Log } from '../base/log.ts';
-import { DeadlineTimer } from '../base/deadline-timer.ts';
+import { Signal } from '../base/signal.ts';
+import type { DataplaneEvent, RelayChange } from '../dataplane/dataplane.ts';
+import { PeerDriver } from './peer-driver.ts';
+import type { DriverParts, PeerRow } from './peer-driver.ts';
 
-/**
- * Runs proto/relay: sends and receives its messages, and sets the relay of each peer in the data path.
- */
-export interface RelayPeer {
-  readonly name: string;
-  /** It forwards for other hosts. */
-  readonly canRelay: boolean;
-  /** Hashed VNIs of its networks (proto/relay/id.ts). */
-  readonly networks: number;
-}
-
-export interface RelayKeeperOptions {
-  readonly view: Pick<ForwardingView, 'vtep' | 'peerRow'>;
-  readonly dataplane: Pick<Dataplane, 'apply' | 'onEvent' | 'onTraffic' | 'peerCounters'>;
-  /** Live hosts that support relaying. */
-  readonly peers: () => Iterable<RelayPeer>;
-  /** Another one after each change of them. */
-  readonly version: () => number;
-  readonly dataPathAddr: string;
-  /** Announces whether this host relays. */
-  readonly announce: (isRelay: boolean) => void;
-  readonly log: Log;
-}
-
-/** Limit for relaying: about 6 Gbit/s with full datagrams. */
+/** The most that this host relays for others: about 6 Gbit/s with full datagrams. */
 const DATAGRAMS_PER_SECOND = 500_000;
 
-interface Known extends Address, RelayPeer {
-  readonly peer: number;
+export interface Datagram {
+  readonly bytes: Uint8Array;
+  readonly to: Address;
+}
+
+interface Peer extends PeerRow {
+  readonly name: string;
+  /** Names the peer in the header of a relayed datagram. */
   readonly id: number;
+  /** The peer forwards for other hosts. */
+  readonly canRelay: boolean;
+  /** The hashed VNIs of its networks (proto/relay/id.ts). */
+  readonly networks: number;
+  /** The frames sent to the peer until the last count. */
   sentFrames: number;
 }
 
-type PeerRelay = Extract<RelayChange, { op: 'peer-relay' }>;
+type RelayRow = Extract<RelayChange, { op: 'peer-relay' }>;
 
-export class RelayKeeper {
-  readonly #options: RelayKeeperOptions;
-  readonly #routes = new Routes({ rng: systemRng() });
-  readonly #socket: UnderlaySocket;
-  readonly #known = new Map<string, Known>();
-  /** Hosts with the same address share a peer row and a route; the first one is used. */
-  readonly #byIp = new Map<string, Known>();
-  /** Current rows of the data path. */
-  readonly #rows = new Map<number, PeerRelay>();
-  readonly #stopLooking: () => void;
-  readonly #timer = new DeadlineTimer(() => {
-    this.#routes.handleDeadline(monotonicMs());
-    this.#settle();
-  });
-  /** Of the peers known. */
-  #version = -1;
-  #onSilence: (peer: string) => void = () => undefined;
-  #closed = false;
+export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
+  /** Repeats the name of a peer while its path has traffic and does not answer. */
+  readonly silent = new Signal<string>();
+  protected readonly protocol = new Routes({ rng: systemRng() });
+  /** Other hosts answer only a host that announces support for relayed datagrams. */
+  readonly #isSupported: boolean;
+  readonly #byIp = new Map<string, Peer>();
+  /** The rows that the data path has now, by peer index. */
+  readonly #rows = new Map<number, RelayRow>();
+  /** The version of the membership that the peers were selected from. Undefined after a change of addresses or networks. */
+  #selectedVersion: number | undefined;
 
-  constructor(options: RelayKeeperOptions, isRelay: boolean) {
-    this.#options = options;
-    this.#socket = new UnderlaySocket(options.dataPathAddr);
-    options.dataplane.onEvent((event) => this.#handle(event));
-    this.setRelaying(isRelay);
-    options.dataplane.onTraffic(() => this.#noteTraffic());
-    this.#stopLooking = afterChange(options.version, () => this.#comparePeers());
-    this.#comparePeers();
-  }
-
-  /** Sets who is told, repeatedly, while a path with traffic does not answer. */
-  onSilence(listener: (peer: string) => void): void {
-    this.#onSilence = listener;
+  constructor(parts: DriverParts) {
+    super(parts);
+    const { gossip, reconciler, running } = parts;
+    this.#isSupported = (capabilitiesOf(gossip.swim.self) & CAPABILITY.relayed) !== 0;
+    this.setRelaying(running.now.isRelay);
+    this.untilClosed(reconciler.changed.peers.watch(() => void (this.#selectedVersion = undefined)));
+    this.start([gossip.changed.members]);
   }
 
   /** Turns relaying for other hosts on or off. */
   setRelaying(isRelay: boolean): void {
-    const perSecond = isRelay ? DATAGRAMS_PER_SECOND : 0;
-    this.#options.dataplane.apply([{ op: 'relay-rate', perSecond }]);
-    this.#options.announce(isRelay);
+    this.parts.dataplane.apply([{ op: 'relay-rate', perSecond: isRelay ? DATAGRAMS_PER_SECOND : 0 }]);
+    this.parts.gossip.setCapability(CAPABILITY.relay, isRelay && this.#isSupported);
   }
 
-  /** That its messages leave from; undefined: not known yet. */
-  get sourcePort(): number | undefined {
-    return this.#socket.port;
-  }
-
-  /** Sends from another address of the data path from now on. */
-  setAddress(addr: string): void {
-    this.#socket.setAddress(addr);
-  }
-
-  /** Name of the relay that a host is reached through; undefined if it is reached directly. */
+  /** The name of the relay through which a host is reached. Undefined if it is reached directly. */
   relayOf(name: string): string | undefined {
-    const ip = this.#options.view.vtep(name)?.ip;
-    const known = ip === undefined ? undefined : this.#byIp.get(ip);
-    return known && this.#routes.relayOf(known.name);
+    const peer = this.#at(this.parts.reconciler.view.vtep(name)?.ip);
+    return peer && this.protocol.relayOf(peer.name);
   }
 
-  /** Returns what to send, and where, so that a message reaches the data port at `to`, through a relay if necessary. */
-  route(bytes: Uint8Array, to: Address): { readonly bytes: Uint8Array; readonly to: Address } {
-    const known = this.#byIp.get(to.ip);
-    return (known && this.#wrap(bytes, known, this.#routes.relayOf(known.name))) ?? { bytes, to };
+  /** Wraps a datagram for the relay of its destination, if the destination has one. */
+  route(datagram: Datagram): Datagram {
+    const peer = this.#at(datagram.to.ip);
+    return (peer && this.#wrap(datagram.bytes, peer, this.protocol.relayOf(peer.name))) ?? datagram;
   }
 
-  /** Something that needs an answer is sent there: if the path is broken, a relay is searched, as for frames. */
+  /** Counts a control message as traffic, so that a relay is searched if the path to its destination is broken. */
   noteMessage(to: Address): void {
-    const known = this.#byIp.get(to.ip);
-    if (known === undefined) return;
-    this.#routes.noteTraffic(monotonicMs(), known.name);
-    this.#settle();
+    const peer = this.#at(to.ip);
+    if (peer === undefined) return;
+    this.protocol.noteTraffic(monotonicMs(), peer.name);
+    this.settle();
   }
 
   counters(): ReadonlyMap<string, number> {
-    return this.#routes.counters();
+    return this.protocol.counters();
   }
 
-  close(): void {
-    if (this.#closed) return;
-    this.#closed = true;
-    this.#stopLooking();
-    this.#timer.stop();
-    this.#socket.close();
-  }
-
-  #noteTraffic(): void {
-    const now = monotonicMs();
-    for (const known of this.#known.values()) {
-      const { txFrames } = this.#options.dataplane.peerCounters(known.peer);
-      if (txFrames > known.sentFrames) this.#routes.noteTraffic(now, known.name);
-      known.sentFrames = txFrames;
-    }
-    this.#settle();
-  }
-
-  #comparePeers(): void {
-    const now = monotonicMs();
-    const { view, dataplane, version } = this.#options;
-    this.#version = version();
-    const gone = new Set(this.#known.keys());
+  /** The live hosts that support relayed datagrams. Hosts with the same address share a row and a route, so only the first counts. */
+  protected selectPeers(): ReadonlyMap<string, Peer> {
+    const { gossip, state, dataplane } = this.parts;
+    const peers = new Map<string, Peer>();
+    this.#selectedVersion = gossip.swim.version;
     this.#byIp.clear();
-    for (const peer of this.#options.peers()) {
-      const vtep = view.vtep(peer.name);
-      const id = vtep && relayIdOf(vtep.ip);
-      if (vtep?.peer === undefined || id === undefined || this.#byIp.has(vtep.ip)) continue;
-      const before = this.#known.get(peer.name);
-      if (before !== undefined && before.peer !== vtep.peer) this.#forget(now, peer.name);
-      const sentFrames =
-        before?.peer === vtep.peer ? before.sentFrames : dataplane.peerCounters(vtep.peer).txFrames;
-      const known = { ...peer, ip: vtep.ip, port: vtep.port, peer: vtep.peer, id, sentFrames };
-      this.#known.set(peer.name, known);
-      this.#byIp.set(vtep.ip, known);
-      this.#routes.setPeer(now, peer.name, peer.canRelay);
-      gone.delete(peer.name);
+    if (!this.#isSupported) return peers;
+    const vnis = new Map<string, number[]>();
+    for (const { owner, key } of state.records(0, TABLE.interest)) {
+      const vni = vniOfKeyHex(toHex(key));
+      if (vni !== undefined) getOrInsert(vnis, owner, () => []).push(vni);
     }
-    for (const name of gone) this.#forget(now, name);
+    for (const member of gossip.swim.members()) {
+      const { name } = member;
+      const capabilities = name === gossip.swim.self.name || !isUp(member) ? 0 : capabilitiesOf(member);
+      const row = (capabilities & CAPABILITY.relayed) === 0 ? undefined : this.rowOf(name);
+      const id = row && relayIdOf(row.ip);
+      if (row === undefined || id === undefined || this.#byIp.has(row.ip)) continue;
+      const before = this.peers.get(name);
+      const sentFrames = before?.index === row.index ? before.sentFrames : dataplane.peerCounters(row.index).txFrames;
+      const canRelay = (capabilities & CAPABILITY.relay) !== 0;
+      const peer = { ...row, name, id, canRelay, networks: networkBits(vnis.get(name) ?? []), sentFrames };
+      peers.set(name, peer);
+      this.#byIp.set(row.ip, peer);
+    }
+    return peers;
+  }
+
+  protected override setPeer(now: number, name: string, { canRelay }: Peer): boolean {
+    this.protocol.setPeer(now, name, canRelay);
+    return true;
+  }
+
+  protected override removePeer(now: number, name: string): void {
+    this.protocol.removePeer(now, name);
+  }
+
+  protected override handlePeers(): void {
     this.#writeRows();
-    this.#settle();
   }
 
-  #forget(now: number, name: string): void {
-    this.#known.delete(name);
-    this.#routes.removePeer(now, name);
+  protected override handleTraffic(now: number): boolean {
+    for (const peer of this.peers.values()) {
+      const { txFrames } = this.parts.dataplane.peerCounters(peer.index);
+      if (txFrames > peer.sentFrames) this.protocol.noteTraffic(now, peer.name);
+      peer.sentFrames = txFrames;
+    }
+    return true;
   }
 
-  /** Compares all rows with what they should be. Rows of removed peers are gone already. */
+  protected handleEvent(now: number, event: DataplaneEvent): boolean {
+    if (event.type !== 'relay') return false;
+    // An unknown sender is most likely a new peer, whose probe must not wait for the next comparison.
+    if (!this.#byIp.has(event.ip) && this.#selectedVersion !== this.parts.gossip.swim.version) this.refresh();
+    const from = this.#at(event.ip);
+    const via = event.relay === undefined ? undefined : this.#at(this.parts.reconciler.view.peerRow(event.relay)?.addr);
+    if (from === undefined || (event.relay !== undefined && via === undefined)) return false;
+    this.protocol.handleMessage(now, event.bytes, from.name, via?.name);
+    return true;
+  }
+
+  protected send({ bytes, to, via }: RouteTransmit): void {
+    const peer = this.peers.get(to);
+    if (peer === undefined) return;
+    if (via === undefined && this.protocol.isSearching(to)) this.silent.emit(to);
+    const datagram = via === undefined ? { bytes, to: peer } : this.#wrap(bytes, peer, via);
+    if (datagram !== undefined) this.socket.send(datagram.bytes, datagram.to);
+  }
+
+  protected applyResults(): void {
+    const { log } = this.parts;
+    let isChanged = false;
+    for (let peer = this.protocol.pollChange(); peer !== undefined; peer = this.protocol.pollChange()) {
+      isChanged = true;
+      const relay = this.protocol.relayOf(peer);
+      if (relay === undefined) log.info({ peer }, 'peer is reached directly again');
+      else log.warn({ peer, relay }, 'no direct path to this peer; traffic goes through a relay');
+    }
+    if (isChanged) this.#writeRows();
+  }
+
+  #at(ip: string | undefined): Peer | undefined {
+    return ip === undefined ? undefined : this.#byIp.get(ip);
+  }
+
+  #wrap(bytes: Uint8Array, { id }: Peer, via: string | undefined): Datagram | undefined {
+    const relay = via === undefined ? undefined : this.peers.get(via);
+    return relay && { bytes: wrapForRelay(id, bytes), to: relay };
+  }
+
+  /** Writes the rows that differ from the routes. A row that the data path has deleted with its peer needs no reset. */
   #writeRows(): void {
-    const { view, dataplane } = this.#options;
-    const wanted = new Map<number, PeerRelay>();
-    for (const { name, peer, id, networks } of this.#known.values()) {
-      const relay = this.#routes.relayOf(name);
-      const next = (relay === undefined ? undefined : this.#known.get(relay)?.peer) ?? peer;
-      wanted.set(peer, { op: 'peer-relay', peer, next, id, networks });
+    const { reconciler, dataplane } = this.parts;
+    const wanted = new Map<number, RelayRow>();
+    for (const { name, index, id, networks } of this.peers.values()) {
+      const relay = this.protocol.relayOf(name);
+      const next = (relay === undefined ? undefined : this.peers.get(relay)?.index) ?? index;
+      wanted.set(index, { op: 'peer-relay', peer: index, next, id, networks });
     }
     for (const peer of this.#rows.keys()) {
       if (wanted.has(peer)) continue;
       this.#rows.delete(peer);
-      if (view.peerRow(peer) !== undefined)
+      if (reconciler.view.peerRow(peer) !== undefined)
         dataplane.apply([{ op: 'peer-relay', peer, next: peer, id: 0, networks: 0 }]);
     }
     const changes = [...wanted.values()].filter((row) => !isSame(row, this.#rows.get(row.peer)));
     for (const row of changes) this.#rows.set(row.peer, row);
-    // Ids first: the data path accepts only relays that have one.
+    // Direct peers come first, because the data path accepts only a relay whose row already has an id.
     changes.sort((a, b) => Number(a.next !== a.peer) - Number(b.next !== b.peer));
     if (changes.length > 0) dataplane.apply(changes);
   }
-
-  #handle(event: DataplaneEvent): void {
-    if (event.type !== 'relay' || this.#closed) return;
-    // A new peer, most likely.
-    if (!this.#byIp.has(event.ip) && this.#version !== this.#options.version()) this.#comparePeers();
-    const from = this.#byIp.get(event.ip);
-    if (from === undefined) return;
-    const via = event.relay === undefined ? undefined : this.#nameOf(event.relay);
-    if (event.relay !== undefined && via === undefined) return;
-    this.#routes.handleMessage(monotonicMs(), event.bytes, from.name, via);
-    this.#settle();
-  }
-
-  #nameOf(peer: number): string | undefined {
-    const ip = this.#options.view.peerRow(peer)?.addr;
-    return ip === undefined ? undefined : this.#byIp.get(ip)?.name;
-  }
-
-  #wrap(
-    bytes: Uint8Array,
-    { id }: Known,
-    via: string | undefined,
-  ): { readonly bytes: Uint8Array; readonly to: Address } | undefined {
-    const relay = via === undefined ? undefined : this.#known.get(via);
-    return relay && { bytes: wrapForRelay(id, bytes), to: relay };
-  }
-
-  #settle(): void {
-    if (this.#closed) return;
-    const routes = this.#routes;
-    for (let out = routes.pollTransmit(); out !== undefined; out = routes.pollTransmit()) {
-      const known = this.#known.get(out.to);
-      if (known === undefined) continue;
-      if (out.via === undefined && routes.isSearching(out.to)) this.#onSilence(out.to);
-      const sent =
-        out.via === undefined ? { bytes: out.bytes, to: known } : this.#wrap(out.bytes, known, out.via);
-      if (sent !== undefined) this.#socket.send(sent.bytes, sent.to);
-    }
-    let isChanged = false;
-    for (let name = routes.pollChange(); name !== undefined; name = routes.pollChange()) {
-      isChanged = true;
-      this.#tell(name);
-    }
-    if (isChanged) this.#writeRows();
-    this.#timer.arm(routes.nextDeadline());
-  }
-
-  #tell(peer: string): void {
-    const relay = this.#routes.relayOf(peer);
-    const { log } = this.#options;
-    if (relay === undefined) log.info({ peer }, 'peer is reached directly again');
-    else log.warn({ peer, relay }, 'no direct path to this peer; traffic goes through a relay');
-  }
 }
 
-function isSame(row: PeerRelay, before: PeerRelay | undefined): boolean {
+function capabilitiesOf({ meta }: { readonly meta: Uint8Array }): number {
+  return decodeMeta(meta)?.capabilities ?? 0;
+}
+
+function isSame(row: RelayRow, before: RelayRow | undefined): boolean {
   return before?.next === row.next && before.id === row.id && before.networks === row.networks;
 }

@@ -1,4 +1,4 @@
-/** Descriptions and fixes for the error texts of the handshake (proto/tunnel/interface.ts). */
+/** The explanation and the fix that users see for each handshake error (proto/tunnel/interface.ts). */
 const SESSION_CAUSES: Readonly<Record<string, readonly [why: string, fix: string]>> = {
   'no answer': [
     'its handshakes get no answer',

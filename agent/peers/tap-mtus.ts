@@ -1,29 +1,28 @@
+/**
+ * Chooses the MTU of each network's TAPs, and so of its containers. It is the configured value, or less if no path to a host of the
+ * network has carried that size for 20 s. It rises again, up to the configured value, when a path has carried more for 5 minutes.
+ *
+ * Both changes are delayed, because lowering the MTU of a macvlan parent lowers that of its children at once, and raising it does not
+ * raise theirs. Meanwhile the packet core prevents packet loss, for example by clamping the TCP MSS. The result is saved in the state
+ * directory, so that a new TAP has the right MTU before its first container and the first probe.
+ *
+ * All TAPs of a network, including those in containers, have the MTU of the widest path. The core fits packets to narrower paths.
+ */
 import { z } from 'zod';
 import { dropOldest } from '../../proto/maps.ts';
 import { ipFamily } from '../config/address.ts';
 import type { NetworkConfig, RunConfig } from '../config/run-config.ts';
 import { SEAL_BYTES, vxlanOverhead } from '../config/underlay.ts';
 import type { Log } from '../base/log.ts';
+import { Signal } from '../base/signal.ts';
 import { StateFile } from '../store/state-file.ts';
 import type { StateFormat } from '../store/state-file.ts';
 
-/**
- * Sets the MTU of each network's TAPs, and so of its containers: the configured value, or less if no path to any host
- * of the network has supported that for a while. It is raised again, up to the configured value, when a path has
- * supported more for a long time.
- *
- * The result is saved in the state folder, so that a new TAP has the right MTU before its first container and the first
- * probe. Lowering the MTU of a macvlan parent lowers its children's at once; raising it does not affect them. So both
- * changes are delayed, and packet loss is prevented by the packet core instead (core-wasm/stages/clamp.ts and others).
- *
- * All TAPs of a network have the same MTU, including those in containers: that of the widest path, because the core
- * fits packets to narrower ones. It is at least 1,280; below, the kernel would remove IPv6 from the interface.
- */
 const LOWER_AFTER_MS = 20_000;
 const RAISE_AFTER_MS = 300_000;
 /** Below this MTU the kernel removes IPv6 with all addresses from an interface (RFC 8200 §5). */
 const LEAST_MTU = 1_280;
-/** Limit of remembered networks that are not joined now and had a lower MTU. */
+/** The most networks whose lowered MTU is remembered after this host has left them. */
 const REMEMBERED_MAX = 256;
 /** Configured networks are saved by TAP name, others by id, which is longer than any interface name. */
 const ID = /^[0-9a-f]{32}$/;
@@ -43,15 +42,14 @@ const MTU_FILE: StateFormat<{ taps: Record<string, number> }> = {
 };
 
 export interface TapMtusOptions {
-  /** Configured networks; their index is their position. */
+  /** The configured networks, in the order of their indexes in the data path. */
   readonly networks: readonly Pick<NetworkConfig, 'name' | 'tap' | 'mtu' | 'encrypted'>[];
-  /** Encapsulation overhead of such a network, bytes. */
+  /** The encapsulation overhead in bytes. */
   readonly overhead: (encrypted: boolean) => number;
   readonly stateDir: string;
   readonly log: Log;
 }
 
-/** MTUs of the TAPs, initially from earlier runs. */
 export function openTapMtus({ networks, dataPathAddr, stateDir }: RunConfig, log: Log): TapMtus {
   const outside = vxlanOverhead(ipFamily(dataPathAddr));
   const overhead = (encrypted: boolean): number => outside + (encrypted ? SEAL_BYTES : 0);
@@ -74,41 +72,42 @@ interface Taps {
   readonly configured: number;
   readonly encrypted: boolean;
   current: number;
-  /** The pending MTU, and since when. */
+  /** The MTU that applies once it has been wanted for long enough, and the start of that time. */
   wanted: number;
   sinceMs: number;
 }
 
 export class TapMtus {
+  /** A listener sets the new MTU on the network's TAPs. If it throws, the old MTU stays, and the change is tried again later. */
+  readonly changing = new Signal<{ readonly network: number; readonly mtu: number }>();
   readonly #options: TapMtusOptions;
   readonly #file: StateFile<{ taps: Record<string, number> }>;
   /** By the network's index in the data path. */
   readonly #taps = new Map<number, Taps>();
-  /** MTUs of networks that are not joined now, by id. */
+  /** The lowered MTUs of networks that this host has left, by id. */
   readonly #remembered: Map<string, number>;
-  #set: ((network: number, mtu: number) => void) | undefined;
 
   constructor(options: TapMtusOptions) {
     this.#options = options;
     this.#file = new StateFile(options.stateDir, MTU_FILE, options.log);
     const known = this.#file.read().taps;
     for (const [index, { tap, ...facts }] of options.networks.entries())
-      this.#put(index, tap, facts, known[tap]);
+      this.#warnIfLower(this.#put(index, tap, facts, known[tap]));
     this.#remembered = new Map(Object.entries(known).filter(([key]) => ID.test(key)));
   }
 
-  /** A network was joined under this index. Nothing uses it yet, so the `proven` path MTU applies at once. */
+  /** Adds a network that this host has joined. No container uses it yet, so the `proven` path MTUs apply at once. */
   add(index: number, facts: JoinedFacts, proven: readonly (number | undefined)[]): void {
     const { id } = facts;
     const taps = this.#put(index, id, facts, this.#remembered.get(id));
     const isRemembered = this.#remembered.delete(id);
     taps.current = Math.min(taps.current, this.#wanted(taps, proven));
     taps.wanted = taps.current;
-    this.#sayIfLower(taps);
+    this.#warnIfLower(taps);
     if (!isRemembered && taps.current < taps.configured) this.#write();
   }
 
-  /** The network has a new id or name. */
+  /** Call when a network has got a new id or name. */
   rename(index: number, id: string, name: string): void {
     const taps = this.#taps.get(index);
     if (taps === undefined) return;
@@ -118,7 +117,7 @@ export class TapMtus {
     if (isMoved) this.#write();
   }
 
-  /** The network was left. Its current MTU is used when it is joined again. */
+  /** Removes a network that this host has left, and remembers its MTU for the next time. */
   remove(index: number): void {
     const taps = this.#taps.get(index);
     if (taps === undefined) return;
@@ -128,30 +127,19 @@ export class TapMtus {
     dropOldest(this.#remembered, REMEMBERED_MAX);
   }
 
-  /** Whether the network's MTU is managed here. */
-  has(network: number): boolean {
-    return this.#taps.has(network);
-  }
-
   /** The MTU for a network's TAPs. */
   mtu(network: number): number {
     return this.#taps.get(network)?.current ?? 0;
   }
 
-  /** Sets the function that changes the MTU of all TAPs of a network, or throws. Call when the TAPs are open. */
-  onChange(set: (network: number, mtu: number) => void): void {
-    this.#set = set;
-    for (const taps of this.#taps.values()) this.#sayIfLower(taps);
-  }
-
-  /** An MTU waits for its delay to pass. */
+  /** True while a change of an MTU waits for its delay to pass. */
   get isPending(): boolean {
     for (const { wanted, current } of this.#taps.values()) if (wanted !== current) return true;
     return false;
   }
 
-  /** Call with the proven path MTU of each network: after a change, and regularly while `isPending`. */
-  look(
+  /** Call with the proven path MTUs to the hosts of each network: after a change, and regularly while `isPending`. */
+  update(
     now: number,
     paths: Iterable<{ readonly network: number; readonly proven: readonly (number | undefined)[] }>,
   ): void {
@@ -173,13 +161,13 @@ export class TapMtus {
     return taps;
   }
 
-  #sayIfLower(taps: Taps): void {
+  #warnIfLower(taps: Taps): void {
     const { configured, current } = taps;
     if (current < configured)
       this.#options.log.warn({ ...namesOf(taps), mtu: current }, this.#reason(taps, configured));
   }
 
-  /** Uses the widest path, because the packet core adapts to narrower ones. Unknown: no change. */
+  /** The MTU that fits the widest path. While any path is unknown, it is the current MTU. */
   #wanted(taps: Taps, proven: readonly (number | undefined)[]): number {
     const known = proven.filter((bytes) => bytes !== undefined);
     if (known.length === 0 || known.length < proven.length) return taps.current;
@@ -198,11 +186,11 @@ export class TapMtus {
     const before = taps.current;
     taps.sinceMs = now;
     try {
-      this.#set?.(network, wanted);
+      this.changing.emit({ network, mtu: wanted });
     } catch (error) {
       this.#options.log.warn(
         { ...namesOf(taps), error: (error as Error).message },
-        `the MTU of a TAP should be ${wanted}, but could not be set`,
+        `cannot set the MTU of a TAP to ${wanted}`,
       );
       return;
     }
@@ -210,14 +198,14 @@ export class TapMtus {
     const words =
       wanted < before
         ? this.#reason(taps, before)
-        : 'the MTU of a TAP was raised: paths take more than before; containers that run on a macvlan keep theirs until they are restarted';
+        : 'the MTU of a TAP was raised, because the path MTU has increased; containers on a macvlan keep theirs until they are restarted';
     this.#options.log.warn({ ...namesOf(taps), mtu: wanted, before }, words);
     this.#write();
   }
 
   #reason({ encrypted }: Taps, before: number): string {
     const needed = before + this.#options.overhead(encrypted);
-    return `the MTU of a TAP is lower than ${before}, because no path to another host takes packets of ${needed} bytes`;
+    return `the MTU of a TAP is lower than ${before}, because no path to another host carries packets of ${needed} bytes`;
   }
 
   /** Saves only MTUs below the configured value. */
@@ -231,7 +219,7 @@ export class TapMtus {
   }
 }
 
-/** For the log, because such a network can have several TAPs. */
+/** The log fields of a network. Only a configured network has a single TAP that can be named. */
 function namesOf({ key, network }: Taps): { readonly network: string; readonly tap?: string } {
   return ID.test(key) ? { network } : { network, tap: key };
 }

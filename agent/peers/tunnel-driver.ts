@@ -1,263 +1,173 @@
-import type { Address } from '../../proto/env.ts';
+/**
+ * Runs the handshakes of proto/tunnel with every host that shares an encrypted network with this one, and installs the sessions in
+ * the data path. Without a session, no frame of such a network is sent or accepted, so a failure never causes unencrypted traffic.
+ */
+import { fromHex } from '../../proto/bytes.ts';
 import type { ProbeSeal } from '../../proto/pmtu/paths.ts';
+import { TABLE } from '../../proto/state/interface.ts';
+import { isSameAddress } from '../../proto/swim/peer.ts';
+import type { KeyPair } from '../../proto/tunnel/crypto.ts';
 import { isEcho } from '../../proto/tunnel/echo.ts';
 import type { SessionEvent, TunnelStatus } from '../../proto/tunnel/interface.ts';
 import type { TunnelPsk } from '../../proto/tunnel/psk.ts';
-import type { Tunnels } from '../../proto/tunnel/tunnels.ts';
-import { afterChange } from '../base/beat.ts';
-import { monotonicMs } from '../base/clock.ts';
-import type { Dataplane, DataplaneEvent } from '../dataplane/dataplane.ts';
-import { UnderlaySocket } from '../io/underlay-socket.ts';
-import type { Log } from '../base/log.ts';
-import { DeadlineTimer } from '../base/deadline-timer.ts';
-import type { RelayKeeper } from './relay-keeper.ts';
+import { Tunnels } from '../../proto/tunnel/tunnels.ts';
+import { TUNNEL_VERSIONS } from '../../proto/versions.ts';
+import { everySeconds } from '../base/beat.ts';
+import { monotonicMs, wallMs } from '../base/clock.ts';
+import { systemRng } from '../base/entropy.ts';
+import { tunnelCrypto, tunnelKeyOfIdentity } from '../crypto/tunnel-crypto.ts';
+import type { DataplaneEvent } from '../dataplane/dataplane.ts';
+import { PeerDriver } from './peer-driver.ts';
+import type { DriverParts, PeerRow } from './peer-driver.ts';
+import type { Datagram, RelayDriver } from './relay-driver.ts';
 
-/**
- * Keeps encrypted sessions with peers: runs proto/tunnel with the peers from replicated state, and installs the
- * sessions in the data path.
- *
- * Handshake messages are sent from a separate socket to the peers' data port. Answers arrive at our data port, which
- * passes them on. Without a session nothing is sent to a host or accepted from it, so failures never cause plain
- * traffic.
- */
-export interface TunnelPeers {
-  /** Rises when any of the following may have changed. */
-  version(): number;
-  /** Names of the hosts in our encrypted networks. */
-  wanted(): Iterable<string>;
-  /** A host's data port address, and its index in the data path's tables. */
-  vtep(
-    name: string,
-  ): { readonly ip: string; readonly port: number; readonly peer: number | undefined } | undefined;
-  /** Its Ed25519 identity in hex; undefined if unknown or revoked. */
-  identity(name: string): string | undefined;
-  /** The X25519 key of an identity; undefined if it has none. Expensive, so it is computed once per identity. */
-  staticKey(identity: string): Uint8Array | undefined;
-}
-
-export interface TunnelKeeperOptions {
-  readonly tunnels: Tunnels;
-  readonly peers: TunnelPeers;
-  readonly dataplane: Dataplane;
-  readonly dataPathAddr: string;
-  /** Keys derived from the cluster keys, preferred first. Called when `version` has changed. */
-  readonly psks: () => readonly TunnelPsk[];
-  readonly keyVersion: () => number;
-  /** Returns what to send, and where, because there may be a relay. */
-  readonly route: RelayKeeper['route'];
-  readonly log: Log;
-}
-
-interface Known extends Address {
-  readonly peer: number;
+interface Peer extends PeerRow {
+  /** The peer's Ed25519 key in hex. */
   readonly identity: string;
+  /** The X25519 key of that identity. It is expensive to compute, so it is kept while the identity is the same. */
   readonly staticKey: Uint8Array;
 }
 
-export class TunnelKeeper {
-  readonly #options: TunnelKeeperOptions;
-  readonly #tunnels: Tunnels;
-  readonly #socket: UnderlaySocket;
-  readonly #known = new Map<string, Known>();
-  /** Sessions installed in the data path, with the highest counter received. */
-  readonly #standing = new Map<number, number>();
-  readonly #ends: readonly (() => void)[];
-  readonly #timer = new DeadlineTimer(() => {
-    this.#tunnels.handleDeadline(monotonicMs());
-    this.#settle();
-  });
-  #keyVersion: number | undefined;
-  /** Number of peers that are to be known. */
-  #wanted = 0;
-  #closed = false;
+export class TunnelDriver extends PeerDriver<Peer, Datagram> {
+  protected readonly protocol: Tunnels;
+  readonly #relays: RelayDriver;
+  /** The highest counter received in each session that the data path has, by local index. */
+  readonly #installed = new Map<number, number>();
+  #datagrams = 0;
 
-  constructor(options: TunnelKeeperOptions) {
-    this.#options = options;
-    this.#tunnels = options.tunnels;
-    this.#socket = new UnderlaySocket(options.dataPathAddr);
-    options.dataplane.onEvent((event) => this.#handle(event));
-    this.#ends = [
-      afterChange(
-        () => options.peers.version() + options.keyVersion(),
-        () => this.refresh(),
-        { isPending: () => this.#known.size < this.#wanted },
-      ),
-      afterChange(
-        () => options.dataplane.sealedDatagrams(),
-        () => this.#noteCounters(),
-      ),
-    ];
-    this.refresh();
+  /** `staticKeys`: the X25519 keys of this host's identity. */
+  constructor(parts: DriverParts, relays: RelayDriver, staticKeys: KeyPair) {
+    super(parts);
+    this.#relays = relays;
+    const { running, gossip, reconciler } = parts;
+    this.protocol = new Tunnels({
+      crypto: tunnelCrypto,
+      rng: systemRng(),
+      staticKeys,
+      nowMs: monotonicMs(),
+      wallMs: wallMs(),
+      timing: { rekeyIntervalMs: running.now.rekeyMs },
+      versions: { min: TUNNEL_VERSIONS.min, max: running.now.wireVersion },
+    });
+    const { members, identities, keys, clusterRecords } = gossip.changed;
+    this.untilClosed(
+      everySeconds(1, () => this.#readCounters()),
+      // These act at once: a new peer has no traffic before its handshake, and a revoked host must lose its sessions.
+      reconciler.changed.peers.watch(() => this.refresh()),
+      clusterRecords.watch((changes) => {
+        if (changes.some(({ table }) => table !== TABLE.interest && table !== TABLE.vtep)) this.refresh();
+      }),
+    );
+    this.start([members, identities, keys]);
   }
 
-  /** Call when the set of peers may have changed. */
-  refresh(): void {
-    if (this.#closed) return;
-    const now = monotonicMs();
-    const { keyVersion, psks } = this.#options;
-    if (this.#keyVersion !== keyVersion()) {
-      this.#keyVersion = keyVersion();
-      this.#tunnels.setPsks(now, psks());
-    }
-    this.#comparePeers(now);
-    this.#settle();
-  }
-
-  /** Overhead inside the sessions, for path probes. */
-  get seal(): ProbeSeal {
-    return this.#tunnels;
+  /** Encrypts and decrypts path MTU probes with the keys of the sessions. */
+  get probeEncryption(): ProbeSeal {
+    return this.protocol;
   }
 
   setRekeyInterval(intervalMs: number): void {
-    this.#tunnels.setRekeyInterval(intervalMs);
-    this.#settle();
+    this.protocol.setRekeyInterval(intervalMs);
+    this.settle();
   }
 
-  /** Never decreases, also when peers leave. */
+  /** The count includes the sessions of peers that have left. */
   rekeys(): number {
-    return this.#tunnels.counters().get('session:rekey') ?? 0;
+    return this.protocol.counters().get('session:rekey') ?? 0;
   }
 
-  /** By peer name; for status. */
   sessions(): readonly TunnelStatus[] {
-    return this.#tunnels.sessions(monotonicMs());
+    return this.protocol.sessions(monotonicMs());
   }
 
-  counters(): ReadonlyMap<string, number> {
-    return this.#tunnels.counters();
+  /** The hosts of this host's encrypted networks whose identity is known and not revoked. */
+  protected selectPeers(): ReadonlyMap<string, Peer> {
+    const { reconciler, state, gossip } = this.parts;
+    const networks = [...reconciler.view.participants()].filter(({ own }) => own.sealed);
+    const peers = new Map<string, Peer>();
+    for (const name of new Set(networks.flatMap(({ own }) => state.interested(own.vni)))) {
+      const row = this.rowOf(name);
+      const identity = state.identities.usableKeyOf(name);
+      if (name === gossip.swim.self.name || row === undefined || identity === undefined) continue;
+      const before = this.peers.get(name);
+      const staticKey = before?.identity === identity ? before.staticKey : tunnelKeyOfIdentity(fromHex(identity));
+      if (staticKey !== undefined) peers.set(name, { ...row, identity, staticKey });
+    }
+    return peers;
   }
 
-  /** Source port of its messages; undefined if not known yet. */
-  get sourcePort(): number | undefined {
-    return this.#socket.port;
+  protected override setPeer(now: number, name: string, peer: Peer, before: Peer | undefined): boolean {
+    if (before !== undefined && isSameHost(before, peer)) return true;
+    return this.protocol.setPeer(now, name, { staticKey: peer.staticKey, addr: { ip: peer.ip, port: peer.port } });
   }
 
-  setAddress(addr: string): void {
-    this.#socket.setAddress(addr);
+  protected override removePeer(_now: number, name: string, removed: Peer): void {
+    this.protocol.removePeer(name);
+    // The protocol keeps only one name of a renamed host. Its other names must be added again.
+    for (const [other, peer] of this.peers) if (isSameHost(peer, removed)) this.peers.delete(other);
+    this.settle();
   }
 
-  close(): void {
-    this.#closed = true;
-    for (const end of this.#ends) end();
-    this.#timer.stop();
-    this.#socket.close();
+  protected override setKeys(now: number, psks: readonly TunnelPsk[]): void {
+    this.protocol.setPsks(now, psks);
   }
 
-  #comparePeers(now: number): void {
-    const { peers } = this.#options;
-    const wanted = new Set(peers.wanted());
-    this.#wanted = wanted.size;
-    for (const name of this.#known.keys()) if (!wanted.has(name)) this.#forget(name);
-    for (const name of wanted) {
-      const vtep = peers.vtep(name);
-      const identity = peers.identity(name);
-      if (vtep?.peer === undefined || identity === undefined) this.#forget(name);
-      else this.#setPeer(now, name, { ...vtep, peer: vtep.peer }, identity);
+  protected handleEvent(now: number, event: DataplaneEvent): boolean {
+    if (event.type === 'handshake' && !isEcho(event.bytes)) this.protocol.handleDatagram(now, event.bytes, event);
+    else if (event.type === 'session-heard') this.protocol.noteReceived(now, event.localIndex);
+    else if (event.type === 'sessions-lost') {
+      this.parts.log.warn({}, 'encrypted sessions were lost with a data plane worker; setting up new ones');
+      for (const name of this.peers.keys()) this.forget(now, name);
+      this.refresh();
+    } else return false;
+    return true;
+  }
+
+  protected send(datagram: Datagram): void {
+    this.#relays.noteMessage(datagram.to);
+    const { bytes, to } = this.#relays.route(datagram);
+    this.socket.send(bytes, to);
+  }
+
+  protected applyResults(): void {
+    const { dataplane } = this.parts;
+    for (let event = this.protocol.pollSession(); event !== undefined; event = this.protocol.pollSession()) {
+      if (event.type === 'use') dataplane.useSession(event.localIndex);
+      else if (event.type === 'remove') {
+        this.#installed.delete(event.localIndex);
+        dataplane.removeSession(event.localIndex);
+      } else this.#install(event);
     }
   }
 
-  #setPeer(
-    now: number,
-    name: string,
-    { ip, port, peer }: Address & { readonly peer: number },
-    identity: string,
-  ): void {
-    const known = this.#known.get(name);
-    const isSame =
-      known?.identity === identity && known.ip === ip && known.port === port && known.peer === peer;
-    if (isSame) return;
-    const staticKey =
-      known?.identity === identity ? known.staticKey : this.#options.peers.staticKey(identity);
-    // The data path has dropped the sessions of a removed peer index.
-    if (staticKey === undefined || (known !== undefined && known.peer !== peer)) this.#forget(name);
-    if (staticKey === undefined) return;
-    if (!this.#tunnels.setPeer(now, name, { staticKey, addr: { ip, port } })) return;
-    this.#known.set(name, { ip, port, peer, identity, staticKey });
-  }
-
-  #forget(name: string): void {
-    const gone = this.#known.get(name);
-    if (gone === undefined) return;
-    this.#known.delete(name);
-    this.#tunnels.removePeer(name);
-    // Hosts that had this index before lost their sessions, and may need them again. The next update restores them.
-    for (const [other, { identity, ip, port }] of this.#known)
-      if (identity === gone.identity && ip === gone.ip && port === gone.port) this.#known.delete(other);
-    this.#settle();
-  }
-
-  #noteCounters(): void {
-    const now = monotonicMs();
-    const { dataplane } = this.#options;
-    for (const [localIndex, before] of this.#standing) {
-      const { sealed, highest } = dataplane.sessionCounters(localIndex);
-      this.#tunnels.noteSent(now, localIndex, sealed);
-      if (highest === before) continue;
-      this.#standing.set(localIndex, highest);
-      this.#tunnels.noteReceived(now, localIndex);
-    }
-    this.#settle();
-  }
-
-  #handle(event: DataplaneEvent): void {
-    const now = monotonicMs();
-    switch (event.type) {
-      case 'handshake':
-        if (isEcho(event.bytes)) return;
-        this.#tunnels.handleDatagram(now, event.bytes, event);
-        break;
-      case 'session-heard':
-        this.#tunnels.noteReceived(now, event.localIndex);
-        break;
-      case 'sessions-lost':
-        this.#options.log.warn(
-          {},
-          'encrypted sessions were lost with a data plane worker; setting up new ones',
-        );
-        for (const name of this.#known.keys()) this.#forget(name);
-        this.#comparePeers(now);
-        break;
-      default:
-        return;
-    }
-    this.#settle();
-  }
-
-  /** Install sessions before sending: a peer may send data right after our answer. */
-  #settle(): void {
-    if (this.#closed) return;
-    for (let event = this.#tunnels.pollSession(); event !== undefined; event = this.#tunnels.pollSession()) {
-      this.#obey(event);
-    }
-    for (let out = this.#tunnels.pollTransmit(); out !== undefined; out = this.#tunnels.pollTransmit()) {
-      const { bytes, to } = this.#options.route(out.bytes, out.to);
-      this.#socket.send(bytes, to);
-    }
-    this.#timer.arm(this.#tunnels.nextDeadline());
-  }
-
-  #obey(event: SessionEvent): void {
-    const { dataplane, log } = this.#options;
-    const { localIndex } = event;
-    if (event.type === 'use') {
-      dataplane.useSession(localIndex);
-      return;
-    }
-    if (event.type === 'remove') {
-      this.#standing.delete(localIndex);
-      dataplane.removeSession(localIndex);
-      return;
-    }
-    const peer = this.#known.get(event.peer)?.peer ?? this.#options.peers.vtep(event.peer)?.peer;
-    const { remoteIndex, sendKey, receiveKey } = event;
+  #install(event: Exclude<SessionEvent, { type: 'use' | 'remove' }>): void {
+    const { dataplane, log } = this.parts;
+    const { localIndex, remoteIndex, sendKey, receiveKey } = event;
+    const peer = (this.peers.get(event.peer) ?? this.rowOf(event.peer))?.index;
     const keys = { sealKey: sendKey.reveal(), openKey: receiveKey.reveal() };
-    if (peer !== undefined && dataplane.addSession({ localIndex, remoteIndex, peer, ...keys })) {
-      this.#standing.set(localIndex, 0);
-      return;
-    }
-    log.error(
-      { peer: event.peer },
-      'the data path has no free encrypted session; nothing is sent to this peer',
-    );
+    if (peer !== undefined && dataplane.addSession({ localIndex, remoteIndex, peer, ...keys }))
+      this.#installed.set(localIndex, 0);
+    else log.error({ peer: event.peer }, 'the data path has no free encrypted session; nothing is sent to this peer');
   }
+
+  /** Reports the traffic of each session to the protocol, whose rekeys and keepalives depend on it. */
+  #readCounters(): void {
+    const { dataplane } = this.parts;
+    const datagrams = dataplane.sealedDatagrams();
+    if (datagrams === this.#datagrams) return;
+    this.#datagrams = datagrams;
+    const now = monotonicMs();
+    for (const [localIndex, before] of this.#installed) {
+      const { sealed, highest } = dataplane.sessionCounters(localIndex);
+      this.protocol.noteSent(now, localIndex, sealed);
+      if (highest === before) continue;
+      this.#installed.set(localIndex, highest);
+      this.protocol.noteReceived(now, localIndex);
+    }
+    this.settle();
+  }
+}
+
+function isSameHost(a: Peer, b: Peer): boolean {
+  return a.identity === b.identity && isSameAddress(a, b);
 }

@@ -16,7 +16,7 @@ export interface PingParts {
   readonly swim: Pick<SwimNode, 'self' | 'members'>;
   readonly downHosts: Pick<DownHosts, 'list'>;
   readonly gossip: Pick<Gossip, 'ping'>;
-  readonly links: Pick<PeerLinks, 'watch' | 'relays'>;
+  readonly links: Pick<PeerLinks, 'echo' | 'relays'>;
   readonly reconciler: Pick<Reconciler, 'view'>;
 }
 
@@ -48,7 +48,7 @@ export function pingHost(parts: PingParts, nameOrAddress: string): Promise<Ping>
     const endIfDone = (): void => {
       if (gossipMs !== undefined && (dataMs !== undefined || !isAsked)) end();
     };
-    const isAsked = links.watch.ping(name, (rttMs, aside) => {
+    const isAsked = links.echo.ping(name, (rttMs, aside) => {
       if (aside) isAnswered = true;
       else dataMs = rttMs;
       endIfDone();

@@ -111,6 +111,7 @@ export class ForwardingView {
   #statics: PlacedStatic[] = [];
   #staticConfig: readonly StaticPeer[] = [];
   #changes: RowChange[] = [];
+  readonly #ownersOfInterestKey = new Map<string, string>();
   readonly #changedKinds = new Set<ViewChange>();
   #endpointsVersion = 0;
   readonly #events: (DuplicateMac | ReassignedIp)[] = [];
@@ -155,7 +156,7 @@ export class ForwardingView {
     } else if (change.scope === 0 && change.table === TABLE.vtep) {
       this.#refreshVtepKey(change.keyHex);
     } else if (change.scope === 0 && change.table === TABLE.interest) {
-      this.#changedKinds.add('peers');
+      this.#refreshInterestKey(change.keyHex);
       const vni = vniOfKeyHex(change.keyHex);
       const table = vni === undefined ? undefined : this.#networks.get(vni);
       if (vni !== undefined && table !== undefined) this.#refreshMembers(now, vni, table);
@@ -165,7 +166,6 @@ export class ForwardingView {
   /** Call when the networks that VNIs refer to may have changed. */
   setVniResolver(now: number, resolveVni: VniResolver): void {
     this.#resolveVni = resolveVni;
-    this.#changedKinds.add('peers');
     for (const [vni, table] of this.#networks) this.#refreshMembers(now, vni, table);
   }
 
@@ -415,6 +415,15 @@ export class ForwardingView {
     if (before?.peer !== undefined) this.#peers.release(before.peer, false);
   }
 
+  /** An interest record also counts its host's endpoints, so most of its changes are no change of peers. */
+  #refreshInterestKey(keyHex: string): void {
+    const claims = this.#source.claims(0, TABLE.interest, keyHex);
+    const owners = claims.map(({ owner, held }) => `${owner} ${held}`).sort().join();
+    if (owners !== (this.#ownersOfInterestKey.get(keyHex) ?? '')) this.#changedKinds.add('peers');
+    if (owners === '') this.#ownersOfInterestKey.delete(keyHex);
+    else this.#ownersOfInterestKey.set(keyHex, owners);
+  }
+
   #refreshMembers(now: number, vni: number, table: NetworkTable): void {
     const before = this.#foreign.get(vni) ?? new Set();
     this.#refreshInterest(vni);
@@ -444,6 +453,7 @@ export class ForwardingView {
   }
 
   #holdFlood(table: NetworkTable, owner: string, delta: 1 | -1): void {
+    this.#changedKinds.add('peers');
     const peer = this.#vteps.get(owner)?.peer;
     if (peer !== undefined) table.holdFlood(peer, delta);
   }

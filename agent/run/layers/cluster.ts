@@ -29,7 +29,6 @@ import { announceHost } from '../../networks/announce.ts';
 import { openDownHosts } from '../../peers/down-hosts.ts';
 import type { DownHosts } from '../../peers/down-hosts.ts';
 import { PeerLinks } from '../../peers/links.ts';
-import type { PeerLinksOptions } from '../../peers/links.ts';
 import { nextEpoch } from '../../store/epoch.ts';
 import { KnownPeers } from '../../store/known-peers.ts';
 import type { HostAddress } from '../../underlay/host-address.ts';
@@ -61,7 +60,6 @@ export interface ClusterLayer extends DatapathLayer {
   readonly downHosts: DownHosts;
   /** Why this host is not a working member of the cluster; undefined if it is one. */
   readonly notReady: () => NotReady | undefined;
-  readonly setNetworksHere: (networks: PeerLinksOptions['networks']) => void;
 }
 
 /** Reads keys and identities. Call it before the data path opens, so that an unreadable file changes nothing on the host. */
@@ -134,7 +132,6 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
   gossip.changed.records.watch((changes) => features.handleChanges(changes));
   const clone = features.add(watchForOriginal({ config, keys, log }, original, fail));
 
-  let networksHere: PeerLinksOptions['networks'] = () => config.networks;
   const links = features.add(
     new PeerLinks({
       running,
@@ -145,7 +142,6 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
       sealing: keys.sealing,
       staticKeys: identity.tunnelKeys,
       tapMtus,
-      networks: () => networksHere(),
       log,
     }),
   );
@@ -174,6 +170,5 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
     downHosts,
     notReady: () =>
       identities.revokedSelf() === undefined ? (cluster.notReady() ?? gossip.notReady()) : 'revoked',
-    setNetworksHere: (networks) => void (networksHere = networks),
   };
 }

@@ -58,7 +58,7 @@ export function openInspect(below: RuntimesLayer): void {
         const revoked = identities.revokedSelf();
         return { identity: identities.fingerprint, ...(revoked !== undefined && { revoked }) };
       },
-      echoes: () => links.watch.status(),
+      echoes: () => links.echo.status(),
       lostInterfaces: () => docker.lostInterfaces(),
       joinProblems: gossip.joinProblems,
       hostAddress,

@@ -13,7 +13,6 @@ import { AddressesFeature } from '../../ipam/feature.ts';
 import { NamesFeature } from '../../names/feature.ts';
 import { ClusterSubnets } from '../../networks/cluster-subnets.ts';
 import { NetworksFeature } from '../../networks/feature.ts';
-import type { PeerLinksOptions } from '../../peers/links.ts';
 import { hasMeshRoute } from '../../ports/mesh-targets.ts';
 import { openPorts } from '../../ports/open-ports.ts';
 import { RemovalFeature } from '../../removal/feature.ts';
@@ -60,7 +59,6 @@ export async function openOverlay(below: ClusterLayer, recovered: RecoveredEndpo
       paths: links.paths,
       keys,
       cluster,
-      startSealing: () => links.startSealing(),
       log,
     }),
   );
@@ -97,13 +95,7 @@ export async function openOverlay(below: ClusterLayer, recovered: RecoveredEndpo
   // These MACs have no names, so they come after the endpoints, whose first records must be complete.
   forwarding.restore(joined.list());
   features.add(new ClusterSubnets(definitions, dataplane, log));
-  const networksHere: PeerLinksOptions['networks'] = () => [
-    ...joined.list(),
-    ...joined.passive().map(({ definition }) => definition),
-  ];
-  below.setNetworksHere(networksHere);
   features.add({ findings: () => below.tapFilter.check(joined.list().flatMap(({ tap }) => tap ?? [])) });
-  links.refresh();
   const isolation = features.add(
     new IsolationFeature({ running, gossip, downHosts: below.downHosts, known, joined, log }),
   );
@@ -118,7 +110,8 @@ export async function openOverlay(below: ClusterLayer, recovered: RecoveredEndpo
       self: config.nodeName,
       stateDir: config.stateDir,
       view: reconciler.view,
-      vnis: () => networksHere().map(({ vni }) => vni),
+      vnis: () =>
+        [...joined.list(), ...joined.passive().map(({ definition }) => definition)].map(({ vni }) => vni),
       namesChanged: reconciler.changed.names,
       hasRecordsOf: (vni, owner) => state.hasRecordsOf(vni, owner),
       isAlive: (host) => swim.member(host)?.state === 'alive',

@@ -218,7 +218,7 @@ export async function localHost(
     descriptors: more.descriptors ?? NO_DESCRIPTORS,
     log,
   });
-  tapMtus.onChange((index, mtu) => ports.setMtu(index, mtu));
+  tapMtus.changing.watch(({ network: index, mtu }) => ports.setMtu(index, mtu));
   const joined = new JoinedNetworks({
     config: { networks: [CONFIGURED] } as unknown as RunConfig,
     state,

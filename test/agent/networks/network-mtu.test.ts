@@ -19,7 +19,7 @@ void t.test('the MTU of a made network is that of all its TAPs, those to come as
   const blue = host.joined.list().find(({ name }) => name === 'blue')!.index;
   let now = 0;
   const look = (network: number, bytes: number): void => {
-    for (const end = now + 21_000; now <= end; now += 500) tapMtus.look(now, [{ network, proven: [bytes] }]);
+    for (const end = now + 21_000; now <= end; now += 500) tapMtus.update(now, [{ network, proven: [bytes] }]);
   };
   const set = (): Record<string, number> =>
     Object.fromEntries(
@@ -63,7 +63,7 @@ void t.test(
     await endpoints.create(WEB);
     dataplane.away.add(WEB.link.tap);
     const { index } = joined.list().find(({ name }) => name === 'blue')!;
-    for (let now = 0; now <= 90_000; now += 500) tapMtus.look(now, [{ network: index, proven: [1_400] }]);
+    for (let now = 0; now <= 90_000; now += 500) tapMtus.update(now, [{ network: index, proven: [1_400] }]);
     const said = lines.filter(({ message }) => message.includes('keep their MTU'));
     test.match(said, [{ level: 'warn', fields: { count: 1, mtu: 1_350 }, message: /CAP_SYS_ADMIN/ }], 'once');
     test.notOk(lines.some(({ message }) => message.includes('could not be set')));

@@ -54,6 +54,7 @@ class Observer {
         send: (_, bytes) => this.other?.listener.handle(name, bytes),
         onMessages: (listener) => (this.listener = listener),
       },
+      changes: [],
       file: this.#file,
       clock: { monotonicMs: () => this.now, wallMs: () => START + this.now },
       rng: systemRng(),
@@ -80,7 +81,7 @@ class Observer {
   /** Lets time pass, and returns the hosts that are down then. */
   after(ms: number): string[] {
     this.now += ms;
-    this.hosts.tick();
+    this.hosts.sync();
     return this.hosts.list().map(({ name, since }) => `${name} ${since}`);
   }
 }

@@ -19,12 +19,12 @@ function bench(test: Test, dir = scratch(test)) {
   const mtus = new TapMtus({ networks: NETWORKS, overhead, stateDir: dir, log });
   const set: [network: number, mtu: number][] = [];
   const born = [mtus.mtu(0), mtus.mtu(1)];
-  mtus.onChange((network, mtu) => {
+  mtus.changing.watch(({ network, mtu }) => {
     set.push([network, mtu]);
   });
   let now = 0;
   const look = (seconds: number, ...proven: (number | undefined)[]): void => {
-    for (const end = now + seconds * SECOND; now < end; now += 500) mtus.look(now, [{ network: 0, proven }]);
+    for (const end = now + seconds * SECOND; now < end; now += 500) mtus.update(now, [{ network: 0, proven }]);
   };
   return { dir, lines, mtus, set, born, look };
 }
@@ -74,13 +74,13 @@ void t.test('never so low that the kernel would take IPv6 away; what cannot be s
   look(60, 1280);
   test.same(set, [[0, 1280]]);
   test.equal(mtus.mtu(7), 0, 'no such network');
-  mtus.look(1e9, [{ network: 9, proven: [1300] }]);
+  mtus.update(1e9, [{ network: 9, proven: [1300] }]);
   const { log, lines } = recordingLog();
   const stuck = new TapMtus({ networks: NETWORKS, overhead, stateDir: scratch(test), log });
-  stuck.onChange(() => {
+  stuck.changing.watch(() => {
     throw new Error('no such device');
   });
-  for (let now = 0; now < 60_000; now += 500) stuck.look(now, [{ network: 0, proven: [1400] }]);
+  for (let now = 0; now < 60_000; now += 500) stuck.update(now, [{ network: 0, proven: [1400] }]);
   test.equal(stuck.mtu(0), 1450, 'what is shown is what is');
   test.match(lines[0], { fields: { error: 'no such device', tap: 'tap0' } });
   test.ok(lines.length <= 3, 'not a line each time it is looked at');
@@ -106,8 +106,8 @@ void t.test(
     const facts = { id: id(7), name: 'blue', mtu: 1418, encrypted: true };
     const { mtus, set, lines } = bench(test, dir);
     mtus.add(2, facts, []);
-    test.same([mtus.has(2), mtus.mtu(2), lines], [true, 1418, []]);
-    for (let now = 0; now <= 21_000; now += 500) mtus.look(now, [{ network: 2, proven: [1400] }]);
+    test.same([mtus.mtu(2) > 0, mtus.mtu(2), lines], [true, 1418, []]);
+    for (let now = 0; now <= 21_000; now += 500) mtus.update(now, [{ network: 2, proven: [1400] }]);
     test.same([set, mtus.mtu(2), mtus.mtu(0)], [[[2, 1318]], 1318, 1450], 'that network alone');
     test.match(lines, [{ level: 'warn', fields: { network: 'blue', mtu: 1318, before: 1418 } }]);
 
@@ -120,7 +120,7 @@ void t.test(
     test.match(last.lines.at(-1), { level: 'warn', fields: { network: 'blue', mtu: 1318 } });
     last.mtus.rename(5, id(8), 'green');
     last.mtus.remove(5);
-    test.same([last.mtus.has(5), last.mtus.mtu(5)], [false, 0]);
+    test.same([last.mtus.mtu(5) > 0, last.mtus.mtu(5)], [false, 0]);
     last.mtus.add(3, { ...facts, id: id(8) }, []);
     last.mtus.add(4, facts, []);
     test.same([last.mtus.mtu(3), last.mtus.mtu(4)], [1318, 1418], 'it has another id now');

@@ -356,3 +356,23 @@ void t.test('hosts with another network on the same VNI are foreign: no flood, n
   test.same([routes(), floods()], [['192.0.2.2', '192.0.2.3', '192.0.2.4'], 3], 'the two became one');
   test.same(canonicalLines(bench.view.wanted()), canonicalLines(bench.model.rows.values()));
 });
+
+void t.test('a new endpoint is no change of peers, but a change of networks is', async (test) => {
+  const bench = new Bench();
+  const announce = (vni: number, interest: Partial<typeof READS>): void => {
+    const value = encodeInterest({ ...READS, isReading: false, ...interest });
+    bench.look(bench.source.set('b', 0, TABLE.interest, interestKey(vni), value));
+  };
+  const peersChanged = (): boolean => bench.view.takeChangedKinds().includes('peers');
+  bench.host('b', '192.0.2.2');
+  test.ok(peersChanged(), 'a new host');
+  bench.claim('b', MAC);
+  announce(VNI, { endpoints: 1 });
+  test.notOk(peersChanged(), 'a new MAC, and its count in the interest record');
+  announce(VNI, { isReading: true });
+  test.ok(peersChanged(), 'the host only reads the network');
+  announce(VNI + 1, {});
+  test.ok(peersChanged(), 'it joins a network that this host is not attached to');
+  bench.look(bench.source.unset('b', 0, TABLE.interest, interestKey(VNI + 1)));
+  test.ok(peersChanged(), 'it leaves that network');
+});
