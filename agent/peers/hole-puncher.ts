@@ -20,7 +20,10 @@ const PRIVILEGED_PORTS = 1_024;
 const BYTE = new Uint8Array(1);
 
 /** Announces the source ports of the data path, and `driverPorts`, those of the main thread. */
-export function announceSourcePorts({ gossip, dataplane }: DriverParts, driverPorts: readonly number[]): void {
+export function announceSourcePorts(
+  { gossip, dataplane }: DriverParts,
+  driverPorts: readonly number[],
+): void {
   const ports = [...dataplane.sourcePorts(), ...driverPorts];
   gossip.setSourcePorts(ports.length > PORTS_MAX ? [] : ports);
 }

@@ -51,7 +51,9 @@ export class PeerLinks implements Feature {
     this.relays = this.#add(new RelayDriver(options));
     this.#openTunnels();
     this.echo = this.#add(new EchoDriver(options, this.relays));
-    this.paths = this.#add(new PathMtuDriver(options, this.relays, options.tapMtus, () => this.#tunnels?.probeEncryption));
+    this.paths = this.#add(
+      new PathMtuDriver(options, this.relays, options.tapMtus, () => this.#tunnels?.probeEncryption),
+    );
     const driverPorts = (): number[] => this.#drivers.flatMap(({ sourcePort }) => sourcePort ?? []);
     this.#unwatch = unwatchAll(
       options.reconciler.changed.peers.watch(() => this.#openTunnels()),

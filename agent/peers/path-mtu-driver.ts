@@ -35,7 +35,12 @@ export class PathMtuDriver extends PeerDriver<Peer, PathTransmit> {
   #countedMs = 0;
 
   /** `encryption` returns undefined while this host has no encrypted network. */
-  constructor(parts: DriverParts, relays: RelayDriver, tapMtus: TapMtus, encryption: () => ProbeSeal | undefined) {
+  constructor(
+    parts: DriverParts,
+    relays: RelayDriver,
+    tapMtus: TapMtus,
+    encryption: () => ProbeSeal | undefined,
+  ) {
     super(parts, { neverFragments: true });
     this.#relays = relays;
     this.#underlayMtu = parts.running.now.underlayMtu;

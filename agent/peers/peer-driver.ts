@@ -65,7 +65,10 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
   #isClosed = false;
 
   /** Throws OverlaydError if no socket can be opened. A subclass calls `start` at the end of its constructor. */
-  constructor(parts: DriverParts, { neverFragments = false }: Pick<UnderlaySocketOptions, 'neverFragments'> = {}) {
+  constructor(
+    parts: DriverParts,
+    { neverFragments = false }: Pick<UnderlaySocketOptions, 'neverFragments'> = {},
+  ) {
     this.parts = parts;
     this.socket = new UnderlaySocket(parts.running.now.dataPathAddr, {
       neverFragments,
@@ -164,7 +167,8 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
   protected settle(): void {
     if (this.#isClosed) return;
     this.applyResults();
-    for (let out = this.protocol.pollTransmit(); out !== undefined; out = this.protocol.pollTransmit()) this.send(out);
+    for (let out = this.protocol.pollTransmit(); out !== undefined; out = this.protocol.pollTransmit())
+      this.send(out);
     this.#timer.arm(this.protocol.nextDeadline());
   }
 

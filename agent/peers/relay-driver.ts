@@ -109,7 +109,8 @@ export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
       const id = row && relayIdOf(row.ip);
       if (row === undefined || id === undefined || this.#byIp.has(row.ip)) continue;
       const before = this.peers.get(name);
-      const sentFrames = before?.index === row.index ? before.sentFrames : dataplane.peerCounters(row.index).txFrames;
+      const sentFrames =
+        before?.index === row.index ? before.sentFrames : dataplane.peerCounters(row.index).txFrames;
       const canRelay = (capabilities & CAPABILITY.relay) !== 0;
       const peer = { ...row, name, id, canRelay, networks: networkBits(vnis.get(name) ?? []), sentFrames };
       peers.set(name, peer);
@@ -145,7 +146,8 @@ export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
     // An unknown sender is most likely a new peer, whose probe must not wait for the next comparison.
     if (!this.#byIp.has(event.ip) && this.#selectedVersion !== this.parts.gossip.swim.version) this.refresh();
     const from = this.#at(event.ip);
-    const via = event.relay === undefined ? undefined : this.#at(this.parts.reconciler.view.peerRow(event.relay)?.addr);
+    const via =
+      event.relay === undefined ? undefined : this.#at(this.parts.reconciler.view.peerRow(event.relay)?.addr);
     if (from === undefined || (event.relay !== undefined && via === undefined)) return false;
     this.protocol.handleMessage(now, event.bytes, from.name, via?.name);
     return true;

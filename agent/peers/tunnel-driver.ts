@@ -90,7 +90,8 @@ export class TunnelDriver extends PeerDriver<Peer, Datagram> {
       const identity = state.identities.usableKeyOf(name);
       if (name === gossip.swim.self.name || row === undefined || identity === undefined) continue;
       const before = this.peers.get(name);
-      const staticKey = before?.identity === identity ? before.staticKey : tunnelKeyOfIdentity(fromHex(identity));
+      const staticKey =
+        before?.identity === identity ? before.staticKey : tunnelKeyOfIdentity(fromHex(identity));
       if (staticKey !== undefined) peers.set(name, { ...row, identity, staticKey });
     }
     return peers;
@@ -98,7 +99,10 @@ export class TunnelDriver extends PeerDriver<Peer, Datagram> {
 
   protected override setPeer(now: number, name: string, peer: Peer, before: Peer | undefined): boolean {
     if (before !== undefined && isSameHost(before, peer)) return true;
-    return this.protocol.setPeer(now, name, { staticKey: peer.staticKey, addr: { ip: peer.ip, port: peer.port } });
+    return this.protocol.setPeer(now, name, {
+      staticKey: peer.staticKey,
+      addr: { ip: peer.ip, port: peer.port },
+    });
   }
 
   protected override removePeer(_now: number, name: string, removed: Peer): void {
@@ -113,7 +117,8 @@ export class TunnelDriver extends PeerDriver<Peer, Datagram> {
   }
 
   protected handleEvent(now: number, event: DataplaneEvent): boolean {
-    if (event.type === 'handshake' && !isEcho(event.bytes)) this.protocol.handleDatagram(now, event.bytes, event);
+    if (event.type === 'handshake' && !isEcho(event.bytes))
+      this.protocol.handleDatagram(now, event.bytes, event);
     else if (event.type === 'session-heard') this.protocol.noteReceived(now, event.localIndex);
     else if (event.type === 'sessions-lost') {
       this.parts.log.warn({}, 'encrypted sessions were lost with a data plane worker; setting up new ones');
@@ -147,7 +152,11 @@ export class TunnelDriver extends PeerDriver<Peer, Datagram> {
     const keys = { sealKey: sendKey.reveal(), openKey: receiveKey.reveal() };
     if (peer !== undefined && dataplane.addSession({ localIndex, remoteIndex, peer, ...keys }))
       this.#installed.set(localIndex, 0);
-    else log.error({ peer: event.peer }, 'the data path has no free encrypted session; nothing is sent to this peer');
+    else
+      log.error(
+        { peer: event.peer },
+        'the data path has no free encrypted session; nothing is sent to this peer',
+      );
   }
 
   /** Reports the traffic of each session to the protocol, whose rekeys and keepalives depend on it. */

@@ -418,7 +418,10 @@ export class ForwardingView {
   /** An interest record also counts its host's endpoints, so most of its changes are no change of peers. */
   #refreshInterestKey(keyHex: string): void {
     const claims = this.#source.claims(0, TABLE.interest, keyHex);
-    const owners = claims.map(({ owner, held }) => `${owner} ${held}`).sort().join();
+    const owners = claims
+      .map(({ owner, held }) => `${owner} ${held}`)
+      .sort()
+      .join();
     if (owners !== (this.#ownersOfInterestKey.get(keyHex) ?? '')) this.#changedKinds.add('peers');
     if (owners === '') this.#ownersOfInterestKey.delete(keyHex);
     else this.#ownersOfInterestKey.set(keyHex, owners);

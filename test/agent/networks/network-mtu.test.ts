@@ -19,7 +19,8 @@ void t.test('the MTU of a made network is that of all its TAPs, those to come as
   const blue = host.joined.list().find(({ name }) => name === 'blue')!.index;
   let now = 0;
   const look = (network: number, bytes: number): void => {
-    for (const end = now + 21_000; now <= end; now += 500) tapMtus.update(now, [{ network, proven: [bytes] }]);
+    for (const end = now + 21_000; now <= end; now += 500)
+      tapMtus.update(now, [{ network, proven: [bytes] }]);
   };
   const set = (): Record<string, number> =>
     Object.fromEntries(
@@ -41,7 +42,7 @@ void t.test('the MTU of a made network is that of all its TAPs, those to come as
   for (const name of ['ovd-test-blue', 'ovd-test-e3']) dataplane.stubborn.add(name);
   look(blue, 1_370);
   test.equal(mtuOf('blue'), 1_330, 'what no TAP took is not shown');
-  test.match(host.lines.at(-1), { fields: { network: 'blue' }, message: /could not be set/ });
+  test.match(host.lines.at(-1), { fields: { network: 'blue' }, message: /cannot set the MTU/ });
 
   host.close();
   const next = await localHost(test, folder, { restored: host.endpoints.list() });

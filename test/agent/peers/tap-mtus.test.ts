@@ -24,7 +24,8 @@ function bench(test: Test, dir = scratch(test)) {
   });
   let now = 0;
   const look = (seconds: number, ...proven: (number | undefined)[]): void => {
-    for (const end = now + seconds * SECOND; now < end; now += 500) mtus.update(now, [{ network: 0, proven }]);
+    for (const end = now + seconds * SECOND; now < end; now += 500)
+      mtus.update(now, [{ network: 0, proven }]);
   };
   return { dir, lines, mtus, set, born, look };
 }
