@@ -67,7 +67,7 @@ void t.test(
     for (let now = 0; now <= 90_000; now += 500) tapMtus.update(now, [{ network: index, proven: [1_400] }]);
     const said = lines.filter(({ message }) => message.includes('keep their MTU'));
     test.match(said, [{ level: 'warn', fields: { count: 1, mtu: 1_350 }, message: /CAP_SYS_ADMIN/ }], 'once');
-    test.notOk(lines.some(({ message }) => message.includes('could not be set')));
+    test.notOk(lines.some(({ message }) => message.includes('cannot set the MTU')));
     await endpoints.create({ ...WEB, id: 'e2', link: { tap: 'ovd-test-e2' }, mac: '02:42:0a:2b:00:03' });
     test.equal([...dataplane.open.values()].at(-1)?.mtu, 1_350);
   },
