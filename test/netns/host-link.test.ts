@@ -79,8 +79,9 @@ netnsTest('the way out of a network, and back', ['ping', 'iptables', 'sysctl'], 
     });
     t.ok(await isAnswered(container, outside.ipv4));
   }
-  const repairs = daemon.log().match(/firewall rules of the host link/g)?.length;
-  t.equal(repairs, 4, 'at first, and once for each table');
+  const repairs = (): number => daemon.log().match(/firewall rules of the host link/g)?.length ?? 0;
+  await until('the last repair is logged', 10_000, () => repairs() >= 4);
+  t.equal(repairs(), 4, 'at first, and once for each table');
 
   container.remove();
   t.equal((await daemon.client('networks', 'detach', 'blue', '--force')).status, 0);

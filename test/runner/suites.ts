@@ -22,7 +22,7 @@ const QUICK = [
   /^test\/(agent|bench|core-wasm|model|property|proto|runner)\//,
   /^test\/sim\/storm-1\./,
   /^test\/released\/(interface|state)\./,
-  /^test\/netns\/(host-link|node)\./,
+  /^test\/netns\/(endpoints|host-link|node)\./,
 ];
 /** This unit test needs zsh and fish, which only the full suite provides. */
 const NEEDS_SHELLS = 'test/agent/cli/completion.test.ts';
