@@ -1,6 +1,8 @@
 /** `overlayd services publish` and `unpublish`: ports of running services, the same on all hosts. */
 import { SERVICE_PORTS_MAX, ServicePorts } from '../../proto/networks/service-ports.ts';
 import type { ServicePortRecord, ServicePortsOptions } from '../../proto/networks/service-ports.ts';
+import { TABLE } from '../../proto/state/interface.ts';
+import type { StateChange } from '../../proto/state/interface.ts';
 import { monotonicMs, wallMs } from '../base/clock.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { Log } from '../base/log.ts';
@@ -12,7 +14,7 @@ import { SERVICE_PORT_FILE } from './service-port-file.ts';
 
 export interface KeptServicePortsOptions extends Pick<ServicePortsOptions, 'self' | 'state' | 'isGone'> {
   readonly stateDir: string;
-  readonly clusterRecords: Watchable<unknown>;
+  readonly clusterRecords: Watchable<readonly StateChange[]>;
   readonly log: Log;
 }
 
@@ -35,7 +37,10 @@ export class KeptServicePorts {
     });
     this.#timer = new RecordTimer({ protocol: this.#ports, subject: 'published ports', log: options.log });
     this.#timer.stepSoon();
-    this.#unwatch = options.clusterRecords.watch(() => this.#timer.stepSoon());
+    this.#unwatch = options.clusterRecords.watch((changes) => {
+      // Interest records count endpoints, so they change with every new MAC.
+      if (changes.some(({ table }) => table !== TABLE.interest)) this.#timer.stepSoon();
+    });
   }
 
   list(): readonly ServicePortRecord[] {
