@@ -23,7 +23,7 @@ import type { GatewayTarget } from './rules.ts';
 import type { Link } from './plan.ts';
 
 const IPV6_OFF = 'OVL_IPV6_OFF';
-/** These failures last until the operator acts. */
+/** The error codes of failures that last until the operator acts. */
 const PERMANENT_FAILURES = [IPV6_OFF, IPTABLES_MISSING, IPTABLES_UNUSABLE];
 
 export interface EgressOptions {

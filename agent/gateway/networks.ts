@@ -1,8 +1,9 @@
 /**
- * Decides for each network that this host is attached to or reads whether the host is its gateway.
+ * Decides whether this host is the gateway of each network that it is attached to, or whose records it reads.
  *
- * A gateway address is either reserved for the hosts, or belongs to whichever container or machine holds it. In the second case the
- * host is the gateway only while the address is vacant (core-wasm/tables/gateway-holder.ts), and has no route to the network otherwise.
+ * A gateway address is either reserved for the hosts, or belongs to the container or machine that uses it. In the
+ * second case the host is the gateway only while the address is unused (core-wasm/tables/gateway-holder.ts), and has no
+ * route to the network otherwise.
  */
 import type { EndpointSource } from '../endpoints/endpoint.ts';
 import type { NetworkDefinitions } from '../networks/definitions.ts';

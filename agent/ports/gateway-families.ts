@@ -23,7 +23,9 @@ export interface GatewayFacts {
   readonly ipv4Source: string | undefined;
 }
 
-/** The only address family for which the endpoint publishes ports; undefined for both. */
+/**
+ * Returns the only address family for which the endpoint publishes ports, or undefined if it publishes them for both.
+ */
 export function publishedFamily(
   endpoint: Endpoint,
   { isSplit, other, ipv4Source }: GatewayFacts,
@@ -71,7 +73,10 @@ export function withChosenPorts(ports: readonly PortMapping[], { published = [] 
   });
 }
 
-/** Undefined if the container has no IPv4 default route, or if its namespace does not exist yet, as on Docker 20.10. */
+/**
+ * Returns the source address of the container's IPv4 default route. Returns undefined if it has none, or if its
+ * namespace does not exist yet, as on Docker 20.10.
+ */
 export async function ipv4SourceIn(namespace: string): Promise<string | undefined> {
   const sockets = new SocketSource();
   const [netlink] = await sockets.open(namespace, 'routes').catch(() => []);

@@ -29,21 +29,47 @@ export interface RecoveredEndpoints {
   readonly tapRecovery: TapRecovery;
 }
 
-export interface OverlayLayer extends ClusterLayer {
-  readonly endpoints: Endpoints;
-  readonly endpointLinks: Links;
+interface EndpointParts {
   readonly networks: NetworksFeature;
   readonly addresses: AddressesFeature['pools'];
-  readonly isolation: IsolationFeature;
-  readonly names: NamesFeature;
-  readonly services: ServicesFeature;
+  readonly endpoints: Endpoints;
+  readonly endpointLinks: Links;
+}
+
+interface TrafficParts {
   readonly gateway: GatewayFeature;
+  readonly services: ServicesFeature;
+  readonly names: NamesFeature;
+}
+
+export interface OverlayLayer extends ClusterLayer, EndpointParts, TrafficParts {
+  readonly isolation: IsolationFeature;
 }
 
 export async function openOverlay(below: ClusterLayer, recovered: RecoveredEndpoints): Promise<OverlayLayer> {
-  const { config, running, descriptors, features, log, dataplane, tapMtus } = below;
-  const { epoch, state, swim, gossip, known, forwarding, keys, keyring, cluster, identities, clone, links } =
+  const { running, features, log, dataplane, state, gossip, known, downHosts, keyring, identities, clone } =
     below;
+  const { reconciler } = below.forwarding;
+  const parts = await openEndpoints(below, recovered);
+  const { addresses } = parts;
+  const { definitions, joined } = parts.networks.open;
+  features.add(new ClusterSubnets(definitions, dataplane, log));
+  features.add({ findings: () => below.tapFilter.check(joined.list().flatMap(({ tap }) => tap ?? [])) });
+  const isolation = features.add(new IsolationFeature({ running, gossip, downHosts, known, joined, log }));
+  features.add(new RemovalFeature({ state, gossip, identities, keyring, addresses, log }));
+  // The stop is announced while gossip and the data path still run. Calls from Docker have ended by then.
+  features.add(
+    announceDeparture({ gossip, joined, reconciler, hasMeshPorts: hasMeshRoute, isCopy: () => clone.isCopy }),
+  );
+  features.add(downHosts);
+  const opened = { ...below, ...parts, isolation };
+  return { ...opened, ...(await openTraffic(opened, recovered)) };
+}
+
+/** Opens the networks, their address pools and the endpoint store. */
+async function openEndpoints(below: ClusterLayer, recovered: RecoveredEndpoints): Promise<EndpointParts> {
+  const { config, running, descriptors, features, log, dataplane, tapMtus } = below;
+  const { epoch, state, swim, gossip, forwarding, keys, cluster, links } = below;
   const { reconciler } = forwarding;
   const networks = features.add(
     await NetworksFeature.open({
@@ -62,7 +88,7 @@ export async function openOverlay(below: ClusterLayer, recovered: RecoveredEndpo
       log,
     }),
   );
-  const { definitions, configured, joined, local } = networks.open;
+  const { definitions, configured, joined } = networks.open;
   const isConfigured = (name: string): boolean => configured.has(name);
   const nameOf = (nameOrId: string): string => networks.nameOf(nameOrId);
   const { pools: addresses } = features.add(
@@ -94,17 +120,18 @@ export async function openOverlay(below: ClusterLayer, recovered: RecoveredEndpo
   );
   // These MACs have no names, so they come after the endpoints, whose first records must be complete.
   forwarding.restore(joined.list());
-  features.add(new ClusterSubnets(definitions, dataplane, log));
-  features.add({ findings: () => below.tapFilter.check(joined.list().flatMap(({ tap }) => tap ?? [])) });
-  const isolation = features.add(
-    new IsolationFeature({ running, gossip, downHosts: below.downHosts, known, joined, log }),
-  );
-  features.add(new RemovalFeature({ state, gossip, identities, keyring, addresses, log }));
-  // The stop is announced while gossip and the data path still run. Calls from Docker have ended by then.
-  features.add(
-    announceDeparture({ gossip, joined, reconciler, hasMeshPorts: hasMeshRoute, isCopy: () => clone.isCopy }),
-  );
-  features.add(below.downHosts);
+  return { networks, addresses, endpoints, endpointLinks };
+}
+
+/** Opens the features that watch the endpoints: outbound access, published ports, services and names. */
+async function openTraffic(
+  below: Omit<OverlayLayer, keyof TrafficParts>,
+  { runtimeNetworks }: RecoveredEndpoints,
+): Promise<TrafficParts> {
+  const { config, running, features, log, dataplane, state, swim, gossip, networks, endpoints, isolation } =
+    below;
+  const { reconciler } = below.forwarding;
+  const { definitions, joined, local } = networks.open;
   const namesCache = features.add(
     new NamesCache({
       self: config.nodeName,
@@ -118,7 +145,6 @@ export async function openOverlay(below: ClusterLayer, recovered: RecoveredEndpo
       log,
     }),
   );
-  const { runtimeNetworks } = recovered;
   const shared = { running, gossip, reconciler, dataplane, networks: networks.open, endpoints, log };
   const gateway = features.add(new GatewayFeature({ ...shared, runtimeNetworks, isolation }));
   const ports = features.add(openPorts({ ...shared, state, namesCache, gateway }));
@@ -133,7 +159,7 @@ export async function openOverlay(below: ClusterLayer, recovered: RecoveredEndpo
         return joined.passive().flatMap(({ definition }) => (mesh.has(definition.id) ? definition : []));
       },
       sharedPorts: (network) => ports.sharedPorts(network),
-      nameOf,
+      nameOf: (nameOrId) => networks.nameOf(nameOrId),
       dataplane,
     }),
   );
@@ -142,5 +168,5 @@ export async function openOverlay(below: ClusterLayer, recovered: RecoveredEndpo
   await ports.publisher.sync();
   await gateway.start();
   features.add(new SourceRouting({ endpoints, definitions, egress: networks.open.egress }));
-  return { ...below, endpoints, endpointLinks, networks, addresses, isolation, names, services, gateway };
+  return { gateway, services, names };
 }
