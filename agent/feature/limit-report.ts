@@ -27,7 +27,7 @@ export class LimitReport {
     const lasting = features.flatMap((feature) => limited(feature.limits?.() ?? []));
     const counters = features.flatMap(({ limitCounters = [] }) => limitCounters);
     const counted = counters.flatMap((counter) => this.#read(now, counter));
-    // A counter that has stopped rising leaves a note for the doctor, which is no news for the log.
+    // A counter that has stopped increasing leaves a note for the doctor, which is not logged.
     const current = [...lasting, ...counted.filter(({ severity }) => severity !== 'info')];
     for (const { severity, what, cure } of current)
       if (!this.#logged.has(what)) this.#log[severity === 'info' ? 'info' : 'warn']({}, `${what}. ${cure}`);

@@ -209,7 +209,7 @@ export class Gossip implements Feature {
     }));
   }
 
-  /** Announces the ports that this host sends to data ports from. */
+  /** Announces the source ports of this host's data path. */
   setSourcePorts(sourcePorts: readonly number[]): void {
     this.#announce(() => ({ sourcePorts }));
   }
@@ -226,7 +226,7 @@ export class Gossip implements Feature {
   /** Stays out of the cluster until the next explicit join. */
   leave(keepsRecords = false): Promise<void> {
     this.#seeds.close();
-    // Nothing is noted after a leave, so the members that joined since the last note would be forgotten.
+    // Members are not saved after a leave, so save those that joined since the last time.
     this.#noteMembers();
     return this.#node.leave(LEAVE_DEADLINE_MS, keepsRecords);
   }

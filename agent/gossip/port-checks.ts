@@ -12,7 +12,7 @@ import { reasonOf } from '../base/reason.ts';
 
 const SEED_PATIENCE_MS = 2_000;
 const SEEDS_MAX = 16;
-/** Our own daemon is a script, which the kernel shows as node. */
+/** The process name of an unrelated program. This daemon is a script, which the kernel shows as node. */
 const NAMESAKE = 'overlayd';
 
 export interface Ports {
@@ -92,7 +92,7 @@ async function tcpTrouble(host: string, port: number): Promise<string | undefine
   return trouble.finally(() => server.close());
 }
 
-/** Code of the error that prevents the event; undefined if the event comes. */
+/** Waits for the event. Returns the code of the error that occurs instead, or undefined. */
 function troubleBefore(socket: EventEmitter, event: string): Promise<string | undefined> {
   return once(socket, event).then(
     () => undefined,

@@ -1,4 +1,4 @@
-/** Checks the state directory: its type, access rights, mode and free space. */
+/** Checks the state directory: its type, permissions, mode and free space. */
 import { accessSync, constants, statSync, statfsSync } from 'node:fs';
 import type { Stats } from 'node:fs';
 import { dirname } from 'node:path';

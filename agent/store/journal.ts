@@ -1,10 +1,9 @@
 /**
- * A table on disk as an append-only journal: one JSON line `[kind, key, value]` per change, null for a deletion; the
- * last line of a key counts. It is compacted when most lines are outdated. A failed write (full disk) leaves no
- * partial line, and later writes still work.
+ * A table on disk as an append-only journal: one JSON line `[kind, key, value]` per change, null for a deletion; the last line of a key counts. It is
+ * compacted when most lines are outdated. A failed write (full disk) leaves no partial line, and later writes still work.
  *
- * A line cut short by a crash is the last one and is ignored, because that change was never acknowledged. Lines
- * survive a crash of the daemon. They are not synced, because after a power failure Docker starts afresh too.
+ * A line cut short by a crash is the last one and is ignored, because that change was never acknowledged. Lines survive a crash of the daemon. They are
+ * not synced, because after a power failure Docker starts from scratch too.
  */
 import { closeSync, ftruncateSync, mkdirSync, openSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';

@@ -7,7 +7,7 @@ import { Hash64 } from '../state/records/hash.ts';
 import { VNI_MAX } from '../state/values/interest.ts';
 import { parsePrefix } from './cidr.ts';
 
-/** Users tend to choose lower ones. */
+/** Chosen VNIs start here, because users tend to choose lower ones. */
 const VNI_FIRST = 4097;
 const VNI_COUNT = VNI_MAX - VNI_FIRST + 1;
 /** The pool: all /20 networks from 10.43.0.0 to 10.127.255.255. The default network uses 10.42.0.0/16. */
