@@ -5,14 +5,14 @@ import { containerListingSchema, gapSchema, serviceListingSchema } from './schem
 named('ListingGap', gapSchema);
 named('ContainerListing', containerListingSchema);
 named('ServiceListing', serviceListingSchema);
-const network = 'Only this network: its name or id';
+const network = 'Only this network, by name or ID';
 
 export const listingsApi = {
   containers: defineRoute({
     method: 'GET',
     path: '/v1/cluster/containers',
     summary:
-      'Containers of all hosts. Other hosts are asked about networks that this host is not attached to',
+      'List the containers of all hosts. Other hosts are queried for networks that this host is not attached to',
     response: containerListingSchema,
     query: {
       network,
@@ -23,7 +23,8 @@ export const listingsApi = {
   services: defineRoute({
     method: 'GET',
     path: '/v1/cluster/services',
-    summary: 'Names of all hosts. Other hosts are asked about networks that this host is not attached to',
+    summary:
+      'List the service and container names of all hosts. Other hosts are queried for networks that this host is not attached to',
     response: serviceListingSchema,
     query: { network, name: 'Only this name, with connections from this host' },
   }),

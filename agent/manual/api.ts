@@ -15,7 +15,7 @@ export const machinesApi = {
   join: defineRoute({
     method: 'POST',
     path: '/v1/services/:name/join',
-    summary: 'Make a machine on this host that Docker does not run a member of a service',
+    summary: 'Add a machine on this host that Docker does not manage as a backend of a service',
     response: machineSchema,
     parameters,
     body: machineSchema,
@@ -23,7 +23,7 @@ export const machinesApi = {
   leave: defineRoute({
     method: 'POST',
     path: '/v1/services/:name/leave',
-    summary: 'Undo that',
+    summary: 'Remove such a machine from a service',
     response: machineSchema,
     parameters,
     body: machineSchema,

@@ -5,7 +5,7 @@ import type { ClientOptions } from '../cli/client-command.ts';
 import { machinesApi } from './api.ts';
 
 export function joinServiceCommand(): Command {
-  return clientVerb('join', 'make a virtual machine or namespace on this host a member of a service', [
+  return clientVerb('join', 'add a virtual machine or namespace on this host as a backend of a service', [
     'overlayd services join web 10.42.0.9 --as web-vm',
   ])
     .argument('<NAME>', 'name of the service')
@@ -19,7 +19,9 @@ export function joinServiceCommand(): Command {
 }
 
 export function leaveServiceCommand(): Command {
-  return clientVerb('leave', 'undo "services join"', ['overlayd services leave web 10.42.0.9'])
+  return clientVerb('leave', 'remove a backend that was added with "services join"', [
+    'overlayd services leave web 10.42.0.9',
+  ])
     .argument('<NAME>', 'name of the service')
     .argument('<ADDRESS>', 'address of the machine')
     .action(async (name: string, address: string, _: unknown, command: Command) => {

@@ -42,7 +42,7 @@ export interface DownHost {
 
 /** What an operator can do about a host that is down. */
 export function downHostFix(name: string): string {
-  return `Start ${name} and its overlayd service. If the host is gone for good, remove it with "overlayd peers rm ${name}".`;
+  return `Start ${name} and its overlayd service. If the host is permanently gone, remove it with "overlayd peers rm ${name}".`;
 }
 
 export interface DownHostsOptions {

@@ -120,12 +120,12 @@ export class EchoDriver extends PeerDriver<Peer, Datagram> {
     else if (state === 'silent')
       log.warn(
         fields,
-        `UDP port ${addr.port} of ${peer} does not answer, though gossip works: ${relay === undefined ? 'no traffic goes there' : `traffic goes through ${relay}`}; open it in firewalls and security groups`,
+        `UDP port ${addr.port} of ${peer} does not answer, though gossip works: ${relay === undefined ? 'no traffic reaches that host' : `traffic goes through ${relay}`}; open it in firewalls and security groups`,
       );
     else if (state === 'shut-here')
       log.warn(
         fields,
-        `${peer} answers, but not to UDP port ${running.now.dataPort} of this host: ${relay === undefined ? 'no traffic comes in' : 'traffic comes through a relay'}; open it in this host's firewall or security group`,
+        `${peer} answers, but not to UDP port ${running.now.dataPort} of this host: ${relay === undefined ? 'no traffic arrives from that host' : 'traffic comes through a relay'}; open it in this host's firewall or security group`,
       );
   }
 }

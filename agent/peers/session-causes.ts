@@ -2,7 +2,7 @@
 const SESSION_CAUSES: Readonly<Record<string, readonly [why: string, fix: string]>> = {
   'no answer': [
     'its handshakes get no answer',
-    'Open its data port (UDP) on the way there, and check that the network is encrypted there too.',
+    'Open its data port (UDP) in the firewalls on the path, and check that the network is encrypted on that host too.',
   ],
   'no common version': [
     'the two hosts have no version of the tunnel protocol in common',

@@ -28,7 +28,7 @@ interface ContainersOptions extends ClientOptions {
 }
 
 export function containersCommand(context: CliContext): Command {
-  return clientVerb('containers', 'containers of all hosts, with their networks and addresses', [
+  return clientVerb('containers', 'list the containers of all hosts, with their networks and addresses', [
     'overlayd containers',
     'overlayd containers web db',
     'overlayd containers 10.55.0.7            find the container with this address',

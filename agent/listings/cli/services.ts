@@ -52,7 +52,7 @@ export function servicesCommand(context: CliContext, further: readonly Command[]
   const verbs = [...VERBS, ...further.map((command) => command.name())];
   const services = clientVerb(
     'services',
-    'service and container names, with their addresses and published ports',
+    'list service and container names, with their addresses and published ports',
     ['overlayd services', 'overlayd services --network blue -o json', 'overlayd services inspect web'],
   );
   const show = async (options: ServicesOptions): Promise<void> => {
