@@ -16,17 +16,15 @@ import type { Dataplane } from '../dataplane/dataplane.ts';
 import type { Feature } from '../feature/feature.ts';
 import type { Metric } from '../metrics/metric.ts';
 import { servicesApi } from './api.ts';
-import { servicesFindings } from './findings.ts';
+import { sameNameFindings, serviceLimits, servicesFindings } from './findings.ts';
 import type { NetworkService } from './findings.ts';
 import { KnownServices } from './known-services.ts';
 import type { AttachedNetwork, VirtualAddress } from './known-services.ts';
-import { serviceLimits } from './limits.ts';
 import { listServices } from './listing.ts';
 import type { SharedPorts } from './listing.ts';
 import { servicesMetrics } from './metrics.ts';
 import type { NamesCache } from './names-cache.ts';
 import type { RestoredView } from './restored-view.ts';
-import { sameNameFindings } from './same-names.ts';
 import type { Service } from './schemas.ts';
 import { ServiceRows } from './service-rows.ts';
 

@@ -1,7 +1,6 @@
 /** Services and backends without room are named, and so are containers with the same name on several hosts. */
 import tap from 'tap';
-import { serviceLimits } from '../../../agent/services/limits.ts';
-import { sameNameFindings } from '../../../agent/services/same-names.ts';
+import { sameNameFindings, serviceLimits } from '../../../agent/services/findings.ts';
 import { ServiceRows } from '../../../agent/services/service-rows.ts';
 import type { Service } from '../../../proto/services/services.ts';
 import { NO_ROLE } from '../../../proto/state/values/endpoint.ts';
