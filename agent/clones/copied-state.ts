@@ -50,7 +50,7 @@ export const ASIDE_PREFIX = 'copied-from-';
 /**
  * Files that belong to one host only. The identity is moved last: while it is there, an interrupted start is repeated.
  */
-const HOST_FILES = ['ranges', 'endpoints', 'endpoints.json', CONTAINERS_FILE, 'epoch', 'identity'];
+const HOST_FILES = ['ranges', 'endpoints.json', CONTAINERS_FILE, 'epoch', 'identity'];
 /** How long to wait for the original's reply; long enough for a busy host. Only used if the state directory's origin is unclear. */
 const ANSWER_MS = 2_000;
 const ASKED_MAX = 16;
@@ -217,9 +217,13 @@ function setAside({ config, keys, log }: IdentityParts, original: string): undef
     setMembershipAside(stateDir, aside);
     for (const name of ['machine.json', DOCKER_FILE])
       if (existsSync(join(stateDir, name))) copyFileSync(join(stateDir, name), join(aside, name));
-    forgetContainers(stateDir, log);
-    for (const name of HOST_FILES)
+    const move = (name: string): void => {
       if (existsSync(join(stateDir, name))) renameSync(join(stateDir, name), join(aside, name));
+    };
+    // Opening the journal would delete this directory of the first release.
+    move('endpoints');
+    forgetContainers(stateDir, log);
+    HOST_FILES.forEach(move);
     syncFolder(aside);
     syncFolder(stateDir);
   } catch (cause) {
