@@ -5,6 +5,7 @@
  * peers. Learnt local MACs come back as events. Nothing here is called per packet.
  */
 import type { Address } from '../../proto/env.ts';
+import type { Watchable } from '../base/signal.ts';
 import type { RowChange } from '../../proto/view/rows.ts';
 import type { DescriptorStore } from '../io/descriptor-store.ts';
 import type { Captures } from './captures.ts';
@@ -284,9 +285,9 @@ export interface Dataplane {
   closePort(port: number, removeTap: boolean): Promise<void>;
   /** Expires a local MAC at once. The MAC is learnt again if it sends a frame. */
   forgetMac(network: number, mac: number): void;
-  onEvent(listener: (event: DataplaneEvent) => void): void;
-  /** Calls the listener a few times per second while this host sends frames to other hosts. */
-  onTraffic(listener: () => void): void;
+  readonly events: Watchable<DataplaneEvent>;
+  /** Signals a few times per second while this host sends frames to other hosts. */
+  readonly traffic: Watchable;
   /** Installs a session for receiving. Returns false if the table is full or the index is in use. */
   addSession(session: NewSession): boolean;
   /** Uses the session for sending to its peer. */

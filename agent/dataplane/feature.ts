@@ -22,7 +22,7 @@ export async function openDataplaneFeature(
   log: Log,
 ): Promise<DataplaneFeature> {
   const dataplane = await openDataplane(options, log);
-  dataplane.onEvent((event) => {
+  dataplane.events.watch((event) => {
     if (event.type === 'failed') onFailure(event.error);
   });
   return {

@@ -7,6 +7,8 @@
 import type { Address } from '../../proto/env.ts';
 import { everySeconds } from '../base/beat.ts';
 import { OverlaydError } from '../base/errors.ts';
+import { Signal } from '../base/signal.ts';
+import type { Watchable } from '../base/signal.ts';
 import { addressFamily } from '../io/sockaddr.ts';
 import { AF_INET, errnoName } from '../io/libc.ts';
 import { limitTapChildren } from '../io/tap-children.ts';
@@ -123,7 +125,7 @@ class Supervisor implements Dataplane, WorkerListener {
   readonly #keys: SessionKeys;
   readonly #sessions: Sessions;
   readonly #flows: FlowFile;
-  readonly #listeners: ((event: DataplaneEvent) => void)[] = [];
+  readonly events = new Signal<DataplaneEvent>();
   readonly #workers: Workers;
   readonly #totals = new CounterTotals();
   readonly #serviceFlows = new ServiceFlowsReader();
@@ -163,7 +165,7 @@ class Supervisor implements Dataplane, WorkerListener {
       start: (slot) => start(this.#workerSpec(slot), this),
       rows: () => this.#allRows(),
       onReplaced: () => this.#learning.workerReplaced(),
-      onFailure: (error) => this.#emit({ type: 'failed', error }),
+      onFailure: (error) => this.events.emit({ type: 'failed', error }),
       log,
     });
     this.#learning = new Learning({
@@ -171,7 +173,7 @@ class Supervisor implements Dataplane, WorkerListener {
       encoder: this.#encoder,
       workers: () => this.#workers.live(),
       rows: () => this.fdb(),
-      emit: (event) => this.#emit(event),
+      emit: (event) => this.events.emit(event),
     });
     this.#workerPorts = new WorkerPorts({
       ports,
@@ -261,12 +263,8 @@ class Supervisor implements Dataplane, WorkerListener {
     if (!this.#stopped) this.#announcements.add(network, ip, mac);
   }
 
-  onEvent(listener: (event: DataplaneEvent) => void): void {
-    this.#listeners.push(listener);
-  }
-
-  onTraffic(listener: () => void): void {
-    this.#traffic.onTraffic(listener);
+  get traffic(): Watchable {
+    return this.#traffic.active;
   }
 
   addSession(session: NewSession): boolean {
@@ -360,7 +358,7 @@ class Supervisor implements Dataplane, WorkerListener {
 
   onEvents(worker: WorkerThread): void {
     for (const event of worker.events.drain()) this.#take(event, worker);
-    for (const punt of worker.punts.drain()) this.#emit(eventOf(punt));
+    for (const punt of worker.punts.drain()) this.events.emit(eventOf(punt));
     if (worker.events.takeLost()) {
       this.#log.warn({}, 'data plane events were lost; comparing tables');
       this.#learning.compare();
@@ -373,14 +371,14 @@ class Supervisor implements Dataplane, WorkerListener {
     port.isGone = true;
     const { name } = port.opened;
     if (!port.isFixed) {
-      this.#emit({ type: 'tap-gone', port: index, name });
+      this.events.emit({ type: 'tap-gone', port: index, name });
       return;
     }
     const error = new OverlaydError('OVL_TAP_GONE', `TAP ${name} was deleted while in use`, {
       hint: 'Restart overlayd to recreate the TAP, then restart the containers that were attached to it.',
       details: { tap: name },
     });
-    this.#emit({ type: 'failed', error });
+    this.events.emit({ type: 'failed', error });
   }
 
   onGsoRefused(_worker: WorkerThread, errno: number): void {
@@ -400,7 +398,7 @@ class Supervisor implements Dataplane, WorkerListener {
     this.#retire(worker);
     // The replay windows died with the worker, so its session keys must never be used for decryption again.
     const localIndexes = this.#sessions.drop();
-    if (localIndexes.length > 0) this.#emit({ type: 'sessions-lost', localIndexes });
+    if (localIndexes.length > 0) this.events.emit({ type: 'sessions-lost', localIndexes });
     this.#log.error({ err: error, worker: index }, 'data plane worker died; restarting it');
   }
 
@@ -462,7 +460,7 @@ class Supervisor implements Dataplane, WorkerListener {
   #take(event: CoreEvent, from: WorkerThread): void {
     if (event.type === 'session-heard') {
       const localIndex = this.#sessions.localIndex(event.slot);
-      if (localIndex !== undefined) this.#emit({ type: 'session-heard', localIndex });
+      if (localIndex !== undefined) this.events.emit({ type: 'session-heard', localIndex });
       return;
     }
     if (event.type === 'punted') return; // `onEvents` drains the punt ring anyway.
@@ -471,10 +469,6 @@ class Supervisor implements Dataplane, WorkerListener {
     if (event.type !== 'command-failed' && !this.#ports.isIn(event.port, event.network)) return;
     if (event.type === 'mac-learned' || event.type === 'mac-expired' || event.type === 'ip-learned')
       this.#learning.take(event, from);
-    else this.#emit(event);
-  }
-
-  #emit(event: DataplaneEvent): void {
-    for (const listener of this.#listeners) listener(event);
+    else this.events.emit(event);
   }
 }

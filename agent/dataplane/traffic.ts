@@ -3,6 +3,7 @@
  * core reports the first frame after an idle period (core-wasm/rings/transmit.ts).
  */
 import { monotonicMs } from '../base/clock.ts';
+import { Signal } from '../base/signal.ts';
 import { readCounter } from './core.ts';
 import type { Core } from './core.ts';
 
@@ -12,17 +13,13 @@ const QUIET_MS = 2_000;
 
 export class Traffic {
   readonly #cores: () => readonly Core[];
-  readonly #listeners: (() => void)[] = [];
+  readonly active = new Signal();
   #timer: NodeJS.Timeout | undefined;
   #seen = 0;
   #seenMs = 0;
 
   constructor(cores: () => readonly Core[]) {
     this.#cores = cores;
-  }
-
-  onTraffic(listener: () => void): void {
-    this.#listeners.push(listener);
   }
 
   /** Starts the notifications. Call this when the core reports traffic after an idle period. */
@@ -43,6 +40,6 @@ export class Traffic {
     if (sent !== this.#seen) this.#seenMs = now;
     this.#seen = sent;
     this.#timer = now - this.#seenMs > QUIET_MS ? undefined : setTimeout(() => this.#look(), NOTIFY_MS);
-    for (const listener of this.#listeners) listener();
+    this.active.emit();
   }
 }

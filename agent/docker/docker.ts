@@ -193,7 +193,7 @@ async function openDriver(
         })
       : undefined;
   const unwatch = unwatchAll(
-    everySeconds(CHECK_SECONDS, () => lost.tick()),
+    everySeconds(CHECK_SECONDS, () => lost.check()),
     // A reload, or closing the cluster, can turn mirroring on or off.
     polled(isMirroring, CHECK_SECONDS).watch(() => void mirror?.sync()),
     options.networks.changed.watch(() => void (isDockerUp() && mirror?.sync())),

@@ -60,7 +60,7 @@ export class LostInterfaces {
   }
 
   /** Call every two seconds. */
-  tick(): void {
+  check(): void {
     const candidates = this.#candidates();
     this.#ticks = new Map(candidates.map(({ id }) => [id, (this.#ticks.get(id) ?? 0) + 1]));
     if (!this.#isRetrying) void this.#retry(candidates);

@@ -22,7 +22,7 @@ import { publishedRanges } from './published-ranges.ts';
 
 export interface LinksOptions {
   readonly networks: Pick<OpenNetworks, 'local' | 'joined' | 'ports'>;
-  readonly dataplane: Pick<Dataplane, 'onEvent'>;
+  readonly dataplane: Pick<Dataplane, 'events'>;
   readonly reconciler: Pick<Reconciler, 'announce' | 'withdraw' | 'remove' | 'restoreIp'>;
   readonly log: Log;
 }
@@ -63,7 +63,7 @@ export class Links {
   constructor(options: LinksOptions) {
     this.#options = options;
     const { local, joined } = options.networks;
-    options.dataplane.onEvent((event) => {
+    options.dataplane.events.watch((event) => {
       if (event.type === 'tap-gone') this.#handleDeletedTap(event.port);
     });
     this.stop = unwatchAll(

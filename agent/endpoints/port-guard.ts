@@ -26,7 +26,7 @@ export interface PortGuardOptions {
   readonly endpoints: EndpointSource;
   readonly links: Pick<Links, 'onPort' | 'listOpen'>;
   readonly networks: Pick<OpenNetworks, 'joined' | 'local'>;
-  readonly dataplane: Pick<Dataplane, 'onEvent' | 'announceFrom' | 'limits' | 'fdb'>;
+  readonly dataplane: Pick<Dataplane, 'events' | 'announceFrom' | 'limits' | 'fdb'>;
   readonly reconciler: Pick<Reconciler, 'takeIp' | 'hasIp' | 'keepOnlyIps' | 'remove' | 'view' | 'changed'>;
   /** Whether the endpoint's container has CAP_NET_ADMIN. May reject. */
   readonly isNetAdmin: (endpoint: Endpoint) => Promise<boolean>;
@@ -51,7 +51,7 @@ export class PortGuard {
   constructor(options: PortGuardOptions) {
     this.#options = options;
     this.#refusals = new Refusals(options.log, monotonicMs);
-    options.dataplane.onEvent((event) => {
+    options.dataplane.events.watch((event) => {
       if (event.type === 'refused') this.#refused(event);
     });
     this.#followModes();

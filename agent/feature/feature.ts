@@ -1,5 +1,7 @@
-/** A feature of the daemon: its API routes, metrics and checks, and its hooks for reload and shutdown. */
-import type { StateChange } from '../../proto/state/interface.ts';
+/**
+ * A feature of the daemon: its API routes, metrics and checks, and its hooks for reload and shutdown. A feature learns of
+ * changes by watching the signals of the features below it (base/signal.ts).
+ */
 import type { Route } from '../api/route.ts';
 import type { Finding } from '../base/finding.ts';
 import type { LimitCounter } from '../base/limits.ts';
@@ -29,10 +31,6 @@ export interface Feature {
   readonly limitCounters?: readonly LimitCounter[];
   /** Does the part of a reload that can fail, and throws OverlaydError. Returns undefined if nothing changes. */
   prepareReload?(next: RunConfig): ReloadStep | undefined | Promise<ReloadStep | undefined>;
-  /** Called when records of the replicated state changed. */
-  handleChanges?(changes: readonly StateChange[]): void;
-  /** Called every two seconds, to write files that mirror memory. */
-  tick?(): void;
   /** After a failed start there are no options, and the feature removes only what that start has created. */
   close?(options?: CloseOptions): void | Promise<void>;
 }

@@ -2,7 +2,6 @@
  * The daemon's features: opened in order, served and reloaded together, closed in reverse order, also after a failed
  * start.
  */
-import type { StateChange } from '../../proto/state/interface.ts';
 import type { Route } from '../api/route.ts';
 import { everySeconds } from '../base/beat.ts';
 import { monotonicMs } from '../base/clock.ts';
@@ -14,15 +13,14 @@ import type { Metric } from '../metrics/metric.ts';
 import type { CloseOptions, Feature, ReloadStep } from './feature.ts';
 import { LimitReport } from './limit-report.ts';
 
-const TICK_SECONDS = 2;
+const LIMIT_CHECK_SECONDS = 2;
 
 export class FeatureStack {
   readonly #features: Feature[] = [];
   readonly #limits: LimitReport;
-  readonly #stopTicks = everySeconds(TICK_SECONDS, () => {
-    for (const feature of this.#features) feature.tick?.();
-    this.#limits.update(monotonicMs(), this.#features);
-  });
+  readonly #stopLimitChecks = everySeconds(LIMIT_CHECK_SECONDS, () =>
+    this.#limits.update(monotonicMs(), this.#features),
+  );
 
   constructor(log: Pick<Log, 'info' | 'warn'>) {
     this.#limits = new LimitReport(log);
@@ -55,10 +53,6 @@ export class FeatureStack {
     return sorted((await Promise.all([...this.#features, limits].map(examine))).flat());
   }
 
-  handleChanges(changes: readonly StateChange[]): void {
-    for (const feature of this.#features) feature.handleChanges?.(changes);
-  }
-
   /**
    * Reloads all features or none. `onTaken` is called once success is certain, before anything changes. Throws
    * OverlaydError.
@@ -80,7 +74,7 @@ export class FeatureStack {
 
   /** Closes all features even if some fail, then throws the first error. */
   async close(options?: CloseOptions): Promise<void> {
-    this.#stopTicks();
+    this.#stopLimitChecks();
     const errors: unknown[] = [];
     for (let feature = this.#features.pop(); feature !== undefined; feature = this.#features.pop()) {
       try {

@@ -58,7 +58,6 @@ export class Reconciler {
     names: new Signal(),
     ports: new Signal(),
   };
-  #version = 0;
   #repairs = 0;
 
   constructor(options: ReconcilerOptions, state: StateNode, dataplane: Dataplane) {
@@ -79,7 +78,7 @@ export class Reconciler {
     dataplane.apply(options.networks.map((network) => ({ op: 'network-put', ...network })));
     this.view.setStaticPeers(options.staticPeers);
     this.#setNetworks(options.networks);
-    dataplane.onEvent((event) => {
+    dataplane.events.watch((event) => {
       this.#handleEvent(event);
     });
     this.#settle();
@@ -200,11 +199,6 @@ export class Reconciler {
     return this.#signals;
   }
 
-  /** Another number after each change of the records, networks and peers that rows follow from. */
-  get version(): number {
-    return this.#version;
-  }
-
   /** The number of rows that the audit has corrected since the daemon started. */
   get repairs(): number {
     return this.#repairs;
@@ -244,7 +238,6 @@ export class Reconciler {
   }
 
   #settle(): void {
-    this.#version++;
     const changes = this.view.takeChanges();
     if (changes.length > 0) this.#dataplane.apply(changes);
     for (let event = this.view.pollEvent(); event !== undefined; event = this.view.pollEvent()) {

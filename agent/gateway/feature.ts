@@ -179,7 +179,7 @@ export class GatewayFeature implements Feature {
   #watch(): Unwatch {
     const { dataplane, gossip, reconciler, networks, endpoints, runtimeNetworks, log } = this.#options;
     const refresh = (): void => void this.refresh();
-    dataplane.onEvent((event) => {
+    dataplane.events.watch((event) => {
       if (event.type !== 'tap-gone' || event.port !== dataplane.hostLink.port) return;
       this.#link
         .release()

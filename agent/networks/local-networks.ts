@@ -26,7 +26,7 @@ export interface LocalOptions {
   readonly joined: JoinedNetworks;
   readonly attachmentFile: AttachmentFile;
   readonly ports: HostPorts;
-  readonly dataplane: Pick<Dataplane, 'onEvent'>;
+  readonly dataplane: Pick<Dataplane, 'events'>;
   readonly reconciler: Pick<Reconciler, 'setVniResolver' | 'locals' | 'changed'>;
   /** Create a TAP for every network. */
   readonly joinAll: boolean;
@@ -71,7 +71,7 @@ export class LocalNetworks implements Networks {
     this.#attachments = new Attachments(options);
     const { definitions, joined, reconciler } = options;
     this.changed = definitions.changed;
-    options.dataplane.onEvent((event) => {
+    options.dataplane.events.watch((event) => {
       if (event.type === 'tap-gone') this.#tapGone(event.port);
     });
     this.#unwatch = unwatchAll(

@@ -118,8 +118,8 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
    */
   protected start(sources: readonly Watchable<unknown>[], isPending?: () => boolean): void {
     const { dataplane, reconciler } = this.parts;
-    dataplane.onEvent((event) => this.#input((now) => this.handleEvent(now, event)));
-    dataplane.onTraffic(() => this.#input((now) => this.handleTraffic?.(now) ?? false));
+    dataplane.events.watch((event) => this.#input((now) => this.handleEvent(now, event)));
+    dataplane.traffic.watch(() => this.#input((now) => this.handleTraffic?.(now) ?? false));
     this.untilClosed(
       watchBatched([reconciler.changed.peers, this.#moved, ...sources], () => this.refresh(), {
         isPending: () => this.peers.size < this.#selected || isPending?.() === true,

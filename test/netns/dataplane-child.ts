@@ -112,7 +112,7 @@ async function answer(request: Request): Promise<unknown> {
       ...(request.cipher !== undefined && { cipher: request.cipher }),
       startWorker: async (birth, listener) => (worker = await WorkerThread.start(birth, listener)),
     });
-    dataplane.onEvent((event) => events.push(event));
+    dataplane.events.watch((event) => events.push(event));
     return { taps: [...dataplane.taps.values()], io: dataplane.ioDescription, notes };
   }
   if (dataplane === undefined) throw new Error('not open');

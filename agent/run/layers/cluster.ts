@@ -129,7 +129,6 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
       log,
     }),
   );
-  gossip.changed.records.watch((changes) => features.handleChanges(changes));
   const clone = features.add(watchForOriginal({ config, keys, log }, original, fail));
 
   const links = features.add(

@@ -41,7 +41,7 @@ void t.test('a stop waits for the worker that is being started, and closes nothi
     },
   );
   const events: string[] = [];
-  dataplane.onEvent(({ type }) => events.push(type));
+  dataplane.events.watch(({ type }) => events.push(type));
   workers[0]?.terminate();
   await isStarting;
   let isStopped = false;

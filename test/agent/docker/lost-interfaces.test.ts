@@ -66,7 +66,7 @@ void t.test('an endpoint without a record is reported if Docker keeps listing it
   const macvlan = { name: 'other', networks: [{ name: 'lan', overlay: 'overlay', endpoint: 'e2' }] };
   world.containers = [WEB, macvlan];
   t.strictSame(lost.list(), [], 'it may be stopping');
-  for (let tick = 0; tick < 3; tick++) lost.tick();
+  for (let tick = 0; tick < 3; tick++) lost.check();
   t.strictSame(
     lost.list().map(({ container }) => container),
     ['web'],
@@ -77,7 +77,7 @@ void t.test('the pauses between attempts double', async (t) => {
   const { world, lost } = begin();
   world.containers = [WEB];
   for (let tick = 0; tick < 20; tick++) {
-    lost.tick();
+    lost.check();
     await setImmediate();
   }
   t.equal(world.attempts, 5);

@@ -22,9 +22,9 @@ for (const isNetworkKnown of [true, false]) {
             find: () => network,
             joinedAs: () => network,
             join: () => {
-            world.isJoined = true;
-            return network;
-          },
+              world.isJoined = true;
+              return network;
+            },
             leave: () => (world.isJoined = false),
           },
           ports: {
@@ -35,7 +35,7 @@ for (const isNetworkKnown of [true, false]) {
             sweep: async () => ++world.sweeps > 0 && !world.isBusy,
           },
         },
-        dataplane: { onEvent: () => undefined },
+        dataplane: { events: { watch: () => () => undefined } },
         reconciler: { withdraw: () => undefined },
         log,
       } as unknown as LinksOptions);

@@ -1,4 +1,5 @@
 import t, { type Test } from 'tap';
+import { Signal } from '../../../agent/base/signal.ts';
 import { monotonicMs } from '../../../agent/base/clock.ts';
 import { Reconciler } from '../../../agent/forwarding/reconciler.ts';
 import type { Dataplane, DataplaneEvent, FdbRow, TableChange } from '../../../agent/dataplane/dataplane.ts';
@@ -20,7 +21,7 @@ class FakeDataplane {
   readonly applied: TableChange[] = [];
   readonly rows = new Map<number, FdbRow>();
   readonly announced: unknown[] = [];
-  #listener: (event: DataplaneEvent) => void = () => undefined;
+  readonly events = new Signal<DataplaneEvent>();
 
   announce(...announced: unknown[]): void {
     this.announced.push(announced);
@@ -36,16 +37,12 @@ class FakeDataplane {
     }
   }
 
-  onEvent(listener: (event: DataplaneEvent) => void): void {
-    this.#listener = listener;
-  }
-
   fdb(): FdbRow[] {
     return [...this.rows.values()];
   }
 
   emit(event: DataplaneEvent): void {
-    this.#listener(event);
+    this.events.emit(event);
   }
 
   forgetMac(network: number, mac: number): void {

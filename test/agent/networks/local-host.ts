@@ -1,6 +1,7 @@
 /** Networks on one host over a data path that only remembers; state, reconciler and files are real. */
 import { rmSync } from 'node:fs';
 import type { Test } from 'tap';
+import { Signal } from '../../../agent/base/signal.ts';
 import { monotonicMs, wallMs } from '../../../agent/base/clock.ts';
 import type { RunConfig } from '../../../agent/config/run-config.ts';
 import { TapMtus } from '../../../agent/peers/tap-mtus.ts';
@@ -78,7 +79,7 @@ export class FakeDataplane {
   /** By port, as last bound. */
   readonly bindings = new Map<number, PortBinding | undefined>();
   readonly announced: string[] = [];
-  readonly #listeners: ((event: DataplaneEvent) => void)[] = [];
+  readonly events = new Signal<DataplaneEvent>();
 
   apply(changes: readonly TableChange[]): void {
     for (const change of changes) {
@@ -127,12 +128,8 @@ export class FakeDataplane {
     this.mtus.set(port, mtu);
   }
 
-  onEvent(listener: (event: DataplaneEvent) => void): void {
-    this.#listeners.push(listener);
-  }
-
   emit(event: DataplaneEvent): void {
-    for (const listener of this.#listeners) listener(event);
+    this.events.emit(event);
   }
 
   fdb(): [] {
