@@ -25,7 +25,7 @@ local names = {
 local sizes = { [1] = 152, [2] = 80, [3] = 56, [5] = 32, [16] = 48, [17] = 48, [32] = 16 }
 local DATA_MIN = 40
 local VXLAN_FIRST_BYTE = 0x08
--- In the first byte of datagrams to and from a relay (core-wasm/stages/relay.ts), above the type.
+-- In the first byte of datagrams to and from a relay (core-wasm/pipeline/relay.ts), above the type.
 local TO_RELAY, FROM_RELAY = 0x40, 0x60
 
 local f = overlayd.fields

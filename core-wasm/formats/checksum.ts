@@ -21,6 +21,11 @@ export function fold(total: u32): u32 {
   return (total & 0xffff) + (total >> 16);
 }
 
+/** Updates the checksum field at `at` after the sum of the covered bytes has changed by `difference` (RFC 1624). */
+export function adjustChecksum(at: usize, difference: u32): void {
+  store<u16>(at, ~fold((~(load<u16>(at) as u32) & 0xffff) + difference) as u16);
+}
+
 /** Sums the last 0 to 15 bytes after the SIMD loop. An odd last byte is padded with a zero. */
 function tail(at: usize, length: u32): u32 {
   let total: u32 = 0;

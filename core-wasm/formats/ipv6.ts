@@ -16,6 +16,7 @@ export const IPV6_DESTINATION: usize = 24;
 export const NEXT_ICMPV6: u32 = 58;
 const ICMPV6_SUM: usize = 2;
 export const NEXT_FRAGMENT: u32 = 44;
+export const IPV6_FRAGMENT_SIZE: u32 = 8;
 const NEXT_HOP_BY_HOP: u32 = 0;
 const NEXT_ROUTING: u32 = 43;
 const NEXT_DESTINATION: u32 = 60;
@@ -36,6 +37,11 @@ export function linkLocalOf(mac: u64): u64 {
 /** True for the extension headers that have a length field in units of 8 bytes. The fragment header is not one of them. */
 export function isExtension(next: u32): bool {
   return next == NEXT_HOP_BY_HOP || next == NEXT_ROUTING || next == NEXT_DESTINATION;
+}
+
+/** True if the fragment header at `at` has an offset, so that the fragment contains no transport header. */
+export function ipv6IsLaterFragment(at: usize): bool {
+  return (load16(at + 2) & 0xfff8) != 0;
 }
 
 export function extensionLength(at: usize): u32 {

@@ -1,15 +1,16 @@
 /**
- * Forgetting: a bounded slice of both tables at every tick, in proportion to the time passed.
+ * Ages out learnt entries of the forwarding and neighbour tables. Each tick scans a part of both tables, in proportion to the
+ * elapsed time.
  *
- * A whole walk of the largest FDB takes about half a minute, which is how late an expiry may be. A walk that removes an entry
- * looks at the same slot again, for another may have moved in.
+ * A full scan of the largest forwarding table takes about half a minute, so an entry can expire that much late. After removing an
+ * entry, the scan checks the same slot again, because another entry may have moved into it.
  */
-import { count } from '../memory/count';
-import { bindingMac, bindingOf } from '../tables/binding';
-import { NEIGHBOUR_SLOTS, STATE_FDB_CURSOR, STATE_NEIGHBOUR_CURSOR } from '../memory/layout';
 import { CONFIG_AGEING_SECONDS, config, nowMs, nowSeconds, setNow } from '../memory/config';
+import { count } from '../memory/count';
 import { COUNTER_MACS_EXPIRED } from '../memory/counters';
+import { NEIGHBOUR_SLOTS, STATE_FDB_CURSOR, STATE_NEIGHBOUR_CURSOR } from '../memory/layout';
 import { EVENT_MAC_EXPIRED, emit } from '../rings/event';
+import { bindingMac, bindingOf } from '../tables/binding';
 import {
   FDB_LEARNED,
   FDB_LOCAL,
@@ -38,7 +39,7 @@ import {
 
 const FDB_SLOTS_PER_MS: u32 = 64;
 const NEIGHBOUR_SLOTS_PER_MS: u32 = 8;
-/** However long the pause was, a tick walks no further than this many milliseconds' worth. */
+/** Limits the work of one tick after a long pause. */
 const LARGEST_SLICE_MS: u32 = 1024;
 
 export function tick(ms: f64): void {
@@ -53,12 +54,12 @@ export function tick(ms: f64): void {
 
 function isExpired(entry: usize): bool {
   if (!entryHas(entry, FDB_LEARNED) || entryHas(entry, FDB_STATIC)) return false;
-  // Signed: a clock that steps back expires nothing.
+  // The comparison is signed, so that nothing expires when the clock steps back.
   const isSilent = ((nowSeconds() - entrySeen(entry)) as i32) >= (config(CONFIG_AGEING_SECONDS) as i32);
   return isSilent && !isBound(entry);
 }
 
-/** A container that only listens is there as long as its port. */
+/** True for the MAC that a port is bound to. It stays as long as the port exists, because the container may only be listening. */
 function isBound(entry: usize): bool {
   const binding = entryHas(entry, FDB_LOCAL) ? bindingOf(entryDestination(entry)) : 0;
   return binding != 0 && bindingMac(binding) == entryMac(entry);
@@ -80,7 +81,7 @@ function ageFdb(slots: u32): void {
   store<u32>(STATE_FDB_CURSOR, slot & (fdbSlots() - 1));
 }
 
-/** A snooped address goes when its MAC is no longer local. */
+/** Removes each locally learnt IP address whose MAC is no longer behind a local port. */
 function ageNeighbours(slots: u32): void {
   let slot = load<u32>(STATE_NEIGHBOUR_CURSOR);
   const end = slot + slots;

@@ -1,117 +1,103 @@
 /**
- * TAP → everywhere. The stages, in the order of the functions below:
+ * The entry point for frames from local ports: containers and the host link. Each frame passes four stages:
  *
- *   1. admit     the port exists, the length is an Ethernet frame's
- *   2. classify  where its layers are; the virtio header tells the truth; and, with what that had to be finished, guard: what
- *                no honest endpoint sends, and what is not this port's own
- *   3. learn     its source MAC, within the port's quota; of ARP and neighbour discovery also the IP it states for it
- *   4. answer    what of these the tables can answer, first of all questions for the gateway
- *   5. route     (route.ts) what is sent to the gateway's MAC
- *   6. forward   (forward.ts)
+ *   parse     describes the frame and its virtio header in a Packet record
+ *   guard     drops malformed and spoofed frames. This host's own kernel is trusted, so the host link skips this stage
+ *   decide    switches, routes or load-balances, and describes the outcome in an Action record
+ *   execute   rewrites and sends the frame
  *
- * What this host's own kernel sends is routed at once.
+ * Node.js 20 does not inline WebAssembly calls, and one call costs about 2 % of the time for a small packet. The stages therefore
+ * mark some calls on the common paths with `inline.always`. Measure with bench/core.ts before changing them.
  */
+import { writeArpRequest } from '../formats/arp';
+import { ETHERNET_SIZE, TAG_SIZE } from '../formats/ethernet';
+import { writeSolicitation } from '../formats/ndp';
+import { VNET_SIZE } from '../formats/vnet';
 import { count, drop } from '../memory/count';
-import { answer } from '../stages/answer';
-import { capture, captureCommit, isCapturing } from '../rings/capture';
-import { classify, etherType, protocol } from '../stages/classify';
-import { COUNTER_DELIVERED, COUNTER_FROM_TAP, COUNTER_FROM_TAP_BYTES } from '../memory/counters';
-import { CUT_TABLE } from '../stages/deliver';
-import { ETHERNET_SIZE, TAG_SIZE, TYPE_ARP } from '../formats/ethernet';
-import { forward } from './forward';
-import { noteDirect } from '../stages/direct';
-import { answerForGateway, claimsGateway, isAnswerToRouter, noteGatewayHolder } from '../stages/gateway';
-import { answerForService, claimsService } from '../stages/answer-service';
-import { ROUTER_END, ROUTER_MAC, networkHasGateway } from '../tables/gateway';
-import { guard } from '../stages/guard';
-import { guardBound } from '../stages/guard-bound';
-import { HOST_PORT } from '../memory/layout';
-import { learnIp, learnMac } from '../stages/learn';
-import { loadMac } from '../memory/bytes';
-import { networkExists, networkSuppresses } from '../tables/network';
-import { checkOffload } from '../stages/offload';
-import { NEXT_ICMPV6 } from '../formats/ipv6';
-import { PROTOCOL_TCP } from '../formats/tcp';
-import { outHasRoom } from '../rings/out';
-import { portExists, portNetwork } from '../tables/port';
+import { COUNTER_FROM_TAP, COUNTER_FROM_TAP_BYTES } from '../memory/counters';
+import { HOST_NETWORK, HOST_PORT } from '../memory/layout';
 import {
   REASON_BAD_OFFLOAD,
-  REASON_GUARD_GATEWAY,
   REASON_NONE,
   REASON_NO_PORT,
   REASON_OVERSIZE,
   REASON_TRUNCATED,
 } from '../memory/reason';
-import { probedGateway, sendProbe } from './probe-gateway';
-import { fromHost, route } from './route';
-import { networkUsesServices } from '../tables/service';
-import { tellRefused } from '../stages/refusal';
-import { noteRouter } from '../stages/router';
+import { capture, captureCommit, isCapturing } from '../rings/capture';
+import { outHasRoom } from '../rings/out';
+import { arenaCursor, arenaKeep, txHasRoom } from '../rings/transmit';
+import { ACTION, Action, EXTRA_PROBE, resetAction } from '../stages/action';
+import { LOCAL_ARENA } from '../stages/deliver';
+import { decideFlood } from '../stages/flood-filter';
+import { guardContainer } from '../stages/guard';
+import { parseOffload } from '../stages/offload';
+import { PACKET, Packet, parse } from '../stages/packet';
 import { peersHaveRoom } from '../stages/to-peer';
-import { txHasRoom } from '../rings/transmit';
-import { VNET_SIZE } from '../formats/vnet';
+import { gatewayHigh, gatewayLow } from '../tables/gateway';
+import { isMapped } from '../tables/neighbour';
+import { networkExists } from '../tables/network';
+import { NO_PEER } from '../tables/peer';
+import { portExists, portNetwork } from '../tables/port';
+import { decide } from './decide';
+import { execute } from './execute';
 
-const LARGEST_FRAME: u32 = ETHERNET_SIZE + TAG_SIZE + 65535;
+const MAX_FRAME: u32 = ETHERNET_SIZE + TAG_SIZE + 65535;
 
-/** Takes one read from a TAP: vnet header and frame at `slot`. Returns 1 when the tables must be flushed first. */
+/**
+ * Handles one read from a TAP: a virtio header and a frame at `slot`. Returns 1 if the output tables must be flushed before the
+ * next call.
+ */
 export function fromTap(port: u32, slot: usize, length: u32): u32 {
   count(COUNTER_FROM_TAP, 1);
   if (length > VNET_SIZE) count(COUNTER_FROM_TAP_BYTES, length - VNET_SIZE);
-  const reason = isCapturing() ? watch(port, slot, length) : admit(port, slot, length);
+  const isCaptured = isCapturing() && length >= VNET_SIZE + ETHERNET_SIZE && portExists(port);
+  const record = isCaptured ? capture(portNetwork(port), false, slot + VNET_SIZE, length - VNET_SIZE) : 0;
+  const reason = processFrame(PACKET, ACTION, port, slot, length);
+  if (record) captureCommit(record, reason);
   if (reason) drop(reason);
-  if (probedGateway) sendProbe(port);
-  return peersHaveRoom() && txHasRoom(CUT_TABLE) && outHasRoom() ? 0 : 1;
+  return peersHaveRoom() && txHasRoom(LOCAL_ARENA) && outHasRoom() ? 0 : 1;
 }
 
-function watch(port: u32, slot: usize, length: u32): u32 {
-  if (length < VNET_SIZE + ETHERNET_SIZE || !portExists(port)) return admit(port, slot, length);
-  const place = capture(portNetwork(port), false, slot + VNET_SIZE, length - VNET_SIZE);
-  const reason = admit(port, slot, length);
-  if (place) captureCommit(place, reason);
+function processFrame(packet: Packet, action: Action, port: u32, slot: usize, length: u32): u32 {
+  if (!portExists(port)) return REASON_NO_PORT;
+  const isHostLink = port == HOST_PORT;
+  const network = isHostLink ? HOST_NETWORK : portNetwork(port);
+  if (!isHostLink && !networkExists(network)) return REASON_NO_PORT;
+  if (length < VNET_SIZE + ETHERNET_SIZE) return REASON_TRUNCATED;
+  if (length > VNET_SIZE + MAX_FRAME) return REASON_OVERSIZE;
+
+  parse(packet, network, port, NO_PEER, slot + VNET_SIZE, length - VNET_SIZE);
+  if (!parseOffload(packet, slot)) return REASON_BAD_OFFLOAD;
+  const violation = isHostLink ? REASON_NONE : guardContainer(packet);
+  if (violation) return violation;
+  decide(packet, action);
+  const reason = execute(packet, action);
+  if (action.extras & EXTRA_PROBE) probeGateway(packet, action);
   return reason;
 }
 
-function admit(port: u32, slot: usize, length: u32): u32 {
-  if (!portExists(port)) return REASON_NO_PORT;
-  const network = portNetwork(port);
-  if (port != HOST_PORT && !networkExists(network)) return REASON_NO_PORT;
-  if (length < VNET_SIZE + ETHERNET_SIZE) return REASON_TRUNCATED;
-  if (length > VNET_SIZE + LARGEST_FRAME) return REASON_OVERSIZE;
-  if (port == HOST_PORT) return fromHost(slot, slot + VNET_SIZE, length - VNET_SIZE);
-  return inspect(network, port, slot, slot + VNET_SIZE, length - VNET_SIZE);
-}
-
-function inspect(network: u32, port: u32, vnet: usize, frame: usize, length: u32): u32 {
-  classify(frame, length);
-  if (!checkOffload(vnet, frame, length)) return REASON_BAD_OFFLOAD;
-  const refusal = guard(frame, length);
-  if (refusal) return refusal;
-  const foreign = guardBound(port, frame, length);
-  if (foreign) {
-    tellRefused(network, port, frame, length, foreign);
-    return foreign;
-  }
-  const hasGateway = networkHasGateway(network);
-  const isDiscovery = etherType == TYPE_ARP || protocol == NEXT_ICMPV6;
-  if (isDiscovery && hasGateway && claimsGateway(network, frame, length)) return REASON_GUARD_GATEWAY;
-  if (isDiscovery && claimsService(network, frame, length)) return REASON_GUARD_GATEWAY;
-  const unlearnt = learnMac(network, port, frame);
-  if (unlearnt) return unlearnt;
-  if (isDiscovery) {
-    learnIp(network, port, frame, length);
-    noteRouter(network, frame, length);
-    noteGatewayHolder(network, frame, length);
-    if (answerForService(network, port, frame, length)) return REASON_NONE;
-    if (hasGateway && answerForGateway(network, port, frame, length)) return REASON_NONE;
-    if (hasGateway && isAnswerToRouter(frame, length)) {
-      count(COUNTER_DELIVERED, 1);
-      return REASON_NONE;
-    }
-    if (networkSuppresses(network) && answer(network, port, frame, length)) return REASON_NONE;
-  }
-  if (load<u32>(frame, 2) == ROUTER_END && loadMac(frame) == ROUTER_MAC) {
-    if (hasGateway || networkUsesServices(network)) return route(network, port, frame, length);
-  }
-  if (protocol != PROTOCOL_TCP) noteDirect(network, port, frame, length);
-  return forward(network, port, frame, length);
+/**
+ * Asks a network whether a machine has taken its gateway address (tables/gateway-holder.ts). Containers do not ask again while
+ * their connections work, so the router asks for them.
+ *
+ * The request has the addresses of a container, so that the reply returns to this host through any VXLAN endpoint. It is counted
+ * and rate-limited as a frame of that container.
+ *
+ * The probe is flooded as a frame of its own, so it overwrites both records.
+ */
+function probeGateway(packet: Packet, action: Action): void {
+  if (!txHasRoom(LOCAL_ARENA) || !outHasRoom()) return;
+  const high = gatewayHigh(action.gateway);
+  const low = gatewayLow(action.gateway);
+  const frame = arenaCursor(LOCAL_ARENA);
+  const length = isMapped(high, low)
+    ? writeArpRequest(frame, action.probeMac, (packet.tuple.sourceLow >> 32) as u32, (low >> 32) as u32)
+    : writeSolicitation(frame, action.probeMac, high, low);
+  arenaKeep(LOCAL_ARENA, length);
+  count(COUNTER_FROM_TAP, 1);
+  parse(packet, packet.network, packet.port, NO_PEER, frame, length);
+  resetAction(action);
+  action.reason = decideFlood(packet, action, true);
+  const reason = execute(packet, action);
+  if (reason) drop(reason);
 }

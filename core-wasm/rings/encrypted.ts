@@ -160,8 +160,10 @@ export function queueDecrypt(peer: u32, at: usize, length: u32): bool {
   return true;
 }
 
-/** The session of the datagram that `decryptResult` accepted last. */
-export let decryptedSession: u32 = NO_SESSION;
+/** The session of decryption job `index`. */
+export function decryptSession(index: u32): u32 {
+  return load<u32>(DECRYPT_TABLE + index * JOB_SIZE, 20);
+}
 
 /** Returns the result of decryption job `index`, whose datagram is at `at`. REASON_NONE means authentic and not a replay. */
 export function decryptResult(index: u32, at: usize): u32 {
@@ -170,8 +172,7 @@ export function decryptResult(index: u32, at: usize): u32 {
   const status = load<u32>(job, DECRYPT_STATUS);
   if (status >= 256) return status >> 8;
   if (status != DECRYPT_OK) return REASON_BAD_SEAL;
-  decryptedSession = load<u32>(job, 20);
-  if (!acceptCounter(decryptedSession, load<u64>(job, 40))) return REASON_REPLAY;
+  if (!acceptCounter(decryptSession(index), load<u64>(job, 40))) return REASON_REPLAY;
   count(COUNTER_OPENED, 1);
   return REASON_NONE;
 }

@@ -1,28 +1,46 @@
 /**
- * ARP and neighbour discovery suppression: a question whose answer the tables know is answered here and flooded nowhere.
+ * Decides which requests from local ports the core answers itself.
  *
- * Not answered, but forwarded as they are: probes and announcements (the true owner must see them to defend its
- * address), unicast questions (somebody checks that the owner is alive), questions about the asker itself or about an
- * owner behind the same port (who hears them anyway), tagged frames, addresses whose MAC stands in no FDB row, routers,
- * whose advertisements carry a flag that we cannot vouch for, and owners that were only seen to have the address: such a
- * machine may be gone without a word, and its address be another's.
+ * ARP requests and neighbour solicitations for a virtual IP or the gateway get the router's MAC. Virtual IPs are answered on
+ * networks without a gateway too. If the gateway address is not reserved and a machine has it, that machine answers instead.
+ *
+ * Requests for other addresses are answered from the neighbour table (ARP suppression), so that they are not flooded. These
+ * requests are forwarded instead:
+ *
+ *   - probes and announcements, because the owner must see them to defend its address
+ *   - unicast requests, which check that the owner is alive
+ *   - requests for the sender's own address, or for an owner behind the same port, which receives them anyway
+ *   - tagged frames, and requests for an owner whose MAC is not in the forwarding table
+ *   - requests for routers, because the core cannot vouch for the router flag of their advertisements
+ *   - requests for an address that was only learnt from traffic, because it may have moved to another machine unnoticed
  */
-import { bindingHas, bindingOf } from '../tables/binding';
-import { loadMac } from '../memory/bytes';
-import { etherType, l3, l4, protocol } from './classify';
-import { COUNTER_ANSWERED } from '../memory/counters';
-import { ETHERNET_SIZE, ETHERNET_SOURCE, TYPE_ARP, TYPE_IPV6, isBroadcast } from '../formats/ethernet';
-import { ARP_TARGET_IP, isArpForIpv4, isArpRequest, writeArpReply } from '../formats/arp';
+import { ARP_TARGET_IP, isArpForIpv4, isArpProbe, isArpReply, isArpRequest } from '../formats/arp';
+import { ETHERNET_SIZE, TYPE_ARP, isBroadcast } from '../formats/ethernet';
+import { PROTOCOL_ICMP } from '../formats/ipv4';
 import { IPV6_DESTINATION, IPV6_SIZE, IPV6_SOURCE, NEXT_ICMPV6 } from '../formats/ipv6';
 import {
+  isAdvertisement,
   isSolicitation,
   isUnspecified,
   linkLayerOption,
   ndpTarget,
   optionMatches,
-  writeAdvertisement,
 } from '../formats/ndp';
+import { loadMac } from '../memory/bytes';
+import { outHasRoom } from '../rings/out';
+import { bindingHas, bindingOf } from '../tables/binding';
 import { FDB_LOCAL, entryDestination, entryHas, fdbFind, fdbKey } from '../tables/fdb';
+import { gatewayCheckHolder, gatewayIsOwn } from '../tables/gateway-holder';
+import {
+  GATEWAY_RESERVED,
+  ROUTER_MAC,
+  gatewayHas,
+  gatewayIs,
+  gatewayLow,
+  gatewayOf,
+  gatewayReserves,
+  networkHasGateway,
+} from '../tables/gateway';
 import {
   MAPPED_HIGH,
   mappedLow,
@@ -33,56 +51,121 @@ import {
   neighbourMac,
   neighbourPort,
 } from '../tables/neighbour';
-import { outHasRoom, outPut } from '../rings/out';
+import { networkSuppresses } from '../tables/network';
+import { isServiceAddress } from '../tables/service';
+import {
+  Action,
+  OUTPUT_CONSUME,
+  OUTPUT_REPLY,
+  REPLY_DEFEND,
+  REPLY_ECHO,
+  REPLY_NEIGHBOUR,
+  REPLY_ROUTER,
+  setOutput,
+} from './action';
+import { Packet, isIcmpv6, isTagged, sourceMac } from './packet';
 
-/** Answers the classified frame, in place, if that is right. True: an answer waits in the out table. */
-export function answer(network: u32, port: u32, frame: usize, length: u32): bool {
-  // The answer overwrites the question, so there is no way back after this.
-  if (l3 != ETHERNET_SIZE || !outHasRoom()) return false;
-  if (etherType == TYPE_ARP) return answerArp(network, port, frame);
-  if (etherType == TYPE_IPV6 && protocol == NEXT_ICMPV6 && l4 == ETHERNET_SIZE + IPV6_SIZE) {
-    return answerSolicitation(network, port, frame, length);
+const ECHO_SIZE: u32 = 8;
+const ECHO_REQUEST_IPV4: u32 = 8;
+const ECHO_REQUEST_IPV6: u32 = 128;
+
+/**
+ * Handles an ARP or ICMPv6 frame from a container. Returns true if the action is complete, and false if the frame must be
+ * forwarded.
+ */
+export function answerDiscovery(packet: Packet, action: Action): bool {
+  if (isTagged(packet)) return false;
+  if (networkHasGateway(packet.network) && isReplyToRouter(packet)) {
+    setOutput(action, OUTPUT_CONSUME, 0);
+    return true;
   }
-  return false;
+  if (!outHasRoom()) return false;
+  return packet.etherType == TYPE_ARP ? answerArp(packet, action) : answerSolicitation(packet, action);
 }
 
-function answerArp(network: u32, port: u32, frame: usize): bool {
-  const arp = frame + ETHERNET_SIZE;
-  if (!isBroadcast(frame) || !isArpForIpv4(arp) || !isArpRequest(arp)) return false;
-  const owner = ownerOf(network, port, frame, MAPPED_HIGH, mappedLow(arp + ARP_TARGET_IP));
-  return owner != 0 && reply(port, frame, writeArpReply(frame, owner));
+/**
+ * True if the frame answers an ARP request or neighbour solicitation of the core's router. Learning has already used its content.
+ */
+function isReplyToRouter(packet: Packet): bool {
+  if (loadMac(packet.frame) != ROUTER_MAC) return false;
+  const header = packet.frame + ETHERNET_SIZE;
+  if (packet.etherType == TYPE_ARP) return isArpReply(header);
+  return isIcmpv6(packet) && isAdvertisement(header, packet.frame + packet.l4, packet.length - packet.l4);
 }
 
-function answerSolicitation(network: u32, port: u32, frame: usize, length: u32): bool {
-  const ip = frame + ETHERNET_SIZE;
+function answerArp(packet: Packet, action: Action): bool {
+  const network = packet.network;
+  const arp = packet.frame + ETHERNET_SIZE;
+  if (!isArpForIpv4(arp)) return false;
+  const low = mappedLow(arp + ARP_TARGET_IP);
+  const isRequest = isArpRequest(arp);
+  if (isRequest && isServiceAddress(network, MAPPED_HIGH, low)) return reply(action, REPLY_ROUTER);
+  const gateway = gatewayOf(network, false);
+  if (gateway && low == gatewayLow(gateway)) {
+    const isAsked = isRequest || (isArpProbe(arp) && gatewayHas(gateway, GATEWAY_RESERVED));
+    if (isAsked && mayAnswerForGateway(packet, gateway)) return reply(action, REPLY_ROUTER);
+  }
+  return isRequest && isBroadcast(packet.frame) && answerFromTable(packet, action, MAPPED_HIGH, low);
+}
+
+function answerSolicitation(packet: Packet, action: Action): bool {
+  const ip = packet.frame + ETHERNET_SIZE;
   const icmp = ip + IPV6_SIZE;
-  const left = length - ETHERNET_SIZE - IPV6_SIZE;
-  if (!isSolicitation(ip, icmp, left)) return false;
-  if (load<u8>(ip, IPV6_DESTINATION) != 0xff || isUnspecified(ip + IPV6_SOURCE)) return false;
-  if (!optionMatches(linkLayerOption(icmp, left), frame)) return false;
-  const target = ndpTarget(icmp);
-  const owner = ownerOf(network, port, frame, load<u64>(target), load<u64>(target, 8));
-  return owner != 0 && reply(port, frame, writeAdvertisement(frame, owner, false));
+  const left = packet.length - packet.l4;
+  if (!isIcmpv6(packet) || packet.l4 != ETHERNET_SIZE + IPV6_SIZE || !isSolicitation(ip, icmp, left))
+    return false;
+  const high = load<u64>(ndpTarget(icmp));
+  const low = load<u64>(ndpTarget(icmp), 8);
+  const gateway = gatewayOf(packet.network, true);
+  const isReserved = gateway != 0 && gatewayReserves(gateway, high, low);
+  if (isUnspecified(ip + IPV6_SOURCE)) return isReserved && reply(action, REPLY_DEFEND);
+  if (isReserved || isServiceAddress(packet.network, high, low)) return reply(action, REPLY_ROUTER);
+  if (gateway && gatewayIs(gateway, high, low) && mayAnswerForGateway(packet, gateway))
+    return reply(action, REPLY_ROUTER);
+  if (load<u8>(ip, IPV6_DESTINATION) != 0xff || !optionMatches(linkLayerOption(icmp, left), packet.frame))
+    return false;
+  return answerFromTable(packet, action, high, low);
 }
 
-/** MAC of the address, if we may speak for it to this asker; else 0. */
-function ownerOf(network: u32, port: u32, frame: usize, high: u64, low: u64): u64 {
-  const neighbour = neighbourFind(network, high, low);
-  if (!neighbour || neighbourIsRouter(neighbour) || !isSure(neighbour, high, low)) return 0;
+/**
+ * True if this host answers a request for the gateway address. Otherwise the request is forwarded, so that a real router can
+ * answer.
+ */
+function mayAnswerForGateway(packet: Packet, gateway: usize): bool {
+  const network = packet.network;
+  // A request to the router's MAC reaches no other machine, so it does not count as an unanswered probe.
+  if (loadMac(packet.frame) != ROUTER_MAC && !gatewayIsOwn(network, gateway))
+    gatewayCheckHolder(network, gateway);
+  return gatewayIsOwn(network, gateway);
+}
+
+function answerFromTable(packet: Packet, action: Action, high: u64, low: u64): bool {
+  const neighbour = networkSuppresses(packet.network) ? neighbourFind(packet.network, high, low) : 0;
+  if (!neighbour || neighbourIsRouter(neighbour) || !isAuthoritative(neighbour, high, low)) return false;
   const mac = neighbourMac(neighbour);
-  if (mac == loadMac(frame + ETHERNET_SOURCE)) return 0;
-  const entry = fdbFind(fdbKey(network, mac));
-  if (!entry) return 0;
-  return entryHas(entry, FDB_LOCAL) && entryDestination(entry) == port ? 0 : mac;
+  if (mac == sourceMac(packet)) return false;
+  const entry = fdbFind(fdbKey(packet.network, mac));
+  if (!entry || (entryHas(entry, FDB_LOCAL) && entryDestination(entry) == packet.port)) return false;
+  action.sourceMac = mac;
+  return reply(action, REPLY_NEIGHBOUR);
 }
 
-/** Another host vouches for its owner, or it is a port of ours that is bound to the address. */
-function isSure(neighbour: usize, high: u64, low: u64): bool {
+/** True if another host vouches for the neighbour's address, or a local port is bound to it. */
+function isAuthoritative(neighbour: usize, high: u64, low: u64): bool {
   if (!neighbourIsLocal(neighbour)) return !neighbourIsStale(neighbour);
   const binding = bindingOf(neighbourPort(neighbour));
   return binding != 0 && bindingHas(binding, high, low);
 }
 
-function reply(port: u32, frame: usize, length: u32): bool {
-  return outPut(port, frame, length, 1, 1, COUNTER_ANSWERED) != 0;
+/** Decides to answer a packet to the gateway or a virtual IP if it is an echo request. Returns false for any other packet. */
+export function answerEcho(packet: Packet, action: Action): bool {
+  if (packet.protocol != (packet.isIpv6 ? NEXT_ICMPV6 : PROTOCOL_ICMP)) return false;
+  if (packet.l4 + ECHO_SIZE > packet.length || !outHasRoom()) return false;
+  const request = packet.isIpv6 ? ECHO_REQUEST_IPV6 : ECHO_REQUEST_IPV4;
+  return load<u8>(packet.frame + packet.l4) == request && reply(action, REPLY_ECHO);
+}
+
+function reply(action: Action, kind: u32): bool {
+  setOutput(action, OUTPUT_REPLY, kind);
+  return true;
 }

@@ -1,127 +1,149 @@
 /**
- * Which backend of a service gets a new flow: the one with the highest hash of itself and the client (rendezvous hashing, Thaler and
- * Ravishankar 1998). All hosts choose alike, and who comes or goes concerns no flow of the others.
+ * Chooses the backend for a new flow by rendezvous hashing (Thaler and Ravishankar 1998): the backend with the highest hash of
+ * itself and the client wins. All hosts therefore choose alike, and adding or removing a backend does not move the flows of other
+ * backends.
  */
-import { balancedByBackend, balancedBackendIs } from '../tables/balanced';
-import { flowFind, flowForget, flowIsBusy, flowKey, flowsExist } from '../tables/flow';
-import { kind } from './flow-key';
+import { PROTOCOL_TCP } from '../formats/tcp';
+import { mix64 } from '../memory/bytes';
+import { HOST_PORT } from '../memory/layout';
 import {
-  firstBackend,
   backendHasRefused,
   backendHigh,
   backendIsDraining,
   backendLow,
   backendNetwork,
   backendPort,
+  firstBackend,
   nextBackend,
 } from '../tables/backend';
+import {
+  BALANCED_REFUSED,
+  balancedBackendIs,
+  balancedByBackend,
+  balancedHas,
+  isUnanswered,
+} from '../tables/balanced';
+import { flowFind, flowHostHigh, flowHostLow, flowIsBusy, flowKey, flowsExist } from '../tables/flow';
 import { neighbourFind, neighbourIsLocal, neighbourPort } from '../tables/neighbour';
 import { networkVni } from '../tables/network';
-import { sourceHigh, sourceLow } from './packet';
-import { HOST_PORT } from '../memory/layout';
-import { PORT_HAIRPIN, portHas, portNetwork } from '../tables/port';
-import { PROTOCOL_TCP } from '../formats/tcp';
-import { mix64 } from '../memory/bytes';
+import { PORT_HAIRPIN, portHas } from '../tables/port';
+import { Packet } from './packet';
 
 /** Backends without a recent refusal rank above those with one. */
-const SERVES: u64 = 1 << 63;
+const NOT_REFUSING: u64 = 1 << 63;
 /** Backends that the client's socket does not already use for another service rank next. */
 const UNSHARED: u64 = 1 << 62;
 
 /**
- * Chooses the backend for the client's packet that packet.ts has read, and returns 0 if there is none. `ports` are as in the packet.
- * `row` is the client's flow until now, or 0. If `isLeaving`, the backend of that flow is left out, and the ranking starts below it,
- * so that a flow that is refused again and again tries all backends.
+ * Returns the backend for a client's packet, or 0. `row` is the client's existing flow, or 0. The order of preference is: a backend
+ * other than the one that the flow is leaving, the same backend again, and the client itself.
  */
-export function chooseBackend(service: usize, port: u32, ports: u32, row: usize, isLeaving: bool): usize {
-  const client = mix64(mix64(mix64(sourceHigh) ^ sourceLow) ^ ((ports & 0xffff) as u64));
-  const left = isLeaving ? backendOfFlow(service, row) : 0;
-  const start = left ? hashOf(client, left) : 0;
+export function chooseBackend(packet: Packet, service: usize, row: usize): usize {
+  const isTcp = packet.tuple.protocol == PROTOCOL_TCP;
+  const isLeaving = row != 0 && (!isTcp || isUnanswered(row));
+  let backend = bestBackend(packet, service, row, isLeaving);
+  if (!backend && isLeaving && !(isTcp && balancedHas(row, BALANCED_REFUSED))) {
+    backend = bestBackend(packet, service, row, false);
+  }
+  if (backend || packet.port == HOST_PORT) return backend;
+  // The client is chosen even if it is draining. Otherwise a replica whose health check uses its own service
+  // would never become healthy.
+  return backendAt(service, packet.tuple.sourceHigh, packet.tuple.sourceLow);
+}
+
+/**
+ * If `isLeaving`, the backend of `row` is skipped and the ranking starts below it, so that repeated refusals try all backends in
+ * turn.
+ */
+function bestBackend(packet: Packet, service: usize, row: usize, isLeaving: bool): usize {
+  const tuple = packet.tuple;
+  const client = mix64(mix64(mix64(tuple.sourceHigh) ^ tuple.sourceLow) ^ ((tuple.ports & 0xffff) as u64));
+  const previous = isLeaving ? backendAt(service, flowHostHigh(row), flowHostLow(row)) : 0;
+  const start = previous ? rendezvousHash(client, previous) : 0;
   let best: usize = 0;
-  let most: u64 = 0;
+  let bestWeight: u64 = 0;
   for (let backend = firstBackend(service); backend; backend = nextBackend(backend)) {
     if (backendIsDraining(backend)) continue;
-    const standing = backendHasRefused(backend, portAsked(backend, ports)) ? 0 : SERVES;
-    let weight = ((hashOf(client, backend) - start) >> 2) | standing | UNSHARED;
-    if (best && weight <= most) continue;
+    const health = backendHasRefused(backend, targetPort(packet, backend)) ? 0 : NOT_REFUSING;
+    let weight = ((rendezvousHash(client, backend) - start) >> 2) | health | UNSHARED;
+    if (best && weight <= bestWeight) continue;
     if (isLeaving && balancedBackendIs(row, backendHigh(backend), backendLow(backend))) continue;
-    if (!isReached(backend, port) || isUsedViaOtherHost(backend, port, ports)) continue;
-    const other = flowWithSameReplies(backend, port, ports, row);
+    if (!isUsable(packet, backend) || isUsedViaOtherHost(packet, backend)) continue;
+    const other = conflictingFlow(packet, backend, row);
     if (other && flowIsBusy(other)) {
       weight &= ~UNSHARED;
-      if (kind == PROTOCOL_TCP || (best && weight <= most)) continue;
+      if (tuple.protocol == PROTOCOL_TCP || (best && weight <= bestWeight)) continue;
     }
     best = backend;
-    most = weight;
+    bestWeight = weight;
   }
   return best;
 }
 
-function hashOf(client: u64, backend: usize): u64 {
+function rendezvousHash(client: u64, backend: usize): u64 {
   return mix64(
     client ^ mix64(mix64(backendHigh(backend) ^ (backendPort(backend) as u64)) ^ backendLow(backend)),
   );
 }
 
-function backendOfFlow(service: usize, row: usize): usize {
+/** The service's backend with this address, or 0. */
+function backendAt(service: usize, high: u64, low: u64): usize {
   let backend = firstBackend(service);
-  while (backend && !balancedBackendIs(row, backendHigh(backend), backendLow(backend)))
+  while (backend && (backendLow(backend) != low || backendHigh(backend) != high))
     backend = nextBackend(backend);
   return backend;
 }
 
 /**
- * The backend that is the client itself, in any state, or 0. It gets the flows that no other backend takes. Otherwise, replicas whose
- * health check connects to their own service would never become healthy.
+ * The destination port after DNAT, in network byte order. A backend without a port of its own keeps the port that the client used.
  */
-export function ownBackend(service: usize, port: u32): usize {
-  if (port == HOST_PORT) return 0;
-  let backend = firstBackend(service);
-  while (backend && !isClient(backend)) backend = nextBackend(backend);
-  return backend;
+export function targetPort(packet: Packet, backend: usize): u32 {
+  return backendPort(backend) ? backendPort(backend) : packet.tuple.ports >> 16;
 }
 
-/** As in packets. */
-export function portAsked(backend: usize, ports: u32): u32 {
-  return backendPort(backend) ? backendPort(backend) : ports >> 16;
+export function isOwnClient(packet: Packet, backend: usize): bool {
+  return backendLow(backend) == packet.tuple.sourceLow && backendHigh(backend) == packet.tuple.sourceHigh;
 }
 
-export function isClient(backend: usize): bool {
-  return backendLow(backend) == sourceLow && backendHigh(backend) == sourceHigh;
-}
-
-/** What macvlan containers answer each other in bridge mode does not come by here. */
-function isReached(backend: usize, port: u32): bool {
+/**
+ * True if the backend's replies to this client pass through the core. Replies between macvlan containers in bridge mode on the same
+ * port do not, so they would get no reverse NAT.
+ */
+function isUsable(packet: Packet, backend: usize): bool {
+  const port = packet.port;
   if (port == HOST_PORT) return true;
-  const network = portNetwork(port);
-  if (backendNetwork(backend) != network) return false;
-  if (isClient(backend) || portHas(port, PORT_HAIRPIN)) return true;
-  const neighbour = neighbourFind(network, backendHigh(backend), backendLow(backend));
+  if (backendNetwork(backend) != packet.network) return false;
+  if (isOwnClient(packet, backend) || portHas(port, PORT_HAIRPIN)) return true;
+  const neighbour = neighbourFind(packet.network, backendHigh(backend), backendLow(backend));
   return !neighbour || !neighbourIsLocal(neighbour) || neighbourPort(neighbour) != port;
 }
 
-/** The client's other flow, through another service, that has the same backend and ports and therefore the same replies; or 0. */
-function flowWithSameReplies(backend: usize, port: u32, ports: u32, row: usize): usize {
-  const isHost = port == HOST_PORT;
+/** The client's flow through another service that has the same backend and ports, and therefore indistinguishable replies, or 0. */
+export function conflictingFlow(packet: Packet, backend: usize, row: usize): usize {
+  const t = packet.tuple;
+  const isHost = packet.port == HOST_PORT;
   const vni = networkVni(backendNetwork(backend));
-  const both = (ports & 0xffff) | (portAsked(backend, ports) << 16);
-  flowKey(isHost ? 0 : vni, kind, both, sourceHigh, sourceLow, backendHigh(backend), backendLow(backend));
+  const ports = (t.ports & 0xffff) | (targetPort(packet, backend) << 16);
+  flowKey(
+    isHost ? 0 : vni,
+    t.protocol,
+    ports,
+    t.sourceHigh,
+    t.sourceLow,
+    backendHigh(backend),
+    backendLow(backend),
+  );
   const other = balancedByBackend(isHost, vni);
   return other == row ? 0 : other;
 }
 
-/** Ends such a flow, so that the backend's replies go to the flow that is about to begin. */
-export function takeReplies(backend: usize, port: u32, ports: u32, row: usize): void {
-  const other = flowWithSameReplies(backend, port, ports, row);
-  if (other) flowForget(other);
-}
-
 /** True if an outside client has a connection with the same ports to this backend through another ingress host. */
-function isUsedViaOtherHost(backend: usize, port: u32, ports: u32): bool {
-  if (port != HOST_PORT || !flowsExist()) return false;
-  const both = portAsked(backend, ports) | (ports << 16);
+function isUsedViaOtherHost(packet: Packet, backend: usize): bool {
+  if (packet.port != HOST_PORT || !flowsExist()) return false;
+  const t = packet.tuple;
+  const ports = targetPort(packet, backend) | (t.ports << 16);
   const vni = networkVni(backendNetwork(backend));
-  flowKey(vni, kind, both, backendHigh(backend), backendLow(backend), sourceHigh, sourceLow);
+  flowKey(vni, t.protocol, ports, backendHigh(backend), backendLow(backend), t.sourceHigh, t.sourceLow);
   const other = flowFind();
   return other != 0 && flowIsBusy(other);
 }

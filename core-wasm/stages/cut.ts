@@ -1,18 +1,16 @@
 /**
- * Cutting: a TAP frame becomes VXLAN datagrams in an arena, back to back, every checksum finished.
+ * Segmentation: copies a frame into a transmit arena as consecutive VXLAN datagrams with complete checksums.
  *
  *   super-frame   [Ethernet · IP · TCP or UDP | payload ............................................]
  *   arena         [VXLAN | headers | payload 1] [VXLAN | headers | payload 2] … [VXLAN | headers | the rest]
  *
- * Per segment: total length, IPv4 id + i, sequence + i × size; FIN and PSH only in the last, CWR only in the first
- * (RFC 3168 §6.1.2). Checksums are not recomputed but carried: the kernel left the pseudo-header sum in the field, its
- * length is exchanged, the header's fixed words are summed once, and each payload is summed while it is copied.
- * A frame that is no super-frame is copied whole, and its checksum finished if it was left partial. An IPv4 packet too large
- * for its path is cut into fragments the same way (shrink.ts).
+ * Each segment gets its own length, IPv4 identification and sequence number. Only the last segment keeps FIN and PSH, and only the
+ * first keeps CWR (RFC 3168 §6.1.2). The constant header words are summed once, starting from the pseudo-header sum that the kernel
+ * left in the checksum field, and each payload is summed while it is copied.
+ *
+ * An ordinary frame is copied whole, and its checksum is completed if necessary. IPv4 fragments are produced like segments.
  */
-import { l3, l4, etherType } from './classify';
-import { copyLoose, copySum, fold, sum, subtractWord, word } from '../formats/checksum';
-import { load16, load32, store16, store32 } from '../memory/bytes';
+import { copyLoose, copySum, fold, subtractWord, sum, word } from '../formats/checksum';
 import { TYPE_IPV4 } from '../formats/ethernet';
 import {
   IPV4_FRAGMENT,
@@ -25,6 +23,7 @@ import {
   ipv4HeaderLength,
 } from '../formats/ipv4';
 import { IPV6_PAYLOAD, IPV6_SIZE } from '../formats/ipv6';
+import { OPTION_NOP, optionSize } from '../formats/options';
 import {
   TCP_CWR,
   TCP_FIN,
@@ -36,119 +35,123 @@ import {
   tcpFlags,
 } from '../formats/tcp';
 import { UDP_LENGTH, UDP_SUM, udpSum } from '../formats/udp';
-import { VXLAN_SIZE } from '../formats/vxlan';
-import { TX_RESERVE } from '../memory/layout';
-import { OPTION_NOP, optionSize } from '../formats/options';
-import { csumStart, finishSum, gsoHeaders, gsoSegments, gsoSize, gsoType } from './offload';
 import { GSO_FRAGMENTS, GSO_NONE, GSO_UDP_L4 } from '../formats/vnet';
+import { VXLAN_SIZE } from '../formats/vxlan';
+import { load16, load32, store16, store32 } from '../memory/bytes';
+import { TX_RESERVE } from '../memory/layout';
+import { segmentCount, storeChecksum } from './offload';
+import { Packet } from './packet';
 
+/** The bit of an IPv4 option type that requires the option in every fragment. */
 const OPTION_COPIED: u32 = 0x80;
 
-/** Of the last cut: bytes of a full datagram, datagrams, and bytes in all. Scratch, as in classify.ts. */
-export let cutSize: u32 = 0;
-export let cutCount: u32 = 0;
-export let cutBytes: u32 = 0;
-
-/** Sums of the constant words of the IPv4 and transport headers. */
-let ipSum: u32 = 0;
-let transportSum: u32 = 0;
+/** The size of each datagram that `segment` writes, except that the last may be shorter. `padding` is `lead` plus `trail`. */
+export function segmentStride(packet: Packet, padding: u32): u32 {
+  const frame = packet.gsoType == GSO_NONE ? packet.length : packet.gsoHeaders + packet.gsoSize;
+  return padding + VXLAN_SIZE + frame;
+}
 
 /**
- * Writes the classified and checked frame's datagrams to `to`, which has TX_RESERVE bytes; with `lead` bytes left free
- * before the VXLAN `header` of each, and `trail` behind it. False, with nothing written: they would not fit, which offload.ts
- * lets no frame come to.
+ * Writes the frame's datagrams to `to`, which must have TX_RESERVE bytes, and returns their total size. Each datagram has `lead`
+ * unused bytes, the VXLAN `header`, the segment, and `trail` unused bytes. Returns 0 if they do not fit, which `fitsReserve` rules
+ * out.
  */
-export function cut(to: usize, frame: usize, length: u32, header: u64, lead: u32, trail: u32): bool {
-  if (gsoType == GSO_NONE) {
-    copyWhole(to + lead, frame, length, header);
-    cutSize += lead + trail;
-    cutBytes = cutSize;
-    return true;
-  }
-  cutCount = gsoSegments(length);
-  const around = lead + VXLAN_SIZE + gsoHeaders + trail;
-  cutSize = around + gsoSize;
-  cutBytes = cutCount * around + (length - gsoHeaders);
-  if (cutBytes > TX_RESERVE) return false;
-  prepareIp(frame);
-  if (gsoType == GSO_UDP_L4) prepareUdp(frame, length);
-  else if (gsoType != GSO_FRAGMENTS) prepareTcp(frame, length);
+export function segment(packet: Packet, to: usize, header: u64, lead: u32, trail: u32): u32 {
+  if (packet.gsoType != GSO_NONE) return segmentSuperFrame(packet, to, header, lead, trail);
+  const frame = packet.frame;
+  const length = packet.length;
+  const start = packet.csumStart;
+  const copy = to + lead + VXLAN_SIZE;
+  store<u64>(to + lead, header);
+  copyLoose(copy, frame, start ? start : length);
+  if (start) storeChecksum(packet, copy, copySum(copy + start, frame + start, length - start));
+  return lead + VXLAN_SIZE + length + trail;
+}
 
-  let payload = frame + gsoHeaders;
-  let left = length - gsoHeaders;
+function segmentSuperFrame(packet: Packet, to: usize, header: u64, lead: u32, trail: u32): u32 {
+  const frame = packet.frame;
+  const type = packet.gsoType;
+  const headers = packet.gsoHeaders;
+  const fullSize = packet.gsoSize;
+  const l3 = packet.l3;
+  const l4 = packet.l4;
+  const isIpv4 = packet.etherType == TYPE_IPV4;
+  const segments = segmentCount(packet);
+  let left = packet.length - headers;
+  const bytes = segments * (lead + VXLAN_SIZE + headers + trail) + left;
+  if (bytes > TX_RESERVE) return 0;
+  const ipSum = isIpv4 ? constantIpv4Sum(frame + l3) : 0;
+  const transportSum = type == GSO_FRAGMENTS ? 0 : constantTransportSum(packet);
+
+  let payload = frame + headers;
   let at = to + lead;
-  for (let i: u32 = 0; i < cutCount; i++) {
+  for (let i: u32 = 0; i < segments; i++) {
     assert(left > 0);
-    const size = left < gsoSize ? left : gsoSize;
+    const size = left < fullSize ? left : fullSize;
     store<u64>(at, header);
     const copy = at + VXLAN_SIZE;
-    copyLoose(copy, frame, gsoHeaders);
-    const payloadSum = copySum(copy + gsoHeaders, payload, size);
-    if (gsoType == GSO_FRAGMENTS) {
-      patchFragment(copy, i, size);
+    copyLoose(copy, frame, headers);
+    const total = transportSum + copySum(copy + headers, payload, size);
+    if (type == GSO_FRAGMENTS) {
+      patchFragment(copy + l3, i * fullSize, size, size == left);
     } else {
-      patchIp(copy, i, size);
-      if (gsoType == GSO_UDP_L4) patchUdp(copy, size, payloadSum);
-      else patchTcp(copy, i, size, payloadSum);
+      if (isIpv4) patchIpv4(copy + l3, i, headers - l3 + size, ipSum);
+      else store16(copy + l3 + IPV6_PAYLOAD, headers - l3 + size - IPV6_SIZE);
+      if (type == GSO_UDP_L4) patchUdp(copy + l4, headers - l4 + size, total);
+      else patchTcp(copy + l4, i * fullSize, headers - l4 + size, total, size == left);
     }
     payload += size;
     left -= size;
-    at = copy + gsoHeaders + size + trail + lead;
+    at = copy + headers + size + trail + lead;
   }
-  assert(left == 0 && ((at - lead - to) as u32) == cutBytes);
-  return true;
+  assert(left == 0 && ((at - lead - to) as u32) == bytes);
+  return bytes;
 }
 
-function copyWhole(to: usize, frame: usize, length: u32, header: u64): void {
-  store<u64>(to, header);
-  const copy = to + VXLAN_SIZE;
-  if (csumStart) {
-    copyLoose(copy, frame, csumStart);
-    finishSum(copy, copySum(copy + csumStart, frame + csumStart, length - csumStart));
-  } else {
-    copyLoose(copy, frame, length);
-  }
-  cutCount = 1;
-  cutSize = VXLAN_SIZE + length;
-}
-
-/** Everything of the IPv4 header that no segment changes. */
-function prepareIp(frame: usize): void {
-  if (etherType != TYPE_IPV4) return;
-  const ip = frame + l3;
+/** The sum of the IPv4 header words that are the same in all segments. */
+function constantIpv4Sum(ip: usize): u32 {
   let total = sum(ip, ipv4HeaderLength(ip));
   total = subtractWord(total, load<u16>(ip, IPV4_TOTAL));
   total = subtractWord(total, load<u16>(ip, IPV4_ID));
-  ipSum = subtractWord(total, load<u16>(ip, IPV4_SUM));
+  return subtractWord(total, load<u16>(ip, IPV4_SUM));
 }
 
-function patchIp(frame: usize, index: u32, size: u32): void {
-  const ip = frame + l3;
-  const length = gsoHeaders - l3 + size;
-  if (etherType != TYPE_IPV4) {
-    store16(ip + IPV6_PAYLOAD, length - IPV6_SIZE);
-    return;
-  }
+/**
+ * The sum of the transport header and pseudo-header words that are the same in all segments: all but lengths, sequence and flags.
+ */
+function constantTransportSum(packet: Packet): u32 {
+  const header = packet.frame + packet.l4;
+  let total = subtractWord(sum(header, packet.gsoHeaders - packet.l4), word(packet.length - packet.l4));
+  if (packet.gsoType == GSO_UDP_L4) return fold(subtractWord(total, load<u16>(header, UDP_LENGTH)));
+  total = subtractWord(total, load<u16>(header, TCP_SEQUENCE));
+  total = subtractWord(total, load<u16>(header, TCP_SEQUENCE + 2));
+  return fold(subtractWord(total, load<u16>(header, TCP_OFFSET)));
+}
+
+function patchIpv4(ip: usize, index: u32, length: u32, constantSum: u32): void {
   const id = (load16(ip + IPV4_ID) + index) & 0xffff;
   store16(ip + IPV4_ID, id);
   store16(ip + IPV4_TOTAL, length);
-  store<u16>(ip, ~fold(ipSum + word(id) + word(length)) as u16, IPV4_SUM);
+  store<u16>(ip, ~fold(constantSum + word(id) + word(length)) as u16, IPV4_SUM);
 }
 
-/** One of a packet's fragments (RFC 791 §3.2), which may be a fragment itself. All keep its identification. */
-function patchFragment(frame: usize, index: u32, size: u32): void {
-  const ip = frame + l3;
+/**
+ * Writes the header of one fragment (RFC 791 §3.2). The original packet may itself be a fragment, and its identification is kept.
+ */
+function patchFragment(ip: usize, offset: u32, size: u32, isLast: bool): void {
   const header = ipv4HeaderLength(ip);
-  if (index != 0) dropUncopied(ip, header);
-  let place = load16(ip + IPV4_FRAGMENT) + ((index * gsoSize) >> 3);
-  if (index + 1 != cutCount) place |= IPV4_MORE_FRAGMENTS;
-  store16(ip + IPV4_FRAGMENT, place);
+  if (offset != 0) removeUncopiedOptions(ip, header);
+  const field = load16(ip + IPV4_FRAGMENT) + (offset >> 3);
+  store16(ip + IPV4_FRAGMENT, isLast ? field : field | IPV4_MORE_FRAGMENTS);
   store16(ip + IPV4_TOTAL, header + size);
   ipv4Finish(ip, header);
 }
 
-/** Options without the copied bit are in the first fragment only; no-operations in their place keep all headers of one size. */
-function dropUncopied(ip: usize, header: u32): void {
+/**
+ * Options without the copied bit belong only in the first fragment. They become no-operations, so that all headers have the same
+ * size.
+ */
+function removeUncopiedOptions(ip: usize, header: u32): void {
   const end = ip + header;
   let at = ip + IPV4_SIZE;
   while (at < end) {
@@ -159,41 +162,24 @@ function dropUncopied(ip: usize, header: u32): void {
   }
 }
 
-/** The TCP header without sequence and flags, and the pseudo-header in the sum's place without its length. */
-function prepareTcp(frame: usize, length: u32): void {
-  const tcp = frame + l4;
-  let total = sum(tcp, gsoHeaders - l4);
-  total = subtractWord(total, word(length - l4));
-  total = subtractWord(total, load<u16>(tcp, TCP_SEQUENCE));
-  total = subtractWord(total, load<u16>(tcp, TCP_SEQUENCE + 2));
-  transportSum = fold(subtractWord(total, load<u16>(tcp, TCP_OFFSET)));
-}
-
-function patchTcp(frame: usize, index: u32, size: u32, payloadSum: u32): void {
-  const tcp = frame + l4;
-  store32(tcp + TCP_SEQUENCE, load32(tcp + TCP_SEQUENCE) + index * gsoSize);
+/**
+ * `offset` is the position of the segment's payload in the super-frame, and `partialSum` covers the constant words and the payload.
+ */
+function patchTcp(tcp: usize, offset: u32, length: u32, partialSum: u32, isLast: bool): void {
+  store32(tcp + TCP_SEQUENCE, load32(tcp + TCP_SEQUENCE) + offset);
   let flags = tcpFlags(tcp);
-  if (index != 0) flags &= ~TCP_CWR;
-  if (index + 1 != cutCount) flags &= ~(TCP_FIN | TCP_PSH);
+  if (offset != 0) flags &= ~TCP_CWR;
+  if (!isLast) flags &= ~(TCP_FIN | TCP_PSH);
   store<u8>(tcp, flags as u8, TCP_FLAGS);
-  let total = transportSum + payloadSum + word(gsoHeaders - l4 + size);
+  let total = partialSum + word(length);
   total += (load<u16>(tcp, TCP_SEQUENCE) as u32) + (load<u16>(tcp, TCP_SEQUENCE + 2) as u32);
   total += load<u16>(tcp, TCP_OFFSET);
   store<u16>(tcp, ~fold(total) as u16, TCP_SUM);
 }
 
-/** The UDP header without its length, and the pseudo-header in the sum's place without its length. */
-function prepareUdp(frame: usize, length: u32): void {
-  const udp = frame + l4;
-  const total = subtractWord(sum(udp, gsoHeaders - l4), load<u16>(udp, UDP_LENGTH));
-  transportSum = fold(subtractWord(total, word(length - l4)));
-}
-
-function patchUdp(frame: usize, size: u32, payloadSum: u32): void {
-  const udp = frame + l4;
-  const length = gsoHeaders - l4 + size;
+function patchUdp(udp: usize, length: u32, partialSum: u32): void {
   store16(udp + UDP_LENGTH, length);
-  // Once in the header, once in the pseudo-header.
-  const total = transportSum + payloadSum + word(length) + word(length);
+  // The checksum covers the length twice: in the UDP header and in the pseudo-header.
+  const total = partialSum + word(length) + word(length);
   store<u16>(udp, udpSum(~fold(total) & 0xffff) as u16, UDP_SUM);
 }

@@ -1,89 +1,95 @@
 /**
- * Floods that concern few: who asks for one address, by ARP or neighbour solicitation, is heard by its owner alone, what
- * is said to routers by none of the bound ports, which are no routers (guard-bound.ts), and a frame for a MAC that no
- * table has by the port that is bound to it, if any.
+ * Rate-limits flooding, and decides which local ports receive a flooded frame.
  *
- * Of a bound port we know every address, so leaving it out loses nothing; a port that is not bound, or may send from any
- * address, gets everything.
- * 2,000 containers that come up on one host cost some ten thousand writes, and would cost some 10^8 without this.
- * Announcements (gratuitous ARP, unsolicited advertisements) are for all: they mend caches.
+ * All addresses of a bound port are known, so the port can be skipped when a frame cannot concern it. A port that is not bound, or
+ * that may use any address, receives everything. Starting 2,000 containers on one host costs about 10^4 writes with this filter,
+ * and 10^8 without.
  */
-import { etherType, l3, l4, protocol } from './classify';
-import { ARP_SIZE, ARP_TARGET_IP, isArpForIpv4, isArpRequest, isArpProbe } from '../formats/arp';
-import { bindingHas, bindingIsUnguarded, bindingMac, bindingOf } from '../tables/binding';
-import { isGroup, loadMac } from '../memory/bytes';
-import { TYPE_ARP, TYPE_IPV4, TYPE_IPV6 } from '../formats/ethernet';
+import { ARP_SIZE, ARP_TARGET_IP, isArpForIpv4, isArpProbe, isArpRequest } from '../formats/arp';
+import { TYPE_ARP, TYPE_IPV4 } from '../formats/ethernet';
 import { PROTOCOL_IGMP } from '../formats/ipv4';
-import { NEXT_ICMPV6 } from '../formats/ipv6';
 import { TYPE_ROUTER_SOLICITATION, isSolicitation, ndpTarget } from '../formats/ndp';
-import { MAPPED_HIGH, mappedLow } from '../tables/neighbour';
+import { takeToken } from '../memory/bucket';
+import { loadMac } from '../memory/bytes';
+import { CONFIG_BROADCAST_PPS, CONFIG_REFLECT_UNKNOWN, CONFIG_UNKNOWN_PPS, config } from '../memory/config';
+import { count } from '../memory/count';
+import { COUNTER_UNKNOWN_UNICAST } from '../memory/counters';
+import { REASON_NONE, REASON_STORM_LIMIT, REASON_UNKNOWN_RATE } from '../memory/reason';
+import { bindingHas, bindingIsUnguarded, bindingMac, bindingOf } from '../tables/binding';
+import { PORT_REFLECT, PORT_STORM_BUCKET, PORT_UNKNOWN_BUCKET, portAt, portHas } from '../tables/port';
+import { Action, OUTPUT_FLOOD, setOutput } from './action';
+import { Packet, isFromPeer, isIcmpv6 } from './packet';
+import { addressHigh, addressLow } from './stated';
 
-const FOR_ALL: u32 = 0;
-const FOR_OWNER: u32 = 1;
-const FOR_ROUTERS: u32 = 2;
-const FOR_MAC: u32 = 3;
+/** Every port receives the frame. This includes gratuitous ARP and unsolicited advertisements, which update neighbour caches. */
+const FLOOD_ALL: u32 = 0;
+/** An ARP request or neighbour solicitation: a bound port receives it only if it has the sought address. */
+const FLOOD_ADDRESS_OWNER: u32 = 1;
+/** A message to routers: no bound port receives it, because the source guard does not let bound ports be routers. */
+const FLOOD_ROUTERS: u32 = 2;
+/** Unknown unicast: a bound port receives it only if it has the destination MAC. */
+const FLOOD_MAC_OWNER: u32 = 3;
 
 const IGMP_QUERY: u32 = 0x11;
 const MLD_REPORT: u32 = 131;
 const MLD_DONE: u32 = 132;
 const MLD_REPORT_2: u32 = 143;
 
-/** Of the frame that was looked at last. Scratch, as in classify.ts. */
-let concerns: u32 = FOR_ALL;
-let high: u64 = 0;
-let low: u64 = 0;
-let mac: u64 = 0;
-
-/** Looks at a classified frame that is about to be flooded. */
-export function filterFlood(frame: usize, length: u32): void {
-  concerns = FOR_ALL;
-  if (!isGroup(frame)) {
-    concerns = FOR_MAC;
-    mac = loadMac(frame);
-  } else if (etherType == TYPE_ARP) filterArp(frame, length);
-  else if (etherType == TYPE_IPV6 && protocol == NEXT_ICMPV6 && l4 != 0 && l4 < length)
-    filterIcmpv6(frame, length);
-  else if (etherType == TYPE_IPV4 && protocol == PROTOCOL_IGMP && l4 != 0 && l4 < length) {
-    if (load<u8>(frame + l4) != IGMP_QUERY) concerns = FOR_ROUTERS;
+/** Decides to flood a frame, unless its port exceeds a rate limit. Returns the reason to drop it, or REASON_NONE. */
+export function decideFlood(packet: Packet, action: Action, isMulticast: bool): u32 {
+  const scope = isMulticast ? multicastScope(packet, action) : FLOOD_MAC_OWNER;
+  setOutput(action, OUTPUT_FLOOD, scope);
+  if (isFromPeer(packet)) return REASON_NONE;
+  const port = portAt(packet.port);
+  // A container's requests for unknown addresses reach every host, so they have the same limit as unknown unicast.
+  if (isMulticast && !(scope == FLOOD_ADDRESS_OWNER && bindingOf(packet.port))) {
+    return takeToken(port + PORT_STORM_BUCKET, config(CONFIG_BROADCAST_PPS))
+      ? REASON_NONE
+      : REASON_STORM_LIMIT;
   }
+  if (!isMulticast) count(COUNTER_UNKNOWN_UNICAST, 1);
+  return takeToken(port + PORT_UNKNOWN_BUCKET, config(CONFIG_UNKNOWN_PPS))
+    ? REASON_NONE
+    : REASON_UNKNOWN_RATE;
 }
 
-/** The frame asks who has an address. */
-export function isQuestion(): bool {
-  return concerns == FOR_OWNER;
+/** Returns the FLOOD_ constant for a multicast or broadcast frame, and stores the sought address of a request in the action. */
+function multicastScope(packet: Packet, action: Action): u32 {
+  const header = packet.frame + packet.l3;
+  if (packet.etherType == TYPE_ARP) {
+    if (packet.l3 + ARP_SIZE > packet.length || !isArpForIpv4(header)) return FLOOD_ALL;
+    const isRequest = isArpRequest(header) || isArpProbe(header);
+    return isRequest ? floodToOwner(packet, action, header + ARP_TARGET_IP) : FLOOD_ALL;
+  }
+  if (packet.l4 == 0 || packet.l4 >= packet.length) return FLOOD_ALL;
+  const message = packet.frame + packet.l4;
+  const type: u32 = load<u8>(message);
+  if (packet.etherType == TYPE_IPV4) {
+    return packet.protocol == PROTOCOL_IGMP && type != IGMP_QUERY ? FLOOD_ROUTERS : FLOOD_ALL;
+  }
+  if (!isIcmpv6(packet)) return FLOOD_ALL;
+  if (isSolicitation(header, message, packet.length - packet.l4))
+    return floodToOwner(packet, action, ndpTarget(message));
+  const isMld = type == MLD_REPORT || type == MLD_DONE || type == MLD_REPORT_2;
+  return isMld || type == TYPE_ROUTER_SOLICITATION ? FLOOD_ROUTERS : FLOOD_ALL;
 }
 
-/** The frame concerns whoever is behind the port. */
-export function isConcerned(port: u32): bool {
-  if (concerns == FOR_ALL) return true;
+function floodToOwner(packet: Packet, action: Action, address: usize): u32 {
+  action.soughtHigh = addressHigh(packet, address);
+  action.soughtLow = addressLow(packet, address);
+  return FLOOD_ADDRESS_OWNER;
+}
+
+/** True if the local port gets a copy of the flooded frame, which has already been rewritten. */
+export function receivesFlood(packet: Packet, action: Action, port: u32): bool {
+  const scope = action.target;
+  if (port == packet.port) {
+    if (!portHas(port, PORT_REFLECT)) return false;
+    if (scope == FLOOD_MAC_OWNER && !config(CONFIG_REFLECT_UNKNOWN)) return false;
+  }
+  if (scope == FLOOD_ALL) return true;
   const binding = bindingOf(port);
   if (!binding || bindingIsUnguarded(binding)) return true;
-  if (concerns == FOR_MAC) return bindingMac(binding) == mac;
-  return concerns == FOR_OWNER && bindingHas(binding, high, low);
-}
-
-function filterArp(frame: usize, length: u32): void {
-  const arp = frame + l3;
-  if (l3 + ARP_SIZE > length || !isArpForIpv4(arp)) return;
-  if (!isArpRequest(arp) && !isArpProbe(arp)) return;
-  concerns = FOR_OWNER;
-  high = MAPPED_HIGH;
-  low = mappedLow(arp + ARP_TARGET_IP);
-}
-
-function filterIcmpv6(frame: usize, length: u32): void {
-  const icmp = frame + l4;
-  const type: u32 = load<u8>(icmp);
-  if (isSolicitation(frame + l3, icmp, length - l4)) {
-    concerns = FOR_OWNER;
-    high = load<u64>(ndpTarget(icmp));
-    low = load<u64>(ndpTarget(icmp), 8);
-  } else if (
-    type == TYPE_ROUTER_SOLICITATION ||
-    type == MLD_REPORT ||
-    type == MLD_DONE ||
-    type == MLD_REPORT_2
-  ) {
-    concerns = FOR_ROUTERS;
-  }
+  if (scope == FLOOD_MAC_OWNER) return bindingMac(binding) == loadMac(packet.frame);
+  return scope == FLOOD_ADDRESS_OWNER && bindingHas(binding, action.soughtHigh, action.soughtLow);
 }

@@ -1,157 +1,181 @@
 /**
- * Which flow a classified packet belongs to (tables/flow.ts), seen from either side. An ICMP error belongs to the flow of the packet
- * that it quotes, and the first fragment of a packet shows the ports too.
+ * Parses the parts of a packet that routing and connection tracking need: its addresses, its 5-tuple, and the packet that an ICMP
+ * error quotes. An ICMP error belongs to the flow of the quoted packet. A first fragment has ports, and later fragments have none.
  */
-import { hash, hashMore, load16 } from '../memory/bytes';
-import { ETHERNET_SIZE } from '../formats/ethernet';
-import { l3, l4, protocol } from './classify';
-import { FLOW_RESET, flowKey } from '../tables/flow';
+import { ETHERNET_SIZE, TYPE_IPV4, TYPE_IPV6 } from '../formats/ethernet';
 import {
+  IPV4_DESTINATION,
   IPV4_ID,
   IPV4_PROTOCOL,
   IPV4_SIZE,
+  IPV4_SOURCE,
   PROTOCOL_ICMP,
   ipv4HeaderLength,
   ipv4Offset,
 } from '../formats/ipv4';
-import { IPV6_NEXT, IPV6_SIZE, NEXT_FRAGMENT, NEXT_ICMPV6 } from '../formats/ipv6';
-import { networkVni } from '../tables/network';
-import { destinationHigh, destinationLow, isIpv6, readPacket, sourceHigh, sourceLow } from './packet';
+import {
+  IPV6_DESTINATION,
+  IPV6_FRAGMENT_SIZE,
+  IPV6_NEXT,
+  IPV6_SIZE,
+  IPV6_SOURCE,
+  NEXT_FRAGMENT,
+  NEXT_ICMPV6,
+  ipv6IsLaterFragment,
+} from '../formats/ipv6';
 import { PROTOCOL_TCP, TCP_ACK, TCP_FIN, TCP_RST, TCP_SIZE, TCP_SYN, tcpFlags } from '../formats/tcp';
 import { PROTOCOL_UDP } from '../formats/udp';
+import { hash, hashMore } from '../memory/bytes';
+import { FLOW_RESET, flowKey } from '../tables/flow';
+import { MAPPED_HIGH, mappedLow } from '../tables/neighbour';
+import { networkVni } from '../tables/network';
+import { Packet, Tuple, ipHeader, isTagged } from './packet';
 
 const PROTOCOL_SCTP: u32 = 132;
-/** The bytes of a transport header that are needed here. Errors quote as many at least. */
+/** The bytes of a transport header that identify a flow. ICMP errors quote at least as many. */
 const TRANSPORT_SIZE: u32 = 8;
-const FRAGMENT_SIZE: u32 = 8;
-const FRAGMENT_OFFSET: u32 = 0xfff8;
 
-/** Offset of the transport header; 0: there is none, or too little of it. */
-export let transport: u32 = 0;
-/** Protocol of that header. */
-export let kind: u32 = 0;
-export let isFragment: bool = false;
-
-/** False: no IP packet. Sets what the other functions are about. */
-export function findFlow(frame: usize, length: u32): bool {
-  if (l3 != ETHERNET_SIZE || !readPacket(frame)) return false;
-  transport = l4;
-  kind = protocol;
-  isFragment = isIpv6 ? protocol == NEXT_FRAGMENT : l4 == 0;
-  if (isFragment && isIpv6) findInIpv6Fragment(frame, length);
-  else if (isFragment) findInIpv4Fragment(frame + l3);
-  if (transport + TRANSPORT_SIZE > length) transport = 0;
+/** Fills `isIpv6` and the addresses of `tuple`. Returns false if the frame is not IP. */
+export function parseAddresses(packet: Packet): bool {
+  const isIpv6 = packet.etherType == TYPE_IPV6;
+  if (!isIpv6 && packet.etherType != TYPE_IPV4) return false;
+  packet.isIpv6 = isIpv6;
+  readAddresses(packet.tuple, ipHeader(packet), isIpv6);
   return true;
 }
 
-function findInIpv4Fragment(ip: usize): void {
-  kind = load<u8>(ip, IPV4_PROTOCOL);
-  transport = ipv4Offset(ip) ? 0 : l3 + ipv4HeaderLength(ip);
+function readAddresses(tuple: Tuple, ip: usize, isIpv6: bool): void {
+  if (isIpv6) {
+    tuple.sourceHigh = load<u64>(ip, IPV6_SOURCE);
+    tuple.sourceLow = load<u64>(ip, IPV6_SOURCE + 8);
+    tuple.destinationHigh = load<u64>(ip, IPV6_DESTINATION);
+    tuple.destinationLow = load<u64>(ip, IPV6_DESTINATION + 8);
+  } else {
+    tuple.sourceHigh = MAPPED_HIGH;
+    tuple.sourceLow = mappedLow(ip + IPV4_SOURCE);
+    tuple.destinationHigh = MAPPED_HIGH;
+    tuple.destinationLow = mappedLow(ip + IPV4_DESTINATION);
+  }
 }
 
-function findInIpv6Fragment(frame: usize, length: u32): void {
-  const isFirst = l4 + FRAGMENT_SIZE <= length && (load16(frame + l4 + 2) & FRAGMENT_OFFSET) == 0;
-  kind = isFirst ? load<u8>(frame + l4) : 0;
-  transport = isFirst ? l4 + FRAGMENT_SIZE : 0;
+/** Fills all of `tuple`, and `isIpv6`, `isFragment` and `transport`. Returns false unless the frame is untagged IP. */
+export function parseFlow(packet: Packet): bool {
+  if (isTagged(packet) || !inline.always(parseAddresses(packet))) return false;
+  const frame = packet.frame;
+  let at = packet.l4;
+  let protocol = packet.protocol;
+  const isFragment = packet.isIpv6 ? protocol == NEXT_FRAGMENT : at == 0;
+  if (isFragment && packet.isIpv6) {
+    const isFirst = at + IPV6_FRAGMENT_SIZE <= packet.length && !ipv6IsLaterFragment(frame + at);
+    protocol = isFirst ? load<u8>(frame + at) : 0;
+    at = isFirst ? at + IPV6_FRAGMENT_SIZE : 0;
+  } else if (isFragment) {
+    const ip = frame + ETHERNET_SIZE;
+    protocol = load<u8>(ip, IPV4_PROTOCOL);
+    at = ipv4Offset(ip) ? 0 : ETHERNET_SIZE + ipv4HeaderLength(ip);
+  }
+  if (at + TRANSPORT_SIZE > packet.length) at = 0;
+  packet.isFragment = isFragment;
+  packet.transport = at;
+  packet.tuple.protocol = protocol;
+  packet.tuple.ports = at ? portsAt(frame + at, protocol) : 0;
+  return true;
 }
 
-/** It is a fragment behind the first, or cut short. */
-export function hasNoTransport(): bool {
-  return transport == 0;
-}
-
-export function isError(frame: usize): bool {
-  const type: u32 = load<u8>(frame + transport);
-  if (kind == PROTOCOL_ICMP) return type == 3 || type == 4 || type == 5 || type == 11 || type == 12;
-  return kind == NEXT_ICMPV6 && type < 128;
-}
-
-/** Its sender does not answer anybody. */
-export function isFirstOfFlow(frame: usize, length: u32): bool {
-  const type: u32 = load<u8>(frame + transport);
-  if (kind == PROTOCOL_ICMP) return type == 8;
-  if (kind == NEXT_ICMPV6) return type == 128;
-  if (kind != PROTOCOL_TCP || transport + TCP_SIZE > length) return false;
-  return (tcpFlags(frame + transport) & (TCP_SYN | TCP_ACK)) == TCP_SYN;
-}
-
-/** A connection is accepted. */
-export function isAccepted(frame: usize, length: u32): bool {
-  if (kind != PROTOCOL_TCP || transport + TCP_SIZE > length) return false;
-  return (tcpFlags(frame + transport) & (TCP_SYN | TCP_ACK)) == (TCP_SYN | TCP_ACK);
-}
-
-export function isReset(frame: usize, length: u32): bool {
-  if (kind != PROTOCOL_TCP || transport + TCP_SIZE > length) return false;
-  return (tcpFlags(frame + transport) & TCP_RST) != 0;
-}
-
-/** What it says about the end of the connection, as state of the flow; `done`: its sender's. */
-export function endOfFlow(frame: usize, length: u32, done: u32): u32 {
-  if (kind != PROTOCOL_TCP || transport + TCP_SIZE > length) return 0;
-  const flags = tcpFlags(frame + transport);
-  if (flags & TCP_RST) return FLOW_RESET | done;
-  return flags & TCP_FIN ? done : 0;
-}
-
-/** What all fragments of a packet have in common. */
-export function packetHash(network: u32, frame: usize): u64 {
-  const source = hashMore(hash(sourceHigh), sourceLow);
-  const both = hashMore(hashMore(source, destinationHigh), destinationLow);
-  const identification: u32 = isIpv6 ? load<u32>(frame + l4, 4) : load<u16>(frame + l3, IPV4_ID);
-  return hashMore(both, ((identification as u64) << 32) | network);
-}
-
-/** Makes its flow the one that is looked for. */
-export function seekFlow(network: u32, frame: usize, length: u32, isToContainer: bool): void {
-  seek(network, portsAt(frame + transport, length - transport, kind), kind, isToContainer);
-}
-
-/** Of the packet that an error quotes: its IP header, its protocol, and its transport header. */
-export let quoted: usize = 0;
-export let quotedKind: u32 = 0;
-export let quotedTransport: usize = 0;
-
-/** False: the error quotes too little. */
-export function findQuoted(frame: usize, length: u32): bool {
-  quoted = frame + transport + TRANSPORT_SIZE;
-  const size = length - transport - TRANSPORT_SIZE;
+/** Fills `quote` and its offsets for an ICMP error. Returns false if the error quotes too few bytes. */
+export function parseQuote(packet: Packet): bool {
+  const at = packet.transport + TRANSPORT_SIZE;
+  const ip = packet.frame + at;
+  const size = packet.length - at;
   if (size < IPV4_SIZE) return false;
-  const headers = isIpv6 ? IPV6_SIZE : ipv4HeaderLength(quoted);
+  const headers = packet.isIpv6 ? IPV6_SIZE : ipv4HeaderLength(ip);
   if (headers < IPV4_SIZE || size < headers + TRANSPORT_SIZE) return false;
-  quotedKind = isIpv6 ? load<u8>(quoted, IPV6_NEXT) : load<u8>(quoted, IPV4_PROTOCOL);
-  quotedTransport = quoted + headers;
+  packet.quotedIp = at;
+  packet.quotedTransport = at + headers;
+  const quote = packet.quote;
+  readAddresses(quote, ip, packet.isIpv6);
+  quote.protocol = packet.isIpv6 ? load<u8>(ip, IPV6_NEXT) : load<u8>(ip, IPV4_PROTOCOL);
+  quote.ports = portsAt(ip + headers, quote.protocol);
   return true;
 }
 
-/** The same for the packet that an error quotes. False: it quotes too little. */
-export function seekQuotedFlow(network: u32, frame: usize, length: u32, isToContainer: bool): bool {
-  if (!findQuoted(frame, length)) return false;
-  const size = length - ((quotedTransport - frame) as u32);
-  readPacket(quoted - l3);
-  seek(network, portsAt(quotedTransport, size, quotedKind), quotedKind, isToContainer);
-  readPacket(frame);
-  return true;
-}
-
-/** The same for a container's flow with itself, whose own port is in the first half. */
-export function seekOwnFlow(network: u32, proto: u32, ports: u32): void {
-  flowKey(networkVni(network), proto, ports, sourceHigh, sourceLow, sourceHigh, sourceLow);
-}
-
-function seek(network: u32, ports: u32, proto: u32, isToContainer: bool): void {
-  const vni = networkVni(network);
-  if (!isToContainer) flowKey(vni, proto, ports, sourceHigh, sourceLow, destinationHigh, destinationLow);
-  else flowKey(vni, proto, rotl<u32>(ports, 16), destinationHigh, destinationLow, sourceHigh, sourceLow);
-}
-
-/** As they stand in the packet; of echo its identifier, on both sides. 0: the protocol has none. */
-function portsAt(at: usize, size: u32, proto: u32): u32 {
-  if (size < TRANSPORT_SIZE) return 0;
-  if (proto == PROTOCOL_TCP || proto == PROTOCOL_UDP || proto == PROTOCOL_SCTP) return load<u32>(at);
+/** Reads the value for `Tuple.ports` from a transport header. Returns 0 if the protocol has no ports. */
+function portsAt(at: usize, protocol: u32): u32 {
+  if (protocol == PROTOCOL_TCP || protocol == PROTOCOL_UDP || protocol == PROTOCOL_SCTP) return load<u32>(at);
   const type: u32 = load<u8>(at);
-  const isEcho = proto == PROTOCOL_ICMP ? type == 8 || type == 0 : proto == NEXT_ICMPV6 && (type & ~1) == 128;
-  if (!isEcho) return 0;
-  const identifier: u32 = load<u16>(at, 4);
+  const isEcho =
+    protocol == PROTOCOL_ICMP ? type == 8 || type == 0 : protocol == NEXT_ICMPV6 && (type & ~1) == 128;
+  const identifier: u32 = isEcho ? load<u16>(at, 4) : 0;
   return identifier | (identifier << 16);
+}
+
+/**
+ * True if the address can belong to a single host: it is not multicast, loopback, unspecified or reserved. All of ::/64 is rejected
+ * (RFC 4291 §2.4), so an IPv6 packet cannot pass for IPv4 by using IPv4-mapped addresses.
+ */
+export function isHostAddress(packet: Packet, high: u64, low: u64): bool {
+  if (packet.isIpv6) return high != 0 && (high & 0xff) != 0xff;
+  const first = (low >> 32) & 0xff;
+  return first != 0 && first != 127 && first < 224;
+}
+
+export function isIcmpError(packet: Packet): bool {
+  const type: u32 = load<u8>(packet.frame + packet.transport);
+  const protocol = packet.tuple.protocol;
+  if (protocol == PROTOCOL_ICMP) return type == 3 || type == 4 || type == 5 || type == 11 || type == 12;
+  return protocol == NEXT_ICMPV6 && type < 128;
+}
+
+export function hasTcpHeader(packet: Packet): bool {
+  return packet.tuple.protocol == PROTOCOL_TCP && packet.transport + TCP_SIZE <= packet.length;
+}
+
+/** The packet's TCP flags, or 0 if it has no complete TCP header. */
+export function tcpFlagsOf(packet: Packet): u32 {
+  return hasTcpHeader(packet) ? tcpFlags(packet.frame + packet.transport) : 0;
+}
+
+/** True for a TCP SYN without ACK, or an echo request. */
+export function opensFlow(packet: Packet): bool {
+  const type: u32 = load<u8>(packet.frame + packet.transport);
+  if (packet.tuple.protocol == PROTOCOL_ICMP) return type == 8;
+  if (packet.tuple.protocol == NEXT_ICMPV6) return type == 128;
+  return (tcpFlagsOf(packet) & (TCP_SYN | TCP_ACK)) == TCP_SYN;
+}
+
+/** The flow state bits that the packet's FIN or RST sets. `senderDone` is FLOW_CLIENT_DONE or FLOW_CONTAINER_DONE. */
+export function closingState(packet: Packet, senderDone: u32): u32 {
+  const flags = tcpFlagsOf(packet);
+  if (flags & TCP_RST) return FLOW_RESET | senderDone;
+  return flags & TCP_FIN ? senderDone : 0;
+}
+
+/** Hashes the fields that all fragments of one packet share. `scope` keeps the fragments of different networks and uses apart. */
+export function fragmentHash(packet: Packet, tuple: Tuple, scope: u32): u64 {
+  const source = hashMore(hash(tuple.sourceHigh), tuple.sourceLow);
+  const both = hashMore(hashMore(source, tuple.destinationHigh), tuple.destinationLow);
+  const id: u32 = packet.isIpv6
+    ? load<u32>(packet.frame + packet.l4, 4)
+    : load<u16>(ipHeader(packet), IPV4_ID);
+  return hashMore(both, ((id as u64) << 32) | scope);
+}
+
+/** Sets the key for the next flow table lookup, with the tuple's source as the flow's local end. */
+export function keyBySource(network: u32, t: Tuple): void {
+  const vni = networkVni(network);
+  flowKey(vni, t.protocol, t.ports, t.sourceHigh, t.sourceLow, t.destinationHigh, t.destinationLow);
+}
+
+/** Sets the key for the next flow table lookup, with the tuple's destination as the flow's local end. */
+export function keyByDestination(network: u32, t: Tuple): void {
+  const ports = rotl<u32>(t.ports, 16);
+  flowKey(
+    networkVni(network),
+    t.protocol,
+    ports,
+    t.destinationHigh,
+    t.destinationLow,
+    t.sourceHigh,
+    t.sourceLow,
+  );
 }

@@ -1,19 +1,24 @@
 /**
- * What a bound port must not send: frames from, or claims on, a MAC or an address that is not its own (ARP and neighbour
- * discovery spoofing, IP source guard), and what only routers and DHCP servers say (RFC 6105, RFC 7610).
+ * Source guard for ports that are bound to a MAC and IP addresses. Such a port must not send from or claim any other address (IP
+ * source guard, ARP and neighbour discovery inspection), and must not act as an IPv6 router or DHCP server (RFC 6105, RFC 7610).
  *
- * Let through without an address: what an endpoint says before it has one. That is duplicate address detection for an
- * address of its own (RFC 4862, RFC 5227), a DHCP client's questions, router solicitations, IGMP and MLD reports.
- * What hides its nature is refused where a receiver might see through it: chains of extension headers, fragments of
- * neighbour discovery (RFC 6980, RFC 7113), tags below those that we look through, IP in SNAP.
+ * An endpoint that has no address yet may send these packets without one: duplicate address detection for its own address (RFC
+ * 4862, RFC 5227), DHCP requests, router solicitations, and IGMP and MLD reports.
+ *
+ * Packets that could hide their content from this check, but not from a receiver, are dropped: long chains of extension headers,
+ * fragmented neighbour discovery (RFC 6980, RFC 7113), more VLAN tags than the parser skips, and IP in SNAP.
  */
-import { load16, loadMac } from '../memory/bytes';
-import { etherType, l3, l4, protocol } from './classify';
-import { ETHERNET_SOURCE, TYPE_ARP, TYPE_IPV4, TYPE_IPV6, isTag } from '../formats/ethernet';
 import { ARP_SENDER_IP, ARP_TARGET_IP, isArpForIpv4 } from '../formats/arp';
-import { bindingHas, bindingIsUnguarded, bindingMac, bindingOf } from '../tables/binding';
+import { TYPE_ARP, TYPE_IPV4, TYPE_IPV6, isTag } from '../formats/ethernet';
 import { IPV4_PROTOCOL, IPV4_SOURCE, PROTOCOL_IGMP, ipv4HeaderLength, ipv4Offset } from '../formats/ipv4';
-import { IPV6_SOURCE, NEXT_FRAGMENT, NEXT_ICMPV6, isExtension } from '../formats/ipv6';
+import {
+  IPV6_FRAGMENT_SIZE,
+  IPV6_SOURCE,
+  NEXT_FRAGMENT,
+  NEXT_ICMPV6,
+  ipv6IsLaterFragment,
+  isExtension,
+} from '../formats/ipv6';
 import {
   NDP_SIZE,
   TYPE_ADVERTISEMENT,
@@ -26,7 +31,11 @@ import {
   ndpTarget,
   optionMatches,
 } from '../formats/ndp';
-import { MAPPED_HIGH, mappedLow } from '../tables/neighbour';
+import { PROTOCOL_UDP } from '../formats/udp';
+import { takeToken } from '../memory/bucket';
+import { load16 } from '../memory/bytes';
+import { CONFIG_LEARN_PPS, config } from '../memory/config';
+import { STATE_REFUSED_IP } from '../memory/layout';
 import {
   REASON_ARP_NO_ADDRESS,
   REASON_GUARD_DHCP,
@@ -36,26 +45,32 @@ import {
   REASON_NONE,
   REASON_TRUNCATED,
 } from '../memory/reason';
-import { PROTOCOL_UDP } from '../formats/udp';
+import { EVENT_REFUSED, emit } from '../rings/event';
+import { bindingHas, bindingIsUnguarded, bindingMac, bindingOf } from '../tables/binding';
+import { MAPPED_HIGH, mappedLow } from '../tables/neighbour';
+import { PORT_LEARN_BUCKET, portAt, portMayReport } from '../tables/port';
+import { Packet, ipHeader, sourceMac } from './packet';
+import { addressHigh, addressLow, findClaim, isGratuitous } from './stated';
 
-const FRAGMENT_SIZE: u32 = 8;
 const DHCP_SERVER: u32 = 67;
 const DHCP_CLIENT: u32 = 68;
 const DHCPV6_SERVER: u32 = 547;
 const DHCPV6_CLIENT: u32 = 546;
-/** Below it the field is a length, and IEEE 802.2 follows; 0 is an IP header that does not parse. */
-const FIRST_TYPE: u32 = 0x0600;
+/** A smaller value in the EtherType field is a length, and an IEEE 802.2 header follows. */
+const FIRST_ETHER_TYPE: u32 = 0x0600;
 const SNAP: u32 = 0xaaaa;
 
-/** REASON_NONE, or why the classified frame, which has passed guard.ts, goes no further. */
-export function guardBound(port: u32, frame: usize, length: u32): u32 {
-  const binding = bindingOf(port);
+/** Returns the reason to drop a port's frame, or REASON_NONE. An ARP frame must already have been checked for truncation. */
+export function guardSource(packet: Packet): u32 {
+  const binding = bindingOf(packet.port);
   if (!binding || bindingIsUnguarded(binding)) return REASON_NONE;
-  if (loadMac(frame + ETHERNET_SOURCE) != bindingMac(binding)) return REASON_GUARD_MAC;
-  if (etherType == TYPE_ARP) return guardArp(binding, frame + l3);
-  if (etherType == TYPE_IPV4) return guardIpv4(binding, frame, length);
-  if (etherType == TYPE_IPV6) return guardIpv6(binding, frame, length);
-  const isSnap = etherType < FIRST_TYPE && l3 + 2 <= length && load16(frame + l3) == SNAP;
+  if (sourceMac(packet) != bindingMac(binding)) return REASON_GUARD_MAC;
+  const etherType = packet.etherType;
+  const header = packet.frame + packet.l3;
+  if (etherType == TYPE_ARP) return guardArp(binding, header);
+  if (etherType == TYPE_IPV4) return guardIpv4(packet, binding);
+  if (etherType == TYPE_IPV6) return guardIpv6(packet, binding);
+  const isSnap = etherType < FIRST_ETHER_TYPE && packet.l3 + 2 <= packet.length && load16(header) == SNAP;
   return isSnap || isTag(etherType) ? REASON_GUARD_IP : REASON_NONE;
 }
 
@@ -67,73 +82,101 @@ function hasIpv6(binding: usize, at: usize): bool {
   return bindingHas(binding, load<u64>(at), load<u64>(at, 8));
 }
 
-/** A probe claims its target, everything else its sender. Other hardware types are taken for Ethernet by some. */
+/**
+ * An ARP probe claims its target address, and any other ARP packet claims its sender address. Other hardware types are dropped,
+ * because some receivers treat them as Ethernet.
+ */
 function guardArp(binding: usize, arp: usize): u32 {
   if (!isArpForIpv4(arp)) return REASON_GUARD_IP;
-  const isNameless = load<u32>(arp + ARP_SENDER_IP) == 0;
-  if (isNameless && load<u32>(arp + ARP_TARGET_IP) == 0) return REASON_ARP_NO_ADDRESS;
-  return hasIpv4(binding, arp + (isNameless ? ARP_TARGET_IP : ARP_SENDER_IP)) ? REASON_NONE : REASON_GUARD_IP;
+  const isProbe = load<u32>(arp + ARP_SENDER_IP) == 0;
+  if (isProbe && load<u32>(arp + ARP_TARGET_IP) == 0) return REASON_ARP_NO_ADDRESS;
+  return hasIpv4(binding, arp + (isProbe ? ARP_TARGET_IP : ARP_SENDER_IP)) ? REASON_NONE : REASON_GUARD_IP;
 }
 
-/** Ports of a datagram whose UDP header is at `udp`: said by a server, or to a client, which only servers do. */
-function isServed(udp: usize, server: u32, client: u32): bool {
+/** True if the UDP datagram comes from the DHCP server port or goes to the DHCP client port. */
+function isFromDhcpServer(udp: usize, server: u32, client: u32): bool {
   return load16(udp) == server || load16(udp + 2) == client;
 }
 
-function guardIpv4(binding: usize, frame: usize, length: u32): u32 {
-  const ip = frame + l3;
-  const kind: u32 = load<u8>(ip, IPV4_PROTOCOL);
-  const udp = frame + l3 + ipv4HeaderLength(ip);
-  // A first fragment shows its ports, too.
-  const showsPorts = kind == PROTOCOL_UDP && ipv4Offset(ip) == 0 && ((udp - frame) as u32) + 4 <= length;
-  if (showsPorts && isServed(udp, DHCP_SERVER, DHCP_CLIENT)) return REASON_GUARD_DHCP;
+function guardIpv4(packet: Packet, binding: usize): u32 {
+  const ip = ipHeader(packet);
+  const protocol: u32 = load<u8>(ip, IPV4_PROTOCOL);
+  const headers = packet.l3 + ipv4HeaderLength(ip);
+  const udp = packet.frame + headers;
+  // `packet.l4` is not used here, because the ports of a first fragment must be checked too.
+  const hasPorts = protocol == PROTOCOL_UDP && ipv4Offset(ip) == 0 && headers + 4 <= packet.length;
+  if (hasPorts && isFromDhcpServer(udp, DHCP_SERVER, DHCP_CLIENT)) return REASON_GUARD_DHCP;
   if (hasIpv4(binding, ip + IPV4_SOURCE)) return REASON_NONE;
   if (load<u32>(ip, IPV4_SOURCE) != 0) return REASON_GUARD_IP;
-  const isDiscover = showsPorts && load16(udp) == DHCP_CLIENT && load16(udp + 2) == DHCP_SERVER;
-  return isDiscover || kind == PROTOCOL_IGMP ? REASON_NONE : REASON_GUARD_IP;
+  const isDhcpRequest = hasPorts && load16(udp) == DHCP_CLIENT && load16(udp + 2) == DHCP_SERVER;
+  return isDhcpRequest || protocol == PROTOCOL_IGMP ? REASON_NONE : REASON_GUARD_IP;
 }
 
-function guardIpv6(binding: usize, frame: usize, length: u32): u32 {
-  const source = frame + l3 + IPV6_SOURCE;
-  const isNameless = isUnspecified(source);
-  if (!isNameless && !hasIpv6(binding, source)) return REASON_GUARD_IP;
-  if (l4 == 0) return REASON_TRUNCATED;
-  let kind = protocol;
-  let at = l4;
-  const isFragment = kind == NEXT_FRAGMENT;
-  if (isFragment) {
-    if (at + FRAGMENT_SIZE > length) return REASON_TRUNCATED;
-    const isLater = (load16(frame + at + 2) & 0xfff8) != 0;
-    if (isLater) return isNameless ? REASON_GUARD_IP : REASON_NONE;
-    kind = load<u8>(frame + at);
-    at += FRAGMENT_SIZE;
+function guardIpv6(packet: Packet, binding: usize): u32 {
+  const frame = packet.frame;
+  const source = ipHeader(packet) + IPV6_SOURCE;
+  const hasNoSource = isUnspecified(source);
+  if (!hasNoSource && !hasIpv6(binding, source)) return REASON_GUARD_IP;
+  let protocol = packet.protocol;
+  let at = packet.l4;
+  if (at == 0) return REASON_TRUNCATED;
+  if (protocol == NEXT_FRAGMENT) {
+    if (at + IPV6_FRAGMENT_SIZE > packet.length) return REASON_TRUNCATED;
+    if (ipv6IsLaterFragment(frame + at)) return hasNoSource ? REASON_GUARD_IP : REASON_NONE;
+    protocol = load<u8>(frame + at);
+    at += IPV6_FRAGMENT_SIZE;
   }
-  if (isExtension(kind) || kind == NEXT_FRAGMENT) return REASON_GUARD_RA;
-  if (kind == NEXT_ICMPV6) return guardIcmpv6(binding, frame, at, length, isNameless, isFragment);
-  if (kind == PROTOCOL_UDP && at + 4 <= length && isServed(frame + at, DHCPV6_SERVER, DHCPV6_CLIENT)) {
-    return REASON_GUARD_DHCP;
-  }
-  return isNameless ? REASON_GUARD_IP : REASON_NONE;
+  if (isExtension(protocol) || protocol == NEXT_FRAGMENT) return REASON_GUARD_RA;
+  if (protocol == NEXT_ICMPV6) return guardIcmpv6(packet, binding, at, hasNoSource);
+  const hasPorts = protocol == PROTOCOL_UDP && at + 4 <= packet.length;
+  if (hasPorts && isFromDhcpServer(frame + at, DHCPV6_SERVER, DHCPV6_CLIENT)) return REASON_GUARD_DHCP;
+  return hasNoSource ? REASON_GUARD_IP : REASON_NONE;
 }
 
-function guardIcmpv6(
-  binding: usize,
-  frame: usize,
-  at: u32,
-  length: u32,
-  isNameless: bool,
-  isFragment: bool,
-): u32 {
-  if (at >= length) return REASON_TRUNCATED;
-  const icmp = frame + at;
+function guardIcmpv6(packet: Packet, binding: usize, at: u32, hasNoSource: bool): u32 {
+  if (at >= packet.length) return REASON_TRUNCATED;
+  const icmp = packet.frame + at;
   const type: u32 = load<u8>(icmp);
   if (type == TYPE_ROUTER_ADVERTISEMENT || type == TYPE_REDIRECT) return REASON_GUARD_RA;
+  const isFragment = packet.protocol == NEXT_FRAGMENT;
   if (isFragment && type >= TYPE_ROUTER_SOLICITATION && type < TYPE_REDIRECT) return REASON_GUARD_RA;
   if (type != TYPE_SOLICITATION && type != TYPE_ADVERTISEMENT) return REASON_NONE;
-  const left = length - at;
+  const left = packet.length - at;
   if (left < NDP_SIZE) return REASON_TRUNCATED;
-  const isClaim = type == TYPE_ADVERTISEMENT || isNameless;
+  const isClaim = type == TYPE_ADVERTISEMENT || hasNoSource;
   if (isClaim && !hasIpv6(binding, ndpTarget(icmp))) return REASON_GUARD_IP;
   const option = linkLayerOption(icmp, left);
-  return option != 0 && !optionMatches(option, frame) ? REASON_GUARD_MAC : REASON_NONE;
+  return option != 0 && !optionMatches(option, packet.frame) ? REASON_GUARD_MAC : REASON_NONE;
+}
+
+// How the dropped frame uses the reported address: as its IP source, in an ARP or neighbour discovery claim,
+// or in a gratuitous claim.
+const USED: u32 = 0;
+const CLAIMED: u32 = 1;
+const ANNOUNCED: u32 = 2;
+
+/**
+ * Reports a frame that the source guard dropped to the control plane.
+ *
+ * Every claim of a foreign address is reported, up to the port's learning rate, because the control plane may allow the address.
+ * Other violations are reported once a second for each drop reason. Address probes are not reported, because dropping them does no
+ * harm.
+ */
+export function reportViolation(packet: Packet, reason: u32): void {
+  if (reason < REASON_GUARD_MAC || reason > REASON_GUARD_DHCP) return;
+  const port = packet.port;
+  let address = reason == REASON_GUARD_IP ? findClaim(packet) : 0;
+  let use = USED;
+  if (address) {
+    if (!takeToken(portAt(port) + PORT_LEARN_BUCKET, config(CONFIG_LEARN_PPS))) return;
+    use = isGratuitous(packet, address) ? ANNOUNCED : CLAIMED;
+  } else {
+    if (packet.etherType == TYPE_IPV4) address = ipHeader(packet) + IPV4_SOURCE;
+    if (packet.etherType == TYPE_IPV6) address = ipHeader(packet) + IPV6_SOURCE;
+    const isProbe = packet.etherType == TYPE_ARP || (packet.etherType == TYPE_IPV6 && isUnspecified(address));
+    if (isProbe || !portMayReport(port, reason - REASON_GUARD_MAC)) return;
+  }
+  store<u64>(STATE_REFUSED_IP, address ? addressHigh(packet, address) : 0);
+  store<u64>(STATE_REFUSED_IP, address ? addressLow(packet, address) : 0, 8);
+  emit(EVENT_REFUSED, packet.network, port, reason, use, sourceMac(packet), STATE_REFUSED_IP);
 }

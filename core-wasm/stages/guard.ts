@@ -1,31 +1,76 @@
-/** What no honest endpoint sends: checks of a frame's own addresses, before anything is learnt from it. */
-import { etherType, l3 } from './classify';
-import { equal, isGroup } from '../memory/bytes';
+/**
+ * The guard stage: drops malformed and spoofed frames before anything is learnt from them. Each function returns a drop reason or
+ * 0.
+ */
+import { ARP_SENDER_IP, ARP_SENDER_MAC, ARP_SIZE, isArpForIpv4 } from '../formats/arp';
 import { ETHERNET_SOURCE, TYPE_ARP, isLinkLocal, isZeroMac } from '../formats/ethernet';
-import { ARP_SENDER_MAC, ARP_SIZE, isArpForIpv4 } from '../formats/arp';
+import { IPV6_SOURCE } from '../formats/ipv6';
+import { NDP_SIZE, TYPE_ADVERTISEMENT, ndpTarget } from '../formats/ndp';
+import { equal, isGroup } from '../memory/bytes';
 import {
   REASON_ARP_MISMATCH,
   REASON_BAD_SOURCE,
+  REASON_GUARD_GATEWAY,
   REASON_LINK_LOCAL,
   REASON_NONE,
   REASON_TRUNCATED,
 } from '../memory/reason';
+import { gatewayOf, gatewayReserves } from '../tables/gateway';
+import { isServiceAddress } from '../tables/service';
+import { guardSource, reportViolation } from './guard-bound';
+import { Packet, isArpOrIcmpv6, isIcmpv6 } from './packet';
+import { addressHigh, addressLow, findClaim } from './stated';
 
-/** REASON_NONE, or why the frame goes no further, from whichever side it came. */
+/** Checks the MAC addresses of a frame from a port or a peer. */
 export function guardMacs(frame: usize): u32 {
   const source = frame + ETHERNET_SOURCE;
   if (isGroup(source) || isZeroMac(source)) return REASON_BAD_SOURCE;
   return isLinkLocal(frame) ? REASON_LINK_LOCAL : REASON_NONE;
 }
 
-/** The same of a classified frame that a port sent. */
-export function guard(frame: usize, length: u32): u32 {
-  const refusal = guardMacs(frame);
-  if (refusal) return refusal;
-  if (etherType != TYPE_ARP) return REASON_NONE;
-  if (l3 + ARP_SIZE > length) return REASON_TRUNCATED;
-  const arp = frame + l3;
-  if (isArpForIpv4(arp) && !equal(arp + ARP_SENDER_MAC, frame + ETHERNET_SOURCE, 6))
-    return REASON_ARP_MISMATCH;
-  return REASON_NONE;
+/** Checks a frame from a container's port. */
+export function guardContainer(packet: Packet): u32 {
+  let reason = guardMacs(packet.frame);
+  if (!reason && packet.etherType == TYPE_ARP) reason = guardArp(packet);
+  if (reason) return reason;
+  reason = guardSource(packet);
+  if (reason) {
+    reportViolation(packet, reason);
+    return reason;
+  }
+  const isSpoofed = isArpOrIcmpv6(packet) && (claimsGateway(packet) || claimsVirtualIp(packet));
+  return isSpoofed ? REASON_GUARD_GATEWAY : REASON_NONE;
+}
+
+function guardArp(packet: Packet): u32 {
+  if (packet.l3 + ARP_SIZE > packet.length) return REASON_TRUNCATED;
+  const arp = packet.frame + packet.l3;
+  const isMismatch = isArpForIpv4(arp) && !equal(arp + ARP_SENDER_MAC, packet.frame + ETHERNET_SOURCE, 6);
+  return isMismatch ? REASON_ARP_MISMATCH : REASON_NONE;
+}
+
+function claimsVirtualIp(packet: Packet): bool {
+  const claim = findClaim(packet);
+  return (
+    claim != 0 && isServiceAddress(packet.network, addressHigh(packet, claim), addressLow(packet, claim))
+  );
+}
+
+/** True if an ARP or ICMPv6 frame claims an address that is reserved for the core's router. */
+function claimsGateway(packet: Packet): bool {
+  const isArp = packet.etherType == TYPE_ARP;
+  const gateway = gatewayOf(packet.network, !isArp);
+  if (!gateway) return false;
+  const header = packet.frame + packet.l3;
+  if (isArp) return isArpForIpv4(header) && isReservedAt(packet, gateway, header + ARP_SENDER_IP);
+  if (!isIcmpv6(packet)) return false;
+  // Receivers may also learn the source address of any other neighbour discovery message.
+  if (isReservedAt(packet, gateway, header + IPV6_SOURCE)) return true;
+  const icmp = packet.frame + packet.l4;
+  if (packet.l4 + NDP_SIZE > packet.length || load<u8>(icmp) != TYPE_ADVERTISEMENT) return false;
+  return isReservedAt(packet, gateway, ndpTarget(icmp));
+}
+
+function isReservedAt(packet: Packet, gateway: usize, address: usize): bool {
+  return gatewayReserves(gateway, addressHigh(packet, address), addressLow(packet, address));
 }

@@ -1,130 +1,229 @@
 /**
- * ICMP errors of both families (RFC 792, RFC 4443), made from the packet that they are about, in its place.
+ * Builds the frames that the core sends back to a local sender: ARP, neighbour discovery and echo replies, ICMP errors (RFC 792,
+ * RFC 4443) and TCP resets. Each function overwrites the received frame and returns the new length, or returns 0 if nothing may be
+ * sent.
  *
- * Errors are not answered with errors, nor groups (RFC 1122 §3.2.2, RFC 4443 §2.4 e). The answer is smaller than what it
- * answers, or has at most 48 bytes more.
+ * Errors and resets are rate-limited for each port. No error is sent about another error or to a multicast address (RFC 1122
+ * §3.2.2, RFC 4443 §2.4 e). An error is at most 48 bytes larger than the packet that caused it.
  */
-import { load16, store16, store32 } from '../memory/bytes';
-import { l3, l4, protocol } from './classify';
-import { fold, sum } from '../formats/checksum';
+import { writeArpReply } from '../formats/arp';
+import { adjustChecksum, fold, subtractWord, sum } from '../formats/checksum';
+import { TYPE_ARP, swapMacs } from '../formats/ethernet';
 import {
-  IPV4_DESTINATION,
   IPV4_DO_NOT_FRAGMENT,
   IPV4_FRAGMENT,
   IPV4_PROTOCOL,
   IPV4_SIZE,
-  IPV4_SOURCE,
   IPV4_TOTAL,
   IPV4_TTL,
   PROTOCOL_ICMP,
   ipv4Finish,
   ipv4HeaderLength,
+  ipv4IsAtomic,
   ipv4Offset,
 } from '../formats/ipv4';
 import {
-  IPV6_DESTINATION,
+  IPV6_FRAGMENT_SIZE,
+  IPV6_HOP_LIMIT,
+  IPV6_NEXT,
+  IPV6_PAYLOAD,
   IPV6_SIZE,
-  IPV6_SOURCE,
   MIN_MTU_IPV6,
   NEXT_FRAGMENT,
   NEXT_ICMPV6,
-  icmpv6Begin,
   icmpv6Finish,
+  ipv6IsLaterFragment,
 } from '../formats/ipv6';
-import { TYPE_REDIRECT } from '../formats/ndp';
-import { destinationHigh, destinationLow, isHost, isIpv6, sourceHigh, sourceLow } from './packet';
+import { TYPE_REDIRECT, ndpTarget, writeAdvertisement, writeUnsolicited } from '../formats/ndp';
+import {
+  PROTOCOL_TCP,
+  TCP_ACK,
+  TCP_ACKNOWLEDGEMENT,
+  TCP_FIN,
+  TCP_FLAGS,
+  TCP_OFFSET,
+  TCP_RST,
+  TCP_SEQUENCE,
+  TCP_SIZE,
+  TCP_SUM,
+  TCP_SYN,
+} from '../formats/tcp';
+import { GSO_NONE } from '../formats/vnet';
+import { takeToken } from '../memory/bucket';
+import { load32, store16, store32 } from '../memory/bytes';
+import { CONFIG_TOO_BIG_PPS, config } from '../memory/config';
+import { outHasRoom } from '../rings/out';
+import { ROUTER_MAC } from '../tables/gateway';
+import { PORT_TOO_BIG_BUCKET, portAt } from '../tables/port';
+import { Action, PORT_UNREACHABLE, REPLY_DEFEND, REPLY_ECHO, REPLY_ROUTER, TOO_BIG, hasNat } from './action';
+import { hasTcpHeader, isHostAddress, parseAddresses, tcpFlagsOf } from './flow-key';
+import { Packet, ipHeader, pseudoSum } from './packet';
+import { storeAddresses, tcpPayloadLength } from './readdress';
 
-// Type and code: those of ICMP in the upper half, of ICMPv6 in the lower.
-export const ADDRESS_UNREACHABLE: u32 = 0x0301_0103;
-export const PORT_UNREACHABLE: u32 = 0x0303_0104;
-export const PROHIBITED: u32 = 0x030d_0101;
-export const TIME_EXCEEDED: u32 = 0x0b00_0300;
-export const TOO_BIG: u32 = 0x0304_0200;
-/** Of IPv6 alone: the answer could not find back to a link-local address. */
-export const BEYOND_SCOPE: u32 = 0x0000_0102;
-
+const ECHO_REPLY_IPV4: u32 = 0;
+const ECHO_REPLY_IPV6: u32 = 129;
 const ICMP_SIZE: u32 = 8;
-/** Unreachable, quench, redirect, time exceeded, parameter problem: one bit each. */
+/** One bit for each ICMP error type: unreachable, source quench, redirect, time exceeded and parameter problem. */
 const ICMP_ERRORS: u32 = (1 << 3) | (1 << 4) | (1 << 5) | (1 << 11) | (1 << 12);
-/** Types from here on are no errors. */
+/** ICMPv6 types below this one are errors. */
 const ICMPV6_INFORMATIONAL: u32 = 128;
-const FRAGMENT_SIZE: u32 = 8;
 const TTL: u32 = 64;
-/** RFC 1812 §4.3.2.3: as much of the packet as keeps the answer within 576 bytes. */
+const MIN_MTU_IPV4: u32 = 68;
+/** An error quotes as much of the packet as fits into 576 bytes (RFC 1812 §4.3.2.3), or into the minimum MTU of IPv6. */
 const QUOTE_IPV4: u32 = 576 - IPV4_SIZE - ICMP_SIZE;
 const QUOTE_IPV6: u32 = MIN_MTU_IPV6 - IPV6_SIZE - ICMP_SIZE;
 
-/** Bytes to quote of the packet that packet.ts has read; 0: its sender is not to be told. */
-export function quotable(frame: usize, length: u32): u32 {
-  return isHost(destinationHigh, destinationLow) ? quotableOf(frame, length) : 0;
+/** Builds the reply for an action with OUTPUT_REPLY. */
+export function writeReply(packet: Packet, action: Action): u32 {
+  const frame = packet.frame;
+  if (action.target == REPLY_ECHO) return writeEchoReply(packet);
+  if (action.target == REPLY_DEFEND)
+    return writeUnsolicited(frame, ROUTER_MAC, ndpTarget(frame + packet.l4), true);
+  const isRouter = action.target == REPLY_ROUTER;
+  const owner = isRouter ? ROUTER_MAC : action.sourceMac;
+  return packet.etherType == TYPE_ARP
+    ? writeArpReply(frame, owner)
+    : writeAdvertisement(frame, owner, isRouter);
 }
 
-/** The same where the destination is known to be one host's. */
-export function quotableOf(frame: usize, length: u32): u32 {
-  if (!isHost(sourceHigh, sourceLow)) return 0;
-  if (isIpv6) return isErrorIpv6(frame, length) ? 0 : min(length - l3, QUOTE_IPV6);
-  return ipv4Offset(frame + l3) != 0 || isErrorIpv4(frame, length) ? 0 : min(length - l3, QUOTE_IPV4);
+function writeEchoReply(packet: Packet): u32 {
+  const t = packet.tuple;
+  const icmp = packet.frame + packet.l4;
+  const request: u32 = load<u8>(icmp);
+  const reply = packet.isIpv6 ? ECHO_REPLY_IPV6 : ECHO_REPLY_IPV4;
+  swapMacs(packet.frame);
+  storeAddresses(
+    ipHeader(packet),
+    packet.isIpv6,
+    t.destinationHigh,
+    t.destinationLow,
+    t.sourceHigh,
+    t.sourceLow,
+  );
+  store<u8>(icmp, reply as u8);
+  adjustChecksum(icmp + 2, subtractWord(reply, request));
+  return packet.length;
 }
 
-function isErrorIpv4(frame: usize, length: u32): bool {
-  // Not by `l4`: a first fragment has none, and may be of an error as well.
-  if (load<u8>(frame + l3, IPV4_PROTOCOL) != PROTOCOL_ICMP) return false;
-  const icmp = l3 + ipv4HeaderLength(frame + l3);
-  const type: u32 = icmp < length ? load<u8>(frame + icmp) : 31;
+/**
+ * Builds an ICMP "fragmentation needed" (RFC 1191 §4) or ICMPv6 "packet too big" (RFC 4443 §3.2) for a path that carries frames of
+ * up to `maxFrame` bytes. The core creates these errors itself and ignores all ICMP from the underlay.
+ *
+ * The error comes from the packet's destination. The sender routes that address through this interface, so its reverse path filter
+ * accepts the error, with or without a gateway. IPv6 packets of up to 1,280 bytes get no error, because hosts ignore a smaller MTU.
+ */
+export function writeTooBig(packet: Packet, action: Action, maxFrame: u32): u32 {
+  if (!parseAddresses(packet)) return 0;
+  const high = packet.tuple.destinationHigh;
+  const low = packet.tuple.destinationLow;
+  // A virtual IP may be in a reserved range, but it is translated to the address of one host.
+  if (!hasNat(action) && !isHostAddress(packet, high, low)) return 0;
+  const mtu: u32 = maxFrame < packet.l3 ? 0 : maxFrame - packet.l3;
+  if (packet.isIpv6) {
+    if (packet.length - packet.l3 <= MIN_MTU_IPV6) return 0;
+    return writeIcmpError(packet, TOO_BIG, high, low, max(mtu, MIN_MTU_IPV6));
+  }
+  // A single packet without DF gets here only if it is malformed, because it would otherwise have been fragmented.
+  if (mtu < MIN_MTU_IPV4 || (packet.gsoType == GSO_NONE && !ipv4IsAtomic(ipHeader(packet)))) return 0;
+  return writeIcmpError(packet, TOO_BIG, high, low, min(mtu, 0xffff));
+}
+
+/** Builds an ICMP error from the address `high`, `low`. `detail` is the 32-bit field that follows the type, code and checksum. */
+export function writeIcmpError(packet: Packet, error: u32, high: u64, low: u64, detail: u32): u32 {
+  const isIpv6 = packet.isIpv6;
+  if (!isHostAddress(packet, packet.tuple.sourceHigh, packet.tuple.sourceLow)) return 0;
+  if ((isIpv6 ? mayBeErrorIpv6(packet) : mayBeErrorIpv4(packet)) || !maySendError(packet)) return 0;
+  const ip = ipHeader(packet);
+  const icmp = ip + (isIpv6 ? IPV6_SIZE : IPV4_SIZE);
+  const quoted = min(packet.length - packet.l3, isIpv6 ? QUOTE_IPV6 : QUOTE_IPV4);
+  const size = ICMP_SIZE + quoted;
+  memory.copy(icmp + ICMP_SIZE, ip, quoted);
+  store32(icmp, isIpv6 ? error << 16 : error & 0xffff0000);
+  store32(icmp + 4, detail);
+  const length = writeHeaders(packet, isIpv6 ? NEXT_ICMPV6 : PROTOCOL_ICMP, size, high, low);
+  if (isIpv6) icmpv6Finish(ip, icmp, size);
+  else store<u16>(icmp, ~fold(sum(icmp, size)) as u16, 2);
+  return length;
+}
+
+function maySendError(packet: Packet): bool {
+  return outHasRoom() && takeToken(portAt(packet.port) + PORT_TOO_BIG_BUCKET, config(CONFIG_TOO_BIG_PPS));
+}
+
+/** True for an ICMP error, and for a later fragment, which does not show its content. */
+function mayBeErrorIpv4(packet: Packet): bool {
+  const ip = ipHeader(packet);
+  if (ipv4Offset(ip) != 0) return true;
+  if (load<u8>(ip, IPV4_PROTOCOL) != PROTOCOL_ICMP) return false;
+  // `packet.l4` is not used here, because it is 0 for a first fragment.
+  const icmp = packet.l3 + ipv4HeaderLength(ip);
+  const type: u32 = icmp < packet.length ? load<u8>(packet.frame + icmp) : 31;
   return type < 32 && ((ICMP_ERRORS >> type) & 1) != 0;
 }
 
-/** Or might be one: what comes in later fragments does not say. */
-function isErrorIpv6(frame: usize, length: u32): bool {
-  let kind = protocol;
-  let at = l4;
-  if (kind == NEXT_FRAGMENT) {
-    if (at + FRAGMENT_SIZE > length || (load16(frame + at + 2) & 0xfff8) != 0) return true;
-    kind = load<u8>(frame + at);
-    at += FRAGMENT_SIZE;
+/** True for an ICMPv6 error or redirect, and for a later fragment, which does not show its content. */
+function mayBeErrorIpv6(packet: Packet): bool {
+  let protocol = packet.protocol;
+  let at = packet.l4;
+  if (protocol == NEXT_FRAGMENT) {
+    if (at + IPV6_FRAGMENT_SIZE > packet.length || ipv6IsLaterFragment(packet.frame + at)) return true;
+    protocol = load<u8>(packet.frame + at);
+    at += IPV6_FRAGMENT_SIZE;
   }
-  if (kind != NEXT_ICMPV6) return false;
-  const type: u32 = at < length ? load<u8>(frame + at) : 0;
+  if (protocol != NEXT_ICMPV6) return false;
+  const type: u32 = at < packet.length ? load<u8>(packet.frame + at) : 0;
   return type < ICMPV6_INFORMATIONAL || type == TYPE_REDIRECT;
 }
 
-/** `high` and `low`: whom it comes from; `detail`: the 32 bits behind type, code and checksum. Returns the packet's length. */
-export function writeError(ip: usize, quote: u32, high: u64, low: u64, kind: u32, detail: u32): u32 {
-  return isIpv6
-    ? writeIpv6(ip, quote, high, low, kind << 16, detail)
-    : writeIpv4(ip, quote, (low >> 32) as u32, kind & 0xffff0000, detail);
+/**
+ * Builds the answer of a closed port: a reset for TCP (RFC 9293 §3.10.7.1), and otherwise "port unreachable". Requires `parseFlow`.
+ */
+export function writeRejection(packet: Packet): u32 {
+  const tuple = packet.tuple;
+  if (!packet.transport) return 0;
+  if (tuple.protocol != PROTOCOL_TCP) {
+    return writeIcmpError(packet, PORT_UNREACHABLE, tuple.destinationHigh, tuple.destinationLow, 0);
+  }
+  const flags = tcpFlagsOf(packet);
+  if (!hasTcpHeader(packet) || flags & TCP_RST || !maySendError(packet)) return 0;
+  const tcp = packet.frame + packet.transport;
+  const used = tcpPayloadLength(packet) + (flags & TCP_SYN ? 1 : 0) + (flags & TCP_FIN ? 1 : 0);
+  const next = load32(tcp + TCP_SEQUENCE) + used;
+  const acknowledged = load32(tcp + TCP_ACKNOWLEDGEMENT);
+  const hasAck = (flags & TCP_ACK) != 0;
+  const length = writeHeaders(packet, PROTOCOL_TCP, TCP_SIZE, tuple.destinationHigh, tuple.destinationLow);
+  const reset = packet.frame + length - TCP_SIZE;
+  memory.fill(reset, 0, TCP_SIZE);
+  store<u32>(reset, rotl<u32>(tuple.ports, 16));
+  store32(reset + TCP_SEQUENCE, hasAck ? acknowledged : 0);
+  store32(reset + TCP_ACKNOWLEDGEMENT, hasAck ? 0 : next);
+  store<u8>(reset, ((TCP_SIZE << 2) & 0xf0) as u8, TCP_OFFSET);
+  store<u8>(reset, (hasAck ? TCP_RST : TCP_RST | TCP_ACK) as u8, TCP_FLAGS);
+  const total = pseudoSum(ipHeader(packet), !packet.isIpv6, PROTOCOL_TCP, TCP_SIZE) + sum(reset, TCP_SIZE);
+  store<u16>(reset, ~fold(total) as u16, TCP_SUM);
+  return length;
 }
 
-function writeIpv4(ip: usize, quote: u32, from: u32, kind: u32, detail: u32): u32 {
-  const icmp = ip + IPV4_SIZE;
-  memory.copy(icmp + ICMP_SIZE, ip, quote);
-  const total = IPV4_SIZE + ICMP_SIZE + quote;
-  store<u64>(ip, 0);
-  store<u8>(ip, 0x45);
-  store16(ip + IPV4_TOTAL, total);
+/**
+ * Writes the Ethernet and IP headers for `size` bytes from the address `high`, `low` to the packet's sender. Returns the frame
+ * length.
+ */
+function writeHeaders(packet: Packet, protocol: u32, size: u32, high: u64, low: u64): u32 {
+  const ip = ipHeader(packet);
+  swapMacs(packet.frame);
+  storeAddresses(ip, packet.isIpv6, high, low, packet.tuple.sourceHigh, packet.tuple.sourceLow);
+  if (packet.isIpv6) {
+    store32(ip, 0x60000000);
+    store16(ip + IPV6_PAYLOAD, size);
+    store<u8>(ip, protocol as u8, IPV6_NEXT);
+    store<u8>(ip, TTL as u8, IPV6_HOP_LIMIT);
+    return packet.l3 + IPV6_SIZE + size;
+  }
+  store<u64>(ip, 0x45);
+  store16(ip + IPV4_TOTAL, IPV4_SIZE + size);
   store16(ip + IPV4_FRAGMENT, IPV4_DO_NOT_FRAGMENT);
   store<u8>(ip, TTL as u8, IPV4_TTL);
-  store<u8>(ip, PROTOCOL_ICMP as u8, IPV4_PROTOCOL);
-  store<u32>(ip, from, IPV4_SOURCE);
-  store<u32>(ip, (sourceLow >> 32) as u32, IPV4_DESTINATION);
+  store<u8>(ip, protocol as u8, IPV4_PROTOCOL);
   ipv4Finish(ip, IPV4_SIZE);
-  store32(icmp, kind);
-  store32(icmp + 4, detail);
-  store<u16>(icmp, ~fold(sum(icmp, ICMP_SIZE + quote)) as u16, 2);
-  return total;
-}
-
-function writeIpv6(ip: usize, quote: u32, high: u64, low: u64, kind: u32, detail: u32): u32 {
-  const icmp = ip + IPV6_SIZE;
-  memory.copy(icmp + ICMP_SIZE, ip, quote);
-  const size = ICMP_SIZE + quote;
-  icmpv6Begin(ip, size, TTL);
-  store<u64>(ip, high, IPV6_SOURCE);
-  store<u64>(ip, low, IPV6_SOURCE + 8);
-  store<u64>(ip, sourceHigh, IPV6_DESTINATION);
-  store<u64>(ip, sourceLow, IPV6_DESTINATION + 8);
-  store32(icmp, kind);
-  store32(icmp + 4, detail);
-  icmpv6Finish(ip, icmp, size);
-  return IPV6_SIZE + size;
+  return packet.l3 + IPV4_SIZE + size;
 }

@@ -1,41 +1,18 @@
 /**
- * Learning from a port's own frames: which MACs and IPs live behind it. Everything else comes by command.
+ * Learns from frames: the MACs and IP addresses behind local ports, the MACs behind static peers, and which neighbours are routers.
+ * The control plane supplies all other table entries.
  *
- * A new or moved address costs a token of the port's bucket and a place in its quota; without them a frame from an
- * unknown source is dropped, so that 10^6 random sources fill neither the table nor the event ring, while frames of
- * known sources go on.
+ * A new or moved address on a port costs one token of the port's rate limit and counts against its quota. A frame from an unknown
+ * source is dropped when either is exhausted. A million random source MACs therefore fill neither the table nor the event ring, and
+ * frames from known sources continue to pass.
  */
-import { count } from '../memory/count';
+import { TYPE_IPV6 } from '../formats/ethernet';
+import { IPV6_SOURCE } from '../formats/ipv6';
+import { isRouterAdvertisement } from '../formats/ndp';
 import { takeToken } from '../memory/bucket';
-import { loadMac } from '../memory/bytes';
-import { CONFIG_LEARN_PPS, config } from '../memory/config';
+import { CONFIG_LEARN_PPS, config, nowSeconds } from '../memory/config';
+import { count } from '../memory/count';
 import { COUNTER_IPS_LEARNED, COUNTER_MACS_LEARNED, COUNTER_MACS_MOVED } from '../memory/counters';
-import { ETHERNET_SOURCE } from '../formats/ethernet';
-import { EVENT_IP_LEARNED, EVENT_MAC_LEARNED, emit } from '../rings/event';
-import {
-  FDB_LEARNED,
-  FDB_LOCAL,
-  FDB_STATIC,
-  entryDestination,
-  entryHas,
-  entryTouch,
-  fdbFind,
-  fdbInsert,
-  fdbKey,
-  fdbMove,
-} from '../tables/fdb';
-import {
-  NEIGHBOUR_LOCAL,
-  neighbourFind,
-  neighbourInsert,
-  neighbourIsLocal,
-  neighbourMac,
-  neighbourPort,
-  neighbourSet,
-  neighbourMayReport,
-} from '../tables/neighbour';
-import { ROUTER_MAC } from '../tables/gateway';
-import { PORT_IPS, PORT_LEARN_BUCKET, PORT_MACS, PORT_QUOTA, portAt } from '../tables/port';
 import {
   REASON_FDB_FULL,
   REASON_GUARD_GATEWAY,
@@ -44,19 +21,52 @@ import {
   REASON_NONE,
   REASON_SOURCE_PINNED,
 } from '../memory/reason';
-import { findStated, statedHigh, statedLow } from './stated';
+import { EVENT_IP_LEARNED, EVENT_MAC_EXPIRED, EVENT_MAC_LEARNED, emit } from '../rings/event';
+import {
+  FDB_LEARNED,
+  FDB_LOCAL,
+  FDB_STATIC,
+  entryDestination,
+  entryHas,
+  entrySeen,
+  entryTouch,
+  fdbFind,
+  fdbInsert,
+  fdbKey,
+  fdbMove,
+} from '../tables/fdb';
+import { gatewaySetHolder } from '../tables/gateway-holder';
+import { GATEWAY_RESERVED, ROUTER_MAC, gatewayHas, gatewayIs, gatewayOf } from '../tables/gateway';
+import {
+  NEIGHBOUR_LOCAL,
+  neighbourFind,
+  neighbourInsert,
+  neighbourIsLocal,
+  neighbourMac,
+  neighbourMayReport,
+  neighbourPort,
+  neighbourSet,
+  neighbourSetRouter,
+} from '../tables/neighbour';
+import { PEER_LEARNT_ROWS, peerAt } from '../tables/peer';
+import { PORT_IPS, PORT_LEARN_BUCKET, PORT_MACS, PORT_QUOTA, portAt } from '../tables/port';
+import { Packet, ipHeader, isIcmpv6, isTagged, sourceMac } from './packet';
+import { addressHigh, addressLow, findClaim } from './stated';
 
-/** IPs that a port may have for each MAC of its quota: link-local, global and temporary addresses, and some aliases. */
+/** A port may have this many IP addresses for each MAC of its quota: link-local, global and temporary addresses, and aliases. */
 const IPS_PER_MAC: u32 = 4;
+const MAX_MACS_PER_PEER: u32 = 65536;
+/** A peer's frame does not move a local MAC that was active this recently, because a forwarding loop would cause such moves. */
+const LOCAL_HOLD_SECONDS: u32 = 2;
 
-/** Learns the source MAC of a port's frame. REASON_NONE, or why the frame must not go on. */
-export function learnMac(network: u32, port: u32, frame: usize): u32 {
-  const mac = loadMac(frame + ETHERNET_SOURCE);
-  const key = fdbKey(network, mac);
+/** Learns the source MAC of a port's frame. Returns the reason to drop the frame, or REASON_NONE. */
+export function learnMac(packet: Packet): u32 {
+  const port = packet.port;
+  const mac = sourceMac(packet);
+  const key = fdbKey(packet.network, mac);
   const entry = fdbFind(key);
   if (entry) {
-    const isHere = entryHas(entry, FDB_LOCAL) && entryDestination(entry) == port;
-    if (isHere) {
+    if (entryHas(entry, FDB_LOCAL) && entryDestination(entry) == port) {
       entryTouch(entry);
       return REASON_NONE;
     }
@@ -65,7 +75,7 @@ export function learnMac(network: u32, port: u32, frame: usize): u32 {
   if (mac == ROUTER_MAC) return REASON_GUARD_GATEWAY;
   const at = portAt(port);
   if (load<u32>(at, PORT_MACS) >= load<u32>(at, PORT_QUOTA)) return REASON_MAC_QUOTA;
-  if (!takeToken(at + PORT_LEARN_BUCKET, config(CONFIG_LEARN_PPS))) return REASON_LEARN_RATE;
+  if (!mayLearn(port)) return REASON_LEARN_RATE;
   let previousPeer: u32 = 0;
   if (entry) {
     if (!entryHas(entry, FDB_LOCAL)) previousPeer = entryDestination(entry) + 1;
@@ -75,23 +85,27 @@ export function learnMac(network: u32, port: u32, frame: usize): u32 {
     if (!fdbInsert(key, port, FDB_LOCAL | FDB_LEARNED)) return REASON_FDB_FULL;
     count(COUNTER_MACS_LEARNED, 1);
   }
-  emit(EVENT_MAC_LEARNED, network, port, previousPeer, 0, mac, 0);
+  emit(EVENT_MAC_LEARNED, packet.network, port, previousPeer, 0, mac, 0);
   return REASON_NONE;
 }
 
-/** Learns the IP that an untagged ARP or neighbour discovery frame states for its own source MAC. */
-export function learnIp(network: u32, port: u32, frame: usize, length: u32): void {
-  if (findStated(frame, length)) learnAddress(network, port, statedHigh, statedLow, frame);
+function mayLearn(port: u32): bool {
+  return takeToken(portAt(port) + PORT_LEARN_BUCKET, config(CONFIG_LEARN_PPS));
 }
 
-function learnAddress(network: u32, port: u32, high: u64, low: u64, frame: usize): void {
-  const mac = loadMac(frame + ETHERNET_SOURCE);
+/** Learns the IP address that a port's ARP or neighbour discovery frame claims. */
+export function learnIp(packet: Packet): void {
+  const claim = findClaim(packet);
+  if (!claim) return;
+  const network = packet.network;
+  const port = packet.port;
+  const high = addressHigh(packet, claim);
+  const low = addressLow(packet, claim);
+  const mac = sourceMac(packet);
   const entry = neighbourFind(network, high, low);
-  // A commanded row is another host's claim; whether ours is better is for control to say.
+  // Another host has announced the address. The control plane resolves the conflict.
   if (entry && !neighbourIsLocal(entry)) {
-    if (neighbourMayReport(entry) && takeToken(portAt(port) + PORT_LEARN_BUCKET, config(CONFIG_LEARN_PPS))) {
-      emit(EVENT_IP_LEARNED, network, port, 0, 0, mac, entry);
-    }
+    if (neighbourMayReport(entry) && mayLearn(port)) emit(EVENT_IP_LEARNED, network, port, 0, 0, mac, entry);
     return;
   }
   if (entry && neighbourMac(entry) == mac) {
@@ -100,10 +114,52 @@ function learnAddress(network: u32, port: u32, high: u64, low: u64, frame: usize
   }
   const at = portAt(port);
   if (!entry && load<u32>(at, PORT_IPS) >= load<u32>(at, PORT_QUOTA) * IPS_PER_MAC) return;
-  if (!takeToken(at + PORT_LEARN_BUCKET, config(CONFIG_LEARN_PPS))) return;
+  if (!mayLearn(port)) return;
   if (entry) neighbourSet(entry, mac, NEIGHBOUR_LOCAL, port);
   else if (!neighbourInsert(network, high, low, mac, NEIGHBOUR_LOCAL, port)) return;
   count(COUNTER_IPS_LEARNED, 1);
-  const learnt = neighbourFind(network, high, low);
-  emit(EVENT_IP_LEARNED, network, port, 0, 0, mac, learnt);
+  emit(EVENT_IP_LEARNED, network, port, 0, 0, mac, neighbourFind(network, high, low));
+}
+
+/** Learns the source MAC of a frame from a static peer, which does not gossip, as a hardware VTEP would (RFC 7348 §4.1). */
+export function learnRemoteMac(packet: Packet): void {
+  const peer = packet.peer;
+  const mac = sourceMac(packet);
+  // Every host uses the router's MAC, so it belongs to no peer.
+  if (mac == ROUTER_MAC) return;
+  const key = fdbKey(packet.network, mac);
+  const entry = fdbFind(key);
+  if (!entry) {
+    if (load<u32>(peerAt(peer), PEER_LEARNT_ROWS) < MAX_MACS_PER_PEER) fdbInsert(key, peer, FDB_LEARNED);
+    return;
+  }
+  if (!entryHas(entry, FDB_LEARNED) || entryHas(entry, FDB_STATIC)) return;
+  if (entryHas(entry, FDB_LOCAL)) {
+    if (nowSeconds() - entrySeen(entry) < LOCAL_HOLD_SECONDS) return;
+    emit(EVENT_MAC_EXPIRED, packet.network, entryDestination(entry), 0, 0, mac, 0);
+    fdbMove(entry, peer, FDB_LEARNED);
+  } else if (entryDestination(entry) == peer) {
+    entryTouch(entry);
+  } else {
+    fdbMove(entry, peer, FDB_LEARNED);
+  }
+}
+
+/** Marks the sender of a router advertisement as an IPv6 router (RFC 4861 §4.2), if it is already in the neighbour table. */
+export function learnRouter(packet: Packet): void {
+  if (!isIcmpv6(packet) || isTagged(packet)) return;
+  const ip = ipHeader(packet);
+  if (!isRouterAdvertisement(ip, packet.frame + packet.l4, packet.length - packet.l4)) return;
+  const entry = neighbourFind(packet.network, load<u64>(ip, IPV6_SOURCE), load<u64>(ip, IPV6_SOURCE + 8));
+  if (entry) neighbourSetRouter(entry);
+}
+
+/**
+ * Remembers the sender of an ARP or neighbour discovery frame that claims a gateway address which is not reserved for the hosts.
+ */
+export function learnGatewayHolder(packet: Packet): void {
+  const gateway = gatewayOf(packet.network, packet.etherType == TYPE_IPV6);
+  const claim = gateway && !gatewayHas(gateway, GATEWAY_RESERVED) ? findClaim(packet) : 0;
+  if (!claim || !gatewayIs(gateway, addressHigh(packet, claim), addressLow(packet, claim))) return;
+  if (sourceMac(packet) != ROUTER_MAC) gatewaySetHolder(gateway, sourceMac(packet));
 }

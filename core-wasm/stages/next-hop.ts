@@ -1,90 +1,88 @@
 /**
- * Where an address of a network is: its MAC, and the port or peer behind which that is. Results are scratch, as in classify.ts.
+ * Resolves an IP address to its MAC and to the port or peer behind which it is.
  *
- * Other hosts announce who is there. On this one, somebody who has said nothing for a while is in no table: a port that is bound to
- * the address is known to have it, and all who may have it are asked (RFC 826, RFC 4861 §7.2.2).
+ * Other hosts announce their containers. A local container that has been silent for a while is in no table. A port that is bound to
+ * the address is then used at once, and all ports that may have the address are asked for it (RFC 826, RFC 4861 §7.2.2).
  */
 import { takeToken } from '../memory/bucket';
-import { resolutionStart, resolutionIsPending } from '../tables/resolution';
-import { writeArpRequest } from '../formats/arp';
-import { bindingHas, bindingIsUnguarded, bindingMac, bindingOf } from '../tables/binding';
 import { CONFIG_UNKNOWN_PPS, config } from '../memory/config';
-import { COUNTER_DELIVERED } from '../memory/counters';
-import { CUT_TABLE } from './deliver';
+import { REASON_NONE } from '../memory/reason';
+import { portIsBalanced } from '../tables/balanced';
+import { bindingHas, bindingIsUnguarded, bindingMac, bindingOf } from '../tables/binding';
 import { FDB_LOCAL, entryDestination, entryHas, fdbFind, fdbKey } from '../tables/fdb';
-import { ROUTER_MAC, gatewayLow, gatewayOf } from '../tables/gateway';
-import { gatewayHolder, gatewayIsOwn } from '../tables/gateway-holder';
-import { writeSolicitation } from '../formats/ndp';
-import { isMapped, neighbourFind, neighbourMac } from '../tables/neighbour';
+import { neighbourFind, neighbourMac } from '../tables/neighbour';
 import { networkHasNeighbours } from '../tables/network';
-import { outHasRoom, outPut } from '../rings/out';
 import { PORT_UNKNOWN_BUCKET, firstPort, nextPort, portAt } from '../tables/port';
-import { arenaCursor, arenaKeep, txHasRoom } from '../rings/transmit';
+import { resolutionIsPending, resolutionStart } from '../tables/resolution';
+import {
+  Action,
+  EXTRA_SOLICIT,
+  OUTPUT_PEER,
+  OUTPUT_PORT,
+  setDestinationMac,
+  setOutput,
+  setRouterAsSource,
+} from './action';
+import { Packet } from './packet';
+import { reverseNat } from './restore';
 
-export let hopMac: u64 = 0;
-/** On this host: `hopPlace` is a port, else a peer. */
-export let isHopLocal: bool = false;
-export let hopPlace: u32 = 0;
-/** None was found, but somebody may yet answer. */
-export let isHopAwaited: bool = false;
+export const HOP_FOUND: u32 = 0;
+/** The address is unknown, but an answer may still arrive. */
+export const HOP_PENDING: u32 = 1;
+export const HOP_UNREACHABLE: u32 = 2;
 
-/** For a packet that came from a port; false: nobody is known to have the address. */
-export function findHop(network: u32, from: u32, high: u64, low: u64): bool {
-  isHopAwaited = false;
-  const row = neighbourFind(network, high, low);
-  if (row) {
-    hopMac = neighbourMac(row);
-    const entry = fdbFind(fdbKey(network, hopMac));
-    if (entry) {
-      isHopLocal = entryHas(entry, FDB_LOCAL);
-      hopPlace = entryDestination(entry);
-      return true;
-    }
+/**
+ * Looks up an address in `network` for a port's packet, and returns a HOP_ constant. On success it sets the output and destination
+ * MAC.
+ */
+export function resolveNextHop(packet: Packet, action: Action, network: u32, high: u64, low: u64): u32 {
+  action.network = network;
+  const neighbour = neighbourFind(network, high, low);
+  const entry = neighbour ? fdbFind(fdbKey(network, neighbourMac(neighbour))) : 0;
+  if (entry) {
+    setDestinationMac(action, neighbourMac(neighbour));
+    setOutput(action, entryHas(entry, FDB_LOCAL) ? OUTPUT_PORT : OUTPUT_PEER, entryDestination(entry));
+    return HOP_FOUND;
   }
-  // All ports are looked at, so it is limited as other unknown addresses are.
-  return (
-    takeToken(portAt(from) + PORT_UNKNOWN_BUCKET, config(CONFIG_UNKNOWN_PPS)) &&
-    findSilent(network, high, low)
-  );
+  // The search visits every port of the network, so it has the same rate limit as unknown unicast.
+  if (!takeToken(portAt(packet.port) + PORT_UNKNOWN_BUCKET, config(CONFIG_UNKNOWN_PPS)))
+    return HOP_UNREACHABLE;
+  return searchPorts(action, network, high, low);
 }
 
-function findSilent(network: u32, high: u64, low: u64): bool {
-  if (resolutionStart(network, high, low)) ask(network, high, low);
+function searchPorts(action: Action, network: u32, high: u64, low: u64): u32 {
+  if (resolutionStart(network, high, low)) {
+    action.extras |= EXTRA_SOLICIT;
+    action.soughtHigh = high;
+    action.soughtLow = low;
+  }
+  // A network without local ports is only a routing target. If it has no neighbours either, its records have not arrived yet.
+  if (!firstPort(network)) return networkHasNeighbours(network) ? HOP_UNREACHABLE : HOP_PENDING;
   let mayAnswer: bool = false;
   for (let next = firstPort(network); next; next = nextPort(next - 1)) {
     const binding = bindingOf(next - 1);
-    mayAnswer = mayAnswer || mayHave(binding, high, low);
-    if (!binding || !bindingHas(binding, high, low)) continue;
-    hopMac = bindingMac(binding);
-    isHopLocal = true;
-    hopPlace = next - 1;
-    return true;
+    if (binding && bindingHas(binding, high, low)) {
+      setDestinationMac(action, bindingMac(binding));
+      setOutput(action, OUTPUT_PORT, next - 1);
+      return HOP_FOUND;
+    }
+    mayAnswer = mayAnswer || portMayHave(next - 1, high, low);
   }
-  // A network without ports is only read; without any record, this has just begun.
-  isHopAwaited = firstPort(network)
-    ? mayAnswer && resolutionIsPending(network, high, low)
-    : !networkHasNeighbours(network);
-  return false;
+  return mayAnswer && resolutionIsPending(network, high, low) ? HOP_PENDING : HOP_UNREACHABLE;
 }
 
-/** Sends a question in the gateway's name to all ports behind which the address may be. */
-function ask(network: u32, high: u64, low: u64): void {
-  const isIpv6 = !isMapped(high, low);
-  const gateway = gatewayOf(network, isIpv6);
-  if (!gateway || gatewayHolder(network, gateway) || !txHasRoom(CUT_TABLE) || !outHasRoom()) return;
-  const frame = arenaCursor(CUT_TABLE);
-  // An address that a silent machine may hold must not be claimed (RFC 5227).
-  const sender = gatewayIsOwn(network, gateway) ? ((gatewayLow(gateway) >> 32) as u32) : 0;
-  const length = isIpv6
-    ? writeSolicitation(frame, ROUTER_MAC, high, low)
-    : writeArpRequest(frame, ROUTER_MAC, sender, (low >> 32) as u32);
-  arenaKeep(CUT_TABLE, length);
-  for (let next = firstPort(network); next; next = nextPort(next - 1)) {
-    if (mayHave(bindingOf(next - 1), high, low)) outPut(next - 1, frame, length, 1, 0, COUNTER_DELIVERED);
-  }
-}
-
-/** Nothing binds the port to other addresses. */
-function mayHave(binding: usize, high: u64, low: u64): bool {
+/** True unless the port is bound to other addresses only. */
+export function portMayHave(port: u32, high: u64, low: u64): bool {
+  const binding = bindingOf(port);
   return !binding || bindingIsUnguarded(binding) || bindingHas(binding, high, low);
+}
+
+/**
+ * Completes the action for a resolved next hop. A frame that stays in its network keeps its source MAC, and any other frame gets
+ * the router's. Returns the reason to drop the packet, or REASON_NONE.
+ */
+export function forwardToNextHop(packet: Packet, action: Action): u32 {
+  if (action.network != packet.network) setRouterAsSource(action);
+  const mayBeReply = action.output == OUTPUT_PORT && portIsBalanced(action.target);
+  return mayBeReply ? reverseNat(packet, action, action.network, false) : REASON_NONE;
 }

@@ -1,21 +1,17 @@
 /**
- * What a TAP's virtio_net_hdr claims about the frame behind it, checked before anything relies on it.
+ * Records in the Packet which checksum and segmentation work the sender left undone.
  *
- * A header that asks for segmentation must name exactly the transport header that the frame has, and all lengths must
- * agree; else the frame is dropped as bad-offload. Results are scratch globals, valid until the next `checkOffload`.
+ * A TAP describes that work in a virtio_net_hdr, which is validated here. A request for segmentation must point to the frame's
+ * actual transport header, and all lengths must agree. Otherwise the frame is dropped as bad-offload.
  *
- * An unfinished checksum is left unfinished, for whoever copies the frame or writes it to a TAP, only where it is that of the
- * frame's own TCP or UDP header, which nothing here reads. Any other (of a tunnel's inner packet; or chosen so that it falls on
- * an address) is finished at once, so that the guards see what leaves.
+ * A checksum stays unfinished only if it belongs to the frame's own TCP or UDP header, because no decision reads that field. Any
+ * other checksum is completed at once, so that the guards see the bytes that will be sent. It may belong to a tunnel's inner
+ * packet, or an attacker may have placed it over an address.
  */
-import { classify, l3, l4, protocol, etherType } from './classify';
-import { load16 } from '../memory/bytes';
 import { fold, sum } from '../formats/checksum';
 import { ETHERNET_SIZE, TYPE_IPV4, TYPE_IPV6 } from '../formats/ethernet';
 import { IPV4_TOTAL } from '../formats/ipv4';
 import { IPV6_SIZE, ipv6PayloadLength } from '../formats/ipv6';
-import { TX_RESERVE } from '../memory/layout';
-import { ENCRYPTION_OVERHEAD } from '../rings/encrypted';
 import { PROTOCOL_TCP, TCP_SIZE, TCP_SUM, tcpHeaderLength } from '../formats/tcp';
 import { PROTOCOL_UDP, UDP_LENGTH, UDP_SIZE, UDP_SUM, udpSum } from '../formats/udp';
 import {
@@ -25,8 +21,6 @@ import {
   GSO_TCPV6,
   GSO_UDP_L4,
   VNET_NEEDS_CSUM,
-  setGso,
-  setPartial,
   vnetCsumOffset,
   vnetCsumStart,
   vnetFlags,
@@ -34,144 +28,130 @@ import {
   vnetGsoType,
 } from '../formats/vnet';
 import { VXLAN_SIZE } from '../formats/vxlan';
+import { load16 } from '../memory/bytes';
+import { TX_RESERVE } from '../memory/layout';
+import { ENCRYPTION_OVERHEAD } from '../rings/encrypted';
+import { peerMaxPayload } from '../tables/peer';
+import { Packet, ipHeader, ownPseudoSum, parse } from './packet';
 
-/** Where the checksum to be finished starts, 0 when none is; and where in it the sum is stored. */
-export let csumStart: u32 = 0;
-export let csumOffset: u32 = 0;
-/** GSO_x without the ECN bit. */
-export let gsoType: u32 = 0;
-/** Payload bytes of a full segment. */
-export let gsoSize: u32 = 0;
-/** Bytes before the payload, all headers together; of a super-frame only. */
-export let gsoHeaders: u32 = 0;
-let gsoEcn: u32 = 0;
+/** Limits the memory that one super-frame can use. Real super-frames have a few dozen segments. */
+const MAX_SEGMENTS: u32 = 2048;
 
-/** A super-frame of more segments than this is an attack on our memory: real ones have a few dozen. */
-export const MAX_SEGMENTS: u32 = 2048;
-
-/** For a frame that came without a header: its checksums are finished, and it is no super-frame. */
-export function clearOffload(): void {
-  csumStart = 0;
-  gsoType = GSO_NONE;
-  gsoEcn = 0;
-}
-
-/** Reads the header for the classified frame, which may be finished and classified anew; false: it lies. */
-export function checkOffload(vnet: usize, frame: usize, length: u32): bool {
-  csumStart = 0;
-  csumOffset = 0;
-  gsoSize = 0;
-  gsoHeaders = 0;
-  gsoEcn = vnetGsoType(vnet) & GSO_ECN;
-  gsoType = vnetGsoType(vnet) & ~GSO_ECN;
-  if (!(vnetFlags(vnet) & VNET_NEEDS_CSUM)) return gsoType == GSO_NONE;
-  csumStart = vnetCsumStart(vnet);
-  csumOffset = vnetCsumOffset(vnet);
-  if (csumStart < ETHERNET_SIZE || csumStart + csumOffset + 2 > length) return false;
-  if (gsoType == GSO_NONE) {
-    if (!isOwnSum()) finishNow(frame, length);
+/** Reads the virtio header at `vnet` into a parsed packet. Returns false if the header does not match the frame. */
+export function parseOffload(packet: Packet, vnet: usize): bool {
+  const type = vnetGsoType(vnet) & ~GSO_ECN;
+  if (!(vnetFlags(vnet) & VNET_NEEDS_CSUM)) return type == GSO_NONE;
+  const start = vnetCsumStart(vnet);
+  packet.csumStart = start;
+  packet.csumOffset = vnetCsumOffset(vnet);
+  if (start < ETHERNET_SIZE || start + packet.csumOffset + 2 > packet.length) return false;
+  if (type == GSO_NONE) {
+    if (isOwnChecksum(packet)) return true;
+    completeChecksum(packet);
+    parse(packet, packet.network, packet.port, packet.peer, packet.frame, packet.length);
     return true;
   }
-  gsoSize = vnetGsoSize(vnet);
-  if (csumStart != l4 || !lengthAgrees(frame, length) || !typeAgrees(frame, length)) return false;
-  if (gsoSize == 0 || gsoHeaders >= length) return false;
-  return gsoSegments(length) <= MAX_SEGMENTS && fitsReserve(length);
+  packet.gsoType = type;
+  packet.gsoEcn = vnetGsoType(vnet) & GSO_ECN;
+  packet.gsoSize = vnetGsoSize(vnet);
+  if (!isOwnChecksum(packet) || !ipLengthMatches(packet) || !parseGsoHeaders(packet)) return false;
+  if (packet.gsoSize == 0 || packet.gsoHeaders >= packet.length) return false;
+  return segmentCount(packet) <= MAX_SEGMENTS && fitsReserve(packet);
 }
 
-/** The unfinished checksum is that of the frame's own transport header. */
-function isOwnSum(): bool {
-  if (csumStart != l4) return false;
-  return (
-    (protocol == PROTOCOL_TCP && csumOffset == TCP_SUM) || (protocol == PROTOCOL_UDP && csumOffset == UDP_SUM)
-  );
+/** True if the unfinished checksum belongs to the frame's own TCP or UDP header. */
+function isOwnChecksum(packet: Packet): bool {
+  if (packet.csumStart != packet.l4) return false;
+  if (packet.protocol == PROTOCOL_TCP) return packet.csumOffset == TCP_SUM;
+  return packet.protocol == PROTOCOL_UDP && packet.csumOffset == UDP_SUM;
 }
 
-function finishNow(frame: usize, length: u32): void {
-  finishSum(frame, sum(frame + csumStart, length - csumStart));
-  unfinished(0, 0);
-  classify(frame, length);
-}
-
-/** Each segment repeats the headers, of which IPv6 may have kilobytes: what cutting writes stays within what is kept for it. */
-function fitsReserve(length: u32): bool {
-  const around = gsoHeaders + VXLAN_SIZE + ENCRYPTION_OVERHEAD;
-  return gsoSegments(length) * around + (length - gsoHeaders) <= TX_RESERVE;
-}
-
-/** Segments that the checked super-frame makes; 1 for any other frame. */
-export function gsoSegments(length: u32): u32 {
-  return gsoType == GSO_NONE ? 1 : (length - gsoHeaders + gsoSize - 1) / gsoSize;
-}
-
-/** Ethernet bytes of the largest segment. */
-export function largestSegment(length: u32): u32 {
-  if (gsoType == GSO_NONE) return length;
-  const full = gsoHeaders + gsoSize;
-  return full < length ? full : length;
-}
-
-/** Writes a clean header for handing the frame on whole. */
-export function writeOffload(vnet: usize): void {
-  if (csumStart) setPartial(vnet, csumStart, csumOffset);
-  if (gsoType != GSO_NONE) setGso(vnet, gsoType | gsoEcn, gsoSize, gsoHeaders);
+/** Sets `gsoHeaders`. Returns false if the transport header does not match the requested GSO type. */
+function parseGsoHeaders(packet: Packet): bool {
+  const l4 = packet.l4;
+  if (packet.gsoType == GSO_UDP_L4) {
+    packet.gsoHeaders = l4 + UDP_SIZE;
+    if (packet.protocol != PROTOCOL_UDP || packet.gsoEcn != 0) return false;
+    return load16(packet.frame + l4 + UDP_LENGTH) == packet.length - l4;
+  }
+  if (packet.gsoType != tcpGsoType(packet) || packet.protocol != PROTOCOL_TCP) return false;
+  if (l4 + TCP_SIZE > packet.length) return false;
+  const header = tcpHeaderLength(packet.frame + l4);
+  packet.gsoHeaders = l4 + header;
+  return header >= TCP_SIZE;
 }
 
 /**
- * Cuts the super-frame into segments of `size` bytes of payload, fewer than it asked for; false: that is no size, or makes too
- * much of it.
+ * Detects unfinished work in the frame of a static peer. A kernel VXLAN device on the same machine (veth), or one that relies on
+ * its NIC, sends unfinished inner checksums and unsegmented TCP super-frames. The checksum field of such a frame equals the
+ * pseudo-header sum. One complete checksum in 65,536 looks the same, and the receiver then merely does not verify it.
  */
-export function resize(length: u32, size: u32): bool {
-  if (size == 0) return false;
-  gsoSize = size;
-  return fitsReserve(length);
+export function inferOffload(packet: Packet): void {
+  const l4 = packet.l4;
+  const isTcp = packet.protocol == PROTOCOL_TCP;
+  if (!isTcp && packet.protocol != PROTOCOL_UDP) return;
+  if (l4 + (isTcp ? TCP_SIZE : UDP_SIZE) > packet.length) return;
+  const offset = isTcp ? TCP_SUM : UDP_SUM;
+  if ((load<u16>(packet.frame + l4 + offset) as u32) != fold(ownPseudoSum(packet))) return;
+  packet.csumStart = l4;
+  packet.csumOffset = offset;
+  if (!isTcp) return;
+  // A frame that is larger than the path to the peer is a super-frame, and its segments get the size that the path carries.
+  const headers = l4 + tcpHeaderLength(packet.frame + l4);
+  const largest = peerMaxPayload(packet.peer) - VXLAN_SIZE;
+  if (packet.length <= largest || headers >= largest) return;
+  treatAsSuperFrame(packet, tcpGsoType(packet), headers, largest - headers);
 }
 
-/** Takes a frame that is no super-frame for one, of `headers` bytes of headers; false, and as it was: too much would come of it. */
-export function wholeAsSuperFrame(length: u32, type: u32, headers: u32, size: u32): bool {
-  const before = gsoType;
-  gsoType = type;
-  gsoHeaders = headers;
-  gsoSize = size;
-  if (fitsReserve(length)) return true;
-  gsoType = before;
+/** Marks an ordinary frame for segmentation. Returns false, and leaves it ordinary, if the segments would need too much memory. */
+export function treatAsSuperFrame(packet: Packet, type: u32, headers: u32, size: u32): bool {
+  packet.gsoType = type;
+  packet.gsoEcn = 0;
+  packet.gsoHeaders = headers;
+  packet.gsoSize = size;
+  if (fitsReserve(packet)) return true;
+  packet.gsoType = GSO_NONE;
   return false;
 }
 
-/** Where the checksum is left unfinished now; 0: it is done. */
-export function unfinished(start: u32, offset: u32): void {
-  csumStart = start;
-  csumOffset = offset;
+/** True if all segments fit into TX_RESERVE. Each segment repeats the headers, which can be kilobytes long in IPv6. */
+export function fitsReserve(packet: Packet): bool {
+  const overhead = packet.gsoHeaders + VXLAN_SIZE + ENCRYPTION_OVERHEAD;
+  return segmentCount(packet) * overhead + (packet.length - packet.gsoHeaders) <= TX_RESERVE;
 }
 
-/** Writes the unfinished checksum into the frame, or a copy of it; `total`: the sum of all that it covers. */
-export function finishSum(frame: usize, total: u32): void {
-  const finished = ~fold(total) & 0xffff;
-  // The sum of UDP stands six bytes in; those of TCP and ICMPv6 do not, and mean a true zero by zero.
-  store<u16>(frame + csumStart + csumOffset, (csumOffset == UDP_SUM ? udpSum(finished) : finished) as u16);
+export function tcpGsoType(packet: Packet): u32 {
+  return packet.etherType == TYPE_IPV4 ? GSO_TCPV4 : GSO_TCPV6;
 }
 
-/** The IP header states the length that the frame has. */
-export function lengthAgrees(frame: usize, length: u32): bool {
-  if (etherType == TYPE_IPV4) return load16(frame + l3 + IPV4_TOTAL) == length - l3;
-  if (etherType == TYPE_IPV6) return ipv6PayloadLength(frame + l3) + IPV6_SIZE == length - l3;
-  return false;
+/** The number of segments of a super-frame, or 1 for an ordinary frame. */
+export function segmentCount(packet: Packet): u32 {
+  if (packet.gsoType == GSO_NONE) return 1;
+  return (packet.length - packet.gsoHeaders + packet.gsoSize - 1) / packet.gsoSize;
 }
 
-function typeAgrees(frame: usize, length: u32): bool {
-  if (gsoType == GSO_UDP_L4) {
-    gsoHeaders = l4 + UDP_SIZE;
-    return (
-      protocol == PROTOCOL_UDP &&
-      csumOffset == UDP_SUM &&
-      gsoEcn == 0 &&
-      gsoHeaders <= length &&
-      load16(frame + l4 + UDP_LENGTH) == length - l4
-    );
-  }
-  const expected = etherType == TYPE_IPV4 ? GSO_TCPV4 : GSO_TCPV6;
-  if (gsoType != expected || protocol != PROTOCOL_TCP || csumOffset != TCP_SUM) return false;
-  if (l4 + TCP_SIZE > length) return false;
-  const header = tcpHeaderLength(frame + l4);
-  gsoHeaders = l4 + header;
-  return header >= TCP_SIZE;
+/** The Ethernet length of the frame, or of its largest segment if it is a super-frame. */
+export function largestSegment(packet: Packet): u32 {
+  return packet.gsoType == GSO_NONE ? packet.length : min(packet.gsoHeaders + packet.gsoSize, packet.length);
+}
+
+/** Computes the unfinished checksum and stores it in the frame. */
+export function completeChecksum(packet: Packet): void {
+  storeChecksum(packet, packet.frame, sum(packet.frame + packet.csumStart, packet.length - packet.csumStart));
+  packet.csumStart = 0;
+}
+
+/** Stores the unfinished checksum in `frame`, which may be a copy. `total` is the sum of all bytes that the checksum covers. */
+export function storeChecksum(packet: Packet, frame: usize, total: u32): void {
+  const checksum = ~fold(total) & 0xffff;
+  // Only UDP has its checksum at this offset, and only UDP must send a checksum of 0 as 0xffff.
+  const value = packet.csumOffset == UDP_SUM ? udpSum(checksum) : checksum;
+  store<u16>(frame + packet.csumStart + packet.csumOffset, value as u16);
+}
+
+/** True if the length in the IP header is exactly the length of the packet in the frame. */
+export function ipLengthMatches(packet: Packet): bool {
+  const size = packet.length - packet.l3;
+  if (packet.etherType == TYPE_IPV4) return load16(ipHeader(packet) + IPV4_TOTAL) == size;
+  return packet.etherType == TYPE_IPV6 && ipv6PayloadLength(ipHeader(packet)) + IPV6_SIZE == size;
 }

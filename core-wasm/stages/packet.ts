@@ -1,83 +1,196 @@
 /**
- * A classified IP packet by the same names in both families: its addresses, as two halves each (neighbour.ts), and its hop limit.
+ * The parse stage: describes the current frame in a Packet record, which all later stages receive as an argument.
  *
- * Results are scratch, as in classify.ts. No IPv6 packet can pass for one of IPv4 by its addresses: `isHost` refuses them.
+ * A frame whose IP header does not parse counts as a frame of an unknown protocol, and is still switched.
  */
-import { load16 } from '../memory/bytes';
-import { fold, headerSum, subtractWord } from '../formats/checksum';
-import { etherType, l3 } from './classify';
-import { TYPE_IPV4, TYPE_IPV6 } from '../formats/ethernet';
+import { word } from '../formats/checksum';
 import {
-  IPV4_DESTINATION,
-  IPV4_SOURCE,
-  IPV4_SUM,
-  IPV4_TOTAL,
-  IPV4_TTL,
-  ipv4HeaderLength,
-} from '../formats/ipv4';
-import { IPV6_DESTINATION, IPV6_HOP_LIMIT, IPV6_SIZE, IPV6_SOURCE, ipv6PayloadLength } from '../formats/ipv6';
-import { MAPPED_HIGH, mappedLow } from '../tables/neighbour';
+  ETHERNET_SIZE,
+  ETHERNET_SOURCE,
+  ETHERNET_TYPE,
+  MAX_TAGS,
+  TAG_SIZE,
+  TYPE_ARP,
+  TYPE_IPV4,
+  TYPE_IPV6,
+  isTag,
+} from '../formats/ethernet';
+import { IPV4_PROTOCOL, IPV4_SIZE, ipv4AddressSum, ipv4HeaderLength, ipv4IsFragment } from '../formats/ipv4';
+import {
+  IPV6_NEXT,
+  IPV6_SIZE,
+  NEXT_ICMPV6,
+  extensionLength,
+  ipv6AddressSum,
+  isExtension,
+} from '../formats/ipv6';
+import { GSO_NONE } from '../formats/vnet';
+import { load16, loadMac } from '../memory/bytes';
+import { STATE_PACKET } from '../memory/layout';
 
-export let isIpv6: bool = false;
-export let sourceHigh: u64 = 0;
-export let sourceLow: u64 = 0;
-export let destinationHigh: u64 = 0;
-export let destinationLow: u64 = 0;
+/** Addresses, ports and protocol of an IP packet. An address is two halves of its 16 bytes, and IPv4 addresses are IPv4-mapped. */
+@unmanaged
+export class Tuple {
+  sourceHigh: u64;
+  sourceLow: u64;
+  destinationHigh: u64;
+  destinationLow: u64;
+  /**
+   * The four port bytes as loaded from the packet, so the source port is the low half. ICMP echo has its identifier in both halves.
+   */
+  ports: u32;
+  protocol: u32;
+}
 
-/** False: the frame carries none. */
-export function readPacket(frame: usize): bool {
-  const ip = frame + l3;
-  isIpv6 = etherType == TYPE_IPV6;
-  if (isIpv6) {
-    sourceHigh = load<u64>(ip, IPV6_SOURCE);
-    sourceLow = load<u64>(ip, IPV6_SOURCE + 8);
-    destinationHigh = load<u64>(ip, IPV6_DESTINATION);
-    destinationLow = load<u64>(ip, IPV6_DESTINATION + 8);
-    return true;
+/** Packet and Action records each contain two tuples, at these offsets behind their own fields. */
+export const TUPLE_OFFSET: usize = 128;
+export const QUOTE_OFFSET: usize = 192;
+
+/** The value of `Packet.port` for a frame that came from a peer. */
+export const NO_PORT: u32 = 0xffffffff;
+
+@unmanaged
+export class Packet {
+  /** The memory address of the Ethernet header. */
+  frame: usize;
+  length: u32;
+  /** The network on which the frame arrived, or HOST_NETWORK if this host's kernel sent it. */
+  network: u32;
+  /** The local port that sent the frame, or NO_PORT. */
+  port: u32;
+  /** The peer that sent the frame, or NO_PEER. */
+  peer: u32;
+  /** The EtherType behind any VLAN tags, or 0 if the IP header does not parse. */
+  etherType: u32;
+  /** The offset of the layer-3 header. */
+  l3: u32;
+  /** The offset of the layer-4 header, or 0 if the frame is not IP, is an IPv4 fragment or is truncated. */
+  l4: u32;
+  /** The IP protocol of the header at `l4`. */
+  protocol: u32;
+
+  // Checksum and segmentation offload (offload.ts).
+  /** The offset from which an unfinished checksum must be computed, or 0 if all checksums are complete. */
+  csumStart: u32;
+  /** The position of the unfinished checksum's field, relative to `csumStart`. */
+  csumOffset: u32;
+  /** A GSO_ constant without the ECN bit. The next three fields are valid only if it is not GSO_NONE. */
+  gsoType: u32;
+  gsoEcn: u32;
+  /** The payload bytes of a full segment. */
+  gsoSize: u32;
+  /** The total length of the headers that each segment repeats. */
+  gsoHeaders: u32;
+
+  // The remaining fields are filled on demand (flow.ts), because a frame that is only switched does not need them.
+  isIpv6: bool;
+  isFragment: bool;
+  /** The offset of the transport header, also in a first fragment, or 0 if the frame has less than eight bytes of it. */
+  transport: u32;
+  /** The offsets of the IP and transport headers that an ICMP error quotes. */
+  quotedIp: u32;
+  quotedTransport: u32;
+
+  /** The 5-tuple as received, before any NAT. */
+  get tuple(): Tuple {
+    return changetype<Tuple>(changetype<usize>(this) + TUPLE_OFFSET);
   }
-  if (etherType != TYPE_IPV4) return false;
-  sourceHigh = MAPPED_HIGH;
-  sourceLow = mappedLow(ip + IPV4_SOURCE);
-  destinationHigh = MAPPED_HIGH;
-  destinationLow = mappedLow(ip + IPV4_DESTINATION);
-  return true;
+
+  /** The 5-tuple of the packet that an ICMP error quotes. */
+  get quote(): Tuple {
+    return changetype<Tuple>(changetype<usize>(this) + QUOTE_OFFSET);
+  }
 }
 
-/** It is as long as its header says, and that is unharmed (RFC 1812 §5.2.2); what pads a short frame is no part of it. */
-export function isSound(frame: usize, length: u32): bool {
-  const ip = frame + l3;
-  const left = length - l3;
-  if (isIpv6) return IPV6_SIZE + ipv6PayloadLength(ip) <= left;
-  const header = ipv4HeaderLength(ip);
-  const total = load16(ip + IPV4_TOTAL);
-  return total >= header && total <= left && headerSum(ip, header) == 0xffff;
+/** The core's only Packet record. It is valid until the next frame is parsed. */
+export const PACKET: Packet = changetype<Packet>(STATE_PACKET);
+
+/** The parser skips at most this many IPv6 extension headers. */
+const MAX_EXTENSIONS: u32 = 4;
+
+/** Fills the record for a frame of at least 14 bytes. The frame is assumed to need no offload work. */
+export function parse(packet: Packet, network: u32, port: u32, peer: u32, frame: usize, length: u32): void {
+  packet.frame = frame;
+  packet.length = length;
+  packet.network = network;
+  packet.port = port;
+  packet.peer = peer;
+  packet.csumStart = 0;
+  packet.gsoType = GSO_NONE;
+  packet.l4 = 0;
+  packet.protocol = 0;
+  let l3 = ETHERNET_SIZE;
+  let etherType = load16(frame + ETHERNET_TYPE);
+  for (let tags: u32 = 0; tags < MAX_TAGS && isTag(etherType) && l3 + TAG_SIZE <= length; tags++) {
+    etherType = load16(frame + l3 + 2);
+    l3 += TAG_SIZE;
+  }
+  packet.l3 = l3;
+  packet.etherType = etherType;
+  if (etherType == TYPE_IPV4) parseIpv4(packet, frame + l3, l3, length);
+  else if (etherType == TYPE_IPV6) parseIpv6(packet, frame, l3, length);
 }
 
-/** An address of the packet is one that a host can have: not a group's, not this network's or host's own. */
-export function isHost(high: u64, low: u64): bool {
-  // IPv4-mapped addresses, too, are within ::/64, which is nobody's (RFC 4291 §2.4).
-  if (isIpv6) return high != 0 && (high & 0xff) != 0xff;
-  const first = (low >> 32) & 0xff;
-  return first != 0 && first != 127 && first < 224;
-}
-
-/** Never of IPv4: such addresses have no routers. */
-export function isSourceLinkLocal(): bool {
-  return isIpv6 && (sourceHigh & 0xc0ff) == 0x80fe;
-}
-
-export function hopLimit(frame: usize): u32 {
-  return isIpv6 ? load<u8>(frame + l3, IPV6_HOP_LIMIT) : load<u8>(frame + l3, IPV4_TTL);
-}
-
-/** One less; a wrong checksum stays wrong (RFC 1624). */
-export function lowerHopLimit(frame: usize): void {
-  const ip = frame + l3;
-  if (isIpv6) {
-    store<u8>(ip, load<u8>(ip, IPV6_HOP_LIMIT) - 1, IPV6_HOP_LIMIT);
+function parseIpv4(packet: Packet, ip: usize, l3: u32, length: u32): void {
+  const headers = l3 + IPV4_SIZE <= length ? ipv4HeaderLength(ip) : 0;
+  if (headers < IPV4_SIZE || l3 + headers > length || (load<u8>(ip) as u32) >> 4 != 4) {
+    packet.etherType = 0;
     return;
   }
-  store<u8>(ip, load<u8>(ip, IPV4_TTL) - 1, IPV4_TTL);
-  const before: u32 = ~(load<u16>(ip, IPV4_SUM) as u32) & 0xffff;
-  store<u16>(ip, ~fold(subtractWord(before, 1)) as u16, IPV4_SUM);
+  if (ipv4IsFragment(ip)) return;
+  packet.protocol = load<u8>(ip, IPV4_PROTOCOL);
+  packet.l4 = l3 + headers;
+}
+
+function parseIpv6(packet: Packet, frame: usize, l3: u32, length: u32): void {
+  const ip = frame + l3;
+  if (l3 + IPV6_SIZE > length || (load<u8>(ip) as u32) >> 4 != 6) {
+    packet.etherType = 0;
+    return;
+  }
+  let next: u32 = load<u8>(ip, IPV6_NEXT);
+  let at = l3 + IPV6_SIZE;
+  for (let i: u32 = 0; i < MAX_EXTENSIONS && isExtension(next); i++) {
+    if (at + 8 > length) return;
+    next = load<u8>(frame + at);
+    at += extensionLength(frame + at);
+  }
+  if (at > length) return;
+  packet.protocol = next;
+  packet.l4 = at;
+}
+
+export function isFromPeer(packet: Packet): bool {
+  return packet.port == NO_PORT;
+}
+
+export function isTagged(packet: Packet): bool {
+  return packet.l3 != ETHERNET_SIZE;
+}
+
+export function isArpOrIcmpv6(packet: Packet): bool {
+  return packet.etherType == TYPE_ARP || packet.protocol == NEXT_ICMPV6;
+}
+
+export function isIcmpv6(packet: Packet): bool {
+  return packet.etherType == TYPE_IPV6 && packet.protocol == NEXT_ICMPV6;
+}
+
+export function ipHeader(packet: Packet): usize {
+  return packet.frame + packet.l3;
+}
+
+export function sourceMac(packet: Packet): u64 {
+  return loadMac(packet.frame + ETHERNET_SOURCE);
+}
+
+/** The sum of the pseudo-header (RFC 9293 §3.1, RFC 8200 §8.1) for `size` bytes of a transport protocol. `ip` is the IP header. */
+export function pseudoSum(ip: usize, isIpv4: bool, protocol: u32, size: u32): u32 {
+  return (isIpv4 ? ipv4AddressSum(ip) : ipv6AddressSum(ip)) + word(size) + word(protocol);
+}
+
+/** The pseudo-header sum of the packet's own TCP or UDP header. */
+export function ownPseudoSum(packet: Packet): u32 {
+  const size = packet.length - packet.l4;
+  return pseudoSum(ipHeader(packet), packet.etherType == TYPE_IPV4, packet.protocol, size);
 }

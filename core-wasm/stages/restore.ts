@@ -1,6 +1,15 @@
 /**
- * What a service's backend answers gets the service's address as its source again, on the client's host.
+ * Reverse NAT: recognises the replies of backends on the client's host, and gives them the service's virtual IP and port as their
+ * source. It also updates the state of the flow.
  */
+import { TYPE_IPV4 } from '../formats/ethernet';
+import { IPV4_SOURCE } from '../formats/ipv4';
+import { PROTOCOL_TCP, TCP_SYN } from '../formats/tcp';
+import { PROTOCOL_UDP } from '../formats/udp';
+import { load16 } from '../memory/bytes';
+import { nowMs } from '../memory/config';
+import { HOST_NETWORK, HOST_PORT } from '../memory/layout';
+import { REASON_MEMBER_REFUSED, REASON_NONE } from '../memory/reason';
 import {
   BALANCED_DIRECT,
   BALANCED_WAITING_MASK,
@@ -8,164 +17,188 @@ import {
   balancedGeneration,
   balancedHas,
   balancedIsBetween,
+  balancedSetDirect,
   balancedUnmark,
   isUnanswered,
+  portIsBalanced,
 } from '../tables/balanced';
-import {
-  endOfFlow,
-  findFlow,
-  hasNoTransport,
-  isAccepted,
-  isError,
-  isFirstOfFlow,
-  isFragment,
-  isReset,
-  kind,
-  packetHash,
-  quotedKind,
-  seekFlow,
-  seekQuotedFlow,
-} from './flow-key';
-import { errorToClient, toClient } from './translate';
 import {
   FLOW_ANSWERED,
   FLOW_CONTAINER_DONE,
+  FLOW_RESET,
+  balancedUdpExists,
+  balancedUdpMayUse,
   flowForget,
   flowIsClosed,
   flowIsExpired,
   flowIsIdle,
   flowTouch,
 } from '../tables/flow';
-import { etherType, l3, l4, protocol } from './classify';
-import { TYPE_IPV4 } from '../formats/ethernet';
-import { IPV4_SOURCE } from '../formats/ipv4';
-import { nowMs } from '../memory/config';
 import { fragmentNext, fragmentPut } from '../tables/fragment';
-import { hidesRefusal, isPortUnreachable } from './failover';
-import { HOST_NETWORK } from '../memory/layout';
-import { destinationLow, sourceLow } from './packet';
 import { networkVni } from '../tables/network';
-import { PROTOCOL_TCP } from '../formats/tcp';
-import { PROTOCOL_UDP } from '../formats/udp';
-import { REASON_MEMBER_REFUSED, REASON_NONE } from '../memory/reason';
-import { turnIntoReset } from './refuse';
+import { Action, PORT_UNREACHABLE, REWRITE_QUOTE, REWRITE_RESET, hasNat, outgoingTuple } from './action';
+import { hidesRefusal } from './failover';
+import {
+  closingState,
+  fragmentHash,
+  hasTcpHeader,
+  isIcmpError,
+  keyByDestination,
+  keyBySource,
+  parseFlow,
+  parseQuote,
+  tcpFlagsOf,
+} from './flow-key';
+import { Packet, Tuple, ipHeader } from './packet';
+import { natErrorToClient, natToClient } from './translate';
 
-/** Beside the network, in the hash of a packet: its fragments are those of a balanced flow. */
-export const BALANCED_PACKET: u32 = 1 << 16;
+/** Combined with the network in `fragmentHash`, to keep the fragments of load-balanced flows apart from those of return paths. */
+export const BALANCED_SCOPE: u32 = 1 << 16;
 
-/** Of the last `restore`: the packet is a backend's. */
-export let isRestored: bool = false;
-
-/**
- * Looks at a classified frame of the network on its way to a client here; `isHost`: that is behind the host link. REASON_NONE, or why the
- * frame goes no further.
- */
-export function restore(network: u32, isHost: bool, frame: usize, length: u32): u32 {
-  isRestored = false;
-  const isNext = followsLast(network, isHost, frame);
-  if ((isNext && !lastRow) || !findFlow(frame, length)) return REASON_NONE;
-  const isSame = isNext && balancedIsBetween(lastRow, sourceLow, destinationLow);
-  const row = isSame ? lastRow : find(network, isHost, frame, length);
-  if (!row || isFormer(row, frame, length)) return REASON_NONE;
-  isRestored = true;
-  if (hasNoTransport()) {
-    toClient(row, frame);
-    return REASON_NONE;
-  }
-  return restoreReply(isHost ? HOST_NETWORK : network, row, frame, length);
+/** True for the protocols that services are load-balanced for. */
+export function isBalancedProtocol(protocol: u32): bool {
+  return protocol == PROTOCOL_TCP || protocol == PROTOCOL_UDP;
 }
 
 /**
- * Notes a backend's TCP segment, UDP datagram or ICMP error, and translates it for the client. `clients` is the client's network, or
- * HOST_NETWORK. Returns REASON_NONE, or why the packet is dropped.
+ * Adds reverse NAT to the action if the packet is a backend's reply to a local client. `network` is the backend's network, and
+ * `isHost` is true if the packet goes to the host link. Returns the reason to drop the packet, or REASON_NONE.
  */
-export function restoreReply(clients: u32, row: usize, frame: usize, length: u32): u32 {
-  if (kind == PROTOCOL_TCP) {
-    if (isUnanswered(row) && isReset(frame, length) && hidesRefusal(clients, row))
-      return REASON_MEMBER_REFUSED;
-    // The backend retransmits, and then gets its own reset from the client.
-    if (flowIsIdle(row) && flowIsExpired(row)) turnIntoReset(frame, length);
-  } else if (kind == PROTOCOL_UDP) balancedUnmark(row, BALANCED_WAITING_MASK);
-  else {
-    if (isPortUnreachable(frame) && hidesRefusal(clients, row)) return REASON_MEMBER_REFUSED;
-    errorToClient(row, frame);
-    return REASON_NONE;
-  }
-  flowTouch(row, FLOW_ANSWERED | endOfFlow(frame, length, FLOW_CONTAINER_DONE));
-  toClient(row, frame);
+export function reverseNat(packet: Packet, action: Action, network: u32, isHost: bool): u32 {
+  const isCached = matchesCache(packet, action, cacheScope(network, isHost));
+  if ((isCached && !cachedRow) || !parseFlow(packet)) return REASON_NONE;
+  const tuple = outgoingTuple(packet, action);
+  const isValid = isCached && balancedIsBetween(cachedRow, tuple.sourceLow, tuple.destinationLow);
+  const row = isValid ? cachedRow : findAndCache(packet, action, network, isHost);
+  if (!row || endsStaleFlow(packet, row)) return REASON_NONE;
+  if (packet.transport)
+    return inline.always(translateReply(packet, action, isHost ? HOST_NETWORK : network, row));
+  natToClient(packet, action, row);
   return REASON_NONE;
 }
 
-/** True if client and backend open a direct connection with the ports of a service connection that is over. */
-function isFormer(row: usize, frame: usize, length: u32): bool {
-  if (kind != PROTOCOL_TCP || !(flowIsClosed(row) || (flowIsIdle(row) && flowIsExpired(row)))) return false;
-  if (hasNoTransport() || !(isAccepted(frame, length) || isFirstOfFlow(frame, length))) return false;
+/**
+ * Tracks a backend's TCP segment, UDP datagram or ICMP error in the flow `row`, and translates it for the client. `clients` is the
+ * client's network, or HOST_NETWORK. Returns the reason to drop the packet, or REASON_NONE.
+ */
+export function translateReply(packet: Packet, action: Action, clients: u32, row: usize): u32 {
+  let closing = closingState(packet, FLOW_CONTAINER_DONE);
+  if (packet.tuple.protocol == PROTOCOL_TCP) {
+    if (closing & FLOW_RESET) {
+      if (isUnanswered(row) && hidesRefusal(clients, row)) return REASON_MEMBER_REFUSED;
+    } else if (flowIsIdle(row) && flowIsExpired(row) && hasTcpHeader(packet)) {
+      // The client of an expired flow gets a reset. The backend retransmits, and then gets a reset from the client.
+      action.rewrites |= REWRITE_RESET;
+      closing = FLOW_RESET | FLOW_CONTAINER_DONE;
+    }
+  } else if (packet.tuple.protocol == PROTOCOL_UDP) {
+    balancedUnmark(row, BALANCED_WAITING_MASK);
+  } else {
+    if (isPortUnreachable(packet) && hidesRefusal(clients, row)) return REASON_MEMBER_REFUSED;
+    natErrorToClient(packet, action, row);
+    return REASON_NONE;
+  }
+  flowTouch(row, FLOW_ANSWERED | closing);
+  natToClient(packet, action, row);
+  return REASON_NONE;
+}
+
+function isPortUnreachable(packet: Packet): bool {
+  const expected = packet.isIpv6 ? PORT_UNREACHABLE & 0xffff : PORT_UNREACHABLE >> 16;
+  return load16(packet.frame + packet.transport) == expected;
+}
+
+/** Removes a closed or expired flow, and returns true, if its client and backend open a direct connection with the same ports. */
+function endsStaleFlow(packet: Packet, row: usize): bool {
+  if (!packet.transport || !(tcpFlagsOf(packet) & TCP_SYN)) return false;
+  if (!flowIsClosed(row) && !(flowIsIdle(row) && flowIsExpired(row))) return false;
   flowForget(row);
-  lastRow = 0;
+  cachedRow = 0;
   return true;
 }
 
-/** The last packet's flow, or 0, and by what the next one is known to be of the same, within a millisecond. */
-let lastRow: usize = 0;
-let lastMs: u32 = 0;
-let lastGeneration: u32 = 0;
-let lastPlace: u32 = 0;
-let lastPorts: u32 = 0;
-let lastProtocol: u32 = 0;
-let lastAddresses: u64 = 0;
+/**
+ * The result of the last IPv4 lookup, which may be 0, and its key. Packets mostly arrive in bursts, so it is reused for one
+ * millisecond.
+ */
+let cachedRow: usize = 0;
+let cachedMs: u32 = 0;
+let cachedGeneration: u32 = 0;
+let cachedScope: u32 = 0;
+let cachedPorts: u32 = 0;
+let cachedProtocol: u32 = 0;
+let cachedAddresses: u64 = 0;
 
-/** Packets mostly come in runs. IPv6 is looked up each time. */
-function followsLast(network: u32, isHost: bool, frame: usize): bool {
-  if (l4 == 0 || etherType != TYPE_IPV4 || lastMs != nowMs()) return false;
+/** Reads the key from the frame where possible, so that a burst that needs no reverse NAT is not parsed further. */
+function matchesCache(packet: Packet, action: Action, scope: u32): bool {
+  if (packet.l4 == 0 || packet.etherType != TYPE_IPV4 || cachedMs != nowMs()) return false;
+  const isTranslated = hasNat(action);
   return (
-    load<u64>(frame + l3, IPV4_SOURCE) == lastAddresses &&
-    load<u32>(frame + l4) == lastPorts &&
-    protocol == lastProtocol &&
-    balancedGeneration() == lastGeneration &&
-    placeOf(network, isHost) == lastPlace
+    (isTranslated ? ipv4Pair(action.tuple) : load<u64>(ipHeader(packet), IPV4_SOURCE)) == cachedAddresses &&
+    (isTranslated ? action.tuple.ports : load<u32>(packet.frame + packet.l4)) == cachedPorts &&
+    packet.protocol == cachedProtocol &&
+    balancedGeneration() == cachedGeneration &&
+    scope == cachedScope
   );
 }
 
-function placeOf(network: u32, isHost: bool): u32 {
-  return isHost ? network | BALANCED_PACKET : network;
+function cacheScope(network: u32, isHost: bool): u32 {
+  return isHost ? network | BALANCED_SCOPE : network;
 }
 
-function find(network: u32, isHost: bool, frame: usize, length: u32): usize {
-  if (isFragment) return ofFragment(network, isHost, frame, length);
+/** Both IPv4 addresses of the tuple, as one 64-bit load from the IP header would return them. */
+function ipv4Pair(tuple: Tuple): u64 {
+  return (tuple.sourceLow >> 32) | ((tuple.destinationLow >> 32) << 32);
+}
+
+function findAndCache(packet: Packet, action: Action, network: u32, isHost: bool): usize {
+  const tuple = outgoingTuple(packet, action);
+  if (packet.isFragment) {
+    const key = fragmentHash(packet, tuple, network | BALANCED_SCOPE);
+    if (!packet.transport) return fragmentNext(key);
+    const first = findFlow(packet, action, network, isHost);
+    fragmentPut(key, first as u32);
+    return first;
+  }
+  if (!packet.transport) return 0;
   const generation = balancedGeneration();
-  const row = ofPacket(network, isHost, frame, length);
-  if (isBalanced(protocol) && l4 != 0 && etherType == TYPE_IPV4) {
-    lastRow = row;
-    lastMs = nowMs();
-    lastGeneration = generation;
-    lastPlace = placeOf(network, isHost);
-    lastPorts = load<u32>(frame + l4);
-    lastProtocol = protocol;
-    lastAddresses = load<u64>(frame + l3, IPV4_SOURCE);
+  const row = findFlow(packet, action, network, isHost);
+  if (isBalancedProtocol(tuple.protocol) && !packet.isIpv6) {
+    cachedRow = row;
+    cachedMs = nowMs();
+    cachedGeneration = generation;
+    cachedScope = cacheScope(network, isHost);
+    cachedPorts = tuple.ports;
+    cachedProtocol = tuple.protocol;
+    cachedAddresses = ipv4Pair(tuple);
   }
   return row;
 }
 
-function ofPacket(network: u32, isHost: bool, frame: usize, length: u32): usize {
-  if (hasNoTransport()) return 0;
+function findFlow(packet: Packet, action: Action, network: u32, isHost: bool): usize {
   const clients = isHost ? HOST_NETWORK : network;
-  if (isError(frame)) {
-    if (!seekQuotedFlow(clients, frame, length, false) || !isBalanced(quotedKind)) return 0;
-  } else if (isBalanced(kind)) seekFlow(clients, frame, length, true);
-  else return 0;
+  if (isIcmpError(packet)) {
+    if (!parseQuote(packet) || !isBalancedProtocol(packet.quote.protocol)) return 0;
+    keyBySource(clients, action.rewrites & REWRITE_QUOTE ? action.quote : packet.quote);
+  } else {
+    if (!isBalancedProtocol(packet.tuple.protocol)) return 0;
+    keyByDestination(clients, outgoingTuple(packet, action));
+  }
   const row = balancedByBackend(isHost, networkVni(network));
   return row && balancedHas(row, BALANCED_DIRECT) ? 0 : row;
 }
 
-function ofFragment(network: u32, isHost: bool, frame: usize, length: u32): usize {
-  const packet = packetHash(network | BALANCED_PACKET, frame);
-  if (hasNoTransport()) return fragmentNext(packet);
-  const row = ofPacket(network, isHost, frame, length);
-  fragmentPut(packet, row as u32);
-  return row;
-}
-
-/** The protocols whose flows are balanced. */
-export function isBalanced(proto: u32): bool {
-  return proto == PROTOCOL_TCP || proto == PROTOCOL_UDP;
+/**
+ * Call for a port's packet to an ordinary address in `network`. It suspends reverse NAT if a UDP socket sends directly to a backend
+ * that it also uses through a service. The replies to both look the same, so they get the source address that the client last sent
+ * to.
+ */
+export function noteDirectUdp(packet: Packet, network: u32): void {
+  if (!portIsBalanced(packet.port) || !balancedUdpExists()) return;
+  if (!parseFlow(packet) || packet.tuple.protocol != PROTOCOL_UDP || !packet.transport) return;
+  if (!balancedUdpMayUse(packet.tuple.ports & 0xffff)) return;
+  const isHost = packet.port == HOST_PORT;
+  keyBySource(isHost ? HOST_NETWORK : network, packet.tuple);
+  const row = balancedByBackend(isHost, networkVni(network));
+  if (row) balancedSetDirect(row, true);
 }

@@ -1,19 +1,10 @@
 /**
- * Return paths: what a container answers to somebody who came in by another host's link goes back by that host.
- *
- * All fragments of a packet go the way of the first.
+ * Return paths: when a connection to a local container entered through another host, the container's responses go back through that
+ * ingress host. All fragments of a packet take the path of the first one.
  */
-import {
-  endOfFlow,
-  findFlow,
-  hasNoTransport,
-  isError,
-  isFirstOfFlow,
-  isFragment,
-  packetHash,
-  seekFlow,
-  seekQuotedFlow,
-} from './flow-key';
+import { HOST_NETWORK, HOST_PORT } from '../memory/layout';
+import { REASON_FLOW_RATE, REASON_NONE, REASON_PORTS_IN_USE } from '../memory/reason';
+import { balancedByBackend, portIsBalanced } from '../tables/balanced';
 import {
   FLOW_ANSWERED,
   FLOW_CLIENT_DONE,
@@ -22,97 +13,108 @@ import {
   flowFind,
   flowForget,
   flowHostHigh,
+  flowHostIs,
   flowHostLow,
   flowIsBusy,
-  flowHostIs,
   flowIsSame,
   flowMayBegin,
-  flowSetHost,
   flowRestart,
+  flowSetHost,
   flowTouch,
   flowsExist,
 } from '../tables/flow';
 import { fragmentNext, fragmentPut } from '../tables/fragment';
-import { egressNetwork, findNetworks, routedNetwork } from '../tables/gateway';
-import { balancedByBackend, portIsBalanced } from '../tables/balanced';
-import { HOST_NETWORK, HOST_PORT } from '../memory/layout';
+import { egressNetworkOf, routedNetworkOf } from '../tables/gateway';
 import { NO_NETWORK, networkVni } from '../tables/network';
-import { isIpv6, sourceHigh, sourceLow } from './packet';
 import { NO_PEER, PEER_IP, peerAt, peerOf } from '../tables/peer';
-import { REASON_FLOW_RATE, REASON_NONE, REASON_PORTS_IN_USE } from '../memory/reason';
+import { Action, OUTPUT_PEER, OUTPUT_PORT, outgoingTuple, setOutput } from './action';
+import {
+  closingState,
+  fragmentHash,
+  isIcmpError,
+  keyByDestination,
+  keyBySource,
+  opensFlow,
+  parseFlow,
+  parseQuote,
+} from './flow-key';
+import { Packet } from './packet';
 
-/** A peer's classified frame from the router's MAC to a container here. REASON_NONE, or why it goes no further. */
-export function noteReturnPath(network: u32, peer: u32, frame: usize, length: u32): u32 {
-  if (!findFlow(frame, length) || hasNoTransport() || isError(frame)) return REASON_NONE;
-  const isFirst = isFirstOfFlow(frame, length);
-  if (isFirst && isBalancedHere(network, frame, length)) return REASON_PORTS_IN_USE;
-  seekFlow(network, frame, length, true);
-  const host = peerAt(peer) + PEER_IP;
+/** Records the ingress host of a peer's frame from the router's MAC. Returns the reason to drop the frame, or REASON_NONE. */
+export function recordReturnPath(packet: Packet): u32 {
+  if (!parseFlow(packet) || !packet.transport || isIcmpError(packet)) return REASON_NONE;
+  const isOpening = opensFlow(packet);
+  if (isOpening && isBalancedHere(packet)) return REASON_PORTS_IN_USE;
+  keyByDestination(packet.network, packet.tuple);
+  const host = peerAt(packet.peer) + PEER_IP;
   const row = flowFind();
   if (row) {
-    if (isFirst && flowIsBusy(row) && !flowHostIs(row, host)) return REASON_PORTS_IN_USE;
+    if (isOpening && flowIsBusy(row) && !flowHostIs(row, host)) return REASON_PORTS_IN_USE;
     flowSetHost(row, host);
-    if (isFirst) flowRestart(row);
-    flowTouch(row, endOfFlow(frame, length, FLOW_CLIENT_DONE));
+    if (isOpening) flowRestart(row);
+    flowTouch(row, closingState(packet, FLOW_CLIENT_DONE));
     return REASON_NONE;
   }
-  // From another network: its containers are found by their addresses.
-  if (isFromNetwork()) return REASON_NONE;
+  // Responses to a container of another overlay network are routed by its address and need no return path.
+  if (isRoutableSubnet(packet.isIpv6, packet.tuple.sourceHigh, packet.tuple.sourceLow)) return REASON_NONE;
   return flowMayBegin() && flowAdd(host) ? REASON_NONE : REASON_FLOW_RATE;
 }
 
-function isFromNetwork(): bool {
-  findNetworks(isIpv6, sourceHigh, sourceLow);
-  return egressNetwork != NO_NETWORK || routedNetwork != NO_NETWORK;
+/** True if the address is in a network that is routed or has outbound access on this host. */
+export function isRoutableSubnet(isIpv6: bool, high: u64, low: u64): bool {
+  return routedNetworkOf(isIpv6, high, low) != NO_NETWORK || egressNetworkOf(isIpv6, high, low) != NO_NETWORK;
 }
 
-/** The client has the same ports at both ends by this host's own link. */
-function isBalancedHere(network: u32, frame: usize, length: u32): bool {
+/** True if the packet's 5-tuple is in use by a connection that entered through this host's link and was load-balanced here. */
+function isBalancedHere(packet: Packet): bool {
   if (!portIsBalanced(HOST_PORT)) return false;
-  seekFlow(HOST_NETWORK, frame, length, false);
-  const row = balancedByBackend(true, networkVni(network));
+  keyBySource(HOST_NETWORK, packet.tuple);
+  const row = balancedByBackend(true, networkVni(packet.network));
   return row != 0 && flowIsBusy(row);
 }
 
-/** Of the last `hasReturnPath`: the host's peer, or NO_PEER if it is gone. */
-export let returnPeer: u32 = NO_PEER;
-
-/** A container's classified frame to somebody outside answers what came in by another host. */
-export function hasReturnPath(network: u32, frame: usize, length: u32): bool {
-  if (!flowsExist() || !findFlow(frame, length)) return false;
-  if (!isFragment) return !hasNoTransport() && findReturnPeer(network, frame, length);
-  const packet = packetHash(network, frame);
-  if (hasNoTransport()) {
-    returnPeer = fragmentNext(packet) - 1;
-    return returnPeer != NO_PEER;
+/**
+ * Returns true, and sets the output to the ingress host, if a container's packet belongs to a connection that entered through
+ * another host. The target is NO_PEER if that host has left.
+ */
+export function followReturnPath(packet: Packet, action: Action): bool {
+  if (!flowsExist() || !parseFlow(packet)) return false;
+  action.network = packet.network;
+  if (!packet.isFragment) return packet.transport != 0 && findIngressHost(packet, action);
+  const key = fragmentHash(packet, packet.tuple, packet.network);
+  if (!packet.transport) {
+    setOutput(action, OUTPUT_PEER, fragmentNext(key) - 1);
+    return action.target != NO_PEER;
   }
-  const isFound = findReturnPeer(network, frame, length);
-  fragmentPut(packet, isFound ? returnPeer + 1 : 0);
+  const isFound = findIngressHost(packet, action);
+  fragmentPut(key, isFound ? action.target + 1 : 0);
   return isFound;
 }
 
-function findReturnPeer(network: u32, frame: usize, length: u32): bool {
-  if (isFirstOfFlow(frame, length)) {
-    forget(network, frame, length, false);
-    return false;
-  }
-  if (!isError(frame)) seekFlow(network, frame, length, false);
-  else if (!seekQuotedFlow(network, frame, length, true)) return false;
+function findIngressHost(packet: Packet, action: Action): bool {
+  if (!isIcmpError(packet)) keyBySource(packet.network, packet.tuple);
+  else if (parseQuote(packet)) keyByDestination(packet.network, packet.quote);
+  else return false;
   const row = flowFind();
   if (!row) return false;
-  returnPeer = peerOf(flowHostHigh(row), flowHostLow(row));
-  flowTouch(row, FLOW_ANSWERED | endOfFlow(frame, length, FLOW_CONTAINER_DONE));
+  // The container reuses the ports for a connection of its own.
+  if (opensFlow(packet)) {
+    flowForget(row);
+    return false;
+  }
+  setOutput(action, OUTPUT_PEER, peerOf(flowHostHigh(row), flowHostLow(row)));
+  flowTouch(row, FLOW_ANSWERED | closingState(packet, FLOW_CONTAINER_DONE));
   return flowIsSame(row);
 }
 
-/** This host's kernel sends the classified frame to a container here: answers are for it, whoever had the connection before. */
-export function takeReturnPath(network: u32, frame: usize, length: u32): void {
-  if (!flowsExist() || !findFlow(frame, length) || hasNoTransport() || isError(frame)) return;
-  forget(network, frame, length, true);
-}
-
-function forget(network: u32, frame: usize, length: u32, isToContainer: bool): void {
-  seekFlow(network, frame, length, isToContainer);
+/**
+ * Call for a packet from this host's kernel. If it goes to a local container, its responses must no longer go to another ingress
+ * host.
+ */
+export function clearReturnPath(packet: Packet, action: Action): void {
+  if (action.output != OUTPUT_PORT || !flowsExist()) return;
+  if (!parseFlow(packet) || !packet.transport || isIcmpError(packet)) return;
+  keyByDestination(action.network, outgoingTuple(packet, action));
   const row = flowFind();
   if (row) flowForget(row);
 }

@@ -1,8 +1,7 @@
-/** The address that a frame states for its own source MAC, by ARP or neighbour discovery. */
-import { etherType, l3, l4, protocol } from './classify';
+/** Finds the IP address that an ARP or neighbour discovery frame claims for its own source MAC. */
 import { ARP_SENDER_IP, ARP_TARGET_IP, isArpForIpv4 } from '../formats/arp';
-import { ETHERNET_SIZE, TYPE_ARP, TYPE_IPV6 } from '../formats/ethernet';
-import { IPV6_SOURCE, NEXT_ICMPV6 } from '../formats/ipv6';
+import { TYPE_ARP, TYPE_IPV6 } from '../formats/ethernet';
+import { IPV6_SOURCE } from '../formats/ipv6';
 import {
   isAdvertisement,
   isSolicitation,
@@ -13,36 +12,37 @@ import {
   optionMatches,
 } from '../formats/ndp';
 import { MAPPED_HIGH, mappedLow } from '../tables/neighbour';
+import { Packet, ipHeader, isIcmpv6, isTagged } from './packet';
 
-/** What `findStated` found: the halves of the address, and whether nobody had asked for it (RFC 5227 §3, RFC 4861 §7.2.6). */
-export let statedHigh: u64 = 0;
-export let statedLow: u64 = 0;
-export let isAnnounced: bool = false;
-
-/** Looks at an untagged, classified frame; false: it states none. */
-export function findStated(frame: usize, length: u32): bool {
-  if (l3 != ETHERNET_SIZE) return false;
-  if (etherType == TYPE_ARP) return findInArp(frame + l3);
-  if (etherType != TYPE_IPV6 || protocol != NEXT_ICMPV6 || l4 == 0) return false;
-  const ip = frame + l3;
-  const icmp = frame + l4;
-  const left = length - l4;
+/** Returns a pointer to the claimed address in the frame, or 0 if the frame is tagged or claims no address. */
+export function findClaim(packet: Packet): usize {
+  if (isTagged(packet)) return 0;
+  const ip = ipHeader(packet);
+  if (packet.etherType == TYPE_ARP) {
+    return isArpForIpv4(ip) && load<u32>(ip + ARP_SENDER_IP) != 0 ? ip + ARP_SENDER_IP : 0;
+  }
+  if (!isIcmpv6(packet)) return 0;
+  const icmp = packet.frame + packet.l4;
+  const left = packet.length - packet.l4;
   let address: usize = 0;
   if (isSolicitation(ip, icmp, left)) address = ip + IPV6_SOURCE;
   else if (isAdvertisement(ip, icmp, left)) address = ndpTarget(icmp);
-  if (!address || isUnspecified(address) || load<u8>(address) == 0xff) return false;
-  if (!optionMatches(linkLayerOption(icmp, left), frame)) return false;
-  statedHigh = load<u64>(address);
-  statedLow = load<u64>(address, 8);
-  isAnnounced = address == ndpTarget(icmp) && !isSolicited(icmp);
-  return true;
+  if (!address || isUnspecified(address) || load<u8>(address) == 0xff) return 0;
+  return optionMatches(linkLayerOption(icmp, left), packet.frame) ? address : 0;
 }
 
-function findInArp(arp: usize): bool {
-  const sender = load<u32>(arp + ARP_SENDER_IP);
-  if (!isArpForIpv4(arp) || sender == 0) return false;
-  statedHigh = MAPPED_HIGH;
-  statedLow = mappedLow(arp + ARP_SENDER_IP);
-  isAnnounced = sender == load<u32>(arp + ARP_TARGET_IP);
-  return true;
+/** The upper half of an address in an ARP or IP frame, in the form that the tables use. */
+export function addressHigh(packet: Packet, address: usize): u64 {
+  return packet.etherType == TYPE_IPV6 ? load<u64>(address) : MAPPED_HIGH;
+}
+
+export function addressLow(packet: Packet, address: usize): u64 {
+  return packet.etherType == TYPE_IPV6 ? load<u64>(address, 8) : mappedLow(address);
+}
+
+/** True if the claim is a gratuitous ARP (RFC 5227 §3) or an unsolicited neighbour advertisement (RFC 4861 §7.2.6). */
+export function isGratuitous(packet: Packet, claim: usize): bool {
+  if (packet.etherType == TYPE_ARP) return load<u32>(claim) == load<u32>(ipHeader(packet) + ARP_TARGET_IP);
+  const icmp = packet.frame + packet.l4;
+  return claim == ndpTarget(icmp) && !isSolicited(icmp);
 }

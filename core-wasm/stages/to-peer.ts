@@ -1,113 +1,124 @@
 /**
- * The way of a port's frame to peers: what the path does not take is made smaller, or its sender told; the rest is cut into
- * VXLAN datagrams in an arena, queued for the cipher where the network is sealed, and posted.
+ * Encapsulates a frame for a peer: writes its VXLAN datagrams into an arena, queues them for the cipher if the network is
+ * encrypted, and adds them to a transmit table.
  *
- * Returns are as in pipeline/forward.ts; `verdict` is 1 when no other copy of the frame carries it.
+ * The sending functions return the reason to drop the frame, or REASON_NONE. `verdict` is 1 if this copy counts the frame as sent,
+ * and 0 for the further copies of a flooded frame.
  */
-import { count } from '../memory/count';
-import { clampMss, isTcpSyn } from './clamp';
-import { flowHash } from './classify';
-import { COUNTER_CUT, COUNTER_SHRUNK } from '../memory/counters';
-import { cut, cutBytes, cutCount, cutSize } from './cut';
-import { networkIsEncrypted, networkVni } from '../tables/network';
-import { gsoType, largestSegment } from './offload';
-import { PEER_SESSION, peerAt, peerExists, peerIsRelayed, peerRelayHeader } from '../tables/peer';
-import { REASON_NO_PEER, REASON_NO_SESSION, REASON_TOO_BIG, REASON_TX_FULL } from '../memory/reason';
-import { roomTo } from './room';
-import { ENCRYPTED_HEADER_SIZE, ENCRYPTION_OVERHEAD, encryptHasRoom, encryptRun } from '../rings/encrypted';
-import { takeCounters } from '../tables/session';
-import { shrink } from './shrink';
-import { tellTooBig } from './toobig';
-import { arenaCursor, arenaKeep, post, txHasRoom } from '../rings/transmit';
-import { GSO_NONE } from '../formats/vnet';
+import { TYPE_IPV4, TYPE_IPV6 } from '../formats/ethernet';
+import { IPV4_SOURCE } from '../formats/ipv4';
+import { IPV6_SOURCE } from '../formats/ipv6';
+import { PROTOCOL_TCP } from '../formats/tcp';
+import { PROTOCOL_UDP } from '../formats/udp';
 import { vxlanHeader } from '../formats/vxlan';
+import { hash, hashMore } from '../memory/bytes';
+import { count } from '../memory/count';
+import { COUNTER_CUT } from '../memory/counters';
+import { REASON_NO_SESSION, REASON_TOO_BIG, REASON_TX_FULL } from '../memory/reason';
+import { ENCRYPTED_HEADER_SIZE, ENCRYPTION_OVERHEAD, encryptHasRoom, encryptRun } from '../rings/encrypted';
+import { arenaCursor, arenaKeep, post, txHasRoom } from '../rings/transmit';
+import { networkIsEncrypted, networkVni } from '../tables/network';
+import { PEER_SESSION, peerAt, peerIsRelayed, peerRelayHeader } from '../tables/peer';
+import { takeCounters } from '../tables/session';
+import { segment, segmentStride } from './cut';
+import { largestSegment, segmentCount } from './offload';
+import { Packet } from './packet';
+import { maxFrameTo } from './shrink';
 
-/** The top three bits of the flow hash choose among the eight tables. */
+/** The top three bits of the flow hash select one of the eight transmit tables, and therefore the UDP source port. */
 const TABLE_SHIFT: u64 = 61;
 
-/** The transmit table of the frame that was cut last. */
+/** The transmit table of the frame that was encapsulated last. */
 let table: u32 = 0;
-/** In clear, the one payload of a flood: it serves every peer that is reached directly. */
-let shared: usize = 0;
+/** The datagrams of an unencrypted flooded frame, which all directly reachable peers share. */
+let floodStart: usize = 0;
+let floodBytes: u32 = 0;
 
-/** The table last used can take another frame. */
+/** True if the transmit table that was used last, and the cipher's queue, can take another frame. */
 export function peersHaveRoom(): bool {
   return txHasRoom(table) && encryptHasRoom();
 }
 
-/** Unicast: the frame is nobody else's, and may be changed to suit the path. */
-export function toPeer(network: u32, port: u32, peer: u32, frame: usize, length: u32): u32 {
-  if (!peerExists(peer)) return REASON_NO_PEER;
-  const isEncrypted = networkIsEncrypted(network);
-  const room = roomTo(peer, isEncrypted);
-  if (gsoType == GSO_NONE && isTcpSyn(frame, length)) clampMss(frame, length, room);
-  if (largestSegment(length) > room) {
-    if (!shrink(frame, length, room)) {
-      tellTooBig(port, frame, length, room);
-      return REASON_TOO_BIG;
-    }
-    count(COUNTER_SHRUNK, 1);
-  }
-  return isEncrypted
-    ? sendEncrypted(network, peer, frame, length, 1)
-    : sendClear(network, peer, frame, length, 1);
-}
-
-/** Before the frame's copies to peers; false: there is no room for them. */
-export function prepareCopies(network: u32, frame: usize, length: u32): bool {
-  if (networkIsEncrypted(network)) return true;
-  if (!cutIntoArena(network, frame, length, 0, 0, 0)) return false;
-  shared = arenaCursor(table);
-  arenaKeep(table, cutBytes);
-  return true;
-}
-
-/** One copy of a flood. Sealed, every peer has its own key and so its own payload; so has a relayed one its own mark. */
-export function copyToPeer(network: u32, peer: u32, frame: usize, length: u32, verdict: u32): u32 {
-  if (networkIsEncrypted(network)) return sendEncrypted(network, peer, frame, length, verdict);
-  if (peerIsRelayed(peer)) return sendClear(network, peer, frame, length, verdict);
-  return post(table, peer, shared, cutSize, cutCount, cutBytes, verdict);
-}
-
-function sendClear(network: u32, peer: u32, frame: usize, length: u32, verdict: u32): u32 {
-  if (!cutIntoArena(network, frame, length, peerRelayHeader(peer), 0, 0)) return REASON_TX_FULL;
-  const reason = post(table, peer, arenaCursor(table), cutSize, cutCount, cutBytes, verdict);
-  if (!reason) arenaKeep(table, cutBytes);
+export function toPeer(packet: Packet, network: u32, peer: u32, verdict: u32): u32 {
+  if (networkIsEncrypted(network)) return sendEncrypted(packet, network, peer, verdict);
+  const bytes = encapsulate(packet, network, peerRelayHeader(peer), 0, 0);
+  if (!bytes) return REASON_TX_FULL;
+  const reason = post(
+    table,
+    peer,
+    arenaCursor(table),
+    segmentStride(packet, 0),
+    segmentCount(packet),
+    bytes,
+    verdict,
+  );
+  if (!reason) arenaKeep(table, bytes);
   return reason;
 }
 
-/** Never in clear: without a session the frame stays here. */
-function sendEncrypted(network: u32, peer: u32, frame: usize, length: u32, verdict: u32): u32 {
-  const session = load<u32>(peerAt(peer), PEER_SESSION);
-  if (!session) return REASON_NO_SESSION;
-  if (largestSegment(length) > roomTo(peer, true)) return REASON_TOO_BIG;
-  if (
-    !encryptHasRoom() ||
-    !cutIntoArena(
-      network,
-      frame,
-      length,
-      0,
-      ENCRYPTED_HEADER_SIZE,
-      ENCRYPTION_OVERHEAD - ENCRYPTED_HEADER_SIZE,
-    )
-  ) {
-    return REASON_TX_FULL;
-  }
-  if (!takeCounters(session - 1, cutCount)) return REASON_NO_SESSION;
-  const start = arenaCursor(table);
-  // Headed before it is posted: what is posted can be sent.
-  encryptRun(session - 1, start, cutSize, cutCount, cutBytes);
-  arenaKeep(table, cutBytes);
-  return post(table, peer, start, cutSize, cutCount, cutBytes, verdict);
+/** Call before `floodToPeer`. Returns false if the transmit table has no room for the frame. */
+export function prepareFlood(packet: Packet): bool {
+  if (networkIsEncrypted(packet.network)) return true;
+  floodBytes = encapsulate(packet, packet.network, 0, 0, 0);
+  floodStart = arenaCursor(table);
+  arenaKeep(table, floodBytes);
+  return floodBytes != 0;
 }
 
-/** Chooses the table by flow, and writes the frame's datagrams at its cursor, not yet kept; `mark`: for their relay. */
-function cutIntoArena(network: u32, frame: usize, length: u32, mark: u32, lead: u32, trail: u32): bool {
-  table = (flowHash(frame, length) >> TABLE_SHIFT) as u32;
-  if (!txHasRoom(table)) return false;
-  const header = vxlanHeader(networkVni(network)) | (mark as u64);
-  if (!cut(arenaCursor(table), frame, length, header, lead, trail)) return false;
-  if (cutCount > 1) count(COUNTER_CUT, 1);
-  return true;
+/**
+ * Sends one copy of a flooded frame. A peer needs its own datagrams if they are encrypted with its key or carry its relay header.
+ */
+export function floodToPeer(packet: Packet, peer: u32, verdict: u32): u32 {
+  if (networkIsEncrypted(packet.network) || peerIsRelayed(peer))
+    return toPeer(packet, packet.network, peer, verdict);
+  return post(table, peer, floodStart, segmentStride(packet, 0), segmentCount(packet), floodBytes, verdict);
+}
+
+/** Without a session the frame is dropped. It is never sent unencrypted. */
+function sendEncrypted(packet: Packet, network: u32, peer: u32, verdict: u32): u32 {
+  const session = load<u32>(peerAt(peer), PEER_SESSION);
+  if (!session) return REASON_NO_SESSION;
+  if (largestSegment(packet) > maxFrameTo(peer, network)) return REASON_TOO_BIG;
+  const bytes = encryptHasRoom()
+    ? encapsulate(packet, network, 0, ENCRYPTED_HEADER_SIZE, ENCRYPTION_OVERHEAD - ENCRYPTED_HEADER_SIZE)
+    : 0;
+  if (!bytes) return REASON_TX_FULL;
+  const datagrams = segmentCount(packet);
+  if (!takeCounters(session - 1, datagrams)) return REASON_NO_SESSION;
+  const start = arenaCursor(table);
+  const stride = segmentStride(packet, ENCRYPTION_OVERHEAD);
+  // The cipher's job is queued first, so that the transmit table never contains datagrams that will not be encrypted.
+  encryptRun(session - 1, start, stride, datagrams, bytes);
+  arenaKeep(table, bytes);
+  return post(table, peer, start, stride, datagrams, bytes, verdict);
+}
+
+/**
+ * Selects the transmit table and writes the datagrams at its arena's cursor, without advancing the cursor. `relayHeader` is set in
+ * their first four bytes. Returns their total size, or 0 if the table is full.
+ */
+function encapsulate(packet: Packet, network: u32, relayHeader: u32, lead: u32, trail: u32): u32 {
+  table = (inline.always(flowHash(packet)) >> TABLE_SHIFT) as u32;
+  if (!txHasRoom(table)) return 0;
+  const header = vxlanHeader(networkVni(network)) | (relayHeader as u64);
+  const bytes = segment(packet, arenaCursor(table), header, lead, trail);
+  if (bytes > segmentStride(packet, lead + trail)) count(COUNTER_CUT, 1);
+  return bytes;
+}
+
+/**
+ * Hashes the rewritten frame's IP addresses, and its ports unless it is a fragment. A frame that is not IP is hashed by its MACs.
+ */
+function flowHash(packet: Packet): u64 {
+  const frame = packet.frame;
+  const protocol = packet.protocol;
+  const hasPorts = (protocol == PROTOCOL_TCP || protocol == PROTOCOL_UDP) && packet.l4 + 4 <= packet.length;
+  const ports: u64 = hasPorts ? ((protocol as u64) << 32) | (load<u32>(frame + packet.l4) as u64) : 0;
+  if (packet.etherType == TYPE_IPV4) return hashMore(hash(load<u64>(frame + packet.l3, IPV4_SOURCE)), ports);
+  if (packet.etherType == TYPE_IPV6) {
+    const at = frame + packet.l3 + IPV6_SOURCE;
+    const source = hashMore(hash(load<u64>(at)), load<u64>(at, 8));
+    return hashMore(hashMore(hashMore(source, load<u64>(at, 16)), load<u64>(at, 24)), ports);
+  }
+  return hashMore(hash(load<u64>(frame)), load<u32>(frame, 8));
 }

@@ -1,96 +1,94 @@
 /**
- * The two faces of a balanced flow's packets: to its client the service is at the other end, and to its backend the client. A client that
- * has got itself sees the service on both sides, or its kernel would take the packets for its own.
+ * Writes the NAT of a load-balanced flow into the Action. `row` is the flow's row in the connection tracking table.
+ *
+ * The client sees the virtual IP as the other end, and the backend sees the client. A client that was balanced to itself sees the
+ * virtual IP in both roles, because its kernel would drop a packet that arrives with a local source address.
+ *
+ * One packet can be translated twice: a request to a backend may also be a reply in a flow that this backend opened to another
+ * service. The second translation starts from the result of the first, and replaces it.
  */
 import {
   BALANCED_SELF,
+  balancedBackendIs,
+  balancedBackendPort,
   balancedHas,
   clientHigh,
   clientLow,
   clientPort,
-  backendPort,
   serviceHigh,
   serviceLow,
   servicePort,
 } from '../tables/balanced';
-import { kind, quoted, quotedTransport, transport } from './flow-key';
 import { flowHostHigh, flowHostLow } from '../tables/flow';
-import { sum } from '../formats/checksum';
-import { adjust, putAddresses, putPorts } from './readdress';
-import { isIpv6, sourceHigh, sourceLow } from './packet';
-import { l3 } from './classify';
+import { Action, REWRITE_NAT, REWRITE_QUOTE, outgoingTuple } from './action';
+import { Packet, Tuple } from './packet';
 
-const ICMP_SUM: usize = 2;
-
-/** A client's packet, or fragment of one, for the flow's backend. */
-export function toBackend(row: usize, frame: usize): void {
-  const difference = facesBackend(row, frame + l3);
-  if (transport) putPorts(frame + transport, kind, clientPort(row) | (backendPort(row) << 16), difference);
+/** DNAT for a client's packet or fragment. */
+export function natToBackend(packet: Packet, action: Action, row: usize): void {
+  const tuple = beginNat(packet, action);
+  if (balancedHas(row, BALANCED_SELF)) setSource(tuple, serviceHigh(row), serviceLow(row));
+  else setSource(tuple, clientHigh(row), clientLow(row));
+  setDestination(tuple, flowHostHigh(row), flowHostLow(row));
+  tuple.ports = clientPort(row) | (balancedBackendPort(row) << 16);
 }
 
-/** A backend's packet, or fragment of one, for the flow's client. */
-export function toClient(row: usize, frame: usize): void {
-  const difference = facesClient(row, frame + l3);
-  if (transport) putPorts(frame + transport, kind, servicePort(row) | (clientPort(row) << 16), difference);
+/** Reverse NAT for a backend's packet or fragment. */
+export function natToClient(packet: Packet, action: Action, row: usize): void {
+  const tuple = beginNat(packet, action);
+  setSource(tuple, serviceHigh(row), serviceLow(row));
+  setDestination(tuple, clientHigh(row), clientLow(row));
+  tuple.ports = servicePort(row) | (clientPort(row) << 16);
 }
 
-function facesBackend(row: usize, ip: usize): u32 {
+/** Translates an ICMP error about a backend's packet, so that it quotes the packet as the backend sent it. */
+export function natErrorToBackend(packet: Packet, action: Action, row: usize): void {
+  const tuple = beginNat(packet, action);
   const isSelf = balancedHas(row, BALANCED_SELF);
-  const high = isSelf ? serviceHigh(row) : clientHigh(row);
-  const low = isSelf ? serviceLow(row) : clientLow(row);
-  return putAddresses(ip, high, low, flowHostHigh(row), flowHostLow(row));
+  if (isSelf) setSource(tuple, serviceHigh(row), serviceLow(row));
+  else setSource(tuple, packet.tuple.sourceHigh, packet.tuple.sourceLow);
+  setDestination(tuple, flowHostHigh(row), flowHostLow(row));
+  const quote = beginQuoteNat(packet, action);
+  setSource(quote, flowHostHigh(row), flowHostLow(row));
+  if (isSelf) setDestination(quote, serviceHigh(row), serviceLow(row));
+  else setDestination(quote, clientHigh(row), clientLow(row));
+  quote.ports = balancedBackendPort(row) | (clientPort(row) << 16);
 }
 
-function facesClient(row: usize, ip: usize): u32 {
-  return putAddresses(ip, serviceHigh(row), serviceLow(row), clientHigh(row), clientLow(row));
+/**
+ * Translates an ICMP error about a client's packet, so that it quotes the packet as the client sent it. An error from the backend
+ * itself gets the virtual IP as its source.
+ */
+export function natErrorToClient(packet: Packet, action: Action, row: usize): void {
+  const before = outgoingTuple(packet, action);
+  const isFromBackend = balancedBackendIs(row, before.sourceHigh, before.sourceLow);
+  const tuple = beginNat(packet, action);
+  if (isFromBackend || balancedHas(row, BALANCED_SELF)) setSource(tuple, serviceHigh(row), serviceLow(row));
+  else setSource(tuple, before.sourceHigh, before.sourceLow);
+  setDestination(tuple, clientHigh(row), clientLow(row));
+  const quote = beginQuoteNat(packet, action);
+  setSource(quote, clientHigh(row), clientLow(row));
+  setDestination(quote, serviceHigh(row), serviceLow(row));
+  quote.ports = clientPort(row) | (servicePort(row) << 16);
 }
 
-/** An error about a packet that the client sent: as it sent it. From the service, if it is from the backend. */
-export function errorToClient(row: usize, frame: usize): void {
-  const isBackends = sourceLow == flowHostLow(row) && sourceHigh == flowHostHigh(row);
-  const from = isBackends || balancedHas(row, BALANCED_SELF);
-  const difference = putAddresses(
-    frame + l3,
-    from ? serviceHigh(row) : sourceHigh,
-    from ? serviceLow(row) : sourceLow,
-    clientHigh(row),
-    clientLow(row),
-  );
-  const before = quotedSum();
-  putAddresses(quoted, clientHigh(row), clientLow(row), serviceHigh(row), serviceLow(row));
-  store<u32>(quotedTransport, clientPort(row) | (servicePort(row) << 16));
-  finishError(frame, before, difference);
+function beginNat(packet: Packet, action: Action): Tuple {
+  action.rewrites |= REWRITE_NAT;
+  action.tuple.protocol = packet.tuple.protocol;
+  return action.tuple;
 }
 
-/** An error about a packet that the backend sent: as it sent it. */
-export function errorToBackend(row: usize, frame: usize): void {
-  const isSelf = balancedHas(row, BALANCED_SELF);
-  const difference = putAddresses(
-    frame + l3,
-    isSelf ? serviceHigh(row) : sourceHigh,
-    isSelf ? serviceLow(row) : sourceLow,
-    flowHostHigh(row),
-    flowHostLow(row),
-  );
-  const before = quotedSum();
-  putAddresses(
-    quoted,
-    flowHostHigh(row),
-    flowHostLow(row),
-    isSelf ? serviceHigh(row) : clientHigh(row),
-    isSelf ? serviceLow(row) : clientLow(row),
-  );
-  store<u32>(quotedTransport, backendPort(row) | (clientPort(row) << 16));
-  finishError(frame, before, difference);
+function beginQuoteNat(packet: Packet, action: Action): Tuple {
+  action.rewrites |= REWRITE_QUOTE;
+  action.quote.protocol = packet.quote.protocol;
+  return action.quote;
 }
 
-/** Of all in the quoted packet that may change. */
-function quotedSum(): u32 {
-  return sum(quoted, ((quotedTransport - quoted) as u32) + 4);
+function setSource(tuple: Tuple, high: u64, low: u64): void {
+  tuple.sourceHigh = high;
+  tuple.sourceLow = low;
 }
 
-/** The checksum of ICMPv6 covers the addresses, too. */
-function finishError(frame: usize, before: u32, addressDifference: u32): void {
-  const difference = quotedSum() + (0xffff - (before % 0xffff)) + (isIpv6 ? addressDifference : 0);
-  adjust(frame + transport + ICMP_SUM, difference);
+function setDestination(tuple: Tuple, high: u64, low: u64): void {
+  tuple.destinationHigh = high;
+  tuple.destinationLow = low;
 }

@@ -144,7 +144,7 @@ export function servicePort(row: usize): u32 {
   return load<u16>(row, SERVICE_PORT);
 }
 
-export function backendPort(row: usize): u32 {
+export function balancedBackendPort(row: usize): u32 {
   return load<u16>(row, BACKEND_PORT);
 }
 

@@ -6,6 +6,7 @@
  * All hosts use the same router MAC (an anycast gateway), so a container keeps its gateway wherever it runs. The control thread
  * must ensure that subnets with egress do not overlap each other, and that routed subnets do not overlap each other.
  */
+import { LINK_LOCAL_HIGH, linkLocalOf } from '../formats/ipv6';
 import { GATEWAY_BASE, GATEWAY_SIZE, HOST_PORT, NETWORK_MAX, STATE_GATEWAYS } from '../memory/layout';
 import { isMapped } from './neighbour';
 import { NETWORK_GATEWAYS, NO_NETWORK, networkAt } from './network';
@@ -72,15 +73,39 @@ export function gatewayCovers(row: usize, high: u64, low: u64): bool {
   return differs == 0;
 }
 
-/** Results of `findNetworks`: the routed network and the network with egress that contain the address, or NO_NETWORK. */
-export let routedNetwork: u32 = NO_NETWORK;
-export let egressNetwork: u32 = NO_NETWORK;
+export function gatewayIs(row: usize, high: u64, low: u64): bool {
+  return high == gatewayHigh(row) && low == gatewayLow(row);
+}
+
+/** True for the IPv6 link-local address that is derived from the router's MAC. */
+export function isRouterLinkLocal(high: u64, low: u64): bool {
+  return high == LINK_LOCAL_HIGH && low == linkLocalOf(ROUTER_MAC);
+}
+
+/** True if only the core's router may use the address: its link-local address, or a reserved gateway address. */
+export function gatewayReserves(row: usize, high: u64, low: u64): bool {
+  return isRouterLinkLocal(high, low) || (gatewayHas(row, GATEWAY_RESERVED) && gatewayIs(row, high, low));
+}
+
+/** The routed network whose subnet contains the address, or NO_NETWORK. */
+export function routedNetworkOf(isIpv6: bool, high: u64, low: u64): u32 {
+  if (high != lastHigh || low != lastLow) findNetworks(isIpv6, high, low);
+  return routedNetwork;
+}
+
+/** The network with egress whose subnet contains the address, or NO_NETWORK. */
+export function egressNetworkOf(isIpv6: bool, high: u64, low: u64): u32 {
+  if (high != lastHigh || low != lastLow) findNetworks(isIpv6, high, low);
+  return egressNetwork;
+}
+
+/** The last address that was looked up, and its networks. They are cached because a lookup scans all rows. */
 let lastHigh: u64 = 0;
 let lastLow: u64 = 0;
+let routedNetwork: u32 = NO_NETWORK;
+let egressNetwork: u32 = NO_NETWORK;
 
-/** Finds the networks whose subnet contains the address. This scans all rows, so the last result is cached. */
-export function findNetworks(isIpv6: bool, high: u64, low: u64): void {
-  if (high == lastHigh && low == lastLow) return;
+function findNetworks(isIpv6: bool, high: u64, low: u64): void {
   lastHigh = high;
   lastLow = low;
   routedNetwork = NO_NETWORK;
@@ -113,8 +138,8 @@ export function gatewayPut(network: u32, prefix: u32, address: usize, flags: u32
   forgetLast();
   const row = rowAt(network, isIpv6);
   // The same row is often put repeatedly. Keep the holder's state unless the address or its reservation has changed.
-  const isSameAddress = high == gatewayHigh(row) && low == gatewayLow(row);
-  if (!isSameAddress || (load<u32>(row) ^ flags) & GATEWAY_RESERVED) memory.fill(row, 0, GATEWAY_SIZE);
+  if (!gatewayIs(row, high, low) || (load<u32>(row) ^ flags) & GATEWAY_RESERVED)
+    memory.fill(row, 0, GATEWAY_SIZE);
   store<u32>(row, (flags & (GATEWAY_EGRESS | GATEWAY_RESERVED | GATEWAY_ROUTED)) | GATEWAY_USED);
   store<u64>(row, maskOf(min(bits, 64)), MASK);
   store<u64>(row, maskOf(bits > 64 ? bits - 64 : 0), MASK + 8);

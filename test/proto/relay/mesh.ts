@@ -115,7 +115,7 @@ export class Mesh {
     return !this.#dead.has(from) && !this.#dead.has(to) && !this.#cuts.has(`${from} ${to}`);
   }
 
-  /** As core-wasm/stages/relay.ts does: there is no second relay. */
+  /** As core-wasm/pipeline/relay.ts does: there is no second relay. */
   #relays(relay: string, to: string): boolean {
     return this.at(relay).relayOf(to) === undefined;
   }

@@ -1,17 +1,17 @@
 /**
- * Relaying (formats/relay.ts): this host passes datagrams on between two others that cannot reach each other.
+ * Relaying (formats/relay.ts): this host forwards datagrams between two other hosts that cannot reach each other.
  *
- * It changes the first four bytes and reads nothing behind them. What comes from a relay is never relayed again, so there
- * are no loops. Ids are given by control (proto/relay/id.ts); hosts without one take no part and are sent nothing of this.
+ * The relay changes the first four bytes and reads nothing behind them. A datagram that came from a relay is never relayed again,
+ * so there are no loops. The control plane assigns relay ids (proto/relay/id.ts), and a host without one neither sends nor receives
+ * such datagrams.
  */
-import { count } from '../memory/count';
+import { FROM_RELAY, TYPE_MASK, WRAPPER_SIZE } from '../formats/relay';
 import { takeToken } from '../memory/bucket';
 import { load16 } from '../memory/bytes';
 import { CONFIG_RELAY_PPS, config } from '../memory/config';
+import { count } from '../memory/count';
 import { COUNTER_RELAYED, COUNTER_RELAYED_BYTES } from '../memory/counters';
-import { FROM_RELAY, TYPE_MASK, WRAPPER_SIZE } from '../formats/relay';
 import { STATE_RELAY_BUCKET, TX_SOCKETS } from '../memory/layout';
-import { NO_PEER, findRelayId, peerIsRelayed, peerNetworks, peerRelayId } from '../tables/peer';
 import {
   REASON_NONE,
   REASON_RELAY_LOOP,
@@ -21,21 +21,17 @@ import {
   REASON_TRUNCATED,
 } from '../memory/reason';
 import { post } from '../rings/transmit';
+import { NO_PEER, findRelayId, peerIsRelayed, peerNetworks, peerRelayId } from '../tables/peer';
 
-/** Something waits in the transmit tables that lies in the receive buffers. */
-export let hasRelayed: bool = false;
-
-export function relayedReset(): void {
-  hasRelayed = false;
-}
-
-/** The peer that sent a relayed datagram, or NO_PEER. */
+/** The peer that originally sent a relayed datagram, or NO_PEER. */
 export function relayedSource(at: usize, length: u32): u32 {
   return length < WRAPPER_SIZE ? NO_PEER : findRelayId(load<u32>(at) >> 8);
 }
 
-/** Relays a datagram of peer `source` without copying it. `name` is the sockaddr that it came from. */
-export function passOn(source: u32, name: usize, at: usize, length: u32): u32 {
+/**
+ * Relays a datagram of the peer `source` without copying it. `name` is the sender's sockaddr. Returns a drop reason or REASON_NONE.
+ */
+export function relayDatagram(source: u32, name: usize, at: usize, length: u32): u32 {
   if (length < WRAPPER_SIZE) return REASON_TRUNCATED;
   const rate = config(CONFIG_RELAY_PPS);
   if (rate == 0) return REASON_RELAY_REFUSED;
@@ -46,11 +42,10 @@ export function passOn(source: u32, name: usize, at: usize, length: u32): u32 {
   if ((peerNetworks(source) & peerNetworks(destination)) == 0) return REASON_RELAY_REFUSED;
   if (!takeToken(STATE_RELAY_BUCKET, rate)) return REASON_RELAY_RATE;
   store<u32>(at, (header & TYPE_MASK) | FROM_RELAY | (peerRelayId(source) << 8));
-  // All datagrams of a flow have one source port. They leave through one socket, so they stay in order.
+  // All datagrams of a flow have the same source port. They leave through one socket, so they stay in order.
   const table = load16(name + 2) & (TX_SOCKETS - 1);
   const reason = post(table, destination, at, length, 1, length, 1);
   if (reason) return reason;
-  hasRelayed = true;
   count(COUNTER_RELAYED, 1);
   count(COUNTER_RELAYED_BYTES, length);
   return REASON_NONE;

@@ -1,0 +1,106 @@
+/**
+ * The decide stage: chooses what happens to a parsed and guarded frame, and describes the outcome in an Action record.
+ *
+ * This stage changes no byte of the frame and sends nothing. It does update tables: learnt addresses, connection tracking and rate
+ * limits. Every frame from a container, the host link or a peer passes `decide`, so a filter added there applies to all traffic.
+ *
+ * The functions that `decide` calls return the reason to drop the frame, or REASON_NONE after they have set the action's output.
+ */
+import { ETHERNET_SOURCE } from '../formats/ethernet';
+import { PROTOCOL_TCP } from '../formats/tcp';
+import { isGroup, loadMac } from '../memory/bytes';
+import { HOST_NETWORK, HOST_PORT } from '../memory/layout';
+import { REASON_NONE, REASON_NOT_ROUTED, REASON_NO_DESTINATION } from '../memory/reason';
+import { Action, resetAction } from '../stages/action';
+import { answerDiscovery } from '../stages/answer';
+import { learnGatewayHolder, learnIp, learnMac, learnRemoteMac, learnRouter } from '../stages/learn';
+import { Packet, isArpOrIcmpv6, isFromPeer, sourceMac } from '../stages/packet';
+import { noteDirectUdp } from '../stages/restore';
+import { recordReturnPath } from '../stages/return-path';
+import { isRoutable, routeFromContainer, routeFromHost, routeFromPeer } from '../stages/route';
+import { loadBalance } from '../stages/serve';
+import { switchFrame } from '../stages/switch';
+import { gatewayHolder } from '../tables/gateway-holder';
+import { ROUTER_END, ROUTER_MAC, gatewayCovers, gatewayOf, networkHasGateway } from '../tables/gateway';
+import { peerLearns } from '../tables/peer';
+import { isServiceAddress, mayBeService, networkUsesServices } from '../tables/service';
+
+export function decide(packet: Packet, action: Action): void {
+  resetAction(action);
+  action.reason = chooseOutput(packet, action);
+}
+
+function chooseOutput(packet: Packet, action: Action): u32 {
+  if (isFromPeer(packet)) return inline.always(decideFromPeer(packet, action));
+  return packet.port == HOST_PORT
+    ? decideFromHost(packet, action)
+    : inline.always(decideFromContainer(packet, action));
+}
+
+function decideFromContainer(packet: Packet, action: Action): u32 {
+  const reason = learnMac(packet);
+  if (reason) return reason;
+  if (isArpOrIcmpv6(packet)) {
+    learnIp(packet);
+    learnRouter(packet);
+    learnGatewayHolder(packet);
+    if (answerDiscovery(packet, action)) return REASON_NONE;
+  }
+  const network = packet.network;
+  const mac = loadMac(packet.frame);
+  if (mac == ROUTER_MAC && (networkHasGateway(network) || networkUsesServices(network)))
+    return decideAtRouter(packet, action);
+  if (packet.protocol != PROTOCOL_TCP) noteDirectUdp(packet, network);
+  return switchFrame(packet, action, mac);
+}
+
+/** Load-balances or routes a container's frame to the router's MAC. */
+function decideAtRouter(packet: Packet, action: Action): u32 {
+  if (!isRoutable(packet)) return REASON_NOT_ROUTED;
+  const network = packet.network;
+  const tuple = packet.tuple;
+  const gateway = gatewayOf(network, packet.isIpv6);
+  const high = tuple.destinationHigh;
+  const low = tuple.destinationLow;
+  if (!mayBeService(network, high, low) || !isServiceAddress(network, high, low)) {
+    return routeFromContainer(packet, action, gateway);
+  }
+  // A client from another subnet is accepted only if the user's own router holds the gateway address and may have forwarded it.
+  const isForeign = gateway != 0 && !gatewayCovers(gateway, tuple.sourceHigh, tuple.sourceLow);
+  return isForeign && !gatewayHolder(network, gateway) ? REASON_NOT_ROUTED : loadBalance(packet, action);
+}
+
+function decideFromHost(packet: Packet, action: Action): u32 {
+  // The kernel sends router solicitations and multicast reports on every link.
+  if (isGroup(packet.frame)) return REASON_NO_DESTINATION;
+  if (loadMac(packet.frame) != ROUTER_MAC || !isRoutable(packet)) return REASON_NOT_ROUTED;
+  const isForService = isServiceAddress(
+    HOST_NETWORK,
+    packet.tuple.destinationHigh,
+    packet.tuple.destinationLow,
+  );
+  return isForService ? loadBalance(packet, action) : routeFromHost(packet, action);
+}
+
+function decideFromPeer(packet: Packet, action: Action): u32 {
+  const frame = packet.frame;
+  if (peerLearns(packet.peer)) learnRemoteMac(packet);
+  if (isArpOrIcmpv6(packet)) {
+    if (isGroup(frame)) learnRouter(packet);
+    learnGatewayHolder(packet);
+  }
+  // There are two calls because the compiler inlines a function with a single call, which made all frames 4 % slower.
+  if (load<u32>(frame, 2) == ROUTER_END) return decideRoutedByPeer(packet, action);
+  if (load<u32>(frame, ETHERNET_SOURCE + 2) == ROUTER_END) return decideRoutedByPeer(packet, action);
+  const mac = loadMac(frame);
+  return inline.always(switchFrame(packet, action, mac));
+}
+
+/** Handles a peer's frame whose source or destination MAC ends like the router's MAC. */
+function decideRoutedByPeer(packet: Packet, action: Action): u32 {
+  const mac = loadMac(packet.frame);
+  if (mac == ROUTER_MAC) return routeFromPeer(packet, action);
+  const isRouted = sourceMac(packet) == ROUTER_MAC && !peerLearns(packet.peer);
+  const reason = isRouted ? recordReturnPath(packet) : REASON_NONE;
+  return reason ? reason : switchFrame(packet, action, mac);
+}

@@ -1,0 +1,177 @@
+/**
+ * The execute stage: carries out an Action. It checks the path MTU, rewrites the frame, and queues it for a port or a peer. The MTU
+ * is checked first, so an ICMP error quotes the packet as its sender sent it.
+ *
+ * Every Ethernet frame that leaves the core is sent from this file: forwarded unicast, flooded copies, and the replies, errors,
+ * resets and solicitations that the core generates. The only exception is the datagrams that this host relays between two other
+ * hosts (relay.ts). The core does not parse those, and they may be encrypted, so they have no Packet and no Action.
+ *
+ * Each received frame is counted exactly once: with one queued copy, or under the drop reason that `execute` returns.
+ */
+import { writeArpRequest } from '../formats/arp';
+import { writeSolicitation } from '../formats/ndp';
+import { GSO_NONE } from '../formats/vnet';
+import { isGroup } from '../memory/bytes';
+import { count } from '../memory/count';
+import {
+  COUNTER_ANSWERED,
+  COUNTER_COPIES_LOST,
+  COUNTER_DELIVERED,
+  COUNTER_SHRUNK,
+  COUNTER_TOO_BIG_TOLD,
+} from '../memory/counters';
+import {
+  REASON_NONE,
+  REASON_NO_DESTINATION,
+  REASON_NO_PEER,
+  REASON_OUT_FULL,
+  REASON_TOO_BIG,
+  REASON_TX_FULL,
+} from '../memory/reason';
+import { outHasRoom, outPut } from '../rings/out';
+import { arenaCursor, arenaKeep, txHasRoom } from '../rings/transmit';
+import {
+  Action,
+  EXTRA_ICMP_ERROR,
+  EXTRA_REJECT,
+  EXTRA_SOLICIT,
+  OUTPUT_FLOOD,
+  OUTPUT_PEER,
+  OUTPUT_PORT,
+  OUTPUT_REPLY,
+} from '../stages/action';
+import { coalesce, flushGroup } from '../stages/coalesce';
+import { LOCAL_ARENA, deliver } from '../stages/deliver';
+import { receivesFlood } from '../stages/flood-filter';
+import { writeIcmpError, writeRejection, writeReply, writeTooBig } from '../stages/icmp-error';
+import { portMayHave } from '../stages/next-hop';
+import { largestSegment } from '../stages/offload';
+import { Packet, isFromPeer } from '../stages/packet';
+import { rewrite } from '../stages/readdress';
+import { clampMss, isTcpSyn, maxFrameTo, splitToFit } from '../stages/shrink';
+import { floodToPeer, prepareFlood, toPeer } from '../stages/to-peer';
+import { NO_MORE, floodNext, floodPeers } from '../tables/flood';
+import { gatewayHolder, gatewayIsOwn } from '../tables/gateway-holder';
+import { ROUTER_MAC, gatewayHigh, gatewayLow, gatewayOf } from '../tables/gateway';
+import { isMapped } from '../tables/neighbour';
+import { peerExists } from '../tables/peer';
+import { firstPort, nextPort } from '../tables/port';
+
+/** Returns the reason for which the frame was dropped, or REASON_NONE. */
+export function execute(packet: Packet, action: Action): u32 {
+  if (action.extras) sendExtras(packet, action);
+  if (action.reason) return action.reason;
+  const output = action.output;
+  if (output == OUTPUT_PEER) return sendToPeer(packet, action);
+  if (action.rewrites) inline.always(rewrite(packet, action));
+  if (output != OUTPUT_PORT)
+    return output == OUTPUT_FLOOD ? flood(packet, action) : terminate(packet, action);
+  if (!isFromPeer(packet)) return deliver(packet, action.target, 1);
+  // This is not a function of its own, because the call would cost 3 % of the time for coalescing.
+  if (packet.csumStart == 0) {
+    if (!coalesce(packet, action.target)) clampFromPeer(packet);
+    return REASON_NONE;
+  }
+  clampFromPeer(packet);
+  flushGroup();
+  return deliver(packet, action.target, 1);
+}
+
+function sendToPeer(packet: Packet, action: Action): u32 {
+  const peer = action.target;
+  if (!peerExists(peer)) return REASON_NO_PEER;
+  const maxFrame = maxFrameTo(peer, action.network);
+  if (packet.gsoType == GSO_NONE && isTcpSyn(packet)) clampMss(packet, maxFrame);
+  if (largestSegment(packet) > maxFrame) {
+    if (!splitToFit(packet, maxFrame)) {
+      if (sendBack(packet, writeTooBig(packet, action, maxFrame), 0)) count(COUNTER_TOO_BIG_TOLD, 1);
+      return REASON_TOO_BIG;
+    }
+    count(COUNTER_SHRUNK, 1);
+  }
+  if (action.rewrites) inline.always(rewrite(packet, action));
+  return toPeer(packet, action.network, peer, 1);
+}
+
+/** Clamps the MSS of a peer's SYN, so that the local endpoint's segments fit the path back to that peer. */
+function clampFromPeer(packet: Packet): void {
+  if (isTcpSyn(packet)) clampMss(packet, maxFrameTo(packet.peer, packet.network));
+}
+
+/** Handles a frame that ends at the core: it is answered or consumed. */
+function terminate(packet: Packet, action: Action): u32 {
+  if (action.output == OUTPUT_REPLY)
+    return sendBack(packet, writeReply(packet, action), 1) ? REASON_NONE : REASON_OUT_FULL;
+  count(COUNTER_DELIVERED, 1);
+  return REASON_NONE;
+}
+
+/**
+ * Sends the reply of `length` bytes that has replaced the frame to the frame's port, unless `length` is 0. `verdict` is 1 if the
+ * frame counts as answered, and 0 if it counts as dropped. Returns true if the reply was queued.
+ */
+function sendBack(packet: Packet, length: u32, verdict: u32): bool {
+  return length != 0 && outPut(packet.port, packet.frame, length, 1, verdict, COUNTER_ANSWERED) != 0;
+}
+
+function sendExtras(packet: Packet, action: Action): void {
+  if (action.extras & EXTRA_SOLICIT) solicit(action.network, action.soughtHigh, action.soughtLow);
+  if (action.extras & EXTRA_REJECT) {
+    sendBack(packet, writeRejection(packet), 0);
+  } else if (action.extras & EXTRA_ICMP_ERROR) {
+    const gateway = action.gateway;
+    sendBack(
+      packet,
+      writeIcmpError(packet, action.icmpError, gatewayHigh(gateway), gatewayLow(gateway), 0),
+      0,
+    );
+  }
+}
+
+/** Sends the gateway's ARP request or neighbour solicitation for an address to all local ports that may have it. */
+function solicit(network: u32, high: u64, low: u64): void {
+  const isIpv6 = !isMapped(high, low);
+  const gateway = gatewayOf(network, isIpv6);
+  if (!gateway || gatewayHolder(network, gateway) || !txHasRoom(LOCAL_ARENA) || !outHasRoom()) return;
+  const frame = arenaCursor(LOCAL_ARENA);
+  // While a silent machine may hold the gateway address, the request is a probe that does not claim it (RFC 5227).
+  const sender = gatewayIsOwn(network, gateway) ? ((gatewayLow(gateway) >> 32) as u32) : 0;
+  const length = isIpv6
+    ? writeSolicitation(frame, ROUTER_MAC, high, low)
+    : writeArpRequest(frame, ROUTER_MAC, sender, (low >> 32) as u32);
+  arenaKeep(LOCAL_ARENA, length);
+  for (let next = firstPort(network); next; next = nextPort(next - 1)) {
+    if (portMayHave(next - 1, high, low)) outPut(next - 1, frame, length, 1, 0, COUNTER_DELIVERED);
+  }
+}
+
+/** Sends a copy to each interested local port and, unless the frame came from a peer, to each peer of the network. */
+function flood(packet: Packet, action: Action): u32 {
+  const network = packet.network;
+  let attempts: u32 = 0;
+  let copies: u32 = 0;
+  let failure = REASON_NO_DESTINATION;
+  if (isFromPeer(packet)) {
+    if (!isGroup(packet.frame)) clampFromPeer(packet);
+  } else if (floodPeers(network)) {
+    if (!prepareFlood(packet)) return REASON_TX_FULL;
+    for (let peer = floodNext(network, 0); peer != NO_MORE; peer = floodNext(network, peer + 1)) {
+      const reason = floodToPeer(packet, peer, copies ? 0 : 1);
+      attempts++;
+      if (reason) failure = reason;
+      else copies++;
+    }
+  }
+  // Appending to an open group later would overwrite this frame.
+  flushGroup();
+  for (let next = firstPort(network); next; next = nextPort(next - 1)) {
+    if (!receivesFlood(packet, action, next - 1)) continue;
+    const reason = deliver(packet, next - 1, copies ? 0 : 1);
+    attempts++;
+    if (reason) failure = reason;
+    else copies++;
+  }
+  if (!copies) return failure;
+  count(COUNTER_COPIES_LOST, attempts - copies);
+  return REASON_NONE;
+}

@@ -1,0 +1,245 @@
+/**
+ * Load balancing: directs a packet for a service's virtual IP to one of its backends. The client is a local container, or any
+ * client whose packets arrive through the host link.
+ *
+ *   a known flow     goes to its backend. If that backend is gone, TCP is reset and UDP gets another backend
+ *   a new flow       gets a backend (choose.ts), and so does a flow whose row was lost
+ *   a reply          of a backend that is its own client goes back to that container
+ *   an echo request  is answered by the core
+ *
+ * Replies of other backends get reverse NAT when they are delivered (nat/reverse-nat.ts). The functions here return the reason to
+ * drop the packet, or REASON_NONE. `row` is the flow's row in the connection tracking table.
+ */
+import { word } from '../formats/checksum';
+import { PROTOCOL_TCP } from '../formats/tcp';
+import { nowSeconds } from '../memory/config';
+import { HOST_PORT } from '../memory/layout';
+import {
+  REASON_FLOWS_FULL,
+  REASON_FLOW_RATE,
+  REASON_MEMBER_GONE,
+  REASON_NONE,
+  REASON_NOT_ROUTED,
+  REASON_NO_MEMBER,
+} from '../memory/reason';
+import { backendHigh, backendLow, backendNetwork } from '../tables/backend';
+import {
+  BALANCED_DIRECT,
+  BALANCED_HOST,
+  BALANCED_OPENING,
+  BALANCED_REFUSED,
+  BALANCED_REFUSED_ONCE,
+  BALANCED_SELF,
+  BALANCED_WAITING,
+  balancedByBackend,
+  balancedByService,
+  balancedHas,
+  balancedMark,
+  balancedPut,
+  balancedSetDirect,
+  balancedVni,
+  clientLow,
+  isUnanswered,
+} from '../tables/balanced';
+import {
+  FLOW_CLIENT_DONE,
+  flowForget,
+  flowHostHigh,
+  flowHostLow,
+  flowIsExpired,
+  flowIsIdle,
+  flowKey,
+  flowMayBegin,
+  flowTouch,
+} from '../tables/flow';
+import { fragmentNext, fragmentPut } from '../tables/fragment';
+import { NO_NETWORK, findVni, networkVni } from '../tables/network';
+import { serviceCount, serviceFind } from '../tables/service';
+import { Action, EXTRA_REJECT, OUTPUT_PORT, setDestinationMac, setOutput, setRouterAsSource } from './action';
+import { answerEcho } from './answer';
+import { chooseBackend, conflictingFlow, isOwnClient, targetPort } from './choose';
+import { leaveInactiveBackend, noteWaiting } from './failover';
+import {
+  closingState,
+  fragmentHash,
+  isHostAddress,
+  isIcmpError,
+  keyByDestination,
+  keyBySource,
+  opensFlow,
+  parseFlow,
+  parseQuote,
+} from './flow-key';
+import { HOP_FOUND, HOP_PENDING, HOP_UNREACHABLE, forwardToNextHop, resolveNextHop } from './next-hop';
+import { Packet, sourceMac } from './packet';
+import { BALANCED_SCOPE, isBalancedProtocol, translateReply } from './restore';
+import { clearReturnPath } from './return-path';
+import { natErrorToBackend, natToBackend } from './translate';
+
+/**
+ * For this long after the start, a connection to an unknown backend is not reset. The backend's host may be restarting too, and
+ * gets as much time as other hosts hold its records (DEAD_HOLD_MS).
+ */
+const STARTUP_SECONDS: u32 = 60;
+
+export function loadBalance(packet: Packet, action: Action): u32 {
+  const tuple = packet.tuple;
+  if (!parseFlow(packet) || !isHostAddress(packet, tuple.sourceHigh, tuple.sourceLow))
+    return REASON_NOT_ROUTED;
+  if (!packet.transport) return packet.isFragment ? balanceLaterFragment(packet, action) : REASON_NOT_ROUTED;
+  if (!isBalancedProtocol(tuple.protocol)) {
+    if (isIcmpError(packet)) return balanceIcmpError(packet, action);
+    return answerEcho(packet, action) ? REASON_NONE : REASON_NOT_ROUTED;
+  }
+  const isOpening = opensFlow(packet);
+  keyBySource(packet.network, tuple);
+  let row = balancedByService(packet.port == HOST_PORT);
+  if (!row && !isOpening) {
+    const own = findOwnFlow(packet, tuple.protocol, rotl<u32>(tuple.ports, 16));
+    if (own) return replyToSelf(packet, action, own);
+  }
+  // Most packets follow another packet of their flow within the same second, and skip this block.
+  if (!row || isOpening || flowIsIdle(row) || balancedHas(row, BALANCED_REFUSED | BALANCED_DIRECT)) {
+    if (row && tuple.protocol != PROTOCOL_TCP && flowIsIdle(row)) noteWaiting(packet.network, row);
+    if (!row || needsBackend(packet, row, isOpening)) {
+      if (!row && !flowMayBegin()) return REASON_FLOW_RATE;
+      const port = word(tuple.ports >> 16);
+      const service = serviceFind(
+        packet.network,
+        tuple.destinationHigh,
+        tuple.destinationLow,
+        tuple.protocol,
+        port,
+      );
+      const backend = service ? chooseBackend(packet, service, row) : 0;
+      if (!backend) return reject(action, REASON_NO_MEMBER);
+      row = assignBackend(packet, backend, row, isOpening);
+      if (!row) return reject(action, REASON_FLOWS_FULL);
+      serviceCount(service);
+    }
+    balancedSetDirect(row, false);
+  }
+  rememberFragment(packet, row);
+  flowTouch(row, closingState(packet, FLOW_CLIENT_DONE));
+  return toBackend(packet, action, row);
+}
+
+/**
+ * True if the client opens a new connection, repeats an unanswered SYN, or has a flow that is expired or must leave its backend.
+ */
+function needsBackend(packet: Packet, row: usize, isOpening: bool): bool {
+  if (packet.tuple.protocol != PROTOCOL_TCP) return balancedHas(row, BALANCED_REFUSED);
+  if (!isUnanswered(row)) return isOpening || flowIsExpired(row);
+  return balancedHas(row, BALANCED_REFUSED) || (isOpening && flowIsIdle(row));
+}
+
+/** Stores the packet's flow with its backend, in `row` unless that is 0. Returns the flow's row, or 0 if the table is full. */
+function assignBackend(packet: Packet, backend: usize, row: usize, isOpening: bool): usize {
+  let state: u32 = isOpening ? BALANCED_OPENING : 0;
+  if (packet.tuple.protocol != PROTOCOL_TCP) state = BALANCED_OPENING | BALANCED_WAITING;
+  if (row && isUnanswered(row) && balancedHas(row, BALANCED_REFUSED_ONCE)) state |= BALANCED_REFUSED_ONCE;
+  if (packet.port == HOST_PORT) state |= BALANCED_HOST;
+  else if (isOwnClient(packet, backend)) state |= BALANCED_SELF;
+  // The backend's replies can belong to only one flow, so the new flow replaces a conflicting one.
+  const other = conflictingFlow(packet, backend, row);
+  if (other) flowForget(other);
+  keyBySource(packet.network, packet.tuple);
+  const vni = networkVni(backendNetwork(backend));
+  return balancedPut(
+    row,
+    packet.port,
+    vni,
+    backendHigh(backend),
+    backendLow(backend),
+    targetPort(packet, backend),
+    state,
+  );
+}
+
+function toBackend(packet: Packet, action: Action, row: usize): u32 {
+  natToBackend(packet, action, row);
+  if (balancedHas(row, BALANCED_SELF)) return toSender(packet, action);
+  const hop = resolveBackend(packet, action, row);
+  if (hop != HOP_FOUND) return dropForMissingBackend(packet, action, row, hop);
+  if (packet.port == HOST_PORT) clearReturnPath(packet, action);
+  return forwardToNextHop(packet, action);
+}
+
+/** Resolves the next hop to the flow's backend, and returns a HOP_ constant. */
+function resolveBackend(packet: Packet, action: Action, row: usize): u32 {
+  const network = packet.port == HOST_PORT ? findVni(balancedVni(row)) : packet.network;
+  if (network == NO_NETWORK) return HOP_UNREACHABLE;
+  return resolveNextHop(packet, action, network, flowHostHigh(row), flowHostLow(row));
+}
+
+function dropForMissingBackend(packet: Packet, action: Action, row: usize, hop: u32): u32 {
+  const isTcp = packet.tuple.protocol == PROTOCOL_TCP;
+  if (!isTcp) leaveInactiveBackend(packet.network, row);
+  if (hop == HOP_PENDING || nowSeconds() < STARTUP_SECONDS) return REASON_NOT_ROUTED;
+  if (isUnanswered(row)) {
+    balancedMark(row, BALANCED_REFUSED);
+    return REASON_MEMBER_GONE;
+  }
+  flowForget(row);
+  return isTcp ? reject(action, REASON_MEMBER_GONE) : REASON_MEMBER_GONE;
+}
+
+function reject(action: Action, reason: u32): u32 {
+  action.extras |= EXTRA_REJECT;
+  return reason;
+}
+
+/** The flow in which the packet's sender is both client and backend, or 0. The client's port is the low half of `ports`. */
+function findOwnFlow(packet: Packet, protocol: u32, ports: u32): usize {
+  const t = packet.tuple;
+  const vni = networkVni(packet.network);
+  flowKey(vni, protocol, ports, t.sourceHigh, t.sourceLow, t.sourceHigh, t.sourceLow);
+  const row = balancedByBackend(false, vni);
+  return row && balancedHas(row, BALANCED_SELF) ? row : 0;
+}
+
+/** Handles a reply of a backend that is its own client. */
+function replyToSelf(packet: Packet, action: Action, row: usize): u32 {
+  // Later fragments of such a flow get the same two addresses in both directions, so `balanceLaterFragment` handles them too.
+  rememberFragment(packet, row);
+  const reason = translateReply(packet, action, packet.network, row);
+  return reason ? reason : toSender(packet, action);
+}
+
+function toSender(packet: Packet, action: Action): u32 {
+  action.network = packet.network;
+  setDestinationMac(action, sourceMac(packet));
+  setRouterAsSource(action);
+  return setOutput(action, OUTPUT_PORT, packet.port);
+}
+
+/** Records the flow of a first fragment, because later fragments have no ports. */
+function rememberFragment(packet: Packet, row: usize): void {
+  if (packet.isFragment) fragmentPut(fragmentKey(packet), row as u32);
+}
+
+function fragmentKey(packet: Packet): u64 {
+  return fragmentHash(packet, packet.tuple, packet.network | BALANCED_SCOPE);
+}
+
+function balanceLaterFragment(packet: Packet, action: Action): u32 {
+  const row = fragmentNext(fragmentKey(packet));
+  return row && clientLow(row) == packet.tuple.sourceLow ? toBackend(packet, action, row) : REASON_NOT_ROUTED;
+}
+
+/** Handles an ICMP error about a packet that had the virtual IP as its source. */
+function balanceIcmpError(packet: Packet, action: Action): u32 {
+  const quote = packet.quote;
+  if (!parseQuote(packet) || !isBalancedProtocol(quote.protocol)) return REASON_NOT_ROUTED;
+  keyByDestination(packet.network, quote);
+  const row = balancedByService(packet.port == HOST_PORT);
+  if (!row) {
+    const own = findOwnFlow(packet, quote.protocol, quote.ports);
+    return own ? replyToSelf(packet, action, own) : REASON_NOT_ROUTED;
+  }
+  natErrorToBackend(packet, action, row);
+  if (balancedHas(row, BALANCED_SELF)) return toSender(packet, action);
+  return resolveBackend(packet, action, row) == HOP_FOUND
+    ? forwardToNextHop(packet, action)
+    : REASON_NOT_ROUTED;
+}

@@ -1,0 +1,45 @@
+/**
+ * Layer-2 switching: looks up the destination MAC in the forwarding table, and chooses a local port, a peer, or flooding.
+ *
+ * A frame from a peer never goes to another peer (split horizon). A frame returns to its own port only if that port asks for
+ * reflection.
+ */
+import { REASON_NONE, REASON_SAME_PORT, REASON_SPLIT_HORIZON } from '../memory/reason';
+import { portIsBalanced } from '../tables/balanced';
+import { FDB_LOCAL, entryDestination, entryHas, fdbFindCached, fdbKey } from '../tables/fdb';
+import { balancedFlowsExist } from '../tables/flow';
+import { PORT_HAIRPIN, PORT_REFLECT, portHas, portSet } from '../tables/port';
+import { Action, OUTPUT_PEER, OUTPUT_PORT, setOutput } from './action';
+import { decideFlood } from './flood-filter';
+import { Packet, isFromPeer } from './packet';
+import { reverseNat } from './restore';
+
+/** Decides the output of a frame for the destination `mac`. Returns the reason to drop it, or REASON_NONE. */
+export function switchFrame(packet: Packet, action: Action, mac: u64): u32 {
+  const network = packet.network;
+  action.network = network;
+  if (isGroupMac(mac)) return decideFlood(packet, action, true);
+  const entry = fdbFindCached(fdbKey(network, mac));
+  if (!entry) {
+    const reason = balancedFlowsExist() ? reverseNat(packet, action, network, false) : REASON_NONE;
+    return reason ? reason : decideFlood(packet, action, false);
+  }
+  const destination = entryDestination(entry);
+  if (!entryHas(entry, FDB_LOCAL)) {
+    return isFromPeer(packet) ? REASON_SPLIT_HORIZON : setOutput(action, OUTPUT_PEER, destination);
+  }
+  if (portIsBalanced(destination)) {
+    const reason = reverseNat(packet, action, network, false);
+    if (reason) return reason;
+  }
+  if (destination == packet.port) {
+    if (!portHas(destination, PORT_REFLECT)) return REASON_SAME_PORT;
+    portSet(destination, PORT_HAIRPIN);
+  }
+  return setOutput(action, OUTPUT_PORT, destination);
+}
+
+/** True for a multicast or broadcast MAC. */
+function isGroupMac(mac: u64): bool {
+  return ((mac >> 40) & 1) != 0;
+}
