@@ -87,7 +87,7 @@ export const STATE_CAPTURE: u32 = STATE_ENCRYPT_COUNT + 384;
 export const CAPTURE_HEAD: u32 = STATE_ENCRYPT_COUNT + 388;
 export const CAPTURE_TAIL: u32 = STATE_ENCRYPT_COUNT + 448;
 export const CAPTURE_LOST: u32 = STATE_ENCRYPT_COUNT + 392;
-/** The Packet and Action records of the current frame, 256 bytes each (stages/packet.ts, stages/action.ts). */
+/** The Packet and Action records of the current frame, 256 bytes each (stages/parse/packet.ts, stages/action.ts). */
 export const STATE_PACKET: u32 = STATE_ENCRYPT_COUNT + 512;
 export const STATE_ACTION: u32 = STATE_PACKET + 256;
 const STATE_END: u32 = STATE_BASE + 4096;

@@ -40,16 +40,16 @@ import {
   OUTPUT_PORT,
   OUTPUT_REPLY,
 } from '../stages/action';
-import { coalesce, flushGroup } from '../stages/coalesce';
-import { LOCAL_ARENA, deliver } from '../stages/deliver';
-import { receivesFlood } from '../stages/flood-filter';
-import { writeIcmpError, writeRejection, writeReply, writeTooBig } from '../stages/icmp-error';
-import { portMayHave } from '../stages/next-hop';
-import { largestSegment } from '../stages/offload';
-import { Packet, isFromPeer } from '../stages/packet';
-import { rewrite } from '../stages/readdress';
-import { clampMss, isTcpSyn, maxFrameTo, splitToFit } from '../stages/shrink';
-import { floodToPeer, prepareFlood, toPeer } from '../stages/to-peer';
+import { coalesce, flushGroup } from '../stages/output/coalesce';
+import { LOCAL_ARENA, deliver } from '../stages/output/deliver';
+import { clampMss, isTcpSyn, maxFrameTo, splitToFit } from '../stages/output/path-mtu';
+import { writeIcmpError, writeRejection, writeReply, writeTooBig } from '../stages/output/reply';
+import { rewrite } from '../stages/output/rewrite';
+import { floodToPeer, prepareFlood, toPeer } from '../stages/output/to-peer';
+import { largestSegment } from '../stages/parse/offload';
+import { Packet, isFromPeer } from '../stages/parse/packet';
+import { portMayHave } from '../stages/route/next-hop';
+import { receivesFlood } from '../stages/switch/flood';
 import { NO_MORE, floodNext, floodPeers } from '../tables/flood';
 import { gatewayHolder, gatewayIsOwn } from '../tables/gateway-holder';
 import { ROUTER_MAC, gatewayHigh, gatewayLow, gatewayOf } from '../tables/gateway';

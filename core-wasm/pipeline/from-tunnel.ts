@@ -54,11 +54,11 @@ import {
   messageTruncated,
 } from '../rings/receive';
 import { ACTION, Action } from '../stages/action';
-import { flushGroup } from '../stages/coalesce';
-import { markCongestion, mayMark } from '../stages/ecn';
-import { guardMacs } from '../stages/guard';
-import { inferOffload } from '../stages/offload';
-import { NO_PORT, PACKET, Packet, parse } from '../stages/packet';
+import { markCongestion, mayMark } from '../stages/guard/ecn';
+import { guardMacs } from '../stages/guard/guard';
+import { flushGroup } from '../stages/output/coalesce';
+import { inferOffload } from '../stages/parse/offload';
+import { NO_PORT, PACKET, Packet, parse } from '../stages/parse/packet';
 import { NO_NETWORK, findVni, networkIsEncrypted } from '../tables/network';
 import {
   NO_PEER,

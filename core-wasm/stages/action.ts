@@ -7,7 +7,7 @@
 import { STATE_ACTION } from '../memory/layout';
 import { REASON_NONE } from '../memory/reason';
 import { ROUTER_MAC } from '../tables/gateway';
-import { Packet, QUOTE_OFFSET, TUPLE_OFFSET, Tuple } from './packet';
+import { Packet, QUOTE_OFFSET, TUPLE_OFFSET, Tuple } from './parse/packet';
 
 /** Deliver the frame to the local port `target`. */
 export const OUTPUT_PORT: u32 = 0;

@@ -29,7 +29,7 @@ const DENY_STEP = `
 import { REASON_TRAPPED } from '../memory/reason';
 import { word } from '../formats/checksum';
 import { outgoingTuple } from '../stages/action';
-import { parseFlow } from '../stages/flow-key';
+import { parseFlow } from '../stages/parse/flow';
 
 function deny(packet: Packet, action: Action): void {
   if (action.reason || !parseFlow(packet) || packet.tuple.protocol != PROTOCOL_TCP) return;
@@ -237,12 +237,12 @@ void t.test('only the execute stage sends frames', async (sub) => {
     sub.same(importers(name), ['pipeline/execute.ts'], name);
   sub.same(importers('outPut'), [
     'pipeline/execute.ts',
-    'stages/coalesce.ts',
-    'stages/deliver.ts',
+    'stages/output/coalesce.ts',
+    'stages/output/deliver.ts',
   ]);
   sub.same(
     importers('post'),
-    ['pipeline/relay.ts', 'stages/to-peer.ts'],
+    ['pipeline/relay.ts', 'stages/output/to-peer.ts'],
     'relayed datagrams are the one exception',
   );
 });

@@ -1,4 +1,4 @@
-/** One open group at a time: what closes it, and what does not (core-wasm/stages/coalesce.ts). */
+/** One open group at a time: what closes it, and what does not (core-wasm/stages/output/coalesce.ts). */
 import tap from 'tap';
 import { concat, mac } from '../../model/bytes.ts';
 import { ACK, BROADCAST, MAC_A, MAC_B, PSH, pattern, readVnet, tcp, udp } from '../../model/frame.ts';

@@ -2,11 +2,11 @@
  * The guard stage: drops malformed and spoofed frames before anything is learnt from them. Each function returns a drop reason or
  * 0.
  */
-import { ARP_SENDER_IP, ARP_SENDER_MAC, ARP_SIZE, isArpForIpv4 } from '../formats/arp';
-import { ETHERNET_SOURCE, TYPE_ARP, isLinkLocal, isZeroMac } from '../formats/ethernet';
-import { IPV6_SOURCE } from '../formats/ipv6';
-import { NDP_SIZE, TYPE_ADVERTISEMENT, ndpTarget } from '../formats/ndp';
-import { equal, isGroup } from '../memory/bytes';
+import { ARP_SENDER_IP, ARP_SENDER_MAC, ARP_SIZE, isArpForIpv4 } from '../../formats/arp';
+import { ETHERNET_SOURCE, TYPE_ARP, isLinkLocal, isZeroMac } from '../../formats/ethernet';
+import { IPV6_SOURCE } from '../../formats/ipv6';
+import { NDP_SIZE, TYPE_ADVERTISEMENT, ndpTarget } from '../../formats/ndp';
+import { equal, isGroup } from '../../memory/bytes';
 import {
   REASON_ARP_MISMATCH,
   REASON_BAD_SOURCE,
@@ -14,12 +14,12 @@ import {
   REASON_LINK_LOCAL,
   REASON_NONE,
   REASON_TRUNCATED,
-} from '../memory/reason';
-import { gatewayOf, gatewayReserves } from '../tables/gateway';
-import { isServiceAddress } from '../tables/service';
-import { guardSource, reportViolation } from './guard-bound';
-import { Packet, isArpOrIcmpv6, isIcmpv6 } from './packet';
-import { addressHigh, addressLow, findClaim } from './stated';
+} from '../../memory/reason';
+import { gatewayOf, gatewayReserves } from '../../tables/gateway';
+import { isServiceAddress } from '../../tables/service';
+import { addressHigh, addressLow, findClaim } from '../parse/claim';
+import { Packet, isArpOrIcmpv6, isIcmpv6 } from '../parse/packet';
+import { guardSource, reportViolation } from './source';
 
 /** Checks the MAC addresses of a frame from a port or a peer. */
 export function guardMacs(frame: usize): u32 {

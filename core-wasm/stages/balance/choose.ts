@@ -3,9 +3,9 @@
  * itself and the client wins. All hosts therefore choose alike, and adding or removing a backend does not move the flows of other
  * backends.
  */
-import { PROTOCOL_TCP } from '../formats/tcp';
-import { mix64 } from '../memory/bytes';
-import { HOST_PORT } from '../memory/layout';
+import { PROTOCOL_TCP } from '../../formats/tcp';
+import { mix64 } from '../../memory/bytes';
+import { HOST_PORT } from '../../memory/layout';
 import {
   backendHasRefused,
   backendHigh,
@@ -15,19 +15,19 @@ import {
   backendPort,
   firstBackend,
   nextBackend,
-} from '../tables/backend';
+} from '../../tables/backend';
 import {
   BALANCED_REFUSED,
   balancedBackendIs,
   balancedByBackend,
   balancedHas,
   isUnanswered,
-} from '../tables/balanced';
-import { flowFind, flowHostHigh, flowHostLow, flowIsBusy, flowKey, flowsExist } from '../tables/flow';
-import { neighbourFind, neighbourIsLocal, neighbourPort } from '../tables/neighbour';
-import { networkVni } from '../tables/network';
-import { PORT_HAIRPIN, portHas } from '../tables/port';
-import { Packet } from './packet';
+} from '../../tables/balanced';
+import { flowFind, flowHostHigh, flowHostLow, flowIsBusy, flowKey, flowsExist } from '../../tables/flow';
+import { neighbourFind, neighbourIsLocal, neighbourPort } from '../../tables/neighbour';
+import { networkVni } from '../../tables/network';
+import { PORT_HAIRPIN, portHas } from '../../tables/port';
+import { Packet } from '../parse/packet';
 
 /** Backends without a recent refusal rank above those with one. */
 const NOT_REFUSING: u64 = 1 << 63;

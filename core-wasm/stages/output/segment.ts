@@ -10,8 +10,8 @@
  *
  * An ordinary frame is copied whole, and its checksum is completed if necessary. IPv4 fragments are produced like segments.
  */
-import { copyLoose, copySum, fold, subtractWord, sum, word } from '../formats/checksum';
-import { TYPE_IPV4 } from '../formats/ethernet';
+import { copyLoose, copySum, fold, subtractWord, sum, word } from '../../formats/checksum';
+import { TYPE_IPV4 } from '../../formats/ethernet';
 import {
   IPV4_FRAGMENT,
   IPV4_ID,
@@ -21,9 +21,9 @@ import {
   IPV4_TOTAL,
   ipv4Finish,
   ipv4HeaderLength,
-} from '../formats/ipv4';
-import { IPV6_PAYLOAD, IPV6_SIZE } from '../formats/ipv6';
-import { OPTION_NOP, optionSize } from '../formats/options';
+} from '../../formats/ipv4';
+import { IPV6_PAYLOAD, IPV6_SIZE } from '../../formats/ipv6';
+import { OPTION_NOP, optionSize } from '../../formats/options';
 import {
   TCP_CWR,
   TCP_FIN,
@@ -33,14 +33,14 @@ import {
   TCP_SEQUENCE,
   TCP_SUM,
   tcpFlags,
-} from '../formats/tcp';
-import { UDP_LENGTH, UDP_SUM, udpSum } from '../formats/udp';
-import { GSO_FRAGMENTS, GSO_NONE, GSO_UDP_L4 } from '../formats/vnet';
-import { VXLAN_SIZE } from '../formats/vxlan';
-import { load16, load32, store16, store32 } from '../memory/bytes';
-import { TX_RESERVE } from '../memory/layout';
-import { segmentCount, storeChecksum } from './offload';
-import { Packet } from './packet';
+} from '../../formats/tcp';
+import { UDP_LENGTH, UDP_SUM, udpSum } from '../../formats/udp';
+import { GSO_FRAGMENTS, GSO_NONE, GSO_UDP_L4 } from '../../formats/vnet';
+import { VXLAN_SIZE } from '../../formats/vxlan';
+import { load16, load32, store16, store32 } from '../../memory/bytes';
+import { TX_RESERVE } from '../../memory/layout';
+import { segmentCount, storeChecksum } from '../parse/offload';
+import { Packet } from '../parse/packet';
 
 /** The bit of an IPv4 option type that requires the option in every fragment. */
 const OPTION_COPIED: u32 = 0x80;

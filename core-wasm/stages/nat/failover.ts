@@ -11,8 +11,8 @@
  *
  * In all functions, `row` is the flow, and `clients` is the client's network or HOST_NETWORK.
  */
-import { word } from '../formats/checksum';
-import { PROTOCOL_TCP } from '../formats/tcp';
+import { word } from '../../formats/checksum';
+import { PROTOCOL_TCP } from '../../formats/tcp';
 import {
   backendHigh,
   backendIsDraining,
@@ -20,7 +20,7 @@ import {
   backendMarkRefused,
   firstBackend,
   nextBackend,
-} from '../tables/backend';
+} from '../../tables/backend';
 import {
   BALANCED_REFUSED,
   BALANCED_REFUSED_ONCE,
@@ -36,9 +36,9 @@ import {
   serviceHigh,
   serviceLow,
   servicePort,
-} from '../tables/balanced';
-import { FLOW_STATE, flowIdlePeriods } from '../tables/flow';
-import { serviceFind } from '../tables/service';
+} from '../../tables/balanced';
+import { FLOW_STATE, flowIdlePeriods } from '../../tables/flow';
+import { serviceFind } from '../../tables/service';
 
 /** The waiting counter is 1 after a datagram of the client, and grows by one in each such period without a reply. */
 const WAITING_PERIOD_SECONDS: u32 = 4;

@@ -18,10 +18,10 @@ import {
   serviceHigh,
   serviceLow,
   servicePort,
-} from '../tables/balanced';
-import { flowHostHigh, flowHostLow } from '../tables/flow';
-import { Action, REWRITE_NAT, REWRITE_QUOTE, outgoingTuple } from './action';
-import { Packet, Tuple } from './packet';
+} from '../../tables/balanced';
+import { flowHostHigh, flowHostLow } from '../../tables/flow';
+import { Action, REWRITE_NAT, REWRITE_QUOTE, outgoingTuple } from '../action';
+import { Packet, Tuple } from '../parse/packet';
 
 /** DNAT for a client's packet or fragment. */
 export function natToBackend(packet: Packet, action: Action, row: usize): void {

@@ -10,10 +10,10 @@
  * Replies of other backends get reverse NAT when they are delivered (nat/reverse-nat.ts). The functions here return the reason to
  * drop the packet, or REASON_NONE. `row` is the flow's row in the connection tracking table.
  */
-import { word } from '../formats/checksum';
-import { PROTOCOL_TCP } from '../formats/tcp';
-import { nowSeconds } from '../memory/config';
-import { HOST_PORT } from '../memory/layout';
+import { word } from '../../formats/checksum';
+import { PROTOCOL_TCP } from '../../formats/tcp';
+import { nowSeconds } from '../../memory/config';
+import { HOST_PORT } from '../../memory/layout';
 import {
   REASON_FLOWS_FULL,
   REASON_FLOW_RATE,
@@ -21,8 +21,8 @@ import {
   REASON_NONE,
   REASON_NOT_ROUTED,
   REASON_NO_MEMBER,
-} from '../memory/reason';
-import { backendHigh, backendLow, backendNetwork } from '../tables/backend';
+} from '../../memory/reason';
+import { backendHigh, backendLow, backendNetwork } from '../../tables/backend';
 import {
   BALANCED_DIRECT,
   BALANCED_HOST,
@@ -40,7 +40,7 @@ import {
   balancedVni,
   clientLow,
   isUnanswered,
-} from '../tables/balanced';
+} from '../../tables/balanced';
 import {
   FLOW_CLIENT_DONE,
   flowForget,
@@ -51,14 +51,21 @@ import {
   flowKey,
   flowMayBegin,
   flowTouch,
-} from '../tables/flow';
-import { fragmentNext, fragmentPut } from '../tables/fragment';
-import { NO_NETWORK, findVni, networkVni } from '../tables/network';
-import { serviceCount, serviceFind } from '../tables/service';
-import { Action, EXTRA_REJECT, OUTPUT_PORT, setDestinationMac, setOutput, setRouterAsSource } from './action';
-import { answerEcho } from './answer';
-import { chooseBackend, conflictingFlow, isOwnClient, targetPort } from './choose';
-import { leaveInactiveBackend, noteWaiting } from './failover';
+} from '../../tables/flow';
+import { fragmentNext, fragmentPut } from '../../tables/fragment';
+import { NO_NETWORK, findVni, networkVni } from '../../tables/network';
+import { serviceCount, serviceFind } from '../../tables/service';
+import {
+  Action,
+  EXTRA_REJECT,
+  OUTPUT_PORT,
+  setDestinationMac,
+  setOutput,
+  setRouterAsSource,
+} from '../action';
+import { leaveInactiveBackend, noteWaiting } from '../nat/failover';
+import { BALANCED_SCOPE, isBalancedProtocol, translateReply } from '../nat/reverse-nat';
+import { natErrorToBackend, natToBackend } from '../nat/translate';
 import {
   closingState,
   fragmentHash,
@@ -69,12 +76,12 @@ import {
   opensFlow,
   parseFlow,
   parseQuote,
-} from './flow-key';
-import { HOP_FOUND, HOP_PENDING, HOP_UNREACHABLE, forwardToNextHop, resolveNextHop } from './next-hop';
-import { Packet, sourceMac } from './packet';
-import { BALANCED_SCOPE, isBalancedProtocol, translateReply } from './restore';
-import { clearReturnPath } from './return-path';
-import { natErrorToBackend, natToBackend } from './translate';
+} from '../parse/flow';
+import { Packet, sourceMac } from '../parse/packet';
+import { HOP_FOUND, HOP_PENDING, HOP_UNREACHABLE, forwardToNextHop, resolveNextHop } from '../route/next-hop';
+import { clearReturnPath } from '../route/return-path';
+import { answerEcho } from '../switch/answer';
+import { chooseBackend, conflictingFlow, isOwnClient, targetPort } from './choose';
 
 /**
  * For this long after the start, a connection to an unknown backend is not reset. The backend's host may be restarting too, and

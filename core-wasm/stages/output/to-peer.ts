@@ -5,25 +5,30 @@
  * The sending functions return the reason to drop the frame, or REASON_NONE. `verdict` is 1 if this copy counts the frame as sent,
  * and 0 for the further copies of a flooded frame.
  */
-import { TYPE_IPV4, TYPE_IPV6 } from '../formats/ethernet';
-import { IPV4_SOURCE } from '../formats/ipv4';
-import { IPV6_SOURCE } from '../formats/ipv6';
-import { PROTOCOL_TCP } from '../formats/tcp';
-import { PROTOCOL_UDP } from '../formats/udp';
-import { vxlanHeader } from '../formats/vxlan';
-import { hash, hashMore } from '../memory/bytes';
-import { count } from '../memory/count';
-import { COUNTER_CUT } from '../memory/counters';
-import { REASON_NO_SESSION, REASON_TOO_BIG, REASON_TX_FULL } from '../memory/reason';
-import { ENCRYPTED_HEADER_SIZE, ENCRYPTION_OVERHEAD, encryptHasRoom, encryptRun } from '../rings/encrypted';
-import { arenaCursor, arenaKeep, post, txHasRoom } from '../rings/transmit';
-import { networkIsEncrypted, networkVni } from '../tables/network';
-import { PEER_SESSION, peerAt, peerIsRelayed, peerRelayHeader } from '../tables/peer';
-import { takeCounters } from '../tables/session';
-import { segment, segmentStride } from './cut';
-import { largestSegment, segmentCount } from './offload';
-import { Packet } from './packet';
-import { maxFrameTo } from './shrink';
+import { TYPE_IPV4, TYPE_IPV6 } from '../../formats/ethernet';
+import { IPV4_SOURCE } from '../../formats/ipv4';
+import { IPV6_SOURCE } from '../../formats/ipv6';
+import { PROTOCOL_TCP } from '../../formats/tcp';
+import { PROTOCOL_UDP } from '../../formats/udp';
+import { vxlanHeader } from '../../formats/vxlan';
+import { hash, hashMore } from '../../memory/bytes';
+import { count } from '../../memory/count';
+import { COUNTER_CUT } from '../../memory/counters';
+import { REASON_NO_SESSION, REASON_TOO_BIG, REASON_TX_FULL } from '../../memory/reason';
+import {
+  ENCRYPTED_HEADER_SIZE,
+  ENCRYPTION_OVERHEAD,
+  encryptHasRoom,
+  encryptRun,
+} from '../../rings/encrypted';
+import { arenaCursor, arenaKeep, post, txHasRoom } from '../../rings/transmit';
+import { networkIsEncrypted, networkVni } from '../../tables/network';
+import { PEER_SESSION, peerAt, peerIsRelayed, peerRelayHeader } from '../../tables/peer';
+import { takeCounters } from '../../tables/session';
+import { largestSegment, segmentCount } from '../parse/offload';
+import { Packet } from '../parse/packet';
+import { maxFrameTo } from './path-mtu';
+import { segment, segmentStride } from './segment';
 
 /** The top three bits of the flow hash select one of the eight transmit tables, and therefore the UDP source port. */
 const TABLE_SHIFT: u64 = 61;

@@ -8,9 +8,9 @@
  * Packets that could hide their content from this check, but not from a receiver, are dropped: long chains of extension headers,
  * fragmented neighbour discovery (RFC 6980, RFC 7113), more VLAN tags than the parser skips, and IP in SNAP.
  */
-import { ARP_SENDER_IP, ARP_TARGET_IP, isArpForIpv4 } from '../formats/arp';
-import { TYPE_ARP, TYPE_IPV4, TYPE_IPV6, isTag } from '../formats/ethernet';
-import { IPV4_PROTOCOL, IPV4_SOURCE, PROTOCOL_IGMP, ipv4HeaderLength, ipv4Offset } from '../formats/ipv4';
+import { ARP_SENDER_IP, ARP_TARGET_IP, isArpForIpv4 } from '../../formats/arp';
+import { TYPE_ARP, TYPE_IPV4, TYPE_IPV6, isTag } from '../../formats/ethernet';
+import { IPV4_PROTOCOL, IPV4_SOURCE, PROTOCOL_IGMP, ipv4HeaderLength, ipv4Offset } from '../../formats/ipv4';
 import {
   IPV6_FRAGMENT_SIZE,
   IPV6_SOURCE,
@@ -18,7 +18,7 @@ import {
   NEXT_ICMPV6,
   ipv6IsLaterFragment,
   isExtension,
-} from '../formats/ipv6';
+} from '../../formats/ipv6';
 import {
   NDP_SIZE,
   TYPE_ADVERTISEMENT,
@@ -30,12 +30,12 @@ import {
   linkLayerOption,
   ndpTarget,
   optionMatches,
-} from '../formats/ndp';
-import { PROTOCOL_UDP } from '../formats/udp';
-import { takeToken } from '../memory/bucket';
-import { load16 } from '../memory/bytes';
-import { CONFIG_LEARN_PPS, config } from '../memory/config';
-import { STATE_REFUSED_IP } from '../memory/layout';
+} from '../../formats/ndp';
+import { PROTOCOL_UDP } from '../../formats/udp';
+import { takeToken } from '../../memory/bucket';
+import { load16 } from '../../memory/bytes';
+import { CONFIG_LEARN_PPS, config } from '../../memory/config';
+import { STATE_REFUSED_IP } from '../../memory/layout';
 import {
   REASON_ARP_NO_ADDRESS,
   REASON_GUARD_DHCP,
@@ -44,13 +44,13 @@ import {
   REASON_GUARD_RA,
   REASON_NONE,
   REASON_TRUNCATED,
-} from '../memory/reason';
-import { EVENT_REFUSED, emit } from '../rings/event';
-import { bindingHas, bindingIsUnguarded, bindingMac, bindingOf } from '../tables/binding';
-import { MAPPED_HIGH, mappedLow } from '../tables/neighbour';
-import { PORT_LEARN_BUCKET, portAt, portMayReport } from '../tables/port';
-import { Packet, ipHeader, sourceMac } from './packet';
-import { addressHigh, addressLow, findClaim, isGratuitous } from './stated';
+} from '../../memory/reason';
+import { EVENT_REFUSED, emit } from '../../rings/event';
+import { bindingHas, bindingIsUnguarded, bindingMac, bindingOf } from '../../tables/binding';
+import { MAPPED_HIGH, mappedLow } from '../../tables/neighbour';
+import { PORT_LEARN_BUCKET, portAt, portMayReport } from '../../tables/port';
+import { addressHigh, addressLow, findClaim, isGratuitous } from '../parse/claim';
+import { Packet, ipHeader, sourceMac } from '../parse/packet';
 
 const DHCP_SERVER: u32 = 67;
 const DHCP_CLIENT: u32 = 68;

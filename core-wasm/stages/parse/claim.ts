@@ -1,7 +1,7 @@
 /** Finds the IP address that an ARP or neighbour discovery frame claims for its own source MAC. */
-import { ARP_SENDER_IP, ARP_TARGET_IP, isArpForIpv4 } from '../formats/arp';
-import { TYPE_ARP, TYPE_IPV6 } from '../formats/ethernet';
-import { IPV6_SOURCE } from '../formats/ipv6';
+import { ARP_SENDER_IP, ARP_TARGET_IP, isArpForIpv4 } from '../../formats/arp';
+import { TYPE_ARP, TYPE_IPV6 } from '../../formats/ethernet';
+import { IPV6_SOURCE } from '../../formats/ipv6';
 import {
   isAdvertisement,
   isSolicitation,
@@ -10,8 +10,8 @@ import {
   linkLayerOption,
   ndpTarget,
   optionMatches,
-} from '../formats/ndp';
-import { MAPPED_HIGH, mappedLow } from '../tables/neighbour';
+} from '../../formats/ndp';
+import { MAPPED_HIGH, mappedLow } from '../../tables/neighbour';
 import { Packet, ipHeader, isIcmpv6, isTagged } from './packet';
 
 /** Returns a pointer to the claimed address in the frame, or 0 if the frame is tagged or claims no address. */

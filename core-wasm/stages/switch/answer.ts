@@ -14,10 +14,10 @@
  *   - requests for routers, because the core cannot vouch for the router flag of their advertisements
  *   - requests for an address that was only learnt from traffic, because it may have moved to another machine unnoticed
  */
-import { ARP_TARGET_IP, isArpForIpv4, isArpProbe, isArpReply, isArpRequest } from '../formats/arp';
-import { ETHERNET_SIZE, TYPE_ARP, isBroadcast } from '../formats/ethernet';
-import { PROTOCOL_ICMP } from '../formats/ipv4';
-import { IPV6_DESTINATION, IPV6_SIZE, IPV6_SOURCE, NEXT_ICMPV6 } from '../formats/ipv6';
+import { ARP_TARGET_IP, isArpForIpv4, isArpProbe, isArpReply, isArpRequest } from '../../formats/arp';
+import { ETHERNET_SIZE, TYPE_ARP, isBroadcast } from '../../formats/ethernet';
+import { PROTOCOL_ICMP } from '../../formats/ipv4';
+import { IPV6_DESTINATION, IPV6_SIZE, IPV6_SOURCE, NEXT_ICMPV6 } from '../../formats/ipv6';
 import {
   isAdvertisement,
   isSolicitation,
@@ -25,12 +25,12 @@ import {
   linkLayerOption,
   ndpTarget,
   optionMatches,
-} from '../formats/ndp';
-import { loadMac } from '../memory/bytes';
-import { outHasRoom } from '../rings/out';
-import { bindingHas, bindingOf } from '../tables/binding';
-import { FDB_LOCAL, entryDestination, entryHas, fdbFind, fdbKey } from '../tables/fdb';
-import { gatewayCheckHolder, gatewayIsOwn } from '../tables/gateway-holder';
+} from '../../formats/ndp';
+import { loadMac } from '../../memory/bytes';
+import { outHasRoom } from '../../rings/out';
+import { bindingHas, bindingOf } from '../../tables/binding';
+import { FDB_LOCAL, entryDestination, entryHas, fdbFind, fdbKey } from '../../tables/fdb';
+import { gatewayCheckHolder, gatewayIsOwn } from '../../tables/gateway-holder';
 import {
   GATEWAY_RESERVED,
   ROUTER_MAC,
@@ -40,7 +40,7 @@ import {
   gatewayOf,
   gatewayReserves,
   networkHasGateway,
-} from '../tables/gateway';
+} from '../../tables/gateway';
 import {
   MAPPED_HIGH,
   mappedLow,
@@ -50,9 +50,9 @@ import {
   neighbourIsStale,
   neighbourMac,
   neighbourPort,
-} from '../tables/neighbour';
-import { networkSuppresses } from '../tables/network';
-import { isServiceAddress } from '../tables/service';
+} from '../../tables/neighbour';
+import { networkSuppresses } from '../../tables/network';
+import { isServiceAddress } from '../../tables/service';
 import {
   Action,
   OUTPUT_CONSUME,
@@ -62,8 +62,8 @@ import {
   REPLY_NEIGHBOUR,
   REPLY_ROUTER,
   setOutput,
-} from './action';
-import { Packet, isIcmpv6, isTagged, sourceMac } from './packet';
+} from '../action';
+import { Packet, isIcmpv6, isTagged, sourceMac } from '../parse/packet';
 
 const ECHO_SIZE: u32 = 8;
 const ECHO_REQUEST_IPV4: u32 = 8;

@@ -5,21 +5,26 @@
  * that may use any address, receives everything. Starting 2,000 containers on one host costs about 10^4 writes with this filter,
  * and 10^8 without.
  */
-import { ARP_SIZE, ARP_TARGET_IP, isArpForIpv4, isArpProbe, isArpRequest } from '../formats/arp';
-import { TYPE_ARP, TYPE_IPV4 } from '../formats/ethernet';
-import { PROTOCOL_IGMP } from '../formats/ipv4';
-import { TYPE_ROUTER_SOLICITATION, isSolicitation, ndpTarget } from '../formats/ndp';
-import { takeToken } from '../memory/bucket';
-import { loadMac } from '../memory/bytes';
-import { CONFIG_BROADCAST_PPS, CONFIG_REFLECT_UNKNOWN, CONFIG_UNKNOWN_PPS, config } from '../memory/config';
-import { count } from '../memory/count';
-import { COUNTER_UNKNOWN_UNICAST } from '../memory/counters';
-import { REASON_NONE, REASON_STORM_LIMIT, REASON_UNKNOWN_RATE } from '../memory/reason';
-import { bindingHas, bindingIsUnguarded, bindingMac, bindingOf } from '../tables/binding';
-import { PORT_REFLECT, PORT_STORM_BUCKET, PORT_UNKNOWN_BUCKET, portAt, portHas } from '../tables/port';
-import { Action, OUTPUT_FLOOD, setOutput } from './action';
-import { Packet, isFromPeer, isIcmpv6 } from './packet';
-import { addressHigh, addressLow } from './stated';
+import { ARP_SIZE, ARP_TARGET_IP, isArpForIpv4, isArpProbe, isArpRequest } from '../../formats/arp';
+import { TYPE_ARP, TYPE_IPV4 } from '../../formats/ethernet';
+import { PROTOCOL_IGMP } from '../../formats/ipv4';
+import { TYPE_ROUTER_SOLICITATION, isSolicitation, ndpTarget } from '../../formats/ndp';
+import { takeToken } from '../../memory/bucket';
+import { loadMac } from '../../memory/bytes';
+import {
+  CONFIG_BROADCAST_PPS,
+  CONFIG_REFLECT_UNKNOWN,
+  CONFIG_UNKNOWN_PPS,
+  config,
+} from '../../memory/config';
+import { count } from '../../memory/count';
+import { COUNTER_UNKNOWN_UNICAST } from '../../memory/counters';
+import { REASON_NONE, REASON_STORM_LIMIT, REASON_UNKNOWN_RATE } from '../../memory/reason';
+import { bindingHas, bindingIsUnguarded, bindingMac, bindingOf } from '../../tables/binding';
+import { PORT_REFLECT, PORT_STORM_BUCKET, PORT_UNKNOWN_BUCKET, portAt, portHas } from '../../tables/port';
+import { Action, OUTPUT_FLOOD, setOutput } from '../action';
+import { addressHigh, addressLow } from '../parse/claim';
+import { Packet, isFromPeer, isIcmpv6 } from '../parse/packet';
 
 /** Every port receives the frame. This includes gratuitous ARP and unsolicited advertisements, which update neighbour caches. */
 const FLOOD_ALL: u32 = 0;

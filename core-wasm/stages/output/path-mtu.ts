@@ -6,11 +6,11 @@
  * packet without DF is fragmented (RFC 791 §3.2). In both cases the packet is only marked as a super-frame here, and segment.ts
  * splits it. A UDP super-frame cannot be made smaller, because the sender chose its datagram boundaries.
  */
-import { adjustChecksum, fold, subtractWord, sum, word } from '../formats/checksum';
-import { TYPE_IPV4 } from '../formats/ethernet';
-import { IPV4_SIZE, ipv4HeaderLength, ipv4IsAtomic, ipv4Offset } from '../formats/ipv4';
-import { IPV6_SIZE } from '../formats/ipv6';
-import { optionSize } from '../formats/options';
+import { adjustChecksum, fold, subtractWord, sum, word } from '../../formats/checksum';
+import { TYPE_IPV4 } from '../../formats/ethernet';
+import { IPV4_SIZE, ipv4HeaderLength, ipv4IsAtomic, ipv4Offset } from '../../formats/ipv4';
+import { IPV6_SIZE } from '../../formats/ipv6';
+import { optionSize } from '../../formats/options';
 import {
   PROTOCOL_TCP,
   TCP_RST,
@@ -20,15 +20,21 @@ import {
   TCP_URG,
   tcpFlags,
   tcpHeaderLength,
-} from '../formats/tcp';
-import { GSO_FRAGMENTS, GSO_NONE, GSO_UDP_L4 } from '../formats/vnet';
-import { VXLAN_SIZE } from '../formats/vxlan';
-import { load16, store16 } from '../memory/bytes';
-import { ENCRYPTION_OVERHEAD } from '../rings/encrypted';
-import { networkIsEncrypted } from '../tables/network';
-import { peerMaxPayload } from '../tables/peer';
-import { completeChecksum, fitsReserve, ipLengthMatches, tcpGsoType, treatAsSuperFrame } from './offload';
-import { Packet, ipHeader, ownPseudoSum } from './packet';
+} from '../../formats/tcp';
+import { GSO_FRAGMENTS, GSO_NONE, GSO_UDP_L4 } from '../../formats/vnet';
+import { VXLAN_SIZE } from '../../formats/vxlan';
+import { load16, store16 } from '../../memory/bytes';
+import { ENCRYPTION_OVERHEAD } from '../../rings/encrypted';
+import { networkIsEncrypted } from '../../tables/network';
+import { peerMaxPayload } from '../../tables/peer';
+import {
+  completeChecksum,
+  fitsReserve,
+  ipLengthMatches,
+  tcpGsoType,
+  treatAsSuperFrame,
+} from '../parse/offload';
+import { Packet, ipHeader, ownPseudoSum } from '../parse/packet';
 
 const OPTION_MSS: u32 = 2;
 const OPTION_MSS_SIZE: u32 = 4;

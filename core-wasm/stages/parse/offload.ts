@@ -8,12 +8,12 @@
  * other checksum is completed at once, so that the guards see the bytes that will be sent. It may belong to a tunnel's inner
  * packet, or an attacker may have placed it over an address.
  */
-import { fold, sum } from '../formats/checksum';
-import { ETHERNET_SIZE, TYPE_IPV4, TYPE_IPV6 } from '../formats/ethernet';
-import { IPV4_TOTAL } from '../formats/ipv4';
-import { IPV6_SIZE, ipv6PayloadLength } from '../formats/ipv6';
-import { PROTOCOL_TCP, TCP_SIZE, TCP_SUM, tcpHeaderLength } from '../formats/tcp';
-import { PROTOCOL_UDP, UDP_LENGTH, UDP_SIZE, UDP_SUM, udpSum } from '../formats/udp';
+import { fold, sum } from '../../formats/checksum';
+import { ETHERNET_SIZE, TYPE_IPV4, TYPE_IPV6 } from '../../formats/ethernet';
+import { IPV4_TOTAL } from '../../formats/ipv4';
+import { IPV6_SIZE, ipv6PayloadLength } from '../../formats/ipv6';
+import { PROTOCOL_TCP, TCP_SIZE, TCP_SUM, tcpHeaderLength } from '../../formats/tcp';
+import { PROTOCOL_UDP, UDP_LENGTH, UDP_SIZE, UDP_SUM, udpSum } from '../../formats/udp';
 import {
   GSO_ECN,
   GSO_NONE,
@@ -26,12 +26,12 @@ import {
   vnetFlags,
   vnetGsoSize,
   vnetGsoType,
-} from '../formats/vnet';
-import { VXLAN_SIZE } from '../formats/vxlan';
-import { load16 } from '../memory/bytes';
-import { TX_RESERVE } from '../memory/layout';
-import { ENCRYPTION_OVERHEAD } from '../rings/encrypted';
-import { peerMaxPayload } from '../tables/peer';
+} from '../../formats/vnet';
+import { VXLAN_SIZE } from '../../formats/vxlan';
+import { load16 } from '../../memory/bytes';
+import { TX_RESERVE } from '../../memory/layout';
+import { ENCRYPTION_OVERHEAD } from '../../rings/encrypted';
+import { peerMaxPayload } from '../../tables/peer';
 import { Packet, ipHeader, ownPseudoSum, parse } from './packet';
 
 /** Limits the memory that one super-frame can use. Real super-frames have a few dozen segments. */

@@ -2,9 +2,9 @@
  * Return paths: when a connection to a local container entered through another host, the container's responses go back through that
  * ingress host. All fragments of a packet take the path of the first one.
  */
-import { HOST_NETWORK, HOST_PORT } from '../memory/layout';
-import { REASON_FLOW_RATE, REASON_NONE, REASON_PORTS_IN_USE } from '../memory/reason';
-import { balancedByBackend, portIsBalanced } from '../tables/balanced';
+import { HOST_NETWORK, HOST_PORT } from '../../memory/layout';
+import { REASON_FLOW_RATE, REASON_NONE, REASON_PORTS_IN_USE } from '../../memory/reason';
+import { balancedByBackend, portIsBalanced } from '../../tables/balanced';
 import {
   FLOW_ANSWERED,
   FLOW_CLIENT_DONE,
@@ -22,12 +22,12 @@ import {
   flowSetHost,
   flowTouch,
   flowsExist,
-} from '../tables/flow';
-import { fragmentNext, fragmentPut } from '../tables/fragment';
-import { egressNetworkOf, routedNetworkOf } from '../tables/gateway';
-import { NO_NETWORK, networkVni } from '../tables/network';
-import { NO_PEER, PEER_IP, peerAt, peerOf } from '../tables/peer';
-import { Action, OUTPUT_PEER, OUTPUT_PORT, outgoingTuple, setOutput } from './action';
+} from '../../tables/flow';
+import { fragmentNext, fragmentPut } from '../../tables/fragment';
+import { egressNetworkOf, routedNetworkOf } from '../../tables/gateway';
+import { NO_NETWORK, networkVni } from '../../tables/network';
+import { NO_PEER, PEER_IP, peerAt, peerOf } from '../../tables/peer';
+import { Action, OUTPUT_PEER, OUTPUT_PORT, outgoingTuple, setOutput } from '../action';
 import {
   closingState,
   fragmentHash,
@@ -37,8 +37,8 @@ import {
   opensFlow,
   parseFlow,
   parseQuote,
-} from './flow-key';
-import { Packet } from './packet';
+} from '../parse/flow';
+import { Packet } from '../parse/packet';
 
 /** Records the ingress host of a peer's frame from the router's MAC. Returns the reason to drop the frame, or REASON_NONE. */
 export function recordReturnPath(packet: Packet): u32 {

@@ -2,14 +2,14 @@
  * Reverse NAT: recognises the replies of backends on the client's host, and gives them the service's virtual IP and port as their
  * source. It also updates the state of the flow.
  */
-import { TYPE_IPV4 } from '../formats/ethernet';
-import { IPV4_SOURCE } from '../formats/ipv4';
-import { PROTOCOL_TCP, TCP_SYN } from '../formats/tcp';
-import { PROTOCOL_UDP } from '../formats/udp';
-import { load16 } from '../memory/bytes';
-import { nowMs } from '../memory/config';
-import { HOST_NETWORK, HOST_PORT } from '../memory/layout';
-import { REASON_MEMBER_REFUSED, REASON_NONE } from '../memory/reason';
+import { TYPE_IPV4 } from '../../formats/ethernet';
+import { IPV4_SOURCE } from '../../formats/ipv4';
+import { PROTOCOL_TCP, TCP_SYN } from '../../formats/tcp';
+import { PROTOCOL_UDP } from '../../formats/udp';
+import { load16 } from '../../memory/bytes';
+import { nowMs } from '../../memory/config';
+import { HOST_NETWORK, HOST_PORT } from '../../memory/layout';
+import { REASON_MEMBER_REFUSED, REASON_NONE } from '../../memory/reason';
 import {
   BALANCED_DIRECT,
   BALANCED_WAITING_MASK,
@@ -21,7 +21,7 @@ import {
   balancedUnmark,
   isUnanswered,
   portIsBalanced,
-} from '../tables/balanced';
+} from '../../tables/balanced';
 import {
   FLOW_ANSWERED,
   FLOW_CONTAINER_DONE,
@@ -33,11 +33,10 @@ import {
   flowIsExpired,
   flowIsIdle,
   flowTouch,
-} from '../tables/flow';
-import { fragmentNext, fragmentPut } from '../tables/fragment';
-import { networkVni } from '../tables/network';
-import { Action, PORT_UNREACHABLE, REWRITE_QUOTE, REWRITE_RESET, hasNat, outgoingTuple } from './action';
-import { hidesRefusal } from './failover';
+} from '../../tables/flow';
+import { fragmentNext, fragmentPut } from '../../tables/fragment';
+import { networkVni } from '../../tables/network';
+import { Action, PORT_UNREACHABLE, REWRITE_QUOTE, REWRITE_RESET, hasNat, outgoingTuple } from '../action';
 import {
   closingState,
   fragmentHash,
@@ -48,8 +47,9 @@ import {
   parseFlow,
   parseQuote,
   tcpFlagsOf,
-} from './flow-key';
-import { Packet, Tuple, ipHeader } from './packet';
+} from '../parse/flow';
+import { Packet, Tuple, ipHeader } from '../parse/packet';
+import { hidesRefusal } from './failover';
 import { natErrorToClient, natToClient } from './translate';
 
 /** Combined with the network in `fragmentHash`, to keep the fragments of load-balanced flows apart from those of return paths. */

@@ -4,15 +4,15 @@
  * A frame from a peer never goes to another peer (split horizon). A frame returns to its own port only if that port asks for
  * reflection.
  */
-import { REASON_NONE, REASON_SAME_PORT, REASON_SPLIT_HORIZON } from '../memory/reason';
-import { portIsBalanced } from '../tables/balanced';
-import { FDB_LOCAL, entryDestination, entryHas, fdbFindCached, fdbKey } from '../tables/fdb';
-import { balancedFlowsExist } from '../tables/flow';
-import { PORT_HAIRPIN, PORT_REFLECT, portHas, portSet } from '../tables/port';
-import { Action, OUTPUT_PEER, OUTPUT_PORT, setOutput } from './action';
-import { decideFlood } from './flood-filter';
-import { Packet, isFromPeer } from './packet';
-import { reverseNat } from './restore';
+import { REASON_NONE, REASON_SAME_PORT, REASON_SPLIT_HORIZON } from '../../memory/reason';
+import { portIsBalanced } from '../../tables/balanced';
+import { FDB_LOCAL, entryDestination, entryHas, fdbFindCached, fdbKey } from '../../tables/fdb';
+import { balancedFlowsExist } from '../../tables/flow';
+import { PORT_HAIRPIN, PORT_REFLECT, portHas, portSet } from '../../tables/port';
+import { Action, OUTPUT_PEER, OUTPUT_PORT, setOutput } from '../action';
+import { reverseNat } from '../nat/reverse-nat';
+import { Packet, isFromPeer } from '../parse/packet';
+import { decideFlood } from './flood';
 
 /** Decides the output of a frame for the destination `mac`. Returns the reason to drop it, or REASON_NONE. */
 export function switchFrame(packet: Packet, action: Action, mac: u64): u32 {

@@ -6,13 +6,13 @@
  * source is dropped when either is exhausted. A million random source MACs therefore fill neither the table nor the event ring, and
  * frames from known sources continue to pass.
  */
-import { TYPE_IPV6 } from '../formats/ethernet';
-import { IPV6_SOURCE } from '../formats/ipv6';
-import { isRouterAdvertisement } from '../formats/ndp';
-import { takeToken } from '../memory/bucket';
-import { CONFIG_LEARN_PPS, config, nowSeconds } from '../memory/config';
-import { count } from '../memory/count';
-import { COUNTER_IPS_LEARNED, COUNTER_MACS_LEARNED, COUNTER_MACS_MOVED } from '../memory/counters';
+import { TYPE_IPV6 } from '../../formats/ethernet';
+import { IPV6_SOURCE } from '../../formats/ipv6';
+import { isRouterAdvertisement } from '../../formats/ndp';
+import { takeToken } from '../../memory/bucket';
+import { CONFIG_LEARN_PPS, config, nowSeconds } from '../../memory/config';
+import { count } from '../../memory/count';
+import { COUNTER_IPS_LEARNED, COUNTER_MACS_LEARNED, COUNTER_MACS_MOVED } from '../../memory/counters';
 import {
   REASON_FDB_FULL,
   REASON_GUARD_GATEWAY,
@@ -20,8 +20,8 @@ import {
   REASON_MAC_QUOTA,
   REASON_NONE,
   REASON_SOURCE_PINNED,
-} from '../memory/reason';
-import { EVENT_IP_LEARNED, EVENT_MAC_EXPIRED, EVENT_MAC_LEARNED, emit } from '../rings/event';
+} from '../../memory/reason';
+import { EVENT_IP_LEARNED, EVENT_MAC_EXPIRED, EVENT_MAC_LEARNED, emit } from '../../rings/event';
 import {
   FDB_LEARNED,
   FDB_LOCAL,
@@ -34,9 +34,9 @@ import {
   fdbInsert,
   fdbKey,
   fdbMove,
-} from '../tables/fdb';
-import { gatewaySetHolder } from '../tables/gateway-holder';
-import { GATEWAY_RESERVED, ROUTER_MAC, gatewayHas, gatewayIs, gatewayOf } from '../tables/gateway';
+} from '../../tables/fdb';
+import { gatewaySetHolder } from '../../tables/gateway-holder';
+import { GATEWAY_RESERVED, ROUTER_MAC, gatewayHas, gatewayIs, gatewayOf } from '../../tables/gateway';
 import {
   NEIGHBOUR_LOCAL,
   neighbourFind,
@@ -47,11 +47,11 @@ import {
   neighbourPort,
   neighbourSet,
   neighbourSetRouter,
-} from '../tables/neighbour';
-import { PEER_LEARNT_ROWS, peerAt } from '../tables/peer';
-import { PORT_IPS, PORT_LEARN_BUCKET, PORT_MACS, PORT_QUOTA, portAt } from '../tables/port';
-import { Packet, ipHeader, isIcmpv6, isTagged, sourceMac } from './packet';
-import { addressHigh, addressLow, findClaim } from './stated';
+} from '../../tables/neighbour';
+import { PEER_LEARNT_ROWS, peerAt } from '../../tables/peer';
+import { PORT_IPS, PORT_LEARN_BUCKET, PORT_MACS, PORT_QUOTA, portAt } from '../../tables/port';
+import { addressHigh, addressLow, findClaim } from '../parse/claim';
+import { Packet, ipHeader, isIcmpv6, isTagged, sourceMac } from '../parse/packet';
 
 /** A port may have this many IP addresses for each MAC of its quota: link-local, global and temporary addresses, and aliases. */
 const IPS_PER_MAC: u32 = 4;

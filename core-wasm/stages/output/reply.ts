@@ -6,9 +6,9 @@
  * Errors and resets are rate-limited for each port. No error is sent about another error or to a multicast address (RFC 1122
  * §3.2.2, RFC 4443 §2.4 e). An error is at most 48 bytes larger than the packet that caused it.
  */
-import { writeArpReply } from '../formats/arp';
-import { adjustChecksum, fold, subtractWord, sum } from '../formats/checksum';
-import { TYPE_ARP, swapMacs } from '../formats/ethernet';
+import { writeArpReply } from '../../formats/arp';
+import { adjustChecksum, fold, subtractWord, sum } from '../../formats/checksum';
+import { TYPE_ARP, swapMacs } from '../../formats/ethernet';
 import {
   IPV4_DO_NOT_FRAGMENT,
   IPV4_FRAGMENT,
@@ -21,7 +21,7 @@ import {
   ipv4HeaderLength,
   ipv4IsAtomic,
   ipv4Offset,
-} from '../formats/ipv4';
+} from '../../formats/ipv4';
 import {
   IPV6_FRAGMENT_SIZE,
   IPV6_HOP_LIMIT,
@@ -33,8 +33,8 @@ import {
   NEXT_ICMPV6,
   icmpv6Finish,
   ipv6IsLaterFragment,
-} from '../formats/ipv6';
-import { TYPE_REDIRECT, ndpTarget, writeAdvertisement, writeUnsolicited } from '../formats/ndp';
+} from '../../formats/ipv6';
+import { TYPE_REDIRECT, ndpTarget, writeAdvertisement, writeUnsolicited } from '../../formats/ndp';
 import {
   PROTOCOL_TCP,
   TCP_ACK,
@@ -47,18 +47,18 @@ import {
   TCP_SIZE,
   TCP_SUM,
   TCP_SYN,
-} from '../formats/tcp';
-import { GSO_NONE } from '../formats/vnet';
-import { takeToken } from '../memory/bucket';
-import { load32, store16, store32 } from '../memory/bytes';
-import { CONFIG_TOO_BIG_PPS, config } from '../memory/config';
-import { outHasRoom } from '../rings/out';
-import { ROUTER_MAC } from '../tables/gateway';
-import { PORT_TOO_BIG_BUCKET, portAt } from '../tables/port';
-import { Action, PORT_UNREACHABLE, REPLY_DEFEND, REPLY_ECHO, REPLY_ROUTER, TOO_BIG, hasNat } from './action';
-import { hasTcpHeader, isHostAddress, parseAddresses, tcpFlagsOf } from './flow-key';
-import { Packet, ipHeader, pseudoSum } from './packet';
-import { storeAddresses, tcpPayloadLength } from './readdress';
+} from '../../formats/tcp';
+import { GSO_NONE } from '../../formats/vnet';
+import { takeToken } from '../../memory/bucket';
+import { load32, store16, store32 } from '../../memory/bytes';
+import { CONFIG_TOO_BIG_PPS, config } from '../../memory/config';
+import { outHasRoom } from '../../rings/out';
+import { ROUTER_MAC } from '../../tables/gateway';
+import { PORT_TOO_BIG_BUCKET, portAt } from '../../tables/port';
+import { Action, PORT_UNREACHABLE, REPLY_DEFEND, REPLY_ECHO, REPLY_ROUTER, TOO_BIG, hasNat } from '../action';
+import { hasTcpHeader, isHostAddress, parseAddresses, tcpFlagsOf } from '../parse/flow';
+import { Packet, ipHeader, pseudoSum } from '../parse/packet';
+import { storeAddresses, tcpPayloadLength } from './rewrite';
 
 const ECHO_REPLY_IPV4: u32 = 0;
 const ECHO_REPLY_IPV6: u32 = 129;

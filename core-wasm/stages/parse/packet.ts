@@ -3,7 +3,7 @@
  *
  * A frame whose IP header does not parse counts as a frame of an unknown protocol, and is still switched.
  */
-import { word } from '../formats/checksum';
+import { word } from '../../formats/checksum';
 import {
   ETHERNET_SIZE,
   ETHERNET_SOURCE,
@@ -14,8 +14,14 @@ import {
   TYPE_IPV4,
   TYPE_IPV6,
   isTag,
-} from '../formats/ethernet';
-import { IPV4_PROTOCOL, IPV4_SIZE, ipv4AddressSum, ipv4HeaderLength, ipv4IsFragment } from '../formats/ipv4';
+} from '../../formats/ethernet';
+import {
+  IPV4_PROTOCOL,
+  IPV4_SIZE,
+  ipv4AddressSum,
+  ipv4HeaderLength,
+  ipv4IsFragment,
+} from '../../formats/ipv4';
 import {
   IPV6_NEXT,
   IPV6_SIZE,
@@ -23,10 +29,10 @@ import {
   extensionLength,
   ipv6AddressSum,
   isExtension,
-} from '../formats/ipv6';
-import { GSO_NONE } from '../formats/vnet';
-import { load16, loadMac } from '../memory/bytes';
-import { STATE_PACKET } from '../memory/layout';
+} from '../../formats/ipv6';
+import { GSO_NONE } from '../../formats/vnet';
+import { load16, loadMac } from '../../memory/bytes';
+import { STATE_PACKET } from '../../memory/layout';
 
 /** Addresses, ports and protocol of an IP packet. An address is two halves of its 16 bytes, and IPv4 addresses are IPv4-mapped. */
 @unmanaged

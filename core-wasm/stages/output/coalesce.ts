@@ -18,8 +18,8 @@
  * CWR. Two candidates belong together if their headers differ only in lengths, checksums, IPv4 identification, sequence number and
  * PSH.
  */
-import { copyLoose, copySum, fold, headerSum, sum } from '../formats/checksum';
-import { TYPE_IPV4 } from '../formats/ethernet';
+import { copyLoose, copySum, fold, headerSum, sum } from '../../formats/checksum';
+import { TYPE_IPV4 } from '../../formats/ethernet';
 import {
   IPV4_FRAGMENT,
   IPV4_ID,
@@ -30,8 +30,8 @@ import {
   ipv4Finish,
   ipv4HeaderLength,
   ipv4IsAtomic,
-} from '../formats/ipv4';
-import { IPV6_NEXT, IPV6_PAYLOAD, IPV6_SIZE, IPV6_SOURCE, ipv6PayloadLength } from '../formats/ipv6';
+} from '../../formats/ipv4';
+import { IPV6_NEXT, IPV6_PAYLOAD, IPV6_SIZE, IPV6_SOURCE, ipv6PayloadLength } from '../../formats/ipv6';
 import {
   PROTOCOL_TCP,
   TCP_ACK,
@@ -51,18 +51,18 @@ import {
   TCP_WINDOW,
   tcpFlags,
   tcpHeaderLength,
-} from '../formats/tcp';
-import { PROTOCOL_UDP, UDP_LENGTH, UDP_SIZE, UDP_SUM } from '../formats/udp';
-import { GSO_ECN, GSO_UDP_L4, setGso, setPartial } from '../formats/vnet';
-import { equal, load16, load32, store16 } from '../memory/bytes';
-import { count, dropMany } from '../memory/count';
-import { COUNTER_COALESCED, COUNTER_DELIVERED } from '../memory/counters';
-import { STATE_HEADERS } from '../memory/layout';
-import { REASON_OUT_FULL } from '../memory/reason';
-import { outPut } from '../rings/out';
-import { PORT_OFFLOAD, PORT_USO, portHas } from '../tables/port';
-import { tcpGsoType } from './offload';
-import { Packet, ipHeader, ownPseudoSum, pseudoSum } from './packet';
+} from '../../formats/tcp';
+import { PROTOCOL_UDP, UDP_LENGTH, UDP_SIZE, UDP_SUM } from '../../formats/udp';
+import { GSO_ECN, GSO_UDP_L4, setGso, setPartial } from '../../formats/vnet';
+import { equal, load16, load32, store16 } from '../../memory/bytes';
+import { count, dropMany } from '../../memory/count';
+import { COUNTER_COALESCED, COUNTER_DELIVERED } from '../../memory/counters';
+import { STATE_HEADERS } from '../../memory/layout';
+import { REASON_OUT_FULL } from '../../memory/reason';
+import { outPut } from '../../rings/out';
+import { PORT_OFFLOAD, PORT_USO, portHas } from '../../tables/port';
+import { tcpGsoType } from '../parse/offload';
+import { Packet, ipHeader, ownPseudoSum, pseudoSum } from '../parse/packet';
 
 /** The limits of the kernel's own GSO. */
 const MAX_SEGMENTS: u32 = 64;

@@ -1,8 +1,8 @@
 /**
  * Applies the REWRITE_ flags of an Action to the frame. Checksums are updated incrementally (RFC 1624), so a wrong one stays wrong.
  */
-import { adjustChecksum, fold, headerSum, subtractWord, sum } from '../formats/checksum';
-import { ETHERNET_SOURCE } from '../formats/ethernet';
+import { adjustChecksum, fold, headerSum, subtractWord, sum } from '../../formats/checksum';
+import { ETHERNET_SOURCE } from '../../formats/ethernet';
 import {
   IPV4_DESTINATION,
   IPV4_SOURCE,
@@ -10,7 +10,7 @@ import {
   IPV4_TOTAL,
   IPV4_TTL,
   ipv4AddressSum,
-} from '../formats/ipv4';
+} from '../../formats/ipv4';
 import {
   IPV6_DESTINATION,
   IPV6_HOP_LIMIT,
@@ -18,7 +18,7 @@ import {
   IPV6_SOURCE,
   ipv6AddressSum,
   ipv6PayloadLength,
-} from '../formats/ipv6';
+} from '../../formats/ipv6';
 import {
   PROTOCOL_TCP,
   TCP_ACK,
@@ -30,9 +30,9 @@ import {
   TCP_SUM,
   tcpFlags,
   tcpHeaderLength,
-} from '../formats/tcp';
-import { UDP_SUM, udpSum } from '../formats/udp';
-import { load16, load32, store32, storeMac } from '../memory/bytes';
+} from '../../formats/tcp';
+import { UDP_SUM, udpSum } from '../../formats/udp';
+import { load16, load32, store32, storeMac } from '../../memory/bytes';
 import {
   Action,
   REWRITE_DESTINATION_MAC,
@@ -41,8 +41,8 @@ import {
   REWRITE_RESET,
   REWRITE_SOURCE_MAC,
   REWRITE_TTL,
-} from './action';
-import { Packet, Tuple, ipHeader } from './packet';
+} from '../action';
+import { Packet, Tuple, ipHeader } from '../parse/packet';
 
 const ICMP_SUM: usize = 2;
 

@@ -2,7 +2,7 @@
  * Parses the parts of a packet that routing and connection tracking need: its addresses, its 5-tuple, and the packet that an ICMP
  * error quotes. An ICMP error belongs to the flow of the quoted packet. A first fragment has ports, and later fragments have none.
  */
-import { ETHERNET_SIZE, TYPE_IPV4, TYPE_IPV6 } from '../formats/ethernet';
+import { ETHERNET_SIZE, TYPE_IPV4, TYPE_IPV6 } from '../../formats/ethernet';
 import {
   IPV4_DESTINATION,
   IPV4_ID,
@@ -12,7 +12,7 @@ import {
   PROTOCOL_ICMP,
   ipv4HeaderLength,
   ipv4Offset,
-} from '../formats/ipv4';
+} from '../../formats/ipv4';
 import {
   IPV6_DESTINATION,
   IPV6_FRAGMENT_SIZE,
@@ -22,13 +22,13 @@ import {
   NEXT_FRAGMENT,
   NEXT_ICMPV6,
   ipv6IsLaterFragment,
-} from '../formats/ipv6';
-import { PROTOCOL_TCP, TCP_ACK, TCP_FIN, TCP_RST, TCP_SIZE, TCP_SYN, tcpFlags } from '../formats/tcp';
-import { PROTOCOL_UDP } from '../formats/udp';
-import { hash, hashMore } from '../memory/bytes';
-import { FLOW_RESET, flowKey } from '../tables/flow';
-import { MAPPED_HIGH, mappedLow } from '../tables/neighbour';
-import { networkVni } from '../tables/network';
+} from '../../formats/ipv6';
+import { PROTOCOL_TCP, TCP_ACK, TCP_FIN, TCP_RST, TCP_SIZE, TCP_SYN, tcpFlags } from '../../formats/tcp';
+import { PROTOCOL_UDP } from '../../formats/udp';
+import { hash, hashMore } from '../../memory/bytes';
+import { FLOW_RESET, flowKey } from '../../tables/flow';
+import { MAPPED_HIGH, mappedLow } from '../../tables/neighbour';
+import { networkVni } from '../../tables/network';
 import { Packet, Tuple, ipHeader, isTagged } from './packet';
 
 const PROTOCOL_SCTP: u32 = 132;

@@ -13,16 +13,16 @@
  *
  * The routing functions return the reason to drop the packet, or REASON_NONE.
  */
-import { headerSum } from '../formats/checksum';
-import { ETHERNET_SIZE } from '../formats/ethernet';
-import { IPV4_TOTAL, IPV4_TTL, ipv4HeaderLength } from '../formats/ipv4';
-import { IPV6_HOP_LIMIT, IPV6_SIZE, ipv6PayloadLength } from '../formats/ipv6';
-import { PROTOCOL_TCP } from '../formats/tcp';
-import { load16 } from '../memory/bytes';
-import { HOST_NETWORK, HOST_PORT } from '../memory/layout';
-import { REASON_NONE, REASON_NOT_ROUTED } from '../memory/reason';
-import { portIsBalanced } from '../tables/balanced';
-import { gatewayCheckHolder, gatewayHolder } from '../tables/gateway-holder';
+import { headerSum } from '../../formats/checksum';
+import { ETHERNET_SIZE } from '../../formats/ethernet';
+import { IPV4_TOTAL, IPV4_TTL, ipv4HeaderLength } from '../../formats/ipv4';
+import { IPV6_HOP_LIMIT, IPV6_SIZE, ipv6PayloadLength } from '../../formats/ipv6';
+import { PROTOCOL_TCP } from '../../formats/tcp';
+import { load16 } from '../../memory/bytes';
+import { HOST_NETWORK, HOST_PORT } from '../../memory/layout';
+import { REASON_NONE, REASON_NOT_ROUTED } from '../../memory/reason';
+import { portIsBalanced } from '../../tables/balanced';
+import { gatewayCheckHolder, gatewayHolder } from '../../tables/gateway-holder';
 import {
   GATEWAY_ROUTED,
   HOST_MAC,
@@ -34,10 +34,10 @@ import {
   gatewayOf,
   isRouterLinkLocal,
   routedNetworkOf,
-} from '../tables/gateway';
-import { NO_NETWORK, networkIsEncrypted } from '../tables/network';
-import { peerLearns } from '../tables/peer';
-import { subnetsContain } from '../tables/subnet';
+} from '../../tables/gateway';
+import { NO_NETWORK, networkIsEncrypted } from '../../tables/network';
+import { peerLearns } from '../../tables/peer';
+import { subnetsContain } from '../../tables/subnet';
 import {
   ADDRESS_UNREACHABLE,
   Action,
@@ -53,14 +53,14 @@ import {
   setDestinationMac,
   setOutput,
   setRouterAsSource,
-} from './action';
-import { answerEcho } from './answer';
-import { isHostAddress, parseAddresses } from './flow-key';
+} from '../action';
+import { noteDirectUdp, reverseNat } from '../nat/reverse-nat';
+import { isHostAddress, parseAddresses } from '../parse/flow';
+import { Packet, ipHeader, isTagged, sourceMac } from '../parse/packet';
+import { answerEcho } from '../switch/answer';
+import { switchFrame } from '../switch/switch';
 import { HOP_FOUND, HOP_PENDING, forwardToNextHop, resolveNextHop } from './next-hop';
-import { Packet, ipHeader, isTagged, sourceMac } from './packet';
-import { noteDirectUdp, reverseNat } from './restore';
 import { clearReturnPath, followReturnPath, isRoutableSubnet } from './return-path';
-import { switchFrame } from './switch';
 
 /** Parses the addresses, and returns true if the frame is untagged IP with a valid length and header checksum (RFC 1812 §5.2.2). */
 export function isRoutable(packet: Packet): bool {

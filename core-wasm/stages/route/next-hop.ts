@@ -4,16 +4,16 @@
  * Other hosts announce their containers. A local container that has been silent for a while is in no table. A port that is bound to
  * the address is then used at once, and all ports that may have the address are asked for it (RFC 826, RFC 4861 §7.2.2).
  */
-import { takeToken } from '../memory/bucket';
-import { CONFIG_UNKNOWN_PPS, config } from '../memory/config';
-import { REASON_NONE } from '../memory/reason';
-import { portIsBalanced } from '../tables/balanced';
-import { bindingHas, bindingIsUnguarded, bindingMac, bindingOf } from '../tables/binding';
-import { FDB_LOCAL, entryDestination, entryHas, fdbFind, fdbKey } from '../tables/fdb';
-import { neighbourFind, neighbourMac } from '../tables/neighbour';
-import { networkHasNeighbours } from '../tables/network';
-import { PORT_UNKNOWN_BUCKET, firstPort, nextPort, portAt } from '../tables/port';
-import { resolutionIsPending, resolutionStart } from '../tables/resolution';
+import { takeToken } from '../../memory/bucket';
+import { CONFIG_UNKNOWN_PPS, config } from '../../memory/config';
+import { REASON_NONE } from '../../memory/reason';
+import { portIsBalanced } from '../../tables/balanced';
+import { bindingHas, bindingIsUnguarded, bindingMac, bindingOf } from '../../tables/binding';
+import { FDB_LOCAL, entryDestination, entryHas, fdbFind, fdbKey } from '../../tables/fdb';
+import { neighbourFind, neighbourMac } from '../../tables/neighbour';
+import { networkHasNeighbours } from '../../tables/network';
+import { PORT_UNKNOWN_BUCKET, firstPort, nextPort, portAt } from '../../tables/port';
+import { resolutionIsPending, resolutionStart } from '../../tables/resolution';
 import {
   Action,
   EXTRA_SOLICIT,
@@ -22,9 +22,9 @@ import {
   setDestinationMac,
   setOutput,
   setRouterAsSource,
-} from './action';
-import { Packet } from './packet';
-import { reverseNat } from './restore';
+} from '../action';
+import { reverseNat } from '../nat/reverse-nat';
+import { Packet } from '../parse/packet';
 
 export const HOP_FOUND: u32 = 0;
 /** The address is unknown, but an answer may still arrive. */

@@ -8,11 +8,11 @@
  * All other combinations, and frames that are not IP, pass unchanged. overlayd itself always sends outer Not-ECT, which is the
  * compatibility mode of §4.1, so marks arrive only from other VXLAN endpoints.
  */
-import { adjustChecksum, subtractWord } from '../formats/checksum';
-import { TYPE_IPV4, TYPE_IPV6 } from '../formats/ethernet';
-import { IPV4_SUM } from '../formats/ipv4';
-import { REASON_CONGESTION, REASON_NONE } from '../memory/reason';
-import { Packet, ipHeader } from './packet';
+import { adjustChecksum, subtractWord } from '../../formats/checksum';
+import { TYPE_IPV4, TYPE_IPV6 } from '../../formats/ethernet';
+import { IPV4_SUM } from '../../formats/ipv4';
+import { REASON_CONGESTION, REASON_NONE } from '../../memory/reason';
+import { Packet, ipHeader } from '../parse/packet';
 
 const ECN_MASK: u32 = 3;
 const NOT_ECT: u32 = 0;
