@@ -24,7 +24,7 @@ export interface Endpoint {
   readonly mac: string;
   /** Addresses without prefix length. */
   readonly ips: readonly string[];
-  /** Those of `ips` that are allocated for as long as the endpoint exists. The store releases them. */
+  /** The addresses among `ips` that are allocated for as long as the endpoint exists. The store releases them. */
   readonly claimed?: readonly string[] | undefined;
   /** Addresses that the container added itself (port-guard.ts). */
   readonly floating?: readonly string[] | undefined;

@@ -96,7 +96,7 @@ function findingOf(
     default:
   }
   if (ip === undefined) return finding('frames that hide their address are refused', ALLOW_ALL);
-  // A container on several networks that answers on the wrong interface. Such frames could not have worked anyway.
+  // This happens when a container on several networks replies on the wrong interface. Such frames could not have worked anyway.
   if (!subnets.some((cidr) => cidrContains(cidr, ip)))
     return finding(`packets from ${ip}, which is outside this network, are refused`, ALLOW_ALL, 'info');
   const what = `address ${ip}, which is not its own, is refused`;

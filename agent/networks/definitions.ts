@@ -85,10 +85,6 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     this.#timer.stepSoon();
   }
 
-  onChange(listener: () => void): void {
-    this.changed.watch(listener);
-  }
-
   /** Rises when networks, or how hosts use them, may have changed. */
   get version(): number {
     return this.#version;

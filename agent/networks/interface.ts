@@ -45,13 +45,13 @@ export type DockerState = NonNullable<NetworkDetail['docker']>;
 export interface Networks {
   /** The list of networks has changed. */
   readonly changed: Watchable;
-  /** One for each name, sorted by it. */
+  /** One network for each name, sorted by name. */
   list(): readonly NetworkDefinition[];
   find(nameOrId: string): NetworkDefinition | undefined;
-  /** Removed for good, here or on another host. */
+  /** Whether the network was removed, on this or another host, rather than being unknown. */
   isGone(id: string): boolean;
   /** Returns an existing network of this name if it is equal; otherwise throws and names the differences. */
   create(spec: NetworkSpec): Promise<NetworkDefinition>;
-  /** Refused while any host has endpoints on it, unless `force`. */
+  /** Without `force`, a network is not removed while any host has endpoints on it. */
   remove(nameOrId: string, options: { readonly force: boolean }): Promise<void>;
 }

@@ -104,11 +104,6 @@ export class JoinedNetworks {
     this.#passive = new PassiveNetworks(this.#indexes, options.state);
   }
 
-  /** Networks came, went or changed. */
-  onChange(listener: () => void): void {
-    this.changed.watch(listener);
-  }
-
   list(): JoinedNetwork[] {
     return Array.from(this.#joined.values(), (joined) => this.#shown(joined));
   }

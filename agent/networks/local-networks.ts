@@ -32,7 +32,7 @@ export interface LocalOptions {
   readonly joinAll: boolean;
   readonly macQuota: number;
   readonly log: Log;
-  /** Tests use less than RETRY_MS. */
+  /** Overrides RETRY_MS in tests. */
   readonly retryMs?: number;
 }
 
@@ -40,7 +40,7 @@ export interface LocalOptions {
 export interface NetworkUser {
   readonly tap: string;
   readonly mac: number;
-  /** For messages. */
+  /** The endpoint's name in messages. */
   name(): string;
   /** Removes the TAP and calls `leave`, because the network was removed. Rejects with OverlaydError. */
   disconnect(): Promise<void>;
@@ -48,7 +48,7 @@ export interface NetworkUser {
 
 /** Interval for retrying failed work. */
 const RETRY_MS = 5_000;
-/** Key for messages that concern no single network. */
+/** The key in `#logged` for failures that concern no single network. */
 const FOLLOWING = 'following';
 
 export class LocalNetworks implements Networks {
@@ -59,7 +59,7 @@ export class LocalNetworks implements Networks {
   readonly #users = new Map<number, Set<NetworkUser>>();
   readonly #queue = new KeyedQueue();
   readonly #unwatch: Unwatch;
-  /** Failures of --join-all, restored TAPs and removed networks that were logged. */
+  /** The failures that were logged, so that retries do not log them again. */
   #logged = new Set<string>();
   /** The labels of each network as text, by id. */
   #labels = new Map<string, string>();
@@ -116,7 +116,7 @@ export class LocalNetworks implements Networks {
   }
 
   async removeNetwork(nameOrId: string, force: boolean): Promise<NetworkRemoval> {
-    // Uses the current state, not that of a second ago.
+    // The check for endpoints reads this host's announcement, which can be a second old.
     this.#options.joined.announce();
     const removal = this.#options.definitions.remove(nameOrId, force);
     await this.#followAll();
@@ -142,7 +142,7 @@ export class LocalNetworks implements Networks {
     });
   }
 
-  /** Attached containers lose their interface, so it is refused while any are seen, unless `force`. */
+  /** Removes the network's TAP. Macvlan containers would lose their interfaces, so `force` is needed while there are any. */
   detach(nameOrId: string, force: boolean): Promise<void> {
     const { id, value } = this.#options.definitions.known(nameOrId);
     return this.#queue.run(id, async () => {
@@ -186,7 +186,7 @@ export class LocalNetworks implements Networks {
     return joined.byIndex(index)!;
   }
 
-  /** Whether one of our interfaces has this name. */
+  /** Whether the TAP of a network or of an endpoint has this name. */
   usesTap(tap: string): boolean {
     const isOfNetwork = this.#options.joined.list().some((network) => network.tap === tap);
     return isOfNetwork || this.#userWithTap(tap) !== undefined;
@@ -260,8 +260,8 @@ export class LocalNetworks implements Networks {
   }
 
   /**
-   * Disconnects removed networks, applies new numbers, and opens what waited for a network; with `joinAll` it attaches
-   * all. Returns false if something of a removed network is left.
+   * Disconnects removed networks, applies changed VNIs, and opens the TAPs that waited for their network. With
+   * `joinAll` it attaches all networks. Returns false if an interface of a removed network is left.
    */
   async #follow(): Promise<boolean> {
     const { definitions, joined, reconciler, log } = this.#options;
@@ -319,7 +319,7 @@ export class LocalNetworks implements Networks {
     return network === undefined;
   }
 
-  /** Continues after failures. Returns false if something is left. */
+  /** Removes the interfaces of a removed network, and continues after failures. Returns false if one is left. */
   #disconnect({ id, index, name, vni }: JoinedNetwork): Promise<boolean> {
     return this.#queue.run(id, async () => {
       const { log, joined } = this.#options;
@@ -372,13 +372,11 @@ export class LocalNetworks implements Networks {
     }
   }
 
-  // Internal
-
   #join(definition: NetworkDefinition): JoinedNetwork {
     const known = this.joinedAs(definition.id);
     if (known !== undefined) return known;
     const joined = this.#options.joined.join(definition);
-    // Creation checked overlaps on the creating host's LAN only.
+    // The host that created the network could check for overlaps only with its own routes.
     logOverlaps(definition, this.#options.log);
     return joined;
   }

@@ -10,7 +10,7 @@ import type { DriverStore } from './driver-store.ts';
 
 /** Address management of a network; each address has one owning host. Throws OverlaydError. */
 export interface DriverAddresses {
-  /** With prefix length. */
+  /** Resolves to the address with its prefix length. */
   request(
     networkId: string,
     options: {
@@ -22,7 +22,7 @@ export interface DriverAddresses {
     },
   ): Promise<string>;
   release(networkId: string, address: string): Promise<void>;
-  /** Sets which containers have addresses. */
+  /** Records the names of the containers that have addresses. */
   name?(networkId: string, holders: Iterable<AddressHolder>): void;
   /** Names of the containers that last had the free addresses. */
   formerHolders?(networkId: string, family: 4 | 6): ReadonlySet<string>;
@@ -43,7 +43,7 @@ export interface DriverDeps {
   readonly conntrack?: { containerLeft(ips: readonly string[]): Promise<void> };
   /** The driver's name in Docker: the name of the socket file, or of the managed plugin. */
   readonly driverName: string;
-  /** Global: Docker's swarm manager allocates networks and addresses for all its nodes. */
+  /** With `global`, Docker's swarm manager allocates networks and addresses for all its nodes. */
   readonly scope: 'local' | 'global';
   /** Why this host does not support encrypted networks; undefined if it does. */
   readonly sealingProblem: () => string | undefined;

@@ -20,7 +20,7 @@ import { interfacePrefix } from './interface-prefix.ts';
 import type { Resolver } from './resolver.ts';
 import { addressOf } from './subnets.ts';
 
-/** Interface names have 15 characters. */
+/** A TAP is named with this prefix and the start of the endpoint's ID, within the limit of 15 characters. */
 const IF_PREFIX = 'ovl';
 const IF_ID_DIGITS = 12;
 /** Docker's type for a route without a next hop. */
@@ -188,7 +188,7 @@ export class DockerEndpoints {
     return (await this.#resolver.resolve(network)).id;
   }
 
-  /** No two endpoints have the same address, nor the same MAC, which is derived from it. */
+  /** Ensures that no other endpoint has these addresses, or the MAC that is derived from them. Rejects with OverlaydError. */
   async #makeRoom({ NetworkID }: EndpointKey, ips: readonly string[]): Promise<void> {
     for (const ip of ips) {
       const other = this.withIp(NetworkID, ip);
@@ -204,7 +204,7 @@ export class DockerEndpoints {
     }
   }
 
-  /** Another IPAM driver allocated these and knows this host only, so we must claim them in the cluster. */
+  /** Claims in the cluster the addresses that another IPAM driver allocated, because that driver knows only this host. */
   async #claimForeign(
     network: NetworkRecord | undefined,
     definition: NetworkDefinition,
@@ -230,7 +230,7 @@ export class DockerEndpoints {
   }
 }
 
-/** Like Docker's: 02:42 and the IPv4 address, which is unique in the network; random without IPv4. */
+/** Derives a MAC as Docker does, from 02:42 and the IPv4 address, which is unique in the network. Without IPv4 it is random. */
 export function macFor(ips: readonly string[], random: number): string {
   const ipv4 = ips.find((ip) => ipFamily(ip) === 4);
   const bytes =

@@ -25,7 +25,7 @@ import { candidates, foreignUsers } from './pool-users.ts';
 import type { Resolver } from './resolver.ts';
 import { addressOf } from './subnets.ts';
 
-/** Longer than Docker's retries of a call. */
+/** Records younger than this are kept. It is longer than the time for which Docker repeats a call. */
 const GRACE_MS = 60_000;
 
 export interface Reconciled {
@@ -145,7 +145,7 @@ export class DockerReconciler {
     return count;
   }
 
-  /** False: failed for now; the record is kept. */
+  /** Returns false if the endpoint could not be removed yet. */
   async #discard(endpoint: Endpoint): Promise<boolean> {
     try {
       await this.#parts.endpoints.discard(endpoint);
@@ -222,7 +222,7 @@ export class DockerReconciler {
     return count;
   }
 
-  /** Not awaited, because the requested hosts may not answer. */
+  /** Claims the `--aux-address`es. It does not wait, because the hosts that own them may not respond. */
   #claimReserved(found: readonly DockerNetwork[]): void {
     for (const pool of this.#deps.store.pools.values()) {
       const network = this.#overlayOf(pool, found);
@@ -230,7 +230,7 @@ export class DockerReconciler {
     }
   }
 
-  /** Once. Later each container's address request updates them. Earlier versions did not save them. */
+  /** Reads the containers' fixed addresses once for each pool, because earlier versions did not store them. Address requests update them later. */
   async #keepFixed(found: readonly DockerNetwork[]): Promise<void> {
     for (const pool of this.#deps.store.pools.values()) {
       const network = this.#overlayOf(pool, found);
@@ -255,7 +255,7 @@ export class DockerReconciler {
     return others.length === 0 ? network : undefined;
   }
 
-  /** Of containers on networks of other drivers (macvlan) with addresses from us. */
+  /** The pool's addresses that containers on networks of other drivers (macvlan) use. */
   async #foreignAddresses(pool: PoolRecord, found: readonly DockerNetwork[]): Promise<Set<string>> {
     const used = new Set<string>();
     for (const { Id } of this.#foreignUsers(pool, found)) {

@@ -61,7 +61,7 @@ const RETRY_MS = 1_000;
 const NAMELESS = new Set(['bridge', 'host', 'none']);
 
 export class ContainerDetails {
-  /** The details of a container have arrived. Carries the IDs of its Docker networks. */
+  /** The details of a container have arrived. Carries the IDs of its other Docker networks, which must be read, too. */
   readonly inspected = new Signal<readonly string[]>();
   /** By container ID; undefined until Docker has reported a container. */
   running: ReadonlyMap<string, RunningContainer> | undefined;
@@ -150,7 +150,7 @@ export class ContainerDetails {
     this.#ask();
   }
 
-  /** Other networks of the same containers. Docker resolves the names on them. */
+  /** The networks of other drivers that containers of overlay networks are attached to. Docker resolves the names on them. */
   otherNetworks(): Set<string> {
     return new Set([...this.#containers.values()].flatMap(otherNetworksOf));
   }
@@ -243,7 +243,7 @@ export class ContainerDetails {
       } else this.renew(id); // An event has overtaken the answer.
       Object.assign(watched, { details, run });
       this.#updateRunning();
-      this.inspected.emit([...new Set([...watched.attached.keys(), ...otherNetworksOf(watched)])]);
+      this.inspected.emit(otherNetworksOf(watched));
     } catch (error) {
       watched.askedAs = '';
       this.#deps.log.debug({ err: error }, 'a container could not be inspected; retrying');
@@ -341,6 +341,7 @@ function isOnOverlay({ attached }: Watched): boolean {
   return [...attached.values()].some(({ overlay }) => overlay !== undefined);
 }
 
+/** The networks of a container on an overlay network that are not known as overlay networks. */
 function otherNetworksOf(watched: Watched): string[] {
   if (!isOnOverlay(watched)) return [];
   return (watched.details?.networks ?? []).flatMap(({ id, name }) =>

@@ -1,4 +1,4 @@
-/** How a container takes part in services: from its labels, its health, and the signals that it gets. */
+/** Derives a container's role as a backend of services from its labels, its health and the signals that it receives. */
 import { constants } from 'node:os';
 import type { Health } from '../../../proto/state/values/endpoint.ts';
 import type { Workload } from '../../endpoints/endpoint.ts';
@@ -9,12 +9,12 @@ const ENDPOINT = 'overlayd.endpoint';
 const NAME = /^[a-z0-9_]([a-z0-9_.-]{0,61}[a-z0-9_])?$/i;
 const CHECKED: readonly string[] = ['healthy', 'starting', 'unhealthy'] satisfies Health[];
 const KILL = 9;
-/** The C library keeps two of the kernel's for itself. */
+/** The kernel's real-time signals start at 32, but the C library reserves the first two. */
 const SIGRTMIN = 34;
 
 type Labels = Readonly<Record<string, string>>;
 
-/** The service that a container is labelled for; undefined: none. */
+/** The service that the container's label names, if the name is valid. */
 export function labelledService(labels: Labels): string | undefined {
   const name = labels[SERVICE];
   return name !== undefined && NAME.test(name) ? name : undefined;
@@ -42,7 +42,7 @@ export function roleOf(labels: Labels, state: ContainerState): NonNullable<Workl
   };
 }
 
-/** What is wrong with its labels, for people. */
+/** Describes the labels that have invalid values. */
 export function labelProblems(labels: Labels): string[] {
   const { [SERVICE]: service, [ENDPOINT]: endpoint = 'vip' } = labels;
   return [
@@ -55,7 +55,7 @@ export function labelProblems(labels: Labels): string[] {
   ];
 }
 
-/** Whether a signal (its number) means the end of a container with that stop signal: `SIGTERM`, `TERM`, `15`, `SIGRTMIN+3`. */
+/** Whether a signal number ends a container. `stopSignal` has a form such as `SIGTERM`, `TERM`, `15` or `SIGRTMIN+3`. */
 export function isEnd(signal: string, stopSignal: string): boolean {
   return [KILL, signalNumber(stopSignal === '' ? 'TERM' : stopSignal)].includes(Number(signal));
 }

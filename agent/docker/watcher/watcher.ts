@@ -32,7 +32,7 @@ import { omittedAliases } from './omitted-aliases.ts';
 
 /** A container causes several events; its network is read once for all of them. */
 const SETTLE_MS = 25;
-/** Many networks may change in a row. */
+/** The delay of `refresh`, because many networks may change in a row. */
 const REFRESH_MS = 500;
 const RETRY_MS = 1_000;
 /** Container events after which the container lists of its networks have changed. */
@@ -109,7 +109,7 @@ export class DockerWatcher implements EventListener {
     if (deps.file !== undefined) this.#restore(deps.file.restored);
   }
 
-  /** Labels of containers that are ignored. */
+  /** Reports the container labels that are ignored. */
   findings(): Finding[] {
     return limited(this.#details.findings());
   }

@@ -51,7 +51,7 @@ void t.test('made, found by name and id, and there after a restart', async (test
   const folder = folderOf(test);
   const first = host(test, folder);
   let changes = 0;
-  first.definitions.onChange(() => changes++);
+  first.definitions.changed.watch(() => changes++);
   const blue = first.definitions.create({ name: 'blue', labels: { team: 'web' } });
   test.match(blue, { name: 'blue', mtu: 1_450, createdBy: 'a', labels: { team: 'web' }, encrypted: false });
   test.match(blue.subnet, /^10\.\d+\.\d+\.0\/20$/);
