@@ -12,7 +12,7 @@ export function renderReport(report: StartupReport): string {
     `  node        ${report.node}`,
     `  cluster     ${clusterText(report.cluster)}`,
     `  gossip      ${formatHostPort(report.advertiseAddr, report.gossipPort)} (UDP and TCP)`,
-    `  sealing     ${sealingText(report)}`,
+    `  encryption  ${sealingText(report)}`,
     `  data        ${formatHostPort(report.dataPathAddr, report.dataPort)} (UDP, VXLAN)`,
     `  io          ${report.io}, ${report.workers} ${report.workers === 1 ? 'worker' : 'workers'}`,
     ...(report.sealing === undefined ? [] : [`  cipher      ${report.sealing}`]),
@@ -52,7 +52,7 @@ function networkTable(networks: readonly StartupNetwork[]): string {
       { title: 'TAP', value: ({ tap, tapExisted }) => (tapExisted ? `${tap} (already existed)` : tap) },
       { title: 'MTU', value: ({ mtu }) => mtu },
       { title: 'SUBNET', value: ({ subnet, subnet6 = '' }) => [subnet, subnet6].join(' ').trim() },
-      { title: 'ENCRYPTION', value: ({ encrypted }) => (encrypted ? 'sealed' : 'none') },
+      { title: 'ENCRYPTION', value: ({ encrypted }) => (encrypted ? 'encrypted' : 'none') },
     ],
     { output: 'table', header: true },
   );

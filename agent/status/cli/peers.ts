@@ -39,7 +39,7 @@ function columns(context: CliContext): Column<Peer>[] {
     },
     { title: 'RTT', value: ({ rttMs }) => (rttMs === undefined ? undefined : `${rttMs.toFixed(2)} ms`) },
     {
-      title: 'SEALED',
+      title: 'ENCRYPTED',
       value: ({ sealed, session }) => (sealed ? 'yes' : (session?.error ?? session?.state ?? 'no')),
     },
     {

@@ -132,7 +132,7 @@ function renderStatus(context: CliContext, status: Status, options: ClientOption
     ...notReadyLine(status),
     ...(status.cluster === undefined ? [] : [`cluster    ${printable(clusterText(status.cluster))}`]),
     `gossip     ${formatHostPort(status.advertiseAddr, status.gossipPort)}`,
-    `sealing    ${sealingText(status.gossipEncryption)}`,
+    `encryption ${sealingText(status.gossipEncryption)}`,
     `data       ${formatHostPort(status.dataPathAddr, status.dataPort)}, ${ioText(status)}, ${workers}`,
     `peers      ${peers.join(', ')}`,
     ...downLines(status).map((line) => colour('red', line)),
