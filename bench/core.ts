@@ -30,7 +30,7 @@ const FDB_SIZES = [1_000, 100_000, 1_000_000] as const;
 const NS_PER_MS = 1e6;
 const KEY_BYTES = 32;
 /** Counter and tag. */
-const SEAL_BYTES = 24;
+const ENCRYPTION_BYTES = 24;
 const COUNTER_BYTES = 8;
 const AAD_LENGTH_AT = 11;
 
@@ -111,17 +111,17 @@ function coalesceRow(name: string, read: Read): Row {
 }
 
 /** Encryption of a datagram with so many bytes of text, calls included. */
-function sealRow(name: string, bytes: number): Row {
+function encryptRow(name: string, bytes: number): Row {
   const openSsl = loadOpenSsl();
   if (openSsl === undefined) throw new Error('this Node does not export OpenSSL');
-  const context = openSsl.sealer(new Uint8Array(KEY_BYTES));
-  const datagram = new Uint8Array(bytes + SEAL_BYTES);
+  const context = openSsl.encryptor(new Uint8Array(KEY_BYTES));
+  const datagram = new Uint8Array(bytes + ENCRYPTION_BYTES);
   const at = addressOf(datagram);
   new DataView(openSsl.aad.buffer).setUint16(AAD_LENGTH_AT, bytes + COUNTER_BYTES);
-  const seal = (): void => {
+  const encrypt = (): void => {
     for (let i = 0; i < BATCH; i++) openSsl.run(context, at, datagram.length);
   };
-  return { name, run: () => timed(ROUNDS / 8, BATCH, () => undefined, seal) };
+  return { name, run: () => timed(ROUNDS / 8, BATCH, () => undefined, encrypt) };
 }
 
 /** Look-ups of entries in random order, less the cost of a call. */
@@ -167,8 +167,8 @@ const ROWS: readonly (readonly [string, (name: string) => Row])[] = [
     'coalesce 44 UDP datagrams of 64 bytes, a packet',
     (name) => coalesceRow(name, superFrame('udp', SEGMENTS, 64)),
   ],
-  ['encrypt 64 bytes', (name) => sealRow(name, 64)],
-  ['encrypt 1,400 bytes', (name) => sealRow(name, 1400)],
+  ['encrypt 64 bytes', (name) => encryptRow(name, 64)],
+  ['encrypt 1,400 bytes', (name) => encryptRow(name, 1400)],
   ['answer ARP', (name) => tapRow(name, BROADCAST_ARP, 64, 1, true)],
   ...FDB_SIZES.map(
     (entries) =>

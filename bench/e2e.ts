@@ -112,12 +112,12 @@ async function measure(given: BenchOptions, testbed: Testbed): Promise<BenchResu
   };
 }
 
-function publish(result: BenchResult, folder: string, name: string): void {
-  mkdirSync(folder, { recursive: true });
-  writeFileSync(join(folder, `${name}.json`), `${JSON.stringify(result, undefined, 2)}\n`);
-  writeFileSync(join(folder, `${name}.svg`), renderPicture(result));
+function publish(result: BenchResult, directory: string, name: string): void {
+  mkdirSync(directory, { recursive: true });
+  writeFileSync(join(directory, `${name}.json`), `${JSON.stringify(result, undefined, 2)}\n`);
+  writeFileSync(join(directory, `${name}.svg`), renderPicture(result));
   process.stdout.write(renderTable(result));
-  progress(`written: ${join(folder, name)}.json, ${name}.svg`);
+  progress(`written: ${join(directory, name)}.json, ${name}.svg`);
 }
 
 function progress(line: string): void {

@@ -16,7 +16,7 @@ import { Testbed } from '../agent/demo/testbed.ts';
 import { statusApi } from '../agent/status/api.ts';
 import { memoryMib } from './harness/daemon-usage.ts';
 import { datagrams, loadSince, snapshot } from './idle/threads.ts';
-import { MAIN, sealingOptions } from './peers/overlayd.ts';
+import { MAIN, encryptionOptions } from './peers/overlayd.ts';
 
 const CHILD = fileURLToPath(new URL('idle/crowd-child.js', import.meta.url));
 const READY_MS = 300_000;
@@ -85,8 +85,8 @@ try {
   const mains = values.main.split(',').flatMap((main) => Array.from({ length: daemons }, () => main));
   const hosts = mains.map(() => testbed.addHost());
   const first = hosts[0]!;
-  const sealing = values.encrypted ? sealingOptions(first.scratch) : {};
-  const subjects = hosts.map((host, index) => start(host, mains[index]!, first, sealing));
+  const encryption = values.encrypted ? encryptionOptions(first.scratch) : {};
+  const subjects = hosts.map((host, index) => start(host, mains[index]!, first, encryption));
   if (peers > 0) startCrowd(hosts);
   for (const { main, api } of subjects) {
     await until(`${main} sees all others`, READY_MS, async () => {

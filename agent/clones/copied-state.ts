@@ -35,13 +35,13 @@ import type { Origin } from './origin-file.ts';
 import { OriginWatch } from './origin-watch.ts';
 import { PinFile } from '../identity/pin-file.ts';
 import { resolveSeeds } from '../gossip/seeds.ts';
-import { makeFolder, stateFolderError, syncFolder } from '../store/disk.ts';
+import { makeDirectory, stateDirectoryError, syncDirectory } from '../store/disk.ts';
 import { StateFile } from '../store/state-file.ts';
 
 export interface IdentityParts {
   readonly config: Pick<RunConfig, 'stateDir' | 'nodeName' | 'advertiseAddr' | 'gossipPort' | 'join'>;
   /** undefined: gossip is not encrypted. */
-  readonly keys: Pick<GossipKeys, 'sealing' | 'forget'> | undefined;
+  readonly keys: Pick<GossipKeys, 'encryption' | 'forget'> | undefined;
   readonly log: Log;
 }
 
@@ -181,7 +181,7 @@ async function findElsewhere(
 
 const queryOf = ({ config, keys }: IdentityParts): QueryOptions => ({
   from: config.advertiseAddr,
-  sealing: keys?.sealing,
+  encryption: keys?.encryption,
   timeoutMs: ANSWER_MS,
 });
 
@@ -191,10 +191,10 @@ const isElsewhere = (
 ): boolean => ip !== advertiseAddr || port !== gossipPort;
 
 /** Continues an interrupted move: if the directory has the identity, it is complete. */
-function freeFolder(path: string): string {
+function freeDirectory(path: string): string {
   for (let number = 1; ; number++) {
-    const folder = number === 1 ? path : `${path}-${number}`;
-    if (!existsSync(join(folder, 'identity'))) return folder;
+    const directory = number === 1 ? path : `${path}-${number}`;
+    if (!existsSync(join(directory, 'identity'))) return directory;
   }
 }
 
@@ -210,9 +210,9 @@ function setMembershipAside(stateDir: string, aside: string): void {
 /** Throws OverlaydError. */
 function setAside({ config, keys, log }: IdentityParts, original: string): undefined {
   const { stateDir } = config;
-  const aside = freeFolder(join(stateDir, `${ASIDE_PREFIX}${encodeURIComponent(original)}`));
+  const aside = freeDirectory(join(stateDir, `${ASIDE_PREFIX}${encodeURIComponent(original)}`));
   try {
-    makeFolder(aside);
+    makeDirectory(aside);
     keys?.forget();
     setMembershipAside(stateDir, aside);
     for (const name of ['machine.json', DOCKER_FILE])
@@ -224,11 +224,11 @@ function setAside({ config, keys, log }: IdentityParts, original: string): undef
     move('endpoints');
     forgetContainers(stateDir, log);
     HOST_FILES.forEach(move);
-    syncFolder(aside);
-    syncFolder(stateDir);
+    syncDirectory(aside);
+    syncDirectory(stateDir);
   } catch (cause) {
     if (cause instanceof OverlaydError) throw cause;
-    throw stateFolderError(`the copied state in ${aside}`, cause);
+    throw stateDirectoryError(`the copied state in ${aside}`, cause);
   }
   log.warn(
     { peer: original, path: aside },

@@ -9,18 +9,18 @@ export interface OriginWatchOptions {
   readonly onSettled: () => void;
 }
 
-const LOOK_MS = 5_000;
+const CHECK_INTERVAL_MS = 5_000;
 const SETTLED_AFTER_MS = 24 * 3600 * 1000;
 
 export class OriginWatch {
   readonly #options: OriginWatchOptions;
   readonly #look: NodeJS.Timeout;
-  #looksLeft = SETTLED_AFTER_MS / LOOK_MS;
+  #looksLeft = SETTLED_AFTER_MS / CHECK_INTERVAL_MS;
   #isClosed = false;
 
   constructor(options: OriginWatchOptions) {
     this.#options = options;
-    this.#look = setInterval(() => void this.#ask(), LOOK_MS);
+    this.#look = setInterval(() => void this.#ask(), CHECK_INTERVAL_MS);
   }
 
   close(): void {

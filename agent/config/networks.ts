@@ -81,10 +81,10 @@ function duplicates(networks: readonly NetworkConfig[], key: 'name' | 'vni' | 't
 
 function addressMessages({ name, subnet, gateway, subnet6, gateway6, ipRange }: NetworkConfig): string[] {
   const messages: string[] = [];
-  const say = (message: string): number => messages.push(`network "${name}": ${message}`);
+  const print = (message: string): number => messages.push(`network "${name}": ${message}`);
   if (subnet === undefined) {
-    if (gateway !== undefined) say('a gateway needs a subnet');
-    if (ipRange !== undefined) say('an ip-range needs a subnet');
+    if (gateway !== undefined) print('a gateway needs a subnet');
+    if (ipRange !== undefined) print('an ip-range needs a subnet');
     return messages;
   }
   for (const [cidr, ip] of [
@@ -92,11 +92,11 @@ function addressMessages({ name, subnet, gateway, subnet6, gateway6, ipRange }: 
     [subnet6, gateway6],
   ]) {
     if (cidr === undefined || ip === undefined) continue;
-    if (!cidrContains(cidr, ip)) say(`gateway ${ip} is not in subnet ${cidr}`);
-    else if (isReservedIn(cidr, ip)) say(`gateway ${ip} is the network or broadcast address of ${cidr}`);
+    if (!cidrContains(cidr, ip)) print(`gateway ${ip} is not in subnet ${cidr}`);
+    else if (isReservedIn(cidr, ip)) print(`gateway ${ip} is the network or broadcast address of ${cidr}`);
   }
   if (ipRange !== undefined && !cidrWithin(ipRange, subnet)) {
-    say(`ip-range ${ipRange} is not in subnet ${subnet}`);
+    print(`ip-range ${ipRange} is not in subnet ${subnet}`);
   }
   return messages;
 }

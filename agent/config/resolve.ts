@@ -35,7 +35,7 @@ export async function resolveConfig(
   const stateDir = raw['state-dir'] ?? DEFAULT_STATE_DIR;
   const closing = closingOptions(raw, locate);
   const isClosed = closing.token !== undefined || closing.isInit || new ClusterFile(stateDir).exists();
-  checkSealing(raw, isClosed, locate);
+  checkEncryption(raw, isClosed, locate);
   const nodeName = raw['node-name'] ?? defaultNodeName(machine);
   const gossipPort = raw['gossip-port'] ?? DEFAULT_GOSSIP_PORT;
   const join = (raw.join ?? []).flatMap((text) => seedsOf(text, gossipPort));
@@ -68,7 +68,7 @@ export async function resolveConfig(
       dataPathAddr,
       locate('static-peers'),
     ),
-    ...gossipSealing(raw, locate),
+    ...gossipEncryption(raw, locate),
     isOpen: raw.open ?? false,
     rangeLeaseMs: parseInterval(raw['range-lease'] ?? DEFAULT_RANGE_LEASE) ?? Infinity,
     rekeyMs: parseInterval(raw['rekey-interval'] ?? DEFAULT_REKEY_INTERVAL) ?? Infinity,
@@ -119,7 +119,7 @@ function closingOptions(
 }
 
 /** Refuses networks that are marked as encrypted if this host cannot encrypt them. */
-function checkSealing(raw: RawConfig, isClosed: boolean, locate: (key: keyof RawConfig) => string): void {
+function checkEncryption(raw: RawConfig, isClosed: boolean, locate: (key: keyof RawConfig) => string): void {
   const encrypted = new Set(raw.networks?.flatMap(({ name, encrypted: is }) => (is === true ? [name] : [])));
   const [first] = encrypted;
   if (first === undefined) return;
@@ -158,7 +158,7 @@ function checkSealing(raw: RawConfig, isClosed: boolean, locate: (key: keyof Raw
   }
 }
 
-function gossipSealing(
+function gossipEncryption(
   raw: RawConfig,
   locate: (key: keyof RawConfig) => string,
 ): Pick<RunConfig, 'keyringFile' | 'gossipEncryption' | 'gossipRekeyMs'> {
@@ -223,7 +223,7 @@ async function interfaceOf(ip: string, machine: Machine): Promise<string | undef
     const local = machine.addresses().find((address) => address.ip === ip);
     if (local !== undefined) return local.interfaceName;
     if (waitedMs >= machine.carrierMs || !(await machine.owns(ip))) return undefined;
-    if (waitedMs === 0) machine.say(`waiting for the carrier of the interface with ${ip}`);
+    if (waitedMs === 0) machine.print(`waiting for the carrier of the interface with ${ip}`);
     await machine.pause(CARRIER_LOOK_MS);
   }
 }

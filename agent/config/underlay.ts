@@ -29,7 +29,7 @@ export const FAR_AWAY = { 4: '198.41.0.4', 6: '2001:503:ba3e::2:30' } as const;
 const LOOKUP_PATIENCE_MS = 3000;
 
 /** Header and tag of an encrypted datagram (core-wasm/rings/encrypted.ts). */
-export const SEAL_BYTES = 32;
+export const ENCRYPTION_BYTES = 32;
 
 /** Bytes between an underlay packet and the IP packet of a container inside it: 50 over IPv4, 70 over IPv6. */
 export function vxlanOverhead(family: 4 | 6): number {
@@ -37,7 +37,7 @@ export function vxlanOverhead(family: 4 | 6): number {
 }
 
 export function defaultTapMtu(underlayMtu: number, family: 4 | 6, encrypted = false): number {
-  return Math.min(underlayMtu, IP_MAX_BYTES) - vxlanOverhead(family) - (encrypted ? SEAL_BYTES : 0);
+  return Math.min(underlayMtu, IP_MAX_BYTES) - vxlanOverhead(family) - (encrypted ? ENCRYPTION_BYTES : 0);
 }
 
 export interface LocalAddress {
@@ -69,7 +69,7 @@ export interface Machine {
   /** How long to wait for the carrier of the underlay. */
   readonly carrierMs: number;
   /** Reports a slow start to the user. */
-  say(line: string): void;
+  print(line: string): void;
 }
 
 export const thisMachine: Machine = {
@@ -101,7 +101,7 @@ export const thisMachine: Machine = {
   pause: (ms) => sleep(ms),
   // systemd restarts the daemon, and delays Docker until the first attempt has ended.
   carrierMs: process.env['NOTIFY_SOCKET'] === undefined ? 30_000 : 10_000,
-  say: (line) => void process.stderr.write(asInformation(`${line}\n`)),
+  print: (line) => void process.stderr.write(asInformation(`${line}\n`)),
 };
 
 /** A socket can be bound to any local address, whatever the state of its interface. */

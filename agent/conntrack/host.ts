@@ -9,7 +9,7 @@ import { Signal, watchBatched } from '../base/signal.ts';
 import { ipFamily } from '../config/address.ts';
 import { deleteHostEntries } from '../io/conntrack.ts';
 import { RTMGRP_ADDRESSES, hostAddresses } from '../io/host-addresses.ts';
-import { watchNetlink } from '../io/rtnetlink.ts';
+import { watchNetlink } from '../io/netlink.ts';
 import { parseNatRule } from './nat-rule.ts';
 import type { NatRule } from './nat-rule.ts';
 import { isInAny, staleAfterAddresses, staleAfterContainers, staleAfterRules } from './stale-entries.ts';

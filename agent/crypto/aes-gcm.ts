@@ -2,8 +2,8 @@ import { createHash, createSecretKey, hkdfSync } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { getOrInsert } from '../../proto/maps.ts';
 import type { SecretKey } from '../../proto/secret-key.ts';
-import type { Aead } from '../../proto/memberlist/sealed-block.ts';
-import { gcmOpen, gcmSeal } from './gcm.ts';
+import type { Aead } from '../../proto/memberlist/encrypted-block.ts';
+import { gcmDecrypt, gcmEncrypt } from './gcm.ts';
 import type { GcmName } from './gcm.ts';
 
 /** Cipher and hash functions for protocol code: synchronous OpenSSL, AES-GCM by key size (NIST SP 800-38D). */
@@ -22,13 +22,13 @@ interface Prepared {
 const prepared = new WeakMap<SecretKey, Prepared>();
 
 export const aesGcm: Aead = {
-  seal(key, nonce, aad, plain) {
+  encrypt(key, nonce, aad, plain) {
     const { algorithm, key: object } = prepare(key);
-    return gcmSeal(algorithm, object, nonce, aad, plain);
+    return gcmEncrypt(algorithm, object, nonce, aad, plain);
   },
-  open(key, nonce, aad, sealed) {
+  open(key, nonce, aad, encrypted) {
     const { algorithm, key: object } = prepare(key);
-    return gcmOpen(algorithm, object, nonce, aad, sealed);
+    return gcmDecrypt(algorithm, object, nonce, aad, encrypted);
   },
 };
 

@@ -6,7 +6,7 @@ export type GcmName = 'aes-128-gcm' | 'aes-192-gcm' | 'aes-256-gcm';
 
 const TAG_BYTES = 16;
 
-export function gcmSeal(
+export function gcmEncrypt(
   name: GcmName,
   key: CipherKey,
   nonce: Uint8Array,
@@ -21,19 +21,19 @@ export function gcmSeal(
 }
 
 /** Undefined if authentication fails. */
-export function gcmOpen(
+export function gcmDecrypt(
   name: GcmName,
   key: CipherKey,
   nonce: Uint8Array,
   aad: Uint8Array,
-  sealed: Uint8Array,
+  encrypted: Uint8Array,
 ): Uint8Array | undefined {
-  if (sealed.length < TAG_BYTES) return undefined;
-  const end = sealed.length - TAG_BYTES;
+  if (encrypted.length < TAG_BYTES) return undefined;
+  const end = encrypted.length - TAG_BYTES;
   const decipher = createDecipheriv(name, key, nonce, { authTagLength: TAG_BYTES });
   decipher.setAAD(aad);
-  decipher.setAuthTag(sealed.subarray(end));
-  const plain = decipher.update(sealed.subarray(0, end));
+  decipher.setAuthTag(encrypted.subarray(end));
+  const plain = decipher.update(encrypted.subarray(0, end));
   try {
     decipher.final();
   } catch {

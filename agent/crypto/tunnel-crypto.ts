@@ -2,7 +2,7 @@ import { createHash, createHmac, timingSafeEqual } from 'node:crypto';
 import sodium, { ready as sodiumReady } from 'libsodium-wrappers';
 import type { KeyPair, TunnelCrypto } from '../../proto/tunnel/crypto.ts';
 import { KEY_BYTES } from '../../proto/tunnel/crypto.ts';
-import { gcmOpen, gcmSeal } from './gcm.ts';
+import { gcmDecrypt, gcmEncrypt } from './gcm.ts';
 
 /**
  * Primitives of the tunnel handshake: X25519 by libsodium, which rejects weak public keys (RFC 7748 §6.1); hashes and
@@ -25,8 +25,8 @@ export const tunnelCrypto: TunnelCrypto = {
   x25519PublicKey: (secretKey) => sodium.crypto_scalarmult_base(secretKey),
   hash: (bytes) => createHash('sha256').update(bytes).digest(),
   hmac: (key, bytes) => createHmac('sha256', key).update(bytes).digest(),
-  seal: (key, nonce, aad, plain) => gcmSeal(ALGORITHM, key, nonce, aad, plain),
-  open: (key, nonce, aad, sealed) => gcmOpen(ALGORITHM, key, nonce, aad, sealed),
+  encrypt: (key, nonce, aad, plain) => gcmEncrypt(ALGORITHM, key, nonce, aad, plain),
+  open: (key, nonce, aad, encrypted) => gcmDecrypt(ALGORITHM, key, nonce, aad, encrypted),
   equal: (a, b) => a.length === b.length && timingSafeEqual(a, b),
 };
 

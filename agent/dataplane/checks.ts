@@ -5,7 +5,7 @@ import type { Capability } from '../io/system-error.ts';
 import type { Finding } from '../base/finding.ts';
 import { aged } from '../base/notices.ts';
 import type { Dataplane } from './dataplane.ts';
-import { uringCure } from './uring-choice.ts';
+import { uringFix } from './uring-choice.ts';
 
 const TUN_DEVICE = '/dev/net/tun';
 const PRIVILEGED_PORTS = 1024;
@@ -112,7 +112,7 @@ export function checkUring(io: string): Finding[] {
       check: 'kernel',
       severity: 'info',
       what: `the kernel refuses io_uring (${problem}), so small packets take more CPU`,
-      cure: uringCure(problem),
+      cure: uringFix(problem),
     },
   ];
 }

@@ -2,7 +2,7 @@
  * Encrypts and decrypts, in place, the datagrams in the core's job tables (core-wasm/rings/encrypted.ts).
  * This is the hot path: the OpenSSL implementation allocates nothing. The node:crypto fallback does allocate.
  */
-import { gcmOpen, gcmSeal } from '../crypto/gcm.ts';
+import { gcmDecrypt, gcmEncrypt } from '../crypto/gcm.ts';
 import { loadOpenSsl } from '../io/openssl.ts';
 import type { OpenSsl } from '../io/openssl.ts';
 import { constant } from './core.ts';
@@ -152,7 +152,7 @@ class NodeCipher implements Cipher {
 
   #encryptOne(key: Uint8Array, at: number, bytes: number, aad: number): void {
     const text = this.#bytes(at + COUNTER_BYTES, bytes - COUNTER_BYTES - TAG_BYTES);
-    const ciphertext = gcmSeal('aes-256-gcm', key, this.#nonce(at), this.#aad(aad, text.length), text);
+    const ciphertext = gcmEncrypt('aes-256-gcm', key, this.#nonce(at), this.#aad(aad, text.length), text);
     this.#core.bytes.set(ciphertext, at + COUNTER_BYTES);
   }
 
@@ -173,7 +173,7 @@ class NodeCipher implements Cipher {
 
   #decryptOne(key: Uint8Array, at: number, bytes: number, aad: number): boolean {
     const ciphertext = this.#bytes(at + COUNTER_BYTES, bytes - COUNTER_BYTES);
-    const text = gcmOpen(
+    const text = gcmDecrypt(
       'aes-256-gcm',
       key,
       this.#nonce(at),

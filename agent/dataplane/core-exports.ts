@@ -150,7 +150,7 @@ export interface CoreExports {
  *   EVENT_IP_LEARNED      ARP or neighbour discovery showed that the local mac uses ip. The event repeats while the
  *                         neighbour table maps the address to another host's MAC.
  *   EVENT_COMMAND_FAILED  A table was full or an index out of range. c=op d=sequence number.
- *   EVENT_SESSION_HEARD   The first datagram arrived on session c.
+ *   EVENT_SESSION_RECEIVED   The first datagram arrived on session c.
  *   EVENT_PUNTED          The punt ring has become non-empty.
  *   EVENT_REFUSED         The guard dropped a frame from a bound port. c=drop reason, ip=the address used (or zeros).
  *                         d=1 if the frame claimed the address by ARP or neighbour discovery, 2 if it did so unsolicited.

@@ -30,10 +30,10 @@ export function readPeer({ constants, view }: Core, peer: number): PeerCounters 
 }
 
 /** Returns the number of datagrams sent in a session, and the highest counter received. */
-export function readSession({ constants, view }: Core, slot: number): { sealed: number; highest: number } {
+export function readSession({ constants, view }: Core, slot: number): { encrypted: number; highest: number } {
   const base = constant(constants, 'SESSION_BASE') + slot * constant(constants, 'SESSION_SIZE');
   return {
-    sealed: readU64(view, base + constant(constants, 'SESSION_SENT')),
+    encrypted: readU64(view, base + constant(constants, 'SESSION_SENT')),
     highest: readU64(view, base + constant(constants, 'SESSION_HIGHEST')),
   };
 }

@@ -65,7 +65,7 @@ export interface TapSpec {
    */
   readonly reflect: boolean;
   /** The encryption overhead per datagram in bytes. The default is 0. */
-  readonly sealBytes?: number;
+  readonly encryptionBytes?: number;
   /**
    * Enables anti-spoofing, and sets the TAP's MAC. The core then drops frames with other source MACs or IP addresses, ARP and
    * neighbour discovery claims for other addresses, router advertisements and DHCP server replies (`guard-mac`, `guard-ip`,
@@ -114,7 +114,7 @@ export type GatewayChange =
       /** True if the address is reserved for overlayd. Otherwise a machine that holds the address is the gateway. */
       readonly isReserved: boolean;
       /** True if the network has outbound access through this host's kernel. */
-      readonly hasExit: boolean;
+      readonly hasEgress: boolean;
       /** True if packets are routed to and from other routed networks that have the same encryption setting. */
       readonly isRouted?: boolean;
     }
@@ -294,9 +294,9 @@ export interface Dataplane {
   useSession(localIndex: number): void;
   removeSession(localIndex: number): void;
   /** Returns the number of datagrams sent in a session, and the highest counter received. */
-  sessionCounters(localIndex: number): { readonly sealed: number; readonly highest: number };
+  sessionCounters(localIndex: number): { readonly encrypted: number; readonly highest: number };
   /** The total of encrypted and decrypted datagrams. While it is unchanged, no session's counters have changed. */
-  sealedDatagrams(): number;
+  encryptedDatagrams(): number;
   /** Rebinds the sockets to another underlay address of the same family. Throws OverlaydError. */
   setAddress(addr: string): void;
   /** The UDP source ports from which the data path sends. */

@@ -83,7 +83,8 @@ export class Ports {
     const port: OpenPort = { spec, tap, opened, isFixed, binding: spec.binding, isGone: false };
     this.#open.set(spec.port, port);
     this.opened.set(spec.port, opened);
-    if (offload && spec.reflect) this.childLimits.set(tap.index, gsoMaxSegments(tap.mtu, spec.sealBytes));
+    if (offload && spec.reflect)
+      this.childLimits.set(tap.index, gsoMaxSegments(tap.mtu, spec.encryptionBytes));
     this.boards.forEach((board, index) => board.want(spec.port, tap.fds[index] ?? -1));
     return port;
   }
@@ -179,9 +180,9 @@ export class Ports {
   }
 }
 
-function endpointTap({ mtu, sealBytes, netns, binding }: TapSpec): EndpointTap {
+function endpointTap({ mtu, encryptionBytes, netns, binding }: TapSpec): EndpointTap {
   return {
-    gsoMaxSegs: gsoMaxSegments(mtu, sealBytes),
+    gsoMaxSegs: gsoMaxSegments(mtu, encryptionBytes),
     ...(binding === undefined ? {} : { mac: binding.mac }),
     ...(netns === undefined ? {} : { netns }),
   };

@@ -9,8 +9,8 @@ export type CipherName = 'openssl' | 'node';
 
 export interface SessionKeyPair {
   /** Both keys have 32 bytes. */
-  readonly sealKey: Uint8Array;
-  readonly openKey: Uint8Array;
+  readonly encryptKey: Uint8Array;
+  readonly decryptKey: Uint8Array;
 }
 
 export interface Handles {
@@ -55,9 +55,11 @@ export class SessionKeys {
   }
 
   /** Stores the keys for a slot of the core's session table until `remove` is called, and returns their handles. */
-  add(session: number, { sealKey, openKey }: SessionKeyPair): Handles {
+  add(session: number, { encryptKey, decryptKey }: SessionKeyPair): Handles {
     const handles =
-      this.name === 'openssl' ? contexts(sealKey, openKey) : this.#storeShared(session, sealKey, openKey);
+      this.name === 'openssl'
+        ? contexts(encryptKey, decryptKey)
+        : this.#storeShared(session, encryptKey, decryptKey);
     this.#contexts.set(session, handles);
     return handles;
   }
@@ -79,23 +81,23 @@ export class SessionKeys {
     for (const session of this.#contexts.keys()) this.remove(session);
   }
 
-  #storeShared(session: number, sealKey: Uint8Array, openKey: Uint8Array): Handles {
-    if (sealKey.length !== KEY_BYTES || openKey.length !== KEY_BYTES) {
+  #storeShared(session: number, encryptKey: Uint8Array, decryptKey: Uint8Array): Handles {
+    if (encryptKey.length !== KEY_BYTES || decryptKey.length !== KEY_BYTES) {
       throw new RangeError('a session key must have 32 bytes');
     }
-    this.#block.set(sealKey, session * KEY_PAIR_BYTES);
-    this.#block.set(openKey, session * KEY_PAIR_BYTES + KEY_BYTES);
+    this.#block.set(encryptKey, session * KEY_PAIR_BYTES);
+    this.#block.set(decryptKey, session * KEY_PAIR_BYTES + KEY_BYTES);
     // Handles start at 1, because the core uses 0 for a rejected job.
     return { encrypt: session + 1, decrypt: session + 1 };
   }
 }
 
-function contexts(sealKey: Uint8Array, openKey: Uint8Array): Handles {
+function contexts(encryptKey: Uint8Array, decryptKey: Uint8Array): Handles {
   const openSsl = loadOpenSsl();
   if (openSsl === undefined) throw new Error('OpenSSL is not available');
-  const encrypt = openSsl.sealer(sealKey);
+  const encrypt = openSsl.encryptor(encryptKey);
   try {
-    return { encrypt, decrypt: openSsl.opener(openKey) };
+    return { encrypt, decrypt: openSsl.opener(decryptKey) };
   } catch (error) {
     openSsl.free(encrypt);
     throw error;

@@ -279,14 +279,14 @@ class Supervisor implements Dataplane, WorkerListener {
     this.#command(this.#sessions.remove(localIndex));
   }
 
-  sessionCounters(localIndex: number): { sealed: number; highest: number } {
+  sessionCounters(localIndex: number): { encrypted: number; highest: number } {
     const slot = this.#sessions.slot(localIndex);
     const [worker] = this.#workers.live(); // Encryption requires a single worker.
-    if (slot === undefined || worker === undefined) return { sealed: 0, highest: 0 };
+    if (slot === undefined || worker === undefined) return { encrypted: 0, highest: 0 };
     return readSession(worker.core, slot);
   }
 
-  sealedDatagrams(): number {
+  encryptedDatagrams(): number {
     const [core] = this.#workers.cores();
     return core === undefined ? 0 : readCounter(core, 'COUNTER_SEALED') + readCounter(core, 'COUNTER_OPENED');
   }

@@ -15,11 +15,11 @@ export function chooseUring(io: DataplaneOptions['io']): UringChoice {
   const problem = uringProblem();
   if (problem === undefined || io === 'batch') return { isUsed: problem === undefined, problem };
   throw new OverlaydError('OVL_URING', `the kernel refuses io_uring (${problem}), which --io uring needs`, {
-    hint: `${uringCure(problem)} Or use "--io batch", which falls back to plain system calls.`,
+    hint: `${uringFix(problem)} Or use "--io batch", which falls back to plain system calls.`,
   });
 }
 
-export function uringCure(problem: string): string {
+export function uringFix(problem: string): string {
   return problem === 'EPERM'
     ? 'Allow io_uring with "sysctl kernel.io_uring_disabled=0". In a container, the seccomp profile must also allow io_uring_setup and io_uring_enter.'
     : 'Upgrade to Linux 6.5 or newer.';

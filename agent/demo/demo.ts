@@ -79,13 +79,13 @@ async function perform(
 
   out('2. overlayd on every host, started with --join and the address of the first host');
   const joining = performance.now();
-  const args = encrypted ? sealingArgs(testbed) : [];
+  const args = encrypted ? encryptionArgs(testbed) : [];
   for (const host of testbed.hosts) daemons.push(host.startDaemon({ args }));
   for (const daemon of daemons) {
     await daemon.ready(hosts - 1);
   }
   out(`   all hosts have joined after ${secondsSince(joining)} s`);
-  if (encrypted) await awaitSealed(daemons, out);
+  if (encrypted) await awaitEncrypted(daemons, out);
 
   out('3. a container on every host: a namespace with a macvlan child of tap0, as Docker creates it');
   const containers = testbed.hosts.map((host) => host.addContainer());
@@ -117,13 +117,13 @@ async function perform(
 }
 
 /** A key of this demo alone, and the default network, encrypted. */
-function sealingArgs(testbed: Testbed): string[] {
+function encryptionArgs(testbed: Testbed): string[] {
   const keyring = join(testbed.scratch, 'keyring');
   writeFileSync(keyring, `${randomBytes(KEY_BYTES).toString('base64')}\n`, { mode: 0o600 });
   return ['--keyring', keyring, '--network', ENCRYPTED_NETWORK];
 }
 
-async function awaitSealed(daemons: readonly Daemon[], out: (line: string) => void): Promise<void> {
+async function awaitEncrypted(daemons: readonly Daemon[], out: (line: string) => void): Promise<void> {
   const begin = performance.now();
   for (const daemon of daemons) {
     await until(`${daemon.host.name} has an encrypted session with every other host`, 30_000, async () =>

@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 import { Option } from 'commander';
 import type { ApiClient } from '../api/client.ts';
-import { hasWayOut, withoutDefaultGateways } from './driver/idle-gateway.ts';
+import { hasEgress, withoutDefaultGateways } from './driver/idle-gateway.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { NetworkDetail } from '../networks/schemas.ts';
 import { ipamApi } from '../ipam/api.ts';
@@ -56,7 +56,7 @@ async function tapLine(client: ApiClient, network: NetworkDetail): Promise<strin
   }
   const subnet = subnetOf(network);
   const ranges = await rangesOf(client, network);
-  return macvlanLine({ ...network, ...ranges, tap, subnet, hasWayOut: hasWayOut(network) });
+  return macvlanLine({ ...network, ...ranges, tap, subnet, hasEgress: hasEgress(network) });
 }
 
 function subnetOf({ name, subnet }: NetworkDetail): string {

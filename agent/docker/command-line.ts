@@ -23,7 +23,7 @@ export interface DockerNetwork extends DockerSubnet {
   /** For the second family. */
   readonly second?: DockerSubnet | undefined;
   /** Whether one of its gateways leads out of the network. */
-  readonly hasWayOut: boolean;
+  readonly hasEgress: boolean;
   /** Further arguments, such as `-o`, `macvlan_mode=vepa`. */
   readonly words?: readonly string[];
 }
@@ -59,12 +59,12 @@ export function networkLine(
 }
 
 export function macvlanLine(network: DockerNetwork): string {
-  const { name, tap, second, hasWayOut, words = [], ...first } = network;
+  const { name, tap, second, hasEgress, words = [], ...first } = network;
   const subnets = second === undefined ? [first] : [first, second];
   return [
     `docker network create -d macvlan -o parent=${quoted(tap)}`,
     ...words.map(quoted),
-    ...(hasWayOut ? [] : ['--internal']),
+    ...(hasEgress ? [] : ['--internal']),
     ...ipv6Flag(subnets.map(({ subnet }) => subnet)),
     ...subnets.flatMap(({ subnet, gateway, ipRange }) => [
       `--subnet ${subnet}`,

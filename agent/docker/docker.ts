@@ -45,7 +45,7 @@ type Plugin = { readonly path: string; readonly isDefault: boolean };
 
 export interface DockerOptions extends Pick<
   DriverDeps,
-  'endpoints' | 'networks' | 'addresses' | 'conntrack' | 'scope' | 'sealingProblem' | 'log'
+  'endpoints' | 'networks' | 'addresses' | 'conntrack' | 'scope' | 'encryptionProblem' | 'log'
 > {
   readonly runtime: DockerRuntime;
   /** The plugin's socket; undefined disables the driver. */

@@ -42,10 +42,10 @@ async function standbyAt(path: string): Promise<string | undefined> {
 
 /** Files in the unit's runtime folder; without a unit nothing is written. */
 export class StandbyFiles {
-  readonly #folder: string | undefined;
+  readonly #directory: string | undefined;
 
   constructor(environment: Readonly<Record<string, string | undefined>>) {
-    this.#folder = environment['RUNTIME_DIRECTORY'];
+    this.#directory = environment['RUNTIME_DIRECTORY'];
   }
 
   /**
@@ -53,8 +53,8 @@ export class StandbyFiles {
    * ends.
    */
   prepare(plugin: string | undefined): void {
-    this.#write((folder) => {
-      const link = join(folder, 'standby');
+    this.#write((directory) => {
+      const link = join(directory, 'standby');
       rmSync(link, { force: true });
       // The unit restores no other path.
       if (plugin === DEFAULT_DOCKER_PLUGIN && existsSync(SOCKET)) symlinkSync(SOCKET, link);
@@ -63,7 +63,7 @@ export class StandbyFiles {
 
   /** `plugin`: undefined if another daemon has that socket, or the driver is disabled. */
   up(plugin: string | undefined): void {
-    this.#write((folder) => rmSync(join(folder, 'failure'), { force: true }));
+    this.#write((directory) => rmSync(join(directory, 'failure'), { force: true }));
     if (plugin === undefined) this.prepare(undefined);
   }
 
@@ -71,13 +71,13 @@ export class StandbyFiles {
   failed(error: unknown): void {
     const reason = error instanceof OverlaydError ? sentence(error) : 'the helper failed; see its log';
     const text = JSON.stringify(`${NOT_RUNNING}: ${reason}`);
-    this.#write((folder) => replaceFile(join(folder, 'failure'), text));
+    this.#write((directory) => replaceFile(join(directory, 'failure'), text));
   }
 
-  #write(work: (folder: string) => void): void {
-    if (this.#folder === undefined) return;
+  #write(work: (directory: string) => void): void {
+    if (this.#directory === undefined) return;
     try {
-      work(this.#folder);
+      work(this.#directory);
     } catch {
       // Docker then gets a less specific error. overlayd itself does not need these files.
     }

@@ -48,7 +48,7 @@ export function checkDocker(docker: DockerFacts, own: OwnFacts): Finding[] {
         ...checkVlan(network, ours, vlan),
         ...checkMtuOf(network, ours, endpoints),
         ...checkAddresses(network, ours, endpoints),
-        ...checkWayOut(network, ours, endpoints, docker.endpoints),
+        ...checkEgress(network, ours, endpoints, docker.endpoints),
         ...checkTwins(ours, endpoints, own),
       ];
     }),
@@ -79,7 +79,7 @@ function bridgeWithParent(network: DockerNetwork, parent: string, ours: OwnNetwo
   const subnet = network.ipam[0]?.subnet ?? 'CIDR';
   const line =
     ours === undefined
-      ? `docker network rm ${quoted(name)}; ${macvlanLine({ name, tap: parent, subnet, hasWayOut: true })}`
+      ? `docker network rm ${quoted(name)}; ${macvlanLine({ name, tap: parent, subnet, hasEgress: true })}`
       : anew(network, ours);
   return {
     check: 'docker-t1',
@@ -186,7 +186,7 @@ function checkAddresses(
   ours: OwnNetwork,
   endpoints: readonly DockerEndpoint[],
 ): Finding[] {
-  const again = emptyAndAnew(network, ours, endpoints);
+  const again = emptyAndRecreate(network, ours, endpoints);
   return flawsOf(network, ours).map(({ what, cure = again, ...rest }) => ({
     ...rest,
     what: `Docker network "${network.name}": ${what}`,
@@ -195,14 +195,14 @@ function checkAddresses(
 }
 
 /** Docker gives every macvlan network a gateway, unless it is created with --internal. */
-function checkWayOut(
+function checkEgress(
   network: DockerNetwork,
   ours: OwnNetwork,
   endpoints: readonly DockerEndpoint[],
   all: readonly DockerEndpoint[],
 ): Finding[] {
   const { name, internal } = network;
-  if (internal || ours.hasWayOut) return [];
+  if (internal || ours.hasEgress) return [];
   const elsewhere = endpoints.filter(({ container }) =>
     all.some((other) => other.container === container && other.network !== name),
   );
@@ -216,12 +216,12 @@ function checkWayOut(
         names === ''
           ? `${what}: containers that are also on another network may lose their default route`
           : `${what}: ${names}, also on another network, may have lost the default route`,
-      cure: emptyAndAnew(network, ours, endpoints),
+      cure: emptyAndRecreate(network, ours, endpoints),
     },
   ];
 }
 
-function emptyAndAnew(
+function emptyAndRecreate(
   network: DockerNetwork,
   ours: OwnNetwork,
   endpoints: readonly DockerEndpoint[],
@@ -237,12 +237,12 @@ function emptyAndAnew(
  */
 function anew({ name, options, ipam }: DockerNetwork, ours: OwnNetwork): string {
   const rm = `docker network rm ${quoted(name)}; `;
-  const { hasWayOut } = ours;
+  const { hasEgress } = ours;
   const tap = options['parent'] ?? ours.tap;
   const [first, second] = ours.subnets.filter(
     ({ subnet }, i) => i === 0 || ipam.some((each) => each.subnet?.includes(':') === subnet.includes(':')),
   );
-  if (first === undefined) return rm + macvlanLine({ name, tap, subnet: 'CIDR', hasWayOut });
+  if (first === undefined) return rm + macvlanLine({ name, tap, subnet: 'CIDR', hasEgress });
   if (first.ipRange === undefined) return `${rm}sh -c "$(overlayd docker-command ${quoted(ours.name)})"`;
   const mode = options['macvlan_mode'];
   const words = [
@@ -251,7 +251,7 @@ function anew({ name, options, ipam }: DockerNetwork, ours: OwnNetwork): string 
       reserved.flatMap((each) => ['--aux-address', `${each.name}=${each.ip}`]),
     ),
   ];
-  return rm + macvlanLine({ ...first, second, words, name, tap, hasWayOut });
+  return rm + macvlanLine({ ...first, second, words, name, tap, hasEgress });
 }
 
 /** Containers on this host whose address or MAC is also in use on another host. */

@@ -105,11 +105,11 @@ function endpointsOf({ Name, State, NetworkSettings }: DockerContainer): DockerE
 
 /** The MTU in the container's own /sys; needs access to its /proc entry. */
 function mtuInside(pid: number, mac: string): number | undefined {
-  const folder = join('/proc', String(pid), 'root', 'sys', 'class', 'net');
+  const directory = join('/proc', String(pid), 'root', 'sys', 'class', 'net');
   try {
-    for (const name of readdirSync(folder)) {
-      if (readFileSync(join(folder, name, 'address'), 'utf8').trim() === mac)
-        return Number(readFileSync(join(folder, name, 'mtu'), 'utf8'));
+    for (const name of readdirSync(directory)) {
+      if (readFileSync(join(directory, name, 'address'), 'utf8').trim() === mac)
+        return Number(readFileSync(join(directory, name, 'mtu'), 'utf8'));
     }
   } catch {
     return undefined;

@@ -11,7 +11,7 @@ import { loadConfig } from '../config/load.ts';
 import { DEFAULT_DOCKER_PLUGIN } from '../config/resolve.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import { thisMachine } from '../config/underlay.ts';
-import { hasWayOut, withoutDefaultGateways } from '../docker/driver/idle-gateway.ts';
+import { hasEgress, withoutDefaultGateways } from '../docker/driver/idle-gateway.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { checkClusterFile } from '../enrolment/findings.ts';
 import { startsClosed } from '../enrolment/start.ts';
@@ -140,7 +140,7 @@ async function factsOf(client: ApiClient, status: Status): Promise<OwnFacts> {
     const known = ranges.map((range) => ({ ...range, isOurs: range.host === status.node }));
     const network = withoutDefaultGateways(await client.ask(networksApi.show, { parameters: { name } }));
     const subnets = ownSubnets(network, known);
-    own.push(await ownNetwork({ name, tap, subnets, hasWayOut: hasWayOut(network), peers }, thisMachine));
+    own.push(await ownNetwork({ name, tap, subnets, hasEgress: hasEgress(network), peers }, thisMachine));
   }
   return {
     networks: own,

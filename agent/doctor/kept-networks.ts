@@ -5,7 +5,7 @@
 import { parseBlock, blockText } from '../../proto/ipam/block.ts';
 import { configuredId } from '../../proto/networks/resolve.ts';
 import type { RunConfig } from '../config/run-config.ts';
-import { hasWayOut } from '../docker/driver/idle-gateway.ts';
+import { hasEgress } from '../docker/driver/idle-gateway.ts';
 import { RangeFile } from '../ipam/range-file.ts';
 import { ATTACHMENT_FILE } from '../networks/attachment-file.ts';
 import { NETWORK_FILE } from '../networks/network-file.ts';
@@ -28,7 +28,7 @@ export function keptNetworks({
     const ids = [configuredId(network), ...made.filter(({ name }) => name === network.name).map(idOf)];
     const { name, tap, subnet } = network;
     const subnets = ownSubnets(network, rangesOf(stateDir, ids, [subnet]));
-    return { name, tap, subnets, hasWayOut: hasWayOut(network), peers: 0 };
+    return { name, tap, subnets, hasEgress: hasEgress(network), peers: 0 };
   });
   const byWord = made.flatMap((network): KeptNetwork[] => {
     const tap = attached.get(idOf(network));
@@ -37,8 +37,8 @@ export function keptNetworks({
     const addressing = { subnet, gateway, subnet6: more.subnet6, gateway6: more.gateway6 };
     const known = Object.fromEntries(Object.entries(addressing).filter(([, text]) => text !== ''));
     const ranges = rangesOf(stateDir, [idOf(network)], [subnet, more.subnet6]);
-    const isOpen = hasWayOut({ ...known, internal: more.internal, labels: more.labels });
-    return [{ name, tap, subnets: ownSubnets(known, ranges), hasWayOut: isOpen, peers: 0 }];
+    const isOpen = hasEgress({ ...known, internal: more.internal, labels: more.labels });
+    return [{ name, tap, subnets: ownSubnets(known, ranges), hasEgress: isOpen, peers: 0 }];
   });
   return [...configured, ...byWord];
 }

@@ -28,7 +28,7 @@ export interface OwnNetwork {
   /** One of each family at most. */
   readonly subnets: readonly OwnSubnet[];
   /** The network has a gateway for outbound access. */
-  readonly hasWayOut: boolean;
+  readonly hasEgress: boolean;
   /** Current MTU; undefined if the TAP does not exist. */
   readonly mtu: number | undefined;
   /** The kernel keeps the TAP when overlayd stops; undefined if unknown. */

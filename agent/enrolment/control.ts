@@ -40,7 +40,7 @@ export interface ControlParts {
   readonly stateDir: string;
   readonly node: EnrolmentNode;
   readonly file: ClusterFile;
-  readonly keys: Pick<GossipKeys, 'require' | 'isClosed' | 'sealing'>;
+  readonly keys: Pick<GossipKeys, 'require' | 'isClosed' | 'encryption'>;
   readonly gossip: Pick<Gossip, 'swim' | 'join' | 'leave' | 'isAlone'>;
   /** Called after this host has created a cluster. */
   readonly onFounded: () => void;
@@ -73,7 +73,7 @@ export class ClusterControl implements ClusterCommands {
     const { node, keys, self } = this.#parts;
     const { cluster, joining } = node;
     return {
-      access: keys.isClosed ? 'closed' : keys.sealing.mode === 'required' ? 'keyring' : 'open',
+      access: keys.isClosed ? 'closed' : keys.encryption.mode === 'required' ? 'keyring' : 'open',
       ...(cluster !== undefined && {
         id: shortId(cluster.id),
         members: node.members().size,

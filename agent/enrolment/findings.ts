@@ -58,8 +58,8 @@ function disputeFinding({ host, revocations, refusal }: Dispute, self: string): 
     return { ...finding, what: `"${host}" does not send gossip keys to this host: ${why}`, cure };
   }
   const differences = revocations.map(
-    ({ name, byName, obeyed }) =>
-      `only ${obeyed === 'here' ? 'this host' : `"${host}"`} applies the revocation of "${name}" by "${byName}"`,
+    ({ name, byName, accepted }) =>
+      `only ${accepted === 'here' ? 'this host' : `"${host}"`} applies the revocation of "${name}" by "${byName}"`,
   );
   return {
     ...finding,

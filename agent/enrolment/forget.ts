@@ -6,7 +6,7 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { ClusterFile } from '../store/cluster-file.ts';
-import { stateFolderError, syncFolder } from '../store/disk.ts';
+import { stateDirectoryError, syncDirectory } from '../store/disk.ts';
 
 const FILES = [
   'identity',
@@ -27,9 +27,9 @@ export function forgetCluster(stateDir: string): void {
   file.write({ request: { type: 'forget' } });
   try {
     for (const name of FILES) rmSync(join(stateDir, name), { force: true });
-    syncFolder(stateDir);
+    syncDirectory(stateDir);
   } catch (cause) {
-    throw stateFolderError(`state in ${stateDir}`, cause);
+    throw stateDirectoryError(`state in ${stateDir}`, cause);
   }
   file.write({});
 }

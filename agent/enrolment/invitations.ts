@@ -67,8 +67,8 @@ export class Invitations implements InvitationCommands {
     const others = invitation.issuers.filter(
       (name) => name !== this.#swim.self.name && this.#node.members().has(name),
     );
-    const isTold = await Promise.all(others.map((name) => this.#synchronise(name)));
-    return { ...invitationOf(invitation), unconfirmed: others.filter((_, i) => isTold[i] !== true) };
+    const isReported = await Promise.all(others.map((name) => this.#synchronise(name)));
+    return { ...invitationOf(invitation), unconfirmed: others.filter((_, i) => isReported[i] !== true) };
   }
 
   handleEvent(event: EnrolmentEvent): void {

@@ -49,8 +49,8 @@ export class Forwarding implements Feature {
     this.#restored = this.#file.read();
     const options = {
       self: config.nodeName,
-      networks: config.networks.map(({ vni, encrypted: sealed }, network) => {
-        return { network, vni, suppress: true, sealed };
+      networks: config.networks.map(({ vni, encrypted }, network) => {
+        return { network, vni, suppress: true, encrypted };
       }),
       staticPeers: staticPeersOf(config),
       maxPayload: config.underlayMtu - headersOf(config.dataPathAddr),

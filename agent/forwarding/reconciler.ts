@@ -241,14 +241,14 @@ export class Reconciler {
     const changes = this.view.takeChanges();
     if (changes.length > 0) this.#dataplane.apply(changes);
     for (let event = this.view.pollEvent(); event !== undefined; event = this.view.pollEvent()) {
-      if (event.type === 'duplicate-mac') this.#tellDuplicate(event);
+      if (event.type === 'duplicate-mac') this.#reportDuplicate(event);
       else this.#dataplane.announce(event.network, event.ip, event.mac);
     }
     this.#timer.arm(Math.min(this.view.nextDeadline(), this.#announcer.nextDeadline()));
     for (const kind of this.view.takeChangedKinds()) this.#signals[kind].emit();
   }
 
-  #tellDuplicate({ vni, mac, owners }: DuplicateMac): void {
+  #reportDuplicate({ vni, mac, owners }: DuplicateMac): void {
     const isOver = (): boolean => !Array.from(this.view.endpoints(vni), (each) => each.mac).includes(mac);
     const finding: Finding = {
       check: 'duplicate-mac',

@@ -17,7 +17,7 @@ import { hostLinkExists } from './host-link.ts';
 import type { HostLink } from './host-link.ts';
 import { IPTABLES_MISSING, IPTABLES_UNUSABLE, iptablesProgram } from './iptables.ts';
 import type { IsolationFeature } from './isolation/feature.ts';
-import { forwardingCure, isIpv6Off } from './kernel-settings.ts';
+import { forwardingFix, isIpv6Off } from './kernel-settings.ts';
 import { chainsFor } from './rules.ts';
 import type { GatewayTarget } from './rules.ts';
 import type { Link } from './plan.ts';
@@ -152,7 +152,7 @@ export class Egress {
       const cure = 'Load the kernel module for the rule that the message names, or do not publish that port.';
       found.push({ check: 'host-link', severity: 'warn', what, cure });
     }
-    const cure = forwardingCure(family);
+    const cure = forwardingFix(family);
     if (cure !== undefined) {
       const what = `containers reach this host, but nothing beyond${withIpv6}: IP forwarding is off`;
       found.push({ check: 'host-link', severity: 'info', what, cure });

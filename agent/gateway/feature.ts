@@ -288,7 +288,7 @@ export class GatewayFeature implements Feature {
       ...[...gone].map((network) => ({ op: 'gateway-del', network }) as const),
       ...[...rows.values()].map((row) => ({
         ...row,
-        hasExit: working.some((link) => link.network === row.network && link.subnet === row.subnet),
+        hasEgress: working.some((link) => link.network === row.network && link.subnet === row.subnet),
       })),
     ]);
     this.#rows = rows;

@@ -11,7 +11,7 @@ const FORWARDING = { 4: 'net.ipv4.ip_forward', 6: 'net.ipv6.conf.all.forwarding'
 const readFile: Read = (path) => readFileSync(path, 'utf8');
 
 /** Returns the commands that enable IP forwarding, or undefined if it is enabled. Tests pass their own `read`. */
-export function forwardingCure(family: 4 | 6, read: Read = readFile): string | undefined {
+export function forwardingFix(family: 4 | 6, read: Read = readFile): string | undefined {
   if (setting(FORWARDING[family], read) !== '0') return undefined;
   const forward = `"sysctl -w ${FORWARDING[family]}=1"`;
   if (family === 4) return `${forward}, as Docker does by default.`;

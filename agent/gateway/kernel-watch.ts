@@ -9,7 +9,7 @@ import {
   RTMGRP_ADDRESSES_AND_ROUTES,
   RTMGRP_LINK,
   watchNetlink,
-} from '../io/rtnetlink.ts';
+} from '../io/netlink.ts';
 
 /** NFNLGRP_NFTABLES (nfnetlink.h), as a bit. */
 const NF_TABLES = 1 << 6;

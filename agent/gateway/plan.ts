@@ -44,7 +44,7 @@ export interface Link {
 }
 
 export interface GatewayPlan {
-  /** All rows have `hasExit: false`. The gateway sets that flag once the subnet's route and rules are installed. */
+  /** All rows have `hasEgress: false`. The gateway sets that flag once the subnet's route and rules are installed. */
   readonly rows: readonly GatewayRow[];
   readonly links: readonly Link[];
   readonly refused: readonly { readonly network: string; readonly subnet: string; readonly by: string }[];
@@ -92,7 +92,7 @@ export function planGateways(
   for (const network of order) {
     const { index, id, name, subnet, gateway: address, isReserved, masquerade, isRouted } = network;
     if (subnet === undefined || address === undefined || !cidrsOverlap(subnet, hostRoute(address))) continue;
-    rows.push({ op: 'gateway-put', network: index, subnet, address, isReserved, isRouted, hasExit: false });
+    rows.push({ op: 'gateway-put', network: index, subnet, address, isReserved, isRouted, hasEgress: false });
     if (network.isPassive === true || network.hasNoLink === true) continue;
     const remoteIp = known.has(subnet)
       ? undefined

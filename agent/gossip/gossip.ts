@@ -40,7 +40,7 @@ export interface GossipOptions {
   readonly swim: Swim;
   readonly state: State;
   readonly known: KnownPeers;
-  readonly keys: KeySource & { readonly sealing: { readonly keyring: { readonly version: number } } };
+  readonly keys: KeySource & { readonly encryption: { readonly keyring: { readonly version: number } } };
   readonly onFailure: (error: Error) => void;
   readonly notices: Notices;
   readonly log: Log;
@@ -103,7 +103,7 @@ export class Gossip implements Feature {
       // A reload can remove the seeds of a host that is alone.
       members: polled(() => `${swim.version} ${this.isAlone() && this.isSettled()}`),
       identities: polled(() => identities.version + identities.rulesVersion + revocations.version),
-      keys: polled(() => options.keys.sealing.keyring.version),
+      keys: polled(() => options.keys.encryption.keyring.version),
     };
     this.#unwatch = watchBatched([this.changed.members], () => this.#noteMembers(), {
       seconds: NOTE_SECONDS,

@@ -1,12 +1,12 @@
 import { dropOldest } from '../../proto/maps.ts';
 import type { Banned } from '../../proto/swim/bans.ts';
-import { NO_KEY_YET } from '../../proto/swim/sealing.ts';
+import { NO_KEY_YET } from '../../proto/swim/encryption.ts';
 import { monotonicMs } from '../base/clock.ts';
 import type { Finding } from '../base/finding.ts';
 import type { Log } from '../base/log.ts';
 import { reasonOf } from '../base/reason.ts';
 import { parseHostPort } from '../config/address.ts';
-import { closedCure, revokedCure, unlessRevoked } from '../keyring/key-mismatch.ts';
+import { closedFix, revokedFix, unlessRevoked } from '../keyring/key-mismatch.ts';
 import type { KeySource } from '../keyring/key-mismatch.ts';
 import type { JoinResult } from './schemas.ts';
 
@@ -14,7 +14,7 @@ import type { JoinResult } from './schemas.ts';
  * Explains why reachable hosts refuse to let this one join: mostly different keys, for which the other side sends no
  * error. Refused and blocked connections are reported by the doctor's check of the seeds.
  */
-const TOLD_EVERY_MS = 10 * 60_000;
+const REPORTED_EVERY_MS = 10 * 60_000;
 const MAX_PROBLEMS = 64;
 /** Connection errors of node:net and of the transport's own timeout; `bind`: our own address is gone. */
 const UNREACHABLE = /^(bind|connect) |timed out|no answer in time/;
@@ -32,7 +32,7 @@ interface Problem {
   readonly error: string;
   readonly times: number;
   readonly atMs: number;
-  toldMs: number;
+  reportedMs: number;
 }
 
 export class JoinProblems {
@@ -55,12 +55,12 @@ export class JoinProblems {
       this.#problems.delete(addr);
       return;
     }
-    const same = before?.error === error ? before : { times: 0, toldMs: -Infinity };
-    const problem = { error, times: same.times + 1, atMs: now, toldMs: same.toldMs };
+    const same = before?.error === error ? before : { times: 0, reportedMs: -Infinity };
+    const problem = { error, times: same.times + 1, atMs: now, reportedMs: same.reportedMs };
     this.#problems.set(addr, problem);
     dropOldest(this.#problems, MAX_PROBLEMS);
-    if (problem.times < PROVEN_TIMES || now - problem.toldMs < TOLD_EVERY_MS) return;
-    problem.toldMs = now;
+    if (problem.times < PROVEN_TIMES || now - problem.reportedMs < REPORTED_EVERY_MS) return;
+    problem.reportedMs = now;
     const { what, cure } = this.#explain(addr, error);
     this.#log.warn({ addr, error }, `${what}. ${cure}`);
   }
@@ -93,7 +93,7 @@ export class JoinProblems {
     if (error === REVOKED)
       return {
         what: `${addr} belongs to a revoked host, so this host does not join it`,
-        cure: revokedCure(revoked.find((host) => host.addr?.ip === ip)?.name ?? 'NAME', this.#keys.isClosed),
+        cure: revokedFix(revoked.find((host) => host.addr?.ip === ip)?.name ?? 'NAME', this.#keys.isClosed),
       };
     if (error === NO_KEY_YET)
       return {
@@ -103,7 +103,7 @@ export class JoinProblems {
     if (this.#keys.isClosed && (UNENCRYPTED.test(error) || CLOSED.test(error)))
       return {
         what: `${addr} does not have the gossip key of this closed cluster`,
-        cure: closedCure(ip, revoked),
+        cure: closedFix(ip, revoked),
       };
     if (UNENCRYPTED.test(error))
       return {

@@ -5,20 +5,20 @@
 import { connect } from 'node:net';
 import type { Address } from '../../proto/env.ts';
 import { bytesToIp } from '../../proto/address.ts';
-import { openBlock } from '../../proto/memberlist/sealed-block.ts';
-import type { Sealer } from '../../proto/memberlist/sealed-block.ts';
+import { openBlock } from '../../proto/memberlist/encrypted-block.ts';
+import type { Encryptor } from '../../proto/memberlist/encrypted-block.ts';
 import { encodeStream } from '../../proto/memberlist/stream-message.ts';
 import { StreamParser } from '../../proto/memberlist/stream-parser.ts';
 import type { StreamMessage } from '../../proto/memberlist/stream-parser.ts';
 import { NODE_STATE } from '../../proto/swim/membership.ts';
-import type { SealingDeps } from '../../proto/swim/sealing.ts';
+import type { EncryptionDeps } from '../../proto/swim/encryption.ts';
 import { systemRng } from '../base/entropy.ts';
 
 export interface QueryOptions {
   /** Local source address. */
   readonly from: string;
   /** undefined: gossip is not encrypted. */
-  readonly sealing: SealingDeps | undefined;
+  readonly encryption: EncryptionDeps | undefined;
   readonly timeoutMs: number;
 }
 
@@ -62,14 +62,14 @@ async function ask(
   request: StreamMessage,
   options: QueryOptions,
 ): Promise<StreamMessage | undefined> {
-  const { sealing } = options;
-  if (sealing === undefined || sealing.keyring.isEmpty)
-    return sealing?.mode === 'required' ? undefined : exchange(to, request, options, undefined);
+  const { encryption } = options;
+  if (encryption === undefined || encryption.keyring.isEmpty)
+    return encryption?.mode === 'required' ? undefined : exchange(to, request, options, undefined);
   const rng = systemRng();
   const nonce = (): Uint8Array => new Uint8Array(Uint32Array.of(rng.u32(), rng.u32(), rng.u32()).buffer);
-  const sealer: Sealer = { aead: sealing.aead, key: sealing.keyring.base, version: 1, nonce };
-  const answer = await exchange(to, request, options, sealer);
-  return answer === undefined && sealing.mode === 'transition'
+  const encryptor: Encryptor = { aead: encryption.aead, key: encryption.keyring.base, version: 1, nonce };
+  const answer = await exchange(to, request, options, encryptor);
+  return answer === undefined && encryption.mode === 'transition'
     ? exchange(to, request, options, undefined)
     : answer;
 }
@@ -78,12 +78,13 @@ async function ask(
 function exchange(
   to: Address,
   request: StreamMessage,
-  { from, sealing, timeoutMs }: QueryOptions,
-  sealer: Sealer | undefined,
+  { from, encryption, timeoutMs }: QueryOptions,
+  encryptor: Encryptor | undefined,
 ): Promise<StreamMessage | undefined> {
   const parser = new StreamParser(NO_BYTES, {
-    isSealRequired: sealing?.mode === 'required',
-    open: sealing && ((block, aad) => openBlock(sealing.aead, sealing.keyring.keys, aad, block).plain),
+    isEncryptionRequired: encryption?.mode === 'required',
+    open:
+      encryption && ((block, aad) => openBlock(encryption.aead, encryption.keyring.keys, aad, block).plain),
   });
   return new Promise((resolve) => {
     const isWildcard = from === '0.0.0.0' || from === '::';
@@ -94,7 +95,7 @@ function exchange(
       resolve(answer);
     };
     const timer = setTimeout(end, timeoutMs);
-    socket.on('connect', () => socket.write(encodeStream(request, NO_BYTES, { sealer })));
+    socket.on('connect', () => socket.write(encodeStream(request, NO_BYTES, { encryptor })));
     socket.on('data', (bytes) => {
       try {
         const answer = parser.push(bytes);

@@ -4,7 +4,7 @@ import type { State } from '../../proto/state/replica/state.ts';
 import { refusal } from '../../proto/state/wire/version-gate.ts';
 import { CAPABILITY, encodeMeta, isOverlaydMeta } from '../../proto/swim/meta.ts';
 import { relocationCheck } from '../../proto/swim/relocation.ts';
-import type { SealingDeps } from '../../proto/swim/sealing.ts';
+import type { EncryptionDeps } from '../../proto/swim/encryption.ts';
 import { Swim } from '../../proto/swim/swim.ts';
 import { STATE_VERSIONS, TUNNEL_VERSIONS } from '../../proto/versions.ts';
 import { systemRng } from '../base/entropy.ts';
@@ -17,7 +17,7 @@ export interface SwimParts {
   readonly config: RunConfig;
   readonly state: State;
   readonly epoch: bigint;
-  readonly sealing: SealingDeps;
+  readonly encryption: EncryptionDeps;
 }
 
 export interface OpenedSwim {
@@ -33,14 +33,14 @@ function takesUserData(meta: Uint8Array): boolean {
   return getOrInsert(takers, meta, () => isOverlaydMeta(meta) && refusal(STATE_VERSIONS, meta) === undefined);
 }
 
-export function openSwim({ config, state, epoch, sealing }: SwimParts): OpenedSwim {
+export function openSwim({ config, state, epoch, encryption }: SwimParts): OpenedSwim {
   const reached = new Signal<string>();
   const vtep = { ip: config.dataPathAddr, port: config.dataPort };
   const versions = { stateProtocolMin: STATE_VERSIONS.min, stateProtocolMax: STATE_VERSIONS.max };
   const relaying = CAPABILITY.relayed | (config.isRelay ? CAPABILITY.relay : 0);
   const newer = config.wireVersion > TUNNEL_VERSIONS.min ? CAPABILITY.echo | relaying : 0;
   const capabilities = CAPABILITY.relocation | CAPABILITY.listing | CAPABILITY.adoptable | newer;
-  const keys = sealing.keyring.isEmpty ? {} : { keys: sealing.keyring.fingerprints };
+  const keys = encryption.keyring.isEmpty ? {} : { keys: encryption.keyring.fingerprints };
   const swim = new Swim(
     {
       name: config.nodeName,
@@ -52,7 +52,7 @@ export function openSwim({ config, state, epoch, sealing }: SwimParts): OpenedSw
     {
       rng: systemRng(),
       delegate: state.delegate,
-      sealing,
+      encryption,
       isSignedRelocation: relocationCheck(state.identities, verifier),
       onReached: (_now, ip) => reached.emit(ip),
     },

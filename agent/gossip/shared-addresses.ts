@@ -15,7 +15,7 @@ import type { MemberTable } from './conflicts.ts';
  * failure, which raises its incarnation, after another name appeared at that address.
  */
 const KEPT_MS = 10 * 60_000;
-const TOLD_EVERY_MS = 10 * 60_000;
+const REPORTED_EVERY_MS = 10 * 60_000;
 const MAX_ADDRESSES = 4_096;
 const MAX_NAMES = 8;
 
@@ -25,7 +25,7 @@ interface Place {
   /** Incarnations by name, in order of appearance. */
   readonly names: Map<string, number>;
   atMs: number;
-  toldMs: number;
+  reportedMs: number;
 }
 
 export class SharedAddresses {
@@ -48,7 +48,7 @@ export class SharedAddresses {
     dropOldest(place.names, MAX_NAMES);
     const latest = self ?? [...place.names.keys()].at(-1);
     if (before === undefined || latest === undefined || latest === name) return;
-    if (incarnationOrder(incarnation, before) === 'newer') this.#tell(now, place, addr, [name, latest]);
+    if (incarnationOrder(incarnation, before) === 'newer') this.#report(now, place, addr, [name, latest]);
   }
 
   /** A host that left may come back under another name. */
@@ -59,21 +59,21 @@ export class SharedAddresses {
   #place(now: number, key: string): Place {
     const known = this.#places.get(key);
     const isFresh = known !== undefined && now - known.atMs <= KEPT_MS;
-    const place = isFresh ? known : { names: new Map<string, number>(), atMs: now, toldMs: -Infinity };
+    const place = isFresh ? known : { names: new Map<string, number>(), atMs: now, reportedMs: -Infinity };
     place.atMs = now;
     setNewest(this.#places, key, place, MAX_ADDRESSES);
     return place;
   }
 
-  #tell(now: number, place: Place, addr: Sighting['addr'], owners: string[]): void {
+  #report(now: number, place: Place, addr: Sighting['addr'], owners: string[]): void {
     const { ip } = addr;
     const names = owners.sort();
     const what = `${names.join(' and ')} both announce the address ${ip}, so other hosts can reach at most one of them`;
     const cure = 'Start each with --advertise-addr and the address at which the other hosts reach it.';
     const isOver = (): boolean => isAddressConflictOver(this.#table, names, addr);
     this.#notices?.note(now, { check: 'address', severity: 'error', what, cure }, { isOver });
-    if (now - place.toldMs < TOLD_EVERY_MS) return;
-    place.toldMs = now;
+    if (now - place.reportedMs < REPORTED_EVERY_MS) return;
+    place.reportedMs = now;
     this.#log.warn({ addr: ip, owners: names }, `${what}. ${cure}`);
   }
 }

@@ -38,7 +38,7 @@ export class IdentityFeature implements Feature {
     this.#pins = options.pins;
     this.#addresses = options.addresses;
     this.#unwatch = unwatchAll(
-      options.changed.clusterRecords.watch(() => this.control.tell()),
+      options.changed.clusterRecords.watch(() => this.control.report()),
       everySeconds(SAVE_SECONDS, () => this.#save()),
     );
   }

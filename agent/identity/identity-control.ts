@@ -41,8 +41,8 @@ const LINES_PER_MINUTE = 30;
 export class IdentityControl {
   readonly #options: IdentityControlOptions;
   readonly #selfHex: string;
-  #told = new Set<string>();
-  #isSelfTold = false;
+  #reported = new Set<string>();
+  #isSelfReported = false;
   /** Rate limit, so that a member that repeats itself cannot fill the disk. */
   readonly #lines = new TokenBucket(LINES_PER_MINUTE / 60, LINES_PER_MINUTE);
 
@@ -52,7 +52,7 @@ export class IdentityControl {
     const { identities, revocations } = options.state;
     identities.onRefusedKey = (name, keyHex) => this.#reportRejected(name, keyHex);
     // Revocations from the last run are not logged again.
-    this.#told = new Set(revocations.list().map((word) => idOf(word, true)));
+    this.#reported = new Set(revocations.list().map((word) => idOf(word, true)));
     this.#checkListed();
   }
 
@@ -67,20 +67,21 @@ export class IdentityControl {
         'revocations could not be saved; after a restart they are fetched from other hosts again',
       );
     }
-    this.tell();
+    this.report();
   }
 
   /** Logs revocations that are new since the last call. */
-  tell(): void {
+  report(): void {
     const { revocations } = this.#options.state;
     const words = [
-      ...revocations.list().map((word) => ({ word, isObeyed: true })),
-      ...revocations.refused().map((word) => ({ word, isObeyed: false })),
+      ...revocations.list().map((word) => ({ word, isAccepted: true })),
+      ...revocations.refused().map((word) => ({ word, isAccepted: false })),
     ];
-    const before = this.#told;
-    this.#told = new Set(words.map(({ word, isObeyed }) => idOf(word, isObeyed)));
-    for (const { word, isObeyed } of words) if (!before.has(idOf(word, isObeyed))) this.#tell(word, isObeyed);
-    this.#tellSelf();
+    const before = this.#reported;
+    this.#reported = new Set(words.map(({ word, isAccepted }) => idOf(word, isAccepted)));
+    for (const { word, isAccepted } of words)
+      if (!before.has(idOf(word, isAccepted))) this.#report(word, isAccepted);
+    this.#reportSelf();
   }
 
   /** Replaces the operator's list. */
@@ -141,7 +142,7 @@ export class IdentityControl {
       });
     }
     if (undo)
-      return this.#say(
+      return this.#publish(
         'restore',
         this.#keyOf(node, fingerprint, ({ state }) => state === 'revoked'),
       );
@@ -150,7 +151,7 @@ export class IdentityControl {
     const isMeant = ({ state, known }: Identity): boolean =>
       state === 'pinned' ||
       (state === 'refused' && !hasMember && (known === 'first-sight' || known === 'admission'));
-    return this.#say('revoke', this.#keyOf(node, fingerprint, isMeant), andInvited);
+    return this.#publish('revoke', this.#keyOf(node, fingerprint, isMeant), andInvited);
   }
 
   /** Like `revoke`, but repeats the latest revocation of a host that is revoked already. */
@@ -163,7 +164,7 @@ export class IdentityControl {
     )
       return this.revoke({ node, andInvited });
     this.#checkRight();
-    return this.#say(latest.revoked.as === 'forgotten' ? 'forget' : 'revoke', latest, andInvited);
+    return this.#publish(latest.revoked.as === 'forgotten' ? 'forget' : 'revoke', latest, andInvited);
   }
 
   forget(name: string): RevokeResult {
@@ -179,7 +180,7 @@ export class IdentityControl {
         },
       );
     }
-    return this.#say(
+    return this.#publish(
       'forget',
       this.#keyOf(name, undefined, ({ known, state }) => {
         return known === 'first-sight' || known === 'admission' || state === 'revoked';
@@ -187,7 +188,7 @@ export class IdentityControl {
     );
   }
 
-  #say(action: RevocationAction, { name, key }: Identity, andInvited = false): RevokeResult {
+  #publish(action: RevocationAction, { name, key }: Identity, andInvited = false): RevokeResult {
     const { state, swim, renewGossipKey } = this.#options;
     const keyHex = Buffer.from(key, 'base64').toString('hex');
     const outcome = this.#issue({ action, name, keyHex, addr: swim.member(name)?.addr }, andInvited);
@@ -313,27 +314,27 @@ export class IdentityControl {
     };
   }
 
-  #tell(word: Revocation, isObeyed: boolean): void {
+  #report(word: Revocation, isAccepted: boolean): void {
     if (canonicalHex(word.keyHex) === canonicalHex(this.#selfHex)) return;
     if (!this.#lines.take(monotonicMs(), 1)) return;
     const { log } = this.#options;
     const about = { peer: word.name, by: word.byName, fingerprint: identityFingerprint(word.keyHex) };
-    if (!isObeyed) log.warn(about, 'ignored a revocation that was issued by a revoked host');
+    if (!isAccepted) log.warn(about, 'ignored a revocation that was issued by a revoked host');
     else if (word.action === 'restore') log.warn(about, 'peer is no longer revoked');
     else if (word.action === 'forget')
       log.warn(about, 'the key of a peer is revoked; the next key seen under its name is accepted');
     else log.warn(about, 'peer is revoked: its records are ignored, and no traffic is sent to it');
   }
 
-  #tellSelf(): void {
+  #reportSelf(): void {
     const revoked = this.revokedSelf();
     const { log } = this.#options;
-    if (revoked !== undefined && !this.#isSelfTold) {
+    if (revoked !== undefined && !this.#isSelfReported) {
       const { what, cure } = revokedSelfFinding(revoked.by);
       log.error({ by: revoked.by }, `${what}. ${cure}`);
     }
-    if (revoked === undefined && this.#isSelfTold) log.info({}, 'this host is no longer revoked');
-    this.#isSelfTold = revoked !== undefined;
+    if (revoked === undefined && this.#isSelfReported) log.info({}, 'this host is no longer revoked');
+    this.#isSelfReported = revoked !== undefined;
   }
 
   #reportRejected(peer: string, keyHex: string): void {
@@ -349,8 +350,8 @@ export class IdentityControl {
   }
 }
 
-const idOf = ({ keyHex, stamp, action, byKeyHex }: Revocation, isObeyed: boolean): string =>
-  `${canonicalHex(keyHex)} ${stamp} ${action} ${byKeyHex} ${isObeyed}`;
+const idOf = ({ keyHex, stamp, action, byKeyHex }: Revocation, isAccepted: boolean): string =>
+  `${canonicalHex(keyHex)} ${stamp} ${action} ${byKeyHex} ${isAccepted}`;
 
 function noteOf({ byName, stamp, action }: Revocation): RevokedNote {
   const at = new Date(Math.min(stamp, 8.64e15)).toISOString();

@@ -5,7 +5,7 @@ import type { KeyPair } from '../../proto/tunnel/crypto.ts';
 import { SEED_BYTES, newSeed, ready, signerOf } from '../crypto/ed25519.ts';
 import { tunnelKeysOfIdentity } from '../crypto/tunnel-crypto.ts';
 import { OverlaydError } from '../base/errors.ts';
-import { makeFolder, readIfAny, stateFolderError, syncFolder, writeDurably } from '../store/disk.ts';
+import { makeDirectory, readIfAny, stateDirectoryError, syncDirectory, writeDurably } from '../store/disk.ts';
 
 /**
  * This host's identity: an Ed25519 seed in `<state-dir>/identity`, mode 0600, created at the first start.
@@ -26,12 +26,12 @@ export async function loadIdentity(stateDir: string): Promise<HostIdentity> {
   await ready;
   const file = join(stateDir, 'identity');
   try {
-    makeFolder(stateDir);
+    makeDirectory(stateDir);
     const seed = parseSeed(readIfAny(file) ?? create(file));
     return { signer: signerOf(seed), tunnelKeys: tunnelKeysOfIdentity(seed) };
   } catch (cause) {
     if (cause instanceof OverlaydError) throw cause;
-    throw stateFolderError(file, cause);
+    throw stateDirectoryError(file, cause);
   }
 
   function parseSeed(text: string): Uint8Array {
@@ -58,6 +58,6 @@ function create(file: string): string {
     unlinkSync(beside);
   }
   // Must be durable before any other host learns the key; otherwise the next start could create another.
-  syncFolder(dirname(file));
+  syncDirectory(dirname(file));
   return readFileSync(file, 'utf8');
 }

@@ -19,7 +19,7 @@ import {
   netlinkMessages,
   netlinkRequestOf,
   sendToKernel,
-} from './rtnetlink.ts';
+} from './netlink.ts';
 import { systemError } from './system-error.ts';
 
 /** The addresses and ports of the packets of one direction, before NAT. Protocols without ports have port 0. */

@@ -17,7 +17,7 @@ import {
   queryNetlink,
   u32Bytes,
   viewOf,
-} from './rtnetlink.ts';
+} from './netlink.ts';
 
 const RTM_NEWNSID = 88;
 const RTM_GETNSID = 90;

@@ -1,6 +1,6 @@
 /** Lists this host's addresses through rtnetlink(7). Node's own list omits the interfaces that have no carrier. */
 import { bytesToIp } from '../../proto/address.ts';
-import { attributeMap, dumpNetlink } from './rtnetlink.ts';
+import { attributeMap, dumpNetlink } from './netlink.ts';
 
 /** RTMGRP_IPV4_IFADDR and RTMGRP_IPV6_IFADDR. */
 export const RTMGRP_ADDRESSES = 0x10 | 0x100;

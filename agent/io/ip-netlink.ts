@@ -16,7 +16,7 @@ import {
   attributeOf,
   netlinkRequestOf,
   u32Bytes,
-} from './rtnetlink.ts';
+} from './netlink.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { AF_INET, AF_INET6 } from './libc.ts';
 import { addressFamily, ipBytes } from './sockaddr.ts';

@@ -22,8 +22,8 @@ import {
   textOf,
   u32Bytes,
   viewOf,
-} from './rtnetlink.ts';
-import type { Attributes } from './rtnetlink.ts';
+} from './netlink.ts';
+import type { Attributes } from './netlink.ts';
 
 const [IFLA_ADDRESS, IFLA_IFNAME, IFLA_LINK, IFLA_MASTER, IFLA_TXQLEN] = [1, 3, 5, 10, 13];
 const [IFLA_LINKINFO, IFLA_IFALIAS, IFLA_AF_SPEC, IFLA_GROUP, IFLA_LINK_NETNSID] = [18, 20, 26, 27, 37];

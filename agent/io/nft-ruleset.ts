@@ -14,8 +14,8 @@ import {
   queryOn,
   requireNetlink,
   textOf,
-} from './rtnetlink.ts';
-import type { Attributes } from './rtnetlink.ts';
+} from './netlink.ts';
+import type { Attributes } from './netlink.ts';
 
 const FAMILY_NUMBERS = { inet: 1, ip: 2, ip6: 10 } as const;
 const SUBSYSTEM = 10;

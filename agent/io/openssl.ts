@@ -27,7 +27,7 @@ type CipherAt = (ctx: number, to: number, from: number, length: number) => numbe
 
 export interface OpenSsl {
   /** Creates a context that encrypts with this key, with a counter from 0. Throws if OpenSSL refuses. */
-  sealer(key: Uint8Array): number;
+  encryptor(key: Uint8Array): number;
   opener(key: Uint8Array): number;
   free(context: number): void;
   /** The first 13 bytes are the additional data of the next `run`. */
@@ -86,7 +86,7 @@ function bindFunctions(library: ReturnType<typeof koffi.load>): OpenSsl {
   const paramsAt = addressOf(params);
   return {
     aad,
-    sealer: (key) => context(encryptInit, key, WHOLE_IV, new Uint8Array(IV_BYTES)),
+    encryptor: (key) => context(encryptInit, key, WHOLE_IV, new Uint8Array(IV_BYTES)),
     opener: (key) => context(decryptInit, key, IV_FIXED_BYTES, new Uint8Array(IV_FIXED_BYTES)),
     free,
     run: (ctx, at, bytes) => setParams(ctx, paramsAt) > 0 && cipherAt(ctx, at, at, bytes) >= 0,

@@ -9,7 +9,7 @@ import {
   queryNetlink,
   queryOn,
   u32Bytes,
-} from './rtnetlink.ts';
+} from './netlink.ts';
 import { AF_INET } from './libc.ts';
 import { addressFamily, ipBytes } from './sockaddr.ts';
 

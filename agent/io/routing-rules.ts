@@ -15,7 +15,7 @@ import {
   netlinkRequestOf,
   queryNetlink,
   u32Bytes,
-} from './rtnetlink.ts';
+} from './netlink.ts';
 import { addressFamily, ipBytes } from './sockaddr.ts';
 
 const [RTM_NEWRULE, RTM_DELRULE, RTM_GETRULE] = [32, 33, 34];

@@ -22,7 +22,7 @@ import {
 } from './libc.ts';
 import { inNamespace, isOutOfReach } from './netns.ts';
 import { closeAll, receiveDescriptors } from './passed-descriptors.ts';
-import { AF_NETLINK, NETLINK_NETFILTER, NETLINK_ROUTE } from './rtnetlink.ts';
+import { AF_NETLINK, NETLINK_NETFILTER, NETLINK_ROUTE } from './netlink.ts';
 import { socketAddress } from './service-manager.ts';
 import { systemError } from './system-error.ts';
 

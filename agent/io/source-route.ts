@@ -12,7 +12,7 @@ import {
   attributeOf,
   netlinkRequestOf,
   u32Bytes,
-} from './rtnetlink.ts';
+} from './netlink.ts';
 import { addressFamily, ipBytes } from './sockaddr.ts';
 
 export interface SourceRoute {

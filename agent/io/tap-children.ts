@@ -12,7 +12,7 @@
  */
 import { linkOf, linksIn, setGsoMaxSegs } from './links.ts';
 import type { Link } from './links.ts';
-import { IFINFOMSG_SIZE, RTMGRP_LINK, RTM_GETLINK, dumpNetlink, watchNetlink } from './rtnetlink.ts';
+import { IFINFOMSG_SIZE, RTMGRP_LINK, RTM_GETLINK, dumpNetlink, watchNetlink } from './netlink.ts';
 
 /** Other kinds are not containers, and some, such as veth, use IFLA_LINK for an interface that is not their parent. */
 const CONTAINER_KINDS: ReadonlySet<string> = new Set(['macvlan', 'ipvlan']);

@@ -15,7 +15,7 @@ import { readFileSync } from 'node:fs';
 import { AF_INET6 } from './libc.ts';
 import { disableAddressGeneration, dumpTable, setLinkGroup } from './links.ts';
 import type { Link } from './links.ts';
-import { NLM_F_ACK, askNetlink, bytesAttribute, hostU32, netlinkRequestOf } from './rtnetlink.ts';
+import { NLM_F_ACK, askNetlink, bytesAttribute, hostU32, netlinkRequestOf } from './netlink.ts';
 
 /** The interface group of isolated TAPs: "ov" in ASCII. */
 export const ISOLATED_GROUP = 0x6f76;

@@ -11,7 +11,7 @@ import {
   netlinkRequestOf,
   queryNetlink,
   viewOf,
-} from './rtnetlink.ts';
+} from './netlink.ts';
 
 const AF_BRIDGE = 7;
 const RTM_GETNEIGH = 30;

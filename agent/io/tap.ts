@@ -184,8 +184,11 @@ function changeMtu(name: string, mtu: number): number {
  * The number of segments of a super-frame that fit one UDP_SEGMENT send, with one datagram per segment. The second argument is the encryption overhead
  * per datagram.
  */
-export function gsoMaxSegments(mtu: number, seal = 0): number {
-  return Math.max(1, Math.floor(UDP_PAYLOAD_MAX / (mtu + ETHERNET_HEADER_SIZE + VXLAN_HEADER_SIZE + seal)));
+export function gsoMaxSegments(mtu: number, encrypt = 0): number {
+  return Math.max(
+    1,
+    Math.floor(UDP_PAYLOAD_MAX / (mtu + ETHERNET_HEADER_SIZE + VXLAN_HEADER_SIZE + encrypt)),
+  );
 }
 
 /** Closes the queues synchronously. With `remove`, the TAP is deleted too. */

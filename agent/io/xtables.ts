@@ -4,7 +4,7 @@
  */
 import { readFileSync } from 'node:fs';
 import { AF_INET, AF_INET6, SOCK_CLOEXEC, SOCK_DGRAM, close, getsockopt, socket } from './libc.ts';
-import { textOf } from './rtnetlink.ts';
+import { textOf } from './netlink.ts';
 
 const [GET_INFO, GET_ENTRIES] = [64, 65];
 const INFO = { size: 84, forwardStart: 44, forwardPolicy: 64, tableSize: 80 } as const;

@@ -270,11 +270,11 @@ export class NetworkPool {
     }
     const asked = refusals.length === 0 ? 'no other host is reachable' : refusals.join('; ');
     return new OverlaydError('OVL_ADDRESSES_NONE', `no ${what} for network "${name}": ${asked}`, {
-      hint: this.#cureOf(address),
+      hint: this.#fixOf(address),
     });
   }
 
-  #cureOf(address: bigint | undefined): string {
+  #fixOf(address: bigint | undefined): string {
     const reasons = [...this.pool.refusals.values()];
     if (!reasons.includes('record-full') && !reasons.includes('asker-full'))
       return 'Check "overlayd peers" and "overlayd networks ranges". Try again when the hosts with free ranges are reachable.';

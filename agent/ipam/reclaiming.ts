@@ -23,9 +23,9 @@ export async function reclaim(
   clock: PoolClock,
 ): Promise<readonly Reclaimed[]> {
   const results = await Promise.all([...pools].map((pool) => reclaimIn(pool, host, clock)));
-  const told = results.filter((result) => result !== undefined);
-  if (told.some(({ refused }) => refused === undefined)) return told;
-  const [first] = told;
+  const reported = results.filter((result) => result !== undefined);
+  if (reported.some(({ refused }) => refused === undefined)) return reported;
+  const [first] = reported;
   if (first?.refused !== undefined) throw first.refused;
   throw new OverlaydError('OVL_RECLAIM_NOTHING', `host ${JSON.stringify(host)} has no addresses`, {
     hint: '"overlayd networks ranges" lists the addresses of each host.',
@@ -44,7 +44,7 @@ export function unreclaimed(pools: Iterable<NetworkPool>, host: string): Unrecla
     const copy = [...holding.peers.keys()]
       .map((name) => holding.answerOf(name, host))
       .find((answer) => answer !== undefined && !holding.mayHaveEnded(answer.incarnation));
-    if (copy === undefined && rangesThatStand(pool, host) === undefined) return [];
+    if (copy === undefined && currentRanges(pool, host) === undefined) return [];
     const allocation = (replica ?? holding.peers.get(host)?.allocation)?.allocation;
     const backupHost = allocation?.backupHosts[0]?.name ?? copy?.backupHost.name;
     return { network: pool.network.name, ...(backupHost !== undefined && { backupHost }) };
@@ -52,7 +52,7 @@ export function unreclaimed(pools: Iterable<NetworkPool>, host: string): Unrecla
 }
 
 async function reclaimIn(pool: NetworkPool, host: string, clock: PoolClock): Promise<Reclaimed | undefined> {
-  const cidrs = rangesThatStand(pool, host);
+  const cidrs = currentRanges(pool, host);
   if (cidrs === undefined) return undefined;
   const network = pool.network.name;
   try {
@@ -65,7 +65,7 @@ async function reclaimIn(pool: NetworkPool, host: string, clock: PoolClock): Pro
 }
 
 /** undefined: the host has no range here, or it was taken over already. */
-function rangesThatStand(pool: NetworkPool, host: string): string[] | undefined {
+function currentRanges(pool: NetworkPool, host: string): string[] | undefined {
   const { peers, replicas, newOwners, allocation: ours } = pool.pool.holding;
   const texts = (blocks: readonly Block[]): string[] => blocks.map((block) => pool.blockText(block));
   const replica = replicas.get(host);

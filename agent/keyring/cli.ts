@@ -69,7 +69,7 @@ function addCommand(context: CliContext): Command {
       const entry = await withClient(options.socket, (client) =>
         client.ask(keyringApi.add, { body: { key } }),
       );
-      tell(context, options, entry, 'added');
+      report(context, options, entry, 'added');
     });
 }
 
@@ -87,7 +87,7 @@ function keyCommand(
       const options: ClientOptions = command.optsWithGlobals();
       await forEachName(context, options, [fingerprints].flat(), {
         ask: (client, fingerprint) => client.ask(keyringApi[verb], { body: { fingerprint } }),
-        show: (entry) => tell(context, options, entry, `to be ${verb}d`),
+        show: (entry) => report(context, options, entry, `to be ${verb}d`),
       });
     });
 }
@@ -121,7 +121,7 @@ function writeNew(file: string, key: string): void {
   }
 }
 
-function tell(context: CliContext, options: ClientOptions, entry: KeyringEntry, what: string): void {
+function report(context: CliContext, options: ClientOptions, entry: KeyringEntry, what: string): void {
   if (options.output === 'json') printJson(context, entry);
   else {
     const { fingerprint, missing } = entry;

@@ -82,7 +82,7 @@ export class KeyringFeature implements Feature {
   }
 
   summary(): GossipEncryption {
-    const { mode, keyring } = this.#options.keys.sealing;
+    const { mode, keyring } = this.#options.keys.encryption;
     if (keyring.isEmpty) return { mode };
     const entries = this.#needed().list();
     const next = entries.find(({ state }) => state === 'next');

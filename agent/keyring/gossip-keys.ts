@@ -2,7 +2,7 @@
  * The gossip keys of this host, and their source: none, the operator's file (`--keyring`), or a closed cluster.
  *
  * The source can change to a closed cluster while the daemon runs. Gossip, tunnels and echoes therefore share one
- * `sealing` object, and read its mode and keys whenever they need them.
+ * `encryption` object, and read its mode and keys whenever they need them.
  */
 import { ClusterRing } from '../../proto/keyring/cluster-ring.ts';
 import type { SavedClusterRing } from '../../proto/keyring/cluster-ring.ts';
@@ -10,7 +10,7 @@ import { Rotation } from '../../proto/keyring/rotation.ts';
 import { removedKeys, restoreKeyring } from '../../proto/keyring/saved-ring.ts';
 import { Keyring } from '../../proto/memberlist/keyring.ts';
 import { announcedKeys } from '../../proto/swim/meta.ts';
-import type { SealingDeps, SealingMode } from '../../proto/swim/sealing.ts';
+import type { EncryptionDeps, EncryptionMode } from '../../proto/swim/encryption.ts';
 import { monotonicMs, wallMs } from '../base/clock.ts';
 import { systemRng } from '../base/entropy.ts';
 import type { Log } from '../base/log.ts';
@@ -25,7 +25,7 @@ import { RingFile } from './ring-file.ts';
 
 /** The keys of the operator's file, those kept from the last run, and the rotation that manages both. */
 export interface OperatorKeys {
-  readonly mode: Exclude<SealingMode, 'off'>;
+  readonly mode: Exclude<EncryptionMode, 'off'>;
   readonly rotation: Rotation;
   readonly file: RingFile;
 }
@@ -33,7 +33,7 @@ export interface OperatorKeys {
 const NO_KEYS: SavedClusterRing = { keys: [], ageMs: 0, adoption: undefined };
 
 export class GossipKeys {
-  readonly sealing: SealingDeps;
+  readonly encryption: EncryptionDeps;
   readonly clusterFile: ClusterRingFile;
   readonly #config: RunConfig;
   readonly #log: Log;
@@ -49,8 +49,8 @@ export class GossipKeys {
     this.clusterFile = new StateFile(config.stateDir, CLUSTER_RING_FILE, log);
     const saved = cluster && this.clusterFile.read();
     this.#operator = cluster === 'closed' || saved !== undefined ? undefined : openOperatorKeys(config, log);
-    const mode = (): SealingMode => this.#mode();
-    this.sealing = {
+    const mode = (): EncryptionMode => this.#mode();
+    this.encryption = {
       aead: aesGcm,
       keyring: this.#operator?.rotation.keyring ?? Keyring.empty(),
       get mode() {
@@ -93,7 +93,7 @@ export class GossipKeys {
    */
   adopt(): void {
     if (this.#cluster !== undefined) return;
-    const keys = this.sealing.keyring.keys.map((key) => ({ key, basis: '', generation: 0 }));
+    const keys = this.encryption.keyring.keys.map((key) => ({ key, basis: '', generation: 0 }));
     const saved = { keys, ageMs: 0, adoption: this.#mode() === 'required' ? 'keyring' : 'open' } as const;
     this.#useCluster(saved);
   }
@@ -104,7 +104,7 @@ export class GossipKeys {
     if (this.#cluster !== undefined) this.#useCluster(NO_KEYS);
   }
 
-  #mode(): SealingMode {
+  #mode(): EncryptionMode {
     if (this.#cluster === undefined) return this.#operator?.mode ?? 'off';
     return this.#cluster.adoption === 'open' ? 'transition' : 'required';
   }
@@ -115,7 +115,7 @@ export class GossipKeys {
       this.#log.warn({ path }, 'the keyring file is ignored in a closed cluster; remove the keyring option');
     const options = { self, intervalMs, rng: systemRng(), sha256 };
     this.#operator = undefined;
-    this.#cluster = new ClusterRing(monotonicMs(), this.sealing.keyring, saved, options);
+    this.#cluster = new ClusterRing(monotonicMs(), this.encryption.keyring, saved, options);
     this.sourceChanged.emit();
   }
 }

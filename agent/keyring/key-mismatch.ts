@@ -21,7 +21,7 @@ export function checkUndecryptable(
     'That host has no keyring, or other keys. Start it with the same --keyring file, or compare "overlayd keyring ls" on both hosts.';
   const findings = [...senders].flatMap(([ip, atMs]) => {
     const what = `gossip from ${ip} cannot be decrypted with any key of this host`;
-    const fix = isClosed ? closedCure(ip, revoked) : unlessRevoked(cure, ip, revoked);
+    const fix = isClosed ? closedFix(ip, revoked) : unlessRevoked(cure, ip, revoked);
     return aged({ check: 'keyring', severity: 'warn', what, cure: fix }, now - atMs);
   });
   return limited(findings);
@@ -30,7 +30,7 @@ export function checkUndecryptable(
 /** `cure`: the advice to share keys with the machine at `ip`. */
 export function unlessRevoked(cure: string, ip: string, revoked: readonly Banned[]): string {
   const known = revoked.find(({ addr }) => addr?.ip === ip);
-  if (known !== undefined) return revokedCure(known.name);
+  if (known !== undefined) return revokedFix(known.name);
   // A host that was down when it was revoked has no known address.
   const names = revoked.filter(({ addr }) => addr === undefined).map(({ name }) => name);
   if (names.length === 0) return cure;
@@ -38,14 +38,14 @@ export function unlessRevoked(cure: string, ip: string, revoked: readonly Banned
   return `If that machine is a revoked host (${some}), stop overlayd there and give it no keys. Otherwise: ${cure}`;
 }
 
-export function closedCure(ip: string, revoked: readonly Banned[]): string {
+export function closedFix(ip: string, revoked: readonly Banned[]): string {
   const cure =
     'A member fetches the key by itself within seconds. To add a host, run "overlayd invite" here, and run the printed command on that host.';
   const known = revoked.find(({ addr }) => addr?.ip === ip);
-  return known === undefined ? unlessRevoked(cure, ip, revoked) : revokedCure(known.name, true);
+  return known === undefined ? unlessRevoked(cure, ip, revoked) : revokedFix(known.name, true);
 }
 
-export function revokedCure(name: string, isClosed = false): string {
+export function revokedFix(name: string, isClosed = false): string {
   const again = isClosed
     ? 'give it a token from "overlayd invite"'
     : `run "overlayd identities forget ${name}"`;

@@ -5,7 +5,7 @@
 import { ipToBytes } from '../../proto/address.ts';
 import { AF_INET, SOL_SOCKET, bind, connect, errno, errnoName, setsockopt } from '../io/libc.ts';
 import { portBytes } from '../io/nft-rules.ts';
-import { u32Bytes } from '../io/rtnetlink.ts';
+import { u32Bytes } from '../io/netlink.ts';
 import { systemError } from '../io/system-error.ts';
 import { BYPASS_MARK, DNS_PORT } from './redirection.ts';
 

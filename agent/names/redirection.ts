@@ -30,7 +30,7 @@ import {
 import type { NewChain } from '../io/nft-rules.ts';
 import { NFT_HOOK, NFT_VERDICT, nftChange, nftCommitOn, nftU32, nftValue } from '../io/nft-ruleset.ts';
 import type { NftTable } from '../io/nft-ruleset.ts';
-import { attributeOf, u32Bytes } from '../io/rtnetlink.ts';
+import { attributeOf, u32Bytes } from '../io/netlink.ts';
 
 /** The packet mark (SO_MARK) that exempts overlayd's forwarded queries from the redirect. */
 export const BYPASS_MARK = 0x6f76_6c64;

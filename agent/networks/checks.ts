@@ -1,6 +1,6 @@
 /** Doctor checks of networks: different definitions, overlapping routes, duplicate addresses and MACs. */
 import type { NetworkConflict } from '../../proto/networks/resolve.ts';
-import { describeConflict, isHalfSealed } from './conflicts.ts';
+import { describeConflict, isHalfEncrypted } from './conflicts.ts';
 import { routeOverlaps } from './route-overlaps.ts';
 import type { AddressedNetwork, RouteOverlap } from './route-overlaps.ts';
 import { READ_ENDPOINTS_MAX, describeRefused } from './routing.ts';
@@ -12,7 +12,7 @@ import type { Finding } from '../base/finding.ts';
 export function checkDefinitions(conflicts: readonly NetworkConflict[]): Finding[] {
   const findings = conflicts.map((conflict): Finding => {
     const { message: what, hint: cure } = describeConflict(conflict);
-    return { check: 'network', severity: isHalfSealed(conflict) ? 'error' : 'warn', what, cure };
+    return { check: 'network', severity: isHalfEncrypted(conflict) ? 'error' : 'warn', what, cure };
   });
   return limited(findings);
 }

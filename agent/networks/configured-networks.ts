@@ -182,11 +182,11 @@ export class ConfiguredNetworks {
     if (index === undefined) return undefined;
     const children = childMacs(index);
     const most = (children?.length ?? 0) + 1;
-    const heard = this.#options.reconciler.locals(vni, most, interfaceMac(tap)).first;
+    const received = this.#options.reconciler.locals(vni, most, interfaceMac(tap)).first;
     const isUnclear = children === undefined || existsSync(`/sys/class/net/${tap}/master`);
-    const [mac] = [...(children ?? []), ...(isUnclear ? heard.map((local) => local.mac) : [])];
+    const [mac] = [...(children ?? []), ...(isUnclear ? received.map((local) => local.mac) : [])];
     if (mac === undefined) return undefined;
-    const known = heard.find((local) => local.mac === mac);
+    const known = received.find((local) => local.mac === mac);
     return known?.name || known?.ips[0] || macText(mac);
   }
 

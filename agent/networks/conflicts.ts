@@ -10,11 +10,11 @@ export function describeConflict(conflict: NetworkConflict): NetworkConflictEntr
   const other = authorOf(standing);
   const remove = `"overlayd networks rm ${rejectedId}"`;
   const configure = `change or remove --network name=${name} on ${owner}`;
-  if (isHalfSealed(conflict)) {
-    const [sealed, clear] = rejected.encrypted ? [owner, other] : [other, owner];
+  if (isHalfEncrypted(conflict)) {
+    const [encrypted, clear] = rejected.encrypted ? [owner, other] : [other, owner];
     return {
       reason,
-      message: `network "${name}" is encrypted on ${sealed} and unencrypted on ${clear}: no traffic passes between these hosts`,
+      message: `network "${name}" is encrypted on ${encrypted} and unencrypted on ${clear}: no traffic passes between these hosts`,
       hint:
         made === undefined
           ? `Use the same setting on all hosts: ${configure}.`
@@ -53,7 +53,7 @@ export function describeConflict(conflict: NetworkConflict): NetworkConflictEntr
 }
 
 /** Whether only one of the two definitions is encrypted. Each side then drops the other's frames. */
-export function isHalfSealed({ rejected, standing }: NetworkConflict): boolean {
+export function isHalfEncrypted({ rejected, standing }: NetworkConflict): boolean {
   return rejected.vni === standing.value.vni && rejected.encrypted !== standing.value.encrypted;
 }
 
@@ -82,7 +82,7 @@ export function conflictsOf(
 /** Logs each conflict once. */
 export class ConflictReporter {
   readonly #log: Log;
-  #told = new Set<string>();
+  #reported = new Set<string>();
 
   constructor(log: Log) {
     this.#log = log;
@@ -94,12 +94,12 @@ export class ConflictReporter {
       const { owner, rejected, rejectedId, standing, reason } = conflict;
       const key = JSON.stringify([reason, owner, rejectedId, rejected.vni, standing.id]);
       seen.add(key);
-      if (this.#told.has(key)) continue;
+      if (this.#reported.has(key)) continue;
       const { message, hint } = describeConflict(conflict);
       const { name: network, vni } = rejected;
       const fields = { peer: owner, network, vni, standing: standing.value.name, reason };
-      this.#log[isHalfSealed(conflict) ? 'error' : 'warn'](fields, `${message}. ${hint}`);
+      this.#log[isHalfEncrypted(conflict) ? 'error' : 'warn'](fields, `${message}. ${hint}`);
     }
-    this.#told = seen;
+    this.#reported = seen;
   }
 }

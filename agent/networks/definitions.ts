@@ -58,7 +58,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   readonly #reporter: ConflictReporter;
   readonly #away: AwayHosts;
   readonly #timer: RecordTimer;
-  #told = '';
+  #reported = '';
   #version = 0;
   #routing: { readonly of: NetworkResolution; readonly routing: Routing } | undefined;
 
@@ -330,8 +330,8 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     this.#away.note(this.#keeper.uses, monotonicMs());
     this.resolved.emit();
     const now = JSON.stringify(this.list());
-    if (now === this.#told) return;
-    this.#told = now;
+    if (now === this.#reported) return;
+    this.#reported = now;
     this.changed.emit();
   }
 }

@@ -1,6 +1,6 @@
 /** Opens and removes this host's TAPs. Each has a port number in the data path. */
 import { monotonicMs } from '../base/clock.ts';
-import { SEAL_BYTES } from '../config/underlay.ts';
+import { ENCRYPTION_BYTES } from '../config/underlay.ts';
 import type { Dataplane, OpenedTap, PortBinding, TapSpec } from '../dataplane/dataplane.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { DescriptorStore } from '../io/descriptor-store.ts';
@@ -53,9 +53,16 @@ export class HostPorts {
         hint: 'Stop some containers. If containers were just removed, wait a few seconds.',
       });
     }
-    const sealBytes = encrypted ? SEAL_BYTES : 0;
+    const encryptionBytes = encrypted ? ENCRYPTION_BYTES : 0;
     try {
-      const opened = dataplane.openPort({ ...rest, network: index, port, mtu, persist: true, sealBytes });
+      const opened = dataplane.openPort({
+        ...rest,
+        network: index,
+        port,
+        mtu,
+        persist: true,
+        encryptionBytes,
+      });
       const ports = this.#byNetwork.get(index);
       if (ports === undefined) this.#byNetwork.set(index, new Set([port]));
       else ports.add(port);

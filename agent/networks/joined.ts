@@ -66,7 +66,7 @@ export interface JoinedOptions {
   readonly pathsOf: (index: number) => readonly (number | undefined)[];
   readonly largestMtu: (encrypted: boolean) => number;
   /** Prepares encryption. Throws OverlaydError if this host does not support it. */
-  readonly prepareSealing: (network: string) => void;
+  readonly prepareEncryption: (network: string) => void;
   readonly networksMax: number;
   /**
    * Selects at most `most` networks to track passively. `members` has the IDs of the attached networks, and `reading`
@@ -168,7 +168,7 @@ export class JoinedNetworks {
   #begin(joined: Mutable, facts: JoinedFacts): JoinedNetwork {
     const { index } = joined;
     this.#joined.set(index, joined);
-    this.#tell();
+    this.#report();
     // The other hosts of the network, and so the paths to them, are known only after this host has announced itself.
     this.#options.tapMtus.add(index, facts, this.#options.pathsOf(index));
     return this.#shown(joined);
@@ -202,7 +202,7 @@ export class JoinedNetworks {
         },
       );
     }
-    if (encrypted) this.#options.prepareSealing(name);
+    if (encrypted) this.#options.prepareEncryption(name);
     const index = this.#passive.giveUp(vni) ?? this.#indexes.take(monotonicMs());
     if (index === undefined) {
       throw new OverlaydError(
@@ -260,7 +260,7 @@ export class JoinedNetworks {
     this.#options.tapMtus.rename(index, joined.id, joined.name);
     if (!isMoved) return false;
     this.#options.state.delete(monotonicMs(), 0, TABLE.interest, interestKey(vni));
-    this.#tell();
+    this.#report();
     return true;
   }
 
@@ -283,7 +283,7 @@ export class JoinedNetworks {
   }
 
   /** Announces the interest before it updates the data path, because endpoint records arrive only for subscribed networks. */
-  #tell(): void {
+  #report(): void {
     this.announce();
     this.#setNetworks();
   }
@@ -296,11 +296,11 @@ export class JoinedNetworks {
   }
 
   #own(): OwnNetwork[] {
-    const joined = Array.from(this.#joined.values(), ({ index: network, vni, encrypted: sealed }) => {
-      return { network, vni, sealed, suppress: true };
+    const joined = Array.from(this.#joined.values(), ({ index: network, vni, encrypted }) => {
+      return { network, vni, encrypted, suppress: true };
     });
-    const passive = this.passive().map(({ index: network, definition: { vni, encrypted: sealed } }) => {
-      return { network, vni, sealed, suppress: true, isPassive: true };
+    const passive = this.passive().map(({ index: network, definition: { vni, encrypted } }) => {
+      return { network, vni, encrypted, suppress: true, isPassive: true };
     });
     return [...joined, ...passive];
   }
@@ -312,12 +312,14 @@ export class JoinedNetworks {
     const { read, left } = this.#options.toRead(new Set(joined.map(({ id }) => id)), reading, most);
     this.#unread = left;
     const vnis = new Set(joined.map(({ vni }) => vni));
-    return read.filter(({ vni, encrypted, name }) => !vnis.has(vni) && (!encrypted || this.#canSeal(name)));
+    return read.filter(
+      ({ vni, encrypted, name }) => !vnis.has(vni) && (!encrypted || this.#canEncrypt(name)),
+    );
   }
 
-  #canSeal(network: string): boolean {
+  #canEncrypt(network: string): boolean {
     try {
-      this.#options.prepareSealing(network);
+      this.#options.prepareEncryption(network);
       return true;
     } catch (error) {
       if (error instanceof OverlaydError) return false;

@@ -1,6 +1,6 @@
 /** Doctor check: does a full-size container packet fit the underlay's MTU? */
 import { ipFamily } from '../config/address.ts';
-import { SEAL_BYTES, defaultTapMtu } from '../config/underlay.ts';
+import { ENCRYPTION_BYTES, defaultTapMtu } from '../config/underlay.ts';
 import type { Finding } from '../base/finding.ts';
 
 export interface MtuFacts {
@@ -30,7 +30,7 @@ export function checkMtu({ dataPathAddr, underlayMtu, taps }: MtuFacts): Finding
     }
     if (underlayMtu === undefined) return [];
     const most = defaultTapMtu(underlayMtu, ipFamily(dataPathAddr), encrypted);
-    const around = `${encrypted ? `encrypted (${SEAL_BYTES} more bytes), ` : ''}over IPv${ipFamily(dataPathAddr)}`;
+    const around = `${encrypted ? `encrypted (${ENCRYPTION_BYTES} more bytes), ` : ''}over IPv${ipFamily(dataPathAddr)}`;
     if (mtu > most) {
       return [
         {

@@ -35,13 +35,13 @@ const LINKS = '/run/systemd/netif/links';
 const FILE = '/run/systemd/network/05-overlayd.network';
 /** Matches the TAPs that `networks attach` names, those of containers before Docker moves them, and the host link. */
 const NAMES = 'ov[0-9]* ovl???????????? overlayd0';
-const LOOK_SECONDS = 2;
+const CHECK_INTERVAL_SECONDS = 2;
 const RELOAD_LIMIT_MS = 10_000;
 const run = promisify(execFile);
 
 export class Networkd {
   readonly #options: NetworkdOptions;
-  readonly #stopLooking: () => void;
+  readonly #stopWatching: () => void;
   #isBusy = false;
   /** The TAPs that networkd still configures despite overlayd's file. */
   readonly #refused = new Set<string>();
@@ -51,14 +51,14 @@ export class Networkd {
     // networkd replaces an interface's file whenever it does something to the interface.
     const links = polled(
       () => `${statSync(LINKS, { throwIfNoEntry: false })?.mtimeMs} ${options.taps().join()}`,
-      LOOK_SECONDS,
+      CHECK_INTERVAL_SECONDS,
     );
-    this.#stopLooking = watchBatched([links], () => void this.#look(), { seconds: LOOK_SECONDS });
+    this.#stopWatching = watchBatched([links], () => void this.#look(), { seconds: CHECK_INTERVAL_SECONDS });
   }
 
   /** Set `removeFile` if the TAPs are removed too, because other interfaces may then reuse their names. */
   async close(removeFile: boolean): Promise<void> {
-    this.#stopLooking();
+    this.#stopWatching();
     if (!removeFile || !isOurNetworkd() || !existsSync(FILE)) return;
     rmSync(FILE, { force: true });
     await reload().catch(() => undefined);
@@ -132,8 +132,8 @@ function isOurNetworkd(): boolean {
 
 /** networkd reads the file as another user, so its mode must not depend on this process's umask. */
 function write(text: string): void {
-  const folder = dirname(FILE);
-  if (mkdirSync(folder, { recursive: true }) !== undefined) chmodSync(folder, 0o755);
+  const directory = dirname(FILE);
+  if (mkdirSync(directory, { recursive: true }) !== undefined) chmodSync(directory, 0o755);
   writeFileSync(FILE, text);
   chmodSync(FILE, 0o644);
 }

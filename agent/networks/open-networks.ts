@@ -78,7 +78,7 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     tapMtus,
     pathsOf: (index) => paths.mtusOf(index),
     largestMtu,
-    prepareSealing: (network) => prepareSealing(network, parts),
+    prepareEncryption: (network) => prepareEncryption(network, parts),
     networksMax: dataplane.limits.networks,
     toRead: (...host) => definitions.toRead(...host),
   });
@@ -135,7 +135,7 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
 }
 
 /** Without encryption an encrypted network must not run at all. */
-function prepareSealing(network: string, { config, keys }: NetworkParts): void {
+function prepareEncryption(network: string, { config, keys }: NetworkParts): void {
   if (config.workers > 1) {
     throw new OverlaydError(
       'OVL_WORKERS_SEALED',

@@ -29,7 +29,7 @@ export interface RouteOverlap {
 }
 
 const OVERLAPS_MAX = 20;
-const CURE =
+const FIX =
   'Remove the network and create it with another --subnet. For a network in the configuration, change subnet= on all hosts.';
 
 /** Tests pass `routes` and `uppersOf`. */
@@ -50,7 +50,7 @@ function ofInternet(network: string, cidr: string): RouteOverlap {
   return {
     network,
     message: `subnet ${cidr} of network "${network}" contains public addresses: its containers cannot reach the Internet hosts with those addresses, and have no outbound access`,
-    hint: CURE,
+    hint: FIX,
     isCertain: true,
   };
 }
@@ -77,7 +77,7 @@ function localOverlaps(
         message:
           `subnet ${cidr} of network "${name}" overlaps ${route.cidr}, which this host reaches through ${route.device}: ` +
           `containers on the network cannot reach ${lost} there`,
-        hint: CURE,
+        hint: FIX,
         isCertain: route.isConnected || !isWider,
       };
     });

@@ -22,7 +22,7 @@ import {
 } from '../io/nft-rules.ts';
 import type { NewChain } from '../io/nft-rules.ts';
 import { NFT_HOOK, NFT_VERDICT, nftCommitOn, nftU32 } from '../io/nft-ruleset.ts';
-import { AF_NETLINK, NETLINK_NETFILTER, u32Bytes } from '../io/rtnetlink.ts';
+import { AF_NETLINK, NETLINK_NETFILTER, u32Bytes } from '../io/netlink.ts';
 import { ISOLATED_GROUP, acceptRaSetting } from '../io/tap-isolation.ts';
 
 /** The chain runs after the mangle table, where policy routing sets marks, and before NAT. */

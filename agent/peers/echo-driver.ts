@@ -86,7 +86,7 @@ export class EchoDriver extends PeerDriver<Peer, Datagram> {
 
   protected override setKeys(_now: number, psks: readonly TunnelPsk[]): void {
     this.#psks = psks;
-    this.protocol.setKeys(psks, this.parts.sealing.mode !== 'required');
+    this.protocol.setKeys(psks, this.parts.encryption.mode !== 'required');
   }
 
   protected handleEvent(now: number, event: DataplaneEvent): boolean {

@@ -89,9 +89,9 @@ export class PeerLinks implements Feature {
 
   /** Sessions need the gossip keys, so no network can be encrypted while gossip is not. */
   #openTunnels(): void {
-    const { sealing, reconciler, staticKeys } = this.#options;
-    if (this.#tunnels !== undefined || sealing.mode === 'off') return;
-    if ([...reconciler.view.participants()].some(({ own }) => own.sealed))
+    const { encryption, reconciler, staticKeys } = this.#options;
+    if (this.#tunnels !== undefined || encryption.mode === 'off') return;
+    if ([...reconciler.view.participants()].some(({ own }) => own.encrypted))
       this.#tunnels = this.#add(new TunnelDriver(this.#options, this.relays, staticKeys));
   }
 

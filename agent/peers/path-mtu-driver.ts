@@ -3,7 +3,7 @@
  * rows. Probes are sent with DF set. Hosts without a common network and static peers are not probed.
  */
 import { Paths, headersOf } from '../../proto/pmtu/paths.ts';
-import type { PathStatus, PathTransmit, ProbeSeal } from '../../proto/pmtu/paths.ts';
+import type { PathStatus, PathTransmit, ProbeEncryption } from '../../proto/pmtu/paths.ts';
 import { monotonicMs } from '../base/clock.ts';
 import { systemRng } from '../base/entropy.ts';
 import { Signal, watchBatched } from '../base/signal.ts';
@@ -18,7 +18,7 @@ const TRAFFIC_MS = 500;
 
 interface Peer extends PeerRow {
   /** The peer shares an encrypted network with this host, so its probes are encrypted. */
-  readonly isSealed: boolean;
+  readonly isEncrypted: boolean;
   /** The bytes sent to the peer until the last count. */
   sentBytes: number;
   loggedMtu: number;
@@ -39,12 +39,12 @@ export class PathMtuDriver extends PeerDriver<Peer, PathTransmit> {
     parts: DriverParts,
     relays: RelayDriver,
     tapMtus: TapMtus,
-    encryption: () => ProbeSeal | undefined,
+    encryption: () => ProbeEncryption | undefined,
   ) {
     super(parts, { neverFragments: true });
     this.#relays = relays;
     this.#underlayMtu = parts.running.now.underlayMtu;
-    this.protocol = new Paths({ rng: systemRng(), seal: encryption });
+    this.protocol = new Paths({ rng: systemRng(), encrypt: encryption });
     this.start([]);
     const updateTaps = (): void => tapMtus.update(monotonicMs(), this.#provenByNetwork());
     this.untilClosed(watchBatched([this.#provenChanged], updateTaps, { isPending: () => tapMtus.isPending }));
@@ -74,22 +74,22 @@ export class PathMtuDriver extends PeerDriver<Peer, PathTransmit> {
   }
 
   protected selectPeers(): ReadonlyMap<string, Peer> {
-    const isSealed = new Map<string, boolean>();
+    const isEncrypted = new Map<string, boolean>();
     for (const { own, owners } of this.parts.reconciler.view.participants())
-      for (const name of owners) isSealed.set(name, own.sealed || isSealed.get(name) === true);
+      for (const name of owners) isEncrypted.set(name, own.encrypted || isEncrypted.get(name) === true);
     const peers = new Map<string, Peer>();
-    for (const [name, sealed] of isSealed) {
+    for (const [name, encrypted] of isEncrypted) {
       const row = this.rowOf(name);
       if (row === undefined) continue;
       const before = this.peers.get(name);
       const history = before?.index === row.index ? before : { sentBytes: 0, loggedMtu: this.#underlayMtu };
-      peers.set(name, { ...history, ...row, isSealed: sealed });
+      peers.set(name, { ...history, ...row, isEncrypted: encrypted });
     }
     return peers;
   }
 
-  protected override setPeer(now: number, name: string, { ip, port, isSealed }: Peer): boolean {
-    this.protocol.setPeer(now, name, { addr: { ip, port }, linkBytes: this.#underlayMtu, isSealed });
+  protected override setPeer(now: number, name: string, { ip, port, isEncrypted }: Peer): boolean {
+    this.protocol.setPeer(now, name, { addr: { ip, port }, linkBytes: this.#underlayMtu, isEncrypted });
     return true;
   }
 

@@ -8,7 +8,7 @@
 import type { Address } from '../../proto/env.ts';
 import type { Keyring } from '../../proto/memberlist/keyring.ts';
 import type { State } from '../../proto/state/replica/state.ts';
-import type { SealingDeps } from '../../proto/swim/sealing.ts';
+import type { EncryptionDeps } from '../../proto/swim/encryption.ts';
 import { tunnelPsk } from '../../proto/tunnel/psk.ts';
 import type { TunnelPsk } from '../../proto/tunnel/psk.ts';
 import { monotonicMs } from '../base/clock.ts';
@@ -31,7 +31,7 @@ export interface DriverParts {
   readonly reconciler: Pick<Reconciler, 'view' | 'changed' | 'setMaxPayload'>;
   readonly dataplane: Dataplane;
   /** The gossip keys, from which the keys of echoes and handshakes are derived. */
-  readonly sealing: Pick<SealingDeps, 'keyring' | 'mode'>;
+  readonly encryption: Pick<EncryptionDeps, 'keyring' | 'mode'>;
   readonly log: Log;
 }
 
@@ -135,7 +135,7 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
   protected refresh(): void {
     const now = monotonicMs();
     // The version of the keyring also rises when the mode of gossip encryption changes.
-    const { keyring } = this.parts.sealing;
+    const { keyring } = this.parts.encryption;
     if (this.#keyVersion !== keyring.version) this.setKeys?.(now, psksOf(keyring));
     this.#keyVersion = keyring.version;
     const selected = this.selectPeers(now);

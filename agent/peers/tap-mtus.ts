@@ -12,7 +12,7 @@ import { z } from 'zod';
 import { dropOldest } from '../../proto/maps.ts';
 import { ipFamily } from '../config/address.ts';
 import type { NetworkConfig, RunConfig } from '../config/run-config.ts';
-import { SEAL_BYTES, vxlanOverhead } from '../config/underlay.ts';
+import { ENCRYPTION_BYTES, vxlanOverhead } from '../config/underlay.ts';
 import type { Log } from '../base/log.ts';
 import { Signal } from '../base/signal.ts';
 import { StateFile } from '../store/state-file.ts';
@@ -52,7 +52,7 @@ export interface TapMtusOptions {
 
 export function openTapMtus({ networks, dataPathAddr, stateDir }: RunConfig, log: Log): TapMtus {
   const outside = vxlanOverhead(ipFamily(dataPathAddr));
-  const overhead = (encrypted: boolean): number => outside + (encrypted ? SEAL_BYTES : 0);
+  const overhead = (encrypted: boolean): number => outside + (encrypted ? ENCRYPTION_BYTES : 0);
   return new TapMtus({ networks, overhead, stateDir, log });
 }
 

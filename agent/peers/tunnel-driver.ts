@@ -3,7 +3,7 @@
  * the data path. Without a session, no frame of such a network is sent or accepted, so a failure never causes unencrypted traffic.
  */
 import { fromHex } from '../../proto/bytes.ts';
-import type { ProbeSeal } from '../../proto/pmtu/paths.ts';
+import type { ProbeEncryption } from '../../proto/pmtu/paths.ts';
 import { TABLE } from '../../proto/state/interface.ts';
 import { isSameAddress } from '../../proto/swim/peer.ts';
 import type { KeyPair } from '../../proto/tunnel/crypto.ts';
@@ -62,7 +62,7 @@ export class TunnelDriver extends PeerDriver<Peer, Datagram> {
   }
 
   /** Encrypts and decrypts path MTU probes with the keys of the sessions. */
-  get probeEncryption(): ProbeSeal {
+  get probeEncryption(): ProbeEncryption {
     return this.protocol;
   }
 
@@ -83,7 +83,7 @@ export class TunnelDriver extends PeerDriver<Peer, Datagram> {
   /** The hosts of this host's encrypted networks whose identity is known and not revoked. */
   protected selectPeers(): ReadonlyMap<string, Peer> {
     const { reconciler, state, gossip } = this.parts;
-    const networks = [...reconciler.view.participants()].filter(({ own }) => own.sealed);
+    const networks = [...reconciler.view.participants()].filter(({ own }) => own.encrypted);
     const peers = new Map<string, Peer>();
     for (const name of new Set(networks.flatMap(({ own }) => state.interested(own.vni)))) {
       const row = this.rowOf(name);
@@ -149,7 +149,7 @@ export class TunnelDriver extends PeerDriver<Peer, Datagram> {
     const { dataplane, log } = this.parts;
     const { localIndex, remoteIndex, sendKey, receiveKey } = event;
     const peer = (this.peers.get(event.peer) ?? this.rowOf(event.peer))?.index;
-    const keys = { sealKey: sendKey.reveal(), openKey: receiveKey.reveal() };
+    const keys = { encryptKey: sendKey.reveal(), decryptKey: receiveKey.reveal() };
     if (peer !== undefined && dataplane.addSession({ localIndex, remoteIndex, peer, ...keys }))
       this.#installed.set(localIndex, 0);
     else
@@ -162,13 +162,13 @@ export class TunnelDriver extends PeerDriver<Peer, Datagram> {
   /** Reports the traffic of each session to the protocol, whose rekeys and keepalives depend on it. */
   #readCounters(): void {
     const { dataplane } = this.parts;
-    const datagrams = dataplane.sealedDatagrams();
+    const datagrams = dataplane.encryptedDatagrams();
     if (datagrams === this.#datagrams) return;
     this.#datagrams = datagrams;
     const now = monotonicMs();
     for (const [localIndex, before] of this.#installed) {
-      const { sealed, highest } = dataplane.sessionCounters(localIndex);
-      this.protocol.noteSent(now, localIndex, sealed);
+      const { encrypted, highest } = dataplane.sessionCounters(localIndex);
+      this.protocol.noteSent(now, localIndex, encrypted);
       if (highest === before) continue;
       this.#installed.set(localIndex, highest);
       this.protocol.noteReceived(now, localIndex);

@@ -42,16 +42,16 @@ async function remove(
   name: string,
   options: RemoveOptions,
 ): Promise<void> {
-  const say = options.output === 'json' ? (): void => undefined : context.out;
+  const print = options.output === 'json' ? (): void => undefined : context.out;
   const result = await client.ask(removalApi.remove, { body: { name, andInvited: options.andInvited } });
-  say(`${printable(name)} (${result.identity.fingerprint}) is revoked\n${invitedText(result)}`);
+  print(`${printable(name)} (${result.identity.fingerprint}) is revoked\n${invitedText(result)}`);
   const others = (result.invited ?? []).filter(({ state }) => state === 'revoked');
   const names = [name, ...others.map((host) => host.name)];
-  const left = await wait(client, names, options.timeout ?? parseDuration(TIMEOUT), say);
+  const left = await wait(client, names, options.timeout ?? parseDuration(TIMEOUT), print);
   const problems = problemsOf(left);
   if (problems.length > 0) context.exitCode = EXIT.failed;
   if (options.output === 'json') return printJson(context, { ...result, ...left });
-  if (problems.length === 0) say(`${printable(name)} is removed\n`);
+  if (problems.length === 0) print(`${printable(name)} is removed\n`);
   for (const problem of problems) context.err(`${printable(problem)}\n`);
   const limit = revocationLimit(result);
   if (limit !== undefined) context.err(`warning: ${limit}\n`);
@@ -62,7 +62,7 @@ async function wait(
   client: ApiClient,
   names: readonly string[],
   timeoutMs: number,
-  say: (text: string) => void,
+  print: (text: string) => void,
 ): Promise<Removal> {
   const endMs = performance.now() + timeoutMs;
   let before: Removal | undefined;
@@ -72,7 +72,7 @@ async function wait(
       const next = await client.ask(removalApi.progress, { parameters: { name } });
       now = { ...next, ranges: [...now.ranges, ...next.ranges] };
     }
-    for (const line of stepsOf(before, now)) say(`${printable(line)}\n`);
+    for (const line of stepsOf(before, now)) print(`${printable(line)}\n`);
     before = now;
     if (problemsOf(now).length === 0 || performance.now() >= endMs) return now;
     await sleep(POLL_MS);

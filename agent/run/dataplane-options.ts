@@ -1,6 +1,6 @@
 /** Derives the options of the data path from the configuration. */
 import type { RunConfig } from '../config/run-config.ts';
-import { SEAL_BYTES } from '../config/underlay.ts';
+import { ENCRYPTION_BYTES } from '../config/underlay.ts';
 import type { DataplaneOptions } from '../dataplane/dataplane.ts';
 import { MAC_QUOTA } from '../networks/open-networks.ts';
 import type { TapMtus } from '../peers/tap-mtus.ts';
@@ -13,10 +13,10 @@ export function dataplaneOptions(config: RunConfig, tapMtus: TapMtus): Dataplane
     dataPort: config.dataPort,
     flowFile: `${config.socket.replace(/\.sock$/, '')}.flows`,
     taps: config.networks.map(({ tap, encrypted }, index) => {
-      const sealBytes = encrypted ? SEAL_BYTES : 0;
+      const encryptionBytes = encrypted ? ENCRYPTION_BYTES : 0;
       const mtu = tapMtus.mtu(index);
       const port = { network: index, port: index, name: tap, mtu, macQuota: MAC_QUOTA };
-      return { ...port, persist: true, reflect: true, sealBytes };
+      return { ...port, persist: true, reflect: true, encryptionBytes };
     }),
   };
 }

@@ -28,7 +28,7 @@ export interface StartupReport {
   readonly io: string;
   readonly workers: number;
   /** The cipher implementation as text; undefined without an encrypted network. */
-  readonly sealing: string | undefined;
+  readonly encryption: string | undefined;
   readonly socket: string;
   /** The Docker driver's name and socket; undefined where there is none. */
   readonly dockerDriver: { readonly name: string; readonly path: string } | undefined;

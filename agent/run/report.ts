@@ -12,10 +12,10 @@ export function renderReport(report: StartupReport): string {
     `  node        ${report.node}`,
     `  cluster     ${clusterText(report.cluster)}`,
     `  gossip      ${formatHostPort(report.advertiseAddr, report.gossipPort)} (UDP and TCP)`,
-    `  encryption  ${sealingText(report)}`,
+    `  encryption  ${encryptionText(report)}`,
     `  data        ${formatHostPort(report.dataPathAddr, report.dataPort)} (UDP, VXLAN)`,
     `  io          ${report.io}, ${report.workers} ${report.workers === 1 ? 'worker' : 'workers'}`,
-    ...(report.sealing === undefined ? [] : [`  cipher      ${report.sealing}`]),
+    ...(report.encryption === undefined ? [] : [`  cipher      ${report.encryption}`]),
     `  seeds       ${report.seeds.length === 0 ? 'none, waiting for other hosts to join' : report.seeds.join(', ')}`,
     `  socket      ${report.socket}`,
     `  docker      ${dockerText(report)}`,
@@ -31,7 +31,7 @@ export function renderReport(report: StartupReport): string {
   return `${lines.join('\n')}\n`;
 }
 
-function sealingText({ gossipEncryption: { mode, primary } }: StartupReport): string {
+function encryptionText({ gossipEncryption: { mode, primary } }: StartupReport): string {
   if (mode === 'off') return 'none, gossip is not encrypted (set --keyring)';
   const also =
     mode === 'transition' ? '; unencrypted gossip is accepted too (--gossip-encryption transition)' : '';

@@ -126,7 +126,7 @@ function reasonOf(error: unknown): string {
 }
 
 /** Logs the networks that a reload has added, with the details that the start-up report gives. */
-function sayAdded(before: readonly NetworkConfig[], now: StartupReport, log: Log): void {
+function logAdded(before: readonly NetworkConfig[], now: StartupReport, log: Log): void {
   const known = new Set(before.map(({ name }) => name));
   for (const network of now.networks) {
     if (known.has(network.name)) continue;
@@ -155,7 +155,7 @@ function reloader(sources: Sources, daemon: Daemon, log: ChangeableLog, manager:
       await daemon.reload(config);
       log.level = config.logLevel;
       log.format = config.logFormat;
-      sayAdded(before.networks, daemon.report(), log);
+      logAdded(before.networks, daemon.report(), log);
       warn(daemon, log);
       outcome = `reloaded: ${changes.join(', ') || 'nothing changed'}`;
       log.info({ count: changes.length }, outcome);

@@ -12,14 +12,14 @@ export class StopSignals {
   #isReloadWanted = false;
   readonly #listeners: readonly (readonly [NodeJS.Signals, () => void])[];
 
-  constructor(say: (text: string) => void) {
+  constructor(print: (text: string) => void) {
     let stopped: (() => void) | undefined;
     this.stop = new Promise((resolve) => {
       stopped = resolve;
     });
     const onStop = (): void => {
       if (stopped === undefined) {
-        say('overlayd: stopped immediately; other hosts will detect that this host is down\n');
+        print('overlayd: stopped immediately; other hosts will detect that this host is down\n');
         process.exit(EXIT.failed);
       }
       stopped();

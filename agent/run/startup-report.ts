@@ -22,7 +22,7 @@ export interface ReportParts {
 export function startupReport(parts: ReportParts): StartupReport {
   const { config, dataplane, docker, cluster, gossipEncryption, tapOf } = parts;
   const { metricsAddr } = config;
-  const isSealing = config.networks.some(({ encrypted }) => encrypted);
+  const isEncrypting = config.networks.some(({ encrypted }) => encrypted);
   return {
     node: config.nodeName,
     version: VERSION,
@@ -32,7 +32,7 @@ export function startupReport(parts: ReportParts): StartupReport {
     dataPort: config.dataPort,
     io: dataplane.ioDescription,
     workers: config.workers,
-    sealing: isSealing ? dataplane.cipherDescription : undefined,
+    encryption: isEncrypting ? dataplane.cipherDescription : undefined,
     socket: config.socket,
     dockerDriver: docker.driver,
     metricsAddr: metricsAddr === undefined ? undefined : formatHostPort(metricsAddr.host, metricsAddr.port),

@@ -90,11 +90,11 @@ function echoFindings(peer: Peer, echo: EchoStatus | undefined, dataPort: number
   const where = formatHostPort(echo.addr.ip, echo.addr.port);
   const findings: Finding[] = [];
   if (echo.state === 'silent') {
-    const heard = echo.heardMs !== undefined && echo.heardMs < HEARD_LATELY_MS;
+    const received = echo.receivedMs !== undefined && echo.receivedMs < RECEIVED_LATELY_MS;
     findings.push({
       check: 'data-port',
       severity,
-      what: `UDP ${echo.addr.port} of ${name} (${where}) does not answer${heard ? ', though its own datagrams arrive here' : ''}: ${relay === undefined ? 'no traffic passes' : `traffic goes through ${relay}`}`,
+      what: `UDP ${echo.addr.port} of ${name} (${where}) does not answer${received ? ', though its own datagrams arrive here' : ''}: ${relay === undefined ? 'no traffic passes' : `traffic goes through ${relay}`}`,
       cure: `Open UDP ${echo.addr.port} to ${echo.addr.ip} in firewalls and security groups.`,
     });
   } else if (echo.state === 'shut-here') {
@@ -108,7 +108,7 @@ function echoFindings(peer: Peer, echo: EchoStatus | undefined, dataPort: number
   return [...findings, ...clockFindings(name, echo)];
 }
 
-const HEARD_LATELY_MS = 60_000;
+const RECEIVED_LATELY_MS = 60_000;
 
 function clockFindings(name: string, { clockAheadMs, rttMs = 0 }: EchoStatus): Finding[] {
   if (clockAheadMs === undefined) return [];

@@ -15,7 +15,7 @@ export interface StatusParts {
   readonly dataplane: Dataplane;
   readonly networks: () => NetworkSummary[];
   /** Whether this host is attached to an encrypted network. */
-  readonly isSealing: () => boolean;
+  readonly isEncrypting: () => boolean;
   readonly notReady: () => NotReady | undefined;
   readonly cluster: () => NonNullable<Status['cluster']>;
   readonly gossipEncryption: () => GossipEncryption;
@@ -46,7 +46,7 @@ export function statusOf(parts: StatusParts, peers: readonly Peer[]): Status {
     io: dataplane.ioDescription.startsWith('dgram') ? 'dgram' : 'batch',
     ioUring: dataplane.hasUring,
     workers: config.workers,
-    ...(parts.isSealing() ? { sealing: dataplane.cipherDescription } : {}),
+    ...(parts.isEncrypting() ? { sealing: dataplane.cipherDescription } : {}),
     peers: countByState(peers),
     ...troublesOf(sortBy(peers, ({ name }) => name)),
     networks: sortBy(

@@ -16,11 +16,11 @@ export function replaceFileDurably(path: string, text: string): void {
   const temporary = `${path}.new`;
   writeDurably(temporary, text);
   renameSync(temporary, path);
-  syncFolder(dirname(path));
+  syncDirectory(dirname(path));
 }
 
 /** Syncs a directory, which makes the renames and links in it durable. */
-export function syncFolder(path: string): void {
+export function syncDirectory(path: string): void {
   const fd = openSync(path, 'r');
   try {
     fsyncSync(fd);
@@ -33,17 +33,17 @@ export function syncFolder(path: string): void {
 }
 
 /** Creates the directory and its parents if they are missing, and syncs the new entries to disk. */
-export function makeFolder(path: string): void {
+export function makeDirectory(path: string): void {
   const first = mkdirSync(path, { recursive: true, mode: 0o700 });
   if (first === undefined) return;
   const top = dirname(resolve(first));
   for (let at = dirname(resolve(path)); at.length >= top.length; at = dirname(at)) {
-    syncFolder(at);
+    syncDirectory(at);
     if (at === top) return;
   }
 }
 
-/** Writes a file in place and syncs its content. Its name is durable only after `syncFolder`. */
+/** Writes a file in place and syncs its content. Its name is durable only after `syncDirectory`. */
 export function writeDurably(path: string, text: string): void {
   const fd = openSync(path, 'w', 0o600);
   try {
@@ -66,7 +66,7 @@ export function readIfAny(path: string): string | undefined {
 }
 
 /** The error for state that overlayd cannot work without. `what` follows the words "cannot store". */
-export function stateFolderError(what: string, cause: unknown): OverlaydError {
+export function stateDirectoryError(what: string, cause: unknown): OverlaydError {
   const isFull = ['ENOSPC', 'EDQUOT'].includes((cause as NodeJS.ErrnoException).code ?? '');
   const fix = isFull ? 'Free some space' : 'Make the directory writable for overlayd';
   return new OverlaydError('OVL_STATE_DIR', `cannot store ${what}: ${reasonOf(cause)}`, {

@@ -1,6 +1,6 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { readIfAny, replaceFileDurably, stateFolderError } from './disk.ts';
+import { readIfAny, replaceFileDurably, stateDirectoryError } from './disk.ts';
 
 /**
  * The epoch of this run, higher than that of every earlier run of this node, so that its records supersede older
@@ -16,7 +16,7 @@ export function nextEpoch(stateDir: string, wallMs: number): bigint {
     replaceFileDurably(file, `${epoch}\n`);
     return epoch;
   } catch (cause) {
-    throw stateFolderError(`state in ${stateDir}`, cause);
+    throw stateDirectoryError(`state in ${stateDir}`, cause);
   }
 }
 

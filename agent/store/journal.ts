@@ -7,7 +7,7 @@
  */
 import { closeSync, ftruncateSync, mkdirSync, openSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { readIfAny, replaceFile, stateFolderError } from './disk.ts';
+import { readIfAny, replaceFile, stateDirectoryError } from './disk.ts';
 
 const WHAT = 'what Docker has on this host';
 const SLACK_LINES = 256;
@@ -38,7 +38,7 @@ export class Journal {
       for (const line of linesOf(path)) this.#apply(line);
       this.#rewrite();
     } catch (error) {
-      throw stateFolderError(WHAT, error);
+      throw stateDirectoryError(WHAT, error);
     }
   }
 
@@ -74,7 +74,7 @@ export class Journal {
       this.#write(this.#fd, text);
     } catch (error) {
       this.#takeBack();
-      throw stateFolderError(WHAT, error);
+      throw stateDirectoryError(WHAT, error);
     }
     this.#apply(line);
     this.#lines++;

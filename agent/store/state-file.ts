@@ -7,7 +7,7 @@ import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import type { Log } from '../base/log.ts';
 import { reasonOf } from '../base/reason.ts';
-import { makeFolder, readIfAny, replaceFile, replaceFileDurably, stateFolderError } from './disk.ts';
+import { makeDirectory, readIfAny, replaceFile, replaceFileDurably, stateDirectoryError } from './disk.ts';
 
 const versionSchema = z.object({ version: z.literal(1) });
 
@@ -91,11 +91,11 @@ export class StateFile<T> {
     const text = JSON.stringify({ version: 1, ...(encode?.(value) ?? value) }, replacer);
     if (writing === 'best-effort') return this.#tryWrite(text);
     try {
-      makeFolder(dirname(this.path));
+      makeDirectory(dirname(this.path));
       (writing === 'durable' ? replaceFileDurably : replaceFile)(this.path, text);
       return true;
     } catch (cause) {
-      throw stateFolderError(`${subject} in ${this.path}`, cause);
+      throw stateDirectoryError(`${subject} in ${this.path}`, cause);
     }
   }
 
@@ -105,7 +105,7 @@ export class StateFile<T> {
       rmSync(this.path, { force: true });
       this.#written = '';
     } catch (cause) {
-      throw stateFolderError(`${this.#format.subject} in ${this.path}`, cause);
+      throw stateDirectoryError(`${this.#format.subject} in ${this.path}`, cause);
     }
   }
 
@@ -120,7 +120,7 @@ export class StateFile<T> {
   #handleUnreadable(error: Error): void {
     const { path } = this;
     const { subject, writing, ifDamaged, failsOnReadError, consequence, isSecret } = this.#format;
-    if (failsOnReadError && 'syscall' in error) throw stateFolderError(`${subject} in ${path}`, error);
+    if (failsOnReadError && 'syscall' in error) throw stateDirectoryError(`${subject} in ${path}`, error);
     if (typeof ifDamaged === 'object') throw ifDamaged.refuse(path);
     let message = `${subject} could not be read`;
     try {

@@ -40,7 +40,7 @@ export interface HostAddressOptions {
 }
 
 /** Polling interval while this host is alone or lacks an address. */
-const LOOK_SECONDS = 5;
+const CHECK_INTERVAL_SECONDS = 5;
 /** One change causes several notifications. */
 const SETTLE_MS = 300;
 /** An address may return quickly: a renewed lease, or an interface that is reconfigured. */
@@ -65,7 +65,7 @@ export class HostAddress {
   readonly #options: HostAddressOptions;
   readonly #backoff = new Backoff(BACKOFF_MS.min, BACKOFF_MS.max);
   readonly #unwatch: () => void;
-  readonly #stopLooking: () => void;
+  readonly #stopWatching: () => void;
   /** Serializes checks and changes. */
   readonly #queue = new SerialQueue();
   readonly #comparison = new CoalescedTask(() => this.#attempt(() => this.#compare()), {
@@ -83,8 +83,8 @@ export class HostAddress {
     this.#unwatch = options.kernel.watch(() => this.#comparison.schedule(SETTLE_MS));
     // If an address is lost without a notification, this host loses its peers, and polling then detects the loss.
     const isInDoubt = (): boolean => options.isAlone() || this.#losses.size > 0;
-    this.#stopLooking = watchBatched([], () => void this.look(), {
-      seconds: LOOK_SECONDS,
+    this.#stopWatching = watchBatched([], () => void this.look(), {
+      seconds: CHECK_INTERVAL_SECONDS,
       isPending: isInDoubt,
     });
     this.#comparison.schedule(0);
@@ -109,7 +109,7 @@ export class HostAddress {
     if (isAddrChosen.advertise) await this.#follow(advertiseAddr);
     else {
       await this.#check(advertiseAddr);
-      await this.#checkWay(advertiseAddr);
+      await this.#checkReachability(advertiseAddr);
     }
     if (!isAddrChosen.dataPath && dataPathAddr !== advertiseAddr) await this.#check(dataPathAddr);
   }
@@ -126,7 +126,7 @@ export class HostAddress {
   async close(): Promise<void> {
     this.#closed = true;
     this.#unwatch();
-    this.#stopLooking();
+    this.#stopWatching();
     await this.#comparison.close();
   }
 
@@ -237,7 +237,7 @@ export class HostAddress {
   }
 
   /** Hosts refuse a join from an address that they cannot reach, and cannot report it. */
-  async #checkWay(ip: string): Promise<void> {
+  async #checkReachability(ip: string): Promise<void> {
     const now = this.#options.now();
     const mismatch = await this.#mismatch();
     this.#mismatchSinceMs = mismatch && (this.#mismatchSinceMs ?? now);

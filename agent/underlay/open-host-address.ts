@@ -11,7 +11,7 @@ import type { RunConfig } from '../config/run-config.ts';
 import type { RunningConfig } from '../config/running.ts';
 import { thisMachine } from '../config/underlay.ts';
 import type { Dataplane } from '../dataplane/dataplane.ts';
-import { RTMGRP_ADDRESSES_AND_ROUTES, RTMGRP_LINK, watchNetlink } from '../io/rtnetlink.ts';
+import { RTMGRP_ADDRESSES_AND_ROUTES, RTMGRP_LINK, watchNetlink } from '../io/netlink.ts';
 import type { Log } from '../base/log.ts';
 import type { Gossip } from '../gossip/gossip.ts';
 import { HostAddress } from './host-address.ts';

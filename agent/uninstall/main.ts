@@ -20,7 +20,7 @@ import { DockerApi } from '../docker/client/api.ts';
 import { mirrorApi } from '../docker/mirror/api.ts';
 import { valueIn } from '../doctor/config-checks.ts';
 import { gossipApi } from '../gossip/api.ts';
-import { lockFolder } from '../store/folder-lock.ts';
+import { lockDirectory } from '../store/directory-lock.ts';
 import { dependentNetworks, hasDockerRecords, removeNetwork, usageOf } from './docker-networks.ts';
 import type { DependentNetwork } from './docker-networks.ts';
 import { clearKernel, ownTaps, tapUsage } from './kernel.ts';
@@ -29,7 +29,7 @@ const [step, ...flags] = process.argv.slice(2);
 const isForced = flags.includes('--force');
 const stateDir = valueIn(DEFAULT_CONFIG, 'state-dir') ?? DEFAULT_STATE_DIR;
 
-function say(line: string): void {
+function print(line: string): void {
   process.stderr.write(`${printable(line)}\n`);
 }
 
@@ -40,7 +40,7 @@ function socketPath(key: 'socket' | 'docker-socket' | 'docker-plugin', fallback:
 
 function isStateLocked(): boolean {
   if (!existsSync(stateDir)) return false;
-  const unlock = lockFolder(stateDir);
+  const unlock = lockDirectory(stateDir);
   unlock?.();
   return unlock === undefined;
 }
@@ -66,8 +66,9 @@ async function examine(docker: DockerApi): Promise<{ networks: DependentNetwork[
 
 async function release(docker: DockerApi): Promise<number> {
   const { networks, reasons } = await examine(docker);
-  if (reasons.length > 0) say(`overlayd is in use on this host${isForced ? ', and is removed anyway' : ''}:`);
-  for (const reason of reasons) say(`  ${reason}`);
+  if (reasons.length > 0)
+    print(`overlayd is in use on this host${isForced ? ', and is removed anyway' : ''}:`);
+  for (const reason of reasons) print(`  ${reason}`);
   if (reasons.length > 0 && !isForced) return EXIT.failed;
 
   const daemon = new ApiClient(socketPath('socket', DEFAULT_SOCKET));
@@ -76,9 +77,9 @@ async function release(docker: DockerApi): Promise<number> {
   for (const network of networks) {
     try {
       await removeNetwork(docker, network);
-      say(`Removed the Docker network "${network.name}".`);
+      print(`Removed the Docker network "${network.name}".`);
     } catch (error) {
-      say(`Cannot remove the Docker network "${network.name}": ${reasonOf(error)}`);
+      print(`Cannot remove the Docker network "${network.name}": ${reasonOf(error)}`);
       if (!isForced) return EXIT.failed;
     }
   }
@@ -92,13 +93,13 @@ try {
     const docker = new DockerApi(socketPath('docker-socket', DEFAULT_DOCKER_SOCKET));
     process.exitCode = await release(docker).finally(() => docker.close());
   } else if (step === 'clear') {
-    for (const problem of await clearKernel()) say(problem);
+    for (const problem of await clearKernel()) print(problem);
   } else {
-    say('usage: main.js release [--force] [--service-stopped] | clear');
+    print('usage: main.js release [--force] [--service-stopped] | clear');
     process.exitCode = EXIT.usage;
   }
 } catch (error) {
   if (!(error instanceof OverlaydError)) throw error;
-  say(error.message);
+  print(error.message);
   process.exitCode = EXIT.failed;
 }

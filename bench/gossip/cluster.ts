@@ -25,8 +25,8 @@ export const VNI = 4096;
 export const WALL_MS = 1_700_000_000_000;
 /** States begin this long before the simulation: greetings and markers are over. */
 const EARLIER_MS = 60_000;
-const TOLD_MS = -25_000;
-const HEARD_MS = -15_000;
+const REPORTED_MS = -25_000;
+const RECEIVED_MS = -15_000;
 const COLLECTOR = 'collector';
 
 export interface ClusterOptions {
@@ -120,22 +120,22 @@ export class Cluster {
 /** Gives every State what the others say, as answers to PULL, and tells it that they live. */
 function converge(states: readonly State[], names: readonly string[], interested: number): void {
   const said = states.map((state, i) => {
-    for (let t = -EARLIER_MS + 1_000; t < TOLD_MS; t += 1_000) state.handleDeadline(t);
-    return [0, VNI].map((scope) => told(state, names[i]!, scope));
+    for (let t = -EARLIER_MS + 1_000; t < REPORTED_MS; t += 1_000) state.handleDeadline(t);
+    return [0, VNI].map((scope) => reported(state, names[i]!, scope));
   });
   for (const [j, state] of states.entries()) {
     for (const which of j < interested ? [0, 1] : [0]) {
       for (const [i, messages] of said.entries()) {
-        if (i !== j) for (const bytes of messages[which]!) state.handleMessage(HEARD_MS, names[i]!, bytes);
+        if (i !== j) for (const bytes of messages[which]!) state.handleMessage(RECEIVED_MS, names[i]!, bytes);
       }
     }
   }
   for (const [i, state] of states.entries()) {
     for (const [j, name] of names.entries())
-      if (i !== j) state.handleMemberAlive(HEARD_MS, name, BigInt(WALL_MS));
+      if (i !== j) state.handleMemberAlive(RECEIVED_MS, name, BigInt(WALL_MS));
     // What rides on memberlist's packets, and what was to be asked and told: all long done.
-    while (state.delegate.broadcasts(HEARD_MS, 3, 65_536).length > 0);
-    for (let t = HEARD_MS; t < 0; t += 500) {
+    while (state.delegate.broadcasts(RECEIVED_MS, 3, 65_536).length > 0);
+    for (let t = RECEIVED_MS; t < 0; t += 500) {
       if (state.nextDeadline() <= t) state.handleDeadline(t);
       while (state.pollTransmit() !== undefined);
     }
@@ -144,10 +144,10 @@ function converge(states: readonly State[], names: readonly string[], interested
 }
 
 /** What a State sends of its own log to somebody who asks for all of it. */
-function told(state: State, owner: string, scope: number): Uint8Array[] {
+function reported(state: State, owner: string, scope: number): Uint8Array[] {
   const said: Uint8Array[] = [];
-  state.handleMessage(TOLD_MS, COLLECTOR, encodePull({ scope, owner, epoch: BigInt(WALL_MS) }, 0));
-  for (let t = TOLD_MS; t < HEARD_MS; t += 100) {
+  state.handleMessage(REPORTED_MS, COLLECTOR, encodePull({ scope, owner, epoch: BigInt(WALL_MS) }, 0));
+  for (let t = REPORTED_MS; t < RECEIVED_MS; t += 100) {
     for (let out = state.pollTransmit(); out !== undefined; out = state.pollTransmit()) {
       if (out.to === COLLECTOR) said.push(out.bytes);
     }

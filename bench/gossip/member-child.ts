@@ -7,7 +7,7 @@ import { parseArgs } from 'node:util';
 import { RealMember } from '../../test/interop/member.ts';
 
 const LAN = { gossipIntervalMs: 200, suspicionMult: 4 } as const;
-const LOOK_MS = 5;
+const CHECK_INTERVAL_MS = 5;
 
 const argv = process.argv.slice(2).map((word) => word.replace(/^-(?=\w\w)/, '--'));
 const { values } = parseArgs({
@@ -23,7 +23,7 @@ setInterval(() => {
     if (event.type === 'join') say({ type: 'join', name: event.member.name });
     if (event.type === 'dead' || event.type === 'left') say({ type: 'leave', name: event.member.name });
   }
-}, LOOK_MS);
+}, CHECK_INTERVAL_MS);
 const lines = createInterface({ input: process.stdin });
 lines.on('line', (line) => {
   const [command, address = ''] = line.split(' ');

@@ -18,7 +18,7 @@ const FORM_MS = 60_000;
 const SETTLE_MS = 3000;
 /** The longest suspicion of 20 hosts, and time to be found and told of. */
 const DEATH_MS = 45_000;
-const LOOK_MS = 20;
+const CHECK_INTERVAL_MS = 20;
 const CHILD = fileURLToPath(new URL('member-child.js', import.meta.url));
 
 /** Seconds from the kill to the first who declares it, and to the last. */
@@ -116,6 +116,6 @@ async function reached(what: string, ms: number, isReached: () => boolean): Prom
   const endMs = performance.now() + ms;
   while (!isReached()) {
     if (performance.now() > endMs) throw new Error(`not within ${ms / 1000} s: ${what}`);
-    await sleep(LOOK_MS);
+    await sleep(CHECK_INTERVAL_MS);
   }
 }

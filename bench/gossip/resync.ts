@@ -21,7 +21,7 @@ const HOLDERS = 3;
 const DEAF_MS = 15_000;
 const CUT_MS = 60_000;
 const PATIENCE_MS = 300_000;
-const LOOK_MS = 100;
+const CHECK_INTERVAL_MS = 100;
 const MISSED = [1, 100, 10_000] as const;
 const ONE_TARGET_BYTES = 8_000;
 const FULL_TARGET_BYTES = 6_000_000;
@@ -49,7 +49,7 @@ function missed(cluster: Cluster, changes: number): Figure[] {
   const began = sim.now;
   const { traffic } = victim.layer;
   const before = traffic.in + traffic.out;
-  const isDone = sim.runUntil(() => cluster.agree(holders(cluster)), PATIENCE_MS, LOOK_MS);
+  const isDone = sim.runUntil(() => cluster.agree(holders(cluster)), PATIENCE_MS, CHECK_INTERVAL_MS);
   const bytes = traffic.in + traffic.out - before;
   const text = changes.toLocaleString('en');
   const note = `${OWNERS} owners, 100,000 endpoints; state messages of the one that lost them, both ways; found by anti-entropy`;
@@ -85,7 +85,11 @@ function back(cluster: Cluster): Figure[] {
   const { traffic } = victim.layer;
   const [began, before] = [sim.now, traffic.in + traffic.out];
   const isBack = (): boolean => hosts.every(({ node }) => node.alive().length === OWNERS);
-  const isDone = sim.runUntil(() => isBack() && cluster.agree(holders(cluster)), PATIENCE_MS, LOOK_MS);
+  const isDone = sim.runUntil(
+    () => isBack() && cluster.agree(holders(cluster)),
+    PATIENCE_MS,
+    CHECK_INTERVAL_MS,
+  );
   const figure = (id: string, title: string, unit: string, value: number): Figure => ({
     id,
     title,
@@ -122,7 +126,7 @@ function full(cluster: Cluster, seed: number): Figure[] {
     layer: () => layer,
   });
   const all = [...holders(cluster), { name: 'new', node, layer }];
-  const isDone = sim.runUntil(() => cluster.agree(all), PATIENCE_MS, LOOK_MS);
+  const isDone = sim.runUntil(() => cluster.agree(all), PATIENCE_MS, CHECK_INTERVAL_MS);
   return [
     {
       id: 'full-sync-bytes',

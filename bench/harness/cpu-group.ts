@@ -56,10 +56,10 @@ export class CpuGroup {
     const hasWeight = readFileSync(join(V2_ROOT, 'cgroup.subtree_control'), 'utf8')
       .split(/\s/)
       .includes('cpu');
-    const folder = hasWeight ? enter(V2_ROOT, name, 'cpu.weight', V2_MAX_WEIGHT) : enter(V2_ROOT, name);
+    const directory = hasWeight ? enter(V2_ROOT, name, 'cpu.weight', V2_MAX_WEIGHT) : enter(V2_ROOT, name);
     const softirq = softirqReader();
     const usage = (): number => {
-      const stat = readFileSync(join(folder, 'cpu.stat'), 'utf8');
+      const stat = readFileSync(join(directory, 'cpu.stat'), 'utf8');
       return Number(/^usage_usec (\d+)/m.exec(stat)?.[1]) / 1e6 + softirq();
     };
     return new CpuGroup(hasWeight, usage);
@@ -72,12 +72,12 @@ export class CpuGroup {
 }
 
 /** Moves all processes back to the root group and removes the group. A dying process keeps it busy for a moment. */
-function remove(folder: string): void {
-  for (let attempt = 0; existsSync(folder) && attempt < 20; attempt++) {
+function remove(directory: string): void {
+  for (let attempt = 0; existsSync(directory) && attempt < 20; attempt++) {
     try {
-      for (const pid of readFileSync(join(folder, 'cgroup.procs'), 'utf8').split('\n').filter(Boolean))
-        writeFileSync(join(folder, '..', 'cgroup.procs'), pid);
-      rmdirSync(folder);
+      for (const pid of readFileSync(join(directory, 'cgroup.procs'), 'utf8').split('\n').filter(Boolean))
+        writeFileSync(join(directory, '..', 'cgroup.procs'), pid);
+      rmdirSync(directory);
     } catch {
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 100);
     }
@@ -85,12 +85,12 @@ function remove(folder: string): void {
 }
 
 function enter(root: string, name: string, knob?: string, value = ''): string {
-  const folder = join(root, name);
-  mkdirSync(folder, { recursive: true });
-  process.once('exit', () => remove(folder));
-  if (knob !== undefined) writeFileSync(join(folder, knob), value);
-  writeFileSync(join(folder, 'cgroup.procs'), String(process.pid));
-  return folder;
+  const directory = join(root, name);
+  mkdirSync(directory, { recursive: true });
+  process.once('exit', () => remove(directory));
+  if (knob !== undefined) writeFileSync(join(directory, knob), value);
+  writeFileSync(join(directory, 'cgroup.procs'), String(process.pid));
+  return directory;
 }
 
 /** Seconds of all ksoftirqd threads together. */

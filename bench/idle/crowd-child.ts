@@ -103,9 +103,9 @@ function answerAtDataPort(ip: string): void {
   };
   // Apart: one with so few peers would ask back after each request, which a host among many does not.
   const [asking, answering] = [openEcho(), openEcho()];
-  const paths = new Paths({ rng: systemRng(), seal: () => undefined, timing: { confirmIdleMs } });
+  const paths = new Paths({ rng: systemRng(), encrypt: () => undefined, timing: { confirmIdleMs } });
   for (const [name, { addr }] of peers)
-    paths.setPeer(monotonicMs(), name, { addr, linkBytes: LINK_BYTES, isSealed: false });
+    paths.setPeer(monotonicMs(), name, { addr, linkBytes: LINK_BYTES, isEncrypted: false });
   // In a cluster of some age, hosts don't confirm their paths in the same minutes.
   let aheadMs = 0;
   setTimeout(() => (aheadMs = Math.random() * confirmIdleMs), SEARCHED_MS);

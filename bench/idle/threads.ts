@@ -18,12 +18,12 @@ export interface ThreadLoad {
 export type Snapshot = ReadonlyMap<string, Usage>;
 
 export function snapshot(pid: number): Snapshot {
-  const folder = `/proc/${pid}/task`;
+  const directory = `/proc/${pid}/task`;
   return new Map(
-    readdirSync(folder).map((thread) => {
-      const status = readFileSync(`${folder}/${thread}/status`, 'utf8');
+    readdirSync(directory).map((thread) => {
+      const status = readFileSync(`${directory}/${thread}/status`, 'utf8');
       const wakes = Number(/^voluntary_ctxt_switches:\s+(\d+)/m.exec(status)?.[1]);
-      return [thread, { wakes, seconds: scheduledSeconds(`${folder}/${thread}/schedstat`) }];
+      return [thread, { wakes, seconds: scheduledSeconds(`${directory}/${thread}/schedstat`) }];
     }),
   );
 }

@@ -22,37 +22,37 @@ export async function fetchSuiteProgram(
   packageName: string,
   program: string,
 ): Promise<string[]> {
-  const folder = join(tmpdir(), `ovlbench-${suite}`);
-  const root = join(folder, 'root');
+  const directory = join(tmpdir(), `ovlbench-${suite}`);
+  const root = join(directory, 'root');
   try {
-    makePrivateFolder(folder);
-    if (!existsSync(join(root, program))) await fetchPackages(folder, root, suite, [packageName, 'libc6']);
-    const libraries = join(root, 'usr/lib', libraryFolder(root));
+    makePrivateDirectory(directory);
+    if (!existsSync(join(root, program))) await fetchPackages(directory, root, suite, [packageName, 'libc6']);
+    const libraries = join(root, 'usr/lib', libraryDirectory(root));
     return [loaderIn(libraries), '--library-path', libraries, join(root, program)];
   } catch (error) {
     throw new PeerUnavailable(`${packageName} of ${suite} could not be fetched: ${messageOf(error)}`);
   }
 }
 
-function makePrivateFolder(folder: string): void {
-  mkdirSync(folder, { recursive: true, mode: 0o700 });
-  const found = lstatSync(folder);
+function makePrivateDirectory(directory: string): void {
+  mkdirSync(directory, { recursive: true, mode: 0o700 });
+  const found = lstatSync(directory);
   if (!found.isDirectory() || found.uid !== process.getuid?.() || (found.mode & 0o077) !== 0) {
     throw new PeerUnavailable('its scratch folder exists and is not ours alone');
   }
 }
 
 async function fetchPackages(
-  folder: string,
+  directory: string,
   root: string,
   suite: string,
   packages: readonly string[],
 ): Promise<void> {
-  const downloads = join(folder, 'downloads');
+  const downloads = join(directory, 'downloads');
   for (const name of ['lists/partial', 'cache/archives/partial', 'state', 'downloads']) {
-    mkdirSync(join(folder, name), { recursive: true });
+    mkdirSync(join(directory, name), { recursive: true });
   }
-  const sources = join(folder, 'suite.sources');
+  const sources = join(directory, 'suite.sources');
   const lines = [
     'Types: deb',
     `URIs: ${mirror()}`,
@@ -61,14 +61,14 @@ async function fetchPackages(
     `Signed-By: ${KEYRING}`,
   ];
   writeFileSync(sources, `${lines.join('\n')}\n`);
-  writeFileSync(join(folder, 'status'), '');
+  writeFileSync(join(directory, 'status'), '');
   const settings = {
     'Dir::Etc::sourcelist': sources,
     'Dir::Etc::sourceparts': '-',
-    'Dir::State': join(folder, 'state'),
-    'Dir::State::lists': join(folder, 'lists'),
-    'Dir::State::status': join(folder, 'status'),
-    'Dir::Cache': join(folder, 'cache'),
+    'Dir::State': join(directory, 'state'),
+    'Dir::State::lists': join(directory, 'lists'),
+    'Dir::State::status': join(directory, 'status'),
+    'Dir::Cache': join(directory, 'cache'),
     'APT::Sandbox::User': 'root',
   };
   const apt = [
@@ -91,7 +91,7 @@ function mirror(): string {
 }
 
 /** Debian's multiarch folder: `x86_64-linux-gnu`, … */
-function libraryFolder(root: string): string {
+function libraryDirectory(root: string): string {
   const found = readdirSync(join(root, 'usr/lib')).find((name) => name.endsWith('-linux-gnu'));
   if (found === undefined) throw new PeerUnavailable('its libc has no library folder');
   return found;

@@ -23,8 +23,8 @@ export const fastdPeer: Peer = {
   async up(bed) {
     const program = findProgram('fastd');
     if (!program) throw new PeerUnavailable('fastd is not installed (package fastd)');
-    const folder = bed.scratch();
-    const files = SIDES.map((side) => join(folder, `${side}.conf`));
+    const directory = bed.scratch();
+    const files = SIDES.map((side) => join(directory, `${side}.conf`));
     const keys: string[] = [];
     for (const side of SIDES) {
       const secret = (await run([program, '--machine-readable', '--generate-key'])).trim();

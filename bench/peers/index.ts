@@ -5,7 +5,7 @@ import { fastdPeer } from './fastd.ts';
 import { kernelVxlanPeer } from './kernel-vxlan.ts';
 import { nebulaPeer } from './nebula.ts';
 import { openvpnPeer } from './openvpn.ts';
-import { overlaydBatchPeer, overlaydDgramPeer, overlaydReadPeer, overlaydSealedPeer } from './overlayd.ts';
+import { overlaydBatchPeer, overlaydDgramPeer, overlaydReadPeer, overlaydEncryptedPeer } from './overlayd.ts';
 import type { Peer } from './peer.ts';
 import { tincPeer } from './tinc.ts';
 import { vethPeer } from './veth.ts';
@@ -20,7 +20,7 @@ export const PEERS: readonly Peer[] = [
   cTunnelPeer,
   overlaydBatchPeer,
   overlaydReadPeer,
-  overlaydSealedPeer,
+  overlaydEncryptedPeer,
   overlaydDgramPeer,
   wireguardGoPeer,
   wireguardGoTrixiePeer,

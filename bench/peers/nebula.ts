@@ -25,12 +25,12 @@ export const nebulaPeer: Peer = {
     const program = findProgram('nebula');
     const signer = findProgram('nebula-cert');
     if (!program || !signer) throw new PeerUnavailable('nebula is not installed (package nebula)');
-    const folder = bed.scratch();
-    const authority = ['-ca-crt', join(folder, 'ca.crt'), '-ca-key', join(folder, 'ca.key')];
+    const directory = bed.scratch();
+    const authority = ['-ca-crt', join(directory, 'ca.crt'), '-ca-key', join(directory, 'ca.key')];
     await run([signer, 'ca', '-name', 'bench', '-out-crt', authority[1]!, '-out-key', authority[3]!]);
     const services: Service[] = [];
     for (const side of SIDES) {
-      const [crt, key] = [join(folder, `${side}.crt`), join(folder, `${side}.key`)];
+      const [crt, key] = [join(directory, `${side}.crt`), join(directory, `${side}.key`)];
       const whom = [
         '-name',
         `bench-${side}`,
@@ -42,7 +42,7 @@ export const nebulaPeer: Peer = {
         key,
       ];
       await run([signer, 'sign', ...authority, ...whom]);
-      const settings = join(folder, `${side}.yml`);
+      const settings = join(directory, `${side}.yml`);
       // JSON is YAML.
       writeFileSync(settings, JSON.stringify(settingsOf(bed, side, { ca: authority[1]!, cert: crt, key })));
       services.push(bed.start(side, [program, '-config', settings]));

@@ -31,8 +31,8 @@ export const openvpnPeer: Peer = {
     const program = findProgram('openvpn');
     if (!program) throw new PeerUnavailable('openvpn is not installed (package openvpn)');
     if (!findProgram('openssl')) throw new PeerUnavailable('openssl is not installed (package openssl)');
-    const folder = bed.scratch();
-    const certificates = [await certify(folder, 0), await certify(folder, 1)] as const;
+    const directory = bed.scratch();
+    const certificates = [await certify(directory, 0), await certify(directory, 1)] as const;
     const services = SIDES.map((side) => startDaemon(bed, program, side, certificates));
     for (const side of SIDES) {
       const service = services[side]!;
@@ -78,9 +78,9 @@ function startDaemon(
 }
 
 /** A self-signed certificate: with fingerprints there is no authority. */
-async function certify(folder: string, side: Side): Promise<Certificate> {
-  const file = join(folder, `${side}.crt`);
-  const keyFile = join(folder, `${side}.key`);
+async function certify(directory: string, side: Side): Promise<Certificate> {
+  const file = join(directory, `${side}.crt`);
+  const keyFile = join(directory, `${side}.key`);
   const what = ['-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-noenc', '-days', '1'];
   await run(['openssl', 'req', ...what, '-subj', `/CN=bench-${side}`, '-keyout', keyFile, '-out', file]);
   const text = await run(['openssl', 'x509', '-in', file, '-noout', '-fingerprint', '-sha256']);

@@ -23,7 +23,7 @@ const READY_WITHIN_MS = 60_000;
 
 interface Setting {
   readonly io: 'batch' | 'read' | 'dgram';
-  readonly isSealed?: boolean;
+  readonly isEncrypted?: boolean;
   /** The program; absent: the one that runs the bench. */
   readonly node?: (bed: HostPair) => Promise<string>;
   /** The agent/main.js of another build. */
@@ -39,44 +39,44 @@ const peer = (id: string, title: string, setting: Setting): Peer => ({
 export const overlaydBatchPeer = peer('overlayd-batch', 'overlayd --io batch', { io: 'batch' });
 /** Without io_uring. */
 export const overlaydReadPeer = peer('overlayd-read', 'overlayd --io read', { io: 'read' });
-export const overlaydSealedPeer = peer('overlayd-sealed', 'overlayd, encrypted', {
+export const overlaydEncryptedPeer = peer('overlayd-sealed', 'overlayd, encrypted', {
   io: 'batch',
-  isSealed: true,
+  isEncrypted: true,
 });
 export const overlaydDgramPeer = peer('overlayd-dgram', 'overlayd --io dgram', { io: 'dgram' });
 
-export const overlaydOfBuild = (main: string, isSealed = false): Peer =>
-  peer(main, main, { io: 'batch', main, isSealed });
+export const overlaydOfBuild = (main: string, isEncrypted = false): Peer =>
+  peer(main, main, { io: 'batch', main, isEncrypted });
 
 /** Its daemons run on another version of Node.js, which is fetched once for both. */
 export function overlaydOnNode(version: string): Peer[] {
   let fetched: Promise<string> | undefined;
   const node = (bed: HostPair): Promise<string> => (fetched ??= fetchNode(bed, version));
-  const [batch, sealed] = [overlaydBatchPeer, overlaydSealedPeer];
-  const on = ({ id, title }: Peer, isSealed: boolean): Peer =>
-    peer(`${id}-node${version}`, `${title}, Node ${version}`, { io: 'batch', isSealed, node });
-  return [on(batch, false), on(sealed, true)];
+  const [batch, encrypted] = [overlaydBatchPeer, overlaydEncryptedPeer];
+  const on = ({ id, title }: Peer, isEncrypted: boolean): Peer =>
+    peer(`${id}-node${version}`, `${title}, Node ${version}`, { io: 'batch', isEncrypted, node });
+  return [on(batch, false), on(encrypted, true)];
 }
 
 async function fetchNode(bed: HostPair, version: string): Promise<string> {
-  const folder = bed.scratch();
+  const directory = bed.scratch();
   try {
-    await run([FETCH_NODE, version, folder], { timeoutMs: FETCH_TIMEOUT_MS });
+    await run([FETCH_NODE, version, directory], { timeoutMs: FETCH_TIMEOUT_MS });
   } catch (error) {
     throw new PeerUnavailable(`Node ${version} could not be fetched: ${messageOf(error)}`);
   }
-  return join(folder, 'node');
+  return join(directory, 'node');
 }
 
 async function upOverlayd(bed: HostPair, setting: Setting): Promise<RunningPeer> {
-  const { io, isSealed = false, main = MAIN } = setting;
+  const { io, isEncrypted = false, main = MAIN } = setting;
   if (!existsSync(main)) throw new PeerUnavailable('overlayd is not built (npm run build)');
   const node = (await setting.node?.(bed)) ?? process.execPath;
   const scratch = bed.scratch();
   const daemons: Service[] = [];
-  const sealing = isSealed ? sealingOptions(scratch) : {};
+  const encryption = isEncrypted ? encryptionOptions(scratch) : {};
   for (const side of SIDES)
-    daemons.push(startDaemon(bed, [node, main], side, scratch, { '--io': io, ...sealing }));
+    daemons.push(startDaemon(bed, [node, main], side, scratch, { '--io': io, ...encryption }));
   await waitForCluster(bed, daemons, scratch, io);
   return {
     devices: [TAP, TAP],
@@ -118,7 +118,7 @@ async function waitForCluster(
 }
 
 /** The default network, encrypted. */
-export function sealingOptions(scratch: string): Record<string, string> {
+export function encryptionOptions(scratch: string): Record<string, string> {
   const keyring = join(scratch, 'keyring');
   writeFileSync(keyring, `${randomBytes(KEY_BYTES).toString('base64')}\n`, { mode: 0o600 });
   return {

@@ -28,14 +28,14 @@ export const tincPeer: Peer = {
   async up(bed) {
     const program = findProgram('tincd');
     if (!program) throw new PeerUnavailable('tincd is not installed (package tinc)');
-    const folder = bed.scratch();
+    const directory = bed.scratch();
     const hosts: string[] = [];
-    for (const side of SIDES) hosts.push(await makeHost(bed, program, join(folder, NAMES[side]), side));
+    for (const side of SIDES) hosts.push(await makeHost(bed, program, join(directory, NAMES[side]), side));
     for (const side of SIDES) {
-      for (const of of SIDES) writeFileSync(join(folder, NAMES[side], 'hosts', NAMES[of]), hosts[of]!);
+      for (const of of SIDES) writeFileSync(join(directory, NAMES[side], 'hosts', NAMES[of]), hosts[of]!);
     }
     const services: Service[] = [];
-    for (const side of SIDES) services.push(await startDaemon(bed, program, folder, side));
+    for (const side of SIDES) services.push(await startDaemon(bed, program, directory, side));
     return {
       devices: [DEVICE, DEVICE],
       isLayer2: true,
@@ -46,12 +46,12 @@ export const tincPeer: Peer = {
 };
 
 /** Settings and key of a host; resolves with what the other has to know about it. */
-async function makeHost(bed: HostPair, program: string, folder: string, side: Side): Promise<string> {
-  mkdirSync(join(folder, 'hosts'), { recursive: true });
+async function makeHost(bed: HostPair, program: string, directory: string, side: Side): Promise<string> {
+  mkdirSync(join(directory, 'hosts'), { recursive: true });
   const settings = [`Name = ${NAMES[side]}`, 'Mode = switch', `Interface = ${DEVICE}`];
   if (side === 1) settings.push(`ConnectTo = ${NAMES[0]}`);
-  writeFileSync(join(folder, 'tinc.conf'), `${settings.join('\n')}\n`);
-  const own = join(folder, 'hosts', NAMES[side]);
+  writeFileSync(join(directory, 'tinc.conf'), `${settings.join('\n')}\n`);
+  const own = join(directory, 'hosts', NAMES[side]);
   const lines = [
     `Address = ${bed.underlay[side]}`,
     'Cipher = aes-256-cbc',
@@ -62,13 +62,13 @@ async function makeHost(bed: HostPair, program: string, folder: string, side: Si
     'PMTUDiscovery = no',
   ];
   writeFileSync(own, `${lines.join('\n')}\n`);
-  await run([program, '-c', folder, `-K${KEY_BITS}`]);
+  await run([program, '-c', directory, `-K${KEY_BITS}`]);
   return readFileSync(own, 'utf8');
 }
 
-async function startDaemon(bed: HostPair, program: string, folder: string, side: Side): Promise<Service> {
-  const pidFile = join(folder, `${NAMES[side]}.pid`);
-  const where = ['-c', join(folder, NAMES[side]), `--pidfile=${pidFile}`];
+async function startDaemon(bed: HostPair, program: string, directory: string, side: Side): Promise<Service> {
+  const pidFile = join(directory, `${NAMES[side]}.pid`);
+  const where = ['-c', join(directory, NAMES[side]), `--pidfile=${pidFile}`];
   const service = bed.start(side, [program, '-D', ...where]);
   await bed.waitDevice(side, DEVICE, service);
   await bed.ip(side, ['link', 'set', DEVICE, 'mtu', MTU, 'up']);

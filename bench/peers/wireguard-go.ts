@@ -83,8 +83,8 @@ async function configure(bed: HostPair, side: Side, keyFile: string, remoteKey: 
   await bed.ip(side, ['link', 'set', device, 'mtu', MTU, 'up']);
 }
 
-async function makeKey(folder: string, side: Side): Promise<{ file: string; publicKey: string }> {
-  const file = join(folder, `key-${side}`);
+async function makeKey(directory: string, side: Side): Promise<{ file: string; publicKey: string }> {
+  const file = join(directory, `key-${side}`);
   writeFileSync(file, await run(['wg', 'genkey']), { mode: 0o600 });
   const publicKey = await run(['sh', '-c', `wg pubkey < '${file}'`]);
   return { file, publicKey: publicKey.trim() };

@@ -40,7 +40,7 @@ import {
   decryptSession,
   queueDecrypt,
 } from '../rings/encrypted';
-import { EVENT_SESSION_HEARD, emit } from '../rings/event';
+import { EVENT_SESSION_RECEIVED, emit } from '../rings/event';
 import { outHasRoom } from '../rings/out';
 import { punt, puntProbe } from '../rings/punt';
 import {
@@ -253,7 +253,7 @@ function acceptDecrypted(at: usize, length: u32): u32 {
   const reason = decryptResult(job, at);
   if (reason) return reason;
   const session = decryptSession(job);
-  if (markFirstReceived(session)) emit(EVENT_SESSION_HEARD, 0, 0, session, 0, 0, 0);
+  if (markFirstReceived(session)) emit(EVENT_SESSION_RECEIVED, 0, 0, session, 0, 0, 0);
   return decapsulate(sessionPeer(session), at + ENCRYPTED_HEADER_SIZE, length - ENCRYPTION_OVERHEAD, true);
 }
 

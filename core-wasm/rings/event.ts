@@ -11,7 +11,7 @@ export const EVENT_MAC_LEARNED: u32 = 1;
 export const EVENT_MAC_EXPIRED: u32 = 2;
 export const EVENT_IP_LEARNED: u32 = 3;
 export const EVENT_COMMAND_FAILED: u32 = 4;
-export const EVENT_SESSION_HEARD: u32 = 5;
+export const EVENT_SESSION_RECEIVED: u32 = 5;
 export const EVENT_PUNTED: u32 = 6;
 export const EVENT_REFUSED: u32 = 7;
 /** This host has sent frames to other hosts after an idle period. */

@@ -31,7 +31,7 @@ export const SESSION_HIGHEST: u32 = 40;
 
 const USED: u32 = 1;
 /** At least one datagram has been received on the session. */
-const HEARD: u32 = 2;
+const RECEIVED: u32 = 2;
 
 /** Limit of datagrams per session, far below counter wrap-around and the limits of GCM. Rekeying happens long before. */
 const SENT_MAX: u64 = 1 << 36;
@@ -95,8 +95,8 @@ export function acceptCounter(session: u32, counter: u64): bool {
 export function markFirstReceived(session: u32): bool {
   const at = sessionAt(session);
   const flags = load<u32>(at, FLAGS);
-  store<u32>(at, flags | HEARD, FLAGS);
-  return (flags & HEARD) == 0;
+  store<u32>(at, flags | RECEIVED, FLAGS);
+  return (flags & RECEIVED) == 0;
 }
 
 function slotAt(slot: u32): usize {

@@ -116,9 +116,9 @@ export class Channel implements StreamReader {
   send(messages: readonly Message[]): void {
     const keys = this.#keys;
     if (keys === undefined || this.#isOver) return;
-    const seal = (message: Message): Uint8Array =>
-      this.#deps.crypto.seal(keys.send, nonceOf(this.#sent++), NO_BYTES, encodeMessage(message));
-    this.#stream.write(framed(messages.map(seal)));
+    const encrypt = (message: Message): Uint8Array =>
+      this.#deps.crypto.encrypt(keys.send, nonceOf(this.#sent++), NO_BYTES, encodeMessage(message));
+    this.#stream.write(framed(messages.map(encrypt)));
   }
 
   /** Ends the stream after the messages that were sent. The conversation is not called again. */

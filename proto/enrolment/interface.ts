@@ -148,7 +148,7 @@ export interface Dispute {
   readonly revocations: readonly {
     readonly name: string;
     readonly byName: string;
-    readonly obeyed: 'here' | 'there';
+    readonly accepted: 'here' | 'there';
   }[];
   /** Set if the other host does not accept this one as a member at all. */
   readonly refusal: Refusal | undefined;

@@ -122,8 +122,8 @@ export class Sync implements Conversation {
     if (hash !== this.#viewHash) {
       const ours = rejected.flatMap((keyHex) => deps.state.revocations.about(keyHex) ?? []);
       const revocations = [
-        ...ours.map(({ name, byName }) => ({ name, byName, obeyed: 'here' as const })),
-        ...this.#rejected.map(({ name, byName }) => ({ name, byName, obeyed: 'there' as const })),
+        ...ours.map(({ name, byName }) => ({ name, byName, accepted: 'here' as const })),
+        ...this.#rejected.map(({ name, byName }) => ({ name, byName, accepted: 'there' as const })),
       ];
       return this.#finish(now, { type: 'disputed', revocations });
     }

@@ -28,7 +28,7 @@ export function updateReplicas(now: number, holding: Holding): void {
     if (record === undefined || name === holding.self) continue;
     const replica = holding.replicas.get(name);
     if (replica === undefined) addReplica(now, holding, name, record);
-    else if (record.session >= replica.session) hear(now, holding, name, replica, record);
+    else if (record.session >= replica.session) receive(now, holding, name, replica, record);
   }
 }
 
@@ -43,7 +43,13 @@ function addReplica(now: number, holding: Holding, name: string, record: Allocat
   holding.touch();
 }
 
-function hear(now: number, holding: Holding, name: string, replica: Replica, record: AllocationRecord): void {
+function receive(
+  now: number,
+  holding: Holding,
+  name: string,
+  replica: Replica,
+  record: AllocationRecord,
+): void {
   const { incarnation, session, beat, allocation, committedRev } = record;
   if (incarnation !== 0 && !holding.sharesLineage(record)) return;
   if (incarnation !== 0 && incarnation !== replica.incarnation) {

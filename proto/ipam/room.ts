@@ -28,9 +28,16 @@ export function bytesOf(
   const lists = [allocation.own, allocation.transfers, allocation.accepted, allocation.closed];
   if (lineage === undefined || lists.some((list) => list.length >= LIST_MAX)) return Infinity;
   const backupHost = { name: LONG_NAME, incarnation, storeId: 0 };
-  const told = { owner: host, status: 'restore', isReclaimRequested: false, rev: allocation.rev } as const;
-  return encodeReplicaRecord({ ...told, session, incarnation, lineage, backupHost, beat, allocation }, family)
-    .length;
+  const reported = {
+    owner: host,
+    status: 'restore',
+    isReclaimRequested: false,
+    rev: allocation.rev,
+  } as const;
+  return encodeReplicaRecord(
+    { ...reported, session, incarnation, lineage, backupHost, beat, allocation },
+    family,
+  ).length;
 }
 
 /** The receiver's allocation after a transfer. `incarnation` and `rev` are those of the donor's record. */

@@ -24,7 +24,7 @@ const VERSION = 1;
 const ACTIONS: readonly KeyAction[] = ['add', 'use', 'remove'];
 const FLAG_ROTATED = 1;
 const NONCE_BYTES = 12;
-const SEALED_MAX_BYTES = 64;
+const ENCRYPTED_MAX_BYTES = 64;
 export const WRAPS_MAX = 8;
 /** Enough for any number of rotations. Refusing higher stamps ensures that a later one is always possible. */
 const STAMP_MAX = 2 ** 48;
@@ -35,7 +35,7 @@ export function encodeOperation({ action, isRotated, stamp, wraps }: KeyOperatio
     .u8(isRotated ? FLAG_ROTATED : 0)
     .varint(stamp)
     .u8(wraps.length);
-  for (const { under, nonce, sealed } of wraps) out.raw(fromHex(under)).raw(nonce).bytes(sealed);
+  for (const { under, nonce, encrypted } of wraps) out.raw(fromHex(under)).raw(nonce).bytes(encrypted);
   return out.finish();
 }
 
@@ -52,7 +52,11 @@ export function decodeOperation(value: Uint8Array): KeyOperation {
   const wraps: WrappedKey[] = [];
   for (let i = 0; i < count; i++) {
     const under = toHex(r.take(FINGERPRINT_BYTES));
-    wraps.push({ under, nonce: r.take(NONCE_BYTES).slice(), sealed: r.bytes(SEALED_MAX_BYTES).slice() });
+    wraps.push({
+      under,
+      nonce: r.take(NONCE_BYTES).slice(),
+      encrypted: r.bytes(ENCRYPTED_MAX_BYTES).slice(),
+    });
   }
   return { action, isRotated, stamp, wraps };
 }

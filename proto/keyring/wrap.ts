@@ -1,6 +1,6 @@
 import { fromHex } from '../bytes.ts';
 import type { Rng } from '../env.ts';
-import type { Aead } from '../memberlist/sealed-block.ts';
+import type { Aead } from '../memberlist/encrypted-block.ts';
 import type { Keyring } from '../memberlist/keyring.ts';
 import { SecretKey } from '../secret-key.ts';
 import type { Sha256 } from '../secret-key.ts';
@@ -21,7 +21,7 @@ export interface WrappedKey {
   readonly under: string;
   readonly nonce: Uint8Array;
   /** Ciphertext and tag. */
-  readonly sealed: Uint8Array;
+  readonly encrypted: Uint8Array;
 }
 
 const INFO = 'overlayd gossip key wrap v1';
@@ -30,8 +30,8 @@ const WRAPPING_BYTES = 32;
 export function wrapKey(crypto: KeyringCrypto, rng: Rng, key: SecretKey, under: SecretKey): WrappedKey {
   const nonce = new Uint8Array(Uint32Array.of(rng.u32(), rng.u32(), rng.u32()).buffer);
   const aad = aadOf(key.fingerprint, under.fingerprint);
-  const sealed = crypto.aead.seal(wrappingKey(crypto, under), nonce, aad, key.reveal());
-  return { under: under.fingerprint, nonce, sealed };
+  const encrypted = crypto.aead.encrypt(wrappingKey(crypto, under), nonce, aad, key.reveal());
+  return { under: under.fingerprint, nonce, encrypted };
 }
 
 /** undefined if none of our keys decrypts the key with this fingerprint. */
@@ -41,10 +41,10 @@ export function unwrapKey(
   fingerprint: string,
   wraps: readonly WrappedKey[],
 ): SecretKey | undefined {
-  for (const { under, nonce, sealed } of wraps) {
+  for (const { under, nonce, encrypted } of wraps) {
     const holder = keyring.find(under);
     if (holder === undefined) continue;
-    const bytes = crypto.aead.open(wrappingKey(crypto, holder), nonce, aadOf(fingerprint, under), sealed);
+    const bytes = crypto.aead.open(wrappingKey(crypto, holder), nonce, aadOf(fingerprint, under), encrypted);
     if (bytes === undefined || ![16, 24, 32].includes(bytes.length)) continue;
     const key = new SecretKey(bytes, crypto.sha256);
     if (key.fingerprint === fingerprint) return key;

@@ -2,8 +2,8 @@ import { ByteWriter } from '../bytes.ts';
 import { unwrapCompressed, wrapCompressed } from './compress.ts';
 import { crc32 } from './crc32.ts';
 import { MESSAGE_TYPE } from './messages.ts';
-import { sealBlock } from './sealed-block.ts';
-import type { Opener, Sealer } from './sealed-block.ts';
+import { encryptBlock } from './encrypted-block.ts';
+import type { Opener, Encryptor } from './encrypted-block.ts';
 import { WireError } from './wire-error.ts';
 
 /**
@@ -18,7 +18,7 @@ export interface PacketSettings {
   readonly label: Uint8Array;
   readonly compress: boolean;
   /** Without it, packets are sent unencrypted. */
-  readonly sealer?: Sealer | undefined;
+  readonly encryptor?: Encryptor | undefined;
 }
 
 export interface OpenedPacket {
@@ -136,7 +136,7 @@ export function encodeCompound(messages: readonly Uint8Array[]): Uint8Array {
 }
 
 /** Builds a packet from the chosen messages. Set `crc` if the receiver supports it. */
-export function sealPacket(
+export function encryptPacket(
   messages: readonly Uint8Array[],
   crc: boolean,
   settings: PacketSettings,
@@ -148,8 +148,8 @@ export function sealPacket(
     if (packed.length < body.length) body = packed;
   }
   if (crc) body = withCrc(body);
-  const { label, sealer } = settings;
-  if (sealer !== undefined) body = sealBlock(sealer, label, body);
+  const { label, encryptor } = settings;
+  if (encryptor !== undefined) body = encryptBlock(encryptor, label, body);
   if (label.length === 0) return body;
   const out = new ByteWriter(body.length + 2 + label.length);
   writeLabel(out, label);

@@ -1,7 +1,7 @@
 import { ByteWriter } from '../bytes.ts';
 import { MESSAGE_TYPE } from './messages.ts';
-import { sealBlock, sealedBytes } from './sealed-block.ts';
-import type { Sealer } from './sealed-block.ts';
+import { encryptBlock, encryptedBytes } from './encrypted-block.ts';
+import type { Encryptor } from './encrypted-block.ts';
 
 /**
  * An encrypted message on a TCP stream: `0a`, u32 length of the block, block. The associated data are these five
@@ -9,13 +9,13 @@ import type { Sealer } from './sealed-block.ts';
  */
 export const FRAME_HEADER_BYTES = 5;
 
-export function sealFrame(sealer: Sealer, label: Uint8Array, body: Uint8Array): Uint8Array {
-  const blockBytes = sealedBytes(sealer.version, body.length);
+export function encryptFrame(encryptor: Encryptor, label: Uint8Array, body: Uint8Array): Uint8Array {
+  const blockBytes = encryptedBytes(encryptor.version, body.length);
   const out = new ByteWriter(FRAME_HEADER_BYTES + blockBytes);
   out.u8(MESSAGE_TYPE.encrypt);
   out.u32(blockBytes);
   const aad = frameAad(out.view(), label);
-  out.raw(sealBlock(sealer, aad, body));
+  out.raw(encryptBlock(encryptor, aad, body));
   return out.view();
 }
 

@@ -4,30 +4,30 @@ import { MESSAGE_TYPE, PUSH_PULL_HEADER, PUSH_PULL_NODE, USER_HEADER, encodeMess
 import type { PushPullNode } from './messages.ts';
 import { MsgpackWriter } from './msgpack-writer.ts';
 import { writeLabel } from './packet.ts';
-import type { Sealer } from './sealed-block.ts';
-import { sealFrame } from './stream-frame.ts';
+import type { Encryptor } from './encrypted-block.ts';
+import { encryptFrame } from './stream-frame.ts';
 import type { StreamMessage } from './stream-parser.ts';
 import { writeStruct } from './struct.ts';
 
 /** Wrappers of a message: compression (even if that makes it longer, as in Go), then encryption. */
 export interface StreamWrapping {
   readonly compress?: boolean;
-  readonly sealer?: Sealer | undefined;
+  readonly encryptor?: Encryptor | undefined;
   /** The cluster label. It is associated data in both directions, although only the dialler sends it. */
-  readonly sealLabel?: Uint8Array;
+  readonly encryptLabel?: Uint8Array;
 }
 
 /** Encodes the message of a TCP stream. The dialler's begins with the cluster label, the answer has none. */
 export function encodeStream(
   message: StreamMessage,
   label: Uint8Array,
-  { compress = false, sealer, sealLabel = label }: StreamWrapping = {},
+  { compress = false, encryptor, encryptLabel = label }: StreamWrapping = {},
 ): Uint8Array {
   const plain = encodeBody(message);
   const body = compress ? wrapCompressed(plain) : plain;
   const out = new ByteWriter(body.length + 64 + label.length);
   writeLabel(out, label);
-  out.raw(sealer === undefined ? body : sealFrame(sealer, sealLabel, body));
+  out.raw(encryptor === undefined ? body : encryptFrame(encryptor, encryptLabel, body));
   return out.view();
 }
 

@@ -3,7 +3,7 @@ import { MESSAGE_TYPE, PUSH_PULL_HEADER, PUSH_PULL_NODE, USER_HEADER, decodeMess
 import type { Message, PushPullNode } from './messages.ts';
 import { MsgpackReader } from './msgpack-reader.ts';
 import { stripLabel } from './packet.ts';
-import type { Opener } from './sealed-block.ts';
+import type { Opener } from './encrypted-block.ts';
 import { FRAME_HEADER_BYTES, frameAad } from './stream-frame.ts';
 import { readStruct } from './struct.ts';
 import { WireError, limitLength } from './wire-error.ts';
@@ -36,9 +36,9 @@ export interface StreamParserOptions {
   /** Decrypts frames. Without it an encrypted stream is an error, 'encrypted'. */
   readonly open?: Opener | undefined;
   /** The cluster label. It is associated data even where the stream does not begin with it. */
-  readonly sealLabel?: Uint8Array;
+  readonly encryptLabel?: Uint8Array;
   /** An unencrypted stream is an error, 'clear'. */
-  readonly isSealRequired?: boolean;
+  readonly isEncryptionRequired?: boolean;
   /** Recognises nodes of a push/pull that contain nothing new. They are counted, not decoded. */
   readonly known?: KnownNodes | undefined;
 }
@@ -118,8 +118,8 @@ export class StreamParser {
     if (this.#header !== undefined) return this.#pushPull(bytes);
     const type = bytes[this.#at];
     if (type === undefined) throw new WireError('truncated', 'stream without a message', this.#at + 1);
-    if (type === MESSAGE_TYPE.encrypt) return this.#unseal(bytes);
-    if (this.#options.isSealRequired === true) throw new WireError('clear', 'stream is not encrypted');
+    if (type === MESSAGE_TYPE.encrypt) return this.#decrypt(bytes);
+    if (this.#options.isEncryptionRequired === true) throw new WireError('clear', 'stream is not encrypted');
     if (type === MESSAGE_TYPE.compress) return this.#inflate(bytes);
     if (type === MESSAGE_TYPE.pushPull) return this.#pushPull(bytes);
     if (type === MESSAGE_TYPE.user) return this.#user(bytes);
@@ -127,8 +127,8 @@ export class StreamParser {
   }
 
   /** A frame states its length, so it is decrypted once, when it is complete. */
-  #unseal(bytes: Uint8Array): StreamMessage {
-    const { open, sealLabel = this.#label } = this.#options;
+  #decrypt(bytes: Uint8Array): StreamMessage {
+    const { open, encryptLabel = this.#label } = this.#options;
     if (open === undefined) throw new WireError('encrypted', 'stream is encrypted, no key is configured');
     const start = this.#at + FRAME_HEADER_BYTES;
     if (bytes.length < start) throw new WireError('truncated', 'frame ends early', start);
@@ -136,7 +136,7 @@ export class StreamParser {
     const end = start + new DataView(header.buffer, header.byteOffset).getUint32(1);
     limitLength('frame', end - start, this.#maxBytes);
     if (bytes.length < end) throw new WireError('truncated', 'frame is incomplete', end);
-    const plain = open(bytes.subarray(start, end), frameAad(header, sealLabel));
+    const plain = open(bytes.subarray(start, end), frameAad(header, encryptLabel));
     if (plain[0] === MESSAGE_TYPE.encrypt) throw new WireError('too-deep', 'encrypted twice');
     const message = new StreamParser(NO_LABEL, { maxBytes: this.#maxBytes, known: this.#options.known }).push(
       plain,

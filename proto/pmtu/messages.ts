@@ -12,7 +12,7 @@ import { readU64, writeU64 } from '../tunnel/messages.ts';
 
 export const PROBE = 6;
 export const ANSWER = 7;
-export const FLAG_SEALED = 1;
+export const FLAG_ENCRYPTED = 1;
 /** Smallest probe that is answered. An answer is never larger, encrypted or not. */
 export const PROBE_LEAST_BYTES = 64;
 const HEAD_BYTES = 16;
@@ -23,7 +23,7 @@ export type ProbeKind = typeof PROBE | typeof ANSWER;
 
 export interface ProbeHead {
   readonly kind: ProbeKind;
-  readonly isSealed: boolean;
+  readonly isEncrypted: boolean;
   /** Size of the probe, also in its answer. */
   readonly size: number;
 }
@@ -34,20 +34,20 @@ export const isProbe = ([kind]: Uint8Array): boolean => kind === PROBE || kind =
 /** undefined for other messages and for probes with a wrong length. `length`: of the whole datagram. */
 export function readHead(bytes: Uint8Array, length: number): ProbeHead | undefined {
   const [kind, flags = 0] = bytes;
-  if ((kind !== PROBE && kind !== ANSWER) || flags > FLAG_SEALED || bytes.length < HEAD_BYTES)
+  if ((kind !== PROBE && kind !== ANSWER) || flags > FLAG_ENCRYPTED || bytes.length < HEAD_BYTES)
     return undefined;
   const size = ((bytes[SIZE_AT] as number) << 8) | (bytes[SIZE_AT + 1] as number);
   if (size < PROBE_LEAST_BYTES || (kind === PROBE && size !== length)) return undefined;
-  return { kind, isSealed: flags === FLAG_SEALED, size };
+  return { kind, isEncrypted: flags === FLAG_ENCRYPTED, size };
 }
 
 export const tokenOf = (bytes: Uint8Array): number => readU64(bytes, TOKEN_AT);
 
-export function clearProbe(size: number, token: number): Uint8Array {
+export function plaintextProbe(size: number, token: number): Uint8Array {
   return message(PROBE, size, size, token);
 }
 
-export function clearAnswer(size: number, token: number): Uint8Array {
+export function plaintextAnswer(size: number, token: number): Uint8Array {
   return message(ANSWER, HEAD_BYTES, size, token);
 }
 

@@ -6,7 +6,7 @@ import { TokenBucket } from '../token-bucket.ts';
 import type { Timer } from '../swim/timer-heap.ts';
 import { TimerHeap } from '../swim/timer-heap.ts';
 import type { ProbeText } from '../tunnel/probes.ts';
-import { ANSWER, PROBE, clearAnswer, clearProbe, readHead, tokenOf } from './messages.ts';
+import { ANSWER, PROBE, plaintextAnswer, plaintextProbe, readHead, tokenOf } from './messages.ts';
 import type { ProbeHead } from './messages.ts';
 import { DEFAULT_TIMING } from './options.ts';
 import type { PathTiming } from './options.ts';
@@ -27,12 +27,12 @@ export interface PathPeer {
   /** Maximum size of an IP packet on our own interface. */
   readonly linkBytes: number;
   /** Whether it is on one of our encrypted networks. */
-  readonly isSealed: boolean;
+  readonly isEncrypted: boolean;
 }
 
 /** Encrypts probes with the session of a peer (implemented by Tunnels). */
-export interface ProbeSeal {
-  sealProbe(peer: string, probe: ProbeText): Uint8Array | undefined;
+export interface ProbeEncryption {
+  encryptProbe(peer: string, probe: ProbeText): Uint8Array | undefined;
   openProbe(bytes: Uint8Array): { readonly peer: string; readonly token: number } | undefined;
 }
 
@@ -58,7 +58,7 @@ export interface PathStatus {
 export interface PathsOptions {
   readonly rng: Rng;
   /** undefined if encryption is not configured. */
-  readonly seal: () => ProbeSeal | undefined;
+  readonly encrypt: () => ProbeEncryption | undefined;
   readonly timing?: Partial<PathTiming>;
   /** Limit for all peers together. */
   readonly probesPerSecond?: number;
@@ -77,7 +77,7 @@ const IPV6_BYTES = 48;
 
 interface Path extends PathPeer {
   readonly name: string;
-  isSealed: boolean;
+  isEncrypted: boolean;
   readonly search: PathSearch;
   readonly answers: TokenBucket;
   readonly headers: number;
@@ -109,7 +109,7 @@ export class Paths {
   setPeer(now: number, name: string, peer: PathPeer): void {
     const known = this.#paths.get(name);
     if (known !== undefined && isSamePath(known, peer)) {
-      known.isSealed = peer.isSealed;
+      known.isEncrypted = peer.isEncrypted;
       return;
     }
     this.removePeer(name);
@@ -160,12 +160,12 @@ export class Paths {
       this.#counters.drop('unknown-source');
       return;
     }
-    if (head.isSealed) this.#handleSealed(now, head, bytes);
-    else if (head.kind === ANSWER) this.#handleClearAnswer(now, head, tokenOf(bytes), there);
+    if (head.isEncrypted) this.#handleEncrypted(now, head, bytes);
+    else if (head.kind === ANSWER) this.#handlePlaintextAnswer(now, head, tokenOf(bytes), there);
     else {
       // All peers at one address are the same host.
       const [path] = there;
-      if (path !== undefined) this.#answer(now, path, clearAnswer(head.size, tokenOf(bytes)));
+      if (path !== undefined) this.#answer(now, path, plaintextAnswer(head.size, tokenOf(bytes)));
     }
   }
 
@@ -224,11 +224,11 @@ export class Paths {
     return this.#counters.all;
   }
 
-  #handleSealed(now: number, head: ProbeHead, bytes: Uint8Array): void {
-    const seal = this.#options.seal();
-    const opened = seal?.openProbe(bytes);
+  #handleEncrypted(now: number, head: ProbeHead, bytes: Uint8Array): void {
+    const encrypt = this.#options.encrypt();
+    const opened = encrypt?.openProbe(bytes);
     const path = opened === undefined ? undefined : this.#paths.get(opened.peer);
-    if (seal === undefined || opened === undefined || path === undefined) {
+    if (encrypt === undefined || opened === undefined || path === undefined) {
       this.#counters.drop('unsealable');
       return;
     }
@@ -236,13 +236,13 @@ export class Paths {
       if (!this.#take(now, path, opened.token, head.size)) this.#counters.drop('unknown-token');
       return;
     }
-    const answer = seal.sealProbe(path.name, { kind: ANSWER, size: head.size, token: opened.token });
+    const answer = encrypt.encryptProbe(path.name, { kind: ANSWER, size: head.size, token: opened.token });
     if (answer !== undefined) this.#answer(now, path, answer);
   }
 
-  #handleClearAnswer(now: number, { size }: ProbeHead, token: number, there: ReadonlySet<Path>): void {
+  #handlePlaintextAnswer(now: number, { size }: ProbeHead, token: number, there: ReadonlySet<Path>): void {
     for (const path of there) {
-      if (!path.isSealed && this.#take(now, path, token, size)) return;
+      if (!path.isEncrypted && this.#take(now, path, token, size)) return;
     }
     this.#counters.drop('unknown-token');
   }
@@ -266,9 +266,12 @@ export class Paths {
   }
 
   #canProbe(path: Path): boolean {
-    const { seal } = this.#options;
+    const { encrypt } = this.#options;
     // Encrypting a dummy probe shows whether there is a session. It only uses up a counter value.
-    return !path.isSealed || seal()?.sealProbe(path.name, { kind: PROBE, size: 0, token: 0 }) !== undefined;
+    return (
+      !path.isEncrypted ||
+      encrypt()?.encryptProbe(path.name, { kind: PROBE, size: 0, token: 0 }) !== undefined
+    );
   }
 
   #settle(path: Path): void {
@@ -290,8 +293,8 @@ export class Paths {
   }
 
   #probe(path: Path, size: number, token: number): Uint8Array | undefined {
-    if (!path.isSealed) return clearProbe(size, token);
-    const head = this.#options.seal()?.sealProbe(path.name, { kind: PROBE, size, token });
+    if (!path.isEncrypted) return plaintextProbe(size, token);
+    const head = this.#options.encrypt()?.encryptProbe(path.name, { kind: PROBE, size, token });
     if (head === undefined) return undefined;
     const bytes = new Uint8Array(size);
     bytes.set(head);

@@ -40,7 +40,7 @@ interface Entry {
   canRelay: boolean;
   timer: Timer | undefined;
   /** The relay that was last reported through `pollChange`. */
-  told: string | undefined;
+  reported: string | undefined;
 }
 
 export class Routes {
@@ -74,7 +74,7 @@ export class Routes {
         candidates: (peer, preferred) => this.#candidates(peer, preferred),
         send: (at, peer, via, token) => this.#request(at, peer, via, token),
       });
-      this.#peers.set(name, { route, canRelay, timer: undefined, told: undefined });
+      this.#peers.set(name, { route, canRelay, timer: undefined, reported: undefined });
       return;
     }
     const relayed = known.canRelay;
@@ -204,8 +204,8 @@ export class Routes {
 
   #settle(name: string, entry: Entry): void {
     const { relay } = entry.route;
-    if (relay !== entry.told) {
-      entry.told = relay;
+    if (relay !== entry.reported) {
+      entry.reported = relay;
       this.#changed.add(name);
     }
     entry.timer?.cancel();

@@ -6,7 +6,7 @@ import type { Bans, Banned } from './bans.ts';
 import type { SwimDelegate, SwimEvent, StreamAction, Transmit } from './interface.ts';
 import type { SwimSettings } from './options.ts';
 import type { Relocations } from './relocation.ts';
-import type { Sealing } from './sealing.ts';
+import type { Encryption } from './encryption.ts';
 import type { TimerHeap } from './timer-heap.ts';
 
 /** Shared by the parts of a member: settings, timers, randomness, counters and the queues that callers poll. */
@@ -20,7 +20,7 @@ export interface SwimContext {
   readonly events: Fifo<SwimEvent>;
   readonly counts: Counters;
   /** undefined: gossip is sent unencrypted. */
-  readonly sealing: Sealing | undefined;
+  readonly encryption: Encryption | undefined;
   /** Recognises unchanged nodes in push/pulls. */
   readonly known: KnownNodes;
   /** In simulations only. */

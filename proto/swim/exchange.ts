@@ -10,7 +10,7 @@ import { NODE_STATE } from './membership.ts';
 import type { Membership } from './membership.ts';
 import { nodeOf } from './peer.ts';
 import { StreamSessions } from './stream-sessions.ts';
-import type { SealAs } from './stream-sessions.ts';
+import type { EncryptAs } from './stream-sessions.ts';
 import { VersionKinds, isCompatible, versionConflict } from './versions.ts';
 import type { VersionHolder } from './versions.ts';
 
@@ -49,10 +49,10 @@ export class Exchange {
 
   /** Calls `onDone` with undefined when both states are merged, else with the error. */
   pushPull(now: number, to: Address, join: boolean, onDone: Done): void {
-    const { sealing, bans } = this.#context;
+    const { encryption, bans } = this.#context;
     if (bans.at(to) !== undefined) return onDone(now, 'this host is revoked');
     if (!join) return this.#pushPull(now, to, join, 'known', true, onDone);
-    if (sealing === undefined || sealing.isRequired)
+    if (encryption === undefined || encryption.isRequired)
       return this.#pushPull(now, to, join, 'base', true, onDone);
     // While encryption is being enabled, the peer may not have a key yet.
     this.#pushPull(now, to, join, 'base', true, (later, error) => {
@@ -81,7 +81,14 @@ export class Exchange {
     });
   }
 
-  #pushPull(now: number, to: Address, join: boolean, sealAs: SealAs, mayRetry: boolean, onDone: Done): void {
+  #pushPull(
+    now: number,
+    to: Address,
+    join: boolean,
+    encryptAs: EncryptAs,
+    mayRetry: boolean,
+    onDone: Done,
+  ): void {
     const onAnswer = (later: number, message: StreamMessage): void => {
       if (message.type !== 'pushPull') {
         const reason =
@@ -93,12 +100,12 @@ export class Exchange {
       const error = this.#merge(later, to, message, join);
       // The peer checked our versions before we adopted the cluster's. It will accept us now.
       if (wasRefused && mayRetry && error === undefined)
-        this.#pushPull(later, to, join, sealAs, false, onDone);
+        this.#pushPull(later, to, join, encryptAs, false, onDone);
       else onDone(later, error);
     };
     const { tcpTimeoutMs } = this.#context.settings;
     const handlers = { onAnswer, onFailure: onDone };
-    this.streams.dial(now, to, this.#localState(now, join), tcpTimeoutMs, handlers, sealAs);
+    this.streams.dial(now, to, this.#localState(now, join), tcpTimeoutMs, handlers, encryptAs);
   }
 
   #serve(

@@ -5,7 +5,7 @@ import {
   COMPOUND_HEADER_BYTES,
   COMPOUND_PART_BYTES,
   CRC_HEADER_BYTES,
-  sealPacket,
+  encryptPacket,
 } from '../memberlist/packet.ts';
 import type { BroadcastQueue } from './broadcast-queue.ts';
 import { OUT_KEY } from './context.ts';
@@ -36,8 +36,8 @@ export class PacketSender {
   /** Bytes for messages in one packet. Reserves space for a CRC, although not every packet has one. */
   get budgetBytes(): number {
     const { packetBytes, label } = this.#context.settings;
-    const sealBytes = this.#context.sealing?.overheadBytes ?? 0;
-    return packetBytes - CRC_HEADER_BYTES - sealBytes - (label.length === 0 ? 0 : 2 + label.length);
+    const encryptionBytes = this.#context.encryption?.overheadBytes ?? 0;
+    return packetBytes - CRC_HEADER_BYTES - encryptionBytes - (label.length === 0 ? 0 : 2 + label.length);
   }
 
   /**
@@ -107,11 +107,11 @@ export class PacketSender {
   }
 
   #transmit(to: Address, messages: readonly Uint8Array[], crc: boolean): void {
-    const { counts, settings, transmits, sealing } = this.#context;
-    if (sealing?.isSilent === true) return;
+    const { counts, settings, transmits, encryption } = this.#context;
+    if (encryption?.isSilent === true) return;
     for (const message of messages) counts.add(OUT_KEY[message[0] as number] as string);
     const { label, compress } = settings;
-    const bytes = sealPacket(messages, crc, { label, compress, sealer: sealing?.sealerFor(to) });
+    const bytes = encryptPacket(messages, crc, { label, compress, encryptor: encryption?.encryptorFor(to) });
     transmits.push({ to, bytes });
   }
 }

@@ -1,12 +1,12 @@
 import type { Address } from '../env.ts';
 import type { SecretKey } from '../secret-key.ts';
-import type { Sealer } from '../memberlist/sealed-block.ts';
+import type { Encryptor } from '../memberlist/encrypted-block.ts';
 import { encodeStream } from '../memberlist/stream-message.ts';
 import { StreamParser } from '../memberlist/stream-parser.ts';
 import type { StreamMessage } from '../memberlist/stream-parser.ts';
 import { WireError } from '../memberlist/wire-error.ts';
 import type { SwimContext } from './context.ts';
-import { NO_KEY_YET } from './sealing.ts';
+import { NO_KEY_YET } from './encryption.ts';
 import { ENROLMENT_MAGIC, EnrolmentStreams } from './enrolment-streams.ts';
 import { StreamGate } from './stream-gate.ts';
 import type { StreamTicket } from './stream-gate.ts';
@@ -30,7 +30,7 @@ interface Session {
   readonly parser: StreamParser;
   /** Sent by the dialler once connected. */
   readonly request: StreamMessage | undefined;
-  readonly sealAs: SealAs;
+  readonly encryptAs: EncryptAs;
   readonly onAnswer: (now: number, message: StreamMessage) => void;
   readonly onFailure: (now: number, error: string) => void;
   /** The key that the peer used, for the answer. */
@@ -46,7 +46,7 @@ interface Session {
  * How to encrypt a request if there are keys: `known` with a key that the member at this address holds, `base` as for
  * a newcomer, `clear` not at all.
  */
-export type SealAs = 'known' | 'base' | 'clear';
+export type EncryptAs = 'known' | 'base' | 'clear';
 
 export type DialHandlers = Pick<Session, 'onAnswer' | 'onFailure'>;
 
@@ -91,11 +91,11 @@ export class StreamSessions {
     request: StreamMessage,
     timeoutMs: number,
     handlers: DialHandlers,
-    sealAs: SealAs = 'known',
+    encryptAs: EncryptAs = 'known',
   ): void {
     const id = this.#connect(to, timeoutMs);
     // Only the dialler sends the label, the answer has none.
-    const session = { id, isDialled: true, ticket: undefined, addr: to, request, sealAs, ...handlers };
+    const session = { id, isDialled: true, ticket: undefined, addr: to, request, encryptAs, ...handlers };
     this.#open(now, { ...session, undecided: undefined }, NO_LABEL, timeoutMs);
   }
 
@@ -130,7 +130,7 @@ export class StreamSessions {
       addr: from,
       request: undefined,
       undecided: { onBanned },
-      sealAs: 'known' as const,
+      encryptAs: 'known' as const,
       onAnswer: (later: number, message: StreamMessage) => this.#serve(later, id, from, message, reachedAt),
       // The peer notices by the end of the stream.
       onFailure: () => undefined,
@@ -141,9 +141,9 @@ export class StreamSessions {
   handleConnect(now: number, id: number): void {
     const session = this.#sessions.get(id);
     if (session?.request === undefined) return this.enrolment.handleConnect(id);
-    if (this.#context.sealing?.isSilent === true) return this.#fail(now, session, NO_KEY_YET);
+    if (this.#context.encryption?.isSilent === true) return this.#fail(now, session, NO_KEY_YET);
     const { request } = session;
-    this.#write(id, request, this.#context.settings.label, this.#requestSealer(session));
+    this.#write(id, request, this.#context.settings.label, this.#requestEncryptor(session));
     if (request.type !== 'user') return;
     // There is no answer. The peer's end of the stream confirms that it has the bytes.
     session.isDone = true;
@@ -211,8 +211,8 @@ export class StreamSessions {
   answer(id: number, message: StreamMessage): void {
     const peerKey = this.#sessions.get(id)?.peerKey;
     // Send an unencrypted answer only to an unencrypted request. Where encryption is required, such requests are refused earlier.
-    const sealer = peerKey && this.#context.sealing?.sealerWith(peerKey);
-    this.#write(id, message, NO_LABEL, sealer);
+    const encryptor = peerKey && this.#context.encryption?.encryptorWith(peerKey);
+    this.#write(id, message, NO_LABEL, encryptor);
     this.#context.streamActions.push({ type: 'end', id });
   }
 
@@ -236,8 +236,8 @@ export class StreamSessions {
       if (late.ticket !== undefined) this.#gate.silent(later, late.ticket);
       this.#fail(later, late, 'no answer in time');
     });
-    const { sealing } = this.#context;
-    const options = sealing?.streamOptions(this.#announcedAddr(opened), (key) => {
+    const { encryption } = this.#context;
+    const options = encryption?.streamOptions(this.#announcedAddr(opened), (key) => {
       session.peerKey = key;
     });
     const parser = new StreamParser(label, { ...options, known: this.#context.known });
@@ -247,18 +247,18 @@ export class StreamSessions {
 
   /** The port of an accepted stream means nothing, so the address is known only if a single member has this IP. */
   #announcedAddr({ isDialled, addr }: Pick<Session, 'isDialled' | 'addr'>): Address | undefined {
-    return isDialled ? addr : this.#context.sealing?.memberAddr(addr);
+    return isDialled ? addr : this.#context.encryption?.memberAddr(addr);
   }
 
-  #requestSealer({ sealAs, addr }: Session): Sealer | undefined {
-    const { sealing } = this.#context;
-    if (sealAs === 'clear' && sealing?.isRequired !== true) return undefined;
-    return sealAs === 'known' ? sealing?.sealerFor(addr) : sealing?.baseSealer();
+  #requestEncryptor({ encryptAs, addr }: Session): Encryptor | undefined {
+    const { encryption } = this.#context;
+    if (encryptAs === 'clear' && encryption?.isRequired !== true) return undefined;
+    return encryptAs === 'known' ? encryption?.encryptorFor(addr) : encryption?.baseEncryptor();
   }
 
   #received(now: number, session: Session, message: StreamMessage): void {
     // Encryption may have become required after the stream was opened.
-    if (session.peerKey === undefined && this.#context.sealing?.isRequired === true) {
+    if (session.peerKey === undefined && this.#context.encryption?.isRequired === true) {
       this.#context.counts.drop('stream-clear');
       return this.#fail(now, session, 'stream is not encrypted');
     }
@@ -271,14 +271,14 @@ export class StreamSessions {
 
   /** The source of a stream can't be forged, so muting it is safe. */
   #unopened(now: number, { ticket, addr }: Session): void {
-    const { sealing } = this.#context;
-    if (ticket !== undefined && sealing?.isSilent !== true) this.#gate.failed(now, ticket.ip);
-    sealing?.reportUndecryptable(now, addr);
+    const { encryption } = this.#context;
+    if (ticket !== undefined && encryption?.isSilent !== true) this.#gate.failed(now, ticket.ip);
+    encryption?.reportUndecryptable(now, addr);
   }
 
   /** Go sends every error to the peer. We send only the one that points to its configuration. */
   #refuse(session: Session, { reason }: WireError): void {
-    if (session.isDialled || reason !== 'encrypted' || this.#context.sealing !== undefined) return;
+    if (session.isDialled || reason !== 'encrypted' || this.#context.encryption !== undefined) return;
     // The same text as in Go, which operators may know.
     this.answer(session.id, {
       type: 'err',
@@ -286,10 +286,10 @@ export class StreamSessions {
     });
   }
 
-  #write(id: number, message: StreamMessage, label: Uint8Array, sealer?: Sealer): void {
+  #write(id: number, message: StreamMessage, label: Uint8Array, encryptor?: Encryptor): void {
     const { counts, settings, streamActions } = this.#context;
     counts.add(`${message.type}:out`);
-    const wrapping = { compress: settings.compress, sealer, sealLabel: settings.label };
+    const wrapping = { compress: settings.compress, encryptor, encryptLabel: settings.label };
     streamActions.push({ type: 'write', id, bytes: encodeStream(message, label, wrapping) });
   }
 

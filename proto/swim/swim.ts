@@ -37,8 +37,8 @@ import { Rejoin } from './rejoin.ts';
 import { RelocationNotices } from './relocation-notices.ts';
 import { Relocations } from './relocation.ts';
 import type { RelocationCheck } from './relocation.ts';
-import { Sealing } from './sealing.ts';
-import type { SealingDeps } from './sealing.ts';
+import { Encryption } from './encryption.ts';
+import type { EncryptionDeps } from './encryption.ts';
 import { UnknownSenders } from './unknown-senders.ts';
 import { TimerHeap } from './timer-heap.ts';
 import { ownVersions } from './versions.ts';
@@ -53,7 +53,7 @@ import { PeriodicTasks } from './periodic-tasks.ts';
 export interface SwimDeps {
   readonly rng: Rng;
   readonly delegate: SwimDelegate;
-  readonly sealing?: SealingDeps | undefined;
+  readonly encryption?: EncryptionDeps | undefined;
   /** Checks signed changes of address. Without it live members can't change theirs. */
   readonly isSignedRelocation?: RelocationCheck | undefined;
   readonly onReached?: ReachedListener | undefined;
@@ -90,11 +90,11 @@ export class Swim implements SwimNode {
 
   /** Throws RangeError for options that other members would refuse. */
   constructor(options: SwimOptions, deps: SwimDeps) {
-    const { rng, delegate, sealing, fault, isSignedRelocation } = deps;
+    const { rng, delegate, encryption, fault, isSignedRelocation } = deps;
     const settings = settingsOf(options);
     this.#settings = settings;
     this.#table = deps.members ?? new MemberTable(rng);
-    const currentSealing = this.#sealingOf(sealing, rng);
+    const currentEncryption = this.#encryptionOf(encryption, rng);
     this.#context = {
       settings,
       rng,
@@ -104,8 +104,8 @@ export class Swim implements SwimNode {
       streamActions: this.#streamActions,
       events: this.#events,
       counts: this.#counts,
-      get sealing() {
-        return currentSealing();
+      get encryption() {
+        return currentEncryption();
       },
       known: this.#table,
       fault,
@@ -186,7 +186,7 @@ export class Swim implements SwimNode {
     const banned = this.#context.bans.at(from);
     if (banned !== undefined) return dropBanned(this.#context, now, banned);
     try {
-      const open = this.#context.sealing?.packetOpener(now, from);
+      const open = this.#context.encryption?.packetOpener(now, from);
       const { parts, missingParts } = openPacket(bytes, this.#settings.label, open);
       if (missingParts > 0) this.#counts.add('drop:compound-truncated', missingParts);
       for (const part of parts) this.#handlePart(now, part, from);
@@ -330,17 +330,17 @@ export class Swim implements SwimNode {
   }
 
   undecryptableSenders(): ReadonlyMap<string, number> {
-    return this.#context.sealing?.undecryptableSenders ?? new Map();
+    return this.#context.encryption?.undecryptableSenders ?? new Map();
   }
 
   /** Encryption can be switched on while the member runs. Its counters appear only then. */
-  #sealingOf(deps: SealingDeps | undefined, rng: Rng): () => Sealing | undefined {
+  #encryptionOf(deps: EncryptionDeps | undefined, rng: Rng): () => Encryption | undefined {
     const { label, maxMembers } = this.#settings;
     const shared = { counts: this.#counts, events: this.#events, table: this.#table };
-    let sealing: Sealing | undefined;
+    let encryption: Encryption | undefined;
     return () => {
       if (deps === undefined || deps.mode === 'off') return undefined;
-      return (sealing ??= new Sealing(deps, { rng, label, maxMembers, ...shared }));
+      return (encryption ??= new Encryption(deps, { rng, label, maxMembers, ...shared }));
     };
   }
 

@@ -36,9 +36,9 @@ export class CookieMaker {
   reply(now: number, keys: MacKeys, initiation: Uint8Array, from: Address): Uint8Array {
     const nonce = random(this.#rng, NONCE_BYTES);
     const { mac } = mac1Of(initiation);
-    const key = sealKey(this.#crypto, keys, nonce);
-    const sealed = this.#crypto.seal(key, nonceOf(0), mac, this.#cookieOf(now, from));
-    return cookieReply(indexOf(initiation), nonce, sealed);
+    const key = encryptKey(this.#crypto, keys, nonce);
+    const encrypted = this.#crypto.encrypt(key, nonceOf(0), mac, this.#cookieOf(now, from));
+    return cookieReply(indexOf(initiation), nonce, encrypted);
   }
 
   #cookieOf(now: number, { ip, port }: Address): Uint8Array {
@@ -57,11 +57,11 @@ export function openCookieReply(
   reply: Uint8Array,
   mac1: Uint8Array,
 ): Uint8Array | undefined {
-  const { nonce, sealed } = readCookieReply(reply);
-  const cookie = crypto.open(sealKey(crypto, keys, nonce), nonceOf(0), mac1, sealed);
+  const { nonce, encrypted } = readCookieReply(reply);
+  const cookie = crypto.open(encryptKey(crypto, keys, nonce), nonceOf(0), mac1, encrypted);
   return cookie?.length === MAC_BYTES ? cookie : undefined;
 }
 
 /** A separate key for each reply, because random nonces of AES-GCM's size could repeat during a long flood. */
-const sealKey = (crypto: TunnelCrypto, keys: MacKeys, nonce: Uint8Array): Uint8Array =>
+const encryptKey = (crypto: TunnelCrypto, keys: MacKeys, nonce: Uint8Array): Uint8Array =>
   crypto.hmac(keys.cookie.reveal(), concat(label('reply'), nonce));

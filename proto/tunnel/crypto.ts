@@ -13,9 +13,9 @@ export interface TunnelCrypto {
   hash(bytes: Uint8Array): Uint8Array;
   hmac(key: Uint8Array, bytes: Uint8Array): Uint8Array;
   /** Returns the ciphertext followed by its 16-byte tag. The nonce has 12 bytes. */
-  seal(key: Uint8Array, nonce: Uint8Array, aad: Uint8Array, plain: Uint8Array): Uint8Array;
+  encrypt(key: Uint8Array, nonce: Uint8Array, aad: Uint8Array, plain: Uint8Array): Uint8Array;
   /** undefined when decryption fails, whatever the reason. */
-  open(key: Uint8Array, nonce: Uint8Array, aad: Uint8Array, sealed: Uint8Array): Uint8Array | undefined;
+  open(key: Uint8Array, nonce: Uint8Array, aad: Uint8Array, encrypted: Uint8Array): Uint8Array | undefined;
   /** Comparison in constant time for equal lengths. */
   equal(a: Uint8Array, b: Uint8Array): boolean;
 }

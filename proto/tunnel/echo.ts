@@ -74,7 +74,7 @@ export interface EchoStatus {
   /** How far its clock is ahead of ours, accurate to half a round trip. */
   readonly clockAheadMs: number | undefined;
   /** Time since its last request, which shows that it can send to this host. */
-  readonly heardMs: number | undefined;
+  readonly receivedMs: number | undefined;
 }
 
 export interface EchoChange {
@@ -98,7 +98,7 @@ interface Watched {
   asideMs: number;
   rttMs: number | undefined;
   clockAheadMs: number | undefined;
-  heardAtMs: number | undefined;
+  receivedAtMs: number | undefined;
 }
 
 export interface EchoOptions {
@@ -136,17 +136,17 @@ export class DataPathEcho {
   /** By nonce, the oldest first. */
   readonly #asked = new Map<string, Asked>();
   #keys: readonly EchoKey[] = [];
-  #takesClear = true;
+  #acceptsPlaintext = true;
 
   constructor(options: EchoOptions) {
     this.#options = options;
   }
 
   /** Sets the cluster keys, the preferred one first, and whether to talk to hosts without one. */
-  setKeys(psks: readonly TunnelPsk[], takesClear: boolean): void {
+  setKeys(psks: readonly TunnelPsk[], acceptsPlaintext: boolean): void {
     const { crypto } = this.#options;
     this.#keys = psks.map(({ id, key }) => ({ id, mac: crypto.hmac(key.reveal(), KEY_LABEL) }));
-    this.#takesClear = takesClear;
+    this.#acceptsPlaintext = acceptsPlaintext;
   }
 
   /** Sets the peers to check, by name. */
@@ -221,9 +221,9 @@ export class DataPathEcho {
   }
 
   status(now: number): EchoStatus[] {
-    return Array.from(this.#watched.values(), ({ name, peer, state, rttMs, clockAheadMs, heardAtMs }) => {
-      const heardMs = heardAtMs === undefined ? undefined : now - heardAtMs;
-      return { peer: name, addr: peer.addr, state, rttMs, clockAheadMs, heardMs };
+    return Array.from(this.#watched.values(), ({ name, peer, state, rttMs, clockAheadMs, receivedAtMs }) => {
+      const receivedMs = receivedAtMs === undefined ? undefined : now - receivedAtMs;
+      return { peer: name, addr: peer.addr, state, rttMs, clockAheadMs, receivedMs };
     });
   }
 
@@ -245,7 +245,7 @@ export class DataPathEcho {
       asideMs: -Infinity,
       rttMs: undefined,
       clockAheadMs: undefined,
-      heardAtMs: undefined,
+      receivedAtMs: undefined,
     };
   }
 
@@ -306,7 +306,7 @@ export class DataPathEcho {
       return;
     }
     const asker = this.#askerAt(from.ip);
-    if (asker !== undefined) asker.heardAtMs = now;
+    if (asker !== undefined) asker.receivedAtMs = now;
     const isAside = ((bytes[1] as number) & FLAG_ASIDE) !== 0;
     // A request for an answer to its source address shows that the peer has missed an answer.
     if (isAside && asker !== undefined) askBy(asker, now);
@@ -371,7 +371,9 @@ export class DataPathEcho {
   }
 
   #keyOf(id: number): EchoKey | undefined {
-    return this.#keys.find((key) => key.id === id) ?? (id === 0 && this.#takesClear ? CLEAR_KEY : undefined);
+    return (
+      this.#keys.find((key) => key.id === id) ?? (id === 0 && this.#acceptsPlaintext ? CLEAR_KEY : undefined)
+    );
   }
 
   #isMac(key: EchoKey, bytes: Uint8Array): boolean {

@@ -122,16 +122,16 @@ export function responseBody(receiverIndex: number, noise: Uint8Array): Uint8Arr
 export const responseNoise = (bytes: Uint8Array): Uint8Array =>
   bytes.subarray(HEADER_BYTES, RESPONSE_MAC1_AT);
 
-export function cookieReply(receiverIndex: number, nonce: Uint8Array, sealed: Uint8Array): Uint8Array {
-  return concat(headerOf(TYPE.cookie, receiverIndex), nonce, sealed);
+export function cookieReply(receiverIndex: number, nonce: Uint8Array, encrypted: Uint8Array): Uint8Array {
+  return concat(headerOf(TYPE.cookie, receiverIndex), nonce, encrypted);
 }
 
 export function readCookieReply(bytes: Uint8Array): {
   readonly nonce: Uint8Array;
-  readonly sealed: Uint8Array;
+  readonly encrypted: Uint8Array;
 } {
   const at = HEADER_BYTES + COOKIE_NONCE_BYTES;
-  return { nonce: bytes.subarray(HEADER_BYTES, at), sealed: bytes.subarray(at) };
+  return { nonce: bytes.subarray(HEADER_BYTES, at), encrypted: bytes.subarray(at) };
 }
 
 /** Header of a keepalive. Its first 8 bytes are part of the AAD. */
@@ -155,13 +155,13 @@ export function readKeepalive(bytes: Uint8Array): Keepalive {
   return {
     counter: readU64(bytes, HEADER_BYTES),
     wantsAnswer: bytes[1] === FLAG_ANSWER,
-    aad: sealedAad(bytes, 0),
+    aad: encryptedAad(bytes, 0),
     tag: bytes.subarray(KEEPALIVE_HEADER_BYTES),
   };
 }
 
 /** The AAD of a data or keepalive message, from its header and the length of its plaintext. */
-export function sealedAad(datagram: Uint8Array, plainBytes: number): Uint8Array {
+export function encryptedAad(datagram: Uint8Array, plainBytes: number): Uint8Array {
   return concat(
     datagram.subarray(0, HEADER_BYTES),
     AAD_LABEL,

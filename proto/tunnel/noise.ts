@@ -85,16 +85,16 @@ class SymmetricState {
     this.#turn(chainingKey as Uint8Array, key as Uint8Array);
   }
 
-  /** Number of bytes that `seal` currently adds. */
-  get sealBytes(): number {
+  /** Number of bytes that `encrypt` currently adds. */
+  get encryptionBytes(): number {
     return this.#key === undefined ? 0 : TAG_BYTES;
   }
 
-  seal(plain: Uint8Array): Uint8Array {
+  encrypt(plain: Uint8Array): Uint8Array {
     const text =
       this.#key === undefined
         ? plain
-        : this.#crypto.seal(this.#key, nonceOf(this.#counter++), this.#hash, plain);
+        : this.#crypto.encrypt(this.#key, nonceOf(this.#counter++), this.#hash, plain);
     this.mixHash(text);
     return text;
   }
@@ -176,11 +176,11 @@ export class Handshake {
         this.#ephemeral = ephemeral as KeyPair;
         parts.push(this.#ephemeral.publicKey);
         this.#mixEphemeral(this.#ephemeral.publicKey);
-      } else if (token === 's') parts.push(this.#state.seal(this.#options.staticKeys.publicKey));
+      } else if (token === 's') parts.push(this.#state.encrypt(this.#options.staticKeys.publicKey));
       else if (!this.#mixSecret(token)) return this.#fail();
     }
     if (this.#isOver) return undefined;
-    parts.push(this.#state.seal(payload));
+    parts.push(this.#state.encrypt(payload));
     return concat(...parts);
   }
 
@@ -189,12 +189,12 @@ export class Handshake {
     let rest = message;
     for (const token of this.#nextTokens()) {
       if (token === 'e' || token === 's') {
-        const size = KEY_BYTES + (token === 's' ? this.#state.sealBytes : 0);
+        const size = KEY_BYTES + (token === 's' ? this.#state.encryptionBytes : 0);
         if (rest.length < size || !this.#readKey(token, rest.slice(0, size))) return this.#fail();
         rest = rest.subarray(size);
       } else if (!this.#mixSecret(token)) return this.#fail();
     }
-    if (this.#isOver || rest.length < this.#state.sealBytes) return this.#fail();
+    if (this.#isOver || rest.length < this.#state.encryptionBytes) return this.#fail();
     return this.#state.open(rest) ?? this.#fail();
   }
 

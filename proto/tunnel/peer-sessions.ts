@@ -209,7 +209,7 @@ export class PeerSessions {
     this.#context.counters.add('out:keepalive');
     this.#context.transmit({
       to: this.#peer.addr,
-      bytes: session.sealKeepalive(this.#context.crypto, wantsAnswer),
+      bytes: session.encryptKeepalive(this.#context.crypto, wantsAnswer),
     });
   }
 

@@ -1,6 +1,6 @@
 import { concat, nonceOf } from './crypto.ts';
 import type { TunnelCrypto } from './crypto.ts';
-import { readU64, sealedAad, writeU64 } from './messages.ts';
+import { readU64, encryptedAad, writeU64 } from './messages.ts';
 
 /**
  * Encrypted path probes and answers (proto/pmtu/messages.ts) between hosts with a session. They share keys and
@@ -11,7 +11,7 @@ import { readU64, sealedAad, writeU64 } from './messages.ts';
  * The rest of a probe is zeros that the tag doesn't cover, so the authenticated size must equal that of the datagram.
  * Replays are possible but harmless: a replayed probe gets another, smaller answer, and a replayed answer is ignored.
  */
-export const SEALED_PROBE_BYTES = 40;
+export const ENCRYPTED_PROBE_BYTES = 40;
 
 const HEADER_BYTES = 16;
 const INDEX_AT = 4;
@@ -25,7 +25,7 @@ export interface ProbeText {
   readonly token: number;
 }
 
-export function sealProbe(
+export function encryptProbe(
   crypto: TunnelCrypto,
   key: Uint8Array,
   remoteIndex: number,
@@ -38,15 +38,15 @@ export function sealProbe(
   writeU64(header, COUNTER_AT, counter);
   const text = new Uint8Array(TOKEN_BYTES);
   writeU64(text, 0, token);
-  return concat(header, crypto.seal(key, nonceOf(counter), sealedAad(header, TOKEN_BYTES), text));
+  return concat(header, crypto.encrypt(key, nonceOf(counter), encryptedAad(header, TOKEN_BYTES), text));
 }
 
 /** The token; undefined when decryption fails. */
 export function openProbe(crypto: TunnelCrypto, key: Uint8Array, bytes: Uint8Array): number | undefined {
-  if (bytes.length < SEALED_PROBE_BYTES) return undefined;
+  if (bytes.length < ENCRYPTED_PROBE_BYTES) return undefined;
   const counter = readU64(bytes, COUNTER_AT);
   if (!Number.isSafeInteger(counter)) return undefined;
-  const sealed = bytes.subarray(HEADER_BYTES, SEALED_PROBE_BYTES);
-  const text = crypto.open(key, nonceOf(counter), sealedAad(bytes, TOKEN_BYTES), sealed);
+  const encrypted = bytes.subarray(HEADER_BYTES, ENCRYPTED_PROBE_BYTES);
+  const text = crypto.open(key, nonceOf(counter), encryptedAad(bytes, TOKEN_BYTES), encrypted);
   return text === undefined ? undefined : readU64(text, 0);
 }

@@ -2,9 +2,9 @@ import type { Timer } from '../swim/timer-heap.ts';
 import { NO_BYTES, nonceOf } from './crypto.ts';
 import type { TunnelCrypto } from './crypto.ts';
 import { concat } from './crypto.ts';
-import { keepaliveHeader, readKeepalive, sealedAad } from './messages.ts';
+import { keepaliveHeader, readKeepalive, encryptedAad } from './messages.ts';
 import type { SessionKeys } from './noise.ts';
-import { openProbe, sealProbe } from './probes.ts';
+import { openProbe, encryptProbe } from './probes.ts';
 import type { ProbeText } from './probes.ts';
 import { Secret } from './secret.ts';
 
@@ -63,11 +63,11 @@ export class Session {
     this.#control = { send: new Secret(control.send), receive: new Secret(control.receive) };
   }
 
-  sealKeepalive(crypto: TunnelCrypto, wantsAnswer: boolean): Uint8Array {
+  encryptKeepalive(crypto: TunnelCrypto, wantsAnswer: boolean): Uint8Array {
     const counter = this.#sendCounter++;
     const header = keepaliveHeader(this.remoteIndex, counter, wantsAnswer);
     const key = this.#control.send.reveal();
-    return concat(header, crypto.seal(key, nonceOf(counter), sealedAad(header, 0), NO_BYTES));
+    return concat(header, crypto.encrypt(key, nonceOf(counter), encryptedAad(header, 0), NO_BYTES));
   }
 
   /** Whether it requests an answer; undefined when it is not a new keepalive of this session. */
@@ -81,8 +81,8 @@ export class Session {
     return { wantsAnswer };
   }
 
-  sealProbe(crypto: TunnelCrypto, probe: ProbeText): Uint8Array {
-    return sealProbe(crypto, this.#control.send.reveal(), this.remoteIndex, this.#sendCounter++, probe);
+  encryptProbe(crypto: TunnelCrypto, probe: ProbeText): Uint8Array {
+    return encryptProbe(crypto, this.#control.send.reveal(), this.remoteIndex, this.#sendCounter++, probe);
   }
 
   /** The token; undefined when the other side didn't create it. */

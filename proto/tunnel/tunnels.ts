@@ -180,8 +180,8 @@ export class Tunnels {
   }
 
   /** Encrypts a path probe or answer with the session in use; undefined if there is none. */
-  sealProbe(name: string, probe: ProbeText): Uint8Array | undefined {
-    return this.#peers.get(name)?.sessions.current?.sealProbe(this.#context.crypto, probe);
+  encryptProbe(name: string, probe: ProbeText): Uint8Array | undefined {
+    return this.#peers.get(name)?.sessions.current?.encryptProbe(this.#context.crypto, probe);
   }
 
   /** The sender and token of a probe or answer; undefined if it belongs to no session. */

@@ -133,8 +133,8 @@ export class ForwardingView {
     const wanted = new Map(networks.map((n) => [n.vni, n]));
     for (const [vni, table] of this.#networks) {
       const next = wanted.get(vni);
-      const { network, suppress, sealed } = table.own;
-      if (next?.network !== network || next.suppress !== suppress || next.sealed !== sealed)
+      const { network, suppress, encrypted } = table.own;
+      if (next?.network !== network || next.suppress !== suppress || next.encrypted !== encrypted)
         this.#removeNetwork(vni);
       else table.setPassive(next.isPassive === true);
     }

@@ -229,8 +229,8 @@ export class NetworkTable {
   }
 }
 
-function rowOf({ network, vni, suppress, sealed }: OwnNetwork): WantedRow {
-  return { op: 'network-put', network, vni, suppress, sealed };
+function rowOf({ network, vni, suppress, encrypted }: OwnNetwork): WantedRow {
+  return { op: 'network-put', network, vni, suppress, encrypted };
 }
 
 /** The name and the aliases of an endpoint, in lower case. */

@@ -58,7 +58,7 @@ export interface OwnNetwork {
   /** Answer ARP and neighbour discovery from the table. */
   readonly suppress: boolean;
   /** The network is encrypted, so unencrypted frames are never sent or accepted. */
-  readonly sealed: boolean;
+  readonly encrypted: boolean;
   /** This host has no endpoint on the network and only routes into it. It neither sends nor receives its broadcasts. */
   readonly isPassive?: boolean;
 }

@@ -57,10 +57,10 @@ export class FakeManager {
   /** For the next run: the descriptors that it is to have from 3 on, and what it is told of them but for its PID. */
   hand(): { readonly fds: readonly number[]; readonly environment: Record<string, string> } {
     const { stored: names } = this;
-    const told = { LISTEN_FDS: `${names.length}`, LISTEN_FDNAMES: names.join(':') };
+    const reported = { LISTEN_FDS: `${names.length}`, LISTEN_FDNAMES: names.join(':') };
     return {
       fds: this.#stored.map(({ fd }) => fd),
-      environment: { NOTIFY_SOCKET: this.name, ...(names.length > 0 && told) },
+      environment: { NOTIFY_SOCKET: this.name, ...(names.length > 0 && reported) },
     };
   }
 

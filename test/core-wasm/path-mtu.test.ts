@@ -23,7 +23,7 @@ import {
 import type { Built, FlowSpec, TcpSpec } from '../model/frame.ts';
 import { Harness, vxlan } from '../model/harness.ts';
 import { reassemble } from '../model/fragment.ts';
-import { sealedPair } from '../model/sealed-host.ts';
+import { encryptedPair } from '../model/encrypted-host.ts';
 import { isSound, segment } from '../model/segment.ts';
 
 const NET = 3;
@@ -226,7 +226,7 @@ for (const build of builds) {
   });
 
   void t.test(`${build}: on a sealed network there is room for the seal`, async (sub) => {
-    const { a, b } = sealedPair(build);
+    const { a, b } = encryptedPair(build);
     a.h.peer(7, '192.0.2.2', PAYLOAD);
     const spec = { version: 4 as const, payload: pattern(9_000) };
     const { header, frame } = superTcp(spec, 1400);

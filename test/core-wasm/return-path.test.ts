@@ -134,9 +134,9 @@ for (const { version, container, client } of FAMILIES) {
     if (sent === undefined) throw new Error('nothing was sent');
     sub.equal(more.length, 0);
     home.tunnel(INGRESS, sent.bytes);
-    const [heard] = home.outs();
-    sub.equal(heard?.port, PORT);
-    sub.same(heard?.frame, concat(mac(OWN), mac(ROUTER), opening.subarray(12)));
+    const [received] = home.outs();
+    sub.equal(received?.port, PORT);
+    sub.same(received?.frame, concat(mac(OWN), mac(ROUTER), opening.subarray(12)));
     home.reset();
 
     const accepting = tcp(answer({ ...back, flags: SYN | ACK })).frame;

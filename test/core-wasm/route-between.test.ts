@@ -119,10 +119,10 @@ for (const family of FAMILIES) {
 
   test('not between an encrypted network and one in clear', async (sub) => {
     const h = router({ flags: ROUTED });
-    h.sealedNetwork(NET, 7);
+    h.encryptedNetwork(NET, 7);
     sub.same(refused(sub, h), prohibited);
     h.reset();
-    h.sealedNetwork(OTHER, 8);
+    h.encryptedNetwork(OTHER, 8);
     h.tap(0, vnet(), packet());
     sub.equal(h.drops('no-session'), 1, 'both encrypted: it would go, but never in clear');
     sub.equal(h.messages().length, 0);

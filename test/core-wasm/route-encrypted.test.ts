@@ -31,7 +31,7 @@ for (const family of FAMILIES) {
         const put = (): boolean => h.command('SUBNET_PUT', { a: 3, b: prefix, ip: ip(subnet) });
         sub.ok(put());
         sub.ok(leaves(last), 'an unencrypted network is not affected');
-        h.sealedNetwork(NET, 7);
+        h.encryptedNetwork(NET, 7);
         send(h, last);
         sub.equal(h.drops('not-routed'), 1);
         sub.same(errorTo(sub, h, 0, family), family.prohibited);

@@ -51,7 +51,7 @@ const calls = (version: Version, fields: Partial<TcpSpec> = {}): TcpSpec =>
   });
 
 for (const version of [4, 6] as const) {
-  const heard = {
+  const received = {
     source: shown(HOST_VIP[version]),
     destination: shown(OUTSIDE[version]),
     sourcePort: PUBLISHED,
@@ -74,7 +74,7 @@ for (const version of [4, 6] as const) {
         const out = only(sub, h);
         sub.equal(out.port, link);
         sub.ok(isSound(out.frame));
-        sub.same(endsOf(out.frame), heard);
+        sub.same(endsOf(out.frame), received);
         h.reset();
       }
     });
@@ -93,7 +93,7 @@ for (const version of [4, 6] as const) {
       const out = only(sub, h);
       sub.equal(out.port, link);
       sub.same(macsOf(out.frame), [HOST, ROUTER]);
-      sub.same(endsOf(out.frame), heard);
+      sub.same(endsOf(out.frame), received);
     });
   }
 }

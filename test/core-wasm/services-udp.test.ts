@@ -90,9 +90,9 @@ class Socket {
 
   #receive(frame: Uint8Array): Uint8Array | undefined {
     this.h.tunnel(OTHER_HOST, vxlan(VNI, frame));
-    const heard = this.h.outs()[0]?.frame;
+    const received = this.h.outs()[0]?.frame;
     this.h.reset();
-    return heard;
+    return received;
   }
 }
 
@@ -170,9 +170,9 @@ for (const version of [4, 6] as const) {
       for (const [id, ports] of [{}, { sourcePort: PORT, destinationPort: 5000 }].entries()) {
         for (const part of fragments(udp(asks(version, { ...ports, payload })).frame, id, 1400))
           h.tap(0, vnet(), part);
-        const heard = h.outs().map(({ frame }) => [endsOf(frame).source, endsOf(frame).destination]);
+        const received = h.outs().map(({ frame }) => [endsOf(frame).source, endsOf(frame).destination]);
         sub.same(
-          heard,
+          received,
           range(3).map(() => [vip, shown(CLIENT[version])]),
         );
         h.reset();
@@ -275,9 +275,9 @@ void t.test(
     const reply = (sourcePort: number): Ends => {
       const ends = { source: backend, destination: outside, sourcePort, destinationPort: 5000 };
       h.tunnel(OTHER_HOST, vxlan(VNI, udp(asks(4, { ...ends, from: remoteMac(0) })).frame));
-      const heard = endsOf(concat(...h.outs().map(({ frame }) => frame)));
+      const received = endsOf(concat(...h.outs().map(({ frame }) => frame)));
       h.reset();
-      return heard;
+      return received;
     };
     const ports = range(1000, 1000);
     for (const port of ports) send(HOST_VIP[4], port);

@@ -26,7 +26,7 @@ import {
 import { ACK, FIN, GSO, MAC_A, MAC_B, arp, icmp, ndp, pattern, tcp, udp, vnet } from '../model/frame.ts';
 import { Harness, vxlan } from '../model/harness.ts';
 import { NET, PEER, ROUTER, isSummed, macsOf, only } from '../model/router.ts';
-import { SEALED_NET, sealedPair } from '../model/sealed-host.ts';
+import { ENCRYPTED_NET, encryptedPair } from '../model/encrypted-host.ts';
 import { isSound, layersOf, segment } from '../model/segment.ts';
 
 const MSS = 1000;
@@ -51,10 +51,10 @@ for (const version of [4, 6] as const) {
         sub.same([source, sourcePort, destinationPort], [client, 5000, PORT]);
         sub.ok(members.includes(destination), destination);
         h.tunnel(OTHER_HOST, vxlan(VNI, build(answers(version, there)).frame));
-        const heard = only(sub, h);
-        sub.equal(heard.port, 0);
-        sub.ok(isSound(heard.frame));
-        sub.same(endsOf(heard.frame), toClient);
+        const received = only(sub, h);
+        sub.equal(received.port, 0);
+        sub.ok(isSound(received.frame));
+        sub.same(endsOf(received.frame), toClient);
         h.reset();
       }
     }
@@ -101,10 +101,10 @@ for (const version of [4, 6] as const) {
     const reply = tcp(answers(version, pieces[0] ?? frame, { payload, flags: ACK }), 'partial');
     const cut = segment(offload(reply.l4, reply.headers), reply.frame).map((piece) => vxlan(VNI, piece));
     h.tunnel(OTHER_HOST, concat(...cut), cut[0]?.length);
-    const heard = only(sub, h);
-    sub.equal(heard.frames, SEGMENTS, 'joined again');
-    sub.same(endsOf(heard.frame), toClient);
-    const parts = segment(heard.vnet, heard.frame);
+    const received = only(sub, h);
+    sub.equal(received.frames, SEGMENTS, 'joined again');
+    sub.same(endsOf(received.frame), toClient);
+    const parts = segment(received.vnet, received.frame);
     sub.ok(parts.every(isSound));
   });
 
@@ -130,10 +130,10 @@ for (const version of [4, 6] as const) {
       flags: ACK,
     });
     h.tap(1, vnet(), frame);
-    const heard = only(sub, h);
-    sub.equal(heard.port, 0);
-    sub.ok(isSound(heard.frame));
-    sub.same(endsOf(heard.frame), toClient);
+    const received = only(sub, h);
+    sub.equal(received.port, 0);
+    sub.ok(isSound(received.frame));
+    sub.same(endsOf(received.frame), toClient);
   });
 
   void t.test(`IPv${version}: a container that gets itself`, async (sub) => {
@@ -151,17 +151,17 @@ for (const version of [4, 6] as const) {
     });
     h.reset();
     h.tap(0, vnet(), tcp(asks(version, { sourcePort: PORT, destinationPort: 5000, flags: ACK })).frame);
-    const heard = only(sub, h);
-    sub.ok(isSound(heard.frame));
-    sub.same(endsOf(heard.frame), toClient);
+    const received = only(sub, h);
+    sub.ok(isSound(received.frame));
+    sub.same(endsOf(received.frame), toClient);
     h.reset();
 
     const refused = { ...asks(version), type: version === 4 ? 3 : 1, code: version === 4 ? 3 : 4 };
     h.tap(0, vnet(), icmp({ ...refused, payload: there.frame.subarray(14) }));
-    const told = only(sub, h).frame;
-    isSummed(sub, told);
-    const quote = told.subarray((layersOf(told)?.l4 ?? 0) + 8 - 14);
-    sub.same(endsOf(concat(told.subarray(0, 14), quote.subarray(14))), {
+    const reported = only(sub, h).frame;
+    isSummed(sub, reported);
+    const quote = reported.subarray((layersOf(reported)?.l4 ?? 0) + 8 - 14);
+    sub.same(endsOf(concat(reported.subarray(0, 14), quote.subarray(14))), {
       source: client,
       destination: vip,
       sourcePort: 5000,
@@ -186,8 +186,8 @@ for (const version of [4, 6] as const) {
     const reply = answers(version, sent(sub, h), { payload });
     for (const part of fragments(udp(reply).frame, 8, 1400)) {
       h.tunnel(OTHER_HOST, vxlan(VNI, part));
-      const heard = only(sub, h).frame;
-      sub.same([endsOf(heard).source, endsOf(heard).destination], [vip, client]);
+      const received = only(sub, h).frame;
+      sub.same([endsOf(received).source, endsOf(received).destination], [vip, client]);
       h.reset();
     }
   });
@@ -201,19 +201,24 @@ for (const version of [4, 6] as const) {
       const answer = answers(version, there);
       const unreachable = { type: version === 4 ? 3 : 1, code: version === 4 ? 3 : 4 };
       const error = icmp({ ...answer, ...unreachable, payload: there.subarray(14) });
-      const heardOf = (): Uint8Array => {
+      const receivedOf = (): Uint8Array => {
         const { frame } = only(sub, h);
         h.reset();
         return frame;
       };
       h.tunnel(OTHER_HOST, vxlan(VNI, udp(answer).frame));
-      const given = heardOf();
+      const given = receivedOf();
       h.tunnel(OTHER_HOST, vxlan(VNI, error));
-      const told = heardOf();
-      isSummed(sub, told);
-      const outer = endsOf(told);
+      const reported = receivedOf();
+      isSummed(sub, reported);
+      const outer = endsOf(reported);
       sub.same([outer.source, outer.destination], [vip, client], 'from the service');
-      sub.same(quotedEnds(told), { source: client, destination: vip, sourcePort: 5000, destinationPort: 80 });
+      sub.same(quotedEnds(reported), {
+        source: client,
+        destination: vip,
+        sourcePort: 5000,
+        destinationPort: 80,
+      });
 
       h.tap(0, vnet(), icmp({ ...asks(version), ...unreachable, payload: given.subarray(14) }));
       const back = sent(sub, h);
@@ -297,11 +302,11 @@ void t.test('a port of a service may be another one', async (sub) => {
 });
 
 void t.test('on an encrypted network nothing of a service is in clear', async (sub) => {
-  const { a, b } = sealedPair('debug');
+  const { a, b } = encryptedPair('debug');
   const [mine, other] = [CLIENT[4], '10.42.1.1'];
-  putService(a.h, { address: VIP[4], network: SEALED_NET });
-  putMember(a.h, 0, other, { network: SEALED_NET, port: PORT });
-  a.h.command('NEIGHBOUR_PUT', { a: SEALED_NET, ip: ip(other), mac: mac(MAC_B) });
+  putService(a.h, { address: VIP[4], network: ENCRYPTED_NET });
+  putMember(a.h, 0, other, { network: ENCRYPTED_NET, port: PORT });
+  a.h.command('NEIGHBOUR_PUT', { a: ENCRYPTED_NET, ip: ip(other), mac: mac(MAC_B) });
   a.h.tap(0, vnet(), tcp(asks(4)).frame);
   const [asked, ...more] = a.sent();
   sub.same([asked?.[0], more.length], [4, 0], 'one sealed datagram');
@@ -312,9 +317,9 @@ void t.test('on an encrypted network nothing of a service is in clear', async (s
   const ends = { source: other, destination: mine, sourcePort: PORT, destinationPort: 5000 };
   b.h.tap(0, vnet(), tcp(asks(4, { ...ends, from: MAC_B, to: MAC_A, flags: ACK })).frame);
   a.receive('192.0.2.2', b.sent()[0] ?? new Uint8Array());
-  const heard = only(sub, a.h).frame;
-  sub.ok(isSound(heard));
-  sub.equal(endsOf(heard).source, VIP[4]);
+  const received = only(sub, a.h).frame;
+  sub.ok(isSound(received));
+  sub.equal(endsOf(received).source, VIP[4]);
   a.close();
   b.close();
 });

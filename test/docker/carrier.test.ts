@@ -31,8 +31,8 @@ const WAIT_MS = 60_000;
 const READ_PAGE = "fetch('http://127.0.0.1:9472/state.json').then((r) => r.text()).then(console.log)";
 
 /** The daemon as a terminal runs it: with all of root's capabilities, and without a descriptor store. */
-const foregroundUnit = (folder: string): string => `[Service]
-ExecStart=${process.execPath} ${MAIN} run --config ${folder}/overlayd.yaml
+const foregroundUnit = (directory: string): string => `[Service]
+ExecStart=${process.execPath} ${MAIN} run --config ${directory}/overlayd.yaml
 KillSignal=SIGINT
 `;
 
@@ -81,8 +81,8 @@ rootTest(
     const service = await SystemdService.start(
       t,
       host,
-      (folder) => ({ 'docker-socket': engine.socket, 'docker-plugin': join(folder, 'overlayd.sock') }),
-      (folder) => ({ ...helperUnits(), 'foreground.service': foregroundUnit(folder) }),
+      (directory) => ({ 'docker-socket': engine.socket, 'docker-plugin': join(directory, 'overlayd.sock') }),
+      (directory) => ({ ...helperUnits(), 'foreground.service': foregroundUnit(directory) }),
     );
     const { systemd } = service;
     const api = new ApiClient(systemd.path('/run/overlayd/overlayd.sock'));
@@ -96,7 +96,7 @@ rootTest(
     await service.stop();
     await systemd.run('systemctl', 'start', 'foreground.service');
     await until('the daemon answers', WAIT_MS, () => api.ask(statusApi.status).then(Boolean, () => false));
-    const spec = `mkdir -p /etc/docker/plugins; echo unix://${systemd.folder}/overlayd.sock >/etc/docker/plugins/overlayd.spec`;
+    const spec = `mkdir -p /etc/docker/plugins; echo unix://${systemd.directory}/overlayd.sock >/etc/docker/plugins/overlayd.spec`;
     runNow(engine.inside(['sh', '-c', spec]));
     await engine.startDockerd();
     const driver = ['-d', 'overlayd', '--ipam-driver', 'overlayd'];
@@ -124,7 +124,7 @@ rootTest(
     await checkConnected('kill -9');
     t.strictSame(new Set(await service.capabilities()), new Set([UNIT_RIGHTS]));
     t.notMatch(
-      readFileSync(join(systemd.folder, 'overlayd.log'), 'utf8'),
+      readFileSync(join(systemd.directory, 'overlayd.log'), 'utf8'),
       /is lost|a container has lost its interface|could not be restored/,
     );
     await checkHelperLimits(t, systemd, sandbox, one);

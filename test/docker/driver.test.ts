@@ -13,7 +13,7 @@ import { soakOk } from '../soak.ts';
 
 const MTU_CLEAR = 1450;
 /** Sealing takes 32 bytes. */
-const MTU_SEALED = 1418;
+const MTU_ENCRYPTED = 1418;
 
 function keyring(): string {
   const file = join(mkdtempSync(join(tmpdir(), 'ovd-key-')), 'keyring');
@@ -231,7 +231,7 @@ async function encrypted(t: Test, hosts: DriverHosts): Promise<void> {
   const [from, to] = made;
   await until('the session stands', 10_000, () => pings(from, to.ipv4));
   t.strictSame(await failures(made), []);
-  t.match(await link(from), new RegExp(`mtu ${MTU_SEALED} `), 'room for the seal');
+  t.match(await link(from), new RegExp(`mtu ${MTU_ENCRYPTED} `), 'room for the seal');
   const secret = (await hosts.daemon(2).status()).networks.find(({ name }) => name === 'secret');
   t.match(secret, { encrypted: true }, 'everybody knows that it is');
   for (const { engine, name } of made) await engine.docker('rm', '-f', name);

@@ -21,7 +21,7 @@ const READY_MS = 60_000;
 const DOCKER =
   process.env['OVERLAYD_TEST_DOCKER'] ?? (existsSync('/usr/bin/docker') ? '/usr/bin/docker' : 'docker');
 
-const RUN_FOLDERS = '/run/docker/plugins /run/containerd';
+const RUN_DIRECTORIES = '/run/docker/plugins /run/containerd';
 
 /** Sets the mounts and the host name, then stays and reaps orphans, as bash does when it is process 1. */
 const HOLDER_SCRIPT = `
@@ -33,7 +33,7 @@ mount -t tmpfs tmpfs /run
 mount -t tmpfs tmpfs /etc/docker
 mount -t tmpfs tmpfs "$scratch/data"
 mount --bind "$scratch/resolv.conf" /etc/resolv.conf
-mkdir -p ${RUN_FOLDERS}
+mkdir -p ${RUN_DIRECTORIES}
 hostname "$name"
 echo holding
 while :; do sleep 3600 & wait $! || :; done
@@ -140,7 +140,7 @@ export class Engine {
   async cutPower(): Promise<void> {
     await run(this.inside(['sh', '-c', 'kill -9 -1']));
     await until(`${this.host.name}: dockerd ends`, 10_000, () => this.#dockerd?.running === false);
-    const script = `umount -Rl /run; mount -t tmpfs tmpfs /run; mkdir -p ${RUN_FOLDERS}; rm -f ${this.socket}`;
+    const script = `umount -Rl /run; mount -t tmpfs tmpfs /run; mkdir -p ${RUN_DIRECTORIES}; rm -f ${this.socket}`;
     runNow(this.inside(['sh', '-c', script]));
     for (const [, tap] of this.host.ip('-o', 'link', 'show', 'type', 'tun').matchAll(/^\d+: ([^:@]+)/gm))
       this.host.ip('link', 'del', tap!);

@@ -12,7 +12,7 @@ type Run = (...argv: readonly string[]) => Promise<string>;
 /** A port is published before the firewall is there; then `start` and each of `changes` come upon it. */
 async function staysOpen(
   t: Test,
-  folder: string,
+  directory: string,
   start: (run: Run, engine: Engine) => Promise<unknown>,
   changes: readonly (readonly string[])[],
 ): Promise<void> {
@@ -24,7 +24,7 @@ async function staysOpen(
     if (done.status !== 0) throw new Error(`${argv.join(' ')}: ${done.stdout}${done.stderr}`);
     return done.stdout;
   };
-  await run('sh', '-c', `cp -a ${folder} /run/own && mount --bind /run/own ${folder}`);
+  await run('sh', '-c', `cp -a ${directory} /run/own && mount --bind /run/own ${directory}`);
   await hosts.createNetwork('blue', ['--subnet', '10.55.0.0/16']);
   await engine.run('web', 'blue', { args: ['-p', '8080:80'] });
   const answers = async (port = 8080): Promise<boolean> => {

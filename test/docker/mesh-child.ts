@@ -128,16 +128,16 @@ function hold([address = '', port, count]: readonly string[]): void {
   for (let i = 0; i < Number(count); i++) {
     const socket = connect(Number(port), address);
     let name = '';
-    let isHeard = false;
+    let isReceived = false;
     socket
       .on('error', () => undefined)
       .on('data', (text) => {
         name ||= `${i}:${String(text).split(' ')[0] ?? ''}`;
-        if (!isHeard) answered.push(name);
-        isHeard = true;
+        if (!isReceived) answered.push(name);
+        isReceived = true;
       });
     setInterval(() => socket.write('.'), BUSY_MS);
-    setInterval(() => (isHeard = false), SAY_MS);
+    setInterval(() => (isReceived = false), SAY_MS);
   }
   setInterval(() => say(answered.splice(0).toSorted().join(' ')), SAY_MS);
 }

@@ -110,16 +110,16 @@ dockerTest('a port of three containers answers on five hosts, two of them withou
       const held = staying.map(({ ipv4 }) =>
         outside.spawn([process.execPath, CHILD, 'hold', ipv4, `${PORT}`, `${HELD}`]),
       );
-      const heard = (client: Background, since = 0): Set<string> =>
+      const received = (client: Background, since = 0): Set<string> =>
         new Set(
           client
             .log()
             .slice(since)
             .match(/\d+:\w+(?=\s)/g),
         );
-      const isBusy = (client: Background): boolean => heard(client).size === HELD;
+      const isBusy = (client: Background): boolean => received(client).size === HELD;
       await until('all connections are busy', LIMIT_MS, () => held.every(isBusy));
-      const safe = held.map((client) => [...heard(client)].filter((name) => name.endsWith('web2')));
+      const safe = held.map((client) => [...received(client)].filter((name) => name.endsWith('web2')));
       const asking = staying.map(({ ipv4 }) =>
         outside.spawn(command(['tcp', ipv4, PORT, MANY, outside.ipv4])),
       );
@@ -158,9 +158,9 @@ dockerTest('a port of three containers answers on five hosts, two of them withou
         );
       sub.ok(safe.flat().length > 0);
       const marks = held.map((client) => client.log().length);
-      const isHeard = (client: Background, index: number): boolean =>
-        safe[index]!.every((name) => heard(client, marks[index]).has(name));
-      await until('connections to the container that stayed go on', LIMIT_MS, () => held.every(isHeard));
+      const isReceived = (client: Background, index: number): boolean =>
+        safe[index]!.every((name) => received(client, marks[index]).has(name));
+      await until('connections to the container that stayed go on', LIMIT_MS, () => held.every(isReceived));
     },
   );
 });

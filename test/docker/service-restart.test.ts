@@ -26,11 +26,11 @@ rootTest(
     t.teardown(() => testbed.close());
     const host = testbed.addHost();
     const engine = await Engine.hold(host);
-    const service = await SystemdService.start(t, host, (folder) => ({
+    const service = await SystemdService.start(t, host, (directory) => ({
       'docker-socket': engine.socket,
-      'docker-plugin': join(folder, PLUGIN),
+      'docker-plugin': join(directory, PLUGIN),
     }));
-    const { folder } = service.systemd;
+    const { directory } = service.systemd;
     // Where Docker looks for plugins that listen elsewhere.
     runNow(engine.inside(['mkdir', '-p', '/etc/docker/plugins']));
     const spec = [
@@ -38,7 +38,7 @@ rootTest(
       '-c',
       'echo "unix://$1" >/etc/docker/plugins/overlayd.spec',
       'sh',
-      join(folder, PLUGIN),
+      join(directory, PLUGIN),
     ];
     runNow(engine.inside(spec));
     await engine.startDockerd();

@@ -17,8 +17,8 @@ const PLUGINS = '/run/docker/plugins';
 const POLICIES = { web: 'always', db: 'on-failure', job: 'no', stopped: 'unless-stopped' };
 
 /** Both see the folder where Docker looks for plugins, as on one host. */
-const pluginMount = (folder: string): Record<string, string> => ({
-  'run-docker-plugins.mount': `[Mount]\nWhat=${folder}/plugins\nWhere=${PLUGINS}\nType=none\nOptions=bind\n`,
+const pluginMount = (directory: string): Record<string, string> => ({
+  'run-docker-plugins.mount': `[Mount]\nWhat=${directory}/plugins\nWhere=${PLUGINS}\nType=none\nOptions=bind\n`,
 });
 
 rootTest(
@@ -29,12 +29,12 @@ rootTest(
     t.teardown(() => testbed.close());
     const host = testbed.addHost();
     const engine = await Engine.hold(host);
-    const config = (folder: string): object => {
-      mkdirSync(join(folder, 'plugins'));
+    const config = (directory: string): object => {
+      mkdirSync(join(directory, 'plugins'));
       return { 'docker-socket': engine.socket };
     };
     const service = await SystemdService.start(t, host, config, pluginMount);
-    runNow(engine.inside(['mount', '--bind', join(service.systemd.folder, 'plugins'), PLUGINS]));
+    runNow(engine.inside(['mount', '--bind', join(service.systemd.directory, 'plugins'), PLUGINS]));
     await engine.startDockerd();
     const driver = ['-d', 'overlayd', '--ipam-driver', 'overlayd'];
     await engine.docker('network', 'create', ...driver, '--subnet', '10.55.0.0/16', 'blue');

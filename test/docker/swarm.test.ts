@@ -19,8 +19,8 @@ const LEADER_MS = 90_000;
 /** With `sleep` as process 1 a container would take ten seconds to stop. */
 const SERVE = 'mkdir -p /www && hostname >/www/index.html && exec httpd -f -p 80 -h /www';
 
-async function install(engine: Engine, folder: string, join_: string): Promise<void> {
-  await engine.docker('plugin', 'create', 'overlayd', folder);
+async function install(engine: Engine, directory: string, join_: string): Promise<void> {
+  await engine.docker('plugin', 'create', 'overlayd', directory);
   const settings = [
     `docker.source=${engine.socket}`,
     `OVERLAYD_NODE_NAME=${engine.host.name}`,
@@ -143,13 +143,13 @@ dockerTest(
     const testbed = new Testbed();
     t.teardown(() => testbed.close());
     const [a, b] = [testbed.addHost(), testbed.addHost()];
-    const folder = join(testbed.scratch, 'managed');
-    const packed = await run(['bash', PACK, folder], 60_000);
+    const directory = join(testbed.scratch, 'managed');
+    const packed = await run(['bash', PACK, directory], 60_000);
     t.equal(packed.status, 0, packed.stderr);
     const engines = await Promise.all([Engine.start(a), Engine.start(b)]);
     const [manager, worker] = engines;
     if (manager === undefined || worker === undefined) throw new Error('two engines');
-    await Promise.all([install(manager, folder, ''), install(worker, folder, a.ipv4)]);
+    await Promise.all([install(manager, directory, ''), install(worker, directory, a.ipv4)]);
     for (const host of [a, b]) await host.exec(['sysctl', '-qw', 'net.ipv4.ip_forward=1']);
 
     // A demoted manager looks for the new leader by chance; after a few heartbeats swarm would replace its containers.

@@ -31,15 +31,15 @@ export function readGolden(file: string): unknown {
 
 /** All packets and streams that need no key. */
 export function plainVectors(): Vector[] {
-  return allVectors().filter((vector) => !isSealed(vector));
+  return allVectors().filter((vector) => !isEncrypted(vector));
 }
 
 /** All packets and streams that are encrypted, with the keys of their cluster. */
-export function sealedVectors(): Vector[] {
-  return allVectors().filter(isSealed);
+export function encryptedVectors(): Vector[] {
+  return allVectors().filter(isEncrypted);
 }
 
-const isSealed = ({ layers }: Vector): boolean => layers.some((layer) => layer.includes('gcm'));
+const isEncrypted = ({ layers }: Vector): boolean => layers.some((layer) => layer.includes('gcm'));
 
 function allVectors(): Vector[] {
   const files = readdirSync(GOLDEN_DIR).filter((name) => name.endsWith('.json'));

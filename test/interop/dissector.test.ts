@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
 import { tunnelCryptoReady } from '../../agent/crypto/tunnel-crypto.ts';
-import { clearAnswer, clearProbe } from '../../proto/pmtu/messages.ts';
+import { plaintextAnswer, plaintextProbe } from '../../proto/pmtu/messages.ts';
 import { wrapForRelay, writeRouteProbe } from '../../proto/relay/messages.ts';
 import { indexOf, pskIdOf } from '../../proto/tunnel/messages.ts';
 import { missing, rootTest } from '../netns/guard.ts';
@@ -35,8 +35,8 @@ rootTest('tshark shows every type, and VXLAN as ever', missing(['tshark']), asyn
     0xb5,
     ...new Uint8Array(46),
   );
-  const sealedAnswer = a.tunnels.sealProbe('b', { kind: 7, size: 1372, token: 9 });
-  test.ok(sealedAnswer);
+  const encryptedAnswer = a.tunnels.encryptProbe('b', { kind: 7, size: 1372, token: 9 });
+  test.ok(encryptedAnswer);
   const odd = Uint8Array.of(5, 1, 0, 7, ...keepalive!.subarray(4));
   const all = [
     initiation,
@@ -48,10 +48,10 @@ rootTest('tshark shows every type, and VXLAN as ever', missing(['tshark']), asyn
     initiation!.subarray(0, 151),
     Uint8Array.of(9, 9),
     odd,
-    clearProbe(1472, 0x1234),
-    clearAnswer(1472, 0x1234),
-    sealedAnswer,
-    clearProbe(1472, 1).subarray(0, 1400),
+    plaintextProbe(1472, 0x1234),
+    plaintextAnswer(1472, 0x1234),
+    encryptedAnswer,
+    plaintextProbe(1472, 1).subarray(0, 1400),
     writeRouteProbe({ kind: 'request', token: 0x1234 }),
     wrapForRelay(0x030201, writeRouteProbe({ kind: 'answer', token: 0x1234 })),
     Uint8Array.of(0x68, 1, 2, 3, ...vxlan.subarray(4)),
@@ -82,7 +82,7 @@ rootTest('tshark shows every type, and VXLAN as ever', missing(['tshark']), asyn
     type: '7',
     probe: '1372',
     sealed: '1',
-    receiver: hex(indexOf(sealedAnswer!)),
+    receiver: hex(indexOf(encryptedAnswer!)),
     token: '',
   });
   test.match(row(12), { type: '6', size: '1', probe: '' });
@@ -118,7 +118,7 @@ function talk(): { messages: Map<number, Uint8Array>; a: TunnelHost; b: TunnelHo
       }
     }
   }
-  for (let i = 0; i < 3; i++) messages.set(4, a.seal(20_000, 'b', 'a frame, and its VXLAN header')!);
+  for (let i = 0; i < 3; i++) messages.set(4, a.encrypt(20_000, 'b', 'a frame, and its VXLAN header')!);
   return { messages, a, b };
 }
 
@@ -149,9 +149,9 @@ const FIELDS: Readonly<Record<string, string>> = {
 
 /** What tshark says of each datagram, by the names of FIELDS. */
 function dissect(datagrams: readonly Uint8Array[]): Record<string, string>[] {
-  const folder = mkdtempSync(join(tmpdir(), 'overlayd-dissector.'));
+  const directory = mkdtempSync(join(tmpdir(), 'overlayd-dissector.'));
   try {
-    const file = join(folder, 'messages.pcap');
+    const file = join(directory, 'messages.pcap');
     writeFileSync(file, Buffer.concat([pcapHeader(), ...datagrams.map(pcapPacket)]));
     const fields = Object.values(FIELDS).flatMap((field) => ['-e', field]);
     const argv = [
@@ -174,7 +174,7 @@ function dissect(datagrams: readonly Uint8Array[]): Record<string, string>[] {
       .split('\n')
       .map((line) => Object.fromEntries(line.split('|').map((value, i) => [names[i]!, value])));
   } finally {
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   }
 }
 

@@ -24,12 +24,12 @@ export function whyNoGo(): string | undefined {
 
 /** Builds the peer, offline. Throws Error with the compiler's words. */
 export function buildGoPeer(): { readonly program: string; remove(): void } {
-  const folder = mkdtempSync(join(tmpdir(), 'overlayd-go.'));
-  const program = join(folder, 'peer');
-  const cache = process.env['HOME'] === undefined ? { GOCACHE: join(folder, 'cache') } : {};
+  const directory = mkdtempSync(join(tmpdir(), 'overlayd-go.'));
+  const program = join(directory, 'peer');
+  const cache = process.env['HOME'] === undefined ? { GOCACHE: join(directory, 'cache') } : {};
   const env = { ...process.env, ...cache, GO111MODULE: 'off', GOPATH, GOFLAGS: '', CGO_ENABLED: '0' };
   const built = spawnSync('go', ['build', '-o', program, SOURCE], { env, timeout: BUILD_MS });
-  const remove = (): void => rmSync(folder, { recursive: true, force: true });
+  const remove = (): void => rmSync(directory, { recursive: true, force: true });
   if (built.status === 0) return { program, remove };
   remove();
   throw new Error(`go build: ${built.error?.message ?? built.stderr.toString()}`);

@@ -29,7 +29,7 @@ export class RealMember {
     ip: string,
     options: Partial<SwimOptions> = {},
     port = 7946,
-    { delegate = NO_DELEGATE, sealing }: Partial<Pick<SwimDeps, 'delegate' | 'sealing'>> = {},
+    { delegate = NO_DELEGATE, encryption }: Partial<Pick<SwimDeps, 'delegate' | 'encryption'>> = {},
   ): Promise<RealMember> {
     const vtep = { ip, port: 4789 };
     const swim = new Swim(
@@ -41,7 +41,7 @@ export class RealMember {
         suspicionMult: 3,
         ...options,
       },
-      { rng: systemRng(), delegate, sealing },
+      { rng: systemRng(), delegate, encryption },
     );
     const member = new RealMember(swim);
     member.#transport = await openGossipTransport({

@@ -53,7 +53,7 @@ class Network {
     name: string,
     host: number,
     options: Partial<SwimOptions> = {},
-    deps: Partial<Pick<SwimDeps, 'delegate' | 'sealing'>> = {},
+    deps: Partial<Pick<SwimDeps, 'delegate' | 'encryption'>> = {},
   ): Promise<RealMember> {
     const seeds = [{ ip: this.ip(1), port: 7946 }];
     const member = await RealMember.open(name, this.ip(host), { seeds, ...options }, 7946, deps);
@@ -97,10 +97,10 @@ rootTest('what the delegates carry: user state, ack payloads, messages, meta', r
     const said = hex(ourState) + (join ? '01' : '00');
     test.ok(await eventually(() => peer.has('state', { join, bytes: said }), SOON_MS), `state, join ${join}`);
   }
-  const heard = (event: RealMember['events'][number], join: boolean): boolean =>
+  const received = (event: RealMember['events'][number], join: boolean): boolean =>
     event.type === 'remote-state' && event.join === join && hex(event.bytes) === theirState;
-  test.ok(await eventually(() => ours.events.some((event) => heard(event, true)), SOON_MS));
-  test.ok(await eventually(() => ours.events.some((event) => heard(event, false)), SOON_MS));
+  test.ok(await eventually(() => ours.events.some((event) => received(event, true)), SOON_MS));
+  test.ok(await eventually(() => ours.events.some((event) => received(event, false)), SOON_MS));
   test.ok(
     await eventually(() => peer.has('ack', { name: 'ours', bytes: hex(ourAck) }), SOON_MS),
     'our payload',
@@ -307,8 +307,8 @@ rootTest('sealed: keys of all lengths, both versions, and their rotation', reaso
   const second = await net.goPeer('go2', 3, '-keys', `${hex(long)},${hex(short)}`);
   await second.do(`join ${first.ip}`);
   const keyring = new Keyring([key(long), key(short)]);
-  const sealing = { aead: aesGcm, keyring, mode: 'required' as const, announcedKeys: () => undefined };
-  const ours = await net.ours('ours', 2, {}, { sealing });
+  const encryption = { aead: aesGcm, keyring, mode: 'required' as const, announcedKeys: () => undefined };
+  const ours = await net.ours('ours', 2, {}, { encryption });
   const peers = [first, second];
   test.ok(await met(ours, ...peers));
   for (const peer of peers) await talk(test, ours, peer, 'mixed order');

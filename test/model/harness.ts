@@ -123,7 +123,7 @@ export class Harness {
   }
 
   /** A network whose frames go, and are taken, sealed only. */
-  sealedNetwork(network: number, vni: number): boolean {
+  encryptedNetwork(network: number, vni: number): boolean {
     return this.command('NETWORK_PUT', { a: network, b: vni, flags: this.constant('NETWORK_ENCRYPTED') });
   }
 

@@ -60,13 +60,13 @@ netnsTest('a cloned host: the original keeps identity, addresses and traffic', [
   const [h1, h2] = testbed.hosts as [Host, Host];
   const [from, to] = [h1.addContainer(), h2.addContainer()];
   const parent = { parent: 'tap1' };
-  const inClear = [h1.addContainer(parent), h2.addContainer(parent)] as const;
-  await allLearnt(daemons, [from, to, ...inClear]);
+  const asPlaintext = [h1.addContainer(parent), h2.addContainer(parent)] as const;
+  await allLearnt(daemons, [from, to, ...asPlaintext]);
   const before = { ranges: await rangesOf(first, original), fingerprint: await fingerprint(original) };
   const [h3, h4, h5] = [testbed.addHost(), testbed.addHost(), testbed.addHost()];
   for (const host of [h3, h4, h5]) copyState(h2, host);
 
-  const pings = [[from, to] as const, inClear].map(([a, b]) => lostPings(a, b.ipv4, 400, 0.05));
+  const pings = [[from, to] as const, asPlaintext].map(([a, b]) => lostPings(a, b.ipv4, 400, 0.05));
   const refused = h3.startDaemon({ args: [...argsOf(h3), '--node-name', 'h2'] });
   await until('a clone with the name of the original ends', 20_000, () => !refused.process.running);
   t.match(refused.log(), /"h2" runs at 10\.77\.0\.2.*copy/);

@@ -44,7 +44,7 @@ export type Request =
       readonly localIndex: number;
       readonly remoteIndex: number;
       readonly peer: number;
-      readonly sealWith: number;
+      readonly encryptWith: number;
       readonly openWith: number;
     }
   | { readonly call: 'stop'; readonly removeTaps: boolean };
@@ -146,9 +146,12 @@ async function answer(request: Request): Promise<unknown> {
     case 'peer':
       return dataplane.peerCounters(request.peer);
     case 'session': {
-      const { localIndex, remoteIndex, peer, sealWith, openWith } = request;
-      const [sealKey, openKey] = [new Uint8Array(32).fill(sealWith), new Uint8Array(32).fill(openWith)];
-      const isAdded = dataplane.addSession({ localIndex, remoteIndex, peer, sealKey, openKey });
+      const { localIndex, remoteIndex, peer, encryptWith, openWith } = request;
+      const [encryptKey, decryptKey] = [
+        new Uint8Array(32).fill(encryptWith),
+        new Uint8Array(32).fill(openWith),
+      ];
+      const isAdded = dataplane.addSession({ localIndex, remoteIndex, peer, encryptKey, decryptKey });
       dataplane.useSession(localIndex);
       return isAdded;
     }

@@ -18,7 +18,7 @@ import type { Reply, Request } from './dataplane-child.ts';
 
 const CHILD = fileURLToPath(new URL('dataplane-child.js', import.meta.url));
 /** systemd says whom the descriptors are for. */
-const TELL_PID = ['sh', '-c', 'LISTEN_PID=$$ exec "$@"', 'sh'];
+const REPORT_PID = ['sh', '-c', 'LISTEN_PID=$$ exec "$@"', 'sh'];
 const NETWORK = 0;
 const PORT = 0;
 export const VNI = 4096;
@@ -58,7 +58,7 @@ export class DataplaneHost {
    */
   constructor(host: Host, prefix: readonly string[] = [], manager?: FakeManager) {
     this.host = host;
-    const argv = [...prefix, ...(manager === undefined ? [] : TELL_PID), process.execPath, CHILD];
+    const argv = [...prefix, ...(manager === undefined ? [] : REPORT_PID), process.execPath, CHILD];
     const handed = manager?.hand();
     const stdio: StdioOptions = ['ignore', 'inherit', 'inherit', ...(handed?.fds ?? []), 'ipc'];
     this.#child = spawnGuarded(host.inside(argv), stdio, handed?.environment);
@@ -80,11 +80,11 @@ export class DataplaneHost {
       mtu?: number;
       persist?: boolean;
       tuning?: object;
-      sealBytes?: number;
+      encryptionBytes?: number;
       cipher?: CipherName | undefined;
     } = {},
   ): Promise<Opened> {
-    const { mtu = 1450, persist = true, tuning = {}, sealBytes = 0, cipher, ...rest } = options;
+    const { mtu = 1450, persist = true, tuning = {}, encryptionBytes = 0, cipher, ...rest } = options;
     const tap = {
       network: NETWORK,
       port: PORT,
@@ -93,7 +93,7 @@ export class DataplaneHost {
       macQuota: 4096,
       persist,
       reflect: true,
-      sealBytes,
+      encryptionBytes,
     };
     const defaults = {
       io: 'batch',
@@ -109,11 +109,11 @@ export class DataplaneHost {
   /** One network whose other members are `peers`, given by underlay address; broadcasts go to all of them. */
   async join(
     peers: readonly string[],
-    options: { learn?: boolean; maxPayload?: number; sealed?: boolean } = {},
+    options: { learn?: boolean; maxPayload?: number; encrypted?: boolean } = {},
   ): Promise<void> {
-    const { learn = true, maxPayload = 1472, sealed = false } = options;
+    const { learn = true, maxPayload = 1472, encrypted = false } = options;
     await this.apply([
-      { op: 'network-put', network: NETWORK, vni: VNI, suppress: false, sealed },
+      { op: 'network-put', network: NETWORK, vni: VNI, suppress: false, encrypted },
       ...peers.flatMap((addr, peer): TableChange[] => [
         { op: 'peer-put', peer, addr, port: DATA_PORT, maxPayload, learn },
         { op: 'flood-put', network: NETWORK, peer },

@@ -51,14 +51,14 @@ const gateways = (
 ): TableChange[] =>
   subnets.map((subnet, family) => {
     const address = addresses[family] ?? '';
-    return { op: 'gateway-put', network, subnet, address, isReserved: true, hasExit: false, isRouted };
+    return { op: 'gateway-put', network, subnet, address, isReserved: true, hasEgress: false, isRouted };
   });
 
 /** What a host without any endpoint on a network has of it. */
 function foreign({ vni, mac, ipv4, ipv6 }: Place, addr: string, maxPayload: number): TableChange[] {
   const network = FOREIGN;
   return [
-    { op: 'network-put', network, vni, suppress: true, sealed: false },
+    { op: 'network-put', network, vni, suppress: true, encrypted: false },
     { op: 'peer-put', peer: 0, addr, port: DATA_PORT, maxPayload, learn: false },
     { op: 'fdb-put', network, mac, peer: 0, pinned: false },
     { op: 'neighbour-put', network, ip: ipv4, mac, isSure: true },
@@ -70,7 +70,7 @@ async function start(host: Host, own: Place, other: Place): Promise<DataplaneHos
   const dataplane = new DataplaneHost(host);
   await dataplane.open();
   await dataplane.apply([
-    { op: 'network-put', network: OWN, vni: own.vni, suppress: true, sealed: false },
+    { op: 'network-put', network: OWN, vni: own.vni, suppress: true, encrypted: false },
     ...gateways(own, OWN, true),
   ]);
   host.ip('link', 'set', 'tap0', 'address', macText(own.mac));
@@ -160,7 +160,7 @@ async function reachSilent(t: Test, workers: number): Promise<void> {
   await dataplane.open({ workers });
   const [blue, red] = [place(2), place(3)];
   for (const [network, { vni }] of [blue, red].entries())
-    await dataplane.apply([{ op: 'network-put', network, vni, suppress: true, sealed: false }]);
+    await dataplane.apply([{ op: 'network-put', network, vni, suppress: true, encrypted: false }]);
   await dataplane.openPort(1, { network: 1 });
   host.ip('link', 'set', 'ov1', 'up');
   await dataplane.apply([...gateways(blue, 0, true), ...gateways(red, 1, true)]);

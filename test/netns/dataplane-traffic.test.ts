@@ -20,7 +20,7 @@ const VXLAN_IPV4_OVERHEAD = 50;
 const VXLAN_IPV6_OVERHEAD = 70;
 const IPV4_ICMP_HEADERS = 28;
 const IPV6_ICMP_HEADERS = 48;
-const SEAL_OVERHEAD = 32;
+const ENCRYPTION_OVERHEAD = 32;
 const UNDERLAY_MTU = 1500;
 
 interface Setting {
@@ -28,7 +28,7 @@ interface Setting {
   readonly underlay: 'ipv4' | 'ipv6';
   readonly workers: number;
   /** By which cipher. */
-  readonly sealed?: CipherName;
+  readonly encrypted?: CipherName;
 }
 
 const SETTINGS: readonly Setting[] = [
@@ -38,15 +38,15 @@ const SETTINGS: readonly Setting[] = [
   { io: 'read', underlay: 'ipv4', workers: 1 },
   { io: 'dgram', underlay: 'ipv4', workers: 1 },
   { io: 'dgram', underlay: 'ipv6', workers: 1 },
-  { io: 'batch', underlay: 'ipv4', workers: 1, sealed: 'openssl' },
-  { io: 'batch', underlay: 'ipv6', workers: 1, sealed: 'node' },
-  { io: 'dgram', underlay: 'ipv4', workers: 1, sealed: 'openssl' },
+  { io: 'batch', underlay: 'ipv4', workers: 1, encrypted: 'openssl' },
+  { io: 'batch', underlay: 'ipv6', workers: 1, encrypted: 'node' },
+  { io: 'dgram', underlay: 'ipv4', workers: 1, encrypted: 'openssl' },
 ];
 
 for (const setting of SETTINGS) {
-  const { io, underlay, workers, sealed = 'clear' } = setting;
+  const { io, underlay, workers, encrypted = 'clear' } = setting;
   netnsTest(
-    `traffic: ${io}, ${underlay} underlay, workers ${workers}, ${sealed}`,
+    `traffic: ${io}, ${underlay} underlay, workers ${workers}, ${encrypted}`,
     ['ping', 'iperf3'],
     async (t) => {
       const pair = await startPair(t, setting);
@@ -59,7 +59,7 @@ for (const setting of SETTINGS) {
 }
 
 netnsTest('a datagram does not overtake the session that it needs', ['ping'], async (t) => {
-  const { sides } = await startPair(t, { io: 'batch', underlay: 'ipv4', workers: 1, sealed: 'openssl' });
+  const { sides } = await startPair(t, { io: 'batch', underlay: 'ipv4', workers: 1, encrypted: 'openssl' });
   const [a, b] = sides;
   const ping = ['ping', '-n', '-c', '1', b.ipv4];
   t.equal((await a.host.exec([...ping, PING_DEADLINE])).status, 0);
@@ -67,8 +67,8 @@ netnsTest('a datagram does not overtake the session that it needs', ['ping'], as
   const before = await refused();
   await withStalledWorker(b.dataplane.pid, async () => {
     const session = { call: 'session', peer: 0 } as const;
-    await b.dataplane.call({ ...session, localIndex: 44, remoteIndex: 33, sealWith: 4, openWith: 3 });
-    await a.dataplane.call({ ...session, localIndex: 33, remoteIndex: 44, sealWith: 3, openWith: 4 });
+    await b.dataplane.call({ ...session, localIndex: 44, remoteIndex: 33, encryptWith: 4, openWith: 3 });
+    await a.dataplane.call({ ...session, localIndex: 33, remoteIndex: 44, encryptWith: 3, openWith: 4 });
     await a.host.exec([...ping, '-W', '0.2']);
   });
   t.equal((await a.host.exec([...ping, PING_DEADLINE])).status, 0);
@@ -88,15 +88,23 @@ interface Pair {
   readonly sides: readonly [Side, Side];
 }
 
-async function startPair(t: Test, { io, underlay, workers, sealed }: Setting): Promise<Pair> {
+async function startPair(t: Test, { io, underlay, workers, encrypted }: Setting): Promise<Pair> {
   const testbed = new Testbed();
   t.teardown(() => testbed.close());
-  const sealBytes = sealed === undefined ? 0 : SEAL_OVERHEAD;
-  const mtu = UNDERLAY_MTU - (underlay === 'ipv4' ? VXLAN_IPV4_OVERHEAD : VXLAN_IPV6_OVERHEAD) - sealBytes;
+  const encryptionBytes = encrypted === undefined ? 0 : ENCRYPTION_OVERHEAD;
+  const mtu =
+    UNDERLAY_MTU - (underlay === 'ipv4' ? VXLAN_IPV4_OVERHEAD : VXLAN_IPV6_OVERHEAD) - encryptionBytes;
   const start = async (number: number): Promise<Side> => {
     const host = testbed.addHost();
     const dataplane = new DataplaneHost(host);
-    await dataplane.open({ io, workers, mtu, sealBytes, cipher: sealed, dataPathAddr: host[underlay] });
+    await dataplane.open({
+      io,
+      workers,
+      mtu,
+      encryptionBytes,
+      cipher: encrypted,
+      dataPathAddr: host[underlay],
+    });
     const ipv4 = `10.42.0.${number}`;
     const ipv6 = `fd42::${number}`;
     host.ip('addr', 'add', `${ipv4}/16`, 'dev', 'tap0');
@@ -105,15 +113,15 @@ async function startPair(t: Test, { io, underlay, workers, sealed }: Setting): P
   };
   const [a, b] = [await start(1), await start(2)];
   const join = {
-    maxPayload: mtu + 22 + sealBytes, // Ethernet and VXLAN headers, and the seal
-    sealed: sealed !== undefined,
+    maxPayload: mtu + 22 + encryptionBytes, // Ethernet and VXLAN headers, and the seal
+    encrypted: encrypted !== undefined,
   };
   await a.dataplane.join([b.host[underlay]], join);
   await b.dataplane.join([a.host[underlay]], join);
-  if (sealed !== undefined) {
+  if (encrypted !== undefined) {
     const session = { call: 'session', peer: 0 } as const;
-    await a.dataplane.call({ ...session, localIndex: 11, remoteIndex: 22, sealWith: 1, openWith: 2 });
-    await b.dataplane.call({ ...session, localIndex: 22, remoteIndex: 11, sealWith: 2, openWith: 1 });
+    await a.dataplane.call({ ...session, localIndex: 11, remoteIndex: 22, encryptWith: 1, openWith: 2 });
+    await b.dataplane.call({ ...session, localIndex: 22, remoteIndex: 11, encryptWith: 2, openWith: 1 });
   }
   return { mtu, sides: [a, b] };
 }
@@ -131,7 +139,7 @@ async function checkPings(t: Test, { mtu, sides: [a, b] }: Pair): Promise<void> 
   }
 }
 
-async function checkThroughput(t: Test, { sealed }: Setting, { sides: [a, b] }: Pair): Promise<void> {
+async function checkThroughput(t: Test, { encrypted }: Setting, { sides: [a, b] }: Pair): Promise<void> {
   const runs: [string, string[]][] = [
     [b.ipv4, []],
     [b.ipv4, ['-R', '-P', '4']],
@@ -141,7 +149,7 @@ async function checkThroughput(t: Test, { sealed }: Setting, { sides: [a, b] }: 
     [b.ipv6, ['-u', '-b', '1M', '-l', '64']],
   ];
   // The fall-back is slow: at full speed it is iperf's own control connection that starves.
-  const pace = sealed === 'node' ? ['-b', '30M'] : [];
+  const pace = encrypted === 'node' ? ['-b', '30M'] : [];
   for (const [address, options] of runs) {
     const label = `iperf3 ${address} ${options.join(' ')}`;
     const udp = options.includes('-u');

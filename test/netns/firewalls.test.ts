@@ -37,7 +37,7 @@ type Run = (...argv: string[]) => Promise<string>;
 /** `prepare` comes before overlayd starts, as at boot. */
 async function sceneFor(
   t: Test,
-  folder: string,
+  directory: string,
   prepare: (run: Run, host: Host, engine: Engine) => Promise<unknown>,
 ): Promise<Scene> {
   const { testbed, daemons } = testbedFor(t);
@@ -49,7 +49,7 @@ async function sceneFor(
     if (done.status !== 0) throw new Error(`${argv.join(' ')}: ${done.stdout}${done.stderr}`);
     return done.stdout;
   };
-  await run('sh', '-c', `cp -a ${folder} /run/own && mount --bind /run/own ${folder}`);
+  await run('sh', '-c', `cp -a ${directory} /run/own && mount --bind /run/own ${directory}`);
   await prepare(run, host, namespaces);
   const daemon = host.startDaemon({ wrapper: namespaces.wrapper });
   daemons.push(daemon);

@@ -78,11 +78,11 @@ netnsTest('the way out with IPv6, and back', ['ping', 'ip6tables', 'sysctl'], as
 
 /** Words before the daemon's command: it finds no ip6tables. */
 function withoutIp6tables({ scratch }: Host): string[] {
-  const folder = join(scratch, 'bin');
-  mkdirSync(folder);
+  const directory = join(scratch, 'bin');
+  mkdirSync(directory);
   for (const name of ['iptables-save', 'iptables-restore'])
-    symlinkSync(findProgram(name) ?? '', join(folder, name));
-  return ['env', `PATH=${folder}`];
+    symlinkSync(findProgram(name) ?? '', join(directory, name));
+  return ['env', `PATH=${directory}`];
 }
 
 netnsTest('a host without IPv6 is a gateway for IPv4', ['ping', 'iptables', 'sysctl'], async (t) => {

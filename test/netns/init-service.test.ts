@@ -25,12 +25,12 @@ const CLUSTER_FILE = '/var/lib/overlayd/cluster.json';
 
 /** A host on which the unit is installed, but neither enabled nor started. */
 async function installed(t: Test, host: Host): Promise<SystemdHost> {
-  const units = (folder: string): Record<string, string> => ({
+  const units = (directory: string): Record<string, string> => ({
     'overlayd.service': UNIT,
     'overlayd.service.d/test.conf': `[Service]
 ExecStart=
 ExecStart=${process.execPath} ${MAIN} run --config ${CONFIG}
-StandardOutput=append:${folder}/overlayd.log
+StandardOutput=append:${directory}/overlayd.log
 StandardError=inherit
 PrivateTmp=no
 ProtectHome=no
@@ -39,7 +39,7 @@ ProtectHome=no
   const systemd = await SystemdHost.start(host, units, true);
   t.teardown(async () => {
     if (!t.passing())
-      process.stderr.write(await systemd.run('tail', '-n', '30', `${systemd.folder}/overlayd.log`));
+      process.stderr.write(await systemd.run('tail', '-n', '30', `${systemd.directory}/overlayd.log`));
     await systemd.close();
   });
   configure(systemd);
@@ -108,8 +108,8 @@ rootTest(
     await a.run('systemctl', 'disable', '--now', 'overlayd');
     t.match(await overlayd(a, 'init'), { status: 0, stdout: /^This host is already a member/ });
     t.equal(await unitState(a), 'active enabled\n');
-    for (const { folder } of [a, b, c]) {
-      const log = readFileSync(`${folder}/overlayd.log`, 'utf8');
+    for (const { directory } of [a, b, c]) {
+      const log = readFileSync(`${directory}/overlayd.log`, 'utf8');
       t.match(log, 'is up');
       t.notMatch(log, /ovd1\.|cluster is open/, 'the log has no token, and the daemon was never open');
     }

@@ -4,7 +4,7 @@ import { ip, until } from '../../agent/demo/process.ts';
 import { clusterPorts } from '../../agent/gateway/isolation/cluster-ports.ts';
 import { IsolationTable } from '../../agent/gateway/isolation/table.ts';
 import * as libc from '../../agent/io/libc.ts';
-import { u32Bytes } from '../../agent/io/rtnetlink.ts';
+import { u32Bytes } from '../../agent/io/netlink.ts';
 import { addressFamily, sockaddr } from '../../agent/io/sockaddr.ts';
 import { RIGHTS, allKnown, testbedFor } from './cluster.ts';
 import { enter } from './entered.ts';

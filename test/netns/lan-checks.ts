@@ -170,10 +170,10 @@ async function checkBroadcast(t: Test, from: Container, containers: readonly Con
   const listeners = await Promise.all(others.map((container) => serve(container, 'udp-listen', '6767')));
   await traffic(from, 'udp-send', '10.42.255.255', '6767', 'to-all');
   for (const [index, listener] of listeners.entries()) {
-    const heard = (): number => listener.log().split(`${from.ipv4} to-all`).length - 1;
-    await until(`${others[index]?.name} hears the broadcast`, 5000, () => heard() > 0);
+    const received = (): number => listener.log().split(`${from.ipv4} to-all`).length - 1;
+    await until(`${others[index]?.name} hears the broadcast`, 5000, () => received() > 0);
     await sleep(SECOND_COPY_MS);
-    t.equal(heard(), 1, `${others[index]?.name} hears a broadcast once`);
+    t.equal(received(), 1, `${others[index]?.name} hears a broadcast once`);
     await listener.stop('SIGKILL');
   }
 }
@@ -190,10 +190,10 @@ async function checkMulticast(t: Test, from: Container, containers: readonly Con
     );
     await traffic(from, 'udp-send', group, '5353', 'query', ifaceOf(from));
     for (const [index, listener] of listeners.entries()) {
-      const heard = (): number => listener.log().split(' query').length - 1;
-      await until(`${others[index]?.name} hears ${group}`, 5000, () => heard() > 0);
+      const received = (): number => listener.log().split(' query').length - 1;
+      await until(`${others[index]?.name} hears ${group}`, 5000, () => received() > 0);
       await sleep(SECOND_COPY_MS);
-      t.equal(heard(), 1, `${others[index]?.name} hears ${group} once`);
+      t.equal(received(), 1, `${others[index]?.name} hears ${group} once`);
       await listener.stop('SIGKILL');
     }
   }

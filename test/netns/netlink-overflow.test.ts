@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { ipBatch, until } from '../../agent/demo/process.ts';
 import { KernelWatch } from '../../agent/gateway/kernel-watch.ts';
-import { RTMGRP_LINK, watchNetlink } from '../../agent/io/rtnetlink.ts';
+import { RTMGRP_LINK, watchNetlink } from '../../agent/io/netlink.ts';
 import { limitTapChildren } from '../../agent/io/tap-children.ts';
 import { testbedFor } from './cluster.ts';
 import { enter } from './entered.ts';

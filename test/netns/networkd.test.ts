@@ -24,7 +24,7 @@ ReadOnlyPaths=/sys
 netnsTest('systemd-networkd leaves TAPs of overlayd alone, and no others', ['dbus-daemon'], async (t) => {
   const host = testbedFor(t).testbed.addHost();
   const networks = ['tap0', 'blue0', 'green0'].map((tap, i) => `name=${tap},vni=${i + 1},tap=${tap}`);
-  const config = (folder: string): object => ({ networks, socket: join(folder, 'sock') });
+  const config = (directory: string): object => ({ networks, socket: join(directory, 'sock') });
   const { systemd } = await SystemdService.start(t, host, config, () => UNITS);
   for (const name of ['vpn0', 'ov4097', 'ovl0123456789ab', 'ovs-system']) {
     host.ip('tuntap', 'add', name, 'mode', 'tap');
@@ -32,12 +32,12 @@ netnsTest('systemd-networkd leaves TAPs of overlayd alone, and no others', ['dbu
   }
   host.ip('addr', 'add', '10.42.0.9/16', 'dev', 'blue0');
 
-  const folder = systemd.path('/run/systemd/network');
-  mkdirSync(folder, { recursive: true });
+  const directory = systemd.path('/run/systemd/network');
+  mkdirSync(directory, { recursive: true });
   const write = (name: string, match: string, rest: string): void =>
-    writeFileSync(join(folder, name), `[Match]\n${match}\n${rest}\n`);
+    writeFileSync(join(directory, name), `[Match]\n${match}\n${rest}\n`);
   write('00-green.network', 'Name=green*', '[Network]\nDHCP=yes');
-  copyFileSync(SHIPPED, join(folder, '04-shipped.network'));
+  copyFileSync(SHIPPED, join(directory, '04-shipped.network'));
   write('10-eth0.network', 'Name=eth0', '[Link]\nUnmanaged=yes');
   write('99-default.network', 'Type=ether', '[Network]\nDHCP=yes');
   await systemd.run('systemctl', 'start', 'dbus.service', 'networkd.service');
@@ -64,7 +64,7 @@ netnsTest('systemd-networkd leaves TAPs of overlayd alone, and no others', ['dbu
   await until('networkd can configure IPv6 on a TAP that it manages', 20_000, () =>
     host.ip('addr', 'show', 'dev', 'green0').includes('inet6 fe80:'),
   );
-  const socket = join(systemd.folder, 'sock');
+  const socket = join(systemd.directory, 'sock');
   const doctor = [process.execPath, MAIN, 'doctor', '--socket', socket, '--docker-socket', '/nowhere'];
   const { stdout } = await host.exec(doctor);
   t.same(

@@ -18,7 +18,7 @@ interface Listener {
 }
 
 /** Broadcasts that came: which network's container sent them. */
-function heard({ listener }: Listener): string[] {
+function received({ listener }: Listener): string[] {
   return listener
     .log()
     .split('\n')
@@ -54,7 +54,7 @@ netnsTest('what is sent in one network is heard there alone', ['socat', 'ping'],
   await until('each hears its two others', 30_000, async () => {
     for (const each of listeners) {
       const others = listeners.filter(({ network }) => network === each.network).length - 1;
-      if (new Set(heard(each)).size >= others) continue;
+      if (new Set(received(each)).size >= others) continue;
       // A listener may not have been there yet: what is heard twice is one line.
       for (const { container, network } of listeners) {
         if (network !== each.network) continue;
@@ -62,10 +62,10 @@ netnsTest('what is sent in one network is heard there alone', ['socat', 'ping'],
         await container.exec(send, 5_000, `net${network} from ${container.host.name}\n`);
       }
     }
-    return listeners.every((each) => new Set(heard(each)).size >= 2);
+    return listeners.every((each) => new Set(received(each)).size >= 2);
   });
   const foreign = listeners.flatMap((each) =>
-    heard(each).filter((line) => !line.startsWith(`net${each.network} `)),
+    received(each).filter((line) => !line.startsWith(`net${each.network} `)),
   );
   test.strictSame(foreign, [], 'and nothing of any other network');
   const [one, two] = listeners.filter(({ network }) => network === 3);

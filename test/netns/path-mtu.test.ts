@@ -27,7 +27,7 @@ const MEBIBYTE = 1 << 20;
 const STEP = 8;
 const PROGRAMS = ['ping', 'ethtool'];
 const KEY = randomBytes(32).toString('base64');
-const OVERHEAD = { ipv4: 50, ipv6: 70, seal: 32 } as const;
+const OVERHEAD = { ipv4: 50, ipv6: 70, encrypt: 32 } as const;
 
 function sealed(host: Host): string[] {
   const keyring = join(host.scratch, 'keyring');
@@ -102,9 +102,9 @@ async function learnt(from: Container, to: string, tapMtu: number): Promise<numb
       to,
     ]);
     if (status === 0) return bytes;
-    const [, told = '0'] = /mtu[ :=]+(\d+)/i.exec(`${stdout}${stderr}`) ?? [];
-    if (Number(told) === 0 || Number(told) >= bytes) return 0;
-    bytes = Number(told);
+    const [, reported = '0'] = /mtu[ :=]+(\d+)/i.exec(`${stdout}${stderr}`) ?? [];
+    if (Number(reported) === 0 || Number(reported) >= bytes) return 0;
+    bytes = Number(reported);
   }
   return 0;
 }
@@ -135,11 +135,11 @@ async function cut(t: Test, bed: NarrowUnderlay, flow: Flow, mtu: number, overhe
 async function narrower(
   t: Test,
   underlay: 'ipv4' | 'ipv6',
-  isSealed: boolean,
+  isEncrypted: boolean,
   mtus: readonly number[],
 ): Promise<void> {
-  const bed = await NarrowUnderlay.start(t, { underlay, ...(isSealed ? { argsOf: sealed } : {}) });
-  const overhead = OVERHEAD[underlay] + (isSealed ? OVERHEAD.seal : 0);
+  const bed = await NarrowUnderlay.start(t, { underlay, ...(isEncrypted ? { argsOf: sealed } : {}) });
+  const overhead = OVERHEAD[underlay] + (isEncrypted ? OVERHEAD.encrypt : 0);
   t.strictSame(await bed.pathMtus('1,500 pass', 20, (is) => is === 1500), [1500, 1500]);
   const flow = await Flow.start(...bed.containers);
   for (const mtu of mtus) await cut(t, bed, flow, mtu, overhead);

@@ -115,8 +115,8 @@ for (const setting of [ONE, WITHOUT_URING, PORTABLE]) {
       b.ip('link', 'delete', 'eth0');
       c.remove(); // the whole namespace
       await until('both losses are told', 5000, async () => {
-        const told = (await dataplane.events()).filter((event) => event.type === 'tap-gone');
-        return told.length === 2 && told.every((event) => /^ov[23]$/.test(event.name));
+        const reported = (await dataplane.events()).filter((event) => event.type === 'tap-gone');
+        return reported.length === 2 && reported.every((event) => /^ov[23]$/.test(event.name));
       });
       t.notOk((await dataplane.events()).some((event) => event.type === 'failed'));
       await dataplane.closePort(2);

@@ -21,13 +21,13 @@ tap.setTimeout(600_000);
 
 const KEY = randomBytes(32).toString('base64');
 const CLEAR = 'name=overlay,vni=4096,subnet=10.42.0.0/16,tap=tap0';
-const SEALED = 'name=blue,vni=100,subnet=10.43.0.0/16,tap=tap1,encrypted';
+const ENCRYPTED = 'name=blue,vni=100,subnet=10.43.0.0/16,tap=tap1,encrypted';
 const OBEY_MS = 5_000;
 
 function argsOf(host: Host): string[] {
   const keyring = join(host.scratch, 'keyring');
   writeFileSync(keyring, `${KEY}\n`, { mode: 0o600 });
-  return ['--keyring', keyring, '--network', CLEAR, '--network', SEALED];
+  return ['--keyring', keyring, '--network', CLEAR, '--network', ENCRYPTED];
 }
 
 const identitiesOf = (daemon: Daemon): Promise<Identity[]> => daemon.json<Identity[]>('identities', 'ls');

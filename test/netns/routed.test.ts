@@ -22,7 +22,7 @@ const RED = { name: 'red', number: 80 };
 const BLUE = { name: 'blue', number: 81 };
 const PLAIN = { name: 'plain', number: 82 };
 const KEY = randomBytes(32).toString('base64');
-const SEALED = '04000000';
+const ENCRYPTED = '04000000';
 
 interface Member {
   readonly name: string;
@@ -166,14 +166,14 @@ netnsTest(
     for (const address of clear.addresses) t.notOk(await pings(red.place, address));
     for (const address of red.addresses) t.notOk(await pings(clear.place, address));
     const payloads = (await Promise.all(captures.map((capture) => capture.payloads()))).flat();
-    t.ok(payloads.filter((payload) => payload.startsWith(SEALED)).length > 50);
+    t.ok(payloads.filter((payload) => payload.startsWith(ENCRYPTED)).length > 50);
     const addresses = ['0a500009', '0a51000a'];
     // In so much ciphertext a single address is there by chance: MACs, and both ends of an IPv4 header, are not.
     const macs = [red, blue].map(({ place }) => place.mac.replaceAll(':', ''));
     const long = [...macs, addresses.join(''), addresses.toReversed().join('')];
     t.notOk(
       payloads.some((payload) =>
-        (payload.startsWith(SEALED) ? long : addresses).some((clue) => payload.includes(clue)),
+        (payload.startsWith(ENCRYPTED) ? long : addresses).some((clue) => payload.includes(clue)),
       ),
       'no address can be read',
     );

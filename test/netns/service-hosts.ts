@@ -39,10 +39,10 @@ export async function open(
 ): Promise<void> {
   await dataplane.open({ workers, flowFile: join(host.scratch, 'flows') });
   await dataplane.apply([
-    { op: 'network-put', network: NETWORK, vni: VNI, suppress: true, sealed: false },
+    { op: 'network-put', network: NETWORK, vni: VNI, suppress: true, encrypted: false },
     ...(['10.42.0.0/16', 'fd42::/64'] as const).map((subnet, i): TableChange => {
       const address = [GATEWAY, GATEWAY6][i] ?? '';
-      return { op: 'gateway-put', network: NETWORK, subnet, address, isReserved: true, hasExit: true };
+      return { op: 'gateway-put', network: NETWORK, subnet, address, isReserved: true, hasEgress: true };
     }),
   ]);
   for (let port = 1; port <= containers; port++) {

@@ -62,18 +62,18 @@ netnsTest('the manager is told: ready, watchdog, reloading, stopping', [], async
   writeFileSync(config, '');
   const daemon = host.startDaemon({ wrapper, args: ['--config', config] });
   daemons.push(daemon);
-  const heard: string[] = [];
+  const received: string[] = [];
   const hears = (what: RegExp): Promise<unknown> =>
     until(`the manager hears ${what}`, 30_000, () => {
-      heard.push(...receiver.take());
-      return heard.some((message) => what.test(message));
+      received.push(...receiver.take());
+      return received.some((message) => what.test(message));
     });
   await hears(/^READY=1\nSTATUS=h1 is up$/);
   t.strictSame(
-    heard
+    received
       .slice(
         0,
-        heard.findIndex((message) => message.startsWith('READY')),
+        received.findIndex((message) => message.startsWith('READY')),
       )
       .filter((message) => message.startsWith('WATCHDOG')),
     [],
@@ -81,10 +81,10 @@ netnsTest('the manager is told: ready, watchdog, reloading, stopping', [], async
   );
   await daemon.ready();
   await hears(/^WATCHDOG=1$/);
-  heard.length = 0;
+  received.length = 0;
   process.kill(daemon.process.pid, 'SIGHUP');
   await hears(/^READY=1\nSTATUS=reloaded: nothing changed$/);
-  const order = heard.filter((message) => !message.startsWith('WATCHDOG'));
+  const order = received.filter((message) => !message.startsWith('WATCHDOG'));
   t.match(order[0], /^RELOADING=1\nMONOTONIC_USEC=\d+$/);
   // A process that does not run feeds no watchdog.
   process.kill(daemon.process.pid, 'SIGSTOP');
@@ -95,7 +95,7 @@ netnsTest('the manager is told: ready, watchdog, reloading, stopping', [], async
   await new Promise((resolve) => setTimeout(resolve, 1_500));
   t.strictSame(receiver.take(), []);
   process.kill(daemon.process.pid, 'SIGCONT');
-  heard.length = 0;
+  received.length = 0;
   await hears(/^WATCHDOG=1$/);
   writeFileSync(config, 'metric-addr: none\n');
   process.kill(daemon.process.pid, 'SIGHUP');
@@ -103,8 +103,8 @@ netnsTest('the manager is told: ready, watchdog, reloading, stopping', [], async
     /^READY=1\nSTATUS=reload refused; nothing was changed: .*unknown key "metric-addr".*\(OVL_CONFIG_INVALID\)$/,
   );
   await daemon.stop();
-  heard.push(...receiver.take());
-  t.equal(heard.filter((message) => !message.startsWith('WATCHDOG')).at(-1), 'STOPPING=1');
+  received.push(...receiver.take());
+  t.equal(received.filter((message) => !message.startsWith('WATCHDOG')).at(-1), 'STOPPING=1');
   t.match(host.ip('link', 'show', 'tap0'), /tap0/, 'the TAP stays');
 });
 

@@ -83,33 +83,33 @@ export function systemdProblem(): string | undefined {
 export class SystemdHost {
   readonly host: Host;
   /** Its folder on this machine, which units may read and write under the same path. */
-  readonly folder: string;
+  readonly directory: string;
   readonly #process: Background;
   readonly #hasDisk: boolean;
   #pid = 0;
 
-  private constructor(host: Host, folder: string, process: Background, hasDisk: boolean) {
+  private constructor(host: Host, directory: string, process: Background, hasDisk: boolean) {
     this.#hasDisk = hasDisk;
     this.host = host;
-    this.folder = folder;
+    this.directory = directory;
     this.#process = process;
   }
 
   /** `units`: file name, under the folder of units, and content; given the folder that they may write to. */
   static async start(
     host: Host,
-    units: (folder: string) => Readonly<Record<string, string>>,
+    units: (directory: string) => Readonly<Record<string, string>>,
     hasDisk = false,
   ): Promise<SystemdHost> {
-    const folder = join(host.scratch, 'systemd');
-    const unitFolder = join(folder, 'units');
+    const directory = join(host.scratch, 'systemd');
+    const unitDirectory = join(directory, 'units');
     const all = {
       ...Object.fromEntries(TARGETS.map((name) => [`${name}.target`, '[Unit]\nDefaultDependencies=no\n'])),
       'test.target': '[Unit]\nDefaultDependencies=no\n',
-      ...units(folder),
+      ...units(directory),
     };
     for (const [name, text] of Object.entries(all)) {
-      const file = join(unitFolder, name);
+      const file = join(unitDirectory, name);
       mkdirSync(join(file, '..'), { recursive: true });
       writeFileSync(file, text);
     }
@@ -125,12 +125,12 @@ export class SystemdHost {
       '-c',
       OUTER,
       'sh',
-      folder,
+      directory,
       group,
       hasDisk ? INNER_WITH_DISK : INNER,
     ]);
     host.testbed.record.addProcess(process.pid);
-    const systemd = new SystemdHost(host, folder, process, hasDisk);
+    const systemd = new SystemdHost(host, directory, process, hasDisk);
     await until('systemd is up', UP_MS, async () => {
       if (!process.running) throw new Error(`systemd ended: ${process.log()}`);
       systemd.#pid = systemdOf(process.pid) ?? 0;

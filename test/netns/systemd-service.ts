@@ -21,15 +21,15 @@ const SETS = ['CapEff', 'CapPrm', 'CapBnd', 'CapAmb'] as const;
  * What is not as on a host where it is installed: where the program and its files are. And what differs among hosts: whether
  * ProtectSystem=strict leaves /run writable (it does where ProtectControlGroups= mounts it, as in systemd 252).
  */
-function dropIn(folder: string): string {
+function dropIn(directory: string): string {
   return `[Service]
 ExecStart=
-ExecStart=${process.execPath} ${MAIN} run --config ${folder}/overlayd.yaml
+ExecStart=${process.execPath} ${MAIN} run --config ${directory}/overlayd.yaml
 ExecReload=
 ExecReload=${PACKAGING}reload.sh $MAINPID
-StandardOutput=append:${folder}/overlayd.log
+StandardOutput=append:${directory}/overlayd.log
 StandardError=inherit
-ReadWritePaths=${folder}
+ReadWritePaths=${directory}
 ReadOnlyPaths=/run
 PrivateTmp=no
 ProtectHome=no
@@ -68,22 +68,22 @@ export class SystemdService {
   static async start(
     t: Test,
     host: Host,
-    config: (folder: string) => object,
-    units: (folder: string) => Readonly<Record<string, string>> = () => ({}),
+    config: (directory: string) => object,
+    units: (directory: string) => Readonly<Record<string, string>> = () => ({}),
   ): Promise<SystemdService> {
-    const systemd = await SystemdHost.start(host, (folder) => ({
+    const systemd = await SystemdHost.start(host, (directory) => ({
       ...shipped(UNIT),
-      [`${UNIT}.d/test.conf`]: dropIn(folder),
+      [`${UNIT}.d/test.conf`]: dropIn(directory),
       ...STANDBY,
-      ...units(folder),
+      ...units(directory),
     }));
-    const { folder } = systemd;
+    const { directory } = systemd;
     const service = new SystemdService(systemd);
     t.teardown(async () => {
       if (!t.passing()) process.stderr.write(await service.#story());
       await systemd.close();
     });
-    service.configure({ 'node-name': host.name, 'advertise-addr': host.ipv4, ...config(folder) });
+    service.configure({ 'node-name': host.name, 'advertise-addr': host.ipv4, ...config(directory) });
     await service.systemctl('start');
     return service;
   }
@@ -92,7 +92,7 @@ export class SystemdService {
   configure(config: object): object {
     const before = this.#config;
     this.#config = config;
-    writeFileSync(join(this.systemd.folder, 'overlayd.yaml'), JSON.stringify(config));
+    writeFileSync(join(this.systemd.directory, 'overlayd.yaml'), JSON.stringify(config));
     return before;
   }
 
@@ -141,7 +141,7 @@ export class SystemdService {
 
   async #story(): Promise<string> {
     const status = await this.systemd.run('systemctl', 'status', UNIT);
-    const log = readFileSync(join(this.systemd.folder, 'overlayd.log'), 'utf8');
+    const log = readFileSync(join(this.systemd.directory, 'overlayd.log'), 'utf8');
     return `--- systemd\n${this.systemd.log()}\n${status}\n--- overlayd\n${log.slice(-8_000)}\n`;
   }
 }

@@ -7,8 +7,8 @@ import tap from 'tap';
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
 const read = (path: string): string => readFileSync(join(ROOT, path), 'utf8');
-const documentsIn = (folder: string): string[] =>
-  readdirSync(join(ROOT, folder)).flatMap((name) => (name.endsWith('.md') ? [join(folder, name)] : []));
+const documentsIn = (directory: string): string[] =>
+  readdirSync(join(ROOT, directory)).flatMap((name) => (name.endsWith('.md') ? [join(directory, name)] : []));
 
 const DOCUMENTS = [...documentsIn('.'), ...documentsIn('docs')];
 const PACK = ['pack', '--dry-run', '--json', '--ignore-scripts'];
@@ -56,9 +56,9 @@ void tap.test('what the package has, and has not', async (t) => {
 });
 
 void tap.test('files that the documents mention', async (t) => {
-  const folders = /`((?:agent|proto|core-wasm|packaging|bench|test)\/[\w./-]*)`/g;
+  const directories = /`((?:agent|proto|core-wasm|packaging|bench|test)\/[\w./-]*)`/g;
   for (const path of DOCUMENTS.filter((document) => document !== 'docs/threats.md'))
-    for (const [, file = ''] of read(path).matchAll(folders))
+    for (const [, file = ''] of read(path).matchAll(directories))
       t.ok(existsSync(join(ROOT, file)), `${path}: ${file}`);
 });
 

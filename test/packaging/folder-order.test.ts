@@ -11,8 +11,8 @@ const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
 void tap.test('folders import only from those below them', (t) => {
   const file = (path: string): string => readFileSync(ROOT + path, 'utf8');
   // Not among this project's files, most of which the linter leaves out.
-  const folder = mkdtempSync(join(tmpdir(), 'overlayd-lint-'));
-  t.teardown(() => rmSync(folder, { recursive: true }));
+  const directory = mkdtempSync(join(tmpdir(), 'overlayd-lint-'));
+  t.teardown(() => rmSync(directory, { recursive: true }));
   const files = {
     '.oxlintrc.json': file('.oxlintrc.json'),
     '.oxlint/folder-order.js': file('.oxlint/folder-order.js'),
@@ -21,12 +21,12 @@ void tap.test('folders import only from those below them', (t) => {
     'agent/unheard/new.ts': "export { low } from '../base/text.ts';\n",
   };
   for (const [path, text] of Object.entries(files)) {
-    mkdirSync(dirname(join(folder, path)), { recursive: true });
-    writeFileSync(join(folder, path), text);
+    mkdirSync(dirname(join(directory, path)), { recursive: true });
+    writeFileSync(join(directory, path), text);
   }
   // The test runner gives every child options of Node, with which the linter doesn't load.
   const command = ['-u', 'NODE_OPTIONS', `${ROOT}node_modules/.bin/oxlint`, 'agent'];
-  const lint = spawnSync('env', command, { cwd: folder, encoding: 'utf8' });
+  const lint = spawnSync('env', command, { cwd: directory, encoding: 'utf8' });
   t.equal(lint.status, 1, lint.stderr);
   t.match(lint.stdout, 'agent/base is below agent/run and may not import from it');
   t.match(lint.stdout, 'agent/unheard has no place in the order of folders');

@@ -51,13 +51,13 @@ rootTest(
 );
 
 rootTest('promtool takes the queries of the dashboard', missing(['promtool']), async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'overlayd-test-'));
-  t.teardown(() => rmSync(folder, { recursive: true }));
+  const directory = mkdtempSync(join(tmpdir(), 'overlayd-test-'));
+  t.teardown(() => rmSync(directory, { recursive: true }));
   const rules = QUERIES.map((expr, i) => ({
     record: `query:${i}`,
     expr: expr.replaceAll('$__rate_interval', '1m'),
   }));
-  const file = join(folder, 'queries.json');
+  const file = join(directory, 'queries.json');
   writeFileSync(file, JSON.stringify({ groups: [{ name: 'dashboard', rules }] }));
   const { status, output } = promtool('check', 'rules', file);
   t.equal(status, 0, output);

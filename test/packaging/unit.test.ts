@@ -37,7 +37,7 @@ void tap.test('5.7 what the daemon relies on', async (t) => {
 });
 
 rootTest('5.7 systemd-analyze verify', missing(['systemd-analyze']), async (t) => {
-  const folder = t.testdir({});
+  const directory = t.testdir({});
   const sockets = ['standby', 'names'].flatMap((name) => [
     `overlayd-${name}.socket`,
     `overlayd-${name}@.service`,
@@ -47,11 +47,11 @@ rootTest('5.7 systemd-analyze verify', missing(['systemd-analyze']), async (t) =
     const text = readFileSync(new URL(name, PACKAGING), 'utf8');
     // It insists on a program that is there.
     writeFileSync(
-      join(folder, name),
+      join(directory, name),
       text.replace(/^(ExecStart|ExecReload)=\S+/gm, `$1=${process.execPath}`),
     );
   }
-  const files = names.map((name) => join(folder, name));
+  const files = names.map((name) => join(directory, name));
   const { status, stderr } = spawnSync('systemd-analyze', ['verify', '--man=no', ...files], {
     encoding: 'utf8',
   });

@@ -33,7 +33,7 @@ interface Port {
 class Churn {
   readonly h: Harness;
   readonly #dice: Dice;
-  readonly #networks = new Map<number, { vni: number; sealed: boolean }>();
+  readonly #networks = new Map<number, { vni: number; encrypted: boolean }>();
   readonly #ports = new Map<number, Port>();
   /** Port → number of the MAC and address that it is bound to. */
   readonly #bound = new Map<number, number>();
@@ -120,13 +120,13 @@ class Churn {
 
   #putNetwork(network: number): void {
     const vni = 100 + this.#roll(NETWORKS * 2);
-    const sealed = this.#roll(3) === 0;
-    const put = sealed
-      ? this.h.sealedNetwork(network, vni)
+    const encrypted = this.#roll(3) === 0;
+    const put = encrypted
+      ? this.h.encryptedNetwork(network, vni)
       : this.h.network(network, vni, this.#roll(2) === 0);
     const taken = [...this.#networks].some(([other, { vni: theirs }]) => other !== network && theirs === vni);
     must(put === !taken, 'a VNI has one network');
-    if (put) this.#networks.set(network, { vni, sealed });
+    if (put) this.#networks.set(network, { vni, encrypted });
   }
 
   #deleteNetwork(network: number): void {
@@ -251,11 +251,11 @@ class Churn {
     }
     // A pinned row elsewhere, the quota: refused for reasons that have their own tests. Without a session, neither.
     if (!flooded) return;
-    const { sealed } = this.#networks.get(origin.network) ?? { sealed: true };
+    const { encrypted } = this.#networks.get(origin.network) ?? { encrypted: true };
     const sentTo = this.h.messages().map(({ name }) => name[7] ?? 0);
     const listed = range(PEERS).filter((peer) => this.#floods.has(`${origin.network} ${peer}`));
     must(
-      sealed ? sentTo.every((peer) => listed.includes(peer)) : sorted(sentTo) === sorted(listed),
+      encrypted ? sentTo.every((peer) => listed.includes(peer)) : sorted(sentTo) === sorted(listed),
       `broadcast of network ${origin.network} went to peers ${sorted(sentTo)}, not ${sorted(listed)}`,
     );
     const expected = [...this.#ports]

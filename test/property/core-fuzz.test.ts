@@ -21,7 +21,7 @@ const SEED = Number(process.env['FUZZ_SEED'] ?? 20261122);
 /** Inputs between two looks at the whole memory. */
 const CHECK_EVERY = 1000;
 const VNI = 4096;
-const SEALED_VNI = 4097;
+const ENCRYPTED_VNI = 4097;
 const LARGEST_READ = 65_565;
 const GATEWAYS = [
   ['10.42.0.254', 16],
@@ -120,7 +120,7 @@ function bench(build: 'release' | 'debug'): Harness {
   h.port(c('HOST_PORT'), c('HOST_NETWORK'));
   for (const [address, prefix] of GATEWAYS)
     putGateway(h, 1, address, prefix, ['GATEWAY_EGRESS', 'GATEWAY_ROUTED']);
-  h.sealedNetwork(2, SEALED_VNI);
+  h.encryptedNetwork(2, ENCRYPTED_VNI);
   h.port(3, 2);
   h.flood(2, 1);
   h.flood(2, 2);

@@ -4,7 +4,7 @@ import { unwrapCompressed, wrapCompressed } from '../../proto/memberlist/compres
 import { lzwDecode, lzwEncode } from '../../proto/memberlist/lzw.ts';
 import { decodeMessage, encodeMessage } from '../../proto/memberlist/messages.ts';
 import type { Message, PushPullNode } from '../../proto/memberlist/messages.ts';
-import { openPacket, sealPacket } from '../../proto/memberlist/packet.ts';
+import { openPacket, encryptPacket } from '../../proto/memberlist/packet.ts';
 import { encodeStream } from '../../proto/memberlist/stream-message.ts';
 import { StreamParser } from '../../proto/memberlist/stream-parser.ts';
 import type { StreamMessage } from '../../proto/memberlist/stream-parser.ts';
@@ -102,7 +102,7 @@ void t.test('packets through every stage', (test) => {
   const parts = fc.array(message, { minLength: 1, maxLength: 12 });
   fc.assert(
     fc.property(parts, fc.boolean(), fc.boolean(), bytes(20), (written, crc, compress, label) => {
-      const packet = sealPacket(written.map(encodeMessage), crc, { label, compress });
+      const packet = encryptPacket(written.map(encodeMessage), crc, { label, compress });
       test.same(openPacket(packet, label).parts.map(decodeMessage), written);
     }),
     { seed: testSeed(), numRuns: 150 },

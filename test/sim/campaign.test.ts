@@ -8,17 +8,17 @@ import type { CampaignResult, Scenario } from './campaign.ts';
 import { renderPicture, renderTable } from './report.ts';
 
 /** The shipped scenarios, small and in numbers; and the large clusters, briefly. Speeds are printed, not asserted. */
-const FOLDER = fileURLToPath(new URL('../../../test/sim/scenarios/', import.meta.url));
+const DIRECTORY = fileURLToPath(new URL('../../../test/sim/scenarios/', import.meta.url));
 const { OVERLAYD_SEED: only } = process.env;
 t.setTimeout(600_000);
 
 const scenarioOf = (name: string): Scenario =>
-  scenarioSchema.parse(parse(readFileSync(`${FOLDER}${name}.yaml`, 'utf8')));
+  scenarioSchema.parse(parse(readFileSync(`${DIRECTORY}${name}.yaml`, 'utf8')));
 const speedOf = ({ virtualMs, wallMs, nodes }: CampaignResult): string =>
   `${nodes} hosts at ${(virtualMs / wallMs).toFixed(1)} × real time`;
 
 void t.test('the shipped scenarios can be read', (test) => {
-  for (const file of readdirSync(FOLDER)) test.ok(scenarioOf(file.slice(0, -5)).title, file);
+  for (const file of readdirSync(DIRECTORY)) test.ok(scenarioOf(file.slice(0, -5)).title, file);
   test.throws(() => scenarioSchema.parse({ title: 'x', minutes: 1, los: 0.1 }), 'a typing error is told');
   test.end();
 });

@@ -47,10 +47,10 @@ const cheapCrypto: TunnelCrypto = {
   x25519PublicKey: (secretKey) => secretKey.slice(),
   hash: (bytes) => digest(32, bytes),
   hmac: (key, bytes) => digest(32, key, bytes),
-  seal: (key, nonce, aad, plain) => concat(plain, digest(TAG_BYTES, key, nonce, aad, plain)),
-  open(key, nonce, aad, sealed) {
-    const plain = sealed.subarray(0, -TAG_BYTES);
-    return isSameBytes(digest(TAG_BYTES, key, nonce, aad, plain), sealed.subarray(-TAG_BYTES))
+  encrypt: (key, nonce, aad, plain) => concat(plain, digest(TAG_BYTES, key, nonce, aad, plain)),
+  open(key, nonce, aad, encrypted) {
+    const plain = encrypted.subarray(0, -TAG_BYTES);
+    return isSameBytes(digest(TAG_BYTES, key, nonce, aad, plain), encrypted.subarray(-TAG_BYTES))
       ? plain
       : undefined;
   },

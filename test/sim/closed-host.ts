@@ -17,7 +17,7 @@ import { State } from '../../proto/state/replica/state.ts';
 import type { IdentityList } from '../../proto/state/trust/identities.ts';
 import type { RevocationAction } from '../../proto/state/trust/revocation.ts';
 import { announcedKeys, encodeMeta } from '../../proto/swim/meta.ts';
-import type { SealingDeps } from '../../proto/swim/sealing.ts';
+import type { EncryptionDeps } from '../../proto/swim/encryption.ts';
 import type { Swim } from '../../proto/swim/swim.ts';
 import { cheapAead } from './cheap-aead.ts';
 import type { Identity } from './cheap-identity.ts';
@@ -70,11 +70,11 @@ export class ClosedHost implements Host {
       this.saved = copyOf.saved;
       this.#savedRing = copyOf.#savedRing;
     }
-    const sealing = (): SealingDeps | undefined =>
+    const encryption = (): EncryptionDeps | undefined =>
       options.isOpen
         ? undefined
         : { aead: cheapAead, keyring: this.#running.keyring, mode: 'required', announcedKeys };
-    this.node = sim.addNode({ name, ip, keepEvents: false, layer: (life) => this.#start(life), sealing });
+    this.node = sim.addNode({ name, ip, keepEvents: false, layer: (life) => this.#start(life), encryption });
   }
 
   get enrolment(): Enrolment {

@@ -11,7 +11,7 @@ import { addHost, agree, layerOf, learn, leaveByHand } from './state-layer.ts';
 const LOSSY = { ...GOOD_LINK, latencyMs: 2, jitterMs: 3, loss: 0.1, duplicate: 0.05, reorder: 0.05 };
 const MAC = 0x02_00_00_00_00_01;
 const COPY_MAC = 0x02_00_00_00_00_02;
-const LOOK_MS = 5_000;
+const CHECK_INTERVAL_MS = 5_000;
 const seeds = Array.from({ length: 12 }, (_, i) => i + 1);
 
 scenario('a copy under the name of a host makes way for it', seeds, (test, sim) => {
@@ -47,7 +47,7 @@ scenario('a copy under the name of a host makes way for it', seeds, (test, sim) 
   sim.run(isSplit ? below(sim.rng, 120_000) : 0);
   sim.network.heal();
   const began = sim.now;
-  sim.run(below(sim.rng, LOOK_MS));
+  sim.run(below(sim.rng, CHECK_INTERVAL_MS));
   copy.do((swim, now) => swim.leave(now));
   sim.run(1_000);
   copy.crash();

@@ -115,10 +115,12 @@ for (const misleader of ['the revoked host', 'a host that the revoked one admitt
     t.same(b.members, ['b', 'misled', 'victim']);
     t.notOk(sharesKey(misled, b));
     const revocation = { name: 'victim', byName: signer.name };
-    t.match(b.enrolment.disputes(), [{ host: 'misled', revocations: [{ ...revocation, obeyed: 'there' }] }]);
+    t.match(b.enrolment.disputes(), [
+      { host: 'misled', revocations: [{ ...revocation, accepted: 'there' }] },
+    ]);
     t.match(
       misled.enrolment.disputes().find(({ host }) => host === 'b'),
-      { revocations: [{ ...revocation, obeyed: 'here' }] },
+      { revocations: [{ ...revocation, accepted: 'here' }] },
     );
     t.match(victim.enrolment.disputes(), [
       { host: 'misled', refusal: { reason: 'revoked', detail: signer.name } },

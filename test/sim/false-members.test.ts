@@ -4,7 +4,7 @@
  */
 import { encodeMessage } from '../../proto/memberlist/messages.ts';
 import type { Message } from '../../proto/memberlist/messages.ts';
-import { sealPacket } from '../../proto/memberlist/packet.ts';
+import { encryptPacket } from '../../proto/memberlist/packet.ts';
 import { encodeMeta } from '../../proto/swim/meta.ts';
 import { scenario } from './scenario.ts';
 import type { SimNode } from './sim-node.ts';
@@ -28,9 +28,9 @@ const deathOf = ({ name }: SimNode, incarnation: number, from = 'm'): Message =>
   return { type: 'dead', node: name, from, incarnation };
 };
 
-function tell(sim: Simulation, from: string, to: readonly SimNode[], ...messages: Message[]): void {
-  const settings = { label: new Uint8Array(0), compress: false, sealer: undefined };
-  const bytes = sealPacket(messages.map(encodeMessage), false, settings);
+function report(sim: Simulation, from: string, to: readonly SimNode[], ...messages: Message[]): void {
+  const settings = { label: new Uint8Array(0), compress: false, encryptor: undefined };
+  const bytes = encryptPacket(messages.map(encodeMessage), false, settings);
   for (const { addr } of to) sim.network.send({ ip: from, port: 7946 }, addr, bytes);
 }
 
@@ -67,7 +67,7 @@ scenario('a number that cannot be outbid silences nobody', [1, 2], (test, sim) =
         deathOf(victim, number),
         deathOf(victim, number, victim.name),
       ]) {
-        tell(sim, mallory.addr.ip, to, lie);
+        report(sim, mallory.addr.ip, to, lie);
         for (let i = 0; i < 100; i++) {
           sim.run(100);
           if (rowsOf(honest) !== rows) test.fail(`rows changed by ${number}`);
@@ -96,7 +96,7 @@ scenario('a newcomer that heard a liar first hears the member itself', [1, 2, 3]
     const { honest } = cluster(sim);
     const late = sim.addNode({ name: `late-${number}`, ip: '10.0.9.9' });
     const lies = honest.map((node) => lieAt(node, number));
-    tell(sim, '10.0.9.8', [late], ...lies);
+    report(sim, '10.0.9.8', [late], ...lies);
     sim.run(100);
     test.equal(late.swim.member(honest[1]!.name)?.incarnation, number, 'the lie is all it knows');
     late.join(honest[0]!.addr.ip);
@@ -126,12 +126,12 @@ scenario('a leave that it did not say moves no name', [1, 2, 3, 4, 5, 6, 7, 8], 
     const to = honest.filter((node) => node !== victim || i % 2 === 0);
     const { incarnation } = victim.swim.self;
     const stolen = lieAt(victim, incarnation + 1, mallory.addr.ip);
-    tell(sim, mallory.addr.ip, to, deathOf(victim, incarnation, victim.name), stolen);
+    report(sim, mallory.addr.ip, to, deathOf(victim, incarnation, victim.name), stolen);
     for (let j = 0; j < 100; j++) {
       sim.run(20);
       const where = honest.map((node) => node.swim.member(victim.name)?.addr.ip);
       if (where.some((ip) => ip !== victim.addr.ip)) test.fail(`it is at ${where.join()}`);
-      tell(sim, mallory.addr.ip, to, stolen);
+      report(sim, mallory.addr.ip, to, stolen);
     }
     test.ok(isTrue(all));
   }

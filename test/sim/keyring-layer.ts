@@ -11,7 +11,7 @@ import { feedState, sendState } from '../../proto/state/replica/over-swim.ts';
 import { State } from '../../proto/state/replica/state.ts';
 import type { SwimEvent } from '../../proto/swim/interface.ts';
 import { announcedKeys, encodeMeta } from '../../proto/swim/meta.ts';
-import type { SealingMode } from '../../proto/swim/sealing.ts';
+import type { EncryptionMode } from '../../proto/swim/encryption.ts';
 import type { Swim } from '../../proto/swim/swim.ts';
 import type { SimLayer, SimNode } from './sim-node.ts';
 import type { Simulation } from './simulation.ts';
@@ -24,7 +24,7 @@ const SEEDS = ['10.0.0.1', '10.0.0.2'].map((ip) => ({ ip, port: 7946 }));
 export interface Disk {
   file: readonly SecretKey[];
   saved: SavedRing | undefined;
-  mode: SealingMode | 'off';
+  mode: EncryptionMode | 'off';
 }
 
 export class KeyringLayer implements SimLayer {
@@ -122,7 +122,7 @@ export function addKeyHost(sim: Simulation, disk: Disk, intervalMs = Infinity): 
       layerNow = new KeyringLayer(name, epoch, rng, wall, intervalMs, disk);
       return layerNow;
     },
-    sealing: () => {
+    encryption: () => {
       const { keyring } = layerNow!.rotation;
       return disk.mode === 'off' ? undefined : { aead: aesGcm, keyring, mode: disk.mode, announcedKeys };
     },

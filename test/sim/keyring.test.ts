@@ -244,9 +244,9 @@ scenario(
         }
       }
     }
-    const sealedBefore = nodes.map((node) => node.swim.counters().counts.get('seal:clear-out') ?? 0);
+    const encryptedBefore = nodes.map((node) => node.swim.counters().counts.get('seal:clear-out') ?? 0);
     sim.run(20_000);
-    test.same(sealedBefore, [0, 0, 0, 0, 0], 'nothing goes in clear any more');
+    test.same(encryptedBefore, [0, 0, 0, 0, 0], 'nothing goes in clear any more');
     for (const node of nodes) test.equal(undecryptable(node), 0);
   },
 );

@@ -93,7 +93,7 @@ const rowsOf = (nodes: readonly SimNode[]): string =>
   nodes.map((node) => layerOf(node).rows.lines().join('\n')).join('\n\n');
 
 /** Every honest host hears every lie about every one of them, over UDP and TCP. */
-function tellLies(mallory: SimNode, honest: readonly SimNode[]): void {
+function reportLies(mallory: SimNode, honest: readonly SimNode[]): void {
   for (const victim of honest) {
     const { epoch } = layerOf(victim).state;
     for (const bytes of lies(mallory.name, victim.name, epoch)) {
@@ -106,7 +106,12 @@ function tellLies(mallory: SimNode, honest: readonly SimNode[]): void {
 }
 
 /** To all but the victim: that it has left, in its own name, and that it is there with another epoch in its Meta. */
-function tellOfMember(sim: Simulation, mallory: SimNode, honest: readonly SimNode[], victim: SimNode): void {
+function reportOfMember(
+  sim: Simulation,
+  mallory: SimNode,
+  honest: readonly SimNode[],
+  victim: SimNode,
+): void {
   const { name, addr, incarnation } = victim.swim.self;
   const meta = encodeMeta({ stateProtocolMin: 1, stateProtocolMax: 1, epoch: 1n << 62n });
   const where = { addr: Uint8Array.from(addr.ip.split('.').map(Number)), port: addr.port };
@@ -129,16 +134,16 @@ function playCluster(test: Test, seed: number, isEvil: boolean): string[] {
   nodes.forEach((node, i) => learn(node, MAC + i, `10.42.0.${i + 2}`));
   sim.run(40_000);
   const before = rowsOf(honest);
-  if (isEvil) tellLies(mallory, honest);
+  if (isEvil) reportLies(mallory, honest);
   for (let i = 0; i < 12; i++) {
     const victim = honest[i % 4]!;
-    const leavesBefore = leavesHeard(honest, victim);
-    if (isEvil) tellOfMember(sim, mallory, honest, victim);
+    const leavesBefore = leavesReceived(honest, victim);
+    if (isEvil) reportOfMember(sim, mallory, honest, victim);
     for (let j = 0; j < 400; j++) {
       sim.run(5);
       if (rowsOf(honest) !== before) test.fail(`rows changed after lie ${i}`);
     }
-    test.equal(leavesHeard(honest, victim) > leavesBefore, isEvil, 'a lie is heard');
+    test.equal(leavesReceived(honest, victim) > leavesBefore, isEvil, 'a lie is heard');
     test.equal(left(honest, victim), 0, 'it was refuted');
   }
   honest[1]!.crash();
@@ -146,7 +151,7 @@ function playCluster(test: Test, seed: number, isEvil: boolean): string[] {
   honest[1]!.start();
   learn(honest[1]!, MAC + 1, '10.42.0.3');
   sim.run(2_000);
-  if (isEvil) tellLies(mallory, honest);
+  if (isEvil) reportLies(mallory, honest);
   sim.run(60_000);
   test.ok(agree(honest), 'the honest agree');
   test.equal(rowsOf(honest), before, 'rows after a restart');
@@ -159,7 +164,7 @@ function playCluster(test: Test, seed: number, isEvil: boolean): string[] {
 }
 
 /** By events, not by state: a lie that overtakes another can undo it at once. */
-const leavesHeard = (honest: readonly SimNode[], victim: SimNode): number =>
+const leavesReceived = (honest: readonly SimNode[], victim: SimNode): number =>
   honest
     .flatMap(({ events }) => events)
     .filter((event) => event.type === 'left' && event.member.name === victim.name).length;

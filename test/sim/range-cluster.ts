@@ -155,7 +155,7 @@ export class RangeCluster {
     for (const address of [...(host.disk?.used ?? []), ...host.inUse]) host.pool.space.use(address);
     host.pool.setSettled(this.clock(host), true);
     if (this.isStale && this.dice(2) === 0) this.#hearOld(host);
-    this.tellAlive(host);
+    this.reportAlive(host);
     this.pump(host);
   }
 
@@ -201,7 +201,7 @@ export class RangeCluster {
     this.#side = new Map(this.hosts.map((host) => [host.name, side(host)]));
   }
 
-  tellAlive(host: RangeHost): void {
+  reportAlive(host: RangeHost): void {
     const alive = this.hosts.filter((each) => each.pool !== undefined && this.#reach(each.name, host.name));
     host.pool?.setAlive(new Set(alive.map(({ name }) => name)));
     this.pump(host);

@@ -91,7 +91,7 @@ function play(seed: number): Play {
         for (let i = dice(24); i >= 0; i--) cluster.take(host);
     }
     cluster.sync(any(), any());
-    cluster.tellAlive(any());
+    cluster.reportAlive(any());
     cluster.run(dice(2_000));
   }
   const isHarmed = (): boolean => wasReclaimed || cluster.hosts.some(({ hadDiskLoss }) => hadDiskLoss);
@@ -148,7 +148,7 @@ const rootOf = ({ hosts }: RangeCluster): RangeHost | undefined =>
 function cutOff(cluster: RangeCluster, away: RangeHost, other: RangeHost, losesDisks: boolean): void {
   const side = (...names: string[]): void => {
     cluster.partition(({ name }) => Number(names.includes(name)));
-    for (const host of cluster.hosts) cluster.tellAlive(host);
+    for (const host of cluster.hosts) cluster.reportAlive(host);
   };
   side(away.name);
   if (cluster.dice(2) === 0) cluster.crash(away, true);
@@ -180,7 +180,7 @@ function mend(cluster: RangeCluster): void {
   for (const host of cluster.hosts) cluster.start(host);
   for (let round = 0; round < 15; round++) {
     for (const host of cluster.hosts) {
-      cluster.tellAlive(host);
+      cluster.reportAlive(host);
       for (const other of cluster.hosts) cluster.sync(host, other);
     }
     cluster.run(LEASE_MS / 3);

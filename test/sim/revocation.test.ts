@@ -93,8 +93,8 @@ scenario(
       'within 5 s',
     );
     test.comment(`all obeyed after ${Math.round(sim.now - began)} ms`);
-    const isTold = (): boolean => layerOf(out).state.revocations.ofSelf(sim.now) !== undefined;
-    test.ok(sim.runUntil(isTold, 60_000), 'and the host itself knows why nobody answers');
+    const isReported = (): boolean => layerOf(out).state.revocations.ofSelf(sim.now) !== undefined;
+    test.ok(sim.runUntil(isReported, 60_000), 'and the host itself knows why nobody answers');
     learn(out, MAC + 50, '10.42.0.99');
     for (let i = 0; i < 60; i++) {
       sim.run(1_000);

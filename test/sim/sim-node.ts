@@ -1,7 +1,7 @@
 import type { Address } from '../../proto/env.ts';
 import type { SeededRng } from '../../proto/rng.ts';
 import type { SwimDelegate, SwimEvent } from '../../proto/swim/interface.ts';
-import type { SealingDeps } from '../../proto/swim/sealing.ts';
+import type { EncryptionDeps } from '../../proto/swim/encryption.ts';
 import type { SwimOptions } from '../../proto/swim/options.ts';
 import { ImagedMemberTable } from './imaged-member-table.ts';
 import type { MemberImage } from './member-image.ts';
@@ -62,7 +62,7 @@ export interface SimNodeOptions extends Partial<Omit<SwimOptions, 'name' | 'addr
   readonly keepEvents?: boolean;
   readonly layer?: (of: LifeOfNode) => SimLayer;
   /** Keys of this node, made anew at every start after the layer; in clear without. */
-  readonly sealing?: (of: { life: number }) => SealingDeps | undefined;
+  readonly encryption?: (of: { life: number }) => EncryptionDeps | undefined;
 }
 
 export class SimNode implements Receiver {
@@ -118,7 +118,7 @@ export class SimNode implements Receiver {
       port: _port,
       keepEvents: _keepEvents,
       layer,
-      sealing,
+      encryption,
       image,
       ...options
     } = this.#options;
@@ -140,7 +140,7 @@ export class SimNode implements Receiver {
     const deps = {
       rng,
       delegate,
-      sealing: sealing?.({ life: this.#life }),
+      encryption: encryption?.({ life: this.#life }),
       fault,
       isSignedRelocation,
       ...(members && { members }),

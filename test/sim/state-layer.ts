@@ -64,7 +64,7 @@ export class StateLayer implements SimLayer {
     );
     this.view = new ForwardingView({ self: name, maxPayload: 1_450 }, this.state);
     this.announcer = new EndpointAnnouncer({ self: name, wall, view: this.view }, this.state);
-    this.view.setNetworks(sim.now, [{ network: 0, vni: VNI, suppress: true, sealed: false }]);
+    this.view.setNetworks(sim.now, [{ network: 0, vni: VNI, suppress: true, encrypted: false }]);
     this.state.put(sim.now, 0, TABLE.vtep, vtepKey(name), encodeVtep({ ip, port: 4789 }));
     this.state.put(sim.now, 0, TABLE.interest, interestKey(VNI), encodeInterest());
   }

@@ -8,7 +8,7 @@ import { Rotation } from '../../proto/keyring/rotation.ts';
 import { restoreKeyring } from '../../proto/keyring/saved-ring.ts';
 import type { SavedRing } from '../../proto/keyring/saved-ring.ts';
 import type { SecretKey } from '../../proto/secret-key.ts';
-import type { Aead } from '../../proto/memberlist/sealed-block.ts';
+import type { Aead } from '../../proto/memberlist/encrypted-block.ts';
 import type { StateNode } from '../../proto/state/interface.ts';
 import { TABLE } from '../../proto/state/interface.ts';
 import type { State } from '../../proto/state/replica/state.ts';
@@ -133,7 +133,7 @@ export function addStormHost(sim: Simulation, options: StormHostOptions): SimNod
       layer = new StormLayer(life, sim, options);
       return layer;
     },
-    sealing: () => {
+    encryption: () => {
       const keyring = layer?.rotation?.keyring;
       return key === undefined || keyring === undefined
         ? undefined

@@ -21,7 +21,14 @@ const scripts = fc.array(step, { maxLength: 12 });
 
 function stormOf(script: readonly Step[], seed: number, hosts: number): StormResult {
   const minutes = (10_000 + STORM_MS + CALM_MS) / 60_000;
-  return runStorm({ seed, hosts, minutes, calmMs: CALM_MS, seal: seed % 2 === 0 ? 'none' : 'cheap', script });
+  return runStorm({
+    seed,
+    hosts,
+    minutes,
+    calmMs: CALM_MS,
+    encrypt: seed % 2 === 0 ? 'none' : 'cheap',
+    script,
+  });
 }
 
 void t.test('after any script all agree again, and nothing was ever wrong', (test) => {

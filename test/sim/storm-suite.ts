@@ -34,8 +34,8 @@ export function stormSuite(file: number): void {
 
 /** Every fourth cluster is sealed, which doubles the cost; by the real cipher now and then. */
 function optionsOf(seed: number): StormOptions {
-  const seal = seed % 4 !== 1 ? 'none' : seed % 25 === 1 ? 'aes' : 'cheap';
-  return { seed, hosts: 20, minutes: 5, calmMs: 90_000, seal };
+  const encrypt = seed % 4 !== 1 ? 'none' : seed % 25 === 1 ? 'aes' : 'cheap';
+  return { seed, hosts: 20, minutes: 5, calmMs: 90_000, encrypt };
 }
 
 /** What is needed to see it again. */

@@ -24,7 +24,7 @@ export interface StormOptions {
   /** Without faults, at the end. */
   readonly calmMs: number;
   /** How gossip is sealed: by AES-GCM, by something as cheap as it is weak, or not at all. */
-  readonly seal: 'aes' | 'cheap' | 'none';
+  readonly encrypt: 'aes' | 'cheap' | 'none';
   /** Random by the seed if not given. */
   readonly script?: readonly Step[];
 }
@@ -42,20 +42,20 @@ export interface StormResult {
 
 const SEEDS = ['10.0.0.1', '10.0.0.2'].map((ip) => ({ ip, port: 7946 }));
 const FORM_MS = 10_000;
-const LOOK_MS = 5000;
+const CHECK_INTERVAL_MS = 5000;
 const ACT_MS = 1500;
 const MACS = 6;
 const FIRST_MAC = 0x02_00_00_00_00_01;
 const ROTATE_MS = 60_000;
 
 export function runStorm(options: StormOptions): StormResult {
-  const { seed, hosts, minutes, calmMs, seal } = options;
+  const { seed, hosts, minutes, calmMs, encrypt } = options;
   const sim = new Simulation(seed);
   const endMs = minutes * 60_000;
   const stormMs = endMs - FORM_MS - calmMs;
   const script = options.script ?? randomScript(sim.rng.fork('script'), FAULT_NAMES, stormMs);
-  const key = seal === 'none' ? undefined : new SecretKey(new Uint8Array(32).fill(7), sha256);
-  const aead = seal === 'aes' ? aesGcm : cheapAead;
+  const key = encrypt === 'none' ? undefined : new SecretKey(new Uint8Array(32).fill(7), sha256);
+  const aead = encrypt === 'aes' ? aesGcm : cheapAead;
   const nodes = Array.from({ length: hosts }, () =>
     addStormHost(sim, { seeds: SEEDS, key, aead, rotateMs: ROTATE_MS }),
   );
@@ -80,13 +80,13 @@ export function runStorm(options: StormOptions): StormResult {
       packets: sim.network.packets.sent,
     };
   };
-  let nextLookMs = sim.now + LOOK_MS;
+  let nextLookMs = sim.now + CHECK_INTERVAL_MS;
   while (sim.now < endMs) {
     sim.run(Math.min(ACT_MS, endMs - sim.now));
     const isCalm = sim.now > FORM_MS + stormMs;
     if (!isCalm) act(nodes, truth, rng);
     if (sim.now < nextLookMs) continue;
-    nextLookMs = sim.now + LOOK_MS;
+    nextLookMs = sim.now + CHECK_INTERVAL_MS;
     const broken = invariants.check(nodes);
     if (broken !== undefined) return result(`at ${Math.round(sim.now)} ms: ${broken}`);
     if (!isCalm) continue;

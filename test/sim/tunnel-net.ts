@@ -72,7 +72,7 @@ export class TunnelNode {
   }
 
   send(to: TunnelNode, text: string): void {
-    const datagram = this.host?.seal(this.#net.sim.now, to.name, text);
+    const datagram = this.host?.encrypt(this.#net.sim.now, to.name, text);
     if (datagram !== undefined) this.#net.sim.network.send(this.addr, to.addr, datagram);
     this.flush();
   }

@@ -20,7 +20,7 @@ const IMPORT_BUSYBOX = `cd "$(mktemp -d)" && mkdir bin && cp ${findProgram('busy
   ln -s busybox bin/ping && ln -s busybox bin/sleep && tar -c bin | docker import - busybox`;
 
 async function shell(host: SystemdHost, line: string): Promise<string> {
-  const script = `PATH=${dirname(DOCKER)}:$PATH; cd ${host.folder}; ${line}`;
+  const script = `PATH=${dirname(DOCKER)}:$PATH; cd ${host.directory}; ${line}`;
   const { status, stdout, stderr } = await run(host.inside(['sh', '-c', script]), 300_000, 'y\n');
   if (status !== 0) throw new Error(`${line}: ${stdout}${stderr}`);
   return stdout;
@@ -38,7 +38,7 @@ rootTest(
       const units = { 'network-online.target': '', 'docker.service': dockerUnit() };
       const host = await SystemdHost.start(testbed.addHost(), () => units, true);
       t.teardown(() => host.close());
-      await run(['cp', '-r', `${packages}/.`, host.folder]);
+      await run(['cp', '-r', `${packages}/.`, host.directory]);
       await shell(host, `nsenter -t 1 -u hostname ${name} && systemctl start docker && ${IMPORT_BUSYBOX}`);
       hosts.set(name, host);
     }

@@ -80,28 +80,28 @@ function quotaGroup(pids: readonly number[]): QuotaGroup | undefined {
   const v1 = '/sys/fs/cgroup/cpu';
   const isV1 = existsSync(join(v1, 'cpu.cfs_quota_us'));
   const root = isV1 ? v1 : '/sys/fs/cgroup';
-  const folder = join(root, `overlayd-starved-${pids[0]}`);
+  const directory = join(root, `overlayd-starved-${pids[0]}`);
   const enter = (group: string, pid: number): void => writeFileSync(join(group, 'cgroup.procs'), String(pid));
   try {
-    mkdirSync(folder);
+    mkdirSync(directory);
     if (isV1) {
-      writeFileSync(join(folder, 'cpu.cfs_period_us'), String(PERIOD_US));
-      writeFileSync(join(folder, 'cpu.cfs_quota_us'), String(PERIOD_US * SHARE));
+      writeFileSync(join(directory, 'cpu.cfs_period_us'), String(PERIOD_US));
+      writeFileSync(join(directory, 'cpu.cfs_quota_us'), String(PERIOD_US * SHARE));
     } else {
-      writeFileSync(join(folder, 'cpu.max'), `${PERIOD_US * SHARE} ${PERIOD_US}`);
+      writeFileSync(join(directory, 'cpu.max'), `${PERIOD_US * SHARE} ${PERIOD_US}`);
     }
-    for (const pid of pids) enter(folder, pid);
+    for (const pid of pids) enter(directory, pid);
   } catch {
-    if (existsSync(folder)) rmdirSync(folder);
+    if (existsSync(directory)) rmdirSync(directory);
     return undefined;
   }
   const throttledPeriods = (): number =>
-    Number(/^nr_throttled (\d+)/m.exec(readFileSync(join(folder, 'cpu.stat'), 'utf8'))?.[1]);
+    Number(/^nr_throttled (\d+)/m.exec(readFileSync(join(directory, 'cpu.stat'), 'utf8'))?.[1]);
   const remove = async (): Promise<void> => {
     for (const pid of pids) if (existsSync(`/proc/${pid}`)) enter(root, pid);
-    for (let tries = 0; existsSync(folder) && tries < 50; tries++) {
+    for (let tries = 0; existsSync(directory) && tries < 50; tries++) {
       try {
-        rmdirSync(folder);
+        rmdirSync(directory);
       } catch {
         await sleep(50);
       }

@@ -5,9 +5,9 @@ import type { RowKind } from './kind.ts';
 /** Gateway rows, which make this host the router of a network. There is one row per address family. */
 export const gatewayRows: RowKind<'gateway-put' | 'gateway-del'> = {
   encode: {
-    'gateway-put': ({ network, subnet, address, isReserved, hasExit, isRouted }, code) => {
+    'gateway-put': ({ network, subnet, address, isReserved, hasEgress, isRouted }, code) => {
       const flags =
-        (hasExit ? code('GATEWAY_EGRESS') : 0) |
+        (hasEgress ? code('GATEWAY_EGRESS') : 0) |
         (isReserved ? code('GATEWAY_RESERVED') : 0) |
         (isRouted === true ? code('GATEWAY_ROUTED') : 0);
       const prefix = Number(subnet.slice(subnet.indexOf('/') + 1));

@@ -2,9 +2,9 @@ import type { RowKind } from './kind.ts';
 
 export const networkRows: RowKind<'network-put' | 'network-del'> = {
   encode: {
-    'network-put': ({ network, vni, suppress, sealed }, code) => ({
+    'network-put': ({ network, vni, suppress, encrypted }, code) => ({
       op: code('OP_NETWORK_PUT'),
-      flags: (suppress ? code('NETWORK_SUPPRESS') : 0) | (sealed ? code('NETWORK_ENCRYPTED') : 0),
+      flags: (suppress ? code('NETWORK_SUPPRESS') : 0) | (encrypted ? code('NETWORK_ENCRYPTED') : 0),
       a: network,
       b: vni,
     }),

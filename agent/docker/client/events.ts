@@ -62,7 +62,7 @@ export class EventStream {
       } catch (error) {
         if (!signal.aborted && !stood) this.#say(error);
       }
-      if (stood && !signal.aborted) this.#sayGone();
+      if (stood && !signal.aborted) this.#reportGone();
       if (stood) retryMs = RETRY_FIRST_MS;
       await pause(retryMs, undefined, { signal, ref: false }).catch(() => undefined);
     }
@@ -110,7 +110,7 @@ export class EventStream {
   }
 
   /** The stream ended, was aborted, or sent something that is no event. */
-  #sayGone(): void {
+  #reportGone(): void {
     this.#said = 'gone';
     this.#log.info({ path: this.#source.socket }, 'lost the connection to Docker; waiting for it');
   }

@@ -33,7 +33,7 @@ type Docker = NonNullable<DriverDeps['docker']>;
 export class AskingContainers {
   readonly #deps: DriverDeps;
   #silentAtMs = -Infinity;
-  #isHeard = false;
+  #isReceived = false;
 
   constructor(deps: DriverDeps) {
     this.#deps = deps;
@@ -49,7 +49,7 @@ export class AskingContainers {
     try {
       found = await this.keepFixed(overlay, family, this.#listMs());
     } catch {
-      this.#isHeard = false;
+      this.#isReceived = false;
       this.#silentAtMs = now();
       return 'any';
     }
@@ -62,7 +62,7 @@ export class AskingContainers {
 
   #listMs(): number {
     if (this.#deps.isDockerUp()) return BUSY_LIST_MS;
-    return this.#isHeard ? LIST_MS : FIRST_LIST_MS;
+    return this.#isReceived ? LIST_MS : FIRST_LIST_MS;
   }
 
   /** Reserves the fixed addresses of containers on that network, and returns all of them. Throws. */
@@ -70,7 +70,7 @@ export class AskingContainers {
     const { docker, addresses } = this.#deps;
     if (docker === undefined) return [];
     const found = await within(ms, (signal) => this.#existing(docker, overlay, signal));
-    this.#isHeard = true;
+    this.#isReceived = true;
     const isOfFamily = (ip: string): boolean => ip.includes(':') === (family === 6);
     const fixed = found.flatMap(({ name, fixed: ips }) => ips.filter(isOfFamily).map((ip) => ({ name, ip })));
     addresses.keep?.(overlay, family, fixed);

@@ -46,7 +46,7 @@ export interface DriverDeps {
   /** With `global`, Docker's swarm manager allocates networks and addresses for all its nodes. */
   readonly scope: 'local' | 'global';
   /** Why this host does not support encrypted networks; undefined if it does. */
-  readonly sealingProblem: () => string | undefined;
+  readonly encryptionProblem: () => string | undefined;
   readonly rng: Rng;
   /** Wall clock. */
   readonly now: () => number;

@@ -158,11 +158,11 @@ export class DockerNetworks {
   /** Errors that are certain before the network's name is known are reported at creation. */
   #preflight(record: NetworkRecord): void {
     const { networks, scope } = this.#deps;
-    const sealingProblem = this.#deps.sealingProblem();
-    if (record.options.encrypted === true && sealingProblem !== undefined) {
+    const encryptionProblem = this.#deps.encryptionProblem();
+    if (record.options.encrypted === true && encryptionProblem !== undefined) {
       throw new OverlaydError(
         'OVL_KEYRING_MISSING',
-        `encrypted networks are not available: ${sealingProblem}`,
+        `encrypted networks are not available: ${encryptionProblem}`,
         {
           hint: 'Close the cluster with "overlayd init --adopt", or start overlayd on all hosts with --keyring FILE.',
         },

@@ -49,7 +49,7 @@ export function withoutDefaultGateways(network: NetworkDetail): NetworkDetail {
 /**
  * Whether containers may have their default route in the network: it has a gateway that leads out, and is not internal.
  */
-export function hasWayOut(network: Addressing & { readonly internal?: boolean | undefined }): boolean {
+export function hasEgress(network: Addressing & { readonly internal?: boolean | undefined }): boolean {
   const { internal = false, labels = {} } = network;
   if (internal) return false;
   if (needsHostGateway({ labels })) return (network.gateway ?? network.gateway6) !== undefined;

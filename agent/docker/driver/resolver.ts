@@ -141,16 +141,16 @@ export class Resolver {
     const existing = networks.find(name);
     if (existing !== undefined) refuseDifferences(asked, existing, scope);
     const definition = existing ?? (await this.#create(asked, name));
-    this.#sayNotRouted(asked, definition);
+    this.#reportNotRouted(asked, definition);
     // DeleteNetwork may have arrived meanwhile.
     const now = store.networks.get(id);
     if (now !== undefined) store.putNetwork({ ...now, overlay: snapshotOf(definition) });
-    if (record.overlay === undefined) this.#sayWrongSubnets(record, definition);
+    if (record.overlay === undefined) this.#reportWrongSubnets(record, definition);
     return definition;
   }
 
   /** Earlier versions don't know the label, so it refuses nothing. */
-  #sayNotRouted({ hasRoutedLabel }: NetworkRecord, definition: NetworkDefinition): void {
+  #reportNotRouted({ hasRoutedLabel }: NetworkRecord, definition: NetworkDefinition): void {
     if (hasRoutedLabel !== true || optionOf(definition, 'routed')) return;
     this.#deps.log.warn(
       { network: definition.name },
@@ -159,7 +159,7 @@ export class Resolver {
   }
 
   /** Docker got a subnet before the network's name was known, and shows that one permanently. */
-  #sayWrongSubnets({ plan4, plan6 }: NetworkRecord, definition: NetworkDefinition): void {
+  #reportWrongSubnets({ plan4, plan6 }: NetworkRecord, definition: NetworkDefinition): void {
     const { driverName, log } = this.#deps;
     const { name, subnet, subnet6 } = definition;
     const isWrong = (plan: AddressPlan | undefined, right: string | undefined): boolean =>

@@ -45,11 +45,11 @@ export function addAdoptOptions(init: Command): Command {
 
 export function adopt(context: CliContext, options: AdoptOptions): Promise<void> {
   const isJson = options.output === 'json';
-  const say = isJson ? context.err : context.out;
+  const print = isJson ? context.err : context.out;
   return withClient(options.socket, async (client) => {
     let adoption = await client.ask(adoptionApi.show);
-    if (adoption.clusterId === undefined) adoption = await start(context, client, adoption, options, say);
-    adoption = await wait(client, adoption, say);
+    if (adoption.clusterId === undefined) adoption = await start(context, client, adoption, options, print);
+    adoption = await wait(client, adoption, print);
     const late = adoption.hosts.filter(({ state }) => state !== 'closed').map(({ name }) => name);
     if (isJson) printJson(context, adoption);
     if (late.length > 0) {
@@ -61,7 +61,7 @@ export function adopt(context: CliContext, options: AdoptOptions): Promise<void>
         },
       );
     }
-    say(`Cluster ${adoption.clusterId} is closed. To add a host, run "overlayd invite".\n`);
+    print(`Cluster ${adoption.clusterId} is closed. To add a host, run "overlayd invite".\n`);
   });
 }
 
@@ -70,12 +70,12 @@ async function start(
   client: ApiClient,
   { hosts: known }: Adoption,
   options: AdoptOptions,
-  say: (text: string) => void,
+  print: (text: string) => void,
 ): Promise<Adoption> {
   const without = [...(options.without ?? [])];
   const listed = hostsToAdopt(known, without);
-  say(renderTable(listed, COLUMNS, options, context.width));
-  if (without.length > 0) say(`Excluded: ${printable(without.join(', '))}\n`);
+  print(renderTable(listed, COLUMNS, options, context.width));
+  if (without.length > 0) print(`Excluded: ${printable(without.join(', '))}\n`);
   if (options.yes !== true) await confirm(context);
   const hosts = listed.map(({ name, fingerprint = '' }) => ({ name, fingerprint }));
   return client.ask(adoptionApi.start, { body: { hosts, without, encrypted: options.encrypted } });
@@ -103,11 +103,11 @@ async function confirm(context: CliContext): Promise<void> {
   });
 }
 
-async function wait(client: ApiClient, first: Adoption, say: (text: string) => void): Promise<Adoption> {
+async function wait(client: ApiClient, first: Adoption, print: (text: string) => void): Promise<Adoption> {
   const endMs = performance.now() + WAIT_MS;
   const isDone = ({ hosts }: Adoption): boolean => hosts.every(({ state }) => state === 'closed');
   let adoption = first;
-  if (!isDone(adoption)) say('Waiting until all hosts have changed to the new gossip key ...\n');
+  if (!isDone(adoption)) print('Waiting until all hosts have changed to the new gossip key ...\n');
   while (!isDone(adoption) && performance.now() < endMs) {
     await sleep(POLL_MS);
     adoption = await client.ask(adoptionApi.show);

@@ -18,7 +18,7 @@ import { DEFAULT_SOCKET, DEFAULT_STATE_DIR } from '../../config/defaults.ts';
 import { readConfigFile } from '../../config/file.ts';
 import { ClusterFile } from '../../store/cluster-file.ts';
 import type { ClusterContent } from '../../store/cluster-file.ts';
-import { makeFolder, stateFolderError } from '../../store/disk.ts';
+import { makeDirectory, stateDirectoryError } from '../../store/disk.ts';
 import { clusterApi } from '../api.ts';
 import { forgetCluster } from '../forget.ts';
 import { checkNoFormerPeers } from '../refusals.ts';
@@ -147,20 +147,20 @@ export function stateDirOption(): Option {
 }
 
 /** Reports that the request waits for the next start. */
-export function tellStored(context: CliContext, { output }: ClientOptions, text: string): void {
+export function reportStored(context: CliContext, { output }: ClientOptions, text: string): void {
   if (output === 'json') printJson(context, { pending: true });
   else context.out(`${text}\n`);
 }
 
 async function lock(stateDir: string): Promise<(() => void) | undefined> {
   // Loaded on demand, because it needs FFI.
-  const { lockFolder } = await import('../../store/folder-lock.ts');
+  const { lockDirectory } = await import('../../store/directory-lock.ts');
   try {
-    makeFolder(stateDir);
-    return lockFolder(stateDir);
+    makeDirectory(stateDir);
+    return lockDirectory(stateDir);
   } catch (cause) {
     if ((cause as NodeJS.ErrnoException).code !== 'EACCES')
-      throw stateFolderError(`state in ${stateDir}`, cause);
+      throw stateDirectoryError(`state in ${stateDir}`, cause);
     throw new OverlaydError('OVL_NOT_PERMITTED', `cannot write to ${stateDir}: ${reasonOf(cause)}`, {
       hint: 'Run this command as root.',
       exitCode: EXIT.notPermitted,

@@ -8,7 +8,7 @@ import { clusterApi } from '../api.ts';
 import type { ClusterChange, NewInvitation } from '../schemas.ts';
 import { addAdoptOptions, adopt } from './adopt.ts';
 import type { AdoptOptions } from './adopt.ts';
-import { requestUnlessMember, stateDirOption, tellStored, withDaemon } from './daemon-access.ts';
+import { requestUnlessMember, stateDirOption, reportStored, withDaemon } from './daemon-access.ts';
 import type { DaemonPlace } from './daemon-access.ts';
 import { joinInstructions } from './invite.ts';
 
@@ -43,7 +43,7 @@ async function init(context: CliContext, options: InitOptions): Promise<void> {
   });
   if (result === undefined) {
     const what = isRequested ? 'The cluster is created at the next start.' : 'This host is a member already.';
-    return tellStored(context, options, `${what} Now run "overlayd run", and then "overlayd invite".`);
+    return reportStored(context, options, `${what} Now run "overlayd run", and then "overlayd invite".`);
   }
   if (options.output === 'json') printJson(context, result);
   else {

@@ -12,7 +12,7 @@ import { isTokenText, readToken } from '../../config/token.ts';
 import { gossipApi } from '../../gossip/api.ts';
 import { clusterApi } from '../api.ts';
 import type { ClusterChange, ClusterInfo } from '../schemas.ts';
-import { requestUnlessMember, stateDirOption, tellStored, withDaemon } from './daemon-access.ts';
+import { requestUnlessMember, stateDirOption, reportStored, withDaemon } from './daemon-access.ts';
 import type { DaemonPlace } from './daemon-access.ts';
 
 const WAIT_MS = 30_000;
@@ -69,7 +69,7 @@ async function joinWithToken(context: CliContext, options: JoinOptions, token: s
   );
   if (first === undefined) {
     const what = isRequested ? 'The token is used at the next start.' : 'This host is a member already.';
-    return tellStored(context, options, `${what} Now run "overlayd run".`);
+    return reportStored(context, options, `${what} Now run "overlayd run".`);
   }
   let { cluster } = first;
   while (cluster.joining?.state === 'trying' && performance.now() < deadline) {

@@ -1,8 +1,8 @@
 /** Evaluates the expressions of one nftables rule for a probe, as the kernel would, with registers whose bytes may be unknown. */
 import { ipToBytes } from '../../../proto/address.ts';
 import { interfaceIndex } from '../../io/ifreq.ts';
-import { attributeMap, networkU32, textOf, u32Bytes } from '../../io/rtnetlink.ts';
-import type { Attributes } from '../../io/rtnetlink.ts';
+import { attributeMap, networkU32, textOf, u32Bytes } from '../../io/netlink.ts';
+import type { Attributes } from '../../io/netlink.ts';
 import { NFT_NAME_BYTES, NFT_VERDICT, nftLookup, nftName, nftVerdict } from '../../io/nft-ruleset.ts';
 import type { NftRule, NftTable, NftVerdict } from '../../io/nft-ruleset.ts';
 import { matchExtension } from './probe.ts';

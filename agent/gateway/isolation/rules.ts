@@ -27,7 +27,7 @@ import {
 } from '../../io/nft-rules.ts';
 import type { NewChain } from '../../io/nft-rules.ts';
 import { NFT_HOOK, NFT_VERDICT, nftName, nftText, nftU32, nftValue } from '../../io/nft-ruleset.ts';
-import { u32Bytes } from '../../io/rtnetlink.ts';
+import { u32Bytes } from '../../io/netlink.ts';
 
 export interface RuleFacts {
   readonly dataPort: number;

@@ -6,7 +6,7 @@
  * applies even if Docker, ufw or firewalld accept the packet in their tables.
  */
 import { bytesToIp, ipToBytes } from '../../../proto/address.ts';
-import { attributeOf, textOf, viewOf } from '../../io/rtnetlink.ts';
+import { attributeOf, textOf, viewOf } from '../../io/netlink.ts';
 import { newChain } from '../../io/nft-rules.ts';
 import type { NewChain } from '../../io/nft-rules.ts';
 import {

@@ -8,7 +8,7 @@ import { EXIT } from '../../cli/context.ts';
 import type { CliContext } from '../../cli/context.ts';
 import { printJson, printRows, printable } from '../../cli/output.ts';
 import type { Column } from '../../cli/output.ts';
-import { tellRevoked } from './revoke.ts';
+import { reportRevoked } from './revoke.ts';
 import { identityApi } from '../api.ts';
 
 export function identitiesCommand(context: CliContext): Command {
@@ -86,7 +86,7 @@ function forgetCommand(context: CliContext): Command {
       const result = await withClient(options.socket, (client) =>
         client.ask(identityApi.forget, { body: { name } }),
       );
-      tellRevoked(context, options, result, 'is revoked; the next key seen under this name is accepted');
+      reportRevoked(context, options, result, 'is revoked; the next key seen under this name is accepted');
     });
 }
 

@@ -40,7 +40,7 @@ export function revokeCommand(context: CliContext): Command {
       const result = await withClient(options.socket, (client) =>
         client.ask(identityApi.revoke, { body: { node, fingerprint, undo, andInvited } }),
       );
-      tellRevoked(context, options, result, undo === true ? 'is no longer revoked' : 'is revoked');
+      reportRevoked(context, options, result, undo === true ? 'is no longer revoked' : 'is revoked');
       if (undo !== true && options.output !== 'json')
         context.err(
           `if it is permanently gone, free its addresses with: overlayd peers rm ${printable(node)}\n`,
@@ -48,7 +48,7 @@ export function revokeCommand(context: CliContext): Command {
     });
 }
 
-export function tellRevoked(
+export function reportRevoked(
   context: CliContext,
   options: ClientOptions,
   result: RevokeResult,

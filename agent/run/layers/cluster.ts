@@ -90,7 +90,7 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
     },
   );
   announceHost(monotonicMs(), config, dataplane.taps, state);
-  const { swim, reached } = openSwim({ config, state, epoch, sealing: keys.sealing });
+  const { swim, reached } = openSwim({ config, state, epoch, encryption: keys.encryption });
   const known = new KnownPeers(config.stateDir, wallMs(), log);
   const gossip = features.add(
     await Gossip.open({ config, swim, state, known, keys, onFailure: fail, notices, log }),
@@ -138,7 +138,7 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
       state,
       reconciler,
       dataplane,
-      sealing: keys.sealing,
+      encryption: keys.encryption,
       staticKeys: identity.tunnelKeys,
       tapMtus,
       log,

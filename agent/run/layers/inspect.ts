@@ -50,7 +50,7 @@ export function openInspect(below: RuntimesLayer): void {
       links,
       downHosts,
       networks: () => networks.view.list(),
-      isSealing: () => joined.list().some(({ encrypted }) => encrypted),
+      isEncrypting: () => joined.list().some(({ encrypted }) => encrypted),
       notReady,
       cluster: () => cluster.info(),
       gossipEncryption: () => keyring.summary(),

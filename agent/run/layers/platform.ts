@@ -7,7 +7,7 @@ import type { RunConfig } from '../../config/run-config.ts';
 import type { RunningConfig } from '../../config/running.ts';
 import type { FeatureStack } from '../../feature/stack.ts';
 import type { DescriptorStore } from '../../io/descriptor-store.ts';
-import { claimStateFolder } from '../state-folder.ts';
+import { claimStateDirectory } from '../state-directory.ts';
 
 export interface PlatformLayer {
   /** The configuration at the start. */
@@ -33,6 +33,6 @@ export function openPlatform(
   const failed = new Promise<Error>((resolve) => failures.watch(resolve));
   const notices = new Notices();
   features.add({ findings: () => notices.recent(monotonicMs()) });
-  features.add(claimStateFolder(config.stateDir));
+  features.add(claimStateDirectory(config.stateDir));
   return { ...given, running: { now: config }, notices, fail: (error) => failures.emit(error), failed };
 }

@@ -53,7 +53,7 @@ export async function openRuntimes(
       runtime: dockerRuntime,
       plugin: config.dockerPlugin,
       scope: config.dockerScope,
-      sealingProblem: () => (keys.isEncrypted ? undefined : 'this host has no keyring'),
+      encryptionProblem: () => (keys.isEncrypted ? undefined : 'this host has no keyring'),
       isMirroring: () => ({ on: true, off: false, auto: cluster.isClosed() })[running.now.dockerNetworks],
       networks: local,
       joined,

@@ -51,7 +51,7 @@ function textOfError(error: unknown): string {
 /** Overwrites the terminal's contents without clearing the screen first, which would flicker. */
 const redrawn = (text: string): string => `\u001B[H${text.replaceAll('\n', '\u001B[K\n')}\u001B[J`;
 
-function sealingText(gossip: Status['gossipEncryption']): string {
+function encryptionText(gossip: Status['gossipEncryption']): string {
   if (gossip === undefined || gossip.mode === 'off') return 'none, gossip is not encrypted';
   const { mode, primary, keys, next, waitingFor = [] } = gossip;
   const missing = waitingFor.length === 0 ? '' : `, waiting for ${printable(waitingFor.join(', '))}`;
@@ -132,7 +132,7 @@ function renderStatus(context: CliContext, status: Status, options: ClientOption
     ...notReadyLine(status),
     ...(status.cluster === undefined ? [] : [`cluster    ${printable(clusterText(status.cluster))}`]),
     `gossip     ${formatHostPort(status.advertiseAddr, status.gossipPort)}`,
-    `encryption ${sealingText(status.gossipEncryption)}`,
+    `encryption ${encryptionText(status.gossipEncryption)}`,
     `data       ${formatHostPort(status.dataPathAddr, status.dataPort)}, ${ioText(status)}, ${workers}`,
     `peers      ${peers.join(', ')}`,
     ...downLines(status).map((line) => colour('red', line)),

@@ -58,19 +58,19 @@ function parseCondition(text: string): Condition {
 
 async function waitFor(client: ApiClient, condition: Condition, timeoutMs: number): Promise<void> {
   const deadline = performance.now() + timeoutMs;
-  let isHeard = false;
+  let isReceived = false;
   for (;;) {
     let unreachable: OverlaydError | undefined;
     try {
       // A hanging request must not exceed the remaining time.
       if (await condition.holds(client.within(deadline - performance.now()))) return;
-      isHeard = true;
+      isReceived = true;
     } catch (error) {
       // An unreachable daemon may still come up. Other errors are final.
       if (!(error instanceof OverlaydError) || error.exitCode !== EXIT.unreachable) throw error;
       // A request cut off by our own deadline does not mean that the daemon was unreachable.
       const isCut = (error.cause as NodeJS.ErrnoException | undefined)?.code === 'ETIMEDOUT';
-      unreachable = isCut && isHeard ? undefined : error;
+      unreachable = isCut && isReceived ? undefined : error;
     }
     if (performance.now() >= deadline) {
       throw unreachable ?? timedOut(condition, timeoutMs);

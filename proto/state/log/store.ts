@@ -146,7 +146,7 @@ export class Store {
   }
 
   /** Whether the owner is attached to the scope, by its latest interest record. */
-  takesPart(owner: string, scope: number): boolean {
+  participates(owner: string, scope: number): boolean {
     const log = this.log(0, owner);
     const record = log?.records.get(recordId(TABLE.interest, interestKeyHex(scope)));
     return record !== undefined && !record.tombstone && record.epoch === log!.epoch;

@@ -231,7 +231,7 @@ export class Merge {
     if (log.scope !== 0 || log.owner === self) return;
     for (const other of store.logsOf(log.owner)) {
       if (other.scope === 0 || other.epoch >= log.epoch) continue;
-      if (!store.takesPart(log.owner, other.scope)) store.removeLog(other);
+      if (!store.participates(log.owner, other.scope)) store.removeLog(other);
     }
   }
 

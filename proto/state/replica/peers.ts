@@ -164,11 +164,11 @@ export class Peers {
     const { store, ownLogs, heads, client } = this.#deps;
     if (now - this.#startedMs < RECENT_START_MS || this.#isSmall(0)) {
       for (const log of ownLogs.all()) {
-        if (log.scope === 0 || store.takesPart(name, log.scope)) heads.announceTo(now, name, log);
+        if (log.scope === 0 || store.participates(name, log.scope)) heads.announceTo(now, name, log);
       }
     }
     for (const scope of [0, ...store.interests()]) {
-      if (scope !== 0 && !store.takesPart(name, scope)) continue;
+      if (scope !== 0 && !store.participates(name, scope)) continue;
       client.kick(now, scope);
       if (!isBack) this.#askIfUnknown(now, scope, name);
       else if (this.#shouldSync(scope)) client.trigger(now, scope, name, this.#jitter());

@@ -421,7 +421,7 @@ export class State implements StateNode {
     if (!owners.isVisible(owner) || !hasLog(0)) return false;
     if (hasLog(scope)) return true;
     // An empty log is never sent, so only the end of the initial sync shows that there is nothing to wait for.
-    return !client.isJoining(store.takesPart(owner, scope) ? scope : 0);
+    return !client.isJoining(store.participates(owner, scope) ? scope : 0);
   }
 
   /** Whether this host has received the records of all live hosts, in all scopes that it keeps. */

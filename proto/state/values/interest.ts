@@ -32,7 +32,7 @@ const FLAG_READING = 4;
 const ID_BYTES = 16;
 export const INTEREST_NAMES_MAX = 4;
 const NAME_MAX_BYTES = 160;
-const NOT_SAID: InterestValue = { id: undefined, isAttached: false, endpoints: 0, names: [] };
+const NOT_ANNOUNCED: InterestValue = { id: undefined, isAttached: false, endpoints: 0, names: [] };
 
 export const interestKey = (vni: number): Uint8Array => new ByteWriter(4).u32(vni).finish();
 export const interestKeyHex = (vni: number): string => vni.toString(16).padStart(8, '0');
@@ -43,7 +43,7 @@ export function encodeInterest({
   isReading = false,
   endpoints,
   names,
-}: InterestValue = NOT_SAID): Uint8Array {
+}: InterestValue = NOT_ANNOUNCED): Uint8Array {
   if (id === undefined) return new Uint8Array(0);
   const flags =
     (endpoints > 0 ? FLAG_USED : 0) | (isAttached ? FLAG_ATTACHED : 0) | (isReading ? FLAG_READING : 0);
@@ -59,7 +59,7 @@ export function encodeInterest({
 
 /** Throws WireError. */
 export function decodeInterest(bytes: Uint8Array): InterestValue {
-  if (bytes.length === 0) return NOT_SAID;
+  if (bytes.length === 0) return NOT_ANNOUNCED;
   const r = new ByteReader(bytes);
   const flags = r.u8();
   const isReading = (flags & FLAG_READING) !== 0;

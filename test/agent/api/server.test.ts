@@ -144,10 +144,10 @@ void tap.test('the socket is 0660 from the start, and gone at the end', async (t
 });
 
 void tap.test('what is made while a socket comes up can be used without CAP_DAC_OVERRIDE', async (t) => {
-  const folder = scratchDirectory();
+  const directory = scratchDirectory();
   for (const mode of [0o600, 0o660]) {
-    const path = join(folder, `socket-${mode}`);
-    const [inside, file] = [join(folder, `folder-${mode}`), join(folder, `file-${mode}`)];
+    const path = join(directory, `socket-${mode}`);
+    const [inside, file] = [join(directory, `folder-${mode}`), join(directory, `file-${mode}`)];
     const app = {
       listen: async () => {
         mkdirSync(inside, { mode: 0o700 });

@@ -64,27 +64,27 @@ void tap.test('names that other hosts chose are not run by the shell', async (t)
 const TYPED = String.raw`overlayd networks inspect bl\t\n`;
 /** Starts an interactive shell on a terminal, which loads the script, and types. */
 const SHELLS = {
-  bash: (folder: string) => [
+  bash: (directory: string) => [
     'bash',
     '-c',
-    `printf '${TYPED}exit\\n' | script -qec 'bash --rcfile ${folder}/_overlayd -i' /dev/null`,
+    `printf '${TYPED}exit\\n' | script -qec 'bash --rcfile ${directory}/_overlayd -i' /dev/null`,
   ],
-  zsh: (folder: string) => [
+  zsh: (directory: string) => [
     'zsh',
     '-fc',
     `zmodload zsh/zpty; zpty z zsh -f -i
-    zpty -w z 'fpath=(${folder} $fpath); autoload -U compinit; compinit -u -D; echo REA""DY'
+    zpty -w z 'fpath=(${directory} $fpath); autoload -U compinit; compinit -u -D; echo REA""DY'
     zpty -r z line '*READY*'
     zpty -w -n z $'${TYPED}'
     zpty -w z 'echo TH""EEND'
     zpty -r z line '*THEEND*'
     print -r -- "$line"`,
   ],
-  fish: (folder: string) => [
+  fish: (directory: string) => [
     'fish',
     '--no-config',
     '-c',
-    `source ${folder}/_overlayd
+    `source ${directory}/_overlayd
     set words (complete -C 'overlayd networks inspect bl')
     overlayd networks inspect (string split \\t $words[1])[1]
     complete -C 'overlayd run --config /etc/host'`,
@@ -93,16 +93,16 @@ const SHELLS = {
 
 for (const [shell, command] of Object.entries(SHELLS)) {
   rootTest(`a tab in ${shell}`, missing([shell]), async (t) => {
-    const folder = t.testdir({});
-    const bin = join(folder, 'bin');
+    const directory = t.testdir({});
+    const bin = join(directory, 'bin');
     mkdirSync(bin);
     writeFileSync(join(bin, 'overlayd'), `#!/bin/sh\nexec ${process.execPath} ${MAIN} "$@"\n`);
     chmodSync(join(bin, 'overlayd'), 0o755);
-    writeFileSync(join(folder, '_overlayd'), (await inProcess(['completion', shell])).stdout);
-    const [file = '', ...args] = command(folder);
+    writeFileSync(join(directory, '_overlayd'), (await inProcess(['completion', shell])).stdout);
+    const [file = '', ...args] = command(directory);
     const env = {
       ...process.env,
-      HOME: folder,
+      HOME: directory,
       TERM: 'xterm',
       PATH: `${bin}:${process.env['PATH']}`,
       OVERLAYD_SOCKET: daemon.socket,

@@ -3,7 +3,7 @@ import { spawn, spawnSync } from 'node:child_process';
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
-import { lockFolder } from '../../../agent/store/folder-lock.ts';
+import { lockDirectory } from '../../../agent/store/directory-lock.ts';
 import { macvlanLine } from '../../../agent/docker/command-line.ts';
 import { renderReport } from '../../../agent/run/report.ts';
 import type { StartupNetwork } from '../../../agent/run/report-schema.ts';
@@ -76,24 +76,24 @@ void tap.test('a daemon that is alive on the socket', async (t) => {
 });
 
 void tap.test('another daemon with the same --state-dir', async (t) => {
-  const folder = scratchDirectory();
-  t.teardown(() => rmSync(folder, { recursive: true }));
-  const unlock = lockFolder(folder);
-  t.equal(lockFolder(folder), undefined);
-  const flags = ['--state-dir', folder, '--socket', join(folder, 's'), '--advertise-addr', '127.0.0.1'];
+  const directory = scratchDirectory();
+  t.teardown(() => rmSync(directory, { recursive: true }));
+  const unlock = lockDirectory(directory);
+  t.equal(lockDirectory(directory), undefined);
+  const flags = ['--state-dir', directory, '--socket', join(directory, 's'), '--advertise-addr', '127.0.0.1'];
   t.match(await overlayd(['run', ...flags]), {
     status: 1,
     stderr:
       /another overlayd is using the state directory .*\n.* a separate --state-dir.*OVL_STATE_DIR_TAKEN/s,
   });
   unlock?.();
-  const again = lockFolder(folder);
+  const again = lockDirectory(directory);
   t.ok(again, 'free when that one is gone');
   again?.();
 });
 
 void tap.test('a machine where koffi does not load', async (t) => {
-  const folder = t.testdir({
+  const directory = t.testdir({
     'without.cjs': `const { Module } = require('node:module');
       const load = Module._load;
       Module._load = (name, ...rest) => {
@@ -105,7 +105,7 @@ void tap.test('a machine where koffi does not load', async (t) => {
   t.teardown(() => rmSync(scratch, { recursive: true }));
   const flags = ['--socket', join(scratch, 's'), '--state-dir', scratch, '--advertise-addr', '127.0.0.1'];
   const done = await overlayd(['run', ...flags], {
-    NODE_OPTIONS: `--require=${join(folder, 'without.cjs')}`,
+    NODE_OPTIONS: `--require=${join(directory, 'without.cjs')}`,
   });
   t.match(done, {
     status: 1,
@@ -136,7 +136,7 @@ void tap.test('the start-up report', async (t) => {
     dataPort: 4789,
     io: 'batch (FFI, TSO, USO, GRO)',
     workers: 2,
-    sealing: 'AES-256-GCM by OpenSSL',
+    encryption: 'AES-256-GCM by OpenSSL',
     socket: '/run/overlayd/overlayd.sock',
     dockerDriver: { name: 'overlayd', path: '/run/docker/plugins/overlayd.sock' },
     metricsAddr: '127.0.0.1:9472',
@@ -161,7 +161,7 @@ void tap.test('the start-up report', async (t) => {
   };
   const alone = {
     ...report,
-    sealing: undefined,
+    encryption: undefined,
     workers: 1,
     seeds: [],
     dockerDriver: undefined,
@@ -169,12 +169,12 @@ void tap.test('the start-up report', async (t) => {
     warnings: [],
     networks: [OVERLAY],
   };
-  const inClear = {
+  const asPlaintext = {
     ...alone,
     cluster: { access: 'open' } as const,
     gossipEncryption: { mode: 'off' } as const,
   };
-  const text = `${renderReport(report)}\n${renderReport(inClear)}`;
+  const text = `${renderReport(report)}\n${renderReport(asPlaintext)}`;
   t.equal(text, golden('test/agent/cli/golden/report.txt', text), 'UPDATE_GOLDEN=1 writes it anew');
 });
 
@@ -185,7 +185,7 @@ void tap.test('the docker line has -d macvlan, always', async (t) => {
       subnet: '10.42.0.0/16',
       gateway: '10.42.0.1',
       ipRange: '10.42.1.0/24',
-      hasWayOut: true,
+      hasEgress: true,
     }),
     'docker network create -d macvlan -o parent=tap0 --subnet 10.42.0.0/16 --gateway 10.42.0.1 --ip-range 10.42.1.0/24 overlay',
   );

@@ -26,7 +26,7 @@ import { recordingLog } from '../recording-log.ts';
 const PORT = 17_946;
 const HOST_FILES = ['endpoints', 'endpoints.json', 'epoch', 'identity', 'ranges'];
 
-function folder(test: Test): string {
+function directory(test: Test): string {
   const dir = mkdtempSync(join(tmpdir(), 'overlayd-copied-'));
   test.teardown(() => rmSync(dir, { recursive: true }));
   return dir;
@@ -64,7 +64,7 @@ async function livedBefore(stateDir: string, name: string): Promise<string> {
 }
 
 function copied(test: Test, from: string): string {
-  const to = folder(test);
+  const to = directory(test);
   cpSync(from, to, { recursive: true, preserveTimestamps: true });
   return to;
 }
@@ -91,7 +91,7 @@ async function member(test: Test, name: string, ip: string): Promise<Swim> {
 }
 
 void t.test('the same machine keeps its identity, under whatever name', async (test) => {
-  const dir = folder(test);
+  const dir = directory(test);
   const key = await lived(dir, 'a');
   test.equal(await start(dir, 'a'), key);
   test.equal(await start(dir, 'b'), key, 'renamed');
@@ -99,7 +99,7 @@ void t.test('the same machine keeps its identity, under whatever name', async (t
 });
 
 void t.test('a copy under another name begins anew, and deletes nothing', async (test) => {
-  const original = folder(test);
+  const original = directory(test);
   const key = await lived(original, 'a');
   const docker = [
     ['network', 'n1', { id: 'n1', options: {}, internal: false, sinceMs: 1 }],
@@ -157,7 +157,7 @@ void t.test('a copy under another name begins anew, and deletes nothing', async 
 void t.test(
   'a start that was interrupted while it set the copy aside is finished by the next',
   async (test) => {
-    const original = folder(test);
+    const original = directory(test);
     const key = await lived(original, 'a');
     const dir = copied(test, original);
     mkdirSync(join(dir, 'copied-from-a'));
@@ -169,7 +169,7 @@ void t.test(
 );
 
 void t.test('the same name on another machine: moved, unless the original is alive', async (test) => {
-  const original = folder(test);
+  const original = directory(test);
   const key = await lived(original, 'a');
   test.equal(await start(copied(test, original), 'a'), key, 'nobody to ask');
   const seed = await member(test, 'seed', '127.0.0.1');
@@ -188,7 +188,7 @@ void t.test('the same name on another machine: moved, unless the original is ali
 });
 
 void t.test('state of earlier versions, which does not name its machine', async (test) => {
-  const dir = folder(test);
+  const dir = directory(test);
   const key = await livedBefore(dir, 'a');
   test.equal(await start(dir, 'a'), key, 'opens whole');
   unlinkSync(join(dir, 'machine.json'));
@@ -196,7 +196,7 @@ void t.test('state of earlier versions, which does not name its machine', async 
   test.equal(await start(dir, 'a'), key);
   test.equal(await start(dir, 'b'), key, 'that cure is right');
 
-  const original = folder(test);
+  const original = directory(test);
   const copiedKey = await livedBefore(original, 'a');
   // Some days ago.
   utimesSync(join(original, 'identity'), 1_700_000_000, 1_700_000_000);

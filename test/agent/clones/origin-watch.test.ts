@@ -6,7 +6,7 @@ import { OriginWatch } from '../../../agent/clones/origin-watch.ts';
 const LOOKS_A_DAY = (24 * 3600) / 5;
 
 /** Lets so many looks pass; gives what was told, in order. */
-async function told(isBack: (look: number) => boolean, looks: number): Promise<string[]> {
+async function reported(isBack: (look: number) => boolean, looks: number): Promise<string[]> {
   mock.timers.enable({ apis: ['setInterval'] });
   try {
     const seen: string[] = [];
@@ -29,10 +29,10 @@ async function told(isBack: (look: number) => boolean, looks: number): Promise<s
 }
 
 void t.test('the original is told once', async (test) => {
-  test.strictSame(await told((look) => look >= 3, 10), ['back 3']);
+  test.strictSame(await reported((look) => look >= 3, 10), ['back 3']);
 });
 
 void t.test('a day without it settles whose state it is', async (test) => {
-  test.strictSame(await told(() => false, LOOKS_A_DAY - 1), [], 'not before');
-  test.strictSame(await told(() => false, LOOKS_A_DAY + 10), [`settled ${LOOKS_A_DAY}`]);
+  test.strictSame(await reported(() => false, LOOKS_A_DAY - 1), [], 'not before');
+  test.strictSame(await reported(() => false, LOOKS_A_DAY + 10), [`settled ${LOOKS_A_DAY}`]);
 });

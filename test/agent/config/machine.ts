@@ -17,7 +17,7 @@ export function machine(changes: Partial<Machine> = {}): Machine {
     owns: () => Promise.resolve(false),
     pause: () => Promise.resolve(),
     carrierMs: 30_000,
-    say: () => undefined,
+    print: () => undefined,
     mtu: (name) => Promise.resolve(name === 'eth1' ? 9000 : 1500),
     ...changes,
   };

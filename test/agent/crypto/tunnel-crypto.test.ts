@@ -32,13 +32,13 @@ void t.test('what is no identity has no tunnel key', async (test) => {
 void t.test('sealing: right or nothing, and nothing throws', async (test) => {
   await tunnelCryptoReady;
   const [key, nonce, aad] = [seedOf(1), new Uint8Array(12), Uint8Array.of(1, 2)];
-  const sealed = tunnelCrypto.seal(key, nonce, aad, Uint8Array.of(7));
-  test.equal(sealed.length, 17);
-  test.same([...tunnelCrypto.open(key, nonce, aad, sealed)!], [7]);
-  test.equal(tunnelCrypto.open(key, nonce, Uint8Array.of(1, 3), sealed), undefined);
-  test.equal(tunnelCrypto.open(seedOf(2), nonce, aad, sealed), undefined);
+  const encrypted = tunnelCrypto.encrypt(key, nonce, aad, Uint8Array.of(7));
+  test.equal(encrypted.length, 17);
+  test.same([...tunnelCrypto.open(key, nonce, aad, encrypted)!], [7]);
+  test.equal(tunnelCrypto.open(key, nonce, Uint8Array.of(1, 3), encrypted), undefined);
+  test.equal(tunnelCrypto.open(seedOf(2), nonce, aad, encrypted), undefined);
   for (let size = 0; size < 17; size++)
-    test.equal(tunnelCrypto.open(key, nonce, aad, sealed.subarray(0, size)), undefined);
+    test.equal(tunnelCrypto.open(key, nonce, aad, encrypted.subarray(0, size)), undefined);
   test.equal(tunnelCrypto.equal(seedOf(1), seedOf(1)), true);
   test.equal(tunnelCrypto.equal(seedOf(1), seedOf(2)), false);
   test.equal(tunnelCrypto.equal(seedOf(1), new Uint8Array(31)), false, 'of different lengths');

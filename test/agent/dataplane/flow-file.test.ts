@@ -47,11 +47,11 @@ void t.test('a file of this boot and version is taken over, any other replaced',
 });
 
 void t.test('a link is not followed', async (sub) => {
-  const folder = sub.testdir({ other: 'precious' });
-  const path = join(folder, 'overlayd.flows');
-  symlinkSync(join(folder, 'other'), path);
+  const directory = sub.testdir({ other: 'precious' });
+  const path = join(directory, 'overlayd.flows');
+  symlinkSync(join(directory, 'other'), path);
   open(path).file.close();
-  sub.equal(readFileSync(join(folder, 'other'), 'utf8'), 'precious');
+  sub.equal(readFileSync(join(directory, 'other'), 'utf8'), 'precious');
   sub.ok(statSync(path).size > 1 << 20);
 });
 

@@ -2,7 +2,7 @@
 import t from 'tap';
 import type { Core } from '../../../agent/dataplane/core.ts';
 import { PuntRing } from '../../../agent/dataplane/punts.ts';
-import { clearProbe } from '../../../proto/pmtu/messages.ts';
+import { plaintextProbe } from '../../../proto/pmtu/messages.ts';
 import { Harness } from '../../model/harness.ts';
 
 const MEMBER = '192.0.2.7';
@@ -33,7 +33,7 @@ function bench(): Bench {
   return {
     h,
     ring: new PuntRing(watched),
-    come: (size) => h.tunnel(MEMBER, clearProbe(size, size)),
+    come: (size) => h.tunnel(MEMBER, plaintextProbe(size, size)),
     meanwhile: (next) => {
       act = next;
     },

@@ -11,7 +11,13 @@ const CONSTANTS = {
   OP_SESSION_PUT: 1,
 } as unknown as CoreConstants;
 const key = new Uint8Array(32);
-const session = (localIndex: number) => ({ localIndex, remoteIndex: 1, peer: 0, sealKey: key, openKey: key });
+const session = (localIndex: number) => ({
+  localIndex,
+  remoteIndex: 1,
+  peer: 0,
+  encryptKey: key,
+  decryptKey: key,
+});
 
 void tap.test('an index that is in use takes no place', (t) => {
   const sessions = new Sessions(CONSTANTS, new SessionKeys('node', PLACES));

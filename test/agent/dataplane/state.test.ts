@@ -7,7 +7,7 @@ import { MessageReader } from '../../../agent/dataplane/message-reader.ts';
 import { TableMirror } from '../../../agent/dataplane/tables.ts';
 import { sockaddr } from '../../../agent/io/sockaddr.ts';
 
-const network: TableChange = { op: 'network-put', network: 1, vni: 9, suppress: true, sealed: false };
+const network: TableChange = { op: 'network-put', network: 1, vni: 9, suppress: true, encrypted: false };
 const peer: TableChange = {
   op: 'peer-put',
   peer: 2,
@@ -44,12 +44,12 @@ void tap.test('a network has a gateway of each family, removed together', async 
     subnet: '10.42.0.0/16',
     address: '10.42.0.1',
     isReserved: true,
-    hasExit: true,
+    hasEgress: true,
   };
   const six: TableChange = { ...four, subnet: 'fd42::/64', address: 'fd42::1', isRouted: true };
   const other: TableChange = { ...six, network: 2 };
-  for (const change of [network, four, six, other, { ...four, hasExit: false }]) mirror.apply(change);
-  t.same([...mirror.rows()], [network, { ...four, hasExit: false }, six, other]);
+  for (const change of [network, four, six, other, { ...four, hasEgress: false }]) mirror.apply(change);
+  t.same([...mirror.rows()], [network, { ...four, hasEgress: false }, six, other]);
   mirror.apply({ op: 'gateway-del', network: 1 });
   t.same([...mirror.rows()], [network, other]);
 });

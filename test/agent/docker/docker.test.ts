@@ -35,12 +35,12 @@ interface Scene {
 }
 
 function setUp(t: Test): Scene {
-  const folder = mkdtempSync(join(tmpdir(), 'ovd-docker-'));
+  const directory = mkdtempSync(join(tmpdir(), 'ovd-docker-'));
   const docker = new FakeDocker();
   const networks = new FakeNetworks();
   const addresses = new FakeAddresses(networks);
   const { log, lines } = recordingLog();
-  const plugin = join(folder, 'plugins', 'overlayd.sock');
+  const plugin = join(directory, 'plugins', 'overlayd.sock');
   const pool = new Pool('http://plugin', { socketPath: plugin });
   t.teardown(async () => {
     await pool.destroy();
@@ -52,14 +52,14 @@ function setUp(t: Test): Scene {
     plugin,
     lines,
     async open({ isDefault = false } = {}) {
-      const journal = new EndpointJournal(folder);
-      const runtime = openDockerRuntime({ stateDir: folder, dockerSocket: docker.socket }, journal, log);
+      const journal = new EndpointJournal(directory);
+      const runtime = openDockerRuntime({ stateDir: directory, dockerSocket: docker.socket }, journal, log);
       const side = await openDocker({
         plugin: { path: plugin, isDefault },
         runtime,
         scope: 'local',
         endpoints: memoryStore(networks, runtime.restored, { journal, networks, addresses }),
-        sealingProblem: () => undefined,
+        encryptionProblem: () => undefined,
         networks,
         addresses,
         joined: { list: () => [], isAttachedByHand: () => false },
@@ -160,16 +160,16 @@ void tap.test('a socket that somebody else has', async (t) => {
 
 void tap.test('the socket that answers while overlayd is down is replaced', async (t) => {
   const scene = setUp(t);
-  const folder = dirname(scene.plugin);
-  mkdirSync(folder);
-  const standby = join(folder, 'overlayd', 'standby.sock');
+  const directory = dirname(scene.plugin);
+  mkdirSync(directory);
+  const standby = join(directory, 'overlayd', 'standby.sock');
   symlinkSync(standby, scene.plugin);
   const side = await scene.open();
   t.ok(lstatSync(scene.plugin).isSocket());
   t.match(await scene.call('Plugin.Activate', {}), { Implements: ['NetworkDriver', 'IpamDriver'] });
   await side.close();
   t.equal(readlinkSync(scene.plugin), standby, 'and answers again');
-  t.strictSame(readdirSync(folder), [basename(scene.plugin)]);
+  t.strictSame(readdirSync(directory), [basename(scene.plugin)]);
 });
 
 void tap.test('a socket that cannot be had yet is tried again', async (t) => {

@@ -35,7 +35,7 @@ const ECHO: EchoStatus = {
   state: 'open',
   rttMs: 1,
   clockAheadMs: 0,
-  heardMs: 10,
+  receivedMs: 10,
 };
 const FACTS: PeerFacts = {
   peers: [PEER],
@@ -127,13 +127,13 @@ void tap.test('3.9 the keyring file: what is wrong with it, never what stands in
 });
 
 void tap.test('the state folder', async (t) => {
-  const folder = join(t.testdir({}), 'state');
-  t.strictSame(checkStateDir(folder), [], 'made at the start');
-  mkdirSync(folder, { mode: 0o700 });
-  chmodSync(folder, 0o700);
-  t.strictSame(checkStateDir(folder), []);
-  chmodSync(folder, 0o755);
-  only(t, checkStateDir(folder), { severity: 'warn', what: /mode 0755/, cure: /chmod 700/ });
+  const directory = join(t.testdir({}), 'state');
+  t.strictSame(checkStateDir(directory), [], 'made at the start');
+  mkdirSync(directory, { mode: 0o700 });
+  chmodSync(directory, 0o700);
+  t.strictSame(checkStateDir(directory), []);
+  chmodSync(directory, 0o755);
+  only(t, checkStateDir(directory), { severity: 'warn', what: /mode 0755/, cure: /chmod 700/ });
   const file = join(t.testdir({ file: '' }), 'file');
   only(t, checkStateDir(file), { severity: 'error', what: /is not a directory/ });
 });
@@ -242,7 +242,7 @@ void tap.test('peers: gone, shut ports by name, clocks', async (t) => {
     what: /UDP 7946 is blocked/,
   });
   const echo = (more: Partial<EchoStatus>) => checkPeers({ ...FACTS, echoes: [{ ...ECHO, ...more }] });
-  only(t, echo({ state: 'silent', heardMs: undefined }), {
+  only(t, echo({ state: 'silent', receivedMs: undefined }), {
     check: 'data-port',
     severity: 'error',
     what: /UDP 4789 of b/,
@@ -294,7 +294,9 @@ void tap.test('networks that differ, keys that lack, addresses that are there tw
     what: /"blue" is encrypted on b and unencrypted on a/,
   });
   only(t, conflict({ mtu: 1400 }), { severity: 'warn', what: /mtu 1400 and 1450/ });
-  only(t, conflict({ name: 'red' }, 'same-vni'), { what: /b uses VNI 7 for network "red", and a uses it for "blue"/ });
+  only(t, conflict({ name: 'red' }, 'same-vni'), {
+    what: /b uses VNI 7 for network "red", and a uses it for "blue"/,
+  });
   const key = { fingerprint: '3f1c000000000001', bits: 256, origin: 'file' as const, primaryOf: [] };
   only(t, checkKeys([{ ...key, state: 'next', missing: ['b'] }]), {
     check: 'keyring',
@@ -334,9 +336,9 @@ void tap.test('cloned hosts: two that share one identity, and one that took its 
     severity: 'error',
     what: /^a \(192\.0\.2\.1\) and b \(192\.0\.2\.2\) share one identity/,
   });
-  const folder = t.testdir({ 'copied-from-a%2Fb': {}, ranges: {} });
-  only(t, checkCopiedState(folder), { check: 'clone', severity: 'info', what: /from "a\/b"/ });
-  t.strictSame(checkCopiedState(join(folder, 'none')), []);
+  const directory = t.testdir({ 'copied-from-a%2Fb': {}, ranges: {} });
+  only(t, checkCopiedState(directory), { check: 'clone', severity: 'info', what: /from "a\/b"/ });
+  t.strictSame(checkCopiedState(join(directory, 'none')), []);
 });
 
 void tap.test('order and verdict', async (t) => {

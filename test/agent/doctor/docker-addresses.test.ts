@@ -43,7 +43,7 @@ function checkNetwork(
     name: 'overlay',
     tap: 'tap0',
     subnets,
-    hasWayOut: true,
+    hasEgress: true,
     mtu: 1450,
     persistent: true,
     peers,

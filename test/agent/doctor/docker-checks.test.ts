@@ -17,7 +17,7 @@ const OVERLAY: OwnNetwork = {
       ranges: [],
     },
   ],
-  hasWayOut: true,
+  hasEgress: true,
   mtu: 1450,
   persistent: true,
   peers: 2,
@@ -27,7 +27,7 @@ const OWN: OwnFacts = { networks: [OVERLAY], known: [], ports: [4789, 7946], rem
 /** No gateway leads out of it. */
 const CLOSED: OwnFacts = {
   ...OWN,
-  networks: [{ ...OVERLAY, subnets: [{ ...OVERLAY.subnets[0]!, gateway: undefined }], hasWayOut: false }],
+  networks: [{ ...OVERLAY, subnets: [{ ...OVERLAY.subnets[0]!, gateway: undefined }], hasEgress: false }],
 };
 
 const SOUND: DockerNetwork = {

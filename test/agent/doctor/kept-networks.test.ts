@@ -34,15 +34,15 @@ const RED: MadeNetwork = {
 const { log } = recordingLog();
 
 void tap.test('the configuration alone; the ranges and copies of the state folder', async (t) => {
-  const folder = t.testdir();
+  const directory = t.testdir();
   const network = { ...CONFIGURED, name: 'blue', vni: 7, subnet: '10.42.0.0/24', gateway: '10.42.0.1' };
   const subnet = { subnet: '10.42.0.0/24', gateway: '10.42.0.1' };
-  const found = { name: 'blue', tap: 'tap0', hasWayOut: true, peers: 0 };
-  t.strictSame(keptNetworks({ networks: [network], stateDir: folder }), [
+  const found = { name: 'blue', tap: 'tap0', hasEgress: true, peers: 0 };
+  t.strictSame(keptNetworks({ networks: [network], stateDir: directory }), [
     { ...found, subnets: [{ ...subnet, ipRange: undefined, isGiven: false, ranges: [] }] },
   ]);
 
-  const cluster = new PoolHosts(folder);
+  const cluster = new PoolHosts(directory);
   cluster.networks = [{ ...BLUE, id: configuredId(network) }];
   const a = cluster.start('a');
   const b = cluster.start('b');
@@ -53,7 +53,7 @@ void tap.test('the configuration alone; the ranges and copies of the state folde
   cluster.run(1_000);
   const ours = { host: '', isOurs: true, cidrs: ['10.42.0.0/25'], docker: ['10.42.0.112/28'] };
   const theirs = { host: 'b', isOurs: false, cidrs: ['10.42.0.128/25'], docker: [] };
-  const stateDir = join(folder, 'a');
+  const stateDir = join(directory, 'a');
   t.strictSame(keptNetworks({ networks: [network], stateDir }), [
     {
       ...found,
@@ -82,7 +82,7 @@ void tap.test('networks that were made and have a TAP here, by a word', async (t
     {
       name: 'red',
       tap: 'ov-red',
-      hasWayOut: true,
+      hasEgress: true,
       peers: 0,
       subnets: [
         { subnet: '10.43.0.0/24', gateway: undefined, ...none },
@@ -95,15 +95,15 @@ void tap.test('networks that were made and have a TAP here, by a word', async (t
 void tap.test(
   'a network of the configuration that stands as a made one has the ranges of that',
   async (t) => {
-    const folder = t.testdir();
+    const directory = t.testdir();
     const subnet = '10.42.0.0/24';
     const networks = [{ ...CONFIGURED, name: 'blue', subnet }];
-    const cluster = new PoolHosts(folder);
+    const cluster = new PoolHosts(directory);
     // Before it met the one that stands it had a pool of its own, in which it never had anything.
     cluster.networks = [BLUE, { ...BLUE, id: configuredId(networks[0]!), name: 'other', createdBy: 'b' }];
     cluster.start('a');
     cluster.run(5_000);
-    const stateDir = join(folder, 'a');
+    const stateDir = join(directory, 'a');
     const made = { ...RED, name: 'blue', subnet, made: { ...RED.made, id: BLUE.id } };
     new StateFile(stateDir, NETWORK_FILE, log).write({ made: [made], gone: [] });
     t.equal(readdirSync(join(stateDir, 'ranges')).length, 2);

@@ -87,7 +87,7 @@ void tap.test('findings of the guard follow the container', async (t) => {
 
 void tap.test('the fix for different keys, and for a revoked host', async (t) => {
   const addr = { ip: '192.0.2.3', port: 7946 };
-  const cureFor = (error: string, revokedAt?: typeof addr | 'unknown'): string | undefined => {
+  const fixFor = (error: string, revokedAt?: typeof addr | 'unknown'): string | undefined => {
     const revoked =
       revokedAt === undefined ? [] : [{ name: 'h3', addr: revokedAt === 'unknown' ? undefined : revokedAt }];
     const problems = new JoinProblems(
@@ -99,12 +99,9 @@ void tap.test('the fix for different keys, and for a revoked host', async (t) =>
     t.strictSame(problems.findings(5 * MINUTE_MS), [], 'an address that is not tried any more is no problem');
     return problems.findings(2_000)[0]?.cure;
   };
-  t.match(cureFor('stream is not encrypted'), /^Start that host with the same --keyring/);
-  t.match(cureFor('this host is revoked', addr), /overlayd identities forget h3/);
-  t.match(
-    cureFor('the peer closed the stream early', 'unknown'),
-    /^If that machine is a revoked host \(h3\)/,
-  );
+  t.match(fixFor('stream is not encrypted'), /^Start that host with the same --keyring/);
+  t.match(fixFor('this host is revoked', addr), /overlayd identities forget h3/);
+  t.match(fixFor('the peer closed the stream early', 'unknown'), /^If that machine is a revoked host \(h3\)/);
   const [finding] = checkUndecryptable(0, new Map([[addr.ip, 0]]), [{ name: 'h3', addr }]);
   t.match(finding?.cure, /revoked/);
   t.notMatch(finding?.cure, /keyring/);

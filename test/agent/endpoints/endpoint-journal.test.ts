@@ -8,7 +8,7 @@ const SPEC = { id: 'e1', ifName: 'ovl1', mac: '02:42:0a:37:00:02', ips: ['10.55.
 const RECORD = { ...SPEC, network: 'docker1', overlay: 'n1', claimed: [], sinceMs: 1 };
 
 void tap.test('networks get from it what containers have, and what they took since', (t) => {
-  const folder = t.testdir({
+  const directory = t.testdir({
     'docker.jsonl': [RECORD, { ...RECORD, sandbox: '/netns/1' }]
       .map((record) => `${JSON.stringify(['endpoint', 'e1', record])}\n`)
       .join(''),
@@ -16,13 +16,13 @@ void tap.test('networks get from it what containers have, and what they took sin
   });
   const { ifName, ...same } = SPEC;
   const kept = { ...same, runtime: 'docker', network: 'n1', link: { tap: ifName }, netns: '/netns/1' };
-  const first = new EndpointJournal(folder);
+  const first = new EndpointJournal(directory);
   t.matchStrict(first.restored, [kept]);
   t.equal(first.restored.length, 1);
-  t.notOk(existsSync(join(folder, 'endpoints')), 'the copy is of no use any more');
+  t.notOk(existsSync(join(directory, 'endpoints')), 'the copy is of no use any more');
   first.put({ ...first.restored[0]!, floating: ['10.55.0.9'] });
   // Killed: it was not closed.
-  const second = new EndpointJournal(folder);
+  const second = new EndpointJournal(directory);
   t.strictSame(second.restored, [{ ...first.restored[0], floating: ['10.55.0.9'] }]);
   first.close();
   second.close();

@@ -9,7 +9,7 @@ import type { Endpoint } from '../../../agent/endpoints/endpoint.ts';
 import { DOCKER_FILE, EndpointJournal } from '../../../agent/endpoints/endpoint-journal.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { decodeEndpoint } from '../../../proto/state/values/endpoint.ts';
-import { WEB, folderOf, localHost } from '../networks/local-host.ts';
+import { WEB, directoryOf, localHost } from '../networks/local-host.ts';
 import type { LocalHost } from '../networks/local-host.ts';
 
 const VNI = 100;
@@ -27,11 +27,11 @@ interface Host extends LocalHost {
 }
 
 async function withBlue(t: Test): Promise<Host> {
-  const directory = folderOf(t);
+  const directory = directoryOf(t);
   const host = await localHost(t, directory);
   await host.networks.create({ name: 'blue', vni: VNI, subnet: '10.43.0.0/16' });
   const stored = (): Endpoint[] => {
-    const copy = folderOf(t);
+    const copy = directoryOf(t);
     copyFileSync(join(directory, DOCKER_FILE), join(copy, DOCKER_FILE));
     const journal = new EndpointJournal(copy);
     journal.close();

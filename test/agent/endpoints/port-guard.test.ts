@@ -45,12 +45,12 @@ interface Scene extends LocalHost {
 
 async function scene(
   t: Test,
-  folder: string,
+  directory: string,
   mode?: GuardMode,
   isNetAdmin = true,
   restored: readonly Endpoint[] = [],
 ): Promise<Scene> {
-  const host = await localHost(t, folder, { restored });
+  const host = await localHost(t, directory, { restored });
   const { endpoints, networks, dataplane } = host;
   const { log, lines } = recordingLog();
   const asked: string[] = [];
@@ -89,8 +89,8 @@ async function scene(
 }
 
 void tap.test('a free address is taken, announced, and kept over a restart', async (t) => {
-  const folder = t.testdir({});
-  const first = await scene(t, folder);
+  const directory = t.testdir({});
+  const first = await scene(t, directory);
   await first.refuse({});
   t.same(first.ips(), ['10.55.0.2', '10.55.9.9']);
   t.same(first.dataplane.announced, ['1 10.55.9.9']);
@@ -100,7 +100,7 @@ void tap.test('a free address is taken, announced, and kept over a restart', asy
   t.same(first.guard.findings(), []);
   first.close();
 
-  const second = await scene(t, folder, undefined, true, first.endpoints.list());
+  const second = await scene(t, directory, undefined, true, first.endpoints.list());
   t.same(second.ips(), ['10.55.0.2', '10.55.9.9']);
   t.match(second.records(7)[0], '10.55.9.9');
 });

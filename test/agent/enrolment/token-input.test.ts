@@ -119,7 +119,7 @@ void tap.test('without a daemon, a request is stored for the next start', async 
 
 void tap.test('the doctor names hosts that dropped out, and revocations in dispute', async (t) => {
   const host = { name: 'd', keyHex: '', invitationId: undefined, admittedMs: 0 };
-  const revocations = [{ name: 'a', byName: 'c', obeyed: 'there' as const }];
+  const revocations = [{ name: 'a', byName: 'c', accepted: 'there' as const }];
   const node = {
     joining: undefined,
     cluster: { id: '0'.repeat(32), founder: host, isEncryptedByDefault: false },

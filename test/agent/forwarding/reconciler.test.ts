@@ -69,7 +69,7 @@ function pair(t: Test) {
   const reconciler = new Reconciler(
     {
       self: 'here',
-      networks: [{ network: 0, vni: VNI, suppress: true, sealed: false }],
+      networks: [{ network: 0, vni: VNI, suppress: true, encrypted: false }],
       staticPeers: [],
       maxPayload: 1_472,
       log,
@@ -110,7 +110,13 @@ function endpoint(mobility: number, ips: string[]): Uint8Array {
 
 void t.test('what the state says is in the tables: peer, flood list, MAC, neighbour', (t) => {
   const { there, dataplane, settle } = pair(t);
-  t.match(dataplane.applied[0], { op: 'network-put', network: 0, vni: VNI, suppress: true, sealed: false });
+  t.match(dataplane.applied[0], {
+    op: 'network-put',
+    network: 0,
+    vni: VNI,
+    suppress: true,
+    encrypted: false,
+  });
   there.put(0, VNI, TABLE.endpoint, macKey(MAC), endpoint(0, ['10.42.0.2']));
   settle();
   const peer = dataplane.applied.find((change) => change.op === 'peer-put');

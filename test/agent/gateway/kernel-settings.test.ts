@@ -1,6 +1,6 @@
 /** Whether the kernel forwards, and the commands that have it do so. */
 import t from 'tap';
-import { forwardingCure, isIpv6Off } from '../../../agent/gateway/kernel-settings.ts';
+import { forwardingFix, isIpv6Off } from '../../../agent/gateway/kernel-settings.ts';
 
 const none = '0'.repeat(32);
 const defaultBy = (device: string): string =>
@@ -20,8 +20,8 @@ void t.test('nothing is said where the host forwards, or does not tell', async (
     '/proc/sys/net/ipv6/conf/all/forwarding': '1\n',
   });
   for (const family of [4, 6] as const) {
-    sub.equal(forwardingCure(family, forwards), undefined);
-    sub.equal(forwardingCure(family, host({})), undefined);
+    sub.equal(forwardingFix(family, forwards), undefined);
+    sub.equal(forwardingFix(family, host({})), undefined);
   }
 });
 
@@ -33,13 +33,13 @@ void t.test('a host that gets its routes by router advertisements keeps them', a
     '/proc/sys/net/ipv6/conf/eth0/accept_ra': '0\n',
     '/proc/sys/net/ipv6/conf/eth1.7/accept_ra': '1\n',
   };
-  sub.equal(forwardingCure(4, host(files)), '"sysctl -w net.ipv4.ip_forward=1", as Docker does by default.');
+  sub.equal(forwardingFix(4, host(files)), '"sysctl -w net.ipv4.ip_forward=1", as Docker does by default.');
   sub.equal(
-    forwardingCure(6, host(files)),
+    forwardingFix(6, host(files)),
     '"sysctl -w net.ipv6.conf.eth1/7.accept_ra=2", then "sysctl -w net.ipv6.conf.all.forwarding=1".',
   );
   const fixed = { ...files, '/proc/self/net/ipv6_route': '' };
-  sub.equal(forwardingCure(6, host(fixed)), '"sysctl -w net.ipv6.conf.all.forwarding=1".');
+  sub.equal(forwardingFix(6, host(fixed)), '"sysctl -w net.ipv6.conf.all.forwarding=1".');
 });
 
 void t.test('IPv6 is off where the kernel has none', async (sub) => {

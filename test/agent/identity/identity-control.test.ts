@@ -19,7 +19,7 @@ import { recordingLog } from '../recording-log.ts';
 const keyHexOf = (name: string): string => toHex(fakeSigner(name).publicKey);
 
 /** Hosts a, b and c that know each other, with the control of a's keys. */
-function hosts(folder: string): { cluster: Cluster; control: IdentityControl } {
+function hosts(directory: string): { cluster: Cluster; control: IdentityControl } {
   const cluster = new Cluster(1);
   for (const name of ['a', 'b', 'c']) {
     const addr = { ip: '192.0.2.7', port: 4789 };
@@ -33,7 +33,7 @@ function hosts(folder: string): { cluster: Cluster; control: IdentityControl } {
     selfKey: fakeSigner('a').publicKey,
     state: cluster.state('a'),
     swim: { member: () => undefined },
-    file: new RevocationFile(folder, log),
+    file: new RevocationFile(directory, log),
     enrolment: {
       cluster: undefined,
       members: () => new Map(),
@@ -53,14 +53,14 @@ function showThatRevoked(cluster: Cluster, by: string, now: number): void {
 }
 
 t.beforeEach((test) => {
-  const folder = mkdtempSync(join(tmpdir(), 'identity-control-'));
-  test.context.folder = folder;
-  test.teardown(() => rmSync(folder, { recursive: true }));
+  const directory = mkdtempSync(join(tmpdir(), 'identity-control-'));
+  test.context.directory = directory;
+  test.teardown(() => rmSync(directory, { recursive: true }));
 });
 
 for (const by of ['stranger', 'c']) {
   void t.test(`a notice by ${by} that this host is revoked forbids it nothing`, async (test) => {
-    const { cluster, control } = hosts(test.context.folder as string);
+    const { cluster, control } = hosts(test.context.directory as string);
     showThatRevoked(cluster, by, monotonicMs());
     test.equal(control.revokedSelf()?.by, by === 'c' ? 'c' : undefined, 'one by a member is told');
     test.match(control.revoke({ node: 'c' }), { identity: { state: 'revoked' }, gossipKey: 'rotating' });
@@ -70,7 +70,7 @@ for (const by of ['stranger', 'c']) {
 }
 
 void t.test('who obeys a word against himself may say nothing more', async (test) => {
-  const { cluster, control } = hosts(test.context.folder as string);
+  const { cluster, control } = hosts(test.context.directory as string);
   const word = { action: 'revoke', name: 'a', keyHex: keyHexOf('a'), addr: undefined } as const;
   cluster.state('b').revoke(cluster.now, word);
   cluster.run(1_000);

@@ -8,7 +8,7 @@ import { verifier } from '../../../agent/crypto/ed25519.ts';
 import { toHex } from '../../../proto/bytes.ts';
 import { diskCalls } from '../store/disk-calls.ts';
 
-function folder(test: Test): string {
+function directory(test: Test): string {
   const dir = mkdtempSync(join(tmpdir(), 'overlayd-identity-'));
   test.teardown(() => {
     rmSync(dir, { recursive: true });
@@ -17,7 +17,7 @@ function folder(test: Test): string {
 }
 
 void t.test('made once, kept for ever, for nobody else to read', async (test) => {
-  const dir = folder(test);
+  const dir = directory(test);
   const first = await loadIdentity(dir);
   const again = await loadIdentity(dir);
   test.equal(toHex(again.signer.publicKey), toHex(first.signer.publicKey));
@@ -25,12 +25,12 @@ void t.test('made once, kept for ever, for nobody else to read', async (test) =>
   test.equal(statSync(join(dir, 'identity')).mode & 0o777, 0o600);
   const bytes = new Uint8Array([1, 2, 3]);
   test.ok(verifier.verify(first.signer.publicKey, bytes, again.signer.sign(bytes)));
-  const other = await loadIdentity(folder(test));
+  const other = await loadIdentity(directory(test));
   test.not(toHex(other.signer.publicKey), toHex(first.signer.publicKey));
 });
 
 void t.test('a damaged file is an error with a cure, and is left as it is', async (test) => {
-  const dir = folder(test);
+  const dir = directory(test);
   await loadIdentity(dir);
   const file = join(dir, 'identity');
   const good = readFileSync(file, 'utf8');
@@ -64,7 +64,7 @@ void t.test('signatures: RFC 8032 7.1 test 2, and nothing but false for what is 
 });
 
 void t.test('a new identity is on the disk with its name before it is used', async (test) => {
-  const stateDir = join(folder(test), 'state');
+  const stateDir = join(directory(test), 'state');
   mkdirSync(stateDir);
   const calls = await diskCalls(() => loadIdentity(stateDir));
   test.match(calls, [/^fsync identity\..*new$/, 'link identity', 'fsync state']);

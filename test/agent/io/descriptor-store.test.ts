@@ -44,11 +44,11 @@ void tap.test('the variables are for this process alone', async (t) => {
 });
 
 void tap.test('descriptors go to the manager, and are taken back by name', async (t) => {
-  const folder = scratchDirectory(); // a short path: that of a socket is limited
-  const manager = new FakeManager(join(folder, 'notify'));
+  const directory = scratchDirectory(); // a short path: that of a socket is limited
+  const manager = new FakeManager(join(directory, 'notify'));
   t.teardown(() => manager.close());
   const store = openDescriptorStore({}, new ServiceManager({ NOTIFY_SOCKET: manager.name }));
-  const files = ['a', 'b', 'c'].map((name) => join(folder, name));
+  const files = ['a', 'b', 'c'].map((name) => join(directory, name));
   for (const file of files) writeFileSync(file, '');
   const fds = files.map((file) => openSync(file, 'r')) as [number, number, number];
   t.ok(store.keep('ovl1', [fds[0], fds[1]]));

@@ -8,7 +8,7 @@ import { interfaceIndex, interfaceMtu, isInterfaceName, setInterfaceMtu } from '
 import * as libc from '../../../agent/io/libc.ts';
 import { linkLocalOf } from '../../../agent/io/mac.ts';
 import { newLinkRequest } from '../../../agent/io/links.ts';
-import { acknowledgement, attributeOf, u32Bytes } from '../../../agent/io/rtnetlink.ts';
+import { acknowledgement, attributeOf, u32Bytes } from '../../../agent/io/netlink.ts';
 import { addressFamily, ipBytes, ipText, sockaddr } from '../../../agent/io/sockaddr.ts';
 import { holdsCapability, missingCapability, systemError } from '../../../agent/io/system-error.ts';
 import { gsoMaxSegments, openTap } from '../../../agent/io/tap.ts';

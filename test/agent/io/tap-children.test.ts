@@ -1,6 +1,6 @@
 import t from 'tap';
 import { newLinkRequest } from '../../../agent/io/links.ts';
-import { attributeOf, u32Bytes } from '../../../agent/io/rtnetlink.ts';
+import { attributeOf, u32Bytes } from '../../../agent/io/netlink.ts';
 import { childrenIn } from '../../../agent/io/tap-children.ts';
 
 const IFLA_MTU = 4;

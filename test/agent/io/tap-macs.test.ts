@@ -1,6 +1,6 @@
 /** Answers of RTM_GETNEIGH as `bridge fdb show dev` gets them. */
 import t from 'tap';
-import { netlinkMessages } from '../../../agent/io/rtnetlink.ts';
+import { netlinkMessages } from '../../../agent/io/netlink.ts';
 import { macsIn } from '../../../agent/io/tap-macs.ts';
 
 function message(type: number, index: number, mac: readonly number[]): Uint8Array {

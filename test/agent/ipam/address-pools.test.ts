@@ -26,7 +26,7 @@ interface Opened {
 async function nextRun(test: Test, use: (opened: Opened) => Promise<void> | void): Promise<void> {
   const cluster = new PoolHosts(test.testdir());
   cluster.networks = [BLUE, red];
-  const { handOut, folder } = cluster.start('a');
+  const { handOut, directory } = cluster.start('a');
   const asked = [handOut.request('blue', ipv4), handOut.request('red', ipv4)];
   cluster.run(5_000);
   await Promise.all(asked);
@@ -35,7 +35,7 @@ async function nextRun(test: Test, use: (opened: Opened) => Promise<void> | void
     self: 'a',
     session: 100,
     leaseMs: 86_400_000,
-    stateDir: folder,
+    stateDir: directory,
     state: cluster.state('a'),
     networks: cluster.known,
     isConfigured: () => false,

@@ -14,8 +14,8 @@ const collision = (kind: AddressCollision['kind'], address = '10.42.0.9'): Addre
 
 void t.test('named with address, hosts and owner; the worse the louder', (test) => {
   const { log, lines } = recordingLog();
-  const told = new CollisionLog(log);
-  told.report(network, [collision('foreign'), collision('docker-range'), collision('duplicate')]);
+  const reported = new CollisionLog(log);
+  reported.report(network, [collision('foreign'), collision('docker-range'), collision('duplicate')]);
   const fields = { network: 'blue', ip: '10.42.0.9', peers: ['c'], owner: 'b' };
   test.match(lines, [
     { level: 'info', fields, message: /10\.42\.0\.9 is in use outside of its host's range/ },
@@ -26,31 +26,31 @@ void t.test('named with address, hosts and owner; the worse the louder', (test) 
     },
     { level: 'warn', fields, message: /duplicate address 10\.42\.0\.9/ },
   ]);
-  told.report(network, [collision('reclaimed')]);
+  reported.report(network, [collision('reclaimed')]);
   test.equal(lines.length, 3, 'what was lost is said when it is lost');
   test.end();
 });
 
 void t.test('once each; another host, kind or network is another one', (test) => {
   const { log, lines } = recordingLog();
-  const told = new CollisionLog(log);
+  const reported = new CollisionLog(log);
   const one = collision('duplicate');
-  for (let i = 0; i < 3; i++) told.report(network, [one]);
+  for (let i = 0; i < 3; i++) reported.report(network, [one]);
   test.equal(lines.length, 1);
-  told.report(network, [{ ...one, hosts: ['c', 'd'] }]);
-  told.report(network, [collision('foreign')]);
-  told.report({ ...network, id: 'c'.repeat(32) }, [one]);
+  reported.report(network, [{ ...one, hosts: ['c', 'd'] }]);
+  reported.report(network, [collision('foreign')]);
+  reported.report({ ...network, id: 'c'.repeat(32) }, [one]);
   test.equal(lines.length, 4);
   test.end();
 });
 
 void t.test('of many, the first 256; what is over makes room', (test) => {
   const { log, lines } = recordingLog();
-  const told = new CollisionLog(log);
+  const reported = new CollisionLog(log);
   const all = Array.from({ length: 300 }, (_, i) => collision('foreign', `10.42.${i >> 8}.${i & 255}`));
-  for (let i = 0; i < 3; i++) told.report(network, all);
+  for (let i = 0; i < 3; i++) reported.report(network, all);
   test.equal(lines.length, 256);
-  told.report(network, [all[299]!]);
+  reported.report(network, [all[299]!]);
   test.equal(lines.length, 257);
   test.end();
 });

@@ -182,9 +182,9 @@ void t.test('the gateway is the same everywhere, and costs no address', async (t
 });
 
 void t.test('nobody has an address that could not be kept', async (test) => {
-  const folder = test.testdir();
-  const { a } = await twoHosts(folder);
-  const ranges = join(folder, 'a', 'ranges');
+  const directory = test.testdir();
+  const { a } = await twoHosts(directory);
+  const ranges = join(directory, 'a', 'ranges');
   // A file where the folder was: root is refused as well.
   chmodSync(ranges, 0o700);
   rmSync(ranges, { recursive: true });

@@ -31,7 +31,7 @@ export const BLUE: NetworkDefinition = {
 
 export interface PoolHost {
   readonly name: string;
-  readonly folder: string;
+  readonly directory: string;
   readonly pools: PoolSet;
   readonly handOut: HandOut;
   readonly lines: readonly Line[];
@@ -47,26 +47,26 @@ export class PoolHosts {
   readonly gone = new Set<string>();
   readonly hosts = new Map<string, PoolHost>();
   readonly clock = { now: (): number => this.now, soon: (): void => undefined };
-  readonly #folder: string;
+  readonly #directory: string;
   /** What is said, under table and key, by owner. */
   readonly #board = new Map<string, Map<string, Uint8Array>>();
   readonly #changes: StateChange[] = [];
   readonly #messages: { from: string; to: string; bytes: Uint8Array }[] = [];
   #runs = 0;
 
-  constructor(folder: string) {
-    this.#folder = folder;
+  constructor(directory: string) {
+    this.#directory = directory;
   }
 
   start(name: string): PoolHost {
     const { log, lines } = recordingLog();
-    const folder = join(this.#folder, name);
+    const directory = join(this.#directory, name);
     const endpoints = (): readonly EndpointSeen[] => this.endpoints;
     const pools = new PoolSet({
       self: name,
       session: ++this.#runs,
       leaseMs: LEASE_MS,
-      stateDir: folder,
+      stateDir: directory,
       state: this.state(name),
       networks: this.known,
       isConfigured: () => false,
@@ -78,7 +78,7 @@ export class PoolHosts {
     const handOut = new HandOut({ self: name, pools, clock: this.clock, endpoints });
     const host = {
       name,
-      folder,
+      directory,
       pools,
       handOut,
       lines,
@@ -88,17 +88,17 @@ export class PoolHosts {
     };
     this.hosts.set(name, host);
     pools.sync(this.now);
-    this.#tellAlive();
+    this.#reportAlive();
     return host;
   }
 
   /** What it said is still heard of, as the state layer keeps it. */
   stop(name: string): void {
     this.hosts.delete(name);
-    this.#tellAlive();
+    this.#reportAlive();
   }
 
-  #tellAlive(): void {
+  #reportAlive(): void {
     for (const { pools } of this.hosts.values())
       for (const { pool } of pools) pool.setAlive(new Set(this.hosts.keys()));
   }
@@ -168,9 +168,9 @@ export class PoolHosts {
 
 /** Host a has created the pool, b has a part of it. */
 export async function twoHosts(
-  folder: string,
+  directory: string,
 ): Promise<{ cluster: PoolHosts; a: PoolHost; b: PoolHost; atB: string }> {
-  const cluster = new PoolHosts(folder);
+  const cluster = new PoolHosts(directory);
   const a = cluster.start('a');
   const b = cluster.start('b');
   const asked = b.handOut.request('blue', { family: 4 });

@@ -46,7 +46,7 @@ void t.test(
     test.strictSame([...a.pools], []);
     test.ok(pool.isRemoved);
     test.notMatch(said(), /^a /);
-    test.ok(existsSync(join(a.folder, 'ranges', `${BLUE.id}-4.json`)));
+    test.ok(existsSync(join(a.directory, 'ranges', `${BLUE.id}-4.json`)));
     cluster.networks = [BLUE];
     a.pools.sync(cluster.now);
     test.strictSame(
@@ -64,7 +64,7 @@ void t.test(
 void t.test('a network that was removed for good leaves no file', async (test) => {
   const { cluster, a } = await twoHosts(test.testdir());
   await a.handOut.request('blue', { family: 4 });
-  const file = join(a.folder, 'ranges', `${BLUE.id}-4.json`);
+  const file = join(a.directory, 'ranges', `${BLUE.id}-4.json`);
   test.ok(existsSync(file));
   cluster.networks = [];
   cluster.gone.add(BLUE.id);
@@ -89,22 +89,22 @@ void t.test('a pool that comes late hears what was said before, and what is take
 });
 
 void t.test('a file that cannot be read stops its own pool alone, and is named in the log', (test) => {
-  const folder = test.testdir();
-  const cluster = new PoolHosts(folder);
+  const directory = test.testdir();
+  const cluster = new PoolHosts(directory);
   cluster.networks = [BLUE, red];
-  mkdirSync(join(folder, 'a', 'ranges', `${BLUE.id}-4.json`), { recursive: true });
+  mkdirSync(join(directory, 'a', 'ranges', `${BLUE.id}-4.json`), { recursive: true });
   const { pools, lines } = cluster.start('a');
   test.strictSame(
     [...pools].map(({ network }) => network.name),
     ['red'],
   );
-  const told = [{ level: 'error', fields: { network: 'blue' }, message: /cannot be saved/ }];
-  test.match(lines, told);
+  const reported = [{ level: 'error', fields: { network: 'blue' }, message: /cannot be saved/ }];
+  test.match(lines, reported);
   test.throws(() => pools.get('blue', 4), { code: 'OVL_STATE_DIR' });
   pools.retry(cluster.now);
-  test.match(lines, told);
+  test.match(lines, reported);
   test.equal(lines.length, 1, 'said once');
-  rmdirSync(join(folder, 'a', 'ranges', `${BLUE.id}-4.json`));
+  rmdirSync(join(directory, 'a', 'ranges', `${BLUE.id}-4.json`));
   pools.retry(cluster.now);
   test.equal(pools.get('blue', 4).network.name, 'blue', 'and there when it can be read');
   test.end();

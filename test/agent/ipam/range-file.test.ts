@@ -12,16 +12,16 @@ const log = createLog({ level: 'error', format: 'json' }, { write: () => undefin
 void tap.test('what a host holds comes back as it was; a damaged file is put aside', (t) => {
   const made = new RangeCluster(1, 2, { subnet, leaseMs: 86_400_000 });
   for (const host of made.hosts) made.start(host);
-  for (const host of made.hosts) made.tellAlive(host);
+  for (const host of made.hosts) made.reportAlive(host);
   const [a, b] = made.hosts;
   a!.pool!.create(0);
   for (let i = 0; i < 100 && !made.take(b!); i++) {
-    made.tellAlive(a!);
+    made.reportAlive(a!);
     made.run(50);
   }
-  const folder = t.testdir();
+  const directory = t.testdir();
   const pool = { id: '0'.repeat(32), family: 4, subnet } as const;
-  const file = new RangeFile(folder, pool, log);
+  const file = new RangeFile(directory, pool, log);
   t.equal(file.read(), undefined, 'none yet');
   const { saved: holding, used } = a!.disk!;
   t.ok(holding.replicas.size > 0, 'with a copy of the other');
@@ -38,7 +38,7 @@ void tap.test('what a host holds comes back as it was; a damaged file is put asi
   t.strictSame([...read.reclaimed], [subnet.base + 5n]);
   t.strictSame([...read.holders], [...holders]);
   t.strictSame([...read.past], [...past], 'in the same order');
-  const path = join(folder, 'ranges', `${pool.id}-4.json`);
+  const path = join(directory, 'ranges', `${pool.id}-4.json`);
   t.equal(statSync(path).mode & 0o777, 0o600);
   const {
     holders: _,
@@ -51,18 +51,18 @@ void tap.test('what a host holds comes back as it was; a damaged file is put asi
   writeFileSync(path, JSON.stringify(earlier));
   t.match(file.read(), { holders: new Map(), past: new Map() }, 'of a version that did not keep them');
   const other = parseBlock('10.43.0.0/16')!.block;
-  t.equal(new RangeFile(folder, { ...pool, subnet: other }, log).read(), undefined, 'of another subnet');
+  t.equal(new RangeFile(directory, { ...pool, subnet: other }, log).read(), undefined, 'of another subnet');
   for (const text of ['', '{', '{"version":1}', '[]']) {
     writeFileSync(path, text);
     t.equal(file.read(), undefined, text);
     t.notOk(existsSync(path));
   }
-  t.strictSame(readdirSync(join(folder, 'ranges')), [`${pool.id}-4.json.damaged`]);
+  t.strictSame(readdirSync(join(directory, 'ranges')), [`${pool.id}-4.json.damaged`]);
   t.end();
 });
 
 void tap.test('the file keeps the names of released versions', (t) => {
-  const folder = t.testdir();
+  const directory = t.testdir();
   const pool = { id: '0'.repeat(32), family: 4, subnet } as const;
   const guardian = { name: 'b', life: 5, ledger: 6 };
   const gift = { id: 1, block: '10.42.128.0/17', to: 'b', life: 5, session: 2, isFirst: true };
@@ -89,10 +89,10 @@ void tap.test('the file keeps the names of released versions', (t) => {
     holders: [],
     past: [],
   };
-  const path = join(folder, 'ranges', `${pool.id}-4.json`);
-  mkdirSync(join(folder, 'ranges'));
+  const path = join(directory, 'ranges', `${pool.id}-4.json`);
+  mkdirSync(join(directory, 'ranges'));
   writeFileSync(path, JSON.stringify(content));
-  const file = new RangeFile(folder, pool, log);
+  const file = new RangeFile(directory, pool, log);
   const read = file.read()!;
   t.match(read.holding.allocation, { backupHosts: [{ name: 'b', incarnation: 5, storeId: 6 }] });
   file.write(read);

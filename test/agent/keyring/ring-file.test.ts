@@ -23,12 +23,12 @@ const SAVED: SavedRing = {
 };
 
 void t.test('it comes back as it was, older by the time that has gone by', (test) => {
-  const folder = test.testdir();
+  const directory = test.testdir();
   const { log, lines } = recordingLog();
-  new RingFile(folder, () => 1_700_000_000_000, log).write(SAVED);
-  const path = join(folder, 'keyring.json');
+  new RingFile(directory, () => 1_700_000_000_000, log).write(SAVED);
+  const path = join(directory, 'keyring.json');
   test.equal(statSync(path).mode & 0o777, 0o600);
-  const read = new RingFile(folder, () => 1_700_000_005_000, log).read()!;
+  const read = new RingFile(directory, () => 1_700_000_005_000, log).read()!;
   const { keys, ...rest } = SAVED;
   test.match(read, { ...rest, primaryAgeMs: 6_000 });
   test.strictSame(
@@ -40,10 +40,10 @@ void t.test('it comes back as it was, older by the time that has gone by', (test
 });
 
 void t.test('a file of an earlier version has no renewal that is due', (test) => {
-  const folder = test.testdir();
-  const file = new RingFile(folder, () => 1_700_000_000_000, recordingLog().log);
+  const directory = test.testdir();
+  const file = new RingFile(directory, () => 1_700_000_000_000, recordingLog().log);
   file.write(SAVED);
-  const path = join(folder, 'keyring.json');
+  const path = join(directory, 'keyring.json');
   const { isRenewalDue: _, ...old } = JSON.parse(readFileSync(path, 'utf8')) as Record<string, unknown>;
   writeFileSync(path, JSON.stringify(old));
   test.match(file.read(), { primary: ROTATED.fingerprint, isRenewalDue: false });
@@ -51,9 +51,9 @@ void t.test('a file of an earlier version has no renewal that is due', (test) =>
 });
 
 void t.test('what cannot be read is said without a word of what is in it', (test) => {
-  const folder = test.testdir({ 'keyring.json': '{"version":1,"keys":[{"key":"c2VjcmV0' });
+  const directory = test.testdir({ 'keyring.json': '{"version":1,"keys":[{"key":"c2VjcmV0' });
   const { log, lines } = recordingLog();
-  const file = new RingFile(folder, () => 0, log);
+  const file = new RingFile(directory, () => 0, log);
   test.equal(file.read(), undefined);
   test.match(lines, [{ level: 'warn', message: /could not be read/ }]);
   test.notMatch(JSON.stringify(lines), /c2VjcmV0/);
@@ -83,11 +83,11 @@ void t.test(
 );
 
 void t.test('a part of the file that cannot be read costs no more than itself', (test) => {
-  const folder = test.testdir();
+  const directory = test.testdir();
   const { log, lines } = recordingLog();
-  const file = new RingFile(folder, () => 0, log);
+  const file = new RingFile(directory, () => 0, log);
   file.write(SAVED);
-  const path = join(folder, 'keyring.json');
+  const path = join(directory, 'keyring.json');
   const good = JSON.parse(readFileSync(path, 'utf8')) as { keys: object[]; planned: object[] };
   const [planned] = good.planned;
   const spoilt = {

@@ -1,9 +1,9 @@
 /** TAPs of whole networks. */
 import t from 'tap';
-import { folderOf, localHost } from './local-host.ts';
+import { directoryOf, localHost } from './local-host.ts';
 
 void t.test('TAPs for whole networks', async (test) => {
-  const host = await localHost(test, folderOf(test));
+  const host = await localHost(test, directoryOf(test));
   const { networks } = host;
   const { vni } = await networks.create({ name: 'blue' });
   await networks.create({ name: 'red' });
@@ -26,7 +26,7 @@ void t.test('TAPs for whole networks', async (test) => {
 });
 
 void t.test('--join-all: every network, those that cannot be are said once', async (test) => {
-  const host = await localHost(test, folderOf(test), { joinAll: true });
+  const host = await localHost(test, directoryOf(test), { joinAll: true });
   const { networks, dataplane } = host;
   const names = ['n1', 'n2', 'n3', 'n4'];
   for (const name of names) await networks.create({ name });

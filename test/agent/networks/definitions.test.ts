@@ -23,7 +23,7 @@ interface Host {
   readonly lines: readonly Line[];
 }
 
-function host(test: Test, folder: string): Host {
+function host(test: Test, directory: string): Host {
   const { log, lines } = recordingLog();
   const state = new State(
     { node: 'a', epoch: BigInt(Date.now()) },
@@ -33,7 +33,7 @@ function host(test: Test, folder: string): Host {
     self: 'a',
     state,
     limits: { largestMtu: () => 1_450, hasKeyring: false },
-    file: new StateFile(folder, NETWORK_FILE, log),
+    file: new StateFile(directory, NETWORK_FILE, log),
     isAway: () => false,
     log,
   });
@@ -41,15 +41,15 @@ function host(test: Test, folder: string): Host {
   return { state, definitions, lines };
 }
 
-function folderOf(test: Test): string {
-  const folder = scratchDirectory();
-  test.teardown(() => rmSync(folder, { recursive: true }));
-  return folder;
+function directoryOf(test: Test): string {
+  const directory = scratchDirectory();
+  test.teardown(() => rmSync(directory, { recursive: true }));
+  return directory;
 }
 
 void t.test('made, found by name and id, and there after a restart', async (test) => {
-  const folder = folderOf(test);
-  const first = host(test, folder);
+  const directory = directoryOf(test);
+  const first = host(test, directory);
   let changes = 0;
   first.definitions.changed.watch(() => changes++);
   const blue = first.definitions.create({ name: 'blue', labels: { team: 'web' } });
@@ -60,17 +60,17 @@ void t.test('made, found by name and id, and there after a restart', async (test
   test.same(first.definitions.find(blue.id), blue);
   test.same(first.definitions.find(blue.id.slice(0, 8)), blue);
   test.equal(first.definitions.find(blue.id.slice(0, 7)), undefined, 'too short to be an id');
-  const second = host(test, folder);
+  const second = host(test, directory);
   test.same(second.definitions.list(), [blue], 'the very same');
   second.definitions.remove('blue', false);
-  test.same(host(test, folder).definitions.list(), [], 'gone for good');
-  test.ok(readFileSync(join(folder, 'networks.json'), 'utf8').includes(blue.id), 'which is remembered');
+  test.same(host(test, directory).definitions.list(), [], 'gone for good');
+  test.ok(readFileSync(join(directory, 'networks.json'), 'utf8').includes(blue.id), 'which is remembered');
 });
 
 void t.test('changes that come without end keep no change from being heard', (test) => {
   mock.timers.enable({ apis: ['setTimeout'] });
   test.teardown(() => mock.timers.reset());
-  const { definitions, state } = host(test, folderOf(test));
+  const { definitions, state } = host(test, directoryOf(test));
   const value = { name: 'blue', vni: 7, subnet: '', gateway: '', mtu: 1_450, encrypted: false };
   state.put(monotonicMs(), 0, TABLE.network, networkKey('blue'), encodeNetwork(value));
   for (let i = 0; i < 3; i++) {
@@ -82,10 +82,10 @@ void t.test('changes that come without end keep no change from being heard', (te
 });
 
 void t.test('a removal that could not be kept has not happened', async (test) => {
-  const folder = folderOf(test);
-  const { definitions, state } = host(test, folder);
+  const directory = directoryOf(test);
+  const { definitions, state } = host(test, directory);
   const blue = definitions.create({ name: 'blue' });
-  const file = join(folder, 'networks.json');
+  const file = join(directory, 'networks.json');
   rmSync(file);
   mkdirSync(join(file, 'full'), { recursive: true });
   test.throws(() => definitions.remove('blue', true), { code: 'OVL_STATE_DIR' });
@@ -93,13 +93,13 @@ void t.test('a removal that could not be kept has not happened', async (test) =>
   const red = definitions.create({ name: 'red' });
   test.same([definitions.list(), definitions.isGone(blue.id)], [[blue, red], false]);
   test.same([...state.records(0, TABLE.networkGone)], [], 'nothing was said of it');
-  test.same(host(test, folder).definitions.list(), [blue, red], 'also after a restart');
+  test.same(host(test, directory).definitions.list(), [blue, red], 'also after a restart');
   definitions.remove('blue', true);
   test.same([definitions.list(), definitions.isGone(blue.id)], [[red], true]);
 });
 
 void t.test('an equal one is taken, another one of the name refused', async (test) => {
-  const { definitions } = host(test, folderOf(test));
+  const { definitions } = host(test, directoryOf(test));
   const blue = definitions.create({ name: 'blue', vni: 7 });
   test.same(definitions.create({ name: 'blue' }), blue);
   test.same(definitions.create({ name: 'blue', vni: 7, mtu: 1_450 }), blue);
@@ -121,7 +121,7 @@ void t.test('an equal one is taken, another one of the name refused', async (tes
 });
 
 void t.test('a routed network has a gateway, and addresses that no older one has', (test) => {
-  const { definitions, lines } = host(test, folderOf(test));
+  const { definitions, lines } = host(test, directoryOf(test));
   const labels = { 'overlayd.routed': 'true' };
   const subnets = { subnet: '10.50.0.0/16', subnet6: 'fd50::/64' };
   test.match(definitions.create({ name: 'red', labels, ...subnets }), {
@@ -145,7 +145,7 @@ void t.test('a routed network has a gateway, and addresses that no older one has
 });
 
 void t.test('removal: refused while somebody uses it, and says who', async (test) => {
-  const { definitions, state } = host(test, folderOf(test));
+  const { definitions, state } = host(test, directoryOf(test));
   const { id, vni } = definitions.create({ name: 'blue' });
   const interest = { id, isAttached: true, endpoints: 5, names: ['web 10.43.0.2'] };
   state.put(monotonicMs(), 0, TABLE.interest, interestKey(vni), encodeInterest(interest));
@@ -159,7 +159,7 @@ void t.test('removal: refused while somebody uses it, and says who', async (test
 });
 
 void t.test('one that a host has in its configuration is not removed', async (test) => {
-  const { definitions, state } = host(test, folderOf(test));
+  const { definitions, state } = host(test, directoryOf(test));
   const value = {
     name: 'overlay',
     vni: 4_096,
@@ -180,12 +180,12 @@ void t.test('one that a host has in its configuration is not removed', async (te
 });
 
 void t.test('a damaged file is put aside; one that cannot be written makes no network', async (test) => {
-  const folder = folderOf(test);
-  writeFileSync(join(folder, 'networks.json'), '{"version":1,"made":[{}]');
-  const { definitions, lines } = host(test, folder);
+  const directory = directoryOf(test);
+  writeFileSync(join(directory, 'networks.json'), '{"version":1,"made":[{}]');
+  const { definitions, lines } = host(test, directory);
   test.match(lines[0]?.message, /could not be read.*networks\.json\.damaged/);
-  rmSync(folder, { recursive: true });
-  writeFileSync(folder, 'in the way');
+  rmSync(directory, { recursive: true });
+  writeFileSync(directory, 'in the way');
   test.throws(() => definitions.create({ name: 'blue' }), { code: 'OVL_STATE_DIR' });
   test.same(definitions.list(), [], 'nothing was said');
 });

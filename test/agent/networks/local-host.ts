@@ -51,10 +51,10 @@ export const WEB = {
 } satisfies NewEndpoint;
 
 /** Of state, removed with the test. */
-export function folderOf(test: Test): string {
-  const folder = scratchDirectory();
-  test.teardown(() => rmSync(folder, { recursive: true }));
-  return folder;
+export function directoryOf(test: Test): string {
+  const directory = scratchDirectory();
+  test.teardown(() => rmSync(directory, { recursive: true }));
+  return directory;
 }
 
 export class FakeDataplane {
@@ -169,10 +169,10 @@ export const CONFIGURED = {
   encrypted: false,
 };
 
-/** `folder` is its disk: a second one over the same folder is the next run. */
+/** `directory` is its disk: a second one over the same folder is the next run. */
 export async function localHost(
   test: Test,
-  folder: string,
+  directory: string,
   more: {
     readonly joinAll?: boolean;
     readonly seals?: boolean;
@@ -194,21 +194,21 @@ export async function localHost(
   state.put(now, 0, TABLE.network, networkKey(CONFIGURED.name), encodeNetwork(definition));
   const dataplane = new FakeDataplane();
   const path = dataplane as unknown as Dataplane;
-  const network = { network: 0, vni: CONFIGURED.vni, suppress: true, sealed: false };
+  const network = { network: 0, vni: CONFIGURED.vni, suppress: true, encrypted: false };
   const options = { self: 'a', networks: [network], staticPeers: [], maxPayload: 1_472, log };
   const reconciler = new Reconciler(options, state, path);
   const definitions = new NetworkDefinitions({
     self: 'a',
     state,
     limits: { largestMtu: () => 1_450, hasKeyring: true },
-    file: new StateFile(folder, NETWORK_FILE, log),
+    file: new StateFile(directory, NETWORK_FILE, log),
     isIngress: more.isIngress ?? false,
     isAway: () => false,
     log,
   });
   // As Cluster and the daemon do it: a write is handed out as a change.
   state.onWrite = () => definitions.touch();
-  const tapMtus = new TapMtus({ networks: [CONFIGURED], overhead: () => 50, stateDir: folder, log });
+  const tapMtus = new TapMtus({ networks: [CONFIGURED], overhead: () => 50, stateDir: directory, log });
   const ports = new HostPorts({
     dataplane,
     firstPort: 1,
@@ -223,7 +223,7 @@ export async function localHost(
     tapMtus,
     pathsOf: () => more.paths ?? [],
     largestMtu: () => 1_450,
-    prepareSealing: () => {
+    prepareEncryption: () => {
       if (more.seals !== true) throw new OverlaydError('OVL_KEYRING_MISSING', 'no keyring');
     },
     networksMax: dataplane.limits.networks,
@@ -232,7 +232,7 @@ export async function localHost(
   const networks = new LocalNetworks({
     definitions,
     joined,
-    attachmentFile: new StateFile(folder, ATTACHMENT_FILE, log),
+    attachmentFile: new StateFile(directory, ATTACHMENT_FILE, log),
     ports,
     dataplane,
     reconciler,
@@ -253,7 +253,7 @@ export async function localHost(
     log,
   });
   await networks.start();
-  const journal = new EndpointJournal(folder);
+  const journal = new EndpointJournal(directory);
   const links = new Links({ networks: { local: networks, joined, ports }, dataplane, reconciler, log });
   const released: string[] = [];
   const endpoints = new Endpoints({

@@ -8,13 +8,13 @@ import { toHex } from '../../../proto/bytes.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { decodeInterest, interestKey } from '../../../proto/state/values/interest.ts';
 import { encodeNetwork, isMade, networkIdKey } from '../../../proto/state/values/network.ts';
-import { WEB, folderOf, localHost } from './local-host.ts';
+import { WEB, directoryOf, localHost } from './local-host.ts';
 
 const nextTurn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 void t.test('a network is joined with its first endpoint and left with its last', async (test) => {
-  const folder = folderOf(test);
-  const host = await localHost(test, folder);
+  const directory = directoryOf(test);
+  const host = await localHost(test, directory);
   const { endpoints, networks, dataplane } = host;
   const { vni } = await networks.create({ name: 'blue' });
   test.same([host.interests(), dataplane.networks.size], [[4_096], 1], 'known, and not taken part in');
@@ -39,8 +39,8 @@ void t.test('a network is joined with its first endpoint and left with its last'
 });
 
 void t.test('what fails leaves nothing behind', async (test) => {
-  const folder = folderOf(test);
-  const host = await localHost(test, folder);
+  const directory = directoryOf(test);
+  const host = await localHost(test, directory);
   const { endpoints, networks, dataplane } = host;
   await networks.create({ name: 'blue' });
   dataplane.failWith = new OverlaydError('OVL_TAP_BUSY', 'busy');
@@ -61,8 +61,8 @@ void t.test('what fails leaves nothing behind', async (test) => {
 });
 
 void t.test('removed by force, it is cut off here', async (test) => {
-  const folder = folderOf(test);
-  const host = await localHost(test, folder);
+  const directory = directoryOf(test);
+  const host = await localHost(test, directory);
   const { endpoints, networks, dataplane } = host;
   const { id } = await networks.create({ name: 'blue' });
   await endpoints.create(WEB);
@@ -80,7 +80,7 @@ void t.test('removed by force, it is cut off here', async (test) => {
 void t.test(
   '5.1 the cluster knows at once of an endpoint, so that nobody removes its network',
   async (test) => {
-    const { endpoints, networks, state } = await localHost(test, folderOf(test));
+    const { endpoints, networks, state } = await localHost(test, directoryOf(test));
     const { vni } = await networks.create({ name: 'blue' });
     const said = (): unknown =>
       [...state.records(0, TABLE.interest)]
@@ -92,8 +92,8 @@ void t.test(
 );
 
 void t.test('of what is cut off one failure keeps nothing else, and is tried again', async (test) => {
-  const folder = folderOf(test);
-  const host = await localHost(test, folder);
+  const directory = directoryOf(test);
+  const host = await localHost(test, directory);
   const { endpoints, networks, dataplane, definitions, lines } = host;
   await networks.create({ name: 'blue' });
   await endpoints.create(WEB);
@@ -101,14 +101,14 @@ void t.test('of what is cut off one failure keeps nothing else, and is tried aga
   await networks.attach('blue', 'ovd-test-blue');
   dataplane.failCloseOf = WEB.link.tap;
   // A disk that takes no file of this name.
-  const file = join(folder, 'attached.json');
+  const file = join(directory, 'attached.json');
   rmSync(file);
   mkdirSync(join(file, 'full'), { recursive: true });
-  const told = (): string[] =>
+  const reported = (): string[] =>
     lines.filter(({ level }) => level === 'error').map(({ fields }) => String(fields['tap']));
   definitions.remove('blue', true);
-  while (told().length < 2) await nextTurn();
-  test.same(told(), [WEB.link.tap, 'ovd-test-blue'], 'both are told of');
+  while (reported().length < 2) await nextTurn();
+  test.same(reported(), [WEB.link.tap, 'ovd-test-blue'], 'both are told of');
   test.same(
     [dataplane.removed, dataplane.open.size],
     [['ovd-test-e2', 'ovd-test-blue'], 0],
@@ -117,11 +117,11 @@ void t.test('of what is cut off one failure keeps nothing else, and is tried aga
   rmSync(file, { recursive: true });
   while (host.interests().length > 1) await nextTurn();
   test.same([dataplane.open.size, host.joined.list().length], [0, 1], 'and then the rest');
-  test.equal(told().length, 2, 'told of once');
+  test.equal(reported().length, 2, 'told of once');
 });
 
 void t.test('a name that somebody else gave is announced again with its endpoint', async (test) => {
-  const host = await localHost(test, folderOf(test));
+  const host = await localHost(test, directoryOf(test));
   const { endpoints, networks, dataplane } = host;
   const { vni } = await networks.create({ name: 'blue' });
   const { workload, ...unnamed } = WEB;
@@ -141,7 +141,7 @@ void t.test('a name that somebody else gave is announced again with its endpoint
 });
 
 void t.test('a TAP that is gone and cannot be let go does not end the daemon', async (test) => {
-  const { endpoints, networks, dataplane, lines } = await localHost(test, folderOf(test));
+  const { endpoints, networks, dataplane, lines } = await localHost(test, directoryOf(test));
   await networks.create({ name: 'blue' });
   await endpoints.create(WEB);
   dataplane.failCloseOf = WEB.link.tap;
@@ -151,7 +151,7 @@ void t.test('a TAP that is gone and cannot be let go does not end the daemon', a
 });
 
 void t.test('a network that got another VNI keeps its endpoints', async (test) => {
-  const host = await localHost(test, folderOf(test));
+  const host = await localHost(test, directoryOf(test));
   const { endpoints, networks, state, dataplane } = host;
   const { vni, id } = await networks.create({ name: 'blue' });
   await endpoints.create(WEB);

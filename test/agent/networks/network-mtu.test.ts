@@ -1,10 +1,10 @@
 /** The MTU of a network's TAPs follows what the paths take. */
 import t from 'tap';
-import { WEB, folderOf, localHost } from './local-host.ts';
+import { WEB, directoryOf, localHost } from './local-host.ts';
 
 void t.test('the MTU of a made network is that of all its TAPs, those to come as well', async (test) => {
-  const folder = folderOf(test);
-  const host = await localHost(test, folder);
+  const directory = directoryOf(test);
+  const host = await localHost(test, directory);
   const { endpoints, networks, dataplane, tapMtus } = host;
   for (const name of ['red', 'blue']) await networks.create({ name });
   // The other network's is opened first: ports and networks do not count alike.
@@ -45,7 +45,7 @@ void t.test('the MTU of a made network is that of all its TAPs, those to come as
   test.match(host.lines.at(-1), { fields: { network: 'blue' }, message: /cannot set the MTU/ });
 
   host.close();
-  const next = await localHost(test, folder, { restored: host.endpoints.list() });
+  const next = await localHost(test, directory, { restored: host.endpoints.list() });
   const [first] = next.dataplane.open.values();
   test.match(first, { name: 'ovd-test-blue', mtu: 1_330 }, 'and the next run knows');
   await next.networks.detach('blue', true);
@@ -59,7 +59,10 @@ void t.test('the MTU of a made network is that of all its TAPs, those to come as
 void t.test(
   '5.5 containers out of reach keep their MTU, and new ones have the one that is right',
   async (test) => {
-    const { endpoints, networks, dataplane, tapMtus, joined, lines } = await localHost(test, folderOf(test));
+    const { endpoints, networks, dataplane, tapMtus, joined, lines } = await localHost(
+      test,
+      directoryOf(test),
+    );
     await networks.create({ name: 'blue' });
     await endpoints.create(WEB);
     dataplane.away.add(WEB.link.tap);
@@ -77,7 +80,7 @@ void t.test(
   '5.5 what the paths take when a network is joined is what its first TAP is made with',
   async (test) => {
     const paths: (number | undefined)[] = [1_400, undefined];
-    const { endpoints, networks, dataplane, lines } = await localHost(test, folderOf(test), { paths });
+    const { endpoints, networks, dataplane, lines } = await localHost(test, directoryOf(test), { paths });
     await networks.create({ name: 'blue' });
     await networks.create({ name: 'red' });
     test.match(await networks.attach('blue'), { mtu: 1_450 }, 'one is not known');

@@ -3,10 +3,10 @@ import t from 'tap';
 import { toHex } from '../../../proto/bytes.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { decodeInterest, interestKey } from '../../../proto/state/values/interest.ts';
-import { WEB, folderOf, localHost } from './local-host.ts';
+import { WEB, directoryOf, localHost } from './local-host.ts';
 
 void t.test('a host on a routed network reads the others, as long as it is there', async (test) => {
-  const host = await localHost(test, folderOf(test));
+  const host = await localHost(test, directoryOf(test));
   const { endpoints, networks, dataplane, joined } = host;
   const labels = { 'overlayd.routed': 'true' };
   const [blue, red] = [
@@ -48,7 +48,7 @@ void t.test('a host on a routed network reads the others, as long as it is there
 void t.test('a host reads the networks whose ports it opens, without a container there', async (test) => {
   const labels = { 'overlayd.mesh': 'true' };
   const reads = async (encrypted: boolean, more: Parameters<typeof localHost>[2]): Promise<boolean> => {
-    const { networks, joined } = await localHost(test, folderOf(test), more);
+    const { networks, joined } = await localHost(test, directoryOf(test), more);
     await networks.create({ name: 'plain' });
     await networks.create({ name: 'front', labels, encrypted });
     joined.read();

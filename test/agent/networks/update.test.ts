@@ -3,11 +3,11 @@ import t from 'tap';
 import { PortGuard } from '../../../agent/endpoints/port-guard.ts';
 import { isGatewayReserved } from '../../../agent/networks/host-gateway.ts';
 import { recordingLog } from '../recording-log.ts';
-import { WEB, folderOf, localHost } from './local-host.ts';
+import { WEB, directoryOf, localHost } from './local-host.ts';
 
 void t.test('options change, other labels stay, and the result is stored', async (test) => {
-  const folder = folderOf(test);
-  const first = await localHost(test, folder);
+  const directory = directoryOf(test);
+  const first = await localHost(test, directory);
   const blue = first.definitions.create({ name: 'blue', labels: { team: 'web', drouter: 'true' } });
   test.ok(first.definitions.isRouted(blue.id));
   const updated = first.definitions.update('blue', { routed: false, guard: 'strict' });
@@ -17,7 +17,7 @@ void t.test('options change, other labels stay, and the result is stored', async
   test.ok(isGatewayReserved(updated, 4), 'the hosts are still the gateway');
   first.close();
 
-  const { definitions } = await localHost(test, folder);
+  const { definitions } = await localHost(test, directory);
   test.strictSame(definitions.find('blue'), updated);
   test.equal(definitions.update('blue', { mesh: true }).labels['overlayd.guard'], 'strict');
   test.equal(definitions.mesh.length, 1);
@@ -32,7 +32,7 @@ void t.test('options change, other labels stay, and the result is stored', async
 });
 
 void t.test('an impossible update is refused and changes nothing', async (test) => {
-  const { definitions } = await localHost(test, folderOf(test));
+  const { definitions } = await localHost(test, directoryOf(test));
   definitions.create({ name: 'inner', internal: true });
   definitions.create({ name: 'own', subnet: '10.9.0.0/24', gateway: '10.9.0.7' });
   const labels = Object.fromEntries(Array.from({ length: 15 }, (_, index) => [`k${index}`, 'v']));
@@ -50,7 +50,7 @@ void t.test('an impossible update is refused and changes nothing', async (test) 
 
 void t.test('the guard follows on the ports of running containers', async (test) => {
   const floating = '10.43.9.9';
-  const host = await localHost(test, folderOf(test));
+  const host = await localHost(test, directoryOf(test));
   const { definitions, endpoints, networks, joined, dataplane } = host;
   const { log } = recordingLog();
   const guard = new PortGuard({

@@ -19,7 +19,7 @@ const WEB = serviceAddress(VNI, 4, 'web');
 function start(test: Test, stateDir: string) {
   const source = new FakeSource();
   const view = new ForwardingView({ self: 'a', maxPayload: 1_400 }, source);
-  view.setNetworks(0, [{ vni: VNI, network: 3, suppress: true, sealed: false }]);
+  view.setNetworks(0, [{ vni: VNI, network: 3, suppress: true, encrypted: false }]);
   const [names, addresses] = [new Signal(), new Signal()];
   const cache = new NamesCache({
     self: 'a',

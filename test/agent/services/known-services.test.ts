@@ -23,13 +23,13 @@ interface Scene {
   readonly say: (last: number, role?: Partial<ServiceRole>, isGone?: boolean) => void;
   readonly remove: (last: number) => void;
   /** Operations since the last call. */
-  readonly told: () => string[];
+  readonly reported: () => string[];
 }
 
 function scene(servicesMax = 10): Scene {
   const source = new FakeSource();
   const view = new ForwardingView({ self: 'a', maxPayload: 1_400 }, source);
-  view.setNetworks(0, [{ vni: VNI, network: 3, suppress: true, sealed: false }]);
+  view.setNetworks(0, [{ vni: VNI, network: 3, suppress: true, encrypted: false }]);
   let ops: string[] = [];
   const apply = (changes: readonly TableChange[]): void => {
     ops.push(...changes.map(({ op }) => op));
@@ -56,7 +56,7 @@ function scene(servicesMax = 10): Scene {
       view.handleChange(0, source.unset('b', VNI, TABLE.endpoint, macKey(last)));
       known.update();
     },
-    told() {
+    reported() {
       const last = ops;
       ops = [];
       return last;
@@ -65,25 +65,25 @@ function scene(servicesMax = 10): Scene {
 }
 
 void t.test('a name of one gives its address, a name of several that of the service', async (test) => {
-  const { known, say, remove, told } = scene();
+  const { known, say, remove, reported } = scene();
   say(1);
   test.strictSame(known.resolve(VNI, 'web', VNI), ['10.0.0.1']);
-  test.strictSame(told(), ['service-put', 'backend-put'], 'the virtual IP works with one backend');
+  test.strictSame(reported(), ['service-put', 'backend-put'], 'the virtual IP works with one backend');
   say(2);
   test.strictSame(known.resolve(VNI, 'web', VNI), [WEB]);
   test.strictSame(known.resolve(VNI, 'c2', VNI), ['10.0.0.2']);
   test.strictSame(known.resolve(VNI, 'tasks.web', VNI), ['10.0.0.1', '10.0.0.2']);
   test.equal(known.resolve(VNI, 'tasks.nobody', VNI), undefined);
-  test.strictSame(told(), ['backend-put']);
+  test.strictSame(reported(), ['backend-put']);
 
   remove(1);
   test.strictSame(known.resolve(VNI, 'web', VNI), ['10.0.0.2']);
-  test.strictSame(told(), ['backend-del'], 'who is connected to the service stays so');
+  test.strictSame(reported(), ['backend-del'], 'who is connected to the service stays so');
   say(3);
-  test.strictSame(told(), ['backend-put']);
+  test.strictSame(reported(), ['backend-put']);
   remove(2);
   remove(3);
-  test.strictSame(told(), ['backend-del', 'service-del']);
+  test.strictSame(reported(), ['backend-del', 'service-del']);
 });
 
 void t.test('where the service cannot be reached, its name gives those who serve', async (test) => {
@@ -114,7 +114,7 @@ void t.test('a thousand services and ten thousand backends, in a real core', asy
   const failed: string[] = [];
   const source = new FakeSource();
   const view = new ForwardingView({ self: 'a', maxPayload: 1_400 }, source);
-  view.setNetworks(0, [{ vni: VNI, network: 3, suppress: true, sealed: false }]);
+  view.setNetworks(0, [{ vni: VNI, network: 3, suppress: true, encrypted: false }]);
   let changes = 0;
   const apply = (all: readonly TableChange[]): void => {
     changes += all.length;
@@ -124,7 +124,7 @@ void t.test('a thousand services and ten thousand backends, in a real core', asy
       for (const event of events.drain()) if (event.type === 'command-failed') failed.push(event.op);
     }
   };
-  apply([{ op: 'network-put', network: 3, vni: VNI, suppress: true, sealed: false }]);
+  apply([{ op: 'network-put', network: 3, vni: VNI, suppress: true, encrypted: false }]);
   changes = 0;
   const dataplane = { apply };
   const rows = new ServiceRows({ dataplane, firstIndex: 0, servicesMax: 8_192, backendsMax: 32_768 });

@@ -31,7 +31,7 @@ class Run {
   readonly #known: KnownServices;
 
   constructor(restored: readonly StoredNetwork[] = []) {
-    this.#view.setNetworks(0, [{ vni: VNI, network: 3, suppress: true, sealed: false }]);
+    this.#view.setNetworks(0, [{ vni: VNI, network: 3, suppress: true, encrypted: false }]);
     this.#restored = new RestoredView(0, {
       self: 'a',
       view: this.#view,

@@ -15,9 +15,9 @@ function scene(limits: { readonly servicesMax?: number; readonly backendsMax?: n
   /** What the core is told now, as text. */
   follow: (wanted: readonly CoreService[]) => string[];
 } {
-  let told: string[] = [];
+  let reported: string[] = [];
   const apply = (changes: readonly TableChange[]): void => {
-    told = changes.map((change) => {
+    reported = changes.map((change) => {
       if (!('service' in change)) return change.op;
       const { op, service: index } = change;
       const at = 'backend' in change ? `${index}/${change.backend}` : `${index}`;
@@ -30,9 +30,9 @@ function scene(limits: { readonly servicesMax?: number; readonly backendsMax?: n
   return {
     rows,
     follow(wanted) {
-      told = [];
+      reported = [];
       rows.update(wanted);
-      return told;
+      return reported;
     },
   };
 }

@@ -37,7 +37,7 @@ class Run {
   readonly #table = new Map<number, { ip: string; members: Map<number, string> }>();
 
   constructor(restored: readonly ServiceName[] = [], servicesMax = 10) {
-    this.view.setNetworks(0, [{ vni: VNI, network: 3, suppress: true, sealed: false }]);
+    this.view.setNetworks(0, [{ vni: VNI, network: 3, suppress: true, encrypted: false }]);
     const apply = (changes: readonly TableChange[]): void => changes.forEach((change) => this.#apply(change));
     this.rows = new ServiceRows({ dataplane: { apply }, firstIndex: 0, servicesMax, backendsMax: 100 });
     const networks = [{ index: 3, name: 'blue', vni: VNI, encrypted: false }];

@@ -7,9 +7,9 @@ import type { Test } from 'tap';
 import { Journal } from '../../../agent/store/journal.ts';
 
 function fileOf(t: Test): string {
-  const folder = mkdtempSync(join(tmpdir(), 'ovd-journal-'));
-  t.teardown(() => rmSync(folder, { recursive: true }));
-  return join(folder, 'docker.jsonl');
+  const directory = mkdtempSync(join(tmpdir(), 'ovd-journal-'));
+  t.teardown(() => rmSync(directory, { recursive: true }));
+  return join(directory, 'docker.jsonl');
 }
 
 /** What the next run finds. */

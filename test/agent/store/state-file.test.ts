@@ -90,28 +90,28 @@ void t.test('a failing best-effort write is logged once, and succeeds later', (t
 });
 
 void t.test('what does not fit the disk is an error, and the old file stays', (test) => {
-  const folder = test.testdir({ file: 'old' });
-  const path = join(folder, 'file');
+  const directory = test.testdir({ file: 'old' });
+  const path = join(directory, 'file');
   const module = new URL('../../../agent/store/state-file.js', import.meta.url).href;
   const script = `
     import { StateFile } from ${JSON.stringify(module)};
-    const file = new StateFile(${JSON.stringify(folder)}, { name: 'file', subject: 'numbers', writing: 'durable' });
+    const file = new StateFile(${JSON.stringify(directory)}, { name: 'file', subject: 'numbers', writing: 'durable' });
     try { file.write({ text: 'x'.repeat(100_000) }); console.log('kept'); }
     catch (error) { console.log(error.code); }`;
-  writeFileSync(join(folder, 'script.mjs'), script);
+  writeFileSync(join(directory, 'script.mjs'), script);
   // A file may have 8 KiB: the write that goes beyond is cut short, as on a disk that is full.
-  const limited = ['-c', 'ulimit -f 8; exec "$0" "$1"', process.execPath, join(folder, 'script.mjs')];
+  const limited = ['-c', 'ulimit -f 8; exec "$0" "$1"', process.execPath, join(directory, 'script.mjs')];
   test.equal(execFileSync('bash', limited, { encoding: 'utf8' }), 'OVL_STATE_DIR\n');
   test.equal(readFileSync(path, 'utf8'), 'old');
   test.end();
 });
 
 void t.test('what is kept is on the disk with its name, and so is the folder', async (test) => {
-  const folder = join(test.testdir(), 'a');
-  const path = join(folder, 'state', 'file.json');
+  const directory = join(test.testdir(), 'a');
+  const path = join(directory, 'state', 'file.json');
   const first = await diskCalls(() => fileAt(path).file.write({ n: 1 }));
   const written = ['fsync file.json.new', 'rename file.json', 'fsync state'];
   test.strictSame(first.slice(-3), written);
-  test.strictSame(first.slice(0, 2), ['fsync a', `fsync ${basename(join(folder, '..'))}`]);
+  test.strictSame(first.slice(0, 2), ['fsync a', `fsync ${basename(join(directory, '..'))}`]);
   test.strictSame(await diskCalls(() => fileAt(path).file.write({ n: 2 })), written);
 });

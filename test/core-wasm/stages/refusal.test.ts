@@ -56,7 +56,7 @@ for (const build of ['release', 'debug'] as const) {
     `${build}: an address that is stated is told each time, and whether anybody had asked`,
     async (sub) => {
       const h = bench(build);
-      const told = (frame: Uint8Array): string => {
+      const reported = (frame: Uint8Array): string => {
         h.tap(PORT, vnet(), frame);
         return h
           .events()
@@ -64,16 +64,16 @@ for (const build of ['release', 'debug'] as const) {
           .join();
       };
       for (let again = 0; again < 2; again++) {
-        sub.equal(told(say({})), `refused guard-ip 2 ${FLOATING}`);
-        sub.equal(told(say({ operation: 2 })), `refused guard-ip 2 ${FLOATING}`);
-        sub.equal(told(say({ targetIp: OWN })), `refused guard-ip 1 ${FLOATING}`);
-        sub.equal(told(advertise(0x20000000)), `refused guard-ip 2 ${FLOATING6}`);
-        sub.equal(told(advertise(0x60000000)), `refused guard-ip 1 ${FLOATING6}`);
-        sub.equal(told(solicit(FLOATING6)), `refused guard-ip 1 ${FLOATING6}`);
-        sub.equal(told(say({ senderIp: '0.0.0.0' })), '', 'a probe loses nothing');
-        sub.equal(told(solicit('::')), '');
+        sub.equal(reported(say({})), `refused guard-ip 2 ${FLOATING}`);
+        sub.equal(reported(say({ operation: 2 })), `refused guard-ip 2 ${FLOATING}`);
+        sub.equal(reported(say({ targetIp: OWN })), `refused guard-ip 1 ${FLOATING}`);
+        sub.equal(reported(advertise(0x20000000)), `refused guard-ip 2 ${FLOATING6}`);
+        sub.equal(reported(advertise(0x60000000)), `refused guard-ip 1 ${FLOATING6}`);
+        sub.equal(reported(solicit(FLOATING6)), `refused guard-ip 1 ${FLOATING6}`);
+        sub.equal(reported(say({ senderIp: '0.0.0.0' })), '', 'a probe loses nothing');
+        sub.equal(reported(solicit('::')), '');
       }
-      sub.equal(told(datagram(FLOATING, 67)), `refused guard-dhcp 0 ${FLOATING}`);
+      sub.equal(reported(datagram(FLOATING, 67)), `refused guard-dhcp 0 ${FLOATING}`);
       sub.equal(h.imbalance(), 0);
     },
   );

@@ -3,7 +3,7 @@ import t from 'tap';
 import { concat, mac, mustEqual } from '../../model/bytes.ts';
 import { BROADCAST, GSO, MAC_A, MAC_B, ethernet, pattern, tcp, vnet } from '../../model/frame.ts';
 import { Harness, vxlan } from '../../model/harness.ts';
-import { SEALED_VNI, sealedPair } from '../../model/sealed-host.ts';
+import { ENCRYPTED_VNI, encryptedPair } from '../../model/encrypted-host.ts';
 import { segment } from '../../model/segment.ts';
 
 const A = '192.0.2.1';
@@ -99,7 +99,7 @@ for (const build of ['release', 'debug'] as const) {
   );
 
   void t.test(`${build}: a relay passes sealed datagrams on, and can change nothing in them`, async (sub) => {
-    const { a, b } = sealedPair(build);
+    const { a, b } = encryptedPair(build);
     const r = relayHost(build);
     for (const [{ h }, ip, id] of [
       [a, B, ID.b],
@@ -127,7 +127,7 @@ for (const build of ['release', 'debug'] as const) {
     sub.equal(b.h.drops('bad-seal'), 1);
     b.receive(R, relayedVxlan(0x68, ID.a, plain(MAC_B)));
     sub.equal(b.h.drops('unknown-vni') + b.h.drops('clear-refused'), 1, 'nor bring in a clear one');
-    b.receive(R, concat(header(0x68, ID.a), vxlan(SEALED_VNI, plain(MAC_B)).subarray(4)));
+    b.receive(R, concat(header(0x68, ID.a), vxlan(ENCRYPTED_VNI, plain(MAC_B)).subarray(4)));
     sub.equal(b.h.drops('unknown-vni') + b.h.drops('clear-refused'), 2);
     sub.equal(b.h.counter('delivered'), 1);
     sub.equal(a.h.imbalance() + r.imbalance() + b.h.imbalance(), 0);

@@ -120,9 +120,9 @@ void t.test('handshakes, time and bytes are bounded', async (t) => {
 /** Damages the bytes of streams, the messages inside their encryption, and records. Returns the errors of all SYNCs. */
 function fuzz(t: Test, seed: number): (string | undefined)[] {
   let damage: 'bytes' | 'messages' | undefined;
-  const seal: TunnelCrypto['seal'] = (key, nonce, aad, plain) =>
-    crypto.seal(key, nonce, aad, damage === 'messages' && rng.float() < 0.1 ? mutate(rng, plain) : plain);
-  const { cluster, a, b, outside } = setUp({ seal }, seed);
+  const encrypt: TunnelCrypto['encrypt'] = (key, nonce, aad, plain) =>
+    crypto.encrypt(key, nonce, aad, damage === 'messages' && rng.float() < 0.1 ? mutate(rng, plain) : plain);
+  const { cluster, a, b, outside } = setUp({ encrypt }, seed);
   const { network } = cluster.sim;
   const rng = cluster.sim.rng.fork('fuzz');
   const write = network.write.bind(network);

@@ -43,7 +43,7 @@ function leftAlone(): RangeCluster {
   made.crash(b, true);
   made.run(DAY_MS * 1.1);
   made.start(b);
-  made.tellAlive(b);
+  made.reportAlive(b);
   made.run(11_000);
   return made;
 }
@@ -121,7 +121,7 @@ function withBackupHosts(hosts: number): { made: RangeCluster; named: readonly R
 /** Those hosts are apart from the others, and all know it. */
 function apart(made: RangeCluster, ...hosts: readonly RangeHost[]): void {
   made.partition((host) => Number(hosts.includes(host)));
-  for (const host of made.hosts) made.tellAlive(host);
+  for (const host of made.hosts) made.reportAlive(host);
 }
 
 void t.test('an observer that lost its disk does not forget what it promised to the successor', (test) => {
@@ -146,7 +146,7 @@ void t.test('an observer that lost its disk does not forget what it promised to 
   made.crash(observer, true);
   apart(made, successor);
   made.start(observer);
-  for (const host of [root, observer]) made.tellAlive(host);
+  for (const host of [root, observer]) made.reportAlive(host);
   for (let i = 0; i < 4; i++) {
     made.sync(root, observer);
     made.sync(observer, root);

@@ -15,7 +15,7 @@ export function cluster(
   const made = new RangeCluster(seed, hosts, { subnet: SUBNET, leaseMs: LEASE_MS, ...options });
   made.delayMs = 5;
   for (const host of made.hosts) made.start(host);
-  for (const host of made.hosts) made.tellAlive(host);
+  for (const host of made.hosts) made.reportAlive(host);
   if (!mayCreate) made.hosts[0]!.pool!.create(0);
   settle(made);
   return made;
@@ -25,7 +25,7 @@ export function cluster(
 export function settle(made: RangeCluster, ms = 2_000): void {
   for (let i = 0; i < 4; i++) {
     for (const host of made.hosts) {
-      made.tellAlive(host);
+      made.reportAlive(host);
       for (const other of made.hosts) made.sync(host, other);
     }
     made.run(ms / 4);

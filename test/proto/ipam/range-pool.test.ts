@@ -34,7 +34,7 @@ void t.test('64 hosts on a /16, each gets its range without renumbering', (test)
   const made = new RangeCluster(1, 64, { subnet: SUBNET, leaseMs: LEASE_MS });
   made.delayMs = 5;
   for (const host of made.hosts) made.start(host);
-  for (const host of made.hosts) made.tellAlive(host);
+  for (const host of made.hosts) made.reportAlive(host);
   made.hosts[0]!.pool!.create(0);
   made.pump(made.hosts[0]!);
   made.run(100);
@@ -88,7 +88,7 @@ void t.test(
       }
       const had = owned(dead);
       made.crash(dead, true);
-      made.tellAlive(c);
+      made.reportAlive(c);
       made.run(DAY_MS * 0.9);
       const owners = made.hosts.filter(({ pool }) => pool !== undefined);
       test.notOk(
@@ -131,7 +131,7 @@ void t.test('at once by an operator, refused while the host lives', (test) => {
   test.match(reclaim(keeper, c), { done: false, reason: 'alive' });
   test.match(reclaim(c, keeper), { done: false, reason: /alive|not-our-replica/ });
   made.crash(c, true);
-  for (const host of made.hosts) made.tellAlive(host);
+  for (const host of made.hosts) made.reportAlive(host);
   test.match(reclaim(keeper, c), { done: false, reason: 'alive' }, 'it was heard just now');
   made.run(11_000);
   const had = total(keeper.pool!.holding.allocation.own);
@@ -147,7 +147,7 @@ void t.test('at once by an operator, refused while the host lives', (test) => {
     RangeHost,
   ];
   made.crash(a, true);
-  for (const host of made.hosts) made.tellAlive(host);
+  for (const host of made.hosts) made.reportAlive(host);
   made.run(11_000);
   test.match(reclaim(successor, a), { done: false, reason: 'waiting' });
   made.pump(successor);

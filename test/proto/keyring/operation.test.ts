@@ -27,7 +27,7 @@ void t.test('a wrapped key opens with the key it is for, and only to the key it 
       undefined,
       'renamed',
     );
-    const bytes = Buffer.from(wraps[0]!.sealed);
+    const bytes = Buffer.from(wraps[0]!.encrypted);
     test.equal(bytes.includes(Buffer.from(key.reveal())), false, 'not in clear');
   }
   test.end();
@@ -70,12 +70,12 @@ void t.test('operations round-trip, and every malformed one gives a WireError', 
 });
 
 void t.test('the plan does not depend on the order of operations, and is bounded', (test) => {
-  const heard = Array.from({ length: 60 }, (_, i) => {
+  const received = Array.from({ length: 60 }, (_, i) => {
     const actions: KeyAction[] = ['add', 'use', 'remove'];
     const planned = { action: actions[i % 3]!, isRotated: false, stamp: (i * 7) % 11 };
     return [keyOfByte(i % 8).fingerprint, planned] as const;
   });
-  const planOf = (order: typeof heard): string => {
+  const planOf = (order: typeof received): string => {
     const plan = new KeyPlan();
     for (const [fingerprint, planned] of order) plan.merge(fingerprint, planned);
     return JSON.stringify([
@@ -85,9 +85,9 @@ void t.test('the plan does not depend on the order of operations, and is bounded
     ]);
   };
   const rng = new SeededRng(3);
-  const expected = planOf(heard);
+  const expected = planOf(received);
   for (let i = 0; i < 20; i++) {
-    const shuffled = [...heard, ...heard]
+    const shuffled = [...received, ...received]
       .map((each) => [rng.u32(), each] as const)
       .sort((a, b) => a[0] - b[0]);
     test.equal(planOf(shuffled.map(([, each]) => each)), expected);

@@ -13,7 +13,7 @@ const [FILE, REMOVED] = [keyOfByte(1), keyOfByte(2)];
 const crypto: KeyringCrypto = {
   sha256,
   hkdf: () => new Uint8Array(32),
-  aead: { seal: (_key, _nonce, text) => text, open: () => undefined },
+  aead: { encrypt: (_key, _nonce, text) => text, open: () => undefined },
 };
 
 const rotation = (): Rotation =>

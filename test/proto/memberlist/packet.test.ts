@@ -1,7 +1,7 @@
 import t from 'tap';
 import { wrapCompressed } from '../../../proto/memberlist/compress.ts';
 import { encodeMessage } from '../../../proto/memberlist/messages.ts';
-import { encodeCompound, openPacket, sealPacket } from '../../../proto/memberlist/packet.ts';
+import { encodeCompound, openPacket, encryptPacket } from '../../../proto/memberlist/packet.ts';
 import { toHex } from '../../golden/memberlist-vectors.ts';
 import { wireReason } from './wire-reason.ts';
 
@@ -17,7 +17,7 @@ void t.test('all stages round-trip', (test) => {
   for (const crc of [false, true]) {
     for (const compress of [false, true]) {
       for (const label of [NO_LABEL, LABEL]) {
-        const packet = sealPacket(messages, crc, { label, compress });
+        const packet = encryptPacket(messages, crc, { label, compress });
         const { parts, missingParts } = openPacket(packet, label);
         test.same(hexes(parts), hexes(messages));
         test.equal(missingParts, 0);
@@ -25,7 +25,7 @@ void t.test('all stages round-trip', (test) => {
     }
   }
   test.same(
-    sealPacket([user('one')], false, { label: NO_LABEL, compress: true }),
+    encryptPacket([user('one')], false, { label: NO_LABEL, compress: true }),
     user('one'),
     'packing that does not pay',
   );
@@ -34,8 +34,8 @@ void t.test('all stages round-trip', (test) => {
 });
 
 void t.test('a wrong, missing or unexpected label is refused', (test) => {
-  const plain = sealPacket([user('x')], true, { label: NO_LABEL, compress: false });
-  const labelled = sealPacket([user('x')], true, { label: LABEL, compress: false });
+  const plain = encryptPacket([user('x')], true, { label: NO_LABEL, compress: false });
+  const labelled = encryptPacket([user('x')], true, { label: LABEL, compress: false });
   test.equal(
     wireReason(() => openPacket(plain, LABEL)),
     'label',
@@ -61,7 +61,7 @@ void t.test('a wrong, missing or unexpected label is refused', (test) => {
 });
 
 void t.test('a wrong CRC drops the packet', (test) => {
-  const packet = sealPacket([user('hello')], true, { label: NO_LABEL, compress: false }).slice();
+  const packet = encryptPacket([user('hello')], true, { label: NO_LABEL, compress: false }).slice();
   packet[7] = (packet[7] as number) ^ 1;
   test.equal(
     wireReason(() => openPacket(packet, NO_LABEL)),

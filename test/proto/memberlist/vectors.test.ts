@@ -1,15 +1,21 @@
 import t from 'tap';
 import type { Test } from 'tap';
 import { decodeMessage, encodeMessage } from '../../../proto/memberlist/messages.ts';
-import { openPacket, sealPacket } from '../../../proto/memberlist/packet.ts';
+import { openPacket, encryptPacket } from '../../../proto/memberlist/packet.ts';
 import { encodeStream } from '../../../proto/memberlist/stream-message.ts';
 import { StreamParser } from '../../../proto/memberlist/stream-parser.ts';
 import type { StreamMessage, StreamParserOptions } from '../../../proto/memberlist/stream-parser.ts';
-import { openBlock } from '../../../proto/memberlist/sealed-block.ts';
-import type { Sealer } from '../../../proto/memberlist/sealed-block.ts';
+import { openBlock } from '../../../proto/memberlist/encrypted-block.ts';
+import type { Encryptor } from '../../../proto/memberlist/encrypted-block.ts';
 import { aesGcm } from '../../../agent/crypto/aes-gcm.ts';
 import { keyOf } from '../keyring/keys.ts';
-import { fromHex, plainVectors, readGolden, sealedVectors, toHex } from '../../golden/memberlist-vectors.ts';
+import {
+  fromHex,
+  plainVectors,
+  readGolden,
+  encryptedVectors,
+  toHex,
+} from '../../golden/memberlist-vectors.ts';
 import type { Vector } from '../../golden/memberlist-vectors.ts';
 import { wireReason } from './wire-reason.ts';
 
@@ -39,7 +45,7 @@ function withoutAscii(value: unknown): unknown {
 const isCompressed = ({ layers }: Vector): boolean => layers.some((layer) => layer.startsWith('lzw'));
 
 /** The captured nonce, so that encrypting again gives the same bytes. */
-function sealerOf({ keysHex, layers }: Vector, block: Uint8Array): Sealer | undefined {
+function encryptorOf({ keysHex, layers }: Vector, block: Uint8Array): Encryptor | undefined {
   const layer = layers.find((name) => name.includes('gcm'));
   if (layer === undefined) return undefined;
   const version = layer.includes('(v0)') ? 0 : 1;
@@ -65,7 +71,7 @@ const labelOf = (vector: Vector): Uint8Array =>
 const nameOf = (vector: Vector): string => `${vector.file}[${vector.index}] ${vector.layers.join(' ')}`;
 
 void t.test('every UDP packet decodes as captured and encodes to the same bytes', (test) => {
-  const vectors = [...plainVectors(), ...sealedVectors()].filter(({ via }) => via === 'udp');
+  const vectors = [...plainVectors(), ...encryptedVectors()].filter(({ via }) => via === 'udp');
   let messages = 0;
   for (const vector of vectors) {
     const label = labelOf(vector);
@@ -82,8 +88,8 @@ void t.test('every UDP packet decodes as captured and encodes to the same bytes'
       return encodeMessage(message);
     });
     const crc = vector.layers.includes('crc');
-    const sealer = sealerOf(vector, bytes.subarray(label.length === 0 ? 0 : 2 + label.length));
-    const again = sealPacket(encoded, crc, { label, compress: isCompressed(vector), sealer });
+    const encryptor = encryptorOf(vector, bytes.subarray(label.length === 0 ? 0 : 2 + label.length));
+    const again = encryptPacket(encoded, crc, { label, compress: isCompressed(vector), encryptor });
     test.equal(toHex(again), vector.hex, `${nameOf(vector)} whole`);
   }
   test.ok(vectors.length > 180 && messages > 300, `${vectors.length} packets, ${messages} messages`);
@@ -105,13 +111,13 @@ function parseInChunks(
 }
 
 void t.test('every TCP stream decodes in chunks of any size and encodes to the same bytes', (test) => {
-  const vectors = [...plainVectors(), ...sealedVectors()].filter(({ via }) => via === 'tcp');
+  const vectors = [...plainVectors(), ...encryptedVectors()].filter(({ via }) => via === 'tcp');
   for (const vector of vectors) {
     const bytes = fromHex(vector.hex);
     const label = vector.role === 'dialer' ? labelOf(vector) : NO_LABEL;
-    const sealLabel = labelOf(vector);
+    const encryptLabel = labelOf(vector);
     const open = openerOf(vector);
-    const options = { open, sealLabel, isSealRequired: open !== undefined };
+    const options = { open, encryptLabel, isEncryptionRequired: open !== undefined };
     const whole = parseInChunks(bytes, label, bytes.length, options);
     test.ok(whole, nameOf(vector));
     if (whole === undefined) continue;
@@ -121,8 +127,8 @@ void t.test('every TCP stream decodes in chunks of any size and encodes to the s
     }
     expectFields(test, whole, capturedStream(vector.decoded as { header?: object }), nameOf(vector));
     const at = (label.length === 0 ? 0 : 2 + label.length) + 5;
-    const sealer = sealerOf(vector, bytes.subarray(at));
-    const again = encodeStream(whole, label, { compress: isCompressed(vector), sealer, sealLabel });
+    const encryptor = encryptorOf(vector, bytes.subarray(at));
+    const again = encodeStream(whole, label, { compress: isCompressed(vector), encryptor, encryptLabel });
     test.equal(toHex(again), vector.hex, `${nameOf(vector)} whole`);
   }
   test.ok(vectors.length > 70, `${vectors.length} streams`);
@@ -166,7 +172,7 @@ void t.test('an encrypted Go acceptor: TCP ping, and its errors', (test) => {
   const keys = golden.keysHex.map(keyOf);
   const options: StreamParserOptions = {
     open: (block, aad) => openBlock(aesGcm, keys, aad, block).plain,
-    isSealRequired: true,
+    isEncryptionRequired: true,
   };
   const [ping, other, plain, unknown] = golden.vectors as [Extra, Extra, Extra, Extra];
   const read = (hex: string): unknown => parseInChunks(fromHex(hex), NO_LABEL, 1, options);

@@ -1,6 +1,6 @@
 /** Path MTU discovery with many peers at once, which share the probe budget of the host. */
 import t from 'tap';
-import { clearProbe } from '../../../proto/pmtu/messages.ts';
+import { plaintextProbe } from '../../../proto/pmtu/messages.ts';
 import { DEFAULT_TIMING } from '../../../proto/pmtu/options.ts';
 import { Paths } from '../../../proto/pmtu/paths.ts';
 import { SeededRng } from '../../../proto/rng.ts';
@@ -67,11 +67,11 @@ void t.test('broadcasts alone do not count as traffic, large packets do', async 
 });
 
 void t.test('removed peers return their share of the probes', async (sub) => {
-  const paths = new Paths({ rng: new SeededRng(6), seal: () => undefined });
+  const paths = new Paths({ rng: new SeededRng(6), encrypt: () => undefined });
   const peer = (port: number): Parameters<Paths['setPeer']>[2] => ({
     addr: { ip: '198.51.100.1', port },
     linkBytes: 1500,
-    isSealed: false,
+    isEncrypted: false,
   });
   let now = 0;
   // Each requests a round at once, and most are removed before their turn.
@@ -94,12 +94,12 @@ void t.test('removed peers return their share of the probes', async (sub) => {
 void t.test(
   'many probes with the forged address of one member do not affect the answers to others',
   async (sub) => {
-    const paths = new Paths({ rng: new SeededRng(7), seal: () => undefined });
+    const paths = new Paths({ rng: new SeededRng(7), encrypt: () => undefined });
     const forged = { ip: '198.51.100.1', port: 4789 };
     const honest = { ip: '198.51.100.2', port: 4789 };
-    paths.setPeer(0, 'forged', { addr: forged, linkBytes: 1500, isSealed: false });
-    paths.setPeer(0, 'honest', { addr: honest, linkBytes: 1500, isSealed: false });
-    const probe = clearProbe(1_472, 1);
+    paths.setPeer(0, 'forged', { addr: forged, linkBytes: 1500, isEncrypted: false });
+    paths.setPeer(0, 'honest', { addr: honest, linkBytes: 1500, isEncrypted: false });
+    const probe = plaintextProbe(1_472, 1);
     let asked = 0;
     const answered = new Map([
       [forged.ip, 0],

@@ -1,5 +1,5 @@
 /** One host with Paths to many peers, each behind a link of its own MTU; virtual time, one seed. Answers take a millisecond. */
-import { clearAnswer } from '../../../proto/pmtu/messages.ts';
+import { plaintextAnswer } from '../../../proto/pmtu/messages.ts';
 import type { PathStatus } from '../../../proto/pmtu/paths.ts';
 import { Paths } from '../../../proto/pmtu/paths.ts';
 import { SeededRng } from '../../../proto/rng.ts';
@@ -8,7 +8,7 @@ import type { Address } from '../../../proto/env.ts';
 const LINK_BYTES = 1500;
 const HEADERS = 28;
 const ROUND_TRIP_MS = 1;
-const LOOK_MS = 500;
+const CHECK_INTERVAL_MS = 500;
 
 interface Answer {
   readonly atMs: number;
@@ -27,7 +27,7 @@ export class Crowd {
   #lookMs = 0;
 
   constructor(options: { readonly seed: number; readonly peers: number; readonly traffic: number }) {
-    this.paths = new Paths({ rng: new SeededRng(options.seed), seal: () => undefined });
+    this.paths = new Paths({ rng: new SeededRng(options.seed), encrypt: () => undefined });
     this.traffic = options.traffic;
     for (let i = 0; i < options.peers; i++) this.add(`p${i}`);
   }
@@ -36,7 +36,7 @@ export class Crowd {
     const { size } = this.mtus;
     this.mtus.set(name, LINK_BYTES);
     const addr = { ip: `198.18.${size >> 8}.${size & 255}`, port: 4789 };
-    this.paths.setPeer(this.now, name, { addr, linkBytes: LINK_BYTES, isSealed: false });
+    this.paths.setPeer(this.now, name, { addr, linkBytes: LINK_BYTES, isEncrypted: false });
   }
 
   get(name: string): PathStatus {
@@ -68,7 +68,7 @@ export class Crowd {
       this.paths.handleDatagram(this.now, bytes, bytes.length, from);
     }
     if (this.now >= this.#lookMs) {
-      this.#lookMs = this.now + LOOK_MS;
+      this.#lookMs = this.now + CHECK_INTERVAL_MS;
       for (const name of this.mtus.keys()) this.paths.noteTraffic(this.now, name, this.traffic);
     }
     this.paths.handleDeadline(this.now);
@@ -77,7 +77,7 @@ export class Crowd {
       this.sent += 1;
       const { bytes, probe, to } = out;
       if (bytes.length + HEADERS > (this.mtus.get(probe.peer) ?? 0)) continue;
-      const answer = clearAnswer(bytes.length, probe.token);
+      const answer = plaintextAnswer(bytes.length, probe.token);
       this.#answers.push({ atMs: this.now + ROUND_TRIP_MS, from: to, bytes: answer });
     }
   }

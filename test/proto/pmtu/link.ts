@@ -3,7 +3,7 @@
  * seed.
  */
 import { Paths, headersOf } from '../../../proto/pmtu/paths.ts';
-import type { PathStatus, PathTransmit, PathsOptions, ProbeSeal } from '../../../proto/pmtu/paths.ts';
+import type { PathStatus, PathTransmit, PathsOptions, ProbeEncryption } from '../../../proto/pmtu/paths.ts';
 import { SeededRng } from '../../../proto/rng.ts';
 import type { Address } from '../../../proto/env.ts';
 
@@ -16,7 +16,7 @@ export interface LinkOptions {
   readonly delayMs?: number;
   readonly jitterMs?: number;
   readonly addrs?: readonly [string, string];
-  readonly seals?: readonly [ProbeSeal, ProbeSeal];
+  readonly seals?: readonly [ProbeEncryption, ProbeEncryption];
   readonly probesPerSecond?: number;
 }
 
@@ -61,14 +61,14 @@ export class Link {
     this.#rng = new SeededRng(seed);
     const of = (name: string, side: 0 | 1): PathsOptions => ({
       rng: this.#rng.fork(name),
-      seal: () => seals?.[side],
+      encrypt: () => seals?.[side],
       ...(options.probesPerSecond === undefined ? {} : { probesPerSecond: options.probesPerSecond }),
     });
     this.a = new Paths(of('a', 0));
     this.b = new Paths(of('b', 1));
-    const isSealed = seals !== undefined;
-    this.a.setPeer(0, 'b', { addr: this.addrs[1], linkBytes, isSealed });
-    this.b.setPeer(0, 'a', { addr: this.addrs[0], linkBytes, isSealed });
+    const isEncrypted = seals !== undefined;
+    this.a.setPeer(0, 'b', { addr: this.addrs[1], linkBytes, isEncrypted });
+    this.b.setPeer(0, 'a', { addr: this.addrs[0], linkBytes, isEncrypted });
     this.#pump();
   }
 

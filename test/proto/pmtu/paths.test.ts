@@ -4,7 +4,7 @@
  */
 import * as fc from 'fast-check';
 import t from 'tap';
-import { clearAnswer, clearProbe, tokenOf } from '../../../proto/pmtu/messages.ts';
+import { plaintextAnswer, plaintextProbe, tokenOf } from '../../../proto/pmtu/messages.ts';
 import { DEFAULT_TIMING } from '../../../proto/pmtu/options.ts';
 import { PathSearch } from '../../../proto/pmtu/path-search.ts';
 import { Paths } from '../../../proto/pmtu/paths.ts';
@@ -156,9 +156,9 @@ void t.test('a path that widens again is used again', async (sub) => {
 });
 
 void t.test('a size refused by our own kernel needs no repetition', async (sub) => {
-  const paths = new Paths({ rng: new SeededRng(3), seal: () => undefined });
+  const paths = new Paths({ rng: new SeededRng(3), encrypt: () => undefined });
   const addr = { ip: '192.0.2.2', port: 4789 };
-  paths.setPeer(0, 'b', { addr, linkBytes: 1500, isSealed: false });
+  paths.setPeer(0, 'b', { addr, linkBytes: 1500, isEncrypted: false });
   let now = 0;
   let limit = 1500;
   const run = (ms: number): void => {
@@ -168,7 +168,7 @@ void t.test('a size refused by our own kernel needs no repetition', async (sub) 
       for (let out = paths.pollTransmit(); out !== undefined; out = paths.pollTransmit()) {
         if (out.probe === undefined) throw new Error('no probe');
         if (out.bytes.length + 28 > limit) paths.handleTooLong(out.probe.peer, out.probe.token);
-        else paths.handleDatagram(now, clearAnswer(out.bytes.length, out.probe.token), 16, addr);
+        else paths.handleDatagram(now, plaintextAnswer(out.bytes.length, out.probe.token), 16, addr);
       }
     }
   };
@@ -212,12 +212,12 @@ void t.test('cost: idle, busy, and with a peer that never answers', async (sub) 
   sub.equal(silent.path.mtu, 1500, 'the link is all that is known');
   sub.equal(link.sent.largestAnswer, 16);
 
-  const crowd = new Paths({ rng: new SeededRng(1), seal: () => undefined, probesPerSecond: 100 });
+  const crowd = new Paths({ rng: new SeededRng(1), encrypt: () => undefined, probesPerSecond: 100 });
   for (let i = 0; i < 500; i++) {
     crowd.setPeer(0, `p${i}`, {
       addr: { ip: `198.51.${i >> 8}.${i & 255}`, port: 1 },
       linkBytes: 1500,
-      isSealed: false,
+      isEncrypted: false,
     });
   }
   let sent = 0;
@@ -240,29 +240,29 @@ void t.test(
     const say = (bytes: Uint8Array, from = b, length = bytes.length): void => {
       a.handleDatagram(link.now, bytes.subarray(0, 64), length, from);
     };
-    for (let i = 0; i < 2_000; i++) say(clearAnswer(9_000, rng.u32() * 0x20_0000));
+    for (let i = 0; i < 2_000; i++) say(plaintextAnswer(9_000, rng.u32() * 0x20_0000));
     sub.equal(a.counters().get('drop:unknown-token'), 2_000);
-    say(clearAnswer(1_472, 1), { ip: '203.0.113.9', port: 4789 });
-    say(clearProbe(1_472, 1), { ip: '203.0.113.9', port: 4789 });
+    say(plaintextAnswer(1_472, 1), { ip: '203.0.113.9', port: 4789 });
+    say(plaintextProbe(1_472, 1), { ip: '203.0.113.9', port: 4789 });
     sub.equal(a.counters().get('drop:unknown-source'), 2);
-    say(clearProbe(1_472, 1), b, 1_471);
-    say(clearProbe(40, 1));
+    say(plaintextProbe(1_472, 1), b, 1_471);
+    say(plaintextProbe(40, 1));
     say(new Uint8Array(16));
     say(Uint8Array.of(6));
-    const sealed = clearProbe(1_472, 1);
-    sealed[1] = 1;
-    say(sealed);
-    sealed[1] = 2;
-    say(sealed);
+    const encrypted = plaintextProbe(1_472, 1);
+    encrypted[1] = 1;
+    say(encrypted);
+    encrypted[1] = 2;
+    say(encrypted);
     sub.equal(a.counters().get('drop:malformed'), 5);
     sub.equal(a.counters().get('drop:unsealable'), 1);
     sub.equal(a.pollTransmit(), undefined, 'none of these was answered');
-    say(clearProbe(1_472, 77), { ip: b.ip, port: 666 });
+    say(plaintextProbe(1_472, 77), { ip: b.ip, port: 666 });
     const answer = a.pollTransmit();
     sub.same(answer?.to, b, 'to where the member is, not to whence it came');
     sub.equal(answer?.bytes.length, 16);
     sub.equal(tokenOf(answer?.bytes ?? new Uint8Array(16)), 77);
-    for (let i = 0; i < 10_000; i++) say(clearProbe(1_472, i));
+    for (let i = 0; i < 10_000; i++) say(plaintextProbe(1_472, i));
     let answers = 0;
     while (a.pollTransmit() !== undefined) answers++;
     sub.ok(answers <= 2_000, 'no more than two thousand a second');

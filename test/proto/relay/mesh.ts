@@ -15,7 +15,7 @@ interface Flight {
 }
 
 /** How often traffic is noticed. */
-const LOOK_MS = 200;
+const CHECK_INTERVAL_MS = 200;
 
 export class Mesh {
   readonly names: readonly string[];
@@ -101,7 +101,7 @@ export class Mesh {
       for (const { deliver } of due) deliver();
       for (const [name, routes] of this.#hosts) {
         if (this.#dead.has(name)) continue;
-        if (this.now % LOOK_MS === 0)
+        if (this.now % CHECK_INTERVAL_MS === 0)
           for (const other of this.names)
             if (this.#traffic.has(`${name} ${other}`)) routes.noteTraffic(this.now, other);
         if (routes.nextDeadline() <= this.now) routes.handleDeadline(this.now);

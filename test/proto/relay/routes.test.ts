@@ -2,7 +2,7 @@
 import t from 'tap';
 import { networkBits, relayIdOf } from '../../../proto/relay/id.ts';
 import { readRouteProbe, wrapForRelay, writeRouteProbe } from '../../../proto/relay/messages.ts';
-import { clearProbe } from '../../../proto/pmtu/messages.ts';
+import { plaintextProbe } from '../../../proto/pmtu/messages.ts';
 import { Mesh } from './mesh.ts';
 
 /** From a cut to traffic through a relay at most. */
@@ -151,7 +151,7 @@ void t.test('messages and ids', async (sub) => {
   for (const bad of [bytes.subarray(1), bytes.subarray(0, 15), new Uint8Array(16), Uint8Array.of(0x20, 3)])
     sub.equal(readRouteProbe(bad), undefined);
   sub.same([...wrapForRelay(0x030201, Uint8Array.of(1, 9))], [0x40, 1, 2, 3, 1, 9]);
-  sub.equal(wrapForRelay(1, clearProbe(1_472, 5)).length, 1_472, 'a path probe keeps its length');
+  sub.equal(wrapForRelay(1, plaintextProbe(1_472, 5)).length, 1_472, 'a path probe keeps its length');
   const ids = new Set(Array.from({ length: 4_096 }, (_, i) => relayIdOf(`10.${i >> 8}.${i & 255}.7`)));
   sub.equal(ids.size, 4_096, 'none twice in one IPv4 /8');
   sub.not(relayIdOf('fd00::1'), relayIdOf('fd01::1'));

@@ -36,7 +36,7 @@ const container = (mac: number, name: string, more: Partial<Said> = {}): Said =>
 function seen(records: readonly Said[]): ReadonlyMap<string, Service> {
   const source = new FakeSource();
   const view = new ForwardingView({ self: 'reader', maxPayload: 1_400 }, source);
-  view.setNetworks(0, [{ vni: VNI, network: 0, suppress: true, sealed: false }]);
+  view.setNetworks(0, [{ vni: VNI, network: 0, suppress: true, encrypted: false }]);
   const services = new NetworkServices(VNI, view);
   for (const [i, { mac, owner = 'a', isGone = false, ...value }] of records.entries()) {
     const bytes = encodeEndpoint({ mobility: 0, ips: [], flags: 0, name: '', ...value });

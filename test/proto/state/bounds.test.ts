@@ -68,15 +68,15 @@ void t.test(
 
     const scopes = Array.from({ length: 10_000 }, (_, i) => i + 1);
     const wide = host(scopes, 0);
-    const told = new Set<number>();
+    const reported = new Set<number>();
     for (let i = 0; i < 3; i++) {
       const bytes = wide.delegate.localState(0, false);
       test.ok(bytes.length <= 65_536, `${bytes.length} bytes`);
       const roots = decodeRoots(bytes) ?? [];
       test.equal(roots[0]?.scope, 0, 'that of the cluster is always there');
-      for (const { scope } of roots) told.add(scope);
+      for (const { scope } of roots) reported.add(scope);
     }
-    test.equal(told.size, 10_001, 'three of them tell of all networks');
+    test.equal(reported.size, 10_001, 'three of them tell of all networks');
   },
 );
 

@@ -96,7 +96,7 @@ export class Cluster {
 
   crash(name: string): void {
     this.hosts.get(name)!.alive = false;
-    this.#tell(name, (state) => state.handleMemberDead(this.now, name));
+    this.#report(name, (state) => state.handleMemberDead(this.now, name));
   }
 
   /** Sends the leave record, delivers it (`run`), and then reports the leave by membership. */
@@ -109,7 +109,7 @@ export class Cluster {
 
   /** Membership reports to all hosts that a host has left, whether or not it is true. */
   sayLeft(name: string): void {
-    this.#tell(name, (state) => state.handleMemberLeft(this.now, name));
+    this.#report(name, (state) => state.handleMemberLeft(this.now, name));
   }
 
   /** Both sides consider each other dead, and no message passes. */
@@ -214,7 +214,7 @@ export class Cluster {
     return next;
   }
 
-  #tell(about: string, tell: (state: State) => void): void {
-    for (const { name, state, alive } of this.hosts.values()) if (alive && name !== about) tell(state);
+  #report(about: string, report: (state: State) => void): void {
+    for (const { name, state, alive } of this.hosts.values()) if (alive && name !== about) report(state);
   }
 }

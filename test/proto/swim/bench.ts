@@ -1,15 +1,15 @@
 import type { Address } from '../../../proto/env.ts';
 import { decodeMessage } from '../../../proto/memberlist/messages.ts';
 import type { Alive, Message } from '../../../proto/memberlist/messages.ts';
-import { openPacket, sealPacket } from '../../../proto/memberlist/packet.ts';
-import { openBlock } from '../../../proto/memberlist/sealed-block.ts';
-import type { Sealer } from '../../../proto/memberlist/sealed-block.ts';
+import { openPacket, encryptPacket } from '../../../proto/memberlist/packet.ts';
+import { openBlock } from '../../../proto/memberlist/encrypted-block.ts';
+import type { Encryptor } from '../../../proto/memberlist/encrypted-block.ts';
 import { encodeStream } from '../../../proto/memberlist/stream-message.ts';
 import { StreamParser } from '../../../proto/memberlist/stream-parser.ts';
 import type { StreamMessage } from '../../../proto/memberlist/stream-parser.ts';
 import { SeededRng } from '../../../proto/rng.ts';
 import type { StreamAction, SwimDelegate, SwimEvent } from '../../../proto/swim/interface.ts';
-import type { SealingDeps } from '../../../proto/swim/sealing.ts';
+import type { EncryptionDeps } from '../../../proto/swim/encryption.ts';
 import type { SwimOptions } from '../../../proto/swim/options.ts';
 import { Swim } from '../../../proto/swim/swim.ts';
 import type { SwimDeps } from '../../../proto/swim/swim.ts';
@@ -33,21 +33,21 @@ export class Bench {
   readonly events: SwimEvent[] = [];
   readonly actions: StreamAction[] = [];
   /** How the peers encrypt; undefined: in clear. */
-  sealer: Sealer | undefined;
-  readonly #sealing: SealingDeps | undefined;
+  encryptor: Encryptor | undefined;
+  readonly #encryption: EncryptionDeps | undefined;
 
   constructor(
     options: Partial<SwimOptions> = {},
     delegate: Partial<SwimDelegate> = {},
-    sealing?: SealingDeps,
+    encryption?: EncryptionDeps,
     more: Partial<SwimDeps> = {},
   ) {
-    this.#sealing = sealing;
+    this.#encryption = encryption;
     this.swim = new Swim(
       { name: 'me', addr: { ip: '10.0.0.1', port: 7946 }, ...options },
       {
         rng: new SeededRng(1),
-        sealing,
+        encryption,
         delegate: {
           localState: () => NO_BYTES,
           broadcasts: () => [],
@@ -63,8 +63,8 @@ export class Bench {
 
   /** Delivers one packet and decodes the answers. */
   hear(from: string, ...messages: Message[]): void {
-    const settings = { label: NO_BYTES, compress: false, sealer: this.sealer };
-    const bytes = sealPacket(messages.map(encodeMessage), false, settings);
+    const settings = { label: NO_BYTES, compress: false, encryptor: this.encryptor };
+    const bytes = encryptPacket(messages.map(encodeMessage), false, settings);
     this.swim.handleDatagram(this.now, bytes, { ip: from, port: 7946 });
     this.poll();
   }
@@ -116,7 +116,9 @@ export class Bench {
   dialIn(id: number, from: string, message: StreamMessage | Uint8Array): StreamMessage | undefined {
     this.swim.handleStreamOpen(this.now, id, { ip: from, port: 40_000 + id });
     const bytes =
-      message instanceof Uint8Array ? message : encodeStream(message, NO_BYTES, { sealer: this.sealer });
+      message instanceof Uint8Array
+        ? message
+        : encodeStream(message, NO_BYTES, { encryptor: this.encryptor });
     this.swim.handleStreamData(this.now, id, bytes);
     this.poll();
     const parser = new StreamParser(NO_BYTES, { open: (block, aad) => this.#open(block, aad).plain });
@@ -128,11 +130,11 @@ export class Bench {
 
   /** Decrypts with all keys of the ring. Clear messages pass. */
   #open(block: Uint8Array, aad: Uint8Array): { plain: Uint8Array; key: string | undefined } {
-    const keys = this.#sealing?.keyring.keys ?? [];
-    const isSealed = keys.length > 0 && (block[0] ?? 9) <= 1;
-    if (!isSealed) return { plain: block, key: undefined };
+    const keys = this.#encryption?.keyring.keys ?? [];
+    const isEncrypted = keys.length > 0 && (block[0] ?? 9) <= 1;
+    if (!isEncrypted) return { plain: block, key: undefined };
     try {
-      const { plain, key } = openBlock(this.#sealing!.aead, keys, aad, block);
+      const { plain, key } = openBlock(this.#encryption!.aead, keys, aad, block);
       return { plain, key: key.fingerprint };
     } catch {
       return { plain: block, key: undefined };

@@ -42,8 +42,8 @@ void t.test('a push/pull that lists another name at our own address', (test) => 
   const bench = new Bench();
   const theirs = [2, 0, 3].map((state, i) => ({ name: `other${i}`, host: 1, state }));
   bench.dialIn(2, '10.0.0.3', pushPull([{ name: 'b', host: 3 }, { name: 'me', host: 1 }, ...theirs]));
-  const told = bench.events.flatMap((event) => (event.type === 'shared-address' ? [event.name] : []));
-  test.same(told, ['other0', 'other1'], 'the last one has left');
+  const reported = bench.events.flatMap((event) => (event.type === 'shared-address' ? [event.name] : []));
+  test.same(reported, ['other0', 'other1'], 'the last one has left');
   test.end();
 });
 

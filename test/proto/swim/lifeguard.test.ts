@@ -151,8 +151,8 @@ void t.test('without Lifeguard all of this is off', (test) => {
   bench.hear('10.0.0.3', suspect('a', 1, 'x'));
   bench.forget();
   until(bench, () => bench.said('ping').length > 0);
-  const told = bench.said('suspect').filter(({ from }) => from === 'me');
-  test.same(told, [], 'a suspect is not told');
+  const reported = bench.said('suspect').filter(({ from }) => from === 'me');
+  test.same(reported, [], 'a suspect is not told');
   bench.now += 60_000;
   bench.swim.handleDeadline(bench.now);
   bench.poll();

@@ -99,7 +99,7 @@ void t.test('two hosts fall into step', async (test) => {
   pair.run(20_000);
   const apartMs = Array.from({ length: 20 }, () => {
     pair.run(3_001);
-    const [a, b] = pair.echoes.map((echo) => echo.status(pair.now)[0]!.heardMs!);
+    const [a, b] = pair.echoes.map((echo) => echo.status(pair.now)[0]!.receivedMs!);
     return Math.abs(a! - b!);
   });
   test.ok(Math.max(...apartMs) <= DELAY_MS, apartMs.join());
@@ -127,7 +127,7 @@ void t.test('a firewall that passes answers: blocked here', async (t) => {
   t.equal(pair.state(1), 'shut-here');
   t.equal(pair.state(0), 'silent');
   const [status] = pair.echoes[0]!.status(pair.now);
-  t.ok((status?.heardMs ?? Infinity) < 5_000, 'but h1 is heard');
+  t.ok((status?.receivedMs ?? Infinity) < 5_000, 'but h1 is heard');
 });
 
 void t.test('loss does not count as a blocked port', async (t) => {

@@ -183,6 +183,6 @@ void t.test('forged responses, cookies and keepalives cost only an index lookup'
 function undisturbed(test: Test, a: TunnelHost, b: TunnelHost): void {
   const { refused, received } = a.data;
   test.ok(agree(a, b), 'the session stands');
-  for (let i = 0; i < 10; i++) a.handle(2_000, b.seal(2_000, 'a', `${i}`)!, ADDR_B);
+  for (let i = 0; i < 10; i++) a.handle(2_000, b.encrypt(2_000, 'a', `${i}`)!, ADDR_B);
   test.same({ ...a.data, received: received + 10, refused }, a.data, 'and carries');
 }

@@ -3,7 +3,7 @@ import type { Address } from '../../../proto/env.ts';
 import { nonceOf } from '../../../proto/tunnel/crypto.ts';
 import type { KeyPair, TunnelCrypto } from '../../../proto/tunnel/crypto.ts';
 import type { SessionEvent, TunnelStatus, TunnelTransmit } from '../../../proto/tunnel/interface.ts';
-import { TYPE, indexOf, sealedAad } from '../../../proto/tunnel/messages.ts';
+import { TYPE, indexOf, encryptedAad } from '../../../proto/tunnel/messages.ts';
 import type { TunnelTiming } from '../../../proto/tunnel/options.ts';
 import { tunnelPsk } from '../../../proto/tunnel/psk.ts';
 import type { TunnelPsk } from '../../../proto/tunnel/psk.ts';
@@ -48,7 +48,7 @@ export class TunnelHost {
   /** Results for received data messages. */
   readonly data = { sent: 0, unsent: 0, received: 0, repeated: 0, refused: 0 };
   readonly received: string[] = [];
-  readonly #heard = new Set<number>();
+  readonly #received = new Set<number>();
 
   constructor({ name, addr, seed, nowMs = 0, wallMs = WALL_MS, timing, crypto, staticByte }: HostOptions) {
     this.name = name;
@@ -88,7 +88,7 @@ export class TunnelHost {
   }
 
   /** An encrypted datagram; undefined when there is no session. */
-  seal(now: number, peer: string, text: string): Uint8Array | undefined {
+  encrypt(now: number, peer: string, text: string): Uint8Array | undefined {
     const index = this.inUse.get(peer);
     const session = index === undefined ? undefined : this.installed.get(index);
     if (index === undefined || session === undefined) {
@@ -102,10 +102,15 @@ export class TunnelHost {
     view.setUint32(4, session.remoteIndex);
     const counter = session.counter++;
     view.setUint32(12, counter);
-    const sealed = tunnelCrypto.seal(session.send, nonceOf(counter), sealedAad(header, plain.length), plain);
+    const encrypted = tunnelCrypto.encrypt(
+      session.send,
+      nonceOf(counter),
+      encryptedAad(header, plain.length),
+      plain,
+    );
     this.data.sent += 1;
     this.tunnels.noteSent(now, index, session.counter);
-    return Uint8Array.of(...header, ...sealed);
+    return Uint8Array.of(...header, ...encrypted);
   }
 
   handle(now: number, bytes: Uint8Array, from: Address): void {
@@ -117,9 +122,9 @@ export class TunnelHost {
     const index = indexOf(bytes);
     const session = this.installed.get(index);
     const counter = new DataView(bytes.buffer, bytes.byteOffset).getUint32(12);
-    const sealed = bytes.subarray(DATA_HEADER_BYTES);
-    const aad = sealedAad(bytes, sealed.length - 16);
-    const plain = session && tunnelCrypto.open(session.receive, nonceOf(counter), aad, sealed);
+    const encrypted = bytes.subarray(DATA_HEADER_BYTES);
+    const aad = encryptedAad(bytes, encrypted.length - 16);
+    const plain = session && tunnelCrypto.open(session.receive, nonceOf(counter), aad, encrypted);
     if (session === undefined || plain === undefined) {
       this.data.refused += 1;
       return;
@@ -130,8 +135,8 @@ export class TunnelHost {
     }
     this.data.received += 1;
     this.received.push(new TextDecoder().decode(plain));
-    if (this.#heard.has(index)) return;
-    this.#heard.add(index);
+    if (this.#received.has(index)) return;
+    this.#received.add(index);
     this.tunnels.noteReceived(now, index);
   }
 

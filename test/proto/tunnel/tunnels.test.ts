@@ -85,8 +85,8 @@ void t.test(
       ['install'],
       'it receives, no more',
     );
-    test.equal(responder.seal(line.now, initiator.name, 'too early'), undefined);
-    const datagram = initiator.seal(line.now, responder.name, 'first')!;
+    test.equal(responder.encrypt(line.now, initiator.name, 'too early'), undefined);
+    const datagram = initiator.encrypt(line.now, responder.name, 'first')!;
     responder.handle(line.now, datagram, initiator.addr);
     test.same(responder.received, ['first']);
     responder.poll();
@@ -95,7 +95,7 @@ void t.test(
       ['install', 'use'],
       'a data message is as good as a keepalive',
     );
-    initiator.handle(line.now, responder.seal(line.now, initiator.name, 'second')!, responder.addr);
+    initiator.handle(line.now, responder.encrypt(line.now, initiator.name, 'second')!, responder.addr);
     test.same(initiator.received, ['second']);
     test.ok(agree(line.a, line.b));
     test.match(line.a.status(line.now, 'b'), { state: 'established', rekeys: 0 });
@@ -119,10 +119,10 @@ void t.test('by message count: rekeyed at the first limit, ended at the second',
   line.run(500);
   test.ok(agree(line.a, line.b));
   const first = line.a.inUse.get('b');
-  for (let i = 0; i < 49; i++) line.a.seal(line.now, 'b', 'x');
+  for (let i = 0; i < 49; i++) line.a.encrypt(line.now, 'b', 'x');
   line.run(10_000);
   test.equal(line.a.inUse.get('b'), first);
-  line.a.seal(line.now, 'b', 'x');
+  line.a.encrypt(line.now, 'b', 'x');
   line.run(10_000);
   test.not(line.a.inUse.get('b'), first, 'another');
   test.equal(line.a.count('session:rekey'), 1);
@@ -130,10 +130,10 @@ void t.test('by message count: rekeyed at the first limit, ended at the second',
   test.equal(line.a.installed.size, 1);
 
   line.filter = () => false;
-  for (let i = 0; i < 80; i++) line.a.seal(line.now, 'b', 'x');
+  for (let i = 0; i < 80; i++) line.a.encrypt(line.now, 'b', 'x');
   line.a.poll();
   test.equal(line.a.inUse.size, 0, 'nobody answers, but that many it must not be');
-  test.equal(line.a.seal(line.now, 'b', 'x'), undefined);
+  test.equal(line.a.encrypt(line.now, 'b', 'x'), undefined);
   test.equal(line.a.count('session:used-up'), 1);
   line.filter = () => true;
   line.run(40_000);
@@ -378,7 +378,7 @@ void t.test(
 void t.test('a session that is used again is checked at once', async (test) => {
   const line = lineAmongTwenty();
   line.filter = () => false;
-  line.a.seal(line.now, 'b', 'lost');
+  line.a.encrypt(line.now, 'b', 'lost');
   line.run(6_000);
   test.same(
     [line.a.status(line.now, 'b').state, line.b.status(line.now, 'a').state],

@@ -86,7 +86,7 @@ void t.test('every vector', async (test) => {
       const isInitiator = i % 2 === 0;
       const key = isInitiator ? ours.send : ours.receive;
       const nonce = nonceOf(isInitiator ? sent.initiator++ : sent.responder++);
-      test.equal(toHex(crypto.seal(key, nonce, NO_BYTES, fromHex(payload))), ciphertext, `transport ${i}`);
+      test.equal(toHex(crypto.encrypt(key, nonce, NO_BYTES, fromHex(payload))), ciphertext, `transport ${i}`);
     }
   }
 });
@@ -216,18 +216,18 @@ function cryptoOf(cipher: string, hash: string): TunnelCrypto {
     Uint8Array.of(...nonce.subarray(0, 4), ...nonce.slice(4).toReversed());
   return {
     ...hashes,
-    seal(key, nonce, aad, plain) {
-      const sealing = createCipheriv(name, key, littleEndian(nonce), { authTagLength: 16 });
-      sealing.setAAD(aad, { plaintextLength: plain.length });
-      const text = sealing.update(plain);
-      sealing.final();
-      return Buffer.concat([text, sealing.getAuthTag()]);
+    encrypt(key, nonce, aad, plain) {
+      const encryption = createCipheriv(name, key, littleEndian(nonce), { authTagLength: 16 });
+      encryption.setAAD(aad, { plaintextLength: plain.length });
+      const text = encryption.update(plain);
+      encryption.final();
+      return Buffer.concat([text, encryption.getAuthTag()]);
     },
-    open(key, nonce, aad, sealed) {
+    open(key, nonce, aad, encrypted) {
       const opening = createDecipheriv(name, key, littleEndian(nonce), { authTagLength: 16 });
-      opening.setAAD(aad, { plaintextLength: sealed.length - 16 });
-      opening.setAuthTag(sealed.subarray(sealed.length - 16));
-      const plain = opening.update(sealed.subarray(0, sealed.length - 16));
+      opening.setAAD(aad, { plaintextLength: encrypted.length - 16 });
+      opening.setAuthTag(encrypted.subarray(encrypted.length - 16));
+      const plain = opening.update(encrypted.subarray(0, encrypted.length - 16));
       opening.final();
       return plain;
     },

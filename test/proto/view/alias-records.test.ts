@@ -13,7 +13,7 @@ import { FakeSource } from './fake-source.ts';
 const VNI = 4096;
 const MAC = 0x02_00_00_00_00_01;
 const IP = '10.0.0.2';
-const NETWORK = { network: 0, vni: VNI, suppress: true, sealed: false };
+const NETWORK = { network: 0, vni: VNI, suppress: true, encrypted: false };
 const sites = (count: number): string[] =>
   Array.from({ length: count }, (_, i) => `www.site-${i}.example.com`);
 const LONGEST = sites(ALIASES_MAX).map((site) => site.padStart(253, 'subdomain.'));

@@ -10,7 +10,7 @@ import { Cluster } from '../state/cluster.ts';
 const VNI = 4096;
 const MAC = 0x02_00_00_00_00_01;
 const WALL_MS = 1_700_000_000_000;
-const NETWORK = { network: 0, vni: VNI, suppress: true, sealed: false };
+const NETWORK = { network: 0, vni: VNI, suppress: true, encrypted: false };
 
 /** Hosts with announcers. Changes are passed on as in the agent. */
 class Hosts {

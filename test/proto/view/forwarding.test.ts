@@ -13,7 +13,7 @@ import { RowModel, canonicalLines } from './row-model.ts';
 import { testSeed } from '../../seed.ts';
 
 const VNI = 4096;
-const NETWORK: OwnNetwork = { network: 0, vni: VNI, suppress: true, sealed: false };
+const NETWORK: OwnNetwork = { network: 0, vni: VNI, suppress: true, encrypted: false };
 const MAC = 0x02_00_00_00_00_01;
 const READS = { id: 'ab'.repeat(16), isReading: true, isAttached: false, endpoints: 0, names: [] };
 const OPTIONS = { self: 'me', maxPayload: 1_450 };
@@ -242,7 +242,7 @@ void t.test('one change among many records changes one row', async (test) => {
 const OWNERS = ['me', 'b', 'c', 'd'];
 const owner = fc.constantFrom(...OWNERS);
 const small = fc.integer({ min: 1, max: 6 });
-const NETWORKS: readonly OwnNetwork[] = [NETWORK, { network: 1, vni: 7, suppress: false, sealed: false }];
+const NETWORKS: readonly OwnNetwork[] = [NETWORK, { network: 1, vni: 7, suppress: false, encrypted: false }];
 const step = fc.oneof(
   { weight: 6, arbitrary: fc.tuple(fc.constant('claim'), owner, small, small, fc.boolean()) },
   { weight: 4, arbitrary: fc.tuple(fc.constant('unclaim'), owner, small, small, fc.boolean()) },

@@ -22,7 +22,7 @@ function scene(): {
 } {
   const source = new FakeSource();
   const view = new ForwardingView({ self: 'a', maxPayload: 1_400 }, source);
-  view.setNetworks(0, [{ vni: VNI, network: 0, suppress: true, sealed: false }]);
+  view.setNetworks(0, [{ vni: VNI, network: 0, suppress: true, encrypted: false }]);
   return {
     say(mac, value, held = false) {
       const endpoint = { mobility: 0, ips: [], flags: 0, name: '', ...value };

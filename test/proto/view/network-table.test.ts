@@ -6,7 +6,7 @@ import { NetworkTable } from '../../../proto/view/network-table.ts';
 import type { RowChange } from '../../../proto/view/rows.ts';
 
 const IP = '10.0.0.1';
-const OWN = { network: 0, vni: 7, suppress: true, sealed: false };
+const OWN = { network: 0, vni: 7, suppress: true, encrypted: false };
 
 /** A table in which all owners except "me" are at peer 1, and its neighbour row for IP. */
 function tableOf(): { table: NetworkTable; answer: () => number | undefined } {

@@ -15,7 +15,7 @@ import { testSeed } from '../../seed.ts';
 const VNI = 4096;
 const HOSTS = 25;
 const MACS = 30;
-const NETWORKS = [{ network: 0, vni: VNI, suppress: true, sealed: false }];
+const NETWORKS = [{ network: 0, vni: VNI, suppress: true, encrypted: false }];
 
 interface Control {
   readonly view: ForwardingView;

@@ -151,7 +151,7 @@ void tap.test('options are read strictly', async (t) => {
   await t.rejects(scene.createNetwork('y', { options: { name: 'y', guard: 'strict' } }), {
     message: /it has --opt guard=off/,
   });
-  scene.sealingProblem = 'there is no keyring';
+  scene.encryptionProblem = 'there is no keyring';
   scene.start();
   await t.rejects(create({ encrypted: '' }), { message: /there is no keyring\. .*--keyring FILE/ });
 });

@@ -59,7 +59,7 @@ export class PluginScene {
   nowMs = 1_000_000;
   scope: 'local' | 'global' = 'local';
   exits: readonly (4 | 6)[] = [];
-  sealingProblem: string | undefined;
+  encryptionProblem: string | undefined;
   journal!: EndpointJournal;
   store!: DriverStore;
   endpoints!: Endpoints;
@@ -116,7 +116,7 @@ export class PluginScene {
       isDockerUp: () => this.isDockerThere,
       driverName: 'overlayd',
       scope: this.scope,
-      sealingProblem: () => this.sealingProblem,
+      encryptionProblem: () => this.encryptionProblem,
       rng: new SeededRng(7),
       now: () => this.nowMs,
       log: this.#log,

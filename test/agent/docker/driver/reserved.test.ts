@@ -25,15 +25,15 @@ void tap.test('the second host says the very words of the first', async (t) => {
   await scene.networks.create({ name: 'blue', subnet: '10.55.0.0/24' });
   scene.addresses.foreign.add(ROUTER);
   const blue = await scene.createNetwork('blue', WORDS);
-  const told = (): unknown[] => scene.lines.filter(({ message }) => message.includes('--aux-address'));
-  await until('it was tried', 2000, () => told().length > 0);
-  t.match(told(), [{ level: 'info', fields: { network: 'blue', ip: ROUTER } }]);
+  const reported = (): unknown[] => scene.lines.filter(({ message }) => message.includes('--aux-address'));
+  await until('it was tried', 2000, () => reported().length > 0);
+  t.match(reported(), [{ level: 'info', fields: { network: 'blue', ip: ROUTER } }]);
   await t.rejects(scene.startContainer(blue, { ip: ROUTER }), { message: /a reserved address/ });
   // The first host's Docker gives its network up.
   scene.addresses.foreign.clear();
   await reconcile(scene);
   await held(scene, 'blue');
-  t.equal(told().length, 1, 'said once');
+  t.equal(reported().length, 1, 'said once');
   await scene.removeNetwork(blue);
   t.equal(scene.addresses.held.size, 0);
 });

@@ -8,7 +8,7 @@ import type { DockerNetwork } from '../../../../agent/docker/client/schemas.ts';
 import { DockerMirror } from '../../../../agent/docker/mirror/mirror.ts';
 import type { MirrorOptions } from '../../../../agent/docker/mirror/mirror.ts';
 import type { NetworkDefinition } from '../../../../agent/networks/interface.ts';
-import { folderOf } from '../../networks/local-host.ts';
+import { directoryOf } from '../../networks/local-host.ts';
 import { recordingLog } from '../../recording-log.ts';
 
 function definition(name: string, more: Partial<NetworkDefinition> = {}): NetworkDefinition {
@@ -92,7 +92,7 @@ void t.test('an unrelated network with the same name is left alone and reported 
 });
 
 void t.test('behind a read-only proxy the user gets the exact command', async (test) => {
-  const socket = join(folderOf(test), 'docker.sock');
+  const socket = join(directoryOf(test), 'docker.sock');
   const proxy = createServer((request, response) => {
     if (request.method !== 'GET') response.writeHead(403).end('<h1>403 Forbidden</h1>');
     else response.end(request.url === '/version' ? '{"ApiVersion":"1.41"}' : '[]');

@@ -48,7 +48,7 @@ const ownersOf = (state: State): string[] =>
   [...state.records(0, TABLE.vtep)].map(({ owner }) => owner).sort();
 
 /** Number of owners whose logs a state announces. */
-function told(state: State, now: number): number {
+function reported(state: State, now: number): number {
   while (state.pollTransmit() !== undefined);
   const lines = [{ owner: 'nobody', epoch: 1n, have: 0, floor: 0, count: 0, digest: 0n }];
   const buckets = Array.from({ length: 64 }, (_, i) => i);
@@ -75,7 +75,7 @@ void t.test('invented owners use only the budget of unknown owners', async (test
     ['b'],
     'none of them is pinned',
   );
-  test.equal(told(state, now), 0, 'and nobody is told of them');
+  test.equal(reported(state, now), 0, 'and nobody is told of them');
   state.handleMemberAlive(now, 'new', EPOCH);
   state.handleMessage(now, 'new', place('new'));
   test.same(ownersOf(state), ['new'], 'who is a member has its place');

@@ -2,10 +2,10 @@ import t from 'tap';
 import { aesGcm } from '../../../agent/crypto/aes-gcm.ts';
 import { Keyring } from '../../../proto/memberlist/keyring.ts';
 import type { SecretKey } from '../../../proto/secret-key.ts';
-import type { Sealer } from '../../../proto/memberlist/sealed-block.ts';
+import type { Encryptor } from '../../../proto/memberlist/encrypted-block.ts';
 import { FloodGuard } from '../../../proto/swim/flood-guard.ts';
 import { announcedKeys, encodeMeta } from '../../../proto/swim/meta.ts';
-import type { SealingMode } from '../../../proto/swim/sealing.ts';
+import type { EncryptionMode } from '../../../proto/swim/encryption.ts';
 import type { SwimDelegate } from '../../../proto/swim/interface.ts';
 import { keyOfByte } from '../keyring/keys.ts';
 import { Bench } from './bench.ts';
@@ -20,7 +20,7 @@ const EMPTY_PUSH_PULL = {
   signedInts: false,
 } as const;
 
-const sealer = (key: SecretKey): Sealer => ({
+const encryptor = (key: SecretKey): Encryptor => ({
   aead: aesGcm,
   key,
   version: 1,
@@ -35,13 +35,13 @@ function rotatedRing(): Keyring {
   return keyring;
 }
 
-function sealedBench(
+function encryptedBench(
   keyring: Keyring,
-  mode: SealingMode = 'required',
+  mode: EncryptionMode = 'required',
   delegate: Partial<SwimDelegate> = {},
 ): Bench {
   const bench = new Bench({}, delegate, { aead: aesGcm, keyring, mode, announcedKeys });
-  bench.sealer = sealer(keyring.base);
+  bench.encryptor = encryptor(keyring.base);
   return bench;
 }
 
@@ -58,18 +58,18 @@ function keyTo(bench: Bench, host: number): string | undefined {
 void t.test(
   'required: clear messages are counted and ignored, encrypted ones are answered encrypted',
   (test) => {
-    const bench = sealedBench(new Keyring([FILE]));
-    bench.sealer = undefined;
+    const bench = encryptedBench(new Keyring([FILE]));
+    bench.encryptor = undefined;
     bench.hear('10.0.0.2', PING);
     test.same(bench.sent, []);
     test.equal(bench.count('drop:packet-undecryptable'), 1);
     test.equal(bench.dialIn(2, '10.0.0.2', EMPTY_PUSH_PULL), undefined, 'nor a stream, not even by err');
     test.equal(bench.count('drop:stream-clear'), 1);
     test.match(bench.actions, [{ type: 'close', id: 2 }]);
-    bench.sealer = sealer(OTHER);
+    bench.encryptor = encryptor(OTHER);
     test.equal(bench.dialIn(4, '10.0.0.2', EMPTY_PUSH_PULL), undefined);
     test.equal(bench.count('drop:stream-undecryptable'), 1);
-    bench.sealer = sealer(FILE);
+    bench.encryptor = encryptor(FILE);
     bench.hear('10.0.0.2', PING);
     test.match(bench.sent, [{ key: FILE.fingerprint, messages: [{ type: 'ack', seqNo: 7 }] }]);
     test.end();
@@ -77,7 +77,7 @@ void t.test(
 );
 
 void t.test('the key is the newest that the member announces', (test) => {
-  const bench = sealedBench(rotatedRing());
+  const bench = encryptedBench(rotatedRing());
   bench.alive('both', 2, { meta: metaWith([NEW, FILE]) });
   bench.alive('behind', 3, { meta: metaWith([FILE]) });
   bench.alive('ahead', 4, { meta: metaWith([OTHER, FILE]) });
@@ -95,7 +95,7 @@ void t.test('the key is the newest that the member announces', (test) => {
 
 void t.test('members that announce no keys get the key that they used last', (test) => {
   const keyring = rotatedRing();
-  const bench = sealedBench(keyring);
+  const bench = encryptedBench(keyring);
   bench.alive('serf', 2);
   bench.hear('10.0.0.9', {
     type: 'alive',
@@ -109,7 +109,7 @@ void t.test('members that announce no keys get the key that they used last', (te
   bench.wait(3000);
   test.equal(keyTo(bench, 2), FILE.fingerprint);
   test.equal(keyTo(bench, 3), FILE.fingerprint, 'the base key as long as it was not heard');
-  bench.sealer = sealer(NEW);
+  bench.encryptor = encryptor(NEW);
   bench.hear('10.0.0.2', PING);
   test.equal(keyTo(bench, 2), NEW.fingerprint);
   keyring.use(FILE.fingerprint);
@@ -120,10 +120,10 @@ void t.test('members that announce no keys get the key that they used last', (te
 });
 
 void t.test('the answer on a stream is encrypted with the key of its request', (test) => {
-  const bench = sealedBench(rotatedRing());
+  const bench = encryptedBench(rotatedRing());
   for (const [i, key] of [FILE, NEW].entries()) {
     bench.forget();
-    bench.sealer = sealer(key);
+    bench.encryptor = encryptor(key);
     test.match(bench.dialIn(2 + 2 * i, '10.0.0.2', EMPTY_PUSH_PULL), { type: 'pushPull' });
     const write = bench.actions.find((action) => action.type === 'write');
     test.ok(write?.type === 'write');
@@ -136,14 +136,14 @@ void t.test('the answer on a stream is encrypted with the key of its request', (
 });
 
 void t.test('transition: both kinds are accepted and answered alike', (test) => {
-  const bench = sealedBench(new Keyring([FILE]), 'transition');
-  bench.sealer = undefined;
+  const bench = encryptedBench(new Keyring([FILE]), 'transition');
+  bench.encryptor = undefined;
   bench.hear('10.0.0.2', PING);
   test.equal(keyTo(bench, 2), undefined);
   test.equal(bench.said('ack').length, 1);
   test.match(bench.dialIn(2, '10.0.0.2', EMPTY_PUSH_PULL), { type: 'pushPull' });
   bench.alive('off', 3, { meta: metaWith() });
-  bench.sealer = sealer(FILE);
+  bench.encryptor = encryptor(FILE);
   bench.hear('10.0.0.4', PING);
   test.equal(keyTo(bench, 4), FILE.fingerprint);
   test.match(bench.dialIn(4, '10.0.0.4', EMPTY_PUSH_PULL), { type: 'pushPull' });
@@ -155,7 +155,7 @@ void t.test('transition: both kinds are accepted and answered alike', (test) => 
 });
 
 void t.test('transition: a join is tried encrypted, then in clear', (test) => {
-  const bench = sealedBench(new Keyring([FILE]), 'transition');
+  const bench = encryptedBench(new Keyring([FILE]), 'transition');
   bench.forget();
   bench.swim.join(bench.now, [{ ip: '10.0.0.2', port: 7946 }]);
   bench.poll();
@@ -179,10 +179,10 @@ void t.test('transition: a join is tried encrypted, then in clear', (test) => {
 });
 
 void t.test('a flood of undecryptable packets is muted, and reported once', (test) => {
-  const bench = sealedBench(new Keyring([FILE]));
+  const bench = encryptedBench(new Keyring([FILE]));
   bench.alive('member', 3, { meta: metaWith([FILE]) });
   bench.forget();
-  bench.sealer = sealer(OTHER);
+  bench.encryptor = encryptor(OTHER);
   for (let i = 0; i < 1000; i++) bench.hear('10.0.0.2', PING);
   test.same(bench.sent, []);
   test.equal(bench.count('drop:packet-undecryptable'), 20, 'only so many are looked at');
@@ -191,12 +191,12 @@ void t.test('a flood of undecryptable packets is muted, and reported once', (tes
     bench.events.filter(({ type }) => type === 'undecryptable'),
     [{ addr: { ip: '10.0.0.2' }, count: 1 }],
   );
-  bench.sealer = sealer(FILE);
+  bench.encryptor = encryptor(FILE);
   test.match(bench.dialIn(2, '10.0.0.2', EMPTY_PUSH_PULL), { type: 'pushPull' }, 'streams are not forged');
-  bench.sealer = sealer(OTHER);
+  bench.encryptor = encryptor(OTHER);
 
   for (let i = 0; i < 100; i++) bench.hear('10.0.0.3', PING);
-  bench.sealer = sealer(FILE);
+  bench.encryptor = encryptor(FILE);
   bench.hear('10.0.0.3', PING);
   test.equal(bench.said('ack').length, 1, 'a flood in the name of a member does not cut it off');
   bench.wait(11_000);
@@ -207,13 +207,13 @@ void t.test('a flood of undecryptable packets is muted, and reported once', (tes
 });
 
 void t.test('a flood of undecryptable streams is muted, and its packets are not', (test) => {
-  const bench = sealedBench(new Keyring([FILE]));
+  const bench = encryptedBench(new Keyring([FILE]));
   bench.forget();
-  bench.sealer = sealer(OTHER);
+  bench.encryptor = encryptor(OTHER);
   for (let i = 0; i < 100; i++) bench.dialIn(2 + 2 * i, '10.0.0.2', EMPTY_PUSH_PULL);
   test.equal(bench.count('drop:stream-undecryptable'), 20, 'only so many are looked at');
   test.equal(bench.count('drop:stream-muted'), 80);
-  bench.sealer = sealer(FILE);
+  bench.encryptor = encryptor(FILE);
   bench.hear('10.0.0.2', PING);
   test.equal(bench.said('ack').length, 1);
   bench.wait(11_000);
@@ -237,7 +237,7 @@ void t.test('packets stay within their size, encryption included', (test) => {
   const filler = new Uint8Array(40).fill(5);
   const broadcasts = (_now: number, overhead: number, budget: number): Uint8Array[] =>
     Array.from({ length: Math.floor(budget / (40 + overhead)) }, () => filler);
-  const bench = sealedBench(new Keyring([FILE]), 'required', { broadcasts });
+  const bench = encryptedBench(new Keyring([FILE]), 'required', { broadcasts });
   bench.alive('a', 2);
   bench.forget();
   bench.wait(3000);

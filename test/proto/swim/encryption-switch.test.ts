@@ -4,8 +4,8 @@ import { aesGcm } from '../../../agent/crypto/aes-gcm.ts';
 import { Keyring } from '../../../proto/memberlist/keyring.ts';
 import { encodeStream } from '../../../proto/memberlist/stream-message.ts';
 import { announcedKeys } from '../../../proto/swim/meta.ts';
-import { NO_KEY_YET } from '../../../proto/swim/sealing.ts';
-import type { SealingMode } from '../../../proto/swim/sealing.ts';
+import { NO_KEY_YET } from '../../../proto/swim/encryption.ts';
+import type { EncryptionMode } from '../../../proto/swim/encryption.ts';
 import { keyOfByte } from '../keyring/keys.ts';
 import { Bench } from './bench.ts';
 
@@ -19,20 +19,20 @@ const PUSH_PULL = {
 } as const;
 
 function openMember() {
-  const sealing = { aead: aesGcm, keyring: Keyring.empty(), mode: 'off' as SealingMode, announcedKeys };
-  const bench = new Bench({}, {}, sealing);
+  const encryption = { aead: aesGcm, keyring: Keyring.empty(), mode: 'off' as EncryptionMode, announcedKeys };
+  const bench = new Bench({}, {}, encryption);
   bench.alive('peer', 2);
   bench.wait(1_000);
-  return { bench, sealing };
+  return { bench, encryption };
 }
 
 const writesOf = (bench: Bench): unknown[] => bench.actions.filter(({ type }) => type === 'write');
 
 void t.test('a member that requires encryption sends nothing until it has a key', (test) => {
-  const { bench, sealing } = openMember();
+  const { bench, encryption } = openMember();
   test.ok(bench.sent.length > 0, 'it has gossiped without encryption');
   bench.forget();
-  sealing.mode = 'required';
+  encryption.mode = 'required';
   bench.swim.join(bench.now, [{ ip: '10.0.0.3', port: 7946 }]);
   bench.poll();
   bench.swim.handleStreamConnect(bench.now, bench.actions[0]!.id);
@@ -42,17 +42,17 @@ void t.test('a member that requires encryption sends nothing until it has a key'
   test.match(bench.events, [{ type: 'join-result', error: NO_KEY_YET }]);
 
   const key = keyOfByte(1);
-  sealing.keyring.replace([key]);
+  encryption.keyring.replace([key]);
   bench.wait(3_000);
   test.strictSame([...new Set(bench.sent.map((sent) => sent.key))], [key.fingerprint]);
   test.end();
 });
 
 void t.test('a stream that was opened before the switch gets no unencrypted answer', (test) => {
-  const { bench, sealing } = openMember();
+  const { bench, encryption } = openMember();
   bench.swim.handleStreamOpen(bench.now, 2, { ip: '10.0.0.9', port: 40_000 });
-  sealing.keyring.replace([keyOfByte(1)]);
-  sealing.mode = 'required';
+  encryption.keyring.replace([keyOfByte(1)]);
+  encryption.mode = 'required';
   bench.swim.handleStreamData(bench.now, 2, encodeStream(PUSH_PULL, NO_BYTES, {}));
   bench.poll();
   test.strictSame(writesOf(bench), []);

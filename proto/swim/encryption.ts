@@ -3,8 +3,8 @@ import type { Address, Rng } from '../env.ts';
 import { setNewest } from '../maps.ts';
 import type { Keyring } from '../memberlist/keyring.ts';
 import type { SecretKey } from '../secret-key.ts';
-import { SEAL_OVERHEAD_BYTES, openBlock } from '../memberlist/sealed-block.ts';
-import type { Aead, Opener, Sealer } from '../memberlist/sealed-block.ts';
+import { ENCRYPTION_OVERHEAD_BYTES, openBlock } from '../memberlist/encrypted-block.ts';
+import type { Aead, Opener, Encryptor } from '../memberlist/encrypted-block.ts';
 import type { StreamParserOptions } from '../memberlist/stream-parser.ts';
 import { WireError } from '../memberlist/wire-error.ts';
 import type { Fifo } from './context.ts';
@@ -21,7 +21,7 @@ import { addressKey } from './peer.ts';
  * So keys can be rotated in any order without losing messages. Messages that can't be decrypted are counted and never
  * answered.
  */
-export type SealingMode =
+export type EncryptionMode =
   /** Gossip is not encrypted. */
   | 'off'
   /** Accepts and sends only encrypted messages. With an empty keyring, nothing is sent. */
@@ -32,17 +32,17 @@ export type SealingMode =
    */
   | 'transition';
 
-export interface SealingDeps {
+export interface EncryptionDeps {
   readonly aead: Aead;
   /** Shared with the key rotation: changes take effect at once. */
   readonly keyring: Keyring;
   /** May change at any time. */
-  readonly mode: SealingMode;
+  readonly mode: EncryptionMode;
   /** Fingerprints that a member with this meta announces; undefined if it doesn't announce any. */
   readonly announcedKeys: (meta: Uint8Array) => readonly string[] | undefined;
 }
 
-interface SealingParts {
+interface EncryptionParts {
   readonly rng: Rng;
   readonly counts: Counters;
   readonly events: Fifo<SwimEvent>;
@@ -60,10 +60,10 @@ const NO_BYTES = new Uint8Array(0);
 const REPORT_EVERY_MS = 60_000;
 const UNDECRYPTABLE_SENDERS_MAX = 64;
 
-export class Sealing {
-  readonly overheadBytes = SEAL_OVERHEAD_BYTES;
-  readonly #deps: SealingDeps;
-  readonly #parts: SealingParts;
+export class Encryption {
+  readonly overheadBytes = ENCRYPTION_OVERHEAD_BYTES;
+  readonly #deps: EncryptionDeps;
+  readonly #parts: EncryptionParts;
   /** Counts packets only. Their source can be forged, so they must not block streams from that host (StreamGate). */
   readonly #packetFloods = new FloodGuard();
   /** Fingerprint of the last key used by each address, from packets and streams that were decrypted. */
@@ -74,7 +74,7 @@ export class Sealing {
   #unreported = 0;
   #reportedMs = -Infinity;
 
-  constructor(deps: SealingDeps, parts: SealingParts) {
+  constructor(deps: EncryptionDeps, parts: EncryptionParts) {
     this.#deps = deps;
     this.#parts = parts;
     // Create these counters at 0, so that monitoring sees the first increase.
@@ -97,18 +97,18 @@ export class Sealing {
   }
 
   /** Returns undefined if the message is to be sent unencrypted. */
-  sealerFor(to: Address): Sealer | undefined {
+  encryptorFor(to: Address): Encryptor | undefined {
     const key = this.#keyFor(to);
-    return key === undefined ? this.#inClear() : this.sealerWith(key);
+    return key === undefined ? this.#asPlaintext() : this.encryptorWith(key);
   }
 
   /** For hosts that may be new or may have been away for a long time. */
-  baseSealer(): Sealer | undefined {
+  baseEncryptor(): Encryptor | undefined {
     const { keyring } = this.#deps;
-    return keyring.isEmpty ? this.#inClear() : this.sealerWith(keyring.base);
+    return keyring.isEmpty ? this.#asPlaintext() : this.encryptorWith(keyring.base);
   }
 
-  sealerWith(key: SecretKey): Sealer {
+  encryptorWith(key: SecretKey): Encryptor {
     this.#parts.counts.add('seal:out');
     return { aead: this.#deps.aead, key, version: 1, nonce: () => this.#nonce() };
   }
@@ -141,8 +141,8 @@ export class Sealing {
   /** `peer` is the address that the other side announces, if known. `onKey` is called with the key that it used. */
   streamOptions(peer: Address | undefined, onKey: (key: SecretKey) => void): StreamParserOptions {
     return {
-      isSealRequired: this.isRequired,
-      sealLabel: this.#parts.label,
+      isEncryptionRequired: this.isRequired,
+      encryptLabel: this.#parts.label,
       open: (block, aad) => {
         const { plain, key } = this.#open(block, aad, peer && addressKey(peer));
         onKey(key);
@@ -206,7 +206,7 @@ export class Sealing {
     return new Uint8Array(Uint32Array.of(rng.u32(), rng.u32(), rng.u32()).buffer);
   }
 
-  #inClear(): undefined {
+  #asPlaintext(): undefined {
     this.#parts.counts.add('seal:clear-out');
     return undefined;
   }

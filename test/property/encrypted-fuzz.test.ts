@@ -2,13 +2,13 @@ import t from 'tap';
 import { aesGcm } from '../../agent/crypto/aes-gcm.ts';
 import { decodeMessage } from '../../proto/memberlist/messages.ts';
 import { openPacket } from '../../proto/memberlist/packet.ts';
-import { openBlock, sealBlock } from '../../proto/memberlist/sealed-block.ts';
-import type { Opener, Sealer } from '../../proto/memberlist/sealed-block.ts';
-import { sealFrame } from '../../proto/memberlist/stream-frame.ts';
+import { openBlock, encryptBlock } from '../../proto/memberlist/encrypted-block.ts';
+import type { Opener, Encryptor } from '../../proto/memberlist/encrypted-block.ts';
+import { encryptFrame } from '../../proto/memberlist/stream-frame.ts';
 import { StreamParser } from '../../proto/memberlist/stream-parser.ts';
 import { WireError } from '../../proto/memberlist/wire-error.ts';
 import { SeededRng, below } from '../../proto/rng.ts';
-import { fromHex, plainVectors, sealedVectors } from '../golden/memberlist-vectors.ts';
+import { fromHex, plainVectors, encryptedVectors } from '../golden/memberlist-vectors.ts';
 import { keyOf } from '../proto/keyring/keys.ts';
 import { testSeed } from '../seed.ts';
 
@@ -49,14 +49,14 @@ function readPacket(bytes: Uint8Array, label: Uint8Array, open: Opener): string 
   return outcome(() => openPacket(bytes, label, open).parts.map(decodeMessage));
 }
 
-function readStream(bytes: Uint8Array, label: Uint8Array, sealLabel: Uint8Array, open: Opener): string {
-  const parser = new StreamParser(label, { open, sealLabel, isSealRequired: true });
+function readStream(bytes: Uint8Array, label: Uint8Array, encryptLabel: Uint8Array, open: Opener): string {
+  const parser = new StreamParser(label, { open, encryptLabel, isEncryptionRequired: true });
   return outcome(() => parser.push(bytes));
 }
 
 void t.test('from outside: nothing that was touched opens', (test) => {
   const rng = new SeededRng(SEED).fork('outside');
-  const vectors = sealedVectors();
+  const vectors = encryptedVectors();
   const tally = new Map<string, number>();
   for (let i = 0; i < RUNS; i++) {
     const { hex, via, role, keysHex, label: text } = vectors[below(rng, vectors.length)]!;
@@ -87,7 +87,7 @@ void t.test('from inside: nonsense under a good seal is a value or a WireError',
   for (let i = 0; i < RUNS; i++) {
     const { hex, via } = vectors[below(rng, vectors.length)]!;
     const plain = below(rng, 8) === 0 ? fromHex(hex) : flipped(rng, fromHex(hex));
-    const sealer: Sealer = {
+    const encryptor: Encryptor = {
       aead: aesGcm,
       key,
       version: below(rng, 2) === 0 ? 0 : 1,
@@ -95,8 +95,8 @@ void t.test('from inside: nonsense under a good seal is a value or a WireError',
     };
     const result =
       via === 'udp'
-        ? readPacket(sealBlock(sealer, NO_LABEL, plain), NO_LABEL, open)
-        : readStream(sealFrame(sealer, NO_LABEL, plain), NO_LABEL, NO_LABEL, open);
+        ? readPacket(encryptBlock(encryptor, NO_LABEL, plain), NO_LABEL, open)
+        : readStream(encryptFrame(encryptor, NO_LABEL, plain), NO_LABEL, NO_LABEL, open);
     tally.set(result, (tally.get(result) ?? 0) + 1);
   }
   test.comment(JSON.stringify(Object.fromEntries(tally)));

@@ -7,7 +7,7 @@ import t from 'tap';
 import { concat, mac, mustEqual, u32 } from '../../model/bytes.ts';
 import { BROADCAST, GSO, MAC_A, MAC_B, arp, ethernet, pattern, tcp, vnet } from '../../model/frame.ts';
 import { vxlan } from '../../model/harness.ts';
-import { SEALED_NET, SEALED_VNI, sealedPair } from '../../model/sealed-host.ts';
+import { ENCRYPTED_NET, ENCRYPTED_VNI, encryptedPair } from '../../model/encrypted-host.ts';
 import { segment } from '../../model/segment.ts';
 
 const A = '192.0.2.1';
@@ -25,9 +25,9 @@ function reference(key: Uint8Array, index: number, counter: bigint, text: Uint8A
   wire.writeBigUInt64BE(counter);
   const cipher = createCipheriv('aes-256-gcm', key, concat(new Uint8Array(4), wire));
   cipher.setAAD(concat(header, Buffer.from('ov1'), Uint8Array.of(text.length >> 8, text.length & 255)));
-  const sealed = cipher.update(text);
+  const encrypted = cipher.update(text);
   cipher.final();
-  return concat(header, wire, sealed, cipher.getAuthTag());
+  return concat(header, wire, encrypted, cipher.getAuthTag());
 }
 
 for (const build of ['release', 'debug'] as const) {
@@ -37,12 +37,12 @@ for (const build of ['release', 'debug'] as const) {
     ['openssl', 'node'],
   ] as const) {
     void t.test(`${build}: sealed by ${ciphers[0]}, opened by ${ciphers[1]}`, async (sub) => {
-      const { a, b } = sealedPair(build, ciphers);
+      const { a, b } = encryptedPair(build, ciphers);
       for (let i = 0; i < 3; i++) {
         a.h.tap(0, vnet(), plain(MAC_B));
         const [datagram = new Uint8Array(), ...rest] = a.sent();
         sub.equal(rest.length, 0);
-        const inside = vxlan(SEALED_VNI, plain(MAC_B));
+        const inside = vxlan(ENCRYPTED_VNI, plain(MAC_B));
         mustEqual([datagram], [reference(KEY, 0x0b0b0b0b, BigInt(i), inside)]);
         b.receive(A, datagram);
         mustEqual(
@@ -62,7 +62,7 @@ for (const build of ['release', 'debug'] as const) {
   void t.test(
     `${build}: a super-frame is cut, sealed as one send, opened as one run, and whole again`,
     async (sub) => {
-      const { a, b } = sealedPair(build);
+      const { a, b } = encryptedPair(build);
       const built = tcp({ version: 4, payload: pattern(20_000), flags: 0x10 }, 'partial');
       const header = vnet({ flags: 1, gsoType: GSO.tcpv4, gsoSize: 1360, csumStart: 34, csumOffset: 16 });
       a.h.tap(0, header, built.frame);
@@ -83,7 +83,7 @@ for (const build of ['release', 'debug'] as const) {
   );
 
   void t.test(`${build}: CVE-2023-28841: without a session nothing leaves`, async (sub) => {
-    const { a } = sealedPair(build);
+    const { a } = encryptedPair(build);
     a.h.command('SESSION_DEL', { a: 0 });
     a.h.tap(0, vnet(), plain(MAC_B));
     a.h.tap(0, vnet(), plain(BROADCAST));
@@ -95,10 +95,13 @@ for (const build of ['release', 'debug'] as const) {
   });
 
   void t.test(`${build}: CVE-2023-28840: a clear frame of a sealed network does not get in`, async (sub) => {
-    const { b } = sealedPair(build);
-    b.receive(A, vxlan(SEALED_VNI, plain(MAC_B)));
-    b.receive(A, vxlan(SEALED_VNI, plain(BROADCAST)));
-    b.receive(A, vxlan(SEALED_VNI, arp({ senderMac: MAC_A, senderIp: '10.42.0.1', targetIp: '10.42.0.2' })));
+    const { b } = encryptedPair(build);
+    b.receive(A, vxlan(ENCRYPTED_VNI, plain(MAC_B)));
+    b.receive(A, vxlan(ENCRYPTED_VNI, plain(BROADCAST)));
+    b.receive(
+      A,
+      vxlan(ENCRYPTED_VNI, arp({ senderMac: MAC_A, senderIp: '10.42.0.1', targetIp: '10.42.0.2' })),
+    );
     sub.equal(b.h.drops('clear-refused'), 3);
     sub.strictSame(b.h.outs(), []);
     sub.equal(b.h.imbalance(), 0);
@@ -108,7 +111,7 @@ for (const build of ['release', 'debug'] as const) {
   void t.test(
     `${build}: a sealed frame of a clear network does not get in, nor one of another VNI`,
     async (sub) => {
-      const { b } = sealedPair(build);
+      const { b } = encryptedPair(build);
       b.h.network(4, 77);
       b.h.port(1, 4);
       b.h.fdb(4, mac(MAC_B), 1, b.h.constant('FDB_LOCAL'));
@@ -122,8 +125,8 @@ for (const build of ['release', 'debug'] as const) {
   );
 
   void t.test(`${build}: every bit that is flipped is found`, async (sub) => {
-    const { b } = sealedPair(build);
-    const good = reference(KEY, 0x0b0b0b0b, 9n, vxlan(SEALED_VNI, plain(MAC_B)));
+    const { b } = encryptedPair(build);
+    const good = reference(KEY, 0x0b0b0b0b, 9n, vxlan(ENCRYPTED_VNI, plain(MAC_B)));
     for (let bit = 0; bit < good.length * 8; bit++) {
       const bad = good.slice();
       bad[bit >> 3] = (bad[bit >> 3] ?? 0) ^ (1 << (bit & 7));
@@ -138,13 +141,13 @@ for (const build of ['release', 'debug'] as const) {
   });
 
   void t.test(`${build}: replays, reflections, and other hosts' datagrams`, async (sub) => {
-    const { a, b } = sealedPair(build);
-    const first = reference(KEY, 0x0b0b0b0b, 5n, vxlan(SEALED_VNI, plain(MAC_B)));
+    const { a, b } = encryptedPair(build);
+    const first = reference(KEY, 0x0b0b0b0b, 5n, vxlan(ENCRYPTED_VNI, plain(MAC_B)));
     b.receive(A, first);
     b.receive(A, first);
     b.receive(A, concat(first, first), first.length);
     sub.equal(b.h.drops('replay'), 3);
-    const twins = reference(KEY, 0x0b0b0b0b, 6n, vxlan(SEALED_VNI, plain(MAC_B)));
+    const twins = reference(KEY, 0x0b0b0b0b, 6n, vxlan(ENCRYPTED_VNI, plain(MAC_B)));
     b.receive(A, concat(twins, twins), twins.length);
     sub.equal(b.h.drops('replay'), 4, 'also when both came in one receive');
     a.h.tap(0, vnet(), plain(MAC_B));
@@ -152,7 +155,7 @@ for (const build of ['release', 'debug'] as const) {
     a.receive('192.0.2.2', own);
     sub.equal(a.h.drops('no-session'), 1, 'reflected: the index is not ours');
     b.h.peer(8, '192.0.2.8');
-    b.receive('192.0.2.8', reference(KEY, 0x0b0b0b0b, 7n, vxlan(SEALED_VNI, plain(MAC_B))));
+    b.receive('192.0.2.8', reference(KEY, 0x0b0b0b0b, 7n, vxlan(ENCRYPTED_VNI, plain(MAC_B))));
     sub.equal(b.h.drops('no-session'), 1, 'another member under this session');
     sub.equal(b.h.counter('delivered'), 2);
     sub.equal(b.h.imbalance(), 0);
@@ -161,7 +164,7 @@ for (const build of ['release', 'debug'] as const) {
   });
 
   void t.test(`${build}: the replay window is 16,320 counters wide`, async (sub) => {
-    const { b } = sealedPair(build);
+    const { b } = encryptedPair(build);
     const deliver = (counter: bigint): boolean => {
       const before = b.h.counter('opened');
       b.receive(A, reference(KEY, 0x0b0b0b0b, counter, new Uint8Array()));
@@ -180,12 +183,12 @@ for (const build of ['release', 'debug'] as const) {
   });
 
   void t.test(`${build}: the first datagram on a session is told of, once`, async (sub) => {
-    const { b } = sealedPair(build);
-    b.receive(A, reference(KEY, 0x0b0b0b0b, 0n, vxlan(SEALED_VNI, plain(MAC_B))));
+    const { b } = encryptedPair(build);
+    b.receive(A, reference(KEY, 0x0b0b0b0b, 0n, vxlan(ENCRYPTED_VNI, plain(MAC_B))));
     b.receive(A, reference(KEY, 0x0b0b0b0b, 1n, new Uint8Array()));
-    const heard = b.h.events().filter(({ type }) => type === 'session-heard');
+    const received = b.h.events().filter(({ type }) => type === 'session-heard');
     sub.strictSame(
-      heard.map(({ c }) => c),
+      received.map(({ c }) => c),
       [0],
     );
     sub.equal(b.h.drops('truncated'), 1, 'no frame in it');
@@ -194,7 +197,7 @@ for (const build of ['release', 'debug'] as const) {
   });
 
   void t.test(`${build}: handshake messages go to control, at a bounded rate`, async (sub) => {
-    const { b } = sealedPair(build);
+    const { b } = encryptedPair(build);
     const message = concat(Uint8Array.of(1, 0, 0, 0), pattern(144));
     for (let i = 0; i < 300; i++) b.receive(A, message);
     b.receive(A, concat(Uint8Array.of(5, 0, 0, 0), pattern(28)));
@@ -211,9 +214,9 @@ for (const build of ['release', 'debug'] as const) {
   });
 
   void t.test(`${build}: counters end far below where they could come round`, async (sub) => {
-    const { a } = sealedPair(build);
-    const sealed = a.h.constant('SESSION_BASE') + a.h.constant('SESSION_SENT');
-    a.h.core.view.setBigUint64(sealed, 2n ** 36n - 1n, true);
+    const { a } = encryptedPair(build);
+    const encrypted = a.h.constant('SESSION_BASE') + a.h.constant('SESSION_SENT');
+    a.h.core.view.setBigUint64(encrypted, 2n ** 36n - 1n, true);
     a.h.tap(0, vnet(), plain(MAC_B));
     sub.equal(a.h.counter('sealed'), 1, 'the last one');
     a.h.tap(0, vnet(), plain(MAC_B));
@@ -223,11 +226,11 @@ for (const build of ['release', 'debug'] as const) {
   });
 
   void t.test(`${build}: sessions end with their peer`, async (sub) => {
-    const { a, b } = sealedPair(build);
+    const { a, b } = encryptedPair(build);
     sub.notOk(a.session(1, 0x0a0a0a0a, 1, KEY, KEY), 'an index in use');
     a.h.command('PEER_DEL', { a: 7 });
     a.h.peer(7, '192.0.2.9');
-    a.h.fdb(SEALED_NET, mac(MAC_B), 7);
+    a.h.fdb(ENCRYPTED_NET, mac(MAC_B), 7);
     a.h.tap(0, vnet(), plain(MAC_B));
     sub.equal(a.h.drops('no-session'), 1, 'a new host under an old number has none');
     a.close();
@@ -236,8 +239,8 @@ for (const build of ['release', 'debug'] as const) {
 }
 
 void t.test('a million forged datagrams: none gets in, and the good one after them does', async (sub) => {
-  const { b } = sealedPair('release');
-  const good = reference(KEY, 0x0b0b0b0b, 1n, vxlan(SEALED_VNI, plain(MAC_B)));
+  const { b } = encryptedPair('release');
+  const good = reference(KEY, 0x0b0b0b0b, 1n, vxlan(ENCRYPTED_VNI, plain(MAC_B)));
   const run = new Uint8Array(good.length * RUN);
   let state = 20261122;
   const dice = (): number => (state = (Math.imul(state, 1664525) + 1013904223) >>> 0);

@@ -14,8 +14,8 @@ const LOCK_NB = 4;
  * Returns the release function, or undefined if another process holds the lock. File systems without flock lock
  * nothing. Throws Node's errors.
  */
-export function lockFolder(folder: string): (() => void) | undefined {
-  const fd = openSync(join(folder, LOCK_FILE), 'w', 0o600);
+export function lockDirectory(directory: string): (() => void) | undefined {
+  const fd = openSync(join(directory, LOCK_FILE), 'w', 0o600);
   if (flock(fd, LOCK_EX | LOCK_NB) < 0 && errno() === EAGAIN) {
     closeSync(fd);
     return undefined;

@@ -8,10 +8,10 @@ import { mac } from './bytes.ts';
 import { MAC_A, MAC_B } from './frame.ts';
 import { Harness } from './harness.ts';
 
-export const SEALED_NET = 3;
-export const SEALED_VNI = 0xabcdef;
+export const ENCRYPTED_NET = 3;
+export const ENCRYPTED_VNI = 0xabcdef;
 
-export class SealedHost {
+export class EncryptedHost {
   readonly h: Harness;
   readonly #cipher: Cipher;
   readonly #keys: SessionKeys;
@@ -20,14 +20,20 @@ export class SealedHost {
     this.h = new Harness(build);
     this.#keys = new SessionKeys(cipher, this.h.constant('SESSION_MAX'));
     this.#cipher = openCipher(cipher, this.h.core, addressOf(this.h.core.bytes), this.#keys.shared);
-    this.h.sealedNetwork(SEALED_NET, SEALED_VNI);
-    this.h.port(0, SEALED_NET);
+    this.h.encryptedNetwork(ENCRYPTED_NET, ENCRYPTED_VNI);
+    this.h.port(0, ENCRYPTED_NET);
   }
 
   /** Session `place` with peer 7; receives under `local`, sends under `remote`. */
-  session(place: number, local: number, remote: number, sealKey: Uint8Array, openKey: Uint8Array): boolean {
-    const { encrypt: seal, decrypt: open } = this.#keys.add(place, { sealKey, openKey });
-    const raw = new Uint8Array(new Float64Array([open, seal]).buffer);
+  session(
+    place: number,
+    local: number,
+    remote: number,
+    encryptKey: Uint8Array,
+    decryptKey: Uint8Array,
+  ): boolean {
+    const { encrypt, decrypt: open } = this.#keys.add(place, { encryptKey, decryptKey });
+    const raw = new Uint8Array(new Float64Array([open, encrypt]).buffer);
     return this.h.command('SESSION_PUT', { a: place, b: local, c: remote, d: 7, ip: raw });
   }
 
@@ -51,12 +57,12 @@ export class SealedHost {
 }
 
 /** A at 192.0.2.1 and B at 192.0.2.2, with one session both ways; MAC_A behind A, MAC_B behind B. */
-export function sealedPair(
+export function encryptedPair(
   build: 'release' | 'debug',
   ciphers: readonly [CipherName, CipherName] = ['openssl', 'openssl'],
-): { a: SealedHost; b: SealedHost } {
-  const a = new SealedHost(build, ciphers[0]);
-  const b = new SealedHost(build, ciphers[1]);
+): { a: EncryptedHost; b: EncryptedHost } {
+  const a = new EncryptedHost(build, ciphers[0]);
+  const b = new EncryptedHost(build, ciphers[1]);
   const [there, back] = [new Uint8Array(32).fill(1), new Uint8Array(32).fill(2)];
   a.h.peer(7, '192.0.2.2');
   b.h.peer(7, '192.0.2.1');
@@ -64,10 +70,10 @@ export function sealedPair(
   b.session(0, 0x0b0b0b0b, 0x0a0a0a0a, back, there);
   for (const { h } of [a, b]) {
     h.command('SESSION_USE', { a: 0 });
-    h.flood(SEALED_NET, 7);
+    h.flood(ENCRYPTED_NET, 7);
   }
-  a.h.fdb(SEALED_NET, mac(MAC_B), 7);
-  b.h.fdb(SEALED_NET, mac(MAC_A), 7);
-  b.h.fdb(SEALED_NET, mac(MAC_B), 0, b.h.constant('FDB_LOCAL'));
+  a.h.fdb(ENCRYPTED_NET, mac(MAC_B), 7);
+  b.h.fdb(ENCRYPTED_NET, mac(MAC_A), 7);
+  b.h.fdb(ENCRYPTED_NET, mac(MAC_B), 0, b.h.constant('FDB_LOCAL'));
   return { a, b };
 }

@@ -64,9 +64,9 @@ rootTest('an encrypted Serf cluster with ours in it', reason, async (test) => {
   const [oldKey, newKey] = [OLD.toString('base64'), NEW.toString('base64')];
   const [first, second, third] = agents as [SerfAgent, SerfAgent, SerfAgent];
   const keyring = new Keyring([keyOf(OLD)]);
-  const sealing = { aead: aesGcm, keyring, mode: 'required' as const, announcedKeys };
+  const encryption = { aead: aesGcm, keyring, mode: 'required' as const, announcedKeys };
   const seeds = [{ ip: '127.73.5.1', port: 7946 }];
-  const ours = await RealMember.open('ours', '127.73.5.9', { seeds }, 7946, { sealing });
+  const ours = await RealMember.open('ours', '127.73.5.9', { seeds }, 7946, { encryption });
   test.teardown(() => Promise.all([...agents.map((agent) => agent.stop()), ours.close()]));
 
   const all = 'ours=alive serf1=alive serf2=alive serf3=alive';

@@ -9,18 +9,18 @@ import { WireError } from './wire-error.ts';
  */
 export interface Aead {
   /** Returns the ciphertext and the 16-byte tag. */
-  seal(key: SecretKey, nonce: Uint8Array, aad: Uint8Array, plain: Uint8Array): Uint8Array;
+  encrypt(key: SecretKey, nonce: Uint8Array, aad: Uint8Array, plain: Uint8Array): Uint8Array;
   /** Returns undefined when authentication fails. */
-  open(key: SecretKey, nonce: Uint8Array, aad: Uint8Array, sealed: Uint8Array): Uint8Array | undefined;
+  open(key: SecretKey, nonce: Uint8Array, aad: Uint8Array, encrypted: Uint8Array): Uint8Array | undefined;
 }
 
-export type SealVersion = 0 | 1;
+export type EncryptionVersion = 0 | 1;
 
 /** How to encrypt a message: all parameters except the bytes. */
-export interface Sealer {
+export interface Encryptor {
   readonly aead: Aead;
   readonly key: SecretKey;
-  readonly version: SealVersion;
+  readonly version: EncryptionVersion;
   /** Must return 12 fresh random bytes each time. */
   readonly nonce: () => Uint8Array;
 }
@@ -32,22 +32,22 @@ const NONCE_BYTES = 12;
 const TAG_BYTES = 16;
 const PAD_BYTES = 16;
 /** For version 1, which we send. */
-export const SEAL_OVERHEAD_BYTES = 1 + NONCE_BYTES + TAG_BYTES;
+export const ENCRYPTION_OVERHEAD_BYTES = 1 + NONCE_BYTES + TAG_BYTES;
 
 /** Length of the block for a plaintext of this length. */
-export function sealedBytes(version: SealVersion, plainBytes: number): number {
+export function encryptedBytes(version: EncryptionVersion, plainBytes: number): number {
   const padding = version === 0 ? PAD_BYTES - (plainBytes % PAD_BYTES) : 0;
-  return SEAL_OVERHEAD_BYTES + plainBytes + padding;
+  return ENCRYPTION_OVERHEAD_BYTES + plainBytes + padding;
 }
 
-export function sealBlock(sealer: Sealer, aad: Uint8Array, plain: Uint8Array): Uint8Array {
-  const { aead, key, version } = sealer;
-  const nonce = sealer.nonce();
-  const sealed = aead.seal(key, nonce, aad, version === 0 ? padded(plain) : plain);
-  const block = new Uint8Array(1 + NONCE_BYTES + sealed.length);
+export function encryptBlock(encryptor: Encryptor, aad: Uint8Array, plain: Uint8Array): Uint8Array {
+  const { aead, key, version } = encryptor;
+  const nonce = encryptor.nonce();
+  const encrypted = aead.encrypt(key, nonce, aad, version === 0 ? padded(plain) : plain);
+  const block = new Uint8Array(1 + NONCE_BYTES + encrypted.length);
   block[0] = version;
   block.set(nonce, 1);
-  block.set(sealed, 1 + NONCE_BYTES);
+  block.set(encrypted, 1 + NONCE_BYTES);
   return block;
 }
 
@@ -59,12 +59,12 @@ export function openBlock(
   block: Uint8Array,
 ): { plain: Uint8Array; key: SecretKey } {
   const version = block[0];
-  if (version === undefined || version > 1 || block.length < SEAL_OVERHEAD_BYTES)
+  if (version === undefined || version > 1 || block.length < ENCRYPTION_OVERHEAD_BYTES)
     throw new WireError('undecryptable', 'not an encrypted block');
   const nonce = block.subarray(1, 1 + NONCE_BYTES);
-  const sealed = block.subarray(1 + NONCE_BYTES);
+  const encrypted = block.subarray(1 + NONCE_BYTES);
   for (const key of keys) {
-    const plain = aead.open(key, nonce, aad, sealed);
+    const plain = aead.open(key, nonce, aad, encrypted);
     if (plain !== undefined) return { plain: version === 0 ? unpadded(plain) : plain, key };
   }
   throw new WireError('undecryptable', 'no key of the keyring decrypts it');

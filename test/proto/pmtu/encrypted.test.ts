@@ -3,9 +3,9 @@ import t from 'tap';
 import { tunnelCryptoReady } from '../../../agent/crypto/tunnel-crypto.ts';
 import type { PathTransmit } from '../../../proto/pmtu/paths.ts';
 import { Paths } from '../../../proto/pmtu/paths.ts';
-import { clearAnswer } from '../../../proto/pmtu/messages.ts';
+import { plaintextAnswer } from '../../../proto/pmtu/messages.ts';
 import { SeededRng } from '../../../proto/rng.ts';
-import { SEALED_PROBE_BYTES } from '../../../proto/tunnel/probes.ts';
+import { ENCRYPTED_PROBE_BYTES } from '../../../proto/tunnel/probes.ts';
 import { TunnelHost, pskOf } from '../tunnel/host.ts';
 import { Link } from './link.ts';
 
@@ -46,7 +46,7 @@ void t.test('sends nothing without a session; finds the path MTU with one', asyn
   connect(pair);
   link.run(6_000);
   sub.equal(link.path.mtu, 1400);
-  sub.equal(link.sent.largestAnswer, SEALED_PROBE_BYTES);
+  sub.equal(link.sent.largestAnswer, ENCRYPTED_PROBE_BYTES);
   link.mtu = 1280;
   const took = link.run(10_000, () => link.path.mtu <= 1280);
   sub.ok(took < 1_500, `${took} ms`);
@@ -56,9 +56,9 @@ void t.test('refuses probes and answers with any changed bit', async (sub) => {
   const pair = hosts();
   connect(pair);
   const of = (host: TunnelHost, seed: number): Paths => {
-    const paths = new Paths({ rng: new SeededRng(seed), seal: () => host.tunnels });
+    const paths = new Paths({ rng: new SeededRng(seed), encrypt: () => host.tunnels });
     const addr = host === pair.a ? B : A;
-    paths.setPeer(0, host === pair.a ? 'b' : 'a', { addr, linkBytes: 1500, isSealed: true });
+    paths.setPeer(0, host === pair.a ? 'b' : 'a', { addr, linkBytes: 1500, isEncrypted: true });
     return paths;
   };
   const a = of(pair.a, 1);
@@ -75,7 +75,7 @@ void t.test('refuses probes and answers with any changed bit', async (sub) => {
     to.handleDatagram(200, bytes.slice(0, 64), bytes.length, from);
   };
   const [first = new Uint8Array(), ...others] = probes;
-  for (let bit = 0; bit < SEALED_PROBE_BYTES * 8; bit++) {
+  for (let bit = 0; bit < ENCRYPTED_PROBE_BYTES * 8; bit++) {
     const forged = first.slice();
     forged[bit >> 3] = (forged[bit >> 3] ?? 0) ^ (1 << (bit & 7));
     hand(b, forged);
@@ -87,14 +87,14 @@ void t.test('refuses probes and answers with any changed bit', async (sub) => {
   hand(b, first);
   const [answer] = all(b);
   const answered = answer?.bytes ?? new Uint8Array();
-  sub.equal(answered.length, SEALED_PROBE_BYTES);
-  for (let bit = 0; bit < SEALED_PROBE_BYTES * 8; bit++) {
+  sub.equal(answered.length, ENCRYPTED_PROBE_BYTES);
+  for (let bit = 0; bit < ENCRYPTED_PROBE_BYTES * 8; bit++) {
     const forged = answered.slice();
     forged[bit >> 3] = (forged[bit >> 3] ?? 0) ^ (1 << (bit & 7));
     hand(a, forged, B);
   }
   hand(a, first, B);
-  hand(a, clearAnswer(1_472, 1), B);
+  hand(a, plaintextAnswer(1_472, 1), B);
   sub.equal(a.path('b')?.proven, undefined, 'nothing of this was believed');
   hand(a, answered, B);
   sub.equal(a.path('b')?.proven, first.length + 28);

@@ -19,7 +19,7 @@ const HOSTILE = fileURLToPath(new URL('hostile-child.js', import.meta.url));
 const VNI = 4096;
 const SPEC = `name=overlay,vni=${VNI},subnet=10.42.0.0/16,tap=tap0`;
 const KEY = randomBytes(32).toString('base64');
-const SEALED = '04000000';
+const ENCRYPTED = '04000000';
 /** And keepalives; 06 and 07 ask what the path takes, 10, 11 and 20, 40 and 60 with a relay, whether it is open: they carry nothing. */
 const HANDSHAKES = ['01', '02', '03', '05', '06', '07', '10', '11', '20', '40', '60'];
 
@@ -30,7 +30,7 @@ function sealed(host: Host, key = KEY): string[] {
   return ['--keyring', keyring, '--network', `${SPEC},encrypted`];
 }
 
-async function allSealed(daemons: readonly Daemon[]): Promise<void> {
+async function allEncrypted(daemons: readonly Daemon[]): Promise<void> {
   for (const daemon of daemons) {
     await until(`${daemon.host.name} has a session with every other`, 20_000, async () => {
       const peers = await daemon.peers();
@@ -63,7 +63,7 @@ netnsTest(
       c.exec(['ping', '-n', '-c20', '-i0.2', '-W1', containers[(i + 1) % 3]?.ipv4 ?? '']),
     );
     await Promise.all(daemons.map((daemon) => allKnown(daemon, 3)));
-    await allSealed(daemons);
+    await allEncrypted(daemons);
     await allLearnt(daemons, containers);
     await Promise.all(early);
     t.strictSame(await unreachable(containers), []);
@@ -83,10 +83,12 @@ netnsTest(
       t.equal(done?.status, 0, `${size} bytes with DF`);
     }
     const payloads = (await Promise.all(captures.map((capture) => capture.payloads()))).flat();
-    const data = payloads.filter((payload) => payload.startsWith(SEALED));
+    const data = payloads.filter((payload) => payload.startsWith(ENCRYPTED));
     t.ok(data.length > 50, `${data.length} sealed datagrams`);
     t.strictSame(
-      payloads.filter((payload) => !payload.startsWith(SEALED) && !HANDSHAKES.includes(payload.slice(0, 2))),
+      payloads.filter(
+        (payload) => !payload.startsWith(ENCRYPTED) && !HANDSHAKES.includes(payload.slice(0, 2)),
+      ),
       [],
       'nothing else on the data port, ever',
     );
@@ -106,7 +108,7 @@ netnsTest(
     const [a, b] = testbed.hosts as [Host, Host];
     const [first, second] = daemons as [Daemon, Daemon];
     const containers = [a.addContainer(), b.addContainer()];
-    await allSealed(daemons);
+    await allEncrypted(daemons);
     await allLearnt(daemons, containers);
     t.strictSame(await unreachable(containers), []);
     const before = (await first.status()).frames.toTap;
@@ -135,7 +137,7 @@ netnsTest('keys are replaced under traffic, and no packet is lost to it', ['ping
   const argsOf = (host: Host): string[] => [...sealed(host), '--rekey-interval', '1s'];
   const { testbed, daemons } = await startCluster(t, { hosts: 2, argsOf });
   const [a, b] = testbed.hosts.map((host) => host.addContainer()) as [Container, Container];
-  await allSealed(daemons);
+  await allEncrypted(daemons);
   await allLearnt(daemons, [a, b]);
   const rekeys = async (): Promise<number> => (await daemons[0]?.peers())?.[0]?.session?.rekeys ?? 0;
   const [lost] = await Promise.all([
@@ -161,7 +163,7 @@ for (const { mtu, underlay, inner } of [
         argsOf: (host) => sealed(host),
       });
       const [a, b] = testbed.hosts.map((host) => host.addContainer()) as [Container, Container];
-      await allSealed(daemons);
+      await allEncrypted(daemons);
       await allLearnt(daemons, [a, b]);
       t.equal((await daemons[0]?.status())?.networks[0]?.mtu, inner, 'and that is the MTU of the TAP');
       const ping = (size: number) =>
@@ -176,13 +178,13 @@ netnsTest('a host that dies and comes back is sealed again', ['ping'], async (t)
   const { testbed, daemons } = await startCluster(t, { hosts: 2, argsOf: (host) => sealed(host) });
   const [a, b] = testbed.hosts as [Host, Host];
   const containers = [a.addContainer(), b.addContainer()];
-  await allSealed(daemons);
+  await allEncrypted(daemons);
   await allLearnt(daemons, containers);
   await daemons[1]?.stop('SIGKILL');
   daemons[1] = b.startDaemon({ args: sealed(b) });
   await allKnown(daemons[1], 2);
   await until('both directions work', 20_000, async () => (await unreachable(containers, 3)).length === 0);
-  await allSealed(daemons);
+  await allEncrypted(daemons);
 });
 
 netnsTest('one host encrypted, the other not: an error on both, and no traffic', ['ping'], async (t) => {
