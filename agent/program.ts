@@ -1,36 +1,36 @@
 /** The command line: registers all commands, and turns their errors into messages and exit codes. */
 import { CommanderError } from 'commander';
 import type { Command } from 'commander';
-import { OverlaydError } from './base/errors.ts';
-import { VERSION } from './base/version.ts';
-import { verb } from './cli/client-command.ts';
-import { COMPLETE } from './cli/completion.ts';
-import { DEFAULT_SOCKET } from './config/defaults.ts';
-import { didYouMean } from './config/nearest.ts';
-import { EXIT, renderError } from './cli/context.ts';
-import type { CliContext } from './cli/context.ts';
+import { OverlaydError } from './platform/base/errors.ts';
+import { VERSION } from './platform/base/version.ts';
+import { verb } from './platform/cli/client-command.ts';
+import { COMPLETE } from './platform/cli/completion.ts';
+import { DEFAULT_SOCKET } from './platform/config/defaults.ts';
+import { didYouMean } from './platform/config/nearest.ts';
+import { EXIT, renderError } from './platform/cli/context.ts';
+import type { CliContext } from './platform/cli/context.ts';
 
 /** The help has a fixed width, so that generated documents do not depend on the terminal. */
 const HELP_WIDTH = 110;
 
 /** The commands in the order of the help. Each has its own module, which is loaded when the command is called or the help lists all commands. */
 const VERBS: Readonly<Record<string, (context: CliContext) => Promise<Command>>> = {
-  init: async (context) => (await import('./enrolment/cli/init.ts')).initCommand(context),
-  invite: async (context) => (await import('./enrolment/cli/invite.ts')).inviteCommand(context),
-  join: async (context) => (await import('./enrolment/cli/join.ts')).joinCommand(context),
+  init: async (context) => (await import('./cluster/enrolment/cli/init.ts')).initCommand(context),
+  invite: async (context) => (await import('./cluster/enrolment/cli/invite.ts')).inviteCommand(context),
+  join: async (context) => (await import('./cluster/enrolment/cli/join.ts')).joinCommand(context),
   run: async (context) => (await import('./run/command.ts')).runCommand(context),
-  status: async (context) => (await import('./status/cli/status.ts')).statusCommand(context),
-  peers: async (context) => (await import('./status/cli/peers.ts')).peersCommand(context),
-  ping: async (context) => (await import('./status/cli/ping.ts')).pingCommand(context),
+  status: async (context) => (await import('./inspect/status/cli/status.ts')).statusCommand(context),
+  peers: async (context) => (await import('./inspect/status/cli/peers.ts')).peersCommand(context),
+  ping: async (context) => (await import('./inspect/status/cli/ping.ts')).pingCommand(context),
   networks: async (context) => {
-    const { rangesCommand, reclaimCommand } = await import('./ipam/cli.ts');
-    const { networksCommand } = await import('./networks/cli/networks.ts');
+    const { rangesCommand, reclaimCommand } = await import('./overlay/ipam/cli.ts');
+    const { networksCommand } = await import('./overlay/networks/cli/networks.ts');
     return networksCommand(context, [rangesCommand(context), reclaimCommand(context)]);
   },
   services: async (context) => {
-    const { publishCommand, unpublishCommand } = await import('./ports/cli.ts');
-    const { servicesCommand } = await import('./listings/cli/services.ts');
-    const { joinServiceCommand, leaveServiceCommand } = await import('./manual/cli.ts');
+    const { publishCommand, unpublishCommand } = await import('./overlay/ports/cli.ts');
+    const { servicesCommand } = await import('./inspect/listings/cli/services.ts');
+    const { joinServiceCommand, leaveServiceCommand } = await import('./runtimes/manual/cli.ts');
     const more = [
       publishCommand(context),
       unpublishCommand(context),
@@ -39,22 +39,25 @@ const VERBS: Readonly<Record<string, (context: CliContext) => Promise<Command>>>
     ];
     return servicesCommand(context, more);
   },
-  containers: async (context) => (await import('./listings/cli/containers.ts')).containersCommand(context),
-  fdb: async (context) => (await import('./networks/cli/fdb.ts')).fdbCommand(context),
-  capture: async (context) => (await import('./capture/cli.ts')).captureCommand(context),
-  explain: async (context) => (await import('./explain/cli.ts')).explainCommand(context),
-  leave: async (context) => (await import('./enrolment/cli/leave.ts')).leaveCommand(context),
-  keyring: async (context) => (await import('./keyring/cli.ts')).keyringCommand(context),
-  identities: async (context) => (await import('./identity/cli/identities.ts')).identitiesCommand(context),
-  revoke: async (context) => (await import('./identity/cli/revoke.ts')).revokeCommand(context),
-  'docker-command': async (context) => (await import('./docker/cli.ts')).dockerCommand(context),
-  'docker-cleanup': async (context) => (await import('./docker/mirror/cli.ts')).dockerCleanupCommand(context),
+  containers: async (context) =>
+    (await import('./inspect/listings/cli/containers.ts')).containersCommand(context),
+  fdb: async (context) => (await import('./overlay/networks/cli/fdb.ts')).fdbCommand(context),
+  capture: async (context) => (await import('./inspect/capture/cli.ts')).captureCommand(context),
+  explain: async (context) => (await import('./inspect/explain/cli.ts')).explainCommand(context),
+  leave: async (context) => (await import('./cluster/enrolment/cli/leave.ts')).leaveCommand(context),
+  keyring: async (context) => (await import('./cluster/keyring/cli.ts')).keyringCommand(context),
+  identities: async (context) =>
+    (await import('./cluster/identity/cli/identities.ts')).identitiesCommand(context),
+  revoke: async (context) => (await import('./cluster/identity/cli/revoke.ts')).revokeCommand(context),
+  'docker-command': async (context) => (await import('./runtimes/docker/cli.ts')).dockerCommand(context),
+  'docker-cleanup': async (context) =>
+    (await import('./runtimes/docker/mirror/cli.ts')).dockerCleanupCommand(context),
   config: async (context) => (await import('./run/config-command.ts')).configCommand(context),
-  doctor: async (context) => (await import('./doctor/cli.ts')).doctorCommand(context),
-  wait: async () => (await import('./status/cli/wait.ts')).waitCommand(),
+  doctor: async (context) => (await import('./inspect/doctor/cli.ts')).doctorCommand(context),
+  wait: async () => (await import('./inspect/status/cli/wait.ts')).waitCommand(),
   demo: async (context) => (await import('./demo/cli.ts')).demoCommand(context),
   version: async (context) => (await import('./run/version-command.ts')).versionCommand(context),
-  completion: async (context) => (await import('./cli/completion.ts')).completionCommand(context),
+  completion: async (context) => (await import('./platform/cli/completion.ts')).completionCommand(context),
 };
 /** Names that other tools use for the same commands. */
 const SYNONYMS: Readonly<Record<string, string>> = {
@@ -141,9 +144,9 @@ function askedAbout(program: Command, argv: readonly string[]): Command | undefi
 
 /** Prints the completion candidates for the scripts of `overlayd completion`. */
 async function complete(words: readonly string[], context: CliContext): Promise<void> {
-  const { candidatesFor } = await import('./cli/candidates.ts');
-  const { printable } = await import('./cli/output.ts');
-  const { knownNames } = await import('./status/cli/known-names.ts');
+  const { candidatesFor } = await import('./platform/cli/candidates.ts');
+  const { printable } = await import('./platform/cli/output.ts');
+  const { knownNames } = await import('./inspect/status/cli/known-names.ts');
   const [first, ...rest] = words;
   const line = first === HELP && rest.length > 0 ? rest : words;
   const program = await buildProgram(context, line.length > 1 ? line[0] : undefined);

@@ -8,7 +8,7 @@
  */
 
 import { writeSync } from 'node:fs';
-import { close } from '../agent/io/libc.ts';
+import { close } from '../agent/platform/io/libc.ts';
 import { programArguments } from './generator/arguments.ts';
 import {
   AF_INET,

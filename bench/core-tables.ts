@@ -1,6 +1,6 @@
 /** A core with the tables that the microbench needs: two routed networks, a port in the first, a peer that owns a destination in each. */
-import { constant, loadCore } from '../agent/dataplane/core.ts';
-import type { Core } from '../agent/dataplane/core.ts';
+import { constant, loadCore } from '../agent/datapath/dataplane/core.ts';
+import type { Core } from '../agent/datapath/dataplane/core.ts';
 
 const NETWORK = 1;
 const OTHER_NETWORK = 2;

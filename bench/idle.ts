@@ -9,11 +9,11 @@
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
-import { ApiClient } from '../agent/api/client.ts';
+import { ApiClient } from '../agent/platform/api/client.ts';
 import type { Host } from '../agent/demo/hosts.ts';
 import { until } from '../agent/demo/process.ts';
 import { Testbed } from '../agent/demo/testbed.ts';
-import { statusApi } from '../agent/status/api.ts';
+import { statusApi } from '../agent/inspect/status/api.ts';
 import { memoryMib } from './harness/daemon-usage.ts';
 import { datagrams, loadSince, snapshot } from './idle/threads.ts';
 import { MAIN, encryptionOptions } from './peers/overlayd.ts';

@@ -1,5 +1,5 @@
 /**
- * The exports of the WebAssembly module. agent/dataplane/core-exports.ts describes each of them.
+ * The exports of the WebAssembly module. agent/datapath/dataplane/core-exports.ts describes each of them.
  *
  * Exported constants become immutable globals, from which the agent learns the memory layout and the names of counters and drop
  * reasons.

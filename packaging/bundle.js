@@ -9,7 +9,7 @@ import { build } from 'esbuild';
 process.chdir(fileURLToPath(new URL('..', import.meta.url)));
 rmSync('build/agent/chunks', { recursive: true, force: true });
 await build({
-  entryPoints: ['agent/main.ts', 'agent/dataplane/worker.ts', 'agent/ports/proxy-worker.ts'],
+  entryPoints: ['agent/main.ts', 'agent/datapath/dataplane/worker.ts', 'agent/overlay/ports/proxy-worker.ts'],
   outdir: 'build',
   outbase: '.',
   chunkNames: 'agent/chunks/[name]-[hash]',

@@ -64,7 +64,7 @@ for (const path of [
   'build/agent',
   'build/proto',
   'build/core-wasm',
-  'agent/page/files',
+  'agent/inspect/page/files',
 ])
   copy(join(ROOT, path), join(out, path));
 addPackagesOf(ROOT, out);

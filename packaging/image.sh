@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # image.sh FILE: writes a Docker image for "docker load -i FILE". Run it after the build. It needs no Docker.
 #
-# The image contains only overlayd, its Node.js (agent/docker/managed/pack.sh), this machine's iptables, and their shared libraries.
+# The image contains only overlayd, its Node.js (packaging/managed-plugin/pack.sh), this machine's iptables, and their shared libraries.
 set -euo pipefail
 [ $# -eq 1 ] || { echo "usage: $0 FILE" >&2; exit 2; }
 here=$(cd "$(dirname "$0")" && pwd)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-"$here/../agent/docker/managed/pack.sh" "$work" >/dev/null
+"$here/managed-plugin/pack.sh" "$work" >/dev/null
 root=$work/rootfs
 
 add() { # PROGRAM, with its libraries

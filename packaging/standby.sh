@@ -41,7 +41,7 @@ done
 # Read the whole request. Otherwise closing the connection would reset it and discard the response.
 head -c "$length" >/dev/null
 
-# Requests to which overlayd always gives the same response (agent/docker/driver/server.ts).
+# Requests to which overlayd always gives the same response (agent/runtimes/docker/driver/server.ts).
 case $path in
   /Plugin.Activate) answer '200 OK' '{"Implements":["NetworkDriver","IpamDriver"]}' ;;
   /NetworkDriver.GetCapabilities) answer '200 OK' '{"Scope":"local","ConnectivityScope":"global"}' ;;

@@ -25,7 +25,7 @@ END
   chmod 755 "$program/$1"
 }
 launcher overlayd main.js
-launcher names-helper names/helper.js
+launcher names-helper overlay/names/helper.js
 launcher cleanup uninstall/main.js
 install -m 755 "$here/standby.sh" "$program/standby"
 install -m 755 "$here/reload.sh" "$program/reload"

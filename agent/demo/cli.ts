@@ -1,8 +1,8 @@
 /** `overlayd demo`: runs a cluster on one machine. */
 import { InvalidArgumentError } from 'commander';
 import type { Command } from 'commander';
-import { verb } from '../cli/client-command.ts';
-import type { CliContext } from '../cli/context.ts';
+import { verb } from '../platform/cli/client-command.ts';
+import type { CliContext } from '../platform/cli/context.ts';
 
 export function demoCommand(context: CliContext): Command {
   return verb(

@@ -6,15 +6,15 @@
  */
 import { fileURLToPath } from 'node:url';
 import { join } from 'node:path';
-import { ApiClient } from '../api/client.ts';
-import { OverlaydError } from '../base/errors.ts';
-import { PROGRAM_ROOT } from '../base/program-root.ts';
+import { ApiClient } from '../platform/api/client.ts';
+import { OverlaydError } from '../platform/base/errors.ts';
+import { PROGRAM_ROOT } from '../platform/base/program-root.ts';
 import { Background, run, until } from './process.ts';
 import type { Finished } from './process.ts';
-import { networksApi } from '../networks/api.ts';
-import type { FdbEntry } from '../networks/schemas.ts';
-import { statusApi } from '../status/api.ts';
-import type { Peer, Status } from '../status/schemas.ts';
+import { networksApi } from '../overlay/networks/api.ts';
+import type { FdbEntry } from '../overlay/networks/schemas.ts';
+import { statusApi } from '../inspect/status/api.ts';
+import type { Peer, Status } from '../inspect/status/schemas.ts';
 import type { Host } from './hosts.ts';
 
 export interface DaemonOptions {

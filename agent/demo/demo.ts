@@ -8,7 +8,7 @@
 import { randomBytes } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { OverlaydError } from '../base/errors.ts';
+import { OverlaydError } from '../platform/base/errors.ts';
 import type { Daemon } from './daemon.ts';
 import type { Container } from './hosts.ts';
 import { Ping } from './ping.ts';

@@ -9,8 +9,8 @@ import type { ChildProcess, StdioOptions } from 'node:child_process';
 import { accessSync, closeSync, constants, openSync, readFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { OverlaydError } from '../base/errors.ts';
-import { reasonOf } from '../base/reason.ts';
+import { OverlaydError } from '../platform/base/errors.ts';
+import { reasonOf } from '../platform/base/reason.ts';
 
 /**
  * By how much every limit of waiting is longer than on a quiet machine. Test runs set it: their limits are there to end

@@ -2,8 +2,8 @@
  * `overlayd demo --services`: one port on every host, served by containers on three. Members and hosts are killed while a client
  * outside asks, who prints which of them answered, and as whom they saw it.
  */
-import { sortBy } from '../base/sort-by.ts';
-import type { Service } from '../services/schemas.ts';
+import { sortBy } from '../platform/base/sort-by.ts';
+import type { Service } from '../overlay/services/schemas.ts';
 import type { Daemon } from './daemon.ts';
 import type { Container, Host } from './hosts.ts';
 import { until } from './process.ts';

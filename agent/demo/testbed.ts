@@ -12,7 +12,7 @@
 import { existsSync, mkdirSync, mkdtempSync, realpathSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { OverlaydError } from '../base/errors.ts';
+import { OverlaydError } from '../platform/base/errors.ts';
 import { Host } from './hosts.ts';
 import { inNamespace, ip, ipBatch, run, runNow } from './process.ts';
 import type { Finished } from './process.ts';

@@ -1,7 +1,7 @@
 /** A TCP transfer between two containers: starts both ends and gives their reports. */
 import { fileURLToPath } from 'node:url';
-import { OverlaydError } from '../base/errors.ts';
-import { PROGRAM_ROOT } from '../base/program-root.ts';
+import { OverlaydError } from '../platform/base/errors.ts';
+import { PROGRAM_ROOT } from '../platform/base/program-root.ts';
 import type { Background } from './process.ts';
 import { PATIENCE, until } from './process.ts';
 

@@ -1,6 +1,6 @@
 /** docs/cli.md: the help of all commands. */
 import type { Command } from 'commander';
-import { EXIT } from '../cli/context.ts';
+import { EXIT } from '../platform/cli/context.ts';
 import { buildProgram } from '../program.ts';
 import { table } from './markdown.ts';
 

@@ -1,8 +1,8 @@
 /** docs/configuration.md: the options of the daemon, from the table that its flags are made from. */
-import { DEFAULT_CONFIG } from '../config/defaults.ts';
-import { OPTIONS } from '../config/options.ts';
-import type { OptionRow } from '../config/options.ts';
-import { NETWORK, STATIC_PEER } from '../config/reference.ts';
+import { DEFAULT_CONFIG } from '../platform/config/defaults.ts';
+import { OPTIONS } from '../platform/config/options.ts';
+import type { OptionRow } from '../platform/config/options.ts';
+import { NETWORK, STATIC_PEER } from '../platform/config/reference.ts';
 import { code, table } from './markdown.ts';
 
 const COMMANDS = [

@@ -1,8 +1,8 @@
 /** man.js FILE: writes the manual page, the help of all commands. packaging/ready.js calls it after each build. */
 import { writeFileSync } from 'node:fs';
 import type { Command } from 'commander';
-import { VERSION } from '../base/version.ts';
-import { EXIT } from '../cli/context.ts';
+import { VERSION } from '../platform/base/version.ts';
+import { EXIT } from '../platform/cli/context.ts';
 import { buildProgram } from '../program.ts';
 import { EXIT_CODES } from './cli.ts';
 

@@ -1,5 +1,5 @@
 /** docs/metrics.md: all metrics of the daemon's own. */
-import { BUILD_INFO, PREFIX } from '../metrics/registry.ts';
+import { BUILD_INFO, PREFIX } from '../platform/metrics/registry.ts';
 import { METRICS } from './all-metrics.ts';
 import { code, table } from './markdown.ts';
 

@@ -1,8 +1,8 @@
 /** All files that are generated from the code, by path in the repository. write.ts writes them, and a test fails if one is outdated. */
 import { readFileSync } from 'node:fs';
-import { openApiDocument } from '../api/openapi.ts';
-import { PROGRAM_ROOT } from '../base/program-root.ts';
-import { renderReference } from '../config/reference.ts';
+import { openApiDocument } from '../platform/api/openapi.ts';
+import { PROGRAM_ROOT } from '../platform/base/program-root.ts';
+import { renderReference } from '../platform/config/reference.ts';
 import { ROUTE_SPECS } from '../run/routes.ts';
 import { cliPage } from './cli.ts';
 import { configurationPage } from './configuration.ts';
@@ -19,8 +19,8 @@ export async function renderPages(): Promise<ReadonlyMap<string, string>> {
     ['docs/configuration.md', page(configurationPage())],
     ['docs/metrics.md', page(metricsPage())],
     ['docs/troubleshooting.md', page(troubleshootingPage(reasons))],
-    ['agent/base/drop-reasons.ts', dropReasonsModule(reasons)],
-    ['agent/api/openapi.json', `${JSON.stringify(openApiDocument(ROUTE_SPECS), null, 2)}\n`],
+    ['agent/platform/base/drop-reasons.ts', dropReasonsModule(reasons)],
+    ['agent/platform/api/openapi.json', `${JSON.stringify(openApiDocument(ROUTE_SPECS), null, 2)}\n`],
     ['packaging/overlayd.yaml', renderReference()],
   ]);
 }

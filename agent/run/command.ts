@@ -1,11 +1,11 @@
 /** `overlayd run`: starts the daemon. Its flags are generated from the option table. */
 import { Option } from 'commander';
 import type { Command } from 'commander';
-import { DEFAULT_CONFIG } from '../config/defaults.ts';
-import type { FlagValues } from '../config/environment.ts';
-import { OPTIONS } from '../config/options.ts';
-import { verb } from '../cli/client-command.ts';
-import type { CliContext } from '../cli/context.ts';
+import { DEFAULT_CONFIG } from '../platform/config/defaults.ts';
+import type { FlagValues } from '../platform/config/environment.ts';
+import { OPTIONS } from '../platform/config/options.ts';
+import { verb } from '../platform/cli/client-command.ts';
+import type { CliContext } from '../platform/cli/context.ts';
 
 const SPEC_HELP = `
 SPEC = name=NAME,vni=N[,subnet=CIDR]...[,gateway=IP]...[,ip-range=CIDR][,tap=IFNAME][,mtu=N][,encrypted]

@@ -1,6 +1,6 @@
 /** The API route that returns the daemon's current configuration. */
 import { z } from 'zod';
-import { defineRoute, named } from '../api/route.ts';
+import { defineRoute, named } from '../platform/api/route.ts';
 
 const settingSchema = z.object({
   key: z.string(),

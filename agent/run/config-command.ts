@@ -1,14 +1,14 @@
 /** `overlayd config`: shows the daemon's configuration, or checks a file before the daemon reads it. */
 import type { Command } from 'commander';
-import { sorted } from '../base/finding.ts';
-import { clientVerb, verb, withClient } from '../cli/client-command.ts';
-import type { ClientOptions } from '../cli/client-command.ts';
-import { EXIT } from '../cli/context.ts';
-import type { CliContext } from '../cli/context.ts';
-import { printRows, printable } from '../cli/output.ts';
-import type { Column } from '../cli/output.ts';
-import { DEFAULT_CONFIG } from '../config/defaults.ts';
-import type { Setting } from '../config/run-config.ts';
+import { sorted } from '../platform/base/finding.ts';
+import { clientVerb, verb, withClient } from '../platform/cli/client-command.ts';
+import type { ClientOptions } from '../platform/cli/client-command.ts';
+import { EXIT } from '../platform/cli/context.ts';
+import type { CliContext } from '../platform/cli/context.ts';
+import { printRows, printable } from '../platform/cli/output.ts';
+import type { Column } from '../platform/cli/output.ts';
+import { DEFAULT_CONFIG } from '../platform/config/defaults.ts';
+import type { Setting } from '../platform/config/run-config.ts';
 import { configApi } from './config-api.ts';
 
 const COLUMNS: readonly Column<Setting>[] = [
@@ -51,7 +51,7 @@ function checkCommand(context: CliContext): Command {
       'the file is for another host: do not look for its addresses and files on this one',
     )
     .action(async (named: string | undefined, { otherHost }: { readonly otherHost?: true }) => {
-      const { checkConfigFile, checkConfigOfOtherHost } = await import('../doctor/config-checks.ts');
+      const { checkConfigFile, checkConfigOfOtherHost } = await import('../inspect/doctor/config-checks.ts');
       const file = named || context.environment['OVERLAYD_CONFIG'] || DEFAULT_CONFIG;
       const findings = sorted(await (otherHost ? checkConfigOfOtherHost(file) : checkConfigFile(file)));
       for (const { what, cure } of findings)

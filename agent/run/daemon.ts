@@ -3,14 +3,14 @@
  * Resources that can conflict with other processes (TAPs, ports) are opened first, and the admin API last. If a step
  * fails, the features opened so far are closed in reverse order, and the first error is thrown.
  */
-import { startApi } from '../api/server.ts';
-import type { Log } from '../base/log.ts';
-import type { RunConfig } from '../config/run-config.ts';
-import { FeatureStack } from '../feature/stack.ts';
-import type { DescriptorStore } from '../io/descriptor-store.ts';
-import { openToGroup, socketGroup } from '../io/socket-group.ts';
-import { Metrics } from '../metrics/registry.ts';
-import { Page } from '../page/page.ts';
+import { startApi } from '../platform/api/server.ts';
+import type { Log } from '../platform/base/log.ts';
+import type { RunConfig } from '../platform/config/run-config.ts';
+import { FeatureStack } from '../platform/feature/stack.ts';
+import type { DescriptorStore } from '../platform/io/descriptor-store.ts';
+import { openToGroup, socketGroup } from '../platform/io/socket-group.ts';
+import { Metrics } from '../platform/metrics/registry.ts';
+import { Page } from '../inspect/page/page.ts';
 import { waitForFirstSync } from './first-sync.ts';
 import { openCluster, readCredentials } from './layers/cluster.ts';
 import { openDatapath } from './layers/datapath.ts';

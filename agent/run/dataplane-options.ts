@@ -1,9 +1,9 @@
 /** Derives the options of the data path from the configuration. */
-import type { RunConfig } from '../config/run-config.ts';
-import { ENCRYPTION_BYTES } from '../config/underlay.ts';
-import type { DataplaneOptions } from '../dataplane/dataplane.ts';
-import { MAC_QUOTA } from '../networks/open-networks.ts';
-import type { TapMtus } from '../peers/tap-mtus.ts';
+import type { RunConfig } from '../platform/config/run-config.ts';
+import { ENCRYPTION_BYTES } from '../platform/config/underlay.ts';
+import type { DataplaneOptions } from '../datapath/dataplane/dataplane.ts';
+import { MAC_QUOTA } from '../overlay/networks/open-networks.ts';
+import type { TapMtus } from '../cluster/peers/tap-mtus.ts';
 
 export function dataplaneOptions(config: RunConfig, tapMtus: TapMtus): DataplaneOptions {
   return {

@@ -4,10 +4,10 @@
  * A host that is in use announces that it is down. Other hosts list it as `dead`, hold its records and send it no new
  * connections, so a restart breaks no connection. Any other host leaves the cluster and is listed as `left`.
  */
-import type { Feature } from '../feature/feature.ts';
-import type { Reconciler } from '../forwarding/reconciler.ts';
-import type { Gossip } from '../gossip/gossip.ts';
-import type { JoinedNetworks } from '../networks/joined.ts';
+import type { Feature } from '../platform/feature/feature.ts';
+import type { Reconciler } from '../datapath/forwarding/reconciler.ts';
+import type { Gossip } from '../cluster/gossip/gossip.ts';
+import type { JoinedNetworks } from '../overlay/networks/joined.ts';
 
 export interface DepartureParts {
   readonly gossip: Pick<Gossip, 'leave' | 'announceStop'>;

@@ -4,9 +4,9 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { State } from '../../proto/state/replica/state.ts';
-import { monotonicMs } from '../base/clock.ts';
-import type { Gossip } from '../gossip/gossip.ts';
-import type { NamesFeature } from '../names/feature.ts';
+import { monotonicMs } from '../platform/base/clock.ts';
+import type { Gossip } from '../cluster/gossip/gossip.ts';
+import type { NamesFeature } from '../overlay/names/feature.ts';
 
 const WAIT_MAX_MS = 5_000;
 const POLL_MS = 20;

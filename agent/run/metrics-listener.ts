@@ -1,9 +1,9 @@
 /** The metrics server as a feature: it can move to another address while the daemon runs. */
-import type { RunConfig } from '../config/run-config.ts';
-import type { Feature, ReloadStep } from '../feature/feature.ts';
-import type { Metric } from '../metrics/metric.ts';
-import { startMetrics } from '../metrics/server.ts';
-import type { Health, MetricsServer, MetricsServerOptions, Site } from '../metrics/server.ts';
+import type { RunConfig } from '../platform/config/run-config.ts';
+import type { Feature, ReloadStep } from '../platform/feature/feature.ts';
+import type { Metric } from '../platform/metrics/metric.ts';
+import { startMetrics } from '../platform/metrics/server.ts';
+import type { Health, MetricsServer, MetricsServerOptions, Site } from '../platform/metrics/server.ts';
 
 type Address = RunConfig['metricsAddr'];
 type Options = Pick<MetricsServerOptions, 'metrics' | 'log'>;

@@ -3,9 +3,9 @@
  * runtime directory, sends SIGHUP, and waits until the daemon has written the file again.
  */
 import { join } from 'node:path';
-import type { Log } from '../base/log.ts';
-import type { Environment } from '../config/environment.ts';
-import { replaceFile } from '../store/disk.ts';
+import type { Log } from '../platform/base/log.ts';
+import type { Environment } from '../platform/config/environment.ts';
+import { replaceFile } from '../platform/store/disk.ts';
 
 /** Does nothing outside the unit. The script takes a result that begins with "reloaded" as success. */
 export function writeReloadResult(environment: Environment, result: string, log: Log): void {

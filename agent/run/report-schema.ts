@@ -1,7 +1,7 @@
 /** The interface between `overlayd run` and the started daemon. */
-import type { RunConfig } from '../config/run-config.ts';
-import type { ClusterInfo, NewInvitation } from '../enrolment/schemas.ts';
-import type { GossipEncryption } from '../keyring/schemas.ts';
+import type { RunConfig } from '../platform/config/run-config.ts';
+import type { ClusterInfo, NewInvitation } from '../cluster/enrolment/schemas.ts';
+import type { GossipEncryption } from '../cluster/keyring/schemas.ts';
 
 export interface StartupNetwork {
   readonly name: string;

@@ -1,9 +1,9 @@
 /** The start-up report: configuration, networks, and how to attach containers. */
-import { formatHostPort } from '../config/address.ts';
+import { formatHostPort } from '../platform/config/address.ts';
 import type { StartupNetwork, StartupReport } from './report-schema.ts';
-import { driverLine, quoted } from '../docker/command-line.ts';
-import { clusterText } from '../enrolment/summary.ts';
-import { renderTable } from '../cli/output.ts';
+import { driverLine, quoted } from '../runtimes/docker/command-line.ts';
+import { clusterText } from '../cluster/enrolment/summary.ts';
+import { renderTable } from '../platform/cli/output.ts';
 
 export function renderReport(report: StartupReport): string {
   const { networks } = report;

@@ -2,24 +2,24 @@
  * The list of all routes of the admin API. The daemon serves exactly this list, and the OpenAPI file is generated from it,
  * so the two cannot differ.
  */
-import type { Route, RouteSpec } from '../api/route.ts';
-import { captureApi } from '../capture/api.ts';
-import { mirrorApi } from '../docker/mirror/api.ts';
-import { doctorApi } from '../doctor/api.ts';
-import { adoptionApi } from '../enrolment/adoption-api.ts';
-import { clusterApi } from '../enrolment/api.ts';
-import { explainApi } from '../explain/api.ts';
-import { gossipApi } from '../gossip/api.ts';
-import { identityApi } from '../identity/api.ts';
-import { ipamApi } from '../ipam/api.ts';
-import { keyringApi } from '../keyring/api.ts';
-import { listingsApi } from '../listings/api.ts';
-import { networksApi } from '../networks/api.ts';
-import { portsApi } from '../ports/api.ts';
-import { removalApi } from '../removal/api.ts';
-import { servicesApi } from '../services/api.ts';
-import { machinesApi } from '../manual/api.ts';
-import { statusApi } from '../status/api.ts';
+import type { Route, RouteSpec } from '../platform/api/route.ts';
+import { captureApi } from '../inspect/capture/api.ts';
+import { mirrorApi } from '../runtimes/docker/mirror/api.ts';
+import { doctorApi } from '../inspect/doctor/api.ts';
+import { adoptionApi } from '../cluster/enrolment/adoption-api.ts';
+import { clusterApi } from '../cluster/enrolment/api.ts';
+import { explainApi } from '../inspect/explain/api.ts';
+import { gossipApi } from '../cluster/gossip/api.ts';
+import { identityApi } from '../cluster/identity/api.ts';
+import { ipamApi } from '../overlay/ipam/api.ts';
+import { keyringApi } from '../cluster/keyring/api.ts';
+import { listingsApi } from '../inspect/listings/api.ts';
+import { networksApi } from '../overlay/networks/api.ts';
+import { portsApi } from '../overlay/ports/api.ts';
+import { removalApi } from '../overlay/removal/api.ts';
+import { servicesApi } from '../overlay/services/api.ts';
+import { machinesApi } from '../runtimes/manual/api.ts';
+import { statusApi } from '../inspect/status/api.ts';
 import { configApi } from './config-api.ts';
 
 const APIS = [

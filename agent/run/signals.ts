@@ -3,7 +3,7 @@
  *
  * The handlers are installed first, so that a signal during the start waits until the daemon can be stopped cleanly.
  */
-import { EXIT } from '../cli/context.ts';
+import { EXIT } from '../platform/cli/context.ts';
 
 export class StopSignals {
   /** Resolves at the first SIGTERM or SIGINT. */

@@ -1,12 +1,12 @@
 /** Collects the facts for the start-up report. */
-import { VERSION } from '../base/version.ts';
-import { formatHostPort } from '../config/address.ts';
-import type { RunConfig } from '../config/run-config.ts';
-import type { Dataplane, OpenedTap } from '../dataplane/dataplane.ts';
-import type { DockerSide } from '../docker/docker.ts';
-import { openClusterWarnings } from '../keyring/open-cluster.ts';
-import type { GossipEncryption } from '../keyring/schemas.ts';
-import { overlapText, routeOverlaps } from '../networks/route-overlaps.ts';
+import { VERSION } from '../platform/base/version.ts';
+import { formatHostPort } from '../platform/config/address.ts';
+import type { RunConfig } from '../platform/config/run-config.ts';
+import type { Dataplane, OpenedTap } from '../datapath/dataplane/dataplane.ts';
+import type { DockerSide } from '../runtimes/docker/docker.ts';
+import { openClusterWarnings } from '../cluster/keyring/open-cluster.ts';
+import type { GossipEncryption } from '../cluster/keyring/schemas.ts';
+import { overlapText, routeOverlaps } from '../overlay/networks/route-overlaps.ts';
 import type { StartupReport } from './report-schema.ts';
 
 export interface ReportParts {

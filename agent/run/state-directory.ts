@@ -1,9 +1,9 @@
 /** Locks the state folder, so that only one daemon uses it. */
-import { OverlaydError } from '../base/errors.ts';
-import type { Feature } from '../feature/feature.ts';
-import { checkStateDir } from '../store/checks.ts';
-import { lockDirectory } from '../store/directory-lock.ts';
-import { makeDirectory, stateDirectoryError } from '../store/disk.ts';
+import { OverlaydError } from '../platform/base/errors.ts';
+import type { Feature } from '../platform/feature/feature.ts';
+import { checkStateDir } from '../platform/store/checks.ts';
+import { lockDirectory } from '../platform/store/directory-lock.ts';
+import { makeDirectory, stateDirectoryError } from '../platform/store/disk.ts';
 
 /** Two daemons with the same identity and epoch would act as one host in two places. Throws OverlaydError. */
 export function claimStateDirectory(directory: string): Feature {

@@ -2,11 +2,11 @@
 import { release } from 'node:os';
 import type { Command } from 'commander';
 import { STATE_VERSIONS, TUNNEL_VERSIONS } from '../../proto/versions.ts';
-import { VERSION } from '../base/version.ts';
-import { clientVerb } from '../cli/client-command.ts';
-import type { ClientOptions } from '../cli/client-command.ts';
-import type { CliContext } from '../cli/context.ts';
-import { printJson } from '../cli/output.ts';
+import { VERSION } from '../platform/base/version.ts';
+import { clientVerb } from '../platform/cli/client-command.ts';
+import type { ClientOptions } from '../platform/cli/client-command.ts';
+import type { CliContext } from '../platform/cli/context.ts';
+import { printJson } from '../platform/cli/output.ts';
 
 interface VersionOptions extends ClientOptions {
   readonly long?: boolean;

@@ -1,6 +1,6 @@
 /**
  * Feeds the service manager's watchdog from the packet loop's heartbeat. If the loop hangs and replacing its worker
- * (agent/dataplane/supervisor.ts, after ten seconds) does not help, the notifications stop and the manager restarts
+ * (agent/datapath/dataplane/supervisor.ts, after ten seconds) does not help, the notifications stop and the manager restarts
  * the daemon.
  */
 export interface Watched {

@@ -3,10 +3,10 @@
  * and takes minutes to start.
  */
 import { join } from 'node:path';
-import type { DockerApi } from '../docker/client/api.ts';
-import { DOCKER_FILE } from '../endpoints/endpoint-journal.ts';
-import { MANAGED_LABEL } from '../docker/mirror/mirror.ts';
-import { journalKinds } from '../store/journal.ts';
+import type { DockerApi } from '../runtimes/docker/client/api.ts';
+import { DOCKER_FILE } from '../overlay/endpoints/endpoint-journal.ts';
+import { MANAGED_LABEL } from '../runtimes/docker/mirror/mirror.ts';
+import { journalKinds } from '../platform/store/journal.ts';
 
 const LISTING_MS = 30_000;
 const NAMES_SHOWN = 5;

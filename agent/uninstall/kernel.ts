@@ -2,18 +2,18 @@
  * Removes what outlives the daemon in the kernel: TAPs with their addresses and routes, routing rules, iptables chains, and the
  * nftables table.
  */
-import { reasonOf } from '../base/reason.ts';
-import { syncBypassRules } from '../gateway/bypass-rules.ts';
-import { Firewall } from '../gateway/firewall.ts';
-import { IsolationTable } from '../gateway/isolation/table.ts';
-import { variantsWithOwnChains } from '../gateway/variants.ts';
-import { describeHolders, tapHolders } from '../io/holders.ts';
-import { listLinks } from '../io/links.ts';
-import type { Link } from '../io/links.ts';
-import { nftGeneration } from '../io/nft-ruleset.ts';
-import { removeLeftoverTap } from '../io/tap.ts';
-import { childMacs } from '../io/tap-macs.ts';
-import { isOwnTap } from '../io/tap-ownership.ts';
+import { reasonOf } from '../platform/base/reason.ts';
+import { syncBypassRules } from '../overlay/gateway/bypass-rules.ts';
+import { Firewall } from '../overlay/gateway/firewall.ts';
+import { IsolationTable } from '../overlay/gateway/isolation/table.ts';
+import { variantsWithOwnChains } from '../overlay/gateway/variants.ts';
+import { describeHolders, tapHolders } from '../platform/io/holders.ts';
+import { listLinks } from '../platform/io/links.ts';
+import type { Link } from '../platform/io/links.ts';
+import { nftGeneration } from '../platform/io/nft-ruleset.ts';
+import { removeLeftoverTap } from '../platform/io/tap.ts';
+import { childMacs } from '../platform/io/tap-macs.ts';
+import { isOwnTap } from '../platform/io/tap-ownership.ts';
 
 /** The TAPs that overlayd created on this host. Throws OverlaydError. */
 export function ownTaps(): Link[] {

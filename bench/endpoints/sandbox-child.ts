@@ -6,9 +6,9 @@
 import { writeFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import koffi from 'koffi';
-import { setInterfaceMac, setInterfaceUp, ifreq, ifreqValue } from '../../agent/io/ifreq.ts';
-import * as libc from '../../agent/io/libc.ts';
-import { inNamespace } from '../../agent/io/netns.ts';
+import { setInterfaceMac, setInterfaceUp, ifreq, ifreqValue } from '../../agent/platform/io/ifreq.ts';
+import * as libc from '../../agent/platform/io/libc.ts';
+import { inNamespace } from '../../agent/platform/io/netns.ts';
 import { parseMac } from '../../proto/state/values/mac.ts';
 
 const CLONE_NEWNET = 0x4000_0000;

@@ -5,12 +5,12 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { pino } from 'pino';
-import { monotonicMs, wallMs } from '../../agent/base/clock.ts';
-import { systemRng } from '../../agent/base/entropy.ts';
-import { newSeed, ready, signerOf, verifier } from '../../agent/crypto/ed25519.ts';
-import { tunnelCrypto } from '../../agent/crypto/tunnel-crypto.ts';
-import { GossipNode } from '../../agent/gossip/gossip-node.ts';
-import { numericSocket, sendDatagram } from '../../agent/io/numeric-socket.ts';
+import { monotonicMs, wallMs } from '../../agent/platform/base/clock.ts';
+import { systemRng } from '../../agent/platform/base/entropy.ts';
+import { newSeed, ready, signerOf, verifier } from '../../agent/platform/crypto/ed25519.ts';
+import { tunnelCrypto } from '../../agent/platform/crypto/tunnel-crypto.ts';
+import { GossipNode } from '../../agent/cluster/gossip/gossip-node.ts';
+import { numericSocket, sendDatagram } from '../../agent/platform/io/numeric-socket.ts';
 import type { Address } from '../../proto/env.ts';
 import { isProbe } from '../../proto/pmtu/messages.ts';
 import { DEFAULT_TIMING } from '../../proto/pmtu/options.ts';

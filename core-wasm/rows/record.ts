@@ -1,4 +1,4 @@
-/** The field offsets of a command record. agent/dataplane/core-exports.ts describes the fields of each command. */
+/** The field offsets of a command record. agent/datapath/dataplane/core-exports.ts describes the fields of each command. */
 export const FLAGS: usize = 2;
 export const A: usize = 4;
 export const B: usize = 8;

@@ -5,7 +5,7 @@
  *     18 REQUEST   id u32 · text
  *     19 RESPONSE  id u32 · text
  *
- * The text is JSON, as defined in agent/explain/schemas.ts.
+ * The text is JSON, as defined in agent/inspect/explain/schemas.ts.
  */
 import { ByteReader, ByteWriter } from '../bytes.ts';
 import { STATE_MAGIC, STATE_VERSION } from '../state/wire/messages.ts';

@@ -1,7 +1,7 @@
 import type { Rng } from '../env.ts';
 
 /**
- * The cryptographic primitives of the tunnel handshake, provided by the caller (agent/crypto/tunnel-crypto.ts).
+ * The cryptographic primitives of the tunnel handshake, provided by the caller (agent/platform/crypto/tunnel-crypto.ts).
  *
  * overlayd uses X25519 (RFC 7748), SHA-256, HMAC (RFC 2104) and AES-256-GCM (NIST SP 800-38D). The methods keep no
  * state and never throw for bytes from the network. Keys, hashes and shared secrets have 32 bytes.

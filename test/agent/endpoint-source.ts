@@ -4,7 +4,7 @@ import type {
   EndpointChange,
   EndpointSource,
   EndpointUpdate,
-} from '../../agent/endpoints/endpoint.ts';
+} from '../../agent/overlay/endpoints/endpoint.ts';
 
 export class MemoryEndpoints implements EndpointSource {
   /** Changes made directly in this map are not reported. */

@@ -3,7 +3,7 @@
  * store does, for a next run that is given them from number 3 on.
  */
 import koffi from 'koffi';
-import { MSG_DONTWAIT, addressOf, close } from '../../agent/io/libc.ts';
+import { MSG_DONTWAIT, addressOf, close } from '../../agent/platform/io/libc.ts';
 import { UnixReceiver } from './unix-receiver.ts';
 
 const recvmsg: (fd: number, message: number, flags: number) => number = koffi

@@ -1,4 +1,4 @@
-import type { Log } from '../../agent/base/log.ts';
+import type { Log } from '../../agent/platform/base/log.ts';
 
 /** A log that keeps its lines, for assertions on what an operator would have read. */
 export interface Line {

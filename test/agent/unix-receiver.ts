@@ -8,7 +8,7 @@ import {
   close,
   recv,
   socket,
-} from '../../agent/io/libc.ts';
+} from '../../agent/platform/io/libc.ts';
 
 export class UnixReceiver {
   readonly fd: number;

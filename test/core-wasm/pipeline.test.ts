@@ -8,7 +8,7 @@ import { cpSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import { PROGRAM_ROOT } from '../../agent/base/program-root.ts';
+import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 import { HOST_VIP, OTHER_HOST, PORT, REMOTES, SYN, VIP, VNI, remoteMac } from '../model/balanced.ts';
 import { MAC_A, MAC_B, ethernet, pattern, tcp, udp, vnet } from '../model/frame.ts';
 import type { TcpSpec } from '../model/frame.ts';

@@ -2,9 +2,9 @@
 import { join } from 'node:path';
 import t from 'tap';
 import type { Test } from 'tap';
-import { FlowFile, mapFlows } from '../../agent/dataplane/flow-file.ts';
-import { addressOf } from '../../agent/io/libc.ts';
-import { silentLog } from '../agent/api/fake-view.ts';
+import { FlowFile, mapFlows } from '../../agent/datapath/dataplane/flow-file.ts';
+import { addressOf } from '../../agent/platform/io/libc.ts';
+import { silentLog } from '../agent/platform/api/fake-view.ts';
 import { concat, ip, mac, onesSum, read16, u16, u32, write16, write32 } from '../model/bytes.ts';
 import { Dice } from '../model/dice.ts';
 import { ACK, FIN, MAC_A, MAC_B, tcp, udp, vnet } from '../model/frame.ts';

@@ -1,10 +1,10 @@
 /** Which member gets a connection, and what becomes of connections when members come, go or refuse. */
 import { join } from 'node:path';
 import t from 'tap';
-import { FlowFile, mapFlows } from '../../agent/dataplane/flow-file.ts';
-import { ServiceFlowsReader } from '../../agent/dataplane/service-flows.ts';
-import { addressOf } from '../../agent/io/libc.ts';
-import { silentLog } from '../agent/api/fake-view.ts';
+import { FlowFile, mapFlows } from '../../agent/datapath/dataplane/flow-file.ts';
+import { ServiceFlowsReader } from '../../agent/datapath/dataplane/service-flows.ts';
+import { addressOf } from '../../agent/platform/io/libc.ts';
+import { silentLog } from '../agent/platform/api/fake-view.ts';
 import { ip, mac, read32 } from '../model/bytes.ts';
 import {
   CLIENT,

@@ -4,11 +4,11 @@
  */
 import { fileURLToPath } from 'node:url';
 import type { Test } from 'tap';
-import { ApiClient } from '../../agent/api/client.ts';
+import { ApiClient } from '../../agent/platform/api/client.ts';
 import { until } from '../../agent/demo/process.ts';
-import { doctorApi } from '../../agent/doctor/api.ts';
+import { doctorApi } from '../../agent/inspect/doctor/api.ts';
 import type { Background } from '../../agent/demo/process.ts';
-import { servicesApi } from '../../agent/services/api.ts';
+import { servicesApi } from '../../agent/overlay/services/api.ts';
 import { serviceAddress } from '../../proto/services/address.ts';
 import { DriverHosts, dockerTest } from './driver-hosts.ts';
 import { IMAGE } from './engine.ts';

@@ -1,6 +1,6 @@
 /** `overlayd explain` names the one cause for containers of the Docker driver, and a correct installation shows no drops. */
 import { until } from '../../agent/demo/process.ts';
-import type { Explanation } from '../../agent/explain/schemas.ts';
+import type { Explanation } from '../../agent/inspect/explain/schemas.ts';
 import { DriverHosts, dockerTest } from './driver-hosts.ts';
 
 const DRIVER = ['network', 'create', '-d', 'overlayd', '--ipam-driver', 'overlayd'];

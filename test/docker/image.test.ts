@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { run, runNow, until } from '../../agent/demo/process.ts';
-import type { Status } from '../../agent/status/schemas.ts';
+import type { Status } from '../../agent/inspect/status/schemas.ts';
 import { testbedFor } from '../netns/cluster.ts';
 import { tokenIn } from '../netns/tokens.ts';
 import { dockerTest } from './driver-hosts.ts';

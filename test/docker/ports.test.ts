@@ -1,9 +1,9 @@
 /** Published ports (`docker run -p`) with a real engine: who gets in, as whom, and what is left of it. */
 import { fileURLToPath } from 'node:url';
 import type { Test } from 'tap';
-import { ApiClient } from '../../agent/api/client.ts';
-import { portsApi } from '../../agent/ports/api.ts';
-import type { OpenPort } from '../../agent/ports/api.ts';
+import { ApiClient } from '../../agent/platform/api/client.ts';
+import { portsApi } from '../../agent/overlay/ports/api.ts';
+import type { OpenPort } from '../../agent/overlay/ports/api.ts';
 import type { Finished } from '../../agent/demo/process.ts';
 import { until } from '../../agent/demo/process.ts';
 import { NumberStream } from '../netns/traffic.ts';

@@ -1,6 +1,6 @@
 /** What users type first, word for word: names across hosts, a published port, and who is asking. */
 import { fileURLToPath } from 'node:url';
-import type { Service } from '../../agent/services/schemas.ts';
+import type { Service } from '../../agent/overlay/services/schemas.ts';
 import { until } from '../../agent/demo/process.ts';
 import { DriverHosts, dockerTest } from './driver-hosts.ts';
 

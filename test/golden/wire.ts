@@ -4,7 +4,7 @@
  * wire-1.json was recorded with the code of before versions were told in handshakes (`node build/test/golden/wire.js`
  * prints it anew). test/proto/wire.test.ts compares the present code with it.
  */
-import { tunnelCrypto, tunnelCryptoReady } from '../../agent/crypto/tunnel-crypto.ts';
+import { tunnelCrypto, tunnelCryptoReady } from '../../agent/platform/crypto/tunnel-crypto.ts';
 import type { Rng } from '../../proto/env.ts';
 import { toHex } from '../../proto/bytes.ts';
 import { TABLE } from '../../proto/state/interface.ts';

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
-import { tunnelCryptoReady } from '../../agent/crypto/tunnel-crypto.ts';
+import { tunnelCryptoReady } from '../../agent/platform/crypto/tunnel-crypto.ts';
 import { plaintextAnswer, plaintextProbe } from '../../proto/pmtu/messages.ts';
 import { wrapForRelay, writeRouteProbe } from '../../proto/relay/messages.ts';
 import { indexOf, pskIdOf } from '../../proto/tunnel/messages.ts';

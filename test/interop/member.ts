@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pino } from 'pino';
-import { monotonicMs } from '../../agent/base/clock.ts';
-import { openGossipTransport } from '../../agent/gossip/transport.ts';
-import type { GossipTransport } from '../../agent/gossip/transport.ts';
-import { systemRng } from '../../agent/base/entropy.ts';
+import { monotonicMs } from '../../agent/platform/base/clock.ts';
+import { openGossipTransport } from '../../agent/cluster/gossip/transport.ts';
+import type { GossipTransport } from '../../agent/cluster/gossip/transport.ts';
+import { systemRng } from '../../agent/platform/base/entropy.ts';
 import type { SwimDelegate, SwimEvent } from '../../proto/swim/interface.ts';
 import { decodeMeta, encodeMeta } from '../../proto/swim/meta.ts';
 import type { SwimOptions } from '../../proto/swim/options.ts';

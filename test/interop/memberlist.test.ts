@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import t from 'tap';
 import type { Test } from 'tap';
-import { aesGcm, sha256 } from '../../agent/crypto/aes-gcm.ts';
+import { aesGcm, sha256 } from '../../agent/platform/crypto/aes-gcm.ts';
 import { Keyring } from '../../proto/memberlist/keyring.ts';
 import { SecretKey } from '../../proto/secret-key.ts';
 import type { SwimDelegate } from '../../proto/swim/interface.ts';

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import t from 'tap';
-import { aesGcm, sha256 } from '../../agent/crypto/aes-gcm.ts';
+import { aesGcm, sha256 } from '../../agent/platform/crypto/aes-gcm.ts';
 import { Keyring } from '../../proto/memberlist/keyring.ts';
 import { SecretKey } from '../../proto/secret-key.ts';
 import { announcedKeys } from '../../proto/swim/meta.ts';

@@ -1,9 +1,9 @@
 /** Two packet cores with real ciphers between them: what one seals, the other is to open. */
-import { addressOf } from '../../agent/io/libc.ts';
-import { openCipher, decryptReceived, encryptQueued } from '../../agent/dataplane/cipher.ts';
-import type { Cipher } from '../../agent/dataplane/cipher.ts';
-import { SessionKeys } from '../../agent/dataplane/session-keys.ts';
-import type { CipherName } from '../../agent/dataplane/session-keys.ts';
+import { addressOf } from '../../agent/platform/io/libc.ts';
+import { openCipher, decryptReceived, encryptQueued } from '../../agent/datapath/dataplane/cipher.ts';
+import type { Cipher } from '../../agent/datapath/dataplane/cipher.ts';
+import { SessionKeys } from '../../agent/datapath/dataplane/session-keys.ts';
+import type { CipherName } from '../../agent/datapath/dataplane/session-keys.ts';
 import { mac } from './bytes.ts';
 import { MAC_A, MAC_B } from './frame.ts';
 import { Harness } from './harness.ts';

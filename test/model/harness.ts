@@ -2,8 +2,8 @@
  * One packet core on a bench: commands as function calls, TAP reads and datagrams as byte arrays, and what it wrote as
  * values. Base address 0, so pointers are offsets. `check` holds the core to its accounting identity.
  */
-import { constant, loadCore, readCounters, readDrops } from '../../agent/dataplane/core.ts';
-import type { Core } from '../../agent/dataplane/core.ts';
+import { constant, loadCore, readCounters, readDrops } from '../../agent/datapath/dataplane/core.ts';
+import type { Core } from '../../agent/datapath/dataplane/core.ts';
 import { concat, ip, read16, read32, u16, u32 } from './bytes.ts';
 
 export interface Datagram {

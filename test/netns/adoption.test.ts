@@ -7,7 +7,7 @@ import type { Test } from 'tap';
 import type { Daemon } from '../../agent/demo/daemon.ts';
 import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
-import { adoptionApi } from '../../agent/enrolment/adoption-api.ts';
+import { adoptionApi } from '../../agent/cluster/enrolment/adoption-api.ts';
 import { buildProblem, buildRelease } from '../released/build.ts';
 import {
   ENCRYPTED,

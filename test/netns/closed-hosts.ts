@@ -1,13 +1,13 @@
 /** What the tests of removing hosts and closing clusters ask of real daemons. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { ApiClient } from '../../agent/api/client.ts';
+import { ApiClient } from '../../agent/platform/api/client.ts';
 import type { Daemon } from '../../agent/demo/daemon.ts';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { Ping } from '../../agent/demo/ping.ts';
 import { until } from '../../agent/demo/process.ts';
-import { doctorApi } from '../../agent/doctor/api.ts';
-import { keyringApi } from '../../agent/keyring/api.ts';
+import { doctorApi } from '../../agent/inspect/doctor/api.ts';
+import { keyringApi } from '../../agent/cluster/keyring/api.ts';
 
 export const WAIT_MS = 90_000;
 export const PLAIN = ['--network', 'name=overlay,vni=4096,subnet=10.42.0.0/16,tap=tap0'];

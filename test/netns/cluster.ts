@@ -1,7 +1,7 @@
 /** A cluster of real daemons in a test bed, with what the tests wait for. */
 import { statSync } from 'node:fs';
 import type { Test } from 'tap';
-import { PROGRAM_ROOT } from '../../agent/base/program-root.ts';
+import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 import type { Daemon, DaemonOptions } from '../../agent/demo/daemon.ts';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';

@@ -1,7 +1,7 @@
 /** What people do on the command line first, with real daemons: ping a host, mistype, look from another account. */
 import { until } from '../../agent/demo/process.ts';
 import type { Finished } from '../../agent/demo/process.ts';
-import type { NetworkDetail } from '../../agent/networks/schemas.ts';
+import type { NetworkDetail } from '../../agent/overlay/networks/schemas.ts';
 import { RIGHTS, startCluster } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 

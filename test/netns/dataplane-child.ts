@@ -3,10 +3,10 @@
  * it opens what it is asked to and answers calls. Nothing here is a test.
  */
 import { readdirSync, readlinkSync } from 'node:fs';
-import { constant } from '../../agent/dataplane/core.ts';
-import { openDataplane } from '../../agent/dataplane/supervisor.ts';
-import { WorkerThread } from '../../agent/dataplane/worker-thread.ts';
-import type { CipherName } from '../../agent/dataplane/session-keys.ts';
+import { constant } from '../../agent/datapath/dataplane/core.ts';
+import { openDataplane } from '../../agent/datapath/dataplane/supervisor.ts';
+import { WorkerThread } from '../../agent/datapath/dataplane/worker-thread.ts';
+import type { CipherName } from '../../agent/datapath/dataplane/session-keys.ts';
 import type {
   Dataplane,
   DataplaneEvent,
@@ -14,10 +14,10 @@ import type {
   TableChange,
   PortBinding,
   TapSpec,
-} from '../../agent/dataplane/dataplane.ts';
-import { OverlaydError } from '../../agent/base/errors.ts';
-import { openDescriptorStore } from '../../agent/io/descriptor-store.ts';
-import { ServiceManager } from '../../agent/io/service-manager.ts';
+} from '../../agent/datapath/dataplane/dataplane.ts';
+import { OverlaydError } from '../../agent/platform/base/errors.ts';
+import { openDescriptorStore } from '../../agent/platform/io/descriptor-store.ts';
+import { ServiceManager } from '../../agent/platform/io/service-manager.ts';
 import { refuseUring } from './refuse-uring.ts';
 
 export type Request =

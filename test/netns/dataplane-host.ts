@@ -10,9 +10,9 @@ import type {
   OpenedTap,
   TableChange,
   TapSpec,
-} from '../../agent/dataplane/dataplane.ts';
+} from '../../agent/datapath/dataplane/dataplane.ts';
 import { spawnGuarded, until } from '../../agent/demo/process.ts';
-import type { CipherName } from '../../agent/dataplane/session-keys.ts';
+import type { CipherName } from '../../agent/datapath/dataplane/session-keys.ts';
 import type { FakeManager } from '../agent/fake-manager.ts';
 import type { Reply, Request } from './dataplane-child.ts';
 

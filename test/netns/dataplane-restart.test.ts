@@ -2,7 +2,7 @@
  * The data plane dies in every way it can, and the containers keep their interfaces.
  */
 import type { Test } from 'tap';
-import type { DataplaneOptions } from '../../agent/dataplane/dataplane.ts';
+import type { DataplaneOptions } from '../../agent/datapath/dataplane/dataplane.ts';
 import { Testbed } from '../../agent/demo/testbed.ts';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';

@@ -3,7 +3,7 @@ import tap from 'tap';
 import type { Test } from 'tap';
 import { Testbed } from '../../agent/demo/testbed.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
-import type { TableChange } from '../../agent/dataplane/dataplane.ts';
+import type { TableChange } from '../../agent/datapath/dataplane/dataplane.ts';
 import { DATA_PORT, DataplaneHost, VNI, settledBalance } from './dataplane-host.ts';
 import { netnsTest } from './guard.ts';
 import { loaded, seenAs, serve } from './outside.ts';

@@ -1,11 +1,11 @@
 /** Two data planes with static tables carry an Ethernet between two hosts, on every I/O path and underlay. */
 import tap from 'tap';
 import type { Test } from 'tap';
-import type { DataplaneOptions } from '../../agent/dataplane/dataplane.ts';
+import type { DataplaneOptions } from '../../agent/datapath/dataplane/dataplane.ts';
 import { Testbed } from '../../agent/demo/testbed.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
 import type { Finished } from '../../agent/demo/process.ts';
-import type { CipherName } from '../../agent/dataplane/session-keys.ts';
+import type { CipherName } from '../../agent/datapath/dataplane/session-keys.ts';
 import { DataplaneHost, settledBalance } from './dataplane-host.ts';
 import { netnsTest } from './guard.ts';
 import { iperf } from './iperf.ts';

@@ -3,7 +3,7 @@ import type { Test } from 'tap';
 import type { Daemon } from '../../agent/demo/daemon.ts';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
-import type { NetworkDetail } from '../../agent/networks/schemas.ts';
+import type { NetworkDetail } from '../../agent/overlay/networks/schemas.ts';
 import { isAnswered, keepNeighbours } from './answers.ts';
 import { allKnown, testbedFor } from './cluster.ts';
 import { DriverCalls } from './driver-containers.ts';

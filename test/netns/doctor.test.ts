@@ -8,7 +8,7 @@ import type { Test } from 'tap';
 import type { Daemon } from '../../agent/demo/daemon.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
-import type { Finding } from '../../agent/base/finding.ts';
+import type { Finding } from '../../agent/platform/base/finding.ts';
 import { startCluster, testbedFor } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 

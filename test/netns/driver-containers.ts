@@ -3,7 +3,7 @@ import { request } from 'node:http';
 import { join } from 'node:path';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { Background, ip, until } from '../../agent/demo/process.ts';
-import { ADDRESS_SPACES } from '../../agent/docker/driver/ipam-driver.ts';
+import { ADDRESS_SPACES } from '../../agent/runtimes/docker/driver/ipam-driver.ts';
 
 const SPACE = ADDRESS_SPACES.LocalDefaultAddressSpace;
 const SERVER = `require('net').createServer((s) => s.end(process.argv[1])).listen(80, () => console.log('ready'))`;

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import type { Daemon } from '../../agent/demo/daemon.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
-import type { Explanation } from '../../agent/explain/schemas.ts';
+import type { Explanation } from '../../agent/inspect/explain/schemas.ts';
 import { startCluster } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 import { pings } from './outside.ts';

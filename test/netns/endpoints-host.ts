@@ -6,13 +6,13 @@
  */
 import { createServer } from 'node:net';
 import type { Socket } from 'node:net';
-import { createLog } from '../../agent/base/log.ts';
-import type { FlagValues } from '../../agent/config/environment.ts';
-import { loadConfig } from '../../agent/config/load.ts';
-import { thisMachine } from '../../agent/config/underlay.ts';
-import { FeatureStack } from '../../agent/feature/stack.ts';
-import { openDescriptorStore } from '../../agent/io/descriptor-store.ts';
-import { ServiceManager } from '../../agent/io/service-manager.ts';
+import { createLog } from '../../agent/platform/base/log.ts';
+import type { FlagValues } from '../../agent/platform/config/environment.ts';
+import { loadConfig } from '../../agent/platform/config/load.ts';
+import { thisMachine } from '../../agent/platform/config/underlay.ts';
+import { FeatureStack } from '../../agent/platform/feature/stack.ts';
+import { openDescriptorStore } from '../../agent/platform/io/descriptor-store.ts';
+import { ServiceManager } from '../../agent/platform/io/service-manager.ts';
 import { openCluster, readCredentials } from '../../agent/run/layers/cluster.ts';
 import { openDatapath } from '../../agent/run/layers/datapath.ts';
 import { openOverlay } from '../../agent/run/layers/overlay.ts';

@@ -1,7 +1,7 @@
 /** Moves this thread into a host's network namespace until the test ends: for sockets that a test opens itself. */
 import type { Test } from 'tap';
 import type { Host } from '../../agent/demo/hosts.ts';
-import * as libc from '../../agent/io/libc.ts';
+import * as libc from '../../agent/platform/io/libc.ts';
 
 export function enter(t: Test, { namespace }: Host): void {
   const flags = libc.O_RDONLY | libc.O_CLOEXEC;

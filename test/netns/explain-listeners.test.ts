@@ -1,6 +1,6 @@
 /** The remark of `explain` about programs that do not listen, from the socket tables of a real network namespace. */
 import { until } from '../../agent/demo/process.ts';
-import { listenerRemark } from '../../agent/explain/listeners.ts';
+import { listenerRemark } from '../../agent/inspect/explain/listeners.ts';
 import { testbedFor } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 

@@ -137,7 +137,7 @@ netnsTest('iptables that does not use nf_tables', ['iptables-legacy', 'ping', 's
 netnsTest('a further rule that the kernel refuses', ['iptables'], async (t) => {
   const { testbed } = testbedFor(t);
   const host = testbed.addHost();
-  const module = new URL('../../agent/gateway/firewall.js', import.meta.url).pathname;
+  const module = new URL('../../agent/overlay/gateway/firewall.js', import.meta.url).pathname;
   const script = `
     const { Firewall } = await import('${module}');
     const firewall = new Firewall(4);

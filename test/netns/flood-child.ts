@@ -8,8 +8,8 @@
  * PSK-ID, which anybody on the underlay can read; their macs are worthless.
  */
 import { randomFillSync } from 'node:crypto';
-import { addressOf, sendmmsgAt, socket, bind, SOCK_RAW } from '../../agent/io/libc.ts';
-import { interfaceIndex } from '../../agent/io/ifreq.ts';
+import { addressOf, sendmmsgAt, socket, bind, SOCK_RAW } from '../../agent/platform/io/libc.ts';
+import { interfaceIndex } from '../../agent/platform/io/ifreq.ts';
 
 const AF_PACKET = 17;
 const ETHERNET_BYTES = 14;

@@ -1,10 +1,10 @@
 /** A host that is the gateway of a network, without Docker, and its firewall. */
-import { ApiClient } from '../../agent/api/client.ts';
-import type { Finding } from '../../agent/base/finding.ts';
+import { ApiClient } from '../../agent/platform/api/client.ts';
+import type { Finding } from '../../agent/platform/base/finding.ts';
 import type { Daemon } from '../../agent/demo/daemon.ts';
 import type { Container } from '../../agent/demo/hosts.ts';
 import { inNamespace, run, until } from '../../agent/demo/process.ts';
-import { doctorApi } from '../../agent/doctor/api.ts';
+import { doctorApi } from '../../agent/inspect/doctor/api.ts';
 import { pings } from './outside.ts';
 
 export const BLUE = { subnet: '10.88.0.0/16', gateway: '10.88.0.1', container: '10.88.1.2' } as const;

@@ -7,7 +7,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import tap from 'tap';
-import { tunnelCrypto } from '../../agent/crypto/tunnel-crypto.ts';
+import { tunnelCrypto } from '../../agent/platform/crypto/tunnel-crypto.ts';
 import type { Daemon } from '../../agent/demo/daemon.ts';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import type { Daemon } from '../../agent/demo/daemon.ts';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
-import type { Explanation } from '../../agent/explain/schemas.ts';
+import type { Explanation } from '../../agent/inspect/explain/schemas.ts';
 import { Browser } from './browser.ts';
 import { allLearnt, metricsOf, startCluster } from './cluster.ts';
 import { netnsTest } from './guard.ts';

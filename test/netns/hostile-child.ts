@@ -18,7 +18,7 @@ import { randomFillSync } from 'node:crypto';
 import koffi from 'koffi';
 import { encodeMessage } from '../../proto/memberlist/messages.ts';
 import { SeededRng } from '../../proto/rng.ts';
-import { tunnelCrypto, tunnelCryptoReady } from '../../agent/crypto/tunnel-crypto.ts';
+import { tunnelCrypto, tunnelCryptoReady } from '../../agent/platform/crypto/tunnel-crypto.ts';
 import { DataPathEcho } from '../../proto/tunnel/echo.ts';
 
 const AF_PACKET = 17;

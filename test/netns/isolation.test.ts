@@ -1,11 +1,11 @@
 /** Containers reach neither the data nor the gossip port of any host of the cluster, and nothing else is closed to them. */
 import type { Host } from '../../agent/demo/hosts.ts';
 import { ip, until } from '../../agent/demo/process.ts';
-import { clusterPorts } from '../../agent/gateway/isolation/cluster-ports.ts';
-import { IsolationTable } from '../../agent/gateway/isolation/table.ts';
-import * as libc from '../../agent/io/libc.ts';
-import { u32Bytes } from '../../agent/io/netlink.ts';
-import { addressFamily, sockaddr } from '../../agent/io/sockaddr.ts';
+import { clusterPorts } from '../../agent/overlay/gateway/isolation/cluster-ports.ts';
+import { IsolationTable } from '../../agent/overlay/gateway/isolation/table.ts';
+import * as libc from '../../agent/platform/io/libc.ts';
+import { u32Bytes } from '../../agent/platform/io/netlink.ts';
+import { addressFamily, sockaddr } from '../../agent/platform/io/sockaddr.ts';
 import { RIGHTS, allKnown, testbedFor } from './cluster.ts';
 import { enter } from './entered.ts';
 import { attachBlue, nft } from './gateway-host.ts';

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { inNamespace, Background, ip, run, until } from '../../agent/demo/process.ts';
-import { ADDRESS_SPACES } from '../../agent/docker/driver/ipam-driver.ts';
+import { ADDRESS_SPACES } from '../../agent/runtimes/docker/driver/ipam-driver.ts';
 import type { Asked } from '../docker/mesh-child.ts';
 import { allKnown, testbedFor } from './cluster.ts';
 import { netnsTest } from './guard.ts';

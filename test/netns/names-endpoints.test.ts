@@ -1,9 +1,9 @@
 /** The names feature with endpoints of a runtime other than Docker, and with Docker's order of events. */
-import { Signal } from '../../agent/base/signal.ts';
+import { Signal } from '../../agent/platform/base/signal.ts';
 import { until } from '../../agent/demo/process.ts';
 import { Testbed, testbedProblem } from '../../agent/demo/testbed.ts';
-import type { Endpoint, EndpointChange } from '../../agent/endpoints/endpoint.ts';
-import { NamesFeature } from '../../agent/names/feature.ts';
+import type { Endpoint, EndpointChange } from '../../agent/overlay/endpoints/endpoint.ts';
+import { NamesFeature } from '../../agent/overlay/names/feature.ts';
 import { recordingLog } from '../agent/recording-log.ts';
 import { ANSWER_MS } from './answers.ts';
 import { netnsPath } from './endpoints.ts';

@@ -1,9 +1,9 @@
 /** Netlink watches go on after their socket has overflowed, and the state that they missed is read again. */
 import { readFileSync } from 'node:fs';
 import { ipBatch, until } from '../../agent/demo/process.ts';
-import { KernelWatch } from '../../agent/gateway/kernel-watch.ts';
-import { RTMGRP_LINK, watchNetlink } from '../../agent/io/netlink.ts';
-import { limitTapChildren } from '../../agent/io/tap-children.ts';
+import { KernelWatch } from '../../agent/overlay/gateway/kernel-watch.ts';
+import { RTMGRP_LINK, watchNetlink } from '../../agent/platform/io/netlink.ts';
+import { limitTapChildren } from '../../agent/platform/io/tap-children.ts';
 import { testbedFor } from './cluster.ts';
 import { enter } from './entered.ts';
 import { netnsTest } from './guard.ts';

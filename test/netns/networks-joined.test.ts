@@ -6,7 +6,7 @@ import t from 'tap';
 import { until } from '../../agent/demo/process.ts';
 import type { Daemon } from '../../agent/demo/daemon.ts';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
-import type { NetworkDetail, NetworkSummary } from '../../agent/networks/schemas.ts';
+import type { NetworkDetail, NetworkSummary } from '../../agent/overlay/networks/schemas.ts';
 import { allKnown, startCluster, unreachable } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 

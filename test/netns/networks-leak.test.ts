@@ -3,7 +3,7 @@ import t from 'tap';
 import { until } from '../../agent/demo/process.ts';
 import type { Background } from '../../agent/demo/process.ts';
 import type { Container } from '../../agent/demo/hosts.ts';
-import type { NetworkSummary } from '../../agent/networks/schemas.ts';
+import type { NetworkSummary } from '../../agent/overlay/networks/schemas.ts';
 import { startCluster } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 import { PING_WAIT } from './answers.ts';

@@ -1,7 +1,7 @@
 /** Networks made at run time, with real daemons: made on one host, seen on all, whoever dies or restarts. */
 import { until } from '../../agent/demo/process.ts';
 import type { Daemon } from '../../agent/demo/daemon.ts';
-import type { NetworkSummary } from '../../agent/networks/schemas.ts';
+import type { NetworkSummary } from '../../agent/overlay/networks/schemas.ts';
 import { allKnown, startCluster } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 

@@ -3,13 +3,13 @@ import { randomBytes } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
-import type { Finding } from '../../agent/base/finding.ts';
+import type { Finding } from '../../agent/platform/base/finding.ts';
 import type { Daemon } from '../../agent/demo/daemon.ts';
 import { until } from '../../agent/demo/process.ts';
-import { loadConfig } from '../../agent/config/load.ts';
-import type { Sources } from '../../agent/config/load.ts';
-import { thisMachine } from '../../agent/config/underlay.ts';
-import { checkOpenCluster } from '../../agent/keyring/open-cluster.ts';
+import { loadConfig } from '../../agent/platform/config/load.ts';
+import type { Sources } from '../../agent/platform/config/load.ts';
+import { thisMachine } from '../../agent/platform/config/underlay.ts';
+import { checkOpenCluster } from '../../agent/cluster/keyring/open-cluster.ts';
 import { testbedFor } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 

@@ -1,9 +1,9 @@
 /** overlayd changes and deletes only its own interfaces, and the macvlan children of its TAPs. */
 import { until } from '../../agent/demo/process.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
-import { inNamespace } from '../../agent/io/netns.ts';
-import { closeTap, openTap, removeLeftoverTap } from '../../agent/io/tap.ts';
-import type { Tap, TapRequest } from '../../agent/io/tap.ts';
+import { inNamespace } from '../../agent/platform/io/netns.ts';
+import { closeTap, openTap, removeLeftoverTap } from '../../agent/platform/io/tap.ts';
+import type { Tap, TapRequest } from '../../agent/platform/io/tap.ts';
 import { testbedFor } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 

@@ -1,13 +1,13 @@
 /** The page at the metrics address in a real browser: of real daemons, and with names that somebody chose to do harm. */
 import type { Test } from 'tap';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
-import { Metrics } from '../../agent/metrics/registry.ts';
-import { startMetrics } from '../../agent/metrics/server.ts';
-import type { MetricsServer } from '../../agent/metrics/server.ts';
-import { Page } from '../../agent/page/page.ts';
-import { fakeView, routesOf, silentLog } from '../agent/api/fake-view.ts';
-import type { FakeView } from '../agent/api/fake-view.ts';
-import { SOURCES, metricsOf } from '../agent/metrics/fake-sources.ts';
+import { Metrics } from '../../agent/platform/metrics/registry.ts';
+import { startMetrics } from '../../agent/platform/metrics/server.ts';
+import type { MetricsServer } from '../../agent/platform/metrics/server.ts';
+import { Page } from '../../agent/inspect/page/page.ts';
+import { fakeView, routesOf, silentLog } from '../agent/platform/api/fake-view.ts';
+import type { FakeView } from '../agent/platform/api/fake-view.ts';
+import { SOURCES, metricsOf } from '../agent/platform/metrics/fake-sources.ts';
 import { Browser } from './browser.ts';
 import type { Tab } from './browser.ts';
 import { allLearnt, startCluster } from './cluster.ts';

@@ -12,7 +12,7 @@ import type { Daemon } from '../../agent/demo/daemon.ts';
 import type { Background } from '../../agent/demo/process.ts';
 import { sleep, until } from '../../agent/demo/process.ts';
 import { transfer } from '../../agent/demo/transfer.ts';
-import type { NetworkSummary } from '../../agent/networks/schemas.ts';
+import type { NetworkSummary } from '../../agent/overlay/networks/schemas.ts';
 import { startCluster } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 import { NarrowUnderlay } from './narrow-underlay.ts';

@@ -5,9 +5,9 @@ import type { Test } from 'tap';
 import type { Daemon } from '../../agent/demo/daemon.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
-import { clusterApi } from '../../agent/enrolment/api.ts';
-import { identityApi } from '../../agent/identity/api.ts';
-import { ipamApi } from '../../agent/ipam/api.ts';
+import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
+import { identityApi } from '../../agent/cluster/identity/api.ts';
+import { ipamApi } from '../../agent/overlay/ipam/api.ts';
 import { parseBlock, total } from '../../proto/ipam/block.ts';
 import { soakOk } from '../soak.ts';
 import {

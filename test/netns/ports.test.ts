@@ -1,6 +1,6 @@
 /** Ports that come and go at run time (5.3): one TAP for each container, its descriptor held here, the interface there. */
 import type { Test } from 'tap';
-import type { DataplaneOptions } from '../../agent/dataplane/dataplane.ts';
+import type { DataplaneOptions } from '../../agent/datapath/dataplane/dataplane.ts';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { Testbed } from '../../agent/demo/testbed.ts';

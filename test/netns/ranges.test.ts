@@ -3,14 +3,14 @@ import { readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
 import type { Test } from 'tap';
-import { ApiClient } from '../../agent/api/client.ts';
-import type { Finding } from '../../agent/base/finding.ts';
-import { doctorApi } from '../../agent/doctor/api.ts';
+import { ApiClient } from '../../agent/platform/api/client.ts';
+import type { Finding } from '../../agent/platform/base/finding.ts';
+import { doctorApi } from '../../agent/inspect/doctor/api.ts';
 import type { Daemon } from '../../agent/demo/daemon.ts';
 import { until } from '../../agent/demo/process.ts';
 import { intersect, parseBlock, total } from '../../proto/ipam/block.ts';
 import type { Block } from '../../proto/ipam/block.ts';
-import type { NetworkRanges } from '../../agent/ipam/schemas.ts';
+import type { NetworkRanges } from '../../agent/overlay/ipam/schemas.ts';
 import { allKnown, startCluster } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 

@@ -1,6 +1,6 @@
 /** Has the kernel refuse io_uring to this process, as the seccomp profile of Docker does: seccomp(2). */
 import koffi from 'koffi';
-import { addressOf } from '../../agent/io/libc.ts';
+import { addressOf } from '../../agent/platform/io/libc.ts';
 
 const PR_SET_SECCOMP = 22;
 const SECCOMP_MODE_FILTER = 2;

@@ -6,7 +6,7 @@ import t from 'tap';
 import type { Daemon } from '../../agent/demo/daemon.ts';
 import { until } from '../../agent/demo/process.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
-import type { NetworkDetail } from '../../agent/networks/schemas.ts';
+import type { NetworkDetail } from '../../agent/overlay/networks/schemas.ts';
 import { startCluster, unreachable } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 

@@ -6,7 +6,7 @@ import type { Daemon } from '../../agent/demo/daemon.ts';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { transfer } from '../../agent/demo/transfer.ts';
-import type { Explanation } from '../../agent/explain/schemas.ts';
+import type { Explanation } from '../../agent/inspect/explain/schemas.ts';
 import { CAPTURE_PROGRAMS, Capture } from './capture.ts';
 import { startCluster } from './cluster.ts';
 import type { Cluster } from './cluster.ts';

@@ -6,7 +6,7 @@
  */
 import { ipBatch, until } from '../../agent/demo/process.ts';
 import { Testbed } from '../../agent/demo/testbed.ts';
-import type { TapSpec } from '../../agent/dataplane/dataplane.ts';
+import type { TapSpec } from '../../agent/datapath/dataplane/dataplane.ts';
 import type { OpenedPorts } from './dataplane-child.ts';
 import { DataplaneHost, settledBalance } from './dataplane-host.ts';
 import { moveIn } from './endpoints.ts';

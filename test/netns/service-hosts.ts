@@ -1,6 +1,6 @@
 /** Hosts that run only the data plane, with a gateway, a host link and the rows of a service. */
 import { join } from 'node:path';
-import type { TableChange } from '../../agent/dataplane/dataplane.ts';
+import type { TableChange } from '../../agent/datapath/dataplane/dataplane.ts';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import type { Testbed } from '../../agent/demo/testbed.ts';
 import { DATA_PORT, DataplaneHost, VNI } from './dataplane-host.ts';

@@ -3,9 +3,9 @@
  * are connected again, and it has two capabilities.
  */
 import tap from 'tap';
-import { ApiClient } from '../../agent/api/client.ts';
-import { networksApi } from '../../agent/networks/api.ts';
-import { statusApi } from '../../agent/status/api.ts';
+import { ApiClient } from '../../agent/platform/api/client.ts';
+import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { statusApi } from '../../agent/inspect/status/api.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { inNamespace, ip, ipBatch, run, runNow, until } from '../../agent/demo/process.ts';
 import { Testbed, testbedProblem } from '../../agent/demo/testbed.ts';

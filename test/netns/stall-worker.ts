@@ -1,7 +1,7 @@
 /** Stops the packet loop of a data plane that the test has started, as a busy machine does, while its main thread goes on. */
 import { readFileSync, readdirSync } from 'node:fs';
 import { until } from '../../agent/demo/process.ts';
-import { koffi } from '../../agent/io/ffi.ts';
+import { koffi } from '../../agent/platform/io/ffi.ts';
 
 const ptrace = koffi.load(null).func('long ptrace(int, int, uintptr_t, uintptr_t)');
 const PTRACE = { detach: 17, seize: 0x4206, interrupt: 0x4207 };

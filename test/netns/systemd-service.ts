@@ -13,7 +13,7 @@ const shipped = (name: string): Readonly<Record<string, string>> => ({
   [name]: readFileSync(join(PACKAGING, name), 'utf8'),
 });
 const MAIN = fileURLToPath(new URL('../../agent/main.js', import.meta.url));
-const HELPER = fileURLToPath(new URL('../../agent/names/helper.js', import.meta.url));
+const HELPER = fileURLToPath(new URL('../../agent/overlay/names/helper.js', import.meta.url));
 const UP_MS = 30_000;
 const SETS = ['CapEff', 'CapPrm', 'CapBnd', 'CapAmb'] as const;
 

@@ -1,12 +1,12 @@
 /** Under the shipped unit, a macvlan container cannot configure or reach the host through a TAP unless the operator allows it. */
 import { fileURLToPath } from 'node:url';
-import { ApiClient } from '../../agent/api/client.ts';
+import { ApiClient } from '../../agent/platform/api/client.ts';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { ipBatch, until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
-import { inNamespace } from '../../agent/io/netns.ts';
-import { closeTap, openTap, setTapMtu } from '../../agent/io/tap.ts';
-import { networksApi } from '../../agent/networks/api.ts';
+import { inNamespace } from '../../agent/platform/io/netns.ts';
+import { closeTap, openTap, setTapMtu } from '../../agent/platform/io/tap.ts';
+import { networksApi } from '../../agent/overlay/networks/api.ts';
 import { testbedFor } from './cluster.ts';
 import { missing, netnsTest, rootTest } from './guard.ts';
 import { systemdProblem } from './systemd-host.ts';

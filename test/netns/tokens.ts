@@ -2,15 +2,15 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { ApiClient } from '../../agent/api/client.ts';
-import type { Finding } from '../../agent/base/finding.ts';
+import { ApiClient } from '../../agent/platform/api/client.ts';
+import type { Finding } from '../../agent/platform/base/finding.ts';
 import type { Daemon, DaemonOptions } from '../../agent/demo/daemon.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import type { Finished } from '../../agent/demo/process.ts';
-import { doctorApi } from '../../agent/doctor/api.ts';
-import { clusterApi } from '../../agent/enrolment/api.ts';
-import type { ClusterInfo, InviteRequest, NewInvitation } from '../../agent/enrolment/schemas.ts';
+import { doctorApi } from '../../agent/inspect/doctor/api.ts';
+import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
+import type { ClusterInfo, InviteRequest, NewInvitation } from '../../agent/cluster/enrolment/schemas.ts';
 
 export const MAIN = fileURLToPath(new URL('../../agent/main.js', import.meta.url));
 export const WAIT_MS = 60_000;

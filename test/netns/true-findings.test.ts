@@ -4,17 +4,17 @@ import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import tap from 'tap';
-import { ApiClient } from '../../agent/api/client.ts';
-import type { Finding } from '../../agent/base/finding.ts';
+import { ApiClient } from '../../agent/platform/api/client.ts';
+import type { Finding } from '../../agent/platform/base/finding.ts';
 import type { Daemon } from '../../agent/demo/daemon.ts';
 import { run, until } from '../../agent/demo/process.ts';
-import { doctorApi } from '../../agent/doctor/api.ts';
+import { doctorApi } from '../../agent/inspect/doctor/api.ts';
 import { testbedFor } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 
 tap.setTimeout(600_000);
 
-const STORE_CHECKS = fileURLToPath(new URL('../../agent/store/checks.js', import.meta.url));
+const STORE_CHECKS = fileURLToPath(new URL('../../agent/platform/store/checks.js', import.meta.url));
 
 async function findingsOf(daemon: Daemon, check: string): Promise<Finding[]> {
   const all = await new ApiClient(daemon.socket).ask(doctorApi.findings).catch(() => undefined);

@@ -2,10 +2,10 @@
 import type { Test } from 'tap';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { Testbed } from '../../agent/demo/testbed.ts';
-import * as libc from '../../agent/io/libc.ts';
-import { inNamespace } from '../../agent/io/netns.ts';
-import { openTap } from '../../agent/io/tap.ts';
-import { RING_ENTRIES, Ring, openRing, uringProblem } from '../../agent/io/uring.ts';
+import * as libc from '../../agent/platform/io/libc.ts';
+import { inNamespace } from '../../agent/platform/io/netns.ts';
+import { openTap } from '../../agent/platform/io/tap.ts';
+import { RING_ENTRIES, Ring, openRing, uringProblem } from '../../agent/platform/io/uring.ts';
 import { DataplaneHost } from './dataplane-host.ts';
 import { addEndpoint } from './endpoints.ts';
 import { netnsTest } from './guard.ts';

@@ -16,9 +16,11 @@ void tap.test('folders import only from those below them', (t) => {
   const files = {
     '.oxlintrc.json': file('.oxlintrc.json'),
     '.oxlint/folder-order.js': file('.oxlint/folder-order.js'),
-    'agent/base/low.ts': "export { high } from '../run/high.ts';\n",
-    'agent/run/high.ts': "import { low } from '../base/text.ts';\nexport const high = low;\n",
-    'agent/unheard/new.ts': "export { low } from '../base/text.ts';\n",
+    'agent/platform/base/low.ts': "export { high } from '../../run/high.ts';\n",
+    'agent/run/high.ts': "import { low } from '../platform/base/text.ts';\nexport const high = low;\n",
+    'agent/unheard/new.ts': "export { low } from '../platform/base/text.ts';\n",
+    'agent/overlay/ports/up.ts': "export { docker } from '../../runtimes/docker/docker.ts';\n",
+    'agent/overlay/endpoints/up.ts': "export { ports } from '../ports/feature.ts';\n",
   };
   for (const [path, text] of Object.entries(files)) {
     mkdirSync(dirname(join(directory, path)), { recursive: true });
@@ -28,8 +30,10 @@ void tap.test('folders import only from those below them', (t) => {
   const command = ['-u', 'NODE_OPTIONS', `${ROOT}node_modules/.bin/oxlint`, 'agent'];
   const lint = spawnSync('env', command, { cwd: directory, encoding: 'utf8' });
   t.equal(lint.status, 1, lint.stderr);
-  t.match(lint.stdout, 'agent/base is below agent/run and may not import from it');
+  t.match(lint.stdout, 'agent/platform is below agent/run and may not import from it');
+  t.match(lint.stdout, 'agent/overlay is below agent/runtimes and may not import from it');
+  t.match(lint.stdout, 'agent/overlay/endpoints is below agent/overlay/ports and may not import from it');
   t.match(lint.stdout, 'agent/unheard has no place in the order of folders');
-  t.equal(lint.stdout.match(/folders\(order\)/g)?.length, 2, 'and the way down is free');
+  t.equal(lint.stdout.match(/folders\(order\)/g)?.length, 4, 'and the way down is free');
   t.end();
 });

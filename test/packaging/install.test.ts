@@ -54,7 +54,7 @@ void tap.test('5.7 a host where it is installed', async (t) => {
   accessSync(join(root, needed), constants.X_OK);
   t.match(readFileSync(join(units, 'overlayd-standby@.service'), 'utf8'), `ExecStart=${needed}\n`);
   accessSync(join(root, 'opt/overlayd/names-helper'), constants.X_OK);
-  accessSync(join(root, 'opt/overlayd/build/agent/names/helper.js'));
+  accessSync(join(root, 'opt/overlayd/build/agent/overlay/names/helper.js'));
   t.match(
     enabled('sockets', 'overlayd-names.socket'),
     /^ConditionPathExists=\/opt\/overlayd\/names-helper$/m,

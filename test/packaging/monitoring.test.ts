@@ -5,9 +5,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import tap from 'tap';
-import { Metrics } from '../../agent/metrics/registry.ts';
+import { Metrics } from '../../agent/platform/metrics/registry.ts';
 import { METRICS } from '../../agent/reference/all-metrics.ts';
-import { SOURCES, metricsOf } from '../agent/metrics/fake-sources.ts';
+import { SOURCES, metricsOf } from '../agent/platform/metrics/fake-sources.ts';
 import { missing, rootTest } from '../netns/guard.ts';
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url));

@@ -4,9 +4,9 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import tap from 'tap';
-import { CALLS } from '../../agent/docker/driver/server.ts';
-import type { PluginDrivers } from '../../agent/docker/driver/server.ts';
-import { NOT_RUNNING } from '../../agent/docker/standby.ts';
+import { CALLS } from '../../agent/runtimes/docker/driver/server.ts';
+import type { PluginDrivers } from '../../agent/runtimes/docker/driver/server.ts';
+import { NOT_RUNNING } from '../../agent/runtimes/docker/standby.ts';
 
 const SCRIPT = fileURLToPath(new URL('../../../packaging/standby.sh', import.meta.url));
 const GIVEN_BACK = /\.(Leave|Delete\w+|Release\w+|Revoke\w+)$/;

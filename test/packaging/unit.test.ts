@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
-import { constant, loadCore } from '../../agent/dataplane/core.ts';
+import { constant, loadCore } from '../../agent/datapath/dataplane/core.ts';
 import { missing, rootTest } from '../netns/guard.ts';
 
 const PACKAGING = new URL('../../../packaging/', import.meta.url);

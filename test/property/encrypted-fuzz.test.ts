@@ -1,5 +1,5 @@
 import t from 'tap';
-import { aesGcm } from '../../agent/crypto/aes-gcm.ts';
+import { aesGcm } from '../../agent/platform/crypto/aes-gcm.ts';
 import { decodeMessage } from '../../proto/memberlist/messages.ts';
 import { openPacket } from '../../proto/memberlist/packet.ts';
 import { openBlock, encryptBlock } from '../../proto/memberlist/encrypted-block.ts';

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { tunnelCryptoReady } from '../../agent/crypto/tunnel-crypto.ts';
+import { tunnelCryptoReady } from '../../agent/platform/crypto/tunnel-crypto.ts';
 import { SeededRng, below } from '../../proto/rng.ts';
 import { random } from '../../proto/tunnel/crypto.ts';
 import { TunnelHost, agree, pskOf } from '../proto/tunnel/host.ts';

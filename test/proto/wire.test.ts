@@ -13,7 +13,7 @@ import type { Member } from '../../proto/swim/interface.ts';
 import type { Tunnels } from '../../proto/tunnel/tunnels.ts';
 import { TUNNEL_VERSIONS, commonVersion } from '../../proto/versions.ts';
 import type { VersionRange } from '../../proto/versions.ts';
-import { tunnelCryptoReady } from '../../agent/crypto/tunnel-crypto.ts';
+import { tunnelCryptoReady } from '../../agent/platform/crypto/tunnel-crypto.ts';
 import { ADDRS, EPOCH, exchange, recordWire, recordsOf, stateHost, tunnelPair } from '../golden/wire.ts';
 import type { Wire } from '../golden/wire.ts';
 

@@ -3,7 +3,7 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { PROGRAM_ROOT } from '../../agent/base/program-root.ts';
+import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 import type { Release } from './samples.ts';
 
 const ROOT = fileURLToPath(PROGRAM_ROOT);

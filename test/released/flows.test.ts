@@ -3,9 +3,9 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { brotliDecompressSync } from 'node:zlib';
 import t from 'tap';
-import { FlowFile, mapFlows } from '../../agent/dataplane/flow-file.ts';
-import { addressOf } from '../../agent/io/libc.ts';
-import { silentLog } from '../agent/api/fake-view.ts';
+import { FlowFile, mapFlows } from '../../agent/datapath/dataplane/flow-file.ts';
+import { addressOf } from '../../agent/platform/io/libc.ts';
+import { silentLog } from '../agent/platform/api/fake-view.ts';
 import {
   NEIGHBOUR,
   OTHER_HOST,

@@ -2,7 +2,7 @@
 import type { Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
-import type { NetworkDetail } from '../../agent/networks/schemas.ts';
+import type { NetworkDetail } from '../../agent/overlay/networks/schemas.ts';
 import { isAnswered } from '../netns/answers.ts';
 import { allKnown, testbedFor } from '../netns/cluster.ts';
 import { DriverCalls } from '../netns/driver-containers.ts';

@@ -1,10 +1,10 @@
 /** Every command, flag, configuration key, route, field and metric of a release still exists. */
 import type { Command } from 'commander';
 import tap from 'tap';
-import { openApiDocument } from '../../agent/api/openapi.ts';
-import { EXIT } from '../../agent/cli/context.ts';
-import { parseConfigFile } from '../../agent/config/file.ts';
-import { BUILD_INFO } from '../../agent/metrics/registry.ts';
+import { openApiDocument } from '../../agent/platform/api/openapi.ts';
+import { EXIT } from '../../agent/platform/cli/context.ts';
+import { parseConfigFile } from '../../agent/platform/config/file.ts';
+import { BUILD_INFO } from '../../agent/platform/metrics/registry.ts';
 import { buildProgram } from '../../agent/program.ts';
 import { METRICS } from '../../agent/reference/all-metrics.ts';
 import { ROUTE_SPECS } from '../../agent/run/routes.ts';

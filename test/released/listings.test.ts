@@ -2,7 +2,7 @@
 import tap from 'tap';
 import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
-import type { FdbEntry } from '../../agent/networks/schemas.ts';
+import type { FdbEntry } from '../../agent/overlay/networks/schemas.ts';
 import { testbedFor } from '../netns/cluster.ts';
 import { missing, rootTest } from '../netns/guard.ts';
 import { buildProblem, buildRelease } from './build.ts';

@@ -1,7 +1,7 @@
 /** Reads the samples that released commits have written. fixtures/README.md describes them. */
 import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
-import { PROGRAM_ROOT } from '../../agent/base/program-root.ts';
+import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 
 export const RELEASES = ['b89a200', '44cb0b2'] as const;
 export type Release = (typeof RELEASES)[number];

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import tap from 'tap';
 import type { Test } from 'tap';
-import { PROGRAM_ROOT } from '../../agent/base/program-root.ts';
+import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 
 const SCRIPT = fileURLToPath(new URL('test/runner/install-packages.sh', PROGRAM_ROOT));
 /** Enables a service as a package would, and then waits for the end of its input. */

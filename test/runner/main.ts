@@ -4,7 +4,7 @@ import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { Argument, Command } from 'commander';
-import { PROGRAM_ROOT } from '../../agent/base/program-root.ts';
+import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 import { longestFirst, readDurations, runQueue, writeDurations } from './queue.ts';
 import { reportFile, reportRun, say } from './report.ts';
 import type { JobResult } from './report.ts';

@@ -1,7 +1,7 @@
 /** Every test file is in a suite, CI runs each job once, and the queue keeps to its order and its slots. */
 import { fileURLToPath } from 'node:url';
 import tap from 'tap';
-import { PROGRAM_ROOT } from '../../agent/base/program-root.ts';
+import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 import { longestFirst, runQueue } from './queue.ts';
 import { jobName, jobsOf, matches, testFiles } from './suites.ts';
 import type { Suite } from './suites.ts';

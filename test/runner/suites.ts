@@ -25,13 +25,13 @@ const QUICK = [
   /^test\/netns\/(endpoints|host-link|node)\./,
 ];
 /** This unit test needs zsh and fish, which only the full suite provides. */
-const NEEDS_SHELLS = 'test/agent/cli/completion.test.ts';
+const NEEDS_SHELLS = 'test/agent/platform/cli/completion.test.ts';
 const DOCKER = /^test\/docker\//;
 const DEBIAN_DOCKER = /^test\/docker\/(driver|named-bridge|names|parity|ports|swarm)\./;
 /** These files depend on the version of Node.js, through FFI, worker threads, OpenSSL or V8's flags. */
 const OTHER_NODE = [
-  /^test\/agent\/(io|crypto|dataplane)\//,
-  /^test\/(core-wasm\/rings\/sealed|netns\/node|soak\/small-heap)\./,
+  /^test\/agent\/(platform\/(io|crypto)|datapath\/dataplane)\//,
+  /^test\/(core-wasm\/rings\/encrypted|netns\/node|soak\/small-heap)\./,
 ];
 const SOAK_ONLY = /^test\/soak\//;
 const SOAK_MODULE = 'test/soak.ts';

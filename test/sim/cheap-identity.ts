@@ -3,8 +3,12 @@
  * substitute binds keys and bytes together like the real one, but keeps nothing secret.
  */
 import { createHash } from 'node:crypto';
-import { signerOf, verifier } from '../../agent/crypto/ed25519.ts';
-import { tunnelCrypto, tunnelKeyOfIdentity, tunnelKeysOfIdentity } from '../../agent/crypto/tunnel-crypto.ts';
+import { signerOf, verifier } from '../../agent/platform/crypto/ed25519.ts';
+import {
+  tunnelCrypto,
+  tunnelKeyOfIdentity,
+  tunnelKeysOfIdentity,
+} from '../../agent/platform/crypto/tunnel-crypto.ts';
 import type { EnrolmentDeps } from '../../proto/enrolment/interface.ts';
 import { Hash64 } from '../../proto/state/records/hash.ts';
 import { isSameBytes } from '../../proto/signing.ts';
@@ -14,7 +18,7 @@ import { fakeSigner, fakeVerifier } from '../proto/state/fake-identity.ts';
 
 export type Identity = Pick<EnrolmentDeps, 'signer' | 'verifier' | 'crypto' | 'staticKeys' | 'staticKeyOf'>;
 
-/** Wait for `ready` of agent/crypto/ed25519.ts first. */
+/** Wait for `ready` of agent/platform/crypto/ed25519.ts first. */
 export function realIdentity(label: string): Identity {
   const seed = createHash('sha256').update(label).digest();
   const staticKeys = tunnelKeysOfIdentity(seed);

@@ -1,5 +1,5 @@
 /** A simulated closed cluster with real cryptography, for scenarios. */
-import { ready } from '../../agent/crypto/ed25519.ts';
+import { ready } from '../../agent/platform/crypto/ed25519.ts';
 import type { Refusal } from '../../proto/enrolment/interface.ts';
 import { testSeed } from '../seed.ts';
 import { realIdentity } from './cheap-identity.ts';

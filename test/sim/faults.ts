@@ -1,7 +1,7 @@
 import { z } from 'zod';
 import { SecretKey } from '../../proto/secret-key.ts';
 import { SeededRng, below } from '../../proto/rng.ts';
-import { sha256 } from '../../agent/crypto/aes-gcm.ts';
+import { sha256 } from '../../agent/platform/crypto/aes-gcm.ts';
 import type { SimNode } from './sim-node.ts';
 import type { Simulation } from './simulation.ts';
 import { StormLayer } from './storm-host.ts';

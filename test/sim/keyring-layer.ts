@@ -1,5 +1,5 @@
 /** A State and a Rotation on a simulated member, glued as the agent glues them; keys and plan survive on a virtual disk. */
-import { aesGcm, hkdf, sha256 } from '../../agent/crypto/aes-gcm.ts';
+import { aesGcm, hkdf, sha256 } from '../../agent/platform/crypto/aes-gcm.ts';
 import { RotationDriver } from '../../proto/keyring/rotation-driver.ts';
 import { Rotation } from '../../proto/keyring/rotation.ts';
 import { restoreKeyring } from '../../proto/keyring/saved-ring.ts';

@@ -2,7 +2,7 @@ import { SecretKey } from '../../proto/secret-key.ts';
 import { TABLE } from '../../proto/state/interface.ts';
 import { toHex } from '../../proto/bytes.ts';
 import { below } from '../../proto/rng.ts';
-import { aesGcm, sha256 } from '../../agent/crypto/aes-gcm.ts';
+import { aesGcm, sha256 } from '../../agent/platform/crypto/aes-gcm.ts';
 import { cheapAead } from './cheap-aead.ts';
 import { FAULT_NAMES, play, randomScript } from './faults.ts';
 import type { Step } from './faults.ts';

@@ -1,4 +1,4 @@
-import { tunnelCryptoReady } from '../../agent/crypto/tunnel-crypto.ts';
+import { tunnelCryptoReady } from '../../agent/platform/crypto/tunnel-crypto.ts';
 import { agree, pskOf } from '../proto/tunnel/host.ts';
 import { below } from '../../proto/rng.ts';
 import { GOOD_LINK } from './network.ts';

@@ -1,9 +1,9 @@
 /** Opens the datapath layer: the TAPs, the data port and the workers that run the packet core. */
-import type { Dataplane } from '../../dataplane/dataplane.ts';
-import { openDataplaneFeature } from '../../dataplane/feature.ts';
-import { TapFilter } from '../../networks/tap-filter.ts';
-import { openTapMtus } from '../../peers/tap-mtus.ts';
-import type { TapMtus } from '../../peers/tap-mtus.ts';
+import type { Dataplane } from '../../datapath/dataplane/dataplane.ts';
+import { openDataplaneFeature } from '../../datapath/dataplane/feature.ts';
+import { TapFilter } from '../../overlay/networks/tap-filter.ts';
+import { openTapMtus } from '../../cluster/peers/tap-mtus.ts';
+import type { TapMtus } from '../../cluster/peers/tap-mtus.ts';
 import { dataplaneOptions } from '../dataplane-options.ts';
 import type { PlatformLayer } from './platform.ts';
 

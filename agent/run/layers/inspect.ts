@@ -1,11 +1,11 @@
 /** Opens the inspect layer: the features that show users what the other layers do. */
-import { route } from '../../api/route.ts';
-import { CaptureFeature } from '../../capture/feature.ts';
-import { doctorRoutes } from '../../doctor/api.ts';
-import { ExplainFeature } from '../../explain/feature.ts';
-import { explainNetworks } from '../../explain/networks.ts';
-import { ListingsFeature } from '../../listings/feature.ts';
-import { StatusFeature } from '../../status/feature.ts';
+import { route } from '../../platform/api/route.ts';
+import { CaptureFeature } from '../../inspect/capture/feature.ts';
+import { doctorRoutes } from '../../inspect/doctor/api.ts';
+import { ExplainFeature } from '../../inspect/explain/feature.ts';
+import { explainNetworks } from '../../inspect/explain/networks.ts';
+import { ListingsFeature } from '../../inspect/listings/feature.ts';
+import { StatusFeature } from '../../inspect/status/feature.ts';
 import { configApi } from '../config-api.ts';
 import type { RuntimesLayer } from './runtimes.ts';
 

@@ -1,12 +1,12 @@
 /** Opens the platform layer: the state directory, and what every feature needs from the process. */
-import { monotonicMs } from '../../base/clock.ts';
-import type { Log } from '../../base/log.ts';
-import { Notices } from '../../base/notices.ts';
-import { Signal } from '../../base/signal.ts';
-import type { RunConfig } from '../../config/run-config.ts';
-import type { RunningConfig } from '../../config/running.ts';
-import type { FeatureStack } from '../../feature/stack.ts';
-import type { DescriptorStore } from '../../io/descriptor-store.ts';
+import { monotonicMs } from '../../platform/base/clock.ts';
+import type { Log } from '../../platform/base/log.ts';
+import { Notices } from '../../platform/base/notices.ts';
+import { Signal } from '../../platform/base/signal.ts';
+import type { RunConfig } from '../../platform/config/run-config.ts';
+import type { RunningConfig } from '../../platform/config/running.ts';
+import type { FeatureStack } from '../../platform/feature/stack.ts';
+import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
 import { claimStateDirectory } from '../state-directory.ts';
 
 export interface PlatformLayer {

@@ -1,13 +1,13 @@
 /** Opens the runtimes layer: the adapters that turn containers and machines into endpoints. */
-import { openDocker } from '../../docker/docker.ts';
-import type { DockerSide } from '../../docker/docker.ts';
-import { openDockerRuntime } from '../../docker/runtime.ts';
-import type { DockerRuntime } from '../../docker/runtime.ts';
-import { EndpointJournal } from '../../endpoints/endpoint-journal.ts';
-import { TapRecovery } from '../../endpoints/tap-recovery.ts';
-import { machineRoutes } from '../../manual/api.ts';
-import { Machines, openManualRuntime } from '../../manual/machines.ts';
-import type { ManualRuntime } from '../../manual/machines.ts';
+import { openDocker } from '../../runtimes/docker/docker.ts';
+import type { DockerSide } from '../../runtimes/docker/docker.ts';
+import { openDockerRuntime } from '../../runtimes/docker/runtime.ts';
+import type { DockerRuntime } from '../../runtimes/docker/runtime.ts';
+import { EndpointJournal } from '../../overlay/endpoints/endpoint-journal.ts';
+import { TapRecovery } from '../../overlay/endpoints/tap-recovery.ts';
+import { machineRoutes } from '../../runtimes/manual/api.ts';
+import { Machines, openManualRuntime } from '../../runtimes/manual/machines.ts';
+import type { ManualRuntime } from '../../runtimes/manual/machines.ts';
 import type { DatapathLayer } from './datapath.ts';
 import type { OverlayLayer, RecoveredEndpoints } from './overlay.ts';
 

@@ -11,7 +11,7 @@
  *
  * A revocation applies to both Ed25519 keys with the same X25519 form. They differ only in the sign bit, and knowing
  * the secret of one means knowing the other. `canonicalHex` clears the bit. Non-canonical encodings are refused with
- * their signatures (agent/crypto/ed25519.ts), so there is no other way to write a key.
+ * their signatures (agent/platform/crypto/ed25519.ts), so there is no other way to write a key.
  */
 import type { Address } from '../../env.ts';
 import { bytesToIp, ipToBytes } from '../../address.ts';

@@ -6,7 +6,7 @@
  *     22 LIST    id u32 · text
  *     23 LISTED  id u32 · text
  *
- * Both texts are JSON; agent/listings/schemas.ts describes them.
+ * Both texts are JSON; agent/inspect/listings/schemas.ts describes them.
  */
 import { ByteReader, ByteWriter } from '../../bytes.ts';
 import { STATE_MAGIC, STATE_VERSION } from './messages.ts';

@@ -1,7 +1,7 @@
 /** The files that are made from the code are current. */
 import { existsSync, readFileSync } from 'node:fs';
 import tap from 'tap';
-import { PROGRAM_ROOT } from '../../../agent/base/program-root.ts';
+import { PROGRAM_ROOT } from '../../../agent/platform/base/program-root.ts';
 import { renderPages } from '../../../agent/reference/pages.ts';
 
 void tap.test('generated pages are current', async (t) => {

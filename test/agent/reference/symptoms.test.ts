@@ -1,8 +1,8 @@
 /** The commands, options and findings that the troubleshooting page names exist. */
 import tap from 'tap';
-import { CHECKS } from '../../../agent/base/checks.ts';
+import { CHECKS } from '../../../agent/platform/base/checks.ts';
 import { SYMPTOMS } from '../../../agent/reference/symptoms.ts';
-import { inProcess } from '../cli/overlayd.ts';
+import { inProcess } from '../platform/cli/overlayd.ts';
 
 const TEXTS = SYMPTOMS.flatMap(({ causes }) => causes.flat());
 

@@ -1,6 +1,6 @@
 /** What control hears of refused frames, and what is said for a port once it is allowed. */
 import t from 'tap';
-import { ipText } from '../../../agent/io/sockaddr.ts';
+import { ipText } from '../../../agent/platform/io/sockaddr.ts';
 import { ip, mac } from '../../model/bytes.ts';
 import { BROADCAST, MAC_A, MAC_B, arp, ethernet, ndp, pattern, udp, vnet } from '../../model/frame.ts';
 import type { ArpSpec } from '../../model/frame.ts';

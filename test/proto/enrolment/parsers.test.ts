@@ -1,6 +1,6 @@
 /** The formats of the enrolment protocol, and a seeded fuzz test of their parsers. */
 import t from 'tap';
-import { ready } from '../../../agent/crypto/ed25519.ts';
+import { ready } from '../../../agent/platform/crypto/ed25519.ts';
 import { WireError, fromHex, toHex } from '../../../proto/bytes.ts';
 import { openAdmission, signAdmission } from '../../../proto/enrolment/admission.ts';
 import { EnrolmentError } from '../../../proto/enrolment/interface.ts';

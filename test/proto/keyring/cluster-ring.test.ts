@@ -1,6 +1,6 @@
 /** The rules of a closed cluster's keys that a simulation of correct hosts does not reach. */
 import t from 'tap';
-import { sha256 } from '../../../agent/crypto/aes-gcm.ts';
+import { sha256 } from '../../../agent/platform/crypto/aes-gcm.ts';
 import { WireError } from '../../../proto/bytes.ts';
 import { decodeClusterKeys, encodeClusterKeys } from '../../../proto/keyring/cluster-key.ts';
 import type { ClusterKey } from '../../../proto/keyring/cluster-key.ts';

@@ -1,4 +1,4 @@
-import { sha256 } from '../../../agent/crypto/aes-gcm.ts';
+import { sha256 } from '../../../agent/platform/crypto/aes-gcm.ts';
 import { SecretKey } from '../../../proto/secret-key.ts';
 
 /** Test keys: from hex, or 32 equal bytes. */

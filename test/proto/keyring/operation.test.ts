@@ -1,5 +1,5 @@
 import t from 'tap';
-import { aesGcm, hkdf, sha256 } from '../../../agent/crypto/aes-gcm.ts';
+import { aesGcm, hkdf, sha256 } from '../../../agent/platform/crypto/aes-gcm.ts';
 import { KeyPlan } from '../../../proto/keyring/key-plan.ts';
 import { Keyring } from '../../../proto/memberlist/keyring.ts';
 import { decodeOperation, encodeOperation } from '../../../proto/keyring/operation.ts';

@@ -1,6 +1,6 @@
 /** What invented keyring records of one member cost the others, and that they displace no real ones. */
 import t from 'tap';
-import { sha256 } from '../../../agent/crypto/aes-gcm.ts';
+import { sha256 } from '../../../agent/platform/crypto/aes-gcm.ts';
 import { Keyring } from '../../../proto/memberlist/keyring.ts';
 import type { KeyringRecord } from '../../../proto/keyring/key-records.ts';
 import { encodeOperation } from '../../../proto/keyring/operation.ts';

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { aesGcm } from '../../../agent/crypto/aes-gcm.ts';
+import { aesGcm } from '../../../agent/platform/crypto/aes-gcm.ts';
 import { openBlock, encryptBlock, encryptedBytes } from '../../../proto/memberlist/encrypted-block.ts';
 import type { Encryptor, EncryptionVersion } from '../../../proto/memberlist/encrypted-block.ts';
 import { openPacket, encryptPacket } from '../../../proto/memberlist/packet.ts';

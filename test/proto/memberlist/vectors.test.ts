@@ -7,7 +7,7 @@ import { StreamParser } from '../../../proto/memberlist/stream-parser.ts';
 import type { StreamMessage, StreamParserOptions } from '../../../proto/memberlist/stream-parser.ts';
 import { openBlock } from '../../../proto/memberlist/encrypted-block.ts';
 import type { Encryptor } from '../../../proto/memberlist/encrypted-block.ts';
-import { aesGcm } from '../../../agent/crypto/aes-gcm.ts';
+import { aesGcm } from '../../../agent/platform/crypto/aes-gcm.ts';
 import { keyOf } from '../keyring/keys.ts';
 import {
   fromHex,

@@ -1,6 +1,6 @@
 /** Path probes inside sessions: nothing is sent without a session, and only authentic messages are accepted. */
 import t from 'tap';
-import { tunnelCryptoReady } from '../../../agent/crypto/tunnel-crypto.ts';
+import { tunnelCryptoReady } from '../../../agent/platform/crypto/tunnel-crypto.ts';
 import type { PathTransmit } from '../../../proto/pmtu/paths.ts';
 import { Paths } from '../../../proto/pmtu/paths.ts';
 import { plaintextAnswer } from '../../../proto/pmtu/messages.ts';

@@ -1,6 +1,6 @@
 /** Gossip encryption that is switched on while a member runs, and a member that has no key yet. */
 import t from 'tap';
-import { aesGcm } from '../../../agent/crypto/aes-gcm.ts';
+import { aesGcm } from '../../../agent/platform/crypto/aes-gcm.ts';
 import { Keyring } from '../../../proto/memberlist/keyring.ts';
 import { encodeStream } from '../../../proto/memberlist/stream-message.ts';
 import { announcedKeys } from '../../../proto/swim/meta.ts';

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { aesGcm } from '../../../agent/crypto/aes-gcm.ts';
+import { aesGcm } from '../../../agent/platform/crypto/aes-gcm.ts';
 import { Keyring } from '../../../proto/memberlist/keyring.ts';
 import type { SecretKey } from '../../../proto/secret-key.ts';
 import type { Encryptor } from '../../../proto/memberlist/encrypted-block.ts';

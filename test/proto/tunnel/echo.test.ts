@@ -1,5 +1,5 @@
 import t from 'tap';
-import { tunnelCrypto, tunnelCryptoReady } from '../../../agent/crypto/tunnel-crypto.ts';
+import { tunnelCrypto, tunnelCryptoReady } from '../../../agent/platform/crypto/tunnel-crypto.ts';
 import type { Address } from '../../../proto/env.ts';
 import { SeededRng } from '../../../proto/rng.ts';
 import { random } from '../../../proto/tunnel/crypto.ts';

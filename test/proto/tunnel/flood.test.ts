@@ -1,6 +1,6 @@
 import t from 'tap';
 import type { Test } from 'tap';
-import { tunnelCrypto, tunnelCryptoReady } from '../../../agent/crypto/tunnel-crypto.ts';
+import { tunnelCrypto, tunnelCryptoReady } from '../../../agent/platform/crypto/tunnel-crypto.ts';
 import type { Address } from '../../../proto/env.ts';
 import { SeededRng } from '../../../proto/rng.ts';
 import { concat, random } from '../../../proto/tunnel/crypto.ts';

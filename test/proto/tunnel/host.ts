@@ -1,4 +1,4 @@
-import { tunnelCrypto } from '../../../agent/crypto/tunnel-crypto.ts';
+import { tunnelCrypto } from '../../../agent/platform/crypto/tunnel-crypto.ts';
 import type { Address } from '../../../proto/env.ts';
 import { nonceOf } from '../../../proto/tunnel/crypto.ts';
 import type { KeyPair, TunnelCrypto } from '../../../proto/tunnel/crypto.ts';

@@ -1,7 +1,7 @@
 import { inspect } from 'node:util';
 import t from 'tap';
 import type { Test } from 'tap';
-import { tunnelCryptoReady } from '../../../agent/crypto/tunnel-crypto.ts';
+import { tunnelCryptoReady } from '../../../agent/platform/crypto/tunnel-crypto.ts';
 import type { Address } from '../../../proto/env.ts';
 import { TYPE } from '../../../proto/tunnel/messages.ts';
 import type { TunnelTiming } from '../../../proto/tunnel/options.ts';

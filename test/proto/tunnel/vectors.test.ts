@@ -9,7 +9,7 @@ import {
 } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import t from 'tap';
-import { tunnelCrypto, tunnelCryptoReady } from '../../../agent/crypto/tunnel-crypto.ts';
+import { tunnelCrypto, tunnelCryptoReady } from '../../../agent/platform/crypto/tunnel-crypto.ts';
 import { NO_BYTES, nonceOf } from '../../../proto/tunnel/crypto.ts';
 import type { KeyPair, TunnelCrypto } from '../../../proto/tunnel/crypto.ts';
 import { Handshake, IK_PSK2 } from '../../../proto/tunnel/noise.ts';

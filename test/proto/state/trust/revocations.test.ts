@@ -1,8 +1,8 @@
 /** Revocations: their form, order and limits. test/sim/revocation tests them in a cluster. */
 import * as fc from 'fast-check';
 import t, { type Test } from 'tap';
-import { newSeed, ready, signerOf, verifier } from '../../../../agent/crypto/ed25519.ts';
-import { tunnelKeyOfIdentity } from '../../../../agent/crypto/tunnel-crypto.ts';
+import { newSeed, ready, signerOf, verifier } from '../../../../agent/platform/crypto/ed25519.ts';
+import { tunnelKeyOfIdentity } from '../../../../agent/platform/crypto/tunnel-crypto.ts';
 import { WireError, fromHex, toHex } from '../../../../proto/bytes.ts';
 import { Identities } from '../../../../proto/state/trust/identities.ts';
 import { TABLE } from '../../../../proto/state/interface.ts';

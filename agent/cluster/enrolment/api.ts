@@ -1,0 +1,102 @@
+/** API routes of the closed cluster: create, join and forget it, and invite hosts. */
+import { z } from 'zod';
+import { defineRoute, named, route } from '../../platform/api/route.ts';
+import type { Route } from '../../platform/api/route.ts';
+import { gossipApi } from '../gossip/api.ts';
+import {
+  cancelledInvitationSchema,
+  clusterChangeSchema,
+  clusterSchema,
+  invitationSchema,
+  inviteRequestSchema,
+  newInvitationSchema,
+} from './schemas.ts';
+import type {
+  CancelledInvitation,
+  ClusterChange,
+  ClusterInfo,
+  Invitation,
+  InviteRequest,
+  NewInvitation,
+} from './schemas.ts';
+
+named('Cluster', clusterSchema);
+named('ClusterChange', clusterChangeSchema);
+named('Invitation', invitationSchema);
+
+export const clusterApi = {
+  show: defineRoute({
+    method: 'GET',
+    path: '/v1/cluster',
+    summary: 'Show whether the cluster is closed, and whether this host is a member',
+    response: clusterSchema,
+  }),
+  init: defineRoute({
+    method: 'POST',
+    path: '/v1/cluster',
+    summary: 'Create a closed cluster; on a member, nothing changes',
+    response: clusterChangeSchema,
+    body: named('InitRequest', z.strictObject({ encrypted: z.boolean().optional() })),
+  }),
+  join: defineRoute({
+    method: 'POST',
+    path: '/v1/cluster/join',
+    summary: 'Join a closed cluster with a token; if no issuer answers, the daemon keeps trying',
+    response: clusterChangeSchema,
+    body: named('TokenRequest', z.strictObject({ token: z.string() })),
+  }),
+  forget: defineRoute({
+    method: 'DELETE',
+    path: '/v1/cluster',
+    summary: 'Leave the cluster, delete the membership and all keys, and restart the daemon',
+    response: gossipApi.leave.response,
+  }),
+  invitations: defineRoute({
+    method: 'GET',
+    path: '/v1/invitations',
+    summary: 'List the invitations of all members, without their tokens',
+    response: z.array(invitationSchema),
+  }),
+  invite: defineRoute({
+    method: 'POST',
+    path: '/v1/invitations',
+    summary: 'Create a join token',
+    response: named('NewInvitation', newInvitationSchema),
+    body: named('InviteRequest', inviteRequestSchema),
+  }),
+  cancel: defineRoute({
+    method: 'DELETE',
+    path: '/v1/invitations/:id',
+    summary: 'Cancel an invitation; hosts that joined with it stay',
+    response: named('CancelledInvitation', cancelledInvitationSchema),
+    parameters: { id: 'ID of the invitation' },
+  }),
+};
+
+export interface ClusterCommands {
+  info(): ClusterInfo;
+  init(isEncrypted: boolean): ClusterChange;
+  join(token: string): Promise<ClusterChange>;
+  forget(): Promise<void>;
+}
+
+export interface InvitationCommands {
+  list(): Invitation[];
+  create(request: InviteRequest): Promise<NewInvitation>;
+  cancel(id: string): Promise<CancelledInvitation>;
+}
+
+export function clusterRoutes(cluster: ClusterCommands, invitations: InvitationCommands): Route[] {
+  return [
+    route(clusterApi.show, () => cluster.info()),
+    route(clusterApi.init, ({ body }) => cluster.init(body.encrypted ?? false)),
+    route(clusterApi.join, ({ body }) => cluster.join(body.token)),
+    route(clusterApi.forget, async () => {
+      await cluster.forget();
+      return {};
+    }),
+    route(clusterApi.invitations, () => invitations.list()),
+    route(clusterApi.invite, ({ body }) => invitations.create(body)),
+    route(clusterApi.cancel, ({ parameters: { id = '' } }) => invitations.cancel(id)),
+  ];
+}

@@ -1,0 +1,87 @@
+/** `overlayd invite`: creates, lists and cancels join tokens. */
+import type { Command } from 'commander';
+import { clientVerb, withClient } from '../../../platform/cli/client-command.ts';
+import type { ClientOptions } from '../../../platform/cli/client-command.ts';
+import type { CliContext } from '../../../platform/cli/context.ts';
+import { parseDuration } from '../../../platform/cli/duration.ts';
+import { humanDuration, printJson, printRows, printable } from '../../../platform/cli/output.ts';
+import type { Column } from '../../../platform/cli/output.ts';
+import { clusterApi } from '../api.ts';
+import type { Invitation, NewInvitation } from '../schemas.ts';
+
+interface InviteOptions extends ClientOptions {
+  readonly ttl?: number;
+  readonly reusable?: true;
+  readonly addr?: string;
+  readonly replace?: string;
+  readonly quiet?: true;
+}
+
+export function inviteCommand(context: CliContext): Command {
+  const invite = clientVerb('invite', 'create a token with which another host joins this cluster', [
+    'overlayd invite                         for one host, within an hour',
+    'overlayd invite --reusable --ttl 7d -q  for any number of hosts; prints only the token',
+    'overlayd invite --replace host-c        for a host that was reinstalled',
+    'overlayd invite ls',
+  ])
+    .option('--ttl <TIME>', 'how long the token is valid, at most 90d (default: 1h)', parseDuration)
+    .option('--reusable', 'admit any number of hosts; needs --ttl')
+    .option('--addr <HOST[:PORT]>', 'address at which the new host reaches this one, if it is behind NAT')
+    .option('--replace <HOST>', 'revoke the key of this member when a new host joins under its name')
+    .option('-q, --quiet', 'print only the token')
+    .addCommand(listCommand(context))
+    .addCommand(removeCommand(context));
+  return invite.action(async (options: InviteOptions) => {
+    const { ttl, reusable, addr, replace } = options;
+    const body = { ttlSeconds: ttl === undefined ? undefined : ttl / 1000, reusable, addr, replace };
+    const invitation = await withClient(options.socket, (client) => client.ask(clusterApi.invite, { body }));
+    if (options.output === 'json') printJson(context, invitation);
+    else context.out(options.quiet === true ? `${invitation.token}\n` : joinInstructions(invitation));
+  });
+}
+
+export function joinInstructions({ token, reusable, expires }: NewInvitation): string {
+  const seconds = Math.max(1, (Date.parse(expires) - Date.now()) / 1000);
+  const within = humanDuration(seconds < 300 ? Math.ceil(seconds) : Math.round(seconds / 60) * 60);
+  const what = reusable ? 'To add hosts, run this on each' : 'To add a host, run this on it';
+  return `${what} within ${within}:\n  overlayd join ${token}\n`;
+}
+
+function listCommand(context: CliContext): Command {
+  return clientVerb('ls', 'list the invitations of all members; tokens are never shown again', [
+    'overlayd invite ls',
+  ]).action(async (_: unknown, command: Command) => {
+    const options: ClientOptions = command.optsWithGlobals();
+    const invitations = await withClient(options.socket, (client) => client.ask(clusterApi.invitations));
+    printRows(context, options, invitations, COLUMNS);
+  });
+}
+
+function removeCommand(context: CliContext): Command {
+  return clientVerb('rm', 'cancel an invitation; hosts that joined with it stay', [
+    'overlayd invite rm 5d41402a',
+  ])
+    .argument('<ID>', 'ID from "overlayd invite ls"')
+    .action(async (id: string, _: unknown, command: Command) => {
+      const options: ClientOptions = command.optsWithGlobals();
+      const invitation = await withClient(options.socket, (client) =>
+        client.ask(clusterApi.cancel, { parameters: { id } }),
+      );
+      if (options.output === 'json') printJson(context, invitation);
+      else context.out(`invitation ${invitation.id} is ${invitation.state}\n`);
+      for (const host of invitation.unconfirmed)
+        context.err(
+          `warning: ${printable(host)} does not respond, and accepts the token until it receives the cancellation\n`,
+        );
+    });
+}
+
+const COLUMNS: readonly Column<Invitation>[] = [
+  { title: 'ID', value: ({ id }) => id },
+  { title: 'INVITER', value: ({ inviter }) => printable(inviter) },
+  { title: 'REUSABLE', value: ({ reusable }) => reusable },
+  { title: 'STATE', value: ({ state }) => state },
+  { title: 'EXPIRES', value: ({ expires }) => expires },
+  { title: 'USED BY', value: ({ usedBy }) => printable(usedBy.join(', ')) },
+  { title: 'ISSUERS', wide: true, value: ({ issuers }) => printable(issuers.join(', ')) },
+];

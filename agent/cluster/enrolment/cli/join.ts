@@ -1,0 +1,108 @@
+/** `overlayd join`: joins a closed cluster with a token, or any cluster through the addresses of its hosts. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Command } from 'commander';
+import { OverlaydError } from '../../../platform/base/errors.ts';
+import { clientVerb, withClient } from '../../../platform/cli/client-command.ts';
+import type { ClientOptions } from '../../../platform/cli/client-command.ts';
+import { EXIT } from '../../../platform/cli/context.ts';
+import type { CliContext } from '../../../platform/cli/context.ts';
+import { printJson, printable } from '../../../platform/cli/output.ts';
+import { parseHostPort } from '../../../platform/config/address.ts';
+import { isTokenText, readToken } from '../../../platform/config/token.ts';
+import { gossipApi } from '../../gossip/api.ts';
+import { clusterApi } from '../api.ts';
+import type { ClusterChange, ClusterInfo } from '../schemas.ts';
+import { requestUnlessMember, stateDirOption, reportStored, withDaemon } from './daemon-access.ts';
+import type { DaemonPlace } from './daemon-access.ts';
+
+const WAIT_MS = 30_000;
+const POLL_MS = 250;
+/** Far more than a token has. Guards against a device or a large file on stdin. */
+const STDIN_MAX_CHARS = 4_096;
+
+type JoinOptions = ClientOptions & DaemonPlace;
+
+export function joinCommand(context: CliContext): Command {
+  const join = clientVerb(
+    'join',
+    'join a cluster with a token and start the service, or join through hosts',
+    [
+      'overlayd join ovd1.AH88mgK…',
+      'overlayd join - < token-file',
+      'overlayd join 192.0.2.1',
+      'overlayd join host-a:7946 host-b:7946',
+    ],
+  )
+    .argument('<ADDR...>', 'a token, "-" to read it from stdin, or HOST[:PORT] of hosts in the cluster')
+    .addOption(stateDirOption());
+  return join.action(async (words: string[], options: JoinOptions) => {
+    const token = words.find((word) => word === '-' || isTokenText(word));
+    if (token !== undefined) {
+      // The pieces of a token that a line break has split are not quoted.
+      if (words.length > 1) join.error('error: a token must be the only argument, without spaces');
+      return joinWithToken(context, options, token === '-' ? await readStdin() : token);
+    }
+    const wrong = words.find((address) => parseHostPort(address, 1) === undefined);
+    if (wrong !== undefined) join.error(`error: '${wrong}' is not HOST or HOST:PORT`);
+    return joinThrough(context, options, words);
+  });
+}
+
+async function readStdin(): Promise<string> {
+  let text = '';
+  for await (const chunk of process.stdin.setEncoding('utf8')) {
+    text += String(chunk);
+    if (text.length > STDIN_MAX_CHARS || (process.stdin.isTTY && text.includes('\n'))) break;
+  }
+  return text.trim();
+}
+
+async function joinWithToken(context: CliContext, options: JoinOptions, token: string): Promise<void> {
+  readToken(token);
+  const deadline = performance.now() + WAIT_MS;
+  let isRequested = false;
+  const prepare = requestUnlessMember({ type: 'join', token }, () => {
+    isRequested = true;
+  });
+  const first = await withDaemon(context, options, prepare, (client) =>
+    client.ask(clusterApi.join, { body: { token } }),
+  );
+  if (first === undefined) {
+    const what = isRequested ? 'The token is used at the next start.' : 'This host is a member already.';
+    return reportStored(context, options, `${what} Now run "overlayd run".`);
+  }
+  let { cluster } = first;
+  while (cluster.joining?.state === 'trying' && performance.now() < deadline) {
+    await sleep(POLL_MS);
+    cluster = await withClient(options.socket, (client) => client.ask(clusterApi.show));
+  }
+  if (cluster.joining !== undefined) throw joinError(cluster.joining);
+  const result = { cluster, wasMember: first.wasMember && !isRequested };
+  if (options.output === 'json') printJson(context, result);
+  else context.out(`${printable(joinedText(result))}\n`);
+}
+
+function joinError({ state, code, error, hint }: NonNullable<ClusterInfo['joining']>): OverlaydError {
+  const exitCode = state === 'trying' ? EXIT.unreachable : EXIT.notPermitted;
+  return new OverlaydError(code, printable(error), { hint: printable(hint), exitCode });
+}
+
+function joinedText({ cluster: { id, members, joinedThrough }, wasMember }: ClusterChange): string {
+  const hosts = `${members} ${members === 1 ? 'host' : 'hosts'}`;
+  if (wasMember) return `this host is already a member of cluster ${id}; ${hosts}`;
+  const through = joinedThrough === undefined ? '' : ` through ${joinedThrough.name} (${joinedThrough.addr})`;
+  return `joined cluster ${id}${through}; ${hosts}`;
+}
+
+async function joinThrough(context: CliContext, options: ClientOptions, addresses: string[]): Promise<void> {
+  const result = await withClient(options.socket, (client) =>
+    client.ask(gossipApi.join, { body: { addresses } }),
+  );
+  if (options.output === 'json') printJson(context, result);
+  else context.out(`joined through ${result.joined} of ${addresses.length}\n`);
+  for (const { addr, error, hint } of result.errors) {
+    context.err(`overlayd: ${printable(addr)}: ${printable(error)}\n`);
+    if (hint !== undefined) context.err(`  ${printable(hint)}\n`);
+  }
+  if (result.errors.length > 0) context.exitCode = EXIT.failed;
+}

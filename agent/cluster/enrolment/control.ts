@@ -1,0 +1,256 @@
+/**
+ * Creates, joins and forgets a closed cluster, for the API and for the options `init` and `join`.
+ *
+ * A token that is refused at once changes nothing: the host closes only when it is admitted, or when no issuer has answered
+ * and the daemon keeps trying. A token from the command line is then stored, so that the attempts survive a restart.
+ */
+import type { EnrolmentEvent, EnrolmentNode, Host } from '../../../proto/enrolment/interface.ts';
+import { monotonicMs } from '../../platform/base/clock.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { Log } from '../../platform/base/log.ts';
+import { formatHostPort } from '../../platform/config/address.ts';
+import { readToken } from '../../platform/config/token.ts';
+import type { Gossip } from '../gossip/gossip.ts';
+import { otherMembers } from '../gossip/members.ts';
+import type { GossipKeys } from '../keyring/gossip-keys.ts';
+import type { ClusterFile, ClusterRequest } from '../../platform/store/cluster-file.ts';
+import type { ClusterCommands } from './api.ts';
+import {
+  checkNoFormerPeers,
+  checkNoPeers,
+  describeJoin,
+  enrolmentCommand,
+  isTokenUnknown,
+  otherCluster,
+  unknownToken,
+} from './refusals.ts';
+import { shortId } from './schemas.ts';
+import type { ClusterChange, ClusterInfo } from './schemas.ts';
+import { waitUntil } from './wait.ts';
+
+/** Longer than one attempt at an issuer takes. */
+const ATTEMPT_MS = 15_000;
+/** The time for further attempts if the first ones are inconclusive. */
+const RETRIES_MS = 5_000;
+/** The time for the first exchange of gossip, so that the next command finds the cluster's networks. */
+const GOSSIP_MS = 5_000;
+
+export interface ControlParts {
+  readonly self: string;
+  readonly stateDir: string;
+  readonly node: EnrolmentNode;
+  readonly file: ClusterFile;
+  readonly keys: Pick<GossipKeys, 'require' | 'isClosed' | 'encryption'>;
+  readonly gossip: Pick<Gossip, 'swim' | 'join' | 'leave' | 'isAlone'>;
+  /** Called after this host has created a cluster. */
+  readonly onFounded: () => void;
+  readonly restart: () => void;
+  readonly log: Log;
+}
+
+export class ClusterControl implements ClusterCommands {
+  readonly #parts: ControlParts;
+  /** The token that the daemon keeps trying in the background. */
+  #pending: string | undefined;
+  #joinedThrough: ClusterInfo['joinedThrough'];
+  #isBusy = false;
+  #isRestarting = false;
+
+  constructor(parts: ControlParts) {
+    this.#parts = parts;
+  }
+
+  /** From now on cluster.json contains the request to forget, which nothing may overwrite. */
+  get isRestarting(): boolean {
+    return this.#isRestarting;
+  }
+
+  get isMember(): boolean {
+    return ['member', 'adopting'].includes(this.#parts.node.phase);
+  }
+
+  info(): ClusterInfo {
+    const { node, keys, self } = this.#parts;
+    const { cluster, joining } = node;
+    return {
+      access: keys.isClosed ? 'closed' : keys.encryption.mode === 'required' ? 'keyring' : 'open',
+      ...(cluster !== undefined && {
+        id: shortId(cluster.id),
+        members: node.members().size,
+        encryptedByDefault: cluster.isEncryptedByDefault,
+      }),
+      ...(joining !== undefined && { joining: describeJoin(joining, self) }),
+      ...(this.#joinedThrough !== undefined && { joinedThrough: this.#joinedThrough }),
+      ...(this.#isRestarting && { restarting: true }),
+    };
+  }
+
+  /** Carries out a request from cluster.json or the configuration, unless this host is a member. Throws OverlaydError. */
+  follow(request: ClusterRequest | undefined): void {
+    const { node, keys } = this.#parts;
+    if (request?.type === 'init' && node.cluster === undefined) this.#found(request.encrypted);
+    if (request?.type !== 'join' || this.isMember) return;
+    if (node.cluster !== undefined && shortId(node.cluster.id) !== readToken(request.token).cluster) return;
+    keys.require();
+    this.#pending = request.token;
+    this.#try(request.token);
+  }
+
+  /** For a reload that has changed the token in the configuration. */
+  replaceConfigured(before: string | undefined, token: string | undefined): void {
+    if (token !== undefined) return this.follow({ type: 'join', token });
+    if (this.#pending !== undefined && this.#pending !== before) return;
+    this.#pending = undefined;
+    this.#parts.node.stopJoining();
+  }
+
+  /** Throws OverlaydError if this host is in a cluster that is not closed. */
+  checkAlone(command: 'init' | 'join'): void {
+    const { keys, gossip, stateDir } = this.#parts;
+    if (keys.isClosed) return;
+    const peers = otherMembers(gossip.swim).filter(({ state }) => state !== 'left');
+    checkNoPeers(
+      peers.map(({ name }) => name),
+      command,
+    );
+    checkNoFormerPeers(stateDir, command);
+  }
+
+  init(isEncrypted: boolean): ClusterChange {
+    this.#checkIdle();
+    const wasMember = this.#parts.node.cluster !== undefined;
+    if (!wasMember) {
+      this.checkAlone('init');
+      this.#found(isEncrypted);
+    }
+    return { cluster: this.info(), wasMember };
+  }
+
+  /** Creates a cluster of this host and the other hosts of its running cluster. */
+  adopt(isEncrypted: boolean, hosts: readonly Host[]): void {
+    this.#checkIdle();
+    this.#found(isEncrypted, hosts);
+  }
+
+  async join(token: string): Promise<ClusterChange> {
+    const { node, gossip } = this.#parts;
+    const { cluster, addresses } = readToken(token);
+    this.#checkIdle();
+    if (node.cluster === undefined) this.checkAlone('join');
+    else if (shortId(node.cluster.id) !== cluster) throw otherCluster(shortId(node.cluster.id), cluster);
+    const [wasMember, joinedBefore] = [this.isMember, this.#joinedThrough];
+    this.#isBusy = true;
+    try {
+      this.#try(token);
+      await waitUntil(ATTEMPT_MS, () => this.#hasOutcome());
+      await waitUntil(RETRIES_MS, () => !this.#isInDoubt());
+      this.#settle(token);
+      if (this.isMember) {
+        if (gossip.swim.self.state === 'left')
+          await gossip.join(addresses.map(({ ip, port }) => ({ host: ip, port })));
+        await waitUntil(GOSSIP_MS, () => !gossip.isAlone() || node.members().size === 1);
+      }
+      return { cluster: this.info(), wasMember: wasMember && this.#joinedThrough === joinedBefore };
+    } finally {
+      this.#isBusy = false;
+    }
+  }
+
+  async forget(): Promise<void> {
+    const { file, node, gossip, restart } = this.#parts;
+    this.#checkIdle();
+    file.write({ request: { type: 'forget' } });
+    this.#isRestarting = true;
+    node.stopJoining();
+    await gossip.leave();
+    // The response is sent first.
+    setImmediate(restart);
+  }
+
+  handleEvent(event: EnrolmentEvent): void {
+    const { node, self, log } = this.#parts;
+    if (event.type === 'joined') {
+      const { through: peer, addr } = event;
+      this.#pending = undefined;
+      this.#joinedThrough = { name: peer, addr: addr.ip };
+      log.info({ peer, addr: formatHostPort(addr.ip, addr.port) }, `joined cluster ${this.info().id}`);
+    } else if (event.type === 'join-refused' && node.joining !== undefined) {
+      const { invitation, error, hint } = describeJoin(node.joining, self);
+      // A command reports its own refusal.
+      if (!this.#isBusy) log.error({ invitation }, `cannot join the cluster: ${error}. ${hint}`);
+      if (this.#pending !== undefined && readToken(this.#pending).id === invitation) this.#dropPending();
+    }
+  }
+
+  #found(isEncryptedByDefault: boolean, adopt?: readonly Host[]): void {
+    const { node, gossip, onFounded, log } = this.#parts;
+    enrolmentCommand(() => node.found(monotonicMs(), { isEncryptedByDefault, adopt }));
+    node.stopJoining();
+    this.#pending = undefined;
+    onFounded();
+    if (gossip.swim.self.state === 'left') void gossip.join([]);
+    log.info({}, `created cluster ${this.info().id}`);
+  }
+
+  #try(token: string): void {
+    enrolmentCommand(() => this.#parts.node.join(monotonicMs(), token));
+  }
+
+  /** Whether this host was admitted or refused, or has tried every issuer once. */
+  #hasOutcome(): boolean {
+    const { joining } = this.#parts.node;
+    if (joining === undefined || joining.refusal !== undefined) return true;
+    return joining.issuers.every(({ error }) => error !== undefined);
+  }
+
+  /**
+   * A busy issuer closes streams like one that does not know the token. A host that has the cluster already presents the
+   * token only in a second attempt, after the issuer has denied its membership.
+   */
+  #isInDoubt(): boolean {
+    const { joining, cluster } = this.#parts.node;
+    if (joining === undefined || joining.refusal !== undefined) return false;
+    return cluster !== undefined || isTokenUnknown(joining);
+  }
+
+  /** Decides what follows the first attempts with a token from the command line. Throws OverlaydError. */
+  #settle(token: string): void {
+    const { node, file, keys, self } = this.#parts;
+    const { joining } = node;
+    if (joining === undefined) return;
+    try {
+      if (joining.refusal !== undefined) {
+        const { code, error, hint } = describeJoin(joining, self);
+        throw new OverlaydError(code, error, { hint, exitCode: 4 });
+      }
+      if (this.isMember) return node.stopJoining();
+      if (isTokenUnknown(joining)) throw unknownToken(joining);
+      if (node.cluster === undefined) file.write({ request: { type: 'join', token } });
+      this.#pending = token;
+      keys.require();
+    } catch (error) {
+      if (this.#pending === undefined) node.stopJoining();
+      else this.#try(this.#pending);
+      throw error;
+    }
+  }
+
+  /** A stored token that was refused is deleted. The file stays, so the host stays closed. */
+  #dropPending(): void {
+    const { file, log } = this.#parts;
+    this.#pending = undefined;
+    try {
+      if (file.read()?.request?.type === 'join') file.write({});
+    } catch (err) {
+      log.warn({ err }, 'the refused token could not be deleted; it is tried again at the next start');
+    }
+  }
+
+  #checkIdle(): void {
+    if (!this.#isBusy && !this.#isRestarting) return;
+    const other = this.#isBusy ? 'overlayd join' : 'overlayd leave --forget';
+    throw new OverlaydError('OVL_BUSY', `"${other}" is still running on this host`, {
+      hint: 'Try again in a few seconds.',
+    });
+  }
+}

@@ -1,0 +1,52 @@
+/** Logs what the enrolment protocol does for other hosts, and why a token does not admit this one yet. */
+import type { EnrolmentEvent, EnrolmentNode } from '../../../proto/enrolment/interface.ts';
+import { TokenBucket } from '../../../proto/token-bucket.ts';
+import { monotonicMs } from '../../platform/base/clock.ts';
+import type { Log } from '../../platform/base/log.ts';
+import { describeJoin, refusalText } from './refusals.ts';
+
+const LINES_PER_MINUTE = 10;
+
+export class EventLog {
+  readonly #node: Pick<EnrolmentNode, 'joining'>;
+  readonly #self: string;
+  readonly #log: Log;
+  /** The holder of an old token must not be able to fill the disk. */
+  readonly #lines = new TokenBucket(LINES_PER_MINUTE / 60, LINES_PER_MINUTE);
+  #reportedToken: string | undefined;
+
+  constructor(node: Pick<EnrolmentNode, 'joining'>, self: string, log: Log) {
+    this.#node = node;
+    this.#self = self;
+    this.#log = log;
+  }
+
+  handle(event: EnrolmentEvent): void {
+    if (event.type === 'admitted') {
+      const { host, addr, invitationId: invitation } = event;
+      this.#log.info({ peer: host.name, addr: addr.ip, invitation }, 'admitted a host to the cluster');
+    } else if (event.type === 'refused' && this.#lines.take(monotonicMs(), 1)) {
+      const { host, addr, invitationId: invitation, refusal } = event;
+      const [why] = refusalText(refusal, host.name);
+      this.#log.warn({ peer: host.name, addr: addr.ip, invitation }, `refused to admit a host: ${why}`);
+    } else if (event.type === 'save-failed' && this.#lines.take(monotonicMs(), 1)) {
+      this.#log.error(
+        { err: event.error },
+        'the membership cannot be saved; no keys are exchanged until it is',
+      );
+    } else if (event.type === 'synced' && event.error !== undefined) {
+      this.#log.debug({ peer: event.host, error: event.error }, 'cannot synchronise with a member');
+    }
+  }
+
+  /** Reports once for each token that none of its issuers has answered. */
+  reportUnanswered(): void {
+    const { joining } = this.#node;
+    if (joining === undefined || joining.refusal !== undefined || joining.tokenId === this.#reportedToken)
+      return;
+    if (joining.issuers.some(({ error }) => error === undefined)) return;
+    this.#reportedToken = joining.tokenId;
+    const { invitation, error, hint } = describeJoin(joining, this.#self);
+    this.#log.warn({ invitation }, `${error}. ${hint}`);
+  }
+}

@@ -1,0 +1,231 @@
+/** The closed cluster: runs the enrolment protocol, stores its state, and serves `init`, `invite` and `join TOKEN`. */
+import { WireError } from '../../../proto/bytes.ts';
+import { Enrolment } from '../../../proto/enrolment/enrolment.ts';
+import type {
+  EnrolmentEvent,
+  EnrolmentNode,
+  Host,
+  SavedCluster,
+} from '../../../proto/enrolment/interface.ts';
+import type { State } from '../../../proto/state/replica/state.ts';
+import { everySeconds } from '../../platform/base/beat.ts';
+import { monotonicMs, wallMs } from '../../platform/base/clock.ts';
+import { DeadlineTimer } from '../../platform/base/deadline-timer.ts';
+import { systemRng } from '../../platform/base/entropy.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import type { Log } from '../../platform/base/log.ts';
+import { CoalescedTask } from '../../platform/base/serial-queue.ts';
+import { unwatchAll } from '../../platform/base/signal.ts';
+import type { Unwatch } from '../../platform/base/signal.ts';
+import type { RunConfig } from '../../platform/config/run-config.ts';
+import { verifier } from '../../platform/crypto/ed25519.ts';
+import { tunnelCrypto, tunnelKeyOfIdentity } from '../../platform/crypto/tunnel-crypto.ts';
+import type { Feature, ReloadStep } from '../../platform/feature/feature.ts';
+import type { Gossip } from '../gossip/gossip.ts';
+import { NOT_READY } from '../gossip/readiness.ts';
+import type { HostIdentity } from '../identity/identity-file.ts';
+import type { KeyringFeature } from '../keyring/feature.ts';
+import type { GossipKeys } from '../keyring/gossip-keys.ts';
+import { ClusterFile, damagedClusterFile } from '../../platform/store/cluster-file.ts';
+import { clusterRoutes } from './api.ts';
+import { ClusterControl } from './control.ts';
+import { EventLog } from './event-log.ts';
+import { checkConfiguredToken, checkMembership } from './findings.ts';
+import { RestartRequest } from './forget.ts';
+import { Invitations } from './invitations.ts';
+import { clusterMetrics } from './metrics.ts';
+import type { ClusterInfo, NewInvitation } from './schemas.ts';
+import type { ClusterStart } from './start.ts';
+
+const REPORT_SECONDS = 2;
+
+export interface ClusterOptions {
+  readonly config: RunConfig;
+  readonly clusterStart: ClusterStart;
+  readonly identity: HostIdentity;
+  readonly state: State;
+  readonly gossip: Gossip;
+  readonly keys: GossipKeys;
+  readonly keyring: Pick<KeyringFeature, 'handover' | 'follow' | 'refresh'>;
+  /** Stops the daemon. */
+  readonly stop: (reason: Error) => void;
+  readonly log: Log;
+}
+
+export class ClusterFeature implements Feature {
+  readonly node: EnrolmentNode;
+  readonly routes;
+  readonly metrics;
+  readonly #options: ClusterOptions;
+  readonly #file: ClusterFile;
+  readonly #control: ClusterControl;
+  readonly #invitations: Invitations;
+  readonly #events: EventLog;
+  readonly #unwatch: Unwatch;
+  readonly #timer = new DeadlineTimer(() => this.#run());
+  readonly #rearm = new CoalescedTask(() => this.#timer.arm(this.node.nextDeadline()));
+  #token: string | undefined;
+  #isStopped = false;
+  #hasFounded = false;
+
+  /** Call in the same turn of the event loop in which gossip opens, so that no message comes first. Throws OverlaydError. */
+  constructor(options: ClusterOptions) {
+    const { config, gossip, keys, keyring, log } = options;
+    const { nodeName: self, stateDir } = config;
+    this.#options = options;
+    this.#token = config.token;
+    this.#file = new ClusterFile(stateDir);
+    // The file is read again, because that of a cloned host has been set aside since `prepareCluster`.
+    const content = this.#file.read();
+    const node = this.#openNode(content?.membership);
+    this.node = node;
+    this.#events = new EventLog(node, self, log);
+    this.#invitations = new Invitations(node, gossip.swim, log);
+    this.#control = new ClusterControl({
+      self,
+      stateDir,
+      node,
+      file: this.#file,
+      keys,
+      gossip,
+      onFounded: () => {
+        this.#hasFounded = true;
+        keyring.refresh();
+      },
+      restart: () => options.stop(new RestartRequest()),
+      log,
+    });
+    this.routes = clusterRoutes(this.#control, this.#invitations);
+    this.metrics = clusterMetrics(node, () => keys.isClosed);
+    this.#unwatch = unwatchAll(
+      gossip.changed.clusterRecords.watch(() => this.#run()),
+      everySeconds(REPORT_SECONDS, () => this.#events.reportUnanswered()),
+    );
+    keyring.follow(node);
+    gossip.expect({
+      hasPeers: () => this.#expectsPeers(),
+      addresses: () => node.joining?.issuers.map(({ addr }) => addr.ip) ?? [],
+    });
+    try {
+      this.#control.follow(content?.request ?? options.clusterStart.configured);
+    } catch (error) {
+      this.close();
+      throw error;
+    }
+    for (const { what, cure } of checkConfiguredToken(node, config.token)) log.warn({}, `${what}. ${cure}`);
+    this.#wake();
+  }
+
+  /** Whether this host belongs to a cluster that `overlayd init` has created or adopted. */
+  isClosed(): boolean {
+    return this.node.cluster !== undefined;
+  }
+
+  /** Creates an invitation if this run of the daemon has created the cluster. */
+  async firstInvitation(): Promise<NewInvitation | undefined> {
+    return this.#hasFounded ? this.#invitations.create({}) : undefined;
+  }
+
+  /** Throws OverlaydError until this host is admitted, because a guess could create an unencrypted network. */
+  isEncryptedByDefault(): boolean {
+    const { cluster } = this.node;
+    if (cluster !== undefined || !this.#options.keys.isClosed) return cluster?.isEncryptedByDefault === true;
+    throw new OverlaydError(
+      'OVL_NOT_MEMBER',
+      'this host cannot create networks until it is admitted to a cluster',
+      {
+        hint: NOT_READY['not-admitted'].cure,
+        exitCode: 4,
+      },
+    );
+  }
+
+  /** Throws OverlaydError. */
+  adopt(isEncrypted: boolean, hosts: readonly Host[]): void {
+    this.#control.adopt(isEncrypted, hosts);
+  }
+
+  info(): ClusterInfo {
+    return this.#control.info();
+  }
+
+  notReady(): 'not-admitted' | undefined {
+    return this.#options.keys.isClosed && !this.#control.isMember ? 'not-admitted' : undefined;
+  }
+
+  findings(): Finding[] {
+    return checkMembership(this.node, this.#options.config.nodeName, this.#token);
+  }
+
+  /** A new token in the configuration is tried at once. */
+  prepareReload({ token }: RunConfig): ReloadStep | undefined {
+    if (token === this.#token) return undefined;
+    if (token !== undefined) this.#control.checkAlone('join');
+    return {
+      commit: () => {
+        this.#control.replaceConfigured(this.#token, token);
+        this.#token = token;
+      },
+    };
+  }
+
+  close(): void {
+    this.#unwatch();
+    this.#isStopped = true;
+    this.#timer.stop();
+    void this.#rearm.close();
+  }
+
+  #openNode(saved: SavedCluster | undefined): EnrolmentNode {
+    const { identity, state, gossip, keyring } = this.#options;
+    try {
+      return new Enrolment({
+        signer: identity.signer,
+        verifier,
+        crypto: tunnelCrypto,
+        staticKeys: identity.tunnelKeys,
+        staticKeyOf: tunnelKeyOfIdentity,
+        rng: systemRng(),
+        wall: wallMs,
+        state,
+        swim: gossip.swim,
+        saved,
+        save: (membership) => {
+          if (!this.#control.isRestarting) this.#file.write({ membership });
+        },
+        keys: keyring.handover,
+        onEvent: (_now, event) => this.#handleEvent(event),
+        onWake: () => this.#wake(),
+      });
+    } catch (error) {
+      throw error instanceof WireError ? damagedClusterFile(this.#file.path) : error;
+    }
+  }
+
+  /** Like a host with seeds, a host that has joined cannot know the cluster's state until it reaches another member. */
+  #expectsPeers(): boolean {
+    const { keys, config } = this.#options;
+    if (!this.#control.isMember) return keys.isClosed;
+    return this.node.cluster?.founder.name !== config.nodeName && this.node.members().size > 1;
+  }
+
+  #handleEvent(event: EnrolmentEvent): void {
+    this.#control.handleEvent(event);
+    this.#events.handle(event);
+    this.#invitations.handleEvent(event);
+    this.#options.keyring.refresh();
+  }
+
+  #wake(): void {
+    this.#options.gossip.touch();
+    if (!this.#isStopped) this.#rearm.schedule();
+  }
+
+  #run(): void {
+    if (this.#isStopped) return;
+    this.node.run(monotonicMs());
+    this.#options.gossip.touch();
+    this.#timer.arm(this.node.nextDeadline());
+  }
+}

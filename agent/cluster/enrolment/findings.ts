@@ -1,0 +1,90 @@
+/** Findings of the doctor about the membership in a closed cluster. */
+import type { Dispute, EnrolmentNode } from '../../../proto/enrolment/interface.ts';
+import { findingOf, limited } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import { readToken } from '../../platform/config/token.ts';
+import { ClusterFile } from '../../platform/store/cluster-file.ts';
+import { NEW_TOKEN, describeJoin, refusalText } from './refusals.ts';
+import { shortId } from './schemas.ts';
+
+type Node = Pick<EnrolmentNode, 'joining' | 'cluster' | 'droppedHosts' | 'disputes'>;
+
+/** `token`: the one in the configuration. */
+export function checkMembership(node: Node, self: string, token: string | undefined): Finding[] {
+  const dropped = node.droppedHosts().map(({ name, invitedBy }): Finding => {
+    const inviter = invitedBy === undefined ? 'its inviter' : `its inviter "${invitedBy.name}"`;
+    return {
+      check: 'membership',
+      severity: name === self ? 'error' : 'warn',
+      what: `"${name}" is not a member, because ${inviter} was revoked or another host has its name`,
+      cure: `If it belongs to the cluster, run "overlayd invite" on a member, and run the printed command on "${name}". Otherwise run "overlayd peers rm ${name}".`,
+    };
+  });
+  return [
+    ...checkJoining(node, self),
+    ...checkConfiguredToken(node, token),
+    ...limited(dropped),
+    ...limited(node.disputes().map((dispute) => disputeFinding(dispute, self))),
+  ];
+}
+
+function checkJoining({ joining }: Node, self: string): Finding[] {
+  if (joining === undefined) return [];
+  const { error: what, hint: cure } = describeJoin(joining, self);
+  return [{ check: 'membership', severity: 'error', what, cure }];
+}
+
+export function checkConfiguredToken(
+  { cluster }: Pick<Node, 'cluster'>,
+  token: string | undefined,
+): Finding[] {
+  if (cluster === undefined || token === undefined) return [];
+  const [own, other] = [shortId(cluster.id), readToken(token).cluster];
+  if (own === other) return [];
+  return [
+    {
+      check: 'membership',
+      severity: 'warn',
+      what: `the token in the option "join" is for cluster ${other}, but this host is a member of cluster ${own}`,
+      cure: 'Remove the token. To move this host to that cluster, run "overlayd leave --forget" and restart overlayd.',
+    },
+  ];
+}
+
+function disputeFinding({ host, revocations, refusal }: Dispute, self: string): Finding {
+  const finding = { check: 'membership', severity: 'error' } as const;
+  if (refusal !== undefined) {
+    const [why, cure] = refusalText(refusal, self);
+    return { ...finding, what: `"${host}" does not send gossip keys to this host: ${why}`, cure };
+  }
+  const differences = revocations.map(
+    ({ name, byName, accepted }) =>
+      `only ${accepted === 'here' ? 'this host' : `"${host}"`} applies the revocation of "${name}" by "${byName}"`,
+  );
+  return {
+    ...finding,
+    what: `this host and "${host}" exchange no gossip keys: ${differences.join('; ') || 'they disagree about the members'}`,
+    cure:
+      'If that revocation is right, repeat it on a member with "overlayd revoke HOST". Otherwise run "overlayd leave --forget" on the host that applies it, ' +
+      'and add that host again with "overlayd invite --replace HOST".',
+  };
+}
+
+/** For the doctor while no daemon runs. */
+export function checkClusterFile(stateDir: string, isRequested: boolean): Finding[] {
+  try {
+    const content = new ClusterFile(stateDir).read();
+    if (content === undefined || isRequested || (content.membership ?? content.request) !== undefined)
+      return [];
+    return [
+      {
+        check: 'membership',
+        severity: 'error',
+        what: 'this host is not admitted to a cluster',
+        cure: NEW_TOKEN,
+      },
+    ];
+  } catch (error) {
+    return [findingOf('membership', error)];
+  }
+}

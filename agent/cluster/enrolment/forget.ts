@@ -1,0 +1,35 @@
+/**
+ * `overlayd leave --forget`: deletes the membership, keys and identity of this host. Networks and containers stay.
+ *
+ * The identity is deleted too, because the cluster would hand its gossip keys to any machine that has it. The host stays closed.
+ */
+import { rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { ClusterFile } from '../../platform/store/cluster-file.ts';
+import { stateDirectoryError, syncDirectory } from '../../platform/store/disk.ts';
+
+const FILES = [
+  'identity',
+  'identities.json',
+  'revocations.json',
+  'keyring.json',
+  'cluster-keys.json',
+  'peers.json',
+  'roster.json',
+];
+
+/** Ends a run of the daemon so that the next one starts without the membership. It is not a failure. */
+export class RestartRequest extends Error {}
+
+/** Call only while no daemon uses these files. The next start completes an interrupted call. Throws OverlaydError. */
+export function forgetCluster(stateDir: string): void {
+  const file = new ClusterFile(stateDir);
+  file.write({ request: { type: 'forget' } });
+  try {
+    for (const name of FILES) rmSync(join(stateDir, name), { force: true });
+    syncDirectory(stateDir);
+  } catch (cause) {
+    throw stateDirectoryError(`state in ${stateDir}`, cause);
+  }
+  file.write({});
+}

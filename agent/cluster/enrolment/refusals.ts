@@ -1,0 +1,123 @@
+/** The reasons why this host cannot create or join a cluster, in words for the operator. */
+import { EnrolmentError } from '../../../proto/enrolment/interface.ts';
+import type { JoinStatus, Refusal } from '../../../proto/enrolment/interface.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import { reasonOf } from '../../platform/base/reason.ts';
+import { formatHostPort } from '../../platform/config/address.ts';
+import { membersBefore } from '../../platform/store/known-peers.ts';
+import type { ClusterInfo } from './schemas.ts';
+
+export const NEW_TOKEN = 'Run "overlayd invite" on a member, and run the printed command on this host.';
+const FORGET = 'Run "overlayd leave --forget" first.';
+const PEERS_SHOWN_MAX = 3;
+
+/** For a host that is not in a closed cluster. Throws OverlaydError if an earlier run had peers. */
+export function checkNoFormerPeers(stateDir: string, command: 'init' | 'join'): void {
+  checkNoPeers(membersBefore(stateDir), command);
+}
+
+/** Throws OverlaydError. */
+export function checkNoPeers(peers: readonly string[], command: 'init' | 'join'): void {
+  if (peers.length === 0) return;
+  const shown = `${peers.slice(0, PEERS_SHOWN_MAX).join(', ')}${peers.length > PEERS_SHOWN_MAX ? ', …' : ''}`;
+  throw new OverlaydError('OVL_HAS_PEERS', `this host is already in a cluster with ${shown}`, {
+    hint:
+      command === 'init'
+        ? 'To close that cluster, run "overlayd init --adopt" while it is running. To start a new one, run "overlayd leave --forget" first.'
+        : FORGET,
+  });
+}
+
+export function otherCluster(own: string, ofToken: string): OverlaydError {
+  const message = `this host is a member of cluster ${own}, but the token is for cluster ${ofToken}`;
+  return new OverlaydError('OVL_OTHER_CLUSTER', message, { hint: FORGET });
+}
+
+/** Why the token has not admitted this host so far. */
+export function describeJoin(
+  { tokenId, issuers, refusal }: JoinStatus,
+  self: string,
+): NonNullable<ClusterInfo['joining']> {
+  if (refusal !== undefined) {
+    const [error, hint] = refusalText(refusal, self);
+    return { state: 'refused', invitation: tokenId, code: 'OVL_TOKEN_REFUSED', error, hint };
+  }
+  const attempts = issuers.map(
+    ({ addr, error = 'no answer yet' }) =>
+      `${formatHostPort(addr.ip, addr.port)} (${reasonOf(new Error(error))})`,
+  );
+  const ports = [...new Set(issuers.map(({ addr }) => addr.port))].join(', ');
+  return {
+    state: 'trying',
+    invitation: tokenId,
+    code: 'OVL_ISSUER_UNREACHABLE',
+    error: `no host has accepted token ${tokenId} yet: ${attempts.join(', ')}`,
+    hint: `The daemon keeps trying. Check that overlayd runs there, and that TCP and UDP ${ports} are open. If the address is wrong or the token is old, create another with "overlayd invite [--addr HOST]".`,
+  };
+}
+
+/** Whether every issuer has closed the stream instead of answering the handshake. */
+export function isTokenUnknown({ issuers }: JoinStatus): boolean {
+  return issuers.every(({ error }) => error?.includes('does not know the token') === true);
+}
+
+export function unknownToken({ issuers }: JoinStatus): OverlaydError {
+  const addresses = issuers.map(({ addr }) => formatHostPort(addr.ip, addr.port)).join(', ');
+  const message = `the token is not known at ${addresses}: it is too old, or another machine has that address`;
+  return new OverlaydError('OVL_TOKEN_REFUSED', message, { hint: NEW_TOKEN, exitCode: 4 });
+}
+
+export function refusalText({ reason, detail }: Refusal, host: string): [what: string, fix: string] {
+  const by = detail === '' ? 'another host' : `"${detail}"`;
+  const texts: Record<Refusal['reason'], [string, string]> = {
+    used: [
+      `the token was already used by ${by}`,
+      `${NEW_TOKEN} If you do not know that host, remove it with "overlayd peers rm ${detail || 'HOST'}".`,
+    ],
+    expired: ['the token has expired', NEW_TOKEN],
+    cancelled: ['the token was cancelled', NEW_TOKEN],
+    revoked: [
+      `the key of "${host}" was revoked by ${by}`,
+      'Run "overlayd leave --forget" to get a new key, and join again.',
+    ],
+    'name-taken': [
+      `the cluster already has a host named "${host}"`,
+      `The token is still valid. Set another --node-name. If this host was reinstalled, use a token from "overlayd invite --replace ${host}".`,
+    ],
+    unlisted: [
+      `the cluster's list of identities does not contain the key of "${host}"`,
+      'Add the output of "overlayd identities ls -o lines" to the --identities file of the members, and join again.',
+    ],
+    'not-member': [`"${host}" is not a member of the cluster`, NEW_TOKEN],
+    unavailable: ['the member cannot admit hosts at the moment', 'Run "overlayd doctor" on that member.'],
+  };
+  return texts[reason];
+}
+
+const ERRORS: Readonly<Record<EnrolmentError['code'], readonly [code: string, exit: number, hint?: string]>> =
+  {
+    'token-invalid': ['OVL_TOKEN_INVALID', 2, NEW_TOKEN],
+    'other-cluster': ['OVL_OTHER_CLUSTER', 1, FORGET],
+    'has-cluster': ['OVL_OTHER_CLUSTER', 1, FORGET],
+    'not-member': [
+      'OVL_NOT_MEMBER',
+      4,
+      'Run this on a member. "overlayd init" creates a closed cluster, and "overlayd init --adopt" closes a running one.',
+    ],
+    'not-admin': ['OVL_NOT_ADMIN', 4, 'Run this on a host marked "admin" in the file of --identities.'],
+    'no-such-host': ['OVL_IDENTITY_NOT_FOUND', 5, 'List the members with "overlayd identities ls".'],
+    'no-such-invitation': ['OVL_INVITATION_NOT_FOUND', 5, 'List the invitations with "overlayd invite ls".'],
+    'bad-request': ['OVL_BAD_REQUEST', 2],
+    full: ['OVL_CLUSTER_LIMIT', 1, 'Cancel unused invitations with "overlayd invite rm ID".'],
+  };
+
+/** Runs a command of the enrolment protocol, and turns its errors into OverlaydErrors. */
+export function enrolmentCommand<T>(command: () => T): T {
+  try {
+    return command();
+  } catch (error) {
+    if (!(error instanceof EnrolmentError)) throw error;
+    const [code, exitCode, hint] = ERRORS[error.code];
+    throw new OverlaydError(code, error.message, { exitCode, ...(hint !== undefined && { hint }) });
+  }
+}

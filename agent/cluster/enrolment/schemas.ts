@@ -1,0 +1,69 @@
+/** Schemas of the closed cluster and its invitations, for the API and `-o json`. */
+import { z } from 'zod';
+import { count } from '../../platform/api/schema.ts';
+
+export const clusterSchema = z.object({
+  access: z
+    .enum(['open', 'keyring', 'closed'])
+    .describe('open: any machine can join; keyring: a host needs the key file; closed: it needs a token'),
+  id: z.string().optional().describe('Absent unless this host is a member of a closed cluster'),
+  members: count.optional().describe('Number of admitted hosts, including this one'),
+  encryptedByDefault: z.boolean().optional().describe('New networks are encrypted unless they opt out'),
+  joining: z
+    .object({
+      state: z.enum(['trying', 'refused']),
+      invitation: z.string().describe('ID of the token'),
+      code: z.string(),
+      error: z.string(),
+      hint: z.string(),
+    })
+    .optional()
+    .describe('Why the last token has not admitted this host'),
+  joinedThrough: z
+    .object({ name: z.string(), addr: z.string() })
+    .optional()
+    .describe('The host that admitted this one; absent after a restart'),
+  restarting: z.boolean().optional().describe('The daemon is about to restart without its membership'),
+});
+export type ClusterInfo = z.infer<typeof clusterSchema>;
+
+export const clusterChangeSchema = z.object({
+  cluster: clusterSchema,
+  wasMember: z.boolean().describe('This host was a member before the request'),
+});
+export type ClusterChange = z.infer<typeof clusterChangeSchema>;
+
+export const invitationSchema = z.object({
+  id: z.string(),
+  inviter: z.string(),
+  issuers: z.array(z.string()).describe('The hosts that accept the token'),
+  reusable: z.boolean(),
+  expires: z.string().describe('ISO 8601'),
+  state: z.enum(['open', 'used', 'expired', 'cancelled']),
+  usedBy: z.array(z.string()),
+});
+export type Invitation = z.infer<typeof invitationSchema>;
+
+export const newInvitationSchema = invitationSchema.extend({
+  token: z.string().describe('The secret. No other response contains it'),
+  addresses: z.array(z.string()).describe('The addresses that the new host connects to, as IP:PORT'),
+});
+export type NewInvitation = z.infer<typeof newInvitationSchema>;
+
+export const cancelledInvitationSchema = invitationSchema.extend({
+  unconfirmed: z
+    .array(z.string())
+    .describe('Issuers that could not be notified, and may still accept the token'),
+});
+export type CancelledInvitation = z.infer<typeof cancelledInvitationSchema>;
+
+export const inviteRequestSchema = z.strictObject({
+  ttlSeconds: z.number().optional().describe('Default: one hour. At most 90 days'),
+  reusable: z.boolean().optional(),
+  addr: z.string().max(300).optional().describe('HOST[:PORT] at which the new host reaches this one'),
+  replace: z.string().max(255).optional().describe('Name of a member whose key the new host replaces'),
+});
+export type InviteRequest = z.infer<typeof inviteRequestSchema>;
+
+/** The ID of a cluster as users see it. */
+export const shortId = (id: string): string => id.slice(0, 8);

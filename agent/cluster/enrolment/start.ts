@@ -1,0 +1,38 @@
+/** Decides at the start of the daemon whether this host belongs to a closed cluster, or is to create or join one. */
+import type { RunConfig } from '../../platform/config/run-config.ts';
+import { ClusterFile } from '../../platform/store/cluster-file.ts';
+import type { ClusterRequest } from '../../platform/store/cluster-file.ts';
+import { forgetCluster } from './forget.ts';
+import { checkNoFormerPeers } from './refusals.ts';
+
+export interface ClusterStart {
+  /** For the gossip keys. Undefined: the cluster is open, or uses a keyring. */
+  readonly mode: 'closed' | 'adopting' | undefined;
+  /** The request from the options `init` and `join`. A request in cluster.json takes precedence. */
+  readonly configured: ClusterRequest | undefined;
+}
+
+/** Call before the identity and the keys are read. Throws OverlaydError. */
+export function prepareCluster(config: RunConfig): ClusterStart {
+  const content = new ClusterFile(config.stateDir).read();
+  if (content?.request?.type === 'forget') {
+    forgetCluster(config.stateDir);
+    // This restart belongs to "leave --forget", which the options must not undo.
+    return { mode: 'closed', configured: undefined };
+  }
+  const configured = requestOf(config);
+  if (content !== undefined)
+    return { mode: content.membership?.isAdopting === true ? 'adopting' : 'closed', configured };
+  if (configured !== undefined) checkNoFormerPeers(config.stateDir, configured.type);
+  return { mode: configured && 'closed', configured };
+}
+
+function requestOf(config: RunConfig): Exclude<ClusterRequest, { type: 'forget' }> | undefined {
+  if (config.token !== undefined) return { type: 'join', token: config.token };
+  return config.isInit ? { type: 'init', encrypted: config.isEncryptedByDefault } : undefined;
+}
+
+/** Whether a daemon with this configuration would start closed. */
+export function startsClosed(config: RunConfig): boolean {
+  return requestOf(config) !== undefined || new ClusterFile(config.stateDir).exists();
+}

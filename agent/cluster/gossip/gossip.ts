@@ -1,0 +1,276 @@
+/** Cluster membership of this host: finds other hosts, joins and leaves. */
+import type { Address } from '../../../proto/env.ts';
+import type { State } from '../../../proto/state/replica/state.ts';
+import { decodeMeta, encodeMeta } from '../../../proto/swim/meta.ts';
+import type { OverlaydMeta } from '../../../proto/swim/meta.ts';
+import { isSameAddress } from '../../../proto/swim/peer.ts';
+import type { Swim } from '../../../proto/swim/swim.ts';
+import { monotonicMs, wallMs } from '../../platform/base/clock.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { Log } from '../../platform/base/log.ts';
+import type { Notices } from '../../platform/base/notices.ts';
+import { polled, watchBatched } from '../../platform/base/signal.ts';
+import type { Unwatch } from '../../platform/base/signal.ts';
+import { formatHostPort, ipFamily, parseHostPort } from '../../platform/config/address.ts';
+import type { RunConfig, Seed } from '../../platform/config/run-config.ts';
+import { isTokenText } from '../../platform/config/token.ts';
+import { thisMachine } from '../../platform/config/underlay.ts';
+import type { Feature, ReloadStep } from '../../platform/feature/feature.ts';
+import type { KeySource } from '../keyring/key-mismatch.ts';
+import type { KnownPeers } from '../../platform/store/known-peers.ts';
+import { gossipRoutes } from './api.ts';
+import { GossipNode } from './gossip-node.ts';
+import type { MessageListener } from './gossip-node.ts';
+import { JoinProblems } from './join-problems.ts';
+import { otherMembers } from './members.ts';
+import { gossipMetrics } from './metrics.ts';
+import type { NotReady } from './readiness.ts';
+import type { JoinResult } from './schemas.ts';
+import { SeedKeeper, resolveSeeds } from './seeds.ts';
+import { clusterRecordsOf } from './signals.ts';
+import type { ClusterSignals } from './signals.ts';
+
+const LEAVE_DEADLINE_MS = 2_000;
+const NOTE_SECONDS = 2;
+/** Number of other hosts' addresses used to determine our own. */
+const OTHERS_MAX = 16;
+
+export interface GossipOptions {
+  readonly config: RunConfig;
+  readonly swim: Swim;
+  readonly state: State;
+  readonly known: KnownPeers;
+  readonly keys: KeySource & { readonly encryption: { readonly keyring: { readonly version: number } } };
+  readonly onFailure: (error: Error) => void;
+  readonly notices: Notices;
+  readonly log: Log;
+}
+
+/** What the membership in a closed cluster adds to the seeds. */
+export interface ExpectedHosts {
+  hasPeers(): boolean;
+  /** The IP addresses of the hosts that this one is trying to join. */
+  addresses(): readonly string[];
+}
+
+export class Gossip implements Feature {
+  readonly swim: Swim;
+  readonly changed: ClusterSignals;
+  readonly joinProblems: JoinProblems;
+  readonly routes;
+  readonly metrics;
+  readonly #node: GossipNode;
+  readonly #state: State;
+  readonly #known: KnownPeers;
+  readonly #seeds: SeedKeeper;
+  /** Seed addresses except those of this host. */
+  #seedAddresses: readonly Address[] = [];
+  /** No address was configured, so every address of this machine may be ours. */
+  readonly #isAddrChosen: boolean;
+  readonly #family: 4 | 6;
+  readonly #unwatch: Unwatch;
+  #expected: ExpectedHosts | undefined;
+
+  private constructor(options: GossipOptions, node: GossipNode, joinProblems: JoinProblems) {
+    const { config, swim, state, known, log } = options;
+    this.swim = swim;
+    this.joinProblems = joinProblems;
+    this.#node = node;
+    this.#state = state;
+    this.#known = known;
+    this.#family = ipFamily(config.advertiseAddr);
+    this.#isAddrChosen = config.isAddrChosen.advertise;
+    this.metrics = gossipMetrics(swim, state);
+    this.routes = gossipRoutes({
+      join: (addresses) => this.join(addresses.map((address) => seedOf(address, config.gossipPort))),
+      leave: () => this.leave(),
+    });
+    this.#seeds = new SeedKeeper({
+      seeds: config.join,
+      family: this.#family,
+      setSeeds: (addresses) => {
+        this.#seedAddresses = addresses.filter((address) => !this.#isOurs(address));
+        swim.setSeeds(monotonicMs(), this.#seedAddresses);
+        node.touch();
+      },
+      isAlone: () => this.isAlone(),
+      log,
+    });
+    const { identities, revocations } = state;
+    this.changed = {
+      records: node,
+      clusterRecords: clusterRecordsOf(node),
+      // A reload can remove the seeds of a host that is alone.
+      members: polled(() => `${swim.version} ${this.isAlone() && this.isSettled()}`),
+      identities: polled(() => identities.version + identities.rulesVersion + revocations.version),
+      keys: polled(() => options.keys.encryption.keyring.version),
+    };
+    this.#unwatch = watchBatched([this.changed.members], () => this.#noteMembers(), {
+      seconds: NOTE_SECONDS,
+    });
+    const others = known.addresses.filter((address) => !isSameAddress(address, swim.self.addr));
+    swim.setKnown(monotonicMs(), others);
+    node.touch();
+  }
+
+  /** Binds the gossip port and joins the protocol. Throws OverlaydError if the port is taken. */
+  static async open(options: GossipOptions): Promise<Gossip> {
+    const { config, keys, log } = options;
+    const joinProblems = new JoinProblems(keys, log, () => options.state.bans());
+    const { advertiseAddr: bindAddr, gossipPort } = config;
+    const node = await GossipNode.open({ ...options, bindAddr, gossipPort, joinProblems });
+    return new Gossip(options, node, joinProblems);
+  }
+
+  onMessages(listener: MessageListener): void {
+    this.#node.onMessages(listener);
+  }
+
+  /** Sends one packet to a member, if it is known. */
+  send(to: string, bytes: Uint8Array): void {
+    this.#node.send(to, bytes);
+  }
+
+  /** Pings a member at once. */
+  ping(name: string, waitMs: number, onAnswer: (rttMs: number) => void): void {
+    const sentMs = monotonicMs();
+    this.swim.ping(sentMs, name, waitMs, (now) => onAnswer(now - sentMs));
+    this.touch();
+  }
+
+  /** Call after any command on `swim`. */
+  touch(): void {
+    this.#node.touch();
+  }
+
+  /** Moves the gossip sockets to another address of this host. Throws OverlaydError. */
+  async setAddress(ip: string): Promise<void> {
+    await this.#node.setAddress(ip);
+    // The addresses of other hosts may have changed for the same reason, so resolve names again.
+    this.#seeds.refresh();
+  }
+
+  /** See GossipTransport. */
+  listenAlso(ips: readonly string[]): Promise<void> {
+    return this.#node.listenAlso(ips);
+  }
+
+  expect(hosts: ExpectedHosts): void {
+    this.#expected = hosts;
+  }
+
+  /** Underlay addresses of other hosts, the most reliable first: live hosts, seeds, former members. */
+  otherAddresses(): readonly string[] {
+    const alive = otherMembers(this.swim).filter(({ state }) => state === 'alive');
+    const seeds = [...(this.#expected?.addresses() ?? []), ...this.#seedAddresses.map(({ ip }) => ip)];
+    const before = this.#known.addresses.map(({ ip }) => ip).toReversed();
+    return [...new Set([...alive.map(({ addr }) => addr.ip), ...seeds, ...before])].slice(0, OTHERS_MAX);
+  }
+
+  /** No other host is known to be alive. */
+  isAlone(): boolean {
+    return this.swim.upCount <= 1;
+  }
+
+  /** True if no other host is expected, or one is alive: then this host's view of the cluster is complete. */
+  isSettled(): boolean {
+    if (this.#seeds.seeds.length === 0 && this.#expected?.hasPeers() !== true) return true;
+    return otherMembers(this.swim).some(({ state }) => state === 'alive');
+  }
+
+  notReady(): Extract<NotReady, 'alone' | 'left'> | undefined {
+    if (this.swim.self.state === 'left') return 'left';
+    return this.isSettled() ? undefined : 'alone';
+  }
+
+  /** Joins through the given hosts; each address is tried once. */
+  async join(seeds: readonly Seed[]): Promise<JoinResult> {
+    const { addresses, errors } = await resolveSeeds(seeds, this.#family);
+    if (this.swim.self.state === 'left') {
+      // The other hosts removed our records when we left, so announce them again.
+      this.#state.renew(monotonicMs());
+      this.#seeds.open();
+    }
+    const results = await this.#node.join(addresses);
+    const failures = results.flatMap((error, index) => {
+      const { ip, port } = addresses[index] as Address;
+      return error === undefined ? [] : [this.joinProblems.describe(formatHostPort(ip, port), error)];
+    });
+    return {
+      joined: results.length - failures.length,
+      errors: [...errors, ...failures].sort((a, b) => (a.addr < b.addr ? -1 : 1)),
+    };
+  }
+
+  /** Announces a capability of this host (proto/swim/meta.ts) or withdraws it. */
+  setCapability(bit: number, isOn: boolean): void {
+    this.#announce(({ capabilities = 0 }) => ({
+      capabilities: isOn ? capabilities | bit : capabilities & ~bit,
+    }));
+  }
+
+  /** Announces the source ports of this host's data path. */
+  setSourcePorts(sourcePorts: readonly number[]): void {
+    this.#announce(() => ({ sourcePorts }));
+  }
+
+  #announce(change: (meta: OverlaydMeta) => Partial<OverlaydMeta>): void {
+    const meta = decodeMeta(this.swim.self.meta);
+    if (meta === undefined) return;
+    const next = encodeMeta({ ...meta, ...change(meta) });
+    if (Buffer.compare(next, this.swim.self.meta) === 0) return;
+    this.swim.setMeta(monotonicMs(), next);
+    this.touch();
+  }
+
+  /** Stays out of the cluster until the next explicit join. */
+  leave(keepsRecords = false): Promise<void> {
+    this.#seeds.close();
+    // Members are not saved after a leave, so save those that joined since the last time.
+    this.#noteMembers();
+    return this.#node.leave(LEAVE_DEADLINE_MS, keepsRecords);
+  }
+
+  /** Announces that this host is down but remains a member of the cluster. */
+  announceStop(): Promise<void> {
+    this.#seeds.close();
+    // A host that has left stays out, and has nothing more to announce.
+    if (this.swim.self.state === 'left') return Promise.resolve();
+    return this.#node.announceStop(LEAVE_DEADLINE_MS);
+  }
+
+  prepareReload({ join }: RunConfig): ReloadStep {
+    return { commit: () => this.#seeds.setSeeds(join) };
+  }
+
+  async close(): Promise<void> {
+    this.#seeds.close();
+    this.#unwatch();
+    this.#noteMembers();
+    await this.#node.close();
+  }
+
+  #noteMembers(): void {
+    if (this.swim.self.state !== 'left') this.#known.note(wallMs(), this.swim.members(), this.swim.self.name);
+  }
+
+  /** If our address is configured, other daemons may use other addresses of this machine. */
+  #isOurs(address: Address): boolean {
+    const { addr } = this.swim.self;
+    if (isSameAddress(address, addr)) return true;
+    if (!this.#isAddrChosen || address.port !== addr.port) return false;
+    return thisMachine.addresses().some(({ ip }) => ip === address.ip);
+  }
+}
+
+function seedOf(text: string, defaultPort: number): Seed {
+  if (isTokenText(text)) {
+    const hint = 'Send a token to POST /v1/cluster/join.';
+    throw new OverlaydError('OVL_ADDRESS_INVALID', 'a token is not an address', { hint, exitCode: 2 });
+  }
+  const seed = parseHostPort(text, defaultPort);
+  if (seed !== undefined) return seed;
+  throw new OverlaydError('OVL_ADDRESS_INVALID', `${JSON.stringify(text)} is not HOST[:PORT]`, {
+    exitCode: 2,
+  });
+}

@@ -1,0 +1,134 @@
+import { dropOldest } from '../../../proto/maps.ts';
+import type { Banned } from '../../../proto/swim/bans.ts';
+import { NO_KEY_YET } from '../../../proto/swim/encryption.ts';
+import { monotonicMs } from '../../platform/base/clock.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import type { Log } from '../../platform/base/log.ts';
+import { reasonOf } from '../../platform/base/reason.ts';
+import { parseHostPort } from '../../platform/config/address.ts';
+import { closedFix, revokedFix, unlessRevoked } from '../keyring/key-mismatch.ts';
+import type { KeySource } from '../keyring/key-mismatch.ts';
+import type { JoinResult } from './schemas.ts';
+
+/**
+ * Explains why reachable hosts refuse to let this one join: mostly different keys, for which the other side sends no
+ * error. Refused and blocked connections are reported by the doctor's check of the seeds.
+ */
+const REPORTED_EVERY_MS = 10 * 60_000;
+const MAX_PROBLEMS = 64;
+/** Connection errors of node:net and of the transport's own timeout; `bind`: our own address is gone. */
+const UNREACHABLE = /^(bind|connect) |timed out|no answer in time/;
+const CLOSED = /closed the stream|connection (closed|reset)|ECONNRESET/;
+const UNENCRYPTED = /encryption is not configured|stream is not encrypted/;
+/** The error of proto/swim/exchange.ts, which is about the other host. */
+const REVOKED = 'this host is revoked';
+/** A host that is alone repeats its attempts every few seconds. An older problem concerns an address that it no longer tries. */
+const CURRENT_MS = 60_000;
+
+/** A single failure is no problem: the other host may just have been stopped. */
+const PROVEN_TIMES = 2;
+
+interface Problem {
+  readonly error: string;
+  readonly times: number;
+  readonly atMs: number;
+  reportedMs: number;
+}
+
+export class JoinProblems {
+  readonly #keys: KeySource;
+  readonly #log: Log;
+  readonly #revoked: () => readonly Banned[];
+  /** By `IP:PORT`, oldest first. */
+  readonly #problems = new Map<string, Problem>();
+
+  constructor(keys: KeySource, log: Log, revoked: () => readonly Banned[] = () => []) {
+    this.#revoked = revoked;
+    this.#keys = keys;
+    this.#log = log;
+  }
+
+  /** Records the outcome of an attempt; undefined: joined. */
+  note(now: number, addr: string, error: string | undefined): void {
+    const before = this.#problems.get(addr);
+    if (error === undefined || error === NO_KEY_YET || UNREACHABLE.test(error)) {
+      this.#problems.delete(addr);
+      return;
+    }
+    const same = before?.error === error ? before : { times: 0, reportedMs: -Infinity };
+    const problem = { error, times: same.times + 1, atMs: now, reportedMs: same.reportedMs };
+    this.#problems.set(addr, problem);
+    dropOldest(this.#problems, MAX_PROBLEMS);
+    if (problem.times < PROVEN_TIMES || now - problem.reportedMs < REPORTED_EVERY_MS) return;
+    problem.reportedMs = now;
+    const { what, cure } = this.#explain(addr, error);
+    this.#log.warn({ addr, error }, `${what}. ${cure}`);
+  }
+
+  findings(now: number = monotonicMs()): Finding[] {
+    const proven = [...this.#problems].filter(
+      ([, { times, atMs }]) => times >= PROVEN_TIMES && now - atMs < CURRENT_MS,
+    );
+    return proven.map(([addr, { error }]) => ({
+      check: 'seed',
+      severity: 'error',
+      ...this.#explain(addr, error),
+    }));
+  }
+
+  /** Explains a failure to the user who asked to join this address. */
+  describe(addr: string, error: string): JoinResult['errors'][number] {
+    if (!UNREACHABLE.test(error)) {
+      const { what, cure } = this.#explain(addr, error);
+      return { addr, error: what.replace(`${addr} `, 'it '), hint: cure };
+    }
+    const port = addr.slice(addr.lastIndexOf(':') + 1);
+    const hint = `Check the address, that overlayd runs there, and that TCP and UDP ${port} are open between the hosts.`;
+    return { addr, error: reasonOf(new Error(error)), hint };
+  }
+
+  #explain(addr: string, error: string): { what: string; cure: string } {
+    const ip = parseHostPort(addr, 0)?.host ?? addr;
+    const revoked = this.#revoked();
+    if (error === REVOKED)
+      return {
+        what: `${addr} belongs to a revoked host, so this host does not join it`,
+        cure: revokedFix(revoked.find((host) => host.addr?.ip === ip)?.name ?? 'NAME', this.#keys.isClosed),
+      };
+    if (error === NO_KEY_YET)
+      return {
+        what: `${addr} was not contacted: this host is not admitted to a cluster`,
+        cure: 'Run "overlayd invite" on a member, and run the printed command on this host.',
+      };
+    if (this.#keys.isClosed && (UNENCRYPTED.test(error) || CLOSED.test(error)))
+      return {
+        what: `${addr} does not have the gossip key of this closed cluster`,
+        cure: closedFix(ip, revoked),
+      };
+    if (UNENCRYPTED.test(error))
+      return {
+        what: `${addr} gossips without encryption, but this host has a keyring`,
+        cure: unlessRevoked('Start that host with the same --keyring file.', ip, revoked),
+      };
+    if (!CLOSED.test(error))
+      return {
+        what: `${addr} does not let this host join: ${error}`,
+        cure: 'If the two hosts run different versions, upgrade the older one.',
+      };
+    return this.#keys.isEncrypted
+      ? {
+          what: `${addr} closes the connection: it probably knows none of the gossip keys of this host`,
+          cure: unlessRevoked(
+            'Compare "overlayd keyring ls" on both hosts, and start both with the same --keyring file.',
+            ip,
+            revoked,
+          ),
+        }
+      : {
+          what: `${addr} closes the connection: its gossip is probably encrypted, and this host has no keyring`,
+          cure:
+            'Run "overlayd invite" on that host, and run the printed command on this host. If that cluster uses a keyring, ' +
+            'start this host with --keyring FILE and the keyring of the other hosts.',
+        };
+  }
+}

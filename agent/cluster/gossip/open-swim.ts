@@ -1,0 +1,61 @@
+/** Creates the membership object with this host's name, address and capabilities. */
+import { getOrInsert } from '../../../proto/maps.ts';
+import type { State } from '../../../proto/state/replica/state.ts';
+import { refusal } from '../../../proto/state/wire/version-gate.ts';
+import { CAPABILITY, encodeMeta, isOverlaydMeta } from '../../../proto/swim/meta.ts';
+import { relocationCheck } from '../../../proto/swim/relocation.ts';
+import type { EncryptionDeps } from '../../../proto/swim/encryption.ts';
+import { Swim } from '../../../proto/swim/swim.ts';
+import { STATE_VERSIONS, TUNNEL_VERSIONS } from '../../../proto/versions.ts';
+import { systemRng } from '../../platform/base/entropy.ts';
+import { Signal } from '../../platform/base/signal.ts';
+import type { Watchable } from '../../platform/base/signal.ts';
+import type { RunConfig } from '../../platform/config/run-config.ts';
+import { verifier } from '../../platform/crypto/ed25519.ts';
+
+export interface SwimParts {
+  readonly config: RunConfig;
+  readonly state: State;
+  readonly epoch: bigint;
+  readonly encryption: EncryptionDeps;
+}
+
+export interface OpenedSwim {
+  readonly swim: Swim;
+  /** Signals the address of this host at which a joining host has reached it. */
+  readonly reached: Watchable<string>;
+}
+
+/** Caches the result for each member's metadata, because it is needed for every packet. */
+const takers = new WeakMap<Uint8Array, boolean>();
+
+function takesUserData(meta: Uint8Array): boolean {
+  return getOrInsert(takers, meta, () => isOverlaydMeta(meta) && refusal(STATE_VERSIONS, meta) === undefined);
+}
+
+export function openSwim({ config, state, epoch, encryption }: SwimParts): OpenedSwim {
+  const reached = new Signal<string>();
+  const vtep = { ip: config.dataPathAddr, port: config.dataPort };
+  const versions = { stateProtocolMin: STATE_VERSIONS.min, stateProtocolMax: STATE_VERSIONS.max };
+  const relaying = CAPABILITY.relayed | (config.isRelay ? CAPABILITY.relay : 0);
+  const newer = config.wireVersion > TUNNEL_VERSIONS.min ? CAPABILITY.echo | relaying : 0;
+  const capabilities = CAPABILITY.relocation | CAPABILITY.listing | CAPABILITY.adoptable | newer;
+  const keys = encryption.keyring.isEmpty ? {} : { keys: encryption.keyring.fingerprints };
+  const swim = new Swim(
+    {
+      name: config.nodeName,
+      addr: { ip: config.advertiseAddr, port: config.gossipPort },
+      meta: encodeMeta({ ...versions, epoch, vtep, capabilities, ...keys }),
+      // Serf would log every state message, as it cannot read them.
+      takesUserData,
+    },
+    {
+      rng: systemRng(),
+      delegate: state.delegate,
+      encryption,
+      isSignedRelocation: relocationCheck(state.identities, verifier),
+      onReached: (_now, ip) => reached.emit(ip),
+    },
+  );
+  return { swim, reached };
+}

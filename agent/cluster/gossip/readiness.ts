@@ -1,0 +1,28 @@
+/** Reasons why a running daemon is not ready, for status, `/readyz` and the doctor. */
+import type { Finding } from '../../platform/base/finding.ts';
+
+export const NOT_READY = {
+  alone: {
+    what: 'no other host has been found yet',
+    cure: 'Check that overlayd runs on the hosts given with --join, and that their gossip port is open. The first host of a cluster needs no --join.',
+  },
+  left: {
+    what: 'it has left the cluster, so its view of other hosts is outdated',
+    cure: 'Rejoin with "overlayd join ADDR".',
+  },
+  'not-admitted': {
+    what: 'it has not been admitted to a cluster',
+    cure: 'Run "overlayd invite" on a member, and run the printed command on this host. On the first host, run "overlayd init".',
+  },
+  revoked: {
+    what: 'it is revoked, so other hosts reject it',
+    cure: 'If this is a mistake, run "overlayd revoke --undo" on a host that is a member.',
+  },
+} as const;
+
+export type NotReady = keyof typeof NOT_READY;
+
+export function notReadyFinding(why: NotReady): Finding {
+  const { what, cure } = NOT_READY[why];
+  return { check: 'daemon', severity: 'error', what: `the daemon is up but not ready: ${what}`, cure };
+}

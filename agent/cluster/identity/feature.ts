@@ -1,0 +1,64 @@
+/** Host identities: pinned keys, revocations, `overlayd identities` and `overlayd revoke`. */
+import type { Identities } from '../../../proto/state/trust/identities.ts';
+import { everySeconds } from '../../platform/base/beat.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import { unwatchAll } from '../../platform/base/signal.ts';
+import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
+import { readIdentitiesFile } from '../../platform/config/identities-file.ts';
+import type { RunConfig } from '../../platform/config/run-config.ts';
+import type { Feature, ReloadStep } from '../../platform/feature/feature.ts';
+import { identityRoutes } from './api.ts';
+import { checkSharedIdentities } from './checks.ts';
+import { IdentityControl } from './identity-control.ts';
+import type { IdentityControlOptions } from './identity-control.ts';
+import type { PinFile } from './pin-file.ts';
+
+/** The interval at which new pins and revocations are saved, and a failed write is repeated. */
+const SAVE_SECONDS = 2;
+
+export interface IdentityFeatureOptions extends IdentityControlOptions {
+  readonly pins: PinFile;
+  readonly changed: { readonly clusterRecords: Watchable<unknown> };
+  /** Addresses of the live hosts, by name. */
+  readonly addresses: () => ReadonlyMap<string, string>;
+}
+
+export class IdentityFeature implements Feature {
+  readonly control: IdentityControl;
+  readonly routes;
+  readonly #identities: Identities;
+  readonly #pins: PinFile;
+  readonly #unwatch: Unwatch;
+  readonly #addresses: IdentityFeatureOptions['addresses'];
+
+  constructor(options: IdentityFeatureOptions) {
+    this.control = new IdentityControl(options);
+    this.routes = identityRoutes(this.control);
+    this.#identities = options.state.identities;
+    this.#pins = options.pins;
+    this.#addresses = options.addresses;
+    this.#unwatch = unwatchAll(
+      options.changed.clusterRecords.watch(() => this.control.report()),
+      everySeconds(SAVE_SECONDS, () => this.#save()),
+    );
+  }
+
+  findings(): Finding[] {
+    return [...this.control.findings(), ...checkSharedIdentities(this.control.list(), this.#addresses())];
+  }
+
+  prepareReload({ identitiesFile }: RunConfig): ReloadStep {
+    const listed = identitiesFile === undefined ? undefined : readIdentitiesFile(identitiesFile);
+    return { commit: () => this.control.setListed(listed) };
+  }
+
+  close(): void {
+    this.#unwatch();
+    this.#save();
+  }
+
+  #save(): void {
+    this.control.save();
+    this.#pins.write(this.#identities.version, this.#identities.pins());
+  }
+}

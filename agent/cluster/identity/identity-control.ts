@@ -1,0 +1,371 @@
+import { EnrolmentError } from '../../../proto/enrolment/interface.ts';
+import type { EnrolmentNode, RevokeOutcome } from '../../../proto/enrolment/interface.ts';
+import type { IdentityList } from '../../../proto/state/trust/identities.ts';
+import { toHex } from '../../../proto/bytes.ts';
+import type {
+  Revocation,
+  RevocationAction,
+  RevocationContent,
+} from '../../../proto/state/trust/revocation.ts';
+import { canonicalHex } from '../../../proto/state/trust/revocation.ts';
+import type { State } from '../../../proto/state/replica/state.ts';
+import { TokenBucket } from '../../../proto/token-bucket.ts';
+import type { SwimNode } from '../../../proto/swim/interface.ts';
+import { monotonicMs } from '../../platform/base/clock.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import type { Log } from '../../platform/base/log.ts';
+import { sortBy } from '../../platform/base/sort-by.ts';
+import type { Identity, RevokeRequest, RevokeResult } from './schemas.ts';
+import { identityFingerprint, keyText } from './identity-names.ts';
+import { checkRejected, checkSelfListed, rejectedFinding, revokedSelfFinding } from './key-findings.ts';
+import type { RevocationFile } from './revocation-file.ts';
+
+/**
+ * Manages host keys for the operator: lists, commands, persistence and log. proto/state decides which revocations are
+ * valid.
+ */
+export interface IdentityControlOptions {
+  readonly self: string;
+  readonly selfKey: Uint8Array;
+  readonly state: Pick<State, 'identities' | 'revocations' | 'revoke' | 'setListed'>;
+  readonly swim: Pick<SwimNode, 'member'>;
+  readonly file: RevocationFile;
+  readonly enrolment: Pick<EnrolmentNode, 'cluster' | 'members' | 'droppedHosts' | 'revoke'>;
+  /** Requests a new gossip key for the cluster. false: rotation is off; undefined: gossip is not encrypted. */
+  readonly renewGossipKey: () => boolean | undefined;
+  readonly log: Log;
+}
+
+type RevokedNote = NonNullable<Identity['revoked']>;
+
+const FINGERPRINT_MIN = 8;
+const LINES_PER_MINUTE = 30;
+
+export class IdentityControl {
+  readonly #options: IdentityControlOptions;
+  readonly #selfHex: string;
+  #reported = new Set<string>();
+  #isSelfReported = false;
+  /** Rate limit, so that a member that repeats itself cannot fill the disk. */
+  readonly #lines = new TokenBucket(LINES_PER_MINUTE / 60, LINES_PER_MINUTE);
+
+  constructor(options: IdentityControlOptions) {
+    this.#options = options;
+    this.#selfHex = toHex(options.selfKey);
+    const { identities, revocations } = options.state;
+    identities.onRefusedKey = (name, keyHex) => this.#reportRejected(name, keyHex);
+    // Revocations from the last run are not logged again.
+    this.#reported = new Set(revocations.list().map((word) => idOf(word, true)));
+    this.#checkListed();
+  }
+
+  /** Saves new revocations and logs them. */
+  save(): void {
+    const { state, file, log } = this.#options;
+    try {
+      file.write(state.revocations.version, () => state.revocations.saved());
+    } catch (err) {
+      log.error(
+        { err },
+        'revocations could not be saved; after a restart they are fetched from other hosts again',
+      );
+    }
+    this.report();
+  }
+
+  /** Logs revocations that are new since the last call. */
+  report(): void {
+    const { revocations } = this.#options.state;
+    const words = [
+      ...revocations.list().map((word) => ({ word, isAccepted: true })),
+      ...revocations.refused().map((word) => ({ word, isAccepted: false })),
+    ];
+    const before = this.#reported;
+    this.#reported = new Set(words.map(({ word, isAccepted }) => idOf(word, isAccepted)));
+    for (const { word, isAccepted } of words)
+      if (!before.has(idOf(word, isAccepted))) this.#report(word, isAccepted);
+    this.#reportSelf();
+  }
+
+  /** Replaces the operator's list. */
+  setListed(listed: IdentityList | undefined): void {
+    this.#options.state.setListed(monotonicMs(), listed);
+    this.#checkListed();
+  }
+
+  get fingerprint(): string {
+    return identityFingerprint(this.#selfHex);
+  }
+
+  /** The revocation of this host, if other hosts reject it. */
+  revokedSelf(): RevokedNote | undefined {
+    const word = this.#options.state.revocations.ofSelf(monotonicMs());
+    return word && noteOf(word);
+  }
+
+  findings(): Finding[] {
+    const { self, state, swim } = this.#options;
+    const revoked = this.revokedSelf();
+    return [
+      ...(revoked === undefined ? [] : [revokedSelfFinding(revoked.by)]),
+      ...checkSelfListed(state.identities, self, this.#selfHex),
+      ...checkRejected(state.identities, swim),
+    ];
+  }
+
+  /** Sorted by name. A name has several entries if several keys were seen under it. */
+  list(): Identity[] {
+    const { identities, revocations } = this.#options.state;
+    const { enrolment } = this.#options;
+    const found = new Map<string, Identity>();
+    const add = (name: string, keyHex: string, known: Identity['known']): void => {
+      const id = `${name} ${canonicalHex(keyHex)}`;
+      if (!found.has(id)) found.set(id, this.#entry(name, keyHex, known));
+    };
+    add(this.#options.self, this.#selfHex, 'self');
+    for (const [name, { keyHex }] of identities.listed ?? []) add(name, keyHex, 'file');
+    for (const { name, keyHex } of [...enrolment.members().values(), ...enrolment.droppedHosts()])
+      add(name, keyHex, 'admission');
+    if (identities.listed === undefined)
+      for (const { name, keyHex } of identities.pins()) add(name, keyHex, 'first-sight');
+    for (const { name, keyHex, action } of revocations.list())
+      if (action !== 'restore') add(name, keyHex, 'revocation');
+    for (const [name, keys] of identities.refusedKeys()) for (const keyHex of keys) add(name, keyHex, 'seen');
+    return [...found.values()].sort(
+      (a, b) => compare(a.name, b.name) || compare(a.fingerprint, b.fingerprint),
+    );
+  }
+
+  revoke({ node, fingerprint, undo = false, andInvited = false }: RevokeRequest): RevokeResult {
+    this.#checkRight();
+    if (node === this.#options.self && !undo) {
+      throw new OverlaydError('OVL_REVOKE_SELF', 'a host cannot revoke itself', {
+        hint: 'Run this on another host, or let this one leave with "overlayd leave".',
+        exitCode: 2,
+      });
+    }
+    if (undo)
+      return this.#publish(
+        'restore',
+        this.#keyOf(node, fingerprint, ({ state }) => state === 'revoked'),
+      );
+    // A host that was excluded from a closed cluster, or has dropped out of it, has a known key that is not accepted.
+    const hasMember = this.#options.enrolment.members().has(node);
+    const isMeant = ({ state, known }: Identity): boolean =>
+      state === 'pinned' ||
+      (state === 'refused' && !hasMember && (known === 'first-sight' || known === 'admission'));
+    return this.#publish('revoke', this.#keyOf(node, fingerprint, isMeant), andInvited);
+  }
+
+  /** Like `revoke`, but repeats the latest revocation of a host that is revoked already. */
+  revokeOnce(node: string, andInvited: boolean): RevokeResult {
+    const keys = this.list().filter(({ name }) => name === node);
+    const latest = sortBy(keys, ({ revoked }) => revoked?.at ?? '').at(-1);
+    if (
+      latest?.revoked === undefined ||
+      keys.some(({ state, known }) => state !== 'revoked' && known !== 'seen')
+    )
+      return this.revoke({ node, andInvited });
+    this.#checkRight();
+    return this.#publish(latest.revoked.as === 'forgotten' ? 'forget' : 'revoke', latest, andInvited);
+  }
+
+  forget(name: string): RevokeResult {
+    this.#checkRight();
+    const { identities } = this.#options.state;
+    if (name === this.#options.self || identities.listed?.has(name) === true) {
+      throw new OverlaydError(
+        'OVL_IDENTITY_LISTED',
+        `the key of "${name}" is set by the list of identities`,
+        {
+          hint: 'Change its line in the file of --identities on every host, and reload with SIGHUP.',
+          exitCode: 2,
+        },
+      );
+    }
+    return this.#publish(
+      'forget',
+      this.#keyOf(name, undefined, ({ known, state }) => {
+        return known === 'first-sight' || known === 'admission' || state === 'revoked';
+      }),
+    );
+  }
+
+  #publish(action: RevocationAction, { name, key }: Identity, andInvited = false): RevokeResult {
+    const { state, swim, renewGossipKey } = this.#options;
+    const keyHex = Buffer.from(key, 'base64').toString('hex');
+    const outcome = this.#issue({ action, name, keyHex, addr: swim.member(name)?.addr }, andInvited);
+    const said = state.revocations.about(keyHex);
+    if (said?.action !== action) {
+      throw new OverlaydError(
+        'OVL_REVOCATION_REFUSED',
+        `cannot revoke "${name}": the revocation table is full`,
+        {
+          hint: 'Undo revocations that are no longer needed; "overlayd identities ls" lists them.',
+        },
+      );
+    }
+    // Request the rotation first: a crash in between then costs an unneeded key, not a missing one.
+    const isRotating = action === 'restore' ? false : renewGossipKey();
+    this.save();
+    const gossipKey = isRotating === undefined ? 'clear' : isRotating ? 'rotating' : 'kept';
+    return {
+      identity: this.#entry(name, keyHex, action === 'restore' ? 'first-sight' : 'revocation'),
+      gossipKey,
+      ...(outcome !== undefined && {
+        invited: outcome.invited.map((host) => this.#entry(host.name, host.keyHex, 'admission')),
+        cancelledInvitations: [...outcome.closedInvitations],
+      }),
+    };
+  }
+
+  /** Returns undefined unless the cluster is closed. Throws OverlaydError. */
+  #issue(content: Omit<RevocationContent, 'stamp'>, andInvited: boolean): RevokeOutcome | undefined {
+    const { state, enrolment } = this.#options;
+    if (enrolment.cluster === undefined) {
+      if (andInvited) {
+        throw new OverlaydError('OVL_USAGE', 'this cluster is not closed, so no host has invited another', {
+          hint: 'Omit --and-invited.',
+          exitCode: 2,
+        });
+      }
+      state.revoke(monotonicMs(), content);
+      return undefined;
+    }
+    try {
+      return enrolment.revoke(monotonicMs(), content, andInvited);
+    } catch (cause) {
+      if (!(cause instanceof EnrolmentError)) throw cause;
+      throw new OverlaydError('OVL_REVOCATION_REFUSED', cause.message, {
+        hint: '"overlayd identities ls" lists the members, and who invited them.',
+        cause,
+      });
+    }
+  }
+
+  #checkRight(): void {
+    const { state, self } = this.#options;
+    // An unconfirmed notice does not block a revocation; otherwise anyone could block them all.
+    const word = state.revocations.heldOfSelf();
+    if (word !== undefined) {
+      throw new OverlaydError(
+        'OVL_REVOKED',
+        `this host was itself revoked by ${word.byName}, so other hosts would ignore it`,
+        {
+          hint: 'Run this on a host that is a member.',
+          exitCode: 4,
+        },
+      );
+    }
+    if (state.identities.mayRevoke(self, this.#selfHex)) return;
+    throw new OverlaydError(
+      'OVL_NOT_ADMIN',
+      'the list of identities does not allow this host to revoke others',
+      {
+        hint: 'Run this on a host marked "admin" in the file of --identities.',
+        exitCode: 4,
+      },
+    );
+  }
+
+  /** Finds the one entry that name and fingerprint identify. */
+  #keyOf(node: string, fingerprint: string | undefined, isMeant: (entry: Identity) => boolean): Identity {
+    const all = this.list().filter(({ name }) => name === node);
+    if (fingerprint !== undefined && !/^[0-9a-f]*$/i.test(fingerprint))
+      throw badFingerprint(fingerprint, 'is not the start of a fingerprint');
+    if (fingerprint !== undefined && fingerprint.length < FINGERPRINT_MIN)
+      throw badFingerprint(fingerprint, `is too short; at least ${FINGERPRINT_MIN} digits are needed`);
+    const wanted = fingerprint?.toLowerCase();
+    const found = all.filter((entry) => {
+      return wanted === undefined ? isMeant(entry) : entry.fingerprint.startsWith(wanted);
+    });
+    const [only] = found;
+    if (only !== undefined && found.length === 1) return only;
+    const known = all.map((entry) => `${entry.fingerprint} (${entry.state})`).join(', ');
+    const what = found.length === 0 ? 'no such key for' : 'more than one key for';
+    throw new OverlaydError('OVL_IDENTITY_NOT_FOUND', `there is ${what} host "${node}"`, {
+      hint:
+        known === ''
+          ? 'List the known hosts with "overlayd identities ls".'
+          : `Choose one with --fingerprint: ${known}.`,
+      exitCode: 5,
+    });
+  }
+
+  #entry(name: string, keyHex: string, known: Identity['known']): Identity {
+    const { identities, revocations } = this.#options.state;
+    const word = revocations.about(keyHex);
+    const isRevoked = identities.isRevokedKey(keyHex) && word !== undefined && word.action !== 'restore';
+    const disputes = revocations
+      .refused()
+      .filter((other) => canonicalHex(other.keyHex) === canonicalHex(keyHex));
+    const listed = identities.listed?.get(name);
+    const member = this.#options.enrolment.members().get(name);
+    const invitedBy = member?.keyHex === keyHex ? member.invitedBy?.name : undefined;
+    const isAdmitted = identities.admitted === undefined || member?.keyHex === keyHex;
+    const isPinned = name === this.#options.self || (isAdmitted && identities.keyOf(name) === keyHex);
+    return {
+      name,
+      fingerprint: identityFingerprint(keyHex),
+      key: keyText(keyHex),
+      known,
+      state: isRevoked ? 'revoked' : isPinned ? 'pinned' : 'refused',
+      ...(invitedBy !== undefined && { invitedBy }),
+      ...(listed?.keyHex === keyHex && { admin: listed.isAdmin }),
+      ...(isRevoked && { revoked: noteOf(word) }),
+      ...(disputes.length > 0 && { disputed: disputes.map(noteOf) }),
+    };
+  }
+
+  #report(word: Revocation, isAccepted: boolean): void {
+    if (canonicalHex(word.keyHex) === canonicalHex(this.#selfHex)) return;
+    if (!this.#lines.take(monotonicMs(), 1)) return;
+    const { log } = this.#options;
+    const about = { peer: word.name, by: word.byName, fingerprint: identityFingerprint(word.keyHex) };
+    if (!isAccepted) log.warn(about, 'ignored a revocation that was issued by a revoked host');
+    else if (word.action === 'restore') log.warn(about, 'peer is no longer revoked');
+    else if (word.action === 'forget')
+      log.warn(about, 'the key of a peer is revoked; the next key seen under its name is accepted');
+    else log.warn(about, 'peer is revoked: its records are ignored, and no traffic is sent to it');
+  }
+
+  #reportSelf(): void {
+    const revoked = this.revokedSelf();
+    const { log } = this.#options;
+    if (revoked !== undefined && !this.#isSelfReported) {
+      const { what, cure } = revokedSelfFinding(revoked.by);
+      log.error({ by: revoked.by }, `${what}. ${cure}`);
+    }
+    if (revoked === undefined && this.#isSelfReported) log.info({}, 'this host is no longer revoked');
+    this.#isSelfReported = revoked !== undefined;
+  }
+
+  #reportRejected(peer: string, keyHex: string): void {
+    const { log, state } = this.#options;
+    const { what, cure } = rejectedFinding(state.identities, peer, keyHex);
+    log.warn({ peer, fingerprint: identityFingerprint(keyHex) }, `${what}. ${cure}`);
+  }
+
+  #checkListed(): void {
+    const { self, state, log } = this.#options;
+    for (const { what, cure } of checkSelfListed(state.identities, self, this.#selfHex))
+      log.error({ fingerprint: this.fingerprint }, `${what}. ${cure}`);
+  }
+}
+
+const idOf = ({ keyHex, stamp, action, byKeyHex }: Revocation, isAccepted: boolean): string =>
+  `${canonicalHex(keyHex)} ${stamp} ${action} ${byKeyHex} ${isAccepted}`;
+
+function noteOf({ byName, stamp, action }: Revocation): RevokedNote {
+  const at = new Date(Math.min(stamp, 8.64e15)).toISOString();
+  return { by: byName, at, as: action === 'forget' ? 'forgotten' : 'revoked' };
+}
+
+const badFingerprint = (fingerprint: string, why: string): OverlaydError =>
+  new OverlaydError('OVL_BAD_FINGERPRINT', `${JSON.stringify(fingerprint)} ${why}`, {
+    hint: 'List fingerprints with "overlayd identities ls".',
+    exitCode: 2,
+  });
+
+const compare = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0);

@@ -1,0 +1,72 @@
+/** Findings about host keys that are not accepted: this host's own, and those of running peers. */
+import type { Identities } from '../../../proto/state/trust/identities.ts';
+import type { SwimNode } from '../../../proto/swim/interface.ts';
+import { decodeMeta } from '../../../proto/swim/meta.ts';
+import { limited } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import { keyText } from './identity-names.ts';
+
+export type KeyFinding = Finding & { readonly cure: string };
+
+const finding = (what: string, cure: string): KeyFinding => ({
+  check: 'identity',
+  severity: 'error',
+  what,
+  cure,
+});
+
+export function revokedSelfFinding(by: string): KeyFinding {
+  return finding(
+    `this host was revoked by ${by}, so other hosts reject it`,
+    'If this is a mistake, run "overlayd revoke --undo" on a host that is a member.',
+  );
+}
+
+export function checkSelfListed({ listed }: Identities, self: string, keyHex: string): KeyFinding[] {
+  if (listed === undefined || listed.get(self)?.keyHex === keyHex) return [];
+  return [
+    finding(
+      'the list of identities does not contain this host with its current key, so hosts with such a list reject it',
+      `Add this line to the file of --identities: ${self} ${keyText(keyHex)}`,
+    ),
+  ];
+}
+
+export function rejectedFinding({ listed, admitted }: Identities, peer: string, keyHex: string): KeyFinding {
+  const rejecting = (why: string): string => `rejecting ${peer}, ${why}; its announcements are ignored`;
+  if (admitted !== undefined && admitted.get(peer)?.keyHex !== keyHex) {
+    const invite = admitted.has(peer) ? `overlayd invite --replace ${peer}` : 'overlayd invite';
+    return finding(
+      rejecting('whose key has not been admitted'),
+      `To admit it, give it a token from: ${invite}`,
+    );
+  }
+  if (listed === undefined) {
+    const cure = `If it was reinstalled, run: overlayd identities forget ${peer}`;
+    return finding(rejecting('whose key differs from the one first seen'), cure);
+  }
+  const line = `"${peer} ${keyText(keyHex)}"`;
+  const [why, edit] = listed.has(peer)
+    ? ['whose key differs from the one in the list of identities', `replace its line with ${line} in`]
+    : ['which is not in the list of identities', `add the line ${line} to`];
+  return finding(rejecting(why), `To accept it, ${edit} the file of --identities and send SIGHUP.`);
+}
+
+/** A rejected key is a problem only while a member with that name runs and its current run is not accepted. */
+export function checkRejected(identities: Identities, swim: Pick<SwimNode, 'member'>): Finding[] {
+  const refused = identities.refusedKeys();
+  if (refused.size === 0) return [];
+  const pins = new Map(Array.from(identities.pins(), (pin) => [pin.name, pin]));
+  const findings = [...refused].flatMap(([name, keys]) => {
+    const member = swim.member(name);
+    if (member?.state !== 'alive' && member?.state !== 'suspect') return [];
+    const pin = pins.get(name);
+    const isAccepted =
+      pin !== undefined &&
+      pin.minEpoch === decodeMeta(member.meta)?.epoch &&
+      pin.keyHex === identities.usableKeyOf(name);
+    const latest = [...keys].at(-1);
+    return isAccepted || latest === undefined ? [] : [rejectedFinding(identities, name, latest)];
+  });
+  return limited(findings);
+}

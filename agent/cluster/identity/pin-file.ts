@@ -1,0 +1,47 @@
+/**
+ * `identities.json`: the pinned key of each host, and the lowest epoch of its records that is accepted. Without the file,
+ * the first host to use a name after a restart would be taken for its owner, and replayed records would be taken for new.
+ */
+import { z } from 'zod';
+import type { Pin } from '../../../proto/state/trust/identities.ts';
+import type { Log } from '../../platform/base/log.ts';
+import { StateFile, listUnder } from '../../platform/store/state-file.ts';
+import type { StateFormat } from '../../platform/store/state-file.ts';
+
+const pinSchema = z
+  .object({
+    name: z.string().min(1),
+    key: z.string().regex(/^[0-9a-f]{64}$/),
+    epoch: z.string().regex(/^[0-9]{1,19}$/),
+  })
+  .transform(({ name, key, epoch }): Pin => ({ name, keyHex: key, minEpoch: BigInt(epoch) }));
+
+const PIN_FILE: StateFormat<readonly Pin[]> = {
+  name: 'identities.json',
+  subject: 'the list of known identities',
+  ...listUnder('hosts', z.array(pinSchema).max(65_536)),
+  encode: (pins) => ({
+    hosts: pins.map(({ name, keyHex, minEpoch }) => ({ name, key: keyHex, epoch: `${minEpoch}` })),
+  }),
+  writing: 'best-effort',
+  ifDamaged: 'set-aside',
+  consequence: 'the next key seen of each host is pinned',
+};
+
+export class PinFile {
+  readonly #file: StateFile<readonly Pin[]>;
+  #writtenVersion = -1;
+
+  constructor(stateDir: string, log: Log) {
+    this.#file = new StateFile(stateDir, PIN_FILE, log);
+  }
+
+  read(): readonly Pin[] {
+    return this.#file.read();
+  }
+
+  /** Writes the file if `version` has changed. */
+  write(version: number, pins: Iterable<Pin>): void {
+    if (version !== this.#writtenVersion && this.#file.write([...pins])) this.#writtenVersion = version;
+  }
+}

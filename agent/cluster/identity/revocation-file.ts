@@ -1,0 +1,43 @@
+/** `revocations.json`: the signed revocations. With it, a host that starts while all others are down still refuses a revoked host. */
+import { z } from 'zod';
+import type { SavedRevocation } from '../../../proto/state/trust/revocations.ts';
+import type { Log } from '../../platform/base/log.ts';
+import { StateFile, listUnder } from '../../platform/store/state-file.ts';
+import type { StateFormat } from '../../platform/store/state-file.ts';
+
+const revocationSchema = z
+  .object({ word: z.base64(), takenMs: z.number().min(0) })
+  .transform(({ word, takenMs }) => ({ bytes: new Uint8Array(Buffer.from(word, 'base64')), takenMs }));
+
+const REVOCATION_FILE: StateFormat<readonly SavedRevocation[]> = {
+  name: 'revocations.json',
+  subject: 'the list of revoked hosts',
+  ...listUnder('words', z.array(revocationSchema).max(65_536)),
+  encode: (saved) => ({
+    words: saved.map(({ bytes, takenMs }) => ({ word: Buffer.from(bytes).toString('base64'), takenMs })),
+  }),
+  writing: 'durable',
+  ifDamaged: 'set-aside',
+  consequence: 'it will be fetched from other hosts',
+};
+
+export class RevocationFile {
+  readonly #file: StateFile<readonly SavedRevocation[]>;
+  #writtenVersion: number | undefined;
+
+  constructor(stateDir: string, log: Log) {
+    this.#file = new StateFile(stateDir, REVOCATION_FILE, log);
+  }
+
+  read(): readonly SavedRevocation[] {
+    return this.#file.read();
+  }
+
+  /** Writes the file if `version` has changed. It is not created while there is no revocation. Throws OverlaydError. */
+  write(version: number, saved: () => readonly SavedRevocation[]): void {
+    if (version === this.#writtenVersion) return;
+    const revocations = saved();
+    if (revocations.length > 0 || this.#writtenVersion !== undefined) this.#file.write(revocations);
+    this.#writtenVersion = version;
+  }
+}

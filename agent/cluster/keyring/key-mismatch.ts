@@ -1,0 +1,53 @@
+/** Advice about a machine whose gossip keys differ from those of this host. A revoked machine must never get the keys. */
+import type { Banned } from '../../../proto/swim/bans.ts';
+import { limited } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import { aged } from '../../platform/base/notices.ts';
+
+export interface KeySource {
+  readonly isEncrypted: boolean;
+  /** The keys come from a closed cluster, not from a keyring file. */
+  readonly isClosed: boolean;
+}
+
+/** `senders`: when the last message from each IP address arrived, if it could not be decrypted. */
+export function checkUndecryptable(
+  now: number,
+  senders: ReadonlyMap<string, number>,
+  revoked: readonly Banned[],
+  isClosed = false,
+): Finding[] {
+  const cure =
+    'That host has no keyring, or other keys. Start it with the same --keyring file, or compare "overlayd keyring ls" on both hosts.';
+  const findings = [...senders].flatMap(([ip, atMs]) => {
+    const what = `gossip from ${ip} cannot be decrypted with any key of this host`;
+    const fix = isClosed ? closedFix(ip, revoked) : unlessRevoked(cure, ip, revoked);
+    return aged({ check: 'keyring', severity: 'warn', what, cure: fix }, now - atMs);
+  });
+  return limited(findings);
+}
+
+/** `cure`: the advice to share keys with the machine at `ip`. */
+export function unlessRevoked(cure: string, ip: string, revoked: readonly Banned[]): string {
+  const known = revoked.find(({ addr }) => addr?.ip === ip);
+  if (known !== undefined) return revokedFix(known.name);
+  // A host that was down when it was revoked has no known address.
+  const names = revoked.filter(({ addr }) => addr === undefined).map(({ name }) => name);
+  if (names.length === 0) return cure;
+  const some = `${names.slice(0, 3).join(', ')}${names.length > 3 ? ', …' : ''}`;
+  return `If that machine is a revoked host (${some}), stop overlayd there and give it no keys. Otherwise: ${cure}`;
+}
+
+export function closedFix(ip: string, revoked: readonly Banned[]): string {
+  const cure =
+    'A member fetches the key by itself within seconds. To add a host, run "overlayd invite" here, and run the printed command on that host.';
+  const known = revoked.find(({ addr }) => addr?.ip === ip);
+  return known === undefined ? unlessRevoked(cure, ip, revoked) : revokedFix(known.name, true);
+}
+
+export function revokedFix(name: string, isClosed = false): string {
+  const again = isClosed
+    ? 'give it a token from "overlayd invite"'
+    : `run "overlayd identities forget ${name}"`;
+  return `That host is revoked: stop overlayd there, and remove it from --join. If it was reinstalled, ${again}.`;
+}

@@ -1,0 +1,38 @@
+/** The warning that a cluster is open: without a required gossip key, nothing decides which machines may join. */
+import type { Finding } from '../../platform/base/finding.ts';
+import type { RunConfig } from '../../platform/config/run-config.ts';
+
+export type Admission = Pick<RunConfig, 'gossipEncryption' | 'gossipPort' | 'identitiesFile' | 'isOpen'>;
+
+const SILENCE = 'If the cluster is meant to be open, set --open ("open: true" in the configuration file).';
+
+export function checkOpenCluster(config: Admission): Finding[] {
+  const { gossipEncryption, gossipPort, identitiesFile, isOpen } = config;
+  if (isOpen || gossipEncryption === 'required') return [];
+  const [cause, fix] =
+    gossipEncryption === 'off'
+      ? [
+          'this host has no keyring',
+          'Close it with "overlayd init --adopt" (docs/hosts.md), or give all hosts the same key file with --keyring FILE.',
+        ]
+      : [
+          '--gossip-encryption transition accepts gossip without a key',
+          'When all hosts have the keyring, remove --gossip-encryption transition and restart overlayd.',
+        ];
+  // An identities file rejects the records of unlisted hosts, but membership messages are not signed.
+  const effect =
+    identitiesFile === undefined ? 'join and control the cluster' : 'read the gossip and disrupt the cluster';
+  return [
+    {
+      check: 'open-cluster',
+      severity: 'warn',
+      what: `this cluster is open: ${cause}, so any machine that reaches port ${gossipPort} can ${effect}`,
+      cure: `${fix} ${SILENCE}`,
+    },
+  ];
+}
+
+/** The same warning for the log and the start-up report. */
+export function openClusterWarnings(config: Admission): string[] {
+  return checkOpenCluster(config).map(({ what, cure }) => `${what}. ${cure}`);
+}

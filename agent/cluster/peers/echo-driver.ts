@@ -1,0 +1,135 @@
+/** Runs the echo protocol (proto/tunnel/echo.ts), which finds data ports that are blocked although gossip works, and logs them. */
+import type { Address } from '../../../proto/env.ts';
+import { CAPABILITY, decodeMeta } from '../../../proto/swim/meta.ts';
+import { DataPathEcho, isEcho } from '../../../proto/tunnel/echo.ts';
+import type { EchoChange, EchoStatus } from '../../../proto/tunnel/echo.ts';
+import type { TunnelPsk } from '../../../proto/tunnel/psk.ts';
+import { monotonicMs, wallMs } from '../../platform/base/clock.ts';
+import { systemRng } from '../../platform/base/entropy.ts';
+import { Signal } from '../../platform/base/signal.ts';
+import { formatHostPort } from '../../platform/config/address.ts';
+import { tunnelCrypto } from '../../platform/crypto/tunnel-crypto.ts';
+import type { DataplaneEvent } from '../../datapath/dataplane/dataplane.ts';
+import { PeerDriver } from './peer-driver.ts';
+import type { DriverParts } from './peer-driver.ts';
+import type { Datagram, RelayDriver } from './relay-driver.ts';
+
+/** The pause after this host's address has changed. Earlier releases need this long to learn it, and ignore unknown addresses. */
+const PAUSE_MS = 15_000;
+
+interface Peer extends Address {
+  /** The peer announces gossip keys. */
+  readonly keyed: boolean;
+}
+
+export class EchoDriver extends PeerDriver<Peer, Datagram> {
+  /** The data port of a peer has started or stopped answering. */
+  readonly changed = new Signal();
+  protected protocol = newEcho();
+  readonly #relays: RelayDriver;
+  #psks: readonly TunnelPsk[] = [];
+  #pausedUntilMs = 0;
+
+  constructor(parts: DriverParts, relays: RelayDriver) {
+    super(parts);
+    this.#relays = relays;
+    this.untilClosed(
+      relays.silent.watch((peer) => {
+        this.protocol.doubt(monotonicMs(), peer);
+        this.settle();
+      }),
+    );
+    const { members, keys } = parts.gossip.changed;
+    this.start([members, keys], () => this.#pausedUntilMs > 0);
+  }
+
+  status(): EchoStatus[] {
+    return this.protocol.status(monotonicMs());
+  }
+
+  /** Sends an echo request at once, as `DataPathEcho.ping` describes. */
+  ping(peer: string, onAnswer: (rttMs: number, aside: boolean) => void): boolean {
+    const isSent = this.protocol.ping(monotonicMs(), peer, onAnswer);
+    this.settle();
+    return isSent;
+  }
+
+  /** Discards all results, because they were measured from the old address. */
+  override setAddress(ip: string): void {
+    super.setAddress(ip);
+    this.protocol = newEcho();
+    this.setKeys(monotonicMs(), this.#psks);
+    this.#pausedUntilMs = monotonicMs() + PAUSE_MS;
+    this.refresh();
+  }
+
+  /** The live hosts that announce support for echoes. */
+  protected selectPeers(now: number): ReadonlyMap<string, Peer> {
+    const { swim } = this.parts.gossip;
+    const peers = new Map<string, Peer>();
+    if (now < this.#pausedUntilMs) return peers;
+    this.#pausedUntilMs = 0;
+    for (const member of swim.members()) {
+      if (member.name === swim.self.name || member.state !== 'alive') continue;
+      const meta = decodeMeta(member.meta);
+      const vtep = this.parts.reconciler.view.vtep(member.name);
+      if (vtep === undefined || ((meta?.capabilities ?? 0) & CAPABILITY.echo) === 0) continue;
+      peers.set(member.name, { ip: vtep.ip, port: vtep.port, keyed: (meta?.keys?.length ?? 0) > 0 });
+    }
+    return peers;
+  }
+
+  protected override handlePeers(now: number): void {
+    const peers = Array.from(this.peers, ([name, { keyed, ...addr }]) => [name, { addr, keyed }] as const);
+    this.protocol.setPeers(now, new Map(peers));
+  }
+
+  protected override setKeys(_now: number, psks: readonly TunnelPsk[]): void {
+    this.#psks = psks;
+    this.protocol.setKeys(psks, this.parts.encryption.mode !== 'required');
+  }
+
+  protected handleEvent(now: number, event: DataplaneEvent): boolean {
+    if (event.type !== 'handshake' || !isEcho(event.bytes)) return false;
+    this.protocol.handleDatagram(now, event.bytes, event, false);
+    return true;
+  }
+
+  protected override handleSocketMessage(now: number, bytes: Uint8Array, from: Address): boolean {
+    this.protocol.handleDatagram(now, bytes, from, true);
+    return true;
+  }
+
+  protected send({ bytes, to }: Datagram): void {
+    this.socket.send(bytes, to);
+  }
+
+  protected applyResults(): void {
+    for (let change = this.protocol.pollChange(); change !== undefined; change = this.protocol.pollChange()) {
+      this.#logChange(change);
+      this.changed.emit();
+    }
+  }
+
+  #logChange({ peer, addr, state, before }: EchoChange): void {
+    const { log, running } = this.parts;
+    const relay = this.#relays.relayOf(peer);
+    const fields = { peer, addr: formatHostPort(addr.ip, addr.port) };
+    if (state === 'open' && before === 'unknown') log.debug(fields, 'the data port of this peer answers');
+    else if (state === 'open') log.info(fields, `datagrams pass between ${peer} and this host again`);
+    else if (state === 'silent')
+      log.warn(
+        fields,
+        `UDP port ${addr.port} of ${peer} does not answer, though gossip works: ${relay === undefined ? 'no traffic reaches that host' : `traffic goes through ${relay}`}; open it in firewalls and security groups`,
+      );
+    else if (state === 'shut-here')
+      log.warn(
+        fields,
+        `${peer} answers, but not to UDP port ${running.now.dataPort} of this host: ${relay === undefined ? 'no traffic arrives from that host' : 'traffic comes through a relay'}; open it in this host's firewall or security group`,
+      );
+  }
+}
+
+function newEcho(): DataPathEcho {
+  return new DataPathEcho({ crypto: tunnelCrypto, rng: systemRng(), wall: wallMs });
+}

@@ -1,0 +1,103 @@
+/**
+ * Opens the protocols that this host runs with each peer: relays, echoes, path MTU discovery and encrypted sessions. They read this
+ * host's networks from the forwarding view, which the overlay layer updates.
+ */
+import type { KeyPair } from '../../../proto/tunnel/crypto.ts';
+import type { TunnelStatus } from '../../../proto/tunnel/interface.ts';
+import { Signal, unwatchAll, watchBatched } from '../../platform/base/signal.ts';
+import type { Unwatch } from '../../platform/base/signal.ts';
+import type { RunConfig } from '../../platform/config/run-config.ts';
+import type { Feature, ReloadStep } from '../../platform/feature/feature.ts';
+import { otherMembers } from '../gossip/members.ts';
+import { EchoDriver } from './echo-driver.ts';
+import { announceSourcePorts, punchHoles } from './hole-puncher.ts';
+import { linkMetrics } from './metrics.ts';
+import { PathMtuDriver } from './path-mtu-driver.ts';
+import type { DriverParts } from './peer-driver.ts';
+import { RelayDriver } from './relay-driver.ts';
+import type { TapMtus } from './tap-mtus.ts';
+import { TunnelDriver } from './tunnel-driver.ts';
+
+export interface PeerLinksOptions extends DriverParts {
+  /** The X25519 keys of this host's identity. */
+  readonly staticKeys: KeyPair;
+  readonly tapMtus: TapMtus;
+}
+
+type Driver = RelayDriver | EchoDriver | PathMtuDriver | TunnelDriver;
+
+export class PeerLinks implements Feature {
+  readonly relays: RelayDriver;
+  readonly echo: EchoDriver;
+  readonly paths: PathMtuDriver;
+  readonly metrics = linkMetrics({
+    pathProbes: () => this.paths.counters(),
+    sessions: () => this.sessions(),
+    rekeys: () => this.#tunnels?.rekeys() ?? 0,
+    relayProbes: () => this.relays.counters(),
+    relayedPeers: () =>
+      otherMembers(this.#options.gossip.swim).filter(({ name }) => this.relays.relayOf(name) !== undefined)
+        .length,
+  });
+  readonly #options: PeerLinksOptions;
+  readonly #drivers: Driver[] = [];
+  readonly #bound = new Signal();
+  readonly #unwatch: Unwatch;
+  /** Opened with the first encrypted network. */
+  #tunnels: TunnelDriver | undefined;
+
+  constructor(options: PeerLinksOptions) {
+    this.#options = options;
+    this.relays = this.#add(new RelayDriver(options));
+    this.#openTunnels();
+    this.echo = this.#add(new EchoDriver(options, this.relays));
+    this.paths = this.#add(
+      new PathMtuDriver(options, this.relays, options.tapMtus, () => this.#tunnels?.probeEncryption),
+    );
+    const driverPorts = (): number[] => this.#drivers.flatMap(({ sourcePort }) => sourcePort ?? []);
+    this.#unwatch = unwatchAll(
+      options.reconciler.changed.peers.watch(() => this.#openTunnels()),
+      // When this host's address changes, the data path gets its new ports before the drivers do.
+      watchBatched([this.#bound], () => announceSourcePorts(options, driverPorts())),
+      punchHoles(options, this.echo),
+    );
+  }
+
+  sessions(): readonly TunnelStatus[] {
+    return this.#tunnels?.sessions() ?? [];
+  }
+
+  /** Call when this host's data path address has changed. `underlayMtu` is the MTU of the interface that has it. */
+  setAddress(ip: string, underlayMtu: number): void {
+    this.paths.setUnderlayMtu(underlayMtu);
+    for (const driver of this.#drivers) driver.setAddress(ip);
+  }
+
+  prepareReload({ rekeyMs, isRelay }: RunConfig): ReloadStep {
+    return {
+      commit: () => {
+        this.#tunnels?.setRekeyInterval(rekeyMs);
+        this.relays.setRelaying(isRelay);
+      },
+    };
+  }
+
+  close(): void {
+    this.#unwatch();
+    for (const driver of this.#drivers) driver.close();
+  }
+
+  /** Sessions need the gossip keys, so no network can be encrypted while gossip is not. */
+  #openTunnels(): void {
+    const { encryption, reconciler, staticKeys } = this.#options;
+    if (this.#tunnels !== undefined || encryption.mode === 'off') return;
+    if ([...reconciler.view.participants()].some(({ own }) => own.encrypted))
+      this.#tunnels = this.#add(new TunnelDriver(this.#options, this.relays, staticKeys));
+  }
+
+  #add<T extends Driver>(driver: T): T {
+    this.#drivers.push(driver);
+    driver.bound.watch(() => this.#bound.emit());
+    return driver;
+  }
+}

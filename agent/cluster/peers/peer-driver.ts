@@ -1,0 +1,185 @@
+/**
+ * Runs a protocol of `proto/` between this host and its peers: relays, echoes, path MTU discovery or encrypted sessions. The driver
+ * owns the socket, the timer and the list of peers. A subclass chooses the peers and connects its protocol to the data path.
+ *
+ * Messages are sent from the driver's own socket to a peer's data port. Messages for this host arrive at its data port, and the
+ * data path delivers them as events.
+ */
+import type { Address } from '../../../proto/env.ts';
+import type { Keyring } from '../../../proto/memberlist/keyring.ts';
+import type { State } from '../../../proto/state/replica/state.ts';
+import type { EncryptionDeps } from '../../../proto/swim/encryption.ts';
+import { tunnelPsk } from '../../../proto/tunnel/psk.ts';
+import type { TunnelPsk } from '../../../proto/tunnel/psk.ts';
+import { monotonicMs } from '../../platform/base/clock.ts';
+import { DeadlineTimer } from '../../platform/base/deadline-timer.ts';
+import type { Log } from '../../platform/base/log.ts';
+import { Signal, watchBatched } from '../../platform/base/signal.ts';
+import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
+import type { RunningConfig } from '../../platform/config/running.ts';
+import { tunnelCrypto } from '../../platform/crypto/tunnel-crypto.ts';
+import type { Dataplane, DataplaneEvent } from '../../datapath/dataplane/dataplane.ts';
+import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
+import type { Gossip } from '../gossip/gossip.ts';
+import { UnderlaySocket } from '../../platform/io/underlay-socket.ts';
+import type { UnderlaySocketOptions } from '../../platform/io/underlay-socket.ts';
+
+export interface DriverParts {
+  readonly running: RunningConfig;
+  readonly gossip: Pick<Gossip, 'swim' | 'changed' | 'setCapability' | 'setSourcePorts'>;
+  readonly state: Pick<State, 'records' | 'interested' | 'identities'>;
+  readonly reconciler: Pick<Reconciler, 'view' | 'changed' | 'setMaxPayload'>;
+  readonly dataplane: Dataplane;
+  /** The gossip keys, from which the keys of echoes and handshakes are derived. */
+  readonly encryption: Pick<EncryptionDeps, 'keyring' | 'mode'>;
+  readonly log: Log;
+}
+
+interface Protocol<Transmit> {
+  pollTransmit(): Transmit | undefined;
+  nextDeadline(): number;
+  handleDeadline(now: number): void;
+}
+
+/** The data port of a peer, and the index of its row in the data path. */
+export interface PeerRow extends Address {
+  readonly index: number;
+}
+
+export abstract class PeerDriver<Peer extends Address & { readonly index?: number }, Transmit> {
+  /** The socket has got a new source port. */
+  readonly bound = new Signal();
+  protected readonly parts: DriverParts;
+  /** The peers that the protocol has accepted, by name. */
+  protected readonly peers = new Map<string, Peer>();
+  protected readonly socket: UnderlaySocket;
+  protected abstract readonly protocol: Protocol<Transmit>;
+  readonly #moved = new Signal();
+  readonly #timer = new DeadlineTimer(() => {
+    this.protocol.handleDeadline(monotonicMs());
+    this.settle();
+  });
+  readonly #unwatch: Unwatch[] = [];
+  #selected = 0;
+  #keyVersion: number | undefined;
+  #isClosed = false;
+
+  /** Throws OverlaydError if no socket can be opened. A subclass calls `start` at the end of its constructor. */
+  constructor(
+    parts: DriverParts,
+    { neverFragments = false }: Pick<UnderlaySocketOptions, 'neverFragments'> = {},
+  ) {
+    this.parts = parts;
+    this.socket = new UnderlaySocket(parts.running.now.dataPathAddr, {
+      neverFragments,
+      onBound: () => this.bound.emit(),
+      onMessage: (bytes, from) => this.#input((now) => this.handleSocketMessage?.(now, bytes, from) ?? false),
+    });
+  }
+
+  /** The source port of this driver's messages. Undefined until the socket is bound. */
+  get sourcePort(): number | undefined {
+    return this.socket.port;
+  }
+
+  /** Moves the socket to this host's new data path address. */
+  setAddress(ip: string): void {
+    this.socket.setAddress(ip);
+    this.#moved.emit();
+  }
+
+  close(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    for (const unwatch of this.#unwatch) unwatch();
+    this.#timer.stop();
+    this.socket.close();
+  }
+
+  /** The peers that the protocol should have now, by name. */
+  protected abstract selectPeers(now: number): ReadonlyMap<string, Peer>;
+  /** Adds or updates a peer. Returns false if the protocol refuses it. */
+  protected setPeer?(now: number, name: string, peer: Peer, before: Peer | undefined): boolean;
+  protected removePeer?(now: number, name: string, peer: Peer): void;
+  /** Called after each comparison of the peers. */
+  protected handlePeers?(now: number): void;
+  protected setKeys?(now: number, psks: readonly TunnelPsk[]): void;
+  /** These three return false if they have left the protocol unchanged. */
+  protected abstract handleEvent(now: number, event: DataplaneEvent): boolean;
+  protected handleSocketMessage?(now: number, bytes: Uint8Array, from: Address): boolean;
+  protected handleTraffic?(now: number): boolean;
+  /** Takes the protocol's results, and applies them to the data path and the log. */
+  protected abstract applyResults(): void;
+  protected abstract send(transmit: Transmit): void;
+
+  /**
+   * Compares the peers now, and within a second after a change of hosts' addresses or networks, or of one of the `sources`.
+   * While the protocol refuses a peer, or `isPending` holds, it compares them every second.
+   */
+  protected start(sources: readonly Watchable<unknown>[], isPending?: () => boolean): void {
+    const { dataplane, reconciler } = this.parts;
+    dataplane.events.watch((event) => this.#input((now) => this.handleEvent(now, event)));
+    dataplane.traffic.watch(() => this.#input((now) => this.handleTraffic?.(now) ?? false));
+    this.untilClosed(
+      watchBatched([reconciler.changed.peers, this.#moved, ...sources], () => this.refresh(), {
+        isPending: () => this.peers.size < this.#selected || isPending?.() === true,
+      }),
+    );
+    this.refresh();
+  }
+
+  protected untilClosed(...unwatch: readonly Unwatch[]): void {
+    this.#unwatch.push(...unwatch);
+  }
+
+  protected refresh(): void {
+    const now = monotonicMs();
+    // The version of the keyring also rises when the mode of gossip encryption changes.
+    const { keyring } = this.parts.encryption;
+    if (this.#keyVersion !== keyring.version) this.setKeys?.(now, psksOf(keyring));
+    this.#keyVersion = keyring.version;
+    const selected = this.selectPeers(now);
+    this.#selected = selected.size;
+    // A peer with another index starts over, because the data path has dropped the state of its old row.
+    for (const [name, { index }] of this.peers) {
+      const peer = selected.get(name);
+      if (peer === undefined || peer.index !== index) this.forget(now, name);
+    }
+    for (const [name, peer] of selected)
+      if (this.setPeer?.(now, name, peer, this.peers.get(name)) !== false) this.peers.set(name, peer);
+    this.handlePeers?.(now);
+    this.settle();
+  }
+
+  protected forget(now: number, name: string): void {
+    const peer = this.peers.get(name);
+    this.peers.delete(name);
+    if (peer !== undefined) this.removePeer?.(now, name, peer);
+  }
+
+  /** Undefined for a host that has announced no data port, or for which the data path has no room. */
+  protected rowOf(name: string): PeerRow | undefined {
+    const vtep = this.parts.reconciler.view.vtep(name);
+    return vtep?.peer === undefined ? undefined : { ip: vtep.ip, port: vtep.port, index: vtep.peer };
+  }
+
+  /** Call after every input to the protocol. Results come first, because a peer may send data right after our handshake response. */
+  protected settle(): void {
+    if (this.#isClosed) return;
+    this.applyResults();
+    for (let out = this.protocol.pollTransmit(); out !== undefined; out = this.protocol.pollTransmit())
+      this.send(out);
+    this.#timer.arm(this.protocol.nextDeadline());
+  }
+
+  #input(handle: (now: number) => boolean): void {
+    if (!this.#isClosed && handle(monotonicMs())) this.settle();
+  }
+}
+
+/** The base key comes first, because it changes least often and every host has it. */
+function psksOf(keyring: Keyring): TunnelPsk[] {
+  if (keyring.isEmpty) return [];
+  const { base, keys } = keyring;
+  return [base, ...keys.filter((key) => key !== base)].map((key) => tunnelPsk(tunnelCrypto, key.reveal()));
+}

@@ -1,0 +1,214 @@
+/** Runs proto/relay, which finds a third host to forward traffic when the direct path fails, and sets each peer's relay in the data path. */
+import { toHex } from '../../../proto/bytes.ts';
+import type { Address } from '../../../proto/env.ts';
+import { getOrInsert } from '../../../proto/maps.ts';
+import { networkBits, relayIdOf } from '../../../proto/relay/id.ts';
+import { wrapForRelay } from '../../../proto/relay/messages.ts';
+import { Routes } from '../../../proto/relay/routes.ts';
+import type { RouteTransmit } from '../../../proto/relay/routes.ts';
+import { TABLE } from '../../../proto/state/interface.ts';
+import { vniOfKeyHex } from '../../../proto/state/values/interest.ts';
+import { CAPABILITY, decodeMeta } from '../../../proto/swim/meta.ts';
+import { isUp } from '../../../proto/swim/peer.ts';
+import { monotonicMs } from '../../platform/base/clock.ts';
+import { systemRng } from '../../platform/base/entropy.ts';
+import { Signal } from '../../platform/base/signal.ts';
+import type { DataplaneEvent, RelayChange } from '../../datapath/dataplane/dataplane.ts';
+import { PeerDriver } from './peer-driver.ts';
+import type { DriverParts, PeerRow } from './peer-driver.ts';
+
+/** The most that this host relays for others: about 6 Gbit/s with full datagrams. */
+const DATAGRAMS_PER_SECOND = 500_000;
+
+export interface Datagram {
+  readonly bytes: Uint8Array;
+  readonly to: Address;
+}
+
+interface Peer extends PeerRow {
+  readonly name: string;
+  /** Names the peer in the header of a relayed datagram. */
+  readonly id: number;
+  /** The peer forwards for other hosts. */
+  readonly canRelay: boolean;
+  /** The hashed VNIs of its networks (proto/relay/id.ts). */
+  readonly networks: number;
+  /** The frames sent to the peer until the last count. */
+  sentFrames: number;
+}
+
+type RelayRow = Extract<RelayChange, { op: 'peer-relay' }>;
+
+export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
+  /** Repeats the name of a peer while its path has traffic and does not answer. */
+  readonly silent = new Signal<string>();
+  protected readonly protocol = new Routes({ rng: systemRng() });
+  /** Other hosts answer only a host that announces support for relayed datagrams. */
+  readonly #isSupported: boolean;
+  readonly #byIp = new Map<string, Peer>();
+  /** The rows that the data path has now, by peer index. */
+  readonly #rows = new Map<number, RelayRow>();
+  /** The version of the membership that the peers were selected from. Undefined after a change of addresses or networks. */
+  #selectedVersion: number | undefined;
+
+  constructor(parts: DriverParts) {
+    super(parts);
+    const { gossip, reconciler, running } = parts;
+    this.#isSupported = (capabilitiesOf(gossip.swim.self) & CAPABILITY.relayed) !== 0;
+    this.setRelaying(running.now.isRelay);
+    this.untilClosed(reconciler.changed.peers.watch(() => void (this.#selectedVersion = undefined)));
+    this.start([gossip.changed.members]);
+  }
+
+  /** Turns relaying for other hosts on or off. */
+  setRelaying(isRelay: boolean): void {
+    this.parts.dataplane.apply([{ op: 'relay-rate', perSecond: isRelay ? DATAGRAMS_PER_SECOND : 0 }]);
+    this.parts.gossip.setCapability(CAPABILITY.relay, isRelay && this.#isSupported);
+  }
+
+  /** The name of the relay through which a host is reached. Undefined if it is reached directly. */
+  relayOf(name: string): string | undefined {
+    const peer = this.#at(this.parts.reconciler.view.vtep(name)?.ip);
+    return peer && this.protocol.relayOf(peer.name);
+  }
+
+  /** Wraps a datagram for the relay of its destination, if the destination has one. */
+  route(datagram: Datagram): Datagram {
+    const peer = this.#at(datagram.to.ip);
+    return (peer && this.#wrap(datagram.bytes, peer, this.protocol.relayOf(peer.name))) ?? datagram;
+  }
+
+  /** Counts a control message as traffic, so that a relay is searched if the path to its destination is broken. */
+  noteMessage(to: Address): void {
+    const peer = this.#at(to.ip);
+    if (peer === undefined) return;
+    this.protocol.noteTraffic(monotonicMs(), peer.name);
+    this.settle();
+  }
+
+  counters(): ReadonlyMap<string, number> {
+    return this.protocol.counters();
+  }
+
+  /** The live hosts that support relayed datagrams. Hosts with the same address share a row and a route, so only the first counts. */
+  protected selectPeers(): ReadonlyMap<string, Peer> {
+    const { gossip, state, dataplane } = this.parts;
+    const peers = new Map<string, Peer>();
+    this.#selectedVersion = gossip.swim.version;
+    this.#byIp.clear();
+    if (!this.#isSupported) return peers;
+    const vnis = new Map<string, number[]>();
+    for (const { owner, key } of state.records(0, TABLE.interest)) {
+      const vni = vniOfKeyHex(toHex(key));
+      if (vni !== undefined) getOrInsert(vnis, owner, () => []).push(vni);
+    }
+    for (const member of gossip.swim.members()) {
+      const { name } = member;
+      const capabilities = name === gossip.swim.self.name || !isUp(member) ? 0 : capabilitiesOf(member);
+      const row = (capabilities & CAPABILITY.relayed) === 0 ? undefined : this.rowOf(name);
+      const id = row && relayIdOf(row.ip);
+      if (row === undefined || id === undefined || this.#byIp.has(row.ip)) continue;
+      const before = this.peers.get(name);
+      const sentFrames =
+        before?.index === row.index ? before.sentFrames : dataplane.peerCounters(row.index).txFrames;
+      const canRelay = (capabilities & CAPABILITY.relay) !== 0;
+      const peer = { ...row, name, id, canRelay, networks: networkBits(vnis.get(name) ?? []), sentFrames };
+      peers.set(name, peer);
+      this.#byIp.set(row.ip, peer);
+    }
+    return peers;
+  }
+
+  protected override setPeer(now: number, name: string, { canRelay }: Peer): boolean {
+    this.protocol.setPeer(now, name, canRelay);
+    return true;
+  }
+
+  protected override removePeer(now: number, name: string): void {
+    this.protocol.removePeer(now, name);
+  }
+
+  protected override handlePeers(): void {
+    this.#writeRows();
+  }
+
+  protected override handleTraffic(now: number): boolean {
+    for (const peer of this.peers.values()) {
+      const { txFrames } = this.parts.dataplane.peerCounters(peer.index);
+      if (txFrames > peer.sentFrames) this.protocol.noteTraffic(now, peer.name);
+      peer.sentFrames = txFrames;
+    }
+    return true;
+  }
+
+  protected handleEvent(now: number, event: DataplaneEvent): boolean {
+    if (event.type !== 'relay') return false;
+    // An unknown sender is most likely a new peer, whose probe must not wait for the next comparison.
+    if (!this.#byIp.has(event.ip) && this.#selectedVersion !== this.parts.gossip.swim.version) this.refresh();
+    const from = this.#at(event.ip);
+    const via =
+      event.relay === undefined ? undefined : this.#at(this.parts.reconciler.view.peerRow(event.relay)?.addr);
+    if (from === undefined || (event.relay !== undefined && via === undefined)) return false;
+    this.protocol.handleMessage(now, event.bytes, from.name, via?.name);
+    return true;
+  }
+
+  protected send({ bytes, to, via }: RouteTransmit): void {
+    const peer = this.peers.get(to);
+    if (peer === undefined) return;
+    if (via === undefined && this.protocol.isSearching(to)) this.silent.emit(to);
+    const datagram = via === undefined ? { bytes, to: peer } : this.#wrap(bytes, peer, via);
+    if (datagram !== undefined) this.socket.send(datagram.bytes, datagram.to);
+  }
+
+  protected applyResults(): void {
+    const { log } = this.parts;
+    let isChanged = false;
+    for (let peer = this.protocol.pollChange(); peer !== undefined; peer = this.protocol.pollChange()) {
+      isChanged = true;
+      const relay = this.protocol.relayOf(peer);
+      if (relay === undefined) log.info({ peer }, 'peer is reached directly again');
+      else log.warn({ peer, relay }, 'no direct path to this peer; traffic goes through a relay');
+    }
+    if (isChanged) this.#writeRows();
+  }
+
+  #at(ip: string | undefined): Peer | undefined {
+    return ip === undefined ? undefined : this.#byIp.get(ip);
+  }
+
+  #wrap(bytes: Uint8Array, { id }: Peer, via: string | undefined): Datagram | undefined {
+    const relay = via === undefined ? undefined : this.peers.get(via);
+    return relay && { bytes: wrapForRelay(id, bytes), to: relay };
+  }
+
+  /** Writes the rows that differ from the routes. A row that the data path has deleted with its peer needs no reset. */
+  #writeRows(): void {
+    const { reconciler, dataplane } = this.parts;
+    const wanted = new Map<number, RelayRow>();
+    for (const { name, index, id, networks } of this.peers.values()) {
+      const relay = this.protocol.relayOf(name);
+      const next = (relay === undefined ? undefined : this.peers.get(relay)?.index) ?? index;
+      wanted.set(index, { op: 'peer-relay', peer: index, next, id, networks });
+    }
+    for (const peer of this.#rows.keys()) {
+      if (wanted.has(peer)) continue;
+      this.#rows.delete(peer);
+      if (reconciler.view.peerRow(peer) !== undefined)
+        dataplane.apply([{ op: 'peer-relay', peer, next: peer, id: 0, networks: 0 }]);
+    }
+    const changes = [...wanted.values()].filter((row) => !isSame(row, this.#rows.get(row.peer)));
+    for (const row of changes) this.#rows.set(row.peer, row);
+    // Direct peers come first, because the data path accepts only a relay whose row already has an id.
+    changes.sort((a, b) => Number(a.next !== a.peer) - Number(b.next !== b.peer));
+    if (changes.length > 0) dataplane.apply(changes);
+  }
+}
+
+function capabilitiesOf({ meta }: { readonly meta: Uint8Array }): number {
+  return decodeMeta(meta)?.capabilities ?? 0;
+}
+
+function isSame(row: RelayRow, before: RelayRow | undefined): boolean {
+  return before?.next === row.next && before.id === row.id && before.networks === row.networks;
+}

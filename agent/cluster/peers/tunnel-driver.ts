@@ -1,0 +1,182 @@
+/**
+ * Runs the handshakes of proto/tunnel with every host that shares an encrypted network with this one, and installs the sessions in
+ * the data path. Without a session, no frame of such a network is sent or accepted, so a failure never causes unencrypted traffic.
+ */
+import { fromHex } from '../../../proto/bytes.ts';
+import type { ProbeEncryption } from '../../../proto/pmtu/paths.ts';
+import { TABLE } from '../../../proto/state/interface.ts';
+import { isSameAddress } from '../../../proto/swim/peer.ts';
+import type { KeyPair } from '../../../proto/tunnel/crypto.ts';
+import { isEcho } from '../../../proto/tunnel/echo.ts';
+import type { SessionEvent, TunnelStatus } from '../../../proto/tunnel/interface.ts';
+import type { TunnelPsk } from '../../../proto/tunnel/psk.ts';
+import { Tunnels } from '../../../proto/tunnel/tunnels.ts';
+import { TUNNEL_VERSIONS } from '../../../proto/versions.ts';
+import { everySeconds } from '../../platform/base/beat.ts';
+import { monotonicMs, wallMs } from '../../platform/base/clock.ts';
+import { systemRng } from '../../platform/base/entropy.ts';
+import { tunnelCrypto, tunnelKeyOfIdentity } from '../../platform/crypto/tunnel-crypto.ts';
+import type { DataplaneEvent } from '../../datapath/dataplane/dataplane.ts';
+import { PeerDriver } from './peer-driver.ts';
+import type { DriverParts, PeerRow } from './peer-driver.ts';
+import type { Datagram, RelayDriver } from './relay-driver.ts';
+
+interface Peer extends PeerRow {
+  /** The peer's Ed25519 key in hex. */
+  readonly identity: string;
+  /** The X25519 key of that identity. It is expensive to compute, so it is kept while the identity is the same. */
+  readonly staticKey: Uint8Array;
+}
+
+export class TunnelDriver extends PeerDriver<Peer, Datagram> {
+  protected readonly protocol: Tunnels;
+  readonly #relays: RelayDriver;
+  /** The highest counter received in each session that the data path has, by local index. */
+  readonly #installed = new Map<number, number>();
+  #datagrams = 0;
+
+  /** `staticKeys`: the X25519 keys of this host's identity. */
+  constructor(parts: DriverParts, relays: RelayDriver, staticKeys: KeyPair) {
+    super(parts);
+    this.#relays = relays;
+    const { running, gossip, reconciler } = parts;
+    this.protocol = new Tunnels({
+      crypto: tunnelCrypto,
+      rng: systemRng(),
+      staticKeys,
+      nowMs: monotonicMs(),
+      wallMs: wallMs(),
+      timing: { rekeyIntervalMs: running.now.rekeyMs },
+      versions: { min: TUNNEL_VERSIONS.min, max: running.now.wireVersion },
+    });
+    const { members, identities, keys, clusterRecords } = gossip.changed;
+    this.untilClosed(
+      everySeconds(1, () => this.#readCounters()),
+      // These act at once: a new peer has no traffic before its handshake, and a revoked host must lose its sessions.
+      reconciler.changed.peers.watch(() => this.refresh()),
+      clusterRecords.watch((changes) => {
+        if (changes.some(({ table }) => table !== TABLE.interest && table !== TABLE.vtep)) this.refresh();
+      }),
+    );
+    this.start([members, identities, keys]);
+  }
+
+  /** Encrypts and decrypts path MTU probes with the keys of the sessions. */
+  get probeEncryption(): ProbeEncryption {
+    return this.protocol;
+  }
+
+  setRekeyInterval(intervalMs: number): void {
+    this.protocol.setRekeyInterval(intervalMs);
+    this.settle();
+  }
+
+  /** The count includes the sessions of peers that have left. */
+  rekeys(): number {
+    return this.protocol.counters().get('session:rekey') ?? 0;
+  }
+
+  sessions(): readonly TunnelStatus[] {
+    return this.protocol.sessions(monotonicMs());
+  }
+
+  /** The hosts of this host's encrypted networks whose identity is known and not revoked. */
+  protected selectPeers(): ReadonlyMap<string, Peer> {
+    const { reconciler, state, gossip } = this.parts;
+    const networks = [...reconciler.view.participants()].filter(({ own }) => own.encrypted);
+    const peers = new Map<string, Peer>();
+    for (const name of new Set(networks.flatMap(({ own }) => state.interested(own.vni)))) {
+      const row = this.rowOf(name);
+      const identity = state.identities.usableKeyOf(name);
+      if (name === gossip.swim.self.name || row === undefined || identity === undefined) continue;
+      const before = this.peers.get(name);
+      const staticKey =
+        before?.identity === identity ? before.staticKey : tunnelKeyOfIdentity(fromHex(identity));
+      if (staticKey !== undefined) peers.set(name, { ...row, identity, staticKey });
+    }
+    return peers;
+  }
+
+  protected override setPeer(now: number, name: string, peer: Peer, before: Peer | undefined): boolean {
+    if (before !== undefined && isSameHost(before, peer)) return true;
+    return this.protocol.setPeer(now, name, {
+      staticKey: peer.staticKey,
+      addr: { ip: peer.ip, port: peer.port },
+    });
+  }
+
+  protected override removePeer(_now: number, name: string, removed: Peer): void {
+    this.protocol.removePeer(name);
+    // The protocol keeps only one name of a renamed host. Its other names must be added again.
+    for (const [other, peer] of this.peers) if (isSameHost(peer, removed)) this.peers.delete(other);
+    this.settle();
+  }
+
+  protected override setKeys(now: number, psks: readonly TunnelPsk[]): void {
+    this.protocol.setPsks(now, psks);
+  }
+
+  protected handleEvent(now: number, event: DataplaneEvent): boolean {
+    if (event.type === 'handshake' && !isEcho(event.bytes))
+      this.protocol.handleDatagram(now, event.bytes, event);
+    else if (event.type === 'session-heard') this.protocol.noteReceived(now, event.localIndex);
+    else if (event.type === 'sessions-lost') {
+      this.parts.log.warn({}, 'encrypted sessions were lost with a data plane worker; setting up new ones');
+      for (const name of this.peers.keys()) this.forget(now, name);
+      this.refresh();
+    } else return false;
+    return true;
+  }
+
+  protected send(datagram: Datagram): void {
+    this.#relays.noteMessage(datagram.to);
+    const { bytes, to } = this.#relays.route(datagram);
+    this.socket.send(bytes, to);
+  }
+
+  protected applyResults(): void {
+    const { dataplane } = this.parts;
+    for (let event = this.protocol.pollSession(); event !== undefined; event = this.protocol.pollSession()) {
+      if (event.type === 'use') dataplane.useSession(event.localIndex);
+      else if (event.type === 'remove') {
+        this.#installed.delete(event.localIndex);
+        dataplane.removeSession(event.localIndex);
+      } else this.#install(event);
+    }
+  }
+
+  #install(event: Exclude<SessionEvent, { type: 'use' | 'remove' }>): void {
+    const { dataplane, log } = this.parts;
+    const { localIndex, remoteIndex, sendKey, receiveKey } = event;
+    const peer = (this.peers.get(event.peer) ?? this.rowOf(event.peer))?.index;
+    const keys = { encryptKey: sendKey.reveal(), decryptKey: receiveKey.reveal() };
+    if (peer !== undefined && dataplane.addSession({ localIndex, remoteIndex, peer, ...keys }))
+      this.#installed.set(localIndex, 0);
+    else
+      log.error(
+        { peer: event.peer },
+        'the data path has no free encrypted session; nothing is sent to this peer',
+      );
+  }
+
+  /** Reports the traffic of each session to the protocol, whose rekeys and keepalives depend on it. */
+  #readCounters(): void {
+    const { dataplane } = this.parts;
+    const datagrams = dataplane.encryptedDatagrams();
+    if (datagrams === this.#datagrams) return;
+    this.#datagrams = datagrams;
+    const now = monotonicMs();
+    for (const [localIndex, before] of this.#installed) {
+      const { encrypted, highest } = dataplane.sessionCounters(localIndex);
+      this.protocol.noteSent(now, localIndex, encrypted);
+      if (highest === before) continue;
+      this.#installed.set(localIndex, highest);
+      this.protocol.noteReceived(now, localIndex);
+    }
+    this.settle();
+  }
+}
+
+function isSameHost(a: Peer, b: Peer): boolean {
+  return a.identity === b.identity && isSameAddress(a, b);
+}

@@ -1,0 +1,112 @@
+/**
+ * Reads a running core's tables from another thread, without locks. A 64-bit counter is read in two halves, so a value may be
+ * wrong until the next read. A row that moves during a scan may be missed or seen twice, which the next audit corrects.
+ */
+import { bytesToIp } from '../../../proto/address.ts';
+import { constant, readU64 } from './core.ts';
+import type { Core } from './core.ts';
+import type { FdbRow, HostLinkInfo } from './dataplane.ts';
+import { linkLocalOf } from '../../platform/io/mac.ts';
+import type { CoreConstants } from './core-exports.ts';
+
+const ENTRY = { keyLow: 0, keyHigh: 1, destinationAndFlags: 2, words: 4 } as const;
+
+export interface PeerCounters {
+  rxFrames: number;
+  rxBytes: number;
+  txFrames: number;
+  txBytes: number;
+}
+
+export function readPeer({ constants, view }: Core, peer: number): PeerCounters {
+  const base = constant(constants, 'PEER_BASE') + peer * constant(constants, 'PEER_SIZE');
+  const at = (field: string): number => readU64(view, base + constant(constants, field));
+  return {
+    rxFrames: at('PEER_RX_FRAMES'),
+    rxBytes: at('PEER_RX_BYTES'),
+    txFrames: at('PEER_TX_FRAMES'),
+    txBytes: at('PEER_TX_BYTES'),
+  };
+}
+
+/** Returns the number of datagrams sent in a session, and the highest counter received. */
+export function readSession({ constants, view }: Core, slot: number): { encrypted: number; highest: number } {
+  const base = constant(constants, 'SESSION_BASE') + slot * constant(constants, 'SESSION_SIZE');
+  return {
+    encrypted: readU64(view, base + constant(constants, 'SESSION_SENT')),
+    highest: readU64(view, base + constant(constants, 'SESSION_HIGHEST')),
+  };
+}
+
+/** Merges the forwarding tables of all workers. For a local MAC, the row of the worker that learnt it takes precedence. */
+export function readFdbs(cores: readonly Core[]): FdbRow[] {
+  const rows = new Map<string, FdbRow>();
+  for (const core of cores) {
+    for (const row of readFdb(core)) {
+      const key = `${row.network} ${row.mac}`;
+      if (rows.get(key)?.learned !== true) rows.set(key, row);
+    }
+  }
+  return [...rows.values()];
+}
+
+/** Reads one worker's forwarding table. The scan stops once it has found as many rows as the core reports. */
+export function readFdb({ constants, exports, memory }: Core): FdbRow[] {
+  const rows: FdbRow[] = [];
+  const count = exports.fdbCount() >>> 0;
+  const local = constant(constants, 'FDB_LOCAL');
+  const learned = constant(constants, 'FDB_LEARNED');
+  const words = new Uint32Array(memory.buffer);
+  let at = constant(constants, 'FDB_BASE') >>> 2;
+  const end = at + constant(constants, 'FDB_SLOTS') * ENTRY.words;
+  for (; at < end && rows.length < count; at += ENTRY.words) {
+    const low = words[at + ENTRY.keyLow] as number;
+    const high = words[at + ENTRY.keyHigh] as number;
+    if (low === 0 && high === 0) continue;
+    const word = words[at + ENTRY.destinationAndFlags] as number;
+    const flags = word >>> 16;
+    rows.push({
+      network: high >>> 16,
+      mac: (high & 0xffff) * 0x1_0000_0000 + low,
+      local: (flags & local) !== 0,
+      destination: word & 0xffff,
+      learned: (flags & learned) !== 0,
+    });
+  }
+  return rows;
+}
+
+/** Byte offsets in a row of the flow table (core-wasm/tables/balanced.ts). */
+const FLOW = { vni: 36, backend: 40, state: 60 } as const;
+
+/** Counts the established connections to each backend, keyed by "VNI ADDRESS". All workers share one flow table. */
+export function readBackendFlows([core]: readonly Core[]): Map<string, number> {
+  const counts = new Map<string, number>();
+  if (core === undefined) return counts;
+  const { constants, exports, memory, view } = core;
+  const size = constant(constants, 'FLOW_ROW_SIZE');
+  const wanted = constant(constants, 'FLOW_BALANCED') | constant(constants, 'FLOW_ANSWERED');
+  const end = constant(constants, 'LAYOUT_END');
+  let row = constant(constants, 'FLOW_BASE') + constant(constants, 'FLOW_HEADER_SIZE');
+  for (; row < end; row += size) {
+    if ((view.getUint32(row + FLOW.state, true) & wanted) !== wanted || exports.flowIsAlive(row) === 0)
+      continue;
+    const vni = view.getUint32(row + FLOW.vni, true) & 0xff_ffff;
+    const key = `${vni} ${bytesToIp(new Uint8Array(memory.buffer, row + FLOW.backend, 16))}`;
+    counts.set(key, (counts.get(key) ?? 0) + 1);
+  }
+  return counts;
+}
+
+/** Reads the host link's port index, network index and MACs from the core's constants. */
+export function hostLinkInfo(constants: CoreConstants): HostLinkInfo {
+  const mac = (low: string): number =>
+    constant(constants, 'ROUTER_MAC_HIGH') * 2 ** 32 + constant(constants, low);
+  return {
+    network: constant(constants, 'HOST_NETWORK'),
+    port: constant(constants, 'HOST_PORT'),
+    hostMac: mac('HOST_MAC_LOW'),
+    routerMac: mac('ROUTER_MAC_LOW'),
+    routerLinkLocal: linkLocalOf(mac('ROUTER_MAC_LOW')),
+  };
+}

@@ -1,0 +1,334 @@
+/**
+ * The interface between the control plane and the data path, for both I/O modes (batched FFI calls and node:dgram).
+ *
+ * The control plane changes tables through idempotent commands, and chooses the small integers that index networks, ports and
+ * peers. Learnt local MACs come back as events. Nothing here is called per packet.
+ */
+import type { Address } from '../../../proto/env.ts';
+import type { Watchable } from '../../platform/base/signal.ts';
+import type { RowChange } from '../../../proto/view/rows.ts';
+import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
+import type { Captures } from './captures.ts';
+import type { NewSession } from './sessions.ts';
+import type { Trial } from './trial.ts';
+
+export interface OpenedTap {
+  readonly name: string;
+  readonly mtu: number;
+  /** TCP segmentation and checksum offload are on. */
+  readonly offload: boolean;
+  /** UDP segmentation offload is on (Linux 6.2 and newer). */
+  readonly udpOffload: boolean;
+  /** True if the TAP already existed, from an earlier run of the daemon or because the user created it. */
+  readonly existed: boolean;
+}
+
+/** The source addresses that a port may use: one MAC as a 48-bit number, and at most 16 IP addresses. */
+export interface PortBinding {
+  readonly mac: number;
+  readonly ips: readonly string[];
+  /** If true, the addresses are only recorded, and the port may also send from others. */
+  readonly isOpen?: boolean;
+}
+
+/** The event for a frame that the anti-spoofing guard dropped. */
+export interface RefusedFrame {
+  readonly type: 'refused';
+  readonly network: number;
+  readonly port: number;
+  /** The drop reason, such as `guard-ip`. */
+  readonly reason: string;
+  readonly mac: number;
+  /** The IP address that the frame used or claimed. */
+  readonly ip: string | undefined;
+  /**
+   * Whether the frame claimed the address by ARP or neighbour discovery: `stated` in a request or reply, `announced`
+   * unsolicited.
+   */
+  readonly claim: 'none' | 'stated' | 'announced';
+}
+
+export interface TapSpec {
+  readonly network: number;
+  /** The TAP's port index in the packet core. The caller chooses one that no other TAP uses. */
+  readonly port: number;
+  readonly name: string;
+  readonly mtu: number;
+  /** The maximum number of MACs that are learnt on this port. */
+  readonly macQuota: number;
+  /** Keep the TAP (and so the containers' interfaces) when the process ends. */
+  readonly persist: boolean;
+  /**
+   * True if containers are attached to the TAP as macvlan children. Frames between them are then sent back out of the TAP (vepa
+   * mode), and the GSO limit is set on the children. False for the TAP of a single container, which must not receive its own
+   * broadcasts and is brought up by the container's runtime.
+   */
+  readonly reflect: boolean;
+  /** The encryption overhead per datagram in bytes. The default is 0. */
+  readonly encryptionBytes?: number;
+  /**
+   * Enables anti-spoofing, and sets the TAP's MAC. The core then drops frames with other source MACs or IP addresses, ARP and
+   * neighbour discovery claims for other addresses, router advertisements and DHCP server replies (`guard-mac`, `guard-ip`,
+   * `guard-ra`, `guard-dhcp`).
+   */
+  readonly binding?: PortBinding;
+  /** If true, the data path fails when the TAP is deleted, as it does for the TAPs in DataplaneOptions. */
+  readonly isNeeded?: boolean;
+  /** The path of the network namespace in which to find the TAP after a restart. Only used if `reflect` is false. */
+  readonly netns?: string;
+}
+
+export interface DataplaneOptions {
+  /** The I/O mode. "uring" and "read" are the batch mode with and without io_uring for TAPs. "batch" uses io_uring if possible. */
+  readonly io: 'batch' | 'uring' | 'read' | 'dgram';
+  readonly workers: number;
+  /** The IPv4 or IPv6 underlay address to bind the data port to. */
+  readonly dataPathAddr: string;
+  readonly dataPort: number;
+  /** TAPs opened at start. If one is deleted, the data path stops. */
+  readonly taps: readonly TapSpec[];
+  /** The path of the file that holds the connection tracking table, so that connections survive a restart. */
+  readonly flowFile?: string;
+  /** Keeps the descriptors of containers' own persistent TAPs open across a restart of the daemon. */
+  readonly descriptors?: DescriptorStore;
+}
+
+/** A change to one of the core's tables. MACs are 48-bit numbers and IP addresses are text. Repeating a change has no effect. */
+export type TableChange =
+  RowChange | RelayChange | GatewayChange | SubnetChange | ServiceChange | BackendChange;
+
+/** Adds or removes the subnet (CIDR) of an overlay network. Packets from encrypted networks to it never go to the host link. */
+export type SubnetChange =
+  | { readonly op: 'subnet-put'; readonly index: number; readonly subnet: string }
+  | { readonly op: 'subnet-del'; readonly index: number };
+
+/** Makes this host the gateway for the containers of a network, or removes the gateway. */
+export type GatewayChange =
+  | {
+      readonly op: 'gateway-put';
+      readonly network: number;
+      /** An IPv4 or IPv6 subnet in CIDR notation. A network can have one gateway per family. */
+      readonly subnet: string;
+      /** The gateway's address, which must be in the subnet. */
+      readonly address: string;
+      /** True if the address is reserved for overlayd. Otherwise a machine that holds the address is the gateway. */
+      readonly isReserved: boolean;
+      /** True if the network has outbound access through this host's kernel. */
+      readonly hasEgress: boolean;
+      /** True if packets are routed to and from other routed networks that have the same encryption setting. */
+      readonly isRouted?: boolean;
+    }
+  /** Removes the network's IPv4 and IPv6 gateways. */
+  | { readonly op: 'gateway-del'; readonly network: number };
+
+/** Adds or removes a service: a virtual IP whose connections are load-balanced over backends on any host. */
+export type ServiceChange =
+  | {
+      readonly op: 'service-put';
+      /** The service's index, from 0 to 16,383. The caller chooses it. */
+      readonly service: number;
+      /** The network of the service's clients. Use `hostLink.network` for clients that arrive through this host's kernel. */
+      readonly network: number;
+      readonly ip: string;
+      /** The IP protocol number, or 0 for all protocols. */
+      readonly protocol: number;
+      /** The destination port, or 0 for all ports. */
+      readonly port: number;
+    }
+  /** Also removes the service's backends. */
+  | { readonly op: 'service-del'; readonly service: number };
+
+/** Adds or removes a backend of a service. A service without an available backend refuses connections. */
+export type BackendChange =
+  | {
+      readonly op: 'backend-put';
+      readonly service: number;
+      /** The backend's index within its service, from 0 to 255. All services together can have 65,536 backends. */
+      readonly backend: number;
+      readonly network: number;
+      readonly ip: string;
+      /** The backend's port, or 0 to keep the client's destination port. */
+      readonly port: number;
+      /** A draining backend keeps its connections but gets no new ones. */
+      readonly isDraining: boolean;
+    }
+  /** Removing a backend ends its connections. */
+  | { readonly op: 'backend-del'; readonly service: number; readonly backend: number };
+
+/** Sets the relay through which a peer is reached, or this host's own rate limit as a relay. */
+export type RelayChange =
+  | {
+      readonly op: 'peer-relay';
+      readonly peer: number;
+      /** The peer index of the relay. It equals `peer` if the path is direct. */
+      readonly next: number;
+      /** The peer's 24-bit relay id, or 0 if the peer does not support relaying. */
+      readonly id: number;
+      /** The networks that the peer is attached to, as a bitmap of hashes. */
+      readonly networks: number;
+    }
+  /** The number of datagrams that this host relays per second at most. 0 disables relaying. */
+  | { readonly op: 'relay-rate'; readonly perSecond: number };
+
+export type DataplaneEvent =
+  /** A local MAC appeared. If it moved from another host, `from` is that peer's index. */
+  | {
+      readonly type: 'mac-learned';
+      readonly network: number;
+      readonly port: number;
+      readonly mac: number;
+      readonly from: number | undefined;
+    }
+  | { readonly type: 'mac-expired'; readonly network: number; readonly port: number; readonly mac: number }
+  | {
+      readonly type: 'ip-learned';
+      readonly network: number;
+      readonly port: number;
+      readonly mac: number;
+      readonly ip: string;
+    }
+  | { readonly type: 'command-failed'; readonly op: string }
+  | RefusedFrame
+  /** A handshake message arrived on the data port from a member's address. */
+  | { readonly type: 'handshake'; readonly ip: string; readonly port: number; readonly bytes: Uint8Array }
+  /** A relay message (proto/relay) arrived, through the peer `relay` if given. */
+  | {
+      readonly type: 'relay';
+      readonly ip: string;
+      readonly port: number;
+      readonly bytes: Uint8Array;
+      readonly relay: number | undefined;
+    }
+  /** A path MTU probe or its reply arrived (proto/pmtu). `bytes` is only its start, and `length` its full size. */
+  | {
+      readonly type: 'probe';
+      readonly ip: string;
+      readonly port: number;
+      readonly bytes: Uint8Array;
+      readonly length: number;
+    }
+  /** The first datagram arrived in a session. */
+  | { readonly type: 'session-heard'; readonly localIndex: number }
+  /** A worker died with these sessions, so they need a new handshake. */
+  | { readonly type: 'sessions-lost'; readonly localIndexes: readonly number[] }
+  /** The TAP of a port from `openPort` was deleted. The listener must call `closePort`. */
+  | { readonly type: 'tap-gone'; readonly port: number; readonly name: string }
+  /** The data path has stopped, because a worker could not be restarted or a required TAP was deleted. */
+  | { readonly type: 'failed'; readonly error: Error };
+
+export interface DataplaneCounters {
+  /** Counters by name. The names derive from the core's COUNTER_ constants: `from-tap`, `to-tap-bytes` and so on. */
+  readonly counters: Readonly<Record<string, number>>;
+  /** Drop counts by reason, such as `unknown-vni`. Every reason is present, even if its count is zero. */
+  readonly drops: Readonly<Record<string, number>>;
+}
+
+/** A row of the core's forwarding table. */
+export interface FdbRow {
+  readonly network: number;
+  readonly mac: number;
+  readonly local: boolean;
+  /** A port index if `local` is true, and a peer index otherwise. */
+  readonly destination: number;
+  /** Learnt by the data path (local traffic or a static peer), not set by the control plane. */
+  readonly learned: boolean;
+}
+
+/** A service's connection counts on this host: from local clients, and from clients that use this host for ingress. */
+export interface ServiceFlows {
+  /** The connections that are open. A UDP flow counts as open for a few minutes after its last packet. */
+  readonly open: number;
+  /** All connections since the service was added on this host. A worker's restart resets that worker's share. */
+  readonly total: number;
+}
+
+export interface HostLinkInfo {
+  readonly network: number;
+  readonly port: number;
+  readonly hostMac: number;
+  readonly routerMac: number;
+  /** The gateways' IPv6 link-local address, which is derived from the router MAC. */
+  readonly routerLinkLocal: string;
+}
+
+export interface Dataplane {
+  /** The open TAPs, by port index. */
+  readonly taps: ReadonlyMap<number, OpenedTap>;
+  /** The maximum numbers of ports, of networks, and of IP addresses in one binding. */
+  readonly limits: { readonly ports: number; readonly networks: number; readonly bindingIps: number };
+  /** The port and network indexes of the host link (the TAP that leads to this host's kernel), and the MACs at its two ends. */
+  readonly hostLink: HostLinkInfo;
+  /** Describes the I/O mode for the start-up report, such as "batch (FFI, io_uring, TSO, USO, GRO)". */
+  readonly ioDescription: string;
+  /** True if TAPs are read and written through io_uring. */
+  readonly hasUring: boolean;
+  /** Describes the encryption implementation for the user. */
+  readonly cipherDescription: string;
+  /** Queues table changes for every worker. They are applied in order. */
+  apply(changes: readonly TableChange[]): void;
+  /** Tells this host's containers, by gratuitous ARP or neighbour advertisement, that an address has a new MAC. */
+  announce(network: number, ip: string, mac: number): void;
+  /**
+   * Opens a TAP and adds its port to every worker. The port starts without learnt MACs. On failure it undoes everything and
+   * throws OverlaydError.
+   */
+  openPort(spec: TapSpec): OpenedTap;
+  /** Changes the binding of an open port, or removes it. Throws OverlaydError. */
+  updateBinding(port: number, binding: PortBinding | undefined): void;
+  /** Announces an address on the network on behalf of a bound port. */
+  announceFrom(port: number, ip: string): void;
+  /**
+   * Removes a port from every worker, and closes its descriptors once no worker uses them. The TAP is deleted if it is not
+   * persistent or if `removeTap` is true. Its local MACs are reported as expired. The frame and drop totals keep the port's
+   * share.
+   */
+  closePort(port: number, removeTap: boolean): Promise<void>;
+  /** Expires a local MAC at once. The MAC is learnt again if it sends a frame. */
+  forgetMac(network: number, mac: number): void;
+  readonly events: Watchable<DataplaneEvent>;
+  /** Signals a few times per second while this host sends frames to other hosts. */
+  readonly traffic: Watchable;
+  /** Installs a session for receiving. Returns false if the table is full or the index is in use. */
+  addSession(session: NewSession): boolean;
+  /** Uses the session for sending to its peer. */
+  useSession(localIndex: number): void;
+  removeSession(localIndex: number): void;
+  /** Returns the number of datagrams sent in a session, and the highest counter received. */
+  sessionCounters(localIndex: number): { readonly encrypted: number; readonly highest: number };
+  /** The total of encrypted and decrypted datagrams. While it is unchanged, no session's counters have changed. */
+  encryptedDatagrams(): number;
+  /** Rebinds the sockets to another underlay address of the same family. Throws OverlaydError. */
+  setAddress(addr: string): void;
+  /** The UDP source ports from which the data path sends. */
+  sourcePorts(): readonly number[];
+  /** Sends one datagram with the data port as its source port. Errors are ignored. */
+  sendFromDataPort(bytes: Uint8Array, to: Address): void;
+  /**
+   * Sets a TAP's MTU. A lower MTU applies to existing macvlan children at once, a higher one only to new children. Throws
+   * OverlaydError.
+   */
+  setTapMtu(port: number, mtu: number): void;
+  counters(): DataplaneCounters;
+  /** Reads the forwarding table, for `overlayd fdb`, for audits, and to resynchronise after lost events. */
+  fdb(): FdbRow[];
+  /** Packet capture, for `overlayd capture`. */
+  readonly captures: Pick<Captures, 'read'>;
+  /**
+   * Creates a copy of the packet core that shows what would happen to a packet. `sessionPeers` lists the peers that get an
+   * encrypted session in the copy.
+   */
+  trial(sessionPeers: readonly number[]): Trial;
+  /** Connection counts by service index. They are recounted at most once per second, so this is cheap to call. */
+  serviceFlows(): ReadonlyMap<number, ServiceFlows>;
+  /** The number of connections from this host's clients to each backend, keyed by "VNI ADDRESS". */
+  backendFlows(): ReadonlyMap<string, number>;
+  peerCounters(peer: number): { rxFrames: number; rxBytes: number; txFrames: number; txBytes: number };
+  /** Returns the longest gap between two loop iterations since the last call, in seconds. */
+  takeStallSeconds(): number;
+  /** Milliseconds since the last heartbeat of the slowest worker. */
+  heartbeatAgeMs(): number;
+  /** Milliseconds since a worker was last restarted, or Infinity if none was. */
+  restartAgeMs(): number;
+  /** Stops the workers and closes all descriptors. Persistent TAPs are kept unless `removeTaps` is true. */
+  stop(removeTaps: boolean): Promise<void>;
+}

@@ -1,0 +1,478 @@
+/**
+ * The batched packet loop of a worker. The kernel reads and writes the core's memory directly, and JavaScript only makes the
+ * system calls. One iteration has these steps:
+ *
+ *   1 tick      update the core's clock and the heartbeat
+ *   2 pull      read each active TAP (tap-set.ts, tap-reads.ts) until it is empty or its batch is full → core.fromTap
+ *   3 push      encrypt, sendmmsg every transmit table, and write every out record to its TAP (tap-writes.ts)
+ *   4 receive   recvmmsg → run pending commands → decrypt → core.fromTunnel → write out records, send relayed datagrams
+ *   5 control   run commands, adopt and release TAPs (port-board.ts), and notify the main thread of pending events
+ *   6 sleep     poll if steps 2 and 4 found little work. During a flood of small frames, sleep for a fixed time instead
+ *               (moderation.ts).
+ *
+ * Measurements: under load, reading until empty and polling last is 8–14 % faster than reading only what poll reports. More
+ * than 4 messages per recvmmsg gain nothing, and separate threads for sending and receiving are slower. Light traffic of small
+ * packets is the exception: there, polling at once and reading only the ready descriptors saves empty system calls on every hop
+ * of a round trip.
+ *
+ * Fairness: a TAP's turn ends after one batch of frames, or when its frames have caused many writes (one broadcast to 2,000
+ * ports is 2,000 writes). The tunnel socket is read after each batch, and the next iteration continues with the next TAP.
+ *
+ * This is the hot path: no allocation, closure, BigInt, promise, exception or log line per packet. The thread's event loop
+ * never runs, so the main thread wakes and stops it through the control block and an eventfd.
+ */
+import { monotonicMs } from '../../platform/base/clock.ts';
+import {
+  EAGAIN,
+  EINTR,
+  MSG_DONTWAIT,
+  POLLOUT,
+  errno,
+  poll,
+  read,
+  recvmmsgAt,
+  sendmmsgAt,
+} from '../../platform/io/libc.ts';
+import { Ring } from '../../platform/io/uring.ts';
+import { decryptReceived, encryptQueued } from './cipher.ts';
+import type { Cipher } from './cipher.ts';
+import type { ControlBlock } from './control-block.ts';
+import { constant } from './core.ts';
+import type { Core } from './core.ts';
+import type { CoreExports } from './core-exports.ts';
+import { InterruptModeration } from './moderation.ts';
+import type { PortBoard } from './port-board.ts';
+import { PortFollower } from './port-board.ts';
+import { SingleSends } from './single-sends.ts';
+import { GONE, RingReads, TapReads } from './tap-reads.ts';
+import { TapSet } from './tap-set.ts';
+import { RingWrites, TapWrites } from './tap-writes.ts';
+import type { WorkerMessage, WorkerOptions } from './worker-options.ts';
+
+const MMSGHDR_SIZE = 64;
+const RECEIVE_MESSAGES = 4;
+const COMMANDS_PER_ITERATION = 256;
+const SLEEP_MS = 1000; // An idle worker wakes this often, for the heartbeat and for ageing.
+const EVENT_SLEEP_MS = 5; // The poll timeout while the notification of pending events is being delayed.
+const DOORBELL_PAUSE_MS = 4;
+const SEND_WAIT_MS = 1;
+/** The fixed sleep during a flood of small frames. At a million frames per second, it fills a quarter of the shortest TAP queue. */
+const MODERATION_MS = 0.5;
+const SENDS_PER_CALL = 1024; // UIO_MAXIOV, the kernel's own limit
+/** The limit of TAP frames per iteration, so that the clock, commands and the heartbeat are not starved. */
+const FRAMES_PER_ITERATION = 1024;
+const WRITES_PER_VISIT = 1024;
+/** Output is flushed after this many bytes were read, so that the data is still in the CPU cache and few buffers are touched. */
+const PUSH_BYTES = 256 * 1024;
+/**
+ * Traffic counts as light after more than LIGHT_STREAK consecutive iterations of at most LIGHT_BYTES each. A streak is required
+ * because a single light iteration is often just a TCP acknowledgement within a bulk transfer.
+ */
+const LIGHT_BYTES = 8192;
+const LIGHT_STREAK = 16;
+/**
+ * Frames above this size are read one at a time and processed while they are in the CPU cache, because copying them costs more
+ * than the system call.
+ */
+const LARGE_BYTES = 4096;
+const MSG_LENGTH_WORD = 14; // msg_len in struct mmsghdr
+const MMSGHDR_WORDS = MMSGHDR_SIZE / 4;
+
+export class BatchLoop {
+  readonly #core: CoreExports;
+  readonly #cipher: Cipher;
+  readonly #control: ControlBlock;
+  readonly #post: (message: WorkerMessage) => void;
+  readonly #base: number;
+  readonly #words: Int32Array;
+  readonly #taps: TapSet;
+  readonly #tapReads: TapReads;
+  readonly #tapWrites: TapWrites;
+  /** The number of frames to request in one read, by port: slightly more than the TAP had last time, or 1 if it had only one. */
+  readonly #wanted: Uint8Array;
+  readonly #ports: PortFollower;
+  readonly #fdOfPort: Int32Array;
+  readonly #transmitFds: Int32Array;
+  readonly #receiveFd: number;
+  readonly #eventFd: number;
+  readonly #eventCount = new Uint8Array(8);
+  readonly #writable: Int32Array = Int32Array.of(0, POLLOUT);
+  readonly #slotBase: number;
+  readonly #slotSize: number;
+  readonly #slots: number;
+  readonly #receiveTable: number;
+  readonly #firstLength: number; // word index of message 0's msg_len
+  readonly #tapBatch: number;
+  readonly #spin: number;
+  readonly #commandHead: number;
+  readonly #commandTail: number;
+  readonly #eventHead: number;
+  readonly #eventTail: number;
+  readonly #reason: { sendFailed: number; sendBusy: number; writeFailed: number; writeBusy: number };
+  #slot = 0;
+  /** The index of the active TAP that is read next. */
+  #turn = 0;
+  /** True if this iteration has emptied every descriptor that it read. */
+  #isDrained = false;
+  /** True if this iteration follows a poll during light traffic. */
+  #isLight = false;
+  /** Bytes read since the last push. */
+  #held = 0;
+  /** The numbers of frames read from and written to TAPs in this iteration. */
+  #read = 0;
+  #written = 0;
+  readonly #moderation = new InterruptModeration();
+  #isModerating = false;
+  readonly #never = new Int32Array(new SharedArrayBuffer(4));
+  readonly #singles: SingleSends;
+  #wasGsoRefused = false;
+  #sendWaited = false;
+  #lastTick = 0;
+  #lastDoorbell = 0;
+  /** The event ring's head at the last notification. The main thread will read at least up to there. */
+  #rungFor = 0;
+  #awakeSince = 0;
+
+  /** `base` is the process address of the core's memory. */
+  constructor(
+    options: WorkerOptions,
+    core: Core,
+    cipher: Cipher,
+    control: ControlBlock,
+    board: PortBoard,
+    base: number,
+    post: (message: WorkerMessage) => void,
+  ) {
+    const number = (name: string): number => constant(core.constants, name);
+    this.#core = core.exports;
+    this.#cipher = cipher;
+    this.#control = control;
+    this.#post = post;
+    this.#base = base;
+    this.#words = new Int32Array(options.memory.buffer);
+    const taps = new TapSet(number('PORT_MAX'), options);
+    this.#taps = taps;
+    this.#ports = new PortFollower(board, number('PORT_MAX'), {
+      exists: (port) => core.exports.portExists(port) !== 0,
+      take: (port, fd) => taps.add(port, fd),
+      release: (port) => taps.remove(port),
+    });
+    this.#fdOfPort = this.#ports.fdOfPort;
+    this.#transmitFds = Int32Array.from(options.transmitFds);
+    this.#receiveFd = options.receiveFd;
+    this.#eventFd = options.eventFd;
+    this.#slotBase = number('TAP_SLOT_BASE');
+    this.#slotSize = number('TAP_SLOT_SIZE');
+    this.#slots = number('TAP_SLOTS');
+    const slots = { address: base + this.#slotBase, size: this.#slotSize };
+    const records = {
+      words: this.#words,
+      at: number('OUT_TABLE') >>> 2,
+      size: number('OUT_RECORD_SIZE') >>> 2,
+      address: base,
+      fdOfPort: this.#fdOfPort,
+    };
+    const ring = options.ring === undefined ? undefined : new Ring(options.ring);
+    this.#tapReads = ring === undefined ? new TapReads(slots) : new RingReads(slots, ring);
+    this.#tapWrites = ring === undefined ? new TapWrites(records) : new RingWrites(records, ring);
+    this.#wanted = new Uint8Array(number('PORT_MAX')).fill(1);
+    this.#receiveTable = base + number('RX_TABLE');
+    this.#firstLength = (number('RX_TABLE') >>> 2) + MSG_LENGTH_WORD;
+    this.#tapBatch = options.tuning.tapBatch;
+    this.#spin = options.tuning.spin;
+    this.#commandHead = number('COMMAND_HEAD') >>> 2;
+    this.#commandTail = number('COMMAND_TAIL') >>> 2;
+    this.#eventHead = number('EVENT_HEAD') >>> 2;
+    this.#eventTail = number('EVENT_TAIL') >>> 2;
+    this.#singles = new SingleSends({
+      core,
+      base,
+      send: (fd, at, count) => sendmmsgAt(fd, at, count, MSG_DONTWAIT),
+      errno,
+      waitWritable: (fd) => this.#waitWritable(fd),
+      onRefused: (refusal) => this.#reportGsoRefused(refusal),
+    });
+    this.#reason = {
+      sendFailed: number('REASON_SEND_FAILED'),
+      sendBusy: number('REASON_SEND_BUSY'),
+      writeFailed: number('REASON_WRITE_FAILED'),
+      writeBusy: number('REASON_WRITE_BUSY'),
+    };
+  }
+
+  /** Runs the loop until a stop is requested. A WebAssembly trap in the core propagates as an exception. */
+  run(): void {
+    let idle = 0;
+    let light = 0;
+    let all = true;
+    this.#awakeSince = monotonicMs();
+    while (!this.#control.stopRequested) {
+      const bytes = this.#iterate(all);
+      all = true;
+      if (bytes > LIGHT_BYTES) light = 0;
+      else if (bytes > 0) light++;
+      idle = bytes > 0 ? 0 : idle + 1;
+      if (this.#isModerating && this.#isDrained) {
+        idle = 0;
+        this.#waitForFrames();
+      } else if (idle > this.#spin || (bytes > 0 && this.#isDrained && light > LIGHT_STREAK)) {
+        idle = 0;
+        this.#sleep();
+        all = light <= LIGHT_STREAK;
+      }
+    }
+  }
+
+  /** Runs one iteration over all descriptors, or only over those that poll reported. Returns roughly the bytes received. */
+  #iterate(all: boolean): number {
+    const now = monotonicMs();
+    this.#control.noteGap((now - this.#awakeSince) * 1000);
+    this.#awakeSince = now;
+    const tick = Math.floor(now);
+    if (tick !== this.#lastTick) {
+      this.#lastTick = tick;
+      this.#core.tick(tick);
+      this.#control.beat(tick);
+    }
+    this.#isDrained = true;
+    this.#isLight = !all;
+    let bytes = this.#pull(all);
+    this.#isModerating = this.#moderation.note(this.#read, bytes, this.#isDrained);
+    if (all || this.#taps.isReceiveReady) bytes += this.#receive();
+    this.#handleControl(now);
+    return bytes;
+  }
+
+  #pull(all: boolean): number {
+    const taps = this.#taps;
+    if (taps.resting > 0 && (all || taps.isAnyRestingReady)) taps.wake();
+    const whole = all || taps.isCrowded;
+    this.#read = 0;
+    this.#written = 0;
+    let bytes = 0;
+    let batchEnd = this.#tapBatch;
+    for (
+      let visits = taps.count;
+      visits > 0 && taps.count > 0 && this.#read < FRAMES_PER_ITERATION;
+      visits--
+    ) {
+      if (this.#turn >= taps.count) this.#turn = 0;
+      if (!whole && !taps.isReady(this.#turn)) {
+        this.#turn++;
+        continue;
+      }
+      if (this.#read >= batchEnd || this.#written >= WRITES_PER_VISIT) {
+        this.#push();
+        bytes += this.#receive();
+        batchEnd = this.#read + this.#tapBatch;
+        this.#written = 0;
+        if (this.#turn >= taps.count) continue; // A command may have removed TAPs.
+      }
+      bytes += this.#visit(this.#turn);
+    }
+    if (this.#slot > 0) this.#push();
+    return bytes;
+  }
+
+  /** Reads the active TAP at `index`, and selects the TAP to read next. */
+  #visit(index: number): number {
+    const port = this.#taps.portAt(index);
+    const before = this.#read;
+    const bytes = this.#pullTap(port);
+    // If the TAP leaves the active list, another one takes its index and is read next.
+    if (bytes < 0) this.#tapFailed(port);
+    else if (this.#read === before && this.#taps.isCrowded) this.#taps.rest(index);
+    else this.#turn = index + 1;
+    return Math.max(0, bytes);
+  }
+
+  /** Reads one batch of frames from a TAP. Returns the number of bytes, or GONE if the TAP was deleted. */
+  #pullTap(port: number): number {
+    const fd = this.#fdOfPort[port] as number;
+    const wanted = this.#wanted[port] as number;
+    let bytes = 0;
+    let frames = 0;
+    let isEmpty = false;
+    while (!isEmpty && frames < this.#tapBatch && this.#written < WRITES_PER_VISIT) {
+      const asked = Math.min(wanted, this.#tapBatch - frames, this.#slots - this.#slot);
+      const count = this.#tapReads.read(fd, this.#slot, asked);
+      if (count === GONE) return GONE;
+      for (let i = 0; i < count; i++) bytes += this.#take(port, i, i + 1 === count);
+      frames += count;
+      isEmpty = count < asked;
+      // A lone frame is probably latency-sensitive, so send it before the next read, which will likely find nothing.
+      if (this.#isLight && this.#read === 1 && count === 1) this.#push();
+    }
+    if (!isEmpty) this.#isDrained = false;
+    const isSlow = this.#written >= WRITES_PER_VISIT || bytes > frames * LARGE_BYTES;
+    this.#wanted[port] =
+      isSlow || frames <= 1 ? 1 : Math.min(this.#tapReads.most, frames + (frames >> 2) + 2);
+    return bytes;
+  }
+
+  /** Passes a frame that was read to the core, and returns its length. */
+  #take(port: number, index: number, isLast: boolean): number {
+    const slot = this.#tapReads.slots[index] as number;
+    const length = this.#tapReads.lengths[index] as number;
+    this.#read++;
+    this.#slot = slot + 1;
+    this.#held += length;
+    const isFull = this.#core.fromTap(port, this.#slotBase + slot * this.#slotSize, length) !== 0;
+    // Queued output may point into a slot, so slots can be reused only after a push.
+    if (isLast && (isFull || this.#slot === this.#slots || this.#held >= PUSH_BYTES)) this.#push();
+    else if (isFull) this.#flush();
+    return length;
+  }
+
+  #push(): void {
+    this.#flush();
+    this.#slot = 0;
+    this.#held = 0;
+  }
+
+  #flush(): void {
+    this.#transmit();
+    this.#deliver();
+  }
+
+  #transmit(): void {
+    const core = this.#core;
+    encryptQueued(core, this.#cipher);
+    let pending = core.txPending();
+    if (pending === 0) return;
+    this.#sendWaited = false;
+    while (pending !== 0) {
+      const socket = 31 - Math.clz32(pending);
+      pending &= ~(1 << socket);
+      this.#send(socket);
+    }
+    core.txReset();
+  }
+
+  #send(socket: number): void {
+    const core = this.#core;
+    const fd = this.#transmitFds[socket] as number;
+    const table = this.#base + core.txTable(socket);
+    const count = core.txCount(socket);
+    let done = 0;
+    while (done < count) {
+      const sendsSingly = this.#singles.isNeeded(this.#lastTick);
+      if (sendsSingly && this.#singles.sendKnown(this.#lastTick, fd, socket, done)) {
+        done++;
+        continue;
+      }
+      const most = sendsSingly ? 1 : SENDS_PER_CALL;
+      const batch = count - done < most ? count - done : most;
+      const sent = sendmmsgAt(fd, table + done * MMSGHDR_SIZE, batch, MSG_DONTWAIT);
+      if (sent > 0) {
+        done += sent;
+        continue;
+      }
+      const number = errno();
+      if (number === EINTR || (number === EAGAIN && this.#waitWritable(fd))) continue;
+      if (this.#singles.sendRefused(this.#lastTick, fd, socket, done, number)) {
+        done++;
+        continue;
+      }
+      // Errors such as EMSGSIZE, ENETUNREACH and EPERM concern only this message. The next may have another destination.
+      core.txFailed(socket, done, number === EAGAIN ? this.#reason.sendBusy : this.#reason.sendFailed);
+      done++;
+    }
+  }
+
+  #reportGsoRefused(number: number): void {
+    if (this.#wasGsoRefused) return;
+    this.#wasGsoRefused = true;
+    this.#post({ type: 'gso-refused', errno: number });
+  }
+
+  /** Waits briefly for room in the socket's buffer, at most once per push. Beyond its 8 MB, dropping is better than queueing. */
+  #waitWritable(fd: number): boolean {
+    if (this.#sendWaited) return false;
+    this.#sendWaited = true;
+    this.#writable[0] = fd;
+    return poll(this.#writable, 1, SEND_WAIT_MS) > 0;
+  }
+
+  #deliver(): void {
+    const core = this.#core;
+    const count = core.outCount();
+    if (count === 0) return;
+    this.#written += count;
+    const writes = this.#tapWrites;
+    for (let done = 0; done < count;) {
+      const tried = writes.write(done, count - done);
+      for (let i = 0; i < tried; i++) {
+        const error = writes.errors[i];
+        if (error === 0) continue;
+        core.outFailed(done + i, error === EAGAIN ? this.#reason.writeBusy : this.#reason.writeFailed);
+      }
+      done += tried;
+    }
+    core.outReset();
+  }
+
+  #receive(): number {
+    const count = recvmmsgAt(this.#receiveFd, this.#receiveTable, RECEIVE_MESSAGES, MSG_DONTWAIT);
+    if (count <= 0) return 0;
+    if (count === RECEIVE_MESSAGES) this.#isDrained = false;
+    let bytes = 1; // Start at 1, so that an empty datagram also counts as traffic.
+    for (let i = 0; i < count; i++) bytes += this.#words[this.#firstLength + i * MMSGHDR_WORDS] as number;
+    // The datagrams may depend on a command that was queued just before they were sent, such as a new session.
+    this.#runCommands();
+    decryptReceived(this.#core, this.#cipher, count);
+    let left = this.#core.fromTunnel(count);
+    for (; left === 1; left = this.#core.fromTunnel(count)) this.#deliver();
+    if (left !== 0) this.#transmit();
+    this.#deliver();
+    return bytes;
+  }
+
+  #runCommands(): void {
+    const words = this.#words;
+    const hasCommands = Atomics.load(words, this.#commandHead) !== Atomics.load(words, this.#commandTail);
+    if (hasCommands) {
+      this.#core.runCommands(COMMANDS_PER_ITERATION);
+      this.#push();
+    }
+    this.#ports.follow(hasCommands);
+  }
+
+  #handleControl(now: number): void {
+    this.#runCommands();
+    if (!this.#eventsWait() || now - this.#lastDoorbell < DOORBELL_PAUSE_MS) return;
+    this.#rungFor = this.#words[this.#eventHead] as number;
+    if (!this.#control.ringDoorbell()) return;
+    this.#lastDoorbell = now;
+    this.#post({ type: 'events' });
+  }
+
+  #eventsWait(): boolean {
+    return this.#words[this.#eventHead] !== Atomics.load(this.#words, this.#eventTail);
+  }
+
+  #waitForFrames(): void {
+    const before = monotonicMs();
+    Atomics.wait(this.#never, 0, 0, MODERATION_MS);
+    this.#awakeSince = before + MODERATION_MS; // Sleeping longer than requested counts as a stall.
+  }
+
+  #sleep(): void {
+    const words = this.#words;
+    if (Atomics.load(words, this.#commandHead) !== Atomics.load(words, this.#commandTail)) return;
+    const before = monotonicMs();
+    this.#control.noteGap((before - this.#awakeSince) * 1000);
+    const needsNotification = this.#eventsWait() && words[this.#eventHead] !== this.#rungFor;
+    const timeout = needsNotification ? EVENT_SLEEP_MS : SLEEP_MS;
+    const ready = this.#taps.poll(timeout);
+    if (ready > 0 && this.#taps.isEventReady) read(this.#eventFd, this.#eventCount, 8);
+    this.#awakeSince = monotonicMs();
+    if (ready === 0) this.#control.noteGap((this.#awakeSince - before - timeout) * 1000); // Waking late means that the thread got no CPU.
+  }
+
+  /** Stops reading a TAP that was deleted, and notifies the main thread, which then withdraws the descriptor. */
+  #tapFailed(port: number): void {
+    this.#taps.silence(port);
+    this.#post({ type: 'tap-gone', port });
+  }
+}

@@ -1,0 +1,474 @@
+/**
+ * Implements `Dataplane` (dataplane.ts). The supervisor owns the TAPs, sockets, workers and tables.
+ *
+ * A worker that crashes is replaced without closing any TAP or socket, and the new worker gets the same tables and ports. Local
+ * MACs that one worker learns are passed to the others. Counters are summed over all workers (counter-totals.ts).
+ */
+import type { Address } from '../../../proto/env.ts';
+import { everySeconds } from '../../platform/base/beat.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import { Signal } from '../../platform/base/signal.ts';
+import type { Watchable } from '../../platform/base/signal.ts';
+import { addressFamily } from '../../platform/io/sockaddr.ts';
+import { AF_INET, errnoName } from '../../platform/io/libc.ts';
+import { limitTapChildren } from '../../platform/io/tap-children.ts';
+import { closeUdp, openUdp, rebindUdp, sendFromDataPort, sourcePorts } from '../../platform/io/udp.ts';
+import type { UdpRequest, UdpSockets } from '../../platform/io/udp.ts';
+import { Announcements } from './announcements.ts';
+import { Captures } from './captures.ts';
+import { CommandEncoder } from './commands.ts';
+import type { Command } from './command.ts';
+import { constant, loadCore, readCounter } from './core.ts';
+import type { CoreConstants } from './core-exports.ts';
+import { hostLinkInfo, readFdb, readFdbs, readBackendFlows, readSession } from './core-reader.ts';
+import type { PeerCounters } from './core-reader.ts';
+import type {
+  Dataplane,
+  DataplaneCounters,
+  DataplaneEvent,
+  DataplaneOptions,
+  FdbRow,
+  OpenedTap,
+  PortBinding,
+  ServiceFlows,
+  TableChange,
+  TapSpec,
+} from './dataplane.ts';
+import { describeIo } from './io-description.ts';
+import { Learning } from './learning.ts';
+import type { CoreEvent } from './events.ts';
+import { FlowFile } from './flow-file.ts';
+import { warn } from './log.ts';
+import type { Log } from './log.ts';
+import { Ports } from './ports.ts';
+import { eventOf } from './punts.ts';
+import { SessionKeys, bestCipher } from './session-keys.ts';
+import type { CipherName } from './session-keys.ts';
+import { ServiceFlowsReader } from './service-flows.ts';
+import { Sessions } from './sessions.ts';
+import type { NewSession } from './sessions.ts';
+import { TableMirror } from './tables.ts';
+import { CounterTotals } from './counter-totals.ts';
+import { Traffic } from './traffic.ts';
+import { chooseUring } from './uring-choice.ts';
+import type { UringChoice } from './uring-choice.ts';
+import { Trial } from './trial.ts';
+import { DEFAULT_TUNING } from './worker-options.ts';
+import type { LoopTuning } from './worker-options.ts';
+import { WorkerPorts } from './worker-ports.ts';
+import { WorkerThread } from './worker-thread.ts';
+import type { WorkerSpec, WorkerListener } from './worker-thread.ts';
+import { Workers } from './workers.ts';
+
+/** Overrides for benchmarks and tests. */
+export interface Internals {
+  readonly tuning?: Partial<LoopTuning>;
+  readonly startWorker?: typeof WorkerThread.start;
+  readonly cipher?: CipherName;
+}
+
+/** Opens the TAPs and sockets and starts the workers. On failure it closes everything again and throws OverlaydError. */
+export async function openDataplane(
+  options: DataplaneOptions,
+  log: Log,
+  internals: Internals = {},
+): Promise<Dataplane> {
+  const uring = chooseUring(options.io);
+  const { constants } = loadCore({ attach: true });
+  const ports = new Ports(options, {
+    ports: constant(constants, 'HOST_PORT'),
+    networks: constant(constants, 'HOST_NETWORK'),
+    bindingIps: constant(constants, 'BINDING_IPS'),
+  });
+  let sockets: UdpSockets | undefined;
+  try {
+    for (const tap of options.taps) ports.open(tap, true);
+    const request = {
+      addr: options.dataPathAddr,
+      port: options.dataPort,
+      receivers: options.workers,
+      transmitters: options.io === 'dgram' ? 0 : constant(constants, 'TX_SOCKETS'),
+      gro: options.io !== 'dgram',
+    };
+    sockets = openUdp(request);
+    for (const { tap } of ports.all()) warn(log, tap.notes);
+    warn(log, sockets.notes);
+    const supervisor = new Supervisor(options, uring, internals, log, constants, ports, sockets, request);
+    await supervisor.start();
+    return supervisor;
+  } catch (error) {
+    if (sockets !== undefined) closeUdp(sockets);
+    await ports.closeAll(({ tap }) => !tap.existed);
+    throw error;
+  }
+}
+
+class Supervisor implements Dataplane, WorkerListener {
+  readonly taps: ReadonlyMap<number, OpenedTap>;
+  readonly limits: Dataplane['limits'];
+  readonly hostLink: Dataplane['hostLink'];
+  readonly cipherDescription: string;
+  readonly captures = new Captures(() => this.#workers.cores());
+  readonly #options: DataplaneOptions;
+  readonly #uring: UringChoice;
+  readonly #tuning: LoopTuning;
+  readonly #log: Log;
+  readonly #encoder: CommandEncoder;
+  readonly #ports: Ports;
+  readonly #announcements: Announcements;
+  readonly #traffic = new Traffic(() => this.#workers.cores());
+  readonly #workerPorts: WorkerPorts;
+  readonly #sockets: UdpSockets;
+  #request: UdpRequest;
+  readonly #mirror = new TableMirror();
+  readonly #learning: Learning;
+  readonly #keys: SessionKeys;
+  readonly #sessions: Sessions;
+  readonly #flows: FlowFile;
+  readonly events = new Signal<DataplaneEvent>();
+  readonly #workers: Workers;
+  readonly #totals = new CounterTotals();
+  readonly #serviceFlows = new ServiceFlowsReader();
+  #stopChecks: () => void = () => undefined;
+  #stopped = false;
+  #isGsoRefused = false;
+  #unwatchChildren: () => void = () => undefined;
+
+  constructor(
+    options: DataplaneOptions,
+    uring: UringChoice,
+    internals: Internals,
+    log: Log,
+    constants: CoreConstants,
+    ports: Ports,
+    sockets: UdpSockets,
+    request: UdpRequest,
+  ) {
+    this.#request = request;
+    this.#options = options;
+    this.#uring = uring;
+    this.#tuning = { ...DEFAULT_TUNING, ...internals.tuning };
+    this.#log = log;
+    this.#encoder = new CommandEncoder(constants);
+    this.#keys = new SessionKeys(internals.cipher ?? bestCipher(), constant(constants, 'SESSION_MAX'));
+    this.#sessions = new Sessions(constants, this.#keys);
+    this.#flows = FlowFile.open(options.flowFile, constants, log);
+    this.#ports = ports;
+    this.#announcements = new Announcements(ports);
+    this.#sockets = sockets;
+    this.taps = ports.opened;
+    this.limits = ports.limits;
+    this.hostLink = hostLinkInfo(constants);
+    const start = internals.startWorker ?? ((spec, listener) => WorkerThread.start(spec, listener));
+    this.#workers = new Workers({
+      count: options.workers,
+      start: (slot) => start(this.#workerSpec(slot), this),
+      rows: () => this.#allRows(),
+      onReplaced: () => this.#learning.workerReplaced(),
+      onFailure: (error) => this.events.emit({ type: 'failed', error }),
+      log,
+    });
+    this.#learning = new Learning({
+      ports,
+      encoder: this.#encoder,
+      workers: () => this.#workers.live(),
+      rows: () => this.fdb(),
+      emit: (event) => this.events.emit(event),
+    });
+    this.#workerPorts = new WorkerPorts({
+      ports,
+      workers: this.#workers,
+      encoder: this.#encoder,
+      learning: this.#learning,
+      drainEvents: (worker) => this.onEvents(worker),
+      log,
+    });
+    this.cipherDescription = this.#keys.description;
+  }
+
+  async start(): Promise<void> {
+    try {
+      await this.#workers.start();
+    } catch (error) {
+      this.#flows.close();
+      throw error;
+    }
+    this.#stopChecks = everySeconds(1, () => this.#check());
+    if (this.#options.io !== 'dgram') this.#unwatchChildren = limitTapChildren(this.#ports.childLimits);
+  }
+
+  get ioDescription(): string {
+    return describeIo(this.#options.io, {
+      taps: [...this.taps.values()],
+      sockets: this.#sockets,
+      hasUring: this.hasUring,
+      uringProblem: this.#uring.problem,
+      isGsoRefused: this.#isGsoRefused,
+    });
+  }
+
+  get hasUring(): boolean {
+    return this.#uring.isUsed && this.#workers.live().every((worker) => worker.hasRing);
+  }
+
+  setAddress(addr: string): void {
+    if (this.#stopped || addr === this.#request.addr) return;
+    const request = { ...this.#request, addr };
+    rebindUdp(this.#sockets, request);
+    this.#request = request;
+    for (const worker of this.#workers.live()) worker.rebound();
+  }
+
+  sourcePorts(): readonly number[] {
+    return this.#stopped ? [] : sourcePorts(this.#sockets);
+  }
+
+  sendFromDataPort(bytes: Uint8Array, to: Address): void {
+    if (!this.#stopped) sendFromDataPort(this.#sockets, bytes, to);
+  }
+
+  openPort(spec: TapSpec): OpenedTap {
+    return this.#workerPorts.open(spec);
+  }
+
+  updateBinding(port: number, binding: PortBinding | undefined): void {
+    this.#workerPorts.bind(port, binding);
+  }
+
+  announceFrom(port: number, ip: string): void {
+    // One worker is enough to send the frame. Its ring already contains the port's binding.
+    this.#workers.live()[0]?.commands.push([this.#encoder.announce(port, ip)]);
+  }
+
+  forgetMac(network: number, mac: number): void {
+    this.#learning.forget(network, mac);
+  }
+
+  closePort(port: number, removeTap: boolean): Promise<void> {
+    return this.#workerPorts.close(port, removeTap);
+  }
+
+  apply(changes: readonly TableChange[]): void {
+    const commands: Command[] = [];
+    for (const change of changes) {
+      commands.push(this.#encoder.change(change));
+      this.#mirror.apply(change);
+      this.#learning.follow(change);
+      if (change.op === 'peer-del') this.#totals.forgetPeer(change.peer);
+    }
+    this.#workers.broadcast(commands);
+  }
+
+  announce(network: number, ip: string, mac: number): void {
+    if (!this.#stopped) this.#announcements.add(network, ip, mac);
+  }
+
+  get traffic(): Watchable {
+    return this.#traffic.active;
+  }
+
+  addSession(session: NewSession): boolean {
+    return this.#command(this.#sessions.add(session));
+  }
+
+  useSession(localIndex: number): void {
+    this.#command(this.#sessions.use(localIndex));
+  }
+
+  removeSession(localIndex: number): void {
+    this.#command(this.#sessions.remove(localIndex));
+  }
+
+  sessionCounters(localIndex: number): { encrypted: number; highest: number } {
+    const slot = this.#sessions.slot(localIndex);
+    const [worker] = this.#workers.live(); // Encryption requires a single worker.
+    if (slot === undefined || worker === undefined) return { encrypted: 0, highest: 0 };
+    return readSession(worker.core, slot);
+  }
+
+  encryptedDatagrams(): number {
+    const [core] = this.#workers.cores();
+    return core === undefined ? 0 : readCounter(core, 'COUNTER_SEALED') + readCounter(core, 'COUNTER_OPENED');
+  }
+
+  #command(command: Command | undefined): boolean {
+    if (command === undefined) return false;
+    this.#workers.broadcast([command]);
+    return true;
+  }
+
+  setTapMtu(port: number, mtu: number): void {
+    this.#ports.setMtu(port, mtu);
+  }
+
+  restartAgeMs(): number {
+    return this.#workers.restartAgeMs;
+  }
+
+  counters(): DataplaneCounters {
+    const { counters, drops } = this.#totals.counters(this.#workers.cores());
+    return { counters: { ...counters, 'worker-restarts': this.#workers.restarts }, drops };
+  }
+
+  fdb(): FdbRow[] {
+    return readFdbs(this.#workers.cores());
+  }
+
+  serviceFlows(): ReadonlyMap<number, ServiceFlows> {
+    return this.#serviceFlows.read(this.#workers.cores());
+  }
+
+  trial(sessionPeers: readonly number[]): Trial {
+    return new Trial(this.#allRows(), sessionPeers);
+  }
+
+  readonly backendFlows = (): ReadonlyMap<string, number> => readBackendFlows(this.#workers.cores());
+
+  peerCounters(peer: number): PeerCounters {
+    return this.#totals.peer(peer, this.#workers.cores());
+  }
+
+  takeStallSeconds(): number {
+    return Math.max(0, ...this.#workers.live().map((worker) => worker.control.takeLongestGapUs())) / 1e6;
+  }
+
+  heartbeatAgeMs(): number {
+    return this.#workers.heartbeatAgeMs();
+  }
+
+  async stop(removeTaps: boolean): Promise<void> {
+    if (this.#stopped) return;
+    this.#stopped = true;
+    this.#stopChecks();
+    this.#traffic.end();
+    this.captures.stop();
+    this.#learning.stop();
+    this.#unwatchChildren();
+    this.#announcements.close();
+    // Stop the workers first, because one that is still starting may use the descriptors that are closed below.
+    await this.#workers.stop();
+    await this.#workerPorts.settled();
+    closeUdp(this.#sockets);
+    await this.#ports.closeAll(() => removeTaps);
+    this.#sessions.drop();
+    this.#flows.close();
+  }
+
+  // ── WorkerListener ──
+
+  onEvents(worker: WorkerThread): void {
+    for (const event of worker.events.drain()) this.#take(event, worker);
+    for (const punt of worker.punts.drain()) this.events.emit(eventOf(punt));
+    if (worker.events.takeLost()) {
+      this.#log.warn({}, 'data plane events were lost; comparing tables');
+      this.#learning.compare();
+    }
+  }
+
+  onTapGone(_worker: WorkerThread, index: number): void {
+    const port = this.#ports.get(index);
+    if (port === undefined || port.isGone) return; // The port is being closed, or another worker reported it.
+    port.isGone = true;
+    const { name } = port.opened;
+    if (!port.isFixed) {
+      this.events.emit({ type: 'tap-gone', port: index, name });
+      return;
+    }
+    const error = new OverlaydError('OVL_TAP_GONE', `TAP ${name} was deleted while in use`, {
+      hint: 'Restart overlayd to recreate the TAP, then restart the containers that were attached to it.',
+      details: { tap: name },
+    });
+    this.events.emit({ type: 'failed', error });
+  }
+
+  onGsoRefused(_worker: WorkerThread, errno: number): void {
+    if (this.#isGsoRefused) return;
+    this.#isGsoRefused = true;
+    const hint =
+      'This is expected with IPsec on the underlay. Otherwise run "ethtool -K DEVICE tx on", or upgrade to Linux 6.10 or newer.';
+    this.#log.warn(
+      { error: errnoName(errno), hint },
+      'the kernel does not segment datagrams to a peer (UDP_SEGMENT); they are sent singly, which is slower',
+    );
+  }
+
+  onDeath(worker: WorkerThread, error: Error): void {
+    const index = this.#workers.replace(worker);
+    this.#ports.boards[index]?.releaseAll();
+    this.#retire(worker);
+    // The replay windows died with the worker, so its session keys must never be used for decryption again.
+    const localIndexes = this.#sessions.drop();
+    if (localIndexes.length > 0) this.events.emit({ type: 'sessions-lost', localIndexes });
+    this.#log.error({ err: error, worker: index }, 'data plane worker died; restarting it');
+  }
+
+  // ── Workers ──
+
+  /** Runs once per second: picks up events that were not signalled, and terminates workers that hang. */
+  #check(): void {
+    for (const worker of this.#workers.live()) {
+      this.#flows.reserve(worker.core);
+      this.onEvents(worker);
+    }
+    this.#workers.endHung();
+  }
+
+  #workerSpec(slot: number): WorkerSpec {
+    const { io, dataPathAddr } = this.#options;
+    const board = this.#ports.boards[slot];
+    if (board === undefined) throw new RangeError(`no worker has slot ${slot}`);
+    return {
+      io: io === 'dgram' ? io : 'batch',
+      withUring: this.#uring.isUsed,
+      board: board.buffer,
+      receiveFd: this.#sockets.receive[slot] ?? -1,
+      transmitFds: this.#sockets.transmit[slot] ?? [],
+      addressFamily: addressFamily(dataPathAddr) === AF_INET ? 'udp4' : 'udp6',
+      tuning: this.#tuning,
+      cipher: this.#keys.name,
+      sessionKeys: this.#keys.shared,
+      flowFd: this.#flows.fd,
+    };
+  }
+
+  /** The commands that bring a new core up to date: ports, table rows and learnt local MACs. */
+  #allRows(): Command[] {
+    return [
+      ...this.#workerPorts.rows(),
+      ...[...this.#mirror.rows()].map((row) => this.#encoder.change(row)),
+      ...this.#workers
+        .live()
+        .flatMap(({ core }) =>
+          readFdb(core).filter(
+            (row) => row.local && row.learned && this.#ports.isIn(row.destination, row.network),
+          ),
+        )
+        .map(({ network, mac, destination }) => this.#encoder.localMac(network, mac, destination)),
+    ];
+  }
+
+  /** Saves a dead worker's counters and remaining events. */
+  #retire(worker: WorkerThread): void {
+    for (const event of worker.events.drain()) this.#take(event, worker);
+    const peers = [...this.#mirror.rows()].flatMap((row) => (row.op === 'peer-put' ? [row.peer] : []));
+    this.#totals.retire(worker.core, peers);
+    void worker.stop();
+  }
+
+  // ── Events ──
+
+  #take(event: CoreEvent, from: WorkerThread): void {
+    if (event.type === 'session-heard') {
+      const localIndex = this.#sessions.localIndex(event.slot);
+      if (localIndex !== undefined) this.events.emit({ type: 'session-heard', localIndex });
+      return;
+    }
+    if (event.type === 'punted') return; // `onEvents` drains the punt ring anyway.
+    if (event.type === 'traffic') return this.#traffic.begin();
+    // Ignore late events from a port that is being closed.
+    if (event.type !== 'command-failed' && !this.#ports.isIn(event.port, event.network)) return;
+    if (event.type === 'mac-learned' || event.type === 'mac-expired' || event.type === 'ip-learned')
+      this.#learning.take(event, from);
+    else this.events.emit(event);
+  }
+}

@@ -1,0 +1,86 @@
+/** Opens and closes ports while workers run: a TAP is closed only when no worker can use its descriptor any more. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { Command } from './command.ts';
+import type { CommandEncoder } from './commands.ts';
+import type { OpenedTap, PortBinding, TapSpec } from './dataplane.ts';
+import type { Learning } from './learning.ts';
+import { warn } from './log.ts';
+import type { Log } from './log.ts';
+import type { OpenPort, Ports } from './ports.ts';
+import type { WorkerThread } from './worker-thread.ts';
+import type { Workers } from './workers.ts';
+
+export interface WorkerPortsOptions {
+  readonly ports: Ports;
+  readonly workers: Workers;
+  readonly encoder: CommandEncoder;
+  readonly learning: Learning;
+  readonly drainEvents: (worker: WorkerThread) => void;
+  readonly log: Log;
+}
+
+const RELEASE_CHECK_MS = 1;
+
+export class WorkerPorts {
+  readonly #options: WorkerPortsOptions;
+  readonly #closing = new Set<Promise<void>>();
+
+  constructor(options: WorkerPortsOptions) {
+    this.#options = options;
+  }
+
+  open(spec: TapSpec): OpenedTap {
+    const { ports, workers, log } = this.#options;
+    if (workers.ended !== undefined) throw new OverlaydError('OVL_PORT', 'the data path has been stopped');
+    const port = ports.open(spec, spec.isNeeded === true);
+    warn(log, port.tap.notes);
+    workers.broadcast(this.#rowsOf(port));
+    return port.opened;
+  }
+
+  bind(port: number, binding: PortBinding | undefined): void {
+    const { ports, workers, encoder } = this.#options;
+    ports.bind(port, binding);
+    workers.broadcast(encoder.binding(port, binding));
+  }
+
+  async close(port: number, removeTap: boolean): Promise<void> {
+    const closing = this.#close(this.#options.ports.withdraw(port), removeTap);
+    this.#closing.add(closing);
+    await closing.finally(() => this.#closing.delete(closing));
+  }
+
+  /** Resolves when all ports that are currently closing have been closed. */
+  async settled(): Promise<void> {
+    await Promise.all(this.#closing);
+  }
+
+  /** The commands that add all open ports and their bindings to a new worker. */
+  rows(): Command[] {
+    return [...this.#options.ports.all()].flatMap((port) => this.#rowsOf(port));
+  }
+
+  async #close(port: OpenPort, removeTap: boolean): Promise<void> {
+    const { ports, workers, encoder, learning, drainEvents } = this.#options;
+    const { spec } = port;
+    workers.broadcast([encoder.portGone(spec.port)]);
+    const pending = workers.live().map((worker) => ({ worker, sequence: worker.commands.last }));
+    learning.portGone(spec.network, spec.port);
+    const isDone = ({ worker, sequence }: (typeof pending)[number]): boolean =>
+      !workers.has(worker) || worker.commands.hasTaken(sequence);
+    while (workers.ended === undefined && (ports.isHeld(spec.port) || !pending.every(isDone))) {
+      await sleep(RELEASE_CHECK_MS);
+    }
+    await workers.ended;
+    // Drain the closed port's remaining events, so that they are not attributed to the next port with this index.
+    for (const { worker } of pending) if (workers.has(worker)) drainEvents(worker);
+    await ports.close(port, removeTap);
+  }
+
+  #rowsOf({ spec, opened, binding }: OpenPort): Command[] {
+    const { encoder } = this.#options;
+    const bound = binding === undefined ? [] : encoder.binding(spec.port, binding);
+    return [...bound, encoder.port(spec, opened.offload, opened.udpOffload)];
+  }
+}

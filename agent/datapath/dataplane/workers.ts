@@ -1,0 +1,151 @@
+/** Manages the worker threads: starts one in each slot, terminates workers that hang, and restarts workers that have died. */
+import { monotonicMs } from '../../platform/base/clock.ts';
+import type { Command } from './command.ts';
+import type { Core } from './core.ts';
+import type { Log } from './log.ts';
+import { Liveness } from './liveness.ts';
+import type { WorkerThread } from './worker-thread.ts';
+
+export interface WorkersOptions {
+  readonly count: number;
+  readonly start: (slot: number) => Promise<WorkerThread>;
+  /** Returns the commands that bring a new worker's tables up to date. */
+  readonly rows: () => readonly Command[];
+  readonly onReplaced: () => void;
+  /** Called if a dead worker could not be restarted. */
+  readonly onFailure: (error: Error) => void;
+  readonly log: Log;
+}
+
+/** A worker without a heartbeat for this long is considered hung. A normal loop iteration takes microseconds. */
+const HANG_MS = 5000;
+
+export class Workers {
+  readonly #options: WorkersOptions;
+  readonly #slots: (WorkerThread | undefined)[] = [];
+  readonly #liveness = new Liveness();
+  readonly #backoff = new RestartBackoff();
+  /** Replacements that are still starting. */
+  readonly #starting = new Set<Promise<void>>();
+  #restarts = 0;
+  #restartedMs = -Infinity;
+  #ended: Promise<unknown> | undefined;
+
+  constructor(options: WorkersOptions) {
+    this.#options = options;
+  }
+
+  get restartAgeMs(): number {
+    return monotonicMs() - this.#restartedMs;
+  }
+
+  /** The number of worker restarts since the daemon started. */
+  get restarts(): number {
+    return this.#restarts;
+  }
+
+  /** Undefined until `stop` is called, and then a promise that resolves when all workers have exited. */
+  get ended(): Promise<unknown> | undefined {
+    return this.#ended;
+  }
+
+  /** Starts all workers. If one fails to start, the others are stopped again. */
+  async start(): Promise<void> {
+    try {
+      for (let slot = 0; slot < this.#options.count; slot++) await this.#start(slot);
+    } catch (error) {
+      await Promise.all(this.live().map((worker) => worker.stop()));
+      throw error;
+    }
+  }
+
+  live(): WorkerThread[] {
+    return this.#slots.filter((worker) => worker !== undefined);
+  }
+
+  cores(): Core[] {
+    return this.live().map((worker) => worker.core);
+  }
+
+  has(worker: WorkerThread): boolean {
+    return this.#slots.includes(worker);
+  }
+
+  broadcast(commands: readonly Command[]): void {
+    for (const worker of this.live()) worker.commands.push(commands);
+  }
+
+  /** Schedules the restart of a dead worker after a backoff delay. Returns the worker's slot. */
+  replace(dead: WorkerThread): number {
+    const slot = this.#slots.indexOf(dead);
+    this.#slots[slot] = undefined;
+    this.#restarts++;
+    this.#restartedMs = monotonicMs();
+    const now = monotonicMs();
+    this.#liveness.died(slot, now);
+    setTimeout(() => this.#restart(slot), this.#backoff.next(now));
+    return slot;
+  }
+
+  endHung(): void {
+    const now = monotonicMs();
+    for (const worker of this.live()) {
+      if (!worker.isHung(now, HANG_MS)) continue;
+      this.#options.log.error({}, 'a data plane worker is hung; terminating it');
+      worker.terminate();
+    }
+  }
+
+  heartbeatAgeMs(): number {
+    const now = monotonicMs();
+    const alive = this.live().map((worker) => worker.control.heartbeatAgeMs(now));
+    return this.#liveness.ageMs(now, alive);
+  }
+
+  /** Stops all workers. A worker that is still starting is stopped as soon as it is ready. */
+  async stop(): Promise<void> {
+    this.#ended = Promise.all([...this.live().map((worker) => worker.stop()), ...this.#starting]);
+    await this.#ended;
+  }
+
+  async #start(slot: number): Promise<void> {
+    const worker = await this.#options.start(slot);
+    if (this.#ended !== undefined) return worker.stop();
+    worker.commands.push(this.#options.rows());
+    this.#slots[slot] = worker;
+    this.#liveness.restarted(slot);
+  }
+
+  #restart(slot: number): void {
+    if (this.#ended !== undefined) return;
+    const starting = this.#startAgain(slot);
+    this.#starting.add(starting);
+    void starting.finally(() => this.#starting.delete(starting));
+  }
+
+  async #startAgain(slot: number): Promise<void> {
+    try {
+      await this.#start(slot);
+      this.#options.onReplaced();
+    } catch (error) {
+      if (this.#ended !== undefined) return;
+      this.#options.onFailure(error instanceof Error ? error : new Error(String(error)));
+    }
+  }
+}
+
+const FIRST_MS = 10;
+const LAST_MS = 1_000;
+const STABLE_MS = 10_000;
+
+/** Exponential backoff for restarting a worker. The delay is reset once no worker has died for STABLE_MS. */
+class RestartBackoff {
+  #pauseMs = FIRST_MS;
+  #diedMs = -Infinity;
+
+  next(now: number): number {
+    this.#pauseMs = now - this.#diedMs > STABLE_MS ? FIRST_MS : Math.min(this.#pauseMs * 2, LAST_MS);
+    this.#diedMs = now;
+    return this.#pauseMs;
+  }
+}

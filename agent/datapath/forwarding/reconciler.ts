@@ -1,0 +1,297 @@
+import type { StateChange, StateNode } from '../../../proto/state/interface.ts';
+import { EndpointAnnouncer } from '../../../proto/view/endpoints.ts';
+import type { RestoredEndpoint, AnnouncedEndpoint } from '../../../proto/view/endpoints.ts';
+import { ForwardingView } from '../../../proto/view/forwarding.ts';
+import type { DuplicateMac, ViewChange } from '../../../proto/view/forwarding.ts';
+import { MOVE_WINDOW_MS } from '../../../proto/view/move-damper.ts';
+import type { VniResolver, OwnNetwork, StaticPeer } from '../../../proto/view/rows.ts';
+import { macText } from '../../../proto/state/values/mac.ts';
+import { monotonicMs, wallMs } from '../../platform/base/clock.ts';
+import type { Dataplane, DataplaneEvent, FdbRow, TableChange } from '../dataplane/dataplane.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import type { Log } from '../../platform/base/log.ts';
+import { DeadlineTimer } from '../../platform/base/deadline-timer.ts';
+import type { Notices } from '../../platform/base/notices.ts';
+import { Signal } from '../../platform/base/signal.ts';
+import type { Watchable } from '../../platform/base/signal.ts';
+import { ForwardingLimits } from './limits.ts';
+
+/**
+ * Synchronizes the data path's forwarding tables with the replicated state, and announces locally learned endpoints
+ * in the state.
+ *
+ * Both directions are level-triggered: the view recomputes all rows of a changed key from its claims, and an audit
+ * regularly compares wanted with actual rows, repairs differences and counts them.
+ */
+
+type LocalEndpoint = AnnouncedEndpoint & { readonly mac: number };
+
+export interface ReconcilerOptions {
+  readonly self: string;
+  readonly networks: readonly OwnNetwork[];
+  readonly staticPeers: readonly StaticPeer[];
+  /** Initial maximum UDP payload to a peer, bytes. */
+  readonly maxPayload: number;
+  readonly notices?: Notices;
+  readonly log: Log;
+}
+
+export class Reconciler {
+  readonly view: ForwardingView;
+  readonly limits = new ForwardingLimits(() => this.view.counters().get('peer-table-full') ?? 0);
+  readonly #announcer: EndpointAnnouncer;
+  readonly #dataplane: Dataplane;
+  /** The VNI of each network that this host is attached to, by network index. */
+  readonly #vnis = new Map<number, number>();
+  readonly #notices: Notices | undefined;
+  readonly #log: Log;
+  /** Runs the timeouts of the view and the announcer. `#settle` re-arms it after every change. */
+  readonly #timer = new DeadlineTimer(() => {
+    const now = monotonicMs();
+    this.view.handleDeadline(now);
+    this.#announcer.handleDeadline(now);
+    this.#settle();
+  });
+  readonly #signals = {
+    peers: new Signal(),
+    endpoints: new Signal(),
+    names: new Signal(),
+    ports: new Signal(),
+  };
+  #repairs = 0;
+
+  constructor(options: ReconcilerOptions, state: StateNode, dataplane: Dataplane) {
+    this.#dataplane = dataplane;
+    this.#notices = options.notices;
+    this.#log = options.log;
+    const { self, maxPayload } = options;
+    this.view = new ForwardingView({ self, maxPayload }, state);
+    this.#announcer = new EndpointAnnouncer(
+      {
+        self,
+        wall: wallMs,
+        view: this.view,
+        onCut: (kind, endpoint) => this.limits.cutEndpoint(kind, endpoint),
+      },
+      state,
+    );
+    dataplane.apply(options.networks.map((network) => ({ op: 'network-put', ...network })));
+    this.view.setStaticPeers(options.staticPeers);
+    this.#setNetworks(options.networks);
+    dataplane.events.watch((event) => {
+      this.#handleEvent(event);
+    });
+    this.#settle();
+  }
+
+  /** Sets the networks that this host is attached to or only routes to, and withdraws its endpoints from all others. */
+  setNetworks(networks: readonly OwnNetwork[]): void {
+    this.#setNetworks(networks);
+    this.#settle();
+  }
+
+  #setNetworks(networks: readonly OwnNetwork[]): void {
+    const now = monotonicMs();
+    const members = networks.filter(({ isPassive }) => isPassive !== true);
+    const vnis = new Set(members.map(({ vni }) => vni));
+    for (const vni of this.#vnis.values()) if (!vnis.has(vni)) this.#announcer.removeNetwork(now, vni);
+    this.#vnis.clear();
+    for (const { network, vni } of members) this.#vnis.set(network, vni);
+    this.view.setNetworks(now, networks);
+  }
+
+  /** Sets the function that maps VNIs to networks. Call again when its results may have changed. */
+  setVniResolver(resolveVni: VniResolver): void {
+    this.view.setVniResolver(monotonicMs(), resolveVni);
+    this.#settle();
+  }
+
+  /** Announces an endpoint immediately, whether or not it sends traffic. */
+  announce(vni: number, mac: number, endpoint: AnnouncedEndpoint): void {
+    this.#announcer.announce(monotonicMs(), vni, mac, endpoint);
+    this.#settle();
+  }
+
+  withdraw(vni: number, mac: number): void {
+    this.#announcer.withdraw(monotonicMs(), vni, mac);
+    this.#settle();
+  }
+
+  /** Claims an address for a local endpoint, as if it had been learnt from traffic. Returns false if another endpoint has it. */
+  takeIp(vni: number, mac: number, ip: string): boolean {
+    const isTaken = this.#announcer.handleIpLearned(monotonicMs(), vni, mac, ip);
+    this.#settle();
+    return isTaken;
+  }
+
+  /** Restores an address claimed in an earlier run. */
+  restoreIp(vni: number, mac: number, ip: string): void {
+    this.#announcer.restoreIp(monotonicMs(), vni, mac, ip);
+    this.#settle();
+  }
+
+  /** Withdraws all other addresses of an endpoint of this host. */
+  keepOnlyIps(vni: number, mac: number, ips: readonly string[]): void {
+    this.#announcer.keepOnlyIps(monotonicMs(), vni, mac, ips);
+    this.#settle();
+  }
+
+  /** True if the local endpoint has the address and no other endpoint has claimed it since. */
+  hasIp(vni: number, mac: number, ip: string): boolean {
+    return this.#announcer.hasIp(vni, mac, ip);
+  }
+
+  /** Withdraws an endpoint whose interface is gone, and forgets its MAC. */
+  remove(network: number, mac: number): void {
+    const vni = this.#vnis.get(network);
+    this.#dataplane.forgetMac(network, mac);
+    if (vni !== undefined) this.withdraw(vni, mac);
+  }
+
+  /**
+   * Counts this host's endpoints on a network, and returns at most `most` of them. `except` is the TAP's own MAC, which is
+   * skipped.
+   */
+  locals(vni: number, most: number, except?: number): { count: number; first: LocalEndpoint[] } {
+    const first: LocalEndpoint[] = [];
+    for (const local of this.#announcer.locals(vni)) {
+      if (first.length >= most) break;
+      if (local.mac !== except) first.push(local);
+    }
+    return { count: this.#announcer.count(vni, except), first };
+  }
+
+  /** Recomputes the rows of changed records. */
+  handleChanges(changes: readonly StateChange[]): void {
+    const now = monotonicMs();
+    for (const change of changes) {
+      this.view.handleChange(now, change);
+      this.#announcer.handleChange(now, change);
+    }
+    this.#settle();
+  }
+
+  setStaticPeers(peers: readonly StaticPeer[]): void {
+    this.view.setStaticPeers(peers);
+    this.#settle();
+  }
+
+  /** Announces the endpoints of an earlier run again, so that other hosts keep them. */
+  restore(endpoints: readonly RestoredEndpoint[]): void {
+    const vnis = new Set(this.#vnis.values());
+    const ours = endpoints.filter(({ vni }) => vnis.has(vni));
+    this.#announcer.restore(monotonicMs(), ours);
+    this.#settle();
+  }
+
+  /** Sets the largest UDP payload, in bytes, that reaches a peer without fragmentation. `peer` is its index in the data path. */
+  setMaxPayload(peer: number, maxPayload: number): void {
+    this.view.setMaxPayload(peer, maxPayload);
+    this.#settle();
+  }
+
+  announced(): Iterable<RestoredEndpoint> {
+    return this.#announcer.announced();
+  }
+
+  /** Signals changes of the view after their rows were sent to the data path. */
+  get changed(): Readonly<Record<ViewChange, Watchable>> {
+    return this.#signals;
+  }
+
+  /** The number of rows that the audit has corrected since the daemon started. */
+  get repairs(): number {
+    return this.#repairs;
+  }
+
+  close(): void {
+    this.#timer.stop();
+  }
+
+  #handleEvent(event: DataplaneEvent): void {
+    const now = monotonicMs();
+    if (event.type === 'command-failed') {
+      this.limits.rejectedRow(event.op);
+      this.#log.error(
+        { op: event.op },
+        'the packet core rejected a forwarding row because the table is full',
+      );
+      return;
+    }
+    // The VNI is undefined if this host has just left the network.
+    const vni = 'network' in event ? this.#vnis.get(event.network) : undefined;
+    if (vni === undefined) return;
+    switch (event.type) {
+      case 'mac-learned':
+        this.#announcer.handleMacLearned(now, vni, event.mac);
+        break;
+      case 'mac-expired':
+        this.#announcer.handleMacExpired(now, vni, event.mac);
+        break;
+      case 'ip-learned':
+        this.#announcer.handleIpLearned(now, vni, event.mac, event.ip);
+        break;
+      default:
+        return;
+    }
+    this.#settle();
+  }
+
+  #settle(): void {
+    const changes = this.view.takeChanges();
+    if (changes.length > 0) this.#dataplane.apply(changes);
+    for (let event = this.view.pollEvent(); event !== undefined; event = this.view.pollEvent()) {
+      if (event.type === 'duplicate-mac') this.#reportDuplicate(event);
+      else this.#dataplane.announce(event.network, event.ip, event.mac);
+    }
+    this.#timer.arm(Math.min(this.view.nextDeadline(), this.#announcer.nextDeadline()));
+    for (const kind of this.view.takeChangedKinds()) this.#signals[kind].emit();
+  }
+
+  #reportDuplicate({ vni, mac, owners }: DuplicateMac): void {
+    const isOver = (): boolean => !Array.from(this.view.endpoints(vni), (each) => each.mac).includes(mac);
+    const finding: Finding = {
+      check: 'duplicate-mac',
+      severity: 'error',
+      what: `MAC ${macText(mac)} of VNI ${vni} moves back and forth between ${owners.join(' and ')}; it is pinned to the first`,
+      cure: 'Docker derives MACs from IP addresses. Use a separate --ip-range on each host, and restart one of the containers.',
+    };
+    // A pinned MAC does not move, so the event repeats only after the window.
+    this.#notices?.note(monotonicMs(), finding, { isOver, quietMs: MOVE_WINDOW_MS + 60_000 });
+    this.#log.warn(
+      { vni, mac: macText(mac), owners },
+      'duplicate MAC: several hosts claim it in turn, so it is pinned to the first',
+    );
+  }
+
+  /**
+   * Compares wanted with actual forwarding rows, and corrects and counts what differs. Local and learned rows belong to the data path.
+   */
+  audit(): void {
+    const actual = new Map<string, FdbRow>();
+    for (const row of this.#dataplane.fdb()) actual.set(rowKey(row.network, row.mac), row);
+    const repairs: TableChange[] = [];
+    for (const row of this.view.wanted()) {
+      if (row.op !== 'fdb-put') continue;
+      const key = rowKey(row.network, row.mac);
+      const found = actual.get(key);
+      actual.delete(key);
+      // A local row means that the MAC has just moved to this host and its claim is still pending.
+      if (found === undefined || (!found.local && found.destination !== row.peer)) repairs.push(row);
+    }
+    for (const { network, mac, local, learned } of actual.values()) {
+      if (!local && !learned) repairs.push({ op: 'fdb-del', network, mac });
+    }
+    if (repairs.length === 0) return;
+    this.#repairs += repairs.length;
+    this.#log.warn(
+      { rows: repairs.length },
+      'forwarding rows differed from the cluster state and were corrected',
+    );
+    this.#dataplane.apply(repairs);
+  }
+}
+
+function rowKey(network: number, mac: number): string {
+  return `${network} ${mac}`;
+}

@@ -1,6 +1,0 @@
-import { counter } from '../metrics/metric.ts';
-import type { Metric } from '../metrics/metric.ts';
-
-export function forwardingMetrics(repairs: () => number): Metric[] {
-  return [counter('table_repairs_total', 'Forwarding rows corrected by the audit', repairs)];
-}

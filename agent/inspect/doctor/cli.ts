@@ -1,0 +1,98 @@
+/** `overlayd doctor`: lists problems and how to fix them. Exit code 1 if there are any. */
+import type { Command } from 'commander';
+import { Option } from 'commander';
+import type { Finding } from '../../platform/base/finding.ts';
+import { clientVerb, withClient } from '../../platform/cli/client-command.ts';
+import type { ClientOptions } from '../../platform/cli/client-command.ts';
+import { EXIT } from '../../platform/cli/context.ts';
+import type { CliContext } from '../../platform/cli/context.ts';
+import { colourer, printJson, printable, renderTable } from '../../platform/cli/output.ts';
+import type { Column } from '../../platform/cli/output.ts';
+
+const DOCKER_SOCKET = '/var/run/docker.sock';
+
+interface DoctorOptions extends ClientOptions {
+  readonly config?: string;
+  readonly dockerSocket?: string;
+}
+
+export function doctorCommand(context: CliContext): Command {
+  return clientVerb('doctor', 'find problems and how to fix them; works without a running daemon', [
+    'overlayd doctor',
+    'overlayd doctor -o json | jq ".[] | select(.severity == \\"error\\")"',
+    'overlayd doctor --config /etc/overlayd/overlayd.yaml',
+  ])
+    .addOption(
+      new Option(
+        '--config <FILE>',
+        'configuration file to check (default without a daemon: the file that the systemd unit uses)',
+      ).env('OVERLAYD_CONFIG'),
+    )
+    .option(
+      '--docker-socket <PATH>',
+      `Docker's API socket (default: the configured socket, DOCKER_HOST, or ${DOCKER_SOCKET})`,
+    )
+    .action(async (options: DoctorOptions) => {
+      const { examine } = await import('./examine.ts');
+      const { degraded } = await import('../../platform/base/finding.ts');
+      const findings = await withClient(options.socket, (client) =>
+        examine({
+          client,
+          environment: context.environment,
+          configFile: options.config,
+          dockerSocket: options.dockerSocket,
+          defaultDockerSocket: dockerHost(context.environment['DOCKER_HOST']),
+        }),
+      );
+      if (options.output === 'json') printJson(context, findings);
+      else print(context, options, findings);
+      if (degraded(findings)) context.exitCode = EXIT.failed;
+    });
+}
+
+function dockerHost(url: string | undefined): string {
+  return url?.startsWith('unix://') === true ? url.slice('unix://'.length) : DOCKER_SOCKET;
+}
+
+/** Most severe first. The fix is on a separate line, for copying. */
+function print(context: CliContext, options: ClientOptions, findings: readonly Finding[]): void {
+  const order = { error: 0, warn: 1, info: 2 };
+  const worstFirst = findings.toSorted((a, b) => order[a.severity] - order[b.severity]);
+  if (options.output === 'wide') {
+    context.out(renderTable(worstFirst, columns(context), options));
+  } else {
+    const colour = severityColour(context);
+    for (const { severity, check, what, cure } of worstFirst) {
+      context.out(`${colour(severity)} ${printable(check)}: ${printable(what)}\n`);
+      if (cure !== undefined) context.out(`        ${printable(cure)}\n`);
+    }
+  }
+  const count = (severity: Finding['severity']): number =>
+    findings.filter((finding) => finding.severity === severity).length;
+  const [errors, warnings] = [count('error'), count('warn')];
+  context.err(
+    errors + warnings === 0
+      ? 'overlayd: no problems found\n'
+      : `overlayd: ${counted(errors, 'error')}, ${counted(warnings, 'warning')}\n`,
+  );
+}
+
+function counted(count: number, what: string): string {
+  return `${count} ${what}${count === 1 ? '' : 's'}`;
+}
+
+function severityColour(context: CliContext): (severity: Finding['severity']) => string {
+  const colour = colourer(context);
+  const COLOURS = { error: 'red', warn: 'yellow', info: 'dim' } as const;
+  return (severity) => colour(COLOURS[severity], `[${severity}]`.padEnd(7));
+}
+
+function columns(context: CliContext): Column<Finding>[] {
+  const colour = severityColour(context);
+  return [
+    { title: 'SEVERITY', value: ({ severity }) => colour(severity).trim() },
+    { title: 'CHECK', value: ({ check }) => printable(check) },
+    { title: 'WHAT', value: ({ what }) => printable(what) },
+    { title: 'CURE', value: ({ cure }) => cure && printable(cure) },
+  ];
+}

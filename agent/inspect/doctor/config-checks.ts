@@ -1,0 +1,80 @@
+/** Checks a configuration file that no daemon runs with, and the files that it names. */
+import { OverlaydError } from '../../platform/base/errors.ts';
+import { findingOf } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import { readConfigFile } from '../../platform/config/file.ts';
+import { loadConfig } from '../../platform/config/load.ts';
+import { thisMachine } from '../../platform/config/underlay.ts';
+import type { Machine } from '../../platform/config/underlay.ts';
+import { checkIdentitiesFile } from '../../cluster/identity/checks.ts';
+import { checkKeyringFile } from '../../cluster/keyring/checks.ts';
+import { checkStateDir } from '../../platform/store/checks.ts';
+
+export async function checkConfigFile(configFile: string): Promise<Finding[]> {
+  try {
+    const { config } = await loadConfig({ flags: {}, environment: {}, configFile }, thisMachine);
+    return [...checkKeyringFile(config.keyringFile), ...checkIdentitiesFile(config.identitiesFile)];
+  } catch (error) {
+    return checkRefusedConfig(configFile, withOtherHostHint(error));
+  }
+}
+
+/** Checks the values and how they fit together, but nothing that depends on the machine. */
+export async function checkConfigOfOtherHost(configFile: string): Promise<Finding[]> {
+  try {
+    const { values } = readConfigFile(configFile);
+    // Without an address in the file, a placeholder of the static peers' family is used (RFC 6666, RFC 7600).
+    const isIpv6 = values['static-peers']?.[0]?.ip.includes(':') === true;
+    const ip = values['data-path-addr'] ?? values['advertise-addr'] ?? (isIpv6 ? '100::1' : '192.0.0.8');
+    await loadConfig({ flags: {}, environment: {}, configFile }, machineWith(ip));
+    return [];
+  } catch (error) {
+    return findingPerLine(error);
+  }
+}
+
+/** A host of which only one address is known. Every MTU fits its underlay. */
+function machineWith(ip: string): Machine {
+  return {
+    ...thisMachine,
+    hostName: () => 'other-host',
+    defaultAddress: () => Promise.resolve(ip),
+    lookup: () => Promise.resolve([]),
+    membersBefore: () => [],
+    addresses: () => [{ ip, interfaceName: 'underlay' }],
+    mtu: () => Promise.resolve(Infinity),
+  };
+}
+
+function withOtherHostHint(error: unknown): unknown {
+  if (!(error instanceof OverlaydError) || error.code !== 'OVL_ADDR_NOT_LOCAL') return error;
+  const hint = `${error.hint} If the file is for another host, use "overlayd config check --other-host".`;
+  return new OverlaydError(error.code, error.message, { hint });
+}
+
+function findingPerLine(error: unknown): Finding[] {
+  const { what, ...rest } = findingOf('config', error);
+  return what.split('\n').map((line) => ({ ...rest, what: line }));
+}
+
+/** One finding for each wrong line. If the file can be parsed, the files that it names are checked too. */
+export function checkRefusedConfig(configFile: string | undefined, error: unknown): Finding[] {
+  const stateDir = valueIn(configFile, 'state-dir');
+  return [
+    ...findingPerLine(error),
+    ...checkKeyringFile(valueIn(configFile, 'keyring')),
+    ...checkIdentitiesFile(valueIn(configFile, 'identities')),
+    ...(stateDir === undefined ? [] : checkStateDir(stateDir)),
+  ];
+}
+
+type PathKey = 'socket' | 'docker-socket' | 'docker-plugin' | 'keyring' | 'identities' | 'state-dir';
+
+/** Errors in the file are ignored here; loadConfig reports them. */
+export function valueIn(configFile: string | undefined, key: PathKey): string | undefined {
+  try {
+    return configFile === undefined ? undefined : readConfigFile(configFile).values[key];
+  } catch {
+    return undefined;
+  }
+}

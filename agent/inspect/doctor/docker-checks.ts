@@ -1,0 +1,274 @@
+/**
+ * Checks the Docker networks and containers for known traps of the macvlan driver and of Docker's address allocation.
+ */
+import { macvlanLine, quoted } from '../../runtimes/docker/command-line.ts';
+import { checkBridgeOptions } from './bridge-options.ts';
+import { checkShownSubnets } from './shown-subnets.ts';
+import type { KnownNetwork } from './shown-subnets.ts';
+import { flawsOf } from './docker-addresses.ts';
+import type { DockerEndpoint, DockerFacts, DockerNetwork } from './docker-facts.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import type { OwnNetwork } from './own-networks.ts';
+
+export interface OwnFacts {
+  readonly networks: readonly OwnNetwork[];
+  /** All networks of the cluster, including those to which this host is not attached. */
+  readonly known: readonly KnownNetwork[];
+  readonly ports: readonly number[];
+  /** Endpoints on other hosts. */
+  readonly remote: readonly {
+    readonly network: string;
+    readonly mac: string;
+    readonly ips: readonly string[];
+    readonly owner: string;
+  }[];
+}
+
+const DOCKER_MTU = 'com.docker.network.driver.mtu';
+const DEFAULT_MODE = 'bridge';
+
+export function checkDocker(docker: DockerFacts, own: OwnFacts): Finding[] {
+  const byTap = new Map(own.networks.map((network) => [network.tap, network]));
+  return [
+    ...checkSwarm(docker, own.ports),
+    ...checkSkipped(docker),
+    ...docker.networks.flatMap(checkBridgeOptions),
+    ...docker.networks.flatMap((network) => checkShownSubnets(network, own.known)),
+    ...docker.networks.flatMap((network) => {
+      const { parent } = network.options;
+      if (parent === undefined) return [];
+      const [tap = parent, vlan] = parent.split('.');
+      const ours = byTap.get(tap);
+      if (network.driver === 'bridge') return [bridgeWithParent(network, parent, ours)];
+      if (network.driver !== 'macvlan' || ours === undefined) return [];
+      const endpoints = docker.endpoints.filter((endpoint) => endpoint.network === network.name);
+      return [
+        ...checkMode(network),
+        ...checkTap(network, ours),
+        ...checkVlan(network, ours, vlan),
+        ...checkMtuOf(network, ours, endpoints),
+        ...checkAddresses(network, ours, endpoints),
+        ...checkEgress(network, ours, endpoints, docker.endpoints),
+        ...checkTwins(ours, endpoints, own),
+      ];
+    }),
+  ];
+}
+
+function checkSkipped({ skipped = 0 }: DockerFacts): Finding[] {
+  if (skipped === 0) return [];
+  const what = `the doctor did not examine the macvlan interfaces of the ${skipped} oldest running containers`;
+  return [{ check: 'limits', severity: 'info', what }];
+}
+
+function checkSwarm({ swarmDataPort }: DockerFacts, ports: readonly number[]): Finding[] {
+  const shared = [swarmDataPort, 7946].filter((port) => port !== undefined && ports.includes(port));
+  if (swarmDataPort === undefined || shared.length === 0) return [];
+  return [
+    {
+      check: 'docker-t3',
+      severity: 'error',
+      what: `dockerd is in swarm mode and uses port ${shared.join(' and ')}, which overlayd uses too`,
+      cure: 'Set other ports with --data-port and --gossip-port on all hosts, run "docker swarm leave", or recreate the swarm with --data-path-port.',
+    },
+  ];
+}
+
+function bridgeWithParent(network: DockerNetwork, parent: string, ours: OwnNetwork | undefined): Finding {
+  const { name } = network;
+  const subnet = network.ipam[0]?.subnet ?? 'CIDR';
+  const line =
+    ours === undefined
+      ? `docker network rm ${quoted(name)}; ${macvlanLine({ name, tap: parent, subnet, hasEgress: true })}`
+      : anew(network, ours);
+  return {
+    check: 'docker-t1',
+    severity: 'error',
+    what: `Docker network "${name}" is a bridge. The bridge driver ignores parent=${parent}, so its containers are not on the overlay`,
+    cure: `Recreate it with "-d macvlan": ${line}`,
+  };
+}
+
+function checkMode({ name, options }: DockerNetwork): Finding[] {
+  const mode = options['macvlan_mode'] ?? DEFAULT_MODE;
+  const finding = (severity: Finding['severity'], what: string, cure: string): Finding[] => [
+    { check: 'docker-t4', severity, what: `Docker network "${name}": ${what}`, cure },
+  ];
+  if (mode === 'passthru')
+    return finding(
+      'warn',
+      'mode passthru allows only one container',
+      'Recreate it with -o macvlan_mode=bridge or vepa.',
+    );
+  if (mode === 'private')
+    return finding(
+      'warn',
+      'in mode private, containers of one host cannot reach each other',
+      'Recreate it with -o macvlan_mode=bridge or vepa.',
+    );
+  if (mode !== DEFAULT_MODE) return [];
+  return finding(
+    'info',
+    'in mode bridge, the kernel switches traffic between containers of this host, bypassing overlayd',
+    'To count and filter this traffic too, recreate it with -o macvlan_mode=vepa.',
+  );
+}
+
+function checkTap({ name }: DockerNetwork, { tap, mtu, persistent }: OwnNetwork): Finding[] {
+  if (mtu === undefined) {
+    return [
+      {
+        check: 'docker-t5',
+        severity: 'error',
+        what: `Docker network "${name}" uses ${tap}, which does not exist, so its containers cannot start`,
+        cure: 'Start overlayd, then restart dockerd. The systemd unit of overlayd needs Before=docker.service.',
+      },
+    ];
+  }
+  if (persistent !== false) return [];
+  return [
+    {
+      check: 'docker-t5',
+      severity: 'error',
+      what: `${tap} is not persistent: when overlayd stops, the kernel removes the interfaces of all containers on "${name}"`,
+      cure: `Keep the process that holds ${tap} running; start overlayd with another TAP, then move the containers.`,
+    },
+  ];
+}
+
+function checkVlan(
+  { name }: DockerNetwork,
+  { tap, mtu = 0 }: OwnNetwork,
+  vlan: string | undefined,
+): Finding[] {
+  if (vlan === undefined) return [];
+  return [
+    {
+      check: 'docker-t7',
+      severity: 'warn',
+      what: `Docker network "${name}" is on VLAN ${vlan} of ${tap}: the VLAN tag adds four bytes, so full-sized packets no longer fit`,
+      cure: `Use a separate network (--network name=…,vni=…,tap=…), or set MTU ${mtu - 4} inside its containers.`,
+    },
+  ];
+}
+
+function checkMtuOf(
+  { name, options }: DockerNetwork,
+  { tap, mtu }: OwnNetwork,
+  endpoints: readonly DockerEndpoint[],
+): Finding[] {
+  const findings: Finding[] = [];
+  const asked = options[DOCKER_MTU];
+  if (asked !== undefined && Number(asked) !== mtu) {
+    findings.push({
+      check: 'docker-t6',
+      severity: 'warn',
+      what: `Docker network "${name}" sets MTU ${asked}, which macvlan ignores: its containers inherit ${mtu ?? '?'} from ${tap}`,
+      cure: `Set mtu=${asked} for the network in overlayd, which changes ${tap}, and restart the containers.`,
+    });
+  }
+  const lower = endpoints.filter(
+    (endpoint) => endpoint.mtu !== undefined && mtu !== undefined && endpoint.mtu < mtu,
+  );
+  if (lower.length > 0) {
+    findings.push({
+      check: 'docker-t6',
+      severity: 'info',
+      what: `${lower.map(({ container }) => container).join(', ')} on "${name}" still ${lower.length === 1 ? 'has' : 'have'} MTU ${lower[0]?.mtu}, but ${tap} has ${mtu}`,
+      cure: 'Restart the containers to apply the raised MTU.',
+    });
+  }
+  return findings;
+}
+
+function checkAddresses(
+  network: DockerNetwork,
+  ours: OwnNetwork,
+  endpoints: readonly DockerEndpoint[],
+): Finding[] {
+  const again = emptyAndRecreate(network, ours, endpoints);
+  return flawsOf(network, ours).map(({ what, cure = again, ...rest }) => ({
+    ...rest,
+    what: `Docker network "${network.name}": ${what}`,
+    cure,
+  }));
+}
+
+/** Docker gives every macvlan network a gateway, unless it is created with --internal. */
+function checkEgress(
+  network: DockerNetwork,
+  ours: OwnNetwork,
+  endpoints: readonly DockerEndpoint[],
+  all: readonly DockerEndpoint[],
+): Finding[] {
+  const { name, internal } = network;
+  if (internal || ours.hasEgress) return [];
+  const elsewhere = endpoints.filter(({ container }) =>
+    all.some((other) => other.container === container && other.network !== name),
+  );
+  const what = `Docker network "${name}" was created without --internal, but network "${ours.name}" has no gateway to the outside`;
+  const names = elsewhere.map(({ container }) => container).join(', ');
+  return [
+    {
+      check: 'docker-t6',
+      severity: elsewhere.length === 0 ? 'info' : 'warn',
+      what:
+        names === ''
+          ? `${what}: containers that are also on another network may lose their default route`
+          : `${what}: ${names}, also on another network, may have lost the default route`,
+      cure: emptyAndRecreate(network, ours, endpoints),
+    },
+  ];
+}
+
+function emptyAndRecreate(
+  network: DockerNetwork,
+  ours: OwnNetwork,
+  endpoints: readonly DockerEndpoint[],
+): string {
+  const containers = endpoints.map(({ container }) => container).join(', ');
+  const first = containers === '' ? '' : `Remove its containers (${containers}), then: `;
+  return first + anew(network, ours);
+}
+
+/**
+ * The command that recreates the network correctly. While this host has no range for Docker, only `overlayd
+ * docker-command` can reserve one, because the doctor changes nothing.
+ */
+function anew({ name, options, ipam }: DockerNetwork, ours: OwnNetwork): string {
+  const rm = `docker network rm ${quoted(name)}; `;
+  const { hasEgress } = ours;
+  const tap = options['parent'] ?? ours.tap;
+  const [first, second] = ours.subnets.filter(
+    ({ subnet }, i) => i === 0 || ipam.some((each) => each.subnet?.includes(':') === subnet.includes(':')),
+  );
+  if (first === undefined) return rm + macvlanLine({ name, tap, subnet: 'CIDR', hasEgress });
+  if (first.ipRange === undefined) return `${rm}sh -c "$(overlayd docker-command ${quoted(ours.name)})"`;
+  const mode = options['macvlan_mode'];
+  const words = [
+    ...(mode === undefined ? [] : ['-o', `macvlan_mode=${mode}`]),
+    ...ipam.flatMap(({ reserved }) =>
+      reserved.flatMap((each) => ['--aux-address', `${each.name}=${each.ip}`]),
+    ),
+  ];
+  return rm + macvlanLine({ ...first, second, words, name, tap, hasEgress });
+}
+
+/** Containers on this host whose address or MAC is also in use on another host. */
+function checkTwins(ours: OwnNetwork, endpoints: readonly DockerEndpoint[], { remote }: OwnFacts): Finding[] {
+  const there = remote.filter(({ network }) => network === ours.name);
+  return endpoints.flatMap(({ container, ips, mac }) =>
+    there
+      .filter((other) => other.mac === mac || other.ips.some((ip) => ips.includes(ip)))
+      .map((other): Finding => {
+        const sharedIp = other.ips.find((ip) => ips.includes(ip));
+        const shared = sharedIp === undefined ? `MAC ${mac}` : `address ${sharedIp}`;
+        return {
+          check: 'docker-t8',
+          severity: 'error',
+          what: `container ${container} has ${shared}, which ${other.mac} on ${other.owner} has too`,
+          cure: `Use a separate --ip-range on each host ("overlayd docker-command ${ours.name}" prints it), and recreate one of the two containers.`,
+        };
+      }),
+  );
+}

@@ -1,0 +1,239 @@
+/**
+ * Collects the findings of `overlayd doctor`. A running daemon examines itself (agent/platform/feature/stack.ts). Without one, the doctor checks what is visible
+ * from outside: configuration, permissions, ports, files. It queries Docker in both cases.
+ */
+import { existsSync } from 'node:fs';
+import { basename } from 'node:path';
+import type { ApiClient } from '../../platform/api/client.ts';
+import { chooseConfigFile } from '../../platform/config/default-file.ts';
+import type { Environment } from '../../platform/config/environment.ts';
+import { loadConfig } from '../../platform/config/load.ts';
+import { DEFAULT_DOCKER_PLUGIN } from '../../platform/config/resolve.ts';
+import type { RunConfig } from '../../platform/config/run-config.ts';
+import { thisMachine } from '../../platform/config/underlay.ts';
+import { hasEgress, withoutDefaultGateways } from '../../runtimes/docker/driver/idle-gateway.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import { checkClusterFile } from '../../cluster/enrolment/findings.ts';
+import { startsClosed } from '../../cluster/enrolment/start.ts';
+import { notReadyFinding } from '../../cluster/gossip/readiness.ts';
+import type { FdbEntry } from '../../overlay/networks/schemas.ts';
+import type { Status } from '../status/schemas.ts';
+import { checkConfigFile, checkRefusedConfig, valueIn } from './config-checks.ts';
+import { checkDocker } from './docker-checks.ts';
+import type { OwnFacts } from './docker-checks.ts';
+import { checkIdentitiesFile } from '../../cluster/identity/checks.ts';
+import { checkKeyringFile } from '../../cluster/keyring/checks.ts';
+import { checkOpenCluster } from '../../cluster/keyring/open-cluster.ts';
+import { checkStateDir } from '../../platform/store/checks.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import { findingOf, sorted } from '../../platform/base/finding.ts';
+import { checkMtu } from '../../overlay/networks/mtu-checks.ts';
+import { checkFirewalld } from './firewalld-checks.ts';
+import { keptNetworks } from './kept-networks.ts';
+import type { OwnNetwork } from './own-networks.ts';
+import { ownNetwork, ownSubnets } from './own-networks.ts';
+import { checkRoutes } from '../../overlay/networks/checks.ts';
+import { doctorApi } from './api.ts';
+import { statusApi } from '../status/api.ts';
+import { networksApi } from '../../overlay/networks/api.ts';
+import { ipamApi } from '../../overlay/ipam/api.ts';
+import { checkPortsFree, checkSeeds } from '../../cluster/gossip/port-checks.ts';
+import { checkLimits, checkRights, checkTun } from '../../datapath/dataplane/checks.ts';
+import { checkUnits } from './unit-checks.ts';
+
+export interface ExamineOptions {
+  readonly client: ApiClient;
+  readonly environment: Environment;
+  /** Used when no daemon answers. Undefined: that of the systemd unit, if it exists. */
+  readonly configFile: string | undefined;
+  /** From the command line; undefined: the configured one, or Docker's default. */
+  readonly dockerSocket: string | undefined;
+  /** Docker's default socket. */
+  readonly defaultDockerSocket: string;
+  /** For tests. */
+  readonly unitConfig?: string;
+}
+
+const NO_FACTS: OwnFacts = { networks: [], known: [], ports: [], remote: [] };
+
+interface Examined {
+  readonly findings: Finding[];
+  readonly own: OwnFacts;
+  readonly isDaemonUp: boolean;
+}
+
+export async function examine(options: ExamineOptions): Promise<Finding[]> {
+  const configFile = chooseConfigFile(options.configFile, options.environment, options.unitConfig).path;
+  const { findings, own, isDaemonUp } = await examineDaemon(options, configFile);
+  const docker = dockerSocketOf(options, configFile);
+  const plugin = options.environment['OVERLAYD_DOCKER_PLUGIN'] || valueIn(configFile, 'docker-plugin');
+  if (docker !== undefined) {
+    const hasDriver = plugin === undefined || plugin === DEFAULT_DOCKER_PLUGIN;
+    findings.push(...(await checkDockerAt(docker, own)));
+    // Also while dockerd is down, unless the socket is not that of the system's Docker.
+    if (existsSync(docker.path) || docker.path === options.defaultDockerSocket)
+      findings.push(...(await checkUnits({ hasDriver, isDaemonUp })));
+  }
+  // Independent of the configuration, even of docker-socket "none", which only applies to the daemon.
+  const { checkStarts } = await import('./start-checks.ts');
+  const driverName = basename(plugin ?? DEFAULT_DOCKER_PLUGIN, '.sock');
+  const socket = docker?.path ?? options.defaultDockerSocket;
+  findings.push(...(await checkStarts(socket, { driverName, isDaemonUp })));
+  findings.push(...(await checkFirewalld()));
+  return sorted(findings);
+}
+
+/** Each step runs even if an earlier one failed. */
+async function examineDaemon(options: ExamineOptions, configFile: string | undefined): Promise<Examined> {
+  const { client, environment } = options;
+  const findings: Finding[] = [];
+  let isUnreachable = false;
+  const report = (error: unknown): undefined => {
+    const finding = findingOf('daemon', error);
+    if (!findings.some(({ what }) => what === finding.what)) findings.push(finding);
+    isUnreachable = error instanceof OverlaydError && error.code === 'OVL_DAEMON_UNREACHABLE';
+    return undefined;
+  };
+  const status = await client.ask(statusApi.status).catch(report);
+  if (status === undefined && isUnreachable) {
+    const local = await withoutDaemon(environment, configFile);
+    return { findings: [...findings, ...local.findings], own: local.own, isDaemonUp: false };
+  }
+  // A file given with --config is always checked, even if the daemon runs with another one.
+  if (options.configFile) findings.push(...(await checkConfigFile(options.configFile)));
+  // The daemon refuses this user, or has another version.
+  if (status === undefined) return { findings, own: NO_FACTS, isDaemonUp: true };
+  const reported = await client.ask(doctorApi.findings).catch(report);
+  findings.push(...readiness(status), ...(reported ?? []));
+  const own = await factsOf(client, status).catch(report);
+  return { findings, own: own ?? NO_FACTS, isDaemonUp: true };
+}
+
+interface DockerSocket {
+  readonly path: string;
+  /** Set in the daemon's configuration, so it is an error if nothing answers there. */
+  readonly isConfigured: boolean;
+}
+
+/** Undefined: the daemon is configured not to use Docker. */
+function dockerSocketOf(
+  { dockerSocket, environment, defaultDockerSocket }: ExamineOptions,
+  configFile: string | undefined,
+): DockerSocket | undefined {
+  if (dockerSocket !== undefined) return { path: dockerSocket, isConfigured: false };
+  const configured = environment['OVERLAYD_DOCKER_SOCKET'] || valueIn(configFile, 'docker-socket');
+  if (configured === undefined) return { path: defaultDockerSocket, isConfigured: false };
+  return configured === 'none' ? undefined : { path: configured, isConfigured: true };
+}
+
+function readiness({ ready, notReady = 'alone' }: Status): Finding[] {
+  return ready ? [] : [notReadyFinding(notReady)];
+}
+
+async function factsOf(client: ApiClient, status: Status): Promise<OwnFacts> {
+  const [networks, fdb] = await Promise.all([client.ask(networksApi.list), client.ask(networksApi.fdb)]);
+  const own: OwnNetwork[] = [];
+  for (const { name, tap, peers, subnet } of networks) {
+    if (tap === undefined) continue;
+    const { ranges } =
+      subnet === undefined ? { ranges: [] } : await client.ask(ipamApi.ranges, { parameters: { name } });
+    const known = ranges.map((range) => ({ ...range, isOurs: range.host === status.node }));
+    const network = withoutDefaultGateways(await client.ask(networksApi.show, { parameters: { name } }));
+    const subnets = ownSubnets(network, known);
+    own.push(await ownNetwork({ name, tap, subnets, hasEgress: hasEgress(network), peers }, thisMachine));
+  }
+  return {
+    networks: own,
+    known: networks,
+    ports: [status.dataPort, status.gossipPort],
+    remote: remoteOf(fdb),
+  };
+}
+
+function remoteOf(fdb: readonly FdbEntry[]): OwnFacts['remote'] {
+  return fdb.flatMap(({ network, mac, ips, owner, local }) =>
+    local || owner === undefined ? [] : [{ network, mac, ips, owner }],
+  );
+}
+
+/** Checks what the daemon would find at its start. */
+async function withoutDaemon(
+  environment: Environment,
+  configFile: string | undefined,
+): Promise<{ findings: Finding[]; own: OwnFacts }> {
+  const what = `no daemon is running; checked whether one could start with ${configFile ?? 'the defaults'}`;
+  const cure =
+    'Use --config FILE to check another configuration. Flags of the daemon are not taken into account.';
+  const findings: Finding[] = [
+    { check: 'examined', severity: 'info', what, cure },
+    ...checkTun(),
+    ...checkLimits(),
+  ];
+  let config: RunConfig;
+  try {
+    const loaded = await loadConfig({ flags: {}, environment, configFile }, thisMachine);
+    ({ config } = loaded);
+    for (const warning of loaded.warnings)
+      findings.push({ check: 'config', severity: 'warn', what: warning });
+  } catch (error) {
+    // Docker can still be examined.
+    return {
+      findings: [...findings, ...checkRights([]), ...checkRefusedConfig(configFile, error)],
+      own: NO_FACTS,
+    };
+  }
+  findings.push(
+    ...checkRights([config.dataPort, config.gossipPort]),
+    ...checkStateDir(config.stateDir),
+    ...(startsClosed(config)
+      ? checkClusterFile(config.stateDir, config.isInit || config.token !== undefined)
+      : [...checkOpenCluster(config), ...checkKeyringFile(config.keyringFile)]),
+    ...checkIdentitiesFile(config.identitiesFile),
+    ...(await checkPortsFree(config)),
+    ...(await checkSeeds(config.join)),
+    ...checkRoutes(config.networks.map((network) => ({ ...network, macs: 0 }))),
+  );
+  const networks = await Promise.all(keptNetworks(config).map((network) => ownNetwork(network, thisMachine)));
+  const taps = networks.flatMap(({ name: network, tap, mtu }, i) => {
+    // Before the first start there is no TAP yet, which is fine.
+    return mtu === undefined
+      ? []
+      : [{ network, tap, mtu, encrypted: config.networks[i]?.encrypted === true }];
+  });
+  findings.push(...checkMtu({ dataPathAddr: config.dataPathAddr, underlayMtu: config.underlayMtu, taps }));
+  return { findings, own: { networks, known: [], ports: [config.dataPort, config.gossipPort], remote: [] } };
+}
+
+async function checkDockerAt(docker: DockerSocket, own: OwnFacts): Promise<Finding[]> {
+  const { path: socket, isConfigured } = docker;
+  // Loaded on demand: the Docker client takes longer to load than the rest of the doctor.
+  const { readDocker } = await import('./docker-facts.ts');
+  try {
+    return checkDocker(await readDocker(socket), own);
+  } catch (error) {
+    const { message, cause } = error as Error;
+    const { code } = (cause ?? error) as NodeJS.ErrnoException;
+    // Docker is not installed, or not running.
+    if (code === 'ENOENT' || code === 'ECONNREFUSED') return isConfigured ? [nobodyAt(socket)] : [];
+    const denied = code === 'EACCES' || code === 'EPERM';
+    return [
+      {
+        check: 'docker',
+        severity: 'info',
+        what: `Docker was not examined: ${denied ? `no permission to open ${socket}` : message}`,
+        cure: denied
+          ? 'Run the doctor as root, or as a member of the group docker.'
+          : 'Set its socket with --docker-socket.',
+      },
+    ];
+  }
+}
+
+function nobodyAt(socket: string): Finding {
+  return {
+    check: 'docker',
+    severity: 'warn',
+    what: `nothing responds on ${socket}, which the daemon is configured to use for Docker`,
+    cure: 'Start Docker, or correct docker-socket (--docker-socket, OVERLAYD_DOCKER_SOCKET); set it to "none" on hosts without Docker.',
+  };
+}

@@ -1,0 +1,77 @@
+/**
+ * Checks the systemd units: overlayd must start at boot before Docker, and the standby socket must answer Docker while
+ * overlayd is down.
+ */
+import { existsSync } from 'node:fs';
+import type { Finding } from '../../platform/base/finding.ts';
+import { output } from './command.ts';
+
+const SYSTEMD = '/run/systemd/system';
+const UNITS = ['docker.service', 'overlayd.service', 'overlayd-standby.socket'];
+
+export interface UnitContext {
+  /** The Docker driver has the socket path that the units expect. */
+  readonly hasDriver: boolean;
+  readonly isDaemonUp: boolean;
+}
+
+export async function checkUnits(context: UnitContext): Promise<Finding[]> {
+  if (!existsSync(SYSTEMD)) return [];
+  const properties = 'Id,LoadState,ActiveState,UnitFileState,After';
+  return judgeUnits(await output('systemctl', ['show', `--property=${properties}`, ...UNITS]), context);
+}
+
+/** `shown`: output of `systemctl show`, with an empty line between units. */
+export function judgeUnits(shown: string, { hasDriver, isDaemonUp }: UnitContext): Finding[] {
+  const units = shown.split('\n\n');
+  const [docker = '', own = '', standby = ''] = UNITS.map(
+    (unit) => units.find((text) => text.includes(`Id=${unit}`)) ?? '',
+  );
+  if (!isLoaded(docker)) return [];
+  const findings = checkStartOrder(docker, own, isDaemonUp);
+  if (hasDriver && isLoaded(own) && !isActive(standby)) {
+    const install = isLoaded(standby) ? '' : 'npm run install-host; ';
+    findings.push({
+      check: 'docker-standby',
+      severity: 'warn',
+      what: 'while overlayd is down, nothing responds on its Docker plugin socket, which delays the start of dockerd by minutes',
+      cure: `${install}systemctl enable --now overlayd-standby.socket; systemctl restart overlayd`,
+    });
+  }
+  return findings;
+}
+
+function checkStartOrder(docker: string, own: string, isDaemonUp: boolean): Finding[] {
+  const finding = (cause: string, cure: string): Finding[] => [
+    {
+      check: 'docker-t5',
+      severity: 'warn',
+      what: `${cause}, so containers on overlayd's networks cannot start at boot`,
+      cure,
+    },
+  ];
+  if (own.includes('LoadState=masked'))
+    return finding(
+      'overlayd.service is masked',
+      'systemctl unmask overlayd; systemctl enable --now overlayd',
+    );
+  if (!isLoaded(own)) {
+    const cure =
+      'Install it with "npm run install-host" or the Debian package, then: systemctl enable overlayd';
+    return finding('overlayd.service is not installed', cure);
+  }
+  if (own.includes('UnitFileState=disabled')) {
+    // An operator who runs overlayd in the foreground has not asked for a start at boot.
+    if (isDaemonUp && !isActive(own)) return [];
+    const cure = `systemctl enable ${isActive(own) ? '' : '--now '}overlayd`;
+    return finding('overlayd.service is installed but not enabled', cure);
+  }
+  if (docker.includes('overlayd.service')) return [];
+  return finding(
+    'docker.service does not wait for overlayd.service',
+    'Run "systemctl edit overlayd" and add Before=docker.service to the section [Unit].',
+  );
+}
+
+const isLoaded = (unit: string): boolean => unit.includes('LoadState=loaded');
+const isActive = (unit: string): boolean => /^ActiveState=(active|reloading)$/m.test(unit);

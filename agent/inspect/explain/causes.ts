@@ -1,0 +1,205 @@
+/** Builds the causes that `overlayd explain` reports. Each has an id, a description for the user and usually a fix. */
+import type { Service } from '../../../proto/services/services.ts';
+import { DROP_REASONS } from '../../platform/base/drop-reasons.ts';
+import { ipFamily } from '../../platform/config/address.ts';
+import { downHostFix } from '../../cluster/peers/down-hosts.ts';
+import { sessionCause } from '../../cluster/peers/session-causes.ts';
+import type { ExplainNetwork } from './networks.ts';
+import type { Cause } from './schemas.ts';
+
+/** The source or destination of a packet: a container name or an address, and its network. */
+interface Party {
+  readonly label: string;
+  readonly network: ExplainNetwork;
+}
+
+/** `since` is the time at which the host went down. It is unknown for hosts that do not run overlayd. */
+export function hostDown(host: string, since: string | undefined, container?: string): Cause {
+  const subject = container === undefined ? host : `${container} is on ${host}, which`;
+  return {
+    cause: 'host-down',
+    detail: `${subject} is down${since === undefined ? '' : ` since ${since}`}.`,
+    fix: downHostFix(host),
+  };
+}
+
+export function hostSilent(host: string): Cause {
+  return {
+    cause: 'host-down',
+    detail: `${host} has stopped answering.`,
+    fix: `Check that ${host} is up and that "overlayd status" works there.`,
+  };
+}
+
+export function portBlocked(from: string, to: string, port: number): Cause {
+  return {
+    cause: 'data-port-blocked',
+    detail: `UDP port ${port} is blocked from ${from} to ${to}.`,
+    fix: `Open UDP ${port} from ${from} to ${to} in firewalls and security groups.`,
+  };
+}
+
+export function noSession(host: string, error: string | undefined): Cause {
+  const [why, fix] =
+    error === undefined
+      ? ['the handshake has not finished', 'Try again in a few seconds.']
+      : sessionCause(error);
+  return { cause: 'no-session', detail: `There is no encrypted session with ${host}: ${why}.`, fix };
+}
+
+export function interfaceLost(label: string, network: string, name: string): Cause {
+  return {
+    cause: 'interface-lost',
+    detail: `${label} has lost its interface on network "${network}".`,
+    fix: name === '' ? 'Restart the container.' : `Run "docker restart ${name}" on its host.`,
+  };
+}
+
+export function unknownAddress(ip: string, network: ExplainNetwork): Cause {
+  return {
+    cause: 'unknown-address',
+    detail: `No container or service on network "${network.name}" is known to have the address ${ip}.`,
+    fix: '"overlayd containers" lists the containers with their addresses.',
+  };
+}
+
+/** Explains why two networks cannot reach each other. Returns undefined if they are routed to each other. */
+export function differentNetworks(from: Party, to: Party): Cause | undefined {
+  const places = `${from.label} is on network "${from.network.name}" and ${to.label} is on "${to.network.name}"`;
+  const connect = `Attach ${from.label} to "${to.network.name}"`;
+  const [encrypted, other] = from.network.encrypted ? [from, to] : [to, from];
+  if (encrypted.network.encrypted && !other.network.encrypted) {
+    return {
+      cause: 'different-networks',
+      detail: `${places}. Only "${encrypted.network.name}" is encrypted, so they are never routed to each other.`,
+      fix: `${connect}.`,
+    };
+  }
+  const unrouted = [from, to]
+    .filter(({ network }) => !network.routed)
+    .map(({ network }) => `"${network.name}"`);
+  if (unrouted.length === 0) return undefined;
+  return {
+    cause: 'different-networks',
+    detail: `${places}. ${unrouted.length === 1 ? `${unrouted[0]} is not routed` : 'Neither network is routed'}.`,
+    fix: `${connect}, or create both networks with --opt routed.`,
+  };
+}
+
+export function foreignService(from: Party, to: Party): Cause {
+  return {
+    cause: 'different-networks',
+    detail: `${from.label} is on network "${from.network.name}", and ${to.label} is a service of "${to.network.name}". A virtual IP works only within its network.`,
+    fix: `Attach ${from.label} to "${to.network.name}".`,
+  };
+}
+
+export function routingLimitReached({ name }: ExplainNetwork): Cause {
+  return {
+    cause: 'routing-limit',
+    detail: `This host has reached its limit of routed networks, so it does not know the containers of "${name}".`,
+    fix: 'Remove unused routed networks.',
+  };
+}
+
+/**
+ * The destination is outside the network, and this host is not the network's gateway. `userGateway` is the gateway address at
+ * which the user is expected to run a router.
+ */
+export function noGateway(
+  network: ExplainNetwork,
+  ip: string,
+  userGateway: string | undefined,
+  hasHostLink: boolean,
+): Cause {
+  const outside = `${ip} is outside network "${network.name}"`;
+  const cause = 'no-gateway';
+  if (network.internal)
+    return { cause, detail: `${outside}, which is internal.`, fix: 'Use a network without --internal.' };
+  if (!hasHostLink)
+    return {
+      cause,
+      detail: `${outside}, and this host runs with --host-link off.`,
+      fix: 'Start overlayd without --host-link off.',
+    };
+  if (userGateway === undefined) {
+    return {
+      cause,
+      detail: `${outside}, which has no IPv${ipFamily(ip)} gateway.`,
+      fix: 'Use the Docker driver, on a network without --gateway none and --opt host-gateway=false.',
+    };
+  }
+  return {
+    cause,
+    detail: `${outside}, and no container is known to have the address of its gateway, ${userGateway}.`,
+    fix: 'Start your router with that address, or create the network without --opt host-gateway=false.',
+  };
+}
+
+export function noOutboundAccess({ name }: ExplainNetwork, ip: string): Cause {
+  return {
+    cause: 'no-outbound-access',
+    detail: `Network "${name}" has no outbound access over IPv${ipFamily(ip)} on this host.`,
+    fix: 'Run "overlayd doctor" on that host, and follow its host-link finding.',
+  };
+}
+
+export function gatewayHasNoPorts(ip: string): Cause {
+  return {
+    cause: 'not-a-host',
+    detail: `${ip} is the gateway of the network. It answers only ping, because the network has no outbound access on this host.`,
+    fix: 'Run "overlayd doctor" on that host, and follow its host-link finding.',
+  };
+}
+
+export function notUnicast(ip: string): Cause {
+  return { cause: 'not-a-host', detail: `${ip} is not a unicast address that a gateway forwards to.` };
+}
+
+export function noBackend({ name, backends }: Service): Cause {
+  const states = backends.map(({ container, host, state }) =>
+    state === 'gone' ? `the host ${host} of ${container} is down` : `${container} is ${state}`,
+  );
+  return {
+    cause: 'no-backend',
+    detail: `Service "${name}" has no backend that accepts connections: ${states.join(', ')}.`,
+    fix: `"overlayd services inspect ${name}" lists its backends.`,
+  };
+}
+
+/** Explains why this host drops a frame that it receives from the host `from`. */
+export function droppedOnArrival(reason: string, from: string): Cause {
+  const doctor = 'Run "overlayd doctor" on both hosts.';
+  const causes: Readonly<Record<string, Cause>> = {
+    'not-a-member': {
+      cause: reason,
+      detail: `This host does not know ${from} as a member of the cluster.`,
+      fix: doctor,
+    },
+    'unknown-vni': {
+      cause: reason,
+      detail: `This host is not attached to the network. The records of ${from} are outdated.`,
+    },
+    'split-horizon': {
+      cause: reason,
+      detail: `The container has moved to another host. The records of ${from} are outdated.`,
+    },
+    'clear-refused': {
+      cause: reason,
+      detail: `The network is encrypted on this host, but not on ${from}.`,
+      fix: doctor,
+    },
+    'sealed-refused': {
+      cause: reason,
+      detail: `The network is encrypted on ${from}, but not on this host.`,
+      fix: doctor,
+    },
+    'not-routed': { cause: reason, detail: 'This host has no gateway for the network.', fix: doctor },
+  };
+  return causes[reason] ?? ofDropReason(reason);
+}
+
+/** Explains a drop reason that has only one possible cause, using the reason's standard description. */
+export function ofDropReason(reason: string): Cause {
+  return { cause: reason, detail: DROP_REASONS[reason] ?? reason };
+}

@@ -1,0 +1,225 @@
+/** `overlayd explain`: follows the first packet of a connection from host to host, and names the cause if it does not arrive. */
+import type { SwimNode } from '../../../proto/swim/interface.ts';
+import { isOverlaydMeta } from '../../../proto/swim/meta.ts';
+import { route } from '../../platform/api/route.ts';
+import type { Route } from '../../platform/api/route.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { Feature } from '../../platform/feature/feature.ts';
+import type { Gossip } from '../../cluster/gossip/gossip.ts';
+import { otherMembers } from '../../cluster/gossip/members.ts';
+import { explainApi } from './api.ts';
+import { hostSilent, interfaceLost } from './causes.ts';
+import { ExplainRpc } from './rpc.ts';
+import { Directory, labelOf } from './directory.ts';
+import type { Endpoint } from './directory.ts';
+import { HopTracer } from './hop-tracer.ts';
+import type { HopTracerOptions } from './hop-tracer.ts';
+import { Paths } from './paths.ts';
+import type { PathsOptions } from './paths.ts';
+import { TEXT_MAX, connectionSchema } from './schemas.ts';
+import type {
+  HopResult,
+  Connection,
+  Explanation,
+  Leg,
+  Location,
+  ExplainRequest,
+  ExplainResponse,
+} from './schemas.ts';
+import { notFound } from './target.ts';
+
+/** The maximum number of hosts on a path. A longer path would be a forwarding loop. */
+const LEGS_MAX = 4;
+/** The number of hosts that are queried in parallel when searching for a container. */
+const PARALLEL_REQUESTS = 128;
+
+export type ExplainOptions = HopTracerOptions &
+  PathsOptions & {
+    readonly gossip: Pick<Gossip, 'send' | 'onMessages'>;
+    readonly swim: Pick<SwimNode, 'self'>;
+  };
+
+export class ExplainFeature implements Feature {
+  readonly routes: readonly Route[];
+  readonly #options: ExplainOptions;
+  readonly #paths: Paths;
+  readonly #tracer: HopTracer;
+  readonly #rpc: ExplainRpc;
+
+  constructor(options: ExplainOptions) {
+    const { gossip } = options;
+    this.#options = options;
+    this.#paths = new Paths(options);
+    this.#tracer = new HopTracer(options, this.#paths);
+    this.#rpc = new ExplainRpc({
+      send: (to, bytes) => gossip.send(to, bytes),
+      answer: (request) => this.#handleRequest(request),
+    });
+    gossip.onMessages(this.#rpc);
+    this.routes = [route(explainApi.explain, ({ query }) => this.#explain(connectionOf(query)))];
+  }
+
+  async #explain(connection: Connection): Promise<Explanation> {
+    const sender = await this.#locate(connection.from, false);
+    if (sender === undefined) throw this.#notFound('container', connection.from);
+    const first = this.#unreachable(sender) ?? (await this.#firstLeg(sender.host, connection));
+    const legs = [first.leg];
+    for (let { leg, next } = first; next !== undefined && legs.length < LEGS_MAX;) {
+      ({ leg, next } = await this.#ask(leg.to!, { arrival: next }));
+      legs.push(leg);
+    }
+    const { outcome, cause } = legs.at(-1)!;
+    const arrives = (outcome === 'delivered' || outcome === 'to-host') && cause === undefined;
+    return { from: first.from ?? sender.ip, to: first.to ?? connection.to, arrives, legs };
+  }
+
+  /**
+   * Traces the packet on the sender's host. That host knows only the containers of its own networks, so the cluster is searched
+   * if it does not know the destination.
+   */
+  async #firstLeg(host: string, connection: Connection): Promise<HopResult> {
+    const { to } = connection;
+    const answer = await this.#ask(host, { connection }).catch((error: unknown) => {
+      // Errors from other hosts arrive as plain text. Every released version uses this wording, so it must not change.
+      if (error instanceof OverlaydError && error.message.includes('there is no container or service'))
+        return undefined;
+      throw error;
+    });
+    if (answer !== undefined && answer.leg.cause !== 'unknown-address') return answer;
+    const found = await this.#locate(to, true);
+    if (found === undefined) {
+      if (answer === undefined) throw this.#notFound('container or service', to);
+      return {
+        ...answer,
+        leg: { ...answer.leg, detail: [answer.leg.detail, ...this.#downHostsNote()].join(' ') },
+      };
+    }
+    const again =
+      answer ?? (await this.#ask(host, { connection: { ...connection, to: found.ip, toName: to } }));
+    const unreachable = again.leg.cause === 'unknown-address' ? this.#unreachable(found) : undefined;
+    return { ...again, ...unreachable };
+  }
+
+  /** Returns the failure to report if the container's host is down or its interface is lost. */
+  #unreachable({ name, ip, network, host, isLost }: Location): HopResult | undefined {
+    const label = labelOf({ name, ips: [ip] });
+    const cause = isLost ? interfaceLost(label, network, name) : this.#paths.down(host, label);
+    return cause && { leg: { host, network, outcome: 'dropped', ...cause } };
+  }
+
+  /** Searches for a container on this host, then on the other hosts, and then in the expired records of hosts that are down. */
+  async #locate(nameOrIp: string, isDestination: boolean): Promise<Location | undefined> {
+    const directory = new Directory(this.#options);
+    const own = this.#locateHere(directory, nameOrIp, isDestination);
+    if (own !== undefined) return own;
+    const hosts = otherMembers(this.#options.swim).filter(
+      ({ state, meta }) => state === 'alive' && isOverlaydMeta(meta),
+    );
+    for (let at = 0; at < hosts.length; at += PARALLEL_REQUESTS) {
+      const asked = hosts.slice(at, at + PARALLEL_REQUESTS).map(async ({ name }) => {
+        const reply = await this.#rpc.ask(name, { locate: nameOrIp, isDestination });
+        if (reply === undefined || !('location' in reply) || reply.location === null)
+          throw new Error('not found');
+        return reply.location;
+      });
+      const found = await Promise.any(asked).catch(() => undefined);
+      if (found !== undefined) return found;
+    }
+    const expired = directory.findExpired(nameOrIp);
+    return expired && this.#paths.down(expired.host) && locationOf(expired);
+  }
+
+  /** Searches this host's view. Service names and aliases are accepted only for a destination. */
+  #locateHere(directory: Directory, nameOrIp: string, isDestination: boolean): Location | undefined {
+    const found = directory.find(nameOrIp);
+    const endpoint = found.find(({ isLost }) => !isLost) ?? found[0];
+    if (endpoint !== undefined) return locationOf(endpoint);
+    for (const network of isDestination ? directory.networks : []) {
+      const [ip] = directory.addressesOf(nameOrIp, network);
+      if (ip !== undefined)
+        return { name: nameOrIp, ip, network: network.name, host: this.#options.self, isLost: false };
+    }
+    return undefined;
+  }
+
+  #notFound(what: string, name: string): OverlaydError {
+    const { code, message, hint = '', exitCode } = notFound(what, name);
+    return new OverlaydError(code, message, { hint: [...this.#downHostsNote(), hint].join(' '), exitCode });
+  }
+
+  #downHostsNote(): string[] {
+    const [first, ...others] = this.#options.downHosts.list();
+    if (first === undefined) return [];
+    const hosts =
+      others.length === 0 ? `${first.name} is` : `${first.name} and ${others.length} more hosts are`;
+    return [`${hosts} down and could not be searched.`];
+  }
+
+  /** Asks a host, which may be this one, to trace its hop. Throws OverlaydError if the host is up but does not respond. */
+  async #ask(
+    host: string,
+    request: Exclude<ExplainRequest, { readonly locate: string }>,
+  ): Promise<HopResult> {
+    const reply = await (host === this.#options.self
+      ? this.#handleRequest(request)
+      : this.#rpc.ask(host, request));
+    if (reply !== undefined && 'leg' in reply) return reply;
+    const isMember = this.#options.swim.member(host) !== undefined;
+    if (isMember && !(await this.#paths.answersGossip(host)))
+      return { leg: { host, outcome: 'dropped', ...(this.#paths.down(host) ?? hostSilent(host)) } };
+    const why = isMember
+      ? 'it responds to gossip, but not to explain requests'
+      : 'it is not a member of the cluster';
+    throw new OverlaydError('OVL_EXPLAIN_SILENT', `the packet cannot be followed on ${host}: ${why}`, {
+      ...(isMember && { hint: `Upgrade overlayd on ${host} to the version of this host.` }),
+    });
+  }
+
+  async #handleRequest(
+    request: ExplainRequest,
+  ): Promise<Exclude<ExplainResponse, { readonly error: string }>> {
+    if ('locate' in request) {
+      const directory = new Directory(this.#options);
+      return { location: this.#locateHere(directory, request.locate, request.isDestination) ?? null };
+    }
+    const answer =
+      'connection' in request
+        ? await this.#tracer.fromContainer(request.connection)
+        : this.#tracer.fromPeer(request.arrival);
+    return { ...answer, leg: shortened(answer.leg) };
+  }
+}
+
+function locationOf({ name, ips, network, host, isLost }: Endpoint): Location {
+  return { name, ip: ips[0] ?? '', network: network.name, host, isLost };
+}
+
+/** Truncates the texts of a result to TEXT_MAX, because other hosts reject longer ones. */
+function shortened(leg: Leg): Leg {
+  const cut = (text: string): string => (text.length > TEXT_MAX ? `${text.slice(0, TEXT_MAX - 3)}...` : text);
+  const { detail, fix } = leg;
+  return {
+    ...leg,
+    ...(detail !== undefined && { detail: cut(detail) }),
+    ...(fix !== undefined && { fix: cut(fix) }),
+  };
+}
+
+function connectionOf({
+  from,
+  to,
+  protocol,
+  port,
+}: Readonly<Record<string, string | undefined>>): Connection {
+  const byDefault = port === undefined ? 'icmp' : 'tcp';
+  const connection = { from, to, protocol: protocol ?? byDefault, port: Number(port ?? 0) };
+  const checked = connectionSchema.safeParse(connection);
+  if (checked.success && (checked.data.protocol === 'icmp') === (port === undefined)) return checked.data;
+  throw new OverlaydError(
+    'OVL_USAGE',
+    'explain needs a source, a destination and, for TCP or UDP, a port from 1 to 65535',
+    {
+      exitCode: 2,
+    },
+  );
+}

@@ -1,0 +1,240 @@
+/**
+ * Traces one hop of a packet's path: what this host would do with the packet. The real packet core makes the decision, on a
+ * copy of its tables. This file builds the test packet and translates the core's verdict into a cause.
+ */
+import { bytesToIp } from '../../../proto/address.ts';
+import type { SwimNode } from '../../../proto/swim/interface.ts';
+import type { ForwardingView } from '../../../proto/view/forwarding.ts';
+import type { Dataplane } from '../../datapath/dataplane/dataplane.ts';
+import type { SentFrame, Trial, TrialOutcome } from '../../datapath/dataplane/trial.ts';
+import { readMac } from '../../platform/io/mac.ts';
+import type { PeerLinks } from '../../cluster/peers/links.ts';
+import * as causes from './causes.ts';
+import { Directory, labelOf } from './directory.ts';
+import type { DirectoryOptions, Endpoint } from './directory.ts';
+import { listenerRemark } from './listeners.ts';
+import { hasAddress, isVirtualIp, ofFamily } from './networks.ts';
+import type { Paths } from './paths.ts';
+import { destinationOf, probeFrame } from './probe-packet.ts';
+import type { HopResult, Arrival, Cause, Connection, Leg } from './schemas.ts';
+import { notFound, whyIsolated, sourceOf, targetOf, whyHostCannotDeliver, whyNotRouted } from './target.ts';
+import type { Target } from './target.ts';
+
+export interface HopTracerOptions extends DirectoryOptions {
+  readonly hasHostLink: boolean;
+  readonly dataplane: Pick<Dataplane, 'fdb' | 'taps' | 'trial' | 'hostLink'>;
+  readonly view: Pick<ForwardingView, 'endpoints' | 'winners' | 'named' | 'ipOwner' | 'vtep'>;
+  readonly swim: Pick<SwimNode, 'members'>;
+  readonly links: Pick<PeerLinks, 'sessions' | 'relays'>;
+}
+
+type HopLocation = Pick<Leg, 'host' | 'network'>;
+
+export class HopTracer {
+  readonly #options: HopTracerOptions;
+  readonly #paths: Paths;
+
+  constructor(options: HopTracerOptions, paths: Paths) {
+    this.#options = options;
+    this.#paths = paths;
+  }
+
+  /** Traces a packet that a container on this host sends. Throws OverlaydError if the source or destination is unknown. */
+  async fromContainer(connection: Connection): Promise<HopResult> {
+    const directory = new Directory(this.#options);
+    const senders = directory.find(connection.from).filter(({ host }) => host === this.#options.self);
+    if (senders.length === 0) throw notFound('container', connection.from);
+    const target = targetOf(directory, senders, connection.to, connection.toName);
+    const ends = { from: sourceOf(target), to: target.ip };
+    return { ...ends, ...(await this.#send(directory, target, { ...connection, ...ends })) };
+  }
+
+  /** Traces a packet that arrives from another host. */
+  fromPeer({ from, vni, isSealed, frame: hex }: Arrival): HopResult {
+    const { self, view, dataplane } = this.#options;
+    const directory = new Directory(this.#options);
+    const vtep = view.vtep(from);
+    const network = directory.networks.find((each) => each.vni === vni && each.index !== undefined);
+    const location = { host: self, ...(network !== undefined && { network: network.name }) };
+    const frame = Buffer.from(hex, 'hex');
+    const receiver = directory.withMac(vni, macAt(frame));
+    if (receiver?.isLost === true) return dropped(location, lost(receiver));
+    if (isSealed && !this.#hasSession(from)) return dropped(location, this.#noSession(from), 'no-session');
+    const sent = { ip: vtep?.ip ?? '0.0.0.0', vni, frame };
+    const { reason, written } = this.#trial().fromPeer(sent, vtep?.peer ?? 0, isSealed);
+    const outdated = {
+      cause: 'unknown-address',
+      detail: `The container is not on this host. The records of ${from} are outdated.`,
+    };
+    if (reason !== undefined)
+      return dropped(
+        location,
+        reason === 'no-destination' ? outdated : causes.droppedOnArrival(reason, from),
+        reason,
+      );
+    if (written[0]?.port === dataplane.hostLink.port) return { leg: { ...location, outcome: 'to-host' } };
+    return receiver?.host === self ? this.#delivered(location, receiver, frame) : dropped(location, outdated);
+  }
+
+  async #send(directory: Directory, target: Target, connection: Connection): Promise<HopResult> {
+    const { sender, ip } = target;
+    const location = { host: this.#options.self, network: sender.network.name };
+    const port = sender.isLost ? undefined : directory.portOf(sender);
+    if (port === undefined) return dropped(location, lost(sender));
+    const { routerMac } = this.#options.dataplane.hostLink;
+    const hop = this.#nextHop(directory, target);
+    // The virtual IP of a Swarm service is inside the subnet and is known only to the packet core, so try the router.
+    const mayBeVirtual =
+      typeof hop !== 'number' &&
+      hop.cause === 'unknown-address' &&
+      hasAddress(sender.network, ip) &&
+      ofFamily(sender.network.hostGateways, ip) !== undefined;
+    if (typeof hop !== 'number' && !mayBeVirtual) return dropped(location, hop);
+    const toMac = typeof hop === 'number' ? hop : routerMac;
+    const outcome = this.#trial().fromPort(port, probeFrame({ ...connection, fromMac: sender.mac, toMac }));
+    if (typeof hop !== 'number' && outcome.reason === 'not-routed') return dropped(location, hop);
+    const isAnswered = outcome.written.some((out) => out.port === port && macAt(out.frame) === sender.mac);
+    if (outcome.reason !== undefined) {
+      const { leg } = dropped(location, this.#whyDropped(directory, target, outcome.reason), outcome.reason);
+      return { leg: isAnswered ? { ...leg, outcome: 'refused' } : leg };
+    }
+    if (outcome.written.some((out) => out.port === this.#options.dataplane.hostLink.port))
+      return { leg: { ...location, outcome: 'to-host', ...whyHostCannotDeliver(target) } };
+    if (connection.protocol === 'icmp' && toMac === routerMac && isAnswered) {
+      const isGateway = sender.network.hostGateways.includes(ip);
+      const detail = 'overlayd answers the ping itself. Give --port to follow a connection.';
+      return {
+        leg: { ...location, outcome: 'delivered', to: isGateway ? 'the gateway' : target.label, detail },
+      };
+    }
+    return this.#forwarded(location, directory, target, outcome);
+  }
+
+  /** Returns the destination MAC that the container would resolve, or the cause if address resolution would fail. */
+  #nextHop(directory: Directory, target: Target): number | Cause {
+    const { view, dataplane, hasHostLink } = this.#options;
+    const { sender, ip } = target;
+    const { network } = sender;
+    const { routerMac } = dataplane.hostLink;
+    const destination = directory.find(ip).find((each) => each.network === target.network);
+    if (destination?.isLost === true) return whyIsolated(target) ?? lost(destination);
+    if (isVirtualIp(ip) && !hasAddress(network, ip)) {
+      if (directory.serviceAt(ip, network) !== undefined) return routerMac;
+      return whyIsolated(target) ?? causes.unknownAddress(ip, network);
+    }
+    if (network.hostGateways.includes(ip)) return routerMac;
+    if (hasAddress(network, ip))
+      return view.ipOwner(network.vni, ip)?.mac ?? causes.unknownAddress(ip, network);
+    if (ofFamily(network.hostGateways, ip) !== undefined) return routerMac;
+    const gateway = network.internal ? undefined : ofFamily(network.gateways, ip);
+    const userRouter = gateway === undefined ? undefined : view.ipOwner(network.vni, gateway);
+    return userRouter?.mac ?? whyIsolated(target) ?? causes.noGateway(network, ip, gateway, hasHostLink);
+  }
+
+  #whyDropped(directory: Directory, target: Target, reason: string): Cause {
+    if (reason === 'not-routed') return whyNotRouted(target);
+    const service =
+      reason === 'no-member' ? directory.serviceAt(target.ip, target.sender.network) : undefined;
+    return service === undefined ? causes.ofDropReason(reason) : causes.noBackend(service);
+  }
+
+  /**
+   * Describes a frame that the core forwarded. A frame for a silent container is flooded, so the recipient is determined from
+   * the destination MAC rather than from the output ports.
+   */
+  async #forwarded(
+    location: HopLocation,
+    directory: Directory,
+    target: Target,
+    { sent, written }: TrialOutcome,
+  ): Promise<HopResult> {
+    const networks = [target.sender.network, target.network ?? target.sender.network];
+    for (const { frame } of written) {
+      const receiver = networks.map(({ vni }) => directory.withMac(vni, macAt(frame))).find(Boolean);
+      if (receiver?.host !== location.host) continue;
+      return receiver.isLost ? dropped(location, lost(receiver)) : this.#delivered(location, receiver, frame);
+    }
+    const [first] = sent;
+    if (first === undefined) return dropped(location, causes.unknownAddress(target.ip, networks[1]!));
+    return this.#sent(location, directory, first);
+  }
+
+  async #sent(
+    location: HopLocation,
+    directory: Directory,
+    { ip, vni, frame }: SentFrame,
+  ): Promise<HopResult> {
+    const receiver = directory.withMac(vni, macAt(frame));
+    const to = receiver?.host ?? ip;
+    const relay = this.#options.links.relays.relayOf(to);
+    const encrypted = directory.networks.some(
+      (network) => network.vni === vni && network.index !== undefined && network.encrypted,
+    );
+    const cause = this.#paths.down(to) ?? (await this.#paths.blocked(to));
+    if (encrypted && !this.#hasSession(to))
+      return dropped(location, cause ?? this.#noSession(to), 'no-session');
+    const leg: Leg = {
+      ...location,
+      outcome: 'sent',
+      to,
+      ...(relay !== undefined && { relay }),
+      encrypted,
+      ...cause,
+    };
+    const next = { from: location.host, vni, isSealed: encrypted, frame: Buffer.from(frame).toString('hex') };
+    return cause === undefined ? { leg, next } : { leg };
+  }
+
+  #delivered(location: HopLocation, receiver: Endpoint, frame: Uint8Array): HopResult {
+    const leg: Leg = { ...location, outcome: 'delivered', to: labelOf(receiver) };
+    const { address, transport } = destinationOf(frame);
+    const ip = bytesToIp(address) ?? '';
+    if (!receiver.ips.includes(ip))
+      return {
+        leg: {
+          ...leg,
+          detail: 'That container is the gateway of the network, and decides what happens next.',
+        },
+      };
+    const pid = this.#options.endpoints.list().find(({ workload }) => workload?.name === receiver.name)
+      ?.workload?.container?.pid;
+    if (pid === undefined || transport === undefined) return { leg };
+    return { leg: { ...leg, ...listenerRemark(pid, { name: receiver.name, ip, ...transport }) } };
+  }
+
+  /**
+   * Creates a copy of the packet core that has a session with every host, so that it always shows where a packet would go. The
+   * real sessions are checked separately.
+   */
+  #trial(): Trial {
+    const { dataplane, view, swim, networks } = this.#options;
+    const hosts = new Set(swim.members().map(({ name }) => name));
+    for (const { vni, encrypted } of networks())
+      if (encrypted) for (const { owner } of view.endpoints(vni)) hosts.add(owner);
+    return dataplane.trial([...new Set([...hosts].flatMap((host) => view.vtep(host)?.peer ?? []))]);
+  }
+
+  #hasSession(host: string): boolean {
+    return this.#options.links.sessions().some(({ peer, ageMs }) => peer === host && ageMs !== undefined);
+  }
+
+  #noSession(host: string): Cause {
+    return causes.noSession(
+      host,
+      this.#options.links.sessions().find(({ peer }) => peer === host)?.lastError,
+    );
+  }
+}
+
+function dropped(location: HopLocation, cause: Cause, reason?: string): HopResult {
+  return { leg: { ...location, outcome: 'dropped', ...(reason !== undefined && { reason }), ...cause } };
+}
+
+function lost(endpoint: Endpoint): Cause {
+  return causes.interfaceLost(labelOf(endpoint), endpoint.network.name, endpoint.name);
+}
+
+/** Reads the destination MAC of an Ethernet frame. */
+function macAt(frame: Uint8Array): number {
+  return frame.length < 6 ? 0 : readMac(new DataView(frame.buffer, frame.byteOffset, frame.length), 0);
+}

@@ -1,0 +1,105 @@
+/** Resolves the destination of `overlayd explain`, and explains why the gateway would not route a packet to it. */
+import { cidrContains, canonicalIp, ipFamily } from '../../platform/config/address.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import { localRoutes } from '../../overlay/networks/local-routes.ts';
+import * as causes from './causes.ts';
+import { labelOf } from './directory.ts';
+import type { Directory, Endpoint } from './directory.ts';
+import { hasAddress, hasVirtualIp, ofFamily } from './networks.ts';
+import type { ExplainNetwork } from './networks.ts';
+import type { Cause } from './schemas.ts';
+
+/** The address ranges to which the packet core never routes. */
+const NOT_UNICAST = ['0.0.0.0/8', '127.0.0.0/8', '224.0.0.0/3', '::/64', 'ff00::/8'];
+
+export interface Target {
+  /** The interface that the container sends from. */
+  readonly sender: Endpoint;
+  readonly ip: string;
+  /** The name that the user gave, or the address. */
+  readonly label: string;
+  /** The overlay network that the address belongs to, if any. */
+  readonly network: ExplainNetwork | undefined;
+}
+
+/**
+ * Resolves the destination and selects the sending interface from `senders`, which are the interfaces of one container. Throws
+ * OverlaydError if `to` is an unknown name.
+ */
+export function targetOf(directory: Directory, senders: readonly Endpoint[], to: string, label = to): Target {
+  const ip = canonicalIp(to) ?? resolve(directory, senders, to);
+  const owns = (network: ExplainNetwork): boolean => hasAddress(network, ip) || hasVirtualIp(network, ip);
+  const near = senders.find(({ network }) => owns(network));
+  if (near !== undefined) return { sender: near, ip, label, network: near.network };
+  // A container's default route points to a network that has a gateway.
+  const sender =
+    senders.find(({ network }) => ofFamily(network.hostGateways, ip) !== undefined) ?? senders[0]!;
+  const owners = directory.networks.filter(owns);
+  return {
+    sender,
+    ip,
+    label,
+    network: owners.find(({ routed }) => routed && sender.network.routed) ?? owners[0],
+  };
+}
+
+/** Resolves a name, starting with the sender's own networks. An address of an IP version that the sender has is preferred. */
+function resolve(directory: Directory, senders: readonly Endpoint[], name: string): string {
+  const own = senders.flatMap(({ ips }) => ips);
+  for (const network of [...senders.map((sender) => sender.network), ...directory.networks]) {
+    const addresses = directory.addressesOf(name, network);
+    const address = addresses.find((ip) => ofFamily(own, ip) !== undefined) ?? addresses[0];
+    if (address !== undefined) return address;
+  }
+  throw notFound('container or service', name);
+}
+
+export function notFound(what: string, name: string): OverlaydError {
+  return new OverlaydError('OVL_EXPLAIN', `there is no ${what} ${JSON.stringify(name)}`, {
+    hint: '"overlayd containers" lists the names and addresses. For a destination outside the cluster, give its address.',
+    exitCode: 5,
+  });
+}
+
+/** Returns a cause if the target is on another overlay network that the sender's network is not routed to. */
+export function whyIsolated({ sender, ip, label, network }: Target): Cause | undefined {
+  if (network === undefined || network === sender.network) return undefined;
+  const [from, to] = [
+    { label: labelOf(sender), network: sender.network },
+    { label, network },
+  ];
+  return hasVirtualIp(network, ip) ? causes.foreignService(from, to) : causes.differentNetworks(from, to);
+}
+
+/** Explains why this host's gateway has no route to the target. */
+export function whyNotRouted(target: Target): Cause {
+  const { sender, ip, network } = target;
+  if (sender.network.hostGateways.includes(ip)) return causes.gatewayHasNoPorts(ip);
+  if (network !== undefined)
+    return (
+      whyIsolated(target) ??
+      (network.index === undefined ? causes.routingLimitReached(network) : causes.unknownAddress(ip, network))
+    );
+  const isUnicast = !NOT_UNICAST.some((range) => cidrContains(range, ip));
+  return isUnicast ? causes.noOutboundAccess(sender.network, ip) : causes.notUnicast(ip);
+}
+
+/**
+ * Returns a cause if a packet for another overlay network is passed to the host's network stack, where it would be lost.
+ * Returns undefined if the host has its own route to the address.
+ */
+export function whyHostCannotDeliver(target: Target): Cause | undefined {
+  if (target.sender.network.hostGateways.includes(target.ip)) return undefined;
+  if (target.network === undefined || localRoutes().some(({ cidr }) => cidrContains(cidr, target.ip)))
+    return undefined;
+  return whyNotRouted(target);
+}
+
+/** Returns the packet's source address. Throws OverlaydError if the sender has no address of the target's IP version. */
+export function sourceOf({ sender, ip }: Target): string {
+  const source = ofFamily(sender.ips, ip);
+  if (source !== undefined) return source;
+  throw new OverlaydError('OVL_EXPLAIN', `${labelOf(sender)} has no IPv${ipFamily(ip)} address`, {
+    exitCode: 2,
+  });
+}

@@ -1,0 +1,146 @@
+/** `overlayd services [ls|inspect]`: names on all hosts, with addresses and published ports. */
+import type { Command } from 'commander';
+import { OverlaydError } from '../../../platform/base/errors.ts';
+import { clientVerb, withClient } from '../../../platform/cli/client-command.ts';
+import type { ClientOptions } from '../../../platform/cli/client-command.ts';
+import type { CliContext } from '../../../platform/cli/context.ts';
+import { printJson, printRows, printable, renderTable } from '../../../platform/cli/output.ts';
+import type { Column } from '../../../platform/cli/output.ts';
+import { didYouMean } from '../../../platform/config/nearest.ts';
+import { servicesApi } from '../../../overlay/services/api.ts';
+import type { Service, ServiceBackend, ServicePorts } from '../../../overlay/services/schemas.ts';
+import { listingsApi } from '../api.ts';
+import type { Listing } from '../schemas.ts';
+import { listingOrLocal, printGaps, queryOf } from './listing.ts';
+
+type ServicesOptions = ClientOptions & { readonly network?: string };
+
+const COLUMNS: readonly Column<Service>[] = [
+  { title: 'NETWORK', value: ({ network }) => printable(network) },
+  { title: 'NAME', value: ({ name }) => printable(name) },
+  { title: 'MODE', value: ({ mode }) => mode },
+  { title: 'ADDRESSES', value: (service) => list(addressesOf(service)) },
+  { title: 'HOSTS', value: ({ members }) => list(members.map(hostOf)) },
+  {
+    title: 'PORTS',
+    value: ({ members, ports: opened = [] }) =>
+      list([
+        ...opened.map((each) => portText('', each)),
+        ...members.flatMap(({ host, ports }) => ports.map((each) => portText(host, each))),
+      ]),
+  },
+  {
+    title: 'CONTAINERS',
+    wide: true,
+    value: ({ members }) => list(members.map(({ container }) => container)),
+  },
+];
+
+const BACKEND_COLUMNS: readonly Column<ServiceBackend>[] = [
+  { title: 'CONTAINER', value: ({ container }) => printable(container) },
+  { title: 'HOST', value: ({ host }) => printable(host) },
+  { title: 'STATE', value: ({ state }) => state && printable(state) },
+  { title: 'CONNECTIONS', align: 'right', value: ({ connections }) => connections },
+  { title: 'ADDRESSES', value: ({ addresses }) => list(addresses) },
+  { title: 'PORTS', value: ({ host, ports }) => list(ports.map((each) => portText(host, each))) },
+];
+
+const VERBS = ['ls', 'inspect'];
+
+/** `further` adds the subcommands of other features. */
+export function servicesCommand(context: CliContext, further: readonly Command[] = []): Command {
+  const verbs = [...VERBS, ...further.map((command) => command.name())];
+  const services = clientVerb(
+    'services',
+    'list service and container names, with their addresses and published ports',
+    ['overlayd services', 'overlayd services --network blue -o json', 'overlayd services inspect web'],
+  );
+  const show = async (options: ServicesOptions): Promise<void> => {
+    const { rows, missing } = await ask(options);
+    printRows(context, options, rows, COLUMNS);
+    printGaps(context, missing);
+  };
+  services
+    .usage(`[options] [${verbs.join('|')}]`)
+    .option('--network <NAME>', 'only this network')
+    .allowExcessArguments()
+    .action(async (options: ServicesOptions) => {
+      const [unknown] = services.args;
+      if (unknown === undefined) return show(options);
+      return services.error(`error: unknown command '${unknown}'${didYouMean(unknown, verbs)}`);
+    });
+  services.addCommand(
+    clientVerb('ls', 'list names', ['overlayd services ls -o json']).action((_: unknown, command: Command) =>
+      show(command.optsWithGlobals()),
+    ),
+  );
+  services.addCommand(inspectCommand(context));
+  for (const command of further) services.addCommand(command);
+  return services;
+}
+
+function inspectCommand(context: CliContext): Command {
+  return clientVerb('inspect', 'show the backends of a name, with their hosts and health', [
+    'overlayd services inspect web',
+    'overlayd services inspect web --network blue -o json',
+  ])
+    .argument('<NAME>', 'name of a service or container')
+    .action(async (name: string, _: unknown, command: Command) => {
+      const options: ServicesOptions = command.optsWithGlobals();
+      const { rows, missing } = await ask(options, name);
+      if (rows.length > 0 && options.output === 'json') printJson(context, rows);
+      else context.out(rows.map((service) => render(service, options)).join('\n'));
+      printGaps(context, missing);
+      if (rows.length > 0) return;
+      const none = missing.length === 0 ? 'no container' : 'no container that could be listed';
+      throw new OverlaydError('OVL_SERVICE_UNKNOWN', `${none} is named "${name}"`, {
+        hint: '"overlayd services" lists the names.',
+      });
+    });
+}
+
+function ask({ socket, network }: ServicesOptions, name?: string): Promise<Listing<Service>> {
+  const query = queryOf({ network });
+  return withClient(socket, (client) =>
+    listingOrLocal(client.ask(listingsApi.services, { query: queryOf({ network, name }) }), () =>
+      name === undefined
+        ? client.ask(servicesApi.list, { query })
+        : client.ask(servicesApi.show, { parameters: { name }, query }),
+    ),
+  );
+}
+
+function render(service: Service, options: ServicesOptions): string {
+  const { name, network, mode, members } = service;
+  const rows: [string, string][] = [
+    ['name', name],
+    ['network', network],
+    ['mode', mode ?? ''],
+    ['addresses', addressesOf(service).join(', ')],
+  ];
+  const head = rows.map(([title, value]) => `${title.padEnd(12)} ${printable(value) || '-'}\n`).join('');
+  return `${head}\n${renderTable(members, BACKEND_COLUMNS, options)}`;
+}
+
+/** The addresses that the name resolves to. */
+function addressesOf({ addresses = [], members }: Service): string[] {
+  return addresses.length > 0 ? addresses : members.flatMap((backend) => backend.addresses);
+}
+
+function list(texts: readonly string[]): string {
+  return printable([...new Set(texts)].join(', '));
+}
+
+function hostOf({ host, alive }: ServiceBackend): string {
+  return alive ? host : `${host} (gone)`;
+}
+
+/** Formats ports as `docker ps` does, prefixed with the host. The host `*` marks a mesh port. */
+function portText(host: string, ports: ServicePorts): string {
+  const { hostAddress, hostPort, port, count, protocol, everywhere, conflict } = ports;
+  const range = (first: number): string => (count > 1 ? `${first}-${first + count - 1}` : `${first}`);
+  const address = hostAddress?.includes(':') === true ? `[${hostAddress}]` : hostAddress;
+  const place = everywhere === true ? '*' : (address ?? host);
+  const note = conflict === undefined ? '' : ` (conflict: network "${conflict}" owns this port)`;
+  return `${place}:${range(hostPort)}->${range(port)}/${protocol}${note}`;
+}

@@ -1,0 +1,155 @@
+/**
+ * Lists the containers and services of the whole cluster. Networks whose records this host lacks are fetched from other
+ * hosts.
+ */
+import { z } from 'zod';
+import type { Identities } from '../../../proto/state/trust/identities.ts';
+import { CAPABILITY, decodeMeta } from '../../../proto/swim/meta.ts';
+import { route } from '../../platform/api/route.ts';
+import type { Route } from '../../platform/api/route.ts';
+import { monotonicMs } from '../../platform/base/clock.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { Log } from '../../platform/base/log.ts';
+import { sortBy } from '../../platform/base/sort-by.ts';
+import type { Feature } from '../../platform/feature/feature.ts';
+import type { Gossip } from '../../cluster/gossip/gossip.ts';
+import { NOT_READY } from '../../cluster/gossip/readiness.ts';
+import type { NotReady } from '../../cluster/gossip/readiness.ts';
+import type { NetworksFeature } from '../../overlay/networks/feature.ts';
+import { fdbEntrySchema } from '../../overlay/networks/schemas.ts';
+import { serviceSchema } from '../../overlay/services/schemas.ts';
+import type { ServicesFeature } from '../../overlay/services/feature.ts';
+import { listingsApi } from './api.ts';
+import { collect, downHosts } from './collect.ts';
+import type { ListedNetwork, Source } from './collect.ts';
+import { matchingContainers } from './container-filter.ts';
+import { ListingExchange } from './exchange.ts';
+import { NAMES_MAX, filterSchema } from './schemas.ts';
+import type { Filter, Gap, Listing, ListingRequest, Row } from './schemas.ts';
+
+export interface ListingsOptions {
+  readonly gossip: Pick<Gossip, 'swim' | 'touch' | 'onMessages'>;
+  readonly identities: Pick<Identities, 'isVoidName'>;
+  readonly networks: Pick<NetworksFeature, 'open' | 'fdb' | 'nameOf'>;
+  readonly services: Pick<ServicesFeature, 'list' | 'show'>;
+  readonly notReady: () => NotReady | undefined;
+  readonly log: Log;
+}
+
+interface Subject<R extends Row> {
+  readonly name: ListingRequest['subject'];
+  readonly schema: z.ZodType<R[]>;
+  /** The rows from this host's own records. */
+  readonly local: readonly R[];
+  /** The IDs of the networks that `local` covers although this host is not attached to them. */
+  readonly alsoCovered: readonly string[];
+}
+
+/** Whether an entry is local depends on the host that lists it. */
+const remoteContainers = z.array(fdbEntrySchema.transform((entry) => ({ ...entry, local: false })));
+const remoteServices = z.array(serviceSchema);
+
+export class ListingsFeature implements Feature {
+  readonly routes: readonly Route[];
+  readonly #options: ListingsOptions;
+  readonly #exchange: ListingExchange;
+
+  constructor(options: ListingsOptions) {
+    const { gossip, identities, networks, services, log } = options;
+    const { joined, definitions } = networks.open;
+    const read = (): string[] => joined.passive().map(({ definition }) => definition.id);
+    this.#options = options;
+    this.#exchange = new ListingExchange({
+      send: (to, bytes) => {
+        const member = gossip.swim.member(to);
+        if (member !== undefined) gossip.swim.sendUserReliable(monotonicMs(), member.addr, bytes);
+        gossip.touch();
+      },
+      isTrusted: (host) => !identities.isVoidName(host),
+      attached: () => joined.list(),
+      rows: (request) =>
+        request.subject === 'containers'
+          ? matchingContainers(networks.fdb.entries(), request)
+          : services.list().filter(({ name }) => request.names.length === 0 || request.names.includes(name)),
+      log,
+    });
+    gossip.onMessages(this.#exchange);
+    this.routes = [
+      route(listingsApi.containers, ({ query: { network, host, names } }) => {
+        const filter = checked({ names: names?.split(',') ?? [], host });
+        const local = matchingContainers(networks.fdb.entries(), filter);
+        return this.#list(
+          { name: 'containers', schema: remoteContainers, local, alsoCovered: read() },
+          filter,
+          network,
+        );
+      }),
+      route(listingsApi.services, ({ query: { network, name } }) => {
+        const filter = checked({ names: name === undefined ? [] : [name.toLowerCase()] });
+        const local = name === undefined ? services.list() : services.show(name);
+        const alsoCovered = read().filter((id) => definitions.mesh.some((mesh) => mesh.id === id));
+        return this.#list({ name: 'services', schema: remoteServices, local, alsoCovered }, filter, network);
+      }),
+    ];
+  }
+
+  close(): void {
+    this.#exchange.close();
+  }
+
+  async #list<R extends Row>(
+    subject: Subject<R>,
+    filter: Filter,
+    network: string | undefined,
+  ): Promise<Listing<R>> {
+    const { networks, gossip } = this.#options;
+    const { joined, definitions } = networks.open;
+    const only = network === undefined ? undefined : networks.nameOf(network);
+    const isWanted = (name: string): boolean => only === undefined || name === only;
+    const covered = new Set([...joined.list().map(({ id }) => id), ...subject.alsoCovered]);
+    const { networks: winners, apart } = definitions.resolution;
+    const remote: ListedNetwork[] = [];
+    const down: Gap[] = [];
+    for (const resolved of [...winners, ...apart]) {
+      const { name, vni } = resolved.value;
+      if (!isWanted(name)) continue;
+      const uses = definitions.usesOf(resolved).filter(({ host }) => host !== gossip.swim.self.name);
+      const ofHost = uses.filter(({ host }) => filter.host === undefined || host === filter.host);
+      down.push(...downHosts({ name, vni, uses: ofHost }));
+      const isCovered = [resolved.id, ...resolved.aliases].some((id) => covered.has(id));
+      if (!isCovered && ofHost.length > 0) remote.push({ name, vni, uses });
+    }
+    const collected = await collect(remote, this.#source(subject, filter));
+    const rows = [...subject.local.filter((row) => isWanted(row.network)), ...collected.rows];
+    return {
+      rows: sortBy(rows, (row) => row.network),
+      missing: [...this.#notReady(), ...collected.missing, ...down],
+    };
+  }
+
+  #source<R extends Row>({ name, schema }: Subject<R>, filter: Filter): Source<R> {
+    return {
+      stateOf: (host) => {
+        const member = this.#options.gossip.swim.member(host);
+        if (member?.state !== 'alive' && member?.state !== 'suspect') return 'host-down';
+        const { capabilities = 0 } = decodeMeta(member.meta) ?? {};
+        return (capabilities & CAPABILITY.listing) === 0 ? 'older-version' : 'answers';
+      },
+      ask: (host, vnis, timeoutMs) => this.#exchange.ask(host, { ...filter, subject: name, vnis }, timeoutMs),
+      read: (rows, network) => schema.safeParse(rows).data?.map((row) => ({ ...row, network })),
+    };
+  }
+
+  #notReady(): Gap[] {
+    const why = this.#options.notReady();
+    if (why === undefined) return [];
+    const message = `containers of other hosts may be missing, because this host is not ready: ${NOT_READY[why].what}`;
+    return [{ reason: 'not-ready', message }];
+  }
+}
+
+function checked(filter: Filter): Filter {
+  if (filterSchema.safeParse(filter).success) return filter;
+  const message = `a listing takes at most ${NAMES_MAX} names, each of at most 255 characters`;
+  throw new OverlaydError('OVL_BAD_REQUEST', message, { exitCode: 2 });
+}

@@ -1,0 +1,102 @@
+/** The verdict at the top of the page: the problems that this host's daemon has found, and their fixes. */
+import { byId, element, setText } from './element.js';
+import { count, counted } from './format.js';
+
+/**
+ * @import { Finding } from '../../../platform/base/finding.ts'
+ * @import { InsideView, View } from '../view.ts'
+ */
+
+const WORDS = { error: 'error', warn: 'warning', info: 'note' };
+
+/** @param {View} view */
+export function showVerdict(view) {
+  const { level, headline } = verdictOf(view);
+  byId('verdict').dataset['level'] = level;
+  setText(byId('headline'), headline);
+  setText(byId('totals'), totalsOf(view));
+  document.title = level === 'well' ? `${view.node} – overlayd` : `${headline} – ${view.node}`;
+  if ('findings' in view) showFindings(view);
+  const note = byId('note');
+  note.hidden = 'findings' in view && level !== 'well';
+  setText(
+    note,
+    'findings' in view
+      ? 'This covers the daemon and its paths to other hosts. "overlayd doctor" also checks Docker. Other hosts report their own problems.'
+      : `Containers, addresses and findings are shown on ${view.node} itself, or through: ssh -L 9472:${location.host} ${location.hostname}`,
+  );
+}
+
+/**
+ * @param {View} view
+ * @returns {{ level: 'busy' | 'well' | 'warn' | 'error', headline: string }}
+ */
+function verdictOf({ node, problems, states }) {
+  if (problems === undefined) return { level: 'busy', headline: 'Examining this host…' };
+  const { error, warn } = problems;
+  // The states of the hosts are newer than the findings.
+  const silent = states.suspect + states.dead;
+  if (error + warn === 0 && silent > 0)
+    return { level: 'warn', headline: `No response from ${counted(silent, 'host')}` };
+  if (error + warn === 0) return { level: 'well', headline: `No problems found on ${node}` };
+  const parts = [error > 0 && counted(error, 'error'), warn > 0 && counted(warn, 'warning')].filter(Boolean);
+  return { level: error > 0 ? 'error' : 'warn', headline: parts.join(', ') };
+}
+
+/** @param {View} view */
+function totalsOf(view) {
+  const { alive, suspect, dead } = view.states;
+  const lost = [suspect > 0 && `${count(suspect)} suspect`, dead > 0 && `${count(dead)} dead`].filter(
+    Boolean,
+  );
+  return [
+    counted(alive + suspect + dead, 'host') + (lost.length > 0 ? ` (${lost.join(', ')})` : ''),
+    counted(view.networks.total, 'network'),
+    ...('containers' in view ? [counted(view.containers.total, 'container')] : []),
+  ].join(' · ');
+}
+
+let shown = '';
+
+/** @param {InsideView} view */
+function showFindings({ findings, problems = { error: 0, warn: 0, info: 0 } }) {
+  const text = JSON.stringify([findings, problems]);
+  if (text === shown) return;
+  shown = text;
+  const notes = findings.filter(({ severity }) => severity === 'info');
+  const urgent = findings.filter(({ severity }) => severity !== 'info');
+  byId('problems').replaceChildren(
+    ...urgent.map(item),
+    ...more(problems.error + problems.warn - urgent.length),
+  );
+  byId('notes').hidden = problems.info === 0;
+  byId('notes').replaceChildren(
+    element('summary', '', counted(problems.info, 'note')),
+    element('ul', '', ...notes.map(item), ...more(problems.info - notes.length)),
+  );
+}
+
+/** @param {number} rest */
+function more(rest) {
+  if (rest === 0) return [];
+  return [
+    element(
+      'li',
+      'info',
+      element('b'),
+      element('p', '', ...withCode(`"overlayd doctor" lists ${count(rest)} more.`)),
+    ),
+  ];
+}
+
+/** @param {Finding} finding */
+function item({ severity, what, cure }) {
+  const text = element('div', '', element('p', '', what));
+  if (cure !== undefined) text.append(element('p', 'cure', ...withCode(cure)));
+  return element('li', severity, element('b', '', WORDS[severity]), text);
+}
+
+/** Marks up quoted commands as code, for copying. @param {string} text */
+function withCode(text) {
+  return text.split(/"([a-z]+ [^"]+)"/).map((part, i) => (i % 2 === 1 ? element('code', '', part) : part));
+}

@@ -1,0 +1,48 @@
+/**
+ * Caches the result of an expensive read. Nothing is read without a request, and reading takes only a small share of the daemon's time, however many
+ * requests arrive.
+ */
+import { monotonicMs } from '../../platform/base/clock.ts';
+
+/** A result is cached for at least this multiple of the time that the read took. */
+const REST = 20;
+
+export class Kept<T> {
+  readonly #keptMs: number;
+  readonly #read: () => Promise<T>;
+  readonly #clock: () => number;
+  #reading: Promise<T> | undefined;
+  #last: { readonly value: T; readonly untilMs: number } | undefined;
+
+  constructor(keptMs: number, read: () => Promise<T>, clock = monotonicMs) {
+    this.#keptMs = keptMs;
+    this.#read = read;
+    this.#clock = clock;
+  }
+
+  async get(): Promise<T> {
+    if (this.#last !== undefined && this.#clock() < this.#last.untilMs) return this.#last.value;
+    this.#reading ??= this.#take();
+    return this.#reading;
+  }
+
+  /** Returns the cached result, unless it expired more than `overdueMs` ago. Starts a new read if it has expired. */
+  latest(overdueMs = Infinity): T | undefined {
+    // Callers that await `get` receive the error.
+    this.get().catch(() => undefined);
+    const last = this.#last;
+    return last !== undefined && this.#clock() - last.untilMs <= overdueMs ? last.value : undefined;
+  }
+
+  async #take(): Promise<T> {
+    const beginMs = this.#clock();
+    try {
+      const value = await this.#read();
+      const endMs = this.#clock();
+      this.#last = { value, untilMs: endMs + Math.max(this.#keptMs, (endMs - beginMs) * REST) };
+      return value;
+    } finally {
+      this.#reading = undefined;
+    }
+  }
+}

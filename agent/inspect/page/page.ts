@@ -1,0 +1,76 @@
+/** Serves the read-only status page at the metrics address: its files, and its data as JSON. */
+import { existsSync, readFileSync } from 'node:fs';
+import type { IncomingMessage } from 'node:http';
+import type { Route } from '../../platform/api/route.ts';
+import { PROGRAM_ROOT } from '../../platform/base/program-root.ts';
+import type { Metric } from '../../platform/metrics/metric.ts';
+import type { Answer, Site } from '../../platform/metrics/server.ts';
+import { isFromInside, isFromOtherSite } from './audience.ts';
+import { searchOf } from './search.ts';
+import { PageState } from './state.ts';
+import type { View } from './view.ts';
+
+/** These files are served as they are, without a build step. */
+const FILES = new URL('agent/inspect/page/files/', PROGRAM_ROOT);
+
+const TYPES: Readonly<Record<string, string>> = {
+  html: 'text/html; charset=utf-8',
+  css: 'text/css; charset=utf-8',
+  js: 'text/javascript; charset=utf-8',
+  svg: 'image/svg+xml',
+};
+
+/** The content security policy forbids external resources, inline code and conversion of strings to markup. */
+const HEADERS = {
+  'content-security-policy': [
+    "default-src 'none'",
+    "script-src 'self'",
+    "style-src 'self'",
+    "img-src 'self'",
+    "connect-src 'self'",
+    "base-uri 'none'",
+    "form-action 'none'",
+    "frame-ancestors 'none'",
+    "require-trusted-types-for 'script'",
+    "trusted-types 'none'",
+  ].join('; '),
+  'cross-origin-resource-policy': 'same-origin',
+  'cross-origin-opener-policy': 'same-origin',
+  'referrer-policy': 'no-referrer',
+  'x-content-type-options': 'nosniff',
+  'cache-control': 'no-store',
+};
+
+export class Page implements Site {
+  readonly #state: PageState;
+
+  /** `routes` and `metrics` are those of all features of the daemon. */
+  constructor(routes: readonly Route[], metrics: readonly Metric[]) {
+    this.#state = new PageState(routes, metrics);
+  }
+
+  async answer(request: IncomingMessage): Promise<Answer | undefined> {
+    const [path = '', query] = (request.url ?? '').split('?', 2);
+    const name = path === '/' ? 'index.html' : path.slice(1);
+    if (name === 'state.json') return this.#json(request, new URLSearchParams(query));
+    return fileAnswer(name);
+  }
+
+  async #json(request: IncomingMessage, query: URLSearchParams): Promise<Answer> {
+    const type = 'application/json; charset=utf-8';
+    if (isFromOtherSite(request)) return { status: 403, type, body: '{}', headers: HEADERS };
+    const search = searchOf(query);
+    const view: View = await (isFromInside(request)
+      ? this.#state.inside(search)
+      : this.#state.outside(search));
+    return { status: 200, type, body: JSON.stringify(view), headers: HEADERS };
+  }
+}
+
+function fileAnswer(name: string): Answer | undefined {
+  const [, extension = ''] = /^[a-z]+\.([a-z]+)$/.exec(name) ?? [];
+  const type = Object.hasOwn(TYPES, extension) ? TYPES[extension] : undefined;
+  const file = new URL(name, FILES);
+  if (type === undefined || !existsSync(file)) return undefined;
+  return { status: 200, type, body: readFileSync(file, 'utf8'), headers: HEADERS };
+}

@@ -1,0 +1,80 @@
+/** `overlayd peers`: lists all known hosts, and removes one. */
+import type { Command } from 'commander';
+import { relayOf } from '../schemas.ts';
+import type { Peer } from '../schemas.ts';
+import { clientVerb, withClient } from '../../../platform/cli/client-command.ts';
+import type { ClientOptions } from '../../../platform/cli/client-command.ts';
+import type { CliContext } from '../../../platform/cli/context.ts';
+import { STATE_COLOUR, colourer, printRows, printable } from '../../../platform/cli/output.ts';
+import type { Column } from '../../../platform/cli/output.ts';
+import { removeCommand } from '../../../overlay/removal/cli.ts';
+import { statusApi } from '../api.ts';
+
+export function peersCommand(context: CliContext): Command {
+  const examples = ['overlayd peers', 'overlayd peers -o wide', 'overlayd peers rm host-c'];
+  const list = clientVerb('ls', 'list all known hosts', ['overlayd peers ls']).action(
+    async (_: unknown, command: Command) => {
+      const options: ClientOptions = command.optsWithGlobals();
+      const peers = await withClient(options.socket, (client) => client.ask(statusApi.peers));
+      printRows(context, options, peers, columns(context));
+    },
+  );
+  return clientVerb('peers', 'list all known hosts, or remove one', examples)
+    .addCommand(list, { isDefault: true })
+    .addCommand(removeCommand(context));
+}
+
+function columns(context: CliContext): Column<Peer>[] {
+  const colour = colourer(context);
+  return [
+    { title: 'NAME', value: ({ name }) => printable(name) },
+    { title: 'ADDRESS', value: ({ addr }) => printable(addr) },
+    {
+      title: 'STATE',
+      value: ({ state, downSince }) =>
+        colour(
+          STATE_COLOUR[state],
+          downSince === undefined ? state : `${state} since ${printable(downSince)}`,
+        ),
+    },
+    { title: 'RTT', value: ({ rttMs }) => (rttMs === undefined ? undefined : `${rttMs.toFixed(2)} ms`) },
+    {
+      title: 'ENCRYPTED',
+      value: ({ sealed, session }) => (sealed ? 'yes' : (session?.error ?? session?.state ?? 'no')),
+    },
+    {
+      title: 'PATH',
+      value: (peer) => {
+        const { path, blocked } = peer;
+        if (blocked === undefined) return path && printable(path);
+        const port = `UDP ${blocked.port} ${blocked.direction}`;
+        return relayOf(peer) === undefined
+          ? colour('red', `blocked (${port})`)
+          : colour('yellow', `${printable(path ?? '')} (${port} blocked)`);
+      },
+    },
+    { title: 'DATA PATH', wide: true, value: ({ dataPathAddr }) => dataPathAddr && printable(dataPathAddr) },
+    {
+      title: 'SESSION',
+      wide: true,
+      value: ({ session }) => session?.ageSeconds && `${session.ageSeconds} s`,
+    },
+    { title: 'REKEYS', wide: true, value: ({ session }) => session?.rekeys },
+    {
+      title: 'PROTOCOL',
+      wide: true,
+      value: ({ protocol, incompatible }) =>
+        incompatible === undefined
+          ? protocol &&
+            [`state ${protocol.state}`, ...(protocol.tunnel ? [`tunnel ${protocol.tunnel}`] : [])].join(', ')
+          : 'incompatible',
+    },
+    { title: 'PATH MTU', wide: true, value: ({ pathMtu }) => pathMtu },
+    {
+      title: 'LOSS',
+      wide: true,
+      value: ({ loss }) => (loss === undefined ? undefined : `${(loss * 100).toFixed(1)} %`),
+    },
+    { title: 'NETWORKS', spare: true, value: ({ networks }) => printable(networks.join(',')) },
+  ];
+}

@@ -1,0 +1,152 @@
+/** `overlayd status`: a summary on one screen. Exit code 0 when ready, 1 when degraded. */
+import type { Command } from 'commander';
+import { OverlaydError } from '../../../platform/base/errors.ts';
+import { splitDrops } from '../../../platform/base/harmless-drops.ts';
+import { formatHostPort } from '../../../platform/config/address.ts';
+import { clusterText } from '../../../cluster/enrolment/summary.ts';
+import { NOT_READY } from '../../../cluster/gossip/readiness.ts';
+import type { Status } from '../schemas.ts';
+import { clientVerb, withClient } from '../../../platform/cli/client-command.ts';
+import type { ClientOptions } from '../../../platform/cli/client-command.ts';
+import { EXIT, renderError } from '../../../platform/cli/context.ts';
+import type { CliContext } from '../../../platform/cli/context.ts';
+import {
+  STATE_COLOUR,
+  colourer,
+  humanDuration,
+  jsonText,
+  printable,
+  renderTable,
+} from '../../../platform/cli/output.ts';
+import { repeat } from '../../../platform/cli/repeat.ts';
+import { NETWORK_COLUMNS } from '../../../overlay/networks/cli/networks.ts';
+import { statusApi } from '../api.ts';
+
+export function statusCommand(context: CliContext): Command {
+  return clientVerb('status', 'show node, uptime, peers by state, networks, and drops by reason', [
+    'overlayd status',
+    'overlayd status --watch',
+    'overlayd status -o json | jq .peers.alive',
+  ])
+    .option('-w, --watch', 'refresh every two seconds, until Ctrl-C')
+    .action(async (options: ClientOptions & { readonly watch?: true }) => {
+      if (options.watch !== true) return context.out(await statusText(context, options));
+      let count = 0;
+      await repeat(WATCH_MS, async () => {
+        const text = await statusText(context, options).catch(textOfError);
+        context.out(context.width === undefined ? `${count++ === 0 ? '' : '\n'}${text}` : redrawn(text));
+        return true;
+      });
+    });
+}
+
+const WATCH_MS = 2_000;
+
+/** Sets the exit code, too. */
+async function statusText(context: CliContext, options: ClientOptions): Promise<string> {
+  const status = await withClient(options.socket, (client) => client.ask(statusApi.status));
+  context.exitCode = status.ready ? EXIT.good : EXIT.failed;
+  return options.output === 'json' ? jsonText(status) : renderStatus(context, status, options);
+}
+
+/** With --watch an error is shown, but is not final: the daemon may only be restarting. */
+function textOfError(error: unknown): string {
+  if (error instanceof OverlaydError) return renderError(error);
+  throw error;
+}
+
+/** Overwrites the terminal's contents without clearing the screen first, which would flicker. */
+const redrawn = (text: string): string => `\u001B[H${text.replaceAll('\n', '\u001B[K\n')}\u001B[J`;
+
+function encryptionText(gossip: Status['gossipEncryption']): string {
+  if (gossip === undefined || gossip.mode === 'off') return 'none, gossip is not encrypted';
+  const { mode, primary, keys, next, waitingFor = [] } = gossip;
+  const missing = waitingFor.length === 0 ? '' : `, waiting for ${printable(waitingFor.join(', '))}`;
+  const coming = next === undefined ? '' : `, next ${next}${missing}`;
+  return `gossip ${mode}, key ${primary ?? '-'} of ${keys ?? '-'}${coming}`;
+}
+
+function revokedLine({ revoked }: Status): string[] {
+  if (revoked === undefined) return [];
+  return [`REVOKED    by ${printable(revoked.by)}, ${revoked.at}: other hosts reject this one`];
+}
+
+function lostInterfaceLines({ lostInterfaces = [] }: Status): string[] {
+  return lostInterfaces.map(({ what, fix }) => `error      ${printable(`${what}. ${fix}`)}`);
+}
+
+function ioText({ io, ioUring }: Status): string {
+  return ioUring === true ? `${io} with io_uring` : io;
+}
+
+/** Why the host is not ready. A revoked host has a separate line. */
+function notReadyLine({ ready, notReady }: Status): string[] {
+  if (ready || notReady === undefined || notReady === 'revoked') return [];
+  const { what, cure } = NOT_READY[notReady];
+  return [`not ready  ${what}. ${cure}`];
+}
+
+const HOSTS_SHOWN_MAX = 5;
+
+/** One labelled line for each of the first hosts, so that the summary fits one screen. */
+function hostLines(label: string, texts: readonly string[]): string[] {
+  const rest = texts.length - HOSTS_SHOWN_MAX;
+  const more = rest > 0 ? [`${rest} more; "overlayd peers" lists all`] : [];
+  return [...texts.slice(0, HOSTS_SHOWN_MAX), ...more].map((text) => `${label.padEnd(11)}${printable(text)}`);
+}
+
+function downLines({ down = [] }: Status): string[] {
+  return hostLines(
+    'down',
+    down.map(({ name, addr, since }) => `${name} (${addr}) since ${since}`),
+  );
+}
+
+function blockedLines({ blocked = [] }: Status): string[] {
+  const texts = blocked.map(({ name, direction, port, relay }) => {
+    const where = direction === 'inbound' ? `from ${name} to this host` : `from this host to ${name}`;
+    return `UDP ${port} ${where}: ${relay === undefined ? 'no traffic passes' : `traffic goes through ${relay}`}`;
+  });
+  return hostLines('blocked', texts);
+}
+
+function dropLines({ drops, transientDrops }: Status): string[] {
+  const { problems, harmless } = splitDrops(drops, transientDrops);
+  const textOf = (counts: Record<string, number>): string =>
+    Object.entries(counts)
+      .map(([reason, count]) => `${reason} ${count}`)
+      .join(', ');
+  const ignored = textOf(harmless);
+  return [
+    `drops      ${textOf(problems) || 'none'}`,
+    ...(ignored === '' ? [] : [`ignored    ${ignored} (normal)`]),
+  ];
+}
+
+function renderStatus(context: CliContext, status: Status, options: ClientOptions): string {
+  const colour = colourer(context);
+  const peers = Object.entries(status.peers).map(([state, count]) => {
+    const text = `${count} ${state}`;
+    return count === 0 ? text : colour(STATE_COLOUR[state as keyof Status['peers']], text);
+  });
+  const { fromTap, toTap, fromTunnel, toTunnel } = status.frames;
+  const health = status.ready ? colour('green', 'ready') : colour('red', 'not ready');
+  const workers = `${status.workers} ${status.workers === 1 ? 'worker' : 'workers'}`;
+  return [
+    `node       ${printable(status.node)} (overlayd ${status.version}), up ${humanDuration(status.uptimeSeconds)}, ${health}`,
+    ...revokedLine(status),
+    ...lostInterfaceLines(status).map((line) => colour('red', line)),
+    ...notReadyLine(status),
+    ...(status.cluster === undefined ? [] : [`cluster    ${printable(clusterText(status.cluster))}`]),
+    `gossip     ${formatHostPort(status.advertiseAddr, status.gossipPort)}`,
+    `encryption ${encryptionText(status.gossipEncryption)}`,
+    `data       ${formatHostPort(status.dataPathAddr, status.dataPort)}, ${ioText(status)}, ${workers}`,
+    `peers      ${peers.join(', ')}`,
+    ...downLines(status).map((line) => colour('red', line)),
+    ...blockedLines(status).map((line) => colour('red', line)),
+    `frames     from TAP ${fromTap}, to TAP ${toTap}, from tunnel ${fromTunnel}, to tunnel ${toTunnel}`,
+    ...dropLines(status),
+    '',
+    renderTable(status.networks, NETWORK_COLUMNS, options, context.width),
+  ].join('\n');
+}

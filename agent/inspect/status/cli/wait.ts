@@ -1,0 +1,86 @@
+/** `overlayd wait`: blocks until a condition holds, for scripts. Also waits for a daemon that is not up yet. */
+import { InvalidArgumentError } from 'commander';
+import type { Command } from 'commander';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { ApiClient } from '../../../platform/api/client.ts';
+import { canonicalMac } from '../../../platform/config/address.ts';
+import { OverlaydError } from '../../../platform/base/errors.ts';
+import { clientVerb, withClient } from '../../../platform/cli/client-command.ts';
+import type { ClientOptions } from '../../../platform/cli/client-command.ts';
+import { EXIT } from '../../../platform/cli/context.ts';
+import { parseDuration } from '../../../platform/cli/duration.ts';
+import { networksApi } from '../../../overlay/networks/api.ts';
+import { statusApi } from '../api.ts';
+
+const POLL_INTERVAL_MS = 100;
+const DEFAULT_TIMEOUT = '30s';
+
+interface Condition {
+  readonly text: string;
+  holds(client: ApiClient): Promise<boolean>;
+}
+
+export function waitCommand(): Command {
+  return clientVerb('wait', 'wait until a condition holds; exit code 1 on timeout', [
+    'overlayd wait --for ready',
+    'overlayd wait --for peers=2 --timeout 1m',
+    'overlayd wait --for mac=02:42:0a:2a:00:02',
+  ])
+    .requiredOption('--for <CONDITION>', 'ready, peers=N (at least N alive) or mac=MAC', parseCondition)
+    .option('--timeout <DURATION>', `such as 500ms, 30s or 2m (default: ${DEFAULT_TIMEOUT})`, parseDuration)
+    .action(async (options: ClientOptions & { for: Condition; timeout?: number }) => {
+      await withClient(options.socket, (client) =>
+        waitFor(client, options.for, options.timeout ?? parseDuration(DEFAULT_TIMEOUT)),
+      );
+    });
+}
+
+function parseCondition(text: string): Condition {
+  const [, name, value] = /^(ready|peers|mac)(?:=(.+))?$/.exec(text) ?? [];
+  const mac = canonicalMac(value ?? '');
+  if (name === 'ready' && value === undefined) {
+    return { text, holds: async (client) => (await client.ask(statusApi.status)).ready };
+  }
+  if (name === 'peers' && /^\d{1,6}$/.test(value ?? '')) {
+    return {
+      text,
+      holds: async (client) => (await client.ask(statusApi.status)).peers.alive >= Number(value),
+    };
+  }
+  if (name === 'mac' && mac !== undefined) {
+    return {
+      text,
+      holds: async (client) => (await client.ask(networksApi.fdb)).some((entry) => entry.mac === mac),
+    };
+  }
+  throw new InvalidArgumentError('Expected ready, peers=N or mac=MAC.');
+}
+
+async function waitFor(client: ApiClient, condition: Condition, timeoutMs: number): Promise<void> {
+  const deadline = performance.now() + timeoutMs;
+  let isReceived = false;
+  for (;;) {
+    let unreachable: OverlaydError | undefined;
+    try {
+      // A hanging request must not exceed the remaining time.
+      if (await condition.holds(client.within(deadline - performance.now()))) return;
+      isReceived = true;
+    } catch (error) {
+      // An unreachable daemon may still come up. Other errors are final.
+      if (!(error instanceof OverlaydError) || error.exitCode !== EXIT.unreachable) throw error;
+      // A request cut off by our own deadline does not mean that the daemon was unreachable.
+      const isCut = (error.cause as NodeJS.ErrnoException | undefined)?.code === 'ETIMEDOUT';
+      unreachable = isCut && isReceived ? undefined : error;
+    }
+    if (performance.now() >= deadline) {
+      throw unreachable ?? timedOut(condition, timeoutMs);
+    }
+    await sleep(Math.min(POLL_INTERVAL_MS, Math.max(1, deadline - performance.now())));
+  }
+}
+
+function timedOut({ text }: Condition, timeoutMs: number): OverlaydError {
+  return new OverlaydError('OVL_WAIT_TIMEOUT', `"${text}" was not reached within ${timeoutMs / 1000} s`, {
+    hint: 'See "overlayd status" and "overlayd peers", or use a longer --timeout.',
+  });
+}

@@ -1,0 +1,187 @@
+/** Checks of the peers: unreachable hosts, blocked ports, missing sessions and clock offsets. */
+import type { EchoStatus } from '../../../proto/tunnel/echo.ts';
+import { formatHostPort } from '../../platform/config/address.ts';
+import { downHostFix } from '../../cluster/peers/down-hosts.ts';
+import { sessionCause } from '../../cluster/peers/session-causes.ts';
+import { relayOf } from './schemas.ts';
+import type { Peer } from './schemas.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+
+/** The hybrid clock ignores clocks that are further ahead (proto/state/records/hlc.ts). */
+const CLOCK_MAX_MS = 5_000;
+const CLOCK_NOTABLE_MS = 1_000;
+
+export interface PeerFacts {
+  readonly peers: readonly Peer[];
+  readonly echoes: readonly EchoStatus[];
+  /** Hosts alive for a while whose gossip arrives by TCP only. */
+  readonly tcpOnly: readonly string[];
+  /** Names of encrypted networks that this host is attached to. */
+  readonly encrypted: ReadonlySet<string>;
+  readonly gossipPort: number;
+  readonly dataPort: number;
+  /** Seeds are configured, so other hosts are expected. */
+  readonly expectsPeers: boolean;
+  /** Other findings explain why no seed accepts this host. */
+  readonly isCauseKnown: boolean;
+  /** IP addresses of all interfaces of this machine. */
+  readonly ownIps: ReadonlySet<string>;
+}
+
+export function checkPeers(facts: PeerFacts): Finding[] {
+  const echoes = new Map(facts.echoes.map((echo) => [echo.peer, echo]));
+  const findings = facts.peers.flatMap((peer) => {
+    if (peer.state === 'dead') return [facts.ownIps.has(peer.addr) ? atOurAddress(peer) : dead(peer)];
+    if (peer.state !== 'alive') return [];
+    return [
+      ...echoFindings(peer, echoes.get(peer.name), facts.dataPort),
+      // An incompatible version already explains a missing session.
+      ...(peer.incompatible === undefined
+        ? sessionFindings(peer, echoes.get(peer.name), facts.encrypted)
+        : [incompatible(peer, peer.incompatible)]),
+      ...(facts.tcpOnly.includes(peer.name) ? [udpGossipShut(peer, facts.gossipPort)] : []),
+    ];
+  });
+  if (facts.expectsPeers && !facts.peers.some(({ state }) => state === 'alive' || state === 'suspect'))
+    findings.push({
+      check: 'peer',
+      severity: 'error',
+      what: 'no other host is reachable, although seeds are configured',
+      cure: facts.isCauseKnown
+        ? 'Another finding of this host names the cause.'
+        : `The seeds accept connections. Open UDP and TCP ${facts.gossipPort} between the hosts, in both directions.`,
+    });
+  return findings;
+}
+
+const dead = ({ name, addr, downSince }: Peer): Finding => ({
+  check: 'peer',
+  severity: 'warn',
+  what: `${name} (${addr}) is down${downSince === undefined ? '' : ` since ${downSince}`}: it is stopped or cannot be reached`,
+  cure: downSince === undefined ? 'Check that the host is up.' : downHostFix(name),
+});
+
+const atOurAddress = ({ name, addr, downSince }: Peer): Finding => ({
+  check: 'address',
+  severity: 'error',
+  what: `${name} announces ${addr}, which is an address of this host too, so it cannot be reached there`,
+  cure: `Start ${name} with --advertise-addr and the address at which this host reaches it.${downSince === undefined ? '' : ` If this host has replaced it, remove it with "overlayd peers rm ${name}".`}`,
+});
+
+const incompatible = ({ name }: Peer, why: string): Finding => ({
+  check: 'version',
+  severity: 'error',
+  what: `no records are exchanged with ${name}: ${why}`,
+  cure: 'Upgrade the older of the two hosts. Both report this finding.',
+});
+
+const udpGossipShut = ({ name, addr }: Peer, port: number): Finding => ({
+  check: 'gossip-port',
+  severity: 'error',
+  what: `gossip with ${name} (${addr}) works only over TCP: UDP ${port} is blocked on the path`,
+  cure: `Open UDP ${port} between the hosts, in both directions.`,
+});
+
+function echoFindings(peer: Peer, echo: EchoStatus | undefined, dataPort: number): Finding[] {
+  if (echo === undefined) return [];
+  const { name } = peer;
+  const relay = relayOf(peer);
+  const severity = relay === undefined ? 'error' : 'warn';
+  const where = formatHostPort(echo.addr.ip, echo.addr.port);
+  const findings: Finding[] = [];
+  if (echo.state === 'silent') {
+    const received = echo.receivedMs !== undefined && echo.receivedMs < RECEIVED_LATELY_MS;
+    findings.push({
+      check: 'data-port',
+      severity,
+      what: `UDP ${echo.addr.port} of ${name} (${where}) does not answer${received ? ', though its own datagrams arrive here' : ''}: ${relay === undefined ? 'no traffic passes' : `traffic goes through ${relay}`}`,
+      cure: `Open UDP ${echo.addr.port} to ${echo.addr.ip} in firewalls and security groups.`,
+    });
+  } else if (echo.state === 'shut-here') {
+    findings.push({
+      check: 'data-port',
+      severity,
+      what: `${name} (${where}) answers, but its own datagrams do not reach UDP ${dataPort} of this host${relay === undefined ? '' : `: traffic goes through ${relay}`}`,
+      cure: `Open UDP ${dataPort} for incoming datagrams in the firewall and security group of this host.`,
+    });
+  }
+  return [...findings, ...clockFindings(name, echo)];
+}
+
+const RECEIVED_LATELY_MS = 60_000;
+
+function clockFindings(name: string, { clockAheadMs, rttMs = 0 }: EchoStatus): Finding[] {
+  if (clockAheadMs === undefined) return [];
+  const off = Math.abs(clockAheadMs) - rttMs / 2;
+  if (off < CLOCK_NOTABLE_MS) return [];
+  const seconds = (Math.abs(clockAheadMs) / 1_000).toFixed(1);
+  return [
+    {
+      check: 'clock',
+      severity: off > CLOCK_MAX_MS ? 'warn' : 'info',
+      what: `the clock of ${name} is ${seconds} s ${clockAheadMs > 0 ? 'ahead of' : 'behind'} that of this host`,
+      cure: 'Run a time service (chrony, systemd-timesyncd) on both. Clocks decide which of two competing claims wins.',
+    },
+  ];
+}
+
+function sessionFindings(
+  peer: Peer,
+  echo: EchoStatus | undefined,
+  encrypted: ReadonlySet<string>,
+): Finding[] {
+  const { name, sealed, session, networks } = peer;
+  const shared = networks.filter((network) => encrypted.has(network));
+  if (shared.length === 0) return [];
+  const of = `on ${shared.map((network) => `"${network}"`).join(', ')}`;
+  if (sealed && session?.state === 'silent') {
+    return [
+      {
+        check: 'session',
+        severity: 'warn',
+        what: `the encrypted session with ${name} receives no traffic; the other host may have lost the session`,
+        cure: 'A new session is being set up. If this persists, check the log of the other host.',
+      },
+    ];
+  }
+  if (sealed) return [];
+  const error = session?.error;
+  if (session === undefined || error === undefined) {
+    return [
+      {
+        check: 'session',
+        severity: session === undefined ? 'warn' : 'info',
+        what: `no encrypted session with ${name} ${of} yet${session === undefined ? ': its identity or address is not known' : ', the handshake is in progress'}`,
+        cure: 'Check again in a few seconds. Until then, traffic to it is dropped, never sent unencrypted.',
+      },
+    ];
+  }
+  const [why, cure] = sessionCause(error);
+  const isShut = echo?.state === 'silent' || echo?.state === 'shut-here';
+  return [
+    {
+      check: 'session',
+      severity: 'error',
+      what: `no encrypted session with ${name}, so no traffic ${of}: ${why}`,
+      cure: isShut ? 'See the finding about its data port.' : cure,
+    },
+  ];
+}
+
+/** Hosts whose path MTU is below that of our interface. overlayd compensates, at a cost in throughput. */
+export function checkPathMtus(
+  peers: readonly Pick<Peer, 'name' | 'state' | 'pathMtu'>[],
+  underlayMtu: number,
+): Finding[] {
+  return peers.flatMap(({ name, state, pathMtu }): Finding[] => {
+    if (state !== 'alive' || pathMtu === undefined || pathMtu >= underlayMtu) return [];
+    return [
+      {
+        check: 'path-mtu',
+        severity: 'info',
+        what: `the path to ${name} carries packets of at most ${pathMtu} bytes, but the underlay interface here sends ${underlayMtu}`,
+        cure: 'Traffic still passes: TCP segments are made smaller, and other senders get ICMP errors. Set that MTU on the interface, or fix the path between the hosts.',
+      },
+    ];
+  });
+}

@@ -1,0 +1,136 @@
+/** The peers as shown to users. Read-only. */
+import { getOrInsert } from '../../../proto/maps.ts';
+import { toHex } from '../../../proto/bytes.ts';
+import { TABLE } from '../../../proto/state/interface.ts';
+import type { StateNode } from '../../../proto/state/interface.ts';
+import { isReaderOnly, vniOfKeyHex } from '../../../proto/state/values/interest.ts';
+import { refusal } from '../../../proto/state/wire/version-gate.ts';
+import type { Member, SwimNode } from '../../../proto/swim/interface.ts';
+import { decodeMeta } from '../../../proto/swim/meta.ts';
+import type { EchoStatus } from '../../../proto/tunnel/echo.ts';
+import type { TunnelStatus } from '../../../proto/tunnel/interface.ts';
+import { STATE_VERSIONS, commonVersion } from '../../../proto/versions.ts';
+import type { RunningConfig } from '../../platform/config/running.ts';
+import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
+import { otherMembers } from '../../cluster/gossip/members.ts';
+import type { NetworkDefinitions } from '../../overlay/networks/definitions.ts';
+import type { JoinedNetwork } from '../../overlay/networks/joined.ts';
+import type { DownHosts } from '../../cluster/peers/down-hosts.ts';
+import type { PeerLinks } from '../../cluster/peers/links.ts';
+import type { Peer, Status } from './schemas.ts';
+
+export interface PeerViewParts {
+  readonly running: RunningConfig;
+  readonly downHosts: Pick<DownHosts, 'list'>;
+  readonly echoes: () => readonly EchoStatus[];
+  readonly swim: Pick<SwimNode, 'self' | 'members'>;
+  readonly state: Pick<StateNode, 'records'>;
+  readonly reconciler: Pick<Reconciler, 'view'>;
+  readonly definitions: Pick<NetworkDefinitions, 'resolution'>;
+  readonly joined: () => readonly JoinedNetwork[];
+  readonly links: Pick<PeerLinks, 'sessions' | 'paths' | 'relays'>;
+}
+
+export class PeerView {
+  readonly #parts: PeerViewParts;
+
+  constructor(parts: PeerViewParts) {
+    this.#parts = parts;
+  }
+
+  list(): Peer[] {
+    const networks = this.#networksByOwner();
+    const sessions = new Map(this.#parts.links.sessions().map((session) => [session.peer, session]));
+    const echoes = new Map(this.#parts.echoes().map((echo) => [echo.peer, echo]));
+    const peers = new Map<string, Peer>();
+    for (const member of otherMembers(this.#parts.swim)) {
+      const { name, state } = member;
+      const blocked = state === 'alive' ? this.#blocked(echoes.get(name)) : undefined;
+      peers.set(name, {
+        ...this.#peer(member, networks.get(name) ?? [], sessions.get(name)),
+        ...(blocked && { blocked }),
+      });
+    }
+    for (const { name, addr, since } of this.#parts.downHosts.list()) {
+      const peer = peers.get(name) ?? { name, addr, state: 'dead', sealed: false, networks: [] };
+      peers.set(name, { ...peer, downSince: since });
+    }
+    return [...peers.values()];
+  }
+
+  #blocked(echo: EchoStatus | undefined): Peer['blocked'] {
+    if (echo?.state === 'silent') return { direction: 'outbound', port: echo.addr.port };
+    return echo?.state === 'shut-here'
+      ? { direction: 'inbound', port: this.#parts.running.now.dataPort }
+      : undefined;
+  }
+
+  #peer(member: Member, networks: readonly string[], session: TunnelStatus | undefined): Peer {
+    const vtep = this.#parts.reconciler.view.vtep(member.name);
+    const path = this.#parts.links.paths.path(member.name);
+    const relay = this.#parts.links.relays.relayOf(member.name);
+    const rttMs = path?.rttMs ?? member.rttMs;
+    const reachable = member.state === 'alive' || member.state === 'suspect';
+    return {
+      name: member.name,
+      addr: member.addr.ip,
+      ...(vtep === undefined ? {} : { dataPathAddr: vtep.ip }),
+      state: member.state,
+      sealed: session?.ageMs !== undefined,
+      ...(session === undefined ? {} : { session: sessionOf(session) }),
+      ...(rttMs === undefined ? {} : { rttMs: Math.round(rttMs * 1_000) / 1_000 }),
+      ...(path?.proven === undefined ? {} : { pathMtu: path.proven }),
+      ...(path?.proven === undefined || path.loss === undefined
+        ? {}
+        : { loss: Math.round(path.loss * 1_000) / 1_000 }),
+      ...(reachable && vtep !== undefined
+        ? { path: relay === undefined ? ('direct' as const) : (`relay:${relay}` as const) }
+        : {}),
+      ...versionsOf(member, session),
+      networks: [...networks].sort(),
+    };
+  }
+
+  /** Names of the networks that each host is attached to. */
+  #networksByOwner(): Map<string, string[]> {
+    const { state, definitions } = this.#parts;
+    const { networks, apart } = definitions.resolution;
+    const names = new Map([...apart, ...networks].map(({ value }) => [value.vni, value.name]));
+    for (const network of this.#parts.joined()) names.set(network.vni, network.name);
+    const found = new Map<string, string[]>();
+    for (const { owner, key, value } of state.records(0, TABLE.interest)) {
+      const vni = vniOfKeyHex(toHex(key));
+      if (vni === undefined || isReaderOnly(value)) continue;
+      getOrInsert(found, owner, () => []).push(names.get(vni) ?? `vni-${vni}`);
+    }
+    return found;
+  }
+}
+
+export function countByState(peers: readonly Pick<Peer, 'state'>[]): Status['peers'] {
+  const counts = { alive: 0, suspect: 0, dead: 0, left: 0 };
+  for (const { state } of peers) counts[state]++;
+  return counts;
+}
+
+function versionsOf(
+  { meta: bytes }: Member,
+  session: TunnelStatus | undefined,
+): Pick<Peer, 'protocol' | 'incompatible'> {
+  const incompatible = refusal(STATE_VERSIONS, bytes);
+  if (incompatible !== undefined) return { incompatible };
+  const meta = decodeMeta(bytes);
+  if (meta === undefined) return {};
+  const state = commonVersion(STATE_VERSIONS, { min: meta.stateProtocolMin, max: meta.stateProtocolMax });
+  const tunnel = session?.version;
+  return state === undefined ? {} : { protocol: { state, ...(tunnel !== undefined && { tunnel }) } };
+}
+
+function sessionOf({ state, ageMs, rekeys, lastError }: TunnelStatus): NonNullable<Peer['session']> {
+  return {
+    state,
+    ...(ageMs === undefined ? {} : { ageSeconds: Math.round(ageMs / 1_000) }),
+    rekeys,
+    ...(lastError === undefined ? {} : { error: lastError }),
+  };
+}

@@ -1,0 +1,134 @@
+/** Schemas of the daemon's status and of the peers, for the API and `-o json`. */
+import { z } from 'zod';
+import { count, countsByName } from '../../platform/api/schema.ts';
+import { memberStateSchema } from '../../cluster/gossip/schemas.ts';
+import { lostInterfaceSchema } from '../../runtimes/docker/schemas.ts';
+import { clusterSchema } from '../../cluster/enrolment/schemas.ts';
+import { revokedSchema } from '../../cluster/identity/schemas.ts';
+import { gossipEncryptionSchema } from '../../cluster/keyring/schemas.ts';
+import { networkSummarySchema } from '../../overlay/networks/schemas.ts';
+
+/** Frames by direction in the data path: TAP is the containers' side, tunnel the underlay's. */
+export const framesSchema = z.object({
+  fromTap: count,
+  toTap: count,
+  fromTunnel: count,
+  toTunnel: count,
+});
+
+export type Frames = z.infer<typeof framesSchema>;
+
+const downSince = z.string().describe('ISO 8601 time since which the host is down');
+
+/** The data port that datagrams do not reach, although gossip works. */
+const blockedPortSchema = z.object({
+  direction: z
+    .enum(['outbound', 'inbound'])
+    .describe('outbound: to the port of the other host; inbound: to the port of this host'),
+  port: z.int().describe('UDP port'),
+});
+
+export const statusSchema = z.object({
+  node: z.string(),
+  version: z.string(),
+  ready: z.boolean(),
+  /** Why the host is not ready: no other host found yet, it has left, is revoked, or is not admitted. Absent when ready. */
+  notReady: z.enum(['alone', 'left', 'revoked', 'not-admitted']).optional(),
+  /** Absent from older daemons. */
+  cluster: clusterSchema.optional(),
+  uptimeSeconds: z.number().min(0),
+  advertiseAddr: z.string(),
+  dataPathAddr: z.string(),
+  gossipPort: z.int(),
+  dataPort: z.int(),
+  /** I/O path in use. */
+  io: z.enum(['batch', 'dgram']),
+  /** Containers' frames are read and written by io_uring; absent from older daemons. */
+  ioUring: z.boolean().optional(),
+  workers: z.int(),
+  /** The cipher implementation that encrypted networks use on this host; absent if there are no such networks. */
+  sealing: z.string().optional(),
+  /** Other hosts by state; this one is not counted. */
+  peers: z.object({ alive: count, suspect: count, dead: count, left: count }),
+  /** Hosts that are down. Absent from older daemons, like the next field. */
+  down: z.array(z.object({ name: z.string(), addr: z.string(), since: downSince })).optional(),
+  /** Hosts whose direct path is blocked. Without a `relay`, no traffic passes. */
+  blocked: z.array(blockedPortSchema.extend({ name: z.string(), relay: z.string().optional() })).optional(),
+  networks: z.array(networkSummarySchema),
+  frames: framesSchema,
+  /** Dropped frames and datagrams by reason. */
+  drops: countsByName,
+  /** The part of `drops` that came in short bursts, as when a host or container starts. Absent from older daemons. */
+  transientDrops: countsByName.optional(),
+  /** Absent from older daemons, without gossip encryption. */
+  gossipEncryption: gossipEncryptionSchema.optional(),
+  /** Fingerprint of this host's key; absent from older daemons, without revocation. */
+  identity: z.string().optional(),
+  /** Set if other hosts no longer accept this one as a member. */
+  revoked: revokedSchema.optional(),
+  /** Running containers of this host that have lost their interface. Absent if there are none. */
+  lostInterfaces: z.array(lostInterfaceSchema).optional(),
+});
+
+export type Status = z.infer<typeof statusSchema>;
+
+/** Session with a host that shares an encrypted network. */
+export const peerSessionSchema = z.object({
+  /** established: in use; silent: in use, but nothing comes back; handshake: none yet; idle: no cluster key. */
+  state: z.enum(['established', 'silent', 'handshake', 'idle']),
+  ageSeconds: z.number().min(0).optional(),
+  /** Number of sessions after the first one. */
+  rekeys: count,
+  /** Why there is no session. */
+  error: z.string().optional(),
+});
+
+/** The result of one ping, for the data port and the gossip port. */
+export const pingSchema = z.object({
+  name: z.string(),
+  gossip: z.object({
+    addr: z.string().describe('HOST:PORT'),
+    rttMs: z.number().min(0).optional().describe('Absent if there was no reply'),
+  }),
+  data: z.object({
+    addr: z.string().optional().describe('HOST:PORT; absent if not known yet'),
+    rttMs: z.number().min(0).optional().describe('Absent if there was no reply'),
+    /** shut-here: the other host replies, but the reply does not reach the data port of this host. */
+    state: z.enum(['open', 'silent', 'shut-here', 'unknown']),
+  }),
+  relay: z.string().optional().describe('The relay: the host through which the traffic goes'),
+});
+export type Ping = z.infer<typeof pingSchema>;
+
+export const peerSchema = z.object({
+  name: z.string(),
+  addr: z.string(),
+  dataPathAddr: z.string().optional(),
+  state: memberStateSchema,
+  /** Only in the state `dead`, and only for hosts that run overlayd. */
+  downSince: downSince.optional(),
+  /** A session is established, so traffic of encrypted networks passes. */
+  sealed: z.boolean(),
+  /** Absent when no encrypted network is shared. */
+  session: peerSessionSchema.optional(),
+  rttMs: z.number().min(0).optional(),
+  /** The largest underlay IP packet that reaches the host unfragmented, in bytes. */
+  pathMtu: z.int().optional(),
+  /** Share of recent small path probes without an answer, 0 to 1. */
+  loss: z.number().min(0).max(1).optional(),
+  path: z.union([z.literal('direct'), z.templateLiteral(['relay:', z.string()])]).optional(),
+  /** The direct path is blocked. No traffic passes unless `path` names a relay. */
+  blocked: blockedPortSchema.optional(),
+  /** Versions in use with this host: of records, and of the established session. */
+  protocol: z.object({ state: z.int(), tunnel: z.int().optional() }).optional(),
+  /** Why no records are exchanged with it, though it is a member. */
+  incompatible: z.string().optional(),
+  networks: z.array(z.string()),
+});
+
+export type Peer = z.infer<typeof peerSchema>;
+
+/** The name of the relay through which a peer is reached, if there is one. */
+export function relayOf({ path }: Pick<Peer, 'path'>): string | undefined {
+  return path?.startsWith('relay:') === true ? path.slice('relay:'.length) : undefined;
+}

@@ -1,0 +1,88 @@
+/** Summary of the daemon's state. Read-only. */
+import { sortBy } from '../../platform/base/sort-by.ts';
+import { VERSION } from '../../platform/base/version.ts';
+import type { RunningConfig } from '../../platform/config/running.ts';
+import type { Dataplane } from '../../datapath/dataplane/dataplane.ts';
+import type { NotReady } from '../../cluster/gossip/readiness.ts';
+import type { GossipEncryption } from '../../cluster/keyring/schemas.ts';
+import type { NetworkSummary } from '../../overlay/networks/schemas.ts';
+import { countByState } from './peer-view.ts';
+import { relayOf } from './schemas.ts';
+import type { Frames, Peer, Status } from './schemas.ts';
+
+export interface StatusParts {
+  readonly running: RunningConfig;
+  readonly dataplane: Dataplane;
+  readonly networks: () => NetworkSummary[];
+  /** Whether this host is attached to an encrypted network. */
+  readonly isEncrypting: () => boolean;
+  readonly notReady: () => NotReady | undefined;
+  readonly cluster: () => NonNullable<Status['cluster']>;
+  readonly gossipEncryption: () => GossipEncryption;
+  /** This host's own key. */
+  readonly identity: () => Pick<Status, 'identity' | 'revoked'>;
+  readonly lostInterfaces: () => NonNullable<Status['lostInterfaces']>;
+  readonly transientDrops: () => Record<string, number>;
+  readonly uptimeMs: () => number;
+}
+
+export function statusOf(parts: StatusParts, peers: readonly Peer[]): Status {
+  const { running, dataplane } = parts;
+  const config = running.now;
+  const { counters, drops } = dataplane.counters();
+  const notReady = parts.notReady();
+  const lostInterfaces = parts.lostInterfaces();
+  return {
+    node: config.nodeName,
+    version: VERSION,
+    ready: notReady === undefined,
+    ...(notReady !== undefined && { notReady }),
+    cluster: parts.cluster(),
+    uptimeSeconds: Math.round(parts.uptimeMs() / 1_000),
+    advertiseAddr: config.advertiseAddr,
+    dataPathAddr: config.dataPathAddr,
+    gossipPort: config.gossipPort,
+    dataPort: config.dataPort,
+    io: dataplane.ioDescription.startsWith('dgram') ? 'dgram' : 'batch',
+    ioUring: dataplane.hasUring,
+    workers: config.workers,
+    ...(parts.isEncrypting() ? { sealing: dataplane.cipherDescription } : {}),
+    peers: countByState(peers),
+    ...troublesOf(sortBy(peers, ({ name }) => name)),
+    networks: sortBy(
+      parts.networks(),
+      ({ name }) => name,
+      ({ id = '' }) => id,
+    ),
+    frames: framesOf(counters, ''),
+    drops: { ...drops },
+    transientDrops: parts.transientDrops(),
+    gossipEncryption: parts.gossipEncryption(),
+    ...parts.identity(),
+    ...(lostInterfaces.length > 0 && { lostInterfaces }),
+  };
+}
+
+function troublesOf(peers: readonly Peer[]): Pick<Status, 'down' | 'blocked'> {
+  return {
+    down: peers.flatMap(({ name, addr, downSince }) =>
+      downSince === undefined ? [] : { name, addr, since: downSince },
+    ),
+    blocked: peers.flatMap((peer) => {
+      const relay = relayOf(peer);
+      return peer.blocked === undefined
+        ? []
+        : { name: peer.name, ...peer.blocked, ...(relay !== undefined && { relay }) };
+    }),
+  };
+}
+
+function framesOf(counters: Readonly<Record<string, number>>, suffix: '' | '-bytes'): Frames {
+  const of = (direction: string): number => counters[`${direction}${suffix}`] ?? 0;
+  return {
+    fromTap: of('from-tap'),
+    toTap: of('to-tap'),
+    fromTunnel: of('from-tunnel'),
+    toTunnel: of('to-tunnel'),
+  };
+}

@@ -1,9 +1,0 @@
-import { by, gauge } from '../metrics/metric.ts';
-import type { Metric } from '../metrics/metric.ts';
-
-/** `macs`: forwarding entries by network name. */
-export function networkMetrics(macs: () => Iterable<readonly [string, number]>): Metric[] {
-  return [
-    gauge('fdb_entries', 'Forwarding entries, local and remote', ['network'], () => by('network', macs())),
-  ];
-}

@@ -1,0 +1,173 @@
+/**
+ * The model of an endpoint: one interface of a container or machine on this host, on one overlay network. A container on
+ * several networks has one endpoint on each, and these endpoints have the same `netns`.
+ *
+ * Endpoints are immutable. A change replaces the whole object, and unchanged fields keep their identity.
+ */
+import type { ServiceRole } from '../../../proto/state/values/endpoint.ts';
+import type { Unwatch } from '../../platform/base/signal.ts';
+
+export interface Endpoint {
+  readonly id: string;
+  /** The adapter that created the endpoint, such as `docker` or `manual`. */
+  readonly runtime: string;
+  /** ID of the overlay network. */
+  readonly network: string;
+  /** The runtime's own ID for the network. */
+  readonly runtimeNetwork?: string | undefined;
+  /** The network's name in DNS queries such as `web.NAME`, if the runtime has its own name for it. Not stored. */
+  readonly networkName?: string | undefined;
+  /** The endpoint has its own TAP, or it shares the network's TAP, as a macvlan child or a bridged machine does. */
+  readonly link: { readonly tap: string } | 'shared';
+  /** The interface's name inside the container starts with this instead of `eth`. */
+  readonly interfacePrefix?: string | undefined;
+  readonly mac: string;
+  /** Addresses without prefix length. */
+  readonly ips: readonly string[];
+  /** The addresses among `ips` that are allocated for as long as the endpoint exists. The store releases them. */
+  readonly claimed?: readonly string[] | undefined;
+  /** Addresses that the container added itself (port-guard.ts). */
+  readonly floating?: readonly string[] | undefined;
+  /** Path of the container's network namespace, while the endpoint is attached. After a reboot the path may not exist. */
+  readonly netns?: string | undefined;
+  /**
+   * The container has left, and its runtime is moving the interface back to the host. A new TAP with the same name would
+   * prevent that move, and the old interface would stay in the container.
+   */
+  readonly isDetached?: boolean | undefined;
+  /**
+   * overlayd answers the DNS queries that the container sends to `intercept`, and forwards queries for other names to
+   * `upstream`. Absent if queries are not intercepted. The adapter sets it again after a restart.
+   */
+  readonly dns?: { readonly intercept: string; readonly upstream?: string } | undefined;
+  /** The container has a route to the virtual IPs of the network with this VNI. */
+  readonly servicesVni?: number | undefined;
+  /** The ports that the user asked for (`-p`), as text for messages. Another endpoint of the container may publish them. */
+  readonly wantedPorts?: string | undefined;
+  /** Set by the adapter. Each new object asks for `published` to be changed. Not stored, so it is absent after a restart. */
+  readonly portRequest?: PortRequest | undefined;
+  /** The ports of this host that are forwarded to the endpoint. Set by agent/overlay/ports. */
+  readonly published?: readonly PublishedPort[] | undefined;
+  /** `published` applies to this address family only, because another network provides the container's other gateway. */
+  readonly publishedFamily?: 4 | 6 | undefined;
+  /** Absent until the runtime has reported what runs behind the endpoint. The adapter stores it. */
+  readonly workload?: Workload | undefined;
+  /** Wall-clock time of creation. */
+  readonly sinceMs: number;
+  /** An earlier run of the daemon created the endpoint. */
+  readonly isRestored?: boolean | undefined;
+}
+
+/** The container or machine behind an endpoint. */
+export interface Workload {
+  readonly name: string;
+  /** Further names on the endpoint's network. Workloads with a common alias form a service. */
+  readonly aliases?: readonly string[];
+  readonly role?: Omit<ServiceRole, 'sinceMs'>;
+  /** Absent for a machine, and until the runtime has reported the details of a started container. */
+  readonly container?: Container;
+}
+
+/** The details of a running container. They are equal on all its endpoints. */
+export interface Container {
+  readonly id: string;
+  /** The main process, in the runtime's PID namespace. */
+  readonly pid?: number;
+  /** The container is also attached to networks that overlayd does not provide. */
+  readonly hasOtherNetworks: boolean;
+  /** Changes when the runtime restarts, because the runtime's DNS resolver in the container then has another port. */
+  readonly resolverGeneration: number;
+  /** The container's networks of all drivers, in the order in which names are looked up. */
+  readonly searchOrder: readonly SearchedNetwork[];
+  /** Some of the networks, or the names on them, are still being read from the runtime. */
+  readonly isIncomplete?: boolean;
+}
+
+/** A network on which the names in a container's DNS queries are looked up. */
+export type SearchedNetwork = {
+  /** The runtime's name for the network. */
+  readonly name: string;
+  /** Maps the aliases that only this container uses (`--link`) to their targets. */
+  readonly links?: ReadonlyMap<string, string>;
+} & (
+  | {
+      /** Name of the overlay network. */
+      readonly overlay: string;
+      /** ID of the container's endpoint on it. */
+      readonly endpoint: string;
+    }
+  | {
+      /** On a network of another driver: the names, in lower case, that the runtime's resolver answers. */
+      readonly names: ReadonlySet<string>;
+    }
+);
+
+/** A port of this host that is forwarded to an endpoint. */
+export interface PublishedPort {
+  readonly protocol: 'tcp' | 'udp' | 'sctp';
+  /** Absent if the port is open on all addresses of the host. */
+  readonly hostIp?: string | undefined;
+  readonly hostPort: number;
+  /** The port in the container. */
+  readonly port: number;
+}
+
+/** A port to publish: any free port from `hostPort` to `hostPortEnd`, or any free port at all if they are 0. */
+export interface PortMapping extends PublishedPort {
+  readonly hostPortEnd: number;
+}
+
+export interface PortRequest {
+  /** An empty list closes the endpoint's ports. */
+  readonly ports: readonly PortMapping[];
+  /** Different networks provide the container's IPv4 and IPv6 gateways. */
+  readonly isSplit?: boolean;
+}
+
+/** `before` is undefined for a new endpoint, and `after` for a removed one. */
+export interface EndpointChange {
+  readonly before: Endpoint | undefined;
+  readonly after: Endpoint | undefined;
+}
+
+/** A field that is set to undefined is cleared. */
+export type EndpointUpdate = Partial<
+  Pick<
+    Endpoint,
+    | 'workload'
+    | 'networkName'
+    | 'dns'
+    | 'wantedPorts'
+    | 'portRequest'
+    | 'published'
+    | 'publishedFamily'
+    | 'floating'
+  >
+>;
+
+/** The part of the store (endpoints.ts) that names, services, ports and routing use. */
+export interface EndpointSource {
+  get(id: string): Endpoint | undefined;
+  list(): Endpoint[];
+  /**
+   * Applies and stores the update before it returns, and resolves when all listeners have finished. A listener may call
+   * it. It does nothing for an unknown ID. Rejects with OverlaydError, and the update is then undone.
+   */
+  update(id: string, update: EndpointUpdate): Promise<void>;
+  /**
+   * Calls the listener after each change, when `get` and `list` already show it. The operation that made the change waits
+   * for the listener. A listener refuses a change by throwing: the store then undoes the change and reports that as another
+   * change. A removal cannot be refused.
+   */
+  watch(listener: (change: EndpointChange) => void | Promise<void>): Unwatch;
+}
+
+/** The name of the endpoint's own TAP; undefined if it shares the network's TAP. */
+export function tapOf({ link }: Pick<Endpoint, 'link'>): string | undefined {
+  return link === 'shared' ? undefined : link.tap;
+}
+
+/** The endpoint's name in messages. */
+export function nameOf(endpoint: Endpoint): string {
+  return endpoint.workload?.name ?? tapOf(endpoint) ?? endpoint.mac;
+}

@@ -1,0 +1,71 @@
+/** Opens the endpoint store with its links and its guard, and restores the endpoints of the earlier run. */
+import type { Finding } from '../../platform/base/finding.ts';
+import type { Feature } from '../../platform/feature/feature.ts';
+import type { Endpoint } from './endpoint.ts';
+import { Endpoints } from './endpoints.ts';
+import type { EndpointsOptions, RestoredEndpoint } from './endpoints.ts';
+import { Links } from './links.ts';
+import type { LinksOptions } from './links.ts';
+import { PortGuard } from './port-guard.ts';
+import type { PortGuardOptions } from './port-guard.ts';
+
+/** What the store needs from a runtime's adapter, which is opened later. */
+export interface Runtime {
+  readonly name: string;
+  readonly restored: readonly RestoredEndpoint[];
+  /** The addresses that the runtime got in the earlier run and has not released, besides those that endpoints claim. */
+  readonly claimed?: readonly ClaimedAddress[];
+  /** Whether the endpoint's container may change its own addresses. Rejects if the runtime does not respond. */
+  readonly isNetAdmin?: (endpoint: Endpoint) => Promise<boolean>;
+}
+
+export interface ClaimedAddress {
+  readonly network: string;
+  readonly ip: string;
+}
+
+export interface EndpointsFeatureOptions extends Pick<
+  EndpointsOptions,
+  'journal' | 'egress' | 'tapRecovery' | 'log'
+> {
+  readonly runtimes: readonly Runtime[];
+  readonly networks: LinksOptions['networks'];
+  readonly addresses: EndpointsOptions['addresses'] & { restore(held: Iterable<ClaimedAddress>): void };
+  readonly dataplane: PortGuardOptions['dataplane'];
+  readonly reconciler: LinksOptions['reconciler'] & PortGuardOptions['reconciler'];
+}
+
+export class EndpointsFeature implements Feature {
+  readonly endpoints: Endpoints;
+  readonly links: Links;
+  readonly #guard: PortGuard;
+
+  constructor(options: EndpointsFeatureOptions) {
+    const { runtimes, networks, addresses } = options;
+    const links = (this.links = new Links(options));
+    const restored = runtimes.flatMap((runtime) => runtime.restored);
+    const endpoints = (this.endpoints = new Endpoints({
+      ...options,
+      restored,
+      links,
+      networks: networks.local,
+    }));
+    addresses.restore([
+      ...endpoints.list().flatMap(({ network, claimed = [] }) => claimed.map((ip) => ({ network, ip }))),
+      ...runtimes.flatMap(({ claimed = [] }) => claimed),
+    ]);
+    const isNetAdmin = async (endpoint: Endpoint): Promise<boolean> =>
+      (await runtimes.find(({ name }) => name === endpoint.runtime)?.isNetAdmin?.(endpoint)) ?? false;
+    this.#guard = new PortGuard({ ...options, endpoints, links, isNetAdmin });
+  }
+
+  findings(): Finding[] {
+    return this.#guard.findings();
+  }
+
+  /** The TAPs stay, so that containers keep their interfaces. */
+  close(): void {
+    this.#guard.close();
+    this.links.stop();
+  }
+}

@@ -1,0 +1,52 @@
+/** Decides the gateways, routes and MTU of a container's interface. */
+import { servicePrefix } from '../../../proto/services/address.ts';
+import { ipFamily } from '../../platform/config/address.ts';
+import { gatewayFor } from '../networks/host-gateway.ts';
+import type { NetworkDefinition } from '../networks/interface.ts';
+import type { Endpoint } from './endpoint.ts';
+
+export interface InterfaceConfig {
+  /** The default gateway of each address family that has one. */
+  readonly gateways: { readonly 4: string | undefined; readonly 6: string | undefined };
+  /**
+   * On-link routes to the network's virtual IPs. With them, services are also reachable on internal networks, and from
+   * containers whose default route is on another network.
+   */
+  readonly routes: readonly string[];
+  /** The network's MTU, which the TAP already has unless the underlay requires a smaller one. */
+  readonly mtu: number | undefined;
+}
+
+/** `egress`: the address families for which this host is the gateway; undefined if the container gets no gateway. */
+export function interfaceConfig(
+  { ips, servicesVni }: Endpoint,
+  network: NetworkDefinition | undefined,
+  egress: readonly (4 | 6)[] | undefined,
+): InterfaceConfig {
+  const families = new Set(ips.map(ipFamily));
+  const gateway = (family: 4 | 6): string | undefined =>
+    families.has(family) ? network && egress && gatewayFor(network, family, egress) : undefined;
+  return {
+    gateways: { 4: gateway(4), 6: gateway(6) },
+    routes:
+      servicesVni === undefined ? [] : Array.from(families, (family) => servicePrefix(servicesVni, family)),
+    mtu: network?.mtu,
+  };
+}
+
+/**
+ * The VNI whose virtual IPs a container reaches through a new endpoint. Two networks can have the same prefix for them, and
+ * Docker does not start a container that would get a route twice. So the result is undefined if one of the container's
+ * `others` endpoints already has the route.
+ */
+export function servicesVniFor(
+  network: NetworkDefinition | undefined,
+  others: readonly Endpoint[],
+): number | undefined {
+  if (network === undefined) return undefined;
+  const prefix = servicePrefix(network.vni, 4);
+  const isTaken = others.some(
+    ({ servicesVni: vni }) => vni !== undefined && servicePrefix(vni, 4) === prefix,
+  );
+  return isTaken ? undefined : network.vni;
+}

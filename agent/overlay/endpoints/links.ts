@@ -1,0 +1,289 @@
+/**
+ * Connects endpoints to the data path and announces them to the cluster. An endpoint with its own TAP keeps this host
+ * attached to its network. An endpoint on a shared TAP is only announced, and only while the host is attached.
+ *
+ * A TAP is opened before its endpoint is announced, and the endpoint is withdrawn before its TAP is closed.
+ */
+import { existsSync } from 'node:fs';
+import { parseMac } from '../../../proto/state/values/mac.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { Log } from '../../platform/base/log.ts';
+import { unwatchAll } from '../../platform/base/signal.ts';
+import type { Unwatch } from '../../platform/base/signal.ts';
+import type { Dataplane, PortBinding } from '../../datapath/dataplane/dataplane.ts';
+import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
+import { interfaceIndex } from '../../platform/io/ifreq.ts';
+import type { JoinedNetwork } from '../networks/joined.ts';
+import type { NetworkUser } from '../networks/local-networks.ts';
+import type { OpenNetworks } from '../networks/open-networks.ts';
+import { nameOf, tapOf } from './endpoint.ts';
+import type { Endpoint } from './endpoint.ts';
+import { publishedRanges } from './published-ranges.ts';
+
+export interface LinksOptions {
+  readonly networks: Pick<OpenNetworks, 'local' | 'joined' | 'ports'>;
+  readonly dataplane: Pick<Dataplane, 'events'>;
+  readonly reconciler: Pick<Reconciler, 'announce' | 'withdraw' | 'remove' | 'restoreIp'>;
+  readonly log: Log;
+}
+
+/** An endpoint whose own TAP is open. */
+export interface OpenLink {
+  readonly endpoint: Endpoint;
+  readonly mac: number;
+  /** The TAP's port in the data path. */
+  readonly port: number;
+  readonly network: JoinedNetwork;
+}
+
+interface Link {
+  endpoint: Endpoint;
+  readonly mac: number;
+  /** Set while an endpoint with its own TAP keeps the host attached to the network with this index. */
+  joined?: { readonly index: number; readonly user: NetworkUser };
+  /** Undefined if the TAP was not found, or was deleted. */
+  port?: number | undefined;
+  /** The VNI in which the endpoint is announced. */
+  vni?: number | undefined;
+  closing?: Promise<void> | undefined;
+  isFailureLogged?: boolean;
+}
+
+/** The limit of source MACs that are learned on the TAP of one endpoint. */
+const MACS_MAX = 16;
+
+export class Links {
+  readonly #options: LinksOptions;
+  readonly #links = new Map<string, Link>();
+  readonly #byPort = new Map<number, Link>();
+  /** Endpoints of an earlier run whose network is unknown or cannot be joined yet. */
+  readonly #waiting = new Set<Link>();
+  readonly stop: Unwatch;
+
+  constructor(options: LinksOptions) {
+    this.#options = options;
+    const { local, joined } = options.networks;
+    options.dataplane.events.watch((event) => {
+      if (event.type === 'tap-gone') this.#handleDeletedTap(event.port);
+    });
+    this.stop = unwatchAll(
+      local.changed.watch(() => this.#restoreWaiting()),
+      joined.changed.watch(() => this.#followVnis()),
+    );
+  }
+
+  /** Connects the endpoints of an earlier run. Failures are logged, and the endpoints are kept. */
+  restore(endpoints: Iterable<Endpoint>): void {
+    for (const endpoint of endpoints) {
+      const link = this.#add(endpoint);
+      if (endpoint.link !== 'shared') this.#waiting.add(link);
+    }
+    this.#restoreWaiting();
+    this.#followVnis();
+  }
+
+  isOpen(id: string): boolean {
+    return this.#links.get(id)?.port !== undefined;
+  }
+
+  onPort(port: number): OpenLink | undefined {
+    const link = this.#byPort.get(port);
+    const network = link && this.#networkOf(link);
+    return link && network && { endpoint: link.endpoint, mac: link.mac, port, network };
+  }
+
+  /** The endpoints whose own TAP is open and that match the filter. */
+  listOpen(filter: (endpoint: Endpoint) => boolean = () => true): OpenLink[] {
+    return [...this.#byPort].flatMap(([port, { endpoint }]) => (filter(endpoint) && this.onPort(port)) || []);
+  }
+
+  /** Opens the endpoint's TAP unless it is open, and announces the endpoint. Throws OverlaydError and then changes nothing. */
+  open(endpoint: Endpoint): void {
+    const known = this.#links.get(endpoint.id);
+    const link = known ?? this.#add(endpoint);
+    link.endpoint = endpoint;
+    const tap = tapOf(endpoint);
+    if (tap === undefined) return this.#announce(link);
+    try {
+      const network = this.#join(link, tap);
+      if (link.port === undefined) this.#openTap(link, network, tap, endpoint.netns);
+      // A host that removes the network in this moment must know that it is in use.
+      this.#options.networks.joined.announce(network.index);
+    } catch (error) {
+      if (known === undefined) this.#forget(link);
+      throw error;
+    }
+  }
+
+  /** Applies a changed endpoint to its port and its announcement. Throws OverlaydError. */
+  update(endpoint: Endpoint): void {
+    const link = this.#links.get(endpoint.id);
+    if (link === undefined) return;
+    const before = link.endpoint;
+    link.endpoint = endpoint;
+    const open = link.port === undefined ? undefined : this.onPort(link.port);
+    if (open !== undefined && endpoint.floating !== before.floating)
+      this.#options.networks.ports.bind(open.port, bindingOf(link, open.network));
+    if (link.closing !== undefined) return;
+    if (endpoint.workload === undefined) {
+      // The runtime no longer lists the container, although it has not removed the endpoint yet.
+      if (before.workload !== undefined) this.#withdraw(link, true);
+    } else if (endpoint.workload !== before.workload || endpoint.published !== before.published)
+      this.#announce(link);
+  }
+
+  /**
+   * Withdraws an endpoint, and removes its TAP from whichever namespace has it. With `isPresent`, the MAC on a shared TAP
+   * stays announced, without names. Rejects with OverlaydError while the TAP is busy; the endpoint is kept then.
+   */
+  async close(id: string, isPresent = false): Promise<void> {
+    const link = this.#links.get(id);
+    if (link === undefined) return;
+    const tap = tapOf(link.endpoint);
+    if (tap !== undefined) {
+      link.closing ??= this.#closeTap(link, tap).finally(() => (link.closing = undefined));
+      return link.closing;
+    }
+    this.#forget(link);
+    if (isPresent) this.#announce({ ...link, endpoint: { ...link.endpoint, workload: undefined } });
+    else if (!this.#hasSuccessor(link)) this.#withdraw(link, true);
+  }
+
+  /** A restarted container has a new endpoint with the same MAC, whose announcement must stay. */
+  #hasSuccessor({ endpoint: { runtime, network }, mac }: Link): boolean {
+    return [...this.#links.values()].some(
+      (other) =>
+        other.mac === mac && other.endpoint.network === network && other.endpoint.runtime === runtime,
+    );
+  }
+
+  #add(endpoint: Endpoint): Link {
+    const link = { endpoint, mac: parseMac(endpoint.mac) };
+    this.#links.set(endpoint.id, link);
+    return link;
+  }
+
+  #forget(link: Link): void {
+    this.#links.delete(link.endpoint.id);
+    this.#waiting.delete(link);
+    if (link.joined !== undefined) this.#options.networks.local.leave(link.joined.index, link.joined.user);
+  }
+
+  #networkOf({ endpoint, joined }: Link): JoinedNetwork | undefined {
+    const { networks } = this.#options;
+    return joined ? networks.joined.byIndex(joined.index) : networks.local.joinedAs(endpoint.network);
+  }
+
+  #join(link: Link, tap: string): JoinedNetwork {
+    const { id, network: networkId } = link.endpoint;
+    const user: NetworkUser = link.joined?.user ?? {
+      tap,
+      mac: link.mac,
+      name: () => nameOf(link.endpoint),
+      disconnect: () => this.close(id),
+    };
+    const network = this.#options.networks.local.join(networkId, user);
+    link.joined = { index: network.index, user };
+    this.#waiting.delete(link);
+    return network;
+  }
+
+  #openTap(link: Link, network: JoinedNetwork, name: string, netns: string | undefined): void {
+    const spec = { name, macQuota: MACS_MAX, reflect: false, binding: bindingOf(link, network) };
+    link.port = this.#options.networks.ports.open(network, { ...spec, ...(netns && { netns }) }).port;
+    this.#byPort.set(link.port, link);
+    link.vni = undefined;
+    this.#announce(link);
+  }
+
+  async #closeTap(link: Link, tap: string): Promise<void> {
+    const { ports } = this.#options.networks;
+    const port = this.#releasePort(link);
+    if (port !== undefined) await ports.close(port);
+    else if (!(await ports.sweep(tap))) {
+      throw new OverlaydError('OVL_TAP_BUSY', `TAP ${tap} cannot be removed: it is in use`, {
+        hint: 'Stop the process that uses it, or wait until it ends.',
+      });
+    }
+    this.#forget(link);
+  }
+
+  #releasePort(link: Link): number | undefined {
+    const { port } = link;
+    if (port !== undefined) this.#byPort.delete(port);
+    link.port = undefined;
+    this.#withdraw(link, false);
+    return port;
+  }
+
+  #handleDeletedTap(port: number): void {
+    const { networks, log } = this.#options;
+    const link = this.#byPort.get(port);
+    if (link === undefined) return;
+    const tap = tapOf(link.endpoint)!;
+    this.#releasePort(link);
+    log.info({ tap }, 'the interface of an endpoint is gone');
+    networks.ports.releaseDeleted(port, tap);
+  }
+
+  #restoreWaiting(): void {
+    const { local, ports } = this.#options.networks;
+    const { log } = this.#options;
+    for (const link of this.#waiting) {
+      const { network: networkId, netns: path } = link.endpoint;
+      const tap = tapOf(link.endpoint)!;
+      if (local.isGone(networkId)) {
+        log.warn({ tap }, 'removing an interface, because its network was removed while this host was down');
+        ports.sweep(tap).catch((err: unknown) => log.warn({ err, tap }, 'an interface could not be removed'));
+        this.#forget(link);
+      }
+      if (local.find(networkId) === undefined || !this.#waiting.has(link)) continue;
+      try {
+        const network = this.#join(link, tap);
+        const netns = path !== undefined && existsSync(path) ? path : undefined;
+        // Otherwise the TAP was never created, or it was deleted with its container.
+        if (ports.isHeld(tap) || netns !== undefined || interfaceIndex(tap) !== undefined)
+          this.#openTap(link, network, tap, netns);
+      } catch (err) {
+        if (!link.isFailureLogged)
+          log.error({ err, tap }, 'an interface of an earlier run could not be restored');
+        link.isFailureLogged = true;
+      }
+    }
+  }
+
+  /** Announces endpoints again after the host has joined their network, or after its VNI has changed. */
+  #followVnis(): void {
+    for (const link of this.#links.values()) {
+      if (link.port === undefined && link.endpoint.link !== 'shared') continue;
+      if (link.vni !== this.#networkOf(link)?.vni) this.#announce(link);
+    }
+  }
+
+  #announce(link: Link): void {
+    const { reconciler } = this.#options;
+    const { ips, floating = [], workload, published = [] } = link.endpoint;
+    const vni = this.#networkOf(link)?.vni;
+    const isFirst = link.vni !== vni;
+    link.vni = vni;
+    if (vni === undefined) return;
+    // Ports are announced together with the workload, so that other hosts do not send to a container before it starts.
+    const ports = workload === undefined ? [] : publishedRanges(published);
+    const { name = '', aliases = [], role } = workload ?? {};
+    reconciler.announce(vni, link.mac, { ips, name, aliases, ports, ...(role && { role }) });
+    if (isFirst && link.port !== undefined)
+      for (const ip of floating) reconciler.restoreIp(vni, link.mac, ip);
+  }
+
+  #withdraw(link: Link, forgetsMac: boolean): void {
+    const { reconciler } = this.#options;
+    const network = this.#networkOf(link);
+    if (network === undefined) return;
+    if (forgetsMac) reconciler.remove(network.index, link.mac);
+    else reconciler.withdraw(network.vni, link.mac);
+  }
+}
+
+function bindingOf({ mac, endpoint: { ips, floating = [] } }: Link, { guard }: JoinedNetwork): PortBinding {
+  return { mac, ips: [...ips, ...floating], ...(guard === 'off' && { isOpen: true }) };
+}

@@ -1,0 +1,107 @@
+/** Reports frames that the guard drops: a log line when it starts, and a doctor finding while it continues. */
+import { cidrContains } from '../../platform/config/address.ts';
+import type { Log } from '../../platform/base/log.ts';
+import { limited } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import { aged } from '../../platform/base/notices.ts';
+import { nameOf } from './endpoint.ts';
+import type { Endpoint } from './endpoint.ts';
+import type { OpenLink } from './links.ts';
+
+export interface Refusal {
+  /** A drop reason: `guard-ip`, … */
+  readonly reason: string;
+  readonly mac: string;
+  readonly ip: string | undefined;
+  /** Why the container cannot have an address that it claimed; undefined if it did not claim one. */
+  readonly why?: string;
+}
+
+interface Entry {
+  readonly endpoint: string;
+  readonly ip: string | undefined;
+  readonly finding: Finding;
+  readonly atMs: number;
+}
+
+/** After this time without drops, the next drop is logged again. */
+const KEPT_MS = 10 * 60_000;
+/** Limit for all containers; the oldest entry is removed first. */
+const ENTRIES_MAX = 1_024;
+const ALLOW_ALL = 'To allow this, create the network with --opt guard=off.';
+
+export class Refusals {
+  readonly #log: Pick<Log, 'warn' | 'info'>;
+  readonly #now: () => number;
+  /** By endpoint and reason. */
+  readonly #entries = new Map<string, Entry>();
+
+  constructor(log: Pick<Log, 'warn' | 'info'>, now: () => number) {
+    this.#log = log;
+    this.#now = now;
+  }
+
+  /** `subnets`: the subnets of the endpoint's network. */
+  note(link: OpenLink, refusal: Refusal, subnets: readonly string[]): void {
+    const finding = findingOf(link, refusal, subnets);
+    const key = `${link.endpoint.id} ${refusal.reason}`;
+    const before = this.#entries.get(key);
+    const earlier = before === undefined || this.#isOver(before) ? undefined : before.finding.severity;
+    // A harmless drop neither hides a harmful one nor prolongs its finding.
+    if (earlier === 'warn' && finding.severity === 'info') return;
+    this.#entries.delete(key);
+    this.#entries.set(key, { endpoint: link.endpoint.id, ip: refusal.ip, finding, atMs: this.#now() });
+    if (earlier === finding.severity) return;
+    if (this.#entries.size > ENTRIES_MAX) this.#entries.delete(this.#entries.keys().next().value!);
+    const { reason, mac, ip } = refusal;
+    const fields = { network: link.network.name, mac, reason, ...(ip !== undefined && { ip }) };
+    const text = `${finding.what}. ${finding.cure}`;
+    if (finding.severity === 'warn') this.#log.warn(fields, text);
+    else this.#log.info(fields, text);
+  }
+
+  /** Leaves out containers that are gone, or that have since been allowed to use the address. */
+  findings(endpointOf: (id: string) => Pick<Endpoint, 'floating'> | undefined): Finding[] {
+    const findings = [...this.#entries.values()].flatMap(({ endpoint, ip, finding, atMs }) => {
+      const known = endpointOf(endpoint);
+      const isOver = known === undefined || (ip !== undefined && known.floating?.includes(ip) === true);
+      return isOver ? [] : aged(finding, this.#now() - atMs);
+    });
+    return limited(findings);
+  }
+
+  #isOver({ atMs }: Entry): boolean {
+    return this.#now() - atMs > KEPT_MS;
+  }
+}
+
+function findingOf(
+  { endpoint, network }: OpenLink,
+  { reason, mac, ip, why }: Refusal,
+  subnets: readonly string[],
+): Finding & { readonly cure: string } {
+  const finding = (what: string, cure: string, severity: Finding['severity'] = 'warn') => ({
+    check: 'guard' as const,
+    severity,
+    what: `container ${nameOf(endpoint)} on network "${network.name}": ${what}`,
+    cure,
+  });
+  switch (reason) {
+    case 'guard-dhcp':
+      return finding('its DHCP server replies are refused', ALLOW_ALL);
+    case 'guard-ra':
+      return finding('its IPv6 router advertisements are refused', ALLOW_ALL);
+    case 'guard-mac':
+      return finding(`frames from MAC ${mac}, which is not its own, are refused`, ALLOW_ALL);
+    default:
+  }
+  if (ip === undefined) return finding('frames that hide their address are refused', ALLOW_ALL);
+  // This happens when a container on several networks replies on the wrong interface. Such frames could not have worked anyway.
+  if (!subnets.some((cidr) => cidrContains(cidr, ip)))
+    return finding(`packets from ${ip}, which is outside this network, are refused`, ALLOW_ALL, 'info');
+  const what = `address ${ip}, which is not its own, is refused`;
+  if (why !== undefined) return finding(`${what}: ${why}`, ALLOW_ALL);
+  const cure =
+    'A container with --cap-add NET_ADMIN may take a free address, once it announces it (arping -U).';
+  return finding(what, `${cure} ${ALLOW_ALL}`);
+}

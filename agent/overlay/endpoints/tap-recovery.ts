@@ -1,0 +1,76 @@
+/**
+ * Gets the descriptors of containers' TAPs back when this process may not enter their network namespaces and systemd has
+ * kept none: after `systemctl stop` before systemd 254, or after a run in the foreground. The privileged helper
+ * (names/helper.ts) opens them. They go into the descriptor store, where the data path looks first.
+ */
+import { existsSync } from 'node:fs';
+import type { Log } from '../../platform/base/log.ts';
+import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
+import { inNamespace } from '../../platform/io/netns.ts';
+import { SocketSource, isHelperAbsent, needsHelper } from '../../platform/io/socket-source.ts';
+import { tapOf } from './endpoint.ts';
+import type { Endpoint } from './endpoint.ts';
+
+export interface TapRecoveryOptions {
+  readonly descriptors: Pick<DescriptorStore, 'holds' | 'add' | 'dropRest'>;
+  readonly workers: number;
+  readonly log: Log;
+}
+
+export class TapRecovery {
+  readonly #options: TapRecoveryOptions;
+  readonly #helper = new SocketSource();
+
+  constructor(options: TapRecoveryOptions) {
+    this.#options = options;
+  }
+
+  /** Call at the start, before the endpoints are restored. The runtime's adapter retries and reports failures. */
+  async recoverAll(endpoints: readonly Endpoint[]): Promise<void> {
+    for (const endpoint of endpoints) {
+      if (endpoint.netns === undefined || !existsSync(endpoint.netns)) continue;
+      try {
+        await this.recover(endpoint);
+      } catch (err) {
+        this.#options.log.debug(
+          { err, tap: tapOf(endpoint) ?? '' },
+          "the helper could not open a container's TAP",
+        );
+        if (isHelperAbsent(err)) return;
+      }
+    }
+  }
+
+  /** Returns true if the helper was needed and has opened the TAP. Throws OverlaydError. */
+  async recover({ link, mac, netns }: Endpoint): Promise<boolean> {
+    const { descriptors, workers } = this.#options;
+    if (link === 'shared' || netns === undefined || descriptors.holds(link.tap) || !isClosedToUs(netns))
+      return false;
+    descriptors.add(link.tap, await this.#helper.openTap(netns, link.tap, mac, workers));
+    return true;
+  }
+
+  /**
+   * Closes the descriptors of the earlier run that nothing has taken, so call it when all other TAPs are open. The TAPs of
+   * `endpoints` are kept, because their networks may still be unknown.
+   */
+  closeUnused(endpoints: readonly Endpoint[]): void {
+    const { descriptors, log } = this.#options;
+    const wanted = new Set(endpoints.map(tapOf));
+    const names = descriptors.dropRest((name) => wanted.has(name));
+    if (names.length > 0)
+      log.info({ tap: names.join(',') }, 'closed TAPs from an earlier run that belong to no endpoint');
+  }
+
+  close(): void {
+    this.#helper.close();
+  }
+}
+
+function isClosedToUs(netns: string): boolean {
+  try {
+    return inNamespace(netns, () => false);
+  } catch (error) {
+    return needsHelper(error);
+  }
+}

@@ -1,0 +1,39 @@
+/**
+ * Keeps this host's own traffic to its containers in the main routing table.
+ *
+ * The host sends to containers from one of its ordinary addresses, so that containers on other hosts can reply. On a host with several
+ * uplinks, a rule such as `from ADDRESS lookup 8` would send those packets to an uplink. Only where that happens, overlayd adds the
+ * rule `from ADDRESS to SUBNET lookup main` before it. Rules that divert all traffic, such as a VPN's, are left to the doctor.
+ */
+import { firstAddress } from '../../../proto/networks/cidr.ts';
+import { lookUpRoute } from '../../platform/io/route-lookup.ts';
+import { addMainRule, precedingRules, removeMainRule } from '../../platform/io/routing-rules.ts';
+
+/**
+ * Adds and removes the bypass rules for these subnets. `link` is the host link's interface index. Throws OverlaydError.
+ */
+export function syncBypassRules(link: number | undefined, family: 4 | 6, subnets: readonly string[]): void {
+  const rules = precedingRules(family);
+  const firstForeign = rules.find(({ own }) => own === undefined)?.priority;
+  const sources = new Map<string, string>();
+  for (const subnet of firstForeign === undefined ? [] : subnets) {
+    const route = lookUpRoute({ to: addressIn(subnet) });
+    if (route?.source !== undefined && route.device === link) sources.set(subnet, route.source);
+  }
+  const diverted = [...sources].filter(
+    ([to, from]) => lookUpRoute({ to: addressIn(to), from })?.device !== link,
+  );
+  // Priority 0 belongs to the table of local addresses. A rule with the priority of an existing one comes after it.
+  const priority = (firstForeign ?? 1) - 1;
+  for (const { own } of rules) {
+    if (own === undefined) continue;
+    if (sources.get(own.to) !== own.from || diverted.some(([to]) => to === own.to)) removeMainRule(own);
+  }
+  for (const [to, from] of diverted) addMainRule({ from, to, priority });
+}
+
+/** An address that the route to the subnet covers. */
+export function addressIn(subnet: string): string {
+  const [address = '', length] = subnet.split('/');
+  return length === (address.includes(':') ? '128' : '32') ? address : firstAddress(subnet);
+}

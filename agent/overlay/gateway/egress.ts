@@ -1,0 +1,196 @@
+/**
+ * Outbound access for one address family: the firewall rules, and the routes through the host link. The rules keep
+ * outsiders out of the overlay networks, so they are installed before the routes and removed after them.
+ *
+ * A failed update removes nothing: a subnet whose route exists keeps working with the rules that it has.
+ */
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import type { Log } from '../../platform/base/log.ts';
+import { HOST_LINK } from '../../platform/config/defaults.ts';
+import type { HostConntrack } from '../../platform/conntrack/host.ts';
+import { hostLinkRoutes } from '../networks/local-routes.ts';
+import type { Chain } from './chains.ts';
+import { Firewall } from './firewall.ts';
+import type { Leftover } from './firewall.ts';
+import { hostLinkExists } from './host-link.ts';
+import type { HostLink } from './host-link.ts';
+import { IPTABLES_MISSING, IPTABLES_UNUSABLE, iptablesProgram } from './iptables.ts';
+import type { IsolationFeature } from './isolation/feature.ts';
+import { forwardingFix, isIpv6Off } from './kernel-settings.ts';
+import { chainsFor } from './rules.ts';
+import type { GatewayTarget } from './rules.ts';
+import type { Link } from './plan.ts';
+
+const IPV6_OFF = 'OVL_IPV6_OFF';
+/** The error codes of failures that last until the operator acts. */
+const PERMANENT_FAILURES = [IPV6_OFF, IPTABLES_MISSING, IPTABLES_UNUSABLE];
+
+export interface EgressOptions {
+  readonly family: 4 | 6;
+  readonly link: HostLink;
+  /** The address that this host advertises. */
+  readonly source: () => string;
+  /** The chains of published ports. */
+  readonly chains: () => readonly Chain[];
+  readonly conntrack: HostConntrack;
+  readonly isolation: Pick<IsolationFeature, 'refresh'>;
+  readonly log: Log;
+}
+
+export class Egress {
+  readonly #options: EgressOptions;
+  readonly #firewall: Firewall;
+  #failure: Error | undefined;
+  /** Why the kernel refused rules of published ports. */
+  #refused: Error | undefined;
+  /** The kernel may contain rules or routes of overlayd. */
+  #mayHaveRules = hostLinkExists();
+  #desired: readonly Link[] = [];
+  #working: readonly Link[] = [];
+
+  constructor(options: EgressOptions) {
+    this.#options = options;
+    this.#firewall = new Firewall(options.family, options.conntrack);
+  }
+
+  /**
+   * Whether periodic syncs are unnecessary: nothing needs a retry, and the kernel reports rule changes (legacy iptables
+   * does not).
+   */
+  get isSettled(): boolean {
+    if (this.#refused !== undefined || this.#firewall.leftover !== undefined) return false;
+    if (this.#failure !== undefined) return codeOf(this.#failure) === IPV6_OFF;
+    return this.#working.length === 0 || this.#firewall.variant === 'nft';
+  }
+
+  /** Why the last update failed. */
+  get failure(): Error | undefined {
+    return this.#failure;
+  }
+
+  /** The links that pass traffic. */
+  get working(): readonly Link[] {
+    return this.#working;
+  }
+
+  /**
+   * The links that work or are expected to after the next attempt. Docker sets a container's default route and ports
+   * only when the container starts, so a temporary failure must not withhold them.
+   */
+  get expected(): readonly Link[] {
+    return PERMANENT_FAILURES.includes(codeOf(this.#failure)) ? this.#working : this.#desired;
+  }
+
+  /** Installs the rules and routes for these links, ignoring those of the other address family. Never rejects. */
+  async sync(links: readonly Link[]): Promise<void> {
+    const desired = links.filter(({ family }) => family === this.#options.family);
+    try {
+      if (desired.length > 0) await this.#install(desired);
+      else if (this.#mayHaveRules) await this.#clear();
+      this.#working = desired;
+      this.#failure = undefined;
+    } catch (error) {
+      const routes = hostLinkRoutes();
+      this.#working = desired.filter(({ subnet }) => routes.includes(subnet));
+      this.#fail(error as Error);
+    }
+    this.#desired = desired;
+  }
+
+  async #install(links: readonly Link[]): Promise<void> {
+    const { family, link, source, chains, log } = this.#options;
+    const subnets = links.map(({ subnet }) => subnet);
+    this.#mayHaveRules = true;
+    link.open();
+    // The isolation rules must cover the new interface before its first route lets packets through.
+    if (this.#working.length === 0) this.#options.isolation.refresh();
+    if (family === 6 && isIpv6Off(HOST_LINK))
+      throw new OverlaydError(IPV6_OFF, 'IPv6 is disabled on this host');
+    const targets = this.#gatewayTargets(links);
+    const { isChanged, refused } = await this.#firewall.sync(chainsFor(links, targets), chains());
+    if (refused !== undefined && refused.message !== this.#refused?.message)
+      log.warn({ err: refused }, `firewall rules of published ports were refused for IPv${family}`);
+    this.#refused = refused;
+    if (isChanged) log.info({}, `firewall rules of the host link were set for IPv${family}`);
+    link.sync(family, subnets, source());
+    // The kernel chooses a source address for a new route only once the route exists.
+    const chosen = this.#gatewayTargets(links);
+    if (chosen.some(({ host }, i) => host !== targets[i]?.host))
+      await this.#firewall.sync(chainsFor(links, chosen), chains());
+  }
+
+  #gatewayTargets(links: readonly Link[]): GatewayTarget[] {
+    const { link, source } = this.#options;
+    const gateways = links.flatMap(({ gateway }) => gateway ?? []);
+    return gateways.map((gateway) => ({ gateway, host: link.sourceTowards(gateway, source()) }));
+  }
+
+  async #clear(): Promise<void> {
+    this.#refused = undefined;
+    this.#options.link.removeRoutes(this.#options.family);
+    await this.#firewall.remove();
+    this.#mayHaveRules = this.#firewall.leftover !== undefined;
+  }
+
+  #fail(err: Error): void {
+    const { family, log } = this.#options;
+    if (this.#failure?.message !== err.message)
+      log.warn({ err }, `cannot update the firewall rules and routes for outbound access with IPv${family}`);
+    this.#failure = err;
+  }
+
+  findings(): Finding[] {
+    const { family } = this.#options;
+    const { leftover } = this.#firewall;
+    const withIpv6 = family === 4 ? '' : ' with IPv6';
+    const found = leftover === undefined ? [] : [leftoverFinding(family, leftover)];
+    if (this.#failure !== undefined) found.push(this.#failureFinding(this.#failure, withIpv6));
+    if (this.#working.length === 0) return found;
+    if (this.#refused !== undefined) {
+      const what = `newly published ports do not reach their containers${withIpv6}: ${this.#refused.message}`;
+      const cure = 'Load the kernel module for the rule that the message names, or do not publish that port.';
+      found.push({ check: 'host-link', severity: 'warn', what, cure });
+    }
+    const cure = forwardingFix(family);
+    if (cure !== undefined) {
+      const what = `containers reach this host, but nothing beyond${withIpv6}: IP forwarding is off`;
+      found.push({ check: 'host-link', severity: 'info', what, cure });
+    }
+    return found;
+  }
+
+  #failureFinding(failure: Error, withIpv6: string): Finding {
+    const isCutOff = this.#working.length < this.#desired.length;
+    const effect = isCutOff
+      ? `containers have no outbound access${withIpv6}`
+      : `cannot update the firewall rules for outbound access and published ports${withIpv6}`;
+    const fixes = [
+      ...(failure instanceof OverlaydError && failure.hint !== undefined ? [failure.hint] : []),
+      ...(codeOf(failure) === IPV6_OFF ? ['To use IPv6, set net.ipv6.conf.all.disable_ipv6=0.'] : []),
+      ...(this.expected.length < this.#desired.length
+        ? ['Then restart the containers, which started without a default route.']
+        : []),
+    ];
+    return {
+      check: 'host-link',
+      severity: codeOf(failure) === IPV6_OFF ? 'info' : 'warn',
+      what: `${effect}: ${failure.message}`,
+      ...(fixes.length > 0 && { cure: fixes.join(' ') }),
+    };
+  }
+}
+
+function codeOf(error: Error | undefined): string {
+  return error instanceof OverlaydError ? error.code : '';
+}
+
+function leftoverFinding(family: 4 | 6, { variant, error }: Leftover): Finding {
+  const program = iptablesProgram(family, variant);
+  return {
+    check: 'host-link',
+    severity: 'warn',
+    what: `${program} contains old rules of overlayd, which can sync ports open, and overlayd cannot remove them: ${error.message}`,
+    cure: `${program}-save | grep -v OVERLAYD | ${program}-restore`,
+  };
+}

@@ -1,0 +1,301 @@
+/**
+ * Makes this host the gateway of its containers. It keeps the gateway rows in the packet core, and the host link, its routes
+ * and the firewall rules in the kernel, in line with this host's networks and published ports.
+ *
+ * Other programs may remove rules (`iptables -F`, a restart of dockerd), so the gateway syncs within five seconds after any
+ * change in the kernel, and once a minute. A sync that finds no change does not run iptables.
+ */
+import type { Finding } from '../../platform/base/finding.ts';
+import { CoalescedTask } from '../../platform/base/serial-queue.ts';
+import { unwatchAll, watchBatched } from '../../platform/base/signal.ts';
+import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
+import { ipFamily } from '../../platform/config/address.ts';
+import { HOST_LINK } from '../../platform/config/defaults.ts';
+import type { RunningConfig } from '../../platform/config/running.ts';
+import { defaultTapMtu } from '../../platform/config/underlay.ts';
+import { HostConntrack } from '../../platform/conntrack/host.ts';
+import type { Dataplane } from '../../datapath/dataplane/dataplane.ts';
+import type { EndpointChange, EndpointSource } from '../endpoints/endpoint.ts';
+import type { CloseOptions, Feature } from '../../platform/feature/feature.ts';
+import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
+import type { Gossip } from '../../cluster/gossip/gossip.ts';
+import { liveAddresses } from '../../cluster/gossip/members.ts';
+import { hostLinkRoutes, localRoutes } from '../networks/local-routes.ts';
+import type { OpenNetworks } from '../networks/open-networks.ts';
+import { failureCause, noGatewayCause, overlapCause, userGatewayCause } from './causes.ts';
+import type { Cause } from './causes.ts';
+import type { Chain } from './chains.ts';
+import { Egress } from './egress.ts';
+import type { EgressOptions } from './egress.ts';
+import { foreignFindings } from './foreign/findings.ts';
+import { HostLink, hostLinkExists } from './host-link.ts';
+import { isForwarding } from './kernel-settings.ts';
+import { KernelWatch } from './kernel-watch.ts';
+import { natRulesOf } from './nat-changes.ts';
+import type { NatRule } from './nat-changes.ts';
+import { gatewayNetworks, hasContainers } from './networks.ts';
+import type { RuntimeUse } from './networks.ts';
+import { hostRoute, planGateways } from './plan.ts';
+import type { GatewayNetwork, GatewayPlan, GatewayRow, Link } from './plan.ts';
+import { remoteAddresses } from './remote-addresses.ts';
+
+export interface GatewayOptions extends Pick<EgressOptions, 'isolation' | 'log'> {
+  readonly running: RunningConfig;
+  readonly dataplane: Dataplane;
+  readonly gossip: Pick<Gossip, 'swim' | 'changed'>;
+  readonly reconciler: Pick<Reconciler, 'view' | 'changed'>;
+  readonly networks: Pick<OpenNetworks, 'definitions' | 'joined' | 'egress'>;
+  readonly endpoints: Pick<EndpointSource, 'list' | 'watch'>;
+  /** The container runtime's own records of networks. */
+  readonly runtimeNetworks: { useOf(network: string): RuntimeUse; readonly networksChanged: Watchable };
+}
+
+/** The part of the kernel's configuration that published ports need. */
+export interface PortForwarding {
+  /** Virtual IPs that are routed to the packet core, although they belong to no network. */
+  readonly addresses: readonly string[];
+  /** Returns the NAT chains of one family. `source` is the address that this host advertises. */
+  readonly chains: (family: 4 | 6, source: string) => readonly Chain[];
+}
+
+const BATCH_SECONDS = 5;
+const AUDIT_SECONDS = 60;
+const FAMILIES = [4, 6] as const;
+const NO_NETWORK = -1;
+
+export class GatewayFeature implements Feature {
+  readonly conntrack: HostConntrack;
+  readonly #options: GatewayOptions;
+  readonly #isOn: boolean;
+  readonly #link: HostLink;
+  /** One for each of FAMILIES. */
+  readonly #egress: readonly Egress[];
+  readonly #task = new CoalescedTask(() => this.#sync());
+  #isStarted = false;
+  #unwatch: Unwatch | undefined;
+  #ports: PortForwarding | undefined;
+  /** The networks of the last sync, as JSON. */
+  #synced = '';
+  /** The rows in the packet core, by network index and subnet. */
+  #rows = new Map<string, GatewayRow>();
+  #refused: GatewayPlan['refused'] = [];
+  /** The subnets that have had a route through the host link at any time since the start. */
+  readonly #known = new Set<string>();
+
+  constructor(options: GatewayOptions) {
+    const { running, dataplane, isolation, log } = options;
+    const { underlayMtu, dataPathAddr, hasHostLink } = running.now;
+    this.#options = options;
+    this.#isOn = hasHostLink;
+    this.#link = new HostLink({ dataplane, mtu: defaultTapMtu(underlayMtu, ipFamily(dataPathAddr), false) });
+    const portRules = (family: 4 | 6): NatRule[] => natRulesOf(this.#portChains(family));
+    this.conntrack = new HostConntrack({ portRules, linked: hostLinkRoutes, log });
+    const source = (): string => running.now.advertiseAddr;
+    const shared = { link: this.#link, conntrack: this.conntrack, isolation, source, log };
+    this.#egress = FAMILIES.map(
+      (family) => new Egress({ ...shared, family, chains: () => this.#portChains(family) }),
+    );
+  }
+
+  /**
+   * Runs the first sync and starts to watch for changes. Call it after `setPortForwarding`: a sync without the ports of the
+   * previous run would remove their rules and reset their connections.
+   */
+  async start(): Promise<void> {
+    this.#isStarted = true;
+    if (this.#isOn) this.#unwatch = this.#watch();
+    await this.refresh();
+    await this.conntrack.start();
+  }
+
+  /** Takes effect with the next sync. */
+  setPortForwarding(ports: PortForwarding): void {
+    this.#ports = ports;
+  }
+
+  /** Syncs at once. Resolves when the kernel reflects all earlier changes, or the attempt has failed. Never rejects. */
+  async refresh(): Promise<void> {
+    if (this.#isStarted) await this.#task.run();
+  }
+
+  /** The networks for which this host is, or could be, the gateway. */
+  networks(): readonly GatewayNetwork[] {
+    return this.#isOn ? this.#allNetworks() : [];
+  }
+
+  /** Why this host is not the gateway of the network with this ID; undefined if it is. */
+  whyNoGateway(id: string): Cause | undefined {
+    if (this.#options.networks.egress.working(id).length > 0) return undefined;
+    const own = this.#allNetworks().filter((network) => network.id === id);
+    const name = own[0]?.name ?? id;
+    const refused = this.#refused.find(({ network }) => network === name);
+    if (refused !== undefined) return overlapCause(refused);
+    for (const network of own) {
+      const { gateway, userGateway } = network;
+      if (userGateway !== undefined) return userGatewayCause(network, this.#isHeld(id, userGateway));
+      const failure =
+        gateway === undefined ? undefined : this.#egress[FAMILIES.indexOf(ipFamily(gateway))]?.failure;
+      if (failure !== undefined) return failureCause(network, failure);
+    }
+    return noGatewayCause(name);
+  }
+
+  async findings(): Promise<Finding[]> {
+    // Rules that were just lost would look like the fault of another program.
+    if (this.#isOn) await this.refresh();
+    const { endpoints, running } = this.#options;
+    const cutOff = (severity: Finding['severity'], { why, cure }: Cause): Finding => ({
+      check: 'host-link',
+      severity,
+      what: `containers on this host have no outbound access: ${why}`,
+      cure,
+    });
+    const withoutRouter = this.#allNetworks().filter(
+      ({ id, userGateway }) =>
+        userGateway !== undefined && hasContainers(endpoints, id) && !this.#isHeld(id, userGateway),
+    );
+    return [
+      ...(await this.conntrack.findings()),
+      ...this.#refused.map((refused) => cutOff('info', overlapCause(refused))),
+      ...withoutRouter.map((network) => cutOff('warn', userGatewayCause(network, false))),
+      ...this.#egress.flatMap((egress) => [
+        ...egress.findings(),
+        ...(egress.failure === undefined ? foreignFindings(egress.working, running.now.advertiseAddr) : []),
+      ]),
+    ];
+  }
+
+  async close(options?: CloseOptions): Promise<void> {
+    this.#unwatch?.();
+    this.conntrack.close();
+    await this.#task.close();
+    if (options?.removeTaps !== true) return;
+    for (const egress of this.#egress) await egress.sync([]);
+    // The data path removes only the interfaces that this run has opened.
+    const { taps, hostLink } = this.#options.dataplane;
+    if (!taps.has(hostLink.port)) await this.#removeLeftover();
+  }
+
+  #watch(): Unwatch {
+    const { dataplane, gossip, reconciler, networks, endpoints, runtimeNetworks, log } = this.#options;
+    const refresh = (): void => void this.refresh();
+    dataplane.events.watch((event) => {
+      if (event.type !== 'tap-gone' || event.port !== dataplane.hostLink.port) return;
+      this.#link
+        .release()
+        .then(refresh, (err: unknown) => log.warn({ err }, 'cannot close the port of the deleted host link'));
+    });
+    const kernel = new KernelWatch();
+    const isPending = (): boolean =>
+      !kernel.isSupported || this.#refused.length > 0 || this.#egress.some(({ isSettled }) => !isSettled);
+    return unwatchAll(
+      () => kernel.close(),
+      networks.joined.changed.watch(refresh),
+      endpoints.watch((change) => this.#handleEndpoint(change)),
+      watchBatched([kernel.changed, gossip.changed.members], refresh, {
+        seconds: BATCH_SECONDS,
+        auditSeconds: AUDIT_SECONDS,
+        isPending,
+      }),
+      // Few of these changes concern the gateway. A new MAC, for example, does only if it takes a gateway address.
+      watchBatched(
+        [
+          endpoints,
+          runtimeNetworks.networksChanged,
+          networks.definitions.resolved,
+          gossip.changed.clusterRecords,
+          reconciler.changed.endpoints,
+        ],
+        () => {
+          if (JSON.stringify(this.#allNetworks()) !== this.#synced) refresh();
+        },
+        { seconds: BATCH_SECONDS },
+      ),
+    );
+  }
+
+  /** The store waits for this: an attached endpoint needs its outbound access, and a removed one must leave no flows behind. */
+  async #handleEndpoint({ before, after }: EndpointChange): Promise<void> {
+    if (after?.netns !== undefined && after.netns !== before?.netns) await this.refresh();
+    if (after === undefined && before !== undefined && before.link !== 'shared')
+      await this.conntrack.containerLeft(before.ips);
+  }
+
+  #allNetworks(): GatewayNetwork[] {
+    const { networks, endpoints, reconciler, runtimeNetworks } = this.#options;
+    const runtimeUse = (id: string): RuntimeUse => runtimeNetworks.useOf(id);
+    return gatewayNetworks({ ...networks, endpoints, runtimeUse, view: reconciler.view });
+  }
+
+  /** Whether a container or machine on the network has the address. */
+  #isHeld(network: string, ip: string): boolean {
+    const { networks, reconciler } = this.#options;
+    return reconciler.view.ipOwner(networks.definitions.find(network)?.vni ?? 0, ip) !== undefined;
+  }
+
+  /** Without IP forwarding DNAT cannot work, and the proxy handles all clients. */
+  #portChains(family: 4 | 6): readonly Chain[] {
+    if (!isForwarding(family)) return [];
+    return this.#ports?.chains(family, this.#options.running.now.advertiseAddr) ?? [];
+  }
+
+  async #sync(): Promise<void> {
+    const linked = new Set(hostLinkRoutes());
+    for (const subnet of linked) this.#known.add(subnet);
+    const networks = this.networks();
+    this.#synced = JSON.stringify(networks);
+    const hosts = [...liveAddresses(this.#options.gossip.swim).values()];
+    const plan = planGateways(
+      networks,
+      { routes: localRoutes(), hosts, remoteAddresses },
+      linked,
+      this.#known,
+    );
+    this.#refused = plan.refused;
+    const links = this.#isOn ? [...plan.links, ...(this.#ports?.addresses ?? []).map(addressLink)] : [];
+    for (const egress of this.#egress) await egress.sync(links);
+    if (!this.#isOn && hostLinkExists()) await this.#removeLeftover();
+    const working = this.#egress.flatMap((egress) => egress.working);
+    this.#writeRows(plan.rows, working);
+    this.#options.networks.egress.set(
+      working,
+      this.#egress.flatMap((egress) => egress.expected),
+    );
+  }
+
+  async #removeLeftover(): Promise<void> {
+    await this.#link
+      .removeLeftover()
+      .catch((err: unknown) => this.#options.log.warn({ err }, `cannot remove the interface ${HOST_LINK}`));
+  }
+
+  /** Writes all rows every time, because the packet core drops the rows of a network whose VNI changes. */
+  #writeRows(planned: readonly GatewayRow[], working: readonly Link[]): void {
+    // Networks may have been removed while iptables ran.
+    const present = new Set(this.#allNetworks().map(({ index }) => index));
+    const rows = new Map(
+      planned
+        .filter(({ network }) => present.has(network))
+        .map((row) => [`${row.network} ${row.subnet}`, row]),
+    );
+    // A deletion removes the network's rows of both families. The remaining one is written again below.
+    const gone = new Set(
+      [...this.#rows].flatMap(([key, { network }]) =>
+        present.has(network) && !rows.has(key) ? network : [],
+      ),
+    );
+    this.#options.dataplane.apply([
+      ...[...gone].map((network) => ({ op: 'gateway-del', network }) as const),
+      ...[...rows.values()].map((row) => ({
+        ...row,
+        hasEgress: working.some((link) => link.network === row.network && link.subnet === row.subnet),
+      })),
+    ]);
+    this.#rows = rows;
+  }
+}
+
+/** The link to a single address that belongs to no network. */
+function addressLink(ip: string): Link {
+  return { network: NO_NETWORK, id: '', family: ipFamily(ip), subnet: hostRoute(ip), masquerade: false };
+}

@@ -1,0 +1,218 @@
+/**
+ * Keeps overlayd's iptables chains in the kernel, for one address family.
+ *
+ * iptables is run only if the kernel's rules or the desired rules have changed. A port that is no longer published is
+ * closed even if other changes fail, because the next container may get the same address.
+ */
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { HostConntrack } from '../../platform/conntrack/host.ts';
+import { nftDeleteRules, nftRules } from '../../platform/io/nft-ruleset.ts';
+import { readRules, repairsFor } from './chains.ts';
+import type { Chain, Saved } from './chains.ts';
+import { IPTABLES_MISSING, Iptables, nftTableOf } from './iptables.ts';
+import type { Listing, Variant } from './iptables.ts';
+import { activeNatRules, natDifference, natRulesOf } from './nat-changes.ts';
+import type { NatRule } from './nat-changes.ts';
+import { rulesVersion, variantsWithOwnChains } from './variants.ts';
+import type { RulesVersion } from './variants.ts';
+
+interface SyncResult {
+  /** Rules were added or removed. */
+  readonly isChanged: boolean;
+  readonly refused?: Error;
+}
+
+/** Chains of overlayd that remain in the variant of iptables that it does not use. */
+export interface Leftover {
+  readonly variant: Variant;
+  readonly error: Error;
+}
+
+export class Firewall {
+  readonly #family: 4 | 6;
+  readonly #iptables: Iptables;
+  readonly #conntrack: HostConntrack | undefined;
+  #variant: Variant | undefined;
+  #leftover: Leftover | undefined;
+  /** How iptables printed rules that had just been written, where that differs from how overlayd writes them. */
+  readonly #printed = new Map<string, string>();
+  /** The chains of the last successful update. */
+  #written: readonly Chain[] | undefined;
+  /** The kernel's rules at this version were found equal to these chains. */
+  #verified: { readonly version: RulesVersion; readonly chains: string } | undefined;
+  /** The states of the NAT rules since the last report to `#conntrack`. */
+  #natStates: (readonly NatRule[])[] = [];
+
+  /** `conntrack` is told of every change of a NAT rule, and the sync waits until it has deleted the stale entries. */
+  constructor(family: 4 | 6, conntrack?: HostConntrack) {
+    this.#family = family;
+    this.#iptables = new Iptables(family);
+    this.#conntrack = conntrack;
+  }
+
+  /** The variant that the program `iptables` uses; undefined until a table exists. */
+  get variant(): Variant | undefined {
+    return this.#variant;
+  }
+
+  get leftover(): Leftover | undefined {
+    return this.#leftover;
+  }
+
+  /**
+   * Makes overlayd's chains equal to the given ones. The kernel may refuse a rule in `portChains`, such as one for a
+   * protocol that it lacks. Those chains then get no new rules, and the error is returned as `refused`. Throws
+   * OverlaydError.
+   */
+  async sync(chains: readonly Chain[], portChains: readonly Chain[] = []): Promise<SyncResult> {
+    const all = [...chains, ...portChains];
+    if (this.#isVerified(all)) return { isChanged: false };
+    try {
+      // The first attempt may fail because another program changed the rules, or held their lock.
+      return { isChanged: await this.#update(() => all).catch(() => this.#update(() => all)) };
+    } catch (error) {
+      try {
+        if (portChains.length === 0) throw error;
+        const isChanged = await this.#update((saved) => [...chains, ...this.#accepted(portChains, saved)]);
+        return { isChanged, refused: error as Error };
+      } catch (lastError) {
+        await this.#closeStalePorts(all);
+        throw lastError;
+      }
+    }
+  }
+
+  /** Removes all chains of overlayd. Does nothing if iptables is not installed. Throws OverlaydError. */
+  async remove(): Promise<void> {
+    await this.sync([]).catch((error: unknown) => {
+      if (!(error instanceof OverlaydError) || error.code !== IPTABLES_MISSING) throw error;
+    });
+  }
+
+  #isVerified(chains: readonly Chain[]): boolean {
+    if (this.#verified?.chains !== JSON.stringify(chains) || this.#variant === undefined) return false;
+    const [then, now] = [this.#verified.version, rulesVersion(this.#family)];
+    return now[this.#variant] !== undefined && now.nft === then.nft && now.legacy === then.legacy;
+  }
+
+  /** Returns whether rules were changed. */
+  async #update(desired: (saved: Saved) => readonly Chain[]): Promise<boolean> {
+    this.#verified = undefined;
+    let { listing, version } = await this.#list();
+    const saved = readRules(listing.text);
+    const chains = desired(saved);
+    const repairs = this.#repairs(listing, chains);
+    if (repairs !== '') {
+      this.#noteNatRules(saved);
+      await this.#iptables.apply(repairs, listing);
+    }
+    await this.#noteWritten(chains);
+    if (repairs !== '') {
+      ({ listing, version } = await this.#list());
+      this.#learnPrinted(readRules(listing.text), chains);
+    }
+    if (this.#repairs(listing, chains) === '') this.#verified = { version, chains: JSON.stringify(chains) };
+    await this.#removeFromOtherVariant(chains);
+    return repairs !== '';
+  }
+
+  /** The version is read first, so that a change during the listing is noticed later. */
+  async #list(): Promise<{ listing: Listing; version: RulesVersion }> {
+    const version = rulesVersion(this.#family);
+    const listing = await this.#iptables.list();
+    this.#variant = listing.variant;
+    return { listing, version };
+  }
+
+  #repairs({ text }: Listing, chains: readonly Chain[]): string {
+    const isSame = ({ rules }: Chain, actual: readonly string[]): boolean =>
+      rules.length === actual.length &&
+      rules.every((rule, i) => (this.#printed.get(rule) ?? rule) === actual[i]);
+    return repairsFor(text, chains, isSame);
+  }
+
+  #learnPrinted(saved: Saved, chains: readonly Chain[]): void {
+    this.#printed.clear();
+    for (const { table, name, rules } of chains) {
+      const actual = saved.get(table)?.get(name);
+      // A different length means that another program has just changed the chain.
+      if (actual?.length !== rules.length) continue;
+      for (const [i, rule] of rules.entries()) if (actual[i] !== rule) this.#printed.set(rule, actual[i]!);
+    }
+  }
+
+  /** Returns the port chains as the kernel last accepted them, without the ports that are no longer published. */
+  #accepted(portChains: readonly Chain[], saved: Saved): Chain[] {
+    return portChains.flatMap((chain) => {
+      const { table, name } = chain;
+      const written = this.#written?.find((each) => each.table === table && each.name === name);
+      const rules = written?.rules ?? saved.get(table)?.get(name);
+      const isStale = stalePortTest(chain.rules);
+      return rules === undefined ? [] : { ...chain, rules: rules.filter((rule) => !isStale(rule)) };
+    });
+  }
+
+  /** The last resort while iptables fails: deletes stale DNAT rules through netlink, from chains that are as they were written. */
+  async #closeStalePorts(desired: readonly Chain[]): Promise<void> {
+    if (this.#variant !== 'nft' || this.#written === undefined) return;
+    const table = nftTableOf(this.#family, 'nat');
+    const close = (chain: Chain): Chain => {
+      const isStale = stalePortTest(desired.find(({ name }) => name === chain.name)?.rules ?? []);
+      if (!chain.rules.some(isStale)) return chain;
+      const actual = nftRules(table, chain.name);
+      if (actual.length !== chain.rules.length) return chain;
+      nftDeleteRules(
+        table,
+        actual.filter((_, i) => isStale(chain.rules[i]!)),
+      );
+      return { ...chain, rules: chain.rules.filter((rule) => !isStale(rule)) };
+    };
+    const left = this.#written.map(close);
+    if (left.some((chain, i) => chain !== this.#written?.[i])) await this.#noteWritten(left);
+  }
+
+  /** After the host has switched between the variants, the old chains would sync their ports open. */
+  async #removeFromOtherVariant(chains: readonly Chain[]): Promise<void> {
+    this.#leftover = undefined;
+    const found = variantsWithOwnChains(this.#family);
+    if (chains.length > 0 && (found.length < 2 || this.#variant === undefined)) return;
+    for (const variant of found.filter((each) => each !== this.#variant)) {
+      try {
+        const iptables = new Iptables(this.#family, variant);
+        const listing = await iptables.list();
+        await iptables.apply(repairsFor(listing.text, []), listing);
+        this.#noteNatRules(readRules(listing.text));
+        await this.#noteWritten(chains);
+      } catch (error) {
+        this.#leftover = { variant, error: error as Error };
+      }
+    }
+  }
+
+  /** Remembers the NAT rules that the kernel has before a change. Repeated failures add no portChains states. */
+  #noteNatRules(saved: Saved): void {
+    const ours = new Map(Array.from(this.#printed, ([rule, printed]) => [printed, rule]));
+    const rules = activeNatRules(saved).map(({ chain, rule }) => ({ chain, rule: ours.get(rule) ?? rule }));
+    if (JSON.stringify(rules) !== JSON.stringify(this.#natStates.at(-1))) this.#natStates.push(rules);
+  }
+
+  async #noteWritten(chains: readonly Chain[]): Promise<void> {
+    const rules = natRulesOf(chains);
+    const change = natDifference(this.#natStates, rules);
+    this.#written = chains;
+    this.#natStates = [rules];
+    if (change.added.length + change.removed.length > 0)
+      await this.#conntrack?.rulesChanged({ family: this.#family, ...change });
+  }
+}
+
+/** Returns a test for DNAT rules that are not among `desired`. */
+function stalePortTest(desired: readonly string[]): (rule: string) => boolean {
+  const kept = new Set(desired);
+  return (rule) => rule.includes('-j DNAT ') && !kept.has(rule);
+}
+
+/** Reads all iptables rules, including those of other programs. Throws OverlaydError. */
+export async function savedRules(family: 4 | 6): Promise<Saved> {
+  return readRules((await new Iptables(family).list()).text);
+}

@@ -1,0 +1,163 @@
+/**
+ * Keeps containers away from the data and gossip ports of all hosts, and overlay containers away from Docker's bridges.
+ *
+ * A host recognises another one by its IP address, and a container's outbound traffic has the address of its host. So the host of the
+ * container must drop such packets, whether or not it has an overlay network with a gateway.
+ */
+import { TABLE } from '../../../../proto/state/interface.ts';
+import { monotonicMs } from '../../../platform/base/clock.ts';
+import type { Finding } from '../../../platform/base/finding.ts';
+import type { Log } from '../../../platform/base/log.ts';
+import { CoalescedTask } from '../../../platform/base/serial-queue.ts';
+import { unwatchAll, watchBatched } from '../../../platform/base/signal.ts';
+import type { Unwatch } from '../../../platform/base/signal.ts';
+import { HOST_LINK } from '../../../platform/config/defaults.ts';
+import type { RunningConfig } from '../../../platform/config/running.ts';
+import { FAR_AWAY, thisMachine } from '../../../platform/config/underlay.ts';
+import type { CloseOptions, Feature } from '../../../platform/feature/feature.ts';
+import type { Gossip } from '../../../cluster/gossip/gossip.ts';
+import { otherMembers } from '../../../cluster/gossip/members.ts';
+import { listLinks } from '../../../platform/io/links.ts';
+import type { Link } from '../../../platform/io/links.ts';
+import { lookUpRoute } from '../../../platform/io/route-lookup.ts';
+import type { JoinedNetworks } from '../../networks/joined.ts';
+import type { DownHosts } from '../../../cluster/peers/down-hosts.ts';
+import type { KnownPeers } from '../../../platform/store/known-peers.ts';
+import { KernelWatch } from '../kernel-watch.ts';
+import { Bridges } from './bridges.ts';
+import { HeldPorts, clusterPorts } from './cluster-ports.ts';
+import { IsolationTable } from './table.ts';
+
+export interface IsolationOptions {
+  readonly running: RunningConfig;
+  readonly gossip: Pick<Gossip, 'swim' | 'changed'>;
+  /** The ports of these hosts stay blocked for as long as the hosts are listed. */
+  readonly downHosts: Pick<DownHosts, 'list'>;
+  readonly known: Pick<KnownPeers, 'addresses'>;
+  /** Containers on the TAP of a whole network can send frames straight to this host's kernel. */
+  readonly joined: Pick<JoinedNetworks, 'list' | 'changed'>;
+  readonly log: Log;
+}
+
+const AUDIT_SECONDS = 60;
+/** Hosts join in bursts, so the update waits this long for further ones. */
+const DELAY_MS = 50;
+
+export class IsolationFeature implements Feature {
+  readonly #options: IsolationOptions;
+  readonly #table = new IsolationTable();
+  readonly #bridges = new Bridges();
+  readonly #held = new HeldPorts(this.#table.closedPorts());
+  /** Undefined with `--host-link off`, and after `close`. */
+  #unwatch: Unwatch | undefined;
+  #failure: Error | undefined;
+
+  constructor(options: IsolationOptions) {
+    this.#options = options;
+    if (!options.running.now.hasHostLink) {
+      this.#remove();
+      return;
+    }
+    const { gossip, joined } = options;
+    const kernel = new KernelWatch();
+    const task = new CoalescedTask(() => this.refresh(), { delayMs: DELAY_MS });
+    this.#unwatch = unwatchAll(
+      () => kernel.close(),
+      () => void task.close(),
+      joined.changed.watch(() => this.refresh()),
+      gossip.changed.clusterRecords.watch((changes) => {
+        if (changes.some(({ table }) => table === TABLE.vtep)) task.schedule();
+      }),
+      watchBatched([kernel.changed, gossip.changed.members], () => this.refresh(), {
+        auditSeconds: AUDIT_SECONDS,
+        isPending: () => this.#failure !== undefined && kernel.isSupported,
+      }),
+    );
+    this.refresh();
+  }
+
+  /** Brings the table up to date. Never throws. */
+  refresh(): void {
+    this.#attempt(() => this.#sync(listLinks()));
+  }
+
+  /** The container runtime calls this with the names of its bridges whenever it has listed its networks. */
+  setContainerBridges(names: readonly string[]): void {
+    this.#attempt(() => {
+      const links = listLinks();
+      this.#bridges.setContainerBridges(names, links);
+      this.#sync(links);
+    });
+  }
+
+  findings(): Finding[] {
+    if (this.#failure === undefined) return [];
+    return [
+      {
+        check: 'isolation',
+        severity: 'warn',
+        what: `containers on this host may reach the data and gossip ports of the cluster's hosts: ${this.#failure.message}`,
+        cure: 'Use Linux 5.1 or newer with the module nf_tables, and let no other program own the nftables table "inet overlayd".',
+      },
+    ];
+  }
+
+  close(options?: CloseOptions): void {
+    this.#unwatch?.();
+    this.#unwatch = undefined;
+    if (options?.removeTaps === true) this.#remove();
+  }
+
+  #sync(links: readonly Link[]): void {
+    const { running, gossip, known, downHosts, joined, log } = this.#options;
+    const { dataPort, gossipPort } = running.now;
+    const down = downHosts.list().map(({ addr }) => ({ ip: addr, port: gossipPort }));
+    const absent = [...known.addresses, ...down];
+    const ports = [
+      ...this.#held.update(monotonicMs(), clusterPorts(otherMembers(gossip.swim), absent, running.now)),
+    ];
+    const isWritten = this.#table.sync(
+      { dataPort, gossipPort, hasHostLink: links.some(({ name }) => name === HOST_LINK) },
+      {
+        overlay_interfaces: new Set([HOST_LINK, ...joined.list().flatMap(({ tap }) => tap ?? [])]),
+        other_bridges: new Set(this.#bridges.others(links, this.#underlay(links))),
+        cluster_ports4: new Set(ports.filter((key) => !key.includes(':'))),
+        cluster_ports6: new Set(ports.filter((key) => key.includes(':'))),
+      },
+    );
+    if (isWritten) log.debug({ count: ports.length }, 'the nftables table "inet overlayd" was written');
+  }
+
+  /** The interfaces with this host's cluster addresses, or with a default route. */
+  #underlay(links: readonly Link[]): Set<string> {
+    const { advertiseAddr, dataPathAddr } = this.#options.running.now;
+    const uplinks = Object.values(FAR_AWAY).map((to) => lookUpRoute({ to })?.device);
+    const own = thisMachine.addresses().filter(({ ip }) => ip === advertiseAddr || ip === dataPathAddr);
+    return new Set([
+      ...links.flatMap(({ index, name }) => (uplinks.includes(index) ? name : [])),
+      // An address can have a label such as "br0:1".
+      ...own.map(({ interfaceName }) => interfaceName.split(':')[0]!),
+    ]);
+  }
+
+  #attempt(update: () => void): void {
+    if (this.#unwatch === undefined) return;
+    try {
+      update();
+      this.#failure = undefined;
+    } catch (error) {
+      const err = error as Error;
+      if (this.#failure?.message !== err.message)
+        this.#options.log.warn({ err }, 'cannot sync containers away from the data and gossip ports');
+      this.#failure = err;
+    }
+  }
+
+  #remove(): void {
+    try {
+      this.#table.remove();
+    } catch (err) {
+      this.#options.log.warn({ err }, 'cannot remove the nftables table "inet overlayd"');
+    }
+  }
+}

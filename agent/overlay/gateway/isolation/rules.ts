@@ -1,0 +1,142 @@
+/**
+ * The chains and rules of the nftables table `inet overlayd`, as netlink attributes. In the syntax of nft:
+ *
+ *   input    iifname @overlay_interfaces goto own_ports
+ *            meta iifkind bridge iifname != @other_bridges goto own_ports
+ *   forward  iifname @overlay_interfaces jump cluster_ports
+ *            meta iifkind bridge iifname != @other_bridges goto cluster_ports
+ *            iifname overlayd0 meta oifkind bridge oifname != @other_bridges goto container_bridges
+ *
+ * The rules name the bridges that are exempt, so a new bridge is covered from its first packet, even while the daemon is down. Both
+ * hooks come after DNAT, so a published port that leads to port 7946 of a container stays open.
+ */
+import { PROTOCOL_NUMBERS } from '../../../platform/base/ip-protocols.ts';
+import { HOST_LINK } from '../../../platform/config/defaults.ts';
+import {
+  META,
+  NETWORK_HEADER,
+  REGISTER,
+  TRANSPORT_HEADER,
+  differs,
+  equals,
+  expression,
+  meta,
+  payload,
+  portBytes,
+  verdict,
+} from '../../../platform/io/nft-rules.ts';
+import type { NewChain } from '../../../platform/io/nft-rules.ts';
+import {
+  NFT_HOOK,
+  NFT_VERDICT,
+  nftName,
+  nftText,
+  nftU32,
+  nftValue,
+} from '../../../platform/io/nft-ruleset.ts';
+import { u32Bytes } from '../../../platform/io/netlink.ts';
+
+export interface RuleFacts {
+  readonly dataPort: number;
+  readonly gossipPort: number;
+  /** Rules for the host link need connection tracking, which would slow down a host that has no other use for it. */
+  readonly hasHostLink: boolean;
+}
+
+export type SetName = 'overlay_interfaces' | 'other_bridges' | 'cluster_ports4' | 'cluster_ports6';
+
+/** Before the filter tables, whose accept rules would otherwise count packets that are dropped here. */
+const PRIORITY = -10;
+const CT = { state: 0, status: 2 } as const;
+const [ESTABLISHED_OR_RELATED, DESTINATION_NAT] = [0x06, 0x20];
+const [SOURCE_PORT, DESTINATION_PORT] = [0, 2];
+/** The number of the first four bytes of REGISTER among the 32-bit registers. */
+const REGISTER32 = 8;
+
+/** Returns the chains in the order of creation: each chain comes before the chains that jump to it. */
+export function isolationChains({ dataPort, gossipPort, hasHostLink }: RuleFacts): NewChain[] {
+  const drop = [expression('counter', []), verdict(NFT_VERDICT.drop)];
+  const fromOverlay = [meta(META.iifname), lookup('overlay_interfaces')];
+  const fromBridge = containerBridge(META.iifkind, META.iifname);
+  const toBridge = [
+    meta(META.iifname),
+    equals(nftName(HOST_LINK)),
+    ...containerBridge(META.oifkind, META.oifname),
+  ];
+  const bridgeChain = {
+    name: 'container_bridges',
+    rules: [
+      [...connectionHas(CT.state, ESTABLISHED_OR_RELATED), verdict(NFT_VERDICT.accept)],
+      [...connectionHas(CT.status, DESTINATION_NAT), verdict(NFT_VERDICT.accept)],
+      drop,
+    ],
+  };
+  const { tcp, udp } = PROTOCOL_NUMBERS;
+  const toPort = (protocol: number, port: number): Uint8Array[] => hasPort(protocol, DESTINATION_PORT, port);
+  const ownPorts = [toPort(udp, dataPort), toPort(udp, gossipPort), toPort(tcp, gossipPort)];
+  // NAT keeps a container's source port. If that is the data port, the other host's frames look like replies and go to the container.
+  const fromDataPort = hasPort(udp, SOURCE_PORT, dataPort);
+  const clusterPorts = ([4, 6] as const).flatMap((family) => [
+    isClusterPort(family, DESTINATION_PORT),
+    [...fromDataPort, ...isClusterPort(family, SOURCE_PORT)],
+  ]);
+  return [
+    { name: 'own_ports', rules: ownPorts.map((port) => [...port, ...drop]) },
+    { name: 'cluster_ports', rules: clusterPorts.map((port) => [...port, ...drop]) },
+    ...(hasHostLink ? [bridgeChain] : []),
+    {
+      name: 'input',
+      base: { type: 'filter', hook: NFT_HOOK.input, priority: PRIORITY },
+      rules: [fromOverlay, fromBridge].map((from) => [...from, verdict(NFT_VERDICT.goto, 'own_ports')]),
+    },
+    {
+      name: 'forward',
+      base: { type: 'filter', hook: NFT_HOOK.forward, priority: PRIORITY },
+      rules: [
+        [...fromOverlay, verdict(NFT_VERDICT.jump, 'cluster_ports')],
+        [...fromBridge, verdict(NFT_VERDICT.goto, 'cluster_ports')],
+        ...(hasHostLink ? [[...toBridge, verdict(NFT_VERDICT.goto, bridgeChain.name)]] : []),
+      ],
+    },
+  ];
+}
+
+function containerBridge(kind: number, name: number): Uint8Array[] {
+  return [meta(kind), equals(nftName('bridge')), meta(name), lookup('other_bridges', true)];
+}
+
+function hasPort(protocol: number, portOffset: number, port: number): Uint8Array[] {
+  return [
+    meta(META.l4proto),
+    equals(Uint8Array.of(protocol)),
+    payload(TRANSPORT_HEADER, portOffset, 2),
+    equals(portBytes(port)),
+  ];
+}
+
+/** Looks up the destination address, the protocol and one of the ports as one key. */
+function isClusterPort(family: 4 | 6, portOffset: number): Uint8Array[] {
+  const [protocolFamily, offset, length] = family === 4 ? [2, 16, 4] : [10, 24, 16];
+  const next = REGISTER32 + length / 4;
+  return [
+    meta(META.nfproto),
+    equals(Uint8Array.of(protocolFamily)),
+    payload(NETWORK_HEADER, offset, length),
+    meta(META.l4proto, next),
+    payload(TRANSPORT_HEADER, portOffset, 2, next + 1),
+    lookup(`cluster_ports${family}`),
+  ];
+}
+
+function connectionHas(key: number, bits: number): Uint8Array[] {
+  const mask = [nftU32(3, 4), nftValue(4, u32Bytes(bits)), nftValue(5, u32Bytes(0))];
+  return [
+    expression('ct', [nftU32(1, REGISTER), nftU32(2, key)]),
+    expression('bitwise', [nftU32(1, REGISTER), nftU32(2, REGISTER), ...mask]),
+    differs(u32Bytes(0)),
+  ];
+}
+
+function lookup(set: SetName, isInverted = false): Uint8Array {
+  return expression('lookup', [nftText(1, set), nftU32(2, REGISTER), nftU32(5, Number(isInverted))]);
+}

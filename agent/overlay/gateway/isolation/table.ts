@@ -1,0 +1,192 @@
+/**
+ * Keeps the nftables table `inet overlayd` in the kernel. The table outlives the daemon, and every change to it is
+ * atomic.
+ *
+ * It is a separate table because nftables sets match thousands of hosts in constant time, and because a drop in it
+ * applies even if Docker, ufw or firewalld accept the packet in their tables.
+ */
+import { bytesToIp, ipToBytes } from '../../../../proto/address.ts';
+import { attributeOf, textOf, viewOf } from '../../../platform/io/netlink.ts';
+import { newChain } from '../../../platform/io/nft-rules.ts';
+import type { NewChain } from '../../../platform/io/nft-rules.ts';
+import {
+  NFT_NAME_BYTES,
+  nftChains,
+  nftChange,
+  nftCommit,
+  nftGeneration,
+  nftName,
+  nftNested,
+  nftRules,
+  nftSetKeys,
+  nftText,
+  nftU32,
+  nftValue,
+} from '../../../platform/io/nft-ruleset.ts';
+import type { NftTable } from '../../../platform/io/nft-ruleset.ts';
+import { portKey } from './cluster-ports.ts';
+import type { PortKey } from './cluster-ports.ts';
+import { isolationChains } from './rules.ts';
+import type { RuleFacts, SetName } from './rules.ts';
+
+export type Elements = Readonly<Record<SetName, ReadonlySet<string>>>;
+
+interface SetType {
+  /** The number by which the program nft knows the type of the key. The kernel only stores it. */
+  readonly type: number;
+  readonly length: number;
+  readonly encode: (element: string) => Uint8Array;
+  readonly decode: (key: Uint8Array) => string;
+}
+
+const TABLE: NftTable = { family: 'inet', table: 'overlayd' };
+/** A list of elements is one netlink attribute, which holds at most 64 KiB. */
+const ELEMENTS_PER_MESSAGE = 1_000;
+const TYPES = { ipv4: 7, ipv6: 8, protocol: 12, port: 13, interfaceName: 41 } as const;
+/** User data that tells nft to print a key in the byte order of this machine, as names need. */
+const HOST_BYTE_ORDER = Uint8Array.of(0, 4, 1, 0, 0, 0);
+
+const NAMES: SetType = { type: TYPES.interfaceName, length: NFT_NAME_BYTES, encode: nftName, decode: textOf };
+const SETS: Readonly<Record<SetName, SetType>> = {
+  overlay_interfaces: NAMES,
+  other_bridges: NAMES,
+  cluster_ports4: portsType(TYPES.ipv4, 4),
+  cluster_ports6: portsType(TYPES.ipv6, 16),
+};
+const SET_NAMES = Object.keys(SETS) as SetName[];
+
+interface Written {
+  readonly facts: string;
+  /** Identifies the chains and rules as they were written. */
+  readonly structure: string;
+  readonly elements: Elements;
+  /** The generation of the rule set at which the table was known to be complete. */
+  readonly generation: number | undefined;
+}
+
+export class IsolationTable {
+  #written: Written | undefined;
+
+  /** Reads from the kernel which ports of other hosts the table blocks. */
+  closedPorts(): PortKey[] {
+    return [...readSet('cluster_ports4'), ...readSet('cluster_ports6')];
+  }
+
+  /**
+   * Updates the set elements, or rewrites the whole table if its rules differ. Returns true after a rewrite. Throws
+   * OverlaydError.
+   */
+  sync(facts: RuleFacts, elements: Elements): boolean {
+    const generation = nftGeneration();
+    const actual = this.#intactElements(JSON.stringify(facts), generation);
+    const changes = [
+      ...(actual === undefined ? [...removal(), ...creation(isolationChains(facts))] : []),
+      ...SET_NAMES.flatMap((set) => elementChanges(set, actual?.[set] ?? new Set(), elements[set])),
+    ];
+    const kept = actual === undefined ? undefined : this.#written?.structure;
+    this.#written = undefined;
+    nftCommit(changes);
+    // A commit adds one to the generation, so any other value shows that another program has changed something as well.
+    const expected = generation === undefined ? undefined : generation + Number(changes.length > 0);
+    this.#written = {
+      facts: JSON.stringify(facts),
+      structure: kept ?? readStructure(),
+      elements,
+      generation: expected,
+    };
+    return actual === undefined;
+  }
+
+  /** Throws OverlaydError. */
+  remove(): void {
+    this.#written = undefined;
+    if (nftSetKeys(TABLE, 'other_bridges') !== undefined) nftCommit(removal());
+  }
+
+  /** The elements in the kernel; undefined if the chains or rules must be written. */
+  #intactElements(facts: string, generation: number | undefined): Elements | undefined {
+    const written = this.#written;
+    if (written?.facts !== facts) return undefined;
+    if (generation !== undefined && generation === written.generation) return written.elements;
+    if (written.structure === '' || readStructure() !== written.structure) return undefined;
+    return Object.fromEntries(SET_NAMES.map((set) => [set, readSet(set)])) as Record<SetName, Set<string>>;
+  }
+}
+
+/**
+ * Returns a fingerprint of the table's chains and rules, or '' if it has no rules. The chains of a dormant table are
+ * not listed.
+ */
+function readStructure(): string {
+  const rules = nftRules(TABLE).map(({ chain, handle, expressions }) => [
+    chain,
+    [...handle],
+    expressions.map(({ name }) => name),
+  ]);
+  const chains = nftChains(TABLE.family).filter(({ table }) => table === TABLE.table);
+  return rules.length === 0 ? '' : JSON.stringify([chains, rules]);
+}
+
+function readSet(set: SetName): Set<string> {
+  const { length, decode } = SETS[set];
+  return new Set(nftSetKeys(TABLE, set)?.flatMap((key) => (key.length === length ? decode(key) : [])));
+}
+
+/** Creating the table first makes its deletion succeed whether or not it existed. */
+function removal(): Uint8Array[] {
+  return [nftChange('newTable', TABLE), nftChange('deleteTable', TABLE)];
+}
+
+function creation(chains: readonly NewChain[]): Uint8Array[] {
+  const sets = SET_NAMES.map((set, id) => {
+    const { type, length } = SETS[set];
+    const order = SETS[set] === NAMES ? [attributeOf(13, HOST_BYTE_ORDER)] : [];
+    return nftChange('newSet', TABLE, [
+      nftText(2, set),
+      nftU32(4, type),
+      nftU32(5, length),
+      nftU32(10, id),
+      ...order,
+    ]);
+  });
+  return [nftChange('newTable', TABLE), ...sets, ...chains.flatMap((chain) => newChain(TABLE, chain))];
+}
+
+function elementChanges(
+  set: SetName,
+  actual: ReadonlySet<string>,
+  desired: ReadonlySet<string>,
+): Uint8Array[] {
+  const changes = (kind: 'newElements' | 'deleteElements', elements: readonly string[]): Uint8Array[] =>
+    Array.from({ length: Math.ceil(elements.length / ELEMENTS_PER_MESSAGE) }, (_, part) => {
+      const keys = elements
+        .slice(part * ELEMENTS_PER_MESSAGE, (part + 1) * ELEMENTS_PER_MESSAGE)
+        .map(SETS[set].encode);
+      const list = keys.map((key) => nftNested(1, [nftValue(1, key)]));
+      return nftChange(kind, TABLE, [nftText(2, set), nftNested(3, list)]);
+    });
+  const gone = [...actual].filter((element) => !desired.has(element));
+  const added = [...desired].filter((element) => !actual.has(element));
+  return [...changes('deleteElements', gone), ...changes('newElements', added)];
+}
+
+/** The key is an address, a protocol and a port, each padded to four bytes. nft packs the types of the parts in six bits each. */
+function portsType(addressType: number, addressBytes: number): SetType {
+  return {
+    type: (addressType << 12) | (TYPES.protocol << 6) | TYPES.port,
+    length: addressBytes + 8,
+    encode: (element) => {
+      const [ip = '', protocol, port] = element.split(' ');
+      const key = Buffer.concat([ipToBytes(ip) ?? new Uint8Array()], addressBytes + 8);
+      key.writeUInt8(Number(protocol), addressBytes);
+      key.writeUInt16BE(Number(port), addressBytes + 4);
+      return key;
+    },
+    decode: (key) =>
+      portKey(
+        bytesToIp(key.subarray(0, addressBytes)) ?? '',
+        key[addressBytes]!,
+        viewOf(key).getUint16(addressBytes + 4),
+      ),
+  };
+}

@@ -1,0 +1,73 @@
+/**
+ * The iptables rules of the host link, by table.
+ *
+ * filter: accepts forwarded traffic of the host link, because Docker's policy for FORWARD is DROP. The jump comes after
+ * DOCKER-USER, so that the user's own rules take precedence.
+ *
+ * mangle: drops what those ACCEPT rules must not let through: new connections into an overlay network other than to a
+ * published port, and connections from containers to Docker's bridges. It also drops TCP segments that conntrack
+ * considers invalid, which would leave without NAT. Other segments of an open connection pass, so that conntrack picks
+ * it up again after a flush.
+ *
+ * nat: masquerades outbound traffic, and DNATs connections to a gateway address to this host. The host does not get the
+ * gateway address itself, because its kernel would answer ARP for it on every interface, competing with the user's own
+ * router.
+ */
+import { ipFamily } from '../../platform/config/address.ts';
+import { HOST_LINK } from '../../platform/config/defaults.ts';
+import type { Chain } from './chains.ts';
+
+export interface LinkedSubnet {
+  readonly subnet: string;
+  readonly masquerade: boolean;
+}
+
+export interface GatewayTarget {
+  readonly gateway: string;
+  /** The address from which this host sends to the network. A UDP server replies from it, so requests must go to it. */
+  readonly host: string;
+}
+
+export function chainsFor(
+  subnets: readonly LinkedSubnet[],
+  gateways: readonly GatewayTarget[] = [],
+): Chain[] {
+  const masqueraded = subnets.filter(({ masquerade }) => masquerade);
+  return [
+    {
+      table: 'mangle',
+      name: 'OVERLAYD',
+      hook: 'FORWARD',
+      rules: [
+        '-m conntrack --ctstate RELATED,ESTABLISHED -j RETURN',
+        '-m conntrack --ctstate DNAT -j RETURN',
+        `-o ${HOST_LINK} -j DROP`,
+        `-i ${HOST_LINK} -o docker0 -j DROP`,
+        `-i ${HOST_LINK} -o br-+ -j DROP`,
+        `-i ${HOST_LINK} -p tcp -m conntrack --ctstate INVALID -j DROP`,
+      ],
+    },
+    {
+      table: 'filter',
+      name: 'OVERLAYD',
+      hook: 'FORWARD',
+      after: 'DOCKER-USER',
+      rules: [`-i ${HOST_LINK} -j ACCEPT`, `-o ${HOST_LINK} -j ACCEPT`],
+    },
+    {
+      table: 'nat',
+      name: 'OVERLAYD-POST',
+      hook: 'POSTROUTING',
+      rules: masqueraded.map(({ subnet }) => `-s ${subnet} ! -o ${HOST_LINK} -j MASQUERADE`),
+    },
+    ...(gateways.length === 0 ? [] : [gatewayChain(gateways)]),
+  ];
+}
+
+function gatewayChain(gateways: readonly GatewayTarget[]): Chain {
+  const rules = gateways.map(
+    ({ gateway, host }) =>
+      `-d ${gateway}/${ipFamily(gateway) === 4 ? 32 : 128} -i ${HOST_LINK} -j DNAT --to-destination ${host}`,
+  );
+  return { table: 'nat', name: 'OVERLAYD-GATEWAY', hook: 'PREROUTING', rules };
+}

@@ -1,0 +1,144 @@
+/**
+ * Sets up source-based routing in containers that are on several networks, so that a reply leaves through the network
+ * on which the request arrived. Otherwise the reply would follow the default route into another network, where the
+ * source address guard drops it.
+ *
+ * The rules and routes are in the container's namespace. They end with the container, and stay while overlayd is down.
+ */
+import { getOrInsert } from '../../../proto/maps.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import { limited } from '../../platform/base/finding.ts';
+import { CoalescedTask } from '../../platform/base/serial-queue.ts';
+import { unwatchAll, watchBatched } from '../../platform/base/signal.ts';
+import type { Unwatch } from '../../platform/base/signal.ts';
+import { ipFamily } from '../../platform/config/address.ts';
+import type { Endpoint, EndpointSource } from '../endpoints/endpoint.ts';
+import { gatewayFor } from '../networks/host-gateway.ts';
+import type { Feature } from '../../platform/feature/feature.ts';
+import { close } from '../../platform/io/libc.ts';
+import { setSourceRoute } from '../../platform/io/source-route.ts';
+import type { SourceRoute } from '../../platform/io/source-route.ts';
+import { SocketSource } from '../../platform/io/socket-source.ts';
+import type { NetworkDefinitions } from '../networks/definitions.ts';
+import type { EgressTable } from '../networks/egress.ts';
+
+export interface SourceRoutingOptions {
+  readonly endpoints: Pick<EndpointSource, 'list' | 'watch'>;
+  readonly definitions: Pick<NetworkDefinitions, 'find' | 'changed'>;
+  readonly egress: EgressTable;
+}
+
+/** The last attempt to set the routes of a container. */
+interface Attempt {
+  readonly name: string;
+  /** The routes, as JSON. */
+  readonly routes: string;
+  failure?: Error;
+}
+
+/** A network's routing table is this number plus its VNI, which is far above the table numbers that people choose. */
+const FIRST_TABLE = 1 << 24;
+const RETRY_SECONDS = 10;
+
+export class SourceRouting implements Feature {
+  readonly #options: SourceRoutingOptions;
+  readonly #sockets: SocketSource;
+  /** By network namespace. */
+  readonly #attempts = new Map<string, Attempt>();
+  readonly #task = new CoalescedTask(() => this.#sync());
+  readonly #unwatch: Unwatch;
+
+  constructor(options: SourceRoutingOptions, sockets = new SocketSource()) {
+    const { endpoints, definitions, egress } = options;
+    this.#options = options;
+    this.#sockets = sockets;
+    this.#unwatch = unwatchAll(
+      endpoints.watch(() => this.#task.schedule()),
+      watchBatched([definitions.changed, egress.changed], () => this.#retry(), {
+        seconds: RETRY_SECONDS,
+        isPending: () => [...this.#attempts.values()].some(({ failure }) => failure !== undefined),
+      }),
+    );
+  }
+
+  findings(): Finding[] {
+    const failed = [...this.#containers().keys()].flatMap((netns) => {
+      const { name, failure } = this.#attempts.get(netns) ?? {};
+      return failure === undefined ? [] : { name, failure };
+    });
+    return limited(
+      failed.map(({ name, failure }) => ({
+        check: 'published-ports',
+        severity: 'warn',
+        what: `container "${name}" is on several networks, and replies to external clients only via its default route: ${failure.message}`,
+        cure:
+          (failure instanceof OverlaydError ? failure.hint : undefined) ??
+          'Make the network with the published ports its default route: "docker network connect --gw-priority 1", on Docker 28 or newer.',
+      })),
+    );
+  }
+
+  close(): void {
+    this.#unwatch();
+    void this.#task.close();
+    this.#sockets.close();
+  }
+
+  #retry(): void {
+    for (const [netns, { failure }] of this.#attempts)
+      if (failure !== undefined) this.#attempts.delete(netns);
+    this.#sync();
+  }
+
+  /** The endpoints of started containers, by network namespace. */
+  #containers(): Map<string, Endpoint[]> {
+    const containers = new Map<string, Endpoint[]>();
+    for (const endpoint of this.#options.endpoints.list())
+      if (endpoint.netns !== undefined && endpoint.workload?.container !== undefined)
+        getOrInsert(containers, endpoint.netns, () => []).push(endpoint);
+    return containers;
+  }
+
+  #sync(): void {
+    const containers = this.#containers();
+    for (const netns of this.#attempts.keys()) if (!containers.has(netns)) this.#attempts.delete(netns);
+    for (const [netns, endpoints] of containers) {
+      const { name, container } = endpoints[0]!.workload!;
+      if (endpoints.length < 2 && container?.hasOtherNetworks !== true) continue;
+      const routes = endpoints.flatMap((endpoint) => this.#routesOf(endpoint));
+      const attempt: Attempt = { name, routes: JSON.stringify(routes) };
+      if (routes.length === 0 || this.#attempts.get(netns)?.routes === attempt.routes) continue;
+      this.#attempts.set(netns, attempt);
+      this.#set(netns, routes).catch((error: unknown) => {
+        attempt.failure = error as Error;
+      });
+    }
+  }
+
+  #routesOf({ network, ips }: Endpoint): SourceRoute[] {
+    const { definitions, egress } = this.#options;
+    const definition = definitions.find(network);
+    if (definition === undefined) return [];
+    return ips.flatMap((ip) => {
+      const gateway = gatewayFor(definition, ipFamily(ip), egress.working(network));
+      return gateway === undefined ? [] : { ip, gateway, table: FIRST_TABLE + definition.vni };
+    });
+  }
+
+  async #set(namespace: string, routes: readonly SourceRoute[]): Promise<void> {
+    const [netlink] = await this.#sockets.open(namespace, 'routes');
+    try {
+      for (const route of routes) {
+        const failure = setSourceRoute(netlink, route);
+        if (failure !== undefined)
+          throw new OverlaydError(
+            'OVL_SOURCE_ROUTE',
+            `the kernel refused a route for ${route.ip}: ${failure}`,
+          );
+      }
+    } finally {
+      close(netlink);
+    }
+  }
+}

@@ -1,0 +1,28 @@
+/** Inspects the kernel's two iptables rule sets, nf_tables and legacy, without running a program. */
+import { createHash } from 'node:crypto';
+import { nftChains, nftGeneration } from '../../platform/io/nft-ruleset.ts';
+import { legacyTables } from '../../platform/io/xtables.ts';
+import { isOwnChain } from './chains.ts';
+import { nftTableOf } from './iptables.ts';
+import type { Variant } from './iptables.ts';
+
+/** For each variant, a value that changes whenever its rules change; undefined if the kernel does not provide one. */
+export type RulesVersion = Readonly<Record<Variant, string | undefined>>;
+
+export function rulesVersion(family: 4 | 6): RulesVersion {
+  const legacy = legacyTables(family)?.reduce((hash, { bytes }) => hash.update(bytes), createHash('sha256'));
+  return { nft: nftGeneration()?.toString(), legacy: legacy?.digest('hex') };
+}
+
+/** The variants that contain chains of overlayd. Throws OverlaydError. */
+export function variantsWithOwnChains(family: 4 | 6): Variant[] {
+  const chains = nftGeneration() === undefined ? [] : nftChains(nftTableOf(family, '').family);
+  // A legacy table stores the name of a chain as the argument of an ERROR target.
+  const isInLegacy = legacyTables(family)?.some(({ bytes }) =>
+    /ERROR\0[^]{24}OVERLAYD/.test(bytes.toString('latin1')),
+  );
+  return [
+    ...(chains.some(({ name }) => isOwnChain(name)) ? (['nft'] as const) : []),
+    ...(isInLegacy === true ? (['legacy'] as const) : []),
+  ];
+}

@@ -1,0 +1,281 @@
+/**
+ * Implements `Addresses` with the pools of all networks (pool-set.ts). One timer drives them: it sends, requests and
+ * saves what is due.
+ *
+ * The pools avoid addresses that endpoints announce. Endpoints change often and listing them is slow, so a change does
+ * not wake the pools: they list the endpoints before they act, at most once a second.
+ */
+import { WireError } from '../../../proto/bytes.ts';
+import { TABLE } from '../../../proto/state/interface.ts';
+import type { StateChange } from '../../../proto/state/interface.ts';
+import { decodeRangeMessage, encodeRefuse } from '../../../proto/ipam/ask.ts';
+import { total, without } from '../../../proto/ipam/block.ts';
+import { everySeconds } from '../../platform/base/beat.ts';
+import { monotonicMs, wallMs } from '../../platform/base/clock.ts';
+import { DeadlineTimer } from '../../platform/base/deadline-timer.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import { limited } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import { polled, unwatchAll, watchBatched } from '../../platform/base/signal.ts';
+import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
+import { CollisionLog } from './collision-log.ts';
+import type { EndpointSeen } from './collisions.ts';
+import { findCollisions, seenAddresses } from './collisions.ts';
+import { addressFindings } from './findings.ts';
+import { HandOut } from './hand-out.ts';
+import type {
+  AddressCollision,
+  AddressHolder,
+  AddressRequest,
+  Addresses,
+  DockerRangeOptions,
+  HostRange,
+  Reclaimed,
+} from './interface.ts';
+import { rangesOf } from './host-ranges.ts';
+import type { NetworkPool } from './network-pool.ts';
+import type { PoolSetOptions } from './pool-set.ts';
+import { PoolSet } from './pool-set.ts';
+import { reclaim, unreclaimed } from './reclaiming.ts';
+import type { Unreclaimed } from './reclaiming.ts';
+
+export interface AddressPoolsOptions extends PoolSetOptions {
+  readonly endpoints: (vni: number) => Iterable<EndpointSeen>;
+  /** Rises with every change of `endpoints`. */
+  readonly endpointsVersion: () => number;
+  /** Signals that `alive` or `isSettled` may have changed. */
+  readonly members: Watchable;
+}
+
+const SOON_MS = 20;
+const RETRY_SECONDS = 10;
+const ENDPOINTS_CACHE_MS = 1_000;
+const PUMP_MAX_MS = 60_000;
+/** If the wall clock gains more than this on the monotonic clock, the machine was suspended. */
+const SLEPT_MS = 5_000;
+
+export class AddressPools implements Addresses {
+  readonly #options: AddressPoolsOptions;
+  readonly #pools: PoolSet;
+  readonly #handOut: HandOut;
+  readonly #collisionLog: CollisionLog;
+  readonly #clock = { now: (): number => this.#now(), soon: (): void => this.#soon() };
+  readonly #unwatch: Unwatch;
+  readonly #timer = new DeadlineTimer(() => this.#pump());
+  #isClosed = false;
+  /** Prevents re-entry: requests that are resumed during a pump must not start another pump. */
+  #isPumping = false;
+  #aheadMs = wallMs() - monotonicMs();
+  #alive = '';
+  #endpointsRead = { version: '', atMs: -Infinity };
+
+  constructor(options: AddressPoolsOptions) {
+    this.#options = options;
+    const { self, endpoints, networks, log } = options;
+    this.#pools = new PoolSet(options);
+    this.#handOut = new HandOut({ self, endpoints, pools: this.#pools, clock: this.#clock });
+    this.#collisionLog = new CollisionLog(log);
+    this.#unwatch = unwatchAll(
+      networks.changed.watch(() => this.#sync()),
+      // A new pool must learn which hosts are alive, too.
+      watchBatched([options.members, polled(() => this.#pools.opened)], () => this.#updateMembers()),
+      everySeconds(RETRY_SECONDS, () => this.#pools.retry(this.#now())),
+    );
+    this.#sync();
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#unwatch();
+    this.#timer.stop();
+  }
+
+  // Input
+
+  handleChanges(changes: readonly StateChange[]): void {
+    if (!changes.some(({ table }) => table === TABLE.range || table === TABLE.rangeReplica)) return;
+    this.#pools.handleChanges(changes);
+    // A change of ranges can cause or end a collision.
+    this.#endpointsRead.version = '';
+    this.#soon();
+  }
+
+  handleMessage(from: string, bytes: Uint8Array): void {
+    try {
+      const message = decodeRangeMessage(bytes);
+      const pool = this.#pools.byKey(message.pool);
+      if (pool !== undefined) pool.handleMessage(this.#now(), from, message);
+      else if (message.kind === 'ask') {
+        const { session } = message;
+        this.#options.send(
+          from,
+          encodeRefuse({ kind: 'refuse', pool: message.pool, session, reason: 'unknown-pool' }),
+        );
+      }
+    } catch (error) {
+      if (!(error instanceof WireError)) throw error;
+    }
+    this.#soon();
+  }
+
+  #sync(): void {
+    this.#pools.sync(this.#now());
+    this.#soon();
+  }
+
+  // Time
+
+  /** Returns the time. Every operation starts here, so this also brings the pools up to date. */
+  #now(): number {
+    const now = monotonicMs();
+    const aheadMs = wallMs() - now;
+    if (aheadMs > this.#aheadMs + SLEPT_MS) for (const { pool } of this.#pools) pool.invalidateLease(now);
+    this.#aheadMs = aheadMs;
+    this.#readEndpoints(now);
+    return now;
+  }
+
+  #readEndpoints(now: number): void {
+    const { self, endpoints, endpointsVersion } = this.#options;
+    const version = `${endpointsVersion()} ${this.#pools.opened}`;
+    const last = this.#endpointsRead;
+    if (version === last.version || now - last.atMs < ENDPOINTS_CACHE_MS) return;
+    this.#endpointsRead = { version, atMs: now };
+    for (const pool of this.#pools) {
+      const all = [...endpoints(pool.network.vni)];
+      pool.pool.space.setSeen(seenAddresses(pool, all));
+      this.#collisionLog.report(pool.network, findCollisions(pool, all, self));
+    }
+  }
+
+  #updateMembers(): void {
+    // Collisions also depend on the hosts that own ranges.
+    this.#endpointsRead = { version: '', atMs: -Infinity };
+    const now = this.#now();
+    const alive = [...this.#options.alive()].sort();
+    const isSettled = this.#options.isSettled();
+    const isNews = alive.join('\n') !== this.#alive;
+    this.#alive = alive.join('\n');
+    for (const pool of this.#pools) {
+      if (isNews) pool.pool.setAlive(new Set(alive));
+      pool.pool.setSettled(now, isSettled);
+    }
+    this.#pump();
+  }
+
+  #soon(): void {
+    if (!this.#isClosed && !this.#isPumping) this.#timer.armWithin(SOON_MS);
+  }
+
+  #pump(): void {
+    if (this.#isClosed || this.#isPumping) return;
+    this.#timer.stop();
+    this.#isPumping = true;
+    const now = this.#now();
+    let next = now + PUMP_MAX_MS;
+    for (const pool of this.#pools) {
+      if (pool.pool.nextDeadline() <= now) pool.pool.handleDeadline(now);
+      this.#flush(now, pool);
+      next = Math.min(next, pool.pool.nextDeadline());
+    }
+    this.#isPumping = false;
+    this.#timer.armWithin(Math.max(SOON_MS, next - now));
+  }
+
+  /** Saves before announcing; retried if the disk fails. */
+  #flush(now: number, pool: NetworkPool): void {
+    try {
+      pool.pump(now);
+    } catch (err) {
+      if (!(err instanceof OverlaydError)) throw err;
+      this.#options.log.error({ err, network: pool.network.name }, 'address ranges could not be saved');
+    }
+  }
+
+  // Addresses
+
+  restore(held: Iterable<{ readonly network: string; readonly ip: string }>): void {
+    this.#handOut.restore(held);
+  }
+
+  async request(networkId: string, options: AddressRequest): Promise<string> {
+    return this.#handOut.request(networkId, options);
+  }
+
+  release(networkId: string, address: string): Promise<void> {
+    this.#handOut.release(networkId, address);
+    return Promise.resolve();
+  }
+
+  /** Sets which containers have addresses. */
+  name(networkId: string, holders: Iterable<AddressHolder>): void {
+    this.#handOut.name(networkId, holders);
+  }
+
+  /** Names of the containers that last had the free addresses. */
+  formerHolders(networkId: string, family: 4 | 6): ReadonlySet<string> {
+    return this.#handOut.formerHolders(networkId, family);
+  }
+
+  /** Sets all containers, including stopped ones, that request a fixed address. */
+  keep(networkId: string, family: 4 | 6, fixed: Iterable<AddressHolder>): void {
+    this.#handOut.keep(networkId, family, fixed);
+  }
+
+  async dockerRange(networkId: string, { size, family }: DockerRangeOptions = {}): Promise<string> {
+    return this.#handOut.dockerRange(networkId, size, family);
+  }
+
+  async reclaim(host: string): Promise<readonly Reclaimed[]> {
+    return reclaim(this.#pools, host, this.#clock);
+  }
+
+  /** Frees the subnets that a removed host owned alone. `isCreator` must be true on one host only. */
+  forgetUnshared(host: string, isCreator: boolean): void {
+    for (const { pool } of this.#pools) if (pool.forgetUnshared(this.#now(), host, isCreator)) this.#soon();
+  }
+
+  unreclaimed(host: string): Unreclaimed[] {
+    return unreclaimed(this.#pools, host);
+  }
+
+  /** Whether this host may be the one to take over ranges of `host`. An observer's promise stays after a takeover. */
+  hasReplicaOf(host: string): boolean {
+    return [...this.#pools].some(({ pool }) => pool.holding.replicas.get(host)?.isPromised === false);
+  }
+
+  // Status
+
+  ranges(networkId: string): HostRange[] {
+    const rows = this.#pools
+      .of(networkId)
+      .flatMap((pool) => [...rangesOf(pool, this.#options.self, this.#now())]);
+    return rows.sort((a, b) => (a.host === b.host ? a.family - b.family : a.host < b.host ? -1 : 1));
+  }
+
+  collisions(networkId: string): AddressCollision[] {
+    const { endpoints, self } = this.#options;
+    const found = this.#pools
+      .of(networkId)
+      .flatMap((pool) => findCollisions(pool, [...endpoints(pool.network.vni)], self));
+    return found.sort((a, b) => (a.address < b.address ? -1 : 1));
+  }
+
+  findings(): Finding[] {
+    const alive = new Set(this.#options.alive());
+    return limited([...this.#pools].flatMap((pool) => addressFindings(pool, this.#now(), alive)));
+  }
+
+  /** Totals for metrics, by network name, of both families. */
+  totals(): { readonly name: string; readonly owned: number; readonly free: number }[] {
+    const totals = new Map<string, { owned: number; free: number }>();
+    for (const pool of this.#pools) {
+      const sum = totals.get(pool.network.name) ?? { owned: 0, free: 0 };
+      const { holding } = pool.pool;
+      sum.owned += Number(total(without(holding.allocation.own, holding.allocation.docker)));
+      sum.free += Number(pool.pool.free(this.#now()));
+      totals.set(pool.network.name, sum);
+    }
+    return [...totals].map(([name, sum]) => ({ name, ...sum }));
+  }
+}

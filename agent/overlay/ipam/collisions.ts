@@ -1,0 +1,83 @@
+/** Finds address collisions by comparing announced endpoints with the owners of ranges. */
+import { anyHolds, parseAddress } from '../../../proto/ipam/block.ts';
+import type { AddressCollision } from './interface.ts';
+import type { NetworkPool } from './network-pool.ts';
+
+/** An announced endpoint. */
+export interface EndpointSeen {
+  readonly mac: number;
+  readonly owner: string;
+  readonly ips: readonly string[];
+  /** Its host is dead; the record is kept for a while. */
+  readonly held?: boolean;
+}
+
+const SHOWN_MAX = 1_000;
+
+/** Announced addresses that this host did not allocate, each with its host; undefined if several hosts announce it. */
+export function seenAddresses(
+  pool: NetworkPool,
+  endpoints: readonly EndpointSeen[],
+): Map<bigint, string | undefined> {
+  const seen = new Map<bigint, string | undefined>();
+  for (const { ips, owner } of endpoints) {
+    for (const ip of ips) {
+      const address = parseAddress(ip, pool.family);
+      if (address === undefined || !anyHolds([pool.subnet], address) || pool.pool.space.isUsed(address))
+        continue;
+      seen.set(address, !seen.has(address) || seen.get(address) === owner ? owner : undefined);
+    }
+  }
+  return seen;
+}
+
+export function findCollisions(
+  pool: NetworkPool,
+  endpoints: readonly EndpointSeen[],
+  self: string,
+): AddressCollision[] {
+  const claims = new Map<bigint, Map<number, string>>();
+  for (const { mac, owner, ips } of endpoints) {
+    for (const ip of ips) {
+      const address = parseAddress(ip, pool.family);
+      if (address === undefined || !anyHolds([pool.subnet], address) || address === pool.gateway) continue;
+      const of = claims.get(address) ?? new Map<number, string>();
+      claims.set(address, of.set(mac, owner));
+    }
+  }
+  const collisions: AddressCollision[] = [];
+  const owners = ownersOf(pool, self);
+  for (const [address, macs] of claims) {
+    if (collisions.length >= SHOWN_MAX) break;
+    const hosts = [...new Set(macs.values())].sort();
+    const owner = owners.find(({ own }) => anyHolds(own, address));
+    const place = { address: pool.text(address), hosts, owner: owner?.host };
+    if (macs.size > 1) collisions.push({ ...place, kind: 'duplicate' });
+    else if (owner !== undefined && !hosts.includes(owner.host))
+      collisions.push({ ...place, kind: anyHolds(owner.docker, address) ? 'docker-range' : 'foreign' });
+  }
+  for (const address of pool.reclaimed) {
+    if (collisions.length >= SHOWN_MAX) break;
+    const owner = owners.find(({ own }) => anyHolds(own, address))?.host;
+    collisions.push({ address: pool.text(address), hosts: [self], owner, kind: 'reclaimed' });
+  }
+  return collisions;
+}
+
+interface Owner {
+  readonly host: string;
+  readonly own: readonly { base: bigint; bits: number }[];
+  readonly docker: readonly { base: bigint; bits: number }[];
+}
+
+function ownersOf(pool: NetworkPool, self: string): Owner[] {
+  const { holding } = pool.pool;
+  const owners: Owner[] = [{ host: self, own: holding.allocation.own, docker: holding.allocation.docker }];
+  for (const [host, { allocation: record }] of holding.peers) {
+    if (record === undefined || record.incarnation === 0 || holding.newOwners.has(record.incarnation))
+      continue;
+    if (!holding.allocation.closed.includes(record.incarnation))
+      owners.push({ host, own: record.allocation.own, docker: record.allocation.docker });
+  }
+  return owners;
+}

@@ -1,0 +1,76 @@
+/** Connects the address pools to gossip, replicated state and the API. */
+import type { StateNode } from '../../../proto/state/interface.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import type { Log } from '../../platform/base/log.ts';
+import type { Unwatch } from '../../platform/base/signal.ts';
+import type { RunConfig } from '../../platform/config/run-config.ts';
+import type { Feature } from '../../platform/feature/feature.ts';
+import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
+import { isRangeMessage } from '../../../proto/ipam/ask.ts';
+import type { Gossip } from '../../cluster/gossip/gossip.ts';
+import type { NetworkDefinitions } from '../networks/definitions.ts';
+import { AddressPools } from './address-pools.ts';
+import { ipamRoutes } from './api.ts';
+import { ipamMetrics } from './metrics.ts';
+
+export interface AddressesOptions {
+  readonly config: RunConfig;
+  readonly state: StateNode;
+  readonly gossip: Pick<Gossip, 'swim' | 'changed' | 'isAlone' | 'isSettled' | 'send' | 'onMessages'>;
+  readonly reconciler: Pick<Reconciler, 'view'>;
+  readonly definitions: NetworkDefinitions;
+  /** Whether the network is in this host's configuration. */
+  readonly isConfigured: (name: string) => boolean;
+  /** Resolves a network's name or id. Throws OverlaydError. */
+  readonly nameOf: (nameOrId: string) => string;
+  /** The epoch of this run of the daemon. */
+  readonly epoch: bigint;
+  readonly log: Log;
+}
+
+export class AddressesFeature implements Feature {
+  readonly pools: AddressPools;
+  readonly routes;
+  readonly metrics;
+  readonly #unwatch: Unwatch;
+
+  constructor(options: AddressesOptions) {
+    const { config, state, gossip, reconciler, definitions, isConfigured, epoch, log } = options;
+    const pools = new AddressPools({
+      self: config.nodeName,
+      session: Number(epoch),
+      leaseMs: config.rangeLeaseMs,
+      stateDir: config.stateDir,
+      state,
+      networks: definitions,
+      isConfigured: ({ name }) => isConfigured(name),
+      alive: () =>
+        gossip.swim
+          .members()
+          .flatMap(({ name, state: is }) => (is === 'alive' || is === 'suspect' ? [name] : [])),
+      isSettled: () => gossip.isSettled(),
+      endpoints: (vni) => reconciler.view.endpoints(vni),
+      endpointsVersion: () => reconciler.view.endpointsVersion,
+      members: gossip.changed.members,
+      send: (to, bytes) => gossip.send(to, bytes),
+      log,
+    });
+    gossip.onMessages({
+      isTheirs: isRangeMessage,
+      handle: (from, bytes) => pools.handleMessage(from, bytes),
+    });
+    this.#unwatch = gossip.changed.clusterRecords.watch((changes) => pools.handleChanges(changes));
+    this.pools = pools;
+    this.routes = ipamRoutes(pools, options.nameOf);
+    this.metrics = ipamMetrics(pools);
+  }
+
+  findings(): Finding[] {
+    return this.pools.findings();
+  }
+
+  close(): void {
+    this.#unwatch();
+    this.pools.close();
+  }
+}

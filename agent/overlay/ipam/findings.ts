@@ -1,0 +1,77 @@
+/** Explains why this host cannot allocate addresses in a network, for errors and for `overlayd doctor`. */
+import type { Obstacle } from '../../../proto/ipam/resumption.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import type { NetworkPool } from './network-pool.ts';
+
+/** The error for a host whose backup hosts have not confirmed its ranges. `what` names the request, such as "address". */
+export function unconfirmed(pool: NetworkPool, now: number, what: string): OverlaydError {
+  const { holding } = pool.pool;
+  const backupHosts = holding.allocation.backupHosts.map(({ name }) => name).join(', ');
+  const obstacle = pool.pool.obstacle(now);
+  const why =
+    obstacle === undefined
+      ? `this host cannot get further addresses while its backup host ${backupHosts} does not answer`
+      : `this host's range may have been taken over by ${backupHosts}, which has not answered yet`;
+  const [cause, fix] = obstacle === undefined ? ['', ''] : explain(obstacle);
+  return new OverlaydError(
+    'OVL_ADDRESSES_UNCONFIRMED',
+    `no ${what} in network "${pool.network.name}": ${why}${cause}`,
+    {
+      hint: `${fix}Bring ${backupHosts} back. If that host is permanently gone, take over its addresses: overlayd networks reclaim HOST.`,
+    },
+  );
+}
+
+function explain(obstacle: Obstacle): [cause: string, fix: string] {
+  switch (obstacle.reason) {
+    case 'no-lease':
+      return [', and this host has no valid lease (--range-lease)', ''];
+    case 'clock':
+      return [", and this host's clock has gone back since the lease was saved", 'Correct the clock. Or: '];
+    case 'no-witness':
+      return [', and no other host is reachable to confirm the range', 'Make any other host reachable. Or: '];
+    case 'unanswered':
+      return [
+        `, and ${obstacle.host} has not confirmed the range`,
+        `Run "overlayd doctor" on ${obstacle.host}. Or: `,
+      ];
+    case 'overlap':
+      return [`, and ${obstacle.host} owns a part of the range`, ''];
+    default:
+      return ['', ''];
+  }
+}
+
+export function addressFindings(pool: NetworkPool, now: number, alive: ReadonlySet<string>): Finding[] {
+  const { holding } = pool.pool;
+  const what = `IPv${pool.family} address`;
+  if (!holding.hasAllocation) return donorFindings(pool, what, alive);
+  if (holding.isValid(now) || now < holding.resumedUntilMs || pool.pool.obstacle(now)?.reason === 'starting')
+    return [];
+  const { message, hint = '' } = unconfirmed(pool, now, what);
+  return [{ check: 'addresses', severity: 'error', what: `new containers get ${message}`, cure: hint }];
+}
+
+/** A host without a range needs a live owner, and that owner needs a live backup host to record the transfer. */
+function donorFindings(pool: NetworkPool, what: string, alive: ReadonlySet<string>): Finding[] {
+  const { peers, newOwners } = pool.pool.holding;
+  const down = new Set<string>();
+  for (const [owner, { allocation: record }] of peers) {
+    if (record === undefined || record.incarnation === 0 || newOwners.has(record.incarnation)) continue;
+    const backupHosts = record.allocation.backupHosts.map(({ name }) => name);
+    if (!alive.has(owner)) down.add(owner);
+    else if (backupHosts.length === 0 || backupHosts.some((name) => alive.has(name))) return [];
+    else for (const name of backupHosts) down.add(name);
+  }
+  if (down.size === 0) return [];
+  const hosts = [...down].sort().join(', ');
+  return [
+    {
+      check: 'addresses',
+      severity: 'warn',
+      what: `new containers get no ${what} in network "${pool.network.name}": this host has no range yet, and cannot get one without ${hosts}`,
+      cure: `Bring ${hosts} back. If a host is permanently gone, run "overlayd networks reclaim HOST" on its backup host ("overlayd networks ranges").`,
+    },
+  ];
+}

@@ -1,0 +1,246 @@
+/**
+ * Allocates and releases addresses and blocks on this host. Each allocation is saved before it is returned. If this
+ * host has no free address, the request waits while other hosts are asked.
+ */
+import type { Block, Family } from '../../../proto/ipam/block.ts';
+import { anyHolds, parseAddress, parseBlock, widthOf } from '../../../proto/ipam/block.ts';
+import { ipFamily } from '../../platform/config/address.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { EndpointSeen } from './collisions.ts';
+import type { AddressHolder, AddressRequest } from './interface.ts';
+import type { NetworkPool } from './network-pool.ts';
+import type { PoolSet } from './pool-set.ts';
+import { keptForDocker, refusalOf, takenOn } from './refusals.ts';
+
+/** Drives the pools. */
+export interface PoolClock {
+  now(): number;
+  /** Schedules the next pump, shortly after, so that several changes share it. */
+  soon(): void;
+}
+
+export interface HandOutOptions {
+  readonly self: string;
+  readonly pools: PoolSet;
+  readonly clock: PoolClock;
+  readonly endpoints: (vni: number) => Iterable<EndpointSeen>;
+}
+
+const REQUEST_MS = 10_000;
+/** A container that moves may start here before its former host has withdrawn its record. */
+const WITHDRAWAL_MS = 500;
+/** Default size of a block for Docker, as a power of two. */
+const DOCKER_BITS = 8;
+const DOCKER_MIN_BITS = 3;
+
+export class HandOut {
+  readonly #options: HandOutOptions;
+
+  constructor(options: HandOutOptions) {
+    this.#options = options;
+  }
+
+  // Addresses
+
+  async request(networkId: string, options: AddressRequest): Promise<string> {
+    const { pools, clock } = this.#options;
+    const pool = pools.get(networkId, options.family);
+    const { block } = parseBlock(pool.network.subnet)!;
+    const suffix = `/${widthOf(pool.family) - block.bits}`;
+    if (options.purpose === 'gateway') return `${gatewayOf(pool, options.address)}${suffix}`;
+    const address = options.address === undefined ? undefined : readAddress(pool, options.address);
+    if (address !== undefined && this.#liveOwner(pool, address) !== undefined)
+      await pool.until(
+        () => (this.#liveOwner(pool, address) === undefined ? true : undefined),
+        WITHDRAWAL_MS,
+      );
+    const found = await pool.until(() => this.#take(pool, address, options), REQUEST_MS);
+    if (found !== undefined) return `${pool.text(found)}${suffix}`;
+    // The network was created on several hosts at once, and another host's definition won: its pool replaces this one.
+    if (pool.isRemoved) return this.request(networkId, options);
+    // The error names the answers of the other hosts, which stopAsking forgets.
+    const error = pool.nothing(clock.now(), 'address', address);
+    pool.pool.stopAsking();
+    throw error;
+  }
+
+  /** undefined: other hosts are being asked. */
+  #take(pool: NetworkPool, address: bigint | undefined, options: AddressRequest): bigint | undefined {
+    const { clock } = this.#options;
+    const now = clock.now();
+    // A new endpoint cannot be using the address yet.
+    const isNew = (options.purpose ?? 'endpoint') === 'endpoint';
+    const taking = pool.pool.take(now, address, options);
+    if ('reason' in taking) {
+      if (taking.reason !== 'wait') throw refusalOf(pool, address!, taking.reason);
+      if (address !== undefined) this.#checkElsewhere(pool, address);
+      clock.soon();
+      return undefined;
+    }
+    // Saved before it is returned; released again on failure.
+    try {
+      if (address !== undefined && isNew) this.#refuseSeen(pool, address);
+      pool.reclaimed.delete(taking.address);
+      pool.save(now);
+    } catch (error) {
+      pool.pool.release(taking.address);
+      throw error;
+    }
+    clock.soon();
+    return taking.address;
+  }
+
+  /** Throws if another host refused because the address is in use, or announces an endpoint with it. */
+  #checkElsewhere(pool: NetworkPool, address: bigint): void {
+    const refused = [...pool.pool.refusals].find(([, reason]) => reason === 'address-taken')?.[0];
+    const host = this.#seenOn(pool, address)?.owner ?? refused;
+    if (host === undefined) return;
+    const docker = pool.pool.holding.peers.get(host)?.allocation?.allocation.docker ?? [];
+    pool.pool.stopAsking();
+    if (anyHolds(docker, address)) throw keptForDocker(pool, address, host);
+    throw takenOn(pool, address, host);
+  }
+
+  /**
+   * Refuses an address in our range that a live host announces, for example one set by hand there. A dead host's record
+   * does not block it, because its container is probably being restarted here.
+   */
+  #refuseSeen(pool: NetworkPool, address: bigint): void {
+    const owner = this.#liveOwner(pool, address);
+    if (owner !== undefined) throw takenOn(pool, address, owner);
+  }
+
+  /** Another host that announces the address, and is alive. */
+  #liveOwner(pool: NetworkPool, address: bigint): string | undefined {
+    const seen = this.#seenOn(pool, address);
+    return seen?.held === true ? undefined : seen?.owner;
+  }
+
+  #seenOn(pool: NetworkPool, address: bigint): EndpointSeen | undefined {
+    const { self, endpoints } = this.#options;
+    const text = pool.text(address);
+    const seen = [...endpoints(pool.network.vni)].filter(
+      ({ owner, ips }) => owner !== self && ips.includes(text),
+    );
+    return seen.find(({ held }) => held !== true) ?? seen[0];
+  }
+
+  release(networkId: string, text: string): void {
+    const { pools, clock } = this.#options;
+    const [ip = ''] = text.split('/');
+    const family = ipFamily(ip);
+    const pool = pools.find(networkId, family);
+    const address = pool && parseAddress(ip, family);
+    if (pool === undefined || address === undefined) return;
+    if (pool.release(address)) pool.save(clock.now());
+    clock.soon();
+  }
+
+  /**
+   * Releases all addresses that the caller does not hold after a restart: they were allocated just before a crash and
+   * never used.
+   */
+  restore(held: Iterable<{ readonly network: string; readonly ip: string }>): void {
+    const { pools, clock } = this.#options;
+    const kept = new Map<NetworkPool, Set<bigint>>();
+    for (const { network, ip } of held) {
+      const family = ipFamily(ip);
+      const pool = pools.find(network, family);
+      const address = parseAddress(ip, family);
+      if (pool === undefined || address === undefined || pool.reclaimed.has(address)) continue;
+      kept.set(pool, (kept.get(pool) ?? new Set()).add(address));
+    }
+    for (const pool of pools) {
+      const { space } = pool.pool;
+      const keep = kept.get(pool) ?? new Set();
+      for (const address of space.used) {
+        if (keep.has(address)) continue;
+        pool.pool.release(address);
+        space.holders.forget(address);
+      }
+      for (const address of keep) if (!space.isUsed(address)) space.use(address);
+    }
+    clock.soon();
+  }
+
+  // Containers
+
+  name(networkId: string, holders: Iterable<AddressHolder>): void {
+    for (const { name, ip } of holders) {
+      const family = ipFamily(ip);
+      const address = parseAddress(ip, family);
+      if (address !== undefined) this.#options.pools.find(networkId, family)?.name(address, name);
+    }
+    this.#options.clock.soon();
+  }
+
+  formerHolders(networkId: string, family: Family): ReadonlySet<string> {
+    const past = this.#options.pools.find(networkId, family)?.pool.space.holders.past;
+    return new Set(Array.from(past?.values() ?? [], ({ name }) => name));
+  }
+
+  keep(networkId: string, family: Family, fixed: Iterable<AddressHolder>): void {
+    const addresses = new Map<bigint, string>();
+    for (const { name, ip } of fixed) {
+      const address = parseAddress(ip, family);
+      if (address !== undefined) addresses.set(address, name);
+    }
+    this.#options.pools.find(networkId, family)?.keep(addresses);
+    this.#options.clock.soon();
+  }
+
+  // Blocks
+
+  async dockerRange(networkId: string, size: number | undefined, family?: 4 | 6): Promise<string> {
+    const { pools, clock } = this.#options;
+    const network = pools.network(networkId);
+    const pool = pools.get(networkId, family ?? (network.subnet === undefined ? 6 : 4));
+    const { bits, least } = dockerSizes(pool.subnet, size);
+    const found =
+      (await pool.until(() => this.#docker(pool, bits, bits), REQUEST_MS / 2)) ??
+      (await pool.until(() => this.#docker(pool, bits, least), REQUEST_MS / 2));
+    if (found !== undefined) return found;
+    if (pool.isRemoved) return this.dockerRange(networkId, size, family);
+    throw pool.nothing(clock.now(), 'block of addresses');
+  }
+
+  #docker(pool: NetworkPool, bits: number, least: number): string | undefined {
+    const { clock } = this.#options;
+    const now = clock.now();
+    const block = pool.pool.dockerBlock(now, bits, least);
+    clock.soon();
+    if (block === undefined) return undefined;
+    pool.save(now);
+    return pool.blockText(block);
+  }
+}
+
+/** The preferred size, and the smallest one to accept. */
+function dockerSizes(subnet: Block, size: number | undefined): { bits: number; least: number } {
+  const most = subnet.bits - 2;
+  const wanted = size === undefined ? DOCKER_BITS : Math.ceil(Math.log2(size));
+  const bits = Math.max(0, Math.min(wanted, most));
+  return { bits, least: size === undefined ? Math.min(DOCKER_MIN_BITS, bits) : bits };
+}
+
+function gatewayOf(pool: NetworkPool, text: string | undefined): string {
+  const standing = pool.text(pool.gateway);
+  if (text === undefined || readAddress(pool, text) === pool.gateway) return standing;
+  throw new OverlaydError(
+    'OVL_GATEWAY_DIFFERS',
+    `the gateway of network "${pool.network.name}" is ${standing}, not ${text}`,
+    { hint: `Use ${standing}, which is the same on every host, or omit the gateway.` },
+  );
+}
+
+function readAddress(pool: NetworkPool, text: string): bigint {
+  const address = parseAddress(text.split('/')[0]!, pool.family);
+  if (address !== undefined) return address;
+  throw new OverlaydError(
+    'OVL_ADDRESS_INVALID',
+    `${JSON.stringify(text)} is not an IPv${pool.family} address`,
+    {
+      exitCode: 2,
+    },
+  );
+}

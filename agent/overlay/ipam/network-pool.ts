@@ -1,0 +1,329 @@
+/** Connects one address pool (proto/ipam) to its state file, its records and the requests that wait for it. */
+import { WireError, fromHex } from '../../../proto/bytes.ts';
+import type { StateNode } from '../../../proto/state/interface.ts';
+import { TABLE } from '../../../proto/state/interface.ts';
+import type { Ask, Refuse } from '../../../proto/ipam/ask.ts';
+import type { Block, Family } from '../../../proto/ipam/block.ts';
+import { addressText, anyHolds, blockText, parseAddress, parseBlock } from '../../../proto/ipam/block.ts';
+import type { HoldingEvent } from '../../../proto/ipam/holding.ts';
+import { RangePool } from '../../../proto/ipam/range-pool.ts';
+import { allocationKey } from '../../../proto/ipam/records.ts';
+import { systemRng } from '../../platform/base/entropy.ts';
+import { wallMs } from '../../platform/base/clock.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { Log } from '../../platform/base/log.ts';
+import { unconfirmed } from './findings.ts';
+import { RangeFile } from './range-file.ts';
+
+export interface PoolNetwork {
+  readonly id: string;
+  readonly name: string;
+  readonly vni: number;
+  readonly subnet: string;
+  readonly gateway: string | undefined;
+  /** This host created the network or has it in its configuration, so it may create the pool. */
+  readonly mayCreate: boolean;
+  /** This host created the network, and no configuration contains it. */
+  readonly isSoleCreator: boolean;
+}
+
+export interface PoolDeps {
+  readonly self: string;
+  readonly session: number;
+  readonly leaseMs: number;
+  readonly stateDir: string;
+  readonly state: StateNode;
+  readonly send: (to: string, bytes: Uint8Array) => void;
+  readonly log: Log;
+}
+
+/** Time to receive existing records after joining. */
+const CREATE_AFTER_MS = 2_000;
+const NAMED_MAX = 16;
+
+export class NetworkPool {
+  readonly network: PoolNetwork;
+  readonly family: Family;
+  readonly subnet: Block;
+  readonly pool: RangePool;
+  /** Addresses allocated here, in ranges that were taken over since. */
+  readonly reclaimed: Set<bigint>;
+  readonly #deps: PoolDeps;
+  readonly #file: RangeFile;
+  readonly #waiters = new Set<() => void>();
+  #isRemoved = false;
+  #badRecords = 0;
+
+  /** Throws OverlaydError. */
+  constructor(now: number, network: PoolNetwork, deps: PoolDeps) {
+    const { block, family } = parseBlock(network.subnet)!;
+    this.network = network;
+    this.family = family;
+    this.subnet = block;
+    this.#deps = deps;
+    this.#file = new RangeFile(deps.stateDir, { id: network.id, family, subnet: block }, deps.log);
+    const saved = this.#file.read();
+    this.reclaimed = new Set(saved?.reclaimed);
+    this.pool = new RangePool(
+      now,
+      {
+        self: deps.self,
+        pool: allocationKey(fromHex(network.id), family),
+        family,
+        subnet: block,
+        reserved: [this.gateway],
+        session: deps.session,
+        rng: systemRng(),
+        leaseMs: deps.leaseMs,
+        mayCreate: network.mayCreate,
+        isSoleCreator: network.isSoleCreator,
+        createAfterMs: CREATE_AFTER_MS,
+        wall: wallMs,
+      },
+      saved?.holding,
+    );
+    const { space } = this.pool;
+    for (const address of saved?.used ?? []) space.use(address, saved?.holders.get(address));
+    for (const [address, holder] of saved?.past ?? []) space.holders.keep(address, holder);
+  }
+
+  /** The network's gateway, or by default the first address, which is reserved. */
+  get gateway(): bigint {
+    const given = this.network.gateway && parseAddress(this.network.gateway, this.family);
+    return typeof given === 'bigint' ? given : this.subnet.base + 1n;
+  }
+
+  text(address: bigint): string {
+    return addressText(address, this.family);
+  }
+
+  blockText(block: Block): string {
+    return blockText(block, this.family);
+  }
+
+  learn(table: number, owner: string, keyHex: string, value: Uint8Array | undefined): void {
+    try {
+      if (table === TABLE.range) this.pool.learnAllocation(owner, value);
+      else this.pool.learnReplica(owner, keyHex, value);
+    } catch (error) {
+      if (!(error instanceof WireError)) throw error;
+      this.#badRecords++;
+    }
+  }
+
+  get badRecords(): number {
+    return this.#badRecords;
+  }
+
+  handleMessage(now: number, from: string, message: Ask | Refuse): void {
+    this.pool.handleMessage(now, from, message);
+  }
+
+  /** Releases an address, even if another host now owns its range. Returns whether the state must be saved. */
+  release(address: bigint): boolean {
+    const wasReclaimed = this.reclaimed.delete(address);
+    if (wasReclaimed) this.pool.holding.isDirty = true;
+    return this.pool.release(address) || wasReclaimed;
+  }
+
+  /** Sets an address's container; saved with the next change. */
+  name(address: bigint, name: string): void {
+    if (this.pool.space.holders.name(address, name)) this.pool.holding.isDirty = true;
+  }
+
+  /** Reserves exactly these addresses for containers that request them, running or not. */
+  keep(fixed: ReadonlyMap<bigint, string>): void {
+    if (this.pool.space.keep(fixed)) this.pool.holding.isDirty = true;
+  }
+
+  /** Saves the state. Throws OverlaydError. */
+  save(now: number): void {
+    this.pump(now, false);
+  }
+
+  /** Saves, publishes, sends and logs what is due. Throws OverlaydError if the disk fails. */
+  pump(now: number, wakes = true): void {
+    const { pool } = this;
+    const { state, send } = this.#deps;
+    // Before the flush, so that the file contains these changes.
+    const lost = pool.holding.events.some(({ type }) => type === 'lost');
+    if (lost) this.#noteLoss();
+    const { used, holders } = pool.space;
+    const writes = pool.flush(now, (holding) =>
+      this.#file.write({
+        holding,
+        used,
+        reclaimed: this.reclaimed,
+        holders: holders.now,
+        past: holders.past,
+      }),
+    );
+    if (pool.holding.events.some(({ type }) => type === 'lost') && !lost) this.#noteLoss();
+    for (const { table, key, value } of writes) {
+      const number = table === 'allocation' ? TABLE.range : TABLE.rangeReplica;
+      if (value === undefined) state.delete(now, 0, number, key);
+      else this.#put(now, number, key, value);
+    }
+    for (let out = pool.pollMessage(); out !== undefined; out = pool.pollMessage()) send(out.to, out.bytes);
+    for (let event = pool.pollEvent(); event !== undefined; event = pool.pollEvent()) this.#logEvent(event);
+    if (wakes) for (const wake of this.#waiters) wake();
+  }
+
+  #put(
+    now: number,
+    table: typeof TABLE.range | typeof TABLE.rangeReplica,
+    key: Uint8Array,
+    value: Uint8Array,
+  ): void {
+    try {
+      this.#deps.state.put(now, 0, table, key, value);
+    } catch (err) {
+      // Holding.fits prevents this. An unannounced change is never committed.
+      if (!(err instanceof RangeError)) throw err;
+      this.#deps.log.error({ err, network: this.network.name }, 'address ranges could not be announced');
+    }
+  }
+
+  /** Remembers addresses in use here whose range was taken over, until they are released or ours again. */
+  #noteLoss(): void {
+    const { space, holding } = this.pool;
+    for (const address of space.used) this.reclaimed.add(address);
+    space.releaseAll();
+    holding.isDirty = true;
+  }
+
+  #logEvent(event: HoldingEvent): void {
+    const { name } = this.network;
+    const { log } = this.#deps;
+    if (event.type === 'took-over') {
+      const cidrs = event.blocks.map((block) => this.blockText(block)).join(', ');
+      log.warn(
+        { network: name, peer: event.host },
+        `taking over the addresses of a host that is gone: ${cidrs}`,
+      );
+    } else if (event.type === 'restored') {
+      log.info({ network: name, peer: event.from }, 'address ranges restored from another host');
+    } else this.#logLoss(event.reason, event.by);
+  }
+
+  #logLoss(reason: 'closed' | 'other-lineage', by: string): void {
+    const { name } = this.network;
+    const still = [...this.reclaimed].map((address) => this.text(address));
+    const why =
+      reason === 'closed'
+        ? 'the addresses of this host were taken over while it was unreachable'
+        : 'this host and another created the same address pool separately; the other one is older and is kept';
+    const shown = still.slice(0, NAMED_MAX).join(', ');
+    const rest = still.length > NAMED_MAX ? ` and ${still.length - NAMED_MAX} more` : '';
+    const names = still.length === 0 ? '' : `; still in use here: ${shown}${rest}`;
+    this.#deps.log.warn(
+      { network: name, peer: by, ...(still.length > 0 && { ips: still.slice(0, NAMED_MAX) }) },
+      `${why}${names}${still.length === 0 ? '' : '. Restart these containers to give them new addresses'}`,
+    );
+  }
+
+  /** Repeats `attempt` after each change until it returns a value, the time is over, or the pool is removed. */
+  async until<T>(attempt: () => T | undefined, ms: number): Promise<T | undefined> {
+    if (this.#isRemoved) return undefined;
+    const first = attempt();
+    if (first !== undefined) return first;
+    return new Promise<T | undefined>((resolve, reject) => {
+      const end = (value: T | undefined, error?: Error): void => {
+        clearTimeout(timer);
+        this.#waiters.delete(wake);
+        if (error === undefined) resolve(value);
+        else reject(error);
+      };
+      const wake = (): void => {
+        try {
+          if (this.#isRemoved) return end(undefined);
+          const found = attempt();
+          if (found !== undefined) end(found);
+        } catch (error) {
+          end(undefined, error as Error);
+        }
+      };
+      const timer = setTimeout(() => end(undefined), ms);
+      this.#waiters.add(wake);
+    });
+  }
+
+  /** The network was removed, or has a new id or subnet. */
+  get isRemoved(): boolean {
+    return this.#isRemoved;
+  }
+
+  /** Explains why no address, or not this one, could be allocated. */
+  nothing(now: number, noun: string, address?: bigint): OverlaydError {
+    const what = address === undefined ? noun : `${noun} ${this.text(address)}`;
+    const { name } = this.network;
+    const { holding } = this.pool;
+    const refusals = [...this.pool.refusals].map(([host, reason]) => `${host}: ${REASON_TEXTS[reason]}`);
+    if (holding.hasAllocation && !holding.isValid(now)) return unconfirmed(this, now, what);
+    if (
+      refusals.length > 0 &&
+      [...this.pool.refusals.values()].every((reason) => reason === 'nothing-free')
+    ) {
+      return new OverlaydError('OVL_ADDRESSES_EXHAUSTED', `no ${what} is free in network "${name}"`, {
+        hint: 'Release addresses, take over the addresses of hosts that are gone (overlayd networks reclaim HOST), or create a network with a larger subnet.',
+      });
+    }
+    const asked = refusals.length === 0 ? 'no other host is reachable' : refusals.join('; ');
+    return new OverlaydError('OVL_ADDRESSES_NONE', `no ${what} for network "${name}": ${asked}`, {
+      hint: this.#fixOf(address),
+    });
+  }
+
+  #fixOf(address: bigint | undefined): string {
+    const reasons = [...this.pool.refusals.values()];
+    if (!reasons.includes('record-full') && !reasons.includes('asker-full'))
+      return 'Check "overlayd peers" and "overlayd networks ranges". Try again when the hosts with free ranges are reachable.';
+    return address === undefined
+      ? 'Start the container on a host that "overlayd networks ranges" shows with free addresses, or create a network with a larger subnet.'
+      : 'Choose an address from the ranges of this host ("overlayd networks ranges"), or start the container on the host that owns the address.';
+  }
+
+  isOurs(address: bigint): boolean {
+    return anyHolds(this.pool.holding.allocation.own, address);
+  }
+
+  /** Key for maps. */
+  static keyOf(id: string, family: Family): string {
+    return `${id}/${family}`;
+  }
+
+  /** Withdraws all records. `isGone`: the network was removed permanently. */
+  remove(now: number, isGone: boolean): void {
+    const { state } = this.#deps;
+    this.#isRemoved = true;
+    const { options, holding } = this.pool;
+    state.delete(now, 0, TABLE.range, options.pool);
+    for (const name of this.pool.answered)
+      state.delete(now, 0, TABLE.rangeReplica, fromHex(holding.replicaKeyHex(name)));
+    if (isGone || (!holding.hasAllocation && this.reclaimed.size === 0)) this.#removeFile();
+    for (const wake of this.#waiters) wake();
+  }
+
+  #removeFile(): void {
+    try {
+      this.#file.remove();
+    } catch (err) {
+      this.#deps.log.warn({ err }, 'the file with the address ranges of a network could not be removed');
+    }
+  }
+}
+
+const REASON_TEXTS = {
+  'unknown-pool': 'does not know the network',
+  'not-ready': 'is waiting for an answer from its backup host',
+  'nothing-free': 'has no free address',
+  'backup-host-away': 'cannot transfer addresses while its backup host is unreachable',
+  'record-full': 'its range is too fragmented to transfer a part',
+  'asker-full': "this host's ranges are too fragmented to receive another",
+  'not-mine': 'does not own it',
+  'address-taken': 'has it in use',
+  'other-lineage': 'has a pool that was created separately',
+  'copy-unsure':
+    'has a copy of the range from before the disk of this host was lost, but the copy may be outdated; if no other host has joined since, run "overlayd networks reclaim" with the name of this host there',
+  silent: 'did not answer',
+} as const;

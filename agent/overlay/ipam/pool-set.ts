@@ -1,0 +1,225 @@
+/**
+ * Keeps one pool for each subnet of each known network, and feeds it with the cluster's records. A pool is removed with
+ * its network or subnet.
+ */
+import { toHex } from '../../../proto/bytes.ts';
+import type { StateChange } from '../../../proto/state/interface.ts';
+import { TABLE } from '../../../proto/state/interface.ts';
+import type { Family } from '../../../proto/ipam/block.ts';
+import { parseBlock } from '../../../proto/ipam/block.ts';
+import { poolOfKey } from '../../../proto/ipam/records.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { Watchable } from '../../platform/base/signal.ts';
+import type { NetworkDefinition } from '../networks/interface.ts';
+import { networkNotFound } from '../networks/not-found.ts';
+import type { PoolDeps, PoolNetwork } from './network-pool.ts';
+import { NetworkPool } from './network-pool.ts';
+
+export interface PoolSetOptions extends PoolDeps {
+  readonly networks: {
+    list(): readonly NetworkDefinition[];
+    find(nameOrId: string): NetworkDefinition | undefined;
+    /** Whether the network was removed permanently. */
+    isGone(id: string): boolean;
+    readonly changed: Watchable;
+  };
+  readonly isConfigured: (network: NetworkDefinition) => boolean;
+  /** Names of live hosts, this one included. */
+  readonly alive: () => Iterable<string>;
+  readonly isSettled: () => boolean;
+}
+
+type PoolTable = typeof TABLE.range | typeof TABLE.rangeReplica;
+/** Record keys with their table, by pool key. The keys of the two tables differ in length. */
+type RecordKeys = ReadonlyMap<string, ReadonlyMap<string, PoolTable>>;
+
+/** Length in hex digits of the pool key that each record key begins with. */
+const POOL_KEY_CHARS = 34;
+
+export class PoolSet {
+  readonly #options: PoolSetOptions;
+  readonly #pools = new Map<string, NetworkPool>();
+  readonly #byPool = new Map<string, NetworkPool>();
+  /** Pools whose file cannot be read, with the error. */
+  readonly #broken = new Map<string, { readonly network: PoolNetwork; readonly error: unknown }>();
+  /** Authors of the known records, to detect withdrawals. */
+  readonly #authors = new Map<string, Set<string>>();
+  #opened = 0;
+
+  constructor(options: PoolSetOptions) {
+    this.#options = options;
+  }
+
+  [Symbol.iterator](): Iterator<NetworkPool> {
+    return this.#pools.values();
+  }
+
+  // Input
+
+  handleChanges(changes: readonly StateChange[]): void {
+    for (const { scope, table, keyHex } of changes) {
+      if (scope === 0 && (table === TABLE.range || table === TABLE.rangeReplica)) this.#learn(table, keyHex);
+    }
+  }
+
+  #learn(table: PoolTable, keyHex: string): void {
+    const pool = this.#byPool.get(keyHex.slice(0, POOL_KEY_CHARS));
+    if (pool === undefined) return;
+    const id = `${table} ${keyHex}`;
+    const before = this.#authors.get(id) ?? new Set();
+    const now = new Set<string>();
+    for (const { owner, value } of this.#options.state.claims(0, table, keyHex)) {
+      now.add(owner);
+      pool.learn(table, owner, keyHex, value);
+    }
+    for (const owner of before) if (!now.has(owner)) pool.learn(table, owner, keyHex, undefined);
+    if (now.size === 0) this.#authors.delete(id);
+    else this.#authors.set(id, now);
+  }
+
+  /** Number of pools opened so far. */
+  get opened(): number {
+    return this.#opened;
+  }
+
+  /** Opens and removes pools to match the networks. */
+  sync(now: number): void {
+    const keys = this.#keysLazily();
+    const wanted = new Set<string>();
+    for (const network of this.#options.networks.list()) {
+      for (const next of this.#poolNetworksOf(network)) {
+        const key = NetworkPool.keyOf(network.id, parseBlock(next.subnet)!.family);
+        wanted.add(key);
+        const known = this.#pools.get(key);
+        if (known !== undefined && JSON.stringify(known.network) === JSON.stringify(next)) continue;
+        if (known !== undefined) this.#drop(now, key, known);
+        this.#open(now, key, next, keys);
+      }
+    }
+    for (const [key, pool] of this.#pools) if (!wanted.has(key)) this.#drop(now, key, pool);
+    for (const key of this.#broken.keys()) if (!wanted.has(key)) this.#broken.delete(key);
+  }
+
+  /** Reopens pools whose files could not be read. Call regularly. */
+  retry(now: number): void {
+    const keys = this.#keysLazily();
+    for (const [key, { network }] of this.#broken) this.#open(now, key, network, keys);
+  }
+
+  #poolNetworksOf(network: NetworkDefinition): PoolNetwork[] {
+    const { isConfigured, self } = this.#options;
+    const { id, name, vni } = network;
+    const isInFile = isConfigured(network);
+    const isSoleCreator = network.createdBy === self && !isInFile;
+    const mayCreate = isSoleCreator || isInFile;
+    return [
+      { subnet: network.subnet, gateway: network.gateway },
+      { subnet: network.subnet6, gateway: network.gateway6 },
+    ].flatMap(({ subnet, gateway }) =>
+      subnet === undefined || parseBlock(subnet) === undefined
+        ? []
+        : [{ id, name, vni, subnet, gateway, mayCreate, isSoleCreator }],
+    );
+  }
+
+  #open(now: number, key: string, network: PoolNetwork, keys: () => RecordKeys): void {
+    try {
+      const pool = new NetworkPool(now, network, this.#options);
+      this.#broken.delete(key);
+      this.#pools.set(key, pool);
+      this.#opened++;
+      this.#feed(now, pool, keys());
+    } catch (err) {
+      const isNews = !this.#broken.has(key);
+      this.#broken.set(key, { network, error: err });
+      if (isNews)
+        this.#options.log.error(
+          { err, network: network.name },
+          'the address ranges of this network cannot be saved, so none is allocated; retrying every ten seconds',
+        );
+    }
+  }
+
+  /** Collects the existing records of all pools when the first pool is opened, because many may open at once. */
+  #keysLazily(): () => RecordKeys {
+    let all: Map<string, Map<string, PoolTable>> | undefined;
+    return () => {
+      if (all !== undefined) return all;
+      all = new Map();
+      for (const table of [TABLE.range, TABLE.rangeReplica] as const) {
+        for (const { key } of this.#options.state.records(0, table)) {
+          const of = poolOfKey(key);
+          if (of === undefined) continue;
+          const poolHex = toHex(of);
+          const keys = all.get(poolHex) ?? new Map<string, PoolTable>();
+          all.set(poolHex, keys.set(toHex(key), table));
+        }
+      }
+      return all;
+    };
+  }
+
+  /** Passes existing records to a new pool. */
+  #feed(now: number, pool: NetworkPool, keys: RecordKeys): void {
+    const poolHex = toHex(pool.pool.options.pool);
+    this.#byPool.set(poolHex, pool);
+    const { alive, isSettled } = this.#options;
+    for (const [keyHex, table] of keys.get(poolHex) ?? []) this.#learn(table, keyHex);
+    pool.pool.setAlive(new Set(alive()));
+    pool.pool.setSettled(now, isSettled());
+  }
+
+  /** The file is kept if it has content and the network may return, for example after a conflict. */
+  #drop(now: number, key: string, pool: NetworkPool): void {
+    const poolHex = toHex(pool.pool.options.pool);
+    this.#pools.delete(key);
+    this.#byPool.delete(poolHex);
+    for (const id of this.#authors.keys()) {
+      const [, keyHex = ''] = id.split(' ');
+      if (keyHex.startsWith(poolHex)) this.#authors.delete(id);
+    }
+    pool.remove(now, this.#options.networks.isGone(pool.network.id));
+  }
+
+  // Look-up
+
+  /** By the pool key in messages. */
+  byKey(key: Uint8Array): NetworkPool | undefined {
+    return this.#byPool.get(toHex(key));
+  }
+
+  find(nameOrId: string, family: Family): NetworkPool | undefined {
+    const id = this.#options.networks.find(nameOrId)?.id ?? nameOrId;
+    return this.#pools.get(NetworkPool.keyOf(id, family));
+  }
+
+  /** Throws OverlaydError. */
+  get(nameOrId: string, family: Family): NetworkPool {
+    const network = this.network(nameOrId);
+    const key = NetworkPool.keyOf(network.id, family);
+    const pool = this.#pools.get(key);
+    if (pool !== undefined) return pool;
+    const broken = this.#broken.get(key);
+    if (broken !== undefined) throw broken.error;
+    throw new OverlaydError(
+      'OVL_NETWORK_WITHOUT_SUBNET',
+      `network "${network.name}" has no IPv${family} subnet`,
+      { hint: 'Set one with subnet=CIDR, or with "overlayd networks create --subnet".' },
+    );
+  }
+
+  /** The pools of a network. Throws OverlaydError. */
+  of(nameOrId: string): NetworkPool[] {
+    const { id } = this.network(nameOrId);
+    return [...this].filter(({ network }) => network.id === id);
+  }
+
+  /** Throws OverlaydError. */
+  network(nameOrId: string): NetworkDefinition {
+    const { networks } = this.#options;
+    const network = networks.find(nameOrId);
+    if (network !== undefined) return network;
+    const names = networks.list().map(({ name }) => name);
+    throw networkNotFound(nameOrId, names);
+  }
+}

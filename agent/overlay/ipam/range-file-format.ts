@@ -1,0 +1,117 @@
+/** Maps the fields of an allocation to their keys in the range file. The keys are those of released versions, so they differ from the names in the code. */
+import { z } from 'zod';
+import type { Allocation, BackupHost } from '../../../proto/ipam/allocation.ts';
+import type { Block } from '../../../proto/ipam/block.ts';
+import { parseBlock } from '../../../proto/ipam/block.ts';
+import type { SavedHolding } from '../../../proto/ipam/holding.ts';
+
+const u32 = z.int().min(0).max(0xffff_ffff);
+const count = z.int().min(0);
+const block = z.string().transform((text, context): Block => {
+  const read = parseBlock(text);
+  if (read !== undefined) return read.block;
+  context.addIssue('no address block');
+  return z.NEVER;
+});
+const guardian = z
+  .object({ name: z.string(), life: u32, ledger: u32 })
+  .transform(({ name, life, ledger }): BackupHost => ({ name, incarnation: life, storeId: ledger }));
+const gift = z
+  .object({ id: u32, block, to: z.string(), life: u32, session: count, isFirst: z.boolean() })
+  .transform(({ life, ...rest }) => ({ ...rest, incarnation: life }));
+const taken = z
+  .object({ id: u32, donor: z.string(), donorLife: u32, donorRev: count })
+  .transform(({ donorLife, ...rest }) => ({ ...rest, donorIncarnation: donorLife }));
+const estate = z
+  .object({
+    rev: count,
+    isRoot: z.boolean(),
+    guardians: z.array(guardian).max(2),
+    own: z.array(block),
+    gifts: z.array(gift),
+    taken: z.array(taken),
+    closed: z.array(u32),
+    docker: z.array(block),
+  })
+  .transform(({ guardians, gifts, taken: accepted, ...rest }): Allocation => ({
+    ...rest,
+    backupHosts: guardians,
+    transfers: gifts,
+    accepted,
+  }));
+const ward = z
+  .object({
+    life: u32,
+    session: count,
+    beat: count,
+    estate,
+    fromRev: count,
+    isRegistered: z.boolean(),
+    isPromised: z.boolean(),
+    isOver: z.boolean(),
+    isWanted: z.boolean(),
+  })
+  .transform(({ life, estate: allocation, isOver, isWanted, ...rest }) => ({
+    ...rest,
+    incarnation: life,
+    allocation,
+    hasEnded: isOver,
+    isReclaimRequested: isWanted,
+  }));
+
+export const holdingSchema = z
+  .object({
+    session: count,
+    ledger: u32,
+    life: u32,
+    lineage: z.object({ atMs: count, origin: z.string() }).optional(),
+    estate,
+    isSettled: z.boolean(),
+    retained: z.array(z.string()),
+    wards: z.record(z.string(), ward),
+    lease: z
+      .object({ savedAtMs: count, untilMs: count, blocks: z.array(block), hadWitnesses: z.boolean() })
+      .exactOptional(),
+    inherited: z.array(block).exactOptional(),
+  })
+  .transform(({ ledger, life, lineage, estate: allocation, wards, ...rest }): SavedHolding => ({
+    ...rest,
+    storeId: ledger,
+    incarnation: life,
+    lineage,
+    allocation,
+    replicas: new Map(Object.entries(wards)),
+  }));
+
+/** Converts the saved state to the format that `holdingSchema` reads, except that blocks remain objects. */
+export function holdingContent(holding: SavedHolding): object {
+  const { storeId, incarnation, allocation, replicas, ...rest } = holding;
+  const wards = [...replicas].map(([name, replica]) => {
+    const { incarnation: life, allocation: copy, hasEnded, isReclaimRequested, ...flags } = replica;
+    const estateOf = allocationContent(copy);
+    return [name, { ...flags, life, estate: estateOf, isOver: hasEnded, isWanted: isReclaimRequested }];
+  });
+  return {
+    ...rest,
+    ledger: storeId,
+    life: incarnation,
+    estate: allocationContent(allocation),
+    wards: Object.fromEntries(wards) as object,
+  };
+}
+
+function allocationContent({ backupHosts, transfers, accepted, ...rest }: Allocation): object {
+  return {
+    ...rest,
+    guardians: backupHosts.map(({ name, incarnation, storeId }) => ({
+      name,
+      life: incarnation,
+      ledger: storeId,
+    })),
+    gifts: transfers.map(({ incarnation, ...transfer }) => ({ ...transfer, life: incarnation })),
+    taken: accepted.map(({ donorIncarnation, ...transfer }) => ({
+      ...transfer,
+      donorLife: donorIncarnation,
+    })),
+  };
+}

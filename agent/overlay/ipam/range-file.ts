@@ -1,0 +1,125 @@
+/**
+ * Stores this host's allocation in a pool and the addresses in use, in one file for each pool. It is written before the
+ * change is announced.
+ *
+ * A damaged file is set aside. The host then starts as after a disk loss and restores its ranges from its backup hosts.
+ */
+import { join } from 'node:path';
+import { z } from 'zod';
+import type { Block, Family } from '../../../proto/ipam/block.ts';
+import { addressText, blockText, parseAddress } from '../../../proto/ipam/block.ts';
+import type { Holder } from '../../../proto/ipam/holders.ts';
+import type { SavedHolding } from '../../../proto/ipam/holding.ts';
+import { StateFile } from '../../platform/store/state-file.ts';
+import type { Log } from '../../platform/base/log.ts';
+import { holdingContent, holdingSchema } from './range-file-format.ts';
+
+const holder = z.tuple([z.string(), z.string(), z.boolean()]);
+const fileSchema = z.object({
+  subnet: z.string(),
+  holding: holdingSchema,
+  /** Runs of addresses in use: the first one and the length. */
+  used: z.array(
+    z.tuple([
+      z.string(),
+      z
+        .int()
+        .min(1)
+        .max(1 << 24),
+    ]),
+  ),
+  /** Addresses in use here whose range was taken over. */
+  reclaimed: z.array(z.string()),
+  /**
+   * Containers of addresses in use, and of free ones in order of release: address, container, whether it requests this
+   * address.
+   */
+  holders: z.array(holder).default([]),
+  past: z.array(holder).default([]),
+});
+
+export interface RangeFileContent {
+  readonly holding: SavedHolding;
+  readonly used: Iterable<bigint>;
+  readonly reclaimed: Iterable<bigint>;
+  /** Containers by address in use, and by free address. */
+  readonly holders: ReadonlyMap<bigint, Holder>;
+  readonly past: ReadonlyMap<bigint, Holder>;
+}
+
+interface Pool {
+  readonly id: string;
+  readonly family: Family;
+  readonly subnet: Block;
+}
+
+/** `read` returns undefined if there is no file, or if the file belongs to another subnet. */
+export class RangeFile extends StateFile<RangeFileContent | undefined> {
+  constructor(stateDir: string, pool: Pool, log?: Pick<Log, 'error'>) {
+    super(
+      stateDir,
+      {
+        name: join('ranges', `${pool.id}-${pool.family}.json`),
+        subject: 'the address ranges of this host',
+        schema: fileSchema.transform((file) => decode(file, pool)),
+        empty: undefined,
+        encode: (content) => encode(content, pool),
+        replacer: (_, part) => (isBlock(part) ? blockText(part, pool.family) : part),
+        writing: 'durable',
+        ifDamaged: 'set-aside',
+        failsOnReadError: true,
+        consequence: 'they are restored from other hosts',
+      },
+      log,
+    );
+  }
+}
+
+function decode(file: z.infer<typeof fileSchema>, { family, subnet }: Pool): RangeFileContent | undefined {
+  if (file.subnet !== blockText(subnet, family)) return undefined;
+  const addressOf = (text: string): bigint => {
+    const address = parseAddress(text, family);
+    if (address === undefined) throw new RangeError(`${text} is not an IP address`);
+    return address;
+  };
+  const holdersOf = (rows: readonly z.infer<typeof holder>[]): Map<bigint, Holder> =>
+    new Map(rows.map(([address, name, isFixed]) => [addressOf(address), { name, isFixed }]));
+  return {
+    holding: file.holding,
+    used: file.used.flatMap(([first, length]) => {
+      const from = addressOf(first);
+      return Array.from({ length }, (_, i) => from + BigInt(i));
+    }),
+    reclaimed: file.reclaimed.map(addressOf),
+    holders: holdersOf(file.holders),
+    past: holdersOf(file.past),
+  };
+}
+
+function encode({ holding, used, reclaimed, holders, past }: RangeFileContent, pool: Pool): object {
+  const text = (address: bigint): string => addressText(address, pool.family);
+  const rows = (of: RangeFileContent['holders']): z.infer<typeof holder>[] =>
+    Array.from(of, ([address, { name, isFixed }]) => [text(address), name, isFixed]);
+  return {
+    subnet: blockText(pool.subnet, pool.family),
+    holding: holdingContent(holding),
+    used: runsOf(used).map(([first, length]) => [text(first), length]),
+    reclaimed: [...reclaimed].map(text),
+    holders: rows(holders),
+    past: rows(past),
+  };
+}
+
+const isBlock = (part: unknown): part is Block =>
+  typeof part === 'object' && part !== null && 'bits' in part && 'base' in part;
+
+function runsOf(addresses: Iterable<bigint>): [bigint, number][] {
+  const sorted = [...addresses].sort((a, b) => (a < b ? -1 : a > b ? 1 : 0));
+  const runs: [bigint, number][] = [];
+  for (const address of sorted) {
+    const last = runs.at(-1);
+    if (last !== undefined && last[0] + BigInt(last[1]) === address) last[1]++;
+    else runs.push([address, 1]);
+  }
+  return runs;
+}

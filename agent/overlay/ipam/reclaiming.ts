@@ -1,0 +1,92 @@
+/** Takes over the ranges of a host that is permanently gone, in each network where this host has the copy. */
+import type { Block } from '../../../proto/ipam/block.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { PoolClock } from './hand-out.ts';
+import type { Reclaimed } from './interface.ts';
+import type { NetworkPool } from './network-pool.ts';
+import { reclaimRefusal } from './refusals.ts';
+
+export interface Unreclaimed {
+  readonly network: string;
+  readonly backupHost?: string;
+}
+
+const RECLAIM_MS = 15_000;
+
+/**
+ * Works on all pools in parallel. Throws OverlaydError if all pools refuse or the host has no ranges; otherwise
+ * refusals are part of the result.
+ */
+export async function reclaim(
+  pools: Iterable<NetworkPool>,
+  host: string,
+  clock: PoolClock,
+): Promise<readonly Reclaimed[]> {
+  const results = await Promise.all([...pools].map((pool) => reclaimIn(pool, host, clock)));
+  const reported = results.filter((result) => result !== undefined);
+  if (reported.some(({ refused }) => refused === undefined)) return reported;
+  const [first] = reported;
+  if (first?.refused !== undefined) throw first.refused;
+  throw new OverlaydError('OVL_RECLAIM_NOTHING', `host ${JSON.stringify(host)} has no addresses`, {
+    hint: '"overlayd networks ranges" lists the addresses of each host.',
+    exitCode: 5,
+  });
+}
+
+/** The pools in which the ranges of a host have not been taken over, each with the host that can do that. */
+export function unreclaimed(pools: Iterable<NetworkPool>, host: string): Unreclaimed[] {
+  return [...pools].flatMap((pool) => {
+    const { holding } = pool.pool;
+    // An observer keeps its replica after the takeover.
+    const replica = holding.replicas.get(host);
+    if (replica !== undefined && holding.newOwners.has(replica.incarnation)) return [];
+    // After a restart this host cannot read the records of a revoked host, but still those of its backup hosts.
+    const copy = [...holding.peers.keys()]
+      .map((name) => holding.answerOf(name, host))
+      .find((answer) => answer !== undefined && !holding.mayHaveEnded(answer.incarnation));
+    if (copy === undefined && currentRanges(pool, host) === undefined) return [];
+    const allocation = (replica ?? holding.peers.get(host)?.allocation)?.allocation;
+    const backupHost = allocation?.backupHosts[0]?.name ?? copy?.backupHost.name;
+    return { network: pool.network.name, ...(backupHost !== undefined && { backupHost }) };
+  });
+}
+
+async function reclaimIn(pool: NetworkPool, host: string, clock: PoolClock): Promise<Reclaimed | undefined> {
+  const cidrs = currentRanges(pool, host);
+  if (cidrs === undefined) return undefined;
+  const network = pool.network.name;
+  try {
+    await reclaimFrom(pool, host, clock);
+    return { network, cidrs };
+  } catch (refused) {
+    if (!(refused instanceof OverlaydError)) throw refused;
+    return { network, cidrs: [], refused };
+  }
+}
+
+/** undefined: the host has no range here, or it was taken over already. */
+function currentRanges(pool: NetworkPool, host: string): string[] | undefined {
+  const { peers, replicas, newOwners, allocation: ours } = pool.pool.holding;
+  const texts = (blocks: readonly Block[]): string[] => blocks.map((block) => pool.blockText(block));
+  const replica = replicas.get(host);
+  if (replica !== undefined) return texts(replica.allocation.own);
+  const had = peers.get(host)?.allocation;
+  if (had === undefined || had.incarnation === 0) return undefined;
+  return newOwners.has(had.incarnation) || ours.closed.includes(had.incarnation)
+    ? undefined
+    : texts(had.allocation.own);
+}
+
+async function reclaimFrom(pool: NetworkPool, host: string, clock: PoolClock): Promise<void> {
+  const answer = await pool.until(() => {
+    const now = clock.now();
+    const given = pool.pool.reclaim(now, host);
+    pool.save(now);
+    clock.soon();
+    return given.done || (given.reason !== 'waiting' && given.reason !== 'not-ready') ? given : undefined;
+  }, RECLAIM_MS);
+  if (answer?.done === true) return;
+  pool.pool.cancelReclaim(host);
+  clock.soon();
+  throw reclaimRefusal(pool, host, answer);
+}

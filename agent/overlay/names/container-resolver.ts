@@ -1,0 +1,221 @@
+/**
+ * Answers the DNS queries of one network namespace over UDP and TCP. Queries for other names are forwarded to the
+ * upstream resolver, or refused if there is none. A forwarded UDP query changes only in its ID. All queues are bounded,
+ * and queries that exceed them are dropped and counted.
+ */
+import { randomInt } from 'node:crypto';
+import { createSocket } from 'node:dgram';
+import type { RemoteInfo, Socket } from 'node:dgram';
+import { once } from 'node:events';
+import { createServer } from 'node:net';
+import type { AddressInfo, Server } from 'node:net';
+import type { Verdict } from '../../../proto/names/answer.ts';
+import { RCODE, writeFailure } from '../../../proto/names/message.ts';
+import type { Transport } from '../../../proto/names/message.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import { redirectAdded, redirectRemoved } from '../../platform/conntrack/redirect.ts';
+import type { Redirect } from '../../platform/conntrack/redirect.ts';
+import { close } from '../../platform/io/libc.ts';
+import type { NamespaceSockets } from '../../platform/io/socket-source.ts';
+import { bindToLoopback, bypassRedirect } from './dns-sockets.ts';
+import { QueryGate } from './query-gate.ts';
+import { DNS_PORT, redirectQueries, removeRedirect } from './redirection.ts';
+import { TcpConnections } from './tcp-connections.ts';
+import { TcpForwarder } from './tcp-forwarder.ts';
+
+export type Outcome = 'answered' | 'forwarded' | 'malformed' | 'flood';
+
+export interface ResolverOptions {
+  /** The IPv4 address of the name server that the container sends its queries to. */
+  readonly intercept: string;
+  /** The IPv4 address of the resolver for all other names, as seen from the container. */
+  readonly upstream?: string;
+  readonly answer: (query: Uint8Array, transport: Transport) => Verdict;
+  /** Opens a TCP socket in the container's network namespace. Throws OverlaydError. */
+  readonly openTcpSocket: () => Promise<number>;
+  /** Queries wait while this returns false. */
+  readonly isReady: () => boolean;
+  readonly count: (outcome: Outcome) => void;
+  /** A socket failed. The resolver must be closed and opened again. */
+  onFailure(error: Error): void;
+  /** Stale conntrack entries could not be deleted. The resolver keeps working. */
+  onConntrackFailure(error: Error): void;
+}
+
+interface Sockets {
+  readonly udp: Socket;
+  readonly tcp: Server;
+  /** Sends UDP queries to the upstream resolver. */
+  readonly forward: Socket;
+  readonly netlink: number;
+}
+
+/** The sender of a forwarded UDP query. */
+interface Client {
+  readonly id: number;
+  readonly address: string;
+  readonly port: number;
+}
+
+/** The limit on forwarded UDP queries that wait for a response. At the limit, the oldest is forgotten. */
+const WAITING_MAX = 1_024;
+/** For the rate limit, every 512 bytes of a response count as one further query. */
+const BYTES_PER_QUERY = 512;
+/** Forwarding over TCP opens a connection, which costs as much as this number of queries. */
+const TCP_FORWARD_QUERIES = 10;
+
+export class ContainerResolver {
+  readonly #options: ResolverOptions;
+  readonly #sockets: Sockets;
+  readonly #redirect: Redirect;
+  readonly #gate: QueryGate;
+  readonly #connections: TcpConnections;
+  readonly #waiting = new Map<number, Client>();
+  #isClosed = false;
+
+  private constructor(options: ResolverOptions, sockets: Sockets) {
+    const { udp, tcp, forward } = sockets;
+    const forwarder = new TcpForwarder(options.openTcpSocket);
+    this.#options = options;
+    this.#sockets = sockets;
+    this.#redirect = { address: options.intercept, port: DNS_PORT, toPort: udp.address().port };
+    this.#gate = new QueryGate(options.isReady);
+    this.#connections = new TcpConnections({
+      gate: this.#gate,
+      answer: (query) => this.#answer(query, 'tcp'),
+      forward: (query, signal) => forwarder.forward(query, options.upstream!, signal),
+      count: options.count,
+    });
+    udp.on('message', (query, from) => {
+      if (!this.#gate.admit(() => this.#handleDatagram(query, from))) options.count('flood');
+    });
+    tcp.on('connection', (socket) => this.#connections.accept(socket));
+    forward.on('message', (response, from) => {
+      if (from.address === options.upstream) this.#handleUpstreamResponse(response);
+    });
+    for (const socket of [udp, tcp, forward]) socket.on('error', (error: Error) => options.onFailure(error));
+  }
+
+  /** Takes ownership of the descriptors, also when it throws OverlaydError. */
+  static async open(
+    [udpFd, forwardFd, netlink]: NamespaceSockets['names'],
+    options: ResolverOptions,
+  ): Promise<ContainerResolver> {
+    // Each descriptor, with the Node.js socket that has taken it over.
+    const owners = new Map<number, Socket | Server | undefined>(
+      [udpFd, forwardFd, netlink].map((fd) => [fd, undefined]),
+    );
+    try {
+      const tcpFd = await options.openTcpSocket();
+      owners.set(tcpFd, undefined);
+      bindToLoopback(udpFd);
+      bindToLoopback(tcpFd);
+      bypassRedirect(forwardFd);
+      const udp = createSocket('udp4');
+      const forward = createSocket('udp4');
+      const tcp = createServer({ allowHalfOpen: true, noDelay: true });
+      const takeOver = async (fd: number, socket: Socket | Server): Promise<void> => {
+        const listening = once(socket, 'listening');
+        if ('bind' in socket) socket.bind({ fd });
+        else socket.listen({ fd });
+        await listening;
+        owners.set(fd, socket);
+      };
+      await takeOver(udpFd, udp);
+      await takeOver(forwardFd, forward);
+      await takeOver(tcpFd, tcp);
+      const failure = redirectQueries(netlink, options.intercept, {
+        udp: udp.address().port,
+        tcp: (tcp.address() as AddressInfo).port,
+      });
+      if (failure !== undefined) throw refusedRule(failure);
+      const resolver = new ContainerResolver(options, { udp, tcp, forward, netlink });
+      await redirectAdded(netlink, resolver.#redirect).catch((error: Error) =>
+        options.onConntrackFailure(error),
+      );
+      return resolver;
+    } catch (error) {
+      for (const [fd, owner] of owners) {
+        if (owner === undefined) close(fd);
+        else owner.close();
+      }
+      throw error;
+    }
+  }
+
+  /** Removes the redirect synchronously, so another resolver can be opened at once. Never rejects. */
+  async close(): Promise<void> {
+    const { udp, tcp, forward, netlink } = this.#sockets;
+    this.#isClosed = true;
+    this.#connections.close();
+    this.#gate.close();
+    removeRedirect(netlink);
+    for (const socket of [udp, tcp, forward]) socket.close();
+    await redirectRemoved(netlink, this.#redirect).catch((error: Error) =>
+      this.#options.onConntrackFailure(error),
+    );
+    close(netlink);
+  }
+
+  /** Returns `unknown` only if there is an upstream resolver. */
+  #answer(query: Uint8Array, transport: Transport): Verdict {
+    const { answer, count, upstream } = this.#options;
+    let verdict = answer(query, transport);
+    if (verdict === 'unknown' && upstream === undefined) verdict = writeFailure(query, RCODE.refused);
+    if (verdict === 'malformed') count(verdict);
+    else if (verdict === 'unknown') {
+      count('forwarded');
+      if (transport === 'tcp') this.#gate.charge(TCP_FORWARD_QUERIES);
+    } else {
+      count('answered');
+      this.#gate.charge(Math.floor(verdict.length / BYTES_PER_QUERY));
+    }
+    return verdict;
+  }
+
+  #handleDatagram(query: Uint8Array, { address, port }: RemoteInfo): void {
+    // A container can send from port 0 through a raw socket, and `send` throws for that port.
+    if (port === 0) return this.#options.count('malformed');
+    if (this.#isClosed) return;
+    const verdict = this.#answer(query, 'udp');
+    if (verdict === 'malformed') return;
+    if (verdict !== 'unknown') return this.#sockets.udp.send(verdict, port, address, ignore);
+    const view = viewOf(query);
+    // An unpredictable ID makes it harder to forge the response of a remote resolver (RFC 5452).
+    let id: number;
+    do id = randomInt(0x1_0000);
+    while (this.#waiting.has(id));
+    this.#waiting.set(id, { id: view.getUint16(0), address, port });
+    if (this.#waiting.size > WAITING_MAX) this.#waiting.delete(this.#waiting.keys().next().value!);
+    view.setUint16(0, id);
+    this.#sockets.forward.send(query, DNS_PORT, this.#options.upstream, ignore);
+  }
+
+  #handleUpstreamResponse(response: Uint8Array): void {
+    if (response.length < 2) return;
+    const view = viewOf(response);
+    const id = view.getUint16(0);
+    const client = this.#waiting.get(id);
+    if (client === undefined) return;
+    this.#waiting.delete(id);
+    view.setUint16(0, client.id);
+    this.#sockets.udp.send(response, client.port, client.address, ignore);
+  }
+}
+
+/** A datagram that cannot be sent counts as lost, and the container repeats its query. */
+function ignore(): void {}
+
+function viewOf(bytes: Uint8Array): DataView {
+  return new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+}
+
+function refusedRule(failure: string): OverlaydError {
+  return new OverlaydError(
+    'OVL_NAMES',
+    `the kernel rejected the nftables rule that redirects DNS queries to overlayd: ${failure}`,
+    {
+      hint: 'Name resolution across hosts needs Linux 5.12 or newer with nf_tables (modules nft_chain_nat, nft_redir and nft_limit).',
+    },
+  );
+}

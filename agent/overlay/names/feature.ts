@@ -1,0 +1,289 @@
+/**
+ * Name resolution across hosts. Watches the endpoints, and runs one DNS resolver in each network namespace whose endpoints
+ * ask for one.
+ *
+ * The kernel removes the redirect when this process ends (redirection.ts). If the runtime has a resolver of its own, as
+ * Docker does, that resolver therefore answers while overlayd is down.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { getOrInsert } from '../../../proto/maps.ts';
+import { answerQuery } from '../../../proto/names/answer.ts';
+import type { NamedNetwork } from '../../../proto/names/lookup.ts';
+import { everySeconds } from '../../platform/base/beat.ts';
+import { monotonicMs } from '../../platform/base/clock.ts';
+import { findingOf, limited } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import { limitFinding } from '../../platform/base/limits.ts';
+import type { LimitCounter } from '../../platform/base/limits.ts';
+import type { Log } from '../../platform/base/log.ts';
+import { unwatchAll } from '../../platform/base/signal.ts';
+import type { Unwatch } from '../../platform/base/signal.ts';
+import type {
+  Container,
+  Endpoint,
+  EndpointChange,
+  EndpointSource,
+  SearchedNetwork,
+} from '../endpoints/endpoint.ts';
+import type { Feature } from '../../platform/feature/feature.ts';
+import { SocketSource } from '../../platform/io/socket-source.ts';
+import type { Metric } from '../../platform/metrics/metric.ts';
+import { ContainerResolver } from './container-resolver.ts';
+import type { Outcome } from './container-resolver.ts';
+import { namesMetrics } from './metrics.ts';
+
+export interface NamesOptions {
+  readonly endpoints: Pick<EndpointSource, 'list' | 'watch'>;
+  readonly networks: { find(id: string): { readonly name: string } | undefined };
+  /** Looks up names and addresses on an overlay network, which is given by its name. */
+  readonly services: {
+    resolve(network: string, name: string, routedVni: number | undefined): readonly string[] | undefined;
+    reverse(network: string, ip: string): string | undefined;
+  };
+  readonly log: Log;
+}
+
+const FLOOD = limitFinding(
+  'DNS queries are dropped because a container sends too many, or opens too many TCP connections for them',
+  'Let the application reuse connections or cache DNS responses.',
+);
+/** The interval at which a resolver that failed is opened again. */
+const RETRY_SECONDS = 10;
+/** A provisional resolver is closed if the runtime has not described the container within this time. */
+const PROVISIONAL_MS = 60_000;
+/** An attach waits at most this long for the resolver. The privileged helper takes a moment to start. */
+const ATTACH_WAIT_MS = 2_000;
+/** The first queries of a container wait at most this long for its search order. Most DNS clients give up after 5 s. */
+const SEARCH_ORDER_MS = 4_000;
+/** After an attach, a namespace that cannot be opened is tried again for this long, at very short intervals. */
+const FAST_RETRY_MS = 10_000;
+const FAST_RETRY_PAUSE_MS = 5;
+
+/** The resolver of one network namespace, and the state of opening it. */
+interface Interception {
+  readonly netns: string;
+  readonly dns: NonNullable<Endpoint['dns']>;
+  /** Undefined while the runtime has not described the container. */
+  container: Container | undefined;
+  readonly sinceMs: number;
+  /** Undefined while the resolver is being opened, and after a failure. */
+  resolver?: ContainerResolver;
+  failure?: Error;
+  /** Queries wait until this time while the search order is incomplete. The first query sets it. */
+  waitUntilMs?: number;
+}
+
+export class NamesFeature implements Feature {
+  readonly metrics: readonly Metric[];
+  readonly #options: NamesOptions;
+  readonly #sockets = new SocketSource();
+  /** The endpoints in each network namespace, by path. The endpoint that changed last is the last in its list. */
+  readonly #endpoints = new Map<string, readonly Endpoint[]>();
+  readonly #interceptions = new Map<string, Interception>();
+  readonly #counts = new Map<Outcome, number>([
+    ['answered', 0],
+    ['forwarded', 0],
+    ['malformed', 0],
+    ['flood', 0],
+  ]);
+  readonly limitCounters: readonly LimitCounter[] = [
+    { count: () => this.#counts.get('flood') ?? 0, finding: () => FLOOD },
+  ];
+  readonly #unwatch: Unwatch;
+
+  constructor(options: NamesOptions) {
+    this.#options = options;
+    this.metrics = namesMetrics({
+      counts: this.#counts,
+      containers: () => this.#all().filter(({ resolver }) => resolver !== undefined).length,
+    });
+    for (const after of options.endpoints.list()) void this.#handleChange({ before: undefined, after });
+    this.#unwatch = unwatchAll(
+      options.endpoints.watch((change) => this.#handleChange(change)),
+      everySeconds(RETRY_SECONDS, () => this.#retryAndExpire()),
+    );
+  }
+
+  /** Whether the resolver of a container is still being opened. */
+  get isOpening(): boolean {
+    return this.#all().some(({ resolver, failure }) => (resolver ?? failure) === undefined);
+  }
+
+  findings(): Finding[] {
+    const byCause = new Map<string, Error[]>();
+    for (const { failure } of this.#all().filter((each) => !isProvisional(each)))
+      if (failure !== undefined) getOrInsert(byCause, failure.message, () => []).push(failure);
+    const findings = Array.from(byCause, ([message, failures]): Finding => ({
+      ...findingOf('names', failures[0]),
+      severity: 'warn',
+      what: `containers cannot resolve the names of containers on other hosts (${failures.length} affected): ${message}`,
+    }));
+    return limited(findings);
+  }
+
+  async close(): Promise<void> {
+    this.#unwatch();
+    const closing = this.#all().map((interception) => this.#stop(interception));
+    this.#sockets.close();
+    await Promise.all(closing);
+  }
+
+  #all(): Interception[] {
+    return [...this.#interceptions.values()];
+  }
+
+  /** Never rejects: a container starts even if it cannot resolve names. */
+  async #handleChange({ before, after }: EndpointChange): Promise<void> {
+    const id = (after ?? before)?.id;
+    const updates = [...new Set([before?.netns, after?.netns])].flatMap((netns) => {
+      if (netns === undefined) return [];
+      const others = this.#endpoints.get(netns)?.filter((endpoint) => endpoint.id !== id) ?? [];
+      const endpoints = after?.netns === netns ? [...others, after] : others;
+      if (endpoints.length === 0) this.#endpoints.delete(netns);
+      else this.#endpoints.set(netns, endpoints);
+      return this.#update(netns, endpoints, before !== undefined && before.netns !== netns);
+    });
+    await Promise.all(updates);
+  }
+
+  /** Starts, updates or stops the resolver of a namespace. `isAttach`: an endpoint has just been attached to it. */
+  async #update(netns: string, endpoints: readonly Endpoint[], isAttach: boolean): Promise<void> {
+    const dns = endpoints.findLast((endpoint) => endpoint.dns)?.dns;
+    const container = endpoints.findLast(({ workload }) => workload?.container)?.workload?.container;
+    const current = this.#interceptions.get(netns);
+    if (current !== undefined && isReusable(current, dns, container)) {
+      current.container = container;
+      return;
+    }
+    if (current !== undefined) void this.#stop(current);
+    if (dns === undefined) return;
+    const next: Interception = { netns, dns, container, sinceMs: monotonicMs() };
+    if (isProvisional(next) && !isAttach) return;
+    this.#interceptions.set(netns, next);
+    const opening = this.#open(next);
+    if (container !== undefined) return;
+    // The container is about to start, and its first process may send a query at once.
+    void opening.then(() => this.#retryFast(next));
+    await Promise.race([opening, sleep(ATTACH_WAIT_MS, undefined, { ref: false })]);
+  }
+
+  /** Docker before version 28 creates the namespace only after the attach, about 50 ms before it starts the process. */
+  async #retryFast(interception: Interception): Promise<void> {
+    const endMs = monotonicMs() + FAST_RETRY_MS;
+    while (
+      interception.failure !== undefined &&
+      interception.container === undefined &&
+      monotonicMs() < endMs
+    ) {
+      await sleep(FAST_RETRY_PAUSE_MS, undefined, { ref: false });
+      if (!this.#isCurrent(interception) || interception.failure === undefined) return;
+      await this.#open(interception);
+    }
+  }
+
+  #retryAndExpire(): void {
+    for (const each of this.#all()) {
+      if (isProvisional(each) && monotonicMs() - each.sinceMs > PROVISIONAL_MS) void this.#stop(each);
+      else if (each.failure !== undefined) void this.#open(each);
+    }
+  }
+
+  #isCurrent(interception: Interception): boolean {
+    return this.#interceptions.get(interception.netns) === interception;
+  }
+
+  async #stop({ netns, resolver }: Interception): Promise<void> {
+    this.#interceptions.delete(netns);
+    await resolver?.close();
+  }
+
+  /** Never rejects. An error is stored as `failure`. */
+  async #open(interception: Interception): Promise<void> {
+    const { log } = this.#options;
+    const { netns, dns } = interception;
+    const name = (): string => this.#endpoints.get(netns)?.at(-1)?.workload?.name ?? netns;
+    delete interception.failure;
+    try {
+      const resolver = await ContainerResolver.open(await this.#sockets.open(netns, 'names'), {
+        ...dns,
+        answer: (query, transport) =>
+          answerQuery(query, this.#networksOf(interception), Math.random(), transport),
+        openTcpSocket: async () => (await this.#sockets.open(netns, 'tcp'))[0],
+        isReady: () => isReady(interception),
+        count: (outcome) => this.#counts.set(outcome, this.#counts.get(outcome)! + 1),
+        onFailure: (err) => {
+          log.warn({ err, container: name() }, 'a DNS socket in a container failed and will be reopened');
+          void interception.resolver?.close();
+          delete interception.resolver;
+          interception.failure = err;
+        },
+        onConntrackFailure: (err) =>
+          log.warn(
+            { err, container: name() },
+            'cannot delete the stale conntrack entries of DNS queries in a container',
+          ),
+      });
+      // The endpoints may have left the namespace while the resolver was being opened.
+      if (this.#isCurrent(interception) && interception.failure === undefined)
+        interception.resolver = resolver;
+      else await resolver.close();
+    } catch (error) {
+      interception.failure = error as Error;
+      if (interception.container !== undefined)
+        log.debug({ err: error, container: name() }, 'cannot intercept the DNS queries of a container');
+    }
+  }
+
+  /** The networks on which a namespace's queries are looked up, in search order. */
+  #networksOf({ netns, container }: Interception): NamedNetwork[] {
+    const { services } = this.#options;
+    const endpoints = this.#endpoints.get(netns) ?? [];
+    return (container?.searchOrder ?? this.#alphabeticalOrder(endpoints)).map((network): NamedNetwork => {
+      if ('names' in network)
+        return { ...network, addresses: (name) => (network.names.has(name) ? 'upstream' : undefined) };
+      const routedVni = endpoints.find(({ id }) => id === network.endpoint)?.servicesVni;
+      return {
+        ...network,
+        addresses: (name) => services.resolve(network.overlay, name, routedVni),
+        nameOf: (ip) => services.reverse(network.overlay, ip),
+      };
+    });
+  }
+
+  /** The search order of a namespace for which the runtime has not given one. */
+  #alphabeticalOrder(endpoints: readonly Endpoint[]): SearchedNetwork[] {
+    return endpoints
+      .flatMap(({ id, network, networkName }) => {
+        const overlay = this.#options.networks.find(network)?.name;
+        return overlay === undefined ? [] : { name: networkName ?? overlay, overlay, endpoint: id };
+      })
+      .sort((a, b) => (a.name < b.name ? -1 : 1));
+  }
+}
+
+/**
+ * True while a runtime that has its own resolver at the intercepted address has not described the container. That resolver
+ * may know further networks, which Docker reports only after the container has started.
+ */
+function isProvisional({ dns, container }: Interception): boolean {
+  return container === undefined && dns.upstream === dns.intercept;
+}
+
+/** Whether a resolver can be kept after the endpoints of its namespace have changed. */
+function isReusable(current: Interception, dns: Endpoint['dns'], container: Container | undefined): boolean {
+  if (dns?.intercept !== current.dns.intercept || dns.upstream !== current.dns.upstream) return false;
+  // Once the runtime describes the container, its namespace exists, so a failed resolver is replaced without delay.
+  if (current.container === undefined) return container === undefined || current.failure === undefined;
+  return (
+    container?.id === current.container.id &&
+    container.resolverGeneration === current.container.resolverGeneration
+  );
+}
+
+/** A lookup on only some of a container's networks could find the wrong container, so its first queries wait for all. */
+function isReady(interception: Interception): boolean {
+  if (!isProvisional(interception) && interception.container?.isIncomplete !== true)
+    interception.waitUntilMs = 0;
+  interception.waitUntilMs ??= monotonicMs() + SEARCH_ORDER_MS;
+  return monotonicMs() >= interception.waitUntilMs;
+}

@@ -1,0 +1,55 @@
+/**
+ * The privileged helper, which systemd starts through overlayd-names.socket for a daemon without CAP_SYS_ADMIN.
+ * It opens descriptors in the network namespaces of Docker's containers and passes them to the daemon. It creates no
+ * interface and installs no rule.
+ *
+ * stdin is a connection (SOCK_SEQPACKET), and the program ends with it. Each message is one request:
+ *
+ *   PATH                        the sockets for DNS over UDP, and a netlink socket for nftables
+ *   PATH tcp                    a socket for DNS over TCP
+ *   PATH routes                 a netlink socket for routes
+ *   PATH tap NAME MAC QUEUES    the queues of the existing TAP that overlayd created as NAME
+ *
+ * Each response is "ok" with the descriptors, or the text of an error.
+ */
+import { parseMac } from '../../../proto/state/values/mac.ts';
+import { POLLIN, poll } from '../../platform/io/libc.ts';
+import { closeAll, receiveDescriptors, sendDescriptors } from '../../platform/io/passed-descriptors.ts';
+import { openSockets } from '../../platform/io/socket-source.ts';
+import { attachEndpointTap } from '../../platform/io/tap.ts';
+import { dockerNamespace } from './docker-namespace.ts';
+
+/** The path may contain spaces. */
+const REQUEST = /^(.*?\/netns\/[0-9a-f]{12}) (.+)$/;
+const TAP_REQUEST = /^tap (ovl[0-9a-f]{12}) ((?:[0-9a-f]{2}:){5}[0-9a-f]{2}) ([1-9]|[1-5]\d|6[0-4])$/;
+const STDIN = 0;
+const REQUEST_MAX_BYTES = 4_096;
+
+function openRequested(request: string): readonly number[] {
+  const [, requested = request, purpose = 'names'] = REQUEST.exec(request) ?? [];
+  const path = dockerNamespace(requested);
+  if (purpose === 'names' || purpose === 'tcp' || purpose === 'routes') return openSockets(path, purpose);
+  const [, name, mac, queues] = TAP_REQUEST.exec(purpose) ?? [];
+  if (name === undefined || mac === undefined) throw new Error('the helper does not know this request');
+  return attachEndpointTap(path, name, parseMac(mac), Number(queues));
+}
+
+function respond(request: string): void {
+  let sockets: readonly number[] = [];
+  let text = 'ok';
+  try {
+    sockets = openRequested(request);
+  } catch (error) {
+    text = (error as Error).message;
+  }
+  sendDescriptors(STDIN, new TextEncoder().encode(text), sockets);
+  closeAll(sockets);
+}
+
+for (;;) {
+  poll(Int32Array.of(STDIN, POLLIN), 1, -1);
+  const { message } = receiveDescriptors(STDIN, REQUEST_MAX_BYTES, 0) ?? {};
+  if (message === undefined) continue;
+  if (message.length === 0) break;
+  respond(new TextDecoder().decode(message));
+}

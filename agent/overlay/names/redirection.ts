@@ -1,0 +1,166 @@
+/**
+ * The nftables rules that redirect a container's DNS queries to sockets of overlayd. They are installed in the
+ * namespace of the given netlink socket, ahead of Docker's own NAT rule.
+ *
+ * The table belongs to that socket (NFT_TABLE_F_OWNER, Linux 5.12). When the process dies, the kernel removes the
+ * table, and queries reach their original destination again.
+ *
+ * A killed process cannot delete its conntrack entries, and a client that keeps its socket would keep sending to the
+ * closed port. The redirected UDP queries therefore have a conntrack zone of their own, which no packet enters once the
+ * table is gone. TCP needs no zone, because the kernel closes the connections of a killed process.
+ */
+import { ipToBytes } from '../../../proto/address.ts';
+import type { Transport } from '../../../proto/names/message.ts';
+import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
+import {
+  META,
+  NETWORK_HEADER,
+  REGISTER,
+  TRANSPORT_HEADER,
+  constant,
+  differs,
+  equals,
+  expression,
+  meta,
+  newOwnedTable,
+  payload,
+  portBytes,
+  verdict,
+} from '../../platform/io/nft-rules.ts';
+import type { NewChain } from '../../platform/io/nft-rules.ts';
+import {
+  NFT_HOOK,
+  NFT_VERDICT,
+  nftChange,
+  nftCommitOn,
+  nftU32,
+  nftValue,
+} from '../../platform/io/nft-ruleset.ts';
+import type { NftTable } from '../../platform/io/nft-ruleset.ts';
+import { attributeOf, u32Bytes } from '../../platform/io/netlink.ts';
+
+/** The packet mark (SO_MARK) that exempts overlayd's forwarded queries from the redirect. */
+export const BYPASS_MARK = 0x6f76_6c64;
+export const DNS_PORT = 53;
+/** The kernel drops a container's UDP queries above this rate, so a flood costs only the container that sends it. */
+export const QUERIES_PER_SECOND = 10_000;
+const CONNECTIONS_PER_SECOND = 1_000;
+
+/** The ports of overlayd's sockets on 127.0.0.1. */
+export type Ports = Readonly<Record<Transport, number>>;
+
+const TABLE: NftTable = { family: 'ip', table: 'overlayd-names' };
+/** Hook priorities. Docker's NAT rules have priority -100, and connection tracking has -200. */
+const BEFORE_DOCKER = -101;
+const BEFORE_CONNTRACK = -300;
+// Netlink attributes of the expressions: NFTA_REDIR_*, NFTA_CT_*, NFTA_LIMIT_* and NFTA_BITWISE_* in nf_tables.h.
+const REDIR = { portRegister: 1 } as const;
+const CT = { key: 2, sourceRegister: 4 } as const;
+const LIMIT = { rate: 1, seconds: 2, burst: 3, type: 4, flags: 5 } as const;
+const BITWISE = { source: 1, destination: 2, length: 3, mask: 4, xor: 5 } as const;
+const [NFT_CT_ZONE, NFT_LIMIT_PKTS, NFT_LIMIT_F_INV] = [17, 0, 1];
+const [TCP_FLAGS_OFFSET, SYN] = [13, 0x02];
+const SOURCE = { addressOffset: 12, portOffset: 0 };
+const DESTINATION = { addressOffset: 16, portOffset: 2 };
+const LOOPBACK = '127.0.0.1';
+
+/** Redirects the queries for the IPv4 address `intercept`. Returns the name of the kernel's error if it fails. */
+export function redirectQueries(netlink: number, intercept: string, ports: Ports): string | undefined {
+  const chains = [redirectChain(intercept, ports), floodChain(ports)];
+  // A kernel without CONFIG_NF_CONNTRACK_ZONES refuses the first transaction as a whole.
+  if (nftCommitOn(netlink, newOwnedTable(TABLE, [...chains, zoneChain(intercept, ports.udp)])) === undefined)
+    return undefined;
+  return nftCommitOn(netlink, newOwnedTable(TABLE, chains));
+}
+
+/** Removes the rules and leaves the socket open. */
+export function removeRedirect(netlink: number): void {
+  nftCommitOn(netlink, [nftChange('deleteTable', TABLE)]);
+}
+
+function redirectChain(intercept: string, ports: Ports): NewChain {
+  return {
+    name: 'queries',
+    base: { type: 'nat', hook: NFT_HOOK.output, priority: BEFORE_DOCKER },
+    rules: (['udp', 'tcp'] as const).map((transport) => [
+      ...clientQuery(transport, intercept),
+      constant(portBytes(ports[transport])),
+      expression('redir', [nftU32(REDIR.portRegister, REGISTER)]),
+    ]),
+  };
+}
+
+function floodChain({ udp, tcp }: Ports): NewChain {
+  const isSyn = [
+    payload(TRANSPORT_HEADER, TCP_FLAGS_OFFSET, 1),
+    expression('bitwise', [
+      nftU32(BITWISE.source, REGISTER),
+      nftU32(BITWISE.destination, REGISTER),
+      nftU32(BITWISE.length, 1),
+      nftValue(BITWISE.mask, Uint8Array.of(SYN)),
+      nftValue(BITWISE.xor, Uint8Array.of(0)),
+    ]),
+    equals(Uint8Array.of(SYN)),
+  ];
+  return {
+    name: 'flood',
+    base: { type: 'filter', hook: NFT_HOOK.output, priority: 0 },
+    rules: [
+      [...packet('udp', DESTINATION, LOOPBACK, udp), ...dropAbove(QUERIES_PER_SECOND)],
+      [...packet('tcp', DESTINATION, LOOPBACK, tcp), ...isSyn, ...dropAbove(CONNECTIONS_PER_SECOND)],
+    ],
+  };
+}
+
+function dropAbove(packetsPerSecond: number): Uint8Array[] {
+  const isOverLimit = expression('limit', [
+    attributeOf(LIMIT.rate, u64(packetsPerSecond)),
+    attributeOf(LIMIT.seconds, u64(1)),
+    nftU32(LIMIT.burst, packetsPerSecond),
+    nftU32(LIMIT.type, NFT_LIMIT_PKTS),
+    nftU32(LIMIT.flags, NFT_LIMIT_F_INV),
+  ]);
+  return [isOverLimit, verdict(NFT_VERDICT.drop)];
+}
+
+/** Puts the redirected queries and their responses into a conntrack zone. The zone ID is the UDP port number. */
+function zoneChain(intercept: string, port: number): NewChain {
+  const setZone = [
+    constant(new Uint8Array(Uint16Array.of(port).buffer)),
+    expression('ct', [nftU32(CT.key, NFT_CT_ZONE), nftU32(CT.sourceRegister, REGISTER)]),
+  ];
+  return {
+    name: 'zone',
+    base: { type: 'filter', hook: NFT_HOOK.output, priority: BEFORE_CONNTRACK },
+    rules: [clientQuery('udp', intercept), packet('udp', SOURCE, LOOPBACK, port)].map((match) => [
+      ...match,
+      ...setZone,
+    ]),
+  };
+}
+
+/** Matches a query to the intercepted address, unless overlayd is forwarding it. */
+function clientQuery(transport: Transport, intercept: string): Uint8Array[] {
+  return [
+    ...packet(transport, DESTINATION, intercept, DNS_PORT),
+    meta(META.mark),
+    differs(u32Bytes(BYPASS_MARK)),
+  ];
+}
+
+function packet(transport: Transport, side: typeof SOURCE, address: string, port: number): Uint8Array[] {
+  return [
+    payload(NETWORK_HEADER, side.addressOffset, 4),
+    equals(ipToBytes(address)!),
+    meta(META.l4proto),
+    equals(Uint8Array.of(PROTOCOL_NUMBERS[transport])),
+    payload(TRANSPORT_HEADER, side.portOffset, 2),
+    equals(portBytes(port)),
+  ];
+}
+
+function u64(value: number): Uint8Array {
+  const bytes = Buffer.alloc(8);
+  bytes.writeBigUInt64BE(BigInt(value));
+  return bytes;
+}

@@ -1,0 +1,97 @@
+/** Doctor checks of networks: different definitions, overlapping routes, duplicate addresses and MACs. */
+import type { NetworkConflict } from '../../../proto/networks/resolve.ts';
+import { describeConflict, isHalfEncrypted } from './conflicts.ts';
+import { routeOverlaps } from './route-overlaps.ts';
+import type { AddressedNetwork, RouteOverlap } from './route-overlaps.ts';
+import { READ_ENDPOINTS_MAX, describeRefused } from './routing.ts';
+import type { RefusedRouting } from './routing.ts';
+import type { FdbEntry, NetworkSummary } from './schemas.ts';
+import { limited } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+
+export function checkDefinitions(conflicts: readonly NetworkConflict[]): Finding[] {
+  const findings = conflicts.map((conflict): Finding => {
+    const { message: what, hint: cure } = describeConflict(conflict);
+    return { check: 'network', severity: isHalfEncrypted(conflict) ? 'error' : 'warn', what, cure };
+  });
+  return limited(findings);
+}
+
+export function checkRouting(refused: readonly RefusedRouting[]): Finding[] {
+  const findings = refused.map((each): Finding => {
+    const { message: what, hint: cure } = describeRefused(each);
+    return { check: 'routed', severity: 'warn', what, cure };
+  });
+  return limited(findings);
+}
+
+/** Reports the routed networks whose endpoints this host does not track, because it has reached a limit. */
+export function checkUnread(unread: readonly string[]): Finding[] {
+  const [first] = unread;
+  if (first === undefined) return [];
+  return [
+    {
+      check: 'routed',
+      severity: 'warn',
+      what:
+        `containers on this host cannot reach ${unread.length} routed networks, such as "${first}": ` +
+        `a host tracks at most ${READ_ENDPOINTS_MAX} containers and about 500 networks besides its own`,
+      cure: 'Remove unused routed networks, or create some without --opt routed.',
+    },
+  ];
+}
+
+/** Reports subnets that overlap this host's routes. This is a warning only if the host is attached (`macs` is present). */
+export function checkRoutes(
+  networks: readonly (AddressedNetwork & Pick<NetworkSummary, 'macs'>)[],
+  overlapsOf: (network: AddressedNetwork) => readonly RouteOverlap[] = routeOverlaps,
+): Finding[] {
+  const findings = networks.flatMap((network) =>
+    overlapsOf(network).map(({ message: what, hint: cure, isCertain }): Finding => ({
+      check: 'route',
+      severity: isCertain && network.macs !== undefined ? 'warn' : 'info',
+      what,
+      cure,
+    })),
+  );
+  return limited(findings);
+}
+
+export function checkDuplicates(
+  entries: readonly FdbEntry[],
+  claims: readonly { readonly network: string; readonly mac: string; readonly owners: readonly string[] }[],
+): Finding[] {
+  return [...limited(duplicateIps(entries)), ...limited(duplicateMacs(claims))];
+}
+
+/** Finds IP addresses that have two MACs in one network, so that one container receives the other's traffic. */
+function duplicateIps(entries: readonly FdbEntry[]): Finding[] {
+  const holders = new Map<string, FdbEntry[]>();
+  for (const entry of entries) {
+    for (const ip of entry.ips) {
+      const key = `${entry.vni} ${ip}`;
+      holders.set(key, [...(holders.get(key) ?? []), entry]);
+    }
+  }
+  return [...holders]
+    .filter(([, found]) => found.length > 1)
+    .map(([key, found]) => ({
+      check: 'duplicate-ip',
+      severity: 'error' as const,
+      what: `address ${key.split(' ')[1]} of network "${found[0]?.network}" is used twice: ${found
+        .map(({ mac, owner }) => `${mac} on ${owner ?? 'a static peer'}`)
+        .join(' and ')}`,
+      cure: 'Restart one of the containers with another address, and give each host its own --ip-range ("overlayd docker-command NETWORK" prints it).',
+    }));
+}
+
+function duplicateMacs(
+  claims: readonly { readonly network: string; readonly mac: string; readonly owners: readonly string[] }[],
+): Finding[] {
+  return claims.map(({ network, mac, owners }) => ({
+    check: 'duplicate-mac',
+    severity: 'error',
+    what: `MAC ${mac} of network "${network}" is claimed by ${owners.join(' and ')}`,
+    cure: 'Docker derives MACs from IP addresses. Give each host its own --ip-range, and restart one of the containers.',
+  }));
+}

@@ -1,0 +1,224 @@
+/** `overlayd networks create` and `rm`, for all hosts; `attach` and `detach`, for this one. */
+import { Option } from 'commander';
+import type { Command } from 'commander';
+import { networksApi } from '../api.ts';
+import { networkCreateSchema } from '../../../platform/config/schema.ts';
+import type { NetworkCreate } from '../../../platform/config/schema.ts';
+import { numberIfDigits } from '../../../platform/config/spec.ts';
+import { OverlaydError } from '../../../platform/base/errors.ts';
+import type { NetworkDetail } from '../schemas.ts';
+import { describeUse } from '../uses.ts';
+import { clientVerb, collect, withClient } from '../../../platform/cli/client-command.ts';
+import { forEachName } from '../../../platform/cli/several.ts';
+import type { ClientOptions } from '../../../platform/cli/client-command.ts';
+import type { CliContext } from '../../../platform/cli/context.ts';
+import { printJson, printable } from '../../../platform/cli/output.ts';
+import { NETWORK_OPTIONS, OPTION_KEYS, optionLabels, optionText, parseGuardMode } from '../options.ts';
+import type { Labels } from '../options.ts';
+
+interface CreateFlags {
+  readonly subnet?: readonly string[];
+  readonly gateway?: readonly string[];
+  readonly vni?: string;
+  readonly mtu?: string;
+  readonly encrypted?: true;
+  readonly internal?: true;
+  readonly label?: readonly string[];
+  readonly opt?: readonly string[];
+}
+
+/** The value of `--gateway` that is short for `--opt host-gateway=false`. */
+const NO_GATEWAY = 'none';
+
+const CLI_KEYS = OPTION_KEYS.filter((key) => NETWORK_OPTIONS[key].cliValues !== undefined);
+const CLI_CHOICES = CLI_KEYS.flatMap((key) =>
+  NETWORK_OPTIONS[key].values.map(({ value, help }) => ({ text: optionText(key, value), help })),
+);
+
+export function createCommand(context: CliContext): Command {
+  return clientVerb('create', 'create a network on all hosts', [
+    'overlayd networks create blue',
+    'overlayd networks create blue --subnet 10.50.0.0/16 --gateway 10.50.0.1 --encrypted',
+    'overlayd networks create blue --subnet 10.50.0.0/16 --subnet fd50::/64 --label team=web',
+    'overlayd networks create blue --opt routed',
+  ])
+    .argument('<NAME>', 'name of the network, the same on every host')
+    .addOption(
+      new Option(
+        '--subnet <CIDR>',
+        'subnet; once for IPv4, once for IPv6 (default: a free /20 in 10.0.0.0/8)',
+      ).argParser(collect),
+    )
+    .addOption(
+      new Option(
+        '--gateway <IP>',
+        'gateway address, once per subnet, or "none" (default: the first address of the subnet)',
+      ).argParser(collect),
+    )
+    .option('--vni <N>', 'VXLAN network identifier (default: a free one)')
+    .option(
+      '--mtu <N>',
+      "MTU of the network's interfaces (default: the largest that fits this host's underlay)",
+    )
+    .option('--encrypted', 'encrypt traffic between hosts; needs a closed cluster or a keyring')
+    .option('--internal', 'internal network without external connectivity')
+    .addOption(new Option('--label <KEY=VALUE>', 'a label; repeatable').argParser(collect))
+    .addOption(
+      new Option(
+        '--opt <KEY=VALUE>',
+        "network option. encrypted, encrypted=false: overrides the cluster's default; " +
+          CLI_CHOICES.map(({ text, help }) => `${text}: ${help}`).join('; '),
+      ).argParser(collect),
+    )
+    .action(async (name: string, _: unknown, command: Command) => {
+      const options: ClientOptions & CreateFlags = command.optsWithGlobals();
+      const spec = createSpec(name, options);
+      const network = await withClient(options.socket, (client) =>
+        client.ask(networksApi.create, { body: spec }),
+      );
+      for (const warning of network.warnings ?? []) context.err(`warning: ${printable(warning)}\n`);
+      if (options.output === 'json') printJson(context, network);
+      else {
+        const { vni, subnet, subnet6, mtu } = network;
+        const subnets = [subnet, subnet6].filter((each) => each !== undefined).join(', ');
+        context.out(
+          printable(`network ${network.name}: VNI ${vni}, subnet ${subnets || 'none'}, MTU ${mtu}`) + '\n',
+        );
+        context.err(dockerAdvice(network));
+      }
+    });
+}
+
+/** Prints the Docker command unless overlayd has created the network in Docker itself. */
+function dockerAdvice({ docker }: NetworkDetail): string {
+  if (docker === undefined || docker.exists) return '';
+  const problem = docker.problem === undefined ? '' : `warning: ${printable(docker.problem)}\n`;
+  return `${problem}To use the network with Docker, run this on each host:\n  ${printable(docker.command)}\n`;
+}
+
+export function removeCommand(context: CliContext): Command {
+  return clientVerb('rm', 'remove a network from all hosts; refused while it is in use', [
+    'overlayd networks rm blue green',
+    'overlayd networks rm blue --force    disconnects its containers on every host',
+  ])
+    .argument('<NETWORK...>', 'names or IDs of networks')
+    .option(
+      '--force',
+      'remove the network even if it is in use; its containers lose their interfaces on every host',
+    )
+    .action(async (names: string[], _: unknown, command: Command) => {
+      const options: ClientOptions & { readonly force?: true } = command.optsWithGlobals();
+      const query = { force: String(options.force ?? false) };
+      await forEachName(context, options, names, {
+        ask: (client, name) => client.ask(networksApi.remove, { parameters: { name }, query }),
+        show: ({ name, cut }) => {
+          context.out(`network ${printable(name)} removed\n`);
+          for (const use of cut) context.err(`disconnected: ${printable(describeUse(use))}\n`);
+        },
+      });
+    });
+}
+
+export function attachCommand(context: CliContext): Command {
+  return clientVerb('attach', 'create a TAP for a network on this host, for macvlan', [
+    'overlayd networks attach blue',
+    'overlayd networks attach blue --tap blue0',
+    'sh -c "$(overlayd docker-command blue)"    then create a Docker network on the TAP',
+  ])
+    .argument('<NETWORK>', 'name or ID of the network')
+    .option('--tap <IFNAME>', 'name of the TAP (default: "ov" and the VNI)')
+    .action(async (name: string, _: unknown, command: Command) => {
+      const options: ClientOptions & { readonly tap?: string } = command.optsWithGlobals();
+      const network = await withClient(options.socket, (client) =>
+        client.ask(networksApi.attach, {
+          parameters: { name },
+          body: options.tap === undefined ? {} : { tap: options.tap },
+        }),
+      );
+      if (options.output === 'json') printJson(context, network);
+      else {
+        const { tap = '-', mtu = '-' } = network;
+        context.out(printable(`network ${network.name} is on ${tap}, MTU ${mtu}`) + '\n');
+      }
+    });
+}
+
+export function detachCommand(context: CliContext): Command {
+  return clientVerb('detach', "remove a network's TAP from this host; refused while containers use it", [
+    'overlayd networks detach blue',
+    'overlayd networks detach blue --force    its containers lose their interfaces',
+  ])
+    .argument('<NETWORK>', 'name or ID of the network')
+    .option('--force', 'detach even if containers use the TAP')
+    .action(async (name: string, _: unknown, command: Command) => {
+      const options: ClientOptions & { readonly force?: true } = command.optsWithGlobals();
+      const { force = false } = options;
+      const network = await withClient(options.socket, (client) =>
+        client.ask(networksApi.detach, { parameters: { name }, body: { force } }),
+      );
+      if (options.output === 'json') printJson(context, network);
+      else context.out(`network ${printable(network.name)} is detached from this host\n`);
+    });
+}
+
+/** Builds the request. The daemon validates it too, but only the CLI can name the flag in an error. */
+function createSpec(name: string, flags: CreateFlags): NetworkCreate {
+  const { subnet: subnets, gateway, vni, mtu, internal, label = [], opt = [] } = flags;
+  const hasNoGateway = gateway?.includes(NO_GATEWAY) === true;
+  if (hasNoGateway && gateway.length > 1) {
+    throw new OverlaydError('OVL_USAGE', '--gateway none cannot be combined with a gateway address', {
+      hint: 'For a gateway that only your own router provides, specify its address and --opt host-gateway=false.',
+      exitCode: 2,
+    });
+  }
+  const labelOpts = opt.filter((each) => pairOf(each)[0] !== 'encrypted');
+  const opts = hasNoGateway ? [...labelOpts, 'host-gateway=false'] : labelOpts;
+  const labels = { ...Object.fromEntries(label.map(pairOf)), ...Object.assign({}, ...opts.map(labelsOf)) };
+  const given = {
+    name,
+    subnets,
+    gateways: hasNoGateway ? undefined : gateway,
+    vni: vni === undefined ? undefined : numberIfDigits(vni),
+    mtu: mtu === undefined ? undefined : numberIfDigits(mtu),
+    encrypted: encryptionOf(flags),
+    internal,
+    labels: label.length + opts.length === 0 ? undefined : labels,
+  };
+  const result = networkCreateSchema.safeParse(
+    Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined)),
+  );
+  if (result.success) return result.data;
+  const messages = result.error.issues.map(({ path: [key], message }) => `${flagOf(key)}: ${message}`);
+  throw new OverlaydError('OVL_USAGE', messages.join('\n'), { exitCode: 2 });
+}
+
+/** Returns undefined if the flags leave encryption to the cluster's default. */
+function encryptionOf({ encrypted, opt = [] }: CreateFlags): boolean | undefined {
+  const values = opt.map(pairOf).flatMap(([key, value]) => (key === 'encrypted' ? [value || 'true'] : []));
+  const [value, ...others] = new Set([...values, ...(encrypted === true ? ['true'] : [])]);
+  if (value === undefined) return undefined;
+  if (others.length === 0 && ['true', 'false'].includes(value)) return value === 'true';
+  throw new OverlaydError('OVL_USAGE', '--opt encrypted: expected either true or false', { exitCode: 2 });
+}
+
+function flagOf(key: PropertyKey | undefined): string {
+  if (key === 'name') return 'NAME';
+  return `--${String(key).replace(/s$/, '').replace('label', 'label KEY=VALUE')}`;
+}
+
+function labelsOf(opt: string): Labels {
+  const [name, value] = pairOf(opt);
+  const key = CLI_KEYS.find((each) => NETWORK_OPTIONS[each].name === name);
+  if (key === 'guard') return optionLabels({ guard: parseGuardMode(value) });
+  if (key !== undefined && NETWORK_OPTIONS[key].cliValues?.includes(value))
+    return optionLabels({ [key]: value !== 'false' });
+  const choices = CLI_CHOICES.map(({ text }) => text).join(', ');
+  throw new OverlaydError('OVL_USAGE', `unknown --opt ${name}: valid options are encrypted, ${choices}`, {
+    exitCode: 2,
+  });
+}
+
+export function pairOf(text: string): [string, string] {
+  const at = text.indexOf('=');
+  return at === -1 ? [text, ''] : [text.slice(0, at), text.slice(at + 1)];
+}

@@ -1,0 +1,53 @@
+/** `overlayd networks update`: changes options of a network on all hosts while its containers run. */
+import { Option } from 'commander';
+import type { Command } from 'commander';
+import { OverlaydError } from '../../../platform/base/errors.ts';
+import { clientVerb, collect, withClient } from '../../../platform/cli/client-command.ts';
+import type { ClientOptions } from '../../../platform/cli/client-command.ts';
+import type { CliContext } from '../../../platform/cli/context.ts';
+import { printJson, printable } from '../../../platform/cli/output.ts';
+import { networksApi } from '../api.ts';
+import { NETWORK_OPTIONS, UPDATABLE_KEYS, networkUpdateSchema, optionOf } from '../options.ts';
+import type { NetworkUpdate } from '../options.ts';
+import { pairOf } from './networks-change.ts';
+
+const CHOICES = 'mesh=true|false, routed=true|false or guard=default|strict|off';
+const BOOLEANS = new Map([
+  ['', true],
+  ['true', true],
+  ['false', false],
+]);
+
+export function updateCommand(context: CliContext): Command {
+  return clientVerb('update', 'change options of a network on all hosts; its containers keep running', [
+    'overlayd networks update blue --opt mesh',
+    'overlayd networks update blue --opt routed=false --opt guard=strict',
+  ])
+    .argument('<NETWORK>', 'name or ID of the network')
+    .addOption(
+      new Option('--opt <KEY=VALUE>', `${CHOICES}; repeatable`).argParser(collect).makeOptionMandatory(),
+    )
+    .action(async (name: string, _: unknown, command: Command) => {
+      const options: ClientOptions & { readonly opt: readonly string[] } = command.optsWithGlobals();
+      const body: NetworkUpdate = Object.assign({}, ...options.opt.map(readOption));
+      const network = await withClient(options.socket, (client) =>
+        client.ask(networksApi.update, { parameters: { name }, body }),
+      );
+      for (const warning of network.warnings ?? []) context.err(`warning: ${printable(warning)}\n`);
+      if (options.output === 'json') return printJson(context, network);
+      const values = UPDATABLE_KEYS.map(
+        (key) => `${NETWORK_OPTIONS[key].name}=${optionOf(network, key) ?? 'default'}`,
+      );
+      context.out(`network ${printable(network.name)}: ${values.join(', ')}\n`);
+    });
+}
+
+function readOption(text: string): NetworkUpdate {
+  const [key, value] = pairOf(text.toLowerCase());
+  const result = networkUpdateSchema.safeParse({ [key]: BOOLEANS.get(value) ?? value });
+  if (result.success && Object.keys(result.data).length === 1) return result.data;
+  throw new OverlaydError('OVL_USAGE', `--opt ${printable(text)} cannot be set on an existing network`, {
+    hint: `Use ${CHOICES}. To change anything else, remove the network and create it again.`,
+    exitCode: 2,
+  });
+}

@@ -1,0 +1,384 @@
+/**
+ * Maintains the cluster's network definitions on this host. It gives the protocol object (proto/networks/keeper.ts) its
+ * timer, file and log, and runs the operator's commands on it. joined.ts attaches this host to networks.
+ */
+import { randomBytes } from 'node:crypto';
+import { NetworkKeeper } from '../../../proto/networks/keeper.ts';
+import type { SavedNetworks } from '../../../proto/networks/registry.ts';
+import type { HostUse, NetworkResolution, ResolvedNetwork } from '../../../proto/networks/resolve.ts';
+import { firstAddress } from '../../../proto/networks/cidr.ts';
+import { subnetsOf } from '../../../proto/networks/resolve.ts';
+import type { StateNode } from '../../../proto/state/interface.ts';
+import type { MadeNetwork } from '../../../proto/state/values/network.ts';
+import { monotonicMs, wallMs } from '../../platform/base/clock.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { Log } from '../../platform/base/log.ts';
+import { Signal } from '../../platform/base/signal.ts';
+import type { NetworkRemoval, NetworkUse } from './schemas.ts';
+import { ConflictReporter } from './conflicts.ts';
+import { needsHostGateway } from './host-gateway.ts';
+import type { NetworkDefinition, NetworkSpec, Networks } from './interface.ts';
+import { localRoutes } from './local-routes.ts';
+import { networkNotFound } from './not-found.ts';
+import { logOverlaps, overlapText } from './route-overlaps.ts';
+import { checkSpec, differences } from './network-spec.ts';
+import type { SpecLimits } from './network-spec.ts';
+import { optionOf } from './options.ts';
+import type { NetworkUpdate } from './options.ts';
+import { RecordTimer } from './record-timer.ts';
+import { describeRefused, olderFirst, readable, routingOf } from './routing.ts';
+import type { Routing } from './routing.ts';
+import { updatedLabels, withLabels, withoutOptions } from './update.ts';
+import { AwayHosts, describeUse } from './uses.ts';
+
+export interface DefinitionsOptions {
+  readonly self: string;
+  readonly state: StateNode;
+  readonly limits: SpecLimits;
+  readonly file: { read(): SavedNetworks | undefined; write(networks: SavedNetworks): void };
+  /** Whether a new network is encrypted if its request does not say. Throws OverlaydError. */
+  readonly isEncryptedByDefault?: () => boolean;
+  /** Whether this host opens mesh ports. */
+  readonly isIngress?: boolean;
+  /** Whether a host failed without leaving. */
+  readonly isAway: (host: string) => boolean;
+  readonly log: Log;
+}
+
+const ID_BYTES = 16;
+const SHORT_ID_MIN = 8;
+
+export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isGone' | 'changed'> {
+  /** The list of networks has changed. */
+  readonly changed = new Signal();
+  /** The networks, their conflicts or the hosts that use them may have changed. */
+  readonly resolved = new Signal();
+  readonly #options: DefinitionsOptions;
+  readonly #keeper: NetworkKeeper;
+  readonly #reporter: ConflictReporter;
+  readonly #away: AwayHosts;
+  readonly #timer: RecordTimer;
+  #reported = '';
+  #version = 0;
+  #routing: { readonly of: NetworkResolution; readonly routing: Routing } | undefined;
+
+  constructor(options: DefinitionsOptions) {
+    this.#options = options;
+    const { self, state, file, log } = options;
+    this.#reporter = new ConflictReporter(log);
+    this.#away = new AwayHosts(options.isAway);
+    this.#keeper = new NetworkKeeper(monotonicMs(), {
+      self,
+      state,
+      wall: wallMs,
+      saved: file.read(),
+      routes: () => localRoutes().map(({ cidr }) => cidr),
+      keep: (networks) => file.write(networks),
+    });
+    const afterStep = (): void => this.#afterStep();
+    this.#timer = new RecordTimer({ protocol: this.#keeper, subject: 'networks', afterStep, log });
+    this.#timer.step();
+  }
+
+  /** Call when network records or the live hosts may have changed. */
+  touch(): void {
+    this.#timer.stepSoon();
+  }
+
+  /** Rises when networks, or how hosts use them, may have changed. */
+  get version(): number {
+    return this.#version;
+  }
+
+  get resolution(): NetworkResolution {
+    return this.#keeper.resolution;
+  }
+
+  get routing(): Routing {
+    const { resolution } = this;
+    if (this.#routing?.of !== resolution) this.#routing = { of: resolution, routing: routingOf(resolution) };
+    return this.#routing.routing;
+  }
+
+  /** Whether the network is routed, so that its containers reach those of other routed networks. */
+  isRouted(id: string): boolean {
+    return this.routing.networks.some((network) => network.id === id || network.aliases.includes(id));
+  }
+
+  /** The networks with `--opt mesh`, oldest first. */
+  get mesh(): readonly ResolvedNetwork[] {
+    const { networks } = this.resolution;
+    return networks.filter(({ made }) => made !== undefined && optionOf(made.made, 'mesh')).sort(olderFirst);
+  }
+
+  /** Selects the networks that this host tracks without being attached to them. See `readable` for the parameters. */
+  toRead(
+    members: ReadonlySet<string>,
+    reading: ReadonlySet<string>,
+    most: number,
+  ): { readonly read: readonly NetworkDefinition[]; readonly left: readonly NetworkDefinition[] } {
+    const mesh = this.#options.isIngress === true ? this.mesh : [];
+    const { read, left } = readable(this.routing, members, reading, this.#keeper.uses, most, mesh);
+    return { read: read.map(definitionOf), left: left.map(definitionOf) };
+  }
+
+  list(): NetworkDefinition[] {
+    return this.resolution.networks.map(definitionOf);
+  }
+
+  find(nameOrId: string): NetworkDefinition | undefined {
+    const found = this.resolve(nameOrId);
+    return found && definitionOf(found);
+  }
+
+  /** How often a network was refused because this host's registry was full. */
+  get refusedCount(): number {
+    return this.#keeper.registry.counters().get('networks-full') ?? 0;
+  }
+
+  /** Whether the network was removed from the cluster. */
+  isGone(id: string): boolean {
+    return this.#keeper.registry.gone.has(id);
+  }
+
+  /** Finds a network by name, or else by its ID or a unique prefix of it. */
+  resolve(nameOrId: string): ResolvedNetwork | undefined {
+    const { networks, apart } = this.resolution;
+    const named = networks.find(({ value }) => value.name === nameOrId);
+    if (named !== undefined || nameOrId.length < SHORT_ID_MIN) return named;
+    const wanted = nameOrId.toLowerCase();
+    const found = [...networks, ...apart].filter(({ id, aliases }) =>
+      [id, ...aliases].some((known) => known.startsWith(wanted)),
+    );
+    return found.length === 1 ? found[0] : undefined;
+  }
+
+  /** Like `resolve`, but throws OverlaydError with exit code 5 for an unknown network. */
+  known(nameOrId: string): ResolvedNetwork {
+    const found = this.resolve(nameOrId);
+    if (found !== undefined) return found;
+    const names = this.resolution.networks.map(({ value }) => value.name);
+    throw networkNotFound(nameOrId, names);
+  }
+
+  create(spec: NetworkSpec): NetworkDefinition {
+    checkSpec(spec, this.#options.limits);
+    this.#timer.step();
+    const standing = this.find(spec.name);
+    if (standing !== undefined) return sameOrThrow(spec, standing);
+    // The default for encryption applies only to new networks. Encryption lowers the largest MTU, so the check is
+    // repeated.
+    const complete = {
+      ...spec,
+      encrypted: spec.encrypted ?? this.#options.isEncryptedByDefault?.() ?? false,
+    };
+    checkSpec(complete, this.#options.limits);
+    try {
+      this.#keeper.make(monotonicMs(), this.#newNetwork(complete));
+    } catch (cause) {
+      if (!(cause instanceof RangeError)) throw cause;
+      throw new OverlaydError(
+        'OVL_NETWORK_LIMIT',
+        `network "${spec.name}" cannot be created: ${cause.message}`,
+        {
+          hint: 'Remove unused networks: "overlayd networks inspect NAME" shows which hosts use a network.',
+          cause,
+        },
+      );
+    }
+    this.#timer.afterCommand();
+    const made = definitionOf(this.known(spec.name));
+    logOverlaps(made, this.#options.log);
+    for (const refused of this.routing.refused) {
+      if (refused.network.id !== made.id) continue;
+      this.#options.log.warn({ network: made.name }, overlapText(describeRefused(refused)));
+    }
+    return made;
+  }
+
+  /** Changes options of a network on all hosts. Throws OverlaydError, and then nothing has changed. */
+  update(nameOrId: string, update: NetworkUpdate): NetworkDefinition {
+    this.#timer.step();
+    const network = this.known(nameOrId);
+    const definition = definitionOf(network);
+    if (network.made === undefined || network.definers.length > 0) {
+      throw new OverlaydError(
+        'OVL_NETWORK_CONFIGURED',
+        `network "${definition.name}" is defined in the configuration of ${network.definers.join(', ')}, which does not support these options`,
+        { hint: 'Use a network created with "overlayd networks create" or "docker network create".' },
+      );
+    }
+    const labels = updatedLabels(definition, update);
+    if (labels === definition.labels) return definition;
+    // An alias is merged only while the first definition has all of its labels, so aliases lose their options.
+    const aliases = network.aliases
+      .flatMap((id) => this.#keeper.registry.made.get(id) ?? [])
+      .map((alias) => withLabels(alias, withoutOptions(alias.made.labels)));
+    this.#keeper.revise(monotonicMs(), [...aliases, withLabels(network.made, labels)]);
+    this.#options.log.info({ network: definition.name }, 'the options of a network were changed');
+    this.#timer.afterCommand();
+    return definitionOf(this.known(network.id));
+  }
+
+  remove(nameOrId: string, force: boolean): NetworkRemoval {
+    this.#timer.step();
+    const network = this.known(nameOrId);
+    const { name } = network.value;
+    if (network.definers.length > 0) {
+      const hosts = network.definers.join(', ');
+      throw new OverlaydError(
+        'OVL_NETWORK_CONFIGURED',
+        `network "${name}" is in the configuration of ${hosts}`,
+        {
+          hint: 'Stop its containers on those hosts, remove it from their configuration, and reload overlayd (SIGHUP).',
+        },
+      );
+    }
+    const cut = this.usesOf(network);
+    const used = cut.filter(({ endpoints = 0, attached }) => endpoints > 0 || attached);
+    if (used.length > 0 && !force) throw inUse(name, used);
+    this.#keeper.remove(monotonicMs(), [network.id, ...network.aliases], name);
+    this.#options.log.info({ network: name, vni: network.value.vni }, 'network removed');
+    this.#timer.afterCommand();
+    return { name, id: network.id, cut: used };
+  }
+
+  /** The number of endpoints that all hosts announce for this VNI. */
+  endpointsOn(vni: number): number {
+    return this.#keeper.uses.reduce((sum, use) => sum + (use.vni === vni ? use.endpoints : 0), 0);
+  }
+
+  /** The hosts that are attached to the network, including failed ones, sorted by name. */
+  usesOf({ id, aliases, value, definers }: ResolvedNetwork): NetworkUse[] {
+    const ids = new Set([id, ...aliases]);
+    const isPart = (use: HostUse): boolean =>
+      use.isReading !== true &&
+      (use.id === undefined ? use.vni === value.vni && definers.includes(use.owner) : ids.has(use.id));
+    const here = this.#keeper.uses.filter(isPart).map((use) => useOf(use, false));
+    const away = this.#away
+      .uses()
+      .filter(isPart)
+      .map((use) => useOf(use, true));
+    return [...here, ...away].sort((a, b) => (a.host < b.host ? -1 : 1));
+  }
+
+  /** The hosts that use this network's VNI for another network, or track the network without being attached. */
+  strangersTo({ id, aliases, value }: ResolvedNetwork): Set<string> {
+    const ids = new Set([id, ...aliases]);
+    const others = this.#keeper.uses.filter(
+      (use) => use.vni === value.vni && use.id !== undefined && (use.isReading === true || !ids.has(use.id)),
+    );
+    return new Set(others.map(({ owner }) => owner));
+  }
+
+  close(): void {
+    this.#timer.close();
+  }
+
+  #newNetwork(spec: NetworkSpec): MadeNetwork {
+    const { name, vni, subnet6, labels = {} } = spec;
+    const taken = vni === undefined ? undefined : this.#holderOf(vni);
+    if (taken !== undefined) {
+      throw new OverlaydError('OVL_VNI_TAKEN', `VNI ${vni} is already used by network "${taken}"`, {
+        hint: 'Choose another VNI, or omit --vni.',
+      });
+    }
+    const encrypted = spec.encrypted ?? false;
+    const choosesSubnet = spec.subnet === undefined && subnet6 === undefined;
+    const subnet = choosesSubnet
+      ? this.#choose('subnet', this.#keeper.chooseSubnet(name), '--subnet')
+      : (spec.subnet ?? '');
+    // If the hosts must be the gateway, the record names their address, and the subnet is never renumbered.
+    const isGateway = needsHostGateway({ labels });
+    const gatewayIn = (cidr: string): string => (isGateway ? firstAddress(cidr) : '');
+    return {
+      name,
+      vni: vni ?? this.#choose('VNI', this.#keeper.chooseVni(name), '--vni'),
+      subnet,
+      gateway: spec.gateway ?? gatewayIn(subnet),
+      mtu: spec.mtu ?? this.#options.limits.largestMtu(encrypted),
+      encrypted,
+      made: {
+        id: randomBytes(ID_BYTES).toString('hex'),
+        creator: this.#options.self,
+        hlc: this.#keeper.nextHlc(),
+        revision: 0,
+        subnet6: subnet6 ?? '',
+        gateway6: spec.gateway6 ?? gatewayIn(subnet6 ?? ''),
+        internal: spec.internal ?? false,
+        labels,
+        chosen: { vni: vni === undefined, subnet: choosesSubnet && !isGateway, mtu: spec.mtu === undefined },
+      },
+    };
+  }
+
+  #choose<T>(what: string, chosen: T | undefined, flag: string): T {
+    if (chosen !== undefined) return chosen;
+    throw new OverlaydError('OVL_NETWORK_POOL_EMPTY', `no free ${what} is left`, {
+      hint: `Specify one with ${flag}, or remove unused networks.`,
+    });
+  }
+
+  #holderOf(vni: number): string | undefined {
+    const { networks, apart } = this.resolution;
+    return [...networks, ...apart].find(({ value }) => value.vni === vni)?.value.name;
+  }
+
+  #afterStep(): void {
+    this.#version++;
+    this.#reporter.check(this.resolution);
+    this.#away.note(this.#keeper.uses, monotonicMs());
+    this.resolved.emit();
+    const now = JSON.stringify(this.list());
+    if (now === this.#reported) return;
+    this.#reported = now;
+    this.changed.emit();
+  }
+}
+
+export function definitionOf({ id, value, made }: ResolvedNetwork): NetworkDefinition {
+  const { ipv4, ipv6 } = subnetsOf(value);
+  const origin = value.made ?? made?.made;
+  const [gateway, gateway6] = value.gateway.includes(':') ? ['', value.gateway] : [value.gateway, ''];
+  const other6 = value.made?.gateway6 ?? value.gateway6 ?? '';
+  return {
+    id,
+    name: value.name,
+    vni: value.vni,
+    ...(ipv4 !== undefined && { subnet: ipv4 }),
+    ...(ipv6 !== undefined && { subnet6: ipv6 }),
+    ...(gateway !== '' && { gateway }),
+    ...(gateway6 + other6 !== '' && { gateway6: gateway6 || other6 }),
+    mtu: value.mtu,
+    encrypted: value.encrypted,
+    internal: origin?.internal ?? false,
+    labels: origin?.labels ?? {},
+    createdBy: origin?.creator ?? '',
+  };
+}
+
+function sameOrThrow(spec: NetworkSpec, standing: NetworkDefinition): NetworkDefinition {
+  const different = differences(spec, standing);
+  if (different.length === 0) return standing;
+  const message = `network "${spec.name}" already exists, and its ${different.join('; its ')}`;
+  throw new OverlaydError('OVL_NETWORK_EXISTS', message, {
+    hint: 'Use it as it is, remove it first, or choose another name.',
+  });
+}
+
+function inUse(name: string, uses: readonly NetworkUse[]): OverlaydError {
+  const lines = uses.map(describeUse);
+  return new OverlaydError(
+    'OVL_NETWORK_IN_USE',
+    `network "${name}" is in use:\n    ${lines.join('\n    ')}`,
+    {
+      hint: 'Stop these containers, and run "overlayd networks detach" on the hosts that are attached. Or use --force, which removes the network and its interfaces on every host.',
+      details: { uses },
+    },
+  );
+}
+
+function useOf({ owner, id, endpoints, names, isAttached }: HostUse, away: boolean): NetworkUse {
+  const count = id === undefined ? {} : { endpoints };
+  return { host: owner, ...count, names: [...names], attached: isAttached, away };
+}

@@ -1,0 +1,206 @@
+/** Adds networks to the daemon: their API routes, metrics, doctor findings and reload step. */
+import { NETWORKS_MAX } from '../../../proto/networks/registry.ts';
+import { TABLE } from '../../../proto/state/interface.ts';
+import { macKeyHex, macText } from '../../../proto/state/values/mac.ts';
+import type { Route } from '../../platform/api/route.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import { limitFinding } from '../../platform/base/limits.ts';
+import type { LimitCounter } from '../../platform/base/limits.ts';
+import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
+import type { RunConfig } from '../../platform/config/run-config.ts';
+import type { RunningConfig } from '../../platform/config/running.ts';
+import { thisMachine } from '../../platform/config/underlay.ts';
+import type { CloseOptions, Feature, ReloadStep } from '../../platform/feature/feature.ts';
+import { fdbRoutes, knownNetwork, networkRoutes } from './api.ts';
+import type { NetworkCommands } from './api.ts';
+import { checkDefinitions, checkDuplicates, checkRoutes, checkRouting, checkUnread } from './checks.ts';
+import { FdbView } from './fdb-view.ts';
+import { firstRecords } from './first-records.ts';
+import type { DockerState, NetworkDefinition } from './interface.ts';
+import { networkMetrics } from './metrics.ts';
+import { checkMtu } from './mtu-checks.ts';
+import { NetworkView } from './network-view.ts';
+import { openNetworks } from './open-networks.ts';
+import type { NetworkParts, OpenNetworks } from './open-networks.ts';
+import { optionOf } from './options.ts';
+import type { NetworkDetail } from './schemas.ts';
+
+/** The doctor compares at most this many endpoints, so that it does not block the daemon. */
+const CLAIMS_MAX = 20_000;
+const TOO_MANY_NETWORKS = limitFinding(
+  `additional networks are ignored, because the cluster has reached the limit of ${NETWORKS_MAX}`,
+  'Remove unused networks.',
+);
+
+export interface NetworksFeatureOptions extends NetworkParts {
+  readonly running: RunningConfig;
+  readonly clusterRecords: Watchable<unknown>;
+}
+
+/** Keeps Docker's networks on this host in step with those of the cluster. */
+interface DockerNetworks {
+  sync(): Promise<void>;
+  stateOf(network: NetworkDefinition): DockerState | undefined;
+}
+
+export class NetworksFeature implements Feature {
+  readonly open: OpenNetworks;
+  readonly view: NetworkView;
+  readonly fdb: FdbView;
+  readonly metrics = networkMetrics(() => this.#macsByName());
+  readonly limitCounters: readonly LimitCounter[] = [
+    { count: () => this.open.definitions.refusedCount, finding: () => TOO_MANY_NETWORKS },
+  ];
+  readonly #options: NetworksFeatureOptions;
+  readonly #unwatch: Unwatch;
+
+  private constructor(options: NetworksFeatureOptions, open: OpenNetworks) {
+    this.#options = options;
+    this.open = open;
+    const { definitions, egress } = open;
+    this.#unwatch = options.clusterRecords.watch(() => definitions.touch());
+    const joined = () => open.joined.list();
+    const passive = () => open.joined.passive().map(({ index, definition }) => ({ ...definition, index }));
+    this.fdb = new FdbView({ ...options, networks: () => [...joined(), ...passive()] });
+    this.view = new NetworkView({
+      ...options,
+      definitions,
+      egress,
+      joined,
+      macs: () => this.fdb.countsByVni(),
+    });
+  }
+
+  /** The API routes of networks. They include Docker's state, so they are added after the Docker adapter has opened. */
+  routesWith(docker: DockerNetworks | undefined): Route[] {
+    const { definitions, local } = this.open;
+    /** Waits for Docker, so that the next command of a script finds the network there. */
+    const changed = async (nameOrId: string): Promise<NetworkDetail> => {
+      await docker?.sync();
+      return knownNetwork(commands, nameOrId);
+    };
+    const commands: NetworkCommands = {
+      list: () => this.view.list(),
+      find: (nameOrId) => this.#detail(nameOrId, docker),
+      create: async (spec) => changed((await local.create(spec)).id),
+      update: (nameOrId, update) => changed(definitions.update(nameOrId, update).id),
+      remove: async (nameOrId, force) => {
+        const removal = await local.removeNetwork(nameOrId, force);
+        await docker?.sync();
+        return removal;
+      },
+      attach: async (nameOrId, tap) => changed((await local.attach(nameOrId, tap)).id),
+      async detach(nameOrId, force) {
+        await local.detach(nameOrId, force);
+        return changed(nameOrId);
+      },
+    };
+    return [...networkRoutes(commands), ...fdbRoutes(this.fdb, (nameOrId) => this.nameOf(nameOrId))];
+  }
+
+  static async open(options: NetworksFeatureOptions): Promise<NetworksFeature> {
+    return new NetworksFeature(options, await openNetworks(options));
+  }
+
+  /** Returns the name of the network with this name or ID. Throws OverlaydError. */
+  nameOf(nameOrId: string): string {
+    const { view } = this;
+    return knownNetwork({ list: () => view.list(), find: (wanted) => view.find(wanted) }, nameOrId).name;
+  }
+
+  /** Waits briefly for the endpoints of newly tracked networks. Call it before a container starts. */
+  firstRecords(): Promise<void> {
+    const { definitions, joined } = this.open;
+    const { view } = this.#options.reconciler;
+    return firstRecords({
+      passive: () => joined.passive(),
+      announced: (vni) => definitions.endpointsOn(vni),
+      known: (vni) => [...view.endpoints(vni)].length,
+    });
+  }
+
+  async findings(): Promise<Finding[]> {
+    const { running } = this.#options;
+    return [
+      ...checkDefinitions(this.open.definitions.resolution.conflicts),
+      ...checkRouting(this.open.definitions.routing.refused),
+      ...checkRoutes(this.view.list()),
+      ...checkMtu(await this.#mtuFacts(running.now)),
+      ...checkDuplicates(this.fdb.entries(), this.#contested()),
+      ...checkTaps(running.now),
+      ...this.open.networkd.findings(),
+    ];
+  }
+
+  limits(): Finding[] {
+    return checkUnread(
+      this.open.joined.unread.filter((network) => optionOf(network, 'routed')).map(({ name }) => name),
+    );
+  }
+
+  /** This step cannot be undone, so it must come last: no later feature may refuse a reload. */
+  prepareReload(next: RunConfig): ReloadStep {
+    return this.open.configured.prepare(next.networks);
+  }
+
+  async close(options?: CloseOptions): Promise<void> {
+    this.#unwatch();
+    this.open.close();
+    await this.open.networkd.close(options?.removeTaps ?? false);
+  }
+
+  #detail(nameOrId: string, mirror: DockerNetworks | undefined): NetworkDetail | undefined {
+    const detail = this.view.find(nameOrId);
+    const definition = this.open.definitions.find(detail?.id ?? '');
+    const docker = definition && mirror?.stateOf(definition);
+    return detail && docker ? { ...detail, docker } : detail;
+  }
+
+  #macsByName(): [string, number][] {
+    const counts = this.fdb.countsByVni();
+    return this.open.joined.list().map(({ name, vni }) => [name, counts.get(vni) ?? 0]);
+  }
+
+  async #mtuFacts(config: RunConfig): Promise<Parameters<typeof checkMtu>[0]> {
+    const { dataPathAddr } = config;
+    const underlay = thisMachine.addresses().find(({ ip }) => ip === dataPathAddr)?.interfaceName;
+    const taps = this.view
+      .list()
+      .flatMap(({ name, tap, encrypted }) => (tap === undefined ? [] : [{ network: name, tap, encrypted }]));
+    return {
+      dataPathAddr,
+      underlayMtu: underlay === undefined ? undefined : await thisMachine.mtu(underlay),
+      taps: await Promise.all(taps.map(async (row) => ({ ...row, mtu: await thisMachine.mtu(row.tap) }))),
+    };
+  }
+
+  /** MACs that more than one live host claims. */
+  #contested(): { network: string; mac: string; owners: string[] }[] {
+    const { reconciler, state } = this.#options;
+    const names = new Map(this.view.list().map(({ vni, name }) => [vni, name]));
+    const found: { network: string; mac: string; owners: string[] }[] = [];
+    let looked = 0;
+    for (const { vni, mac } of reconciler.view.endpoints()) {
+      if (++looked > CLAIMS_MAX) break;
+      const claims = state.claims(vni, TABLE.endpoint, macKeyHex(mac));
+      if (claims.length < 2) continue;
+      const owners = [...new Set(claims.filter(({ held }) => !held).map(({ owner }) => owner))].sort();
+      if (owners.length > 1)
+        found.push({ network: names.get(vni) ?? `vni-${vni}`, mac: macText(mac), owners });
+    }
+    return found;
+  }
+}
+
+function checkTaps({ removeTapsOnExit }: RunConfig): Finding[] {
+  if (!removeTapsOnExit) return [];
+  return [
+    {
+      check: 'docker-t5',
+      // The user asked for this behaviour, so it is information and not a problem.
+      severity: 'info',
+      what: 'with --remove-taps-on-exit, containers lose their interfaces whenever overlayd stops',
+      cure: 'Remove this flag, unless no container uses the TAPs.',
+    },
+  ];
+}

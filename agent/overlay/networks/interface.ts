@@ -1,0 +1,57 @@
+/**
+ * Interface of networks to the rest of the daemon: the definitions that the cluster shares.
+ *
+ * Every host knows all definitions, but is attached to a network only while it has an endpoint or a TAP on it. All
+ * functions throw OverlaydError and then leave nothing behind.
+ */
+import type { NetworkDetail } from './schemas.ts';
+import type { Watchable } from '../../platform/base/signal.ts';
+
+export interface NetworkDefinition {
+  /** 32 hex digits, chosen at creation, the same on every host. */
+  readonly id: string;
+  readonly name: string;
+  readonly vni: number;
+  readonly subnet?: string;
+  readonly subnet6?: string;
+  readonly gateway?: string;
+  readonly gateway6?: string;
+  readonly mtu: number;
+  readonly encrypted: boolean;
+  /** Internal network: no external connectivity. */
+  readonly internal: boolean;
+  readonly labels: Readonly<Record<string, string>>;
+  /** The host that created it; empty for networks from configurations. */
+  readonly createdBy: string;
+}
+
+/** Missing values are chosen, or taken from the existing network. */
+export interface NetworkSpec {
+  readonly name: string;
+  readonly subnet?: string;
+  readonly subnet6?: string;
+  readonly vni?: number;
+  readonly gateway?: string;
+  readonly gateway6?: string;
+  readonly mtu?: number;
+  readonly encrypted?: boolean;
+  readonly internal?: boolean;
+  readonly labels?: Readonly<Record<string, string>>;
+}
+
+/** Whether Docker on this host has a network. */
+export type DockerState = NonNullable<NetworkDetail['docker']>;
+
+export interface Networks {
+  /** The list of networks has changed. */
+  readonly changed: Watchable;
+  /** One network for each name, sorted by name. */
+  list(): readonly NetworkDefinition[];
+  find(nameOrId: string): NetworkDefinition | undefined;
+  /** Whether the network was removed, on this or another host, rather than being unknown. */
+  isGone(id: string): boolean;
+  /** Returns an existing network of this name if it is equal; otherwise throws and names the differences. */
+  create(spec: NetworkSpec): Promise<NetworkDefinition>;
+  /** Without `force`, a network is not removed while any host has endpoints on it. */
+  remove(nameOrId: string, options: { readonly force: boolean }): Promise<void>;
+}

@@ -1,0 +1,17 @@
+/** Error for an unknown network name or id. */
+import { OverlaydError } from '../../platform/base/errors.ts';
+
+/** The hint lists at most this many names. */
+const SHOWN_MAX = 32;
+
+export function networkNotFound(nameOrId: string, known: readonly string[]): OverlaydError {
+  const names = [...known].sort();
+  const more = names.length > SHOWN_MAX ? ', …' : '';
+  return new OverlaydError('OVL_NETWORK_NOT_FOUND', `there is no network ${JSON.stringify(nameOrId)}`, {
+    hint:
+      names.length === 0
+        ? 'Create it with "overlayd networks create".'
+        : `Known networks: ${names.slice(0, SHOWN_MAX).join(', ')}${more}.`,
+    exitCode: 5,
+  });
+}

@@ -1,0 +1,156 @@
+/** Creates and connects the objects that manage networks on this host. */
+import type { State } from '../../../proto/state/replica/state.ts';
+import { ipFamily } from '../../platform/config/address.ts';
+import type { RunConfig } from '../../platform/config/run-config.ts';
+import { defaultTapMtu } from '../../platform/config/underlay.ts';
+import type { SwimNode } from '../../../proto/swim/interface.ts';
+import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
+import type { PathMtuDriver } from '../../cluster/peers/path-mtu-driver.ts';
+import type { TapMtus } from '../../cluster/peers/tap-mtus.ts';
+import type { Dataplane } from '../../datapath/dataplane/dataplane.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
+import type { Log } from '../../platform/base/log.ts';
+import { StateFile } from '../../platform/store/state-file.ts';
+import { ATTACHMENT_FILE } from './attachment-file.ts';
+import { ConfiguredNetworks } from './configured-networks.ts';
+import { NetworkDefinitions } from './definitions.ts';
+import { EgressTable } from './egress.ts';
+import { HostPorts } from './host-ports.ts';
+import { JoinedNetworks } from './joined.ts';
+import { LocalNetworks } from './local-networks.ts';
+import { NETWORK_FILE } from './network-file.ts';
+import { Networkd } from './networkd.ts';
+
+/** Limit of local MACs per TAP: far more than a host runs, and few enough not to harm other hosts. */
+export const MAC_QUOTA = 8_192;
+
+export interface NetworkParts {
+  readonly config: RunConfig;
+  readonly state: State;
+  readonly swim: Pick<SwimNode, 'self' | 'member'>;
+  readonly reconciler: Reconciler;
+  readonly dataplane: Dataplane;
+  readonly descriptors: DescriptorStore;
+  readonly tapMtus: TapMtus;
+  readonly paths: Pick<PathMtuDriver, 'mtusOf'>;
+  readonly keys: { readonly isEncrypted: boolean };
+  readonly cluster: { isEncryptedByDefault(): boolean };
+  readonly log: Log;
+}
+
+export interface OpenNetworks {
+  readonly definitions: NetworkDefinitions;
+  readonly joined: JoinedNetworks;
+  readonly local: LocalNetworks;
+  readonly configured: ConfiguredNetworks;
+  readonly egress: EgressTable;
+  readonly networkd: Networkd;
+  readonly ports: HostPorts;
+  /** Closes all parts except `networkd`, which closes asynchronously. */
+  close(): void;
+}
+
+/** Restores the TAPs of whole networks from an earlier run. */
+export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
+  const { config, state, swim, reconciler, dataplane, descriptors, tapMtus, paths, log } = parts;
+  const family = ipFamily(config.dataPathAddr);
+  const largestMtu = (encrypted: boolean): number => defaultTapMtu(config.underlayMtu, family, encrypted);
+  const definitions = new NetworkDefinitions({
+    self: config.nodeName,
+    state,
+    limits: {
+      largestMtu,
+      get hasKeyring() {
+        return parts.keys.isEncrypted;
+      },
+    },
+    file: new StateFile(config.stateDir, NETWORK_FILE, log),
+    isEncryptedByDefault: () => parts.cluster.isEncryptedByDefault(),
+    isIngress: config.isIngress,
+    isAway: (host) => swim.member(host)?.state === 'dead',
+    log,
+  });
+  const joined = new JoinedNetworks({
+    config,
+    state,
+    reconciler,
+    tapMtus,
+    pathsOf: (index) => paths.mtusOf(index),
+    largestMtu,
+    prepareEncryption: (network) => prepareEncryption(network, parts),
+    networksMax: dataplane.limits.networks,
+    toRead: (...host) => definitions.toRead(...host),
+  });
+  const ports = new HostPorts({
+    dataplane,
+    firstPort: config.networks.length,
+    descriptors,
+    log,
+  });
+  tapMtus.changing.watch(({ network, mtu }) => ports.setMtu(network, mtu));
+  const local = new LocalNetworks({
+    definitions,
+    joined,
+    attachmentFile: new StateFile(config.stateDir, ATTACHMENT_FILE, log),
+    ports,
+    dataplane,
+    reconciler,
+    joinAll: config.joinAll,
+    macQuota: MAC_QUOTA,
+    log,
+  });
+  const configured = new ConfiguredNetworks({
+    networks: config.networks,
+    joined,
+    local,
+    ports,
+    dataplane,
+    reconciler,
+    state,
+    macQuota: MAC_QUOTA,
+    log,
+  });
+  const close = (): void => {
+    local.close();
+    definitions.close();
+  };
+  try {
+    await local.start();
+  } catch (error) {
+    close();
+    throw error;
+  }
+  const networkd = new Networkd({ taps: () => joined.list().flatMap(({ tap }) => tap ?? []), log });
+  return {
+    definitions,
+    joined,
+    local,
+    configured,
+    egress: new EgressTable(),
+    networkd,
+    ports,
+    close,
+  };
+}
+
+/** Without encryption an encrypted network must not run at all. */
+function prepareEncryption(network: string, { config, keys }: NetworkParts): void {
+  if (config.workers > 1) {
+    throw new OverlaydError(
+      'OVL_WORKERS_SEALED',
+      `network "${network}" is encrypted, but there are ${config.workers} workers`,
+      {
+        hint: 'Encrypted networks need a single worker: remove --workers.',
+      },
+    );
+  }
+  if (keys.isEncrypted) return;
+  throw new OverlaydError(
+    'OVL_KEYRING_MISSING',
+    `network "${network}" is encrypted, and this host has no keyring`,
+    {
+      hint: 'Close the cluster with "overlayd init --adopt", or start overlayd with --keyring FILE, using the same key on all hosts.',
+    },
+  );
+}

@@ -1,0 +1,138 @@
+/**
+ * The table of network options (`--opt NAME=VALUE`), from which the CLI, the Docker driver and `networks update` take
+ * their names, values and checks.
+ *
+ * An option is stored as a label of the network, and only if it differs from its default. A host of an older version
+ * keeps a label that it does not know, and behaves as with the default.
+ */
+import { z } from 'zod';
+import { OverlaydError } from '../../platform/base/errors.ts';
+
+export type Labels = Readonly<Record<string, string>>;
+
+const GUARD_MODES = ['off', 'strict'] as const;
+/** What a container may send. By default (undefined), one with CAP_NET_ADMIN may also take a free address (port-guard.ts). */
+export type GuardMode = (typeof GUARD_MODES)[number] | undefined;
+
+interface OptionValues {
+  routed: boolean;
+  mesh: boolean;
+  hostGateway: boolean;
+  guard: GuardMode;
+  /** Outbound traffic has the host's address as its source, instead of the container's. */
+  masquerade: boolean;
+}
+export type OptionKey = keyof OptionValues;
+export type GivenOptions = { [K in OptionKey]?: OptionValues[K] | undefined };
+
+interface OptionRow<V> {
+  /** The name after `--opt`. */
+  readonly name: string;
+  readonly label: string;
+  /** Another name, which counts as a label and as an option of Docker. */
+  readonly alias?: string;
+  readonly default: V;
+  /** The values that the label can have, each with its help text. */
+  readonly values: readonly { readonly value: V; readonly help?: string }[];
+  /** The texts that `overlayd networks create` accepts as the value. Without them, only Docker has the option. */
+  readonly cliValues?: readonly string[];
+  /** The option works only if the hosts are the network's gateway. This describes the error otherwise. */
+  readonly needsGateway?: { readonly code: string; readonly refusal: string };
+}
+
+/** In the order of the help text. */
+export const NETWORK_OPTIONS: { readonly [K in OptionKey]: OptionRow<OptionValues[K]> } = {
+  routed: {
+    name: 'routed',
+    label: 'overlayd.routed',
+    // The name in docker-drouter, whose networks work unchanged.
+    alias: 'drouter',
+    default: false,
+    values: [{ value: true, help: 'containers can reach all other routed networks' }],
+    cliValues: ['', 'true'],
+    needsGateway: { code: 'OVL_ROUTED', refusal: 'cannot be routed to others' },
+  },
+  mesh: {
+    name: 'mesh',
+    label: 'overlayd.mesh',
+    default: false,
+    values: [{ value: true, help: 'published ports are open on every host' }],
+    cliValues: ['', 'true'],
+    needsGateway: { code: 'OVL_MESH', refusal: 'cannot have mesh ports' },
+  },
+  hostGateway: {
+    name: 'host-gateway',
+    label: 'overlayd.host-gateway',
+    default: true,
+    values: [{ value: false, help: 'the hosts never act as the gateway' }],
+    cliValues: ['', 'true', 'false'],
+  },
+  guard: {
+    name: 'guard',
+    label: 'overlayd.guard',
+    default: undefined,
+    values: [
+      {
+        value: 'off',
+        help: 'containers of the Docker driver may send anything, such as DHCP server replies',
+      },
+      { value: 'strict', help: 'they may send only from addresses that Docker assigned' },
+    ],
+    cliValues: GUARD_MODES,
+  },
+  masquerade: { name: 'masquerade', label: 'overlayd.masquerade', default: true, values: [{ value: false }] },
+};
+
+export const OPTION_KEYS = Object.keys(NETWORK_OPTIONS) as readonly OptionKey[];
+
+/** The fields in which a state file stores options. */
+export const optionFields = Object.fromEntries(
+  OPTION_KEYS.map((key) => [key, (key === 'guard' ? z.enum(GUARD_MODES) : z.boolean()).optional()]),
+) as unknown as { [K in OptionKey]: z.ZodOptional<z.ZodType<OptionValues[K]>> };
+
+/** The options that can change while containers run (`POST /v1/networks/NAME/update`). Missing ones keep their value. */
+export const networkUpdateSchema = z.strictObject({
+  mesh: z.boolean().optional(),
+  routed: z.boolean().optional(),
+  guard: z.enum(['default', 'strict', 'off']).optional(),
+});
+export type NetworkUpdate = z.infer<typeof networkUpdateSchema>;
+export const UPDATABLE_KEYS = networkUpdateSchema.keyof().options;
+
+interface Labelled {
+  readonly labels?: Labels | undefined;
+}
+
+export function optionOf<K extends OptionKey>({ labels = {} }: Labelled, key: K): OptionValues[K] {
+  const { label, alias = label, values, default: unset } = NETWORK_OPTIONS[key];
+  const found = values.find(({ value }) => labels[label] === `${value}` || labels[alias] === `${value}`);
+  return found === undefined ? unset : found.value;
+}
+
+export function optionsOf(network: Labelled, keys: readonly OptionKey[] = OPTION_KEYS): GivenOptions {
+  return Object.fromEntries(keys.map((key) => [key, optionOf(network, key)]));
+}
+
+/** The labels that store these options. */
+export function optionLabels(options: GivenOptions): Labels {
+  const stored = OPTION_KEYS.filter(
+    (key) => ![undefined, NETWORK_OPTIONS[key].default].includes(options[key]),
+  );
+  return Object.fromEntries(stored.map((key) => [NETWORK_OPTIONS[key].label, `${options[key]}`]));
+}
+
+/** The option as a user writes it after `--opt`, for example `mesh` or `guard=off`. */
+export function optionText(key: OptionKey, value: OptionValues[OptionKey]): string {
+  const { name } = NETWORK_OPTIONS[key];
+  return value === true ? name : `${name}=${value}`;
+}
+
+/** Parses the value of `--opt guard=`. Throws OverlaydError. */
+export function parseGuardMode(value: string): GuardMode {
+  const mode = GUARD_MODES.find((known) => known === value.toLowerCase());
+  if (mode !== undefined) return mode;
+  throw new OverlaydError('OVL_GUARD_OPTION', `--opt guard must be off or strict, not "${value}"`, {
+    hint: 'Omit it for the default: a container with CAP_NET_ADMIN may take free addresses.',
+    exitCode: 2,
+  });
+}

@@ -1,0 +1,54 @@
+/** Runs a protocol object with shared records (proto/networks) soon after a change, and at its own deadlines. */
+import { monotonicMs } from '../../platform/base/clock.ts';
+import { DeadlineTimer } from '../../platform/base/deadline-timer.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { Log } from '../../platform/base/log.ts';
+
+export interface RecordTimerOptions {
+  readonly protocol: { step(now: number): void; nextDeadline(): number };
+  /** Names the records in the log. */
+  readonly subject: string;
+  readonly afterStep?: () => void;
+  readonly log: Pick<Log, 'error'>;
+}
+
+/** Changes come in bursts. This is also the shortest interval between attempts while the state file cannot be written. */
+const SOON_MS = 50;
+
+export class RecordTimer {
+  readonly #options: RecordTimerOptions;
+  readonly #timer = new DeadlineTimer(() => this.step());
+  #isClosed = false;
+
+  constructor(options: RecordTimerOptions) {
+    this.#options = options;
+  }
+
+  stepSoon(): void {
+    if (!this.#isClosed) this.#timer.armWithin(SOON_MS);
+  }
+
+  step(): void {
+    const { protocol, subject, log } = this.#options;
+    this.#timer.stop();
+    try {
+      protocol.step(monotonicMs());
+    } catch (err) {
+      if (!(err instanceof OverlaydError)) throw err;
+      log.error({ err }, `cannot save the ${subject} that other hosts announced`);
+    }
+    this.afterCommand();
+  }
+
+  /** Call after a command on the protocol object, which includes a step and may change the deadline. */
+  afterCommand(): void {
+    const { protocol, afterStep } = this.#options;
+    if (!this.#isClosed) this.#timer.armWithin(Math.max(SOON_MS, protocol.nextDeadline() - monotonicMs()));
+    afterStep?.();
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#timer.stop();
+  }
+}

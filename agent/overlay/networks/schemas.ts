@@ -1,0 +1,120 @@
+/** Schemas of networks for the API and `-o json`. */
+import { z } from 'zod';
+import { count } from '../../platform/api/schema.ts';
+
+export const networkSummarySchema = z.object({
+  name: z.string(),
+  vni: z.int(),
+  /** Absent if this host is not attached to the network. */
+  tap: z.string().optional(),
+  mtu: z.int().optional(),
+  subnet: z.string().optional(),
+  /** The IPv6 subnet of a dual-stack network. A network with only IPv6 has it in `subnet`. */
+  subnet6: z.string().optional(),
+  encrypted: z.boolean(),
+  /** 32 hex digits, the same on every host. Like the next two, absent from daemons that cannot create networks. */
+  id: z.string().optional(),
+  /** Internal network: no external connectivity. */
+  internal: z.boolean().optional(),
+  /** The network's containers reach those of other routed networks. */
+  routed: z.boolean().optional(),
+  /** The ports that the network's containers publish are open on every host. */
+  mesh: z.boolean().optional(),
+  /** `conflict` means that hosts defined the network differently. `networks inspect` shows the details and the fix. */
+  status: z.enum(['ok', 'conflict']).optional(),
+  /** The number of other hosts that are attached to the network. */
+  peers: count,
+  /** The number of local and remote forwarding entries. Absent if this host is not attached, because it then receives none. */
+  macs: count.optional(),
+});
+
+export type NetworkSummary = z.infer<typeof networkSummarySchema>;
+
+export const networkUseSchema = z.object({
+  host: z.string(),
+  /** The host's number of endpoints. For a configured network it is known only if this host has the network too. */
+  endpoints: count.optional(),
+  /** The names and addresses of the host's first few endpoints. */
+  names: z.array(z.string()),
+  /** A TAP was created with `networks attach`. */
+  attached: z.boolean(),
+  /** The host is unreachable, and the values are from its last records. */
+  away: z.boolean(),
+});
+
+export type NetworkUse = z.infer<typeof networkUseSchema>;
+
+export const networkConflictSchema = z.object({
+  reason: z.enum(['same-name', 'same-vni', 'same-subnet']),
+  /** Describes the conflict and how to fix it. */
+  message: z.string(),
+  hint: z.string(),
+});
+
+export type NetworkConflictEntry = z.infer<typeof networkConflictSchema>;
+
+export const networkDetailSchema = networkSummarySchema.extend({
+  gateway: z.string().optional(),
+  gateway6: z.string().optional(),
+  defaultGateways: z
+    .array(z.string())
+    .optional()
+    .describe(
+      "Gateway addresses that the network's definition does not specify: the first address of each subnet.",
+    ),
+  labels: z.record(z.string(), z.string()).optional(),
+  /** The host that created the network. Absent for configured networks. */
+  createdBy: z.string().optional(),
+  /** Hosts with the network in their configuration, sorted. */
+  configuredOn: z.array(z.string()).optional(),
+  /** The hosts that are attached to the network, including this one. */
+  uses: z.array(networkUseSchema).optional(),
+  conflicts: z.array(networkConflictSchema).optional(),
+  /** Problems that this host sees, each with its fix. */
+  warnings: z.array(z.string()).optional(),
+  /** Addresses that Docker on this host may allocate. */
+  ipRange: z.string().optional(),
+  exits: z
+    .array(z.enum(['IPv4', 'IPv6']))
+    .optional()
+    .describe('Egress via this host: how its containers reach destinations outside the network'),
+  docker: z
+    .object({
+      exists: z.boolean().describe('Whether the network exists in Docker on this host'),
+      command: z.string().describe('The command that creates the network in Docker, the same on every host'),
+      problem: z.string().optional().describe('Why overlayd could not create the Docker network'),
+    })
+    .optional()
+    .describe('Absent on a host without the Docker driver, and for networks from a configuration'),
+  /** The names of the other attached hosts, sorted. */
+  members: z.array(z.string()),
+  /** VTEPs that speak plain VXLAN and do not gossip. */
+  staticPeers: z.array(z.object({ ip: z.string(), macs: z.array(z.string()) })),
+});
+
+export type NetworkDetail = z.infer<typeof networkDetailSchema>;
+
+export const networkRemovalSchema = z.object({
+  name: z.string(),
+  id: z.string(),
+  /** The hosts whose endpoints or TAPs were disconnected by a forced removal. */
+  cut: z.array(networkUseSchema),
+});
+
+export type NetworkRemoval = z.infer<typeof networkRemovalSchema>;
+
+export const fdbEntrySchema = z.object({
+  network: z.string(),
+  vni: z.int(),
+  mac: z.string(),
+  ips: z.array(z.string()),
+  /** The name of the endpoint's host. Absent for an endpoint behind a static peer. */
+  owner: z.string().optional(),
+  /** The underlay address to which frames for this MAC are sent. */
+  vtep: z.string().optional(),
+  local: z.boolean(),
+  /** The container's name, if its host knows it from Docker. */
+  name: z.string().optional(),
+});
+
+export type FdbEntry = z.infer<typeof fdbEntrySchema>;

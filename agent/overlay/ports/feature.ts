@@ -1,0 +1,230 @@
+/**
+ * Published ports: those of this host's containers (`docker run -p`), and mesh ports, which every ingress host opens.
+ * This file has the API routes, metrics and findings; publisher.ts opens and closes the ports.
+ */
+import { ENDPOINT_PORTS_MAX } from '../../../proto/state/values/endpoint.ts';
+import type { Route } from '../../platform/api/route.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
+import type { LimitCounter } from '../../platform/base/limits.ts';
+import { unwatchAll, watchBatched } from '../../platform/base/signal.ts';
+import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
+import { ipFamily } from '../../platform/config/address.ts';
+import type { Endpoint, EndpointChange } from '../endpoints/endpoint.ts';
+import type { Feature } from '../../platform/feature/feature.ts';
+import type { Cause } from '../gateway/causes.ts';
+import type { Saved } from '../gateway/chains.ts';
+import type { GatewayFeature } from '../gateway/feature.ts';
+import { savedRules } from '../gateway/firewall.ts';
+import { blockedPortFindings } from '../gateway/foreign/findings.ts';
+import { isForwarding } from '../gateway/kernel-settings.ts';
+import type { Metric } from '../../platform/metrics/metric.ts';
+import { portsRoutes } from './api.ts';
+import type { OpenPort } from './api.ts';
+import { portsFindings } from './findings.ts';
+import { PROXY_LIMIT, rangeLimits } from './limits.ts';
+import { portsMetrics } from './metrics.ts';
+import { Publisher } from './publisher.ts';
+import type { PublisherOptions } from './publisher.ts';
+import type { SharedPorts } from '../services/listing.ts';
+import { findBlockingRule } from './blocking-rules.ts';
+import type { BlockingRule } from './blocking-rules.ts';
+import type { Mesh } from './mesh.ts';
+import { portKey } from './mesh-ports.ts';
+import { isForwarded } from './rules.ts';
+import type { ServicePublisherOptions } from './service-publisher.ts';
+import { ServicePublisher } from './service-publisher.ts';
+import type { KeptServicePorts } from './service-ports.ts';
+import { unpublished } from './unpublished.ts';
+import type { Unpublished } from './unpublished.ts';
+
+export interface PortsOptions extends PublisherOptions, Pick<ServicePublisherOptions, 'othersWith'> {
+  readonly gateway: PublisherOptions['gateway'] & Pick<GatewayFeature, 'whyNoGateway'>;
+  readonly mesh: PublisherOptions['mesh'] & Pick<Mesh, 'networks' | 'ports' | 'isRestoring' | 'limits'>;
+  /** Signals for every change of the mesh networks, their backends or their service ports. */
+  readonly meshChanges: readonly Watchable<unknown>[];
+  readonly services: Pick<KeptServicePorts, 'change' | 'list' | 'close'>;
+  /** Returns the mesh networks whose endpoint records this host cannot read, so that their ports are closed here. */
+  readonly unread: () => readonly { readonly name: string; readonly encrypted: boolean }[];
+  /** Returns the address that this host advertises. */
+  readonly source: () => string;
+  readonly hasHostLink: boolean;
+}
+
+const RETRY_SECONDS = 2;
+const AUDIT_SECONDS = 60;
+
+export class PortsFeature implements Feature {
+  readonly metrics: readonly Metric[];
+  readonly routes: readonly Route[];
+  readonly limitCounters: readonly LimitCounter[] = [
+    { count: () => this.publisher.slots.refused, finding: () => PROXY_LIMIT },
+  ];
+  readonly publisher: Publisher;
+  readonly #options: PortsOptions;
+  /** The IDs of the endpoints whose unpublished ports have been logged. */
+  readonly #logged = new Set<string>();
+  readonly #unwatch: Unwatch;
+
+  constructor(options: PortsOptions) {
+    this.#options = options;
+    this.publisher = new Publisher(options);
+    this.metrics = portsMetrics({
+      published: () => this.published().length,
+      slots: () => this.publisher.slots,
+    });
+    const { mesh, services: kept, othersWith } = options;
+    const services = new ServicePublisher({
+      networks: () => mesh.networks,
+      ports: () => mesh.ports,
+      othersWith,
+      kept,
+      publisher: this.publisher,
+    });
+    this.routes = portsRoutes({
+      list: () => this.published(),
+      publish: (service, ports) => services.publish(service, ports),
+      unpublish: (service, ports) => services.unpublish(service, ports),
+    });
+    const schedule = (): void => this.publisher.schedule();
+    this.#unwatch = unwatchAll(
+      options.endpoints.watch((change) => this.publisher.handleEndpoint(change)),
+      options.endpoints.watch((change) => this.#logUnpublished(change)),
+      ...options.meshChanges.map((source) => source.watch(schedule)),
+      watchBatched([], schedule, {
+        seconds: RETRY_SECONDS,
+        auditSeconds: AUDIT_SECONDS,
+        isPending: () => mesh.isRestoring || this.publisher.isPending,
+      }),
+    );
+  }
+
+  published(): readonly OpenPort[] {
+    return this.publisher.endpoints().flatMap(({ id, network, workload, ips, published }) =>
+      published.map(({ port, ...host }) => ({
+        network: this.#options.network(network)?.name ?? network,
+        endpoint: id,
+        ...(workload !== undefined && { container: workload.name }),
+        ...host,
+        containerIps: [...ips],
+        containerPort: port,
+      })),
+    );
+  }
+
+  /** Describes the mesh ports of a network for `overlayd services`. Returns undefined if it is not a mesh network. */
+  sharedPorts(network: string): SharedPorts | undefined {
+    const { networks, ports } = this.#options.mesh;
+    const services = networks.find(({ name }) => name === network)?.services;
+    if (services === undefined) return undefined;
+    const sharing: SharedPorts['sharing'] = ({ protocol, hostPort, hostAddress }) => {
+      if (protocol === 'sctp' || hostAddress !== undefined) return {};
+      const holder = ports.get(portKey(protocol, hostPort))?.network.name ?? network;
+      return { everywhere: true, ...(holder !== network && { conflict: holder }) };
+    };
+    const opened: SharedPorts['opened'] = (name) =>
+      services
+        .filter((service) => service.name === name)
+        .map(({ protocol, hostPort, port }) => {
+          const range = { protocol, hostPort, port, count: 1 };
+          return { ...range, ...sharing(range) };
+        });
+    return { opened, sharing };
+  }
+
+  limits(): Finding[] {
+    const { endpoints, mesh } = this.#options;
+    const ofContainers = endpoints.list().flatMap(({ network, workload, published = [] }) => {
+      if (workload === undefined || published.length <= ENDPOINT_PORTS_MAX) return [];
+      const isMesh = mesh.networks.some(({ ids }) => ids.has(network));
+      return rangeLimits(workload.name, published, isMesh);
+    });
+    return [...mesh.limits, ...ofContainers];
+  }
+
+  async findings(): Promise<Finding[]> {
+    const { gateway, network } = this.#options;
+    const endpoints = this.publisher.endpoints();
+    await gateway.refresh();
+    const unlinked = [...new Set(endpoints.map((each) => each.network))].flatMap((id) => {
+      const cause = this.#whyClosed(id);
+      return cause === undefined ? [] : { network: network(id)?.name ?? id, ...cause };
+    });
+    const blockingRules = await this.#blockingRules();
+    const { mesh, unread } = this.#options;
+    const found = portsFindings({
+      unpublished: this.#options.endpoints.list().flatMap((each) => this.#unpublished(each) ?? []),
+      unreserved: this.publisher.unreserved,
+      unopened: this.publisher.unopened,
+      unlinked,
+      isForwarding: this.publisher.targets().length === 0 || isForwarding(4),
+      mesh: [...mesh.ports.values()],
+      unread: unread(),
+      blockingRules,
+    });
+    const reported = new Set(
+      blockingRules.flatMap(({ port, isForSomeClients }) => (isForSomeClients ? [] : port)),
+    );
+    return [...found, ...this.#blockedPorts(4, reported), ...this.#blockedPorts(6, new Set())];
+  }
+
+  /**
+   * Reports the ports that another program's firewall chain blocks, except those in `reported`, which already have a
+   * finding.
+   */
+  #blockedPorts(family: 4 | 6, reported: ReadonlySet<string>): Finding[] {
+    const ports = this.publisher.reserved().flatMap(({ ips, published }) => {
+      const ip = ips.find((each) => ipFamily(each) === family);
+      return published.flatMap((each) => {
+        const { protocol, hostPort, port } = each;
+        const name = portKey(protocol, hostPort);
+        if (ip === undefined || reported.has(name) || !isForwarded(family, each)) return [];
+        return { name, protocol: PROTOCOL_NUMBERS[protocol], ip, port: port || hostPort };
+      });
+    });
+    return blockedPortFindings(family, ports, this.#options.source());
+  }
+
+  #whyClosed(network: string): Cause | undefined {
+    const { hasHostLink, gateway } = this.#options;
+    if (hasHostLink) return gateway.whyNoGateway(network);
+    return {
+      why: 'this host runs with --host-link off',
+      cure: 'Start overlayd without that option and restart the container. Or start the container on a bridge network, and connect it to this one.',
+    };
+  }
+
+  async #blockingRules(): Promise<(BlockingRule & { readonly port: string })[]> {
+    const targets = this.publisher.reserved();
+    if (targets.length === 0) return [];
+    // If iptables fails, the gateway has a finding about that.
+    const rules = await savedRules(4).catch((): Saved => new Map());
+    return targets.flatMap(({ published }) =>
+      published.flatMap(({ protocol, hostPort, port }) => {
+        const found = findBlockingRule(rules, protocol, port || hostPort);
+        return found === undefined ? [] : { ...found, port: portKey(protocol, hostPort) };
+      }),
+    );
+  }
+
+  close(): Promise<void> {
+    this.#unwatch();
+    this.#options.services.close();
+    return this.publisher.close();
+  }
+
+  #logUnpublished({ before, after }: EndpointChange): void {
+    if (after === undefined) this.#logged.delete(before?.id ?? '');
+    if (after === undefined || after.workload === before?.workload || this.#logged.has(after.id)) return;
+    const found = this.#unpublished(after);
+    if (found === undefined) return;
+    const { container, network, ports, why } = found;
+    this.#logged.add(after.id);
+    this.#options.log.warn({ container, network }, `published ports (-p) are not open: ${ports}; ${why}`);
+  }
+
+  #unpublished(endpoint: Endpoint): Unpublished | undefined {
+    const { endpoints, network } = this.#options;
+    return unpublished(endpoint, { all: endpoints.list(), network, whyClosed: (id) => this.#whyClosed(id) });
+  }
+}

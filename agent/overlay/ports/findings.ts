@@ -1,0 +1,120 @@
+/** The findings of `overlayd doctor` about published ports. */
+import { limited } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import type { Cause } from '../gateway/causes.ts';
+import type { BlockingRule } from './blocking-rules.ts';
+import { portKey } from './mesh-ports.ts';
+import type { MeshPort } from './mesh-ports.ts';
+import type { Unpublished } from './unpublished.ts';
+
+export interface PortsFacts {
+  readonly unpublished: readonly Unpublished[];
+  /** For each published port that overlayd could not bind, the reason. */
+  readonly unreserved: readonly string[];
+  /** Networks that have published ports, although this host is not their gateway. */
+  readonly unlinked: readonly (Cause & { readonly network: string })[];
+  readonly isForwarding: boolean;
+  /** For each mesh port that overlayd could not bind on this host, the reason. */
+  readonly unopened: readonly string[];
+  readonly mesh: readonly MeshPort[];
+  /** Mesh networks whose endpoint records this host cannot read. */
+  readonly unread: readonly { readonly name: string; readonly encrypted: boolean }[];
+  /** The user's firewall rules that block a published port. */
+  readonly blockingRules: readonly (BlockingRule & { readonly port: string })[];
+}
+
+const check = 'published-ports';
+
+export function portsFindings(facts: PortsFacts): Finding[] {
+  const { unpublished, unreserved, unopened, unlinked, isForwarding, mesh, unread, blockingRules } = facts;
+  return [
+    ...limited(mesh.flatMap(conflictFindings)),
+    ...limited(mesh.flatMap(noBackendFindings)),
+    ...limited(unread.map(unreadFinding)),
+    ...limited(blockingRules.map(blockingRuleFinding)),
+    ...limited(
+      unpublished.map(({ container, ports, why, cure }) => ({
+        check,
+        severity: 'warn',
+        what: `published ports of container "${container}" are not open (${ports}): ${why}`,
+        cure,
+      })),
+    ),
+    ...limited(
+      unreserved.map((why) => ({
+        check,
+        severity: 'warn',
+        what: `cannot bind a published port, so clients on 127.0.0.1 cannot reach its container: ${why}`,
+        cure: 'Stop the program that uses the port ("ss -lnp" shows it). overlayd then binds it within seconds.',
+      })),
+    ),
+    ...limited(
+      unopened.map((why) => ({
+        check,
+        severity: 'warn',
+        what: `cannot open a mesh port on this host: ${why}`,
+        cure: 'Stop the program that uses the port ("ss -lnp" shows it), or start overlayd with --ingress off.',
+      })),
+    ),
+    ...limited(
+      unlinked.map(({ network, why, cure }) => ({
+        check,
+        severity: 'warn',
+        what: `published ports of network "${network}" do not reach their containers: ${why}`,
+        cure,
+      })),
+    ),
+    ...(isForwarding
+      ? []
+      : [
+          {
+            check,
+            severity: 'info',
+            what: "published ports work, but containers see this host's address instead of their clients', because IP forwarding is off",
+            cure: 'Run "sysctl -w net.ipv4.ip_forward=1", as Docker does by default.',
+          } as const,
+        ]),
+  ];
+}
+
+function conflictFindings({ protocol, hostPort, network, conflicts }: MeshPort): Finding[] {
+  return Array.from(conflicts, (conflict) => ({
+    check,
+    severity: 'warn',
+    what: `conflict: port ${portKey(protocol, hostPort)} is published on the networks "${network.name}" and "${conflict}", and is forwarded to the older one, "${network.name}"`,
+    cure: `Publish the containers of "${conflict}" on another port.`,
+  }));
+}
+
+function noBackendFindings({ protocol, hostPort, network, backends }: MeshPort): Finding[] {
+  if ([...backends.values()].some(({ isServing }) => isServing)) return [];
+  const why = backends.size === 0 ? 'is running' : 'is healthy';
+  return [
+    {
+      check,
+      severity: 'warn',
+      what: `port ${portKey(protocol, hostPort)} refuses clients: none of its backends on network "${network.name}" ${why}`,
+      cure: 'Start the containers, or close the port with "overlayd services unpublish".',
+    },
+  ];
+}
+
+function unreadFinding({ name, encrypted }: PortsFacts['unread'][number]): Finding {
+  return {
+    check,
+    severity: 'warn',
+    what: `mesh ports of network "${name}" are not open on this host: ${encrypted ? 'the network is encrypted, and this host cannot use encryption' : 'this host has reached its limit of networks'}`,
+    cure: encrypted
+      ? 'Start overlayd with --keyring and one worker, or with --ingress off.'
+      : 'Remove unused networks, or start overlayd with --ingress off.',
+  };
+}
+
+function blockingRuleFinding({ port, rule, isForSomeClients }: PortsFacts['blockingRules'][number]): Finding {
+  return {
+    check,
+    severity: isForSomeClients ? 'info' : 'warn',
+    what: `a firewall rule of this host blocks ${isForSomeClients ? 'some' : 'external'} clients of the published port ${port}: ${rule}`,
+    cure: 'If that is not intended, delete the rule with "iptables -D …".',
+  };
+}

@@ -1,0 +1,86 @@
+/** Collects the mesh networks, with their endpoints and service ports, from this host's view of the cluster. */
+import type { ServicePortRecord } from '../../../proto/networks/service-ports.ts';
+import type { ResolvedNetwork } from '../../../proto/networks/resolve.ts';
+import { isServing, backendOf } from '../../../proto/services/backends.ts';
+import type { ForwardingView } from '../../../proto/view/forwarding.ts';
+import type { Winner } from '../../../proto/view/network-table.ts';
+import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
+import type { Endpoint } from '../endpoints/endpoint.ts';
+import { publishedRanges } from '../endpoints/published-ranges.ts';
+import { definitionOf } from '../networks/definitions.ts';
+import type { JoinedNetworks } from '../networks/joined.ts';
+import type { MeshEndpoint, MeshNetwork } from './mesh-ports.ts';
+
+export interface MeshSources {
+  readonly self: string;
+  /** Sorted oldest first. */
+  readonly networks: readonly ResolvedNetwork[];
+  readonly joined: Pick<JoinedNetworks, 'list' | 'passive'>;
+  readonly view: Pick<ForwardingView, 'winners'>;
+  readonly services: readonly ServicePortRecord[];
+  /**
+   * The endpoints of this host. Their ports are taken from the store, because a replicated record lists ports only once
+   * the container has started, and only a limited number of ranges.
+   */
+  readonly endpoints: readonly Endpoint[];
+}
+
+export function meshNetworks(sources: MeshSources): MeshNetwork[] {
+  const { networks, joined, services } = sources;
+  const here = [
+    ...joined.list(),
+    ...joined.passive().map(({ index, definition: { id, vni } }) => ({ id, vni, index })),
+  ];
+  return networks.flatMap((network) => {
+    const ids = new Set([network.id, ...network.aliases]);
+    const local = here.find(({ id }) => ids.has(id));
+    if (local === undefined) return [];
+    const { name, subnet, subnet6 } = definitionOf(network);
+    return {
+      ids,
+      name,
+      index: local.index,
+      families: [
+        ...(subnet === undefined ? [] : [4 as const]),
+        ...(subnet6 === undefined ? [] : [6 as const]),
+      ],
+      endpoints: endpointsOf(ids, local.vni, sources),
+      services: services
+        .filter((port) => ids.has(port.network))
+        .map(({ protocol, ...port }) => ({
+          ...port,
+          protocol: protocol === PROTOCOL_NUMBERS.udp ? 'udp' : 'tcp',
+        })),
+    };
+  });
+}
+
+function endpointsOf(
+  ids: ReadonlySet<string>,
+  vni: number,
+  { self, view, endpoints }: MeshSources,
+): MeshEndpoint[] {
+  const own = new Map(
+    endpoints.flatMap(({ network, ips, published = [] }) =>
+      ids.has(network) ? ips.map((ip) => [ip, published] as const) : [],
+    ),
+  );
+  // A container on a host that is down keeps its ports open, because its connections continue when the host returns.
+  const found: MeshEndpoint[] = [];
+  for (const endpoint of view.winners(vni)) {
+    const backend = backendOf(endpoint);
+    const published = endpoint.owner === self ? own.get(endpoint.ips[0]?.ip ?? '') : undefined;
+    found.push({
+      ips: backend.addresses,
+      names: namesOf(endpoint),
+      ports: published === undefined ? (endpoint.ports ?? []) : publishedRanges(published),
+      isServing: isServing(backend),
+      ...(backend.state === 'paused' && { isPaused: true }),
+    });
+  }
+  return found;
+}
+
+function namesOf({ name, aliases = [] }: Winner): string[] {
+  return [...new Set([name.toLowerCase(), ...aliases])];
+}

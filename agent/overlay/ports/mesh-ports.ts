@@ -1,0 +1,160 @@
+/**
+ * Computes the table of mesh ports (ports that are open on every ingress host) and the backends of each. The table is a
+ * pure function of the replicated state, so all hosts agree on it.
+ *
+ * A mesh port belongs to one network. Hosts that could not reach each other may have published the same port on two
+ * networks; the older network then gets it.
+ */
+import { PROTOCOL_NAMES } from '../../platform/base/ip-protocols.ts';
+import type { PublishedPorts } from '../../../proto/state/values/endpoint.ts';
+import type { PublishedPort } from '../endpoints/endpoint.ts';
+
+export interface MeshEndpoint {
+  readonly ips: readonly string[];
+  /** The container's name and aliases, which `overlayd services publish` refers to. */
+  readonly names: readonly string[];
+  readonly ports: readonly PublishedPorts[];
+  readonly isServing: boolean;
+  readonly isPaused?: true;
+}
+
+/** A port opened by `overlayd services publish`. Every container with the name is a backend, even without `-p`. */
+export interface ServicePort {
+  readonly name: string;
+  readonly protocol: MeshProtocol;
+  readonly hostPort: number;
+  /** The port on which the backends listen. */
+  readonly port: number;
+}
+
+export interface MeshNetwork {
+  /** The network's ID, followed by the IDs of equal definitions that were merged into it. */
+  readonly ids: ReadonlySet<string>;
+  readonly name: string;
+  /** The network's index in the packet core. */
+  readonly index: number;
+  readonly families: readonly (4 | 6)[];
+  readonly endpoints: readonly MeshEndpoint[];
+  readonly services: readonly ServicePort[];
+}
+
+export interface MeshBackend {
+  readonly ip: string;
+  readonly port: number;
+  readonly isServing: boolean;
+  readonly isPaused?: true;
+}
+
+export type MeshProtocol = 'tcp' | 'udp';
+
+export interface MeshPort {
+  readonly protocol: MeshProtocol;
+  readonly hostPort: number;
+  readonly network: MeshNetwork;
+  /** The key is the backend's address and port. */
+  readonly backends: ReadonlyMap<string, MeshBackend>;
+  /** The names of newer networks that publish the same port and therefore get no traffic. */
+  readonly conflicts: ReadonlySet<string>;
+}
+
+interface MutableMeshPort extends MeshPort {
+  readonly backends: Map<string, MeshBackend>;
+  readonly conflicts: Set<string>;
+}
+
+/** The limit of mesh ports. Each one costs a listener and a firewall rule on every ingress host. */
+export const MESH_PORTS_MAX = 4_096;
+/** The limit of backends of all ports together. It bounds the work that one host's records can cause on the others. */
+const MESH_BACKENDS_MAX = 65_536;
+
+export const portKey = (protocol: string, hostPort: number): string => `${hostPort}/${protocol}`;
+
+/** SCTP ports, and ports that are bound to one host address, stay local even on a mesh network. */
+export function canBeMeshPort({ protocol, hostIp }: Pick<PublishedPort, 'protocol' | 'hostIp'>): boolean {
+  return protocol !== 'sctp' && hostIp === undefined;
+}
+
+/**
+ * Returns the mesh ports by `portKey`. `networks` must be sorted oldest first. Ports that exceed a limit are added to
+ * `omitted`.
+ */
+export function meshPorts(
+  networks: readonly MeshNetwork[],
+  omitted: Set<string> = new Set(),
+): ReadonlyMap<string, MeshPort> {
+  const table = new MeshTable(omitted);
+  for (const network of networks) {
+    const services = new Map<string, ServicePort[]>();
+    for (const service of network.services) {
+      table.open(network, service.protocol, service.hostPort);
+      services.set(service.name, [...(services.get(service.name) ?? []), service]);
+    }
+    for (const endpoint of network.endpoints) {
+      for (const { protocol, hostPort, port } of endpoint.names.flatMap((name) => services.get(name) ?? []))
+        table.add(network, protocol, hostPort, port, endpoint);
+      for (const range of endpoint.ports) table.addRange(network, range, endpoint);
+    }
+  }
+  for (const { backends } of table.ports.values()) fallBackToPaused(backends);
+  return table.ports;
+}
+
+/** As with services, paused containers get the connections of a port that no other container serves. */
+function fallBackToPaused(backends: Map<string, MeshBackend>): void {
+  if ([...backends.values()].some(({ isServing }) => isServing)) return;
+  for (const [key, member] of backends)
+    if (member.isPaused) backends.set(key, { ...member, isServing: true });
+}
+
+class MeshTable {
+  readonly ports = new Map<string, MutableMeshPort>();
+  readonly #omitted: Set<string>;
+  #backends = 0;
+
+  constructor(omitted: Set<string>) {
+    this.#omitted = omitted;
+  }
+
+  open(network: MeshNetwork, protocol: MeshProtocol, hostPort: number): MutableMeshPort | undefined {
+    const key = portKey(protocol, hostPort);
+    const existing = this.ports.get(key);
+    if (existing !== undefined) {
+      if (existing.network === network) return existing;
+      existing.conflicts.add(network.name);
+      return undefined;
+    }
+    if (this.ports.size >= MESH_PORTS_MAX) {
+      this.#omitted.add(key);
+      return undefined;
+    }
+    const port = { protocol, hostPort, network, backends: new Map(), conflicts: new Set<string>() };
+    this.ports.set(key, port);
+    return port;
+  }
+
+  addRange(network: MeshNetwork, range: PublishedPorts, endpoint: MeshEndpoint): void {
+    const protocol = (PROTOCOL_NAMES as Readonly<Record<number, PublishedPort['protocol']>>)[range.protocol];
+    if (protocol === undefined || protocol === 'sctp' || range.hostIp !== undefined) return;
+    let i = 0;
+    for (; i < range.count && this.#backends < MESH_BACKENDS_MAX; i++)
+      this.add(network, protocol, range.hostPort + i, range.port + i, endpoint);
+    if (i < range.count) this.#omitted.add(portKey(protocol, range.hostPort + i));
+  }
+
+  add(
+    network: MeshNetwork,
+    protocol: MeshProtocol,
+    hostPort: number,
+    port: number,
+    { ips, isServing, isPaused }: MeshEndpoint,
+  ): void {
+    const backends = this.open(network, protocol, hostPort)?.backends;
+    this.#backends++;
+    for (const ip of ips) {
+      const key = `${ip} ${port}`;
+      // A container on a host that is down may still be listed with an address that another one has portTaken over.
+      if (backends?.get(key)?.isServing !== true)
+        backends?.set(key, { ip, port, isServing, ...(isPaused && { isPaused }) });
+    }
+  }
+}

@@ -1,0 +1,61 @@
+/**
+ * The DNAT targets of mesh ports. The firewall rules and the proxy send all mesh ports to one virtual IP per address
+ * family, with the port unchanged, and the packet core picks the backend.
+ *
+ * The list of open mesh ports is saved, so that their rules and connections survive a restart of the daemon, before the
+ * records of other hosts have arrived.
+ */
+import { z } from 'zod';
+import type { PublishedPort } from '../endpoints/endpoint.ts';
+import { hostLinkRoutes } from '../networks/local-routes.ts';
+import { listUnder } from '../../platform/store/state-file.ts';
+import type { StateFormat } from '../../platform/store/state-file.ts';
+import { MESH_PORTS_MAX } from './mesh-ports.ts';
+import type { MeshPort } from './mesh-ports.ts';
+
+/** The virtual IPs of all mesh ports. They belong to no network and never leave this host. */
+export const MESH_IPS = { 4: '240.0.0.1', 6: 'fd8e:6f76:6c64::f001' } as const;
+
+/** Whether connections can enter the cluster through a mesh port of this host. */
+export function hasMeshRoute(): boolean {
+  return hostLinkRoutes().some((route) => Object.values(MESH_IPS).some((ip) => route.startsWith(`${ip}/`)));
+}
+
+/** The addresses of a container, or the mesh virtual IPs, with the host ports that are forwarded to them. */
+export interface DnatTarget {
+  readonly id: string;
+  readonly ips: readonly string[];
+  readonly published: readonly PublishedPort[];
+}
+
+const portSchema = z.object({
+  protocol: z.enum(['tcp', 'udp']),
+  hostPort: z.int().min(1).max(65_535),
+  families: z.array(z.union([z.literal(4), z.literal(6)])).max(2),
+});
+export type OpenMeshPort = z.infer<typeof portSchema>;
+
+/** A mesh port is open for each address family in which its network has a subnet. */
+export function openMeshPort({ protocol, hostPort, network: { families } }: MeshPort): OpenMeshPort {
+  return { protocol, hostPort, families: [...families] };
+}
+
+/** Groups the ports into one target per combination of address families. Port 0 means that DNAT keeps the port. */
+export function meshTargets(ports: Iterable<OpenMeshPort>): DnatTarget[] {
+  const targets = new Map<string, DnatTarget & { readonly published: PublishedPort[] }>();
+  for (const { protocol, hostPort, families } of ports) {
+    const id = `mesh ${families.join(' ')}`;
+    const target = targets.get(id) ?? { id, ips: families.map((family) => MESH_IPS[family]), published: [] };
+    target.published.push({ protocol, hostPort, port: 0 });
+    targets.set(id, target);
+  }
+  return [...targets.values()];
+}
+
+export const MESH_FILE: StateFormat<readonly OpenMeshPort[]> = {
+  name: 'mesh-ports.json',
+  subject: 'the list of mesh ports',
+  ...listUnder('ports', z.array(portSchema).max(MESH_PORTS_MAX)),
+  writing: 'best-effort',
+  ifDamaged: 'ignore',
+};

@@ -1,0 +1,115 @@
+/**
+ * Holds the current table of mesh ports, writes it to the packet core, and chooses the host port for a new mesh port.
+ */
+import { randomInt } from 'node:crypto';
+import { monotonicMs } from '../../platform/base/clock.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import type { PortMapping, PublishedPort } from '../endpoints/endpoint.ts';
+import type { LeftOut } from '../services/service-rows.ts';
+import { meshLimits } from './limits.ts';
+import { canBeMeshPort, meshPorts, portKey } from './mesh-ports.ts';
+import type { MeshNetwork, MeshPort } from './mesh-ports.ts';
+import { openMeshPort, meshTargets } from './mesh-targets.ts';
+import type { OpenMeshPort, DnatTarget } from './mesh-targets.ts';
+import { DYNAMIC_PORTS, RANDOM_PORT_ATTEMPTS, portTaken } from './reserve.ts';
+
+export interface MeshOptions {
+  /** Returns the networks with `--opt mesh`, oldest first. */
+  readonly networks: () => readonly MeshNetwork[];
+  /** Writes the ports and their backends to the packet core. Returns the ports that did not fit completely. */
+  readonly setPorts: (ports: Iterable<MeshPort>) => readonly LeftOut[];
+  readonly isIngress: boolean;
+  readonly file: { read(): readonly OpenMeshPort[]; write(ports: readonly OpenMeshPort[]): void };
+}
+
+/** After a start, the saved mesh ports stay open this long, while the records of other hosts arrive. */
+const RESTORE_MS = 10_000;
+
+export class Mesh {
+  readonly #options: MeshOptions;
+  readonly #restoredUntilMs = monotonicMs() + RESTORE_MS;
+  /** The mesh ports that the previous run had open. */
+  #restored: readonly OpenMeshPort[];
+  #networks: readonly MeshNetwork[] = [];
+  #ports: ReadonlyMap<string, MeshPort> = new Map();
+  #open = new Map<string, OpenMeshPort>();
+  #limits: readonly Finding[] = [];
+
+  constructor(options: MeshOptions) {
+    this.#options = options;
+    this.#restored = options.isIngress ? options.file.read() : [];
+  }
+
+  /** The mesh networks with their endpoints, as of the last `update`. */
+  get networks(): readonly MeshNetwork[] {
+    return this.#networks;
+  }
+
+  get ports(): ReadonlyMap<string, MeshPort> {
+    return this.#ports;
+  }
+
+  /** The ports that exceed a limit of this host. */
+  get limits(): readonly Finding[] {
+    return this.#limits;
+  }
+
+  /** Whether saved ports are still being kept open without records. */
+  get isRestoring(): boolean {
+    return this.#restored.length > 0;
+  }
+
+  /** Whether this published port of a container on the network is a mesh port. */
+  isMeshPort(network: string, port: Pick<PublishedPort, 'protocol' | 'hostIp'>): boolean {
+    return canBeMeshPort(port) && this.#networks.some(({ ids }) => ids.has(network));
+  }
+
+  /** Recomputes the table from the networks and their endpoints. */
+  update(): void {
+    const { networks, setPorts, isIngress, file } = this.#options;
+    this.#networks = networks();
+    const omitted = new Set<string>();
+    this.#ports = meshPorts(this.#networks, omitted);
+    if (!isIngress) return;
+    this.#limits = meshLimits([...omitted], setPorts(this.#ports.values()));
+    if (monotonicMs() >= this.#restoredUntilMs) this.#restored = [];
+    this.#open = new Map(
+      [...this.#restored, ...Array.from(this.#ports.values(), openMeshPort)].map((target) => [
+        portKey(target.protocol, target.hostPort),
+        target,
+      ]),
+    );
+    file.write([...this.#open.values()]);
+  }
+
+  targets(): DnatTarget[] {
+    return meshTargets(this.#open.values());
+  }
+
+  /**
+   * Chooses the mesh port for a mapping: a port in its range that the network already has, or one that no other network
+   * has and that `isFree` on this host. Throws OverlaydError.
+   */
+  async choose(
+    network: string,
+    mapping: PortMapping,
+    isFree: (target: DnatTarget) => Promise<boolean>,
+  ): Promise<PublishedPort> {
+    const { protocol, port, hostPort: first, hostPortEnd: last } = mapping;
+    const families = this.#networks.find(({ ids }) => ids.has(network))?.families ?? [];
+    const candidates =
+      first === 0
+        ? Array.from({ length: RANDOM_PORT_ATTEMPTS }, () => randomInt(...DYNAMIC_PORTS))
+        : Array.from({ length: last - first + 1 }, (_, i) => first + i);
+    for (const hostPort of candidates) {
+      const owner = this.#ports.get(portKey(protocol, hostPort))?.network;
+      if (owner?.ids.has(network) === true && first !== 0) return { protocol, port, hostPort };
+      if (owner !== undefined) continue;
+      const [target] = meshTargets([
+        { protocol: protocol === 'udp' ? 'udp' : 'tcp', hostPort, families: [...families] },
+      ]);
+      if (!this.#options.isIngress || (await isFree(target!))) return { protocol, port, hostPort };
+    }
+    throw portTaken(mapping);
+  }
+}

@@ -1,0 +1,102 @@
+/** Connects published ports to the cluster's records, the endpoint store, the packet core and the gateway. */
+import type { StateNode } from '../../../proto/state/interface.ts';
+import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
+import { ipFamily } from '../../platform/config/address.ts';
+import type { RunningConfig } from '../../platform/config/running.ts';
+import type { Dataplane } from '../../datapath/dataplane/dataplane.ts';
+import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
+import type { Gossip } from '../../cluster/gossip/gossip.ts';
+import type { OpenNetworks } from '../networks/open-networks.ts';
+import type { NamesCache } from '../services/names-cache.ts';
+import { ServiceRows } from '../services/service-rows.ts';
+import type { CoreService } from '../services/service-rows.ts';
+import { StateFile } from '../../platform/store/state-file.ts';
+import { PortsFeature } from './feature.ts';
+import type { PortsOptions } from './feature.ts';
+import { Mesh } from './mesh.ts';
+import { meshNetworks } from './mesh-networks.ts';
+import { MESH_FILE, MESH_IPS } from './mesh-targets.ts';
+import type { MeshPort } from './mesh-ports.ts';
+import { KeptServicePorts } from './service-ports.ts';
+
+export interface PortsParts extends Pick<PortsOptions, 'endpoints' | 'gateway' | 'log'> {
+  readonly running: RunningConfig;
+  readonly state: StateNode;
+  readonly gossip: Pick<Gossip, 'changed'>;
+  readonly reconciler: Pick<Reconciler, 'changed'>;
+  readonly dataplane: Pick<Dataplane, 'apply' | 'hostLink'>;
+  readonly networks: Pick<OpenNetworks, 'definitions' | 'joined' | 'local' | 'egress'>;
+  /** Provides the named endpoints of all hosts, including those that are cached from the previous run. */
+  readonly namesCache: Pick<NamesCache, 'view' | 'changed'>;
+}
+
+/**
+ * The rows of mesh ports in the packet core's service table. The lower indexes belong to the virtual IPs of services.
+ */
+const ROWS = { firstIndex: 8_192, servicesMax: 8_192, backendsMax: 32_768 } as const;
+
+/** Nothing is reserved until the publisher's first sync. Throws OverlaydError. */
+export function openPorts(parts: PortsParts): PortsFeature {
+  const { running, state, gossip, networks, reconciler, endpoints, dataplane, gateway, log } = parts;
+  const { view, changed } = parts.namesCache;
+  const { nodeName: self, stateDir, isIngress, hasHostLink } = running.now;
+  const { definitions, joined, local, egress } = networks;
+  const services = new KeptServicePorts({
+    self,
+    state,
+    isGone: (network) => definitions.isGone(network),
+    stateDir,
+    clusterRecords: gossip.changed.clusterRecords,
+    log,
+  });
+  const rows = new ServiceRows({ dataplane, ...ROWS });
+  const mesh = new Mesh({
+    networks: () =>
+      meshNetworks({
+        self,
+        networks: definitions.mesh,
+        joined,
+        view,
+        services: services.list(),
+        endpoints: endpoints.list(),
+      }),
+    setPorts: (ports) => {
+      rows.update([...ports].flatMap((port) => coreServices(port, dataplane.hostLink.network)));
+      return rows.leftOut;
+    },
+    isIngress,
+    file: new StateFile(stateDir, MESH_FILE, log),
+  });
+  return new PortsFeature({
+    endpoints,
+    egress,
+    gateway,
+    mesh,
+    services,
+    meshChanges: [definitions.changed, joined.changed, changed, reconciler.changed.ports, services.changed],
+    network: (id) => local.find(id),
+    othersWith: (name) =>
+      joined.list().flatMap(({ name: network, vni }) => (view.named(vni, name).length > 0 ? network : [])),
+    unread: () => {
+      const read = new Set(mesh.networks.map(({ name }) => name));
+      const all = isIngress ? definitions.mesh.map(({ value }) => value) : [];
+      return all.filter(({ name }) => !read.has(name));
+    },
+    source: () => running.now.advertiseAddr,
+    hasHostLink,
+    log,
+  });
+}
+
+/** A mesh port is one service per address family, at the mesh virtual IP on the host link's network. */
+function coreServices({ protocol, hostPort, network, backends }: MeshPort, host: number): CoreService[] {
+  return network.families.map((family) => ({
+    network: host,
+    ip: MESH_IPS[family],
+    protocol: PROTOCOL_NUMBERS[protocol],
+    port: hostPort,
+    backends: [...backends.values()]
+      .filter(({ ip }) => ipFamily(ip) === family)
+      .map(({ ip, port, isServing }) => ({ network: network.index, ip, port, isDraining: !isServing })),
+  }));
+}

@@ -1,0 +1,302 @@
+/**
+ * Opens and closes the published ports of this host.
+ *
+ * A runtime asks for ports by setting an endpoint's `portRequest`. The publisher reserves them and stores the result in the
+ * endpoint's `published`. The listeners (reservations.ts) and the firewall rules (rules.ts) are derived from the stored
+ * endpoints and the mesh ports, so they are restored after a failure or restart, and removed with their endpoint.
+ */
+import { existsSync } from 'node:fs';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { Log } from '../../platform/base/log.ts';
+import { CoalescedTask, SerialQueue } from '../../platform/base/serial-queue.ts';
+import type {
+  Endpoint,
+  EndpointChange,
+  EndpointSource,
+  PortMapping,
+  PortRequest,
+  PublishedPort,
+} from '../endpoints/endpoint.ts';
+import type { GatewayFeature } from '../gateway/feature.ts';
+import type { EgressTable } from '../networks/egress.ts';
+import type { NetworkDefinition } from '../networks/interface.ts';
+import { hasFamily, inFamily, ipv4SourceIn, publishedFamily, withChosenPorts } from './gateway-families.ts';
+import type { GatewayFacts } from './gateway-families.ts';
+import type { Mesh } from './mesh.ts';
+import { MESH_IPS } from './mesh-targets.ts';
+import type { DnatTarget } from './mesh-targets.ts';
+import type { ProxySlots } from './proxy.ts';
+import { ProxyThread } from './proxy-thread.ts';
+import { Reservations } from './reservations.ts';
+import { portChains } from './rules.ts';
+
+/** The limit of published ports on this host. Each one costs listeners and firewall rules. */
+const PORTS_MAX = 4_096;
+/** Changes come in bursts, so a scheduled sync waits this long for further ones. */
+const DELAY_MS = 50;
+
+export interface PublisherOptions {
+  readonly endpoints: EndpointSource;
+  readonly gateway: Pick<GatewayFeature, 'refresh' | 'setPortForwarding'>;
+  readonly egress: Pick<EgressTable, 'expected'>;
+  readonly mesh: Pick<Mesh, 'isMeshPort' | 'update' | 'targets' | 'choose'>;
+  readonly network: (
+    id: string,
+  ) => Pick<NetworkDefinition, 'name' | 'internal' | 'subnet' | 'subnet6'> | undefined;
+  readonly log: Log;
+}
+
+type PublishedEndpoint = Endpoint & { readonly published: readonly PublishedPort[] };
+
+export class Publisher {
+  readonly #options: PublisherOptions;
+  readonly #proxy = new ProxyThread();
+  readonly #reservations = new Reservations(this.#proxy);
+  /** Serializes all changes of reservations. */
+  readonly #queue = new SerialQueue();
+  readonly #task = new CoalescedTask(() => this.sync(), { delayMs: DELAY_MS });
+  /** The number of endpoints with published ports at the last sync. */
+  #syncedCount = 0;
+  /** The targets and subnets that the gateway got last, as JSON. */
+  #forwarded = '';
+
+  constructor(options: PublisherOptions) {
+    this.#options = options;
+  }
+
+  /** The endpoints with published ports. After a reboot the store still lists dead containers, which are left out. */
+  endpoints(): PublishedEndpoint[] {
+    return this.#options.endpoints
+      .list()
+      .filter(
+        (endpoint): endpoint is PublishedEndpoint =>
+          endpoint.published !== undefined &&
+          (endpoint.isRestored !== true || existsSync(endpoint.netns ?? '')),
+      );
+  }
+
+  /** Whether a sync is needed without any signal: a namespace has disappeared, or a reservation must be retried. */
+  get isPending(): boolean {
+    return this.endpoints().length !== this.#syncedCount || this.#reservations.isPending;
+  }
+
+  /** The DNAT targets of this host's published ports and of the mesh ports. */
+  targets(): DnatTarget[] {
+    const { mesh } = this.#options;
+    const own = this.endpoints().map(({ id, ips, network, published }) => {
+      return { id, ips, published: published.filter((port) => !mesh.isMeshPort(network, port)) };
+    });
+    return [...own, ...mesh.targets()];
+  }
+
+  /** Like `targets`, without the mesh ports that another process has bound here. A DNAT rule would take its clients away. */
+  reserved(): DnatTarget[] {
+    const meshIds = this.#meshIds();
+    return this.targets().map((target) => {
+      const isReserved = (port: PublishedPort): boolean =>
+        !meshIds.has(target.id) || this.#reservations.has(target.id, port);
+      return { ...target, published: target.published.filter(isReserved) };
+    });
+  }
+
+  get slots(): ProxySlots {
+    return this.#proxy.slots;
+  }
+
+  /** For each port of a local container that could not be bound, the reason. */
+  get unreserved(): readonly string[] {
+    return this.#reservations.failuresOf(new Set(this.endpoints().map(({ id }) => id)));
+  }
+
+  /** For each mesh port that could not be bound on this host, the reason. */
+  get unopened(): readonly string[] {
+    return this.#reservations.failuresOf(this.#meshIds());
+  }
+
+  /** The listener for the endpoint store. It refuses a port request by throwing OverlaydError. */
+  async handleEndpoint({ before, after }: EndpointChange): Promise<void> {
+    if (
+      before !== undefined &&
+      (after === undefined || (before.netns !== undefined && after.netns === undefined))
+    ) {
+      await this.#revoke(before);
+      await this.#takeOverIpv6(before);
+    } else if (after?.portRequest !== undefined && after.portRequest !== before?.portRequest) {
+      await (after.portRequest.ports.length > 0
+        ? this.#publish(after, after.portRequest)
+        : this.#revoke(before ?? after));
+    }
+    // The hairpin rules list the subnets of all local containers.
+    if (before?.network !== after?.network) this.schedule();
+  }
+
+  /** Requests a sync soon. */
+  schedule(): void {
+    this.#task.schedule();
+  }
+
+  /** Brings the mesh ports, the listeners and the firewall rules up to date. */
+  async sync(): Promise<void> {
+    const isChanged = await this.#queue.run(async () => {
+      await this.#syncReservations();
+      return this.#updateGateway();
+    });
+    if (isChanged) await this.#options.gateway.refresh();
+  }
+
+  /** Reserves a mesh port for the network, and then calls `announce` to tell the other hosts. Throws OverlaydError. */
+  openMeshPort(network: string, port: PortMapping, announce: () => void): Promise<void> {
+    return this.#change(async () => {
+      await this.#syncReservations();
+      await this.#chooseMeshPort(network, port);
+      announce();
+    });
+  }
+
+  /** Stops the proxy. The firewall rules stay, so connections that the kernel forwards continue. */
+  async close(): Promise<void> {
+    await this.#task.close();
+    await this.#queue.run(() => this.#proxy.close());
+  }
+
+  async #publish(endpoint: Endpoint, { ports, isSplit = false }: PortRequest): Promise<void> {
+    const { gateway, egress } = this.#options;
+    const { id, network, netns } = endpoint;
+    await gateway.refresh();
+    // The container starts anyway, and unpublished.ts explains why its ports are closed.
+    if (egress.expected(network).length === 0) return;
+    const ipv4Source = netns !== undefined && hasFamily(endpoint, 6) ? await ipv4SourceIn(netns) : undefined;
+    await this.#change(() => this.#open(id, ports, { isSplit, ipv4Source }));
+  }
+
+  async #revoke({ id, published, portRequest }: Endpoint): Promise<void> {
+    const mayBeOpen = published !== undefined || (portRequest?.ports.length ?? 0) > 0;
+    if (mayBeOpen) await this.#change(() => this.#store(id, undefined, undefined));
+  }
+
+  /** Moves the IPv6 ports to the container's IPv4 gateway. Docker 29 sends no new request when the IPv6 gateway leaves. */
+  async #takeOverIpv6(left: Endpoint): Promise<void> {
+    const other = hasFamily(left, 6) ? this.#otherOf(left) : undefined;
+    if (other?.publishedFamily !== 4 || other.portRequest === undefined) return;
+    await this.#publish(other, { ports: other.portRequest.ports }).catch((err: unknown) =>
+      this.#options.log.debug({ err }, "another network publishes the container's IPv6 ports"),
+    );
+  }
+
+  /** Runs `work` in the queue. Whether or not it throws, the listeners and firewall rules are up to date afterwards. */
+  async #change(work: () => Promise<void>): Promise<void> {
+    try {
+      await this.#queue.run(async () => {
+        try {
+          await work();
+        } finally {
+          await this.#syncReservations();
+          this.#updateGateway();
+        }
+      });
+    } finally {
+      await this.#options.gateway.refresh();
+    }
+  }
+
+  async #syncReservations(): Promise<void> {
+    this.#options.mesh.update();
+    this.#syncedCount = this.endpoints().length;
+    await this.#reservations.sync(this.targets());
+  }
+
+  /** Passes the rules and routes of the reserved ports to the gateway. Returns whether they have changed. */
+  #updateGateway(): boolean {
+    const { endpoints, gateway, network } = this.#options;
+    const targets = this.reserved();
+    const used = new Set(endpoints.list().flatMap((each) => (each.link === 'shared' ? [] : each.network)));
+    const subnets = {
+      4: [...used].flatMap((id) => network(id)?.subnet ?? []),
+      6: [...used].flatMap((id) => network(id)?.subnet6 ?? []),
+    };
+    const before = this.#forwarded;
+    this.#forwarded = JSON.stringify([targets, subnets]);
+    gateway.setPortForwarding({
+      addresses: Object.values(MESH_IPS).filter((ip) => targets.some(({ ips }) => ips.includes(ip))),
+      chains: (family, source) => portChains(family, targets, subnets[family], source),
+    });
+    return this.#forwarded !== before;
+  }
+
+  /** Reserves and stores the endpoint's ports. If that fails, the endpoint keeps the ports that it had. */
+  async #open(id: string, ports: readonly PortMapping[], facts: Omit<GatewayFacts, 'other'>): Promise<void> {
+    const { endpoints, mesh } = this.#options;
+    // Containers that are gone may still have reservations for these ports.
+    await this.#syncReservations();
+    const endpoint = endpoints.get(id);
+    if (endpoint === undefined) return;
+    const other = this.#otherOf(endpoint);
+    const family = publishedFamily(endpoint, { ...facts, other });
+    if (endpoint.published !== undefined && endpoint.publishedFamily === family) return;
+    // A mesh port is open for both families. It belongs to the network of the IPv4 gateway.
+    const portsOf = <T extends PublishedPort>(all: readonly T[], { network }: Endpoint, only?: 4 | 6): T[] =>
+      all.flatMap((port) => (only === 4 && mesh.isMeshPort(network, port) ? port : inFamily([port], only)));
+    const remaining =
+      family === 6 && other !== undefined
+        ? ports.filter((port) => !mesh.isMeshPort(other.network, port))
+        : ports;
+    const requested = portsOf(withChosenPorts(remaining, endpoint), endpoint, family);
+    try {
+      await this.#store(id, undefined, undefined);
+      if (other !== undefined && family !== undefined) {
+        const otherFamily = family === 4 ? 6 : 4;
+        await this.#store(other.id, portsOf(other.published, other, otherFamily), otherFamily);
+      }
+      await this.#syncReservations();
+      await this.#store(id, await this.#reserve(endpoint, requested), family);
+    } catch (error) {
+      for (const before of [endpoint, other ?? []].flat())
+        await this.#store(before.id, before.published, before.publishedFamily);
+      throw error;
+    }
+  }
+
+  /** Another endpoint of the same container that has published ports. */
+  #otherOf({ id, netns }: Endpoint): PublishedEndpoint | undefined {
+    if (netns === undefined) return undefined;
+    return this.endpoints().find((other) => other.id !== id && other.netns === netns);
+  }
+
+  async #store(id: string, published: Endpoint['published'], family: 4 | 6 | undefined): Promise<void> {
+    const { endpoints } = this.#options;
+    if (endpoints.get(id)?.published !== published)
+      await endpoints.update(id, { published, publishedFamily: family });
+  }
+
+  /** Reserves all ports or none, and returns them in the order of the request. */
+  async #reserve(endpoint: Endpoint, ports: readonly PortMapping[]): Promise<PublishedPort[]> {
+    const { mesh, log } = this.#options;
+    const count = this.endpoints().reduce((sum, { published }) => sum + published.length, ports.length);
+    if (count > PORTS_MAX)
+      throw new OverlaydError('OVL_PORTS_MAX', `this host publishes at most ${PORTS_MAX} ports`, {
+        hint: 'Publish fewer ports (-p), or run the container with --network host.',
+      });
+    const isMeshPort = (port: PortMapping): boolean => mesh.isMeshPort(endpoint.network, port);
+    const local = await this.#reservations.open(
+      endpoint,
+      ports.filter((port) => !isMeshPort(port)),
+    );
+    const published: PublishedPort[] = [];
+    for (const port of ports)
+      published.push(isMeshPort(port) ? await this.#chooseMeshPort(endpoint.network, port) : local.shift()!);
+    for (const { hostPort, port, protocol } of published.filter((_, i) => ports[i]?.hostPort === 0))
+      log.info(
+        { ip: endpoint.ips.join(',') },
+        `port ${port}/${protocol} of a container is published as ${hostPort}`,
+      );
+    return published;
+  }
+
+  #chooseMeshPort(network: string, port: PortMapping): Promise<PublishedPort> {
+    return this.#options.mesh.choose(network, port, (target) => this.#reservations.openIfFree(target));
+  }
+
+  #meshIds(): Set<string> {
+    return new Set(this.#options.mesh.targets().map(({ id }) => id));
+  }
+}

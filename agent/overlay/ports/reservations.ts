@@ -1,0 +1,129 @@
+/** Keeps one reservation (reserve.ts) open for each published port of this host. */
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { PortMapping, PublishedPort } from '../endpoints/endpoint.ts';
+import type { ProxyThread } from './proxy-thread.ts';
+import type { DnatTarget } from './mesh-targets.ts';
+import { PORT_TAKEN, reserve, tryReserve } from './reserve.ts';
+import type { Reservation, ReserveOptions } from './reserve.ts';
+
+export class Reservations {
+  readonly #proxy: ProxyThread;
+  readonly #open = new Map<string, Reservation>();
+  /** The reason for each port that could not be reserved. */
+  readonly #failed = new Map<string, string>();
+  /** The number of ports that the last `sync` required. */
+  #required = 0;
+
+  constructor(proxy: ProxyThread) {
+    this.#proxy = proxy;
+  }
+
+  /**
+   * Whether `sync` has work: a port could not be bound, a listener has failed, or `open` was called since the last
+   * `sync`.
+   */
+  get isPending(): boolean {
+    if (this.#failed.size > 0 || this.#open.size !== this.#required) return true;
+    for (const reservation of this.#open.values()) if (!reservation.isOpen()) return true;
+    return false;
+  }
+
+  failuresOf(ids: ReadonlySet<string>): readonly string[] {
+    return [...this.#failed].flatMap(([key, why]) => (ids.has(targetIdOf(key)) ? why : []));
+  }
+
+  /** Reserves all ports, or none if one fails. Throws OverlaydError. */
+  async open(
+    { id, ips }: Omit<DnatTarget, 'published'>,
+    mappings: readonly PortMapping[],
+  ): Promise<PublishedPort[]> {
+    const opened: Reservation[] = [];
+    try {
+      for (const mapping of mappings) {
+        const reservation = await reserve(mapping, this.#options(ips));
+        this.#open.set(keyOf(id, reservation.published), reservation);
+        opened.push(reservation);
+      }
+    } catch (error) {
+      for (const { published } of opened) await this.#close(keyOf(id, published));
+      throw error;
+    }
+    return opened.map(({ published }) => published);
+  }
+
+  /** Reserves the target's ports. Returns false if another program or container uses one. Throws OverlaydError. */
+  async openIfFree(target: DnatTarget): Promise<boolean> {
+    const mappings = target.published.map(({ protocol, hostPort, port }) => {
+      return { protocol, port, hostPort, hostPortEnd: hostPort };
+    });
+    try {
+      await this.open(target, mappings);
+      return true;
+    } catch (error) {
+      if (error instanceof OverlaydError && error.code === PORT_TAKEN) return false;
+      throw error;
+    }
+  }
+
+  has(id: string, port: PublishedPort): boolean {
+    return this.#open.get(keyOf(id, port))?.isOpen() === true;
+  }
+
+  /** Releases the ports that the targets do not list, and tries to reserve the missing ones. Never rejects. */
+  async sync(targets: readonly DnatTarget[]): Promise<void> {
+    const required = new Map(
+      targets.flatMap(({ id, ips, published }) =>
+        published.map((port) => [keyOf(id, port), { ips, port }] as const),
+      ),
+    );
+    this.#required = required.size;
+    for (const key of this.#open.keys()) if (!required.has(key)) await this.#close(key);
+    for (const key of this.#failed.keys()) if (!required.has(key)) this.#failed.delete(key);
+    for (const [key, { ips, port }] of required) {
+      if (this.#open.get(key)?.isOpen() === true) continue;
+      try {
+        const reservation = await tryReserve(port, this.#options(ips));
+        if (reservation === undefined) this.#failed.set(key, `${nameOf(port)} is used by another program`);
+        else {
+          this.#open.set(key, reservation);
+          this.#failed.delete(key);
+        }
+      } catch (error) {
+        this.#failed.set(key, `${nameOf(port)}: ${(error as Error).message}`);
+      }
+    }
+  }
+
+  async #close(key: string): Promise<void> {
+    await this.#open.get(key)?.close();
+    this.#open.delete(key);
+  }
+
+  #options(ips: readonly string[]): ReserveOptions {
+    return { ips, proxy: this.#proxy, isTaken: (port) => this.#isTaken(port) };
+  }
+
+  /** Detects conflicts between SCTP ports. They have no listener, so the kernel cannot report a conflict. */
+  #isTaken({ protocol, hostPort, hostIp }: PublishedPort): boolean {
+    if (protocol !== 'sctp') return false;
+    return [...this.#open.values()].some(
+      ({ published: other }) =>
+        other.protocol === protocol &&
+        other.hostPort === hostPort &&
+        (hostIp === undefined || other.hostIp === undefined || hostIp === other.hostIp),
+    );
+  }
+}
+
+/** Extracts the target's ID from a key that `keyOf` has built. */
+function targetIdOf(key: string): string {
+  return key.split(' ').slice(0, -3).join(' ');
+}
+
+function keyOf(endpoint: string, { protocol, hostIp = '', hostPort }: PublishedPort): string {
+  return `${endpoint} ${protocol} ${hostIp} ${hostPort}`;
+}
+
+function nameOf({ protocol, hostPort }: PublishedPort): string {
+  return `${hostPort}/${protocol}`;
+}

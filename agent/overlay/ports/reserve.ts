@@ -1,0 +1,111 @@
+/**
+ * Reserves a host port for a container by binding a proxy listener on each host address. Errors use the wording of
+ * Docker's own ("Bind for … failed"), which users already know.
+ */
+import { randomInt } from 'node:crypto';
+import { formatHostPort } from '../../platform/config/address.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { PortMapping, PublishedPort } from '../endpoints/endpoint.ts';
+import type { Address, Listener } from './proxy.ts';
+import type { ProxyThread } from './proxy-thread.ts';
+
+export const PORT_TAKEN = 'OVL_PORT_TAKEN';
+const ALL = ['0.0.0.0', '::'] as const;
+/** A random port that is free for IPv4 may be in use for IPv6, so several are tried. */
+export const RANDOM_PORT_ATTEMPTS = 20;
+/** The dynamic port range of RFC 6335. The upper bound is exclusive. */
+export const DYNAMIC_PORTS = [49_152, 65_536] as const;
+
+/** Node.js cannot listen on SCTP, so an SCTP port is only checked against the other ports that overlayd publishes. */
+function fakeListener({ port }: Address): Listener {
+  return {
+    port: port === 0 ? randomInt(...DYNAMIC_PORTS) : port,
+    isOpen: () => true,
+    close: () => undefined,
+  };
+}
+
+export interface Reservation {
+  readonly published: PublishedPort;
+  isOpen(): boolean;
+  close(): Promise<void>;
+}
+
+export interface ReserveOptions {
+  /** The addresses to which the proxy connects. */
+  readonly ips: readonly string[];
+  readonly proxy: ProxyThread;
+  /** Whether overlayd already publishes the port for another container. */
+  readonly isTaken: (port: PublishedPort) => boolean;
+}
+
+/** Reserves the first free port of the mapping's range, or a random port if it has none. Throws OverlaydError. */
+export async function reserve(mapping: PortMapping, options: ReserveOptions): Promise<Reservation> {
+  const { protocol, port, hostIp, hostPort: first, hostPortEnd: last } = mapping;
+  const candidates =
+    first === 0
+      ? Array.from({ length: RANDOM_PORT_ATTEMPTS }, () => 0)
+      : Array.from({ length: last - first + 1 }, (_, i) => first + i);
+  for (const hostPort of candidates) {
+    const published = { protocol, port, hostPort, ...(hostIp !== undefined && { hostIp }) };
+    const reserved = await tryReserve(published, options);
+    if (reserved !== undefined) return reserved;
+  }
+  throw portTaken(mapping);
+}
+
+export function portTaken({ hostIp, hostPort }: Pick<PortMapping, 'hostIp' | 'hostPort'>): OverlaydError {
+  const address = formatHostPort(hostIp ?? ALL[0], hostPort);
+  return new OverlaydError(PORT_TAKEN, `Bind for ${address} failed: port is already allocated`);
+}
+
+/** Reserves exactly this port. Returns undefined if it is in use. Throws OverlaydError for other failures. */
+export async function tryReserve(
+  published: PublishedPort,
+  { ips, proxy, isTaken }: ReserveOptions,
+): Promise<Reservation | undefined> {
+  const { protocol, port, hostIp } = published;
+  let { hostPort } = published;
+  const listeners: Listener[] = [];
+  const close = async (): Promise<void> => {
+    for (const listener of listeners) await listener.close();
+  };
+  for (const ip of hostIp === undefined ? ALL : [hostIp]) {
+    try {
+      const at = { ip, port: hostPort };
+      const listener =
+        protocol === 'sctp' ? fakeListener(at) : await proxy.listen(protocol, at, { ips, port });
+      listeners.push(listener);
+      hostPort = listener.port;
+    } catch (error) {
+      const { code = '' } = error as NodeJS.ErrnoException;
+      // The host has no IPv6.
+      if (hostIp === undefined && ip === '::' && NO_SUCH_ADDRESS.has(code)) continue;
+      await close();
+      if (code === 'EADDRINUSE') return undefined;
+      throw bindError(formatHostPort(ip, hostPort), code, error);
+    }
+  }
+  const reserved = { ...published, hostPort };
+  const isOpen = (): boolean => listeners.every((listener) => listener.isOpen());
+  if (!isTaken(reserved)) return { published: reserved, isOpen, close };
+  await close();
+  return undefined;
+}
+
+const NO_SUCH_ADDRESS: ReadonlySet<string> = new Set(['EADDRNOTAVAIL', 'EAFNOSUPPORT', 'EINVAL']);
+
+function bindError(address: string, code: string, cause: unknown): OverlaydError {
+  const error = (why: string, hint: string): OverlaydError =>
+    new OverlaydError('OVL_PORT_REFUSED', `Bind for ${address} failed: ${why}`, { hint, cause });
+  if (code === 'EACCES')
+    return error(
+      'permission denied',
+      'overlayd needs CAP_NET_BIND_SERVICE for ports below 1024: reinstall its systemd unit ("npm run install-host"), or choose another port.',
+    );
+  if (NO_SUCH_ADDRESS.has(code))
+    return error('cannot assign requested address', 'Publish the port on an address that this host has.');
+  if (code === 'EMFILE')
+    return error('too many open files', 'Publish fewer ports, or raise LimitNOFILE of overlayd.');
+  return error((cause as Error).message, 'See the log of overlayd for details.');
+}

@@ -1,0 +1,74 @@
+/**
+ * The iptables NAT rules of published ports. DNAT sends external clients (OVERLAYD-PORTS) and processes of this host
+ * (OVERLAYD-OWN) straight to the container, which sees their real addresses. Clients that are containers themselves
+ * also get SNAT (hairpin NAT, OVERLAYD-BACK); otherwise the replies would bypass the host and its reverse NAT.
+ */
+import { formatHostPort, ipFamily, ipKind } from '../../platform/config/address.ts';
+import { HOST_LINK } from '../../platform/config/defaults.ts';
+import type { PublishedPort } from '../endpoints/endpoint.ts';
+import type { Chain } from '../gateway/chains.ts';
+import { MESH_IPS } from './mesh-targets.ts';
+import type { DnatTarget } from './mesh-targets.ts';
+
+const LOOPBACK = { 4: '127.0.0.0/8', 6: '::1/128' } as const;
+const HOST_BITS = { 4: 32, 6: 128 } as const;
+
+/**
+ * Returns no chains if no port is published. `subnets` are those of all containers on this host, and `source` is the
+ * address that this host advertises.
+ */
+export function portChains(
+  family: 4 | 6,
+  targets: readonly Omit<DnatTarget, 'id'>[],
+  subnets: readonly string[],
+  source: string,
+): Chain[] {
+  const rules = targets.flatMap(({ ips, published }) => {
+    const ip = ips.find((each) => ipFamily(each) === family);
+    return ip === undefined ? [] : published.flatMap((port) => ruleFor(family, ip, port));
+  });
+  if (rules.length === 0) return [];
+  // MASQUERADE would use the host link's address, which is the same on all hosts. A backend on another host needs a
+  // unique source address to reply to the right ingress host.
+  const isMesh = ipFamily(source) === family && targets.some(({ ips }) => ips.includes(MESH_IPS[family]));
+  const toMesh = `-d ${MESH_IPS[family]}/${HOST_BITS[family]} -o ${HOST_LINK}`;
+  return [
+    {
+      table: 'nat',
+      name: 'OVERLAYD-PORTS',
+      hook: 'PREROUTING',
+      rules: ['-m addrtype ! --dst-type LOCAL -j RETURN', ...rules],
+    },
+    {
+      table: 'nat',
+      name: 'OVERLAYD-OWN',
+      hook: 'OUTPUT',
+      // The kernel does not route packets with a loopback source to another interface, so the proxy handles these
+      // clients.
+      rules: [`-d ${LOOPBACK[family]} -j RETURN`, '-m addrtype ! --dst-type LOCAL -j RETURN', ...rules],
+    },
+    {
+      table: 'nat',
+      name: 'OVERLAYD-BACK',
+      hook: 'POSTROUTING',
+      rules: [
+        ...(isMesh ? subnets.map((subnet) => `-s ${subnet} ${toMesh} -j SNAT --to-source ${source}`) : []),
+        ...subnets.map((subnet) => `-s ${subnet} -o ${HOST_LINK} -m conntrack --ctstate DNAT -j MASQUERADE`),
+      ],
+    },
+  ];
+}
+
+/** Whether a DNAT rule of this address family forwards the port. Ports on a loopback address are proxied. */
+export function isForwarded(family: 4 | 6, { hostIp }: PublishedPort): boolean {
+  return hostIp === undefined || (ipFamily(hostIp) === family && ipKind(hostIp) !== 'loopback');
+}
+
+function ruleFor(family: 4 | 6, ip: string, published: PublishedPort): string[] {
+  if (!isForwarded(family, published)) return [];
+  const { protocol, hostIp, hostPort, port } = published;
+  const isAny = hostIp === undefined || hostIp === '0.0.0.0' || hostIp === '::';
+  const to = isAny ? '' : `-d ${hostIp}/${HOST_BITS[family]} `;
+  const target = port === 0 ? ip : formatHostPort(ip, port);
+  return [`${to}-p ${protocol} -m ${protocol} --dport ${hostPort} -j DNAT --to-destination ${target}`];
+}

@@ -1,0 +1,68 @@
+/** `overlayd services publish` and `unpublish`: ports of running services, the same on all hosts. */
+import { SERVICE_PORTS_MAX, ServicePorts } from '../../../proto/networks/service-ports.ts';
+import type { ServicePortRecord, ServicePortsOptions } from '../../../proto/networks/service-ports.ts';
+import { TABLE } from '../../../proto/state/interface.ts';
+import type { StateChange } from '../../../proto/state/interface.ts';
+import { monotonicMs, wallMs } from '../../platform/base/clock.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { Log } from '../../platform/base/log.ts';
+import { Signal } from '../../platform/base/signal.ts';
+import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
+import { RecordTimer } from '../networks/record-timer.ts';
+import { StateFile } from '../../platform/store/state-file.ts';
+import { SERVICE_PORT_FILE } from './service-port-file.ts';
+
+export interface KeptServicePortsOptions extends Pick<ServicePortsOptions, 'self' | 'state' | 'isGone'> {
+  readonly stateDir: string;
+  readonly clusterRecords: Watchable<readonly StateChange[]>;
+  readonly log: Log;
+}
+
+export class KeptServicePorts {
+  readonly changed = new Signal();
+  readonly #unwatch: Unwatch;
+  readonly #ports: ServicePorts;
+  readonly #timer: RecordTimer;
+
+  constructor(options: KeptServicePortsOptions) {
+    const file = new StateFile(options.stateDir, SERVICE_PORT_FILE, options.log);
+    this.#ports = new ServicePorts(monotonicMs(), {
+      ...options,
+      wall: wallMs,
+      saved: file.read(),
+      keep: (ports) => {
+        file.write(ports);
+        this.changed.emit();
+      },
+    });
+    this.#timer = new RecordTimer({ protocol: this.#ports, subject: 'published ports', log: options.log });
+    this.#timer.stepSoon();
+    this.#unwatch = options.clusterRecords.watch((changes) => {
+      // Interest records count endpoints, so they change with every new MAC.
+      if (changes.some(({ table }) => table !== TABLE.interest)) this.#timer.stepSoon();
+    });
+  }
+
+  list(): readonly ServicePortRecord[] {
+    return this.#ports.list();
+  }
+
+  /** Throws OverlaydError. */
+  change(port: Omit<ServicePortRecord, 'atMs' | 'by'>): void {
+    try {
+      this.#ports.change(monotonicMs(), port);
+    } catch (cause) {
+      if (!(cause instanceof RangeError)) throw cause;
+      throw new OverlaydError('OVL_PORTS_MAX', cause.message, {
+        hint: `All hosts together have at most ${SERVICE_PORTS_MAX}, and those that were closed count for half a year.`,
+        cause,
+      });
+    }
+    this.#timer.afterCommand();
+  }
+
+  close(): void {
+    this.#unwatch();
+    this.#timer.close();
+  }
+}

@@ -1,0 +1,67 @@
+/** The TCP proxy for published ports. It propagates back-pressure, half-close and resets to the other end. */
+import { connect, createServer } from 'node:net';
+import type { AddressInfo, Socket } from 'node:net';
+import { ipFamily } from '../../platform/config/address.ts';
+import { targetIp } from './proxy.ts';
+import type { Listen, ProxySlots, Target } from './proxy.ts';
+
+/** TCP keep-alive detects dead peers. This timeout closes connections that both peers have left idle for a day. */
+const IDLE_MS = 24 * 3_600_000;
+const KEEP_ALIVE_MS = 60_000;
+const OPTIONS = { allowHalfOpen: true, noDelay: true, keepAlive: true, keepAliveInitialDelay: KEEP_ALIVE_MS };
+
+export const listenTcp: Listen = (at, target, slots) => {
+  const family = ipFamily(at.ip);
+  const open = new Set<Socket>();
+  let { port } = target;
+  const server = createServer(OPTIONS, (client) => forward(client, { ...target, port }, family, slots, open));
+  return new Promise((resolve, reject) => {
+    server.once('error', reject);
+    server.listen({ host: at.ip, port: at.port, ipv6Only: family === 6 }, () => {
+      server.off('error', reject);
+      // Later errors mean that one connection could not be accepted, usually for lack of file descriptors.
+      server.on('error', () => slots.refuse());
+      const own = (server.address() as AddressInfo).port;
+      port ||= own;
+      resolve({
+        port: own,
+        isOpen: () => server.listening,
+        close: () => {
+          server.close();
+          for (const socket of open) reset(socket);
+        },
+      });
+    });
+  });
+};
+
+function forward(client: Socket, target: Target, family: 4 | 6, slots: ProxySlots, open: Set<Socket>): void {
+  if (!slots.take()) {
+    client.on('error', () => undefined);
+    reset(client);
+    return;
+  }
+  const container = connect({ ...OPTIONS, host: targetIp(target, family), port: target.port });
+  let left = 2;
+  for (const [from, to] of [
+    [client, container],
+    [container, client],
+  ] as const) {
+    open.add(from);
+    from.setTimeout(IDLE_MS, () => reset(from));
+    from.on('error', () => reset(to));
+    from.on('close', () => {
+      open.delete(from);
+      // A socket that closes without a FIN was aborted, so the other side is reset too.
+      if (!from.readableEnded) reset(to);
+      if (--left === 0) slots.free();
+    });
+    from.pipe(to);
+  }
+}
+
+function reset(socket: Socket): void {
+  // `resetAndDestroy` would wait until a pending connection is established.
+  if (socket.connecting) socket.destroy();
+  else socket.resetAndDestroy();
+}

@@ -1,0 +1,95 @@
+/** The UDP proxy for published ports. Each client gets its own socket to the container until the flow is idle. */
+import type { RemoteInfo, Socket } from 'node:dgram';
+import { ipFamily } from '../../platform/config/address.ts';
+import { numericSocket, sendDatagram } from '../../platform/io/numeric-socket.ts';
+import { targetIp } from './proxy.ts';
+import type { Listen, ProxySlots, Target } from './proxy.ts';
+
+/** The same timeout as the kernel's connection tracking uses for UDP flows with replies. */
+const IDLE_MS = 120_000;
+/** Datagrams are dropped while a socket's send queue is longer than this. */
+const QUEUE_MAX_BYTES = 1 << 20;
+
+interface Flow {
+  readonly socket: Socket;
+  readonly timer: NodeJS.Timeout;
+}
+
+export const listenUdp: Listen = (at, target, slots) => {
+  const family = ipFamily(at.ip);
+  const socket = numericSocket(family, { ipv6Only: family === 6 });
+  return new Promise((resolve, reject) => {
+    socket.once('error', (error) => {
+      socket.close();
+      reject(error);
+    });
+    socket.bind({ address: at.ip, port: at.port }, () => {
+      socket.removeAllListeners('error').on('error', () => undefined);
+      const { port } = socket.address();
+      const flows = new Flows(socket, { ...target, port: target.port || port }, family, slots);
+      socket.on('message', (bytes, client) => flows.forward(bytes, client));
+      resolve({
+        port,
+        isOpen: () => true,
+        close: () => {
+          socket.close();
+          flows.close();
+        },
+      });
+    });
+  });
+};
+
+class Flows {
+  readonly #listener: Socket;
+  readonly #ip: string;
+  readonly #port: number;
+  readonly #slots: ProxySlots;
+  readonly #flows = new Map<string, Flow>();
+
+  constructor(listener: Socket, target: Target, family: 4 | 6, slots: ProxySlots) {
+    this.#listener = listener;
+    this.#ip = targetIp(target, family);
+    this.#port = target.port;
+    this.#slots = slots;
+  }
+
+  forward(bytes: Uint8Array, client: RemoteInfo): void {
+    const key = `${client.address} ${client.port}`;
+    const flow = this.#flows.get(key) ?? this.#open(key, client);
+    if (flow === undefined) return;
+    flow.timer.refresh();
+    send(flow.socket, bytes, { ip: this.#ip, port: this.#port });
+  }
+
+  close(): void {
+    for (const key of this.#flows.keys()) this.#end(key);
+  }
+
+  #open(key: string, { address: ip, port }: RemoteInfo): Flow | undefined {
+    if (!this.#slots.take()) return undefined;
+    const socket = numericSocket(ipFamily(this.#ip));
+    const flow = { socket, timer: setTimeout(() => this.#end(key), IDLE_MS).unref() };
+    socket.on('error', () => this.#end(key));
+    socket.on('message', (bytes, from) => {
+      if (from.address !== this.#ip || from.port !== this.#port) return;
+      flow.timer.refresh();
+      send(this.#listener, bytes, { ip, port });
+    });
+    this.#flows.set(key, flow);
+    return flow;
+  }
+
+  #end(key: string): void {
+    const flow = this.#flows.get(key);
+    if (flow === undefined) return;
+    this.#flows.delete(key);
+    clearTimeout(flow.timer);
+    flow.socket.close();
+    this.#slots.free();
+  }
+}
+
+function send(socket: Socket, bytes: Uint8Array, to: { readonly ip: string; readonly port: number }): void {
+  if (socket.getSendQueueSize() < QUEUE_MAX_BYTES) sendDatagram(socket, bytes, to);
+}

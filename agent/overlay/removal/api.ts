@@ -1,0 +1,48 @@
+/** API routes that remove a host from the cluster permanently. */
+import { z } from 'zod';
+import { defineRoute, named, route } from '../../platform/api/route.ts';
+import type { Route } from '../../platform/api/route.ts';
+import { nodeSchema } from '../../platform/api/schema.ts';
+import { revokeResultSchema } from '../../cluster/identity/schemas.ts';
+import type { RevokeResult } from '../../cluster/identity/schemas.ts';
+
+const removalSchema = z.object({
+  ranges: z
+    .array(z.object({ network: z.string(), backupHost: z.string().optional() }))
+    .describe('The networks in which the host still owns addresses, and the host that has to take them over'),
+  oldKeyOn: z
+    .array(z.string())
+    .optional()
+    .describe('In a closed cluster: the live hosts that still accept a gossip key from before the removal'),
+});
+export type Removal = z.infer<typeof removalSchema>;
+
+export const removalApi = {
+  remove: defineRoute({
+    method: 'POST',
+    path: '/v1/removals',
+    summary: 'Remove a host permanently: revoke its key, free its address ranges, and replace the gossip key',
+    response: revokeResultSchema,
+    body: named('RemovalRequest', z.strictObject({ name: nodeSchema, andInvited: z.boolean().optional() })),
+  }),
+  progress: defineRoute({
+    method: 'GET',
+    path: '/v1/removals/:name',
+    summary: 'Show what remains to be done for the removal of a host',
+    response: named('Removal', removalSchema),
+    parameters: { name: 'Name of the host' },
+  }),
+};
+
+export interface RemovalCommands {
+  /** Can be repeated. Throws OverlaydError. */
+  remove(name: string, andInvited: boolean): RevokeResult;
+  progress(name: string): Removal;
+}
+
+export function removalRoutes(removals: RemovalCommands): Route[] {
+  return [
+    route(removalApi.remove, ({ body }) => removals.remove(body.name, body.andInvited ?? false)),
+    route(removalApi.progress, ({ parameters: { name = '' } }) => removals.progress(name)),
+  ];
+}

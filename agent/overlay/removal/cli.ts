@@ -1,0 +1,108 @@
+/** `overlayd peers rm`: removes a host permanently, and reports each step when it is complete. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Command } from 'commander';
+import type { ApiClient } from '../../platform/api/client.ts';
+import { clientVerb, withClient } from '../../platform/cli/client-command.ts';
+import type { ClientOptions } from '../../platform/cli/client-command.ts';
+import { EXIT } from '../../platform/cli/context.ts';
+import type { CliContext } from '../../platform/cli/context.ts';
+import { parseDuration } from '../../platform/cli/duration.ts';
+import { printJson, printable } from '../../platform/cli/output.ts';
+import { AND_INVITED, invitedText, revocationLimit } from '../../cluster/identity/cli/revoke.ts';
+import { removalApi } from './api.ts';
+import type { Removal } from './api.ts';
+
+interface RemoveOptions extends ClientOptions {
+  readonly andInvited?: true;
+  readonly timeout?: number;
+}
+
+const TIMEOUT = '90s';
+const POLL_MS = 500;
+
+export function removeCommand(context: CliContext): Command {
+  const what = 'remove a host permanently: revoke its key, free its addresses, and replace the gossip key';
+  return clientVerb('rm', what, ['overlayd peers rm host-c', 'overlayd peers rm host-c --and-invited'])
+    .argument('<HOST>', 'name of the host; it may be running or down')
+    .option('--and-invited', AND_INVITED)
+    .option(
+      '--timeout <DURATION>',
+      `how long to wait for the other hosts (default: ${TIMEOUT})`,
+      parseDuration,
+    )
+    .action(async (name: string, _: unknown, command: Command) => {
+      const options: RemoveOptions = command.optsWithGlobals();
+      await withClient(options.socket, (client) => remove(context, client, name, options));
+    });
+}
+
+async function remove(
+  context: CliContext,
+  client: ApiClient,
+  name: string,
+  options: RemoveOptions,
+): Promise<void> {
+  const print = options.output === 'json' ? (): void => undefined : context.out;
+  const result = await client.ask(removalApi.remove, { body: { name, andInvited: options.andInvited } });
+  print(`${printable(name)} (${result.identity.fingerprint}) is revoked\n${invitedText(result)}`);
+  const others = (result.invited ?? []).filter(({ state }) => state === 'revoked');
+  const names = [name, ...others.map((host) => host.name)];
+  const left = await wait(client, names, options.timeout ?? parseDuration(TIMEOUT), print);
+  const problems = problemsOf(left);
+  if (problems.length > 0) context.exitCode = EXIT.failed;
+  if (options.output === 'json') return printJson(context, { ...result, ...left });
+  if (problems.length === 0) print(`${printable(name)} is removed\n`);
+  for (const problem of problems) context.err(`${printable(problem)}\n`);
+  const limit = revocationLimit(result);
+  if (limit !== undefined) context.err(`warning: ${limit}\n`);
+}
+
+/** Returns what remains to be done at the end. */
+async function wait(
+  client: ApiClient,
+  names: readonly string[],
+  timeoutMs: number,
+  print: (text: string) => void,
+): Promise<Removal> {
+  const endMs = performance.now() + timeoutMs;
+  let before: Removal | undefined;
+  for (;;) {
+    let now: Removal = { ranges: [] };
+    for (const name of names) {
+      const next = await client.ask(removalApi.progress, { parameters: { name } });
+      now = { ...next, ranges: [...now.ranges, ...next.ranges] };
+    }
+    for (const line of stepsOf(before, now)) print(`${printable(line)}\n`);
+    before = now;
+    if (problemsOf(now).length === 0 || performance.now() >= endMs) return now;
+    await sleep(POLL_MS);
+  }
+}
+
+function stepsOf(before: Removal | undefined, now: Removal): string[] {
+  const networks = networksOf(now);
+  const isKeyPending = hasOldKey(now);
+  if (before === undefined) {
+    return [
+      ...(networks.length > 0 ? [`freeing its addresses in ${networks.join(', ')} ...`] : []),
+      ...(isKeyPending ? ['replacing the gossip key ...'] : []),
+    ];
+  }
+  const freed = networksOf(before).filter((network) => !networks.includes(network));
+  return [
+    ...freed.map((network) => `its addresses in network ${network} are free`),
+    ...(hasOldKey(before) && !isKeyPending ? ['all live hosts have replaced the gossip key'] : []),
+  ];
+}
+
+function problemsOf(left: Removal): string[] {
+  const ranges = left.ranges.map(({ network, backupHost = 'its backup host' }) => {
+    return `its addresses in network ${network} are not free yet: ${backupHost} has to take them over. Start that host, or run "overlayd networks reclaim" there to see the cause.`;
+  });
+  if (!hasOldKey(left)) return [...new Set(ranges)];
+  const key = `the old gossip key is still accepted on ${left.oldKeyOn?.join(', ')}. Run "overlayd doctor" there.`;
+  return [...new Set(ranges), key];
+}
+
+const networksOf = ({ ranges }: Removal): string[] => [...new Set(ranges.map(({ network }) => network))];
+const hasOldKey = ({ oldKeyOn = [] }: Removal): boolean => oldKeyOn.length > 0;

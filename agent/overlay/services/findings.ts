@@ -1,0 +1,102 @@
+/** Findings of `overlayd doctor` about services. */
+import { getOrInsert } from '../../../proto/maps.ts';
+import { isServing } from '../../../proto/services/backends.ts';
+import type { BackendState } from '../../../proto/services/backends.ts';
+import type { Service } from '../../../proto/services/services.ts';
+import type { Winner } from '../../../proto/view/network-table.ts';
+import { limited } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import { listed } from '../../platform/base/limits.ts';
+import { BACKENDS_MAX } from './service-rows.ts';
+import type { LeftOut } from './service-rows.ts';
+
+export interface NetworkService {
+  readonly network: string;
+  readonly service: Service;
+  /** The service's row indexes in the packet core, one per virtual IP. */
+  readonly indexes: readonly number[];
+}
+
+const check = 'services';
+
+export function servicesFindings(services: readonly NetworkService[]): Finding[] {
+  const down = services.filter(({ service: { backends } }) => !backends.some(isServing));
+  return limited(
+    down.map(({ network, service: { name, backends } }) => ({
+      check,
+      severity: 'warn',
+      what: `service "${name}" on network "${network}" has no healthy backend: ${statesOf(backends)}`,
+      cure: `Run "overlayd services inspect ${name}" to list its containers and their hosts. On such a host, "docker inspect" shows why a health check fails.`,
+    })),
+  );
+}
+
+/** Counts the backends by state, as in `2 unhealthy, 1 starting`. */
+function statesOf(backends: readonly { readonly state: BackendState }[]): string {
+  const counts = new Map<BackendState, number>();
+  for (const { state } of backends) counts.set(state, (counts.get(state) ?? 0) + 1);
+  return Array.from(counts, ([state, count]) => `${count} ${state}`).join(', ');
+}
+
+/**
+ * Reports the services and backends that exceed the table sizes of the packet core.
+ * `services` supplies the names. A virtual IP of Docker Swarm has no name, and is reported by its address.
+ */
+export function serviceLimits(
+  leftOut: readonly LeftOut[],
+  services: readonly (Pick<NetworkService, 'network' | 'service'> & { readonly index: number })[],
+): Finding[] {
+  const byAddress = new Map(
+    services.flatMap((each) => each.service.addresses.map((ip) => [`${each.index} ${ip}`, each] as const)),
+  );
+  const findings = leftOut.map(({ service: { network: index, ip }, backends }): Finding => {
+    const { network, service } = byAddress.get(`${index} ${ip}`) ?? {};
+    const name = service === undefined ? ip : `"${service.name}" on network "${network}"`;
+    const containers = backends?.map((address) => {
+      const backend = service?.backends.find(({ addresses }) => addresses.includes(address));
+      return backend === undefined ? address : `${backend.container} on ${backend.host}`;
+    });
+    return {
+      check,
+      severity: 'warn',
+      what:
+        containers === undefined
+          ? `this host has no room for service ${name}, so its name resolves to the addresses of its backends`
+          : `this host has no room for these backends of service ${name}, and sends them no connections: ${listed(containers)}`,
+      cure: `Use fewer services and at most ${BACKENDS_MAX} backends for each, or the label overlayd.endpoint=dnsrr.`,
+    };
+  });
+  // A service with IPv4 and IPv6 has two rows.
+  return [...new Map(findings.map((finding) => [finding.what, finding])).values()];
+}
+
+type Endpoint = Pick<Winner, 'name' | 'owner' | 'held' | 'role'>;
+
+/**
+ * Finds containers of different hosts that have the same container name on one network.
+ *
+ * Docker keeps container names unique on a host, so a second container with the name is either a replica or belongs to
+ * an unrelated Compose project with the same directory name. In the second case, aliases such as `db` lead to both
+ * projects. Only the operator can tell which, so the finding is a warning until the containers have a service label.
+ * One finding covers each set of hosts, because a Compose project has several containers.
+ */
+export function sameNameFindings(network: string, endpoints: Iterable<Endpoint>): Finding[] {
+  const byName = new Map<string, Endpoint[]>();
+  for (const endpoint of endpoints) {
+    // A container that is stopping, or whose host is down, is usually being replaced by its namesake.
+    if (endpoint.name === '' || endpoint.held || endpoint.role?.health === 'draining') continue;
+    getOrInsert(byName, endpoint.name.toLowerCase(), () => []).push(endpoint);
+  }
+  const byHosts = new Map<string, string[]>();
+  for (const [name, sharing] of byName) {
+    const hosts = [...new Set(sharing.map(({ owner }) => owner))];
+    if (hosts.length < 2 || sharing.every(({ role }) => role?.isLabelled || role?.isRoundRobin)) continue;
+    getOrInsert(byHosts, listed(hosts.sort()), () => []).push(`"${name}"`);
+  }
+  return Array.from(byHosts, ([hosts, names]) => ({
+    check: 'duplicate-name',
+    severity: 'warn',
+    what: `the hosts ${hosts} run containers with the same name on network "${network}", so requests for their names and aliases are spread over all of them: ${listed(names.sort())}`,
+    cure: 'If they are unrelated, rename them or their Compose project ("docker compose -p NAME"). If they are replicas, give each the label overlayd.service=NAME or overlayd.endpoint=dnsrr.',
+  }));
+}

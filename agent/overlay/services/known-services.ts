@@ -1,0 +1,185 @@
+/**
+ * Tracks the services of the networks that this host is attached to, resolves their names, and keeps their rows in the
+ * packet core up to date.
+ */
+import { getOrInsert } from '../../../proto/maps.ts';
+import { endpointAddresses } from '../../../proto/names/endpoint-addresses.ts';
+import { isServing, backendsOf, takesConnections } from '../../../proto/services/backends.ts';
+import type { Backend } from '../../../proto/services/backends.ts';
+import type { Service } from '../../../proto/services/services.ts';
+import { StableAddresses } from '../../../proto/services/stable-addresses.ts';
+import type { BalancedNames, ServiceName } from '../../../proto/services/stable-addresses.ts';
+import type { ForwardingView } from '../../../proto/view/forwarding.ts';
+import { monotonicMs } from '../../platform/base/clock.ts';
+import type { CoreService, ServiceRows } from './service-rows.ts';
+
+export interface AttachedNetwork {
+  /** The network's index in the data path. */
+  readonly index: number;
+  readonly name: string;
+  readonly vni: number;
+  readonly encrypted: boolean;
+}
+
+export interface KnownServicesOptions {
+  readonly view: Pick<ForwardingView, 'winners' | 'named'>;
+  readonly networks: () => readonly AttachedNetwork[];
+  readonly rows: ServiceRows;
+  /** The names that held a virtual IP before the daemon restarted. */
+  readonly restored?: (vni: number) => readonly ServiceName[];
+}
+
+/** A virtual IP that another system, such as Docker Swarm, has assigned to a service. */
+export interface VirtualAddress {
+  readonly vni: number;
+  readonly ip: string;
+  /** The addresses of the service's containers. */
+  readonly tasks: readonly string[];
+}
+
+interface NetworkState extends BalancedNames {
+  readonly network: AttachedNetwork;
+  readonly source: StableAddresses;
+  /** Caches the packet core's rows for each service. */
+  readonly rows: WeakMap<Service, readonly CoreService[]>;
+}
+
+const TASKS = 'tasks.';
+/** A row with these values matches every protocol and port of the virtual IP. */
+const ALL_PORTS = { protocol: 0, port: 0 } as const;
+
+export class KnownServices {
+  readonly #options: KnownServicesOptions;
+  /** The state of each attached network, by VNI. */
+  #known = new Map<number, NetworkState>();
+  #vips: readonly VirtualAddress[] = [];
+
+  constructor(options: KnownServicesOptions) {
+    this.#options = options;
+  }
+
+  of(vni: number): ReadonlyMap<string, Service> {
+    return this.#known.get(vni)?.services ?? new Map();
+  }
+
+  /** The names that hold a virtual IP, including those with one backend or none. */
+  vipHolders(vni: number): ServiceName[] {
+    return this.#known.get(vni)?.source.held() ?? [];
+  }
+
+  /** Recomputes the services and their rows. Call when endpoint records or networks have changed. */
+  update(): void {
+    const { networks, rows } = this.#options;
+    const before = this.#known;
+    this.#known = new Map(
+      networks().map((network) => {
+        const known = before.get(network.vni);
+        const isSame =
+          known?.network.index === network.index && known.network.encrypted === network.encrypted;
+        // The packet core deleted the rows of a network when that network was recreated.
+        if (!isSame) rows.forget(network.index);
+        return [network.vni, this.#read(network, isSame ? known : undefined)];
+      }),
+    );
+    const all = [...this.#known.values()];
+    rows.update(
+      [
+        ...all.flatMap((known) => coreServices(known, [...known.services.values(), ...known.former])),
+        ...this.#vipRows(),
+      ],
+      all.flatMap((known) => coreServices(known, known.spare)),
+    );
+  }
+
+  /** Sets the virtual IPs of other systems that this host also balances. They take effect at the next `update`. */
+  setVips(vips: readonly VirtualAddress[]): void {
+    this.#vips = vips;
+  }
+
+  get hasVips(): boolean {
+    return this.#vips.length > 0;
+  }
+
+  #vipRows(): CoreService[] {
+    const { view } = this.#options;
+    return this.#vips.flatMap(({ vni, ip, tasks }) => {
+      const network = this.#known.get(vni)?.network;
+      if (network === undefined) return [];
+      const wanted = new Set(tasks);
+      const backends = backendsOf(view.winners(vni)).filter(({ addresses }) =>
+        addresses.some((address) => wanted.has(address)),
+      );
+      return rowsOf(network.index, { addresses: [ip], backends });
+    });
+  }
+
+  /**
+   * Returns the addresses of a name, or undefined if it does not exist. A client gets a virtual IP only if it has a
+   * route to it: `routedVni` is the VNI whose service prefix the client has a route to.
+   */
+  resolve(vni: number, name: string, routedVni: number | undefined): readonly string[] | undefined {
+    const { view } = this.#options;
+    const known = this.#known.get(vni);
+    const service = known?.services.get(name);
+    if (known === undefined || service === undefined) {
+      const named = view.named(vni, name);
+      return endpointAddresses(
+        named.length === 0 && name.startsWith(TASKS) ? view.named(vni, name.slice(TASKS.length)) : named,
+      );
+    }
+    const { addresses, backends } = service;
+    const isInstalled =
+      addresses.length > 0 && this.indexesOf(known.network, service).length === addresses.length;
+    // While all hosts of its backends are down, a virtual IP refuses connections. A connection to a backend's own
+    // address waits instead.
+    const isUp = backends.some(({ state }) => state !== 'gone');
+    return routedVni === vni && isInstalled && isUp ? addresses : backendAddresses(backends);
+  }
+
+  /** The name of the service that has this virtual IP. */
+  nameOf(vni: number, ip: string): string | undefined {
+    const known = this.#known.get(vni);
+    for (const services of known ? [known.services, known.former] : [])
+      for (const { name, addresses } of services.values()) if (addresses.includes(ip)) return name;
+    return undefined;
+  }
+
+  /** The row indexes of a service in the packet core, one per installed virtual IP. */
+  indexesOf({ index: network }: Pick<AttachedNetwork, 'index'>, { addresses }: Service): number[] {
+    return addresses.flatMap((ip) => this.#options.rows.indexOf({ network, ip, ...ALL_PORTS }) ?? []);
+  }
+
+  #read(network: AttachedNetwork, before: NetworkState | undefined): NetworkState {
+    const { view, restored } = this.#options;
+    const source = before?.source ?? new StableAddresses(network.vni, view, restored?.(network.vni) ?? []);
+    return { network, source, rows: before?.rows ?? new WeakMap(), ...source.read(monotonicMs()) };
+  }
+}
+
+function coreServices({ network, rows }: NetworkState, services: readonly Service[]): CoreService[] {
+  return services.flatMap((service) => getOrInsert(rows, service, () => rowsOf(network.index, service)));
+}
+
+function rowsOf(
+  network: number,
+  { addresses, backends }: Pick<Service, 'addresses' | 'backends'>,
+): CoreService[] {
+  const isAnyServing = backends.some(isServing);
+  return addresses.map((ip) => ({
+    network,
+    ip,
+    ...ALL_PORTS,
+    backends: backends.flatMap((backend) => {
+      const own = backend.addresses.find((each) => each.includes(':') === ip.includes(':'));
+      if (own === undefined || backend.state === 'gone') return [];
+      return [{ network, ip: own, port: 0, isDraining: !takesConnections(backend, isAnyServing) }];
+    }),
+  }));
+}
+
+/** The addresses of the healthy backends; failing that, of the backends on live hosts; failing that, of all backends. */
+function backendAddresses(backends: readonly Backend[]): string[] {
+  const live = backends.filter(({ state }) => state !== 'gone');
+  const [best = backends] = [live.filter(isServing), live].filter(({ length }) => length > 0);
+  return best.flatMap(({ addresses }) => addresses);
+}

@@ -1,0 +1,62 @@
+/** Builds the output of `overlayd services` from the endpoint records: each name on a network, with its backends. */
+import type { PublishedPorts } from '../../../proto/state/values/endpoint.ts';
+import { backendOf } from '../../../proto/services/backends.ts';
+import { SHORT_ID } from '../../../proto/services/services.ts';
+import type { Service as KnownService } from '../../../proto/services/services.ts';
+import type { Winner } from '../../../proto/view/network-table.ts';
+import { PROTOCOL_NAMES } from '../../platform/base/ip-protocols.ts';
+import { sortBy } from '../../platform/base/sort-by.ts';
+import type { Service, ServiceBackend, ServicePorts } from './schemas.ts';
+
+/** The mesh ports of a network, which all hosts open. */
+export interface SharedPorts {
+  /** The ports that `overlayd services publish` has opened for a name. */
+  opened(name: string): readonly ServicePorts[];
+  /** Whether a published port is a mesh port, and which other network owns it in case of a conflict. */
+  sharing(port: ServicePorts): Pick<ServicePorts, 'everywhere' | 'conflict'>;
+}
+
+/** `known` tells which of the names are services. */
+export function listServices(
+  network: string,
+  endpoints: Iterable<Winner>,
+  known: ReadonlyMap<string, KnownService>,
+  shared: SharedPorts | undefined,
+): Service[] {
+  const backends = new Map<string, ServiceBackend[]>();
+  for (const endpoint of endpoints) {
+    const names = new Set([endpoint.name.toLowerCase(), ...(endpoint.aliases ?? [])]);
+    const backend = shown(endpoint, shared);
+    for (const name of names) {
+      if (name === '' || SHORT_ID.test(name)) continue;
+      backends.set(name, [...(backends.get(name) ?? []), backend]);
+    }
+  }
+  return sortBy(
+    Array.from(backends, ([name, of]) => {
+      const { mode, addresses } = known.get(name) ?? {};
+      const ports = shared?.opened(name) ?? [];
+      return {
+        network,
+        name,
+        ...(mode && { mode }),
+        ...(addresses && { addresses: [...addresses] }),
+        ...(ports.length > 0 && { ports: [...ports] }),
+        members: sortBy(of, ({ container }) => container),
+      };
+    }),
+    ({ name }) => name,
+  );
+}
+
+function shown(endpoint: Winner, shared: SharedPorts | undefined): ServiceBackend {
+  const { container, host, state, addresses } = backendOf(endpoint);
+  const ports = (endpoint.ports ?? []).map(portsOf).map((port) => ({ ...port, ...shared?.sharing(port) }));
+  return { container, host, alive: state !== 'gone', state, addresses: [...addresses], ports };
+}
+
+function portsOf({ protocol, hostPort, port, count, hostIp }: PublishedPorts): ServicePorts {
+  // Hosts with a later version may publish other protocols.
+  const text = (PROTOCOL_NAMES as Readonly<Record<number, string>>)[protocol] ?? `${protocol}`;
+  return { protocol: text, hostPort, port, count, ...(hostIp !== undefined && { hostAddress: hostIp }) };
+}

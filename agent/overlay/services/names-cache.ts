@@ -1,0 +1,92 @@
+/**
+ * Preserves names and virtual IPs across a restart of the daemon: restores them from the state directory, and keeps the
+ * file up to date. Services and mesh ports read their endpoints from `view` and watch `changed`.
+ */
+import type { ServiceName } from '../../../proto/services/stable-addresses.ts';
+import { everySeconds } from '../../platform/base/beat.ts';
+import { monotonicMs } from '../../platform/base/clock.ts';
+import type { Log } from '../../platform/base/log.ts';
+import { Signal, unwatchAll } from '../../platform/base/signal.ts';
+import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
+import type { Feature } from '../../platform/feature/feature.ts';
+import { NamesFile } from './names-file.ts';
+import { RestoredView } from './restored-view.ts';
+import type { RestoredViewOptions } from './restored-view.ts';
+
+export interface NamesCacheOptions extends Omit<RestoredViewOptions, 'restored'> {
+  readonly stateDir: string;
+  /** Signals changes of the named endpoints in `view`. */
+  readonly namesChanged: Watchable;
+  /** The networks that this host is attached to or reads. */
+  readonly vnis: () => readonly number[];
+  readonly log: Log;
+}
+
+/** The pause after a write is this multiple of the write's duration, which limits the cost in large clusters. */
+const PAUSE_FACTOR = 100;
+
+export class NamesCache implements Feature {
+  readonly view: RestoredView;
+  readonly #changed = new Signal();
+  /** Signals changes of the named endpoints in `view`, replicated or restored. A new MAC without a name is no such change. */
+  readonly changed: Watchable = this.#changed;
+  readonly #options: NamesCacheOptions;
+  readonly #file: NamesFile;
+  readonly #unwatch: Unwatch;
+  #vipHolders: ReadonlyMap<number, ServiceName[]>;
+  #isDirty = false;
+  #pauseUntilMs = 0;
+
+  constructor(options: NamesCacheOptions) {
+    this.#options = options;
+    this.#file = new NamesFile(options.stateDir, options.log);
+    const { restored } = this.#file;
+    this.view = new RestoredView(monotonicMs(), { ...options, restored });
+    this.#vipHolders = new Map(restored.map(({ vni, services }) => [vni, services]));
+    this.#unwatch = unwatchAll(
+      options.namesChanged.watch(() => this.#markChanged()),
+      everySeconds(1, () => this.#update()),
+    );
+  }
+
+  /** The names that held a virtual IP before the daemon restarted. */
+  restoredVipHolders(vni: number): readonly ServiceName[] {
+    return this.#file.restored.find((network) => network.vni === vni)?.services ?? [];
+  }
+
+  /** Stores the names that hold a virtual IP, by VNI. */
+  saveVipHolders(holders: ReadonlyMap<number, ServiceName[]>): void {
+    this.#vipHolders = holders;
+    this.#isDirty = true;
+  }
+
+  close(): void {
+    this.#unwatch();
+    if (this.#isDirty) this.#write();
+  }
+
+  #markChanged(): void {
+    this.#isDirty = true;
+    this.#changed.emit();
+  }
+
+  #update(): void {
+    if (this.view.update(monotonicMs())) this.#markChanged();
+    if (this.#isDirty && monotonicMs() >= this.#pauseUntilMs) this.#write();
+  }
+
+  #write(): void {
+    const { self, vnis } = this.#options;
+    const began = monotonicMs();
+    this.#isDirty = false;
+    this.#file.write(
+      vnis().map((vni) => ({
+        vni,
+        endpoints: [...this.view.winners(vni)].filter(({ owner, name }) => owner !== self && name !== ''),
+        services: this.#vipHolders.get(vni) ?? [],
+      })),
+    );
+    const now = monotonicMs();
+    this.#pauseUntilMs = now + PAUSE_FACTOR * (now - began);
+  }
+}

@@ -1,0 +1,90 @@
+/**
+ * Strict parsing of IP addresses, prefixes and MACs into one canonical spelling.
+ *
+ * Canonical is dotted IPv4 without leading zeros, or compressed lower-case IPv6. Parsers return undefined for invalid
+ * text.
+ */
+import { isIPv4, isIPv6 } from 'node:net';
+import ipaddr from 'ipaddr.js';
+import { formatIp, ipToBytes } from '../../../proto/address.ts';
+import { cidrsOverlap, parsePrefix } from '../../../proto/networks/cidr.ts';
+
+export interface Cidr {
+  /** Canonical `address/length`, host bits zero. */
+  readonly text: string;
+  readonly family: 4 | 6;
+  readonly prefixLength: number;
+}
+
+export function canonicalIp(text: string): string | undefined {
+  const bytes = ipToBytes(text);
+  return bytes && formatIp(bytes);
+}
+
+export function ipFamily(ip: string): 4 | 6 {
+  return isIPv4(ip) ? 4 : 6;
+}
+
+/** The kind of an address, as ipaddr.js names it: `unicast`, `private`, `loopback`, `linkLocal`, `multicast`, `unspecified`, … */
+export function ipKind(ip: string): string {
+  const bytes = ipToBytes(ip);
+  return bytes === undefined ? 'invalid' : ipaddr.fromByteArray([...bytes]).range();
+}
+
+/** Parses `address/length`. If host bits are set, returns the prefix with them cleared and `hostBitsSet`. */
+export function parseCidr(text: string): { cidr: Cidr; hostBitsSet: boolean } | undefined {
+  const prefix = parsePrefix(text);
+  if (prefix === undefined) return undefined;
+  const { bytes, length: prefixLength } = prefix;
+  const network = formatIp(bytes.map((byte, i) => byte & ~hostBits(prefixLength, i)));
+  return {
+    cidr: { text: `${network}/${prefixLength}`, family: bytes.length === 4 ? 4 : 6, prefixLength },
+    hostBitsSet: network !== formatIp(bytes),
+  };
+}
+
+/** The mask of the host bits in one byte of an address. */
+function hostBits(prefixLength: number, byteIndex: number): number {
+  return 0xff >> Math.min(8, Math.max(0, prefixLength - 8 * byteIndex));
+}
+
+export function cidrContains(cidr: string, ip: string): boolean {
+  return cidrsOverlap(cidr, `${ip}/${ip.includes(':') ? 128 : 32}`);
+}
+
+/** Whether `outer` contains all addresses of `inner`. */
+export function cidrWithin(inner: string, outer: string): boolean {
+  return cidrsOverlap(inner, outer) && parsePrefix(inner)!.length >= parsePrefix(outer)!.length;
+}
+
+/** True for the network or (IPv4) broadcast address of a subnet, which no endpoint may have. */
+export function isReservedIn(cidr: string, ip: string): boolean {
+  const prefix = parsePrefix(cidr);
+  // Point-to-point subnets reserve no address (RFC 3021, RFC 6164).
+  if (prefix === undefined || prefix.length >= prefix.bytes.length * 8 - 1) return false;
+  const { bytes, length } = prefix;
+  if (ip === formatIp(bytes)) return true;
+  return bytes.length === 4 && ip === formatIp(bytes.map((byte, i) => byte | hostBits(length, i)));
+}
+
+/** Lower-case with colons; undefined unless it is a unicast MAC address. */
+export function canonicalMac(text: string): string | undefined {
+  const mac = text.toLowerCase().replaceAll('-', ':');
+  if (!/^[0-9a-f]{2}(:[0-9a-f]{2}){5}$/.test(mac) || mac === '00:00:00:00:00:00') return undefined;
+  return Number.parseInt(mac.slice(0, 2), 16) % 2 === 1 ? undefined : mac;
+}
+
+/** Parses `HOST`, `HOST:PORT` or `[IPV6]:PORT`; a bare IPv6 address is a host. Undefined for anything else. */
+export function parseHostPort(text: string, defaultPort: number): { host: string; port: number } | undefined {
+  if (isIPv6(text)) return { host: text, port: defaultPort };
+  const match = /^(?:\[([^\]]+)\]|([^:[\]\s/]+))(?::(\d{1,5}))?$/.exec(text);
+  const host = match?.[1] ?? match?.[2];
+  if (match === null || host === undefined || (match[1] !== undefined && !isIPv6(match[1]))) return undefined;
+  const port = match[3] === undefined ? defaultPort : Number(match[3]);
+  return port < 1 || port > 65535 ? undefined : { host, port };
+}
+
+/** `HOST:PORT`, with brackets around IPv6. */
+export function formatHostPort(host: string, port: number): string {
+  return isIPv6(host) ? `[${host}]:${port}` : `${host}:${port}`;
+}

@@ -1,0 +1,83 @@
+/** SIGHUP: decides which changes can be applied at run time, and refuses the others. All or nothing. */
+import { isDeepStrictEqual } from 'node:util';
+import { OverlaydError } from '../base/errors.ts';
+import { networkChanges } from './network-changes.ts';
+import { OPTIONS } from './options.ts';
+import type { RunConfig } from './run-config.ts';
+
+/** Fields of RunConfig by the option that sets them. */
+const FIELDS: Readonly<Record<string, keyof RunConfig>> = {
+  'node-name': 'nodeName',
+  'advertise-addr': 'advertiseAddr',
+  'data-path-addr': 'dataPathAddr',
+  'gossip-port': 'gossipPort',
+  'data-port': 'dataPort',
+  join: 'join',
+  init: 'isInit',
+  encrypted: 'isEncryptedByDefault',
+  networks: 'networks',
+  'join-all': 'joinAll',
+  'static-peers': 'staticPeers',
+  keyring: 'keyringFile',
+  open: 'isOpen',
+  'gossip-encryption': 'gossipEncryption',
+  'gossip-rekey-interval': 'gossipRekeyMs',
+  'rekey-interval': 'rekeyMs',
+  'range-lease': 'rangeLeaseMs',
+  relay: 'isRelay',
+  'host-link': 'hasHostLink',
+  ingress: 'isIngress',
+  'wire-version': 'wireVersion',
+  identities: 'identitiesFile',
+  workers: 'workers',
+  io: 'io',
+  socket: 'socket',
+  'socket-group': 'socketGroup',
+  'state-dir': 'stateDir',
+  'metrics-addr': 'metricsAddr',
+  'docker-socket': 'dockerSocket',
+  'docker-plugin': 'dockerPlugin',
+  'docker-scope': 'dockerScope',
+  'docker-networks': 'dockerNetworks',
+  'log-level': 'logLevel',
+  'log-format': 'logFormat',
+  'remove-taps-on-exit': 'removeTapsOnExit',
+};
+
+/**
+ * The new configuration, with the running addresses and MTUs where it sets none. A change of the underlay since the
+ * start is no change of the configuration; agent/cluster/underlay and agent/overlay/networks follow it on their own.
+ */
+export function withRunningUnderlay(running: RunConfig, wanted: RunConfig): RunConfig {
+  const before = new Map(running.networks.map((network) => [network.name, network]));
+  const networks = wanted.networks.map((network) => {
+    const was = before.get(network.name);
+    const stays = was !== undefined && network.isMtuFitted === true && was.encrypted === network.encrypted;
+    return stays ? { ...network, mtu: was.mtu } : network;
+  });
+  const { advertise, dataPath } = wanted.isAddrChosen;
+  return {
+    ...wanted,
+    networks,
+    ...(advertise && { advertiseAddr: running.advertiseAddr }),
+    ...(dataPath && { dataPathAddr: running.dataPathAddr, underlayMtu: running.underlayMtu }),
+  };
+}
+
+/** Options whose value differs. Throws OverlaydError if one of them needs a restart. */
+export function reloadableChanges(running: RunConfig, wanted: RunConfig): string[] {
+  const changed = OPTIONS.filter(({ key }) => {
+    const field = FIELDS[key];
+    if (key === 'join' && running.token !== wanted.token) return true;
+    return field !== undefined && !isDeepStrictEqual(running[field], wanted[field]);
+  });
+  const fixed = changed.filter(({ reloadable }) => reloadable !== true).map(({ key }) => key);
+  if (fixed.length > 0) {
+    throw new OverlaydError('OVL_RELOAD_NEEDS_RESTART', `reload refused: ${fixed.join(', ')} changed`, {
+      hint: 'Nothing was changed. Restart overlayd (containers keep their interfaces), or undo the change.',
+      details: { needRestart: fixed },
+    });
+  }
+  networkChanges(running.networks, wanted.networks);
+  return changed.map(({ key }) => key);
+}

@@ -1,0 +1,255 @@
+/**
+ * Turns the merged raw values into the configuration of the daemon: applies defaults, and checks values against each other and against the machine. If
+ * encryption is requested but impossible, the start is refused; there is no fallback to unencrypted traffic.
+ */
+import { TUNNEL_VERSIONS } from '../../../proto/versions.ts';
+import { OverlaydError } from '../base/errors.ts';
+import { ClusterFile } from '../store/cluster-file.ts';
+import { ipFamily, parseHostPort } from './address.ts';
+import { DEFAULT_SOCKET, DEFAULT_STATE_DIR } from './defaults.ts';
+import { configError } from './layer.ts';
+import { parseInterval } from './interval.ts';
+import { resolveNetworks, resolveStaticPeers } from './networks.ts';
+import { chooseAddress } from './own-address.ts';
+import type { RunConfig, Seed } from './run-config.ts';
+import type { RawConfig } from './schema.ts';
+import { isTokenText, readToken } from './token.ts';
+import type { Machine } from './underlay.ts';
+
+const DEFAULT_GOSSIP_PORT = 7946;
+const DEFAULT_DATA_PORT = 4789;
+const DEFAULT_METRICS_ADDR = '127.0.0.1:9472';
+export const DEFAULT_DOCKER_SOCKET = '/run/docker.sock';
+export const DEFAULT_DOCKER_PLUGIN = '/run/docker/plugins/overlayd.sock';
+const DEFAULT_REKEY_INTERVAL = '12h';
+const DEFAULT_RANGE_LEASE = '24h';
+const ETHERNET_MTU = 1500;
+const CARRIER_LOOK_MS = 250;
+
+/** Throws OverlaydError. `locate` returns the location of a raw value. */
+export async function resolveConfig(
+  raw: RawConfig,
+  machine: Machine,
+  locate: (key: keyof RawConfig) => string,
+): Promise<Omit<RunConfig, 'settings'>> {
+  const stateDir = raw['state-dir'] ?? DEFAULT_STATE_DIR;
+  const closing = closingOptions(raw, locate);
+  const isClosed = closing.token !== undefined || closing.isInit || new ClusterFile(stateDir).exists();
+  checkEncryption(raw, isClosed, locate);
+  const nodeName = raw['node-name'] ?? defaultNodeName(machine);
+  const gossipPort = raw['gossip-port'] ?? DEFAULT_GOSSIP_PORT;
+  const join = (raw.join ?? []).flatMap((text) => seedsOf(text, gossipPort));
+  const advertiseAddr = raw['advertise-addr'] ?? (await defaultAdvertiseAddr(machine, join, stateDir));
+  const dataPathAddr = raw['data-path-addr'] ?? advertiseAddr;
+  const underlayMtu = await underlayMtuOf(dataPathAddr, machine, raw['data-path-addr'] !== undefined);
+  const dataPort = raw['data-port'] ?? DEFAULT_DATA_PORT;
+  if (gossipPort === dataPort) {
+    throw configError([
+      { where: locate('data-port'), message: `gossip and data are both set to UDP ${dataPort}` },
+    ]);
+  }
+  const networks = resolveNetworks(raw.networks, underlayMtu, ipFamily(dataPathAddr), locate('networks'));
+  return {
+    nodeName,
+    advertiseAddr,
+    dataPathAddr,
+    isAddrChosen: {
+      advertise: raw['advertise-addr'] === undefined,
+      dataPath: raw['data-path-addr'] === undefined,
+    },
+    gossipPort,
+    dataPort,
+    join,
+    ...closing,
+    networks,
+    staticPeers: resolveStaticPeers(
+      raw['static-peers'] ?? [],
+      networks,
+      dataPathAddr,
+      locate('static-peers'),
+    ),
+    ...gossipEncryption(raw, locate),
+    isOpen: raw.open ?? false,
+    rangeLeaseMs: parseInterval(raw['range-lease'] ?? DEFAULT_RANGE_LEASE) ?? Infinity,
+    rekeyMs: parseInterval(raw['rekey-interval'] ?? DEFAULT_REKEY_INTERVAL) ?? Infinity,
+    isRelay: raw.relay !== 'off',
+    hasHostLink: raw['host-link'] !== 'off',
+    isIngress: raw.ingress !== 'off' && raw['host-link'] !== 'off',
+    wireVersion: raw['wire-version'] ?? TUNNEL_VERSIONS.max,
+    identitiesFile: raw.identities,
+    workers: raw.workers ?? 1,
+    io: raw.io,
+    socket: raw.socket ?? DEFAULT_SOCKET,
+    socketGroup: raw['socket-group'],
+    stateDir,
+    metricsAddr: metricsTarget(raw['metrics-addr'] ?? DEFAULT_METRICS_ADDR),
+    dockerSocket: pathUnlessNone(raw['docker-socket'] ?? DEFAULT_DOCKER_SOCKET),
+    dockerPlugin: dockerPlugin(raw['docker-plugin']),
+    dockerNetworks: raw['docker-networks'] ?? 'auto',
+    dockerScope: raw['docker-scope'] ?? 'local',
+    logLevel: raw['log-level'] ?? 'info',
+    logFormat: raw['log-format'] ?? (process.stdout.isTTY ? 'text' : 'json'),
+    removeTapsOnExit: raw['remove-taps-on-exit'] ?? false,
+    joinAll: raw['join-all'] ?? false,
+    underlayMtu,
+  };
+}
+
+function closingOptions(
+  raw: RawConfig,
+  locate: (key: keyof RawConfig) => string,
+): Pick<RunConfig, 'token' | 'isInit' | 'isEncryptedByDefault'> {
+  const { init: isInit = false, encrypted: isEncryptedByDefault = false } = raw;
+  const tokens = [...new Set(raw.join?.filter(isTokenText))];
+  for (const token of tokens) readToken(token, locate('join'));
+  if (tokens.length > 1)
+    throw configError(
+      [{ where: locate('join'), message: 'join contains more than one token' }],
+      'Keep only one token.',
+    );
+  if (isInit && tokens.length > 0) {
+    const message = 'init creates a cluster, but join has a token for an existing one';
+    throw configError([{ where: locate('init'), message }], 'Use init on the first host only.');
+  }
+  if (isEncryptedByDefault && !isInit) {
+    const hint = 'Set it together with init on the first host. The other hosts learn it from the cluster.';
+    throw configError([{ where: locate('encrypted'), message: 'encrypted is an option of init' }], hint);
+  }
+  return { token: tokens[0], isInit, isEncryptedByDefault };
+}
+
+/** Refuses networks that are marked as encrypted if this host cannot encrypt them. */
+function checkEncryption(raw: RawConfig, isClosed: boolean, locate: (key: keyof RawConfig) => string): void {
+  const encrypted = new Set(raw.networks?.flatMap(({ name, encrypted: is }) => (is === true ? [name] : [])));
+  const [first] = encrypted;
+  if (first === undefined) return;
+  const refuse = (code: string, network: string, message: string, hint: string): never => {
+    throw new OverlaydError(
+      code,
+      `${locate('networks')}: network "${network}" is marked encrypted, ${message}`,
+      {
+        hint: `overlayd did not start. ${hint}`,
+        details: { network },
+        exitCode: 2,
+      },
+    );
+  };
+  if (raw.keyring === undefined && !isClosed) {
+    refuse(
+      'OVL_KEYRING_MISSING',
+      first,
+      'but there is no keyring',
+      'Create a closed cluster with "overlayd init", or set --keyring FILE, with a key that all hosts have.',
+    );
+  }
+  if ((raw.workers ?? 1) > 1) {
+    // Each worker would have its own replay window, so a datagram accepted by one could be replayed to another.
+    refuse(
+      'OVL_WORKERS_SEALED',
+      first,
+      `but there are ${raw.workers} workers`,
+      'Encrypted networks need a single worker: remove --workers.',
+    );
+  }
+  for (const { ip, network } of raw['static-peers'] ?? []) {
+    if (!encrypted.has(network)) continue;
+    const hint = 'Static peers support plain VXLAN only: put them on a separate network.';
+    refuse('OVL_STATIC_PEER_SEALED', network, `but has the static peer ${ip}`, hint);
+  }
+}
+
+function gossipEncryption(
+  raw: RawConfig,
+  locate: (key: keyof RawConfig) => string,
+): Pick<RunConfig, 'keyringFile' | 'gossipEncryption' | 'gossipRekeyMs'> {
+  const { keyring: keyringFile, 'gossip-encryption': mode } = raw;
+  const interval = raw['gossip-rekey-interval'] ?? DEFAULT_REKEY_INTERVAL;
+  if (keyringFile === undefined && mode !== undefined) {
+    const message = `gossip encryption is ${mode}, but there is no keyring`;
+    throw configError([{ where: locate('gossip-encryption'), message }], 'Set --keyring FILE.');
+  }
+  return {
+    keyringFile,
+    gossipEncryption: keyringFile === undefined ? 'off' : (mode ?? 'required'),
+    gossipRekeyMs: parseInterval(interval) ?? Infinity,
+  };
+}
+
+function defaultNodeName(machine: Machine): string {
+  const name = machine.hostName();
+  if (/^[A-Za-z0-9._-]{1,128}$/.test(name)) return name;
+  throw configError(
+    [{ where: '', message: `the host name "${name}" cannot be a node name` }],
+    'Set --node-name NAME, unique in the cluster.',
+  );
+}
+
+async function defaultAdvertiseAddr(
+  machine: Machine,
+  join: readonly Seed[],
+  stateDir: string,
+): Promise<string> {
+  const seeds = await Promise.all(join.map(({ host }) => machine.lookup(host)));
+  const others = [...seeds.flat(), ...machine.membersBefore(stateDir)];
+  const choice = await chooseAddress(machine, { others });
+  if (choice !== undefined) return choice.ip;
+  throw new OverlaydError(
+    'OVL_NO_ADVERTISE_ADDR',
+    'cannot determine the address of this host: there is no default route',
+    { hint: `Set --advertise-addr IP; ${ownAddresses(machine)}.`, exitCode: 2 },
+  );
+}
+
+async function underlayMtuOf(ip: string, machine: Machine, given: boolean): Promise<number> {
+  const interfaceName = await interfaceOf(ip, machine);
+  if (interfaceName !== undefined) return (await machine.mtu(interfaceName)) ?? ETHERNET_MTU;
+  const which = given ? 'data path address' : 'advertise address (also used for the data path)';
+  if (await machine.owns(ip)) {
+    throw new OverlaydError('OVL_NO_CARRIER', `the interface with the ${which} ${ip} has no carrier`, {
+      hint: `Waited ${machine.carrierMs / 1000} s. Check with "ip link" that the interface and its cable or peer are up.`,
+      details: { ip },
+    });
+  }
+  throw new OverlaydError('OVL_ADDR_NOT_LOCAL', `the ${which} ${ip} is not an address of this machine`, {
+    hint: `Set --data-path-addr IP; ${ownAddresses(machine)}.`,
+    details: { ip },
+    exitCode: 2,
+  });
+}
+
+/** At boot an interface may have an address before it has a carrier, so wait for the carrier. */
+async function interfaceOf(ip: string, machine: Machine): Promise<string | undefined> {
+  for (let waitedMs = 0; ; waitedMs += CARRIER_LOOK_MS) {
+    const local = machine.addresses().find((address) => address.ip === ip);
+    if (local !== undefined) return local.interfaceName;
+    if (waitedMs >= machine.carrierMs || !(await machine.owns(ip))) return undefined;
+    if (waitedMs === 0) machine.print(`waiting for the carrier of the interface with ${ip}`);
+    await machine.pause(CARRIER_LOOK_MS);
+  }
+}
+
+function ownAddresses(machine: Machine): string {
+  const own = machine.addresses().filter(({ ip }) => !ip.startsWith('fe80:'));
+  if (own.length === 0) return 'this machine has no address on an interface that is up';
+  return `this machine has ${own.map(({ ip, interfaceName }) => `${ip} (${interfaceName})`).join(', ')}`;
+}
+
+function seedsOf(text: string, defaultPort: number): Seed[] {
+  if (isTokenText(text)) return readToken(text).addresses.map(({ ip, port }) => ({ host: ip, port }));
+  const target = parseHostPort(text, defaultPort);
+  if (target === undefined) throw configError([{ where: 'join', message: `"${text}" is not HOST[:PORT]` }]);
+  return [target];
+}
+
+function pathUnlessNone(text: string): string | undefined {
+  return text === 'none' ? undefined : text;
+}
+
+function dockerPlugin(text: string | undefined): RunConfig['dockerPlugin'] {
+  const path = pathUnlessNone(text ?? DEFAULT_DOCKER_PLUGIN);
+  return path === undefined ? undefined : { path, isDefault: text === undefined };
+}
+
+function metricsTarget(text: string): Seed | undefined {
+  return text === 'none' ? undefined : parseHostPort(text, 0);
+}

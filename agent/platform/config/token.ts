@@ -1,0 +1,52 @@
+/** Join tokens as the user gives them: on the command line, or as a value of the option `join`. */
+import { createHmac } from 'node:crypto';
+import { EnrolmentError } from '../../../proto/enrolment/interface.ts';
+import { isToken, parseToken, redactToken, tokenId } from '../../../proto/enrolment/token.ts';
+import type { Address } from '../../../proto/env.ts';
+import { OverlaydError } from '../base/errors.ts';
+
+/** A token with a damaged prefix, or with a dot or colon in it. No label of a host name has 64 characters (RFC 1035). */
+const DAMAGED = /[^.]{64}|^ovd\d+\.[\w-]{24}/;
+/** Client commands do not load the tunnel's crypto module, which is slow to start. */
+const CRYPTO = {
+  hmac: (key: Uint8Array, bytes: Uint8Array): Uint8Array => createHmac('sha256', key).update(bytes).digest(),
+};
+
+export interface TokenFacts {
+  /** The ID of the invitation, and that of the cluster as users see it. */
+  readonly id: string;
+  readonly cluster: string;
+  readonly addresses: readonly Address[];
+}
+
+/** Whether the text is meant as a token, even if it is damaged. Such text is never printed or sent to a DNS server. */
+export function isTokenText(text: string): boolean {
+  return isToken(text) || DAMAGED.test(text);
+}
+
+/** The public parts of a token. `where` names the source for the error message. Throws OverlaydError. */
+export function readToken(text: string, where?: string): TokenFacts {
+  try {
+    const { secret, clusterPrefix, issuers } = parseToken(text);
+    return {
+      id: tokenId(CRYPTO, secret),
+      cluster: clusterPrefix,
+      addresses: issuers.map(({ addr }) => addr),
+    };
+  } catch (error) {
+    if (!(error instanceof EnrolmentError)) throw error;
+    throw new OverlaydError(
+      'OVL_TOKEN_INVALID',
+      `${where === undefined ? '' : `${where}: `}${error.message}`,
+      {
+        hint: 'Copy the whole line again, or run "overlayd invite" on a member for a new one.',
+        exitCode: 2,
+      },
+    );
+  }
+}
+
+/** A value of `join` for output: a token becomes `ovd1.ID…`. */
+export function shownJoinValue(text: string): string {
+  return isTokenText(text) ? redactToken(CRYPTO, text) : text;
+}

@@ -1,0 +1,250 @@
+/**
+ * Translates Docker's calls about endpoints into operations of the endpoint store.
+ *
+ * Each endpoint is a TAP whose descriptor overlayd keeps. Docker moves the interface into the container, and back to the
+ * host (under its first name, down) when the container leaves. Docker repeats a call that got no response, so every call
+ * may arrive twice.
+ */
+import { ipToBytes } from '../../../../proto/address.ts';
+import { OverlaydError } from '../../../platform/base/errors.ts';
+import { KeyedQueue } from '../../../platform/base/serial-queue.ts';
+import { canonicalMac, ipFamily } from '../../../platform/config/address.ts';
+import { tapOf } from '../../../overlay/endpoints/endpoint.ts';
+import type { Endpoint, PortRequest } from '../../../overlay/endpoints/endpoint.ts';
+import type { NetworkDefinition } from '../../../overlay/networks/interface.ts';
+import { wantedText } from '../../../overlay/ports/wanted-text.ts';
+import { DOCKER_DNS, RUNTIME } from '../runtime.ts';
+import type { NetworkRecord } from './driver-store.ts';
+import type { DriverDeps } from './deps.ts';
+import { interfacePrefix } from './interface-prefix.ts';
+import type { Resolver } from './resolver.ts';
+import { addressOf } from './subnets.ts';
+
+/** A TAP is named with this prefix and the start of the endpoint's ID, within the limit of 15 characters. */
+const IF_PREFIX = 'ovl';
+const IF_ID_DIGITS = 12;
+/** Docker's type for a route without a next hop. */
+const CONNECTED = 1;
+
+interface EndpointKey {
+  readonly NetworkID: string;
+  readonly EndpointID: string;
+}
+
+export class DockerEndpoints {
+  readonly #deps: DriverDeps;
+  readonly #resolver: Resolver;
+  /** Serializes CreateEndpoint and DeleteEndpoint of an endpoint. */
+  readonly #queue = new KeyedQueue();
+
+  constructor(deps: DriverDeps, resolver: Resolver) {
+    this.#deps = deps;
+    this.#resolver = resolver;
+  }
+
+  /** The driver's endpoints, or those on one Docker network. */
+  list(network?: string): Endpoint[] {
+    return this.#deps.endpoints
+      .list()
+      .filter(({ runtime, link }) => runtime === RUNTIME && link !== 'shared')
+      .filter(({ runtimeNetwork }) => network === undefined || runtimeNetwork === network);
+  }
+
+  create(
+    request: EndpointKey & {
+      readonly Interface: {
+        readonly Address: string;
+        readonly AddressIPv6: string;
+        readonly MacAddress: string;
+      };
+      readonly Options: Readonly<Record<string, unknown>>;
+    },
+  ): Promise<object> {
+    return this.#queue.run(request.EndpointID, async () => {
+      const { store, endpoints, rng } = this.#deps;
+      const given = request.Interface.MacAddress === '' ? undefined : readMac(request.Interface.MacAddress);
+      const answer = (mac: string): object => (given === undefined ? { Interface: { MacAddress: mac } } : {});
+      const before = endpoints.get(request.EndpointID);
+      if (before !== undefined) return answer((await endpoints.create(before)).mac);
+      const definition = await this.#resolver.resolve(request.NetworkID);
+      const ips = [request.Interface.Address, request.Interface.AddressIPv6].flatMap(
+        (address) => addressOf(address) || [],
+      );
+      const mac = given ?? macFor(ips, rng.u32());
+      await this.#makeRoom(request, ips);
+      await endpoints.create({
+        id: request.EndpointID,
+        runtime: RUNTIME,
+        network: definition.id,
+        runtimeNetwork: request.NetworkID,
+        link: { tap: `${IF_PREFIX}${request.EndpointID.slice(0, IF_ID_DIGITS)}` },
+        interfacePrefix: interfacePrefix(request.Options, this.#deps.log),
+        mac,
+        ips,
+        claimed: await this.#claimForeign(store.networks.get(request.NetworkID), definition, ips),
+      });
+      return answer(mac);
+    });
+  }
+
+  async join(
+    request: EndpointKey & { readonly SandboxKey: string; readonly Options: PortRequest },
+  ): Promise<object> {
+    const { store, endpoints } = this.#deps;
+    const endpoint = endpoints.known(request.EndpointID);
+    const network = store.networks.get(endpoint.runtimeNetwork ?? '');
+    const restriction = network?.options.hostGateway === false ? 'not-host' : undefined;
+    const { gateways, routes } = await endpoints.attach(endpoint.id, {
+      netns: request.SandboxKey,
+      networkName: network?.name,
+      dns: DOCKER_DNS,
+      gateways: network?.internal === true ? 'none' : restriction,
+    });
+    const { ports } = request.Options;
+    if (ports.length > 0) await endpoints.update(endpoint.id, { wantedPorts: wantedText(ports) });
+    return {
+      InterfaceName: { SrcName: tapOf(endpoint), DstPrefix: endpoint.interfacePrefix ?? 'eth' },
+      Gateway: gateways[4] ?? '',
+      GatewayIPv6: gateways[6] ?? '',
+      StaticRoutes: routes.map((Destination) => ({ Destination, RouteType: CONNECTED, NextHop: '' })),
+      // Otherwise Docker gives the container a second interface, on a bridge of its own.
+      DisableGatewayService: true,
+    };
+  }
+
+  /** Resolves when the ports are open. Rejects if one of them cannot be opened. */
+  async publish({ EndpointID, Options }: EndpointKey & { readonly Options: PortRequest }): Promise<object> {
+    const { endpoints } = this.#deps;
+    const { id } = endpoints.known(EndpointID);
+    if (Options.ports.length > 0) await endpoints.update(id, { portRequest: Options });
+    return {};
+  }
+
+  async revoke({ EndpointID: id }: EndpointKey): Promise<object> {
+    const { endpoints } = this.#deps;
+    const { portRequest, published } = endpoints.get(id) ?? {};
+    if (portRequest?.ports.length || published) await endpoints.update(id, { portRequest: { ports: [] } });
+    return {};
+  }
+
+  /** Also revokes the ports, because Docker's call for that may have been lost. */
+  async leave(request: EndpointKey): Promise<object> {
+    await this.revoke(request);
+    await this.#deps.endpoints.detach(request.EndpointID);
+    return {};
+  }
+
+  delete(request: EndpointKey): Promise<object> {
+    return this.#queue.run(request.EndpointID, async () => {
+      await this.revoke(request);
+      const endpoint = this.#deps.endpoints.get(request.EndpointID);
+      if (endpoint !== undefined) await this.discard(endpoint);
+      return {};
+    });
+  }
+
+  /** The endpoint with this address on a Docker network. */
+  withIp(network: string, ip: string): Endpoint | undefined {
+    return this.list(network).find(({ ips }) => ips.includes(ip));
+  }
+
+  /**
+   * Docker releases an address after it deleted the endpoint. So if an endpoint of an earlier run still has the
+   * address, its deletion was lost, and it is removed. Returns false if an endpoint of this run has the address; then
+   * the address was refused to the caller.
+   */
+  async giveUp(network: string, ip: string): Promise<boolean> {
+    const endpoint = this.withIp(network, ip);
+    if (endpoint === undefined) return true;
+    if (endpoint.isRestored !== true) return false;
+    await this.discard(endpoint);
+    return true;
+  }
+
+  /** Removes an endpoint that Docker no longer has. */
+  discard({ id, runtimeNetwork = '', ips }: Endpoint): Promise<void> {
+    this.#deps.store.expectRelease(runtimeNetwork, ips);
+    return this.#deps.endpoints.remove(id);
+  }
+
+  /** Reopens an endpoint's TAP after a restart or a failure. Rejects with OverlaydError. */
+  async reopen(id: string): Promise<void> {
+    const { endpoints } = this.#deps;
+    const endpoint = endpoints.get(id);
+    if (endpoint !== undefined && endpoint.isDetached !== true)
+      await endpoints.reopen(id, await this.#overlayOf(endpoint));
+  }
+
+  async #overlayOf({ network: overlay, runtimeNetwork: network = '' }: Endpoint): Promise<string> {
+    const { networks, store } = this.#deps;
+    if (networks.find(overlay) !== undefined || !store.networks.has(network)) return overlay;
+    // An operator removed the network. Its containers stay disconnected until they are restarted.
+    if (networks.isGone(overlay)) {
+      throw new OverlaydError('OVL_NETWORK_GONE', "the container's network was removed", {
+        hint: 'Start the container again, which also creates the network.',
+      });
+    }
+    // The network's record may not have arrived yet; our own copy is sufficient.
+    return (await this.#resolver.resolve(network)).id;
+  }
+
+  /** Ensures that no other endpoint has these addresses, or the MAC that is derived from them. Rejects with OverlaydError. */
+  async #makeRoom({ NetworkID }: EndpointKey, ips: readonly string[]): Promise<void> {
+    for (const ip of ips) {
+      const other = this.withIp(NetworkID, ip);
+      if (other === undefined) continue;
+      // The address was released and allocated again, so the old endpoint's DeleteEndpoint was lost.
+      if (other.claimed?.includes(ip) === true) {
+        await this.discard(other);
+        continue;
+      }
+      throw new OverlaydError('OVL_ADDRESS_TAKEN', `${ip} was taken by another container a moment ago`, {
+        hint: 'Choose another address, or omit it to get a free one.',
+      });
+    }
+  }
+
+  /** Claims in the cluster the addresses that another IPAM driver allocated, because that driver knows only this host. */
+  async #claimForeign(
+    network: NetworkRecord | undefined,
+    definition: NetworkDefinition,
+    ips: readonly string[],
+  ): Promise<string[]> {
+    const claimed: string[] = [];
+    try {
+      for (const ip of ips) {
+        const family = ipFamily(ip);
+        if ((family === 4 ? network?.plan4 : network?.plan6)?.isOurs !== false) continue;
+        await this.#deps.addresses.request(definition.id, { address: ip, family, purpose: 'endpoint' });
+        claimed.push(ip);
+      }
+      return claimed;
+    } catch (error) {
+      for (const ip of claimed) await this.#deps.addresses.release(definition.id, ip);
+      throw new OverlaydError(
+        'OVL_DOCKER_IPAM',
+        `Docker's default IPAM driver chose an address that this host cannot assign: ${(error as Error).message}`,
+        { hint: 'Create the network with "--ipam-driver overlayd".', cause: error },
+      );
+    }
+  }
+}
+
+/** Derives a MAC as Docker does, from 02:42 and the IPv4 address, which is unique in the network. Without IPv4 it is random. */
+export function macFor(ips: readonly string[], random: number): string {
+  const ipv4 = ips.find((ip) => ipFamily(ip) === 4);
+  const bytes =
+    ipv4 === undefined
+      ? [random >>> 24, (random >>> 16) & 0xff, (random >>> 8) & 0xff, random & 0xff]
+      : [...ipToBytes(ipv4)!];
+  const prefix = ipv4 === undefined ? [0x02, 0x66] : [0x02, 0x42];
+  return [...prefix, ...bytes].map((byte) => byte.toString(16).padStart(2, '0')).join(':');
+}
+
+function readMac(text: string): string {
+  const mac = canonicalMac(text);
+  if (mac !== undefined) return mac;
+  throw new OverlaydError('OVL_DOCKER_MAC', `"${text}" is not a unicast MAC address`, {
+    hint: 'Use an address such as 02:42:0a:2a:00:02.',
+  });
+}

@@ -1,0 +1,78 @@
+/** Refuses networks that cannot be as `docker network create` asks: options that exclude each other, or differ from the live network. */
+import { OverlaydError } from '../../../platform/base/errors.ts';
+import {
+  gatewayOf,
+  hostGatewayOf,
+  isGatewayReserved,
+  needsHostGateway,
+  subnetOf,
+} from '../../../overlay/networks/host-gateway.ts';
+import type { NetworkDefinition } from '../../../overlay/networks/interface.ts';
+import { NETWORK_OPTIONS, OPTION_KEYS, optionOf, optionText } from '../../../overlay/networks/options.ts';
+import type { DriverDeps } from './deps.ts';
+import type { NetworkRecord } from './driver-store.ts';
+
+export function hasOwnGateway({ plan4, plan6 }: NetworkRecord): boolean {
+  return [plan4, plan6].some((plan) => plan?.isGatewayGiven === true);
+}
+
+/**
+ * Options given on this host must match the existing network; others are taken from it. In swarm mode (`scope` global)
+ * nodes get the manager's gateway whether the user gave one or not.
+ */
+export function refuseDifferences(
+  record: Pick<NetworkRecord, 'options' | 'plan4' | 'plan6'>,
+  there: NetworkDefinition,
+  scope: DriverDeps['scope'],
+): void {
+  const { options, plan4, plan6 } = record;
+  const differences: string[] = [];
+  const compare = (
+    what: string,
+    asked: string | number | undefined,
+    has: string | number | undefined,
+  ): void => {
+    if (asked !== undefined && asked !== has)
+      differences.push(`${what} ${asked} was requested, but it has ${has ?? 'none'}`);
+  };
+  compare('VNI', options.vni, there.vni);
+  compare('MTU', options.mtu, there.mtu);
+  for (const key of OPTION_KEYS) {
+    const [asked, has] = [options[key], optionOf(there, key)];
+    // `host-gateway=false` needs no agreement, because it can also apply to this host alone.
+    if (asked === undefined || asked === has || (key === 'hostGateway' && asked === false)) continue;
+    differences.push(
+      has === NETWORK_OPTIONS[key].default
+        ? `it does not have --opt ${optionText(key, asked)}`
+        : `it has --opt ${optionText(key, has)}`,
+    );
+  }
+  if (options.encrypted !== undefined && options.encrypted !== there.encrypted) {
+    differences.push(there.encrypted ? 'it is encrypted' : 'encryption was requested, but it is unencrypted');
+  }
+  for (const [plan, family] of [
+    [plan4, 4],
+    [plan6, 6],
+  ] as const) {
+    if (plan === undefined) continue;
+    const subnet = subnetOf(there, family);
+    if (subnet === undefined && plan === plan6)
+      differences.push('IPv6 was requested, but it has no IPv6 subnet');
+    else if (plan.isGiven) compare('subnet', plan.cidr, subnet);
+    if (!plan.isGatewayGiven) continue;
+    const gateway = gatewayOf(there, family);
+    // The user may mean a router of their own, which cannot take an address that is reserved for the hosts.
+    const isReserved = isGatewayReserved(there, family) && !needsHostGateway(there);
+    if (scope === 'local')
+      compare('gateway', plan.gateway, isReserved ? undefined : (gateway ?? hostGatewayOf(there, family)));
+    else if (gateway !== undefined) compare('gateway', plan.gateway, gateway);
+  }
+  if (differences.length === 0) return;
+  throw new OverlaydError(
+    'OVL_NETWORK_DIFFERS',
+    `network "${there.name}" already exists with other settings: ${differences.join('; ')}`,
+    {
+      hint: `Remove this Docker network and create it without these options, or with another name (--opt name=NAME). "overlayd networks update" changes mesh, routed and guard for all hosts.`,
+    },
+  );
+}

@@ -1,0 +1,76 @@
+/**
+ * Parses the options of `docker network create -d overlayd --opt KEY[=VALUE]`. Unknown options are errors, so that a
+ * typo is not ignored.
+ */
+import { didYouMean } from '../../../platform/config/nearest.ts';
+import { OverlaydError } from '../../../platform/base/errors.ts';
+import { NETWORK_OPTIONS, OPTION_KEYS, parseGuardMode } from '../../../overlay/networks/options.ts';
+import type { GivenOptions } from '../../../overlay/networks/options.ts';
+
+export interface NetworkOptions extends GivenOptions {
+  /** The network's name in the cluster; default: its name in Docker. */
+  name?: string;
+  vni?: number;
+  mtu?: number;
+  encrypted?: boolean;
+}
+
+const VNI_MAX = 0xff_ffff;
+const MTU_MIN = 68;
+const MTU_MAX = 65_485;
+/** Docker's own option, which its bridge driver accepts too. */
+const DOCKER_MTU = 'com.docker.network.driver.mtu';
+const KNOWN = ['name', 'vni', 'mtu', 'encrypted', ...OPTION_KEYS.map((key) => NETWORK_OPTIONS[key].name)];
+export const NAME_PATTERN = /^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$/;
+
+/** Throws OverlaydError. */
+export function readOptions(given: Readonly<Record<string, unknown>>): NetworkOptions {
+  const options: NetworkOptions = {};
+  for (const [name, raw] of Object.entries(given)) {
+    const value = String(raw);
+    const key = OPTION_KEYS.find((each) =>
+      [NETWORK_OPTIONS[each].name, NETWORK_OPTIONS[each].alias].includes(name),
+    );
+    if (key === 'guard') options.guard = parseGuardMode(value);
+    else if (key !== undefined) options[key] = truth(name, value);
+    else if (name === 'name') options.name = readName(value);
+    else if (name === 'vni') options.vni = integer(name, value, 1, VNI_MAX);
+    else if (name === 'mtu' || name === DOCKER_MTU) options.mtu = integer(name, value, MTU_MIN, MTU_MAX);
+    else if (name === 'encrypted') options.encrypted = truth(name, value);
+    // Docker and swarm add options of their own.
+    else if (!name.startsWith('com.docker.')) throw unknown(name);
+  }
+  return options;
+}
+
+export function readName(value: string): string {
+  if (NAME_PATTERN.test(value)) return value;
+  throw bad(
+    `"${value}" is not a valid name for an overlayd network`,
+    "Use 1 to 63 letters, digits, dots, dashes or underscores, starting with a letter or digit. --opt name=NAME sets a name that differs from the Docker network's.",
+  );
+}
+
+function integer(key: string, value: string, min: number, max: number): number {
+  const number = Number(value);
+  if (/^\d{1,9}$/.test(value) && number >= min && number <= max) return number;
+  throw bad(`--opt ${key} must be an integer from ${min} to ${max}, not "${value}"`, `Use --opt ${key}=N.`);
+}
+
+/** `--opt encrypted` without a value arrives as an empty string. */
+function truth(key: string, value: string): boolean {
+  if (['', 'true', '1', 'yes'].includes(value.toLowerCase())) return true;
+  if (['false', '0', 'no'].includes(value.toLowerCase())) return false;
+  throw bad(
+    `--opt ${key} must be true or false, not "${value}"`,
+    `Use --opt ${key} without a value to turn it on.`,
+  );
+}
+
+function unknown(key: string): OverlaydError {
+  return bad(`unknown --opt ${key}${didYouMean(key, KNOWN)}`, `Valid options: ${KNOWN.join(', ')}.`);
+}
+
+function bad(message: string, hint: string): OverlaydError {
+  return new OverlaydError('OVL_DOCKER_OPTION', message, { hint, exitCode: 2 });
+}

@@ -1,0 +1,140 @@
+/**
+ * Starts containers whose automatic start failed because overlayd was down. Docker does not retry; overlayd does, once,
+ * when both are running. Docker clears a container's error when it runs, so a container that a user stopped has none.
+ */
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { Log } from '../../platform/base/log.ts';
+import type { DockerApi } from './client/api.ts';
+import type { DockerContainer, DockerNetwork } from './client/schemas.ts';
+import { isDriver } from './driver/deps.ts';
+import { NOT_RUNNING } from './standby.ts';
+
+export interface FailedStart {
+  readonly id: string;
+  readonly name: string;
+}
+
+type Containers = Pick<DockerApi, 'exited' | 'container' | 'sharing'>;
+
+/**
+ * Failed containers on `driverName`'s networks, oldest first, each before those that share its network namespace. Skips
+ * IDs in `seen` and adds those it has checked. Throws OverlaydError.
+ */
+export async function failedStarts(
+  api: Containers,
+  networks: readonly DockerNetwork[],
+  driverName: string,
+  seen = new Set<string>(),
+): Promise<FailedStart[]> {
+  const ours = networks.filter(
+    ({ Driver, IPAM }) => isDriver(Driver, driverName) || isDriver(IPAM.Driver, driverName),
+  );
+  if (ours.length === 0) return [];
+  const failed: FailedStart[] = [];
+  for (const id of (await api.exited(ours.map(({ Id }) => Id))).toReversed()) {
+    if (seen.has(id)) continue;
+    // It may have been removed, or be starting: Docker answers only after that.
+    const container = await api.container(id).catch(() => undefined);
+    if (container !== undefined) seen.add(id);
+    if (container === undefined || !isOurs(container.State.Error, driverName)) continue;
+    if (wouldRestart(container)) failed.push(toStart(id, container), ...(await sharers(api, id)));
+  }
+  return failed;
+}
+
+/** `--network container:NAME`: Docker starts them only while that one runs. */
+async function sharers(api: Containers, id: string): Promise<FailedStart[]> {
+  const failed: FailedStart[] = [];
+  for (const other of await api.sharing(id, 'exited')) {
+    const container = await api.container(other).catch(() => undefined);
+    if (container?.State.Error.includes('of a non running container') === true && wouldRestart(container))
+      failed.push(toStart(other, container));
+  }
+  return failed;
+}
+
+const toStart = (id: string, { Name }: DockerContainer): FailedStart => ({
+  id,
+  name: Name.replace(/^\//, ''),
+});
+
+/** Errors that Docker records after an answer from the standby socket, and after none. */
+function isOurs(error: string, driverName: string): boolean {
+  return (
+    error.includes(NOT_RUNNING) ||
+    error.includes(`plugin "${driverName}" not found`) ||
+    error.includes(`/${driverName}.sock: connect: `)
+  );
+}
+
+/** The same rule as Docker's at its start. */
+function wouldRestart({
+  State,
+  RestartCount,
+  HostConfig: { RestartPolicy: policy },
+}: DockerContainer): boolean {
+  if (policy.Name !== 'on-failure') return policy.Name === 'always' || policy.Name === 'unless-stopped';
+  const { MaximumRetryCount: most } = policy;
+  return State.ExitCode !== 0 && (most === 0 || RestartCount < most);
+}
+
+export class ContainerStarter {
+  readonly #api: Containers & Pick<DockerApi, 'start'>;
+  readonly #driverName: string;
+  readonly #log: Log;
+  /** While overlayd runs, no start fails because of it, so each container is checked once. */
+  readonly #seen = new Set<string>();
+  #isBusy = false;
+  #isClosed = false;
+
+  constructor(api: Containers & Pick<DockerApi, 'start'>, driverName: string, log: Log) {
+    this.#api = api;
+    this.#driverName = driverName;
+    this.#log = log;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+  }
+
+  /**
+   * `networks`: all of Docker's networks. Handlers of Docker's calls must not wait for this, because starting a
+   * container causes such calls.
+   */
+  async startFailed(networks: readonly DockerNetwork[]): Promise<void> {
+    if (this.#isBusy) return;
+    this.#isBusy = true;
+    try {
+      await this.#start(await failedStarts(this.#api, networks, this.#driverName, this.#seen));
+    } catch (err) {
+      this.#log.debug({ err }, 'containers with a failed start could not be listed');
+    } finally {
+      this.#isBusy = false;
+    }
+  }
+
+  /** Sequential, because each start is expensive for Docker. */
+  async #start(failed: readonly FailedStart[]): Promise<void> {
+    const started: string[] = [];
+    for (const [index, { id, name }] of failed.entries()) {
+      if (this.#isClosed) break;
+      try {
+        await this.#api.start(id);
+        started.push(name);
+      } catch (err) {
+        const isForbidden = err instanceof OverlaydError && err.details['status'] === 403;
+        const names = isForbidden ? failed.slice(index).map((each) => each.name) : [name];
+        this.#log.warn(
+          { err },
+          `cannot restart containers that failed to start while overlayd was down; run: docker start ${names.join(' ')}`,
+        );
+        if (isForbidden) break;
+      }
+    }
+    if (started.length === 0) return;
+    this.#log.info(
+      { count: started.length },
+      `started containers that Docker could not start while overlayd was down: ${started.join(' ')}`,
+    );
+  }
+}

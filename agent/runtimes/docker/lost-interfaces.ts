@@ -1,0 +1,136 @@
+/**
+ * Reports running containers whose interface overlayd does not have open, and tries to reopen these interfaces.
+ *
+ * The list is computed from the current state each time, so an entry disappears as soon as its TAP is open again or its
+ * container has stopped. While Docker does not answer, a container counts as running if its network namespace exists.
+ */
+import { existsSync } from 'node:fs';
+import { limited } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import type { Endpoint } from '../../overlay/endpoints/endpoint.ts';
+import { isHelperAbsent } from '../../platform/io/socket-source.ts';
+import type { DriverStore } from './driver/driver-store.ts';
+import type { LostInterface } from './schemas.ts';
+import type { RunningContainer } from './watcher/container-details.ts';
+
+export interface LostInterfacesOptions {
+  readonly store: Pick<DriverStore, 'networks'>;
+  /** The endpoints of the driver. */
+  readonly endpoints: () => readonly Endpoint[];
+  /** Docker's containers on overlay networks; undefined until Docker has listed them. */
+  readonly containers: () => Iterable<Pick<RunningContainer, 'name' | 'networks'>> | undefined;
+  /** True if the TAP of the endpoint with this ID is open. */
+  readonly isOpen: (endpoint: string) => boolean;
+  readonly isDockerUp: () => boolean;
+  /** Why the last attempt to reopen the TAP failed. */
+  readonly failureOf: (endpoint: string) => unknown;
+  /** Never rejects. */
+  readonly reopen: (endpoint: Endpoint) => Promise<void>;
+}
+
+/** Docker's list of containers lags behind the driver's calls, so an endpoint without a record must stay listed this long. */
+const UNKNOWN_TICKS = 3;
+
+export class LostInterfaces {
+  readonly #options: LostInterfacesOptions;
+  /** For how many ticks each endpoint has been without its TAP. */
+  #ticks = new Map<string, number>();
+  #isRetrying = false;
+  #isClosed = false;
+
+  constructor(options: LostInterfacesOptions) {
+    this.#options = options;
+  }
+
+  list(): LostInterface[] {
+    return this.#candidates()
+      .filter(({ id, record }) => record !== undefined || (this.#ticks.get(id) ?? 0) >= UNKNOWN_TICKS)
+      .map((candidate) => describe(candidate, this.#options.failureOf(candidate.id)));
+  }
+
+  findings(): Finding[] {
+    return limited(
+      this.list().map(({ what, fix }): Finding => ({
+        check: 'interface',
+        severity: 'error',
+        what,
+        cure: fix,
+      })),
+    );
+  }
+
+  /** Call every two seconds. */
+  check(): void {
+    const candidates = this.#candidates();
+    this.#ticks = new Map(candidates.map(({ id }) => [id, (this.#ticks.get(id) ?? 0) + 1]));
+    if (!this.#isRetrying) void this.#retry(candidates);
+  }
+
+  close(): void {
+    this.#isClosed = true;
+  }
+
+  /** An attempt may start the helper, so the pauses double. Looking for an absent helper costs nothing. */
+  async #retry(candidates: readonly Candidate[]): Promise<void> {
+    const { failureOf, reopen } = this.#options;
+    const due = candidates.filter(
+      ({ id }) => Number.isInteger(Math.log2(this.#ticks.get(id) ?? 1)) || isHelperAbsent(failureOf(id)),
+    );
+    this.#isRetrying = true;
+    for (const { record } of due) if (record !== undefined && !this.#isClosed) await reopen(record);
+    this.#isRetrying = false;
+  }
+
+  #candidates(): Candidate[] {
+    const { store, isOpen, isDockerUp } = this.#options;
+    const endpoints = new Map(this.#options.endpoints().map((endpoint) => [endpoint.id, endpoint]));
+    const containers = this.#options.containers();
+    const driverNetworks = new Set(Array.from(store.networks.values(), ({ name }) => name));
+    const listed = new Map<string, string>();
+    const found: Candidate[] = [];
+    for (const { name: container, networks } of containers ?? []) {
+      for (const { endpoint: id, name: network } of networks) {
+        listed.set(id, container);
+        // The state directory was replaced while the container ran.
+        if (isDockerUp() && driverNetworks.has(network) && !endpoints.has(id))
+          found.push({ id, container, network, record: undefined });
+      }
+    }
+    const isListCurrent = isDockerUp() && containers !== undefined;
+    for (const record of endpoints.values()) {
+      const { id, netns, runtimeNetwork = '' } = record;
+      if (netns === undefined || isOpen(id)) continue;
+      if (!(isListCurrent ? listed.has(id) : existsSync(netns))) continue;
+      const network = store.networks.get(runtimeNetwork);
+      const name = network?.name ?? network?.overlay?.name ?? runtimeNetwork;
+      found.push({ id, container: listed.get(id), network: name, record });
+    }
+    return found;
+  }
+}
+
+interface Candidate {
+  /** Docker's ID of the endpoint. */
+  readonly id: string;
+  readonly container: string | undefined;
+  readonly network: string;
+  readonly record: Endpoint | undefined;
+}
+
+function describe({ container, network, record }: Candidate, failure: unknown): LostInterface {
+  const subject =
+    container === undefined ? `the container with the address ${record?.ips[0]}` : `container ${container}`;
+  const restart =
+    container === undefined
+      ? `find its name with "docker network inspect ${network}" and run "docker restart NAME"`
+      : `run "docker restart ${container}"`;
+  const lost = `${subject} has lost its interface on network ${network}`;
+  const names = { ...(container !== undefined && { container }), network };
+  if (!isHelperAbsent(failure))
+    return { ...names, what: lost, fix: `To give it a new interface, ${restart}.` };
+  return {
+    ...names,
+    what: `${lost}, because the helper that reopens interfaces does not respond`,
+    fix: `Run "systemctl enable --now overlayd-names.socket". Without that unit, ${restart}.`,
+  };
+}

@@ -1,0 +1,350 @@
+/**
+ * Reads details that Docker shows for single containers only: the aliases on a network and the network namespace. They
+ * are requested for each start of a container, after a change of its name or networks, and whenever events may have been
+ * missed.
+ *
+ * Docker answers only when a container has started, so nothing waits for this: `inspected` signals the result.
+ */
+import { getOrInsert } from '../../../../proto/maps.ts';
+import { ENDPOINT_NAME_MAX_BYTES } from '../../../../proto/state/values/endpoint.ts';
+import type { Finding } from '../../../platform/base/finding.ts';
+import type { Log } from '../../../platform/base/log.ts';
+import { Signal } from '../../../platform/base/signal.ts';
+import type { Container, Workload } from '../../../overlay/endpoints/endpoint.ts';
+import type { DockerApi } from '../client/api.ts';
+import type { Attachment, DockerContainer, DockerEvent } from '../client/schemas.ts';
+import type { Attached, Details, StoredContainer } from './container-file.ts';
+import { ignoredLabels, labelFinding, readLabels } from './labels.ts';
+import { searchOrder } from './search-order.ts';
+import { isEnd, labelledService, roleOf } from './service-role.ts';
+import type { ContainerState } from './service-role.ts';
+
+export interface DetailsDeps {
+  readonly api: Pick<DockerApi, 'container' | 'imageLabels'>;
+  readonly log: Log;
+}
+
+/** A container on an overlay network whose details are known. */
+export interface RunningContainer {
+  readonly name: string;
+  readonly netns: string;
+  /** Its overlay networks, with Docker's name of the network and the ID of the endpoint. */
+  readonly networks: readonly { readonly name: string; readonly endpoint: string }[];
+  readonly container: Container;
+}
+
+/** An overlayd network, or another Docker network that containers of an overlayd network are attached to. */
+export type SeenNetwork = Omit<Attached, 'endpoint'>;
+
+interface Watched extends ContainerState {
+  name: string;
+  /** By Docker's ID of the network. */
+  readonly attached: Map<string, Attached>;
+  /** The container's state when its details were requested; empty if they must be requested. */
+  askedAs: string;
+  run: number;
+  details?: Details;
+  /** The number of events that changed its health or paused it. */
+  events: number;
+}
+
+/** The names that Docker's resolver knows on a network, in lower case. */
+interface NamesOnNetwork {
+  readonly names: ReadonlySet<string>;
+  /** False while the aliases of a container have not been read. */
+  readonly isComplete: boolean;
+}
+
+const REQUESTS_AT_ONCE = 4;
+const RETRY_MS = 1_000;
+/** Docker networks without name resolution. */
+const NAMELESS = new Set(['bridge', 'host', 'none']);
+
+export class ContainerDetails {
+  /** The details of a container have arrived. Carries the IDs of its other Docker networks, which must be read, too. */
+  readonly inspected = new Signal<readonly string[]>();
+  /** By container ID; undefined until Docker has reported a container. */
+  running: ReadonlyMap<string, RunningContainer> | undefined;
+  readonly #deps: DetailsDeps;
+  readonly #containers = new Map<string, Watched>();
+  readonly #queue = new Set<string>();
+  /** One request per container at a time, so that an older answer cannot overwrite a newer one. */
+  readonly #asking = new Set<string>();
+  #run = 0;
+  #retry: NodeJS.Timeout | undefined;
+  #isClosed = false;
+
+  constructor(deps: DetailsDeps) {
+    this.#deps = deps;
+  }
+
+  /** Restores the containers of an earlier run. Their details are requested again when Docker lists them. */
+  restore(containers: readonly StoredContainer[]): void {
+    for (const { id, attached, ...stored } of containers) {
+      const unasked = { askedAs: '', run: this.#run, events: 0 };
+      this.#containers.set(id, { ...stored, ...unasked, attached: new Map(Object.entries(attached)) });
+    }
+    if (containers.length > 0) this.#updateRunning();
+  }
+
+  /** The containers to restore in the next run. */
+  stored(): StoredContainer[] {
+    return [...this.#containers].flatMap(([id, { name, attached, details, health, isEnding, isPaused }]) =>
+      details === undefined
+        ? []
+        : { id, name, attached: Object.fromEntries(attached), details, health, isEnding, isPaused },
+    );
+  }
+
+  /** Docker is down. When it returns, its resolvers have other ports. */
+  disconnected(): void {
+    this.#run++;
+  }
+
+  findings(): Finding[] {
+    return [...this.#containers.values()].flatMap((watched) =>
+      watched.details === undefined || !isOnOverlay(watched)
+        ? []
+        : ignoredLabels(watched.details).map((ignored) => labelFinding(watched.name, ignored)),
+    );
+  }
+
+  /** Sets the containers on a Docker network. */
+  see(network: string, seen: SeenNetwork, containers: Readonly<Record<string, Attachment>>): void {
+    let hasLeft = false;
+    for (const [id, { attached }] of this.#containers) {
+      if (containers[id] === undefined && attached.delete(network)) hasLeft = true;
+      if (attached.size === 0) this.#containers.delete(id);
+    }
+    for (const [id, { Name: name, EndpointID: endpoint }] of Object.entries(containers)) {
+      // While a container starts, Docker shows its endpoint without it.
+      if (id.startsWith('ep-')) continue;
+      const watched = this.#containers.get(id) ?? {
+        name,
+        attached: new Map(),
+        askedAs: '',
+        run: 0,
+        health: '',
+        isEnding: false,
+        isPaused: false,
+        events: 0,
+      };
+      watched.name = name;
+      watched.attached.set(network, { ...seen, endpoint });
+      this.#containers.set(id, watched);
+      if (watched.askedAs !== this.#signature(watched)) this.#queue.add(id);
+    }
+    if (hasLeft) {
+      this.#dropOthers();
+      this.#updateRunning();
+    }
+    this.#ask();
+  }
+
+  /** Requests the details again, also if a request is under way, because its answer may predate the change. */
+  renew(id: string): void {
+    const watched = this.#containers.get(id);
+    if (watched === undefined) return;
+    watched.askedAs = '';
+    this.#queue.add(id);
+    this.#ask();
+  }
+
+  /** The networks of other drivers that containers of overlay networks are attached to. Docker resolves the names on them. */
+  otherNetworks(): Set<string> {
+    return new Set([...this.#containers.values()].flatMap(otherNetworksOf));
+  }
+
+  /** The container's aliases on a Docker network. The service that its label names comes first. */
+  aliases(id: string, network: string): readonly string[] {
+    const { name = '', details } = this.#containers.get(id) ?? {};
+    const { networks = [], labels = {} } = details ?? {};
+    const found = networks.find((each) => each.id === network);
+    const service = labelledService(labels);
+    const names = service === undefined ? [] : [service];
+    // The endpoint record cuts a long name, and Docker 20.10 does not list the name among the aliases.
+    const longName = name.length > ENDPOINT_NAME_MAX_BYTES ? [name] : [];
+    return found === undefined ? [] : [...names, ...found.aliases, id.slice(0, 12), ...longName];
+  }
+
+  /** Undefined until the container has been inspected. */
+  role(id: string): Workload['role'] {
+    const watched = this.#containers.get(id);
+    return watched?.details && roleOf(watched.details.labels, watched);
+  }
+
+  /**
+   * Updates a container's state from an event. Returns true if its role may have changed.
+   *
+   * The other events need nothing: `restart` and `stop` follow `die` and `start`, `oom` is followed by `die` if it ended
+   * the container, and `update` changes only resources and the restart policy.
+   */
+  handleEvent({ Action, Actor: { ID, Attributes } }: DockerEvent): boolean {
+    const watched = this.#containers.get(ID);
+    if (watched === undefined) return false;
+    const [, health] = /^health_status: (\w+)$/.exec(Action) ?? [];
+    const stopSignal = watched.details?.stopSignal ?? '';
+    // A pause makes a container unhealthy in Docker without an event, so checks that fail afterwards cause none either.
+    const mayHaveFailedCheck =
+      Action === 'exec_die' && Attributes['exitCode'] !== '0' && watched.health === 'healthy';
+    if (Action === 'rename' || mayHaveFailedCheck) this.renew(ID);
+    if (Action === 'start') {
+      Object.assign(watched, { isEnding: false, isPaused: false });
+      if (watched.health !== '') watched.health = 'starting';
+    } else if (Action === 'die' || (Action === 'kill' && isEnd(Attributes['signal'] ?? '', stopSignal))) {
+      watched.isEnding = true;
+    } else if (Action === 'pause' || Action === 'unpause') {
+      watched.isPaused = Action === 'pause';
+      watched.events++;
+    } else if (health !== undefined) {
+      watched.health = health;
+      watched.events++;
+    } else return false;
+    return true;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    clearTimeout(this.#retry);
+  }
+
+  /** Each start of a container creates new endpoints. */
+  #signature({ attached }: Watched): string {
+    return [this.#run, ...Array.from(attached.values(), ({ endpoint }) => endpoint).sort()].join(' ');
+  }
+
+  #ask(): void {
+    for (const id of this.#queue) {
+      if (this.#isClosed || this.#asking.size >= REQUESTS_AT_ONCE) return;
+      if (this.#asking.has(id)) continue;
+      this.#queue.delete(id);
+      const watched = this.#containers.get(id);
+      if (watched !== undefined) void this.#askFor(id, watched);
+    }
+  }
+
+  async #askFor(id: string, watched: Watched): Promise<void> {
+    this.#asking.add(id);
+    const signature = this.#signature(watched);
+    const run = this.#run;
+    const { events } = watched;
+    watched.askedAs = signature;
+    try {
+      const inspected = await this.#deps.api.container(id);
+      // The labels of a container never change, and its image may have been deleted since they were read.
+      const details = detailsOf(inspected, watched.details ?? (await readLabels(this.#deps.api, inspected)));
+      if (watched.details?.pid !== details.pid) {
+        watched.isEnding &&= watched.details === undefined;
+        this.#logIgnoredLabels(watched, details);
+      }
+      if (watched.events === events) {
+        watched.health = inspected.State.Health?.Status ?? '';
+        watched.isPaused = inspected.State.Paused;
+      } else this.renew(id); // An event has overtaken the answer.
+      Object.assign(watched, { details, run });
+      this.#updateRunning();
+      this.inspected.emit(otherNetworksOf(watched));
+    } catch (error) {
+      watched.askedAs = '';
+      this.#deps.log.debug({ err: error }, 'a container could not be inspected; retrying');
+      this.#retryLater();
+    } finally {
+      this.#asking.delete(id);
+      this.#ask();
+    }
+  }
+
+  #logIgnoredLabels(watched: Watched, details: Details): void {
+    if (!isOnOverlay(watched) || details.pid === 0) return;
+    for (const { problem, fix } of ignoredLabels(details))
+      this.#deps.log.warn(
+        { container: watched.name },
+        `a label of a container is ignored: ${problem}. ${fix}`,
+      );
+  }
+
+  /** Forgets the networks of other drivers that no container of an overlay network is attached to. */
+  #dropOthers(): void {
+    const others = this.otherNetworks();
+    for (const [id, { attached }] of this.#containers) {
+      for (const [network, { overlay }] of attached)
+        if (overlay === undefined && !others.has(network)) attached.delete(network);
+      if (attached.size === 0) this.#containers.delete(id);
+    }
+  }
+
+  #retryLater(): void {
+    clearTimeout(this.#retry);
+    if (this.#isClosed) return;
+    this.#retry = setTimeout(() => {
+      for (const [id, { askedAs }] of this.#containers) if (askedAs === '') this.#queue.add(id);
+      this.#ask();
+    }, RETRY_MS);
+  }
+
+  #updateRunning(): void {
+    const cache = new Map<string, NamesOnNetwork>();
+    const namesOn = (network: string): NamesOnNetwork =>
+      getOrInsert(cache, network, () => this.#namesOn(network));
+    const running = new Map<string, RunningContainer>();
+    for (const [id, watched] of this.#containers) {
+      const { name, attached, details, run } = watched;
+      const networks = [...attached.values()].filter(({ overlay }) => overlay !== undefined);
+      if (details === undefined || details.namespace === '' || networks.length === 0) continue;
+      const container: Container = {
+        id,
+        pid: details.pid,
+        hasOtherNetworks: details.networks.length > networks.length,
+        resolverGeneration: run,
+        searchOrder: searchOrder(attached, details, (network) => namesOn(network).names),
+        isIncomplete: otherNetworksOf(watched).some(
+          (network) => !attached.has(network) || !namesOn(network).isComplete,
+        ),
+      };
+      running.set(id, { name, netns: details.namespace, networks, container });
+    }
+    this.running = running;
+  }
+
+  #namesOn(network: string): NamesOnNetwork {
+    const names = new Set<string>();
+    let isComplete = true;
+    for (const { name, attached, details } of this.#containers.values()) {
+      if (!attached.has(network)) continue;
+      isComplete &&= details !== undefined;
+      const aliases = details?.networks.find(({ id }) => id === network)?.aliases ?? [];
+      for (const each of [name, ...aliases]) names.add(each.toLowerCase());
+    }
+    return { names, isComplete };
+  }
+}
+
+function detailsOf(
+  { State, Config, NetworkSettings }: DockerContainer,
+  { labels, imageLabels }: Pick<Details, 'labels' | 'imageLabels'>,
+): Details {
+  const networks = Object.entries(NetworkSettings.Networks).map(
+    ([name, { NetworkID, Aliases, DNSNames, Links, GwPriority, Gateway, IPv6Gateway }]) => ({
+      id: NetworkID,
+      name,
+      aliases: [...Aliases, ...DNSNames],
+      links: Links,
+      priority: GwPriority,
+      gateways: Number(Gateway !== '') + Number(IPv6Gateway !== ''),
+    }),
+  );
+  const namespace = NetworkSettings.SandboxKey;
+  return { pid: State.Pid, namespace, stopSignal: Config.StopSignal, labels, imageLabels, networks };
+}
+
+function isOnOverlay({ attached }: Watched): boolean {
+  return [...attached.values()].some(({ overlay }) => overlay !== undefined);
+}
+
+/** The networks of a container on an overlay network that are not known as overlay networks. */
+function otherNetworksOf(watched: Watched): string[] {
+  if (!isOnOverlay(watched)) return [];
+  return (watched.details?.networks ?? []).flatMap(({ id, name }) =>
+    NAMELESS.has(name) || watched.attached.get(id)?.overlay !== undefined ? [] : [id],
+  );
+}

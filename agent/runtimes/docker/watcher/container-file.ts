@@ -1,0 +1,120 @@
+/**
+ * Stores what Docker reported about the containers of this host: names, aliases, health and network namespaces. With
+ * this file a restarted daemon announces complete records and answers DNS queries before Docker answers, or while
+ * Docker is down.
+ *
+ * A stored container counts as running while its network namespace exists. Docker's first answer corrects the rest.
+ */
+import { existsSync } from 'node:fs';
+import { z } from 'zod';
+import type { Log } from '../../../platform/base/log.ts';
+import { portsSchema, roleSchema, textsSchema } from '../../../overlay/networks/description-schemas.ts';
+import { StateFile } from '../../../platform/store/state-file.ts';
+import type { StateFormat } from '../../../platform/store/state-file.ts';
+
+export const CONTAINERS_FILE = 'containers.json';
+
+const detailsSchema = z.object({
+  pid: z.number(),
+  /** Path of the network namespace. */
+  namespace: z.string(),
+  stopSignal: z.string(),
+  /** The overlayd labels that apply to the container. */
+  labels: z.record(z.string(), z.string()).readonly(),
+  /** The overlayd labels that the image set, and that do not apply. */
+  imageLabels: z.record(z.string(), z.string()).readonly(),
+  networks: z.array(
+    z.object({
+      id: z.string(),
+      name: z.string(),
+      aliases: textsSchema,
+      links: textsSchema.exactOptional(),
+      /** The value of `gw-priority`. */
+      priority: z.number().exactOptional(),
+      /** The number of address families for which the network gives the container a gateway. */
+      gateways: z.number().exactOptional(),
+    }),
+  ),
+});
+export type Details = z.infer<typeof detailsSchema>;
+
+const attachedSchema = z.object({
+  /** Docker's name of the network. */
+  name: z.string(),
+  /** The overlayd network; absent for a network of another driver. */
+  overlay: z.string().exactOptional(),
+  endpoint: z.string(),
+  isInternal: z.boolean().exactOptional(),
+  isSwarm: z.boolean().exactOptional(),
+});
+export type Attached = z.infer<typeof attachedSchema>;
+
+const containerSchema = z.object({
+  id: z.string(),
+  name: z.string(),
+  /** By Docker's ID of the network. */
+  attached: z.record(z.string(), attachedSchema),
+  details: detailsSchema,
+  health: z.string(),
+  isEnding: z.boolean(),
+  isPaused: z.boolean().default(false),
+});
+export type StoredContainer = z.infer<typeof containerSchema>;
+
+/** The announcement of one interface of a container. */
+const macSchema = z.object({
+  container: z.string(),
+  dockerNetwork: z.string(),
+  /** Name of the overlayd network. */
+  network: z.string(),
+  mac: z.string(),
+  info: z.object({
+    ips: textsSchema,
+    name: z.string().exactOptional(),
+    aliases: textsSchema.exactOptional(),
+    ports: portsSchema.exactOptional(),
+    role: roleSchema.exactOptional(),
+  }),
+});
+
+const fileSchema = z.object({
+  containers: z.array(containerSchema),
+  macs: z.array(macSchema),
+});
+type StoredContainers = z.infer<typeof fileSchema>;
+
+const FORMAT: StateFormat<StoredContainers> = {
+  name: CONTAINERS_FILE,
+  subject: 'the list of containers',
+  schema: fileSchema,
+  empty: { containers: [], macs: [] },
+  writing: 'best-effort',
+  ifDamaged: 'ignore',
+  consequence: 'their names are missing until Docker responds',
+};
+
+export class ContainerFile {
+  /** The containers of the last run that are still running. */
+  readonly restored: {
+    readonly containers: StoredContainer[];
+    /** With the ID of the endpoint, and Docker's name of the network. */
+    readonly macs: (z.infer<typeof macSchema> & { readonly id: string; readonly networkName: string })[];
+  };
+  readonly #file: StateFile<StoredContainers>;
+
+  constructor(stateDir: string, log: Pick<Log, 'warn'>) {
+    this.#file = new StateFile(stateDir, FORMAT, log);
+    const stored = this.#file.read();
+    const containers = stored.containers.filter(({ details }) => existsSync(details.namespace));
+    const running = new Map(containers.map(({ id, attached }) => [id, attached]));
+    const macs = stored.macs.flatMap((mac) => {
+      const attached = running.get(mac.container)?.[mac.dockerNetwork];
+      return attached === undefined ? [] : { ...mac, id: attached.endpoint, networkName: attached.name };
+    });
+    this.restored = { containers, macs };
+  }
+
+  write(stored: StoredContainers): void {
+    this.#file.write(stored);
+  }
+}

@@ -1,0 +1,69 @@
+/** Derives a container's role as a backend of services from its labels, its health and the signals that it receives. */
+import { constants } from 'node:os';
+import type { Health } from '../../../../proto/state/values/endpoint.ts';
+import type { Workload } from '../../../overlay/endpoints/endpoint.ts';
+
+const SERVICE = 'overlayd.service';
+const ENDPOINT = 'overlayd.endpoint';
+/** A label of a host name: RFC 1123, section 2.1, and the underscore, which containers' names have. */
+const NAME = /^[a-z0-9_]([a-z0-9_.-]{0,61}[a-z0-9_])?$/i;
+const CHECKED: readonly string[] = ['healthy', 'starting', 'unhealthy'] satisfies Health[];
+const KILL = 9;
+/** The kernel's real-time signals start at 32, but the C library reserves the first two. */
+const SIGRTMIN = 34;
+
+type Labels = Readonly<Record<string, string>>;
+
+/** The service that the container's label names, if the name is valid. */
+export function labelledService(labels: Labels): string | undefined {
+  const name = labels[SERVICE];
+  return name !== undefined && NAME.test(name) ? name : undefined;
+}
+
+export interface ContainerState {
+  /** Docker's health status; empty without a health check. */
+  health: string;
+  /** The container was told to stop, or has exited. */
+  isEnding: boolean;
+  isPaused: boolean;
+}
+
+function healthOf({ health, isEnding, isPaused }: ContainerState): Health {
+  if (isEnding) return 'draining';
+  if (isPaused) return 'paused';
+  return CHECKED.includes(health) ? (health as Health) : 'running';
+}
+
+export function roleOf(labels: Labels, state: ContainerState): NonNullable<Workload['role']> {
+  return {
+    health: healthOf(state),
+    isRoundRobin: labels[ENDPOINT] === 'dnsrr',
+    isLabelled: labelledService(labels) !== undefined,
+  };
+}
+
+/** Describes the labels that have invalid values. */
+export function labelProblems(labels: Labels): string[] {
+  const { [SERVICE]: service, [ENDPOINT]: endpoint = 'vip' } = labels;
+  return [
+    ...(service === undefined || NAME.test(service)
+      ? []
+      : [
+          `${SERVICE}="${service}" is not a valid name: use up to 63 letters, digits, dots, dashes and underscores`,
+        ]),
+    ...(['vip', 'dnsrr'].includes(endpoint) ? [] : [`${ENDPOINT}="${endpoint}" is neither vip nor dnsrr`]),
+  ];
+}
+
+/** Whether a signal number ends a container. `stopSignal` has a form such as `SIGTERM`, `TERM`, `15` or `SIGRTMIN+3`. */
+export function isEnd(signal: string, stopSignal: string): boolean {
+  return [KILL, signalNumber(stopSignal === '' ? 'TERM' : stopSignal)].includes(Number(signal));
+}
+
+function signalNumber(name: string): number | undefined {
+  if (/^\d+$/.test(name)) return Number(name);
+  const plain = name.toUpperCase().replace(/^SIG/, '');
+  const [, more] = /^RTMIN(?:\+(\d+))?$/.exec(plain) ?? [];
+  if (plain.startsWith('RTMIN')) return SIGRTMIN + Number(more ?? 0);
+  return (constants.signals as Readonly<Record<string, number>>)[`SIG${plain}`];
+}

@@ -1,0 +1,134 @@
+/** Tokens in the configuration and on the command line: how they are read, and that they are never shown. */
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import tap from 'tap';
+import { OverlaydError } from '../../../../agent/platform/base/errors.ts';
+import { createLog } from '../../../../agent/platform/base/log.ts';
+import { loadConfig } from '../../../../agent/platform/config/load.ts';
+import type { Sources } from '../../../../agent/platform/config/load.ts';
+import { reloadableChanges } from '../../../../agent/platform/config/reload.ts';
+import type { RunConfig } from '../../../../agent/platform/config/run-config.ts';
+import { readToken } from '../../../../agent/platform/config/token.ts';
+import { checkMembership } from '../../../../agent/cluster/enrolment/findings.ts';
+import { prepareCluster } from '../../../../agent/cluster/enrolment/start.ts';
+import { encodeToken } from '../../../../proto/enrolment/token.ts';
+import { Secret } from '../../../../proto/tunnel/secret.ts';
+import { inProcess } from '../../platform/cli/overlayd.ts';
+import { machine } from '../../platform/config/machine.ts';
+
+function tokenWith(byte: number): string {
+  return encodeToken({
+    isReusable: false,
+    clusterPrefix: '7f3c9a02',
+    secret: new Secret(Uint8Array.from({ length: 16 }, (_, i) => byte + i)),
+    issuers: [{ keyHex: 'ab'.repeat(32), addr: { ip: '192.0.2.9', port: 7000 } }],
+  });
+}
+
+const TOKEN = tokenWith(1);
+/** The part of the text that encodes the secret. */
+const SECRET = TOKEN.slice(13, 32);
+const NO_STATE = { 'state-dir': '/nonexistent/overlayd' };
+
+async function load(flags: Sources['flags'], more: Partial<Sources> = {}): Promise<RunConfig> {
+  const sources = { flags: { ...NO_STATE, ...flags }, environment: {}, configFile: undefined, ...more };
+  return (await loadConfig(sources, machine())).config;
+}
+
+async function errorOf(flags: Sources['flags']): Promise<OverlaydError> {
+  const error: unknown = await load(flags).catch((thrown: unknown) => thrown);
+  if (error instanceof OverlaydError) return error;
+  throw new Error('the configuration was accepted');
+}
+
+void tap.test('a token is a value of join in flag, environment and file', async (t) => {
+  const configFile = join(t.testdir({ 'overlayd.yaml': `join: [${TOKEN}, other]\n` }), 'overlayd.yaml');
+  const configs = await Promise.all([
+    load({ join: [TOKEN, 'other'] }),
+    load({}, { environment: { OVERLAYD_JOIN: `${TOKEN} other` } }),
+    load({}, { configFile }),
+  ]);
+  for (const { token, join: seeds, settings } of configs) {
+    t.equal(token, TOKEN);
+    t.strictSame(seeds, [
+      { host: '192.0.2.9', port: 7000 },
+      { host: 'other', port: 7946 },
+    ]);
+    t.strictSame(settings.find(({ key }) => key === 'join')?.value, [
+      `ovd1.${readToken(TOKEN).id}…`,
+      'other',
+    ]);
+  }
+  t.strictSame(reloadableChanges(configs[0], await load({ join: [tokenWith(2), 'other'] })), ['join']);
+  const names = ['ovd1.example.com', 'ovd1.internal', 'ovd1.lan:7000'];
+  t.match(await load({ join: names }), { token: undefined, join: { length: 3 } }, 'host names stay seeds');
+});
+
+void tap.test('a damaged token is an error that does not quote it', async (t) => {
+  const replaced = (at: number, text: string): string => TOKEN.slice(0, at) + text + TOKEN.slice(at + 1);
+  const cut = [TOKEN.slice(0, 40), TOKEN.slice(1), TOKEN.slice(5), `${TOKEN}.`, 'ovd1.'];
+  for (const text of [...cut, replaced(50, '!'), replaced(50, '.'), replaced(50, ' '), replaced(3, '2')]) {
+    const error = await errorOf({ join: [text] });
+    t.match(error, { code: 'OVL_TOKEN_INVALID', exitCode: 2, message: /^--join: / });
+    const { status, stderr } = await inProcess(['join', text, '--socket', '/nonexistent/socket']);
+    t.match({ status, stderr }, { status: 2, stderr: /OVL_TOKEN_INVALID/ });
+    t.notMatch(error.message + stderr, SECRET);
+  }
+});
+
+void tap.test('a token in the wrong place is not repeated', async (t) => {
+  t.match((await errorOf({ 'advertise-addr': TOKEN })).message, 'got "ovd1.…"');
+  t.match((await inProcess([TOKEN])).stderr, "unknown command 'ovd1.…'");
+  let lines = '';
+  const log = createLog({ level: 'info', format: 'json' }, { write: (line) => void (lines += line) });
+  log.info({ path: `/v1/${TOKEN}`, addr: 'ovd1.internal' }, `got ${TOKEN}`);
+  t.match(JSON.parse(lines), { path: '/v1/ovd1.…', addr: 'ovd1.internal', msg: 'got ovd1.…' });
+});
+
+void tap.test('options that contradict each other', async (t) => {
+  t.match((await errorOf({ join: [TOKEN, tokenWith(2)] })).message, /more than one token/);
+  t.match((await errorOf({ join: [TOKEN], init: true })).message, /^--init: /);
+  t.match((await errorOf({ encrypted: true })).message, /an option of init/);
+  const networks = ['name=secret,vni=7,encrypted'];
+  t.equal((await errorOf({ networks })).code, 'OVL_KEYRING_MISSING');
+  await t.resolves(load({ networks, init: true }));
+  await t.resolves(load({ networks, 'state-dir': t.testdir({ 'cluster.json': '{"version":1}' }) }));
+});
+
+void tap.test('without a daemon, a request is stored for the next start', async (t) => {
+  const stateDir = t.testdir({ identity: 'old' });
+  const file = join(stateDir, 'cluster.json');
+  const socket = ['--socket', '/nonexistent/socket'];
+  t.match(await inProcess(['init', ...socket]), { status: 3 }, 'unless the socket may be mistyped');
+  t.match(await inProcess(['init', '--encrypted', ...socket, '--state-dir', stateDir]), {
+    status: 0,
+    stdout: /Now run "overlayd run"/,
+  });
+  t.match(JSON.parse(readFileSync(file, 'utf8')), { request: { type: 'init', encrypted: true } });
+  t.equal(prepareCluster(await load({ 'state-dir': stateDir })).mode, 'closed');
+
+  writeFileSync(file, JSON.stringify({ version: 1, request: { type: 'forget' } }));
+  const start = prepareCluster(await load({ 'state-dir': stateDir, init: true }));
+  t.strictSame(
+    start,
+    { mode: 'closed', configured: undefined },
+    'an interrupted "leave --forget" is completed',
+  );
+  t.notOk(existsSync(join(stateDir, 'identity')));
+});
+
+void tap.test('the doctor names hosts that dropped out, and revocations in dispute', async (t) => {
+  const host = { name: 'd', keyHex: '', invitationId: undefined, admittedMs: 0 };
+  const revocations = [{ name: 'a', byName: 'c', accepted: 'there' as const }];
+  const node = {
+    joining: undefined,
+    cluster: { id: '0'.repeat(32), founder: host, isEncryptedByDefault: false },
+    droppedHosts: () => [{ ...host, invitedBy: { name: 'c', keyHex: '' } }],
+    disputes: () => [{ host: 'e', revocations, refusal: undefined }],
+  };
+  t.match(checkMembership(node, 'b', TOKEN), [
+    { what: /is for cluster 7f3c9a02, but this host is a member of cluster 00000000/ },
+    { what: /"d" is not a member.*"c" was revoked/, cure: /overlayd invite/ },
+    { severity: 'error', what: /only "e" applies the revocation of "a" by "c"/, cure: /leave --forget/ },
+  ]);
+});

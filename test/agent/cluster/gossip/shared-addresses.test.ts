@@ -1,0 +1,57 @@
+import tap from 'tap';
+import { Notices } from '../../../../agent/platform/base/notices.ts';
+import { SharedAddresses } from '../../../../agent/cluster/gossip/shared-addresses.ts';
+import type { Sighting } from '../../../../agent/cluster/gossip/shared-addresses.ts';
+import { recordingLog } from '../../recording-log.ts';
+
+const at = (name: string, incarnation: number, port = 7946): Sighting => ({
+  name,
+  addr: { ip: '10.0.2.15', port },
+  incarnation,
+});
+
+function bench() {
+  const { log, lines } = recordingLog();
+  const notices = new Notices();
+  return {
+    seen: new SharedAddresses({ member: () => undefined }, notices, log),
+    lines,
+    findings: () => notices.recent(0),
+  };
+}
+
+void tap.test('two hosts that live on at one address are named, once', async (t) => {
+  const { seen, lines, findings } = bench();
+  seen.note(0, at('b', 1));
+  seen.note(0, at('a', 1));
+  seen.note(0, at('c', 1, 7947));
+  t.strictSame(findings(), [], 'perhaps a new name of that host');
+  for (const incarnation of [2, 3]) {
+    seen.note(0, at('b', incarnation));
+    seen.note(0, at('a', incarnation));
+  }
+  t.match(findings(), [
+    { check: 'address', severity: 'error', what: /^a and b both announce .* 10\.0\.2\.15/ },
+  ]);
+  t.equal(lines.length, 1);
+});
+
+void tap.test('a host that was renamed is not taken for two', async (t) => {
+  const { seen, findings } = bench();
+  seen.note(0, at('old', 5));
+  seen.note(0, at('new', 1));
+  seen.note(0, at('old', 5));
+  seen.note(0, at('new', 2));
+  seen.noteLeft(at('new', 2));
+  seen.note(0, at('old', 6));
+  t.strictSame(findings(), []);
+});
+
+void tap.test('another host at our own address', async (t) => {
+  const { seen, findings } = bench();
+  seen.note(0, at('other', 1), 'self');
+  seen.note(0, at('other', 1), 'self');
+  t.strictSame(findings(), [], 'perhaps our own name of before');
+  seen.note(0, at('other', 2), 'self');
+  t.match(findings(), [{ what: /^other and self both/ }]);
+});

@@ -1,0 +1,43 @@
+/** Looks at counters only while frames go out. */
+import { mock } from 'node:test';
+import t from 'tap';
+import type { Core } from '../../../../agent/datapath/dataplane/core.ts';
+import { Traffic } from '../../../../agent/datapath/dataplane/traffic.ts';
+
+void t.test('begins with the first frame, and ends after a pause', (test) => {
+  mock.timers.enable({ apis: ['setTimeout'] });
+  test.teardown(() => mock.timers.reset());
+  let nowMs = 1_000;
+  const clock = mock.method(performance, 'now', () => nowMs);
+  test.teardown(() => clock.mock.restore());
+  const pass = (ms: number): void => {
+    for (const end = nowMs + ms; nowMs < end;) {
+      nowMs += 200;
+      mock.timers.tick(200);
+    }
+  };
+  const view = new DataView(new ArrayBuffer(16));
+  const send = (frames: number): void => view.setUint32(8, frames, true);
+  const core = { view, constants: { COUNTER_BASE: 0, COUNTER_TO_TUNNEL: 1 } } as unknown as Core;
+  let looks = 0;
+  const traffic = new Traffic(() => [core]);
+  traffic.active.watch(() => looks++);
+  pass(1_000);
+  test.equal(looks, 0, 'silence');
+  send(5);
+  traffic.begin();
+  traffic.begin();
+  test.equal(looks, 1, 'at once');
+  pass(1_000);
+  test.equal(looks, 6);
+  send(6);
+  pass(5_000);
+  const after = looks;
+  test.ok(after > 11 && after < 20, `ended after ${after} looks`);
+  pass(1_000);
+  test.equal(looks, after);
+  traffic.begin();
+  test.equal(looks, after + 1, 'and begins again');
+  traffic.end();
+  test.end();
+});

@@ -1,0 +1,223 @@
+/** Each trap of Docker's macvlan driver, as Docker's API would show it; a sound set-up finds nothing. */
+import tap from 'tap';
+import { checkDocker } from '../../../../agent/inspect/doctor/docker-checks.ts';
+import type { OwnFacts } from '../../../../agent/inspect/doctor/docker-checks.ts';
+import type { DockerFacts, DockerNetwork } from '../../../../agent/inspect/doctor/docker-facts.ts';
+import type { OwnNetwork } from '../../../../agent/inspect/doctor/own-networks.ts';
+
+const OVERLAY: OwnNetwork = {
+  name: 'overlay',
+  tap: 'tap0',
+  subnets: [
+    {
+      subnet: '10.42.0.0/16',
+      gateway: '10.42.0.1',
+      ipRange: '10.42.1.0/24',
+      isGiven: true,
+      ranges: [],
+    },
+  ],
+  hasEgress: true,
+  mtu: 1450,
+  persistent: true,
+  peers: 2,
+};
+const OWN: OwnFacts = { networks: [OVERLAY], known: [], ports: [4789, 7946], remote: [] };
+
+/** No gateway leads out of it. */
+const CLOSED: OwnFacts = {
+  ...OWN,
+  networks: [{ ...OVERLAY, subnets: [{ ...OVERLAY.subnets[0]!, gateway: undefined }], hasEgress: false }],
+};
+
+const SOUND: DockerNetwork = {
+  name: 'ov',
+  driver: 'macvlan',
+  internal: false,
+  options: { parent: 'tap0', macvlan_mode: 'vepa' },
+  overlay: 'ov',
+  ipamDriver: 'default',
+  ipam: [{ subnet: '10.42.0.0/16', gateway: '10.42.0.1', ipRange: '10.42.1.0/24', reserved: [] }],
+};
+const ENDPOINT = { container: 'web', network: 'ov', mac: '02:42:0a:2a:01:02', ips: ['10.42.1.2'], mtu: 1450 };
+
+function docker(network: Partial<DockerNetwork>, more: Partial<DockerFacts> = {}): DockerFacts {
+  return { swarmDataPort: undefined, networks: [{ ...SOUND, ...network }], endpoints: [ENDPOINT], ...more };
+}
+
+const options = (more: Record<string, string>) => ({ options: { ...SOUND.options, ...more } });
+
+void tap.test('a sound set-up, and networks that are none of ours: nothing', async (t) => {
+  t.strictSame(checkDocker(docker({}), OWN), []);
+  t.strictSame(checkDocker(docker({ driver: 'bridge', options: {} }), OWN), []);
+  t.strictSame(checkDocker(docker({ options: { parent: 'eth0' } }), OWN), []);
+  t.strictSame(checkDocker(docker({ internal: true }), CLOSED), []);
+  const driver = docker({ driver: 'overlayd', ipamDriver: 'overlayd', options: {} });
+  t.strictSame(checkDocker(driver, { ...OWN, known: [{ name: 'ov', subnet: '10.42.0.0/16' }] }), []);
+});
+
+const CASES: [
+  name: string,
+  docker: DockerFacts,
+  own: OwnFacts,
+  check: string,
+  severity: string,
+  what: RegExp,
+  cure: RegExp,
+][] = [
+  [
+    'a bridge that carries parent=',
+    docker({ driver: 'bridge', name: 'macvlan' }),
+    OWN,
+    'docker-t1',
+    'error',
+    /"macvlan" is a bridge\. The bridge driver ignores parent=tap0/,
+    /docker network create -d macvlan -o parent=tap0 -o macvlan_mode=vepa --subnet 10\.42\.0\.0\/16 --gateway 10\.42\.0\.1 --ip-range 10\.42\.1\.0\/24 macvlan/,
+  ],
+  [
+    'swarm on the same ports',
+    docker({}, { swarmDataPort: 4789 }),
+    OWN,
+    'docker-t3',
+    'error',
+    /port 4789 and 7946/,
+    /--data-port/,
+  ],
+  [
+    'passthru',
+    docker(options({ macvlan_mode: 'passthru' })),
+    OWN,
+    'docker-t4',
+    'warn',
+    /one container/,
+    /vepa/,
+  ],
+  [
+    'private',
+    docker(options({ macvlan_mode: 'private' })),
+    OWN,
+    'docker-t4',
+    'warn',
+    /cannot reach each other/,
+    /vepa/,
+  ],
+  ['bridge', docker({ options: { parent: 'tap0' } }), OWN, 'docker-t4', 'info', /bypassing overlayd/, /vepa/],
+  [
+    'the TAP is gone',
+    docker({}),
+    { ...OWN, networks: [{ ...OVERLAY, mtu: undefined, persistent: undefined }] },
+    'docker-t5',
+    'error',
+    /tap0, which does not exist/,
+    /Before=docker\.service/,
+  ],
+  [
+    'the TAP is not persistent',
+    docker({}),
+    { ...OWN, networks: [{ ...OVERLAY, persistent: false }] },
+    'docker-t5',
+    'error',
+    /not persistent/,
+    /overlayd/,
+  ],
+  [
+    'an MTU that macvlan ignores',
+    docker(options({ 'com.docker.network.driver.mtu': '1300' })),
+    OWN,
+    'docker-t6',
+    'warn',
+    /ignores/,
+    /mtu=1300/,
+  ],
+  [
+    'a container from before',
+    docker({}, { endpoints: [{ ...ENDPOINT, mtu: 1400 }] }),
+    OWN,
+    'docker-t6',
+    'info',
+    /web on "ov" still has MTU 1400/,
+    /Restart the containers/,
+  ],
+  [
+    'Docker makes up a gateway',
+    docker({}),
+    CLOSED,
+    'docker-t6',
+    'info',
+    /"ov" was created without --internal, .*containers that are also on another network may lose their default route/,
+    /^Remove its containers \(web\), then: docker network rm ov; docker network create .* --internal /,
+  ],
+  [
+    'Docker makes up a gateway, and a container has another way out',
+    docker({}, { endpoints: [ENDPOINT, { ...ENDPOINT, network: 'web_default' }] }),
+    CLOSED,
+    'docker-t6',
+    'warn',
+    /: web, also on another network, may have lost the default route/,
+    / --internal /,
+  ],
+  [
+    'Docker shows the subnet of another network',
+    docker({ name: 'green', overlay: 'green', driver: 'overlayd', ipamDriver: 'overlayd' }),
+    { ...OWN, known: [{ name: 'green', subnet: '10.79.80.0/20' }] },
+    'docker-subnet',
+    'warn',
+    /Docker shows 10\.42\.0\.0\/16 for network "green", but its containers are in 10\.79\.80\.0\/20/,
+    /docker network rm green; docker network create -d overlayd --ipam-driver overlayd --subnet 10\.79\.80\.0\/20 green$/,
+  ],
+  [
+    'a VLAN of the TAP',
+    docker(options({ parent: 'tap0.10' })),
+    OWN,
+    'docker-t7',
+    'warn',
+    /VLAN 10 of tap0/,
+    /1446/,
+  ],
+  [
+    'an address that another host has too',
+    docker({}),
+    {
+      ...OWN,
+      remote: [{ network: 'overlay', mac: '02:00:00:00:00:07', ips: ['10.42.1.2'], owner: 'host-b' }],
+    },
+    'docker-t8',
+    'error',
+    /container web has address 10\.42\.1\.2, which 02:00:00:00:00:07 on host-b has too/,
+    /--ip-range/,
+  ],
+];
+for (const [name, facts, own, check, severity, what, cure] of CASES) {
+  void tap.test(name, async (t) => {
+    t.match(checkDocker(facts, own), [{ check, severity, what, cure }]);
+    t.equal(checkDocker(facts, own).length, 1);
+  });
+}
+
+void tap.test('options of the bridge driver on an overlayd network', async (t) => {
+  const given = {
+    host_binding_ipv4: '127.0.0.1',
+    enable_icc: 'false',
+    enable_ip_masquerade: 'true',
+    name: 'br0',
+  };
+  const all = Object.fromEntries(
+    Object.entries(given).map(([key, value]) => [`com.docker.network.bridge.${key}`, value]),
+  );
+  const found = checkDocker(docker({ driver: 'overlayd', options: { ...all, mesh: '' } }), OWN);
+  t.strictSame(
+    found.map(({ severity }) => severity),
+    ['warn', 'warn', 'info', 'info'],
+  );
+  t.match(found[0], {
+    check: 'docker-option',
+    what: /host_binding_ipv4=127\.0\.0\.1 has no effect on network "ov"/,
+  });
+  t.strictSame(checkDocker(docker({ driver: 'bridge', options: all }), OWN), []);
+});
+
+void tap.test('containers that were not examined are mentioned', async (t) => {
+  t.match(checkDocker(docker({}, { skipped: 3 }), OWN), [
+    { check: 'limits', severity: 'info', what: / 3 oldest / },
+  ]);
+});

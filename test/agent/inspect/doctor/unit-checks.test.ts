@@ -1,0 +1,54 @@
+import tap from 'tap';
+import { judgeUnits } from '../../../../agent/inspect/doctor/unit-checks.ts';
+
+const unit = (id: string, load: string, active: string, after = ''): string =>
+  `Id=${id}\nLoadState=${load}\nActiveState=${active}\nAfter=${after}`;
+const docker = unit('docker.service', 'loaded', 'active', 'network.target overlayd.service');
+const own = unit('overlayd.service', 'loaded', 'active');
+const checks = (units: readonly string[], hasDriver = true): string[] =>
+  judgeUnits(units.join('\n\n'), { hasDriver, isDaemonUp: true }).map(({ check }) => check);
+
+void tap.test('who answers Docker while overlayd is down', (t) => {
+  const standby = (load: string, active: string): string => unit('overlayd-standby.socket', load, active);
+  t.strictSame(checks([docker, own, standby('loaded', 'active')]), []);
+  t.strictSame(checks([docker, own, standby('loaded', 'inactive')]), ['docker-standby']);
+  t.strictSame(
+    checks([docker, own, standby('loaded', 'inactive')], false),
+    [],
+    'without a driver nobody asks',
+  );
+  const [finding] = judgeUnits([docker, own, standby('not-found', 'inactive')].join('\n\n'), {
+    hasDriver: true,
+    isDaemonUp: true,
+  });
+  t.match(finding?.cure, /^npm run install-host; /, 'the units of an earlier version');
+  t.strictSame(
+    checks([docker, unit('overlayd.service', 'not-found', 'inactive')]),
+    ['docker-t5'],
+    'only the missing unit',
+  );
+  t.end();
+});
+
+void tap.test('the fix for the start at boot depends on the state of the unit', (t) => {
+  const cures = (dockerUnit: string, ownUnit: string, isDaemonUp: boolean): (string | undefined)[] =>
+    judgeUnits(`${dockerUnit}\n\n${ownUnit}`, { hasDriver: false, isDaemonUp }).map(({ cure }) => cure);
+  const alone = unit('docker.service', 'loaded', 'active', 'network.target');
+  const installed = (active: string, file: string): string =>
+    `${unit('overlayd.service', 'loaded', active)}\nUnitFileState=${file}`;
+  t.strictSame(cures(alone, installed('inactive', 'disabled'), true), [], 'overlayd runs in the foreground');
+  t.strictSame(cures(alone, installed('inactive', 'disabled'), false), ['systemctl enable --now overlayd']);
+  t.strictSame(cures(docker, installed('active', 'disabled'), true), ['systemctl enable overlayd']);
+  t.strictSame(cures(docker, installed('active', 'enabled'), true), []);
+  t.match(cures(alone, installed('active', 'enabled'), true), [/Before=docker\.service/]);
+  t.match(cures(alone, unit('overlayd.service', 'masked', 'inactive'), false), [/unmask/]);
+  t.match(cures(alone, unit('overlayd.service', 'not-found', 'inactive'), true), [/install-host/]);
+  t.end();
+});
+
+void tap.test('overlayd starts before Docker', (t) => {
+  const alone = unit('docker.service', 'loaded', 'active', 'network.target');
+  t.strictSame(checks([alone], false), ['docker-t5']);
+  t.strictSame(checks([unit('docker.service', 'not-found', 'inactive')]), [], 'no Docker of systemd’s');
+  t.end();
+});

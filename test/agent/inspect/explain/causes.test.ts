@@ -1,0 +1,103 @@
+/** Causes of `explain` that take too long to bring about with real daemons. The packet core's verdict is given. */
+import t from 'tap';
+import type { TrialOutcome } from '../../../../agent/datapath/dataplane/trial.ts';
+import { ExplainFeature } from '../../../../agent/inspect/explain/feature.ts';
+import type { ExplainOptions } from '../../../../agent/inspect/explain/feature.ts';
+import type { ExplainNetwork } from '../../../../agent/inspect/explain/networks.ts';
+import type { Explanation } from '../../../../agent/inspect/explain/schemas.ts';
+import { fromHex } from '../../../../proto/bytes.ts';
+import { encodeEndpoint } from '../../../../proto/state/values/endpoint.ts';
+
+const SINCE = '2030-01-01T00:00:00Z';
+const NETWORK: ExplainNetwork = {
+  id: 'id',
+  index: 0,
+  name: 'blue',
+  vni: 7,
+  encrypted: true,
+  internal: false,
+  routed: false,
+  tap: 'tap0',
+  subnets: ['10.1.0.0/16'],
+  hostGateways: ['10.1.0.1'],
+  gateways: ['10.1.0.1'],
+};
+const ENDPOINTS = [
+  { owner: 'a', mac: 2, ips: ['10.1.0.2'], name: 'client' },
+  { owner: 'b', mac: 3, ips: ['10.1.0.3'], name: 'web' },
+];
+const NOT_ROUTED: TrialOutcome = { reason: 'not-routed', sent: [], written: [] };
+
+/** Asks host a. Host b has no session with it, and host c has been down for long. */
+async function explain(from: string, to: string, outcome = NOT_ROUTED): Promise<Explanation> {
+  const expired = encodeEndpoint({
+    mobility: 0,
+    flags: 0,
+    claims: [{ sinceMs: 0, isAssigned: true }],
+    ips: ['10.1.0.4'],
+    name: 'shop-db-1',
+    aliases: ['db'],
+  });
+  const options = {
+    self: 'a',
+    hasHostLink: true,
+    networks: () => [NETWORK],
+    containers: () => [],
+    local: { endpoints: () => [], guarded: { onPort: () => undefined } },
+    dataplane: {
+      taps: new Map([[0, { name: 'tap0' }]]),
+      fdb: () => [],
+      hostLink: { routerMac: 1, port: 99 },
+      trial: () => ({ fromPort: () => outcome }),
+    },
+    view: {
+      endpoints: () => ENDPOINTS,
+      winners: () => [],
+      named: () => [],
+      ipOwner: (_: number, ip: string) => ENDPOINTS.find(({ ips }) => ips.includes(ip)),
+      vtep: () => undefined,
+    },
+    state: { hiddenRecords: () => [{ owner: 'c', key: fromHex('000000000004'), value: expired }] },
+    swim: { self: { name: 'a' }, members: () => [], member: () => undefined },
+    links: {
+      sessions: () => [{ peer: 'b', lastError: 'no common cluster key' }],
+      relays: { relayOf: () => undefined },
+    },
+    downHosts: { list: () => [{ name: 'c', addr: '192.0.2.3', since: SINCE }] },
+    gossip: { onMessages: () => undefined },
+  } as unknown as ExplainOptions;
+  const [route] = new ExplainFeature(options).routes;
+  return (await route!.handle({ parameters: {}, query: { from, to }, body: undefined })) as Explanation;
+}
+
+void t.test('a container of a host whose records have expired', async (test) => {
+  const down = {
+    arrives: false,
+    legs: [{ cause: 'host-down', detail: `shop-db-1 is on c, which is down since ${SINCE}.` }],
+  };
+  for (const name of ['shop-db-1', 'db', '10.1.0.4']) test.match(await explain('client', name), down, name);
+  test.match(await explain('shop-db-1', 'client'), down);
+  test.match(await explain('client', 'nobody').catch((error: unknown) => error), {
+    exitCode: 5,
+    hint: /^c is down and could not be searched/,
+  });
+});
+
+void t.test('no encrypted session, with the error of the handshake', async (test) => {
+  const sent = [{ ip: '192.0.2.2', vni: 7, frame: fromHex('000000000003') }];
+  test.match(await explain('client', '10.1.0.3', { sent, written: [] }), {
+    arrives: false,
+    legs: [
+      {
+        outcome: 'dropped',
+        reason: 'no-session',
+        detail: /with b: the two hosts have no cluster key in common/,
+      },
+    ],
+  });
+});
+
+void t.test('each cause of not-routed has its own message', async (test) => {
+  test.match((await explain('client', '192.0.2.80')).legs, [{ cause: 'no-outbound-access' }]);
+  test.match((await explain('client', '224.0.0.9')).legs, [{ cause: 'not-a-host' }]);
+});

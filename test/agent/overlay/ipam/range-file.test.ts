@@ -1,0 +1,101 @@
+import { existsSync, mkdirSync, readFileSync, readdirSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import tap from 'tap';
+import { RangeFile } from '../../../../agent/overlay/ipam/range-file.ts';
+import { createLog } from '../../../../agent/platform/base/log.ts';
+import { parseBlock } from '../../../../proto/ipam/block.ts';
+import { RangeCluster } from '../../../sim/range-cluster.ts';
+
+const subnet = parseBlock('10.42.0.0/16')!.block;
+const log = createLog({ level: 'error', format: 'json' }, { write: () => undefined });
+
+void tap.test('what a host holds comes back as it was; a damaged file is put aside', (t) => {
+  const made = new RangeCluster(1, 2, { subnet, leaseMs: 86_400_000 });
+  for (const host of made.hosts) made.start(host);
+  for (const host of made.hosts) made.reportAlive(host);
+  const [a, b] = made.hosts;
+  a!.pool!.create(0);
+  for (let i = 0; i < 100 && !made.take(b!); i++) {
+    made.reportAlive(a!);
+    made.run(50);
+  }
+  const directory = t.testdir();
+  const pool = { id: '0'.repeat(32), family: 4, subnet } as const;
+  const file = new RangeFile(directory, pool, log);
+  t.equal(file.read(), undefined, 'none yet');
+  const { saved: holding, used } = a!.disk!;
+  t.ok(holding.replicas.size > 0, 'with a copy of the other');
+  const addresses = [...used, subnet.base + 9n, subnet.base + 10n, subnet.base + 77n];
+  const holders = new Map([[subnet.base + 9n, { name: 'web', isFixed: false }]]);
+  const past = new Map([
+    [subnet.base + 12n, { name: 'db', isFixed: true }],
+    [subnet.base + 11n, { name: '', isFixed: false }],
+  ]);
+  file.write({ holding, used: addresses, reclaimed: [subnet.base + 5n], holders, past });
+  const read = file.read()!;
+  t.strictSame(read.holding, holding);
+  t.strictSame([...read.used], addresses);
+  t.strictSame([...read.reclaimed], [subnet.base + 5n]);
+  t.strictSame([...read.holders], [...holders]);
+  t.strictSame([...read.past], [...past], 'in the same order');
+  const path = join(directory, 'ranges', `${pool.id}-4.json`);
+  t.equal(statSync(path).mode & 0o777, 0o600);
+  const {
+    holders: _,
+    past: __,
+    ...earlier
+  } = JSON.parse(readFileSync(path, 'utf8')) as object & {
+    readonly holders: unknown;
+    readonly past: unknown;
+  };
+  writeFileSync(path, JSON.stringify(earlier));
+  t.match(file.read(), { holders: new Map(), past: new Map() }, 'of a version that did not keep them');
+  const other = parseBlock('10.43.0.0/16')!.block;
+  t.equal(new RangeFile(directory, { ...pool, subnet: other }, log).read(), undefined, 'of another subnet');
+  for (const text of ['', '{', '{"version":1}', '[]']) {
+    writeFileSync(path, text);
+    t.equal(file.read(), undefined, text);
+    t.notOk(existsSync(path));
+  }
+  t.strictSame(readdirSync(join(directory, 'ranges')), [`${pool.id}-4.json.damaged`]);
+  t.end();
+});
+
+void tap.test('the file keeps the names of released versions', (t) => {
+  const directory = t.testdir();
+  const pool = { id: '0'.repeat(32), family: 4, subnet } as const;
+  const guardian = { name: 'b', life: 5, ledger: 6 };
+  const gift = { id: 1, block: '10.42.128.0/17', to: 'b', life: 5, session: 2, isFirst: true };
+  const taken = { id: 7, donor: 'c', donorLife: 8, donorRev: 9 };
+  const estate = { rev: 3, isRoot: true, own: ['10.42.0.0/17'], closed: [4], docker: ['10.42.1.0/24'] };
+  const full = { ...estate, guardians: [guardian], gifts: [gift], taken: [taken] };
+  const flags = { isRegistered: true, isPromised: false, isOver: true, isWanted: false };
+  const ward = { life: 5, session: 2, beat: 1, estate: full, fromRev: 2, ...flags };
+  const content = {
+    version: 1,
+    subnet: '10.42.0.0/16',
+    holding: {
+      session: 1,
+      ledger: 2,
+      life: 3,
+      lineage: { atMs: 4, origin: 'a' },
+      estate: full,
+      isSettled: true,
+      retained: ['b'],
+      wards: { b: ward },
+    },
+    used: [['10.42.0.2', 1]],
+    reclaimed: [],
+    holders: [],
+    past: [],
+  };
+  const path = join(directory, 'ranges', `${pool.id}-4.json`);
+  mkdirSync(join(directory, 'ranges'));
+  writeFileSync(path, JSON.stringify(content));
+  const file = new RangeFile(directory, pool, log);
+  const read = file.read()!;
+  t.match(read.holding.allocation, { backupHosts: [{ name: 'b', incarnation: 5, storeId: 6 }] });
+  file.write(read);
+  t.strictSame(JSON.parse(readFileSync(path, 'utf8')), content);
+  t.end();
+});

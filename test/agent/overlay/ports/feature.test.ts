@@ -1,0 +1,180 @@
+/** What people are told of ports that are closed. */
+import t from 'tap';
+import { PortsFeature } from '../../../../agent/overlay/ports/feature.ts';
+import type { PortsOptions } from '../../../../agent/overlay/ports/feature.ts';
+import { meshPorts } from '../../../../agent/overlay/ports/mesh-ports.ts';
+import type { MeshNetwork } from '../../../../agent/overlay/ports/mesh-ports.ts';
+import { portsFindings } from '../../../../agent/overlay/ports/findings.ts';
+import { wantedText } from '../../../../agent/overlay/ports/wanted-text.ts';
+import { MemoryEndpoints, containerEndpoint } from '../../endpoint-source.ts';
+import { recordingLog } from '../../recording-log.ts';
+
+const NETWORKS: Readonly<Record<string, { name: string; internal: boolean }>> = {
+  blue: { name: 'blue', internal: false },
+  inner: { name: 'inner', internal: true },
+};
+const OVERLAP = { why: 'the subnet of network "blue" overlaps a route', cure: 'Choose another subnet.' };
+const http = { protocol: 'tcp', port: 80, hostPort: 8080, hostPortEnd: 8080 } as const;
+
+const endpoint = (id: string, network: string, hasOtherNetworks = false) =>
+  containerEndpoint(id, network, `/run/docker/netns/${id}`, hasOtherNetworks);
+
+function setUp(exits: readonly (4 | 6)[], hasHostLink: boolean, mesh: Partial<PortsOptions['mesh']> = {}) {
+  const endpoints = new MemoryEndpoints();
+  const { log, lines } = recordingLog();
+  const feature = new PortsFeature({
+    endpoints,
+    gateway: {
+      refresh: async () => undefined,
+      setPortForwarding: () => undefined,
+      whyNoGateway: () => (exits.length === 0 ? OVERLAP : undefined),
+    },
+    egress: { expected: () => [...exits] },
+    network: (id) => NETWORKS[id],
+    mesh: {
+      limits: [],
+      isRestoring: false,
+      networks: [],
+      ports: new Map(),
+      isMeshPort: () => false,
+      update: () => undefined,
+      targets: () => [],
+      choose: () => Promise.reject(new Error('no network has ports on all hosts')),
+      ...mesh,
+    },
+    services: {
+      list: () => [],
+      change: () => undefined,
+      close: () => undefined,
+    },
+    meshChanges: [],
+    othersWith: () => [],
+    unread: () => [],
+    source: () => '192.0.2.1',
+    hasHostLink,
+    log,
+  });
+  const start = async (id: string, network: string, hasOtherNetworks = false) => {
+    const { workload, ...attached } = endpoint(id, network, hasOtherNetworks);
+    await endpoints.set(id, attached);
+    await endpoints.update(id, { wantedPorts: wantedText([http]), portRequest: { ports: [http] } });
+    await endpoints.update(id, { workload: { ...workload, name: `c-${id}` } });
+  };
+  return { feature, lines, start, endpoints };
+}
+
+void t.test('a container starts without its ports, and log and doctor say why', async (sub) => {
+  const { feature, lines, start } = setUp([], false);
+  await start('a1', 'blue');
+  sub.match(lines.at(-1), {
+    level: 'warn',
+    message: 'published ports (-p) are not open: 8080:80/tcp; this host runs with --host-link off',
+    fields: { container: 'c-a1', network: 'blue' },
+  });
+  sub.match(await feature.findings(), [
+    { check: 'published-ports', severity: 'warn', what: /container "c-a1" are not open \(8080:80\/tcp\)/ },
+  ]);
+  await start('a2', 'inner');
+  sub.match(lines.at(-1)?.message, /network "inner" is internal/);
+  const { length } = lines;
+  await start('a2', 'inner');
+  await start('a3', 'blue', true);
+  sub.equal(lines.length, length, 'once; and not if another driver may have published them');
+  sub.same(feature.published(), []);
+});
+
+void t.test('a network without a way in', async (sub) => {
+  const exits: (4 | 6)[] = [];
+  const { feature, lines, start } = setUp(exits, true);
+  await start('a1', 'blue');
+  sub.match(lines.at(-1)?.message, OVERLAP.why);
+  sub.match(await feature.findings(), [{ what: OVERLAP.why, cure: OVERLAP.cure }]);
+  exits.push(4);
+  sub.match(await feature.findings(), [{ what: /when the container started/, cure: 'docker restart c-a1' }]);
+});
+
+void t.test('requests for no ports, and for too many', async (sub) => {
+  const { feature, endpoints } = setUp([4], true);
+  await endpoints.set('a1', endpoint('a1', 'blue'));
+  await endpoints.update('a1', { portRequest: { ports: [] } });
+  await endpoints.update('a1', { portRequest: { ports: [] } });
+  sub.same(feature.published(), [], 'no port is asked for');
+  const many = Array.from({ length: 4097 }, (_, i) => ({ ...http, hostPort: i + 1, hostPortEnd: i + 1 }));
+  await sub.rejects(endpoints.update('a1', { portRequest: { ports: many } }), {
+    message: 'this host publishes at most 4096 ports',
+  });
+  sub.notOk(endpoints.get('a1')?.published);
+});
+
+void t.test('ports are worked out again only when there is a reason', async (sub) => {
+  const { feature, endpoints } = setUp([4], true);
+  const { publisher } = feature;
+  endpoints.byId.set('a1', { ...endpoint('a1', 'blue'), published: [] });
+  sub.ok(publisher.isPending, 'a container came');
+  await publisher.sync();
+  sub.notOk(publisher.isPending);
+  endpoints.byId.delete('a1');
+  sub.ok(publisher.isPending, 'it went without a word');
+});
+
+void t.test('what else the doctor finds', async (sub) => {
+  const none = {
+    unpublished: [],
+    unreserved: [],
+    unopened: [],
+    unlinked: [],
+    mesh: [],
+    unread: [],
+    blockingRules: [],
+  };
+  const fine = { ...none, isForwarding: true };
+  sub.same(portsFindings(fine), []);
+  const all = {
+    ...fine,
+    unreserved: ['80/tcp is used by another program'],
+    unlinked: [{ network: 'blue', ...OVERLAP }],
+    isForwarding: false,
+  };
+  sub.match(portsFindings(all), [
+    { what: /cannot bind.*: 80\/tcp is used by another program/ },
+    { what: /network "blue" do not reach their containers: .* overlaps a route/, cure: OVERLAP.cure },
+    { severity: 'info', cure: /ip_forward=1/ },
+  ]);
+});
+
+void t.test('ports of all hosts: shown, and what is wrong with them', async (sub) => {
+  const http80 = { protocol: 6, hostPort: 8080, port: 80, count: 1 };
+  const network = (name: string, services: MeshNetwork['services'] = []): MeshNetwork => {
+    const endpoints = [{ ips: ['10.1.0.2'], names: ['web'], ports: [http80], isServing: name === 'new' }];
+    return { ids: new Set([name]), name, index: 1, families: [4], endpoints, services };
+  };
+  const db = { name: 'db', protocol: 'tcp', hostPort: 5432, port: 5432 } as const;
+  const networks = [network('old', [db]), network('new')];
+  const ports = meshPorts(networks);
+  const { feature } = setUp([4], true, { networks, ports });
+  const shown = { protocol: 'tcp', hostPort: 8080, port: 80, count: 1 };
+  sub.equal(feature.sharedPorts('blue'), undefined);
+  sub.same(feature.sharedPorts('old')?.sharing(shown), { everywhere: true });
+  sub.same(feature.sharedPorts('new')?.sharing(shown), { everywhere: true, conflict: 'old' });
+  sub.same(feature.sharedPorts('new')?.sharing({ ...shown, hostAddress: '192.0.2.1' }), {});
+  sub.match(feature.sharedPorts('old')?.opened('db'), [{ hostPort: 5432, everywhere: true }]);
+  const blockingRules = [{ port: '80/tcp', rule: '-A DOCKER-USER -j DROP', isForSomeClients: false }];
+  const unread = [{ name: 'sealed', encrypted: true }];
+  const facts = { unpublished: [], unreserved: [], unlinked: [], isForwarding: true };
+  const unopened = ['8080/tcp is used by another program'];
+  sub.match(portsFindings({ ...facts, unopened, mesh: [...ports.values()], unread, blockingRules }), [
+    { what: /^conflict: port 8080\/tcp is published on the networks "old" and "new"/ },
+    { what: /^port 5432\/tcp refuses clients: none of its backends .* is running/ },
+    { what: /^port 8080\/tcp refuses clients: none of its backends .* is healthy/ },
+    { what: /network "sealed" are not open on this host: the network is encrypted/ },
+    {
+      what: /firewall rule of this host blocks external clients of the published port 80\/tcp: -A DOCKER-USER -j DROP/,
+    },
+    { what: /cannot open a mesh port on this host: 8080\/tcp is used by another program/ },
+  ]);
+});
+
+void t.test('ports as people write them', async (sub) => {
+  const ports = Array.from({ length: 10 }, (_, i) => ({ ...http, hostPort: i }));
+  sub.match(wantedText(ports), /^80\/tcp, 1:80\/tcp, .*7:80\/tcp and 2 more$/);
+});

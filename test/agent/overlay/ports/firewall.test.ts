@@ -1,0 +1,33 @@
+/** Which rules of the user keep clients from a published port. */
+import t from 'tap';
+import { readRules } from '../../../../agent/overlay/gateway/chains.ts';
+import { findBlockingRule } from '../../../../agent/overlay/ports/blocking-rules.ts';
+
+function found(rules: readonly string[], port = 8080): string | undefined {
+  const lines = ['*filter', ':FORWARD DROP [0:0]', ':DOCKER-USER - [0:0]', ':office - [0:0]'];
+  const jumps = ['-A FORWARD -j DOCKER-USER', '-A FORWARD -j OVERLAYD', '-A FORWARD -j DROP'];
+  const saved = readRules([...lines, ...jumps, ...rules].join('\n'));
+  const { rule, isForSomeClients } = findBlockingRule(saved, 'tcp', port) ?? {};
+  return rule && `${isForSomeClients === true ? 'some: ' : ''}${rule}`;
+}
+
+void t.test('what comes before our rules, and concerns the port', async (sub) => {
+  const drop = '-A DOCKER-USER -p tcp -m tcp --dport 8080 -j DROP';
+  sub.equal(found([]), undefined, "rules behind ours are in nobody's way");
+  sub.equal(found([drop]), drop);
+  sub.equal(found([drop], 8081), undefined);
+  const range = '-A DOCKER-USER -p tcp -m multiport --dports 80,8000:8100 -j REJECT --reject-with tcp-reset';
+  sub.equal(found([range]), range);
+  sub.equal(found(['-A DOCKER-USER -p udp -j DROP']), undefined);
+  sub.equal(found(['-A DOCKER-USER -o docker0 -j DROP']), undefined);
+  sub.equal(found(['-A DOCKER-USER ! -o docker0 -j DROP']), '-A DOCKER-USER ! -o docker0 -j DROP');
+  sub.equal(found(['-A DOCKER-USER -m conntrack --ctstate INVALID -j DROP']), undefined);
+  sub.equal(found(['-A DOCKER-USER -j RETURN', drop]), undefined);
+});
+
+void t.test('a rule for some clients, and one in a chain of its own', async (sub) => {
+  const others = '-A DOCKER-USER ! -s 192.0.2.0/24 -i eth0 -j DROP';
+  sub.equal(found([others]), `some: ${others}`);
+  const chain = ['-A DOCKER-USER -i eth0 -j office', '-A office -j DOCKER-USER', '-A office -j DROP'];
+  sub.equal(found(chain), 'some: -A office -j DROP');
+});

@@ -1,0 +1,97 @@
+/** Which port of all hosts a container gets, and what this host opens. */
+import t from 'tap';
+import { Mesh } from '../../../../agent/overlay/ports/mesh.ts';
+import type { MeshOptions } from '../../../../agent/overlay/ports/mesh.ts';
+import type { MeshNetwork } from '../../../../agent/overlay/ports/mesh-ports.ts';
+import type { OpenMeshPort } from '../../../../agent/overlay/ports/mesh-targets.ts';
+
+const http = { protocol: 'tcp', port: 80, hostPort: 8080, hostPortEnd: 8080 } as const;
+const blue = network('blue', 8080);
+const red = network('red', 8081);
+
+function network(name: string, hostPort: number): MeshNetwork {
+  const ports = [{ protocol: 6, hostPort, port: 80, count: 1 }];
+  const endpoints = [{ ips: ['10.1.0.2'], names: ['web'], ports, isServing: true }];
+  return { ids: new Set([name, `${name}-2`]), name, index: 1, families: [4], endpoints, services: [] };
+}
+
+/** Updates the mesh, and returns the ports that it opened or closed. */
+function update(mesh: Mesh): { hostPort: number }[] {
+  const open = (): number[] =>
+    mesh.targets().flatMap(({ published }) => published.map(({ hostPort }) => hostPort));
+  const before = open();
+  mesh.update();
+  const after = open();
+  return [...after, ...before].flatMap((hostPort) =>
+    before.includes(hostPort) === after.includes(hostPort) ? [] : { hostPort },
+  );
+}
+
+function setUp(more: Partial<MeshOptions> = {}, kept: readonly OpenMeshPort[] = []) {
+  const networks: MeshNetwork[] = [blue, red];
+  const written: (readonly OpenMeshPort[])[] = [];
+  const file = { read: () => kept, write: (ports: readonly OpenMeshPort[]) => void written.push(ports) };
+  const mesh = new Mesh({
+    networks: () => networks,
+    setPorts: () => [],
+    isIngress: true,
+    file,
+    ...more,
+  });
+  const changed = update(mesh).map(({ hostPort }) => hostPort);
+  return { mesh, networks, changed, written };
+}
+
+void t.test('a container gets the port that its network has, else a free one', async (sub) => {
+  const { mesh } = setUp();
+  const asked: unknown[] = [];
+  const isFree = (free: boolean) => async (place: unknown) => {
+    asked.push(place);
+    return Promise.resolve(free);
+  };
+  sub.same(await mesh.choose('blue-2', http, isFree(false)), { protocol: 'tcp', port: 80, hostPort: 8080 });
+  sub.same(asked, [], 'it is open already');
+  await sub.rejects(mesh.choose('red', http, isFree(true)), {
+    message: 'Bind for 0.0.0.0:8080 failed: port is already allocated',
+  });
+  const range = { ...http, hostPortEnd: 8082 };
+  sub.match(await mesh.choose('green', range, isFree(true)), { hostPort: 8082 });
+  await sub.rejects(mesh.choose('blue', { ...http, hostPort: 80, hostPortEnd: 80 }, isFree(false)), {
+    code: 'OVL_PORT_TAKEN',
+  });
+  sub.match(asked.at(-1), { ips: ['240.0.0.1'], published: [{ hostPort: 80, port: 0 }] });
+  const any = await mesh.choose('blue', { ...http, hostPort: 0, hostPortEnd: 0 }, isFree(true));
+  sub.ok(any.hostPort >= 49_152);
+});
+
+void t.test('which ports are those of all hosts', async (sub) => {
+  const { mesh } = setUp();
+  sub.ok(mesh.isMeshPort('blue', { protocol: 'udp' }));
+  sub.notOk(mesh.isMeshPort('green', { protocol: 'udp' }), 'a network without the option');
+  sub.notOk(mesh.isMeshPort('blue', { protocol: 'tcp', hostIp: '192.0.2.1' }));
+  sub.notOk(mesh.isMeshPort('blue', { protocol: 'sctp' }));
+});
+
+void t.test('ports come and go, and those of the run before stay until the records are here', async (sub) => {
+  const kept = [{ protocol: 'tcp', hostPort: 9000, families: [4] }] as const;
+  const { mesh, networks, changed, written } = setUp(
+    {},
+    kept.map((place) => ({ ...place, families: [4] })),
+  );
+  sub.same(changed, [9000, 8080, 8081]);
+  sub.equal(written.at(-1)?.length, 3);
+  networks.pop();
+  sub.match(update(mesh), [{ hostPort: 8081 }]);
+  sub.same(
+    mesh.targets().flatMap(({ published }) => published.map(({ hostPort }) => hostPort)),
+    [9000, 8080],
+  );
+});
+
+void t.test('--ingress off', async (sub) => {
+  const { mesh, changed } = setUp({ isIngress: false });
+  sub.same([changed, mesh.targets()], [[], []]);
+  const refuse = () => Promise.reject(new Error('nothing is opened here'));
+  sub.match(await mesh.choose('green', { ...http, hostPort: 81, hostPortEnd: 81 }, refuse), { hostPort: 81 });
+  await sub.rejects(mesh.choose('red', http, refuse), { code: 'OVL_PORT_TAKEN' });
+});

@@ -1,0 +1,67 @@
+/** Which ports of services can be opened, and what is said of the others. */
+import t from 'tap';
+import { meshPorts } from '../../../../agent/overlay/ports/mesh-ports.ts';
+import type { MeshNetwork } from '../../../../agent/overlay/ports/mesh-ports.ts';
+import { ServicePublisher } from '../../../../agent/overlay/ports/service-publisher.ts';
+import type { ServicePortRecord } from '../../../../proto/networks/service-ports.ts';
+
+const http = { protocol: 'tcp', hostPort: 8080, port: 80 } as const;
+const range = { protocol: 6, hostPort: 81, port: 81, count: 1 };
+
+function network(name: string, names: readonly string[]): MeshNetwork {
+  const endpoints = names.map((each, i) => {
+    return { ips: [`10.1.0.${i}`], names: [each], ports: each === 'db' ? [range] : [], isServing: true };
+  });
+  return { ids: new Set([`id of ${name}`]), name, index: 1, families: [4], endpoints, services: [] };
+}
+
+function setUp(networks: readonly MeshNetwork[]) {
+  const records: ServicePortRecord[] = [];
+  const services = new ServicePublisher({
+    networks: () => networks,
+    ports: () => meshPorts(networks),
+    othersWith: (name) => (name === 'inner' ? ['plain'] : []),
+    kept: {
+      list: () => records.filter(({ isClosed }) => !isClosed),
+      change: (port) => {
+        records.splice(0, records.length, { ...port, atMs: 0, by: 'a' });
+      },
+    },
+    publisher: {
+      openMeshPort: async (_, __, record) => Promise.resolve(record()),
+      sync: () => Promise.resolve(),
+    },
+  });
+  return { services, records };
+}
+
+void t.test('opened and closed', async (sub) => {
+  const { services, records } = setUp([network('blue', ['web', 'db']), network('red', ['web'])]);
+  await services.publish({ name: 'WEB', network: 'red' }, [http]);
+  sub.match(records, [{ network: 'id of red', name: 'web', protocol: 6, hostPort: 8080, isClosed: false }]);
+  await sub.rejects(services.unpublish({ name: 'web' }, [{ protocol: 'udp', hostPort: 8080 }]), {
+    message: /^port 8080\/udp of "web" was not opened by/,
+  });
+  await services.unpublish({ name: 'web' }, [http]);
+  sub.match(records, [{ isClosed: true }]);
+});
+
+void t.test('what cannot be, with the cure', async (sub) => {
+  const { services, records } = setUp([network('blue', ['web', 'db']), network('red', ['web'])]);
+  const refusal = (name: string, port: { readonly hostPort: number } = http) =>
+    services.publish({ name }, [{ ...http, ...port }]).then(
+      () => '',
+      (error: Error & { hint?: string }) => `${error.message} (${error.hint})`,
+    );
+  sub.match(await refusal('web'), /on the networks "blue" and "red" .*--network/);
+  sub.match(
+    await refusal('inner'),
+    /^"inner" is on network "plain", which is not a mesh network .*--opt mesh/,
+  );
+  sub.match(await refusal('nobody'), /^no running container has the name "nobody"/);
+  const other = setUp([network('blue', ['web', 'db'])]).services.publish({ name: 'web' }, [
+    { ...http, hostPort: 81 },
+  ]);
+  await sub.rejects(other, { message: 'Bind for 0.0.0.0:81 failed: port is already allocated' });
+  sub.same(records, []);
+});

@@ -1,0 +1,147 @@
+/** Which conntrack entries a change makes stale, with the rules that the gateway and the published ports really write. */
+import t from 'tap';
+import { parseNatRule } from '../../../../agent/platform/conntrack/nat-rule.ts';
+import type { NatRule } from '../../../../agent/platform/conntrack/nat-rule.ts';
+import { staleAfterContainers, staleAfterRules } from '../../../../agent/platform/conntrack/stale-entries.ts';
+import type { IsStale } from '../../../../agent/platform/conntrack/stale-entries.ts';
+import type { Chain } from '../../../../agent/overlay/gateway/chains.ts';
+import { natRulesOf } from '../../../../agent/overlay/gateway/nat-changes.ts';
+import { chainsFor } from '../../../../agent/overlay/gateway/rules.ts';
+import type { ConntrackEntry, Tuple } from '../../../../agent/platform/io/conntrack.ts';
+import { portChains } from '../../../../agent/overlay/ports/rules.ts';
+
+const SUBNET = '10.55.0.0/16';
+const HOST = {
+  addresses: new Set(['127.0.0.1', '192.0.2.1', '192.0.2.2']),
+  linked: [SUBNET, '240.0.0.1/32'],
+};
+
+/** From "SOURCE:PORT DESTINATION:PORT" before and after NAT. */
+function flow(before: string, after = before, protocol = 17, isReplied = true): ConntrackEntry {
+  const tuple = (ends: readonly string[]): Tuple => {
+    const [source = '', sourcePort, destination = '', destinationPort] = ends.flatMap((end) =>
+      end.split(':'),
+    );
+    return { source, sourcePort: Number(sourcePort), destination, destinationPort: Number(destinationPort) };
+  };
+  return {
+    protocol,
+    isReplied,
+    original: tuple(before.split(' ')),
+    reply: tuple(after.split(' ').toReversed()),
+  };
+}
+
+const parse = (chains: readonly Chain[]): NatRule[] =>
+  natRulesOf(chains).flatMap(({ rule }) => parseNatRule(rule) ?? []);
+
+function ports(ip: string, port: number, source = '192.0.2.1'): NatRule[] {
+  const published = (['udp', 'tcp'] as const).map((protocol) => ({ protocol, hostPort: 53, port }));
+  return parse(portChains(4, [{ ips: [ip], published }], [SUBNET], source));
+}
+
+function check(
+  name: string,
+  isStale: IsStale,
+  stale: Record<string, ConntrackEntry>,
+  right: Record<string, ConntrackEntry>,
+): void {
+  void t.test(name, (test) => {
+    for (const [what, entry] of Object.entries(stale)) test.ok(isStale(entry), `deleted: ${what}`);
+    for (const [what, entry] of Object.entries(right)) test.notOk(isStale(entry), `kept: ${what}`);
+    test.end();
+  });
+}
+
+const QUERY = '198.51.100.1:999 192.0.2.1:53';
+const FORWARDED = '198.51.100.1:999 10.55.0.2:5353';
+const OUTBOUND = '10.55.0.2:999 198.51.100.1:123';
+const MASQUERADED = '192.0.2.1:999 198.51.100.1:123';
+const HAIRPIN = '10.55.0.3:999 192.0.2.1:53';
+
+check(
+  'a port is published',
+  staleAfterRules(ports('10.55.0.2', 5353), [], HOST),
+  {
+    'a flow to the closed port': flow(QUERY),
+    'a flow to another container': flow(QUERY, '198.51.100.1:999 10.55.0.9:5353'),
+    'a flow that the proxy began': flow('192.0.2.1:53 198.51.100.1:999'),
+    'an unanswered SYN': flow(QUERY, QUERY, 6, false),
+    'a local container without masquerading': flow(HAIRPIN, '10.55.0.3:999 10.55.0.2:5353'),
+  },
+  {
+    'a flow that follows the rule': flow(QUERY, FORWARDED),
+    'a masqueraded local container': flow(HAIRPIN, '192.0.2.1:999 10.55.0.2:5353'),
+    'a proxied TCP connection': flow(QUERY, QUERY, 6),
+    'a client on the loopback address': flow('127.0.0.1:999 127.0.0.1:53'),
+    'the same port of another machine': flow('192.0.2.1:999 198.51.100.1:53'),
+    'another protocol': flow(QUERY, QUERY, 132, false),
+    'a masqueraded flow that has the port by chance': flow(OUTBOUND, '192.0.2.1:53 198.51.100.1:123'),
+  },
+);
+
+check(
+  'a port is closed',
+  staleAfterRules([], ports('10.55.0.2', 5353), HOST),
+  { 'a flow that followed the rule': flow(QUERY, FORWARDED) },
+  {
+    'an established TCP connection': flow(QUERY, FORWARDED, 6),
+    "a flow of Docker's own rule": flow(QUERY, '198.51.100.1:999 172.17.0.2:53'),
+    'an outbound flow': flow(OUTBOUND, MASQUERADED),
+  },
+);
+
+check(
+  'the source address for a mesh port changes',
+  staleAfterRules(ports('240.0.0.1', 0, '192.0.2.2'), ports('240.0.0.1', 0), HOST),
+  {
+    'the old address': flow(HAIRPIN, '192.0.2.1:999 240.0.0.1:53'),
+    'a flow to the closed port': flow(QUERY),
+  },
+  {
+    'the new address': flow(HAIRPIN, '192.0.2.2:999 240.0.0.1:53'),
+    'an outside client': flow(QUERY, '198.51.100.1:999 240.0.0.1:53'),
+    'a held TCP connection': flow(HAIRPIN, '192.0.2.1:999 240.0.0.1:53', 6),
+  },
+);
+
+const MASQUERADE = parse(chainsFor([{ subnet: SUBNET, masquerade: true }]));
+
+check(
+  'a network comes',
+  staleAfterRules(MASQUERADE, [], HOST),
+  { 'a flow without masquerading': flow(OUTBOUND), 'a ping': flow(OUTBOUND, OUTBOUND, 1) },
+  {
+    'a masqueraded flow': flow(OUTBOUND, MASQUERADED),
+    'a flow to the host': flow('10.55.0.2:999 192.0.2.1:123'),
+    'a flow from the host': flow('192.0.2.1:999 10.55.0.2:123'),
+    'another subnet': flow('10.56.0.2:999 198.51.100.1:123'),
+  },
+);
+
+check(
+  'a network goes',
+  staleAfterRules([], MASQUERADE, { ...HOST, linked: [] }),
+  { 'a masqueraded flow': flow(OUTBOUND, MASQUERADED) },
+  { "a flow from Docker's bridge": flow('172.17.0.2:999 198.51.100.1:123', MASQUERADED) },
+);
+
+check(
+  'a container leaves',
+  staleAfterContainers(new Set(['10.55.0.2'])),
+  { 'an outbound connection': flow(OUTBOUND, MASQUERADED, 6), 'an inbound one': flow(QUERY, FORWARDED, 6) },
+  { 'another container': flow('10.55.0.3:999 198.51.100.1:123', MASQUERADED, 6) },
+);
+
+void t.test('a rule for one IPv6 address', (test) => {
+  const published = [{ protocol: 'udp', hostIp: '2001:db8::1', hostPort: 53, port: 5353 }] as const;
+  test.same(parse(portChains(6, [{ ips: ['fd55::2'], published }], [], '192.0.2.1'))[0], {
+    kind: 'dnat',
+    protocol: 17,
+    hostIp: '2001:db8::1',
+    hostPort: 53,
+    toIp: 'fd55::2',
+    toPort: 5353,
+  });
+  test.end();
+});

@@ -1,0 +1,32 @@
+/** The manual lists exactly the differences from a bridge network that the table of scenarios shows. */
+import { readFileSync } from 'node:fs';
+import tap from 'tap';
+import { PROGRAM_ROOT } from '../../../../agent/platform/base/program-root.ts';
+import { DIFFERENCES } from '../../../docker/parity/differences.ts';
+import { TABLE } from '../../../docker/parity/table.ts';
+
+const rows = Object.values(TABLE).flatMap((scenarios) => scenarios.flatMap((scenario) => scenario.rows));
+
+void tap.test('docs/docker.md lists each difference with its reason', async (t) => {
+  const page = readFileSync(new URL('docs/docker.md', PROGRAM_ROOT), 'utf8');
+  const section = page.split(/^## /m).find((text) => text.startsWith('Differences from a bridge network'));
+  const lines = (section ?? '').split('\n').filter((line) => line.startsWith('|'));
+  const listed = lines.slice(2).map((line) => {
+    const [, what, reason] = line.split('|').map((cell) => cell.trim());
+    return { what, reason };
+  });
+  t.strictSame(listed, Object.values(DIFFERENCES));
+});
+
+void tap.test('each difference has a row whose results differ', async (t) => {
+  for (const [key, difference] of Object.entries(DIFFERENCES))
+    t.ok(
+      rows.some(({ differs }) => differs?.by === difference),
+      key,
+    );
+  for (const { name, expected, differs } of rows) {
+    if (differs === undefined) continue;
+    t.ok(Object.values<unknown>(DIFFERENCES).includes(differs.by), `${name}: the difference is listed`);
+    t.strictNotSame([differs.overlayd, differs.twoHosts ?? differs.overlayd], [expected, expected], name);
+  }
+});

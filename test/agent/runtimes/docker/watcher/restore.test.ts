@@ -1,0 +1,202 @@
+/** The watcher stores its containers for the next run, and ignores the labels that come from images. */
+import { rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import tap from 'tap';
+import type { Test } from 'tap';
+import { until } from '../../../../../agent/demo/process.ts';
+import { EventStream } from '../../../../../agent/runtimes/docker/client/events.ts';
+import { ContainerFile } from '../../../../../agent/runtimes/docker/watcher/container-file.ts';
+import { DockerWatcher } from '../../../../../agent/runtimes/docker/watcher/watcher.ts';
+import { openDockerRuntime } from '../../../../../agent/runtimes/docker/runtime.ts';
+import type { Endpoint } from '../../../../../agent/overlay/endpoints/endpoint.ts';
+import { EndpointJournal } from '../../../../../agent/overlay/endpoints/endpoint-journal.ts';
+import type { Announced } from '../../../overlay/endpoints/fake-links.ts';
+import { recordingLog } from '../../../recording-log.ts';
+import type { Line } from '../../../recording-log.ts';
+import { watchedStore } from '../../../overlay/endpoints/fake-links.ts';
+import { FakeDocker } from '../fake-docker.ts';
+
+type Labels = Readonly<Record<string, string>>;
+
+const WAIT_MS = 10_000;
+const mac = (number: number): string => `02:42:0a:2a:00:0${number}`;
+
+interface Run {
+  readonly watcher: DockerWatcher;
+  readonly file: ContainerFile;
+  /** Every announcement, in order. */
+  readonly announced: [mac: string, info: Announced | undefined][];
+  readonly lines: Line[];
+  endpoints(): readonly Endpoint[];
+  last(number: number): Announced | undefined;
+  close(): Promise<void>;
+}
+
+function startRun(t: Test, docker: FakeDocker, stateDir: string): Run {
+  const { log, lines } = recordingLog();
+  const journal = new EndpointJournal(stateDir);
+  journal.close();
+  const runtime = openDockerRuntime({ stateDir, dockerSocket: docker.socket }, journal, log);
+  const [api, file] = [runtime.api!, runtime.containerFile!];
+  const announced: Run['announced'] = [];
+  const store = watchedStore(
+    (_network, address, info) => void announced.push([address, info]),
+    runtime.restored,
+  );
+  const watcher = new DockerWatcher({
+    api,
+    file,
+    tapNetwork: () => 'overlay',
+    driverNetwork: () => undefined,
+    ...store,
+    log,
+  });
+  const stream = new EventStream(api, watcher, log);
+  const close = async (): Promise<void> => {
+    watcher.close();
+    await stream.close();
+    api.close();
+  };
+  t.teardown(close);
+  const last = (number: number): Announced | undefined =>
+    announced.findLast(([each]) => each === mac(number))?.[1];
+  return { watcher, file, announced, lines, endpoints: () => store.endpoints.list(), last, close };
+}
+
+function fakeDocker(t: Test): FakeDocker {
+  const docker = new FakeDocker();
+  const network = { Id: 'n1', Name: 'lan', Driver: 'macvlan', Options: { parent: 'tap0' }, Containers: {} };
+  docker.networks.set('n1', network);
+  t.teardown(() => docker.stop());
+  return docker;
+}
+
+/** A file in `directory` stands for its network namespace. `image`: its labels; undefined if it was deleted. */
+function addContainer(
+  docker: FakeDocker,
+  directory: string,
+  number: number,
+  own: Labels,
+  image?: Labels,
+): void {
+  const id = `c${number}`;
+  writeFileSync(join(directory, id), '');
+  docker.networks.get('n1')!.Containers[id] = {
+    Name: `app${number}`,
+    EndpointID: `e${number}`,
+    MacAddress: mac(number),
+    IPv4Address: `10.42.0.${number}/16`,
+    IPv6Address: '',
+  };
+  docker.others.set(`/containers/${id}/json`, {
+    Image: `image${number}`,
+    State: { Pid: number, Health: { Status: 'unhealthy' } },
+    Config: { Labels: { ...image, ...own } },
+    NetworkSettings: {
+      SandboxKey: join(directory, id),
+      Networks: { lan: { NetworkID: 'n1', Aliases: ['web'] } },
+    },
+  });
+  if (image !== undefined) docker.others.set(`/images/image${number}/json`, { Config: { Labels: image } });
+}
+
+void tap.test('the next run has names, aliases and health before Docker answers', async (t) => {
+  const directory = t.testdir();
+  const docker = fakeDocker(t);
+  for (const number of [1, 2, 3, 4])
+    addContainer(docker, directory, number, { 'overlayd.service': 'shop' }, {});
+  await docker.start();
+  const first = startRun(t, docker, directory);
+  await until('all have a role', WAIT_MS, () => [1, 2, 3, 4].every((number) => first.last(number)?.role));
+  docker.emit('container', 'kill', 'c2', { signal: '15' });
+  await until('the file has the change while the daemon runs', WAIT_MS, () =>
+    new ContainerFile(directory, recordingLog().log).restored.macs.some(
+      ({ info }) => info.role?.health === 'draining',
+    ),
+  );
+  await first.close();
+  await docker.stop();
+
+  // The third container ends, the fourth is disconnected, and the image of the first is deleted.
+  rmSync(join(directory, 'c3'));
+  for (const id of ['c3', 'c4']) delete docker.networks.get('n1')!.Containers[id];
+  docker.others.delete('/images/image1/json');
+  const second = startRun(t, docker, directory);
+  t.strictSame(
+    second.file.restored.macs.map(({ info }) => info),
+    [1, 2, 4].map((number) => first.last(number)),
+  );
+  t.match(second.endpoints()[0], {
+    workload: { container: { id: 'c1' } },
+    netns: join(directory, 'c1'),
+    networkName: 'lan',
+  });
+  const runOf = (endpoint?: Endpoint): number | undefined =>
+    endpoint?.workload?.container?.resolverGeneration;
+  const restoredRun = runOf(second.endpoints()[0]);
+  await until('Docker is found to be down', WAIT_MS, () => second.lines.length > 0);
+
+  await docker.start();
+  await until('the DNS sockets are to be reopened for the new Docker', WAIT_MS, () =>
+    second.endpoints().every((endpoint) => runOf(endpoint) !== restoredRun),
+  );
+  const distinct = new Map(second.announced.map((each) => [JSON.stringify(each), each]));
+  t.strictSame(
+    [...distinct.values()],
+    [...[1, 2, 4].map((number) => [mac(number), first.last(number)]), [mac(4), undefined]],
+    'no incomplete record is announced, a draining container stays so, and the disconnected one is withdrawn',
+  );
+});
+
+void tap.test('a damaged file is ignored', async (t) => {
+  const { log, lines } = recordingLog();
+  const file = new ContainerFile(t.testdir({ 'containers.json': '{"version":1,"containers":[7]}' }), log);
+  t.strictSame(file.restored, { containers: [], macs: [] });
+  t.match(lines, [{ level: 'warn', message: /could not be read/ }]);
+});
+
+void tap.test('labels of an image apply only if the operator trusts them', async (t) => {
+  const directory = t.testdir();
+  const docker = fakeDocker(t);
+  const image = { 'overlayd.service': 'dbs', 'overlayd.endpoint': 'dnsrr' };
+  const trust = { 'overlayd.image-labels': 'trust' };
+  const cases: [
+    own: Labels,
+    image: Labels | undefined,
+    service: string | undefined,
+    isRoundRobin: boolean,
+  ][] = [
+    [{}, image, undefined, false],
+    [trust, image, 'dbs', true],
+    [{}, { ...image, ...trust }, undefined, false],
+    [{ 'overlayd.service': 'mine' }, image, 'mine', false],
+    [image, undefined, undefined, false],
+    [image, { maintainer: 'somebody' }, 'dbs', true],
+  ];
+  cases.forEach(([own, ofImage], index) => addContainer(docker, directory, index + 1, own, ofImage));
+  await docker.start();
+  const run = startRun(t, docker, directory);
+  await until('all have a role', WAIT_MS, () => cases.every((_, index) => run.last(index + 1)?.role));
+  for (const [index, [, , service, isRoundRobin]] of cases.entries()) {
+    const { aliases, role } = run.last(index + 1)!;
+    t.strictSame(aliases, [...(service === undefined ? [] : [service]), 'web', `c${index + 1}`]);
+    t.match(role, { isLabelled: service !== undefined, isRoundRobin });
+  }
+  const findings = run.watcher.findings();
+  t.match(findings, [
+    { what: /"app1".*overlayd\.service="dbs", overlayd\.endpoint="dnsrr"/, cure: /image-labels=trust/ },
+    { what: /"app3"/, cure: /cannot declare itself trusted/ },
+    { what: /"app4" is ignored: its image sets overlayd\.endpoint="dnsrr"$/ },
+    { what: /"app5"/ },
+  ]);
+  t.equal(findings.length, 4);
+  t.equal(
+    run.lines.filter(({ message }) => message.includes('its image sets')).length,
+    4,
+    'each is logged once',
+  );
+
+  docker.networks.get('n1')!.Containers = {};
+  docker.emit('network', 'disconnect', 'n1', { container: 'c1' });
+  await until('the findings end with their containers', WAIT_MS, () => run.watcher.findings().length === 0);
+});

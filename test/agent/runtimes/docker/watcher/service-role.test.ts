@@ -1,0 +1,32 @@
+import t from 'tap';
+import {
+  isEnd,
+  labelProblems,
+  labelledService,
+} from '../../../../../agent/runtimes/docker/watcher/service-role.ts';
+
+void t.test('signals that end a container', async (test) => {
+  const cases: [signal: string, stopSignal: string, isIt: boolean][] = [
+    ['15', '', true],
+    ['9', 'SIGQUIT', true],
+    ['15', 'SIGQUIT', false],
+    ['3', 'QUIT', true],
+    ['3', '3', true],
+    ['37', 'SIGRTMIN+3', true],
+    ['1', '', false],
+    ['', 'nonsense', false],
+  ];
+  for (const [signal, stopSignal, isIt] of cases)
+    test.equal(isEnd(signal, stopSignal), isIt, `${signal} where ${stopSignal} ends it`);
+});
+
+void t.test('labels that make a service', async (test) => {
+  for (const name of ['shop', 'Shop_1.eu', 'a', 'x'.repeat(63)]) {
+    test.equal(labelledService({ 'overlayd.service': name }), name);
+    test.strictSame(labelProblems({ 'overlayd.service': name, 'overlayd.endpoint': 'dnsrr' }), []);
+  }
+  for (const name of ['', 'a b', '-a', 'a.', 'x'.repeat(64)]) {
+    test.equal(labelledService({ 'overlayd.service': name }), undefined);
+    test.match(labelProblems({ 'overlayd.service': name }), [/is not a valid name/]);
+  }
+});

@@ -1,0 +1,47 @@
+/** Machines that Docker does not run, as members of services: named once, known after a restart. */
+import tap from 'tap';
+import type { Test } from 'tap';
+import { Machines, openManualRuntime } from '../../../../agent/runtimes/manual/machines.ts';
+import { FakeLinks, memoryStore } from '../../overlay/endpoints/fake-links.ts';
+import { recordingLog } from '../../recording-log.ts';
+
+const MAC = 0x02_00_00_00_00_09;
+
+function startRun(t: Test, stateDir: string, said: unknown[]): Machines {
+  const { log, lines } = recordingLog();
+  const runtime = openManualRuntime(stateDir, log);
+  t.strictSame(lines, []);
+  const links = new FakeLinks();
+  links.announced.watch(({ network, mac, info }) => said.push([network, mac, info?.name, info?.aliases]));
+  return new Machines({
+    self: 'a',
+    runtime,
+    endpoints: memoryStore(links, runtime.restored),
+    view: {
+      ipOwner: (_, ip) =>
+        ip === '10.1.0.9' ? { owner: 'a', mac: MAC, held: false, sinceMs: 0, isAssigned: false } : undefined,
+    },
+    joined: () => [{ id: 'n1', vni: 7 }],
+  });
+}
+
+void tap.test('a machine joins, is known after a restart, and leaves', async (t) => {
+  const said: unknown[] = [];
+  const stateDir = t.testdir();
+  const machines = startRun(t, stateDir, said);
+  await machines.join('Web', '10.1.0.9', 'vm');
+  await machines.join('api', '10.1.0.9');
+  const both = ['n1', '02:00:00:00:00:09', 'vm', ['web', 'api']];
+  t.same(said, [['n1', '02:00:00:00:00:09', 'vm', ['web']], both]);
+  t.throws(() => machines.join('web', '10.1.0.8'), { code: 'OVL_SERVICE_MEMBERS', exitCode: 5 });
+  t.throws(() => machines.join('no name', '10.1.0.9'), { code: 'OVL_USAGE' });
+  t.throws(() => machines.join('web', 'nowhere'), { code: 'OVL_USAGE' });
+
+  said.length = 0;
+  const restarted = startRun(t, stateDir, said);
+  t.same(said, [both]);
+  await restarted.leave('web', '10.1.0.9');
+  await restarted.leave('api', '10.1.0.9');
+  t.same(said.at(-1), ['n1', '02:00:00:00:00:09', undefined, undefined]);
+  t.throws(() => restarted.leave('web', '10.1.0.9'), { code: 'OVL_SERVICE_MEMBERS' });
+});
