@@ -13,7 +13,7 @@ const LEFT_OUT = /\.(map|d\.[cm]?ts|md)$|(^|\/)core\.debug\.wasm$|(^|\/)node_mod
 
 const [out] = process.argv.slice(2).map((path) => resolve(path));
 if (out === undefined) {
-  console.error('usage: copy-program.js FOLDER');
+  console.error('usage: copy-program.js DIRECTORY');
   process.exit(2);
 }
 if (!existsSync(join(ROOT, 'build/agent/main.js'))) {
@@ -31,20 +31,20 @@ function copy(from, to) {
 
 /** Returns undefined for an optional package that is not installed on this platform. */
 function find(name, from) {
-  const folder = join(from, 'node_modules', name);
-  if (existsSync(folder)) return folder;
+  const directory = join(from, 'node_modules', name);
+  if (existsSync(directory)) return directory;
   return dirname(from) === from ? undefined : find(name, dirname(from));
 }
 
 /** The copied packages, by destination path. */
 const placed = new Map();
 
-function addPackagesOf(folder, place) {
+function addPackagesOf(directory, place) {
   const { dependencies = {}, optionalDependencies = {} } = JSON.parse(
-    readFileSync(join(folder, 'package.json'), 'utf8'),
+    readFileSync(join(directory, 'package.json'), 'utf8'),
   );
   for (const name of Object.keys({ ...dependencies, ...optionalDependencies })) {
-    const found = find(name, folder);
+    const found = find(name, directory);
     if (found === undefined && name in optionalDependencies) continue;
     if (found === undefined) throw new Error(`the package ${name} is missing: npm ci`);
     // A package goes to the top level or, if another version is there, below the package that needs it.

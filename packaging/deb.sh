@@ -7,7 +7,7 @@ set -euo pipefail
 umask 022
 NODE=24
 here=$(cd "$(dirname "$0")" && pwd)
-folder=$(cd "${1:-.}" && pwd)
+directory=$(cd "${1:-.}" && pwd)
 tree=$(mktemp -d)
 trap 'rm -rf "$tree"' EXIT
 chmod 755 "$tree"
@@ -69,5 +69,5 @@ set -e
 [ "$1" != purge ] || rm -rf "$DPKG_ROOT/etc/overlayd" "$DPKG_ROOT/var/lib/overlayd"
 END
 chmod 755 "$tree"/DEBIAN/{postinst,prerm,postrm}
-file=$folder/overlayd_${version}_$architecture.deb
+file=$directory/overlayd_${version}_$architecture.deb
 dpkg-deb --root-owner-group --build "$tree" "$file"

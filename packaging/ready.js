@@ -101,7 +101,7 @@ async function compile() {
   if (stale.length === 0) return say('nothing has changed since the last build');
   say(`compiling ${stale.map(({ name }) => name).join(' and ')} ...`);
   await Promise.all(stale.map(({ command: [name, ...args] }) => run(`node_modules/.bin/${name}`, args)));
-  for (const file of ['agent', 'proto'].flatMap((folder) => filesIn(`build/${folder}`)))
+  for (const file of ['agent', 'proto'].flatMap((directory) => filesIn(`build/${directory}`)))
     if (!fs.existsSync(file.replace(/^build\/(.*)\.js(\.map)?$/, '$1.ts'))) fs.rmSync(file);
   await run(process.execPath, ['packaging/bundle.js']);
   await run(process.execPath, ['build/agent/reference/man.js', 'build/overlayd.1']);

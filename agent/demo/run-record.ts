@@ -2,7 +2,7 @@
  * What a test bed has made on this machine, on disk, so that a later run can remove what a killed one left behind.
  *
  * One file per run under /run/overlayd-testbeds. Its owner is named by pid and start time; a record whose owner is
- * alive is never touched. Only namespaces, processes and folders named in a record are ever removed.
+ * alive is never touched. Only namespaces, processes and directories named in a record are ever removed.
  */
 import { mkdirSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -51,7 +51,7 @@ export class RunRecord {
     this.#save();
   }
 
-  /** A control-group folder name (below every hierarchy) that is removed with its children once empty. */
+  /** A control-group directory name (below every hierarchy) that is removed with its children once empty. */
   addCgroup(name: string): void {
     this.#contents.cgroups.push(name);
     this.#save();
@@ -63,7 +63,7 @@ export class RunRecord {
     this.#save();
   }
 
-  /** Ends every recorded process, removes namespaces, scratch folder and the record. Blocking; safe to call twice. */
+  /** Ends every recorded process, removes namespaces, scratch directory and the record. Blocking; safe to call twice. */
   clear(): void {
     remove(this.#contents);
     rmSync(this.#file, { force: true });
@@ -110,7 +110,7 @@ function removeNamespaces(names: readonly string[]): void {
   const ours = names.filter((name) => present.has(name));
   if (ours.length === 0) return;
   for (const name of ours) {
-    // Whoever runs in a namespace of ours was started by us.
+    // Every process in one of these namespaces was started by this run.
     const listed = spawnSync('ip', ['netns', 'pids', name], { encoding: 'utf8' });
     for (const pid of (listed.stdout ?? '').split(/\s+/)) {
       if (pid !== '' && Number(pid) !== process.pid) kill(Number(pid));

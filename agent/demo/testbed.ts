@@ -28,7 +28,7 @@ const HOSTS_MAX = 200;
 export class Testbed {
   readonly id: string;
   readonly mtu: number;
-  /** Folder for sockets, state and logs of everything in this test bed. */
+  /** Directory for sockets, state and logs of everything in this test bed. */
   readonly scratch: string;
   readonly record: RunRecord;
   readonly hosts: Host[] = [];
@@ -131,7 +131,7 @@ export class Testbed {
   }
 }
 
-/** Why no test bed can be made on this machine, and the cure; undefined when it can. */
+/** Why no test bed can be made on this machine, and the fix; undefined when it can. */
 export function testbedProblem(): { message: string; hint: string; exitCode?: number } | undefined {
   if (process.platform !== 'linux')
     return { message: 'network namespaces need Linux', hint: 'Run it on Linux.' };

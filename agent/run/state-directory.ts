@@ -1,4 +1,4 @@
-/** Locks the state folder, so that only one daemon uses it. */
+/** Locks the state directory, so that only one daemon uses it. */
 import { OverlaydError } from '../platform/base/errors.ts';
 import type { Feature } from '../platform/feature/feature.ts';
 import { checkStateDir } from '../platform/store/checks.ts';

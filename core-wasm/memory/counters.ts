@@ -40,7 +40,7 @@ export const COUNTER_MACS_EXPIRED: u32 = 18;
 export const COUNTER_IPS_LEARNED: u32 = 19;
 export const COUNTER_COMMANDS: u32 = 20;
 export const COUNTER_COMMANDS_FAILED: u32 = 21;
-/** SEALED counts datagrams queued for encryption. OPENED counts datagrams that were decrypted successfully. */
+/** COUNTER_SEALED counts datagrams queued for encryption. COUNTER_OPENED counts datagrams that were decrypted successfully. */
 export const COUNTER_SEALED: u32 = 22;
 export const COUNTER_OPENED: u32 = 23;
 /** ICMP "packet too big" errors sent for packets that were dropped as too-big. */

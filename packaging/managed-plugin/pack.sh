@@ -32,7 +32,7 @@ if ! "$root/packaging/node.sh" "$NODE" "$fetched"; then
   echo "npm could not fetch Node.js $NODE: packing $("$node" --version) of this machine" >&2
 fi
 add "$node" /usr/local/bin/node
-# For OVERLAYD_HOST_LINK=on: the way out and published ports are firewall rules.
+# For OVERLAYD_HOST_LINK=on: outbound access and published ports need firewall rules.
 if iptables=$(readlink -f "$(command -v iptables || echo /usr/sbin/iptables)") && [ -e "$iptables" ]; then
   add "$iptables" /usr/bin/xtables
   for name in iptables ip6tables; do

@@ -5,12 +5,12 @@ import { concat, label } from './crypto.ts';
  * Messages of encrypted sessions, on the UDP port of VXLAN. Numbers are big-endian; `0` are zero bytes. The first
  * byte is the type; in VXLAN it is 0x08 (RFC 7348 §5).
  *
- *   1 initiation (152 bytes)   type 1 · 0 ×3 · sender index 4 · psk id 4 · ephemeral 32 · sealed static 48
- *                              · sealed [timestamp 8 · versions 2 · 0 ×2] 28 · mac1 16 · mac2 16
+ *   1 initiation (152 bytes)   type 1 · 0 ×3 · sender index 4 · psk id 4 · ephemeral 32 · encrypted static 48
+ *                              · encrypted [timestamp 8 · versions 2 · 0 ×2] 28 · mac1 16 · mac2 16
  *   2 response (80)            type 1 · 0 ×3 · receiver index 4 · ephemeral 32
- *                              · sealed [sender index 4 · version, versions 3 · 0] 24 · mac1 16
- *   3 cookie reply (56)        type 1 · 0 ×3 · receiver index 4 · nonce 16 · sealed [cookie 16] 32
- *   4 data (32 + plaintext)    type 1 · 0 ×3 · receiver index 4 · counter 8 · sealed [VXLAN header 8 · frame] · tag 16
+ *                              · encrypted [sender index 4 · version, versions 3 · 0] 24 · mac1 16
+ *   3 cookie reply (56)        type 1 · 0 ×3 · receiver index 4 · nonce 16 · encrypted [cookie 16] 32
+ *   4 data (32 + plaintext)    type 1 · 0 ×3 · receiver index 4 · counter 8 · encrypted [VXLAN header 8 · frame] · tag 16
  *   5 keepalive (32)           type 1 · flags 1 · 0 ×2 · receiver index 4 · counter 8 · tag 16
  *
  * Types 1 and 2 are the messages of Noise_IKpsk2_25519_AESGCM_SHA256 with a header before and MACs after them. The

@@ -80,7 +80,7 @@ function bridgeWithParent(network: DockerNetwork, parent: string, ours: OwnNetwo
   const line =
     ours === undefined
       ? `docker network rm ${quoted(name)}; ${macvlanLine({ name, tap: parent, subnet, hasEgress: true })}`
-      : anew(network, ours);
+      : recreateCommand(network, ours);
   return {
     check: 'docker-t1',
     severity: 'error',
@@ -228,14 +228,14 @@ function emptyAndRecreate(
 ): string {
   const containers = endpoints.map(({ container }) => container).join(', ');
   const first = containers === '' ? '' : `Remove its containers (${containers}), then: `;
-  return first + anew(network, ours);
+  return first + recreateCommand(network, ours);
 }
 
 /**
  * The command that recreates the network correctly. While this host has no range for Docker, only `overlayd
  * docker-command` can reserve one, because the doctor changes nothing.
  */
-function anew({ name, options, ipam }: DockerNetwork, ours: OwnNetwork): string {
+function recreateCommand({ name, options, ipam }: DockerNetwork, ours: OwnNetwork): string {
   const rm = `docker network rm ${quoted(name)}; `;
   const { hasEgress } = ours;
   const tap = options['parent'] ?? ours.tap;

@@ -157,7 +157,7 @@ export class ContainerResolver {
     close(netlink);
   }
 
-  /** Returns `unknown` only if there is an upstream resolver. */
+  /** Answers a DNS query. A query for another name is `unknown` and gets forwarded, or is refused if there is no upstream resolver. */
   #answer(query: Uint8Array, transport: Transport): Verdict {
     const { answer, count, upstream } = this.#options;
     let verdict = answer(query, transport);

@@ -1,5 +1,5 @@
 /**
- * Locks a folder for one process with flock(2) on a file in it. The kernel releases the lock when the process ends;
+ * Locks a directory for one process with flock(2) on a file in it. The kernel releases the lock when the process ends;
  * the file stays and has no meaning. On old NFS the lock may not hold between machines.
  */
 import { closeSync, openSync } from 'node:fs';

@@ -36,11 +36,11 @@ export async function takeOver(path: string, listen: (path: string) => Promise<S
 
 /** Target of the symlink. */
 async function standbyAt(path: string): Promise<string | undefined> {
-  const target = await readlink(path).catch(() => ''); // no link, or nothing there: whoever listens sees what is wrong
+  const target = await readlink(path).catch(() => ''); // The path is no link, or is missing. A later listen() reports any problem.
   return basename(target) === basename(SOCKET) ? target : undefined;
 }
 
-/** Files in the unit's runtime folder; without a unit nothing is written. */
+/** Files in the unit's runtime directory; without a unit nothing is written. */
 export class StandbyFiles {
   readonly #directory: string | undefined;
 

@@ -118,7 +118,10 @@ function isUsable(packet: Packet, backend: usize): bool {
   return !neighbour || !neighbourIsLocal(neighbour) || neighbourPort(neighbour) != port;
 }
 
-/** The client's flow through another service that has the same backend and ports, and therefore indistinguishable replies, or 0. */
+/**
+ * Finds a flow of this client that reaches the same backend, with the same ports, through another service. Replies to the two
+ * flows could not be told apart. Returns that flow's row, or 0.
+ */
 export function conflictingFlow(packet: Packet, backend: usize, row: usize): usize {
   const t = packet.tuple;
   const isHost = packet.port == HOST_PORT;

@@ -45,7 +45,7 @@ export interface RuleFacts {
 
 export type SetName = 'overlay_interfaces' | 'other_bridges' | 'cluster_ports4' | 'cluster_ports6';
 
-/** Before the filter tables, whose accept rules would otherwise count packets that are dropped here. */
+/** The chains run before the standard filter tables. Otherwise the accept rules there would count packets that these chains drop. */
 const PRIORITY = -10;
 const CT = { state: 0, status: 2 } as const;
 const [ESTABLISHED_OR_RELATED, DESTINATION_NAT] = [0x06, 0x20];

@@ -103,7 +103,7 @@ export class IsolationTable {
     if (nftSetKeys(TABLE, 'other_bridges') !== undefined) nftCommit(removal());
   }
 
-  /** The elements in the kernel; undefined if the chains or rules must be written. */
+  /** Returns the elements of the table's nftables sets, or undefined if its chains or rules differ and must be rewritten. */
   #intactElements(facts: string, generation: number | undefined): Elements | undefined {
     const written = this.#written;
     if (written?.facts !== facts) return undefined;
@@ -170,7 +170,10 @@ function elementChanges(
   return [...changes('deleteElements', gone), ...changes('newElements', added)];
 }
 
-/** The key is an address, a protocol and a port, each padded to four bytes. nft packs the types of the parts in six bits each. */
+/**
+ * The type of an nftables set whose key concatenates an address, a protocol and a port. Each part is padded to four bytes,
+ * and the type number holds the type of each part in six bits.
+ */
 function portsType(addressType: number, addressBytes: number): SetType {
   return {
     type: (addressType << 12) | (TYPES.protocol << 6) | TYPES.port,

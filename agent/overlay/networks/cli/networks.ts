@@ -113,7 +113,7 @@ function renderNetwork(network: NetworkDetail): string {
     ...staticPeers.map(({ ip, macs: known }): [string, string] => ['static peer', [ip, ...known].join(' ')]),
     ...conflicts.flatMap(({ message, hint }): [string, string][] => [
       ['conflict', message],
-      ['cure', hint],
+      ['fix', hint],
     ]),
     ...(network.warnings ?? []).map((warning): [string, string] => ['warning', warning]),
   ];

@@ -1,5 +1,5 @@
 /**
- * Opens the plugin's socket, and retries if the default one cannot be opened yet (for example because its folder is
+ * Opens the plugin's socket, and retries if the default one cannot be opened yet (for example because its directory is
  * read-only).
  *
  * If another daemon on this machine answers on the socket, it is never taken over: Docker would get a driver without

@@ -1,4 +1,4 @@
-/** The linter refuses an import from a folder above. */
+/** The linter refuses an import from a directory above. */
 import { spawnSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -8,14 +8,14 @@ import tap from 'tap';
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
 
-void tap.test('folders import only from those below them', (t) => {
+void tap.test('directories import only from those below them', (t) => {
   const file = (path: string): string => readFileSync(ROOT + path, 'utf8');
   // Not among this project's files, most of which the linter leaves out.
   const directory = mkdtempSync(join(tmpdir(), 'overlayd-lint-'));
   t.teardown(() => rmSync(directory, { recursive: true }));
   const files = {
     '.oxlintrc.json': file('.oxlintrc.json'),
-    '.oxlint/folder-order.js': file('.oxlint/folder-order.js'),
+    '.oxlint/directory-order.js': file('.oxlint/directory-order.js'),
     'agent/platform/base/low.ts': "export { high } from '../../run/high.ts';\n",
     'agent/run/high.ts': "import { low } from '../platform/base/text.ts';\nexport const high = low;\n",
     'agent/unheard/new.ts': "export { low } from '../platform/base/text.ts';\n",
@@ -33,7 +33,7 @@ void tap.test('folders import only from those below them', (t) => {
   t.match(lint.stdout, 'agent/platform is below agent/run and may not import from it');
   t.match(lint.stdout, 'agent/overlay is below agent/runtimes and may not import from it');
   t.match(lint.stdout, 'agent/overlay/endpoints is below agent/overlay/ports and may not import from it');
-  t.match(lint.stdout, 'agent/unheard has no place in the order of folders');
-  t.equal(lint.stdout.match(/folders\(order\)/g)?.length, 4, 'and the way down is free');
+  t.match(lint.stdout, 'agent/unheard has no place in the order of directories');
+  t.equal(lint.stdout.match(/directories\(order\)/g)?.length, 4, 'and the way down is free');
   t.end();
 });

@@ -1,11 +1,11 @@
 /**
- * A rule for oxlint: a folder imports only from those below it. The option names parent folders, each with its folders, lowest
- * first; "." stands for the files that lie in the parent itself.
+ * A rule for oxlint: a directory imports only from the directories below it. The option lists the subdirectories of each
+ * parent, lowest first. "." means the files in the parent itself.
  */
 import { dirname, join, relative } from 'node:path';
 
-/** The folder of `path` directly below `parent`; undefined where it lies elsewhere. */
-function folderIn(parent, path) {
+/** The directory of `path` directly below `parent`; undefined if the path is outside `parent`. */
+function directoryIn(parent, path) {
   if (!path.startsWith(`${parent}/`)) return undefined;
   const [first, ...rest] = path.slice(parent.length + 1).split('/');
   return rest.length === 0 ? '.' : first;
@@ -13,12 +13,13 @@ function folderIn(parent, path) {
 
 /** What is wrong with an import between two files, if anything; paths from the project's root. */
 function problemOf(parents, from, to) {
-  for (const [parent, folders] of Object.entries(parents)) {
-    const [here, there] = [folderIn(parent, from), folderIn(parent, to)];
+  for (const [parent, directories] of Object.entries(parents)) {
+    const [here, there] = [directoryIn(parent, from), directoryIn(parent, to)];
     if (here === undefined || there === undefined || here === there) continue;
-    for (const folder of [here, there])
-      if (!folders.includes(folder)) return `${parent}/${folder} has no place in the order of folders`;
-    if (folders.indexOf(there) > folders.indexOf(here))
+    for (const directory of [here, there])
+      if (!directories.includes(directory))
+        return `${parent}/${directory} has no place in the order of directories`;
+    if (directories.indexOf(there) > directories.indexOf(here))
       return `${parent}/${here} is below ${parent}/${there} and may not import from it`;
   }
   return undefined;
@@ -43,4 +44,4 @@ const order = {
   },
 };
 
-export default { meta: { name: 'folders' }, rules: { order } };
+export default { meta: { name: 'directories' }, rules: { order } };
