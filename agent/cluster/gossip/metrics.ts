@@ -35,7 +35,7 @@ export function gossipMetrics(swim: SwimNode, state: Pick<StateNode, 'counters'>
           (kind) => kind === 'seal',
           (_, rest) => {
             const direction = rest.replace('clear-', '');
-            return { direction, encrypted: rest === direction ? 'yes' : 'no' };
+            return { direction, sealed: rest === direction ? 'yes' : 'no' };
           },
         ),
     ),
