@@ -143,9 +143,9 @@ netnsTest('a further rule that the kernel refuses', ['iptables'], async (t) => {
     const firewall = new Firewall(4);
     const chain = (name, rule) => ({ table: 'nat', name, hook: 'PREROUTING', rules: [rule] });
     const [own, port] = [chain('OVERLAYD-A', '-s 10.1.0.0/16 -j RETURN'), chain('OVERLAYD-B', '-p tcp -j RETURN')];
-    await firewall.keep([own], [port]);
+    await firewall.sync([own], [port]);
     const changed = chain('OVERLAYD-A', '-s 10.2.0.0/16 -j RETURN');
-    const { refused } = await firewall.keep([changed], [chain('OVERLAYD-B', '-j NOSUCHCHAIN')]);
+    const { refused } = await firewall.sync([changed], [chain('OVERLAYD-B', '-j NOSUCHCHAIN')]);
     console.log(refused?.message);`;
   const said = await host.exec([process.execPath, '--input-type=module', '-e', script]);
   t.match(said.stdout, /^iptables-restore failed: .*NOSUCHCHAIN/, said.stderr);

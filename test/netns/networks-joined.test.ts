@@ -82,7 +82,7 @@ netnsTest('attached on two hosts of three, used, refused to go, forced', ['ping'
   const detach = await b.client('networks', 'detach', 'blue');
   test.match(detach, { status: 1, stderr: /containers are on ov/ });
   const forced = await c.client('networks', 'rm', 'blue', '--force');
-  test.match(forced, { status: 0, stderr: /cut: h1: 1 endpoint/ });
+  test.match(forced, { status: 0, stderr: /disconnected: h1: 1 endpoint/ });
   await until('its TAPs are gone everywhere', 10_000, async () => {
     const all = await Promise.all([daemons[0]!, b].map(interfaces));
     return all.every((names) => names.join() === 'tap0');

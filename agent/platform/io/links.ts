@@ -24,6 +24,7 @@ import {
   viewOf,
 } from './netlink.ts';
 import type { Attributes } from './netlink.ts';
+import { netlinkError } from './system-error.ts';
 
 const [IFLA_ADDRESS, IFLA_IFNAME, IFLA_LINK, IFLA_MASTER, IFLA_TXQLEN] = [1, 3, 5, 10, 13];
 const [IFLA_LINKINFO, IFLA_IFALIAS, IFLA_AF_SPEC, IFLA_GROUP, IFLA_LINK_NETNSID] = [18, 20, 26, 27, 37];
@@ -70,7 +71,7 @@ export function readLink(name: string): Link | undefined {
   const response = queryNetlink(NETLINK_ROUTE, netlinkRequestOf(RTM_GETLINK, 0, parts));
   if (typeof response !== 'string') return response[0] && linkOf(response[0]);
   if (NO_SUCH_LINK.has(response)) return undefined;
-  throw new OverlaydError('OVL_LINK', `cannot read the interface ${name}: ${response}`);
+  throw netlinkError('OVL_LINK', `cannot read the interface ${name}`, response);
 }
 
 /** Throws OverlaydError. */
@@ -93,10 +94,7 @@ export function dumpTable(
 ): Uint8Array[] {
   const response = dumpNetlink(type, headerBytes, isWanted);
   if (typeof response !== 'string') return response;
-  throw new OverlaydError(
-    'OVL_LINK',
-    `cannot list the interfaces, addresses or routes of the kernel: ${response}`,
-  );
+  throw netlinkError('OVL_LINK', 'cannot list the interfaces, addresses or routes of the kernel', response);
 }
 
 /** Throws OverlaydError. */

@@ -1,5 +1,6 @@
 /** Turns a failed system call into an OverlaydError with a readable reason, the errno name for searching, and a hint. */
 import { readFileSync } from 'node:fs';
+import { constants } from 'node:os';
 import { OverlaydError } from '../base/errors.ts';
 import { reasonOf } from '../base/reason.ts';
 import { EACCES, EMFILE, ENFILE, EPERM, errno, errnoName } from './libc.ts';
@@ -24,6 +25,14 @@ export function systemError(code: string, what: string, hint?: string, number = 
     details: { errno: name },
     exitCode: number === EPERM || number === EACCES ? EXIT_NOT_PERMITTED : EXIT_FAILED,
   });
+}
+
+/** Like `systemError`, for the name of an error that a netlink request returned. */
+export function netlinkError(code: string, what: string, name: string): OverlaydError {
+  const number = (constants.errno as Record<string, number | undefined>)[name];
+  return number === undefined
+    ? new OverlaydError(code, `${what}: ${name}`)
+    : systemError(code, what, undefined, number);
 }
 
 /** The error for a call that the kernel refused because `capability` is missing. */
