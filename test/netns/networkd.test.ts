@@ -68,7 +68,10 @@ netnsTest('systemd-networkd leaves TAPs of overlayd alone, and no others', ['dbu
   const doctor = [process.execPath, MAIN, 'doctor', '--socket', socket, '--docker-socket', '/nowhere'];
   const { stdout } = await host.exec(doctor);
   t.same(
-    [...stdout.matchAll(/systemd-networkd manages (\w+) by (\S+):/g)].map(([, tap, file]) => [tap, file]),
+    [...stdout.matchAll(/systemd-networkd manages (\w+) through (\S+):/g)].map(([, tap, file]) => [
+      tap,
+      file,
+    ]),
     [['green0', '/run/systemd/network/00-green.network']],
     'the doctor names what it does not let go of',
   );
