@@ -119,7 +119,7 @@ export class TunnelDriver extends PeerDriver<Peer, Datagram> {
   protected handleEvent(now: number, event: DataplaneEvent): boolean {
     if (event.type === 'handshake' && !isEcho(event.bytes))
       this.protocol.handleDatagram(now, event.bytes, event);
-    else if (event.type === 'session-heard') this.protocol.noteReceived(now, event.localIndex);
+    else if (event.type === 'session-received') this.protocol.noteReceived(now, event.localIndex);
     else if (event.type === 'sessions-lost') {
       this.parts.log.warn({}, 'encrypted sessions were lost with a data plane worker; setting up new ones');
       for (const name of this.peers.keys()) this.forget(now, name);

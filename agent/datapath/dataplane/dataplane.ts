@@ -208,7 +208,7 @@ export type DataplaneEvent =
       readonly length: number;
     }
   /** The first datagram arrived in a session. */
-  | { readonly type: 'session-heard'; readonly localIndex: number }
+  | { readonly type: 'session-received'; readonly localIndex: number }
   /** A worker died with these sessions, so they need a new handshake. */
   | { readonly type: 'sessions-lost'; readonly localIndexes: readonly number[] }
   /** The TAP of a port from `openPort` was deleted. The listener must call `closePort`. */

@@ -15,7 +15,7 @@ export type CoreEvent =
       DataplaneEvent,
       { type: 'mac-learned' | 'mac-expired' | 'ip-learned' | 'refused' | 'command-failed' }
     >
-  | { readonly type: 'session-heard'; readonly slot: number }
+  | { readonly type: 'session-received'; readonly slot: number }
   | { readonly type: 'punted' }
   | { readonly type: 'traffic' };
 
@@ -101,8 +101,8 @@ export class EventRing {
         const reason = this.#reasons[c] ?? `reason ${c}`;
         return { type: 'refused', network, port, reason, mac, ip: ip === '::' ? undefined : ip, claim };
       }
-      case 'session-heard':
-        return { type: 'session-heard', slot: c };
+      case 'session-received':
+        return { type: 'session-received', slot: c };
       case 'punted':
         return { type: 'punted' };
       case 'traffic':

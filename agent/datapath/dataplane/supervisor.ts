@@ -458,9 +458,9 @@ class Supervisor implements Dataplane, WorkerListener {
   // ── Events ──
 
   #take(event: CoreEvent, from: WorkerThread): void {
-    if (event.type === 'session-heard') {
+    if (event.type === 'session-received') {
       const localIndex = this.#sessions.localIndex(event.slot);
-      if (localIndex !== undefined) this.events.emit({ type: 'session-heard', localIndex });
+      if (localIndex !== undefined) this.events.emit({ type: 'session-received', localIndex });
       return;
     }
     if (event.type === 'punted') return; // `onEvents` drains the punt ring anyway.

@@ -186,7 +186,7 @@ for (const build of ['release', 'debug'] as const) {
     const { b } = encryptedPair(build);
     b.receive(A, reference(KEY, 0x0b0b0b0b, 0n, vxlan(ENCRYPTED_VNI, plain(MAC_B))));
     b.receive(A, reference(KEY, 0x0b0b0b0b, 1n, new Uint8Array()));
-    const received = b.h.events().filter(({ type }) => type === 'session-heard');
+    const received = b.h.events().filter(({ type }) => type === 'session-received');
     sub.strictSame(
       received.map(({ c }) => c),
       [0],

@@ -42,8 +42,8 @@ async function explain(from: string, to: string, outcome = NOT_ROUTED): Promise<
     self: 'a',
     hasHostLink: true,
     networks: () => [NETWORK],
-    containers: () => [],
-    local: { endpoints: () => [], guarded: { onPort: () => undefined } },
+    endpoints: { list: () => [] },
+    endpointLinks: { listOpen: () => [] },
     dataplane: {
       taps: new Map([[0, { name: 'tap0' }]]),
       fdb: () => [],
