@@ -38,8 +38,9 @@ function machine(t: Test): {
       await once(child.stdout, 'data');
       const verdict = spawnSync('sh', [policy]).status;
       // A terminal sends Ctrl-C to the whole process group.
-      if (end === 'done') child.stdin.end();
-      else process.kill(-child.pid!, end);
+      if (end !== 'done') process.kill(-child.pid!, end);
+      // A command that the shell is just starting can miss the signal, and would wait for input forever.
+      child.stdin.end();
       await once(child, 'close');
       return verdict;
     },
