@@ -1,7 +1,7 @@
 /**
  * Client of the admin API, used by all client commands.
  *
- * Responses are validated, but passed on unchanged, so that fields of a newer daemon survive. Throws OverlaydError:
+ * Responses are validated, but returned unchanged, so that fields of a newer daemon survive. Throws OverlaydError:
  * exit code 3 if the daemon is unreachable, 4 without permission, otherwise the error of the daemon.
  */
 import { request } from 'node:http';

@@ -1,5 +1,5 @@
 /**
- * Queues a frame for a local port. A super-frame is passed on whole if the port supports that offload, and is segmented otherwise.
+ * Queues a frame for a local port. A super-frame is delivered whole if the port supports that offload, and is segmented otherwise.
  *
  * The functions return the reason to drop the frame, or REASON_NONE. `verdict` is 1 if this copy counts the frame as delivered, and
  * 0 for the further copies of a flooded frame.
@@ -19,7 +19,7 @@ export const LOCAL_ARENA: u32 = 0;
 
 export function deliver(packet: Packet, port: u32, verdict: u32): u32 {
   const type = packet.gsoType;
-  // A peer's super-frame is always passed on whole, because the kernel accepts it from any TAP.
+  // A peer's super-frame is always delivered whole, because the kernel accepts it from any TAP.
   if (
     type != GSO_NONE &&
     !isFromPeer(packet) &&
