@@ -3,7 +3,7 @@
  *
  * The input comes from containers, so nothing here throws, whatever the bytes are.
  */
-import { encodeText } from '../bytes.ts';
+import { encodeText, viewOf } from '../bytes.ts';
 
 export const TYPE = { a: 1, ptr: 12, mx: 15, aaaa: 28, opt: 41 } as const;
 /** Response codes. `badVersion` (BADVERS) has more than four bits, so it needs an OPT record. */
@@ -183,8 +183,4 @@ function putWords(bytes: Uint8Array, start: number, words: readonly number[]): n
     bytes[at++] = word & 0xff;
   }
   return at;
-}
-
-function viewOf(bytes: Uint8Array): DataView {
-  return new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
 }

@@ -1,3 +1,4 @@
+import { viewOf } from '../bytes.ts';
 import type { Address, Rng } from '../env.ts';
 import { Counters } from '../counters.ts';
 import { dropOldest } from '../maps.ts';
@@ -5,7 +6,7 @@ import { TokenBucket } from '../token-bucket.ts';
 import { isSameAddress } from '../swim/peer.ts';
 import { concat, label, random } from './crypto.ts';
 import type { TunnelCrypto } from './crypto.ts';
-import { readU64, viewOf, writeU64 } from './messages.ts';
+import { readU64, writeU64 } from './messages.ts';
 import { macOf } from './psk.ts';
 import type { TunnelPsk } from './psk.ts';
 

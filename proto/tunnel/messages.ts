@@ -1,3 +1,4 @@
+import { viewOf } from '../bytes.ts';
 import type { VersionRange } from '../versions.ts';
 import { concat, label } from './crypto.ts';
 
@@ -227,6 +228,3 @@ export function readU64(bytes: Uint8Array, at: number): number {
   const view = viewOf(bytes);
   return view.getUint32(at) * 0x1_0000_0000 + view.getUint32(at + 4);
 }
-
-export const viewOf = (bytes: Uint8Array): DataView =>
-  new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);

@@ -9,6 +9,7 @@ import type { RemoteInfo, Socket } from 'node:dgram';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import type { AddressInfo, Server } from 'node:net';
+import { viewOf } from '../../../proto/bytes.ts';
 import type { Verdict } from '../../../proto/names/answer.ts';
 import { RCODE, writeFailure } from '../../../proto/names/message.ts';
 import type { Transport } from '../../../proto/names/message.ts';
@@ -205,10 +206,6 @@ export class ContainerResolver {
 
 /** A datagram that cannot be sent counts as lost, and the container repeats its query. */
 function ignore(): void {}
-
-function viewOf(bytes: Uint8Array): DataView {
-  return new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
-}
 
 function refusedRule(failure: string): OverlaydError {
   return new OverlaydError(

@@ -5,6 +5,7 @@
  * A namespace gets its id when an interface of ours is moved there, or on request. This is read-only: with the same
  * attribute, RTM_SETLINK and RTM_NEWLINK look for the interface in the namespace of the socket, and would move it.
  */
+import { viewOf } from '../../../proto/bytes.ts';
 import {
   IFINFOMSG_SIZE,
   NETLINK_ROUTE,
@@ -16,7 +17,6 @@ import {
   netlinkRequestOf,
   queryNetlink,
   u32Bytes,
-  viewOf,
 } from './netlink.ts';
 
 const RTM_NEWNSID = 88;

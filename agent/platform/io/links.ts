@@ -1,6 +1,7 @@
 /**
  * Reads and changes interfaces in the network namespace of the calling thread: rtnetlink(7), include/uapi/linux/if_link.h.
  */
+import { viewOf } from '../../../proto/bytes.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { AF_INET6 } from './libc.ts';
 import { readMac } from './mac.ts';
@@ -21,7 +22,6 @@ import {
   queryNetlink,
   textOf,
   u32Bytes,
-  viewOf,
 } from './netlink.ts';
 import type { Attributes } from './netlink.ts';
 import { netlinkError } from './system-error.ts';

@@ -5,6 +5,7 @@
  * No call waits. The kernel handles a request during the call that sends it, and fills the next part of a dump during each read.
  * A failure is returned as the name of the error, such as "EEXIST".
  */
+import { viewOf } from '../../../proto/bytes.ts';
 import { OverlaydError } from '../base/errors.ts';
 import {
   EAGAIN,
@@ -263,10 +264,6 @@ export function networkU32(bytes: Uint8Array | undefined): number | undefined {
 export function textOf(bytes: Uint8Array = new Uint8Array()): string {
   const end = bytes.indexOf(0);
   return Buffer.from(end < 0 ? bytes : bytes.subarray(0, end)).toString();
-}
-
-export function viewOf(bytes: Uint8Array): DataView {
-  return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
 
 function padded(length: number): number {

@@ -3,15 +3,9 @@
  * unicast filter of its parent, which is the only sign of a container that has never sent a frame.
  * rtnetlink(7), RTM_GETNEIGH with AF_BRIDGE, like `bridge fdb show dev`.
  */
+import { viewOf } from '../../../proto/bytes.ts';
 import { readMac } from './mac.ts';
-import {
-  NETLINK_ROUTE,
-  NLM_F_DUMP,
-  bytesAttribute,
-  netlinkRequestOf,
-  queryNetlink,
-  viewOf,
-} from './netlink.ts';
+import { NETLINK_ROUTE, NLM_F_DUMP, bytesAttribute, netlinkRequestOf, queryNetlink } from './netlink.ts';
 
 const AF_BRIDGE = 7;
 const RTM_GETNEIGH = 30;

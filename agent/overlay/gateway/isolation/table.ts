@@ -5,8 +5,9 @@
  * It is a separate table because nftables sets match thousands of hosts in constant time, and because a drop in it
  * applies even if Docker, ufw or firewalld accept the packet in their tables.
  */
+import { viewOf } from '../../../../proto/bytes.ts';
 import { bytesToIp, ipToBytes } from '../../../../proto/address.ts';
-import { attributeOf, textOf, viewOf } from '../../../platform/io/netlink.ts';
+import { attributeOf, textOf } from '../../../platform/io/netlink.ts';
 import { newChain } from '../../../platform/io/nft-rules.ts';
 import type { NewChain } from '../../../platform/io/nft-rules.ts';
 import {
