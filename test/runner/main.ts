@@ -10,7 +10,7 @@ import { reportFile, reportRun, say } from './report.ts';
 import type { JobResult } from './report.ts';
 import { runFile } from './run-file.ts';
 import { openScratch } from './scratch.ts';
-import { isQuick, jobName, jobsOf, matches, testFiles } from './suites.ts';
+import { fastPathOf, isQuick, jobName, jobsOf, matches, testFiles } from './suites.ts';
 import type { Job, Suite, Variant } from './suites.ts';
 import { provideQuickTools, provideSystemPackages, toolchainOf } from './tools.ts';
 import type { Toolchain } from './tools.ts';
@@ -76,7 +76,7 @@ async function runJobs(jobs: readonly Job[]): Promise<JobResult[]> {
             node: toolchain.node,
             script: join('build', job.file.replace(/\.ts$/, '.js')),
             variant: job.variant,
-            env: { ...process.env, ...toolchain.env },
+            env: { OVERLAYD_FAST_PATH: fastPathOf(job), ...process.env, ...toolchain.env },
             log,
             limitSeconds: LIMIT_SECONDS,
             signal: stopping.signal,

@@ -3,7 +3,7 @@ import { fileURLToPath } from 'node:url';
 import tap from 'tap';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 import { longestFirst, runQueue } from './queue.ts';
-import { jobName, jobsOf, matches, testFiles } from './suites.ts';
+import { fastPathOf, jobName, jobsOf, matches, testFiles } from './suites.ts';
 import type { Suite } from './suites.ts';
 
 const ROOT = fileURLToPath(PROGRAM_ROOT);
@@ -25,6 +25,15 @@ void tap.test('the Docker engines of each suite', async (t) => {
   for (const name of ['driver', 'names', 'ports', 'swarm'])
     t.ok(on('full', 'docker-debian').includes(`test/docker/${name}.test.ts`), name);
   t.strictSame([on('soak', 'docker-newest'), on('soak', 'docker-debian')], [files, files]);
+});
+
+void tap.test('real daemons run with the fast path on, and the main paths also with it off', async (t) => {
+  const modes = (name: string) =>
+    jobsOf('full', ROOT).flatMap((job) => (job.file === `test/${name}.test.ts` ? [fastPathOf(job)] : []));
+  t.strictSame(modes('docker/driver'), ['on', 'on', 'off']);
+  t.strictSame(modes('netns/host-link'), ['on', 'off']);
+  t.strictSame(modes('netns/relay'), ['on']);
+  t.strictSame(modes('runner/suites'), [undefined]);
 });
 
 void tap.test('the soak suite runs the files that reach its module through other modules', async (t) => {

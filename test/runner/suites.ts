@@ -1,5 +1,5 @@
 /**
- * Decides which test files each suite runs, and with which Docker engine and version of Node.js.
+ * Decides which test files each suite runs, and with which Docker engine, version of Node.js and fast path mode.
  *
  * The quick suite and the rest of the full suite have no job in common, so CI runs each job once.
  */
@@ -8,8 +8,8 @@ import { dirname, join } from 'node:path';
 
 export type Suite = 'quick' | 'rest' | 'full' | 'soak';
 
-/** Programs that replace this machine's own for one job. */
-export type Variant = 'docker-newest' | 'docker-debian' | 'node22' | 'node24';
+/** Programs that replace this machine's own for one job, or the data path without the kernel's fast path. */
+export type Variant = 'docker-newest' | 'docker-debian' | 'node22' | 'node24' | 'fast-path-off';
 
 export interface Job {
   /** The source file, relative to the checkout. */
@@ -33,6 +33,11 @@ const OTHER_NODE = [
   /^test\/agent\/(platform\/(io|crypto)|datapath\/dataplane)\//,
   /^test\/(core-wasm\/rings\/encrypted|netns\/node|soak\/small-heap)\./,
 ];
+/** These files start real daemons, which use the fast path between hosts unless a test names another mode. */
+const REAL_DAEMONS = /^test\/(docker|netns|soak)\//;
+/** The main paths also run in user space alone, as on a kernel that refuses the fast path. */
+const ALSO_WITHOUT_FAST_PATH =
+  /^test\/(docker\/(driver|driver-restart|guard|names|services)|netns\/(endpoints|host-link|mesh|node|published-ports))\./;
 const SOAK_ONLY = /^test\/soak\//;
 const SOAK_MODULE = 'test/soak.ts';
 
@@ -42,6 +47,12 @@ export function jobName({ file, variant }: Job): string {
 
 export function isQuick({ file, variant }: Job): boolean {
   return variant === undefined && file !== NEEDS_SHELLS && QUICK.some((pattern) => pattern.test(file));
+}
+
+/** The value of OVERLAYD_FAST_PATH for the job's daemons, or undefined for their default. */
+export function fastPathOf({ file, variant }: Job): 'on' | 'off' | undefined {
+  if (variant === 'fast-path-off') return 'off';
+  return REAL_DAEMONS.test(file) ? 'on' : undefined;
 }
 
 /** The test sources, not the compiled files, which may remain after their source is gone. */
@@ -71,6 +82,11 @@ export function matches(job: Job, pattern: string): boolean {
 }
 
 function variantsOf(file: string, isSoak: boolean): Job[] {
+  const jobs = toolchainsOf(file, isSoak);
+  return ALSO_WITHOUT_FAST_PATH.test(file) ? [...jobs, { file, variant: 'fast-path-off' }] : jobs;
+}
+
+function toolchainsOf(file: string, isSoak: boolean): Job[] {
   if (DOCKER.test(file)) {
     const newest: Job = { file, variant: 'docker-newest' };
     return isSoak || DEBIAN_DOCKER.test(file) ? [newest, { file, variant: 'docker-debian' }] : [newest];

@@ -85,7 +85,8 @@ export async function toolchainOf(
   variant: Variant | undefined,
   cache: string,
 ): Promise<Toolchain | undefined> {
-  if (variant === undefined || variant === 'docker-debian') return { node: process.execPath, env: {} };
+  if (variant === undefined || variant === 'docker-debian' || variant === 'fast-path-off')
+    return { node: process.execPath, env: {} };
   const directory = join(cache, variant);
   const inFront = (...paths: string[]): string => [...paths, process.env['PATH']].join(delimiter);
   if (variant === 'docker-newest') {
