@@ -1,0 +1,39 @@
+/**
+ * Interface of attachments to the adapters of container runtimes. An attachment is an endpoint whose interface overlayd
+ * itself moves into a network namespace and configures there.
+ *
+ * Errors are OverlaydError. Exit code 2 means an invalid request, and 5 an unknown network, namespace or attachment.
+ */
+import type { NetworkSpec } from '../../overlay/networks/interface.ts';
+import type { Attachment, AttachRequest, Description } from './schemas.ts';
+
+/** Identifies an attachment. These are the only values that every runtime repeats when it removes one. */
+export type AttachmentKey = Pick<AttachRequest, 'network' | 'container' | 'interface'>;
+
+export interface NetworkAddressing {
+  readonly subnets: readonly { readonly subnet: string; readonly gateway: string | undefined }[];
+  readonly internal: boolean;
+}
+
+export interface Attachments {
+  /**
+   * Allocates addresses, configures the interface in the namespace, publishes the ports and announces the names. Either
+   * all of this happens or nothing. An attachment with the same key is replaced. The request is validated here.
+   */
+  add(request: AttachRequest): Promise<Attachment>;
+  /** Undefined if there is no such attachment. */
+  find(key: AttachmentKey): Attachment | undefined;
+  list(): Attachment[];
+  /** Changes names, service or health. Rejects for an unknown ID. */
+  describe(id: string, description: Description): Promise<Attachment>;
+  /** Waits for an `add` of the same key that is in progress. Does nothing if there is no such attachment. */
+  remove(key: AttachmentKey): Promise<void>;
+  /** Rejects unless the attachment exists, and its interface is up in its namespace and has its addresses. */
+  check(key: AttachmentKey): Promise<Attachment>;
+  /** Removes the runtime's attachments on the network, except those that are listed. */
+  keepOnly(runtime: string, network: string, kept: readonly Omit<AttachmentKey, 'network'>[]): Promise<void>;
+  /** Why `add` would fail on this network at the moment, as a sentence; undefined if the host is ready. */
+  whyNotReady(network: string): string | undefined;
+  /** Returns the subnets of a network. It creates a missing network, and rejects if an existing one differs from `spec`. */
+  ensureNetwork(spec: NetworkSpec): Promise<NetworkAddressing>;
+}

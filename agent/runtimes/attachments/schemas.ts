@@ -1,0 +1,74 @@
+/** The requests and responses of the attach API. */
+import { z } from 'zod';
+import { ALIASES_MAX } from '../../../proto/state/values/aliases.ts';
+import { HEALTH } from '../../../proto/state/values/endpoint.ts';
+
+const NAME_MAX_CHARS = 253;
+const PATH_MAX_CHARS = 1_024;
+const PORTS_MAX = 4_096;
+
+const nameSchema = z.string().min(1).max(NAME_MAX_CHARS);
+const portNumberSchema = z.int().min(1).max(65_535);
+
+const portSchema = z.strictObject({
+  protocol: z.enum(['tcp', 'udp', 'sctp']),
+  hostIp: z.string().optional().describe('Absent for all addresses of the host'),
+  hostPort: z.int().min(0).max(65_535).describe('0 for any free port'),
+  port: portNumberSchema.describe('The port in the container'),
+  isHeld: z.boolean().optional().describe('The runtime has bound the host port itself, as Podman does'),
+});
+export type AttachmentPort = z.infer<typeof portSchema>;
+
+/** A field that is absent keeps its value. */
+export const descriptionSchema = z.strictObject({
+  name: nameSchema.optional().describe("The container's name in DNS and in listings"),
+  aliases: z
+    .array(nameSchema)
+    .max(ALIASES_MAX)
+    .optional()
+    .describe('Further names. Containers with a common alias form a service'),
+  service: nameSchema.optional().describe('The service of which the container is a backend'),
+  health: z.enum(HEALTH).optional().describe('Decides whether the container gets connections of its services'),
+});
+export type Description = z.infer<typeof descriptionSchema>;
+
+export const attachRequestSchema = z.strictObject({
+  runtime: z
+    .string()
+    .regex(/^[a-z][a-z0-9-]{0,31}$/, 'use lower-case letters, digits and dashes')
+    .describe('The caller, such as cni or netavark'),
+  network: nameSchema.describe('Name or ID of the network'),
+  container: nameSchema.describe("The runtime's ID of the container"),
+  interface: z.string().describe('Name of the interface in the namespace'),
+  netns: z.string().min(1).max(PATH_MAX_CHARS).describe('Path of the network namespace'),
+  ...descriptionSchema.shape,
+  ips: z.array(z.string()).max(2).optional().describe('Fixed addresses, at most one of each family'),
+  mac: z.string().optional(),
+  ports: z.array(portSchema).max(PORTS_MAX).optional().describe('Ports to publish'),
+});
+export type AttachRequest = z.infer<typeof attachRequestSchema>;
+
+export const attachmentSchema = z.object({
+  id: z.string(),
+  runtime: z.string(),
+  network: z.string().describe('Name of the network'),
+  container: z.string(),
+  interface: z.string(),
+  netns: z.string(),
+  name: z.string(),
+  aliases: z.array(z.string()),
+  service: z.string().optional(),
+  health: z.enum(HEALTH),
+  mac: z.string(),
+  mtu: z.int(),
+  addresses: z.array(
+    z.object({
+      cidr: z.string().describe('The address with its prefix length'),
+      gateway: z.string().optional().describe('The default gateway; absent if there is none'),
+    }),
+  ),
+  routes: z.array(z.string()).describe('On-link routes to the virtual IPs of services'),
+  dns: z.object({ servers: z.array(z.string()).describe('Empty if the network has no DNS server') }),
+  ports: z.array(portSchema).describe('The published ports'),
+});
+export type Attachment = z.infer<typeof attachmentSchema>;
