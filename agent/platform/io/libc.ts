@@ -145,6 +145,12 @@ export function ringEnter(ring: number, submit: number, complete: number): numbe
   return noted(ringEnterNative(SYS_IO_URING_ENTER, ring, submit, complete, IORING_ENTER_GETEVENTS, 0, 0));
 }
 
+const bpfNative = native('int64 syscall(int64, int, void *, uint)');
+/** bpf(2); `attributes` is union bpf_attr. */
+export function bpf(command: number, attributes: Bytes): number {
+  return noted(bpfNative(SYS_BPF, command, attributes, attributes.length));
+}
+
 const memmove: (to: Bytes, from: Bytes, length: number) => number | bigint = library.func(
   'uintptr_t memmove(void *, void *, size_t)',
 );
@@ -228,7 +234,8 @@ export const {
 /** The error for a descriptor whose TAP was deleted. Node has no constant for it. */
 export const EBADFD = 77;
 
-// The C library has no wrappers for these system calls. Their numbers are the same on all supported architectures.
+// The C library has no wrappers for these system calls. Only the number of bpf differs between the supported architectures.
+const SYS_BPF = process.arch === 'arm64' ? 280 : 321;
 const SYS_IO_URING_SETUP = 425;
 const SYS_IO_URING_ENTER = 426;
 const IORING_ENTER_GETEVENTS = 1;

@@ -1,0 +1,178 @@
+/**
+ * Creates eBPF maps, and loads and tests programs for traffic control. bpf(2), include/uapi/linux/bpf.h.
+ *
+ * Maps and programs are descriptors, which the caller closes. A filter keeps its program alive, and a program keeps its maps alive.
+ * All functions throw OverlaydError with the code OVL_BPF, and with the name of the error in `details.errno`.
+ */
+import { viewOf } from '../../../proto/bytes.ts';
+import { INSTRUCTION_SIZE } from './bpf-assembler.ts';
+import { EPERM, addressOf, bpf, errno } from './libc.ts';
+import { textOf } from './netlink.ts';
+import { systemError } from './system-error.ts';
+
+/** The offsets of the fields of struct __sk_buff, which is the context of a program. All have 32 bits. */
+export const SKB = {
+  length: 0,
+  packetType: 4,
+  mark: 8,
+  hasVlanTag: 20,
+  ingressIfindex: 36,
+  ifindex: 40,
+  /** Five words that a program may use freely. */
+  controlBlock: 48,
+  gsoSegments: 164,
+  gsoSize: 176,
+} as const;
+export const SKB_SIZE = 192;
+
+const [BPF_MAP_CREATE, BPF_PROG_LOAD, BPF_PROG_TEST_RUN] = [0, 5, 10];
+const [BPF_MAP_TYPE_ARRAY, BPF_MAP_TYPE_PERCPU_ARRAY] = [2, 6];
+const BPF_F_MMAPABLE = 1 << 10;
+const BPF_PROG_TYPE_SCHED_CLS = 3;
+/** The offsets in union bpf_attr, for each command. */
+const MAP_CREATE = { type: 0, keySize: 4, valueSize: 8, elements: 12, flags: 16, name: 28 } as const;
+const PROG_LOAD = {
+  type: 0,
+  count: 4,
+  code: 8,
+  licence: 16,
+  logLevel: 24,
+  logSize: 28,
+  log: 32,
+  name: 48,
+} as const;
+const TEST_RUN = {
+  program: 0,
+  result: 4,
+  inputSize: 8,
+  outputSize: 12,
+  input: 16,
+  output: 24,
+  contextInputSize: 40,
+  contextOutputSize: 44,
+  contextInput: 48,
+  contextOutput: 56,
+} as const;
+const ATTRIBUTES_SIZE = 80;
+const NAME_LENGTH_MAX = 15;
+/** The programs call no helper that is reserved for the GPL. */
+const LICENCE = 'Apache-2.0';
+/** Kernels before 6.4 keep the start of a log that is too long, but the reason is at its end. */
+const LOG_SIZE = 8 << 20;
+const LOG_LINES_SHOWN = 4;
+/** The kernel limits the frame of a test run to less than a page. */
+const TEST_FRAME_SIZE_MAX = 4096;
+const CAPABILITY_HINT =
+  'Grant CAP_BPF and CAP_NET_ADMIN, and allow the system call bpf: systemd AmbientCapabilities= and SystemCallFilter=, docker run --cap-add BPF.';
+
+export interface ArrayMapSpec {
+  /** At most 15 letters, digits and underscores. `bpftool map` shows it. */
+  readonly name: string;
+  readonly valueBytes: number;
+  readonly elements: number;
+  /** `mappable`: this process can map the values into its memory with `mmapShared`. `per-cpu`: each CPU has its own values. */
+  readonly kind: 'mappable' | 'per-cpu';
+}
+
+export interface TestRun {
+  /** The program's return value, such as TC_ACT_REDIRECT. */
+  readonly result: number;
+  /** The frame and the context as the program left them. */
+  readonly frame: Uint8Array;
+  readonly context: Uint8Array;
+}
+
+/** Creates an array that is filled with zeros and has 32-bit indexes. Returns its descriptor. */
+export function createArrayMap({ name, valueBytes, elements, kind }: ArrayMapSpec): number {
+  const attributes = Buffer.alloc(ATTRIBUTES_SIZE);
+  const isPerCpu = kind === 'per-cpu';
+  attributes.writeUInt32LE(isPerCpu ? BPF_MAP_TYPE_PERCPU_ARRAY : BPF_MAP_TYPE_ARRAY, MAP_CREATE.type);
+  attributes.writeUInt32LE(Uint32Array.BYTES_PER_ELEMENT, MAP_CREATE.keySize);
+  attributes.writeUInt32LE(valueBytes, MAP_CREATE.valueSize);
+  attributes.writeUInt32LE(elements, MAP_CREATE.elements);
+  attributes.writeUInt32LE(isPerCpu ? 0 : BPF_F_MMAPABLE, MAP_CREATE.flags);
+  attributes.write(name, MAP_CREATE.name, NAME_LENGTH_MAX);
+  const fd = bpf(BPF_MAP_CREATE, attributes);
+  if (fd < 0) throw bpfError(`cannot create the eBPF map ${name}`);
+  return fd;
+}
+
+/** Loads a program for a tc filter and returns its descriptor. If the verifier rejects it, the error quotes the end of the verifier's log. */
+export function loadProgram(name: string, code: Uint8Array): number {
+  const attributes = Buffer.alloc(ATTRIBUTES_SIZE);
+  const memory = fixedCopy(Buffer.concat([code, Buffer.from(`${LICENCE}\0`)]));
+  attributes.writeUInt32LE(BPF_PROG_TYPE_SCHED_CLS, PROG_LOAD.type);
+  attributes.writeUInt32LE(code.length / INSTRUCTION_SIZE, PROG_LOAD.count);
+  writePointer(attributes, PROG_LOAD.code, memory);
+  writePointer(attributes, PROG_LOAD.licence, memory.subarray(code.length));
+  attributes.write(name, PROG_LOAD.name, NAME_LENGTH_MAX);
+  try {
+    const fd = bpf(BPF_PROG_LOAD, attributes);
+    if (fd >= 0) return fd;
+    return loadWithLog(name, attributes);
+  } finally {
+    memory.fill(0); // This use keeps the garbage collector from freeing the memory while the kernel reads it.
+  }
+}
+
+/** Logging slows the verifier down, so only the second attempt asks for it. */
+function loadWithLog(name: string, attributes: Buffer): number {
+  const firstError = errno();
+  const log = new Uint8Array(new SharedArrayBuffer(LOG_SIZE));
+  attributes.writeUInt32LE(1, PROG_LOAD.logLevel);
+  attributes.writeUInt32LE(log.length, PROG_LOAD.logSize);
+  writePointer(attributes, PROG_LOAD.log, log);
+  const fd = bpf(BPF_PROG_LOAD, attributes);
+  if (fd >= 0) return fd;
+  const lines = textOf(log).split('\n');
+  const reasons = lines.filter((line) => line !== '' && !line.startsWith('processed '));
+  const quote = reasons.length === 0 ? '' : ` (verifier: ${reasons.slice(-LOG_LINES_SHOWN).join(' | ')})`;
+  throw bpfError(`cannot load the eBPF program ${name}${quote}`, firstError);
+}
+
+let testMemory: Uint8Array | undefined;
+
+/**
+ * Runs a program on one frame. The kernel does not carry out a redirect. `context` is a struct __sk_buff; its `ifindex` must be that of an
+ * existing interface, and 0 means the loopback interface.
+ */
+export function testRun(
+  programFd: number,
+  frame: Uint8Array,
+  context: Uint8Array = new Uint8Array(SKB_SIZE),
+): TestRun {
+  testMemory ??= new Uint8Array(new SharedArrayBuffer(SKB_SIZE + TEST_FRAME_SIZE_MAX));
+  const [contextMemory, frameMemory] = [testMemory.subarray(0, SKB_SIZE), testMemory.subarray(SKB_SIZE)];
+  contextMemory.fill(0).set(context);
+  frameMemory.set(frame);
+  const attributes = Buffer.alloc(ATTRIBUTES_SIZE);
+  attributes.writeUInt32LE(programFd, TEST_RUN.program);
+  attributes.writeUInt32LE(frame.length, TEST_RUN.inputSize);
+  attributes.writeUInt32LE(frameMemory.length, TEST_RUN.outputSize);
+  attributes.writeUInt32LE(SKB_SIZE, TEST_RUN.contextInputSize);
+  attributes.writeUInt32LE(SKB_SIZE, TEST_RUN.contextOutputSize);
+  for (const field of [TEST_RUN.input, TEST_RUN.output]) writePointer(attributes, field, frameMemory);
+  for (const field of [TEST_RUN.contextInput, TEST_RUN.contextOutput])
+    writePointer(attributes, field, contextMemory);
+  if (bpf(BPF_PROG_TEST_RUN, attributes) < 0) throw bpfError('cannot test an eBPF program');
+  return {
+    result: attributes.readInt32LE(TEST_RUN.result),
+    frame: frameMemory.slice(0, attributes.readUInt32LE(TEST_RUN.outputSize)),
+    context: contextMemory.slice(),
+  };
+}
+
+/** Copies bytes to memory that never moves, so that its address can be part of a structure. */
+function fixedCopy(bytes: Uint8Array): Uint8Array {
+  const copy = new Uint8Array(new SharedArrayBuffer(bytes.length));
+  copy.set(bytes);
+  return copy;
+}
+
+function writePointer(attributes: Uint8Array, offset: number, target: Uint8Array): void {
+  viewOf(attributes).setBigUint64(offset, BigInt(addressOf(target)), true);
+}
+
+function bpfError(what: string, number = errno()): Error {
+  return systemError('OVL_BPF', what, number === EPERM ? CAPABILITY_HINT : undefined, number);
+}
