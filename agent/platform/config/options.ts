@@ -217,6 +217,15 @@ export const OPTIONS: readonly OptionRow[] = [
     default: 'batch',
   },
   {
+    key: 'fast-path',
+    flag: 'fast-path',
+    kind: 'text',
+    value: 'on|local|off',
+    description:
+      'forward established flows in the kernel; "local" leaves traffic between hosts to the daemon, "on" includes it and uses a second UDP port',
+    default: 'on in a closed cluster, else local',
+  },
+  {
     key: 'socket',
     flag: 'socket',
     kind: 'text',

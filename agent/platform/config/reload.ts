@@ -31,6 +31,7 @@ const FIELDS: Readonly<Record<string, keyof RunConfig>> = {
   identities: 'identitiesFile',
   workers: 'workers',
   io: 'io',
+  'fast-path': 'fastPath',
   socket: 'socket',
   'socket-group': 'socketGroup',
   'state-dir': 'stateDir',

@@ -79,6 +79,7 @@ export async function resolveConfig(
     identitiesFile: raw.identities,
     workers: raw.workers ?? 1,
     io: raw.io,
+    fastPath: raw['fast-path'],
     socket: raw.socket ?? DEFAULT_SOCKET,
     socketGroup: raw['socket-group'],
     stateDir,

@@ -1,6 +1,9 @@
 /** The configuration of `overlayd run` after all sources are merged, validated and resolved. */
 import type { LogFormat, LogLevel } from '../base/log-options.ts';
 
+export const FAST_PATH_MODES = ['on', 'local', 'off'] as const;
+export type FastPathMode = (typeof FAST_PATH_MODES)[number];
+
 export interface NetworkConfig {
   readonly name: string;
   readonly vni: number;
@@ -90,6 +93,8 @@ export interface RunConfig {
   readonly workers: number;
   /** The I/O mode. Undefined means batch. */
   readonly io: 'batch' | 'uring' | 'read' | 'dgram' | undefined;
+  /** Undefined means `on` in a closed cluster, and `local` elsewhere. */
+  readonly fastPath: FastPathMode | undefined;
   readonly socket: string;
   /** The group of the admin socket. Undefined means the default group, if it exists. */
   readonly socketGroup: string | undefined;

@@ -8,6 +8,7 @@
 import { z } from 'zod';
 import { canonicalIp, canonicalMac, ipKind, parseCidr, parseHostPort } from './address.ts';
 import { parseInterval } from './interval.ts';
+import { FAST_PATH_MODES } from './run-config.ts';
 import { isTokenText } from './token.ts';
 import { TUNNEL_VERSIONS } from '../../../proto/versions.ts';
 import { LOG_FORMATS, LOG_LEVELS } from '../base/log-options.ts';
@@ -190,6 +191,7 @@ export const configSchema = z.strictObject({
   'wire-version': integer(TUNNEL_VERSIONS.min, TUNNEL_VERSIONS.max).optional(),
   workers: integer(1, 64).optional(),
   io: z.enum(['batch', 'uring', 'read', 'dgram'], 'expected batch, uring, read or dgram').optional(),
+  'fast-path': z.enum(FAST_PATH_MODES, 'expected on, local or off').optional(),
   socket: absolutePath.optional(),
   'socket-group': groupName.optional(),
   'state-dir': absolutePath.optional(),
