@@ -189,9 +189,11 @@ const guarded = (argv: readonly string[]): string[] => [
   ...argv,
 ];
 
-/** Without the caller's settings for overlayd, and without this machine's configuration file. */
+const isInherited = (name: string): boolean => !name.startsWith('OVERLAYD_') || name === 'OVERLAYD_FAST_PATH';
+
+/** Without the caller's settings for overlayd, except the mode of the fast path, and without this machine's configuration file. */
 export const cleanEnvironment = (): NodeJS.ProcessEnv => ({
-  ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('OVERLAYD_'))),
+  ...Object.fromEntries(Object.entries(process.env).filter(([name]) => isInherited(name))),
   OVERLAYD_CONFIG: '',
 });
 

@@ -1,6 +1,7 @@
 /** Opens the datapath layer: the TAPs, the data port and the workers that run the packet core. */
 import type { Dataplane } from '../../datapath/dataplane/dataplane.ts';
 import { openDataplaneFeature } from '../../datapath/dataplane/feature.ts';
+import { FastPathFeature } from '../../datapath/fast-path/feature.ts';
 import { TapFilter } from '../../overlay/networks/tap-filter.ts';
 import { openTapMtus } from '../../cluster/peers/tap-mtus.ts';
 import type { TapMtus } from '../../cluster/peers/tap-mtus.ts';
@@ -9,6 +10,7 @@ import type { PlatformLayer } from './platform.ts';
 
 export interface DatapathLayer extends PlatformLayer {
   readonly dataplane: Dataplane;
+  readonly fastPath: FastPathFeature;
   readonly tapFilter: TapFilter;
   readonly tapMtus: TapMtus;
 }
@@ -19,5 +21,6 @@ export async function openDatapath(below: PlatformLayer): Promise<DatapathLayer>
   const tapMtus = openTapMtus(config, log);
   const options = { ...dataplaneOptions(config, tapMtus), descriptors };
   const { dataplane } = features.add(await openDataplaneFeature(config, options, fail, log));
-  return { ...below, dataplane, tapFilter, tapMtus };
+  const fastPath = features.add(new FastPathFeature({ config }));
+  return { ...below, dataplane, fastPath, tapFilter, tapMtus };
 }

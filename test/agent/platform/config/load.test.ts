@@ -51,6 +51,7 @@ void tap.test('defaults', async (t) => {
       identitiesFile: undefined,
       workers: 1,
       io: undefined,
+      fastPath: undefined,
       socket: '/run/overlayd/overlayd.sock',
       socketGroup: undefined,
       stateDir: '/var/lib/overlayd',
