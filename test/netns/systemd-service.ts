@@ -52,8 +52,8 @@ export const helperUnits = (): Record<string, string> => ({
   'overlayd-names@.service.d/test.conf': `[Service]\nExecStart=\nExecStart=${process.execPath} ${HELPER}\nProtectHome=no\nPrivateTmp=no\n`,
 });
 
-/** Rights of the shipped unit: CAP_NET_ADMIN, CAP_NET_BIND_SERVICE and CAP_CHOWN. */
-export const UNIT_RIGHTS = (1n << 12n) | (1n << 10n) | 1n;
+/** Rights of the shipped unit: CAP_BPF, CAP_NET_ADMIN, CAP_NET_BIND_SERVICE and CAP_CHOWN. */
+export const UNIT_RIGHTS = (1n << 39n) | (1n << 12n) | (1n << 10n) | 1n;
 
 export class SystemdService {
   readonly systemd: SystemdHost;

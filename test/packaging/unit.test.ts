@@ -18,7 +18,7 @@ void tap.test('5.7 what the daemon relies on', async (t) => {
   t.match(UNIT, /^\[Unit\]$[^]*^\[Service\]$[^]*^\[Install\]$/m);
   t.strictSame(values('Type'), ['notify']);
   t.strictSame(values('Before'), ['docker.service'], 'the TAPs are there before dockerd');
-  const rights = 'CAP_NET_ADMIN CAP_NET_BIND_SERVICE CAP_CHOWN';
+  const rights = 'CAP_NET_ADMIN CAP_NET_BIND_SERVICE CAP_CHOWN CAP_BPF';
   t.strictSame(values('CapabilityBoundingSet'), [rights], 'no other capability');
   t.strictSame(values('AmbientCapabilities'), [rights]);
   t.strictSame(values('Restart'), ['always']);
@@ -29,7 +29,7 @@ void tap.test('5.7 what the daemon relies on', async (t) => {
   t.ok(Number.parseInt(values('WatchdogSec')[0] ?? '', 10) > 10, 'a worker that hangs is replaced before');
   t.ok(Number.parseInt(values('TimeoutStopSec')[0] ?? '', 10) > 15, 'longer than the daemon takes to leave');
   t.notMatch(UNIT, /^MemoryDenyWriteExecute=/m);
-  t.strictSame(values('SystemCallFilter'), ['@system-service @pkey'], 'V8 takes memory protection keys');
+  t.strictSame(values('SystemCallFilter'), ['@system-service @pkey bpf'], 'for V8 and the fast path');
   const held = Number(values('FileDescriptorStoreMax')[0]);
   t.ok(held >= PORTS, 'one descriptor for each port of the core');
   // Interface names of 15 characters in LISTEN_FDNAMES; execve(2): MAX_ARG_STRLEN. Longer, the service could not start.
