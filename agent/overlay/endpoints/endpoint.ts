@@ -40,6 +40,8 @@ export interface Endpoint {
    * `upstream`. Absent if queries are not intercepted. The adapter sets it again after a restart.
    */
   readonly dns?: { readonly intercept: string; readonly upstream?: string } | undefined;
+  /** overlayd answers the DNS queries that the container sends to the gateway address, where this host is the gateway. */
+  readonly hasGatewayDns?: boolean | undefined;
   /** The container has a route to the virtual IPs of the network with this VNI. */
   readonly servicesVni?: number | undefined;
   /** The ports that the user asked for (`-p`), as text for messages. Another endpoint of the container may publish them. */

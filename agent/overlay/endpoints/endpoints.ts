@@ -27,7 +27,7 @@ export type NewEndpoint = Omit<Endpoint, 'sinceMs' | 'isRestored'>;
 /** What an adapter has stored about an endpoint of the earlier run: a whole shared endpoint, or only the workload. */
 export type RestoredEndpoint = NewEndpoint | Pick<Endpoint, 'id' | 'workload'>;
 
-export interface AttachRequest extends Pick<Endpoint, 'networkName' | 'dns'> {
+export interface AttachRequest extends Pick<Endpoint, 'networkName' | 'dns' | 'hasGatewayDns'> {
   readonly netns: string;
   /** Restricts the container further than the network does: to gateways other than this host, or to none at all. */
   readonly gateways?: 'not-host' | 'none' | undefined;

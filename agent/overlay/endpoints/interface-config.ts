@@ -1,4 +1,4 @@
-/** Decides the gateways, routes and MTU of a container's interface. */
+/** Decides the gateways, routes, DNS servers and MTU of a container's interface. */
 import { servicePrefix } from '../../../proto/services/address.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import { gatewayFor } from '../networks/host-gateway.ts';
@@ -13,23 +13,27 @@ export interface InterfaceConfig {
    * containers whose default route is on another network.
    */
   readonly routes: readonly string[];
+  /** The gateway addresses at which this host answers the container's DNS queries, IPv4 first. */
+  readonly dnsServers: readonly string[];
   /** The network's MTU, which the TAP already has unless the underlay requires a smaller one. */
   readonly mtu: number | undefined;
 }
 
 /** `egress`: the address families for which this host is the gateway; undefined if the container gets no gateway. */
 export function interfaceConfig(
-  { ips, servicesVni }: Endpoint,
+  { ips, servicesVni, hasGatewayDns }: Endpoint,
   network: NetworkDefinition | undefined,
   egress: readonly (4 | 6)[] | undefined,
 ): InterfaceConfig {
   const families = new Set(ips.map(ipFamily));
   const gateway = (family: 4 | 6): string | undefined =>
     families.has(family) ? network && egress && gatewayFor(network, family, egress) : undefined;
+  const dnsFamilies = ([4, 6] as const).filter((family) => hasGatewayDns && egress?.includes(family));
   return {
     gateways: { 4: gateway(4), 6: gateway(6) },
     routes:
       servicesVni === undefined ? [] : Array.from(families, (family) => servicePrefix(servicesVni, family)),
+    dnsServers: dnsFamilies.flatMap((family) => gateway(family) ?? []),
     mtu: network?.mtu,
   };
 }

@@ -110,7 +110,12 @@ void tap.test('attach waits for the listeners, and decides gateways, routes and 
   });
   const config = await endpoints.attach(WEB.id, { netns: NETNS });
   t.strictSame(order, [`listener ${NETNS}`]);
-  t.strictSame(config, { gateways: { 4: '10.43.0.1', 6: undefined }, routes: ['240.101.0.0/16'], mtu: 1450 });
+  t.strictSame(config, {
+    gateways: { 4: '10.43.0.1', 6: undefined },
+    routes: ['240.101.0.0/16'],
+    dnsServers: [],
+    mtu: 1450,
+  });
   for (const gateways of ['not-host', 'none'] as const)
     t.equal((await endpoints.attach(WEB.id, { netns: NETNS, gateways })).gateways[4], undefined, gateways);
   unwatch();
