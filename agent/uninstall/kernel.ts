@@ -1,14 +1,15 @@
 /**
- * Removes what outlives the daemon in the kernel: TAPs with their addresses and routes, routing rules, iptables chains, and the
- * nftables table.
+ * Removes what outlives the daemon in the kernel: TAPs and veth pairs with their addresses, routes and filters, routing rules,
+ * iptables chains, and the nftables table.
  */
 import { reasonOf } from '../platform/base/reason.ts';
 import { syncBypassRules } from '../overlay/gateway/bypass-rules.ts';
 import { Firewall } from '../overlay/gateway/firewall.ts';
 import { IsolationTable } from '../overlay/gateway/isolation/table.ts';
 import { variantsWithOwnChains } from '../overlay/gateway/variants.ts';
+import { isHostEnd } from '../platform/io/endpoint-veth.ts';
 import { describeHolders, tapHolders } from '../platform/io/holders.ts';
-import { listLinks } from '../platform/io/links.ts';
+import { deleteLink, listLinks } from '../platform/io/links.ts';
 import type { Link } from '../platform/io/links.ts';
 import { nftGeneration } from '../platform/io/nft-ruleset.ts';
 import { removeLeftoverTap } from '../platform/io/tap.ts';
@@ -48,6 +49,8 @@ export async function clearKernel(): Promise<string[]> {
   };
   // The rules keep outsiders out of the networks, so they are removed after the routes.
   for (const { name } of taps) await attempt(`the interface ${name}`, () => removeLeftoverTap(name));
+  for (const link of listLinks().filter(isHostEnd))
+    await attempt(`the interface ${link.name}`, () => deleteLink(link));
   for (const family of [4, 6] as const) {
     await attempt(`the IPv${family} policy routing of overlayd`, () =>
       syncBypassRules(undefined, family, []),

@@ -23,6 +23,21 @@ export interface OpenedTap {
   readonly existed: boolean;
 }
 
+/** The interface on this host through which the frames of a port pass. A TAP inside a container has none. */
+export interface PortInterface {
+  /** `veth`: the host end of a container's veth pair. `tap`: the port's TAP, such as that of a network or the host link. */
+  readonly kind: 'veth' | 'tap';
+  readonly name: string;
+  readonly index: number;
+}
+
+/** `before` is undefined for a port that was opened, and `after` for one that is being closed. */
+export interface PortInterfaceChange {
+  readonly port: number;
+  readonly before: PortInterface | undefined;
+  readonly after: PortInterface | undefined;
+}
+
 /** The source addresses that a port may use: one MAC as a 48-bit number, and at most 16 IP addresses. */
 export interface PortBinding {
   readonly mac: number;
@@ -76,6 +91,15 @@ export interface TapSpec {
   readonly isNeeded?: boolean;
   /** The path of the network namespace in which to find the TAP after a restart. Only used if `reflect` is false. */
   readonly netns?: string;
+  /** Set if the container gets a veth pair, and its TAP stays on this host. Only used if `reflect` is false. */
+  readonly veth?: VethSpec;
+}
+
+export interface VethSpec {
+  /** False if the pair may exist from an earlier run or an earlier port. */
+  readonly isNew: boolean;
+  /** Returns the path of the network namespace that the container end is in now. */
+  readonly netns: () => string | undefined;
 }
 
 export interface DataplaneOptions {
@@ -211,7 +235,7 @@ export type DataplaneEvent =
   | { readonly type: 'session-received'; readonly localIndex: number }
   /** A worker died with these sessions, so they need a new handshake. */
   | { readonly type: 'sessions-lost'; readonly localIndexes: readonly number[] }
-  /** The TAP of a port from `openPort` was deleted. The listener must call `closePort`. */
+  /** The TAP or the veth pair of a port from `openPort` was deleted. The listener must call `closePort`. */
   | { readonly type: 'tap-gone'; readonly port: number; readonly name: string }
   /** The data path has stopped, because a worker could not be restarted or a required TAP was deleted. */
   | { readonly type: 'failed'; readonly error: Error };
@@ -254,6 +278,10 @@ export interface HostLinkInfo {
 export interface Dataplane {
   /** The open TAPs, by port index. */
   readonly taps: ReadonlyMap<number, OpenedTap>;
+  /** The interfaces on this host of the open ports, by port index. */
+  readonly portInterfaces: ReadonlyMap<number, PortInterface>;
+  /** Signals after a port was added to the core, and before it is removed. `stop` signals nothing. Listeners must not throw. */
+  readonly portInterfaceChanges: Watchable<PortInterfaceChange>;
   /** The maximum numbers of ports, of networks, and of IP addresses in one binding. */
   readonly limits: { readonly ports: number; readonly networks: number; readonly bindingIps: number };
   /** The port and network indexes of the host link (the TAP that leads to this host's kernel), and the MACs at its two ends. */

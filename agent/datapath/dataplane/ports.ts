@@ -6,10 +6,12 @@ import { OverlaydError } from '../../platform/base/errors.ts';
 import { addressFamily } from '../../platform/io/sockaddr.ts';
 import { NO_DESCRIPTORS } from '../../platform/io/descriptor-store.ts';
 import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
+import { openVethTap, removeVeth, setVethMtu } from '../../platform/io/endpoint-veth.ts';
+import type { ContainerEndSettings } from '../../platform/io/endpoint-veth.ts';
 import { openStoredTap } from '../../platform/io/held-tap.ts';
 import { closeTap, gsoMaxSegments, openTap, setTapMtu } from '../../platform/io/tap.ts';
 import type { EndpointTap, Tap } from '../../platform/io/tap.ts';
-import type { DataplaneOptions, OpenedTap, PortBinding, TapSpec } from './dataplane.ts';
+import type { DataplaneOptions, OpenedTap, PortBinding, PortInterface, TapSpec } from './dataplane.ts';
 import { PortBoard } from './port-board.ts';
 
 const MAC_END = 2 ** 48;
@@ -26,12 +28,15 @@ export interface OpenPort {
   readonly spec: TapSpec;
   readonly tap: Tap;
   readonly opened: OpenedTap;
+  readonly onHost: PortInterface | undefined;
   /** True if the data path must stop when this TAP is deleted. */
   readonly isFixed: boolean;
   /** The port's current binding. `spec.binding` is only the initial one. */
   binding: PortBinding | undefined;
   /** True once the deletion of the TAP has been reported. */
   isGone: boolean;
+  /** True once the deletion of the veth pair has been reported. The TAP is then of no use, and is deleted too. */
+  isVethGone?: boolean;
 }
 
 export class Ports {
@@ -72,21 +77,32 @@ export class Ports {
   /** Opens a TAP and offers it to every worker. A worker starts reading it once its core knows the port. */
   open(spec: TapSpec, isFixed: boolean): OpenPort {
     this.#check(spec);
-    const { name, mtu, persist } = spec;
-    const offloads = this.#io !== 'dgram';
-    const request = { name, mtu, queues: this.boards.length, offload: offloads, persist };
-    const tap = spec.reflect
-      ? openTap({ ...request, isHostLink: spec.port === this.limits.ports })
-      : openStoredTap({ ...request, endpoint: endpointTap(spec) }, this.#descriptors);
+    const { tap, onHost } = this.#openTap(spec);
     const { offload, udpOffload, existed } = tap;
     const opened = { name: tap.name, mtu: tap.mtu, offload, udpOffload, existed };
-    const port: OpenPort = { spec, tap, opened, isFixed, binding: spec.binding, isGone: false };
+    const port: OpenPort = { spec, tap, opened, onHost, isFixed, binding: spec.binding, isGone: false };
     this.#open.set(spec.port, port);
     this.opened.set(spec.port, opened);
     if (offload && spec.reflect)
       this.childLimits.set(tap.index, gsoMaxSegments(tap.mtu, spec.encryptionBytes));
     this.boards.forEach((board, index) => board.want(spec.port, tap.fds[index] ?? -1));
     return port;
+  }
+
+  #openTap(spec: TapSpec): Pick<OpenPort, 'tap' | 'onHost'> {
+    const { name, mtu, persist, veth, binding } = spec;
+    const request = { name, mtu, queues: this.boards.length, offload: this.#io !== 'dgram', persist };
+    if (spec.reflect) {
+      const tap = openTap({ ...request, isHostLink: spec.port === this.limits.ports });
+      return { tap, onHost: { kind: 'tap', name, index: tap.index } };
+    }
+    if (veth === undefined) {
+      const tap = openStoredTap({ ...request, endpoint: endpointTap(spec) }, this.#descriptors);
+      return { tap, onHost: undefined };
+    }
+    const settings = { ...containerEnd(spec, mtu), mac: binding?.mac, isNew: veth.isNew };
+    const { tap, hostEnd } = openVethTap({ ...request, ...settings });
+    return { tap, onHost: { kind: 'veth', name: hostEnd.name, index: hostEnd.index } };
   }
 
   /** Throws OverlaydError if the port is not open or cannot be bound. */
@@ -101,7 +117,8 @@ export class Ports {
     const open = this.#open.get(port);
     const opened = this.opened.get(port);
     if (open === undefined || opened === undefined) return;
-    setTapMtu(open.tap, mtu);
+    if (open.spec.veth === undefined) setTapMtu(open.tap, mtu);
+    else setVethMtu(open.tap, containerEnd(open.spec, mtu));
     this.opened.set(port, { ...opened, mtu });
   }
 
@@ -136,14 +153,16 @@ export class Ports {
     await Promise.all(
       ports.map((port) => {
         const open = this.withdraw(port.spec.port);
-        return remove(port) || port.isGone ? this.close(open, true) : this.#close(open, false);
+        return remove(port) || port.isGone ? this.close(open, remove(port)) : this.#close(open, false);
       }),
     );
   }
 
-  async #close({ spec, tap, isGone }: OpenPort, removeTap: boolean): Promise<void> {
-    await closeTap(tap, removeTap && !isGone);
-    this.#closing.delete(spec.port);
+  async #close({ spec, tap, isGone, isVethGone = false }: OpenPort, removeTap: boolean): Promise<void> {
+    const closing = closeTap(tap, (removeTap || isVethGone) && !isGone).then(() =>
+      this.#closing.delete(spec.port),
+    );
+    await Promise.all([closing, removeTap && spec.veth !== undefined ? removeVeth(spec.name) : undefined]);
   }
 
   #mustGet(port: number): OpenPort {
@@ -186,6 +205,10 @@ function endpointTap({ mtu, encryptionBytes, netns, binding }: TapSpec): Endpoin
     ...(binding === undefined ? {} : { mac: binding.mac }),
     ...(netns === undefined ? {} : { netns }),
   };
+}
+
+function containerEnd({ encryptionBytes, veth }: TapSpec, mtu: number): ContainerEndSettings {
+  return { mtu, gsoMaxSegs: gsoMaxSegments(mtu, encryptionBytes), netns: veth?.netns() };
 }
 
 function isIndex(value: number, count: number): boolean {

@@ -105,6 +105,8 @@ export async function openDataplane(
 
 class Supervisor implements Dataplane, WorkerListener {
   readonly taps: ReadonlyMap<number, OpenedTap>;
+  readonly portInterfaces: Dataplane['portInterfaces'];
+  readonly portInterfaceChanges: Dataplane['portInterfaceChanges'];
   readonly limits: Dataplane['limits'];
   readonly hostLink: Dataplane['hostLink'];
   readonly cipherDescription: string;
@@ -181,8 +183,11 @@ class Supervisor implements Dataplane, WorkerListener {
       encoder: this.#encoder,
       learning: this.#learning,
       drainEvents: (worker) => this.onEvents(worker),
+      emit: (event) => this.events.emit(event),
       log,
     });
+    this.portInterfaces = this.#workerPorts.interfaces.byPort;
+    this.portInterfaceChanges = this.#workerPorts.interfaces.changes;
     this.cipherDescription = this.#keys.description;
   }
 
@@ -344,6 +349,7 @@ class Supervisor implements Dataplane, WorkerListener {
     this.captures.stop();
     this.#learning.stop();
     this.#unwatchChildren();
+    this.#workerPorts.interfaces.close();
     this.#announcements.close();
     // Stop the workers first, because one that is still starting may use the descriptors that are closed below.
     await this.#workers.stop();

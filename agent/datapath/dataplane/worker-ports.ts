@@ -3,10 +3,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Command } from './command.ts';
 import type { CommandEncoder } from './commands.ts';
-import type { OpenedTap, PortBinding, TapSpec } from './dataplane.ts';
+import type { DataplaneEvent, OpenedTap, PortBinding, TapSpec } from './dataplane.ts';
 import type { Learning } from './learning.ts';
 import { warn } from './log.ts';
 import type { Log } from './log.ts';
+import { PortInterfaces } from './port-interfaces.ts';
 import type { OpenPort, Ports } from './ports.ts';
 import type { WorkerThread } from './worker-thread.ts';
 import type { Workers } from './workers.ts';
@@ -17,25 +18,31 @@ export interface WorkerPortsOptions {
   readonly encoder: CommandEncoder;
   readonly learning: Learning;
   readonly drainEvents: (worker: WorkerThread) => void;
+  readonly emit: (event: DataplaneEvent) => void;
   readonly log: Log;
 }
 
 const RELEASE_CHECK_MS = 1;
 
 export class WorkerPorts {
+  readonly interfaces = new PortInterfaces();
   readonly #options: WorkerPortsOptions;
   readonly #closing = new Set<Promise<void>>();
 
   constructor(options: WorkerPortsOptions) {
     this.#options = options;
+    for (const { spec, onHost } of options.ports.all()) this.interfaces.set(spec.port, onHost);
+    this.interfaces.vethDeleted.watch((port) => this.#reportDeletedVeth(port));
   }
 
   open(spec: TapSpec): OpenedTap {
     const { ports, workers, log } = this.#options;
     if (workers.ended !== undefined) throw new OverlaydError('OVL_PORT', 'the data path has been stopped');
+    if (spec.veth !== undefined) this.interfaces.watchVeths();
     const port = ports.open(spec, spec.isNeeded === true);
     warn(log, port.tap.notes);
     workers.broadcast(this.#rowsOf(port));
+    this.interfaces.set(spec.port, port.onHost);
     return port.opened;
   }
 
@@ -46,6 +53,7 @@ export class WorkerPorts {
   }
 
   async close(port: number, removeTap: boolean): Promise<void> {
+    this.interfaces.set(port, undefined);
     const closing = this.#close(this.#options.ports.withdraw(port), removeTap);
     this.#closing.add(closing);
     await closing.finally(() => this.#closing.delete(closing));
@@ -53,7 +61,7 @@ export class WorkerPorts {
 
   /** Resolves when all ports that are currently closing have been closed. */
   async settled(): Promise<void> {
-    await Promise.all(this.#closing);
+    await Promise.allSettled(this.#closing);
   }
 
   /** The commands that add all open ports and their bindings to a new worker. */
@@ -76,6 +84,13 @@ export class WorkerPorts {
     // Drain the closed port's remaining events, so that they are not attributed to the next port with this index.
     for (const { worker } of pending) if (workers.has(worker)) drainEvents(worker);
     await ports.close(port, removeTap);
+  }
+
+  #reportDeletedVeth(index: number): void {
+    const port = this.#options.ports.get(index);
+    if (port === undefined || port.isGone || port.isVethGone === true) return;
+    port.isVethGone = true;
+    this.#options.emit({ type: 'tap-gone', port: index, name: port.opened.name });
   }
 
   #rowsOf({ spec, opened, binding }: OpenPort): Command[] {

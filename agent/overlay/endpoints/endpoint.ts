@@ -6,6 +6,7 @@
  */
 import type { ServiceRole } from '../../../proto/state/values/endpoint.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
+import { containerEndName } from '../../platform/io/endpoint-veth.ts';
 
 export interface Endpoint {
   readonly id: string;
@@ -19,6 +20,8 @@ export interface Endpoint {
   readonly networkName?: string | undefined;
   /** The endpoint has its own TAP, or it shares the network's TAP, as a macvlan child or a bridged machine does. */
   readonly link: { readonly tap: string } | 'shared';
+  /** The container has an end of a veth pair, and the endpoint's TAP stays on this host. The store decides it at creation. */
+  readonly hasVeth?: boolean | undefined;
   /** The interface's name inside the container starts with this instead of `eth`. */
   readonly interfacePrefix?: string | undefined;
   readonly mac: string;
@@ -167,6 +170,12 @@ export interface EndpointSource {
 /** The name of the endpoint's own TAP; undefined if it shares the network's TAP. */
 export function tapOf({ link }: Pick<Endpoint, 'link'>): string | undefined {
   return link === 'shared' ? undefined : link.tap;
+}
+
+/** The name of the interface that the runtime must move into the container; undefined if the endpoint shares the network's TAP. */
+export function containerInterfaceOf(endpoint: Pick<Endpoint, 'link' | 'hasVeth'>): string | undefined {
+  const tap = tapOf(endpoint);
+  return tap !== undefined && endpoint.hasVeth === true ? containerEndName(tap) : tap;
 }
 
 /** The endpoint's name in messages. */

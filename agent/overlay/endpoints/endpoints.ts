@@ -12,6 +12,7 @@ import { KeyedQueue } from '../../platform/base/serial-queue.ts';
 import { AwaitedSignal } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
 import { canonicalIp, canonicalMac } from '../../platform/config/address.ts';
+import { canHaveVeth } from '../../platform/io/endpoint-veth.ts';
 import { isInterfaceName } from '../../platform/io/ifreq.ts';
 import type { Networks } from '../networks/interface.ts';
 import { tapOf } from './endpoint.ts';
@@ -22,7 +23,7 @@ import type { InterfaceConfig } from './interface-config.ts';
 import type { Links } from './links.ts';
 import type { TapRecovery } from './tap-recovery.ts';
 
-export type NewEndpoint = Omit<Endpoint, 'sinceMs' | 'isRestored'>;
+export type NewEndpoint = Omit<Endpoint, 'hasVeth' | 'sinceMs' | 'isRestored'>;
 
 /** What an adapter has stored about an endpoint of the earlier run: a whole shared endpoint, or only the workload. */
 export type RestoredEndpoint = NewEndpoint | Pick<Endpoint, 'id' | 'workload'>;
@@ -43,6 +44,8 @@ export interface EndpointsOptions {
   /** The address families for which this host gives a starting container on the network outbound access. */
   readonly egress: (network: string) => Promise<readonly (4 | 6)[]>;
   readonly tapRecovery?: Pick<TapRecovery, 'recover'>;
+  /** Whether a new endpoint with its own TAP gets a veth pair, which the fast path needs. The default is false. */
+  readonly wantsVeth?: () => boolean;
   /** The wall clock. */
   readonly now?: () => number;
   readonly log: Log;
@@ -214,8 +217,10 @@ export class Endpoints implements EndpointSource {
   }
 
   #complete(wanted: NewEndpoint): Endpoint {
-    const { networks, now = wallMs } = this.#options;
-    return { ...wanted, network: networks.find(wanted.network)?.id ?? wanted.network, sinceMs: now() };
+    const { networks, wantsVeth, now = wallMs } = this.#options;
+    const network = networks.find(wanted.network)?.id ?? wanted.network;
+    const hasVeth = wanted.link !== 'shared' && canHaveVeth(wanted.link.tap) && wantsVeth?.() === true;
+    return { ...wanted, network, ...(hasVeth && { hasVeth }), sinceMs: now() };
   }
 
   async #change(id: string, change: Partial<Endpoint>): Promise<void> {

@@ -12,6 +12,7 @@ import { unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
 import type { Dataplane, PortBinding } from '../../datapath/dataplane/dataplane.ts';
 import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
+import { findHostEnd } from '../../platform/io/endpoint-veth.ts';
 import { interfaceIndex } from '../../platform/io/ifreq.ts';
 import type { JoinedNetwork } from '../networks/joined.ts';
 import type { NetworkUser } from '../networks/local-networks.ts';
@@ -46,6 +47,8 @@ interface Link {
   /** The VNI in which the endpoint is announced. */
   vni?: number | undefined;
   closing?: Promise<void> | undefined;
+  /** Resolves when the TAP that remained of a deleted veth pair is gone too. */
+  released?: Promise<void>;
   isFailureLogged?: boolean;
 }
 
@@ -106,7 +109,7 @@ export class Links {
     if (tap === undefined) return this.#announce(link);
     try {
       const network = this.#join(link, tap);
-      if (link.port === undefined) this.#openTap(link, network, tap, endpoint.netns);
+      if (link.port === undefined) this.#openTap(link, network, endpoint.netns, known === undefined);
       // A host that removes the network in this moment must know that it is in use.
       this.#options.networks.joined.announce(network.index);
     } catch (error) {
@@ -188,9 +191,12 @@ export class Links {
     return network;
   }
 
-  #openTap(link: Link, network: JoinedNetwork, name: string, netns: string | undefined): void {
+  #openTap(link: Link, network: JoinedNetwork, netns: string | undefined, isNew = false): void {
+    const name = tapOf(link.endpoint)!;
     const spec = { name, macQuota: MACS_MAX, reflect: false, binding: bindingOf(link, network) };
-    link.port = this.#options.networks.ports.open(network, { ...spec, ...(netns && { netns }) }).port;
+    const veth = { isNew, netns: () => link.endpoint.netns };
+    const place = link.endpoint.hasVeth === true ? { veth } : netns && { netns };
+    link.port = this.#options.networks.ports.open(network, { ...spec, ...place }).port;
     this.#byPort.set(link.port, link);
     link.vni = undefined;
     this.#announce(link);
@@ -198,6 +204,7 @@ export class Links {
 
   async #closeTap(link: Link, tap: string): Promise<void> {
     const { ports } = this.#options.networks;
+    if (link.port === undefined) await link.released;
     const port = this.#releasePort(link);
     if (port !== undefined) await ports.close(port);
     else if (!(await ports.sweep(tap))) {
@@ -223,14 +230,14 @@ export class Links {
     const tap = tapOf(link.endpoint)!;
     this.#releasePort(link);
     log.info({ tap }, 'the interface of an endpoint is gone');
-    networks.ports.releaseDeleted(port, tap);
+    link.released = networks.ports.releaseDeleted(port, tap);
   }
 
   #restoreWaiting(): void {
     const { local, ports } = this.#options.networks;
     const { log } = this.#options;
     for (const link of this.#waiting) {
-      const { network: networkId, netns: path } = link.endpoint;
+      const { network: networkId } = link.endpoint;
       const tap = tapOf(link.endpoint)!;
       if (local.isGone(networkId)) {
         log.warn({ tap }, 'removing an interface, because its network was removed while this host was down');
@@ -239,17 +246,26 @@ export class Links {
       }
       if (local.find(networkId) === undefined || !this.#waiting.has(link)) continue;
       try {
-        const network = this.#join(link, tap);
-        const netns = path !== undefined && existsSync(path) ? path : undefined;
-        // Otherwise the TAP was never created, or it was deleted with its container.
-        if (ports.isHeld(tap) || netns !== undefined || interfaceIndex(tap) !== undefined)
-          this.#openTap(link, network, tap, netns);
+        this.#restore(link, this.#join(link, tap), tap);
       } catch (err) {
         if (!link.isFailureLogged)
           log.error({ err, tap }, 'an interface of an earlier run could not be restored');
         link.isFailureLogged = true;
       }
     }
+  }
+
+  /** Opens nothing if the container's interface was never created, or was deleted with the container. */
+  #restore(link: Link, network: JoinedNetwork, tap: string): void {
+    const { ports } = this.#options.networks;
+    const { hasVeth, netns: path } = link.endpoint;
+    const netns = path !== undefined && existsSync(path) ? path : undefined;
+    const mayExist =
+      hasVeth === true
+        ? findHostEnd(tap) !== undefined
+        : ports.isHeld(tap) || netns !== undefined || interfaceIndex(tap) !== undefined;
+    if (mayExist) this.#openTap(link, network, netns);
+    else if (hasVeth === true) link.released = ports.sweep(tap).then(() => undefined);
   }
 
   /** Announces endpoints again after the host has joined their network, or after its VNI has changed. */

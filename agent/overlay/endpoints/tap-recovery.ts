@@ -1,7 +1,8 @@
 /**
  * Gets the descriptors of containers' TAPs back when this process may not enter their network namespaces and systemd has
  * kept none: after `systemctl stop` before systemd 254, or after a run in the foreground. The privileged helper
- * (names/helper.ts) opens them. They go into the descriptor store, where the data path looks first.
+ * (names/helper.ts) opens them. They go into the descriptor store, where the data path looks first. The TAP of a veth
+ * endpoint is on this host, and needs neither.
  */
 import { existsSync } from 'node:fs';
 import type { Log } from '../../platform/base/log.ts';
@@ -42,10 +43,10 @@ export class TapRecovery {
   }
 
   /** Returns true if the helper was needed and has opened the TAP. Throws OverlaydError. */
-  async recover({ link, mac, netns }: Endpoint): Promise<boolean> {
+  async recover({ link, hasVeth, mac, netns }: Endpoint): Promise<boolean> {
     const { descriptors, workers } = this.#options;
-    if (link === 'shared' || netns === undefined || descriptors.holds(link.tap) || !isClosedToUs(netns))
-      return false;
+    if (link === 'shared' || hasVeth === true || netns === undefined) return false;
+    if (descriptors.holds(link.tap) || !isClosedToUs(netns)) return false;
     descriptors.add(link.tap, await this.#helper.openTap(netns, link.tap, mac, workers));
     return true;
   }

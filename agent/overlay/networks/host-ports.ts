@@ -4,6 +4,8 @@ import { ENCRYPTION_BYTES } from '../../platform/config/underlay.ts';
 import type { Dataplane, OpenedTap, PortBinding, TapSpec } from '../../datapath/dataplane/dataplane.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
+import { findHostEnd } from '../../platform/io/endpoint-veth.ts';
+import { deleteLink } from '../../platform/io/links.ts';
 import { closeQueues, removeLeftoverTap } from '../../platform/io/tap.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { isOutOfReach } from '../../platform/io/netns.ts';
@@ -43,7 +45,7 @@ export class HostPorts {
    */
   open(
     { index, mtu, encrypted }: JoinedNetwork,
-    rest: Pick<TapSpec, 'name' | 'macQuota' | 'reflect' | 'netns' | 'binding' | 'isNeeded'>,
+    rest: Pick<TapSpec, 'name' | 'macQuota' | 'reflect' | 'netns' | 'veth' | 'binding' | 'isNeeded'>,
   ): HostPort {
     const { dataplane } = this.#options;
     const port = this.#numbers.take(monotonicMs());
@@ -87,9 +89,9 @@ export class HostPorts {
     this.#numbers.free(monotonicMs(), port);
   }
 
-  /** Frees the port of a TAP that another program has deleted. Failures are logged. */
-  releaseDeleted(port: number, tap: string): void {
-    this.close(port, true).catch((err: unknown) =>
+  /** Frees the port of a TAP or veth pair that another program has deleted. Failures are logged. */
+  releaseDeleted(port: number, tap: string): Promise<void> {
+    return this.close(port, true).catch((err: unknown) =>
       this.#options.log.warn({ err, tap }, 'a deleted TAP could not be released'),
     );
   }
@@ -129,8 +131,8 @@ export class HostPorts {
   }
 
   /**
-   * Removes a TAP of an earlier run that is not open. Works for TAPs that were left open or are on this host; others
-   * are removed with their container. An interface that overlayd did not create stays. Returns false if the TAP is
+   * Removes a TAP of an earlier run that is not open, and its veth pair. Works for TAPs that were left open or are on this
+   * host; others are removed with their container. An interface that overlayd did not create stays. Returns false if the TAP is
    * busy; then try again.
    */
   async sweep(name: string): Promise<boolean> {
@@ -141,7 +143,9 @@ export class HostPorts {
       return true;
     }
     try {
+      const hostEnd = findHostEnd(name);
       await removeLeftoverTap(name);
+      if (hostEnd !== undefined) await deleteLink(hostEnd);
       return true;
     } catch (err) {
       log.warn({ err, tap: name }, 'a TAP of an earlier run could not be removed');

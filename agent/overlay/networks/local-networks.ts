@@ -235,7 +235,7 @@ export class LocalNetworks implements Networks {
     if (tap === undefined) return;
     const fix = 'run "overlayd networks detach" and "attach" to recreate it, then restart its containers';
     this.#options.log.error({ tap }, `the TAP of a network was deleted: ${fix}`);
-    this.#options.ports.releaseDeleted(port, tap);
+    void this.#options.ports.releaseDeleted(port, tap);
   }
 
   // Changes from the cluster

@@ -33,8 +33,8 @@ export interface NetworkdOptions {
 
 const LINKS = '/run/systemd/netif/links';
 const FILE = '/run/systemd/network/05-overlayd.network';
-/** Matches the TAPs that `networks attach` names, those of containers before Docker moves them, and the host link. */
-const NAMES = 'ov[0-9]* ovl???????????? overlayd0';
+/** Matches the TAPs that `networks attach` names, the TAPs and veth pairs of containers, the host link and the interfaces of the fast path. */
+const NAMES = 'ov[0-9]* ov[lhc]???????????? overlayd0 overlayd-vx* overlayd-in*';
 const CHECK_INTERVAL_SECONDS = 2;
 const RELOAD_LIMIT_MS = 10_000;
 const run = promisify(execFile);
@@ -139,7 +139,7 @@ function write(text: string): void {
 }
 
 const fileFor = (taps: readonly string[]): string =>
-  `# Written by overlayd: systemd-networkd leaves its interfaces alone.\n[Match]\nName=${taps.join(' ')} ${NAMES}\nDriver=tun\n\n[Link]\nUnmanaged=yes\n`;
+  `# Written by overlayd: systemd-networkd leaves its interfaces alone.\n[Match]\nName=${taps.join(' ')} ${NAMES}\nDriver=tun veth vxlan\n\n[Link]\nUnmanaged=yes\n`;
 
 const reload = (): Promise<unknown> => run('networkctl', ['reload'], { timeout: RELOAD_LIMIT_MS });
 

@@ -10,9 +10,11 @@ import {
   IFLA_GSO_MAX_SEGS,
   NETLINK_ROUTE,
   NLM_F_ACK,
+  RTM_DELLINK,
   RTM_GETLINK,
   RTM_NEWLINK,
   askNetlink,
+  askNetlinkAsync,
   attributeMap,
   attributeOf,
   dumpNetlink,
@@ -26,12 +28,13 @@ import {
 import type { Attributes } from './netlink.ts';
 import { netlinkError } from './system-error.ts';
 
-const [IFLA_ADDRESS, IFLA_IFNAME, IFLA_LINK, IFLA_MASTER, IFLA_TXQLEN] = [1, 3, 5, 10, 13];
-const [IFLA_LINKINFO, IFLA_IFALIAS, IFLA_AF_SPEC, IFLA_GROUP, IFLA_LINK_NETNSID] = [18, 20, 26, 27, 37];
-const [IFLA_INFO_KIND, IFLA_INFO_DATA] = [1, 2];
+export const [IFLA_ADDRESS, IFLA_IFNAME, IFLA_LINKINFO, IFLA_GROUP] = [1, 3, 18, 27];
+const [IFLA_LINK, IFLA_MASTER, IFLA_TXQLEN] = [5, 10, 13];
+const [IFLA_IFALIAS, IFLA_AF_SPEC, IFLA_LINK_NETNSID] = [20, 26, 37];
+export const [IFLA_INFO_KIND, IFLA_INFO_DATA] = [1, 2];
 const [IFLA_TUN_OWNER, IFLA_TUN_TYPE, IFLA_TUN_PI, IFLA_TUN_VNET_HDR] = [1, 3, 4, 5];
 const [IFLA_TUN_MULTI_QUEUE, IFLA_TUN_NUM_QUEUES] = [7, 8];
-const IFF_TAP = 2;
+const [IFF_UP, IFF_TAP] = [1, 2];
 const IFLA_INET6_ADDR_GEN_MODE = 8;
 const IN6_ADDR_GEN_MODE_NONE = 1;
 /** The kernel's errors for a name that no interface has, or that is too long for one. */
@@ -42,6 +45,7 @@ export interface Link {
   readonly name: string;
   /** The driver's name for the type, such as "macvlan". Empty for hardware. */
   readonly kind: string;
+  readonly isUp: boolean;
   readonly mac: number | undefined;
   readonly alias: string;
   readonly group: number;
@@ -49,6 +53,8 @@ export interface Link {
   readonly gsoMaxSegs: number | undefined;
   /** The index of the lower interface. Undefined if there is none, or if it is in another namespace. */
   readonly parent: number | undefined;
+  /** For an end of a veth pair: the index that the other end has in its own namespace. */
+  readonly peer: number | undefined;
   /** The index of the bridge, bond or VRF that the interface is a port of. */
   readonly master: number | undefined;
   /** Undefined unless the interface is a TAP. */
@@ -84,6 +90,35 @@ export function linksIn(bytes: Uint8Array): Link[] {
   return netlinkMessages(bytes)
     .filter(({ type, body }) => type === RTM_NEWLINK && body.length >= IFINFOMSG_SIZE)
     .map(({ body }) => linkOf(body));
+}
+
+/** The indexes of the interfaces whose deletion a buffer of netlink messages reports. */
+export function deletedLinksIn(bytes: Uint8Array): number[] {
+  return netlinkMessages(bytes)
+    .filter(({ type, body }) => type === RTM_DELLINK && body.length >= IFINFOMSG_SIZE)
+    .map(({ body }) => linkOf(body).index);
+}
+
+/**
+ * Deletes an interface on Node's thread pool, because the kernel takes tens of milliseconds for that. Does nothing if the
+ * interface is gone. Rejects with OverlaydError.
+ */
+export async function deleteLink(link: Pick<Link, 'index' | 'name'>): Promise<void> {
+  checkDeletion(link.name, await askNetlinkAsync(deleteLinkRequest(link.index)));
+}
+
+/** Like `deleteLink`, but blocks. Throws OverlaydError. */
+export function deleteLinkSync(link: Pick<Link, 'index' | 'name'>): void {
+  checkDeletion(link.name, askNetlink(deleteLinkRequest(link.index)));
+}
+
+function deleteLinkRequest(index: number): Uint8Array {
+  return netlinkRequestOf(RTM_DELLINK, NLM_F_ACK, [new Uint8Array(Int32Array.of(0, index, 0, 0).buffer)]);
+}
+
+function checkDeletion(name: string, error: string | undefined): void {
+  if (error !== undefined && error !== 'ENODEV')
+    throw netlinkError('OVL_LINK', `cannot delete the interface ${name}`, error);
 }
 
 /** Returns the bodies of the wanted entries of a kernel table, such as addresses or routes. Throws OverlaydError. */
@@ -141,12 +176,14 @@ export function linkOf(body: Uint8Array): Link {
     index: viewOf(body).getInt32(4, true),
     name: textOf(attributes.get(IFLA_IFNAME)),
     kind,
+    isUp: (viewOf(body).getUint32(8, true) & IFF_UP) !== 0,
     mac: address?.length === 6 ? readMac(viewOf(address), 0) : undefined,
     alias: textOf(attributes.get(IFLA_IFALIAS)),
     group: hostU32(attributes.get(IFLA_GROUP)) ?? 0,
     queueLength: hostU32(attributes.get(IFLA_TXQLEN)),
     gsoMaxSegs: hostU32(attributes.get(IFLA_GSO_MAX_SEGS)),
     parent: isParentElsewhere ? undefined : hostU32(attributes.get(IFLA_LINK)),
+    peer: kind === 'veth' ? hostU32(attributes.get(IFLA_LINK)) : undefined,
     master: hostU32(attributes.get(IFLA_MASTER)),
     tap: kind === 'tun' ? tapDetailsOf(attributeMap(info.get(IFLA_INFO_DATA))) : undefined,
   };

@@ -2,9 +2,10 @@
  * Netlink for rtnetlink and netfilter: requests, dumps and multicast notifications, and the messages and attributes in them.
  * netlink(7), rtnetlink(7).
  *
- * No call waits. The kernel handles a request during the call that sends it, and fills the next part of a dump during each read.
+ * No call waits for a response. The kernel handles a request during the call that sends it, and fills the next part of a dump during each read.
  * A failure is returned as the name of the error, such as "EEXIST".
  */
+import { write } from 'node:fs';
 import { viewOf } from '../../../proto/bytes.ts';
 import { OverlaydError } from '../base/errors.ts';
 import {
@@ -28,7 +29,7 @@ import {
 
 export const AF_NETLINK = 16;
 export const [NETLINK_ROUTE, NETLINK_NETFILTER] = [0, 12];
-export const [RTM_NEWLINK, RTM_GETLINK] = [16, 18];
+export const [RTM_NEWLINK, RTM_DELLINK, RTM_GETLINK] = [16, 17, 18];
 const NLM_F_REQUEST = 1;
 export const [NLM_F_ACK, NLM_F_DUMP] = [4, 0x300];
 export const [NLM_F_REPLACE, NLM_F_EXCL, NLM_F_CREATE, NLM_F_APPEND] = [0x100, 0x200, 0x400, 0x800];
@@ -56,9 +57,24 @@ export function askNetlink(request: Uint8Array): string | undefined {
   return withSocket(NETLINK_ROUTE, (fd) => askOn(fd, request));
 }
 
+/** Like `askNetlink`, on Node's thread pool. It is for a request that keeps the kernel busy for many milliseconds. */
+export async function askNetlinkAsync(request: Uint8Array): Promise<string | undefined> {
+  const fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_ROUTE);
+  if (fd < 0) return errnoName(errno());
+  try {
+    const error = await new Promise<NodeJS.ErrnoException | null>((resolve) => write(fd, request, resolve));
+    return error === null ? readAcknowledgement(fd) : (error.code ?? error.message);
+  } finally {
+    close(fd);
+  }
+}
+
 /** Like `askNetlink`, on an open socket, which may come from another process and another network namespace. */
 export function askOn(fd: number, request: Uint8Array): string | undefined {
-  if (!sendToKernel(fd, request)) return errnoName(errno());
+  return sendToKernel(fd, request) ? readAcknowledgement(fd) : errnoName(errno());
+}
+
+function readAcknowledgement(fd: number): string | undefined {
   const answer = new Uint8Array(ACK_SIZE);
   return acknowledgement(answer.subarray(0, Math.max(0, recv(fd, answer, answer.length, MSG_DONTWAIT))));
 }

@@ -39,6 +39,11 @@ export function markTap(link: Link, isOwn: boolean): void {
   else setLinkAlias(link, `${OWN_ALIAS_PREFIX}${link.name}`);
 }
 
+/** Gives an end of a container's veth pair the alias of its TAP, so that `ip link` shows which interfaces belong together. Throws OverlaydError. */
+export function markVethEnd(link: Link, tap: string): void {
+  setLinkAlias(link, `${OWN_ALIAS_PREFIX}${tap}`);
+}
+
 /**
  * Finds a container's TAP in the current namespace, by the name that it was created with or by its MAC. Returns undefined
  * if several TAPs match, because a wrong guess would connect the interface to another network. Throws OverlaydError.

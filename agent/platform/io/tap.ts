@@ -29,7 +29,7 @@ const ETHERNET_HEADER_SIZE = 14;
 const VXLAN_HEADER_SIZE = 8;
 const UDP_PAYLOAD_MAX = 65_507;
 /** GSO_MAX_SEGS of the kernel: no limit. */
-const GSO_MAX_SEGS = 65_535;
+export const GSO_MAX_SEGS = 65_535;
 
 export interface TapRequest {
   readonly name: string;
@@ -39,7 +39,7 @@ export interface TapRequest {
   /** Accept super-frames and partial checksums. If false, the kernel delivers complete frames of at most MTU + 14 bytes. */
   readonly offload: boolean;
   readonly persist: boolean;
-  /** Set for the TAP of a single container. Such a TAP is only brought up in the container; otherwise this host would send frames from it. */
+  /** Set for the TAP of a single container. Such a TAP is left down, because this host would send frames from it. */
   readonly endpoint?: EndpointTap;
   /** True for the TAP between the host and the packet core, whose addresses and routes overlayd sets. */
   readonly isHostLink?: boolean;

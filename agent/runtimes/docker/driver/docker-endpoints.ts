@@ -1,15 +1,15 @@
 /**
  * Translates Docker's calls about endpoints into operations of the endpoint store.
  *
- * Each endpoint is a TAP whose descriptor overlayd keeps. Docker moves the interface into the container, and back to the
- * host (under its first name, down) when the container leaves. Docker repeats a call that got no response, so every call
- * may arrive twice.
+ * Each endpoint has a TAP whose descriptor overlayd keeps. The container's interface is that TAP, or an end of a veth pair
+ * that is joined to it. Docker moves the interface into the container, and back to the host (under its first name, down)
+ * when the container leaves. Docker repeats a call that got no response, so every call may arrive twice.
  */
 import { ipToBytes } from '../../../../proto/address.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import { KeyedQueue } from '../../../platform/base/serial-queue.ts';
 import { canonicalMac, ipFamily } from '../../../platform/config/address.ts';
-import { tapOf } from '../../../overlay/endpoints/endpoint.ts';
+import { containerInterfaceOf } from '../../../overlay/endpoints/endpoint.ts';
 import type { Endpoint, PortRequest } from '../../../overlay/endpoints/endpoint.ts';
 import type { NetworkDefinition } from '../../../overlay/networks/interface.ts';
 import { wantedText } from '../../../overlay/ports/wanted-text.ts';
@@ -103,7 +103,10 @@ export class DockerEndpoints {
     const { ports } = request.Options;
     if (ports.length > 0) await endpoints.update(endpoint.id, { wantedPorts: wantedText(ports) });
     return {
-      InterfaceName: { SrcName: tapOf(endpoint), DstPrefix: endpoint.interfacePrefix ?? 'eth' },
+      InterfaceName: {
+        SrcName: containerInterfaceOf(endpoint),
+        DstPrefix: endpoint.interfacePrefix ?? 'eth',
+      },
       Gateway: gateways[4] ?? '',
       GatewayIPv6: gateways[6] ?? '',
       StaticRoutes: routes.map((Destination) => ({ Destination, RouteType: CONNECTED, NextHop: '' })),
