@@ -17,7 +17,7 @@ export type Condition = readonly [left: Register, comparison: keyof typeof COMPA
 export const INSTRUCTION_SIZE = 8;
 
 /** The kernel's numbers for its helper functions; bpf-helpers(7). */
-export const HELPERS = {
+const HELPERS = {
   map_lookup_elem: 1,
   ktime_get_ns: 5,
   skb_store_bytes: 9,
@@ -27,7 +27,9 @@ export const HELPERS = {
   skb_set_tunnel_key: 21,
   redirect: 23,
   skb_load_bytes: 26,
+  csum_diff: 28,
   skb_change_type: 32,
+  skb_change_tail: 38,
   skb_change_head: 43,
   redirect_peer: 155,
 } as const;
@@ -40,7 +42,6 @@ const OPERATIONS = {
   '+=': 0x00,
   '-=': 0x10,
   '*=': 0x20,
-  '/=': 0x30,
   '|=': 0x40,
   '&=': 0x50,
   '<<=': 0x60,

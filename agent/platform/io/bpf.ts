@@ -7,7 +7,7 @@
 import { viewOf } from '../../../proto/bytes.ts';
 import { INSTRUCTION_SIZE } from './bpf-assembler.ts';
 import { EPERM, addressOf, bpf, errno } from './libc.ts';
-import { textOf } from './netlink.ts';
+import { textOf, u32Bytes } from './netlink.ts';
 import { systemError } from './system-error.ts';
 
 /** The offsets of the fields of struct __sk_buff, which is the context of a program. All have 32 bits. */
@@ -25,12 +25,13 @@ export const SKB = {
 } as const;
 export const SKB_SIZE = 192;
 
-const [BPF_MAP_CREATE, BPF_PROG_LOAD, BPF_PROG_TEST_RUN] = [0, 5, 10];
+const [BPF_MAP_CREATE, BPF_MAP_UPDATE_ELEM, BPF_PROG_LOAD, BPF_PROG_TEST_RUN] = [0, 2, 5, 10];
 const [BPF_MAP_TYPE_ARRAY, BPF_MAP_TYPE_PERCPU_ARRAY] = [2, 6];
 const BPF_F_MMAPABLE = 1 << 10;
 const BPF_PROG_TYPE_SCHED_CLS = 3;
 /** The offsets in union bpf_attr, for each command. */
 const MAP_CREATE = { type: 0, keySize: 4, valueSize: 8, elements: 12, flags: 16, name: 28 } as const;
+const MAP_UPDATE = { map: 0, key: 8, value: 16 } as const;
 const PROG_LOAD = {
   type: 0,
   count: 4,
@@ -97,6 +98,18 @@ export function createArrayMap({ name, valueBytes, elements, kind }: ArrayMapSpe
   return fd;
 }
 
+/** Replaces one value of an array that is not per CPU. `value` must have the array's value size. */
+export function updateArrayMap(mapFd: number, index: number, value: Uint8Array): void {
+  const attributes = Buffer.alloc(ATTRIBUTES_SIZE);
+  const memory = fixedCopy(Buffer.concat([value, u32Bytes(index)]));
+  attributes.writeUInt32LE(mapFd, MAP_UPDATE.map);
+  writePointer(attributes, MAP_UPDATE.value, memory);
+  writePointer(attributes, MAP_UPDATE.key, memory.subarray(value.length));
+  const result = bpf(BPF_MAP_UPDATE_ELEM, attributes);
+  keepAlive(memory);
+  if (result < 0) throw bpfError('cannot update an eBPF map');
+}
+
 /** Loads a program for a tc filter and returns its descriptor. If the verifier rejects it, the error quotes the end of the verifier's log. */
 export function loadProgram(name: string, code: Uint8Array): number {
   const attributes = Buffer.alloc(ATTRIBUTES_SIZE);
@@ -111,7 +124,7 @@ export function loadProgram(name: string, code: Uint8Array): number {
     if (fd >= 0) return fd;
     return loadWithLog(name, attributes);
   } finally {
-    memory.fill(0); // This use keeps the garbage collector from freeing the memory while the kernel reads it.
+    keepAlive(memory);
   }
 }
 
@@ -167,6 +180,11 @@ function fixedCopy(bytes: Uint8Array): Uint8Array {
   const copy = new Uint8Array(new SharedArrayBuffer(bytes.length));
   copy.set(bytes);
   return copy;
+}
+
+/** A use of the memory after a system call keeps the garbage collector from freeing it before that call. */
+function keepAlive(memory: Uint8Array): void {
+  memory.fill(0);
 }
 
 function writePointer(attributes: Uint8Array, offset: number, target: Uint8Array): void {

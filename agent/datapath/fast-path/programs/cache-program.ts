@@ -1,0 +1,84 @@
+/**
+ * The programs that replay the core's decisions. They decide nothing: a frame without a valid cache entry is a miss, and goes to the core.
+ *
+ *   origin    starts the cache key with the interface, or with the sending peer and the VNI
+ *   parse     completes the key from the frame's headers
+ *   look up   finds the entry and copies its action
+ *   check     tests the lease, the frame's size, its TTL and its MSS
+ *   rewrite   changes MACs, TTL, addresses and ports. From here on, a frame can no longer be a miss
+ *   output    counts the frame and redirects it
+ */
+import { Assembler } from '../../../platform/io/bpf-assembler.ts';
+import { SKB } from '../../../platform/io/bpf.ts';
+import { TC_ACT } from '../../../platform/io/tc.ts';
+import { KEY_FROM_PEER, KEY_ORIGIN, KEY_SIZE, KEY_VNI } from '../layout.ts';
+import { check } from './check.ts';
+import { guardOffload } from './guard-offload.ts';
+import { lookUp } from './look-up.ts';
+import { TUNNEL } from './maps.ts';
+import { output } from './output.ts';
+import { parse } from './parse.ts';
+import { callOrDrop, clear, copy, loadFromMap, writeFrame, writeProgram } from './program.ts';
+import type { Program, ProgramOptions } from './program.ts';
+import { rewrite } from './rewrite.ts';
+import { readTunnelKey } from './tunnel-key.ts';
+import { FRAME, key } from './variables.ts';
+
+/**
+ * Where a program runs. One loaded program serves all interfaces of its kind.
+ *
+ *   veth    at the ingress of the host end of a container's veth pair
+ *   tap     at the egress of a TAP on this host
+ *   vxlan   at the ingress of the vxlan device
+ */
+export type Hook = 'veth' | 'tap' | 'vxlan';
+
+/** The punt header is the start of the cache key: the sender's address and the VNI (core-wasm/pipeline/from-punt.ts). */
+const PUNT_HEADER_SIZE = 32;
+
+/** Tests pass an assembler that adds instructions to observe the program. */
+export function cacheProgram(hook: Hook, options: ProgramOptions, asm = new Assembler()): Uint8Array {
+  const steps = (program: Program): void => {
+    clear(program, key(), KEY_SIZE);
+    if (hook === 'vxlan') notePeerAsOrigin(program);
+    else noteInterfaceAsOrigin(program);
+    parse(program);
+    lookUp(program);
+    check(program);
+    if (hook === 'veth') guardOffload(program);
+    rewrite(program);
+    output(program, hook === 'tap' ? 'egress' : 'ingress');
+  };
+  writeProgram(asm, options, steps, hook === 'vxlan' ? punt : passToNextFilter);
+  return asm.assemble();
+}
+
+function noteInterfaceAsOrigin(program: Program): void {
+  copy(program, key(KEY_ORIGIN), [FRAME, SKB.ifindex], 4, 4);
+}
+
+function notePeerAsOrigin(program: Program): void {
+  const { asm } = program;
+  readTunnelKey(program, key(KEY_ORIGIN), key(KEY_VNI));
+  asm.load(4, 'r1', key(KEY_VNI));
+  asm.set('r1', '|=', KEY_FROM_PEER);
+  asm.store(4, key(KEY_VNI), 'r1');
+}
+
+/** The frame continues on its ordinary way to the core. */
+function passToNextFilter({ asm }: Program): void {
+  asm.exit(TC_ACT.next);
+}
+
+/** Sends a frame from the vxlan device to the core, through the punt TAP and behind a header that says where it came from. */
+function punt(program: Program): void {
+  const { asm, maps, failure } = program;
+  // The TAP would insert a VLAN tag into the punt header. Hosts send tagged frames only to the data port.
+  asm.load(4, 'r1', [FRAME, SKB.hasVlanTag]);
+  asm.jumpIf(['r1', '!=', 0], failure);
+  callOrDrop(program, 'skb_change_head', FRAME, PUNT_HEADER_SIZE, 0);
+  writeFrame(program, 0, key(), PUNT_HEADER_SIZE);
+  loadFromMap(program, 4, 'r1', maps.tunnel, TUNNEL.puntIfindex);
+  asm.call('redirect', 'r1', 0);
+  asm.exit();
+}

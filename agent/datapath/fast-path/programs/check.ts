@@ -1,0 +1,102 @@
+/**
+ * The check step: tests whether the entry applies to this frame at this time. A frame that fails goes to the core, which splits it, clamps its
+ * MSS, or answers with an ICMP error.
+ */
+import { Label } from '../../../platform/io/bpf-assembler.ts';
+import { SKB } from '../../../platform/io/bpf.ts';
+import {
+  ACTION_EDITS,
+  ACTION_MAX_FRAME,
+  ACTION_MAX_MSS,
+  ACTION_OUTPUT,
+  ANY_MSS,
+  EDIT_TTL,
+  HEADER_LEASE,
+  TO_PEER,
+} from '../layout.ts';
+import { TUNNEL } from './maps.ts';
+import { MSS_OPTION, TCP, TCP_SYN } from './packet-format.ts';
+import { loadBigEndian16, loadFromMap, missIf, readFrame } from './program.ts';
+import type { Program } from './program.ts';
+import {
+  FRAME,
+  HEADERS_LENGTH,
+  TCP_FLAGS,
+  TRANSPORT_OFFSET,
+  TTL,
+  action,
+  firstTcpOption,
+} from './variables.ts';
+
+export function check(program: Program): void {
+  checkLease(program);
+  checkSize(program);
+  checkTtl(program);
+  checkMss(program);
+  checkTunnel(program);
+}
+
+/** The core renews the lease while it runs, so all entries expire some time after the daemon has stopped. */
+function checkLease(program: Program): void {
+  program.asm.call('ktime_get_ns');
+  loadFromMap(program, 8, 'r1', program.maps.header, HEADER_LEASE);
+  missIf(program, ['r0', '>=', 'r1']);
+}
+
+/** The frame, or each segment of a super-frame, must fit the path. */
+function checkSize(program: Program): void {
+  const { asm } = program;
+  asm.load(4, 'r1', [FRAME, SKB.gsoSize]);
+  asm.when(
+    ['r1', '==', 0],
+    () => asm.load(4, 'r1', [FRAME, SKB.length]),
+    () => {
+      asm.load(4, 'r2', HEADERS_LENGTH);
+      asm.set('r1', '+=', 'r2');
+    },
+  );
+  asm.load(2, 'r2', action(ACTION_MAX_FRAME));
+  missIf(program, ['r1', '>', 'r2']);
+}
+
+function checkTtl(program: Program): void {
+  const { asm } = program;
+  asm.load(1, 'r1', action(ACTION_EDITS));
+  asm.when(['r1', '&', EDIT_TTL], () => {
+    asm.load(1, 'r1', TTL);
+    missIf(program, ['r1', '<=', 1]);
+  });
+}
+
+/** A SYN must need no MSS clamping. Only the first option is examined, which is where Linux puts the MSS. */
+function checkMss(program: Program): void {
+  const { asm } = program;
+  const passed = new Label('the MSS needs no clamping');
+  asm.load(1, 'r1', TCP_FLAGS);
+  asm.set('r1', '&=', TCP_SYN);
+  asm.jumpIf(['r1', '==', 0], passed);
+  asm.load(2, 'r1', action(ACTION_MAX_MSS));
+  asm.jumpIf(['r1', '==', ANY_MSS], passed);
+
+  asm.set('r2', '=', TRANSPORT_OFFSET);
+  asm.set('r2', '+=', TCP.size);
+  asm.load(4, 'r1', HEADERS_LENGTH);
+  missIf(program, ['r1', '<=', 'r2']);
+  readFrame(program, firstTcpOption(), 'r2', MSS_OPTION.size);
+  loadBigEndian16(program, 'r1', firstTcpOption());
+  missIf(program, ['r1', '!=', MSS_OPTION.start]);
+  loadBigEndian16(program, 'r1', firstTcpOption(MSS_OPTION.value));
+  asm.load(2, 'r2', action(ACTION_MAX_MSS));
+  missIf(program, ['r1', '>', 'r2']);
+  asm.place(passed);
+}
+
+/** A frame for a peer needs the vxlan device. */
+function checkTunnel(program: Program): void {
+  const { asm, maps } = program;
+  asm.load(1, 'r1', action(ACTION_OUTPUT));
+  asm.when(['r1', '==', TO_PEER], () => {
+    loadFromMap(program, 4, 'r1', maps.tunnel, TUNNEL.deviceIfindex);
+    missIf(program, ['r1', '==', 0]);
+  });
+}

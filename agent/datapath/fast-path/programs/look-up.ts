@@ -1,0 +1,106 @@
+/**
+ * The lookup step: finds the frame's cache entry, and copies its action. core-wasm/tables/flow-cache-layout.ts defines the hash and the stamp.
+ *
+ * The core may rewrite an entry while a program reads it, so the stamp is read before and after. That needs no barriers on x86-64, which keeps
+ * loads in order.
+ */
+import { Label } from '../../../platform/io/bpf-assembler.ts';
+import {
+  ACTION_SIZE,
+  CACHE_ENTRIES,
+  ENTRY_ACTION,
+  ENTRY_STAMP,
+  HEADER_FACTOR,
+  HEADER_SECRET,
+  KEY_IS_PAIR,
+  KEY_PORTS,
+  KEY_PROTOCOL,
+  KEY_SIZE,
+} from '../layout.ts';
+import { TCP, TCP_FIN, TCP_RST, TCP_SYN } from './packet-format.ts';
+import { copy, loadFromMap, missIf, wordOffsets } from './program.ts';
+import type { Program } from './program.ts';
+import { ENTRY, SLOT, STAMP, TCP_FLAGS, action, key } from './variables.ts';
+
+export function lookUp(program: Program): void {
+  const found = new Label('entry found');
+  findExactEntry(program, found);
+  findPairEntry(program, found);
+  program.asm.jump(program.miss);
+  program.asm.place(found);
+  copyAction(program);
+}
+
+/** Segments that open or close a connection never use an exact entry, because the core's connection tracking must see them. */
+function findExactEntry(program: Program, found: Label): void {
+  const { asm } = program;
+  const skip = new Label('no exact entry');
+  asm.load(1, 'r1', TCP_FLAGS);
+  asm.jumpIf(['r1', '&', TCP_SYN | TCP_FIN | TCP_RST], skip);
+  findEntry(program, found);
+  asm.place(skip);
+}
+
+/** A pair entry matches all TCP segments between two addresses. */
+function findPairEntry(program: Program, found: Label): void {
+  const { asm } = program;
+  asm.load(1, 'r1', key(KEY_PROTOCOL));
+  missIf(program, ['r1', '!=', TCP.protocol]);
+  asm.store(4, key(KEY_PORTS), 0);
+  asm.store(1, key(KEY_IS_PAIR), 1);
+  findEntry(program, found);
+}
+
+/** Jumps to `found` if one of the key's two slots has the key, and otherwise continues. */
+function findEntry(program: Program, found: Label): void {
+  const { asm } = program;
+  hashKey(program);
+  trySlot(program, found);
+  asm.load(4, 'r1', SLOT);
+  asm.set('r1', '^=', 1);
+  asm.store(4, SLOT, 'r1');
+  trySlot(program, found);
+}
+
+function hashKey(program: Program): void {
+  const { asm, maps } = program;
+  const [hash, factor] = ['r2', 'r3'] as const;
+  loadFromMap(program, 8, hash, maps.header, HEADER_SECRET);
+  loadFromMap(program, 8, factor, maps.header, HEADER_FACTOR);
+  for (const offset of wordOffsets(KEY_SIZE, 8)) {
+    asm.load(8, 'r1', key(offset));
+    asm.set(hash, '^=', 'r1');
+    asm.set(hash, '*=', factor);
+    asm.set('r1', '=', hash);
+    asm.set('r1', '>>=', 32);
+    asm.set(hash, '^=', 'r1');
+  }
+  asm.set(hash, '&=', CACHE_ENTRIES - 1);
+  asm.store(4, SLOT, hash);
+}
+
+function trySlot(program: Program, found: Label): void {
+  const { asm, maps } = program;
+  const differs = new Label('the slot is empty or has another key');
+  asm.setMap('r1', maps.entries);
+  asm.call('map_lookup_elem', 'r1', SLOT);
+  missIf(program, ['r0', '==', 0]);
+  asm.set(ENTRY, '=', 'r0');
+  asm.load(8, 'r1', [ENTRY, ENTRY_STAMP]);
+  asm.jumpIf(['r1', '==', 0], differs);
+  asm.store(8, STAMP, 'r1');
+  for (const offset of wordOffsets(KEY_SIZE, 8)) {
+    asm.load(8, 'r1', [ENTRY, offset]);
+    asm.load(8, 'r2', key(offset));
+    asm.jumpIf(['r1', '!=', 'r2'], differs);
+  }
+  asm.jump(found);
+  asm.place(differs);
+}
+
+function copyAction(program: Program): void {
+  copy(program, action(), [ENTRY, ENTRY_ACTION], ACTION_SIZE, 8);
+  program.asm.load(8, 'r1', [ENTRY, ENTRY_STAMP]);
+  program.asm.load(8, 'r2', STAMP);
+  missIf(program, ['r1', '!=', 'r2']);
+}

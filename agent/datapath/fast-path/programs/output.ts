@@ -1,0 +1,59 @@
+/** The output step: counts the frame, and ends the program by redirecting it to a container, a TAP or a peer. */
+import { SKB } from '../../../platform/io/bpf.ts';
+import {
+  ACTION_OUTPUT,
+  ACTION_PEER,
+  ACTION_TARGET,
+  ENTRY_BYTES,
+  ENTRY_FRAMES,
+  TO_PEER,
+  TO_VETH,
+} from '../layout.ts';
+import type { Program } from './program.ts';
+import { sendToPeer } from './tunnel-key.ts';
+import { ENTRY, FRAME, action } from './variables.ts';
+import type { Direction } from '../../../platform/io/tc.ts';
+
+const BPF_F_INGRESS = 1;
+const PACKET_HOST = 0;
+
+/** `direction` is the side of the interface on which the program runs. */
+export function output(program: Program, direction: Direction): void {
+  const { asm } = program;
+  count(program);
+  clearMark(program);
+  asm.load(1, 'r1', action(ACTION_OUTPUT));
+  asm.when(['r1', '==', TO_PEER], () => sendToPeer(program, action(ACTION_PEER), action(ACTION_TARGET)));
+  asm.when(['r1', '==', TO_VETH], () => sendToVeth(program, direction));
+  sendToTap(program);
+}
+
+/** The core adds these counters to its own, and learns from them that the flow is alive. */
+function count({ asm }: Program): void {
+  asm.set('r1', '=', 1);
+  asm.atomicAdd([ENTRY, ENTRY_FRAMES], 'r1');
+  asm.load(4, 'r1', [FRAME, SKB.length]);
+  asm.atomicAdd([ENTRY, ENTRY_BYTES], 'r1');
+}
+
+/** A frame loses its mark when it passes the core. A sender's mark must not select routes or firewall rules here either. */
+function clearMark({ asm }: Program): void {
+  asm.set('r1', '=', 0);
+  asm.store(4, [FRAME, SKB.mark], 'r1');
+}
+
+/** redirect_peer saves a pass through the receive queue, but the kernel allows it only at ingress. */
+function sendToVeth({ asm }: Program, direction: Direction): void {
+  // At ingress the kernel has marked the frame as being for another host, and redirect_peer does not look at its MAC again.
+  if (direction === 'ingress') asm.call('skb_change_type', FRAME, PACKET_HOST);
+  asm.load(4, 'r1', action(ACTION_TARGET));
+  asm.call(direction === 'ingress' ? 'redirect_peer' : 'redirect', 'r1', 0);
+  asm.exit();
+}
+
+/** The frame arrives at the TAP as if the core had written it. */
+function sendToTap({ asm }: Program): void {
+  asm.load(4, 'r1', action(ACTION_TARGET));
+  asm.call('redirect', 'r1', BPF_F_INGRESS);
+  asm.exit();
+}

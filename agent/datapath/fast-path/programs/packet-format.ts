@@ -1,0 +1,47 @@
+/**
+ * The offsets of the header fields that the programs use, each from the start of its header: Ethernet, IPv4 (RFC 791), IPv6 (RFC 8200),
+ * TCP (RFC 9293) and UDP (RFC 768). The programs accept no VLAN tags, IP options or extension headers, so all headers have fixed positions.
+ */
+
+export const ETHERNET = { size: 14, minFrameSize: 60, macsSize: 12, type: 12 } as const;
+
+export const IPV4 = {
+  etherType: 0x0800,
+  size: 20,
+  length: 2,
+  fragment: 6,
+  ttl: 8,
+  protocol: 9,
+  checksum: 10,
+  addresses: 12,
+  addressesSize: 8,
+} as const;
+/** The first byte of an IPv4 header without options. */
+export const IPV4_WITHOUT_OPTIONS = 0x45;
+/** The More Fragments flag and the fragment offset. */
+export const IPV4_FRAGMENT_BITS = 0x3fff;
+
+export const IPV6 = {
+  etherType: 0x86dd,
+  size: 40,
+  length: 4,
+  protocol: 6,
+  ttl: 7,
+  addresses: 8,
+  addressesSize: 32,
+} as const;
+
+export type IpFormat = typeof IPV4 | typeof IPV6;
+
+export const TCP = { protocol: 6, size: 20, dataOffset: 12, flags: 13, checksum: 16 } as const;
+export const [TCP_FIN, TCP_SYN, TCP_RST] = [1, 2, 4];
+/** The option "maximum segment size". It starts with its kind, 2, and its length, 4. */
+export const MSS_OPTION = { start: 0x0204, value: 2, size: 4 } as const;
+
+export const UDP = { protocol: 17, size: 8, length: 4, checksum: 6 } as const;
+
+/** TCP and UDP headers start with the two ports. */
+export const PORTS_SIZE = 4;
+
+/** An address in 16 bytes. An IPv4 address is mapped (RFC 4291 §2.5.5.2): ten zero bytes, the marker 0xffff, and the address. */
+export const MAPPED_ADDRESS = { size: 16, marker: 10, ipv4: 12 } as const;

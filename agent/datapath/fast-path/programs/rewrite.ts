@@ -1,0 +1,94 @@
+/**
+ * The rewrite step: applies the action's edits to the frame, as core-wasm/stages/output/rewrite.ts does. Checksums are updated incrementally
+ * (RFC 1624), so a wrong one stays wrong. The kernel's helpers also handle a checksum that the sender has left unfinished.
+ */
+import {
+  ACTION_ADDRESSES,
+  ACTION_EDITS,
+  ACTION_MACS,
+  ACTION_PORTS,
+  EDIT_MACS,
+  EDIT_NAT,
+  EDIT_TTL,
+  KEY_ADDRESSES,
+} from '../layout.ts';
+import { ETHERNET, IPV4, IPV6, PORTS_SIZE, UDP } from './packet-format.ts';
+import type { IpFormat } from './packet-format.ts';
+import { forIpVersion, forProtocol } from './parse.ts';
+import { callOrDrop, writeFrame } from './program.ts';
+import type { Program } from './program.ts';
+import { ADDRESS_DIFFERENCE, FRAME, TTL, action, key, transportHeader } from './variables.ts';
+
+/** A flag of skb_store_bytes: update the sum of the whole packet that a network card may have supplied. */
+const BPF_F_RECOMPUTE_CSUM = 1;
+/** Flags of l4_csum_replace: the changed bytes are part of the pseudo-header; a checksum of 0 means "none" (RFC 768). */
+const [BPF_F_PSEUDO_HDR, BPF_F_MARK_MANGLED_0] = [0x10, 0x20];
+/** As the field size for the checksum helpers, it says that the new value is a difference from csum_diff. */
+const IS_DIFFERENCE = 0;
+const IPV4_CHECKSUM_OFFSET = ETHERNET.size + IPV4.checksum;
+
+export function rewrite(program: Program): void {
+  whenEdited(program, EDIT_MACS, () => writeFrame(program, 0, action(ACTION_MACS), ETHERNET.macsSize));
+  whenEdited(program, EDIT_TTL, () => forIpVersion(program, (ip) => decrementTtl(program, ip)));
+  whenEdited(program, EDIT_NAT, () =>
+    forIpVersion(program, (ip) => {
+      replaceAddresses(program, ip);
+      replacePorts(program, ip);
+    }),
+  );
+}
+
+function whenEdited({ asm }: Program, edit: number, step: () => void): void {
+  asm.load(1, 'r1', action(ACTION_EDITS));
+  asm.when(['r1', '&', edit], step);
+}
+
+function decrementTtl(program: Program, ip: IpFormat): void {
+  const { asm } = program;
+  asm.load(1, 'r1', TTL);
+  asm.set('r1', '-=', 1);
+  asm.store(1, TTL, 'r1');
+  writeFrame(program, ETHERNET.size + ip.ttl, TTL, 1, storeFlagsOf(ip));
+  // The TTL is the low byte of its 16-bit word on this machine, so the sum changes as if a word went from 1 to 0.
+  if (ip === IPV4) callOrDrop(program, 'l3_csum_replace', FRAME, IPV4_CHECKSUM_OFFSET, 1, 0, 2);
+}
+
+/** Leaves the change of the addresses' sum in ADDRESS_DIFFERENCE, because the transport checksum covers them too. */
+function replaceAddresses(program: Program, ip: IpFormat): void {
+  const { asm } = program;
+  const size = ip.addressesSize;
+  asm.call('csum_diff', key(KEY_ADDRESSES), size, action(ACTION_ADDRESSES), size, 0);
+  asm.store(4, ADDRESS_DIFFERENCE, 'r0');
+  if (ip === IPV4)
+    callOrDrop(program, 'l3_csum_replace', FRAME, IPV4_CHECKSUM_OFFSET, 0, 'r0', IS_DIFFERENCE);
+  writeFrame(program, ETHERNET.size + ip.addresses, action(ACTION_ADDRESSES), size, storeFlagsOf(ip));
+}
+
+/** Writes the ports, and updates the TCP or UDP checksum for the new addresses and ports. */
+function replacePorts(program: Program, ip: IpFormat): void {
+  const { asm } = program;
+  const transportOffset = ETHERNET.size + ip.size;
+  forProtocol(program, (transport) => {
+    const checksum = transportOffset + transport.checksum;
+    const flags = transport === UDP ? BPF_F_MARK_MANGLED_0 : 0;
+    asm.load(4, 'r4', ADDRESS_DIFFERENCE);
+    callOrDrop(
+      program,
+      'l4_csum_replace',
+      FRAME,
+      checksum,
+      0,
+      'r4',
+      flags | BPF_F_PSEUDO_HDR | IS_DIFFERENCE,
+    );
+    asm.load(4, 'r3', transportHeader());
+    asm.load(4, 'r4', action(ACTION_PORTS));
+    callOrDrop(program, 'l4_csum_replace', FRAME, checksum, 'r3', 'r4', flags | PORTS_SIZE);
+  });
+  writeFrame(program, transportOffset, action(ACTION_PORTS), PORTS_SIZE);
+}
+
+/** A change of an IPv4 header leaves the packet's sum as it is, because the header checksum makes up for it. IPv6 has no such checksum. */
+function storeFlagsOf(ip: IpFormat): number {
+  return ip === IPV6 ? BPF_F_RECOMPUTE_CSUM : 0;
+}
