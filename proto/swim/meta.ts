@@ -16,6 +16,8 @@ export interface OverlaydMeta {
   readonly capabilities?: number;
   /** The source ports from which the host sends to data ports. Peers open their firewalls to them (RFC 5128 §3.3). */
   readonly sourcePorts?: readonly number[];
+  /** The UDP port of its kernel fast path. Present with the capability `fastPath`. */
+  readonly fastPathPort?: number | undefined;
   /** Fingerprints of its gossip keys, the primary first. Absent if it gossips unencrypted. */
   readonly keys?: readonly string[];
   /** Present if it changed its gossip address during this run. */
@@ -45,6 +47,8 @@ export const CAPABILITY = {
   adoptable: 32,
   /** Is a member of a closed cluster, and accepts only the gossip keys of that cluster. */
   closed: 64,
+  /** Accepts VXLAN and answers probes at `fastPathPort` (proto/fast-path). */
+  fastPath: 128,
 } as const;
 
 const MAGIC_O = 0x4f;
@@ -59,6 +63,7 @@ const ITEM = {
   keys: 5,
   relocation: 6,
   sourcePorts: 7,
+  fastPathPort: 8,
 } as const;
 const DEFAULT_VTEP_PORT = 4789;
 /** u32 count and an Ed25519 signature. */
@@ -97,6 +102,8 @@ export function encodeMeta(meta: OverlaydMeta): Uint8Array {
       meta.sourcePorts.flatMap((port) => [port >> 8, port & 0xff]),
     );
   }
+  if (meta.fastPathPort !== undefined)
+    item(ITEM.fastPathPort, [meta.fastPathPort >> 8, meta.fastPathPort & 0xff]);
   return Uint8Array.from(bytes);
 }
 
@@ -113,6 +120,7 @@ export function decodeMeta(meta: Uint8Array): OverlaydMeta | undefined {
   const keys = items.get(ITEM.keys);
   const relocation = items.get(ITEM.relocation);
   const sourcePorts = items.get(ITEM.sourcePorts);
+  const fastPathPort = items.get(ITEM.fastPathPort);
   return {
     stateProtocolMin: view.getUint8(3),
     stateProtocolMax: view.getUint8(4),
@@ -125,7 +133,14 @@ export function decodeMeta(meta: Uint8Array): OverlaydMeta | undefined {
       relocation: { count: bigEndian(relocation.subarray(0, 4)), signature: relocation.slice(4) },
     }),
     ...(sourcePorts !== undefined && { sourcePorts: portsOf(sourcePorts) }),
+    ...(fastPathPort?.length === 2 && { fastPathPort: bigEndian(fastPathPort) }),
   };
+}
+
+/** The UDP port of a member's kernel fast path. Undefined if the member does not announce one. */
+export function announcedFastPathPort(meta: Uint8Array): number | undefined {
+  const { capabilities = 0, fastPathPort } = decodeMeta(meta) ?? {};
+  return (capabilities & CAPABILITY.fastPath) === 0 ? undefined : fastPathPort;
 }
 
 /** The version of an overlayd Meta that this release can't read. */

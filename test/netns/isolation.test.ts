@@ -1,4 +1,4 @@
-/** Containers reach neither the data nor the gossip port of any host of the cluster, and nothing else is closed to them. */
+/** Containers reach none of the data, fast path and gossip ports of any host of the cluster, and nothing else is closed to them. */
 import type { Host } from '../../agent/demo/hosts.ts';
 import { ip, until } from '../../agent/demo/process.ts';
 import { clusterPorts } from '../../agent/overlay/gateway/isolation/cluster-ports.ts';
@@ -13,11 +13,14 @@ import { netnsTest } from './guard.ts';
 import { NEIGHBOUR, addBridged, pings } from './outside.ts';
 
 const PATIENCE_MS = 30_000;
-const PORTS = ['udp 4789', 'udp 7946', 'tcp 7946'];
+const PORTS = ['udp 4789', 'udp 4799', 'udp 7946', 'tcp 7946'];
 /** These are no ports of overlayd. Their packets are sent last, so their arrival shows that the others had their turn. */
 const OTHER_PORTS = ['tcp 4789', 'udp 7947'];
-/** This packet is sent first, from the data port. */
-const FROM_DATA_PORT = 'udp 7948';
+/** These packets are sent first, from the data port and from the fast path port. */
+const SOURCE_PORTS: ReadonlyMap<string, number> = new Map([
+  ['udp 7948', 4789],
+  ['udp 7949', 4799],
+]);
 const ALL_PORTS = [...PORTS, ...OTHER_PORTS];
 /** A hop limit that tells the packets of the test from the traffic of the daemons. */
 const HOPS = 20;
@@ -30,13 +33,16 @@ function send(namespace: string, address: string): void {
   ) as [number, number];
   if (libc.setns(there, libc.CLONE_NEWNET) < 0) throw new Error(`cannot enter ${namespace}`);
   const [level, hopLimit] = address.includes(':') ? [41, 16] : [0, 2];
-  for (const [protocol, port] of [FROM_DATA_PORT, ...ALL_PORTS].map((each) => each.split(' '))) {
+  for (const [protocol, port] of [...SOURCE_PORTS.keys(), ...ALL_PORTS].map((each) => each.split(' '))) {
     const type = protocol === 'tcp' ? SOCK_STREAM : libc.SOCK_DGRAM;
     const fd = libc.socket(addressFamily(address), type | libc.SOCK_NONBLOCK, 0);
     const target = sockaddr(address, Number(port));
     libc.setsockopt(fd, level, hopLimit, u32Bytes(HOPS), 4);
-    const source = sockaddr(address.includes(':') ? '::' : '0.0.0.0', 4789);
-    if (FROM_DATA_PORT === `${protocol} ${port}`) libc.bind(fd, source, source.length);
+    const source = sockaddr(
+      address.includes(':') ? '::' : '0.0.0.0',
+      SOURCE_PORTS.get(`${protocol} ${port}`) ?? 0,
+    );
+    libc.bind(fd, source, source.length);
     libc.connect(fd, target, target.length);
     if (protocol === 'udp') libc.write(fd, Uint8Array.of(0), 1);
     libc.close(fd);
@@ -71,9 +77,12 @@ async function reached(from: string, to: string, address: string): Promise<strin
   });
 }
 
-/** Whether the last call of `reached` has also delivered the packet from the data port. */
-async function isReachedFromDataPort(to: string): Promise<boolean> {
-  return (await nft(to, 'list set inet arrivals ports')).includes(FROM_DATA_PORT.replace(' ', ' . '));
+/** The VXLAN ports from which the last call of `reached` has also delivered a packet. */
+async function reachedFromPorts(to: string): Promise<number[]> {
+  const listed = await nft(to, 'list set inet arrivals ports');
+  return [...SOURCE_PORTS].flatMap(([port, source]) =>
+    listed.includes(port.replace(' ', ' . ')) ? source : [],
+  );
 }
 
 /** A bridge as Docker makes it for a network with a name of its own: with a container, and with NAT. */
@@ -115,15 +124,15 @@ netnsTest(
       );
       t.notMatch(
         (await reached(from, b.namespace, dataAddress)).join(),
-        'udp 4789',
+        /udp 47[89]9/,
         `${when}: data of another host`,
       );
-      t.notOk(await isReachedFromDataPort(b.namespace), `${when}: no NAT mapping for the data port`);
+      t.same(await reachedFromPorts(b.namespace), [], `${when}: no NAT mapping for a VXLAN port`);
     };
     await isKeptAway(bridged, 'from a bridge, on a host without a gateway');
     t.same(await reached(bridged, a.namespace, 'fd31:9::1'), OTHER_PORTS, 'its host at any other address');
     t.same(await reached(bridged, stranger.namespace, stranger.ipv4), ALL_PORTS, 'another machine is open');
-    t.ok(await isReachedFromDataPort(stranger.namespace), 'from any source port');
+    t.same(await reachedFromPorts(stranger.namespace), [4789, 4799], 'from any source port');
     t.same(await reached(stranger.namespace, a.namespace, a.ipv4), ALL_PORTS, 'and reaches the host');
 
     const container = await attachBlue(first);
@@ -184,7 +193,11 @@ netnsTest('an IPv6 cluster with a host whose uplink is a bridge', ['nft', 'sysct
   b.ip('link', 'set', 'br-lan', 'up');
   b.ip('addr', 'add', `${b.ipv6}/64`, 'dev', 'br-lan', 'nodad');
   const args = ['--remove-taps-on-exit'];
-  daemons.push(a.startDaemon({ underlay: 'ipv6', args }), b.startDaemon({ underlay: 'ipv6' }));
+  // Host a closes the fast path port of b, although it has none itself.
+  daemons.push(
+    a.startDaemon({ underlay: 'ipv6', args: [...args, '--fast-path', 'off'] }),
+    b.startDaemon({ underlay: 'ipv6', args: ['--fast-path', 'on'] }),
+  );
   await Promise.all(daemons.map((daemon) => allKnown(daemon, 2)));
   const bridged = await addDockerBridge(a);
   for (const { namespace } of [a, b, stranger]) await recordArrivals(namespace);
@@ -193,7 +206,7 @@ netnsTest('an IPv6 cluster with a host whose uplink is a bridge', ['nft', 'sysct
   );
   t.same(await reached(bridged, a.namespace, a.ipv6), OTHER_PORTS);
   t.same(await reached(bridged, b.namespace, b.ipv6), OTHER_PORTS);
-  t.notOk(await isReachedFromDataPort(b.namespace));
+  t.same(await reachedFromPorts(b.namespace), []);
   t.same(await reached(bridged, stranger.namespace, stranger.ipv6), ALL_PORTS);
   t.same(
     await reached(a.namespace, b.namespace, b.ipv6),
@@ -207,7 +220,7 @@ netnsTest('an IPv6 cluster with a host whose uplink is a bridge', ['nft', 'sysct
 netnsTest('the number of rules does not grow with the number of hosts', ['nft'], async (t) => {
   const host = testbedFor(t).testbed.addHost();
   enter(t, host);
-  const facts = { dataPort: 4789, gossipPort: 7946, hasHostLink: true };
+  const facts = { dataPort: 4789, fastPathPort: 4799, gossipPort: 7946, hasHostLink: true };
   const table = new IsolationTable();
   const sync = (first: number, count: number): { isRewritten: boolean; wanted: string[] } => {
     const hosts = Array.from({ length: count }, (_, i) => ({

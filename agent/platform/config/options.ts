@@ -226,6 +226,14 @@ export const OPTIONS: readonly OptionRow[] = [
     default: 'on in a closed cluster, else local',
   },
   {
+    key: 'fast-path-port',
+    flag: 'fast-path-port',
+    kind: 'integer',
+    value: 'N',
+    description: 'port for VXLAN between kernels with "--fast-path on", UDP; the same on all hosts',
+    default: 'the data port + 10',
+  },
+  {
     key: 'socket',
     flag: 'socket',
     kind: 'text',

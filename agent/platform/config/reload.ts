@@ -32,6 +32,7 @@ const FIELDS: Readonly<Record<string, keyof RunConfig>> = {
   workers: 'workers',
   io: 'io',
   'fast-path': 'fastPath',
+  'fast-path-port': 'fastPathPort',
   socket: 'socket',
   'socket-group': 'socketGroup',
   'state-dir': 'stateDir',

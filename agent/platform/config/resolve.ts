@@ -18,6 +18,8 @@ import type { Machine } from './underlay.ts';
 
 const DEFAULT_GOSSIP_PORT = 7946;
 const DEFAULT_DATA_PORT = 4789;
+const FAST_PATH_PORT_OFFSET = 10;
+const PORT_MAX = 65_535;
 const DEFAULT_METRICS_ADDR = '127.0.0.1:9472';
 export const DEFAULT_DOCKER_SOCKET = '/run/docker.sock';
 export const DEFAULT_DOCKER_PLUGIN = '/run/docker/plugins/overlayd.sock';
@@ -80,6 +82,7 @@ export async function resolveConfig(
     workers: raw.workers ?? 1,
     io: raw.io,
     fastPath: raw['fast-path'],
+    fastPathPort: fastPathPortOf(raw, dataPort, gossipPort, locate),
     socket: raw.socket ?? DEFAULT_SOCKET,
     socketGroup: raw['socket-group'],
     stateDir,
@@ -94,6 +97,28 @@ export async function resolveConfig(
     joinAll: raw['join-all'] ?? false,
     underlayMtu,
   };
+}
+
+/** The default is below the data port if the port above it does not exist or is the gossip port. */
+function fastPathPortOf(
+  raw: RawConfig,
+  dataPort: number,
+  gossipPort: number,
+  locate: (key: keyof RawConfig) => string,
+): number {
+  const given = raw['fast-path-port'];
+  if (given === dataPort || given === gossipPort) {
+    const message = `the fast path and ${given === dataPort ? 'data' : 'gossip'} are both set to UDP ${given}`;
+    throw configError(
+      [{ where: locate('fast-path-port'), message }],
+      'Give the fast path a port of its own.',
+    );
+  }
+  const above = dataPort + FAST_PATH_PORT_OFFSET;
+  return (
+    given ??
+    (above > PORT_MAX || above === gossipPort ? Math.max(1, dataPort - FAST_PATH_PORT_OFFSET) : above)
+  );
 }
 
 function closingOptions(

@@ -95,6 +95,8 @@ export interface RunConfig {
   readonly io: 'batch' | 'uring' | 'read' | 'dgram' | undefined;
   /** Undefined means `on` in a closed cluster, and `local` elsewhere. */
   readonly fastPath: FastPathMode | undefined;
+  /** The UDP port of the vxlan device in mode `on`. Containers cannot reach it in any mode. */
+  readonly fastPathPort: number;
   readonly socket: string;
   /** The group of the admin socket. Undefined means the default group, if it exists. */
   readonly socketGroup: string | undefined;

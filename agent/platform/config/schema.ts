@@ -192,6 +192,7 @@ export const configSchema = z.strictObject({
   workers: integer(1, 64).optional(),
   io: z.enum(['batch', 'uring', 'read', 'dgram'], 'expected batch, uring, read or dgram').optional(),
   'fast-path': z.enum(FAST_PATH_MODES, 'expected on, local or off').optional(),
+  'fast-path-port': port.optional(),
   socket: absolutePath.optional(),
   'socket-group': groupName.optional(),
   'state-dir': absolutePath.optional(),

@@ -1,5 +1,11 @@
 import t from 'tap';
-import { decodeMeta, encodeMeta, isOverlaydMeta } from '../../../proto/swim/meta.ts';
+import {
+  CAPABILITY,
+  announcedFastPathPort,
+  decodeMeta,
+  encodeMeta,
+  isOverlaydMeta,
+} from '../../../proto/swim/meta.ts';
 import { toHex } from '../../golden/memberlist-vectors.ts';
 
 void t.test('Meta round-trips', (test) => {
@@ -17,6 +23,9 @@ void t.test('Meta round-trips', (test) => {
   test.ok(bytes.length <= 512);
   const sourcePorts = [49_152, 65_535];
   test.same(decodeMeta(encodeMeta({ ...meta, sourcePorts }))?.sourcePorts, sourcePorts);
+  const fastPath = { ...meta, capabilities: CAPABILITY.fastPath, fastPathPort: 4799 };
+  test.equal(announcedFastPathPort(encodeMeta(fastPath)), 4799);
+  test.equal(announcedFastPathPort(encodeMeta({ ...fastPath, capabilities: 0 })), undefined);
   const least = { stateProtocolMin: 1, stateProtocolMax: 1, epoch: 0n };
   test.same(decodeMeta(encodeMeta(least)), least);
   test.same(decodeMeta(encodeMeta({ ...least, vtep: { ip: 'fd00::1', port: 1 } }))?.vtep, {

@@ -1,7 +1,7 @@
 /** The addresses and ports at which other hosts of the cluster accept gossip and data. */
 import type { Address } from '../../../../proto/env.ts';
 import type { Member } from '../../../../proto/swim/interface.ts';
-import { decodeMeta } from '../../../../proto/swim/meta.ts';
+import { announcedFastPathPort, decodeMeta } from '../../../../proto/swim/meta.ts';
 import { PROTOCOL_NUMBERS } from '../../../platform/base/ip-protocols.ts';
 import { canonicalIp } from '../../../platform/config/address.ts';
 import type { RunConfig } from '../../../platform/config/run-config.ts';
@@ -17,13 +17,21 @@ export function portKey(ip: string, protocol: number, port: number): PortKey {
 }
 
 /**
- * Returns the gossip and data ports of all other hosts. `absent` lists the gossip addresses of hosts that may be down.
+ * Returns the gossip, data and fast path ports of all other hosts. `absent` lists the gossip addresses of hosts that may be down.
  * Their data port, like that of a seed, is assumed to be the same as this host's.
+ *
+ * A host opens its fast path port before it can announce it. The port with the number of this host's own is therefore listed for
+ * every host, whatever the modes of the two hosts are.
  */
 export function clusterPorts(
   members: readonly Pick<Member, 'addr' | 'meta'>[],
   absent: readonly Address[],
-  { join, staticPeers, dataPort }: Pick<RunConfig, 'join' | 'staticPeers' | 'dataPort'>,
+  {
+    join,
+    staticPeers,
+    dataPort,
+    fastPathPort,
+  }: Pick<RunConfig, 'join' | 'staticPeers' | 'dataPort' | 'fastPathPort'>,
 ): Set<PortKey> {
   const ports = new Set<PortKey>();
   const addData = ({ ip, port }: Address): void => void ports.add(portKey(ip, PROTOCOL_NUMBERS.udp, port));
@@ -32,7 +40,9 @@ export function clusterPorts(
   for (const { addr, meta } of members) {
     addGossip(addr);
     const vtep = decodeMeta(meta)?.vtep;
-    if (vtep !== undefined) addData(vtep);
+    if (vtep === undefined) continue;
+    for (const port of [vtep.port, fastPathPort, announcedFastPathPort(meta) ?? fastPathPort])
+      addData({ ip: vtep.ip, port });
   }
   const seeds = join.flatMap(({ host, port }) => {
     const ip = canonicalIp(host);
@@ -41,7 +51,7 @@ export function clusterPorts(
   const present = new Set(members.map(({ addr }) => addr.ip));
   for (const address of [...absent, ...seeds].filter(({ ip }) => !present.has(ip))) {
     addGossip(address);
-    addData({ ip: address.ip, port: dataPort });
+    for (const port of [dataPort, fastPathPort]) addData({ ip: address.ip, port });
   }
   for (const { ip } of staticPeers) addData({ ip, port: dataPort });
   return ports;

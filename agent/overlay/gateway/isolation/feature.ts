@@ -1,5 +1,5 @@
 /**
- * Keeps containers away from the data and gossip ports of all hosts, and overlay containers away from Docker's bridges.
+ * Keeps containers away from the data, fast path and gossip ports of all hosts, and overlay containers away from Docker's bridges.
  *
  * A host recognises another one by its IP address, and a container's outbound traffic has the address of its host. So the host of the
  * container must drop such packets, whether or not it has an overlay network with a gateway.
@@ -110,14 +110,14 @@ export class IsolationFeature implements Feature {
 
   #sync(links: readonly Link[]): void {
     const { running, gossip, known, downHosts, joined, log } = this.#options;
-    const { dataPort, gossipPort } = running.now;
+    const { dataPort, fastPathPort, gossipPort } = running.now;
     const down = downHosts.list().map(({ addr }) => ({ ip: addr, port: gossipPort }));
     const absent = [...known.addresses, ...down];
     const ports = [
       ...this.#held.update(monotonicMs(), clusterPorts(otherMembers(gossip.swim), absent, running.now)),
     ];
     const isWritten = this.#table.sync(
-      { dataPort, gossipPort, hasHostLink: links.some(({ name }) => name === HOST_LINK) },
+      { dataPort, fastPathPort, gossipPort, hasHostLink: links.some(({ name }) => name === HOST_LINK) },
       {
         overlay_interfaces: new Set([HOST_LINK, ...joined.list().flatMap(({ tap }) => tap ?? [])]),
         other_bridges: new Set(this.#bridges.others(links, this.#underlay(links))),

@@ -38,6 +38,7 @@ import { u32Bytes } from '../../../platform/io/netlink.ts';
 
 export interface RuleFacts {
   readonly dataPort: number;
+  readonly fastPathPort: number;
   readonly gossipPort: number;
   /** Rules for the host link need connection tracking, which would slow down a host that has no other use for it. */
   readonly hasHostLink: boolean;
@@ -54,7 +55,7 @@ const [SOURCE_PORT, DESTINATION_PORT] = [0, 2];
 const REGISTER32 = 8;
 
 /** Returns the chains in the order of creation: each chain comes before the chains that jump to it. */
-export function isolationChains({ dataPort, gossipPort, hasHostLink }: RuleFacts): NewChain[] {
+export function isolationChains({ dataPort, fastPathPort, gossipPort, hasHostLink }: RuleFacts): NewChain[] {
   const drop = [expression('counter', []), verdict(NFT_VERDICT.drop)];
   const fromOverlay = [meta(META.iifname), lookup('overlay_interfaces')];
   const fromBridge = containerBridge(META.iifkind, META.iifname);
@@ -73,12 +74,17 @@ export function isolationChains({ dataPort, gossipPort, hasHostLink }: RuleFacts
   };
   const { tcp, udp } = PROTOCOL_NUMBERS;
   const toPort = (protocol: number, port: number): Uint8Array[] => hasPort(protocol, DESTINATION_PORT, port);
-  const ownPorts = [toPort(udp, dataPort), toPort(udp, gossipPort), toPort(tcp, gossipPort)];
-  // NAT keeps a container's source port. If that is the data port, the other host's frames look like replies and go to the container.
-  const fromDataPort = hasPort(udp, SOURCE_PORT, dataPort);
+  const vxlanPorts = [dataPort, fastPathPort];
+  const ownPorts = [
+    ...vxlanPorts.map((port) => toPort(udp, port)),
+    toPort(udp, gossipPort),
+    toPort(tcp, gossipPort),
+  ];
+  // NAT keeps a container's source port. If that is a VXLAN port, the other host's frames look like replies and go to the container.
+  const fromVxlanPorts = vxlanPorts.map((port) => hasPort(udp, SOURCE_PORT, port));
   const clusterPorts = ([4, 6] as const).flatMap((family) => [
     isClusterPort(family, DESTINATION_PORT),
-    [...fromDataPort, ...isClusterPort(family, SOURCE_PORT)],
+    ...fromVxlanPorts.map((from) => [...from, ...isClusterPort(family, SOURCE_PORT)]),
   ]);
   return [
     { name: 'own_ports', rules: ownPorts.map((port) => [...port, ...drop]) },

@@ -52,6 +52,7 @@ void tap.test('defaults', async (t) => {
       workers: 1,
       io: undefined,
       fastPath: undefined,
+      fastPathPort: 4799,
       socket: '/run/overlayd/overlayd.sock',
       socketGroup: undefined,
       stateDir: '/var/lib/overlayd',

@@ -131,6 +131,16 @@ void tap.test('gossip and data cannot share a UDP port', async (t) => {
   await t.rejects(load({ 'data-port': '7946' }), /gossip and data are both set to UDP 7946/);
 });
 
+void tap.test('the fast path has a UDP port of its own', async (t) => {
+  const portWith = async (flags: Record<string, string>): Promise<number> => (await load(flags)).fastPathPort;
+  t.equal(await portWith({ 'data-port': '4799' }), 4809);
+  t.equal(await portWith({ 'fast-path-port': '5000' }), 5000);
+  t.equal(await portWith({ 'data-port': '65530' }), 65_520, 'no port is 10 above');
+  t.equal(await portWith({ 'gossip-port': '4799' }), 4779, 'gossip has the port above');
+  await t.rejects(load({ 'fast-path-port': '4789' }), /the fast path and data are both set to UDP 4789/);
+  await t.rejects(load({ 'fast-path-port': '7946' }), /the fast path and gossip are both set to UDP 7946/);
+});
+
 void tap.test('what is to be sealed and cannot be is refused, never run in clear', async (t) => {
   const networks = ['name=a,vni=1', 'name=b,vni=2,encrypted'];
   const keyring = '/etc/overlayd/keyring';

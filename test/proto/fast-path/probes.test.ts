@@ -1,0 +1,170 @@
+/** The probes of the fast path's port, on a virtual clock. */
+import t from 'tap';
+import { bytesToIp } from '../../../proto/address.ts';
+import { viewOf } from '../../../proto/bytes.ts';
+import { PROBE_CHECKSUM, PROBE_DESTINATION_AT, probeRequest } from '../../../proto/fast-path/frames.ts';
+import { FastPathProbes } from '../../../proto/fast-path/probes.ts';
+import { SeededRng } from '../../../proto/rng.ts';
+
+const B = { ip: 'fd00::b', frameBytes: 1_444 };
+const PAYLOAD_AT = 62;
+const STEP_MS = 10;
+
+/** One prober, and a network that answers requests while `isOpen` holds for them. */
+class Scene {
+  readonly probes = new FastPathProbes(new SeededRng(1));
+  readonly sent: Uint8Array[] = [];
+  readonly states: string[] = [];
+  now = 0;
+  delayMs = 0;
+  isOpen: (request: Uint8Array) => boolean = () => true;
+  busyPeers = ['b'];
+  #inFlight: { readonly dueMs: number; readonly request: Uint8Array }[] = [];
+
+  constructor() {
+    this.probes.setPeer(0, 'b', B);
+  }
+
+  run(ms: number): void {
+    for (const end = this.now + ms; this.now < end; this.now += STEP_MS) {
+      for (const peer of this.busyPeers) this.probes.noteTraffic(this.now, peer);
+      if (this.probes.nextDeadline() <= this.now) this.probes.handleDeadline(this.now);
+      for (let request = this.probes.pollTransmit(); request; request = this.probes.pollTransmit()) {
+        this.sent.push(request);
+        if (this.isOpen(request)) this.#inFlight.push({ dueMs: this.now + this.delayMs, request });
+      }
+      for (const { request } of this.#inFlight.filter(({ dueMs }) => dueMs <= this.now)) this.answer(request);
+      this.#inFlight = this.#inFlight.filter(({ dueMs }) => dueMs > this.now);
+      for (let change = this.probes.pollChange(); change; change = this.probes.pollChange())
+        if (change.peer === 'b') this.states.push(change.state);
+    }
+  }
+
+  answer(request: Uint8Array): boolean {
+    const ip = bytesToIp(request.subarray(PROBE_DESTINATION_AT, PROBE_DESTINATION_AT + 16)) ?? '';
+    return this.probes.handleResponse(this.now, ip, request.subarray(PAYLOAD_AT));
+  }
+}
+
+void t.test('a request is a full-size UDP frame whose checksum the kernel can finish', async (test) => {
+  for (const ip of ['192.0.2.255', 'ffff:ffff::ffff']) {
+    const frame = probeRequest(ip, 1_464, 0xdead_beef);
+    const view = viewOf(frame);
+    const sum = (from: number, to: number, initial: number): number => {
+      let total = initial;
+      for (let at = from; at < to; at += 2) total += view.getUint16(at);
+      return total % 0xffff;
+    };
+    const { start, offset } = PROBE_CHECKSUM;
+    test.same([frame.length, view.getUint16(18), view.getUint16(start + 4)], [1_464, 1_410, 1_410]);
+    view.setUint16(start + offset, 0xffff - sum(start, frame.length, 0));
+    test.equal(sum(22, frame.length, 17 + 1_410), 0, ip);
+  }
+});
+
+void t.test('a peer is probed at its first traffic, and not without traffic', async (test) => {
+  const scene = new Scene();
+  scene.busyPeers = [];
+  scene.run(60_000);
+  test.same([scene.sent.length, scene.probes.nextDeadline()], [0, Infinity]);
+  scene.busyPeers = ['b'];
+  scene.run(STEP_MS);
+  test.same(scene.states, ['probing', 'active']);
+  test.equal(scene.sent[0]?.length, B.frameBytes);
+  scene.busyPeers = [];
+  scene.run(31_000);
+  test.same([scene.probes.state('b'), scene.probes.nextDeadline()], ['idle', Infinity]);
+});
+
+void t.test('a lost first probe is repeated within a fraction of a second', async (test) => {
+  const scene = new Scene();
+  scene.isOpen = () => scene.sent.length > 2;
+  scene.run(400);
+  test.equal(scene.probes.state('b'), 'active');
+});
+
+void t.test('a closed port is given up within 3 s, and used again when it opens', async (test) => {
+  const scene = new Scene();
+  scene.run(STEP_MS);
+  scene.isOpen = () => false;
+  scene.run(2_600);
+  test.equal(scene.probes.state('b'), 'blocked');
+  const before = scene.sent.length;
+  scene.run(60_000);
+  test.ok(scene.sent.length - before <= 13, 'a blocked path is probed rarely');
+  scene.isOpen = () => true;
+  scene.run(5_100);
+  test.same(scene.states, ['probing', 'active', 'blocked', 'active']);
+});
+
+void t.test('with thousands of busy peers a closed port is still given up within 5 s', async (test) => {
+  const scene = new Scene();
+  for (let i = 1; i < 2_000; i++) {
+    scene.probes.setPeer(0, `peer-${i}`, { ip: `fd00::1:${i.toString(16)}`, frameBytes: 100 });
+    scene.busyPeers.push(`peer-${i}`);
+  }
+  scene.run(STEP_MS);
+  scene.busyPeers = [];
+  scene.isOpen = (request) => request.length !== B.frameBytes;
+  scene.run(4_900);
+  test.equal(scene.probes.state('b'), 'blocked');
+  test.ok(scene.sent.length < 4_100, 'the interval has grown');
+});
+
+void t.test('loss, slow responses and a stalled host do not end an active path', async (test) => {
+  const scene = new Scene();
+  scene.run(STEP_MS);
+  scene.isOpen = () => scene.sent.length % 4 === 0;
+  scene.run(20_000);
+  scene.isOpen = () => true;
+  scene.run(1_000);
+  scene.delayMs = 1_500;
+  scene.run(20_000);
+  scene.now += 20_000;
+  scene.run(5_000);
+  test.same(scene.states, ['probing', 'active']);
+});
+
+void t.test('a larger size or a new address must be proven again', async (test) => {
+  const scene = new Scene();
+  scene.run(STEP_MS);
+  scene.isOpen = (request) => request.length <= 1_300;
+  scene.probes.setPeer(scene.now, 'b', { ...B, frameBytes: 1_300 });
+  scene.run(10_000);
+  test.same(scene.states, ['probing', 'active'], 'a smaller size needs no proof');
+  const small = scene.sent.at(-1)!;
+  scene.probes.setPeer(scene.now, 'b', B);
+  test.equal(scene.probes.state('b'), 'probing');
+  test.notOk(scene.answer(small), 'a response to a smaller probe proves nothing');
+  scene.run(4_000);
+  test.equal(scene.probes.state('b'), 'blocked');
+  scene.probes.setPeer(scene.now, 'b', { ...B, frameBytes: 1_300 });
+  scene.run(STEP_MS);
+  test.equal(scene.probes.state('b'), 'active', 'a narrowed path is tried at once');
+  scene.probes.setPeer(scene.now, 'b', { ip: 'fd00::c', frameBytes: 1_200 });
+  test.equal(scene.probes.state('b'), 'probing', 'the peer has moved');
+  scene.run(STEP_MS);
+  scene.probes.restart(scene.now);
+  test.equal(scene.probes.state('b'), 'probing', 'this host has moved');
+});
+
+void t.test('only a response from the peer to a current probe counts', async (test) => {
+  const scene = new Scene();
+  scene.isOpen = () => false;
+  scene.run(STEP_MS);
+  const request = scene.sent[0]!;
+  const payload = request.subarray(PAYLOAD_AT);
+  const wrong = [
+    new Uint8Array(0),
+    payload.subarray(0, 7),
+    payload.map((byte, at) => byte ^ Number(at === 7)),
+  ];
+  for (const bytes of wrong) test.notOk(scene.probes.handleResponse(scene.now, B.ip, bytes));
+  test.notOk(scene.probes.handleResponse(scene.now, 'fd00::c', payload));
+  test.ok(scene.answer(request));
+  test.notOk(scene.answer(request), 'a duplicate');
+  scene.run(600);
+  scene.probes.removePeer('b');
+  test.notOk(scene.answer(scene.sent.at(-1)!), 'a removed peer');
+  test.same([scene.probes.state('b'), scene.probes.nextDeadline()], [undefined, Infinity]);
+});
