@@ -5,12 +5,12 @@
  */
 import { encodeText, viewOf } from '../bytes.ts';
 
-export const TYPE = { a: 1, ptr: 12, mx: 15, aaaa: 28, opt: 41 } as const;
+export const TYPE = { a: 1, ptr: 12, mx: 15, aaaa: 28, opt: 41, ixfr: 251, axfr: 252 } as const;
 /** Response codes. `badVersion` (BADVERS) has more than four bits, so it needs an OPT record. */
-export const RCODE = { noError: 0, serverFailure: 2, refused: 5, badVersion: 16 } as const;
+export const RCODE = { noError: 0, serverFailure: 2, notImplemented: 4, refused: 5, badVersion: 16 } as const;
 
 const [CLASS_IN, CLASS_ANY] = [1, 255];
-const HEADER_BYTES = 12;
+export const HEADER_BYTES = 12;
 const LABEL_MAX_BYTES = 63;
 const NAME_MAX_BYTES = 255;
 /** The size of a resource record's fixed fields: type, class, TTL and RDLENGTH. */
@@ -21,7 +21,7 @@ const UDP_MIN_BYTES = 512;
 const MAX_BYTES = { udp: 65_507, tcp: 65_535 } as const;
 /** The largest query that overlayd accepts over TCP. Responses advertise it for UDP too. */
 export const QUERY_MAX_BYTES = 4_096;
-const FLAG = {
+export const FLAG = {
   response: 0x8000,
   opcode: 0x7800,
   truncated: 0x0200,

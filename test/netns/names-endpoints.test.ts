@@ -32,7 +32,11 @@ rootTest('DNS follows the endpoints', testbedProblem()?.message ?? missing(['dig
 
   const changes = new Signal<EndpointChange>();
   const names = new NamesFeature({
-    endpoints: { list: () => [], watch: (listener) => changes.watch((change) => void listener(change)) },
+    endpoints: {
+      get: () => undefined,
+      list: () => [],
+      watch: (listener) => changes.watch((change) => void listener(change)),
+    },
     networks: { find: () => ({ name: 'blue' }) },
     services: {
       resolve: (_network, name, vni) => (name === 'db' ? [vni === 7 ? '240.8.0.1' : '10.0.0.2'] : undefined),

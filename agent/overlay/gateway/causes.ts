@@ -38,6 +38,11 @@ export function userGatewayCause({ name, userGateway }: GatewayNetwork, isHeld: 
       };
 }
 
+export const NO_HOST_LINK: Cause = {
+  why: 'this host runs with --host-link off',
+  cure: 'Restart overlayd without --host-link off.',
+};
+
 export function noGatewayCause(name: string): Cause {
   return {
     why: `this host is not the gateway of network "${name}", which has no gateway`,

@@ -9,10 +9,9 @@ export interface Chain {
   readonly name: `OVERLAYD${string}`;
   /** The built-in chain that jumps to this chain. */
   readonly hook: string;
-  /**
-   * If set, the jump must come first in `hook`, or right after the jump to the chain named here. Otherwise any position
-   * is fine.
-   */
+  /** The jump must come before the rules of other programs in `hook`. Otherwise any position is fine. */
+  readonly isFirst?: boolean;
+  /** Like `isFirst`, but the jump to the chain named here comes before it. */
   readonly after?: string;
   /** The rules in the syntax of `iptables-save`, without `-A CHAIN`. */
   readonly rules: readonly string[];
@@ -80,15 +79,16 @@ function repairs(
 }
 
 /** Returns the commands that put the jump to the chain in its position; none if it is already there exactly once. */
-function jumpsFor({ name, hook, after }: Chain, actual: readonly string[]): string[] {
+function jumpsFor({ name, hook, isFirst, after }: Chain, actual: readonly string[]): string[] {
   const jump = `-j ${name}`;
   const others = actual.filter((rule) => rule !== jump);
   const position = after === undefined ? 0 : others.indexOf(`-j ${after}`) + 1;
   const count = actual.length - others.length;
-  const isFirst = actual.slice(position, actual.indexOf(jump)).every((rule) => OWN_JUMP.test(rule));
-  if (count === 1 && (after === undefined || isFirst)) return [];
+  const isAnywhere = isFirst !== true && after === undefined;
+  const isInPlace = actual.slice(position, actual.indexOf(jump)).every((rule) => OWN_JUMP.test(rule));
+  if (count === 1 && (isAnywhere || isInPlace)) return [];
   const old = Array.from({ length: count }, () => `-D ${hook} ${jump}`);
-  return [...old, after === undefined ? `-A ${hook} ${jump}` : `-I ${hook} ${position + 1} ${jump}`];
+  return [...old, isAnywhere ? `-A ${hook} ${jump}` : `-I ${hook} ${position + 1} ${jump}`];
 }
 
 /** Returns the commands that delete overlayd's chains other than `kept`, and every rule that jumps to them. */

@@ -13,6 +13,7 @@ import { hostLinkRoutes } from '../networks/local-routes.ts';
 import type { Chain } from './chains.ts';
 import { Firewall } from './firewall.ts';
 import type { Leftover } from './firewall.ts';
+import type { GatewayDns } from './gateway-dns.ts';
 import { hostLinkExists } from './host-link.ts';
 import type { HostLink } from './host-link.ts';
 import { IPTABLES_MISSING, IPTABLES_UNUSABLE, iptablesProgram } from './iptables.ts';
@@ -33,6 +34,7 @@ export interface EgressOptions {
   readonly source: () => string;
   /** The chains of published ports. */
   readonly chains: () => readonly Chain[];
+  readonly dns: Pick<GatewayDns, 'update'>;
   readonly conntrack: HostConntrack;
   readonly isolation: Pick<IsolationFeature, 'refresh'>;
   readonly log: Log;
@@ -99,7 +101,7 @@ export class Egress {
   }
 
   async #install(links: readonly Link[]): Promise<void> {
-    const { family, link, source, chains, log } = this.#options;
+    const { family, link, source, chains, dns, log } = this.#options;
     const subnets = links.map(({ subnet }) => subnet);
     this.#mayHaveRules = true;
     link.open();
@@ -107,8 +109,12 @@ export class Egress {
     if (this.#working.length === 0) this.#options.isolation.refresh();
     if (family === 6 && isIpv6Off(HOST_LINK))
       throw new OverlaydError(IPV6_OFF, 'IPv6 is disabled on this host');
+    const dnsChains = await dns.update(family, links);
     const targets = this.#gatewayTargets(links);
-    const { isChanged, refused } = await this.#firewall.sync(chainsFor(links, targets), chains());
+    const { isChanged, refused } = await this.#firewall.sync(
+      [...chainsFor(links, targets), ...dnsChains],
+      chains(),
+    );
     if (refused !== undefined && refused.message !== this.#refused?.message)
       log.warn({ err: refused }, `firewall rules of published ports were refused for IPv${family}`);
     this.#refused = refused;
@@ -117,7 +123,7 @@ export class Egress {
     // The kernel chooses a source address for a new route only once the route exists.
     const chosen = this.#gatewayTargets(links);
     if (chosen.some(({ host }, i) => host !== targets[i]?.host))
-      await this.#firewall.sync(chainsFor(links, chosen), chains());
+      await this.#firewall.sync([...chainsFor(links, chosen), ...dnsChains], chains());
   }
 
   #gatewayTargets(links: readonly Link[]): GatewayTarget[] {
@@ -128,6 +134,7 @@ export class Egress {
 
   async #clear(): Promise<void> {
     this.#refused = undefined;
+    await this.#options.dns.update(this.#options.family, []);
     this.#options.link.removeRoutes(this.#options.family);
     await this.#firewall.remove();
     this.#mayHaveRules = this.#firewall.leftover !== undefined;

@@ -22,12 +22,14 @@ import type { Gossip } from '../../cluster/gossip/gossip.ts';
 import { liveAddresses } from '../../cluster/gossip/members.ts';
 import { hostLinkRoutes, localRoutes } from '../networks/local-routes.ts';
 import type { OpenNetworks } from '../networks/open-networks.ts';
-import { failureCause, noGatewayCause, overlapCause, userGatewayCause } from './causes.ts';
+import { NO_HOST_LINK, failureCause, noGatewayCause, overlapCause, userGatewayCause } from './causes.ts';
 import type { Cause } from './causes.ts';
 import type { Chain } from './chains.ts';
+import { dnsSourcesOf } from './dns-clients.ts';
 import { Egress } from './egress.ts';
 import type { EgressOptions } from './egress.ts';
 import { foreignFindings } from './foreign/findings.ts';
+import { GatewayDns } from './gateway-dns.ts';
 import { HostLink, hostLinkExists } from './host-link.ts';
 import { isForwarding } from './kernel-settings.ts';
 import { KernelWatch } from './kernel-watch.ts';
@@ -68,6 +70,7 @@ export class GatewayFeature implements Feature {
   readonly #options: GatewayOptions;
   readonly #isOn: boolean;
   readonly #link: HostLink;
+  readonly #dns: GatewayDns;
   /** One for each of FAMILIES. */
   readonly #egress: readonly Egress[];
   readonly #task = new CoalescedTask(() => this.#sync());
@@ -88,17 +91,20 @@ export class GatewayFeature implements Feature {
     this.#options = options;
     this.#isOn = hasHostLink;
     this.#link = new HostLink({ dataplane, mtu: defaultTapMtu(underlayMtu, ipFamily(dataPathAddr), false) });
+    const whyNoGateway = (id: string): Cause | undefined =>
+      this.#isOn ? this.whyNoGateway(id) : NO_HOST_LINK;
+    this.#dns = new GatewayDns({ endpoints: options.endpoints, link: this.#link, whyNoGateway });
     const portRules = (family: 4 | 6): NatRule[] => natRulesOf(this.#portChains(family));
     this.conntrack = new HostConntrack({ portRules, linked: hostLinkRoutes, log });
     const source = (): string => running.now.advertiseAddr;
-    const shared = { link: this.#link, conntrack: this.conntrack, isolation, source, log };
+    const shared = { link: this.#link, dns: this.#dns, conntrack: this.conntrack, isolation, source, log };
     this.#egress = FAMILIES.map(
       (family) => new Egress({ ...shared, family, chains: () => this.#portChains(family) }),
     );
   }
 
   /**
-   * Runs the first sync and starts to watch for changes. Call it after `setPortForwarding`: a sync without the ports of the
+   * Runs the first sync and starts to watch for changes. Call it after `setResolver` and `setPortForwarding`: a sync without the ports of the
    * previous run would remove their rules and reset their connections.
    */
   async start(): Promise<void> {
@@ -111,6 +117,11 @@ export class GatewayFeature implements Feature {
   /** Takes effect with the next sync. */
   setPortForwarding(ports: PortForwarding): void {
     this.#ports = ports;
+  }
+
+  /** Sets the resolver for DNS queries to gateway addresses. Takes effect with the next sync. */
+  setResolver(resolver: GatewayDns['resolver']): void {
+    this.#dns.resolver = resolver;
   }
 
   /** Syncs at once. Resolves when the kernel reflects all earlier changes, or the attempt has failed. Never rejects. */
@@ -158,6 +169,7 @@ export class GatewayFeature implements Feature {
       ...(await this.conntrack.findings()),
       ...this.#refused.map((refused) => cutOff('info', overlapCause(refused))),
       ...withoutRouter.map((network) => cutOff('warn', userGatewayCause(network, false))),
+      ...this.#dns.findings(),
       ...this.#egress.flatMap((egress) => [
         ...egress.findings(),
         ...(egress.failure === undefined ? foreignFindings(egress.working, running.now.advertiseAddr) : []),
@@ -214,9 +226,13 @@ export class GatewayFeature implements Feature {
     );
   }
 
-  /** The store waits for this: an attached endpoint needs its outbound access, and a removed one must leave no flows behind. */
+  /**
+   * The store waits for this: an attached endpoint needs its outbound access and DNS, and a removed one must leave no rules or
+   * flows behind.
+   */
   async #handleEndpoint({ before, after }: EndpointChange): Promise<void> {
-    if (after?.netns !== undefined && after.netns !== before?.netns) await this.refresh();
+    const isAttached = after?.netns !== undefined && after.netns !== before?.netns;
+    if (isAttached || dnsSourcesOf(before).join() !== dnsSourcesOf(after).join()) await this.refresh();
     if (after === undefined && before !== undefined && before.link !== 'shared')
       await this.conntrack.containerLeft(before.ips);
   }

@@ -60,6 +60,13 @@ export class HostLink {
     syncBypassRules(index, family, subnets);
   }
 
+  /** Gives the link this host's address of one family, and returns that address. Throws OverlaydError. */
+  addAddress(family: 4 | 6): string {
+    const { host } = LINK_ADDRESSES[family];
+    setAddress(this.open(), host);
+    return host;
+  }
+
   /** Returns the address from which this host sends to `ip` through the link. `source` is the preferred address. */
   sourceTowards(ip: string, source: string): string {
     const family = ipFamily(ip);

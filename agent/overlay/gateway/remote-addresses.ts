@@ -7,29 +7,28 @@ import { readFileSync } from 'node:fs';
 import { bytesToIp } from '../../../proto/address.ts';
 import { canonicalIp } from '../../platform/config/address.ts';
 import { procNetBytes } from '../../platform/io/proc-net.ts';
+import { RESOLV_CONF, nameServersIn } from '../../platform/io/resolv-conf.ts';
 
 const CONNECTIONS = ['/proc/self/net/tcp', '/proc/self/net/tcp6'];
-const RESOLVERS = '/etc/resolv.conf';
 const ESTABLISHED = '01';
 
 /** Tests pass their own `read`. */
 export function remoteAddresses(
   read: (path: string) => string = (path) => readFileSync(path, 'utf8'),
 ): string[] {
-  const lines = (path: string): string[] => {
+  const text = (path: string): string => {
     try {
-      return read(path).split('\n');
+      return read(path);
     } catch {
-      return [];
+      return '';
     }
   };
-  const peers = CONNECTIONS.flatMap(lines).flatMap((line) => {
+  const lines = CONNECTIONS.flatMap((path) => text(path).split('\n'));
+  const peers = lines.flatMap((line) => {
     const [, , remote = '', state] = line.trim().split(/\s+/);
     const [, address] = /^([0-9A-F]{8}|[0-9A-F]{32}):/.exec(remote) ?? [];
     return state === ESTABLISHED && address !== undefined ? (bytesToIp(procNetBytes(address)) ?? []) : [];
   });
-  const resolvers = lines(RESOLVERS).flatMap(
-    (line) => canonicalIp(/^\s*nameserver\s+(\S+)\s*$/.exec(line)?.[1] ?? '') ?? [],
-  );
+  const resolvers = nameServersIn(text(RESOLV_CONF)).flatMap((server) => canonicalIp(server) ?? []);
   return [...new Set([...peers, ...resolvers])];
 }

@@ -5,38 +5,29 @@
  */
 import { randomInt } from 'node:crypto';
 import { createSocket } from 'node:dgram';
-import type { RemoteInfo, Socket } from 'node:dgram';
+import type { Socket } from 'node:dgram';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import type { AddressInfo, Server } from 'node:net';
 import { viewOf } from '../../../proto/bytes.ts';
-import type { Verdict } from '../../../proto/names/answer.ts';
-import { RCODE, writeFailure } from '../../../proto/names/message.ts';
-import type { Transport } from '../../../proto/names/message.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { redirectAdded, redirectRemoved } from '../../platform/conntrack/redirect.ts';
 import type { Redirect } from '../../platform/conntrack/redirect.ts';
 import { close } from '../../platform/io/libc.ts';
 import type { NamespaceSockets } from '../../platform/io/socket-source.ts';
+import { ContainerQueries } from './container-queries.ts';
+import type { QueryOptions } from './container-queries.ts';
 import { bindToLoopback, bypassRedirect } from './dns-sockets.ts';
-import { QueryGate } from './query-gate.ts';
 import { DNS_PORT, redirectQueries, removeRedirect } from './redirection.ts';
-import { TcpConnections } from './tcp-connections.ts';
 import { TcpForwarder } from './tcp-forwarder.ts';
 
-export type Outcome = 'answered' | 'forwarded' | 'malformed' | 'flood';
-
-export interface ResolverOptions {
+export interface ResolverOptions extends QueryOptions {
   /** The IPv4 address of the name server that the container sends its queries to. */
   readonly intercept: string;
   /** The IPv4 address of the resolver for all other names, as seen from the container. */
   readonly upstream?: string;
-  readonly answer: (query: Uint8Array, transport: Transport) => Verdict;
   /** Opens a TCP socket in the container's network namespace. Throws OverlaydError. */
   readonly openTcpSocket: () => Promise<number>;
-  /** Queries wait while this returns false. */
-  readonly isReady: () => boolean;
-  readonly count: (outcome: Outcome) => void;
   /** A socket failed. The resolver must be closed and opened again. */
   onFailure(error: Error): void;
   /** Stale conntrack entries could not be deleted. The resolver keeps working. */
@@ -54,25 +45,18 @@ interface Sockets {
 /** The sender of a forwarded UDP query. */
 interface Client {
   readonly id: number;
-  readonly address: string;
-  readonly port: number;
+  readonly respond: (response: Uint8Array) => void;
 }
 
 /** The limit on forwarded UDP queries that wait for a response. At the limit, the oldest is forgotten. */
 const WAITING_MAX = 1_024;
-/** For the rate limit, every 512 bytes of a response count as one further query. */
-const BYTES_PER_QUERY = 512;
-/** Forwarding over TCP opens a connection, which costs as much as this number of queries. */
-const TCP_FORWARD_QUERIES = 10;
 
 export class ContainerResolver {
   readonly #options: ResolverOptions;
   readonly #sockets: Sockets;
   readonly #redirect: Redirect;
-  readonly #gate: QueryGate;
-  readonly #connections: TcpConnections;
+  readonly #queries: ContainerQueries;
   readonly #waiting = new Map<number, Client>();
-  #isClosed = false;
 
   private constructor(options: ResolverOptions, sockets: Sockets) {
     const { udp, tcp, forward } = sockets;
@@ -80,17 +64,13 @@ export class ContainerResolver {
     this.#options = options;
     this.#sockets = sockets;
     this.#redirect = { address: options.intercept, port: DNS_PORT, toPort: udp.address().port };
-    this.#gate = new QueryGate(options.isReady);
-    this.#connections = new TcpConnections({
-      gate: this.#gate,
-      answer: (query) => this.#answer(query, 'tcp'),
-      forward: (query, signal) => forwarder.forward(query, options.upstream!, signal),
-      count: options.count,
+    this.#queries = new ContainerQueries(options, {
+      accepts: () => options.upstream !== undefined,
+      forwardUdp: (query, respond) => this.#forwardUdp(query, respond),
+      forwardTcp: (query, signal) => forwarder.forward(query, options.upstream!, signal),
     });
-    udp.on('message', (query, from) => {
-      if (!this.#gate.admit(() => this.#handleDatagram(query, from))) options.count('flood');
-    });
-    tcp.on('connection', (socket) => this.#connections.accept(socket));
+    udp.on('message', (query, from) => this.#queries.handleDatagram(udp, query, from));
+    tcp.on('connection', (socket) => this.#queries.handleConnection(socket));
     forward.on('message', (response, from) => {
       if (from.address === options.upstream) this.#handleUpstreamResponse(response);
     });
@@ -147,9 +127,7 @@ export class ContainerResolver {
   /** Removes the redirect synchronously, so another resolver can be opened at once. Never rejects. */
   async close(): Promise<void> {
     const { udp, tcp, forward, netlink } = this.#sockets;
-    this.#isClosed = true;
-    this.#connections.close();
-    this.#gate.close();
+    this.#queries.close();
     removeRedirect(netlink);
     for (const socket of [udp, tcp, forward]) socket.close();
     await redirectRemoved(netlink, this.#redirect).catch((error: Error) =>
@@ -158,38 +136,17 @@ export class ContainerResolver {
     close(netlink);
   }
 
-  /** Answers a DNS query. A query for another name is `unknown` and gets forwarded, or is refused if there is no upstream resolver. */
-  #answer(query: Uint8Array, transport: Transport): Verdict {
-    const { answer, count, upstream } = this.#options;
-    let verdict = answer(query, transport);
-    if (verdict === 'unknown' && upstream === undefined) verdict = writeFailure(query, RCODE.refused);
-    if (verdict === 'malformed') count(verdict);
-    else if (verdict === 'unknown') {
-      count('forwarded');
-      if (transport === 'tcp') this.#gate.charge(TCP_FORWARD_QUERIES);
-    } else {
-      count('answered');
-      this.#gate.charge(Math.floor(verdict.length / BYTES_PER_QUERY));
-    }
-    return verdict;
-  }
-
-  #handleDatagram(query: Uint8Array, { address, port }: RemoteInfo): void {
-    // A container can send from port 0 through a raw socket, and `send` throws for that port.
-    if (port === 0) return this.#options.count('malformed');
-    if (this.#isClosed) return;
-    const verdict = this.#answer(query, 'udp');
-    if (verdict === 'malformed') return;
-    if (verdict !== 'unknown') return this.#sockets.udp.send(verdict, port, address, ignore);
+  #forwardUdp(query: Uint8Array, respond: Client['respond']): true {
     const view = viewOf(query);
     // An unpredictable ID makes it harder to forge the response of a remote resolver (RFC 5452).
     let id: number;
     do id = randomInt(0x1_0000);
     while (this.#waiting.has(id));
-    this.#waiting.set(id, { id: view.getUint16(0), address, port });
+    this.#waiting.set(id, { id: view.getUint16(0), respond });
     if (this.#waiting.size > WAITING_MAX) this.#waiting.delete(this.#waiting.keys().next().value!);
     view.setUint16(0, id);
     this.#sockets.forward.send(query, DNS_PORT, this.#options.upstream, ignore);
+    return true;
   }
 
   #handleUpstreamResponse(response: Uint8Array): void {
@@ -200,7 +157,7 @@ export class ContainerResolver {
     if (client === undefined) return;
     this.#waiting.delete(id);
     view.setUint16(0, client.id);
-    this.#sockets.udp.send(response, client.port, client.address, ignore);
+    client.respond(response);
   }
 }
 

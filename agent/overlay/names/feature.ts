@@ -1,6 +1,6 @@
 /**
  * Name resolution across hosts. Watches the endpoints, and runs one DNS resolver in each network namespace whose endpoints
- * ask for one.
+ * ask for one. Endpoints can ask for DNS at their gateway address instead (gateway-resolver.ts).
  *
  * The kernel removes the redirect when this process ends (redirection.ts). If the runtime has a resolver of its own, as
  * Docker does, that resolver therefore answers while overlayd is down.
@@ -28,12 +28,13 @@ import type {
 import type { Feature } from '../../platform/feature/feature.ts';
 import { SocketSource } from '../../platform/io/socket-source.ts';
 import type { Metric } from '../../platform/metrics/metric.ts';
+import type { Outcome } from './container-queries.ts';
 import { ContainerResolver } from './container-resolver.ts';
-import type { Outcome } from './container-resolver.ts';
+import { GatewayResolver } from './gateway-resolver.ts';
 import { namesMetrics } from './metrics.ts';
 
 export interface NamesOptions {
-  readonly endpoints: Pick<EndpointSource, 'list' | 'watch'>;
+  readonly endpoints: Pick<EndpointSource, 'get' | 'list' | 'watch'>;
   readonly networks: { find(id: string): { readonly name: string } | undefined };
   /** Looks up names and addresses on an overlay network, which is given by its name. */
   readonly services: {
@@ -75,6 +76,8 @@ interface Interception {
 
 export class NamesFeature implements Feature {
   readonly metrics: readonly Metric[];
+  /** The gateway tells this resolver where to listen, and which endpoints can reach it. */
+  readonly gatewayResolver: GatewayResolver;
   readonly #options: NamesOptions;
   readonly #sockets = new SocketSource();
   /** The endpoints in each network namespace, by path. The endpoint that changed last is the last in its list. */
@@ -93,10 +96,13 @@ export class NamesFeature implements Feature {
 
   constructor(options: NamesOptions) {
     this.#options = options;
-    this.metrics = namesMetrics({
-      counts: this.#counts,
-      containers: () => this.#all().filter(({ resolver }) => resolver !== undefined).length,
+    this.gatewayResolver = new GatewayResolver({
+      answer: (id, query, transport) =>
+        answerQuery(query, this.#networksOfEndpoint(id), Math.random(), transport),
+      count: (outcome) => this.#count(outcome),
+      log: options.log,
     });
+    this.metrics = namesMetrics({ counts: this.#counts, containers: () => this.#containerCount() });
     for (const after of options.endpoints.list()) void this.#handleChange({ before: undefined, after });
     this.#unwatch = unwatchAll(
       options.endpoints.watch((change) => this.#handleChange(change)),
@@ -118,18 +124,32 @@ export class NamesFeature implements Feature {
       severity: 'warn',
       what: `containers cannot resolve the names of containers on other hosts (${failures.length} affected): ${message}`,
     }));
-    return limited(findings);
+    return [...limited(findings), ...this.gatewayResolver.findings()];
   }
 
   async close(): Promise<void> {
     this.#unwatch();
     const closing = this.#all().map((interception) => this.#stop(interception));
     this.#sockets.close();
+    this.gatewayResolver.close();
     await Promise.all(closing);
   }
 
   #all(): Interception[] {
     return [...this.#interceptions.values()];
+  }
+
+  #count(outcome: Outcome): void {
+    this.#counts.set(outcome, this.#counts.get(outcome)! + 1);
+  }
+
+  /** The number of network namespaces whose queries reach overlayd. */
+  #containerCount(): number {
+    const intercepted = this.#all().flatMap(({ netns, resolver }) => (resolver === undefined ? [] : netns));
+    const atGateway = [...this.gatewayResolver.endpoints].flatMap(
+      (id) => this.#options.endpoints.get(id)?.netns ?? [],
+    );
+    return new Set([...intercepted, ...atGateway]).size;
   }
 
   /** Never rejects: a container starts even if it cannot resolve names. */
@@ -149,7 +169,7 @@ export class NamesFeature implements Feature {
   /** Starts, updates or stops the resolver of a namespace. `isAttach`: an endpoint has just been attached to it. */
   async #update(netns: string, endpoints: readonly Endpoint[], isAttach: boolean): Promise<void> {
     const dns = endpoints.findLast((endpoint) => endpoint.dns)?.dns;
-    const container = endpoints.findLast(({ workload }) => workload?.container)?.workload?.container;
+    const container = containerOf(endpoints);
     const current = this.#interceptions.get(netns);
     if (current !== undefined && isReusable(current, dns, container)) {
       current.container = container;
@@ -210,7 +230,7 @@ export class NamesFeature implements Feature {
           answerQuery(query, this.#networksOf(interception), Math.random(), transport),
         openTcpSocket: async () => (await this.#sockets.open(netns, 'tcp'))[0],
         isReady: () => isReady(interception),
-        count: (outcome) => this.#counts.set(outcome, this.#counts.get(outcome)! + 1),
+        count: (outcome) => this.#count(outcome),
         onFailure: (err) => {
           log.warn({ err, container: name() }, 'a DNS socket in a container failed and will be reopened');
           void interception.resolver?.close();
@@ -234,8 +254,15 @@ export class NamesFeature implements Feature {
     }
   }
 
+  /** An endpoint's queries are looked up on all networks of its container. */
+  #networksOfEndpoint(id: string): NamedNetwork[] {
+    const netns = this.#options.endpoints.get(id)?.netns;
+    if (netns === undefined) return [];
+    return this.#networksOf({ netns, container: containerOf(this.#endpoints.get(netns) ?? []) });
+  }
+
   /** The networks on which a namespace's queries are looked up, in search order. */
-  #networksOf({ netns, container }: Interception): NamedNetwork[] {
+  #networksOf({ netns, container }: Pick<Interception, 'netns' | 'container'>): NamedNetwork[] {
     const { services } = this.#options;
     const endpoints = this.#endpoints.get(netns) ?? [];
     return (container?.searchOrder ?? this.#alphabeticalOrder(endpoints)).map((network): NamedNetwork => {
@@ -259,6 +286,11 @@ export class NamesFeature implements Feature {
       })
       .sort((a, b) => (a.name < b.name ? -1 : 1));
   }
+}
+
+/** The latest description of the container to which the endpoints of one namespace belong. */
+function containerOf(endpoints: readonly Endpoint[]): Container | undefined {
+  return endpoints.findLast(({ workload }) => workload?.container)?.workload?.container;
 }
 
 /**

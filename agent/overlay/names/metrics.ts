@@ -4,7 +4,7 @@ import type { Metric } from '../../platform/metrics/metric.ts';
 
 interface Source {
   readonly counts: ReadonlyMap<string, number>;
-  /** The number of containers whose DNS queries overlayd intercepts. */
+  /** The number of containers whose DNS queries reach overlayd. */
   readonly containers: () => number;
 }
 

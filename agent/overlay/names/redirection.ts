@@ -46,7 +46,7 @@ export const DNS_PORT = 53;
 export const QUERIES_PER_SECOND = 10_000;
 const CONNECTIONS_PER_SECOND = 1_000;
 
-/** The ports of overlayd's sockets on 127.0.0.1. */
+/** The ports of overlayd's DNS sockets. */
 export type Ports = Readonly<Record<Transport, number>>;
 
 const TABLE: NftTable = { family: 'ip', table: 'overlayd-names' };

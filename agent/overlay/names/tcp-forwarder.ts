@@ -26,15 +26,7 @@ export class TcpForwarder {
 
   /** Rejects if the upstream resolver does not respond. */
   async forward(query: Uint8Array, upstream: string, signal: AbortSignal): Promise<Uint8Array> {
-    const socket = await this.#queue.run(() => this.#connect(upstream, signal));
-    socket.write(frame(query));
-    const reader = new FrameReader(RESPONSE_MAX_BYTES);
-    // Leaving the loop closes the socket.
-    for await (const chunk of socket) {
-      const [response] = reader.read(chunk as Uint8Array);
-      if (response instanceof Uint8Array) return response;
-    }
-    throw new Error('the upstream resolver closed the connection');
+    return exchangeOverTcp(await this.#queue.run(() => this.#connect(upstream, signal)), query);
   }
 
   async #connect(upstream: string, signal: AbortSignal): Promise<Socket> {
@@ -49,4 +41,16 @@ export class TcpForwarder {
     }
     return addAbortSignal(signal, new Socket({ fd, readable: true, writable: true }));
   }
+}
+
+/** Sends one query, resolves to the response and closes the socket. Rejects if the connection ends before that. */
+export async function exchangeOverTcp(socket: Socket, query: Uint8Array): Promise<Uint8Array> {
+  socket.write(frame(query));
+  const reader = new FrameReader(RESPONSE_MAX_BYTES);
+  // Leaving the loop closes the socket.
+  for await (const chunk of socket) {
+    const [response] = reader.read(chunk as Uint8Array);
+    if (response instanceof Uint8Array) return response;
+  }
+  throw new Error('the upstream resolver closed the connection');
 }

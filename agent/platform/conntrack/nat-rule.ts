@@ -32,7 +32,13 @@ export interface GatewayRule {
   readonly toIp: string;
 }
 
-export type NatRule = DnatRule | SnatRule | GatewayRule;
+/** Sends one container's packets for a port of its gateway address to a socket of overlayd. */
+export interface RedirectRule extends Omit<DnatRule, 'kind'> {
+  readonly kind: 'redirect';
+  readonly source: string;
+}
+
+export type NatRule = DnatRule | SnatRule | GatewayRule | RedirectRule;
 
 /** `text` is a rule without `-A CHAIN`. Returns undefined for a rule that translates nothing. */
 export function parseNatRule(text: string): NatRule | undefined {
@@ -51,7 +57,9 @@ export function parseNatRule(text: string): NatRule | undefined {
     const to = parseHostPort(option('--to-destination') ?? '', hostPort);
     const toIp = to && canonicalIp(to.host);
     if (protocol === undefined || to === undefined || toIp === undefined) return undefined;
-    return { kind: 'dnat', protocol, hostIp: address('-d'), hostPort, toIp, toPort: to.port };
+    const rule = { protocol, hostIp: address('-d'), hostPort, toIp, toPort: to.port };
+    const source = address('-s');
+    return source === undefined ? { kind: 'dnat', ...rule } : { kind: 'redirect', source, ...rule };
   }
   const subnet = option('-s');
   if ((target !== 'SNAT' && target !== 'MASQUERADE') || subnet === undefined) return undefined;

@@ -11,7 +11,7 @@
 import { cidrsOverlap } from '../../../proto/networks/cidr.ts';
 import { PROTOCOL_NUMBERS } from '../base/ip-protocols.ts';
 import type { ConntrackEntry, Tuple } from '../io/conntrack.ts';
-import type { DnatRule, NatRule, SnatRule } from './nat-rule.ts';
+import type { DnatRule, NatRule, RedirectRule, SnatRule } from './nat-rule.ts';
 
 export type IsStale = (entry: ConntrackEntry) => boolean;
 
@@ -31,7 +31,11 @@ export function staleAfterRules(
   const [newDnat, oldDnat] = [dnatLookup(added, host), dnatLookup(removed, host)];
   const [newSnat, oldSnat] = [snatLookup(added, host), snatLookup(removed, host)];
   const [newGateways, oldGateways] = [gatewayTargets(added), gatewayTargets(removed)];
+  const [newRedirect, oldRedirect] = [redirectLookup(added), redirectLookup(removed)];
   const hasStaleDestination = (entry: ConntrackEntry): boolean => {
+    const [redirect, formerRedirect] = [newRedirect(entry), oldRedirect(entry)];
+    if (redirect !== undefined) return !followsDnat(entry, redirect);
+    if (formerRedirect !== undefined) return followsDnat(entry, formerRedirect);
     const { destination } = entry.original;
     if (newGateways.has(destination)) return entry.reply.source !== newGateways.get(destination);
     if (oldGateways.has(destination)) return entry.reply.source === oldGateways.get(destination);
@@ -84,6 +88,16 @@ function gatewayTargets(rules: readonly NatRule[]): ReadonlyMap<string, string> 
   return new Map(rules.flatMap((rule) => (rule.kind === 'gateway' ? [[rule.gateway, rule.toIp]] : [])));
 }
 
+/** Returns a function that finds the redirect for an entry. */
+function redirectLookup(rules: readonly NatRule[]): (entry: ConntrackEntry) => RedirectRule | undefined {
+  const redirects = rules.filter((rule) => rule.kind === 'redirect');
+  const byKey = new Map(
+    redirects.map((rule) => [`${rule.protocol} ${rule.source} ${rule.hostIp} ${rule.hostPort}`, rule]),
+  );
+  return ({ protocol, original: { source, destination, destinationPort } }) =>
+    byKey.size === 0 ? undefined : byKey.get(`${protocol} ${source} ${destination} ${destinationPort}`);
+}
+
 /** Returns a function that finds the rule for packets with a tuple. A host can have thousands of these rules. */
 function dnatLookup(
   rules: readonly NatRule[],
@@ -119,7 +133,7 @@ function snatLookup(
   };
 }
 
-function followsDnat({ reply }: ConntrackEntry, { toIp, toPort }: DnatRule): boolean {
+function followsDnat({ reply }: ConntrackEntry, { toIp, toPort }: DnatRule | RedirectRule): boolean {
   return reply.source === toIp && reply.sourcePort === toPort;
 }
 

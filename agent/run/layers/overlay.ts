@@ -164,6 +164,7 @@ async function openTraffic(
     }),
   );
   const names = features.add(new NamesFeature({ endpoints, networks: local, services, log }));
+  gateway.setResolver(names.gatewayResolver);
   // The gateway removes the rules of ports that are not reserved, which would reset their connections.
   await ports.publisher.sync();
   await gateway.start();

@@ -1,5 +1,5 @@
 /**
- * Finds the firewall chain of another program that drops the forwarded traffic of containers. A packet must pass every base chain of
+ * Finds the firewall chain of another program that drops the traffic of containers. A packet must pass every base chain of
  * nftables and of legacy iptables, so overlayd's own ACCEPT rules cannot overrule such a chain.
  */
 import { getOrInsert } from '../../../../proto/maps.ts';
@@ -19,7 +19,11 @@ export interface Blocker {
   readonly cure: string;
 }
 
-const HOOKS: readonly (number | undefined)[] = [NFT_HOOK.prerouting, NFT_HOOK.forward, NFT_HOOK.postrouting];
+const FORWARD_HOOKS: readonly (number | undefined)[] = [
+  NFT_HOOK.prerouting,
+  NFT_HOOK.forward,
+  NFT_HOOK.postrouting,
+];
 const LEGACY_VERDICTS: Readonly<Record<number, Action>> = { [-1]: 'drop', [-5]: 'return' };
 
 /** A snapshot of the rules of one address family. Chains are read when a probe first enters them. */
@@ -33,9 +37,7 @@ export class ForeignChains {
   constructor(family: 4 | 6) {
     const families = nftGeneration() === undefined ? [] : (['inet', nftTableOf(family, '').family] as const);
     this.#family = family;
-    this.#chains = families
-      .flatMap(nftChains)
-      .filter(({ type, hook }) => type === 'filter' && HOOKS.includes(hook));
+    this.#chains = families.flatMap(nftChains).filter(({ type }) => type === 'filter');
     this.#legacy = legacyTables(family)?.find(({ name }) => name === 'filter');
   }
 
@@ -52,17 +54,33 @@ export class ForeignChains {
       connection: { ...connection, isReply: true },
     };
     for (const probe of [first, reply]) {
-      const chain = this.#chains.find((each) => this.#drops(each, probe));
+      const chain = this.#chains.find(
+        (each) => FORWARD_HOOKS.includes(each.hook) && this.#drops(each, probe),
+      );
       if (chain !== undefined) return this.#describe(chain);
       if (this.#legacy !== undefined && legacyDrops(this.#legacy, probe)) return legacyBlocker(family);
     }
     return undefined;
   }
 
-  #drops(chain: NftChain, forwarded: Probe): boolean {
-    // Before and after the forward hook, NAT and connection tracking may or may not have been applied.
-    const { family, from, protocol } = forwarded;
-    const probe = chain.hook === NFT_HOOK.forward ? forwarded : { family, from, protocol };
+  /** The nftables chain that drops a redirected packet for a socket of this host. Throws OverlaydError. */
+  inputBlocker(probe: Probe): Blocker | undefined {
+    const chain = this.#chains.find((each) => each.hook === NFT_HOOK.input && this.#drops(each, probe));
+    if (chain === undefined) return undefined;
+    const blocker = this.#describe(chain);
+    if (chain.table === 'firewalld') return blocker;
+    const rule = `${chain.family} ${chain.table} ${chain.name} iifname ${HOST_LINK} ct status dnat meta l4proto '{ udp, tcp }' ct original proto-dst 53 accept`;
+    return {
+      ...blocker,
+      cure: `Run "nft insert rule ${rule}", and add the rule to the configuration of that firewall.`,
+    };
+  }
+
+  #drops(chain: NftChain, packet: Probe): boolean {
+    // At the other hooks, NAT and connection tracking may or may not have been applied.
+    const { family, from, protocol } = packet;
+    const isTranslated = chain.hook === NFT_HOOK.forward || chain.hook === NFT_HOOK.input;
+    const probe = isTranslated ? packet : { family, from, protocol };
     return isCertainlyDropped(chain.name, chain.dropsByDefault, (name) => this.#steps(chain, name, probe));
   }
 

@@ -5,7 +5,7 @@
  * but never causes a false alarm.
  */
 
-/** A forwarded packet. A field that is left out can have any value. */
+/** A packet that this host forwards or receives. A field that is left out can have any value. */
 export interface Probe {
   readonly family: 4 | 6;
   /** Names of the incoming and the outgoing interface. */

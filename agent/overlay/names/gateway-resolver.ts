@@ -1,0 +1,187 @@
+/**
+ * Answers the DNS queries that endpoints with `hasGatewayDns` send to their gateway address. Firewall rules
+ * (agent/overlay/gateway/dns-rules.ts) redirect these queries to free ports on the host link's address, so a DNS server of
+ * the host keeps port 53. No socket is in a container's network namespace, where it would keep that namespace alive.
+ *
+ * The source address identifies the endpoint: the source guard vouches for it, and the subnets that are routed through the host
+ * link do not overlap. Any other sender gets no response.
+ */
+import { createSocket } from 'node:dgram';
+import type { Socket as UdpSocket } from 'node:dgram';
+import { once, setMaxListeners } from 'node:events';
+import { createServer } from 'node:net';
+import type { AddressInfo, Server } from 'node:net';
+import { getOrInsert } from '../../../proto/maps.ts';
+import type { Verdict } from '../../../proto/names/answer.ts';
+import { isStandardQuery } from '../../../proto/names/forwarding.ts';
+import type { Transport } from '../../../proto/names/message.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import type { Log } from '../../platform/base/log.ts';
+import { canonicalIp, ipFamily } from '../../platform/config/address.ts';
+import { ContainerQueries } from './container-queries.ts';
+import type { Outcome, Upstream } from './container-queries.ts';
+import { HostForwarder } from './host-forwarder.ts';
+import type { Ports } from './redirection.ts';
+
+export interface GatewayResolverOptions {
+  /** `endpoint` is the ID of the endpoint that sent the query. */
+  readonly answer: (endpoint: string, query: Uint8Array, transport: Transport) => Verdict;
+  readonly count: (outcome: Outcome) => void;
+  readonly log: Log;
+}
+
+/** Maps the addresses of one family to the IDs of the endpoints that have them. */
+export type DnsClients = ReadonlyMap<string, string>;
+
+interface Listener {
+  readonly udp: UdpSocket;
+  readonly tcp: Server;
+}
+
+interface Client {
+  readonly queries: ContainerQueries;
+  /** Ends the endpoint's forwarded UDP queries. */
+  readonly closing: AbortController;
+}
+
+/** Each forwarded UDP query occupies a socket until its response arrives. These limits are per endpoint and per host. */
+const FORWARDS_MAX = 256;
+const ALL_FORWARDS_MAX = 4_096;
+/** All endpoints share the UDP socket. The kernel limits the size to net.core.rmem_max. */
+const RECEIVE_BUFFER_BYTES = 4 << 20;
+
+export class GatewayResolver {
+  readonly #options: GatewayResolverOptions;
+  readonly #forwarder = new HostForwarder();
+  readonly #listeners = new Map<4 | 6, Listener>();
+  readonly #failures = new Map<4 | 6, Error>();
+  readonly #addresses: Record<4 | 6, DnsClients> = { 4: new Map(), 6: new Map() };
+  /** The endpoints that have sent a query, by ID. */
+  readonly #clients = new Map<string, Client>();
+  #forwardCount = 0;
+  #isClosed = false;
+
+  constructor(options: GatewayResolverOptions) {
+    this.#options = options;
+  }
+
+  /** The IDs of the endpoints whose queries are answered. */
+  get endpoints(): Set<string> {
+    return new Set([...this.#addresses[4].values(), ...this.#addresses[6].values()]);
+  }
+
+  /** Replaces the clients of one address family. */
+  setClients(family: 4 | 6, clients: DnsClients): void {
+    this.#addresses[family] = clients;
+    if (clients.size === 0) this.#failures.delete(family);
+    const { endpoints } = this;
+    for (const id of this.#clients.keys()) if (!endpoints.has(id)) this.#closeClient(id);
+  }
+
+  /**
+   * Listens on the host link's address, unless it already does, and resolves to the ports. Resolves to undefined after a
+   * failure, which `findings` reports. Calls for one address family must not overlap.
+   */
+  async listen(address: string): Promise<Ports | undefined> {
+    const family = ipFamily(address);
+    if (!this.#isClosed && !this.#listeners.has(family)) await this.#open(family, address);
+    const listener = this.#listeners.get(family);
+    return (
+      listener && { udp: listener.udp.address().port, tcp: (listener.tcp.address() as AddressInfo).port }
+    );
+  }
+
+  findings(): Finding[] {
+    return Array.from(this.#failures, ([family, { message }]) => ({
+      check: 'names',
+      severity: 'warn',
+      what: `containers get no DNS responses from their IPv${family} gateway address: ${message}`,
+      cure: 'Fix that error. overlayd tries again every minute.',
+    }));
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    for (const id of this.#clients.keys()) this.#closeClient(id);
+    for (const listener of this.#listeners.values()) closeListener(listener);
+    this.#listeners.clear();
+  }
+
+  async #open(family: 4 | 6, address: string): Promise<void> {
+    const { log } = this.#options;
+    const udp = createSocket({ type: `udp${family}`, recvBufferSize: RECEIVE_BUFFER_BYTES });
+    const tcp = createServer({ allowHalfOpen: true, noDelay: true });
+    udp.on('message', (query, from) => this.#queriesOf(from.address)?.handleDatagram(udp, query, from));
+    tcp.on('connection', (socket) => {
+      const queries = this.#queriesOf(socket.remoteAddress ?? '');
+      if (queries === undefined) socket.destroy();
+      else queries.handleConnection(socket);
+    });
+    // A socket stays usable after a failed receive or accept.
+    for (const socket of [udp, tcp])
+      socket.on('error', (err: Error) =>
+        log.debug({ err }, 'a DNS socket on the host link reported an error'),
+      );
+    try {
+      const bound = once(udp, 'listening');
+      udp.bind(0, address);
+      await bound;
+      await once(tcp.listen(0, address), 'listening');
+      this.#listeners.set(family, { udp, tcp });
+      this.#failures.delete(family);
+      if (this.#isClosed) this.close();
+    } catch (err) {
+      closeListener({ udp, tcp });
+      if (!this.#failures.has(family)) log.warn({ err }, `cannot listen for DNS queries on ${address}`);
+      this.#failures.set(family, err as Error);
+    }
+  }
+
+  #queriesOf(source: string): ContainerQueries | undefined {
+    const id = this.#addresses[ipFamily(source)].get(canonicalIp(source) ?? '');
+    return id === undefined ? undefined : getOrInsert(this.#clients, id, () => this.#openClient(id)).queries;
+  }
+
+  #openClient(id: string): Client {
+    const { answer, count } = this.#options;
+    const closing = new AbortController();
+    setMaxListeners(FORWARDS_MAX, closing.signal);
+    const queries = new ContainerQueries(
+      { answer: (query, transport) => answer(id, query, transport), isReady: () => true, count },
+      this.#upstream(closing.signal),
+    );
+    return { queries, closing };
+  }
+
+  /** The upstream resolver of one endpoint. The limits on connections bound its forwarded TCP queries. */
+  #upstream(closed: AbortSignal): Upstream {
+    let forwardCount = 0;
+    return {
+      accepts: isStandardQuery,
+      forwardTcp: (query, signal) => this.#forwarder.forward(query, 'tcp', signal),
+      forwardUdp: (query, respond) => {
+        if (forwardCount >= FORWARDS_MAX || this.#forwardCount >= ALL_FORWARDS_MAX) return false;
+        forwardCount++;
+        this.#forwardCount++;
+        void this.#forwarder.forward(query, 'udp', closed).then((response) => {
+          forwardCount--;
+          this.#forwardCount--;
+          respond(response);
+        });
+        return true;
+      },
+    };
+  }
+
+  #closeClient(id: string): void {
+    const client = this.#clients.get(id);
+    this.#clients.delete(id);
+    client?.queries.close();
+    client?.closing.abort();
+  }
+}
+
+function closeListener({ udp, tcp }: Listener): void {
+  udp.close();
+  tcp.close();
+}

@@ -1,0 +1,114 @@
+/**
+ * Forwards DNS queries to this host's own DNS servers. The queries leave from the host's network namespace, so a server on a
+ * loopback address works too, such as the stub of systemd-resolved.
+ *
+ * Like glibc, the forwarder tries up to three servers in the order of resolv.conf. Each attempt has its own connected socket
+ * and a random ID, so a forged response must guess both the port and the ID (RFC 5452, section 9).
+ */
+import { randomInt } from 'node:crypto';
+import { createSocket } from 'node:dgram';
+import { on, once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { connect } from 'node:net';
+import { addAbortSignal } from 'node:stream';
+import { viewOf } from '../../../proto/bytes.ts';
+import { isResponseTo, isServerFailure } from '../../../proto/names/forwarding.ts';
+import { writeFailure } from '../../../proto/names/message.ts';
+import type { Transport } from '../../../proto/names/message.ts';
+import { monotonicMs } from '../../platform/base/clock.ts';
+import { ipFamily } from '../../platform/config/address.ts';
+import { RESOLV_CONF, nameServersIn } from '../../platform/io/resolv-conf.ts';
+import { DNS_PORT } from './redirection.ts';
+import { exchangeOverTcp } from './tcp-forwarder.ts';
+
+const SERVERS_MAX = 3;
+/** resolv.conf(5) prescribes this server if the file names none. */
+const DEFAULT_SERVER = '127.0.0.1';
+/** resolv.conf is read again for a query that comes this long after the last reading. */
+const REREAD_MS = 1_000;
+/** With this timeout, the third server is asked before the container gives up, which most clients do after 5 s. */
+const NEXT_SERVER_MS = 2_000;
+const LAST_SERVER_MS = 5_000;
+
+export class HostForwarder {
+  #servers: readonly string[] = [];
+  #readMs = -Infinity;
+
+  /** Resolves to the response of a server, or to SERVFAIL if none responds or `signal` is aborted. Never rejects. */
+  async forward(query: Uint8Array, transport: Transport, signal: AbortSignal): Promise<Uint8Array> {
+    const servers = this.#currentServers();
+    let failure: Uint8Array | undefined;
+    for (const [i, server] of servers.entries()) {
+      if (signal.aborted) break;
+      const timeoutMs = i === servers.length - 1 ? LAST_SERVER_MS : NEXT_SERVER_MS;
+      const response = await ask(server, query, transport, timeoutMs, signal);
+      if (response !== undefined && !isServerFailure(response)) return response;
+      failure ??= response;
+    }
+    return failure ?? writeFailure(query);
+  }
+
+  #currentServers(): readonly string[] {
+    if (monotonicMs() - this.#readMs >= REREAD_MS) {
+      this.#readMs = monotonicMs();
+      this.#servers = readServers();
+    }
+    return this.#servers;
+  }
+}
+
+function readServers(): string[] {
+  try {
+    const servers = nameServersIn(readFileSync(RESOLV_CONF, 'utf8'));
+    return servers.length > 0 ? servers.slice(0, SERVERS_MAX) : [DEFAULT_SERVER];
+  } catch {
+    return [DEFAULT_SERVER];
+  }
+}
+
+/** Resolves to the server's response with the ID of `query`, or to undefined if there is none. */
+async function ask(
+  server: string,
+  query: Uint8Array,
+  transport: Transport,
+  timeoutMs: number,
+  signal: AbortSignal,
+): Promise<Uint8Array | undefined> {
+  const attempt = new AbortController();
+  const abort = (): void => attempt.abort();
+  const timer = setTimeout(abort, timeoutMs);
+  signal.addEventListener('abort', abort);
+  try {
+    const sent = Uint8Array.from(query);
+    viewOf(sent).setUint16(0, randomInt(0x1_0000));
+    const response = await (transport === 'udp' ? askOverUdp : askOverTcp)(server, sent, attempt.signal);
+    response.set(query.subarray(0, 2));
+    return response;
+  } catch {
+    return undefined;
+  } finally {
+    clearTimeout(timer);
+    signal.removeEventListener('abort', abort);
+  }
+}
+
+/** Rejects at once if the server's port is closed, because a connected socket receives the ICMP error. */
+async function askOverUdp(server: string, query: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
+  const socket = createSocket(ipFamily(server) === 4 ? 'udp4' : 'udp6').on('error', () => undefined);
+  try {
+    socket.connect(DNS_PORT, server);
+    await once(socket, 'connect', { signal });
+    socket.send(query);
+    for await (const [response] of on(socket, 'message', { signal }) as AsyncIterable<[Uint8Array]>)
+      if (isResponseTo(query, response)) return response;
+    throw new Error('the socket was closed');
+  } finally {
+    socket.close();
+  }
+}
+
+async function askOverTcp(server: string, query: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
+  const response = await exchangeOverTcp(addAbortSignal(signal, connect(DNS_PORT, server)), query);
+  if (isResponseTo(query, response)) return response;
+  throw new Error('the response does not belong to the query');
+}
