@@ -107,6 +107,7 @@ async function openEndpoints(below: ClusterLayer, recovered: RecoveredEndpoints)
   const { endpoints, links: endpointLinks } = features.add(
     new EndpointsFeature({
       ...recovered,
+      wantsVeth: () => below.fastPath.mode !== 'off',
       networks: networks.open,
       addresses,
       egress: async (network) => {
