@@ -1,6 +1,7 @@
 /** Docker's word against overlayd's: what each engine has must be what the driver wrote down and what all hosts know, no more, no less. */
 import { isDeepStrictEqual } from 'node:util';
 import { until } from '../../agent/demo/process.ts';
+import { HAS_VETH, endpointInterfaces, hostInterfacesOf } from '../netns/endpoint-interfaces.ts';
 import type { DriverHosts } from './driver-hosts.ts';
 import type { Engine } from './engine.ts';
 
@@ -69,8 +70,8 @@ async function disagreements(hosts: DriverHosts): Promise<{ index: number; probl
     );
     const gateways = records.filter(({ use }) => use === 'gateway').length;
     if (gateways !== ids.length) say(`${gateways} gateways of ${ids.length} networks`);
-    const left = [...host.ip('-o', 'link').matchAll(/ (ovl[0-9a-f]+)[:@]/g)].map(([, name]) => name);
-    if (left.length > 0) say(`interfaces of no container: ${left.join()}`);
+    const onHost = HAS_VETH ? here.flatMap(({ EndpointID }) => hostInterfacesOf(EndpointID)) : [];
+    compare('interfaces on the host', onHost, endpointInterfaces(host));
     const daemon = hosts.daemon(index);
     const known = (await daemon.status()).networks.map(({ name }) => name);
     compare('known networks', ['overlay', ...everywhere], known);

@@ -1,6 +1,7 @@
 /**
  * Real containers and the shipped units under a real systemd, with a daemon that has no CAP_SYS_ADMIN: interfaces survive
- * every kind of stop, and one that is really lost is reported until it is fixed.
+ * every kind of stop, and one that is really lost is reported until it is fixed. The fast path is off, because the
+ * subject is how the daemon gets back the TAPs that are inside containers.
  */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -81,7 +82,11 @@ rootTest(
     const service = await SystemdService.start(
       t,
       host,
-      (directory) => ({ 'docker-socket': engine.socket, 'docker-plugin': join(directory, 'overlayd.sock') }),
+      (directory) => ({
+        'fast-path': 'off',
+        'docker-socket': engine.socket,
+        'docker-plugin': join(directory, 'overlayd.sock'),
+      }),
       (directory) => ({ ...helperUnits(), 'foreground.service': foregroundUnit(directory) }),
     );
     const { systemd } = service;

@@ -8,6 +8,7 @@ import { runNow, until } from '../../agent/demo/process.ts';
 import type { Testbed } from '../../agent/demo/testbed.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { allKnown, testbedFor } from '../netns/cluster.ts';
+import { endpointInterfaces } from '../netns/endpoint-interfaces.ts';
 import { rootTest } from '../netns/guard.ts';
 import type { DockerContainer, DockerdOptions } from './engine.ts';
 import { Engine, engineProblem } from './engine.ts';
@@ -135,13 +136,12 @@ export class DriverHosts {
 
   /** What is left on a host though no container is: interfaces, endpoints, records. */
   async leftovers(index: number): Promise<string[]> {
-    const links = this.host(index).ip('-o', 'link');
-    const taps = [...links.matchAll(/ (ovl[0-9a-f]+)[:@]/g)].map((match) => `interface ${match[1]}`);
+    const interfaces = endpointInterfaces(this.host(index)).map((name) => `interface ${name}`);
     const records = this.records(index).filter(({ kind }) => kind !== 'network' && kind !== 'pool');
     // On the network of the configuration the host itself may speak.
     const fdb = (await this.daemon(index).fdb()).filter(({ network }) => network !== 'overlay');
     return [
-      ...taps,
+      ...interfaces,
       ...records.filter(({ use }) => use !== 'gateway').map(({ kind, key }) => `record ${kind} ${key}`),
       ...fdb.filter(({ local }) => local).map(({ mac }) => `forwarding entry ${mac}`),
     ];

@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import { until } from '../../agent/demo/process.ts';
+import { HAS_VETH } from '../netns/endpoint-interfaces.ts';
 import { DriverHosts, dockerTest, failures } from './driver-hosts.ts';
 import type { DockerContainer } from './engine.ts';
 import { IMAGE } from './engine.ts';
@@ -84,7 +85,7 @@ async function sameNameSameNetwork(t: Test, hosts: DriverHosts): Promise<DockerC
   return containers;
 }
 
-/** One TAP each, and nothing of the kernel's between two containers of one host. */
+/** Each container has one interface, and no bridge is between two containers of one host. */
 async function interfaces(
   t: Test,
   hosts: DriverHosts,
@@ -93,7 +94,8 @@ async function interfaces(
   const [one, two] = containers;
   if (one === undefined || two === undefined) throw new Error('two containers on the first host');
   for (const container of containers) {
-    t.match(await link(container), /tun type tap .*vnet_hdr on persist on/, `${container.name} has a TAP`);
+    const kind = HAS_VETH ? / veth / : /tun type tap .*vnet_hdr on persist on/;
+    t.match(await link(container), kind, `${container.name} has a ${HAS_VETH ? 'veth' : 'TAP'}`);
     const links = (await container.exec(['ip', '-o', 'link'])).stdout.trim().split('\n');
     t.equal(links.length, 2, 'and nothing beside it: no second interface on docker_gwbridge');
     const features = (await container.exec(['ethtool', '-k', 'eth0'])).stdout;
@@ -102,8 +104,10 @@ async function interfaces(
   }
   for (const { host } of hosts.engines) {
     for (const type of ['bridge', 'macvlan', 'vxlan']) {
-      const links = host.ip('-o', 'link', 'show', 'type', type).replace(/^\d+: docker0: .*\n/m, '');
-      t.equal(links, '', `${host.name}: no ${type} besides Docker's own docker0`);
+      const links = host
+        .ip('-o', 'link', 'show', 'type', type)
+        .replace(/^\d+: (docker0|overlayd-vx): .*\n/m, '');
+      t.equal(links, '', `${host.name}: no ${type} besides docker0 and the fast path's device`);
     }
   }
   const toTap = async (): Promise<number> => (await hosts.daemon(0).status()).frames.toTap;

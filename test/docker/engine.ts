@@ -12,6 +12,7 @@ import type { Host } from '../../agent/demo/hosts.ts';
 import { Background, run, runNow, until } from '../../agent/demo/process.ts';
 import type { Finished } from '../../agent/demo/process.ts';
 import { missing } from '../netns/guard.ts';
+import { ISOLATED_GROUP } from '../../agent/platform/io/tap-isolation.ts';
 import { findProgram } from '../programs.ts';
 
 export const IMAGE = 'overlayd-test:1';
@@ -142,8 +143,12 @@ export class Engine {
     await until(`${this.host.name}: dockerd ends`, 10_000, () => this.#dockerd?.running === false);
     const script = `umount -Rl /run; mount -t tmpfs tmpfs /run; mkdir -p ${RUN_DIRECTORIES}; rm -f ${this.socket}`;
     runNow(this.inside(['sh', '-c', script]));
-    for (const [, tap] of this.host.ip('-o', 'link', 'show', 'type', 'tun').matchAll(/^\d+: ([^:@]+)/gm))
-      this.host.ip('link', 'del', tap!);
+    const links = (...selector: string[]): string => this.host.ip('-o', 'link', 'show', ...selector);
+    const own =
+      links('type', 'tun') + links('type', 'vxlan') + links('type', 'veth', 'group', `${ISOLATED_GROUP}`);
+    // A veth pair may disappear with its namespace at any moment.
+    for (const [, name] of own.matchAll(/^\d+: ([^:@]+)/gm))
+      await this.host.exec(['ip', 'link', 'del', name!]);
   }
 
   /** The path under which this process finds a file of the engine. */

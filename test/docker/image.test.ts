@@ -85,7 +85,7 @@ dockerTest('overlayd from its image', async (t) => {
   const { stdout: rules } = await b.host.exec(['sh', '-c', 'iptables-save; ip6tables-save']);
   t.notMatch(
     `${b.host.ip('link')}${b.host.ip('route')}${rules}`,
-    /tap0|overlayd0|OVERLAYD/,
+    /tap0|overlayd|OVERLAYD|: ov[lhc]/,
     'nothing is left',
   );
 });

@@ -1,12 +1,14 @@
 /**
  * Docker with its network driver run by the shipped unit, under a real systemd: kill -9 of the daemon with its rights
- * alone. Docker's sandboxes are not to be seen there: descriptors are all that the next run has.
+ * alone. Docker's sandboxes are not to be seen there: the next run has only the stored descriptors, or the TAPs
+ * that veth endpoints keep on the host.
  */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
 import { runNow, until } from '../../agent/demo/process.ts';
 import { Testbed, testbedProblem } from '../../agent/demo/testbed.ts';
+import { HAS_VETH, endpointInterfaces } from '../netns/endpoint-interfaces.ts';
 import { missing, rootTest } from '../netns/guard.ts';
 import { systemdProblem } from '../netns/systemd-host.ts';
 import { SystemdService, UNIT_RIGHTS } from '../netns/systemd-service.ts';
@@ -17,6 +19,8 @@ import { Engine, engineProblem } from './engine.ts';
 tap.setTimeout(600_000);
 
 const PLUGIN = 'overlayd.sock';
+/** The descriptors that systemd holds for two containers. */
+const HELD = HAS_VETH ? 0 : 2;
 
 rootTest(
   'Docker over kill -9 of a driver with the rights of the unit alone',
@@ -27,6 +31,7 @@ rootTest(
     const host = testbed.addHost();
     const engine = await Engine.hold(host);
     const service = await SystemdService.start(t, host, (directory) => ({
+      'fast-path': HAS_VETH ? 'local' : 'off',
       'docker-socket': engine.socket,
       'docker-plugin': join(directory, PLUGIN),
     }));
@@ -57,7 +62,8 @@ rootTest(
     const sandbox = await engine.docker('inspect', '-f', '{{.NetworkSettings.SandboxKey}}', 'one');
     t.notOk(existsSync(service.systemd.path(sandbox)), `${sandbox} is out of sight`);
     const stream = await NumberStream.open(one, two, two.ipv4);
-    t.equal(await service.held(), 2);
+    t.equal(await service.held(), HELD);
+    t.equal(endpointInterfaces(host).length, HAS_VETH ? 4 : 0, 'the rights of the unit allow the fast path');
 
     for (let round = 0; round < 2; round++) {
       await service.kill();
@@ -70,11 +76,11 @@ rootTest(
 
     await engine.docker('restart', '-t', '0', 'two');
     const again = await engine.container('two', 'blue');
-    t.strictSame(await failures([one, again]), [], 'Docker took a held TAP out, and put a new one in');
-    t.equal(await service.held(), 2);
+    t.strictSame(await failures([one, again]), [], 'Docker has replaced the interface');
+    t.equal(await service.held(), HELD);
     await engine.docker('rm', '-f', 'one', 'two');
     t.equal(await service.held(), 0);
-    await until('no TAP is left', 10_000, () => !host.ip('-o', 'link').includes(' ovl'));
+    await until('no interface is left', 10_000, () => endpointInterfaces(host).length === 0);
     await engine.docker('network', 'rm', 'blue');
   },
 );

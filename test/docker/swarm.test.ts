@@ -201,7 +201,7 @@ dockerTest(
     });
     await worker.docker('network', 'rm', 'mesh');
     for (const engine of engines) {
-      await until('no interface is left', 10_000, () => !engine.host.ip('-o', 'link').includes(' ovl'));
+      await until('no interface is left', 10_000, () => endpointInterfaces(engine.host).length === 0);
       t.pass(`${engine.host.name}: no interface is left`);
       await until(`${engine.host.name}: the network is gone`, 25_000, async () => {
         return !(await networksOf(engine)).includes('mesh');

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import type { Test } from 'tap';
 import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
+import { HAS_VETH } from '../netns/endpoint-interfaces.ts';
 import { rootTest } from '../netns/guard.ts';
 import { NumberStream } from '../netns/traffic.ts';
 import { buildProblem, buildRelease } from '../released/build.ts';
@@ -24,6 +25,10 @@ async function fetches(t: Test, from: DockerContainer, url: string, page: string
     until(what, 20_000, async () => (await get()) === page),
     what,
   );
+}
+
+async function interfaceKind(container: DockerContainer): Promise<string | undefined> {
+  return / (tun|veth) /.exec((await container.exec(['ip', '-o', '-d', 'link', 'show', 'eth0'])).stdout)?.[1];
 }
 
 rootTest(
@@ -86,8 +91,21 @@ rootTest(
     await fetches(t, web, 'http://site-99.example.test/', 'db1');
     const later = await old.run('later', 'blue');
     t.notOk([web.ipv4, db.ipv4].includes(later.ipv4), 'a new container gets an unused address');
-    t.strictSame(await failures([later, db]), []);
-    await old.docker('rm', '-f', 'web', 'vault1', 'later');
+    const laterVault = await old.run('vault3', 'red');
+    const newKind = HAS_VETH ? 'veth' : 'tun';
+    t.strictSame(
+      await Promise.all([web, oldVault, later, laterVault, db].map(interfaceKind)),
+      ['tun', 'tun', newKind, newKind, newKind],
+      "the release's containers keep their TAP beside new ones",
+    );
+    t.strictSame(await failures([web, later, db]), [], 'old and new containers reach each other');
+    t.strictSame(await failures([oldVault, laterVault, newVault]), [], 'also on an encrypted network');
+    await old.docker('restart', '-t', '0', 'web');
+    const restarted = await old.container('web', 'blue');
+    t.equal(await interfaceKind(restarted), newKind, 'a restarted container gets the new kind of interface');
+    await fetches(t, db, 'http://web/', 'web');
+    await fetches(t, newVault, `http://${old.host.ipv4}:8080/`, 'web');
+    await old.docker('rm', '-f', 'web', 'vault1', 'later', 'vault3');
     const isClean = async (): Promise<boolean> => (await hosts.leftovers(OLD)).length === 0;
     await t.resolves(until('nothing is left', 10_000, isClean), "the release's containers can be removed");
   },

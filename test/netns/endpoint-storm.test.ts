@@ -1,6 +1,7 @@
 /** Many endpoints through the Docker driver's protocol; 2,000 of them are `npm run bench:endpoints`. */
 import { storm, stormArgs } from '../../bench/endpoints/storm.ts';
 import { startCluster } from './cluster.ts';
+import { endpointInterfaces } from './endpoint-interfaces.ts';
 import { netnsTest } from './guard.ts';
 import { soakOk } from '../soak.ts';
 
@@ -16,7 +17,7 @@ netnsTest('endpoints by the hundred over three hosts, every sampled pair pings',
   soakOk(t, result.knownSeconds < UP_SECONDS, `up in ${result.upSeconds.toFixed(1)} s`);
   for (const daemon of daemons) {
     const { name } = daemon.host;
-    t.notMatch(daemon.host.ip('-o', 'link'), / ovl/, `${name}: no interface is left`);
+    t.strictSame(endpointInterfaces(daemon.host), [], `${name}: no interface is left`);
     const left = (await daemon.fdb()).filter(({ network, local }) => local && network === 'storm');
     t.strictSame(left, [], `${name}: no entry is left`);
   }

@@ -7,6 +7,7 @@ import { fileURLToPath } from 'node:url';
 import { Container } from '../../agent/demo/hosts.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { ipBatch, until } from '../../agent/demo/process.ts';
+import { containerInterfaceOf } from '../../agent/overlay/endpoints/endpoint.ts';
 import type { Workload } from '../../agent/overlay/endpoints/endpoint.ts';
 import type { Endpoints } from '../../agent/overlay/endpoints/endpoints.ts';
 import { testbedFor } from './cluster.ts';
@@ -61,10 +62,17 @@ async function startContainer(
   const { name } = workload;
   const [ipv4, mac, tap] = [`10.88.1.${last}`, `02:42:0a:58:01:0${last}`, `ovl-${name}`];
   const namespace = host.testbed.addNamespace(name);
-  await store('create', { id: name, runtime: 'test', network: 'blue', link: { tap }, mac, ips: [ipv4] });
+  const endpoint = await store('create', {
+    id: name,
+    runtime: 'test',
+    network: 'blue',
+    link: { tap },
+    mac,
+    ips: [ipv4],
+  });
   const netns = `/run/netns/${namespace}`;
   const { gateways, routes } = await store('attach', name, { netns, dns: { intercept: RESOLVER } });
-  host.ip('link', 'set', tap, 'netns', namespace, 'name', 'eth0');
+  host.ip('link', 'set', containerInterfaceOf(endpoint)!, 'netns', namespace, 'name', 'eth0');
   ipBatch(
     [
       'link set lo up',

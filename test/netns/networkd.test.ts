@@ -30,6 +30,11 @@ netnsTest('systemd-networkd leaves TAPs of overlayd alone, and no others', ['dbu
     host.ip('tuntap', 'add', name, 'mode', 'tap');
     host.ip('link', 'set', name, 'up');
   }
+  for (const [end, peer] of [
+    ['ovh0123456789ab', 'ovc0123456789ab'],
+    ['cable0', 'cable1'],
+  ] as const)
+    host.ip('link', 'add', end, 'up', 'type', 'veth', 'peer', 'name', peer);
   host.ip('addr', 'add', '10.42.0.9/16', 'dev', 'blue0');
 
   const directory = systemd.path('/run/systemd/network');
@@ -56,6 +61,9 @@ netnsTest('systemd-networkd leaves TAPs of overlayd alone, and no others', ['dbu
     tap0: false,
     ov4097: false,
     ovl0123456789ab: false,
+    ovh0123456789ab: false,
+    ovc0123456789ab: false,
+    cable0: true,
     vpn0: true,
     'ovs-system': true,
     green0: true,

@@ -1,6 +1,7 @@
 /**
  * The shipped unit under a real systemd, with the Docker driver: whatever happens to the daemon, containers
- * are connected again, and it has two capabilities.
+ * are connected again, and it has only the unit's capabilities. The fast path is off, because the subject is
+ * systemd's descriptor store, which only TAPs inside containers need.
  */
 import tap from 'tap';
 import { ApiClient } from '../../agent/platform/api/client.ts';
@@ -49,7 +50,10 @@ rootTest(
     const testbed = new Testbed();
     t.teardown(() => testbed.close());
     const host = testbed.addHost();
-    const service = await SystemdService.start(t, host, () => ({ 'docker-socket': 'none' }));
+    const service = await SystemdService.start(t, host, () => ({
+      'docker-socket': 'none',
+      'fast-path': 'off',
+    }));
     const { systemd } = service;
     const speaker = new DockerSpeaker(systemd.path('/run/docker/plugins/overlayd.sock'), 4);
     t.teardown(() => speaker.close());

@@ -118,7 +118,8 @@ async function receivedByHost(host: Host, device: string): Promise<number> {
 
 async function checkIsolation(t: Test, { host }: Scene, one: Started, two: Started): Promise<void> {
   const { hostEnd, tap } = one;
-  for (const name of [hostEnd, tap]) t.notMatch(host.ip('addr', 'show', name), 'inet', `${name} has no address`);
+  for (const name of [hostEnd, tap])
+    t.notMatch(host.ip('addr', 'show', name), 'inet', `${name} has no address`);
   // With addresses, and outside the group that nftables filters, only the tc filters keep the host and the container apart.
   for (const [i, name] of [hostEnd, tap].entries()) {
     host.ip('link', 'set', name, 'group', 'default');
@@ -129,7 +130,9 @@ async function checkIsolation(t: Test, { host }: Scene, one: Started, two: Start
   one.place.ip('neigh', 'replace', 'fe80::1', 'lladdr', HOST_END_MAC, 'dev', 'eth0');
   const attempts = await Promise.all([
     pings(one.place, 'fe80::1%eth0'),
-    ...[hostEnd, tap].map((name) => host.exec(['ping', '-6', '-L', '-c1', '-W1', `ff02::1%${name}`]).then(({ status }) => status === 0)),
+    ...[hostEnd, tap].map((name) =>
+      host.exec(['ping', '-6', '-L', '-c1', '-W1', `ff02::1%${name}`]).then(({ status }) => status === 0),
+    ),
   ]);
   // This multicast packet is written to the first container's TAP.
   await pings(two.place, 'ff02::1%eth0');
@@ -154,7 +157,11 @@ netnsTest('a veth endpoint works like a TAP, and keeps the host apart', PROGRAMS
   await scene.untilInterfaces(t, 'the host ends and the TAPs stay on the host', one, two);
   const link = details(one.place);
   t.match(link, /\bveth\b/);
-  t.match(link, /mtu 1450 .* link\/ether 02:42:0a:37:.* gso_max_segs 44 /s, 'with the MTU, MAC and GSO limit');
+  t.match(
+    link,
+    /mtu 1450 .* link\/ether 02:42:0a:37:.* gso_max_segs 44 /s,
+    'with the MTU, MAC and GSO limit',
+  );
   t.match(link, `alias overlayd:${one.tap}`);
   for (const ip of two.ips) await reaches(t, one.place, ip, `the other container is reached at ${ip}`);
   await serve(two.place);
@@ -188,8 +195,15 @@ netnsTest('a veth endpoint works like a TAP, and keeps the host apart', PROGRAMS
     await next.sandbox.leave(next);
   });
 
-  two.place.remove();
-  await scene.untilInterfaces(t, 'the TAP is deleted when the namespace vanishes', one);
+  two.place.ip('link', 'del', 'eth0');
+  await scene.untilInterfaces(t, "the TAP is deleted with the container's interface", one);
+  // After a Join, the daemon's DNS sockets would keep the namespace alive for a minute.
+  const unjoined = await scene.create('e', '10.55.200.1/16');
+  const { place } = new Sandbox(host, scene.driver);
+  host.ip('link', 'set', `ovc${'e'.repeat(12)}`, 'netns', place.namespace);
+  place.remove();
+  await scene.untilInterfaces(t, 'and with its namespace', one);
+  await scene.driver.call('NetworkDriver.DeleteEndpoint', unjoined);
   await two.sandbox.leave(two);
   host.ip('link', 'del', one.tap);
   await one.sandbox.leave(one);
@@ -227,7 +241,11 @@ netnsTest('TAP and veth endpoints work together, whatever the next run can do', 
 
   await scene.daemon.stop('SIGKILL');
   await scene.startDaemon('local', [], '--remove-taps-on-exit');
-  t.match(details(one.place), /mtu 1350 .* gso_max_segs 47 /s, 'with the right, a new MTU reaches the container');
+  t.match(
+    details(one.place),
+    /mtu 1350 .* gso_max_segs 47 /s,
+    'with the right, a new MTU reaches the container',
+  );
   await t.resolves(stream.advance(20));
   await stream.close();
   await scene.daemon.stop();
@@ -245,7 +263,9 @@ netnsTest('the next run completes or removes what kill -9 has left', PROGRAMS, a
     'the TAP': (hostEnd, tap) => [host.ip('link', 'del', hostEnd), down(tap)],
     'the veth pair': (hostEnd, tap) => {
       down(hostEnd, tap);
-      return Promise.all([hostEnd, tap].map((name) => host.exec(['tc', 'qdisc', 'del', 'dev', name, 'clsact'])));
+      return Promise.all(
+        [hostEnd, tap].map((name) => host.exec(['tc', 'qdisc', 'del', 'dev', name, 'clsact'])),
+      );
     },
     'the filters': (hostEnd, tap) => down(hostEnd, tap),
   };
@@ -261,7 +281,11 @@ netnsTest('the next run completes or removes what kill -9 has left', PROGRAMS, a
   for (const { undo, key } of cases) await undo(...hostInterfacesOf(key.EndpointID));
   host.ip('link', 'del', withoutTap.tap);
   vanished.place.remove();
-  await until('the kernel has deleted the pair', ANSWER_MS, () => !host.ip('link').includes(vanished.hostEnd));
+  await until(
+    'the kernel has deleted the pair',
+    ANSWER_MS,
+    () => !host.ip('link').includes(vanished.hostEnd),
+  );
   await scene.startDaemon();
 
   await reaches(t, withoutTap.place, peer.ip, 'a deleted TAP is replaced');
