@@ -5,6 +5,7 @@ import type { Test } from 'tap';
 import { fileURLToPath } from 'node:url';
 import { run, until } from '../../agent/demo/process.ts';
 import { Testbed } from '../../agent/demo/testbed.ts';
+import { endpointInterfaces } from '../netns/endpoint-interfaces.ts';
 import { dockerTest } from './driver-hosts.ts';
 import { Engine, IMAGE } from './engine.ts';
 
