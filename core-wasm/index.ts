@@ -35,6 +35,8 @@ export {
   BINDING_BASE,
   BINDING_IPS,
   BINDING_SIZE,
+  CACHE_ENTRY_BASE,
+  CACHE_HEADER,
   CAPTURE_HEAD,
   CAPTURE_LOST,
   CAPTURE_RING,
@@ -99,6 +101,7 @@ export {
   SESSION_SIZE,
   SINGLE_TABLE,
   STATE_BOOT_SECONDS,
+  STATE_CACHE_COUNT,
   STATE_SERVICES,
   STATE_CAPTURE,
   SUBNET_MAX,
@@ -121,6 +124,8 @@ export {
   FLOW_VERSION,
   flowIsAlive,
 } from './tables/flow';
+export * from './tables/flow-cache-layout';
+export { CACHE_PORT_QUOTA } from './tables/flow-cache-quota';
 export { NEIGHBOUR_LOCAL, NEIGHBOUR_STALE } from './tables/neighbour';
 export { NETWORK_ENCRYPTED, NETWORK_SUPPRESS } from './tables/network';
 export { DECRYPT_OK, DECRYPT_STATUS } from './rings/encrypted';
@@ -156,6 +161,7 @@ export { OP_BINDING_DEL, OP_BINDING_IP, OP_BINDING_PUT } from './rows/binding';
 export { OP_CONFIG } from './rows/config';
 export { OP_FDB_DEL, OP_FDB_PUT } from './rows/fdb';
 export { OP_FLOOD_DEL, OP_FLOOD_PUT } from './rows/flood';
+export { OP_CACHE_FLUSH, OP_CACHE_PEER, OP_CACHE_PORT, OP_CACHE_START } from './rows/flow-cache';
 export { OP_GATEWAY_DEL, OP_GATEWAY_PUT } from './rows/gateway';
 export { OP_BACKEND_DEL, OP_BACKEND_PUT } from './rows/backend';
 export { OP_NEIGHBOUR_DEL, OP_NEIGHBOUR_PUT } from './rows/neighbour';

@@ -7,6 +7,14 @@ export function count(counter: u32, amount: i32): void {
   store<i64>(at, load<i64>(at) + (amount as i64));
 }
 
+export function countMany(counter: u32, amount: u64): void {
+  store<u64>(COUNTER_BASE + (counter << 3), counterValue(counter) + amount);
+}
+
+export function counterValue(counter: u32): u64 {
+  return load<u64>(COUNTER_BASE + (counter << 3));
+}
+
 export function drop(reason: u32): void {
   dropMany(reason, 1);
 }

@@ -55,3 +55,13 @@ export const COUNTER_FLOWS: u32 = 28;
 export const COUNTER_FLOWS_EVICTED: u32 = 29;
 /** Connections to services that were assigned a backend. */
 export const COUNTER_BALANCED: u32 = 30;
+
+// The flow cache.
+/** Frames that the kernel forwarded from cache entries, and their bytes. They are also included in the counters above. */
+export const COUNTER_FAST_PATH: u32 = 31;
+export const COUNTER_FAST_PATH_BYTES: u32 = 32;
+/** Cache entries that were written, and entries that were removed because a table changed. */
+export const COUNTER_CACHE_WRITTEN: u32 = 33;
+export const COUNTER_CACHE_INVALIDATED: u32 = 34;
+/** Frames that got no cache entry, because their port's quota or both their slots were full. */
+export const COUNTER_CACHE_REFUSED: u32 = 35;

@@ -19,6 +19,8 @@
  *   │                                 │                                 │ gateways, │
  *   │                                 │                                 │ services  │
  *   ├─────────────────────────────────┴─────────────────────────────────┴───────────┤
+ *   │ flow cache: index 5 MiB, header, entries 8 MiB                                │
+ *   ├───────────────────────────────────────────────────────────────────────────────┤
  *   │ flows, 32 MiB                                                                 │
  *   └───────────────────────────────────────────────────────────────────────────────┘
  *
@@ -48,6 +50,9 @@ export const STATE_FDB_BITS: u32 = STATE_BASE + 56;
 export const STATE_GATEWAYS: u32 = STATE_BASE + 60;
 /** The highest used index in the subnet table, plus 1. */
 export const STATE_SUBNETS: u32 = STATE_BASE + 64;
+/** 1 while the flow cache is on, and its number of valid entries. */
+export const STATE_CACHE_ON: u32 = STATE_BASE + 120;
+export const STATE_CACHE_COUNT: u32 = STATE_BASE + 124;
 /** u32[CONFIG_KEYS], indexed by CONFIG_x. */
 export const STATE_CONFIG: u32 = STATE_BASE + 128;
 /** Ring heads and tails have separate cache lines, because producer and consumer run on different threads. */
@@ -248,8 +253,32 @@ export const CAPTURE_SIZE: u32 = 256;
 export const SUBNET_BASE: u32 = CAPTURE_RING + CAPTURE_SLOTS * CAPTURE_SIZE;
 export const SUBNET_MAX: u32 = 16384;
 export const SUBNET_SIZE: u32 = 40;
+
+// ── Flow cache (tables/flow-cache*.ts) ──────────────────────────────────────────────────────────────────────────────
+/** The entry that is being built (stages/cache/draft.ts). */
+export const CACHE_DRAFT: u32 = (SUBNET_BASE + SUBNET_MAX * SUBNET_SIZE + 255) & ~255;
+/** The interface of each port, and the numbers of entries of each port and each pair of addresses. */
+export const CACHE_PORT_BASE: u32 = CACHE_DRAFT + 256;
+export const CACHE_OWNED_BASE: u32 = CACHE_PORT_BASE + PORT_MAX * 8;
+export const CACHE_PAIR_BASE: u32 = CACHE_OWNED_BASE + PORT_MAX * 4;
+export const CACHE_PAIRS: u32 = 4096;
+export const CACHE_SLOTS: u32 = 32768;
+/** u16[CACHE_SLOTS]: the slots of the valid entries. */
+export const CACHE_LIST: u32 = CACHE_PAIR_BASE + CACHE_PAIRS * 8;
+/** The dependency index: the heads of its hash chains, and the links of each slot. */
+export const CACHE_BUCKET_BASE: u32 = CACHE_LIST + CACHE_SLOTS * 2;
+export const CACHE_BUCKETS: u32 = 65536;
+export const CACHE_LINK_BASE: u32 = CACHE_BUCKET_BASE + CACHE_BUCKETS * 4;
+export const CACHE_LINKS: u32 = 12;
+export const CACHE_LINK_SIZE: u32 = 12;
+/** The agent maps two BPF arrays here, so both are aligned for any page size. */
+export const CACHE_HEADER: u32 = (CACHE_LINK_BASE + CACHE_SLOTS * CACHE_LINKS * CACHE_LINK_SIZE + 65535) & ~65535;
+export const CACHE_ENTRY_BASE: u32 = CACHE_HEADER + 65536;
+export const CACHE_SLOT_SIZE: u32 = 256;
+
+// ── Connection tracking ─────────────────────────────────────────────────────────────────────────────────────────────
 /** The flow table's header and rows (tables/flow.ts). The agent maps a file here, so it is aligned for any page size. */
-export const FLOW_BASE: u32 = (SUBNET_BASE + SUBNET_MAX * SUBNET_SIZE + 65535) & ~65535;
+export const FLOW_BASE: u32 = CACHE_ENTRY_BASE + CACHE_SLOTS * CACHE_SLOT_SIZE;
 export const FLOW_HEADER_SIZE: u32 = 8192;
 /** A u32 in the flow header that changes whenever a reply could match another balanced flow than before. */
 export const FLOW_GENERATION: u32 = FLOW_BASE + 128;

@@ -36,20 +36,25 @@ import {
   neighbourRemove,
   neighbourUsed,
 } from '../tables/neighbour';
+import { isCacheOn } from '../tables/flow-cache';
+import { tickCache } from './cache-walk';
 
 const FDB_SLOTS_PER_MS: u32 = 64;
 const NEIGHBOUR_SLOTS_PER_MS: u32 = 8;
 /** Limits the work of one tick after a long pause. */
 const LARGEST_SLICE_MS: u32 = 1024;
 
-export function tick(ms: f64): void {
+/** Returns 1 if frames were queued, which the caller must flush. */
+export function tick(ms: f64): u32 {
   const before = nowMs();
   setNow(ms);
   let elapsed = nowMs() - before;
-  if (elapsed == 0) return;
+  if (elapsed == 0) return 0;
+  const hasQueuedFrames = isCacheOn() && tickCache();
   if (elapsed > LARGEST_SLICE_MS) elapsed = LARGEST_SLICE_MS;
   if (fdbCount()) ageFdb(elapsed * FDB_SLOTS_PER_MS);
   if (neighbourCount()) ageNeighbours(elapsed * NEIGHBOUR_SLOTS_PER_MS);
+  return hasQueuedFrames ? 1 : 0;
 }
 
 function isExpired(entry: usize): bool {

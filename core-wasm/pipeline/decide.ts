@@ -101,6 +101,6 @@ function decideRoutedByPeer(packet: Packet, action: Action): u32 {
   const mac = loadMac(packet.frame);
   if (mac == ROUTER_MAC) return routeFromPeer(packet, action);
   const isRouted = sourceMac(packet) == ROUTER_MAC && !peerLearns(packet.peer);
-  const reason = isRouted ? recordReturnPath(packet) : REASON_NONE;
+  const reason = isRouted ? recordReturnPath(packet, action) : REASON_NONE;
   return reason ? reason : switchFrame(packet, action, mac);
 }

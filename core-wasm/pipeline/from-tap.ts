@@ -6,12 +6,12 @@
  *   decide    switches, routes or load-balances, and describes the outcome in an Action record
  *   execute   rewrites and sends the frame
  *
+ * While the flow cache is on, the decision is also written to the cache before it is executed (stages/cache/).
+ *
  * Node.js 20 does not inline WebAssembly calls, and one call costs about 2 % of the time for a small packet. The stages therefore
  * mark some calls on the common paths with `inline.always`. Measure with bench/core.ts before changing them.
  */
-import { writeArpRequest } from '../formats/arp';
 import { ETHERNET_SIZE, TAG_SIZE } from '../formats/ethernet';
-import { writeSolicitation } from '../formats/ndp';
 import { VNET_SIZE } from '../formats/vnet';
 import { count, drop } from '../memory/count';
 import { COUNTER_FROM_TAP, COUNTER_FROM_TAP_BYTES } from '../memory/counters';
@@ -25,21 +25,21 @@ import {
 } from '../memory/reason';
 import { capture, captureCommit, isCapturing } from '../rings/capture';
 import { outHasRoom } from '../rings/out';
-import { arenaCursor, arenaKeep, txHasRoom } from '../rings/transmit';
-import { ACTION, Action, EXTRA_PROBE, resetAction } from '../stages/action';
+import { txHasRoom } from '../rings/transmit';
+import { ACTION, Action, EXTRA_PROBE } from '../stages/action';
+import { cacheDecision } from '../stages/cache/cache';
 import { guardContainer } from '../stages/guard/guard';
 import { LOCAL_ARENA } from '../stages/output/deliver';
 import { peersHaveRoom } from '../stages/output/to-peer';
 import { parseOffload } from '../stages/parse/offload';
 import { PACKET, Packet, parse } from '../stages/parse/packet';
-import { decideFlood } from '../stages/switch/flood';
-import { gatewayHigh, gatewayLow } from '../tables/gateway';
-import { isMapped } from '../tables/neighbour';
+import { isCacheOn } from '../tables/flow-cache';
 import { networkExists } from '../tables/network';
 import { NO_PEER } from '../tables/peer';
 import { portExists, portNetwork } from '../tables/port';
 import { decide } from './decide';
 import { execute } from './execute';
+import { probeGateway } from './probe-gateway';
 
 const MAX_FRAME: u32 = ETHERNET_SIZE + TAG_SIZE + 65535;
 
@@ -71,33 +71,9 @@ function processFrame(packet: Packet, action: Action, port: u32, slot: usize, le
   const violation = isHostLink ? REASON_NONE : guardContainer(packet);
   if (violation) return violation;
   decide(packet, action);
+  if (isCacheOn()) cacheDecision(packet, action);
   const reason = execute(packet, action);
-  if (action.extras & EXTRA_PROBE) probeGateway(packet, action);
+  if (action.extras & EXTRA_PROBE)
+    probeGateway(action.gateway, port, action.probeMac, (packet.tuple.sourceLow >> 32) as u32);
   return reason;
-}
-
-/**
- * Asks a network whether a machine has taken its gateway address (tables/gateway-holder.ts). Containers do not ask again while
- * their connections work, so the router asks for them.
- *
- * The request has the addresses of a container, so that the reply returns to this host through any VXLAN endpoint. It is counted
- * and rate-limited as a frame of that container.
- *
- * The probe is flooded as a frame of its own, so it overwrites both records.
- */
-function probeGateway(packet: Packet, action: Action): void {
-  if (!txHasRoom(LOCAL_ARENA) || !outHasRoom()) return;
-  const high = gatewayHigh(action.gateway);
-  const low = gatewayLow(action.gateway);
-  const frame = arenaCursor(LOCAL_ARENA);
-  const length = isMapped(high, low)
-    ? writeArpRequest(frame, action.probeMac, (packet.tuple.sourceLow >> 32) as u32, (low >> 32) as u32)
-    : writeSolicitation(frame, action.probeMac, high, low);
-  arenaKeep(LOCAL_ARENA, length);
-  count(COUNTER_FROM_TAP, 1);
-  parse(packet, packet.network, packet.port, NO_PEER, frame, length);
-  resetAction(action);
-  action.reason = decideFlood(packet, action, true);
-  const reason = execute(packet, action);
-  if (reason) drop(reason);
 }

@@ -89,9 +89,14 @@ export function txPending(): u32 {
   return pending;
 }
 
-/** Call after sending. Empties all tables and arenas, and emits EVENT_TRAFFIC if the host was idle before. */
+/** Call after sending. Empties all tables and arenas. */
 export function txReset(): void {
   txClear();
+  noteSent();
+}
+
+/** Emits EVENT_TRAFFIC if the host was idle before. */
+export function noteSent(): void {
   const before = load<u32>(STATE_SENT_MS);
   if (before == 0 || nowMs() - before > PAUSE_MS) emit(EVENT_TRAFFIC, 0, 0, 0, 0, 0, 0);
   store<u32>(STATE_SENT_MS, nowMs());

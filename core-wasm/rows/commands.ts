@@ -25,6 +25,7 @@ import { OP_SERVICE_DEL, OP_SERVICE_PUT, applyService } from './service';
 import { OP_BACKEND_DEL, OP_BACKEND_PUT, applyBackend } from './backend';
 import { OP_SUBNET_DEL, OP_SUBNET_PUT, applySubnet } from './subnet';
 import { OP_ANNOUNCE, applyAnnounce } from './announce';
+import { OP_CACHE_FLUSH, OP_CACHE_PEER, OP_CACHE_PORT, OP_CACHE_START, applyCache } from './flow-cache';
 
 /**
  * Applies up to `max` queued commands and returns their number. Stops after a command that sends a frame, so that the caller
@@ -103,6 +104,11 @@ function apply(at: usize): bool {
       return applySubnet(op, at);
     case OP_ANNOUNCE:
       return applyAnnounce(op, at);
+    case OP_CACHE_START:
+    case OP_CACHE_PORT:
+    case OP_CACHE_PEER:
+    case OP_CACHE_FLUSH:
+      return applyCache(op, at);
     default:
       return false;
   }

@@ -2,7 +2,7 @@
  * The Action record: the complete outcome of the decide stage for one frame, and the only instructions that the execute stage gets.
  *
  * The record holds the new MACs, addresses and ports themselves, so a frame can be forwarded from it without a table lookup. Only
- * `rewrites` and `extras` are reset between frames. Every other field is valid only if the output or a flag refers to it.
+ * `rewrites`, `extras` and `flows` are reset between frames. Every other field is valid only if the output or a flag refers to it.
  */
 import { STATE_ACTION } from '../memory/layout';
 import { REASON_NONE } from '../memory/reason';
@@ -45,8 +45,10 @@ export const EXTRA_ICMP_ERROR: u32 = 1;
 export const EXTRA_REJECT: u32 = 2;
 /** Ask the local ports of `network` for the MAC of the sought address. */
 export const EXTRA_SOLICIT: u32 = 4;
-/** Ask the network whether a machine has the address of `gateway`, with `probeMac` as the sender (pipeline/from-tap.ts). */
+/** Ask the network whether a machine has the address of `gateway`, with `probeMac` as the sender (pipeline/probe-gateway.ts). */
 export const EXTRA_PROBE: u32 = 8;
+/** Generates no frame. The next hop was taken from a port's binding, so the decision holds only until the address is resolved. */
+export const EXTRA_PROVISIONAL: u32 = 16;
 
 // The values of `icmpError`. The upper half is the ICMP type and code, and the lower half is the ICMPv6 type and code.
 export const ADDRESS_UNREACHABLE: u32 = 0x0301_0103;
@@ -79,6 +81,12 @@ export class Action {
   /** A row of the gateway table. */
   gateway: usize;
   icmpError: u32;
+  /** The number of tracked connections that the frame belongs to. The next two fields describe the last one. */
+  flows: u32;
+  /** A row of the connection tracking table. */
+  flow: usize;
+  /** True if the container or backend sent the frame, and false if the client did. */
+  isReply: bool;
 
   /** The 5-tuple after NAT. */
   get tuple(): Tuple {
@@ -97,6 +105,14 @@ export const ACTION: Action = changetype<Action>(STATE_ACTION);
 export function resetAction(action: Action): void {
   action.rewrites = 0;
   action.extras = 0;
+  action.flows = 0;
+}
+
+/** Records that the frame belongs to a tracked connection. */
+export function addFlow(action: Action, row: usize, isReply: bool): void {
+  action.flows++;
+  action.flow = row;
+  action.isReply = isReply;
 }
 
 /** Sets the output and returns REASON_NONE, so that a deciding function can return the result. */

@@ -28,6 +28,7 @@ import {
   flowHasRoom,
   flowHostHigh,
   flowHostLow,
+  flowInvalidate,
   flowIsAlive,
   flowIsRetained,
   flowLink,
@@ -44,6 +45,7 @@ import {
   FLOW_SET_SIZE,
   STATE_FLOW_KEY,
 } from '../memory/layout';
+import { invalidate, portTag } from './flow-cache-tags';
 
 /** Hairpin: the client was chosen as its own backend, so it sees the virtual IP as the other end in both roles. */
 export const BALANCED_SELF: u32 = 64;
@@ -83,6 +85,7 @@ export function balancedHas(row: usize, flag: u32): bool {
 }
 
 export function balancedMark(row: usize, flag: u32): void {
+  if (flag & BALANCED_REFUSED) flowInvalidate(row);
   atomic.or<u32>(row + FLOW_STATE, flag);
 }
 
@@ -92,6 +95,7 @@ export function balancedUnmark(row: usize, flags: u32): void {
 
 export function balancedSetDirect(row: usize, isDirect: bool): void {
   if (balancedHas(row, BALANCED_DIRECT) == isDirect) return;
+  flowInvalidate(row);
   if (isDirect) balancedMark(row, BALANCED_DIRECT);
   else balancedUnmark(row, BALANCED_DIRECT);
   atomic.add<u32>(FLOW_GENERATION, 1);
@@ -261,6 +265,8 @@ export function balancedPut(
   if (!row && !fitsHome(home, (state | FLOW_BALANCED) & KINDS)) row = claimIn(overflow);
   if (!row) row = claimIn(home);
   if (!row) return 0;
+  // Pair entries would let the replies to the port's first balanced flow bypass reverse NAT.
+  if (!portIsBalanced(port)) invalidate(portTag(port));
   store<u8>(FLOW_PORTS + port, 1);
   flowFill(row, backendHigh, backendLow, state | FLOW_BALANCED | (portOfBackend << 16));
   if (row - home >= SETS_SIZE) {

@@ -9,6 +9,8 @@
  */
 import { BINDING_BASE, BINDING_IPS, BINDING_SIZE, PORT_MAX } from '../memory/layout';
 import { LINK_LOCAL_HIGH, linkLocalOf } from '../formats/ipv6';
+import { equal } from '../memory/bytes';
+import { invalidate, portTag } from './flow-cache-tags';
 
 const LINK_LOCAL: usize = 8;
 const FLAGS: usize = 16;
@@ -61,11 +63,14 @@ export function bindingStage(port: u32, place: u32, ip: usize): bool {
 export function bindingPut(port: u32, mac: u64, count: u32, flags: u32): bool {
   if (port >= PORT_MAX || count > BINDING_IPS) return false;
   const at = bindingAt(port);
+  const kept = (flags & BINDING_UNGUARDED) | BINDING_USED;
+  const hasSameAddresses = load<u32>(at, ADDRESSES) == count && equal(at + FIRST, at + READY, count << 4);
+  if (!hasSameAddresses || bindingMac(at) != mac || load<u32>(at, FLAGS) != kept) invalidate(portTag(port));
   store<u64>(at, mac);
   store<u64>(at, linkLocalOf(mac), LINK_LOCAL);
   memory.copy(at + FIRST, at + READY, count << 4);
   store<u32>(at, count, ADDRESSES);
-  store<u32>(at, (flags & BINDING_UNGUARDED) | BINDING_USED, FLAGS);
+  store<u32>(at, kept, FLAGS);
   return true;
 }
 

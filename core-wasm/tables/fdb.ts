@@ -16,6 +16,7 @@ import { nowSeconds } from '../memory/config';
 import { NETWORK_FDB_ROWS, networkCount } from './network';
 import { PORT_MACS, portCount } from './port';
 import { PEER_FDB_ROWS, PEER_LEARNT_ROWS, peerRows } from './peer';
+import { invalidate, macTag } from './flow-cache-tags';
 
 /** The destination is a local port. Without this flag it is a peer. */
 export const FDB_LOCAL: u32 = 1;
@@ -129,6 +130,8 @@ function countDestination(entry: usize, amount: i32): void {
 
 /** Changes the destination and flags of an existing entry. */
 export function fdbMove(entry: usize, destination: u32, flags: u32): void {
+  const isSame = entryDestination(entry) == destination && entryHas(entry, FDB_LOCAL) == ((flags & FDB_LOCAL) != 0);
+  if (!isSame) invalidate(macTag(load<u64>(entry)));
   countDestination(entry, -1);
   store<u16>(entry, destination as u16, DESTINATION);
   store<u16>(entry, flags as u16, FLAGS);
@@ -173,6 +176,7 @@ function grow(): void {
 /** Removes an entry. Another entry may move into its slot, so a caller that iterates must check the same slot again. */
 export function fdbRemove(entry: usize): void {
   assert(load<u64>(entry) != 0);
+  invalidate(macTag(load<u64>(entry)));
   forgetLast();
   networkCount(entryNetwork(entry), NETWORK_FDB_ROWS, -1);
   countDestination(entry, -1);

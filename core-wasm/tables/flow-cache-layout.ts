@@ -11,10 +11,11 @@
  * The core clears an entry's stamp before it changes the entry, and writes a new stamp last. A program reads the stamp, compares the
  * key, copies the action, and uses the copy only if the stamp is not 0 and has not changed.
  */
+import { CACHE_SLOTS, CACHE_SLOT_SIZE } from '../memory/layout';
 
 export const CACHE_HEADER_SIZE: u32 = 4096;
-export const CACHE_ENTRIES: u32 = 32768;
-export const CACHE_ENTRY_SIZE: u32 = 256;
+export const CACHE_ENTRIES: u32 = CACHE_SLOTS;
+export const CACHE_ENTRY_SIZE: u32 = CACHE_SLOT_SIZE;
 
 // ── Header ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 /** The two u64 secrets of the hash. The factor is odd. */
@@ -22,8 +23,6 @@ export const HEADER_SECRET: u32 = 0;
 export const HEADER_FACTOR: u32 = 8;
 /** u64: the time of CLOCK_MONOTONIC, in nanoseconds, from which no entry may be used. */
 export const HEADER_LEASE: u32 = 16;
-/** u8[16]: this host's underlay address, IPv4-mapped. It is the outer source address of frames to peers. */
-export const HEADER_ADDRESS: u32 = 32;
 /** u64: the last stamp that the core used. The programs do not read it. */
 export const HEADER_LAST_STAMP: u32 = 64;
 /** u32: the control thread sets it to 1 to stop the core from renewing the lease. The programs do not read it. */

@@ -34,6 +34,8 @@ import {
 } from '../memory/layout';
 import { PROTOCOL_TCP } from '../formats/tcp';
 import { PROTOCOL_UDP } from '../formats/udp';
+import { cacheCount } from './flow-cache';
+import { connectionTag, endpointHash, invalidate } from './flow-cache-tags';
 
 /** Version of the flow file's format. A file with another version is not reused. */
 export const FLOW_VERSION: u32 = 2;
@@ -204,14 +206,23 @@ function matchesKey(row: usize): bool {
 }
 
 export function flowIsAlive(row: usize): bool {
+  return load<u32>(row, STATE) != 0 && flowSecondsLeft(row) >= 0;
+}
+
+/** False for a row that was removed after a lookup had cached it. */
+export function flowIsInUse(row: usize): bool {
+  return (load<u32>(row, STATE) & USED) != 0;
+}
+
+/** The number of seconds after which the flow times out, unless it has another packet. */
+export function flowSecondsLeft(row: usize): i32 {
   const state = load<u32>(row, STATE);
-  if (!state) return false;
   const protocol: u32 = load<u8>(row, KIND + 3);
   let life = protocol == PROTOCOL_TCP ? TCP_LIFE : DATAGRAM_LIFE;
   if (state & CLAIMED) life = CLAIM_LIFE;
   else if (isClosed(state)) life = CLOSED_LIFE;
   else if (!(state & FLOW_ANSWERED)) life = protocol == PROTOCOL_UDP ? UNANSWERED_UDP_LIFE : UNANSWERED_LIFE;
-  return age(load<u32>(row, SEEN)) <= life;
+  return life - age(load<u32>(row, SEEN));
 }
 
 export function flowIsExpired(row: usize): bool {
@@ -247,13 +258,18 @@ export function flowFind(): usize {
  */
 export function flowTouch(row: usize, state: u32): bool {
   const before = load<u32>(row, STATE);
-  if (state & ~before) atomic.or<u32>(row + STATE, state);
+  if (state & ~before) addState(row, state);
   else if (before & ~state & FLOW_RESET) undoReset(row, state);
   const second = now();
   if (load<u32>(row, SEEN) == second) return false;
   store<u32>(row, second, SEEN);
   noteSeen(row, second, before);
   return true;
+}
+
+function addState(row: usize, state: u32): void {
+  atomic.or<u32>(row + STATE, state);
+  if (state & FLOW_RESET) flowInvalidate(row);
 }
 
 /**
@@ -305,6 +321,7 @@ export function flowHostIs(row: usize, host: usize): bool {
 /** Sets the flow's ingress host to the 16-byte address at `host`. */
 export function flowSetHost(row: usize, host: usize): void {
   if (flowHostIs(row, host)) return;
+  flowInvalidate(row);
   store<u64>(row, load<u64>(host), HOST);
   store<u64>(row, load<u64>(host, 8), HOST + 8);
 }
@@ -319,7 +336,20 @@ export function flowRestart(row: usize): void {
   store<u32>(row, USED, STATE);
 }
 
+/** Invalidates the cache entries for the packets of a flow, before and after its NAT. */
+export function flowInvalidate(row: usize): void {
+  if (cacheCount() == 0 || !flowIsInUse(row)) return;
+  const protocol: u32 = load<u8>(row, KIND + 3);
+  const local = endpointHash(load<u64>(row), load<u64>(row, 8), load<u16>(row, 32));
+  const remote = endpointHash(load<u64>(row, 16), load<u64>(row, 24), load<u16>(row, 34));
+  invalidate(connectionTag(protocol, local, remote));
+  const state = load<u32>(row, STATE);
+  if (!(state & FLOW_BALANCED)) return;
+  invalidate(connectionTag(protocol, local, endpointHash(flowHostHigh(row), flowHostLow(row), state >> 16)));
+}
+
 export function flowForget(row: usize): void {
+  flowInvalidate(row);
   store<u32>(row, 0, STATE);
 }
 
@@ -331,26 +361,28 @@ export function flowMayBegin(): bool {
 
 /**
  * Adds an ingress flow for the lookup key, which must not be in the table. `host` points to the ingress host's 16-byte address.
- * Returns false if other workers won every attempt to claim a row.
+ * Returns the row, or 0 if other workers won every attempt to claim one.
  */
-export function flowAdd(host: usize): bool {
+export function flowAdd(host: usize): usize {
   const set = setOf(containerHash());
   const row = flowClaim(set, set + FLOW_SET_SIZE, false);
-  if (!row) return false;
+  if (!row) return 0;
   flowFill(row, load<u64>(host), load<u64>(host, 8), 0);
   count(COUNTER_FLOWS, 1);
   last = row;
-  return true;
+  return row;
 }
 
 /** Fills a claimed row with the lookup key, the ingress host or backend, and the state. */
 export function flowFill(row: usize, hostHigh: u64, hostLow: u64, state: u32): void {
+  flowInvalidate(row);
   memory.copy(row, STATE_FLOW_KEY, HOST);
   store<u64>(row, hostHigh, HOST);
   store<u64>(row, hostLow, HOST + 8);
   const second = now();
   noteSeen(row, second, state);
   atomic.store<u64>(row + SEEN, (second as u64) | (((USED | state) as u64) << 32));
+  flowInvalidate(row);
 }
 
 /** Turns the claimed row `link` into a link to the balanced flow in `row`. */
@@ -407,6 +439,7 @@ export function flowClaim(set: usize, end: usize, protectsOpen: bool): usize {
     if (protectsOpen && isOpen(flow)) {
       if (rowsOfContainer(set, end, row) <= 2 * rowsOfContainer(set, end, STATE_FLOW_KEY)) return 0;
     }
+    flowInvalidate(row);
     if (atomic.cmpxchg<u64>(row + SEEN, before, mark) != before) continue;
     if (isEvicted) count(COUNTER_FLOWS_EVICTED, 1);
     // Without its link, the flow's replies would not be found.

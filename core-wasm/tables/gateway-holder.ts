@@ -9,8 +9,9 @@
  * router.
  */
 import { nowMs } from '../memory/config';
-import { GATEWAY_RESERVED, gatewayHas, gatewayHigh, gatewayLow } from './gateway';
+import { GATEWAY_RESERVED, gatewayHas, gatewayHigh, gatewayLow, gatewayNetwork } from './gateway';
 import { neighbourFind, neighbourMac } from './neighbour';
+import { addressTag, invalidate } from './flow-cache-tags';
 
 const REQUEST_MS: usize = 4;
 const HOLDER: usize = 40;
@@ -37,8 +38,14 @@ export function gatewayIsOwn(network: u32, gateway: usize): bool {
   return load<u32>(gateway, VACANT) != 0 && !gatewayHolder(network, gateway);
 }
 
-export function gatewaySetHolder(gateway: usize, mac: u64): void {
+function storeHolder(gateway: usize, mac: u64): void {
+  if (load<u64>(gateway, HOLDER) == mac) return;
+  invalidate(addressTag(gatewayNetwork(gateway), gatewayHigh(gateway), gatewayLow(gateway)));
   store<u64>(gateway, mac, HOLDER);
+}
+
+export function gatewaySetHolder(gateway: usize, mac: u64): void {
+  storeHolder(gateway, mac);
   store<u32>(gateway, 0, UNANSWERED);
   store<u32>(gateway, 0, VACANT);
 }
@@ -60,7 +67,7 @@ export function gatewayCheckHolder(network: u32, gateway: usize): bool {
   if (unanswered < requests) {
     store<u32>(gateway, unanswered + 1, UNANSWERED);
   } else {
-    store<u64>(gateway, 0, HOLDER);
+    storeHolder(gateway, 0);
     store<u32>(gateway, 1, VACANT);
   }
   return true;

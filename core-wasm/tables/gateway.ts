@@ -11,6 +11,7 @@ import { GATEWAY_BASE, GATEWAY_SIZE, HOST_PORT, NETWORK_MAX, STATE_GATEWAYS } fr
 import { isMapped } from './neighbour';
 import { NETWORK_GATEWAYS, NO_NETWORK, networkAt } from './network';
 import { portExists } from './port';
+import { gatewaysTag, invalidate } from './flow-cache-tags';
 
 /** The first 16 bits of both ROUTER_MAC and HOST_MAC. */
 export const ROUTER_MAC_HIGH: u32 = 0x024f;
@@ -47,6 +48,10 @@ export function networkHasGateway(network: u32): bool {
 export function gatewayOf(network: u32, isIpv6: bool): usize {
   const row = rowAt(network, isIpv6);
   return load<u32>(row) ? row : 0;
+}
+
+export function gatewayNetwork(row: usize): u32 {
+  return (((row as u32) - GATEWAY_BASE) / GATEWAY_SIZE) % NETWORK_MAX;
 }
 
 export function gatewayHigh(row: usize): u64 {
@@ -137,12 +142,17 @@ export function gatewayPut(network: u32, prefix: u32, address: usize, flags: u32
   const bits = isIpv6 ? prefix : prefix + MAPPED_BITS;
   forgetLast();
   const row = rowAt(network, isIpv6);
+  const kept = (flags & (GATEWAY_EGRESS | GATEWAY_RESERVED | GATEWAY_ROUTED)) | GATEWAY_USED;
+  const maskHigh = maskOf(min(bits, 64));
+  const maskLow = maskOf(bits > 64 ? bits - 64 : 0);
+  const isSameMask = load<u64>(row, MASK) == maskHigh && load<u64>(row, MASK + 8) == maskLow;
+  if (!isSameMask || !gatewayIs(row, high, low) || load<u32>(row) != kept) invalidate(gatewaysTag());
   // The same row is often put repeatedly. Keep the holder's state unless the address or its reservation has changed.
   if (!gatewayIs(row, high, low) || (load<u32>(row) ^ flags) & GATEWAY_RESERVED)
     memory.fill(row, 0, GATEWAY_SIZE);
-  store<u32>(row, (flags & (GATEWAY_EGRESS | GATEWAY_RESERVED | GATEWAY_ROUTED)) | GATEWAY_USED);
-  store<u64>(row, maskOf(min(bits, 64)), MASK);
-  store<u64>(row, maskOf(bits > 64 ? bits - 64 : 0), MASK + 8);
+  store<u32>(row, kept);
+  store<u64>(row, maskHigh, MASK);
+  store<u64>(row, maskLow, MASK + 8);
   store<u64>(row, high, ADDRESS);
   store<u64>(row, low, ADDRESS + 8);
   store<u32>(networkAt(network), 1, NETWORK_GATEWAYS);
@@ -157,6 +167,7 @@ export function maskOf(bits: u32): u64 {
 
 /** Removes the network's IPv4 and IPv6 gateways. */
 export function gatewayForget(network: u32): void {
+  if (networkHasGateway(network)) invalidate(gatewaysTag());
   forgetLast();
   memory.fill(rowAt(network, false), 0, GATEWAY_SIZE);
   memory.fill(rowAt(network, true), 0, GATEWAY_SIZE);

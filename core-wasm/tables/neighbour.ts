@@ -12,6 +12,7 @@ import { hash, hashMore } from '../memory/bytes';
 import { nowMs } from '../memory/config';
 import { NETWORK_NEIGHBOUR_ROWS, networkCount } from './network';
 import { PORT_IPS, portCount } from './port';
+import { addressTag, invalidate } from './flow-cache-tags';
 
 const NEIGHBOUR_USED: u32 = 1;
 export const NEIGHBOUR_LOCAL: u32 = 2;
@@ -113,8 +114,13 @@ export function neighbourFind(network: u32, high: u64, low: u64): usize {
   return 0;
 }
 
+function invalidateNeighbour(entry: usize): void {
+  invalidate(addressTag(neighbourNetwork(entry), load<u64>(entry), load<u64>(entry, 8)));
+}
+
 /** Changes the MAC, flags and port of an existing entry. */
 export function neighbourSet(entry: usize, mac: u64, flags: u32, port: u32): void {
+  if (neighbourMac(entry) != mac) invalidateNeighbour(entry);
   if (neighbourIsLocal(entry)) portCount(neighbourPort(entry), PORT_IPS, -1);
   store<u64>(entry, ((neighbourNetwork(entry) as u64) << 48) | mac, OWNER);
   store<u16>(entry, (flags | NEIGHBOUR_USED) as u16, FLAGS);
@@ -140,6 +146,7 @@ export function neighbourInsert(network: u32, high: u64, low: u64, mac: u64, fla
 
 /** Removes an entry by backward shift, as fdbRemove does. */
 export function neighbourRemove(entry: usize): void {
+  invalidateNeighbour(entry);
   if (neighbourIsLocal(entry)) portCount(neighbourPort(entry), PORT_IPS, -1);
   networkCount(neighbourNetwork(entry), NETWORK_NEIGHBOUR_ROWS, -1);
   store<u32>(STATE_NEIGHBOUR_COUNT, neighbourCount() - 1);

@@ -8,6 +8,7 @@
  */
 import { NETWORK_BASE, NETWORK_MAX, NETWORK_SIZE, VNI_HASH_BASE, VNI_HASH_SLOTS } from '../memory/layout';
 import { hash } from '../memory/bytes';
+import { gatewaysTag, invalidate, networkTag } from './flow-cache-tags';
 
 /** ARP/ND suppression: the core answers ARP requests and neighbour solicitations from the neighbour table. */
 export const NETWORK_SUPPRESS: u32 = 1;
@@ -90,6 +91,11 @@ export function networkPut(network: u32, vni: u32, flags: u32): bool {
   if (owner != NO_NETWORK && owner != network) return false;
   const at = networkAt(network);
   const existed = networkExists(network);
+  if (existed && (owner != network || networkIsEncrypted(network) != ((flags & NETWORK_ENCRYPTED) != 0))) {
+    invalidate(networkTag(network));
+    // Two networks are routed to each other only if both or neither are encrypted.
+    invalidate(gatewaysTag());
+  }
   store<u32>(at, vni);
   store<u32>(at, (flags & (NETWORK_SUPPRESS | NETWORK_ENCRYPTED)) | NETWORK_USED, NETWORK_FLAGS);
   if (!existed) enter(network);
@@ -99,6 +105,7 @@ export function networkPut(network: u32, vni: u32, flags: u32): bool {
 
 /** Removes the network. The caller must first remove its rows from the other tables. Its port list is kept for a later put. */
 export function networkForget(network: u32): void {
+  invalidate(networkTag(network));
   const at = networkAt(network);
   store<u32>(at, 0);
   store<u32>(at, 0, NETWORK_FLAGS);

@@ -5,6 +5,7 @@
  *   u32 largest payload @56 · u32 FDB rows @60 · u64 rx frames @64, rx bytes @72, tx frames @80, tx bytes @88
  *   u32 learnt FDB rows @96 · u32 sending session + 1 @100 · u32 row of the next hop (the peer itself or its relay) @104
  *   u32 relay header @108 · u32 relay id @112 (0: no relaying) · u32 the peer's networks, as a bitmap of hashes @116
+ *   u32 1 if the kernel may send to the peer @120
  *
  * The sender of a datagram is identified by its source address alone, because VXLAN senders vary the source port with the inner
  * flow (RFC 7348).
@@ -38,6 +39,7 @@ const PEER_NEXT: usize = 104;
 const PEER_RELAY_HEADER: usize = 108;
 const PEER_RELAY_ID: usize = 112;
 const PEER_NETWORKS: usize = 116;
+const PEER_KERNEL_PATH: usize = 120;
 
 const AF_INET: u32 = 2;
 const AF_INET6: u32 = 10;
@@ -100,6 +102,21 @@ export function peerCount(peer: u32, field: u32, frames: i32, bytes: i32): void 
   store<i64>(at, load<i64>(at, 8) + (bytes as i64), 8);
 }
 
+export function peerCountMany(peer: u32, field: u32, frames: u64, bytes: u64): void {
+  const at = peerAt(peer) + field;
+  store<u64>(at, load<u64>(at) + frames);
+  store<u64>(at, load<u64>(at, 8) + bytes, 8);
+}
+
+/** True if probes have shown that frames from the kernel's VXLAN device reach the peer at its current address. */
+export function peerHasKernelPath(peer: u32): bool {
+  return load<u32>(peerAt(peer), PEER_KERNEL_PATH) != 0;
+}
+
+export function peerSetKernelPath(peer: u32, isUsable: bool): void {
+  store<u32>(peerAt(peer), isUsable ? 1 : 0, PEER_KERNEL_PATH);
+}
+
 export function peerRows(peer: u32, field: usize, amount: i32): void {
   const at = peerAt(peer) + field;
   store<i32>(at, load<i32>(at) + amount);
@@ -160,6 +177,7 @@ export function peerPut(peer: u32, ip: usize, port: u32, maxPayload: u32, flags:
   const at = peerAt(peer);
   const existed = peerExists(peer);
   const moved = load<u64>(at, PEER_IP) != load<u64>(ip) || load<u64>(at, PEER_IP + 8) != load<u64>(ip, 8);
+  if (moved) peerSetKernelPath(peer, false);
   memory.fill(at, 0, 32);
   store16(at + 2, port);
   if (load<u64>(ip) == 0 && load<u32>(ip, 8) == MAPPED_PREFIX) {

@@ -16,6 +16,8 @@ import {
   nowSeconds,
 } from '../memory/config';
 import { fillBucket } from '../memory/bucket';
+import { portSetInterface } from './flow-cache-ports';
+import { invalidate, portTag } from './flow-cache-tags';
 
 /** Frames whose destination is behind the ingress port are sent back out of that port (macvlan in vepa or private mode). */
 export const PORT_REFLECT: u32 = 1;
@@ -90,6 +92,8 @@ export function portCount(port: u32, field: usize, amount: i32): void {
 export function portPut(port: u32, network: u32, quota: u32, flags: u32): bool {
   if (port >= PORT_MAX || network >= NETWORK_MAX) return false;
   const at = portAt(port);
+  const kept = (flags & (PORT_REFLECT | PORT_OFFLOAD | PORT_USO)) | PORT_USED;
+  if (load<u32>(at) != kept || portNetwork(port) != network) invalidate(portTag(port));
   if (portExists(port)) {
     if (portNetwork(port) != network) unlink(port);
   } else {
@@ -99,13 +103,14 @@ export function portPut(port: u32, network: u32, quota: u32, flags: u32): bool {
     fillBucket(at + PORT_TOO_BIG_BUCKET, config(CONFIG_TOO_BIG_PPS));
   }
   if (!portExists(port) || portNetwork(port) != network) link(port, network);
-  store<u32>(at, (flags & (PORT_REFLECT | PORT_OFFLOAD | PORT_USO)) | PORT_USED);
+  store<u32>(at, kept);
   store<u32>(at, quota, PORT_QUOTA);
   return true;
 }
 
 /** Removes a port. The caller must first remove its FDB and neighbour rows. */
 export function portForget(port: u32): void {
+  portSetInterface(port, 0, 0);
   unlink(port);
   memory.fill(portAt(port), 0, PORT_SIZE);
 }

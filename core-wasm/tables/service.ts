@@ -13,11 +13,12 @@ import {
   SERVICE_MAX,
   SERVICE_SIZE,
 } from '../memory/layout';
-import { hash, hashMore } from '../memory/bytes';
+import { equal, hash, hashMore } from '../memory/bytes';
 import { balancedFlowsExist } from './flow';
 import { gatewayCovers, gatewayOf } from './gateway';
 import { isMapped } from './neighbour';
 import { NETWORK_SERVICES, networkAt, networkCount, networkExists } from './network';
+import { addressTag, invalidate } from './flow-cache-tags';
 
 const NETWORK: usize = 16;
 const PORT: usize = 20;
@@ -121,7 +122,11 @@ export function servicePut(service: u32, network: u32, ip: usize, protocol: u32,
   if (service >= SERVICE_MAX || protocol > 0xff || port > 0xffff) return false;
   if (!networkExists(network) && network != HOST_NETWORK) return false;
   const row = serviceAt(service);
-  if (serviceExists(service)) leave(row);
+  if (serviceExists(service)) {
+    const isSamePort = load<u32>(row, PORT) == ((protocol << 16) | port);
+    if (isSamePort && serviceNetwork(row) == network && equal(row, ip, 16)) return true;
+    leave(row);
+  }
   store<u64>(row, load<u64>(ip));
   store<u64>(row, load<u64>(ip, 8), 8);
   store<u32>(row, network + 1, NETWORK);
@@ -129,10 +134,16 @@ export function servicePut(service: u32, network: u32, ip: usize, protocol: u32,
   link(row, load<u32>(row, PORT), NEXT_OF_KEY);
   link(row, ANY_PORT, NEXT_OF_ADDRESS);
   networkCount(network, NETWORK_SERVICES, 1);
+  invalidateService(row);
   return true;
 }
 
+function invalidateService(row: usize): void {
+  invalidate(addressTag(serviceNetwork(row), load<u64>(row), load<u64>(row, 8)));
+}
+
 function leave(row: usize): void {
+  invalidateService(row);
   unlink(row, load<u32>(row, PORT), NEXT_OF_KEY);
   unlink(row, ANY_PORT, NEXT_OF_ADDRESS);
   networkCount(serviceNetwork(row), NETWORK_SERVICES, -1);

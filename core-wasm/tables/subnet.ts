@@ -4,9 +4,11 @@
  *
  *   u64[2] mask @0 · u64[2] address @16 (IPv4-mapped) · u32 used @32
  */
+import { equal } from '../memory/bytes';
 import { STATE_SUBNETS, SUBNET_BASE, SUBNET_MAX, SUBNET_SIZE } from '../memory/layout';
 import { MAPPED_BITS, maskOf } from './gateway';
 import { isMapped } from './neighbour';
+import { invalidate, subnetsTag } from './flow-cache-tags';
 
 const ADDRESS: usize = 16;
 const USED: usize = 32;
@@ -50,8 +52,13 @@ export function subnetPut(index: u32, prefix: u32, address: usize): bool {
   const bits = isIpv6 ? prefix : prefix + MAPPED_BITS;
   const row = rowAt(index);
   isCached = false;
-  store<u64>(row, maskOf(min(bits, 64)));
-  store<u64>(row, maskOf(bits > 64 ? bits - 64 : 0), 8);
+  const maskHigh = maskOf(min(bits, 64));
+  const maskLow = maskOf(bits > 64 ? bits - 64 : 0);
+  const isSame = load<u64>(row) == maskHigh && load<u64>(row, 8) == maskLow && equal(row + ADDRESS, address, 16);
+  // Only an added subnet can forbid a packet, so a removal invalidates no cache entry.
+  if (!isSame || !load<u32>(row, USED)) invalidate(subnetsTag());
+  store<u64>(row, maskHigh);
+  store<u64>(row, maskLow, 8);
   store<u64>(row, high, ADDRESS);
   store<u64>(row, low, ADDRESS + 8);
   store<u32>(row, 1, USED);

@@ -1,6 +1,7 @@
 /** Starts and stops packet capture in the workers, and reads their capture rings (layout: core-wasm/rings/capture.ts). */
 import { constant } from './core.ts';
 import type { Core } from './core.ts';
+import { clearLease } from './flow-cache-memory.ts';
 
 export interface CapturedFrame {
   /** The capture time: the low 32 bits of the monotonic clock in milliseconds. */
@@ -69,8 +70,11 @@ export class Captures {
   }
 }
 
-function watch({ memory, constants }: Core, wanted: number): void {
+function watch(core: Core, wanted: number): void {
+  const { memory, constants } = core;
   Atomics.store(new Int32Array(memory.buffer), constant(constants, 'STATE_CAPTURE') >>> 2, wanted);
+  // Frames that the kernel forwards from the flow cache would be missing from the capture.
+  if (wanted !== NOTHING) clearLease(core);
 }
 
 function lostBy(cores: readonly Core[]): number {

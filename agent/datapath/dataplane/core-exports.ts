@@ -15,8 +15,11 @@ export interface CoreExports {
    * memory (below 2^53). `seed` keys the hash functions, so that an attacker cannot provoke collisions.
    */
   init(base: number, seed: number): void;
-  /** Sets the core's clock to the monotonic time in milliseconds, and runs a bounded amount of ageing. */
-  tick(nowMs: number): void;
+  /**
+   * Sets the core's clock to the monotonic time in milliseconds, runs a bounded amount of ageing, and maintains the flow cache.
+   * Returns 1 if it queued frames, which happens only while the flow cache is on.
+   */
+  tick(nowMs: number): number;
   /** Applies up to `max` commands from the command ring, and returns their number. */
   runCommands(max: number): number;
 
@@ -141,6 +144,10 @@ export interface CoreExports {
  *                     BINDING_UNGUARDED the addresses are only recorded.
  *   OP_BINDING_DEL    a=port
  *   OP_ANNOUNCE       a=port ip. Announces the address on behalf of a bound port. `runCommands` then returns for a flush.
+ *   OP_CACHE_START    Starts the flow cache, whose arrays must be mapped at CACHE_HEADER and CACHE_ENTRY_BASE.
+ *   OP_CACHE_PORT     a=port b=interface index (0: none) c=TO_VETH or TO_TAP. OP_PORT_DEL clears the interface.
+ *   OP_CACHE_PEER     a=peer b=1 if cache entries may send to the peer. A change of the peer's address clears it.
+ *   OP_CACHE_FLUSH    Invalidates all cache entries.
  *   OP_CONFIG         a=CONFIG_x b=value
  *
  * An event record has 64 bytes: u16 type @0 · u32 network @4 · u32 port @8 · u32 c @12 · mac @16 · ip @24 · u32 d @40

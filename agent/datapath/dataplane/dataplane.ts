@@ -9,6 +9,7 @@ import type { Watchable } from '../../platform/base/signal.ts';
 import type { RowChange } from '../../../proto/view/rows.ts';
 import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
 import type { Captures } from './captures.ts';
+import type { FlowCache } from './flow-cache.ts';
 import type { NewSession } from './sessions.ts';
 import type { Trial } from './trial.ts';
 
@@ -339,6 +340,8 @@ export interface Dataplane {
   counters(): DataplaneCounters;
   /** Reads the forwarding table, for `overlayd fdb`, for audits, and to resynchronise after lost events. */
   fdb(): FdbRow[];
+  /** The flow cache of the kernel fast path. */
+  readonly flowCache: FlowCache;
   /** Packet capture, for `overlayd capture`. */
   readonly captures: Pick<Captures, 'read'>;
   /**

@@ -36,8 +36,6 @@ export interface FlowCache {
   setInterface(port: number, link: PortInterface | undefined): void;
   /** Allows or forbids entries that send to the peer. Removing the peer or changing its address forbids them. */
   setPeerUsable(peer: number, isUsable: boolean): void;
-  /** Sets the outer source address of frames to peers. */
-  setAddress(ip: string): void;
   /** Stops the kernel from using any entry, before this call returns and until `resumeLease`. */
   endLease(): void;
   resumeLease(): void;

@@ -231,7 +231,7 @@ export class BatchLoop {
     const tick = Math.floor(now);
     if (tick !== this.#lastTick) {
       this.#lastTick = tick;
-      this.#core.tick(tick);
+      if (this.#core.tick(tick) !== 0) this.#push();
       this.#control.beat(tick);
     }
     this.#isDrained = true;

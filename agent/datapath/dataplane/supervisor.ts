@@ -37,6 +37,7 @@ import type {
 import { describeIo } from './io-description.ts';
 import { Learning } from './learning.ts';
 import type { CoreEvent } from './events.ts';
+import { FlowCacheControl } from './flow-cache-control.ts';
 import { FlowFile } from './flow-file.ts';
 import { warn } from './log.ts';
 import type { Log } from './log.ts';
@@ -111,6 +112,7 @@ class Supervisor implements Dataplane, WorkerListener {
   readonly hostLink: Dataplane['hostLink'];
   readonly cipherDescription: string;
   readonly captures = new Captures(() => this.#workers.cores());
+  readonly flowCache: FlowCacheControl;
   readonly #options: DataplaneOptions;
   readonly #uring: UringChoice;
   readonly #tuning: LoopTuning;
@@ -165,9 +167,16 @@ class Supervisor implements Dataplane, WorkerListener {
     this.#workers = new Workers({
       count: options.workers,
       start: (slot) => start(this.#workerSpec(slot), this),
-      rows: () => this.#allRows(),
+      rows: (worker) => [...this.#allRows(), ...this.flowCache.adopt(worker.core)],
       onReplaced: () => this.#learning.workerReplaced(),
       onFailure: (error) => this.events.emit({ type: 'failed', error }),
+      log,
+    });
+    this.flowCache = new FlowCacheControl({
+      constants,
+      workers: this.#workers,
+      isSupported: options.workers === 1 && options.io !== 'dgram',
+      counters: () => this.counters().counters,
       log,
     });
     this.#learning = new Learning({
@@ -250,6 +259,7 @@ class Supervisor implements Dataplane, WorkerListener {
   }
 
   closePort(port: number, removeTap: boolean): Promise<void> {
+    this.flowCache.setInterface(port, undefined);
     return this.#workerPorts.close(port, removeTap);
   }
 
@@ -259,6 +269,7 @@ class Supervisor implements Dataplane, WorkerListener {
       commands.push(this.#encoder.change(change));
       this.#mirror.apply(change);
       this.#learning.follow(change);
+      this.flowCache.follow(change);
       if (change.op === 'peer-del') this.#totals.forgetPeer(change.peer);
     }
     this.#workers.broadcast(commands);

@@ -10,7 +10,7 @@ export interface WorkersOptions {
   readonly count: number;
   readonly start: (slot: number) => Promise<WorkerThread>;
   /** Returns the commands that bring a new worker's tables up to date. */
-  readonly rows: () => readonly Command[];
+  readonly rows: (worker: WorkerThread) => readonly Command[];
   readonly onReplaced: () => void;
   /** Called if a dead worker could not be restarted. */
   readonly onFailure: (error: Error) => void;
@@ -111,7 +111,7 @@ export class Workers {
   async #start(slot: number): Promise<void> {
     const worker = await this.#options.start(slot);
     if (this.#ended !== undefined) return worker.stop();
-    worker.commands.push(this.#options.rows());
+    worker.commands.push(this.#options.rows(worker));
     this.#slots[slot] = worker;
     this.#liveness.restarted(slot);
   }

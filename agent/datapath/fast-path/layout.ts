@@ -13,8 +13,6 @@ export const HEADER_SECRET = 0;
 export const HEADER_FACTOR = 8;
 /** u64: the time of CLOCK_MONOTONIC, in nanoseconds, from which no entry may be used. */
 export const HEADER_LEASE = 16;
-/** u8[16]: this host's underlay address, IPv4-mapped. It is the outer source address of frames to peers. */
-export const HEADER_ADDRESS = 32;
 /** u64: the last stamp that the core used. The programs do not read it. */
 export const HEADER_LAST_STAMP = 64;
 /** u32: the control thread sets it to 1 to stop the core from renewing the lease. The programs do not read it. */

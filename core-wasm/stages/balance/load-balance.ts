@@ -59,6 +59,7 @@ import {
   Action,
   EXTRA_REJECT,
   OUTPUT_PORT,
+  addFlow,
   setDestinationMac,
   setOutput,
   setRouterAsSource,
@@ -128,6 +129,7 @@ export function loadBalance(packet: Packet, action: Action): u32 {
   }
   rememberFragment(packet, row);
   flowTouch(row, closingState(packet, FLOW_CLIENT_DONE));
+  addFlow(action, row, false);
   return toBackend(packet, action, row);
 }
 

@@ -36,7 +36,7 @@ import {
 } from '../../tables/flow';
 import { fragmentNext, fragmentPut } from '../../tables/fragment';
 import { networkVni } from '../../tables/network';
-import { Action, PORT_UNREACHABLE, REWRITE_QUOTE, REWRITE_RESET, hasNat, outgoingTuple } from '../action';
+import { Action, PORT_UNREACHABLE, REWRITE_QUOTE, REWRITE_RESET, addFlow, hasNat, outgoingTuple } from '../action';
 import {
   closingState,
   fragmentHash,
@@ -99,6 +99,7 @@ export function translateReply(packet: Packet, action: Action, clients: u32, row
     return REASON_NONE;
   }
   flowTouch(row, FLOW_ANSWERED | closing);
+  addFlow(action, row, true);
   natToClient(packet, action, row);
   return REASON_NONE;
 }

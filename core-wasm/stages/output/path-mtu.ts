@@ -60,6 +60,12 @@ export function isTcpSyn(packet: Packet): bool {
   return (tcpFlags(packet.frame + packet.l4) & TCP_SYN) != 0;
 }
 
+/** The largest MSS whose segments fit into frames of `maxFrame` bytes. It does not account for IP or TCP options (RFC 6691). */
+export function maxMss(packet: Packet, maxFrame: u32): u32 {
+  const headers = packet.l3 + (packet.etherType == TYPE_IPV4 ? IPV4_SIZE : IPV6_SIZE) + TCP_SIZE;
+  return maxFrame < headers + MIN_MSS ? MIN_MSS : maxFrame - headers;
+}
+
 /** Lowers the MSS option of a SYN, if necessary, so that segments fit into frames of `maxFrame` bytes. */
 export function clampMss(packet: Packet, maxFrame: u32): void {
   const tcp = packet.frame + packet.l4;
@@ -67,9 +73,7 @@ export function clampMss(packet: Packet, maxFrame: u32): void {
   if (header < TCP_SIZE || packet.l4 + header > packet.length) return;
   const option = findMssOption(tcp, header);
   if (option == 0) return;
-  // The MSS does not account for IP or TCP options (RFC 6691).
-  const headers = packet.l3 + (packet.etherType == TYPE_IPV4 ? IPV4_SIZE : IPV6_SIZE) + TCP_SIZE;
-  const limit = maxFrame < headers + MIN_MSS ? MIN_MSS : maxFrame - headers;
+  const limit = maxMss(packet, maxFrame);
   const mss = load16(tcp + option);
   if (mss <= limit) return;
   store16(tcp + option, limit);

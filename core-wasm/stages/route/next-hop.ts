@@ -16,6 +16,7 @@ import { PORT_UNKNOWN_BUCKET, firstPort, nextPort, portAt } from '../../tables/p
 import { resolutionIsPending, resolutionStart } from '../../tables/resolution';
 import {
   Action,
+  EXTRA_PROVISIONAL,
   EXTRA_SOLICIT,
   OUTPUT_PEER,
   OUTPUT_PORT,
@@ -62,6 +63,7 @@ function searchPorts(action: Action, network: u32, high: u64, low: u64): u32 {
   for (let next = firstPort(network); next; next = nextPort(next - 1)) {
     const binding = bindingOf(next - 1);
     if (binding && bindingHas(binding, high, low)) {
+      action.extras |= EXTRA_PROVISIONAL;
       setDestinationMac(action, bindingMac(binding));
       setOutput(action, OUTPUT_PORT, next - 1);
       return HOP_FOUND;

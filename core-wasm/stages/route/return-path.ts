@@ -27,7 +27,7 @@ import { fragmentNext, fragmentPut } from '../../tables/fragment';
 import { egressNetworkOf, routedNetworkOf } from '../../tables/gateway';
 import { NO_NETWORK, networkVni } from '../../tables/network';
 import { NO_PEER, PEER_IP, peerAt, peerOf } from '../../tables/peer';
-import { Action, OUTPUT_PEER, OUTPUT_PORT, outgoingTuple, setOutput } from '../action';
+import { Action, OUTPUT_PEER, OUTPUT_PORT, addFlow, outgoingTuple, setOutput } from '../action';
 import {
   closingState,
   fragmentHash,
@@ -41,7 +41,7 @@ import {
 import { Packet } from '../parse/packet';
 
 /** Records the ingress host of a peer's frame from the router's MAC. Returns the reason to drop the frame, or REASON_NONE. */
-export function recordReturnPath(packet: Packet): u32 {
+export function recordReturnPath(packet: Packet, action: Action): u32 {
   if (!parseFlow(packet) || !packet.transport || isIcmpError(packet)) return REASON_NONE;
   const isOpening = opensFlow(packet);
   if (isOpening && isBalancedHere(packet)) return REASON_PORTS_IN_USE;
@@ -53,11 +53,15 @@ export function recordReturnPath(packet: Packet): u32 {
     flowSetHost(row, host);
     if (isOpening) flowRestart(row);
     flowTouch(row, closingState(packet, FLOW_CLIENT_DONE));
+    addFlow(action, row, false);
     return REASON_NONE;
   }
   // Responses to a container of another overlay network are routed by its address and need no return path.
   if (isRoutableSubnet(packet.isIpv6, packet.tuple.sourceHigh, packet.tuple.sourceLow)) return REASON_NONE;
-  return flowMayBegin() && flowAdd(host) ? REASON_NONE : REASON_FLOW_RATE;
+  const added = flowMayBegin() ? flowAdd(host) : 0;
+  if (!added) return REASON_FLOW_RATE;
+  addFlow(action, added, false);
+  return REASON_NONE;
 }
 
 /** True if the address is in a network that is routed or has outbound access on this host. */
@@ -104,6 +108,7 @@ function findIngressHost(packet: Packet, action: Action): bool {
   }
   setOutput(action, OUTPUT_PEER, peerOf(flowHostHigh(row), flowHostLow(row)));
   flowTouch(row, FLOW_ANSWERED | closingState(packet, FLOW_CONTAINER_DONE));
+  addFlow(action, row, true);
   return flowIsSame(row);
 }
 

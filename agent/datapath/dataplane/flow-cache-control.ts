@@ -1,0 +1,132 @@
+/** Implements `FlowCache` (flow-cache.ts). It remembers all settings, and repeats them for a worker that replaces a dead one. */
+import { OverlaydError } from '../../platform/base/errors.ts';
+import { addressOf } from '../../platform/io/libc.ts';
+import type { Command } from './command.ts';
+import { constant } from './core.ts';
+import type { Core } from './core.ts';
+import type { CoreConstants } from './core-exports.ts';
+import type { TableChange } from './dataplane.ts';
+import type { FlowCache, FlowCacheCounters, FlowCacheMaps, PortInterface } from './flow-cache.ts';
+import { mapFlowCache, setLeaseEnded } from './flow-cache-memory.ts';
+import type { Log } from './log.ts';
+import type { Workers } from './workers.ts';
+
+export interface FlowCacheControlOptions {
+  readonly constants: CoreConstants;
+  readonly workers: Workers;
+  readonly isSupported: boolean;
+  /** The data path's counters by name, including those of dead workers. */
+  readonly counters: () => Readonly<Record<string, number>>;
+  readonly log: Log;
+}
+
+export class FlowCacheControl implements FlowCache {
+  readonly #options: FlowCacheControlOptions;
+  readonly #interfaces = new Map<number, PortInterface>();
+  readonly #peers = new Map<number, { readonly addr: string; isUsable: boolean }>();
+  #maps: FlowCacheMaps | undefined;
+  /** The core that mapped the arrays last. Its memory still reaches the lease after its worker has ended. */
+  #mapped: Core | undefined;
+  #isLeaseEnded = false;
+
+  constructor(options: FlowCacheControlOptions) {
+    this.#options = options;
+  }
+
+  attach(maps: FlowCacheMaps): void {
+    const { workers, isSupported } = this.#options;
+    if (!isSupported)
+      throw new OverlaydError('OVL_INTERNAL', 'the flow cache needs a single worker with batched I/O');
+    if (this.#maps !== undefined) throw new OverlaydError('OVL_INTERNAL', 'the flow cache is already attached');
+    for (const core of workers.cores()) this.#map(core, maps);
+    this.#maps = maps;
+    workers.broadcast([{ op: this.#code('OP_CACHE_START') }]);
+  }
+
+  setInterface(port: number, link: PortInterface | undefined): void {
+    if (link !== undefined) this.#interfaces.set(port, link);
+    else if (!this.#interfaces.delete(port)) return;
+    this.#options.workers.broadcast([this.#portCommand(port, link)]);
+  }
+
+  setPeerUsable(peer: number, isUsable: boolean): void {
+    const known = this.#peers.get(peer);
+    if (known === undefined || known.isUsable === isUsable) return;
+    known.isUsable = isUsable;
+    this.#options.workers.broadcast([this.#peerCommand(peer, isUsable)]);
+  }
+
+  endLease(): void {
+    this.#setLeaseEnded(true);
+  }
+
+  resumeLease(): void {
+    this.#setLeaseEnded(false);
+  }
+
+  invalidateAll(): void {
+    this.#options.workers.broadcast([{ op: this.#code('OP_CACHE_FLUSH') }]);
+  }
+
+  counters(): FlowCacheCounters {
+    const counters = this.#options.counters();
+    const [core] = this.#options.workers.cores();
+    return {
+      entries: core?.view.getUint32(this.#code('STATE_CACHE_COUNT'), true) ?? 0,
+      frames: counters['fast-path'] ?? 0,
+      bytes: counters['fast-path-bytes'] ?? 0,
+      written: counters['cache-written'] ?? 0,
+      invalidated: counters['cache-invalidated'] ?? 0,
+      refused: counters['cache-refused'] ?? 0,
+    };
+  }
+
+  /** Mirrors the core, which forgets that a peer is usable when the peer is removed or changes its address. */
+  follow(change: TableChange): void {
+    if (change.op === 'peer-del') this.#peers.delete(change.peer);
+    if (change.op === 'peer-put' && this.#peers.get(change.peer)?.addr !== change.addr)
+      this.#peers.set(change.peer, { addr: change.addr, isUsable: false });
+  }
+
+  /** Maps the arrays into a new worker's core. Returns the commands to send after the rows of its tables. */
+  adopt(core: Core): Command[] {
+    const commands = [
+      ...[...this.#interfaces].map(([port, link]) => this.#portCommand(port, link)),
+      ...[...this.#peers].flatMap(([peer, { isUsable }]) => (isUsable ? [this.#peerCommand(peer, true)] : [])),
+    ];
+    if (this.#maps === undefined) return commands;
+    try {
+      this.#map(core, this.#maps);
+      return [...commands, { op: this.#code('OP_CACHE_START') }];
+    } catch (err) {
+      // No worker can invalidate the dead worker's entries, so the kernel must stop using them.
+      if (this.#mapped !== undefined) setLeaseEnded(this.#mapped, true);
+      this.#options.log.error({ err }, 'the new worker cannot use the flow cache; restart overlayd to restore the fast path');
+      return commands;
+    }
+  }
+
+  #map(core: Core, maps: FlowCacheMaps): void {
+    mapFlowCache(core, addressOf(core.bytes), maps);
+    this.#mapped = core;
+    setLeaseEnded(core, this.#isLeaseEnded);
+  }
+
+  #setLeaseEnded(isEnded: boolean): void {
+    this.#isLeaseEnded = isEnded;
+    if (this.#mapped !== undefined) setLeaseEnded(this.#mapped, isEnded);
+  }
+
+  #portCommand(port: number, link: PortInterface | undefined): Command {
+    const kind = this.#code(link?.kind === 'veth' ? 'TO_VETH' : 'TO_TAP');
+    return { op: this.#code('OP_CACHE_PORT'), a: port, b: link?.ifindex ?? 0, c: kind };
+  }
+
+  #peerCommand(peer: number, isUsable: boolean): Command {
+    return { op: this.#code('OP_CACHE_PEER'), a: peer, b: isUsable ? 1 : 0 };
+  }
+
+  #code(name: string): number {
+    return constant(this.#options.constants, name);
+  }
+}

@@ -1,0 +1,33 @@
+/** Maps the flow cache's BPF arrays into a core's memory, and ends its lease (core-wasm/pipeline/cache-walk.ts). */
+import { mmapShared } from '../../platform/io/libc.ts';
+import { systemError } from '../../platform/io/system-error.ts';
+import { constant } from './core.ts';
+import type { Core } from './core.ts';
+import type { FlowCacheMaps } from './flow-cache.ts';
+
+/** Call before OP_CACHE_START, from any thread. `base` is the process address of the core's memory. Throws OverlaydError. */
+export function mapFlowCache({ constants }: Core, base: number, maps: FlowCacheMaps): void {
+  const number = (name: string): number => constant(constants, name);
+  const entriesBytes = number('CACHE_ENTRIES') * number('CACHE_ENTRY_SIZE');
+  if (
+    mmapShared(base + number('CACHE_HEADER'), number('CACHE_HEADER_SIZE'), maps.header) !== 0 ||
+    mmapShared(base + number('CACHE_ENTRY_BASE'), entriesBytes, maps.entries) !== 0
+  ) {
+    throw systemError('OVL_FLOWS', 'cannot map the flow cache');
+  }
+}
+
+/** Stops or allows the renewal of the lease. Stopping it also ends the current lease. */
+export function setLeaseEnded(core: Core, isEnded: boolean): void {
+  Atomics.store(new Int32Array(core.memory.buffer), inHeader(core, 'HEADER_LEASE_ENDED') / 4, isEnded ? 1 : 0);
+  if (isEnded) clearLease(core);
+}
+
+/** Ends the current lease. The caller must first set a flag that stops the core from renewing it. */
+export function clearLease(core: Core): void {
+  Atomics.store(new BigInt64Array(core.memory.buffer), inHeader(core, 'HEADER_LEASE') / 8, 0n);
+}
+
+function inHeader({ constants }: Core, field: string): number {
+  return constant(constants, 'CACHE_HEADER') + constant(constants, field);
+}

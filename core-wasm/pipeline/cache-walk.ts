@@ -1,0 +1,125 @@
+/**
+ * Maintains the flow cache from `tick`. The walk visits every valid entry and does for its new frames what the stages would have
+ * done: it counts them, refreshes the sender's MAC and the connection's row, and checks who holds the gateway address. It also
+ * removes the entries that are no longer used.
+ *
+ * The kernel uses the entries only while the lease lasts, so the decisions of a daemon that has stopped expire by themselves.
+ */
+import { ETHERNET_SOURCE, ETHERNET_TYPE, TYPE_IPV6 } from '../formats/ethernet';
+import { PROTOCOL_UDP } from '../formats/udp';
+import { load16, loadMac } from '../memory/bytes';
+import { nowMs, nowSeconds } from '../memory/config';
+import { counterValue } from '../memory/count';
+import { COUNTER_TO_TUNNEL } from '../memory/counters';
+import { CACHE_HEADER, HOST_PORT, STATE_BOOT_SECONDS, STATE_CAPTURE } from '../memory/layout';
+import { noteSent } from '../rings/transmit';
+import { UNUSED_SECONDS } from '../stages/cache/draft';
+import { noteWaiting } from '../stages/nat/failover';
+import { BALANCED_WAITING_MASK, balancedHas, balancedProtocol, balancedUnmark } from '../tables/balanced';
+import { entryTouch, fdbFind, fdbKey } from '../tables/fdb';
+import { FLOW_ANSWERED, FLOW_BALANCED, flowIsIdle, flowSecondsLeft, flowTouch } from '../tables/flow';
+import {
+  CacheRecord,
+  RECORD_CHECKS_GATEWAY,
+  RECORD_ENDING,
+  RECORD_FROM_PEER,
+  RECORD_PROBE,
+  RECORD_REPLY,
+  cacheCollect,
+  cacheCount,
+  cacheListed,
+  cacheRemove,
+  recordHas,
+  recordOf,
+} from '../tables/flow-cache';
+import { HEADER_LEASE, HEADER_LEASE_ENDED, KEY_ADDRESSES, KEY_ETHERNET } from '../tables/flow-cache-layout';
+import { quotaIsTight } from '../tables/flow-cache-quota';
+import { gatewayOf } from '../tables/gateway';
+import { gatewayCheckHolder } from '../tables/gateway-holder';
+import { probeGateway } from './probe-gateway';
+
+const LEASE_SECONDS: u32 = 30;
+const NANOSECONDS: u64 = 1_000_000_000;
+/** The shortest interval between two walks. An idle worker ticks only once per second. */
+const WALK_MS: u32 = 250;
+const IDLE_SECONDS: u32 = 300;
+/** An idle entry is removed this long before its connection times out, so that the core sees the next packet. */
+const TIMEOUT_MARGIN_SECONDS: i32 = 3;
+
+let walkedMs: u32 = 0;
+let hasQueuedFrames: bool = false;
+
+/** Returns true if frames were queued. Call it before MACs are aged. */
+export function tickCache(): bool {
+  hasQueuedFrames = false;
+  if (nowMs() - walkedMs >= WALK_MS) {
+    walkedMs = nowMs();
+    const sent = counterValue(COUNTER_TO_TUNNEL);
+    // Replies come last, so that a request that was answered since the last walk does not count as waiting.
+    walk(false);
+    walk(true);
+    if (counterValue(COUNTER_TO_TUNNEL) != sent) noteSent();
+  }
+  renewLease();
+  return hasQueuedFrames;
+}
+
+/**
+ * The control thread ends the lease by setting a flag and then clearing the lease. The flags are read again after the renewal, so
+ * the lease stays cleared in any order of the two threads.
+ */
+export function renewLease(): void {
+  const at: usize = CACHE_HEADER + HEADER_LEASE;
+  const seconds = nowSeconds() + load<u32>(STATE_BOOT_SECONDS) + LEASE_SECONDS;
+  const lease = isSuspended() ? 0 : (seconds as u64) * NANOSECONDS;
+  if (atomic.load<u64>(at) == lease) return;
+  atomic.store<u64>(at, lease);
+  if (isSuspended()) atomic.store<u64>(at, 0);
+}
+
+/** A capture needs every frame to pass the core. */
+function isSuspended(): bool {
+  return (atomic.load<u32>(CACHE_HEADER + HEADER_LEASE_ENDED) | atomic.load<u32>(STATE_CAPTURE)) != 0;
+}
+
+/** The walk runs backwards, because a removal moves the last entry. A visit may remove other entries too. */
+function walk(isReply: bool): void {
+  for (let position = cacheCount(); position != 0; position = min(position - 1, cacheCount())) {
+    const entry = cacheListed(position - 1);
+    const record = recordOf(entry);
+    if (recordHas(record, RECORD_REPLY) != isReply) continue;
+    if (cacheCollect(entry)) noteUse(entry, record);
+    else if (isObsolete(record)) cacheRemove(entry);
+  }
+}
+
+function isObsolete(record: CacheRecord): bool {
+  if (recordHas(record, RECORD_ENDING)) return true;
+  if (record.flow && flowSecondsLeft(record.flow) < TIMEOUT_MARGIN_SECONDS) return true;
+  const isTight = !recordHas(record, RECORD_PROBE) && quotaIsTight(record.owner);
+  return nowSeconds() - record.usedAt >= (isTight ? UNUSED_SECONDS : IDLE_SECONDS);
+}
+
+function noteUse(entry: usize, record: CacheRecord): void {
+  record.usedAt = nowSeconds();
+  if (record.flow) touchFlow(record);
+  if (recordHas(record, RECORD_FROM_PEER) || record.origin == HOST_PORT) return;
+  const mac = loadMac(entry + KEY_ETHERNET + ETHERNET_SOURCE);
+  const sender = fdbFind(fdbKey(record.network, mac));
+  if (sender) entryTouch(sender);
+  if (!recordHas(record, RECORD_CHECKS_GATEWAY)) return;
+  const gateway = gatewayOf(record.network, load16(entry + KEY_ETHERNET + ETHERNET_TYPE) == TYPE_IPV6);
+  if (!gateway || !gatewayCheckHolder(record.network, gateway)) return;
+  probeGateway(gateway, record.origin, mac, load<u32>(entry + KEY_ADDRESSES));
+  hasQueuedFrames = true;
+}
+
+function touchFlow(record: CacheRecord): void {
+  const row = record.flow;
+  const isReply = recordHas(record, RECORD_REPLY);
+  if (balancedHas(row, FLOW_BALANCED) && balancedProtocol(row) == PROTOCOL_UDP) {
+    if (isReply) balancedUnmark(row, BALANCED_WAITING_MASK);
+    else if (flowIsIdle(row)) noteWaiting(record.network, row);
+  }
+  flowTouch(row, isReply ? FLOW_ANSWERED : 0);
+}

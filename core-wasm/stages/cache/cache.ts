@@ -1,0 +1,210 @@
+/**
+ * The cache stage: turns the decision for a frame into a cache entry, with which the kernel forwards the next frames of the flow.
+ * It runs between decide and execute, while the frame still has the bytes that the programs saw.
+ *
+ * An exact entry matches one 5-tuple. The programs never use it for a SYN, FIN or RST, so connection tracking and MSS clamping see
+ * those segments. A pair entry matches all TCP segments between two addresses. It is written only if the core would read neither
+ * their ports nor their flags, except to clamp the MSS, and it tells the programs which SYNs need that.
+ *
+ * A decision may depend only on the key, on the tables in dependencies.ts, and on properties that make the programs refuse a frame.
+ */
+import { ETHERNET_SOURCE } from '../../formats/ethernet';
+import { PROTOCOL_TCP, TCP_FIN, TCP_RST, TCP_SYN } from '../../formats/tcp';
+import { hash, hashMore, loadMac, storeMac } from '../../memory/bytes';
+import { nowSeconds } from '../../memory/config';
+import { count } from '../../memory/count';
+import { COUNTER_CACHE_REFUSED } from '../../memory/counters';
+import { CACHE_PAIRS, HOST_PORT } from '../../memory/layout';
+import { BALANCED_REFUSED, balancedHas, isUnanswered, portIsBalanced } from '../../tables/balanced';
+import { FLOW_BALANCED, FLOW_RESET, flowIsInUse } from '../../tables/flow';
+import {
+  RECORD_CHECKS_GATEWAY,
+  RECORD_ENDING,
+  RECORD_REPLY,
+  cacheRemove,
+  cacheSlot,
+  recordOf,
+} from '../../tables/flow-cache';
+import {
+  ACTION_ADDRESSES,
+  ACTION_EDITS,
+  ACTION_MACS,
+  ACTION_MAX_MSS,
+  ACTION_PORTS,
+  ANY_MSS,
+  EDIT_MACS,
+  EDIT_NAT,
+  EDIT_TTL,
+} from '../../tables/flow-cache-layout';
+import { portIfindex } from '../../tables/flow-cache-ports';
+import { holdPair, pairIsHeld, quotaAllows } from '../../tables/flow-cache-quota';
+import { GATEWAY_RESERVED, ROUTER_MAC, gatewayCovers, gatewayHas, gatewayOf } from '../../tables/gateway';
+import { networkIsEncrypted, networkVni } from '../../tables/network';
+import { peerExists, peerHasKernelPath, peerIsRelayed, peerLearns } from '../../tables/peer';
+import { isServiceAddress } from '../../tables/service';
+import {
+  Action,
+  EXTRA_PROBE,
+  OUTPUT_PEER,
+  OUTPUT_PORT,
+  REWRITE_DESTINATION_MAC,
+  REWRITE_RESET,
+  REWRITE_SOURCE_MAC,
+  REWRITE_TTL,
+  hasNat,
+} from '../action';
+import { maxFrameTo, maxMss } from '../output/path-mtu';
+import { parseFlow, tcpFlagsOf } from '../parse/flow';
+import { largestSegment } from '../parse/offload';
+import { Packet, Tuple, isFromPeer } from '../parse/packet';
+import { addDependencies, involvesRouter } from './dependencies';
+import {
+  DRAFT,
+  draftFlag,
+  draftKey,
+  draftRecord,
+  draftToPeer,
+  draftToPort,
+  findDraft,
+  hasKey,
+  matchesDraft,
+  publishDraft,
+} from './draft';
+
+/** Call only while the cache is on, and only for a frame that a cache program has missed. */
+export function cacheDecision(packet: Packet, action: Action): void {
+  if (action.reason || !kernelCanSend(action) || !kernelCanReceive(packet)) return;
+  if (!hasKey(packet) || !parseFlow(packet) || !isRepeatable(packet, action)) return;
+  const isPair = ignoresPorts(packet, action);
+  const pair = pairOf(packet.tuple);
+  draftKey(packet, networkVni(packet.network), isPair);
+  const existing = findDraft();
+  if (action.output == OUTPUT_PEER && largestSegment(packet) > maxFrameTo(action.target, action.network)) {
+    // Only the core can split the flow's large frames. Its small frames would overtake them in the kernel.
+    holdPair(pair);
+    if (existing) cacheRemove(existing);
+    return;
+  }
+  const flags = isPair ? 0 : tcpFlagsOf(packet);
+  if (flags & (TCP_FIN | TCP_RST)) {
+    if (existing) recordOf(existing).flags |= RECORD_ENDING as u16;
+    return;
+  }
+  draftAction(packet, action, isPair);
+  draftBookkeeping(packet, action, pair);
+  if (existing && matchesDraft(existing)) {
+    if (flags & TCP_SYN) recordOf(existing).flags = draftRecord().flags;
+    recordOf(existing).usedAt = nowSeconds();
+    return;
+  }
+  if (existing) cacheRemove(existing);
+  if (action.output == OUTPUT_PEER && pairIsHeld(pair)) return;
+  const entry = quotaAllows(draftRecord().owner, pair) ? publishDraft() : 0;
+  if (entry) addDependencies(cacheSlot(entry), packet, action, isPair);
+  else count(COUNTER_CACHE_REFUSED, 1);
+}
+
+function kernelCanSend(action: Action): bool {
+  const target = action.target;
+  if (action.output == OUTPUT_PORT) return portIfindex(target) != 0;
+  if (action.output != OUTPUT_PEER || !peerExists(target)) return false;
+  return peerHasKernelPath(target) && isPlainTunnel(target, action.network);
+}
+
+function kernelCanReceive(packet: Packet): bool {
+  return isFromPeer(packet) ? isPlainTunnel(packet.peer, packet.network) : portIfindex(packet.port) != 0;
+}
+
+/** True if the network's frames travel unencrypted and directly between this host and a member of the cluster. */
+function isPlainTunnel(peer: u32, network: u32): bool {
+  return !networkIsEncrypted(network) && !peerIsRelayed(peer) && !peerLearns(peer);
+}
+
+/** True if the core would decide the same for the flow's next frame, and need not see that frame at once. */
+function isRepeatable(packet: Packet, action: Action): bool {
+  if (action.extras & ~EXTRA_PROBE || action.rewrites & REWRITE_RESET || action.flows > 1) return false;
+  // A container's frame for the router's MAC is switched only until its network gets a gateway or a service.
+  const isUnrouted = !isFromPeer(packet) && action.rewrites == 0 && action.flows == 0;
+  if (isUnrouted && loadMac(packet.frame) == ROUTER_MAC) return false;
+  if (action.flows == 0) return true;
+  const row = action.flow;
+  // After a reset, the sender's next segment shows that the reset was stale.
+  if (!flowIsInUse(row) || balancedHas(row, FLOW_RESET)) return false;
+  if (!balancedHas(row, FLOW_BALANCED)) return true;
+  // The next packet of a refused flow, or of an unanswered UDP flow, may have to go to another backend.
+  return !balancedHas(row, BALANCED_REFUSED) && (packet.protocol == PROTOCOL_TCP || !isUnanswered(row));
+}
+
+/** True for TCP that is only switched, to a port whose containers cannot be waiting for the reply of a service. */
+function ignoresPorts(packet: Packet, action: Action): bool {
+  if (packet.protocol != PROTOCOL_TCP || involvesRouter(packet)) return false;
+  return action.output == OUTPUT_PEER || !portIsBalanced(action.target);
+}
+
+function pairOf(tuple: Tuple): u32 {
+  const source = hashMore(hash(tuple.sourceHigh), tuple.sourceLow);
+  const both = hashMore(hashMore(source, tuple.destinationHigh), tuple.destinationLow);
+  return ((both >> 40) as u32) & (CACHE_PAIRS - 1);
+}
+
+function draftAction(packet: Packet, action: Action, isPair: bool): void {
+  let mss = ANY_MSS;
+  if (action.output == OUTPUT_PEER) {
+    const maxFrame = maxFrameTo(action.target, action.network);
+    draftToPeer(action.target, networkVni(action.network), maxFrame);
+    if (isPair) mss = maxMss(packet, maxFrame);
+  } else {
+    draftToPort(action.target);
+    if (isPair && isFromPeer(packet)) mss = maxMss(packet, maxFrameTo(packet.peer, packet.network));
+  }
+  store<u16>(DRAFT + ACTION_MAX_MSS, mss as u16);
+  const rewrites = action.rewrites;
+  let edits: u32 = rewrites & REWRITE_TTL ? EDIT_TTL : 0;
+  if (rewrites & (REWRITE_DESTINATION_MAC | REWRITE_SOURCE_MAC)) {
+    edits |= EDIT_MACS;
+    memory.copy(DRAFT + ACTION_MACS, packet.frame, 12);
+    if (rewrites & REWRITE_DESTINATION_MAC) storeMac(DRAFT + ACTION_MACS, action.destinationMac);
+    if (rewrites & REWRITE_SOURCE_MAC) storeMac(DRAFT + ACTION_MACS + ETHERNET_SOURCE, action.sourceMac);
+  }
+  if (hasNat(action)) {
+    edits |= EDIT_NAT;
+    draftNat(action.tuple, packet.isIpv6);
+  }
+  store<u8>(DRAFT + ACTION_EDITS, edits as u8);
+}
+
+function draftNat(tuple: Tuple, isIpv6: bool): void {
+  const at = DRAFT + ACTION_ADDRESSES;
+  if (isIpv6) {
+    store<u64>(at, tuple.sourceHigh);
+    store<u64>(at, tuple.sourceLow, 8);
+    store<u64>(at, tuple.destinationHigh, 16);
+    store<u64>(at, tuple.destinationLow, 24);
+  } else {
+    store<u32>(at, (tuple.sourceLow >> 32) as u32);
+    store<u32>(at, (tuple.destinationLow >> 32) as u32, 4);
+  }
+  store<u32>(DRAFT + ACTION_PORTS, tuple.ports);
+}
+
+/** Records whose quota the entry uses, and what the walk must do in place of the decide stage. */
+function draftBookkeeping(packet: Packet, action: Action, pair: u32): void {
+  const record = draftRecord();
+  const isFromContainer = !isFromPeer(packet) && packet.port != HOST_PORT;
+  record.owner = (isFromContainer || action.output == OUTPUT_PEER ? packet.port : action.target) as u16;
+  record.pair = pair as u16;
+  if (action.flows) {
+    record.flow = action.flow;
+    if (action.isReply) draftFlag(RECORD_REPLY);
+  }
+  if (isFromContainer && checksGateway(packet)) draftFlag(RECORD_CHECKS_GATEWAY);
+}
+
+/** True if routing a container's packet involves asking who holds the gateway address (route/route.ts). */
+function checksGateway(packet: Packet): bool {
+  const gateway = loadMac(packet.frame) == ROUTER_MAC ? gatewayOf(packet.network, packet.isIpv6) : 0;
+  if (!gateway || gatewayHas(gateway, GATEWAY_RESERVED)) return false;
+  const tuple = packet.tuple;
+  if (isServiceAddress(packet.network, tuple.destinationHigh, tuple.destinationLow)) return false;
+  return gatewayCovers(gateway, tuple.sourceHigh, tuple.sourceLow);
+}

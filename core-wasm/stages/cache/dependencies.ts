@@ -1,0 +1,73 @@
+/**
+ * Lists the parts of the tables on which a cached decision depends (tables/flow-cache-tags.ts). The list is derived from the Packet
+ * and Action records, so the other stages pay nothing for it. An entry has at most CACHE_LINKS dependencies.
+ *
+ * Backends are not listed, because a connection keeps its backend until its row in the connection tracking table changes.
+ */
+import { loadMac } from '../../memory/bytes';
+import { HOST_PORT } from '../../memory/layout';
+import { fdbKey } from '../../tables/fdb';
+import { indexAdd } from '../../tables/flow-cache-index';
+import {
+  addressTag,
+  connectionTag,
+  endpointHash,
+  fromPeerTag,
+  gatewaysTag,
+  macTag,
+  networkTag,
+  portTag,
+  subnetsTag,
+  toPeerTag,
+} from '../../tables/flow-cache-tags';
+import { ROUTER_MAC, gatewayHigh, gatewayLow, gatewayOf } from '../../tables/gateway';
+import { networkIsEncrypted } from '../../tables/network';
+import { Action, OUTPUT_PEER, REWRITE_DESTINATION_MAC, hasNat, outgoingTuple } from '../action';
+import { Packet, Tuple, isFromPeer, sourceMac } from '../parse/packet';
+
+/** True if this host's router handles the frame, or if another host's router sent it. */
+export function involvesRouter(packet: Packet): bool {
+  return loadMac(packet.frame) == ROUTER_MAC || sourceMac(packet) == ROUTER_MAC;
+}
+
+export function addDependencies(slot: u32, packet: Packet, action: Action, isPair: bool): void {
+  const isToPeer = action.output == OUTPUT_PEER;
+  const isToHost = !isToPeer && action.target == HOST_PORT;
+  indexAdd(slot, isFromPeer(packet) ? fromPeerTag(packet.peer) : portTag(packet.port));
+  indexAdd(slot, isToPeer ? toPeerTag(action.target) : portTag(action.target));
+  indexAdd(slot, networkTag(packet.network));
+  if (!isFromPeer(packet)) indexAdd(slot, macTag(fdbKey(packet.network, sourceMac(packet))));
+  if (!isToHost) {
+    const mac = action.rewrites & REWRITE_DESTINATION_MAC ? action.destinationMac : loadMac(packet.frame);
+    indexAdd(slot, networkTag(action.network));
+    indexAdd(slot, macTag(fdbKey(action.network, mac)));
+  }
+  if (isPair) return;
+  // A flow without a row depends on that absence: a new row may start NAT or a return path.
+  indexAdd(slot, tupleTag(packet.tuple));
+  if (hasNat(action)) indexAdd(slot, tupleTag(action.tuple));
+  if (involvesRouter(packet)) addRouting(slot, packet, action, isToHost);
+}
+
+function addRouting(slot: u32, packet: Packet, action: Action, isToHost: bool): void {
+  indexAdd(slot, gatewaysTag());
+  if (isFromPeer(packet)) return;
+  const network = packet.network;
+  indexAdd(slot, addressTag(network, packet.tuple.destinationHigh, packet.tuple.destinationLow));
+  const gateway = gatewayOf(network, packet.isIpv6);
+  if (gateway) indexAdd(slot, addressTag(network, gatewayHigh(gateway), gatewayLow(gateway)));
+  if (!isToHost) {
+    const next = outgoingTuple(packet, action);
+    indexAdd(slot, addressTag(action.network, next.destinationHigh, next.destinationLow));
+  } else if (networkIsEncrypted(network)) {
+    indexAdd(slot, subnetsTag());
+  }
+}
+
+function tupleTag(tuple: Tuple): u32 {
+  return connectionTag(
+    tuple.protocol,
+    endpointHash(tuple.sourceHigh, tuple.sourceLow, tuple.ports & 0xffff),
+    endpointHash(tuple.destinationHigh, tuple.destinationLow, tuple.ports >> 16),
+  );
+}

@@ -1,0 +1,41 @@
+/** Writes the cache entry with which the kernel answers a peer's probes, also while the daemon is down. */
+import { storeMac } from '../../memory/bytes';
+import { RECORD_PROBE, cacheSlot } from '../../tables/flow-cache';
+import { indexAdd } from '../../tables/flow-cache-index';
+import { ACTION_EDITS, ACTION_MACS, EDIT_MACS } from '../../tables/flow-cache-layout';
+import { fromPeerTag, invalidate, probeTag } from '../../tables/flow-cache-tags';
+import { Packet } from '../parse/packet';
+import {
+  DRAFT,
+  LARGEST_FRAME,
+  draftFlag,
+  draftKey,
+  draftToPeer,
+  findDraft,
+  hasKey,
+  matchesDraft,
+  publishDraft,
+} from './draft';
+
+const PROBE_VNI: u32 = 0;
+
+/**
+ * Makes the kernel return frames like this one to their sender, with another destination MAC. The packet must be a peer's frame with
+ * VNI 0, and the cache must be on. Each peer has one such entry, so probes with varying headers cannot fill the cache.
+ */
+export function cacheProbe(packet: Packet, destinationMac: u64): void {
+  if (!hasKey(packet)) return;
+  draftKey(packet, PROBE_VNI, false);
+  draftFlag(RECORD_PROBE);
+  draftToPeer(packet.peer, PROBE_VNI, LARGEST_FRAME);
+  store<u8>(DRAFT + ACTION_EDITS, EDIT_MACS as u8);
+  memory.copy(DRAFT + ACTION_MACS, packet.frame, 12);
+  storeMac(DRAFT + ACTION_MACS, destinationMac);
+  const existing = findDraft();
+  if (existing && matchesDraft(existing)) return;
+  invalidate(probeTag(packet.peer));
+  const entry = publishDraft();
+  if (!entry) return;
+  indexAdd(cacheSlot(entry), fromPeerTag(packet.peer));
+  indexAdd(cacheSlot(entry), probeTag(packet.peer));
+}
