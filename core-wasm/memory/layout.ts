@@ -50,6 +50,8 @@ export const STATE_FDB_BITS: u32 = STATE_BASE + 56;
 export const STATE_GATEWAYS: u32 = STATE_BASE + 60;
 /** The highest used index in the subnet table, plus 1. */
 export const STATE_SUBNETS: u32 = STATE_BASE + 64;
+/** i32: the milliseconds that STATE_BOOT_SECONDS lacks to be exact. The agent writes it. */
+export const STATE_BOOT_MS: u32 = STATE_BASE + 116;
 /** 1 while the flow cache is on, and its number of valid entries. */
 export const STATE_CACHE_ON: u32 = STATE_BASE + 120;
 export const STATE_CACHE_COUNT: u32 = STATE_BASE + 124;
@@ -272,7 +274,8 @@ export const CACHE_LINK_BASE: u32 = CACHE_BUCKET_BASE + CACHE_BUCKETS * 4;
 export const CACHE_LINKS: u32 = 12;
 export const CACHE_LINK_SIZE: u32 = 12;
 /** The agent maps two BPF arrays here, so both are aligned for any page size. */
-export const CACHE_HEADER: u32 = (CACHE_LINK_BASE + CACHE_SLOTS * CACHE_LINKS * CACHE_LINK_SIZE + 65535) & ~65535;
+export const CACHE_HEADER: u32 =
+  (CACHE_LINK_BASE + CACHE_SLOTS * CACHE_LINKS * CACHE_LINK_SIZE + 65535) & ~65535;
 export const CACHE_ENTRY_BASE: u32 = CACHE_HEADER + 65536;
 export const CACHE_SLOT_SIZE: u32 = 256;
 

@@ -11,7 +11,7 @@ import { load16, loadMac } from '../memory/bytes';
 import { nowMs, nowSeconds } from '../memory/config';
 import { counterValue } from '../memory/count';
 import { COUNTER_TO_TUNNEL } from '../memory/counters';
-import { CACHE_HEADER, HOST_PORT, STATE_BOOT_SECONDS, STATE_CAPTURE } from '../memory/layout';
+import { CACHE_HEADER, HOST_PORT, STATE_BOOT_MS, STATE_BOOT_SECONDS, STATE_CAPTURE } from '../memory/layout';
 import { noteSent } from '../rings/transmit';
 import { UNUSED_SECONDS } from '../stages/cache/draft';
 import { noteWaiting } from '../stages/nat/failover';
@@ -32,14 +32,21 @@ import {
   recordHas,
   recordOf,
 } from '../tables/flow-cache';
-import { HEADER_LEASE, HEADER_LEASE_ENDED, KEY_ADDRESSES, KEY_ETHERNET } from '../tables/flow-cache-layout';
+import {
+  HEADER_LEASE,
+  HEADER_LEASE_ENDED,
+  KEY_ADDRESSES,
+  KEY_ETHERNET,
+  LEASE_SECONDS,
+} from '../tables/flow-cache-layout';
 import { quotaIsTight } from '../tables/flow-cache-quota';
 import { gatewayOf } from '../tables/gateway';
 import { gatewayCheckHolder } from '../tables/gateway-holder';
 import { probeGateway } from './probe-gateway';
 
-const LEASE_SECONDS: u32 = 30;
-const NANOSECONDS: u64 = 1_000_000_000;
+/** Every CPU reads the lease for every frame, so it is written only in steps of this size. */
+const LEASE_STEP_MS: u64 = 50;
+const NANOSECONDS_PER_MS: u64 = 1_000_000;
 /** The shortest interval between two walks. An idle worker ticks only once per second. */
 const WALK_MS: u32 = 250;
 const IDLE_SECONDS: u32 = 300;
@@ -70,11 +77,18 @@ export function tickCache(): bool {
  */
 export function renewLease(): void {
   const at: usize = CACHE_HEADER + HEADER_LEASE;
-  const seconds = nowSeconds() + load<u32>(STATE_BOOT_SECONDS) + LEASE_SECONDS;
-  const lease = isSuspended() ? 0 : (seconds as u64) * NANOSECONDS;
+  const endMs = kernelMs() + LEASE_SECONDS * 1000;
+  const lease = isSuspended() ? 0 : (endMs - (endMs % LEASE_STEP_MS)) * NANOSECONDS_PER_MS;
   if (atomic.load<u64>(at) == lease) return;
   atomic.store<u64>(at, lease);
   if (isSuspended()) atomic.store<u64>(at, 0);
+}
+
+/** The time of the last tick on the kernel's CLOCK_MONOTONIC. */
+function kernelMs(): u64 {
+  const seconds = nowSeconds() + load<u32>(STATE_BOOT_SECONDS);
+  const rest = ((nowMs() - nowSeconds() * 1000) as i32) + load<i32>(STATE_BOOT_MS);
+  return ((seconds as i64) * 1000 + rest) as u64;
 }
 
 /** A capture needs every frame to pass the core. */

@@ -3,7 +3,20 @@ import { A, B, C, D, FLAGS, IP } from './record';
 import { fdbDropDestination } from '../tables/fdb';
 import { floodDelete } from '../tables/flood';
 import { NETWORK_MAX } from '../memory/layout';
-import { LARGEST_PAYLOAD, PEER_FDB_ROWS, PEER_IP, PEER_LEARN, peerAt, peerExists, peerForget, peerIsRelayed, peerLearns, peerMaxPayload, peerPut, peerRelayPut } from '../tables/peer';
+import {
+  LARGEST_PAYLOAD,
+  PEER_FDB_ROWS,
+  PEER_IP,
+  PEER_LEARN,
+  peerAt,
+  peerExists,
+  peerForget,
+  peerIsRelayed,
+  peerLearns,
+  peerMaxPayload,
+  peerPut,
+  peerRelayPut,
+} from '../tables/peer';
 import { sessionsDropPeer } from '../tables/session';
 import { TO_RELAY } from '../formats/relay';
 import { equal } from '../memory/bytes';

@@ -130,7 +130,8 @@ function countDestination(entry: usize, amount: i32): void {
 
 /** Changes the destination and flags of an existing entry. */
 export function fdbMove(entry: usize, destination: u32, flags: u32): void {
-  const isSame = entryDestination(entry) == destination && entryHas(entry, FDB_LOCAL) == ((flags & FDB_LOCAL) != 0);
+  const isSame =
+    entryDestination(entry) == destination && entryHas(entry, FDB_LOCAL) == ((flags & FDB_LOCAL) != 0);
   if (!isSame) invalidate(macTag(load<u64>(entry)));
   countDestination(entry, -1);
   store<u16>(entry, destination as u16, DESTINATION);

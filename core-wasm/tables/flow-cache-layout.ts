@@ -23,6 +23,8 @@ export const HEADER_SECRET: u32 = 0;
 export const HEADER_FACTOR: u32 = 8;
 /** u64: the time of CLOCK_MONOTONIC, in nanoseconds, from which no entry may be used. */
 export const HEADER_LEASE: u32 = 16;
+/** Each tick of the core renews the lease for this long, to a precision of 50 ms. */
+export const LEASE_SECONDS: u32 = 30;
 /** u64: the last stamp that the core used. The programs do not read it. */
 export const HEADER_LAST_STAMP: u32 = 64;
 /** u32: the control thread sets it to 1 to stop the core from renewing the lease. The programs do not read it. */

@@ -54,7 +54,8 @@ export function subnetPut(index: u32, prefix: u32, address: usize): bool {
   isCached = false;
   const maskHigh = maskOf(min(bits, 64));
   const maskLow = maskOf(bits > 64 ? bits - 64 : 0);
-  const isSame = load<u64>(row) == maskHigh && load<u64>(row, 8) == maskLow && equal(row + ADDRESS, address, 16);
+  const isSame =
+    load<u64>(row) == maskHigh && load<u64>(row, 8) == maskLow && equal(row + ADDRESS, address, 16);
   // Only an added subnet can forbid a packet, so a removal invalidates no cache entry.
   if (!isSame || !load<u32>(row, USED)) invalidate(subnetsTag());
   store<u64>(row, maskHigh);

@@ -37,7 +37,8 @@ export class FlowCacheControl implements FlowCache {
     const { workers, isSupported } = this.#options;
     if (!isSupported)
       throw new OverlaydError('OVL_INTERNAL', 'the flow cache needs a single worker with batched I/O');
-    if (this.#maps !== undefined) throw new OverlaydError('OVL_INTERNAL', 'the flow cache is already attached');
+    if (this.#maps !== undefined)
+      throw new OverlaydError('OVL_INTERNAL', 'the flow cache is already attached');
     for (const core of workers.cores()) this.#map(core, maps);
     this.#maps = maps;
     workers.broadcast([{ op: this.#code('OP_CACHE_START') }]);
@@ -92,7 +93,9 @@ export class FlowCacheControl implements FlowCache {
   adopt(core: Core): Command[] {
     const commands = [
       ...[...this.#interfaces].map(([port, link]) => this.#portCommand(port, link)),
-      ...[...this.#peers].flatMap(([peer, { isUsable }]) => (isUsable ? [this.#peerCommand(peer, true)] : [])),
+      ...[...this.#peers].flatMap(([peer, { isUsable }]) =>
+        isUsable ? [this.#peerCommand(peer, true)] : [],
+      ),
     ];
     if (this.#maps === undefined) return commands;
     try {
@@ -101,7 +104,10 @@ export class FlowCacheControl implements FlowCache {
     } catch (err) {
       // No worker can invalidate the dead worker's entries, so the kernel must stop using them.
       if (this.#mapped !== undefined) setLeaseEnded(this.#mapped, true);
-      this.#options.log.error({ err }, 'the new worker cannot use the flow cache; restart overlayd to restore the fast path');
+      this.#options.log.error(
+        { err },
+        'the new worker cannot use the flow cache; restart overlayd to restore the fast path',
+      );
       return commands;
     }
   }

@@ -19,7 +19,11 @@ export function mapFlowCache({ constants }: Core, base: number, maps: FlowCacheM
 
 /** Stops or allows the renewal of the lease. Stopping it also ends the current lease. */
 export function setLeaseEnded(core: Core, isEnded: boolean): void {
-  Atomics.store(new Int32Array(core.memory.buffer), inHeader(core, 'HEADER_LEASE_ENDED') / 4, isEnded ? 1 : 0);
+  Atomics.store(
+    new Int32Array(core.memory.buffer),
+    inHeader(core, 'HEADER_LEASE_ENDED') / 4,
+    isEnded ? 1 : 0,
+  );
   if (isEnded) clearLease(core);
 }
 

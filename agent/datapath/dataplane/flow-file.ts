@@ -152,7 +152,10 @@ function write(fd: number, { header, size, secretsAt }: Table): void {
 
 /** Called in a worker: maps the file over the core's flow table. `base` is the process address of the core's memory. */
 export function mapFlows(core: Core, base: number, fd: number): void {
-  const sinceBoot = process.hrtime()[0] - Math.floor(performance.now() / 1000);
+  const [seconds, nanoseconds] = process.hrtime();
+  const nowMs = performance.now();
+  const sinceBoot = seconds - Math.floor(nowMs / 1000);
+  core.view.setInt32(constant(core.constants, 'STATE_BOOT_MS'), nanoseconds / 1e6 - (nowMs % 1000), true);
   core.view.setUint32(constant(core.constants, 'STATE_BOOT_SECONDS'), sinceBoot, true);
   if (fd < 0) return;
   const at = constant(core.constants, 'FLOW_BASE');

@@ -36,7 +36,15 @@ import {
 } from '../../tables/flow';
 import { fragmentNext, fragmentPut } from '../../tables/fragment';
 import { networkVni } from '../../tables/network';
-import { Action, PORT_UNREACHABLE, REWRITE_QUOTE, REWRITE_RESET, addFlow, hasNat, outgoingTuple } from '../action';
+import {
+  Action,
+  PORT_UNREACHABLE,
+  REWRITE_QUOTE,
+  REWRITE_RESET,
+  addFlow,
+  hasNat,
+  outgoingTuple,
+} from '../action';
 import {
   closingState,
   fragmentHash,
