@@ -1,5 +1,6 @@
 /** The metrics of all features, without a daemon, for the reference pages. */
 import { dataplaneMetrics } from '../datapath/dataplane/metrics.ts';
+import { fastPathMetrics } from '../datapath/fast-path/metrics.ts';
 import { clusterMetrics } from '../cluster/enrolment/metrics.ts';
 import { forwardingMetrics } from '../datapath/forwarding/metrics.ts';
 import { gossipMetrics } from '../cluster/gossip/metrics.ts';
@@ -17,6 +18,7 @@ const NOTHING = undefined as never;
 
 export const METRICS: readonly Metric[] = [
   ...dataplaneMetrics(NOTHING),
+  ...fastPathMetrics(NOTHING),
   ...transientDropMetrics(NOTHING),
   ...forwardingMetrics(NOTHING),
   ...networkMetrics(NOTHING),

@@ -11,6 +11,7 @@ import type { DescriptorStore } from '../platform/io/descriptor-store.ts';
 import { openToGroup, socketGroup } from '../platform/io/socket-group.ts';
 import { Metrics } from '../platform/metrics/registry.ts';
 import { Page } from '../inspect/page/page.ts';
+import { controlFastPath } from './fast-path-control.ts';
 import { waitForFirstSync } from './first-sync.ts';
 import { openCluster, readCredentials } from './layers/cluster.ts';
 import { openDatapath } from './layers/datapath.ts';
@@ -35,7 +36,7 @@ export async function startDaemon(
     const group = socketGroup(config.socketGroup);
     const platform = openPlatform({ config, descriptors, features, log });
     const credentials = await readCredentials(platform);
-    const datapath = await openDatapath(platform);
+    const datapath = await openDatapath(platform, credentials.keys.isClosed);
     // The port is bound before other hosts learn of this one. A later conflict would look to them like a crash.
     const metrics = features.add(
       await MetricsListener.open(config.metricsAddr, { metrics: new Metrics(), log }),
@@ -45,6 +46,7 @@ export async function startDaemon(
     const overlay = await openOverlay(cluster, recovered);
     const runtimes = await openRuntimes(overlay, recovered);
     openInspect(runtimes);
+    features.add(await controlFastPath(cluster));
 
     if (recovered.runtimes[0].restored.length > 0)
       await waitForFirstSync(cluster.gossip, cluster.state, overlay.names);
@@ -63,7 +65,7 @@ export async function startDaemon(
 }
 
 function daemonOf(layers: RuntimesLayer): Daemon {
-  const { running, features, failed, dataplane, keyring, cluster, networks, docker } = layers;
+  const { running, features, failed, dataplane, fastPath, keyring, cluster, networks, docker } = layers;
   return {
     failed,
     heartbeatAgeMs: () => dataplane.heartbeatAgeMs(),
@@ -71,6 +73,7 @@ function daemonOf(layers: RuntimesLayer): Daemon {
       startupReport({
         config: running.now,
         dataplane,
+        fastPath: fastPath.status(),
         docker,
         cluster: cluster.info(),
         gossipEncryption: keyring.summary(),

@@ -11,15 +11,26 @@ import type { NamesFeature } from '../overlay/names/feature.ts';
 const WAIT_MAX_MS = 5_000;
 const POLL_MS = 20;
 
-export async function waitForFirstSync(
-  gossip: Pick<Gossip, 'isAlone' | 'otherAddresses'>,
+type Members = Pick<Gossip, 'isAlone' | 'otherAddresses'>;
+
+export function waitForFirstSync(
+  gossip: Members,
   state: Pick<State, 'hasAllRecords'>,
   names: Pick<NamesFeature, 'isOpening'>,
 ): Promise<void> {
-  const deadlineMs = monotonicMs() + WAIT_MAX_MS;
+  return waitUntil(() => hasFirstSync(gossip, state) && !names.isOpening, WAIT_MAX_MS);
+}
+
+/** True if this host has the records of all live hosts, or expects no other host. */
+export function hasFirstSync(gossip: Members, state: Pick<State, 'hasAllRecords'>): boolean {
+  return gossip.isAlone() ? gossip.otherAddresses().length === 0 : state.hasAllRecords();
+}
+
+/** Resolves when the condition holds or the time is over. */
+export async function waitUntil(condition: () => boolean, waitMaxMs: number): Promise<void> {
+  const deadlineMs = monotonicMs() + waitMaxMs;
   for (let isDone = false; !isDone && monotonicMs() < deadlineMs;) {
-    const isSynced = gossip.isAlone() ? gossip.otherAddresses().length === 0 : state.hasAllRecords();
-    isDone = isSynced && !names.isOpening;
+    isDone = condition();
     // The last pause lets the forwarding view process the records.
     await sleep(POLL_MS);
   }

@@ -1,5 +1,6 @@
 /** The interface between `overlayd run` and the started daemon. */
 import type { RunConfig } from '../platform/config/run-config.ts';
+import type { FastPathStatus } from '../datapath/fast-path/schemas.ts';
 import type { ClusterInfo, NewInvitation } from '../cluster/enrolment/schemas.ts';
 import type { GossipEncryption } from '../cluster/keyring/schemas.ts';
 
@@ -27,6 +28,7 @@ export interface StartupReport {
   /** The I/O mode as text, such as "batch (FFI, io_uring, TSO, USO, GRO)". */
   readonly io: string;
   readonly workers: number;
+  readonly fastPath: FastPathStatus;
   /** The cipher implementation as text; undefined without an encrypted network. */
   readonly encryption: string | undefined;
   readonly socket: string;

@@ -3,6 +3,7 @@ import { formatHostPort } from '../platform/config/address.ts';
 import type { StartupNetwork, StartupReport } from './report-schema.ts';
 import { driverLine, quoted } from '../runtimes/docker/command-line.ts';
 import { clusterText } from '../cluster/enrolment/summary.ts';
+import { fastPathText } from '../datapath/fast-path/summary.ts';
 import { renderTable } from '../platform/cli/output.ts';
 
 export function renderReport(report: StartupReport): string {
@@ -15,6 +16,7 @@ export function renderReport(report: StartupReport): string {
     `  encryption  ${encryptionText(report)}`,
     `  data        ${formatHostPort(report.dataPathAddr, report.dataPort)} (UDP, VXLAN)`,
     `  io          ${report.io}, ${report.workers} ${report.workers === 1 ? 'worker' : 'workers'}`,
+    `  fast path   ${fastPathText(report.fastPath)}`,
     ...(report.encryption === undefined ? [] : [`  cipher      ${report.encryption}`]),
     `  seeds       ${report.seeds.length === 0 ? 'none, waiting for other hosts to join' : report.seeds.join(', ')}`,
     `  socket      ${report.socket}`,

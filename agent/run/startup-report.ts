@@ -12,6 +12,7 @@ import type { StartupReport } from './report-schema.ts';
 export interface ReportParts {
   readonly config: RunConfig;
   readonly dataplane: Dataplane;
+  readonly fastPath: StartupReport['fastPath'];
   readonly docker: DockerSide;
   readonly cluster: StartupReport['cluster'];
   readonly gossipEncryption: GossipEncryption;
@@ -20,7 +21,7 @@ export interface ReportParts {
 }
 
 export function startupReport(parts: ReportParts): StartupReport {
-  const { config, dataplane, docker, cluster, gossipEncryption, tapOf } = parts;
+  const { config, dataplane, fastPath, docker, cluster, gossipEncryption, tapOf } = parts;
   const { metricsAddr } = config;
   const isEncrypting = config.networks.some(({ encrypted }) => encrypted);
   return {
@@ -32,6 +33,7 @@ export function startupReport(parts: ReportParts): StartupReport {
     dataPort: config.dataPort,
     io: dataplane.ioDescription,
     workers: config.workers,
+    fastPath,
     encryption: isEncrypting ? dataplane.cipherDescription : undefined,
     socket: config.socket,
     dockerDriver: docker.driver,

@@ -3,6 +3,8 @@
  * iptables chains, and the nftables table.
  */
 import { reasonOf } from '../platform/base/reason.ts';
+import { removeCacheFilter } from '../datapath/fast-path/cache-filters.ts';
+import { isTrialLink } from '../datapath/fast-path/trial.ts';
 import { syncBypassRules } from '../overlay/gateway/bypass-rules.ts';
 import { Firewall } from '../overlay/gateway/firewall.ts';
 import { IsolationTable } from '../overlay/gateway/isolation/table.ts';
@@ -49,8 +51,11 @@ export async function clearKernel(): Promise<string[]> {
   };
   // The rules keep outsiders out of the networks, so they are removed after the routes.
   for (const { name } of taps) await attempt(`the interface ${name}`, () => removeLeftoverTap(name));
-  for (const link of listLinks().filter(isHostEnd))
+  for (const link of listLinks().filter((each) => isHostEnd(each) || isTrialLink(each)))
     await attempt(`the interface ${link.name}`, () => deleteLink(link));
+  // A TAP that the operator created stays.
+  for (const { name, index } of listLinks().filter(({ tap }) => tap !== undefined))
+    await attempt(`the fast path filter of ${name}`, () => removeCacheFilter(index, 'egress'));
   for (const family of [4, 6] as const) {
     await attempt(`the IPv${family} policy routing of overlayd`, () =>
       syncBypassRules(undefined, family, []),

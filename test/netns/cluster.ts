@@ -23,11 +23,11 @@ export interface Cluster {
 }
 
 /**
- * For `DaemonOptions.wrapper`: the capability of the shipped unit that outbound access needs. Under sudo, the checkout may be in a
+ * For `DaemonOptions.wrapper`: the capabilities of the shipped unit that outbound access and the fast path need. Under sudo, the checkout may be in a
  * home directory that is closed to others, and then the daemon also needs the right to read it.
  */
 const CAPABILITIES =
-  statSync(PROGRAM_ROOT).uid === 0 ? '-all,+net_admin' : '-all,+net_admin,+dac_read_search';
+  statSync(PROGRAM_ROOT).uid === 0 ? '-all,+net_admin,+bpf' : '-all,+net_admin,+bpf,+dac_read_search';
 export const RIGHTS = [
   'setpriv',
   `--bounding-set=${CAPABILITIES}`,

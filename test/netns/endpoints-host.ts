@@ -28,7 +28,7 @@ const log = createLog({ level: config.logLevel, format: config.logFormat });
 const descriptors = openDescriptorStore({}, new ServiceManager({}));
 const platform = openPlatform({ config, descriptors, features: new FeatureStack(log), log });
 const credentials = await readCredentials(platform);
-const datapath = await openDatapath(platform);
+const datapath = await openDatapath(platform, credentials.keys.isClosed);
 const recovered = await recoverRuntimes(datapath);
 const { endpoints } = await openOverlay(await openCluster(datapath, credentials), recovered);
 

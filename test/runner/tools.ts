@@ -15,6 +15,7 @@ type Packages = Readonly<Record<string, string>>;
 
 const QUICK_PACKAGES: Packages = {
   ip: 'iproute2',
+  tc: 'iproute2',
   iptables: 'iptables',
   ping: 'iputils-ping',
   sysctl: 'procps',

@@ -6,6 +6,8 @@
  */
 import type { Watchable } from '../../platform/base/signal.ts';
 import type { FastPathMode } from '../../platform/config/run-config.ts';
+import type { Direction } from '../../platform/io/tc.ts';
+import type { FastPathMaps } from './programs/maps.ts';
 
 export interface FastPath {
   /** The mode in use. It is `off` after any refusal. While the daemon runs, it changes only between `local` and `on`. */
@@ -14,26 +16,19 @@ export interface FastPath {
   readonly changed: Watchable;
 }
 
-/** The descriptors of this run's BPF maps. */
-export interface FlowCacheMaps {
-  readonly header: number;
-  readonly entries: number;
-  readonly scratch: number;
-}
-
 /** The tc filters that run the cache programs. */
 export interface CacheFilters {
   /**
    * Attaches a program to an interface. If a filter of an earlier run is attached there, it is replaced only when this run takes
    * over, so `program` must stay open until `forget`. Throws OverlaydError.
    */
-  set(ifindex: number, side: 'ingress' | 'egress', program: number): void;
+  set(ifindex: number, direction: Direction, program: number): void;
   /** Call before the interface is deleted or given up. The filter stays attached. */
   forget(ifindex: number): void;
 }
 
 export interface TunnelParts {
-  readonly maps: FlowCacheMaps;
+  readonly maps: FastPathMaps;
   readonly filters: CacheFilters;
 }
 

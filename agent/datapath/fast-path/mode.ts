@@ -1,4 +1,5 @@
 /** Chooses the mode of the fast path, and finds the reasons against it that are known without asking the kernel. */
+import { OverlaydError } from '../../platform/base/errors.ts';
 import type { FastPathMode, RunConfig } from '../../platform/config/run-config.ts';
 
 /** Why the fast path does less than was asked for. */
@@ -14,8 +15,17 @@ export interface Machine {
   readonly kernelVersion: string;
 }
 
-export function wantedMode(configured: FastPathMode | undefined): FastPathMode {
-  return configured ?? 'off';
+export interface Choice {
+  readonly mode: FastPathMode;
+  readonly reason: string;
+}
+
+/** An open cluster gets no second UDP port unless the operator asks for it, because its firewall rules may name only the first. */
+export function chooseMode(configured: FastPathMode | undefined, isClosedCluster: boolean): Choice {
+  if (configured !== undefined) return { mode: configured, reason: 'as configured' };
+  return isClosedCluster
+    ? { mode: 'on', reason: 'the default in a closed cluster' }
+    : { mode: 'local', reason: 'the default in an open cluster' };
 }
 
 export function knownRefusal(
@@ -23,12 +33,16 @@ export function knownRefusal(
   { arch, kernelVersion }: Machine,
 ): Refusal | undefined {
   // The programs read entries without memory barriers, which is safe only with the memory ordering of x86.
-  if (arch !== 'x64') return { reason: `the fast path does not support ${arch}` };
+  if (arch !== 'x64') return { reason: `${arch} is not supported` };
   // The programs keep their variables in a per-CPU map, so one run must not preempt another.
-  if (/\bPREEMPT_RT\b/.test(kernelVersion))
-    return { reason: 'the fast path does not support real-time kernels (PREEMPT_RT)' };
+  if (/\bPREEMPT_RT\b/.test(kernelVersion)) return { reason: 'kernels with PREEMPT_RT are not supported' };
   if (workers > 1)
-    return { reason: `the fast path needs a single worker, and there are ${workers}`, fix: 'Remove --workers.' };
-  if (io === 'dgram') return { reason: 'the fast path does not work with --io dgram', fix: 'Remove --io.' };
+    return { reason: `it needs a single worker, and there are ${workers}`, fix: 'Remove --workers.' };
+  if (io === 'dgram') return { reason: 'it does not work with --io dgram', fix: 'Remove --io.' };
   return undefined;
+}
+
+export function refusalOf(error: unknown): Refusal {
+  if (!(error instanceof OverlaydError)) throw error;
+  return { reason: error.message, fix: error.hint };
 }

@@ -4,12 +4,14 @@ import type { Route } from '../../platform/api/route.ts';
 import { monotonicMs, wallMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Dataplane } from '../../datapath/dataplane/dataplane.ts';
+import type { FastPathFeature } from '../../datapath/fast-path/feature.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import { captureApi } from './api.ts';
 import type { CapturedFrame } from './schemas.ts';
 
 export interface CaptureOptions {
   readonly dataplane: Pick<Dataplane, 'captures' | 'hostLink'>;
+  readonly fastPath: Pick<FastPathFeature, 'isInherited' | 'takeOver'>;
   /** Lists the networks that this host is attached to. */
   readonly networks: () => readonly { readonly index: number; readonly name: string }[];
   /** Returns a network's name. Throws OverlaydError if the network does not exist. */
@@ -21,7 +23,7 @@ const HOST = 'host';
 export class CaptureFeature implements Feature {
   readonly routes: readonly Route[];
 
-  constructor({ dataplane, networks, nameOf }: CaptureOptions) {
+  constructor({ dataplane, fastPath, networks, nameOf }: CaptureOptions) {
     this.routes = [
       route(captureApi.read, ({ query: { watcher = '', network } }) => {
         const name = network === undefined ? undefined : nameOf(network);
@@ -35,6 +37,8 @@ export class CaptureFeature implements Feature {
           throw new OverlaydError('OVL_CAPTURE_BUSY', 'another capture is already running on this host', {
             hint: 'Stop the other "overlayd capture", wait three seconds and try again.',
           });
+        // The core suspends its own cache entries during a capture, but not those of an earlier run.
+        if (fastPath.isInherited) void fastPath.takeOver();
         const names = new Map(networks().map((each) => [each.index, each.name]));
         names.set(dataplane.hostLink.network, HOST);
         const [now, wall] = [Math.floor(monotonicMs()), wallMs()];

@@ -1,6 +1,7 @@
 /** Schemas of the daemon's status and of the peers, for the API and `-o json`. */
 import { z } from 'zod';
 import { count, countsByName } from '../../platform/api/schema.ts';
+import { fastPathSchema } from '../../datapath/fast-path/schemas.ts';
 import { memberStateSchema } from '../../cluster/gossip/schemas.ts';
 import { lostInterfaceSchema } from '../../runtimes/docker/schemas.ts';
 import { clusterSchema } from '../../cluster/enrolment/schemas.ts';
@@ -46,6 +47,8 @@ export const statusSchema = z.object({
   /** Containers' frames are read and written by io_uring; absent from older daemons. */
   ioUring: z.boolean().optional(),
   workers: z.int(),
+  /** Absent from older daemons. */
+  fastPath: fastPathSchema.optional(),
   /** The cipher implementation that encrypted networks use on this host; absent if there are no such networks. */
   sealing: z.string().optional(),
   /** Other hosts by state; this one is not counted. */

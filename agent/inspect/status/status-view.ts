@@ -17,6 +17,7 @@ export interface StatusParts {
   /** Whether this host is attached to an encrypted network. */
   readonly isEncrypting: () => boolean;
   readonly notReady: () => NotReady | undefined;
+  readonly fastPath: () => NonNullable<Status['fastPath']>;
   readonly cluster: () => NonNullable<Status['cluster']>;
   readonly gossipEncryption: () => GossipEncryption;
   /** This host's own key. */
@@ -46,6 +47,7 @@ export function statusOf(parts: StatusParts, peers: readonly Peer[]): Status {
     io: dataplane.ioDescription.startsWith('dgram') ? 'dgram' : 'batch',
     ioUring: dataplane.hasUring,
     workers: config.workers,
+    fastPath: parts.fastPath(),
     ...(parts.isEncrypting() ? { sealing: dataplane.cipherDescription } : {}),
     peers: countByState(peers),
     ...troublesOf(sortBy(peers, ({ name }) => name)),

@@ -99,6 +99,10 @@ export const CHECKS = {
     'No daemon is running, so the doctor checked the configuration that a daemon would start with.',
     'To check another file, use `--config FILE`.',
   ],
+  'fast-path': [
+    'This note names the mode of the kernel fast path, and the reason for that mode.',
+    'If the kernel or a sandbox refuses the fast path, see its [requirements](fast-path.md#requirements).',
+  ],
   'gossip-port': [
     'Gossip with another host works only over TCP, because UDP is blocked.',
     'Open UDP 7946 (`--gossip-port`) between the hosts, in both directions.',

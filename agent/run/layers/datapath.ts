@@ -1,7 +1,8 @@
-/** Opens the datapath layer: the TAPs, the data port and the workers that run the packet core. */
+/** Opens the datapath layer: the TAPs, the data port, the workers that run the packet core, and the kernel fast path. */
 import type { Dataplane } from '../../datapath/dataplane/dataplane.ts';
 import { openDataplaneFeature } from '../../datapath/dataplane/feature.ts';
 import { FastPathFeature } from '../../datapath/fast-path/feature.ts';
+import { tryFastPath } from '../../datapath/fast-path/trial.ts';
 import { TapFilter } from '../../overlay/networks/tap-filter.ts';
 import { openTapMtus } from '../../cluster/peers/tap-mtus.ts';
 import type { TapMtus } from '../../cluster/peers/tap-mtus.ts';
@@ -15,12 +16,13 @@ export interface DatapathLayer extends PlatformLayer {
   readonly tapMtus: TapMtus;
 }
 
-export async function openDatapath(below: PlatformLayer): Promise<DatapathLayer> {
+export async function openDatapath(below: PlatformLayer, isClosedCluster: boolean): Promise<DatapathLayer> {
   const { config, descriptors, features, fail, log } = below;
   const tapFilter = features.add(new TapFilter(config.dataPort, log));
   const tapMtus = openTapMtus(config, log);
+  const trial = features.add(await tryFastPath(config));
   const options = { ...dataplaneOptions(config, tapMtus), descriptors };
   const { dataplane } = features.add(await openDataplaneFeature(config, options, fail, log));
-  const fastPath = features.add(new FastPathFeature({ config }));
+  const fastPath = features.add(new FastPathFeature({ config, isClosedCluster, trial, dataplane, log }));
   return { ...below, dataplane, fastPath, tapFilter, tapMtus };
 }

@@ -16,7 +16,9 @@ export function openInspect(below: RuntimesLayer): void {
   const { reconciler } = below.forwarding;
   const { definitions, joined } = networks.open;
   const nameOf = (nameOrId: string): string => networks.nameOf(nameOrId);
-  features.add(new CaptureFeature({ dataplane, networks: () => joined.list(), nameOf }));
+  features.add(
+    new CaptureFeature({ dataplane, fastPath: below.fastPath, networks: () => joined.list(), nameOf }),
+  );
   features.add(
     new ExplainFeature({
       self: config.nodeName,
@@ -52,6 +54,7 @@ export function openInspect(below: RuntimesLayer): void {
       networks: () => networks.view.list(),
       isEncrypting: () => joined.list().some(({ encrypted }) => encrypted),
       notReady,
+      fastPath: () => below.fastPath.status(),
       cluster: () => cluster.info(),
       gossipEncryption: () => keyring.summary(),
       identity: () => {

@@ -13,6 +13,7 @@ import { SKB } from '../../../platform/io/bpf.ts';
 import { TC_ACT } from '../../../platform/io/tc.ts';
 import { KEY_FROM_PEER, KEY_ORIGIN, KEY_SIZE, KEY_VNI } from '../layout.ts';
 import { check } from './check.ts';
+import { confirmNeighbour } from './confirm-neighbour.ts';
 import { guardOffload } from './guard-offload.ts';
 import { lookUp } from './look-up.ts';
 import { TUNNEL } from './maps.ts';
@@ -49,7 +50,11 @@ export function cacheProgram(hook: Hook, options: ProgramOptions, asm = new Asse
     rewrite(program);
     output(program, hook === 'tap' ? 'egress' : 'ingress');
   };
-  writeProgram(asm, options, steps, hook === 'vxlan' ? punt : passToNextFilter);
+  writeProgram(asm, options, steps, (program) => {
+    if (hook === 'veth') confirmNeighbour(program);
+    if (hook === 'vxlan') punt(program);
+    else passToNextFilter(program);
+  });
   return asm.assemble();
 }
 

@@ -5,6 +5,34 @@
 
 export const ETHERNET = { size: 14, minFrameSize: 60, macsSize: 12, type: 12 } as const;
 
+export const MAC_SIZE = 6;
+
+/** ARP for IPv4 over Ethernet (RFC 826). */
+export const ARP = {
+  etherType: 0x0806,
+  size: 28,
+  protocol: 2,
+  operation: 6,
+  senderMac: 8,
+  senderIp: 14,
+  targetMac: 18,
+  targetIp: 24,
+  request: 1,
+  reply: 2,
+} as const;
+
+/** A neighbour solicitation, and the advertisement that answers it (RFC 4861 §4.3 and §4.4). The flags are a 16-bit field here. */
+export const SOLICITATION = {
+  protocol: 58,
+  headerSize: 8,
+  checksum: 2,
+  flags: 4,
+  typeAndCode: 135 << 8,
+  replyTypeAndCode: 136 << 8,
+  routerFlag: 0x8000,
+  solicitedFlag: 0x4000,
+} as const;
+
 export const IPV4 = {
   etherType: 0x0800,
   size: 20,

@@ -7,7 +7,7 @@
  */
 import type { Address } from '../../../platform/io/bpf-assembler.ts';
 import { ACTION_SIZE, ENTRY_ACTION, KEY_SIZE } from '../layout.ts';
-import { IPV6, MSS_OPTION, TCP } from './packet-format.ts';
+import { ETHERNET, IPV6, MSS_OPTION, SOLICITATION, TCP } from './packet-format.ts';
 
 /** The context of the frame, a struct __sk_buff. */
 export const FRAME = 'r6';
@@ -47,6 +47,8 @@ export const action = structure(ACTION_SIZE, ENTRY_ACTION);
 export const ipHeader = structure(IPV6.size);
 export const transportHeader = structure(TCP.size);
 export const firstTcpOption = structure(MSS_OPTION.size);
+/** The start of an ARP request or a neighbour solicitation, from its Ethernet header. */
+export const neighbourProbe = structure(ETHERNET.size + IPV6.size + SOLICITATION.headerSize);
 export const tunnelKey = structure(TUNNEL_KEY_AREA_SIZE);
 
 /** u64: the entry's stamp before its key was compared. */

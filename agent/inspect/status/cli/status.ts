@@ -3,6 +3,7 @@ import type { Command } from 'commander';
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import { splitDrops } from '../../../platform/base/harmless-drops.ts';
 import { formatHostPort } from '../../../platform/config/address.ts';
+import { fastPathText } from '../../../datapath/fast-path/summary.ts';
 import { clusterText } from '../../../cluster/enrolment/summary.ts';
 import { NOT_READY } from '../../../cluster/gossip/readiness.ts';
 import type { Status } from '../schemas.ts';
@@ -79,6 +80,12 @@ function ioText({ io, ioUring }: Status): string {
   return ioUring === true ? `${io} with io_uring` : io;
 }
 
+function fastPathLine({ fastPath }: Status): string[] {
+  if (fastPath === undefined) return [];
+  const use = fastPath.mode === 'off' ? '' : `, entries ${fastPath.entries}, frames ${fastPath.frames}`;
+  return [`fast path  ${printable(fastPathText(fastPath))}${use}`];
+}
+
 /** Why the host is not ready. A revoked host has a separate line. */
 function notReadyLine({ ready, notReady }: Status): string[] {
   if (ready || notReady === undefined || notReady === 'revoked') return [];
@@ -141,6 +148,7 @@ function renderStatus(context: CliContext, status: Status, options: ClientOption
     `gossip     ${formatHostPort(status.advertiseAddr, status.gossipPort)}`,
     `encryption ${encryptionText(status.gossipEncryption)}`,
     `data       ${formatHostPort(status.dataPathAddr, status.dataPort)}, ${ioText(status)}, ${workers}`,
+    ...fastPathLine(status),
     `peers      ${peers.join(', ')}`,
     ...downLines(status).map((line) => colour('red', line)),
     ...blockedLines(status).map((line) => colour('red', line)),

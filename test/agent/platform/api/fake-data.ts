@@ -202,6 +202,7 @@ export const STATUS: Status = {
   io: 'batch',
   ioUring: true,
   workers: 1,
+  fastPath: { mode: 'on', wanted: 'on', reason: 'as configured', entries: 12, frames: 48_211 },
   peers: { alive: 1, suspect: 1, dead: 1, left: 0 },
   networks: NETWORKS.map((network) => networkSummarySchema.parse(network)),
   frames: { fromTap: 10, toTap: 20, fromTunnel: 21, toTunnel: 9 },

@@ -126,6 +126,8 @@ const OVERLAY: StartupNetwork = {
   encrypted: false,
 };
 
+const IDLE = { entries: 0, frames: 0 };
+
 void tap.test('the start-up report', async (t) => {
   const report = {
     node: 'host-a',
@@ -136,6 +138,12 @@ void tap.test('the start-up report', async (t) => {
     dataPort: 4789,
     io: 'batch (FFI, TSO, USO, GRO)',
     workers: 2,
+    fastPath: {
+      ...IDLE,
+      mode: 'off',
+      wanted: 'on',
+      reason: 'it needs a single worker, and there are 2',
+    } as const,
     encryption: 'AES-256-GCM by OpenSSL',
     socket: '/run/overlayd/overlayd.sock',
     dockerDriver: { name: 'overlayd', path: '/run/docker/plugins/overlayd.sock' },
@@ -163,6 +171,7 @@ void tap.test('the start-up report', async (t) => {
     ...report,
     encryption: undefined,
     workers: 1,
+    fastPath: { ...IDLE, mode: 'local', wanted: 'local', reason: 'the default in an open cluster' } as const,
     seeds: [],
     dockerDriver: undefined,
     metricsAddr: undefined,

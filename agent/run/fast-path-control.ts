@@ -1,0 +1,57 @@
+/**
+ * Connects the fast path with the layers above it. They know when this run's tables are filled, and whether this host belongs to
+ * a cluster.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { unwatchAll } from '../platform/base/signal.ts';
+import type { Feature } from '../platform/feature/feature.ts';
+import { hasFirstSync, waitUntil } from './first-sync.ts';
+import type { ClusterLayer } from './layers/cluster.ts';
+
+/** The other hosts may all be down. The entries of the earlier run follow no changes, so they must not stay in use for long. */
+const SYNC_WAIT_MAX_MS = 10_000;
+/** The time for the features to turn the records into rows, and for a host that restarted at the same time to fill its tables. */
+const SETTLE_MS = 500;
+
+export type FastPathControlParts = Pick<
+  ClusterLayer,
+  'fastPath' | 'gossip' | 'state' | 'swim' | 'keys' | 'identities'
+>;
+
+/**
+ * Call it when all endpoints of the earlier run are open. The feature must close before the daemon announces its stop, which looks
+ * like `overlayd leave` here.
+ */
+export async function controlFastPath(parts: FastPathControlParts): Promise<Feature> {
+  const { fastPath, gossip, swim, keys, identities } = parts;
+  const followMembership = (): void => {
+    if (keys.isClosed) fastPath.enterClosedCluster();
+    if (identities.revokedSelf() !== undefined) fastPath.suspend('revoked');
+    else fastPath.suspend(swim.self.state === 'left' ? 'left' : undefined);
+  };
+  const stopping = new AbortController();
+  if (fastPath.isInherited) void takeOverAfterSync(parts, stopping.signal);
+  else await fastPath.takeOver();
+  followMembership();
+  const { clusterRecords, members, identities: trust, keys: gossipKeys } = gossip.changed;
+  const unwatch = unwatchAll(
+    ...[clusterRecords, members, trust, gossipKeys].map((source) => source.watch(followMembership)),
+  );
+  return {
+    close: () => {
+      stopping.abort();
+      unwatch();
+      // `leave --forget` stops the daemon before the signals are polled again.
+      followMembership();
+    },
+  };
+}
+
+async function takeOverAfterSync(
+  { fastPath, gossip, state }: FastPathControlParts,
+  stopping: AbortSignal,
+): Promise<void> {
+  await waitUntil(() => stopping.aborted || hasFirstSync(gossip, state), SYNC_WAIT_MAX_MS);
+  await sleep(SETTLE_MS, undefined, { ref: false });
+  if (!stopping.aborted) await fastPath.takeOver();
+}
