@@ -41,6 +41,8 @@ const VERBS: Readonly<Record<string, (context: CliContext) => Promise<Command>>>
   },
   containers: async (context) =>
     (await import('./inspect/listings/cli/containers.ts')).containersCommand(context),
+  attach: async (context) => (await import('./runtimes/attachments/cli.ts')).attachCommand(context),
+  detach: async (context) => (await import('./runtimes/attachments/cli.ts')).detachCommand(context),
   fdb: async (context) => (await import('./overlay/networks/cli/fdb.ts')).fdbCommand(context),
   capture: async (context) => (await import('./inspect/capture/cli.ts')).captureCommand(context),
   explain: async (context) => (await import('./inspect/explain/cli.ts')).explainCommand(context),

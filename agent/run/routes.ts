@@ -3,6 +3,7 @@
  * so the two cannot differ.
  */
 import type { Route, RouteSpec } from '../platform/api/route.ts';
+import { attachmentsApi } from '../runtimes/attachments/api.ts';
 import { captureApi } from '../inspect/capture/api.ts';
 import { mirrorApi } from '../runtimes/docker/mirror/api.ts';
 import { doctorApi } from '../inspect/doctor/api.ts';
@@ -37,6 +38,7 @@ const APIS = [
   doctorApi,
   configApi,
   machinesApi,
+  attachmentsApi,
   captureApi,
   explainApi,
   listingsApi,

@@ -17,6 +17,7 @@ const portSchema = z.object({
   hostIp: z.string().optional(),
   hostPort: z.number(),
   port: z.number(),
+  isHeld: z.boolean().optional(),
 });
 
 /** The fields are described in endpoint.ts. Some of them have older names here, which `rowOf` shows. */

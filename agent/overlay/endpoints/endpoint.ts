@@ -115,6 +115,8 @@ export interface PublishedPort {
   readonly hostPort: number;
   /** The port in the container. */
   readonly port: number;
+  /** The runtime may have bound the host port itself to reserve it, as Podman does. */
+  readonly isHeld?: boolean | undefined;
 }
 
 /** A port to publish: any free port from `hostPort` to `hostPortEnd`, or any free port at all if they are 0. */
@@ -127,6 +129,8 @@ export interface PortRequest {
   readonly ports: readonly PortMapping[];
   /** Different networks provide the container's IPv4 and IPv6 gateways. */
   readonly isSplit?: boolean;
+  /** The endpoint publishes the ports for IPv4 and IPv6, whichever networks provide the container's gateways. */
+  readonly isForBothFamilies?: boolean;
 }
 
 /** `before` is undefined for a new endpoint, and `after` for a removed one. */

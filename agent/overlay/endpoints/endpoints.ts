@@ -1,5 +1,5 @@
 /**
- * The store of this host's endpoints. Runtime adapters (Docker, `services join`) create, attach, update and remove
+ * The store of this host's endpoints. Runtime adapters (Docker, attachments, `services join`) create, attach, update and remove
  * endpoints here. Names, services, ports and routing watch the store.
  *
  * An endpoint is stored before its TAP is created, and deleted after its TAP was removed, so that a crash leaves no TAP
@@ -25,8 +25,8 @@ import type { TapRecovery } from './tap-recovery.ts';
 
 export type NewEndpoint = Omit<Endpoint, 'hasVeth' | 'sinceMs' | 'isRestored'>;
 
-/** What an adapter has stored about an endpoint of the earlier run: a whole shared endpoint, or only the workload. */
-export type RestoredEndpoint = NewEndpoint | Pick<Endpoint, 'id' | 'workload'>;
+/** What an adapter has stored about an endpoint of the earlier run: a whole shared endpoint, or single fields. */
+export type RestoredEndpoint = NewEndpoint | Pick<Endpoint, 'id' | 'workload' | 'netns'>;
 
 export interface AttachRequest extends Pick<Endpoint, 'networkName' | 'dns' | 'hasGatewayDns'> {
   readonly netns: string;
@@ -67,7 +67,7 @@ export class Endpoints implements EndpointSource {
     for (const restored of options.restored ?? []) {
       const { id, workload } = restored;
       const stored = this.get(id);
-      if (stored !== undefined) this.#endpoints.set(id, { ...stored, workload });
+      if (stored !== undefined) this.#endpoints.set(id, { ...stored, ...('link' in restored ? { workload } : restored) });
       else if ('link' in restored && canonicalMac(restored.mac) !== undefined)
         this.#endpoints.set(id, { ...this.#complete(restored), isRestored: true });
     }

@@ -4,10 +4,9 @@
  * (names/helper.ts) opens them. They go into the descriptor store, where the data path looks first. The TAP of a veth
  * endpoint is on this host, and needs neither.
  */
-import { existsSync } from 'node:fs';
 import type { Log } from '../../platform/base/log.ts';
 import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
-import { inNamespace } from '../../platform/io/netns.ts';
+import { inNamespace, namespaceExists } from '../../platform/io/netns.ts';
 import { SocketSource, isHelperAbsent, needsHelper } from '../../platform/io/socket-source.ts';
 import { tapOf } from './endpoint.ts';
 import type { Endpoint } from './endpoint.ts';
@@ -29,7 +28,7 @@ export class TapRecovery {
   /** Call at the start, before the endpoints are restored. The runtime's adapter retries and reports failures. */
   async recoverAll(endpoints: readonly Endpoint[]): Promise<void> {
     for (const endpoint of endpoints) {
-      if (endpoint.netns === undefined || !existsSync(endpoint.netns)) continue;
+      if (endpoint.netns === undefined || !namespaceExists(endpoint.netns)) continue;
       try {
         await this.recover(endpoint);
       } catch (err) {

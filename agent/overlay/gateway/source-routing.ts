@@ -41,6 +41,11 @@ interface Attempt {
 const FIRST_TABLE = 1 << 24;
 const RETRY_SECONDS = 10;
 
+/** The routing table for a container's replies on the network with this VNI. */
+export function sourceTableOf(vni: number): number {
+  return FIRST_TABLE + vni;
+}
+
 export class SourceRouting implements Feature {
   readonly #options: SourceRoutingOptions;
   readonly #sockets: SocketSource;
@@ -122,7 +127,7 @@ export class SourceRouting implements Feature {
     if (definition === undefined) return [];
     return ips.flatMap((ip) => {
       const gateway = gatewayFor(definition, ipFamily(ip), egress.working(network));
-      return gateway === undefined ? [] : { ip, gateway, table: FIRST_TABLE + definition.vni };
+      return gateway === undefined ? [] : { ip, gateway, table: sourceTableOf(definition.vni) };
     });
   }
 

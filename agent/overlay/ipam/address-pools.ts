@@ -262,8 +262,17 @@ export class AddressPools implements Addresses {
   }
 
   findings(): Finding[] {
+    return limited(this.#findings([...this.#pools]));
+  }
+
+  /** The reasons why this host cannot allocate addresses in one network. Throws OverlaydError for an unknown network. */
+  findingsOf(networkId: string): Finding[] {
+    return this.#findings(this.#pools.of(networkId));
+  }
+
+  #findings(pools: readonly NetworkPool[]): Finding[] {
     const alive = new Set(this.#options.alive());
-    return limited([...this.#pools].flatMap((pool) => addressFindings(pool, this.#now(), alive)));
+    return pools.flatMap((pool) => addressFindings(pool, this.#now(), alive));
   }
 
   /** Totals for metrics, by network name, of both families. */

@@ -101,7 +101,7 @@ export class PortsFeature implements Feature {
 
   published(): readonly OpenPort[] {
     return this.publisher.endpoints().flatMap(({ id, network, workload, ips, published }) =>
-      published.map(({ port, ...host }) => ({
+      published.map(({ port, isHeld: _, ...host }) => ({
         network: this.#options.network(network)?.name ?? network,
         endpoint: id,
         ...(workload !== undefined && { container: workload.name }),

@@ -11,8 +11,7 @@ import type { Endpoint, PortMapping } from '../endpoints/endpoint.ts';
 import { close } from '../../platform/io/libc.ts';
 import { lookUpRoute } from '../../platform/io/route-lookup.ts';
 import { SocketSource } from '../../platform/io/socket-source.ts';
-
-const ANY = { 4: '0.0.0.0', 6: '::' } as const;
+import { ALL_ADDRESSES } from './reserve.ts';
 
 export interface GatewayFacts {
   /** Docker has set `no_proxy_6to4`. */
@@ -50,7 +49,7 @@ export function inFamily<T extends { readonly hostIp?: string | undefined }>(
 ): T[] {
   if (family === undefined) return [...ports];
   return ports.flatMap((port) => {
-    if (port.hostIp === undefined) return { ...port, hostIp: ANY[family] };
+    if (port.hostIp === undefined) return { ...port, hostIp: ALL_ADDRESSES[family] };
     return ipFamily(port.hostIp) === family ? port : [];
   });
 }

@@ -10,8 +10,9 @@ import type { PublishedPort } from '../endpoints/endpoint.ts';
 import { hostLinkRoutes } from '../networks/local-routes.ts';
 import { listUnder } from '../../platform/store/state-file.ts';
 import type { StateFormat } from '../../platform/store/state-file.ts';
-import { MESH_PORTS_MAX } from './mesh-ports.ts';
+import { MESH_PORTS_MAX, portKey } from './mesh-ports.ts';
 import type { MeshPort } from './mesh-ports.ts';
+import type { Address } from './proxy.ts';
 
 /** The virtual IPs of all mesh ports. They belong to no network and never leave this host. */
 export const MESH_IPS = { 4: '240.0.0.1', 6: 'fd8e:6f76:6c64::f001' } as const;
@@ -26,6 +27,22 @@ export interface DnatTarget {
   readonly id: string;
   readonly ips: readonly string[];
   readonly published: readonly PublishedPort[];
+  readonly redirects?: readonly Redirect[];
+}
+
+/** Sends the loopback clients of a port that the runtime has bound to a proxy listener on another port. */
+export interface Redirect {
+  readonly published: PublishedPort;
+  readonly to: Address;
+}
+
+/** Marks the ports of the target that a runtime on this host has bound for one of its containers. */
+export function withHeldPorts(target: DnatTarget, held: readonly PublishedPort[]): DnatTarget {
+  const keys = new Set(held.map(({ protocol, hostPort }) => portKey(protocol, hostPort)));
+  const published = target.published.map((port) =>
+    keys.has(portKey(port.protocol, port.hostPort)) ? { ...port, isHeld: true } : port,
+  );
+  return { ...target, published };
 }
 
 const portSchema = z.object({

@@ -5,10 +5,10 @@
  * endpoint's `published`. The listeners (reservations.ts) and the firewall rules (rules.ts) are derived from the stored
  * endpoints and the mesh ports, so they are restored after a failure or restart, and removed with their endpoint.
  */
-import { existsSync } from 'node:fs';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { CoalescedTask, SerialQueue } from '../../platform/base/serial-queue.ts';
+import { namespaceExists } from '../../platform/io/netns.ts';
 import type {
   Endpoint,
   EndpointChange,
@@ -23,7 +23,7 @@ import type { NetworkDefinition } from '../networks/interface.ts';
 import { hasFamily, inFamily, ipv4SourceIn, publishedFamily, withChosenPorts } from './gateway-families.ts';
 import type { GatewayFacts } from './gateway-families.ts';
 import type { Mesh } from './mesh.ts';
-import { MESH_IPS } from './mesh-targets.ts';
+import { MESH_IPS, withHeldPorts } from './mesh-targets.ts';
 import type { DnatTarget } from './mesh-targets.ts';
 import type { ProxySlots } from './proxy.ts';
 import { ProxyThread } from './proxy-thread.ts';
@@ -71,7 +71,7 @@ export class Publisher {
       .filter(
         (endpoint): endpoint is PublishedEndpoint =>
           endpoint.published !== undefined &&
-          (endpoint.isRestored !== true || existsSync(endpoint.netns ?? '')),
+          (endpoint.isRestored !== true || namespaceExists(endpoint.netns ?? '')),
       );
   }
 
@@ -86,7 +86,10 @@ export class Publisher {
     const own = this.endpoints().map(({ id, ips, network, published }) => {
       return { id, ips, published: published.filter((port) => !mesh.isMeshPort(network, port)) };
     });
-    return [...own, ...mesh.targets()];
+    const held = this.endpoints().flatMap(({ network, published }) =>
+      published.filter((port) => port.isHeld === true && mesh.isMeshPort(network, port)),
+    );
+    return [...own, ...mesh.targets().map((target) => withHeldPorts(target, held))];
   }
 
   /** Like `targets`, without the mesh ports that another process has bound here. A DNAT rule would take its clients away. */
@@ -95,7 +98,8 @@ export class Publisher {
     return this.targets().map((target) => {
       const isReserved = (port: PublishedPort): boolean =>
         !meshIds.has(target.id) || this.#reservations.has(target.id, port);
-      return { ...target, published: target.published.filter(isReserved) };
+      const redirects = target.published.flatMap((port) => this.#reservations.redirectsOf(target.id, port));
+      return { ...target, published: target.published.filter(isReserved), redirects };
     });
   }
 
@@ -159,12 +163,14 @@ export class Publisher {
     await this.#queue.run(() => this.#proxy.close());
   }
 
-  async #publish(endpoint: Endpoint, { ports, isSplit = false }: PortRequest): Promise<void> {
+  async #publish(endpoint: Endpoint, request: PortRequest): Promise<void> {
     const { gateway, egress } = this.#options;
+    const { ports, isSplit = false, isForBothFamilies = false } = request;
     const { id, network, netns } = endpoint;
     await gateway.refresh();
     // The container starts anyway, and unpublished.ts explains why its ports are closed.
     if (egress.expected(network).length === 0) return;
+    if (isForBothFamilies) return this.#change(() => this.#open(id, ports, undefined));
     const ipv4Source = netns !== undefined && hasFamily(endpoint, 6) ? await ipv4SourceIn(netns) : undefined;
     await this.#change(() => this.#open(id, ports, { isSplit, ipv4Source }));
   }
@@ -223,15 +229,18 @@ export class Publisher {
     return this.#forwarded !== before;
   }
 
-  /** Reserves and stores the endpoint's ports. If that fails, the endpoint keeps the ports that it had. */
-  async #open(id: string, ports: readonly PortMapping[], facts: Omit<GatewayFacts, 'other'>): Promise<void> {
+  /**
+   * Reserves and stores the endpoint's ports. If that fails, the endpoint keeps the ports that it had. Without `facts`, the
+   * ports are open for both address families.
+   */
+  async #open(id: string, ports: readonly PortMapping[], facts: Omit<GatewayFacts, 'other'> | undefined): Promise<void> {
     const { endpoints, mesh } = this.#options;
     // Containers that are gone may still have reservations for these ports.
     await this.#syncReservations();
     const endpoint = endpoints.get(id);
     if (endpoint === undefined) return;
     const other = this.#otherOf(endpoint);
-    const family = publishedFamily(endpoint, { ...facts, other });
+    const family = facts && publishedFamily(endpoint, { ...facts, other });
     if (endpoint.published !== undefined && endpoint.publishedFamily === family) return;
     // A mesh port is open for both families. It belongs to the network of the IPv4 gateway.
     const portsOf = <T extends PublishedPort>(all: readonly T[], { network }: Endpoint, only?: 4 | 6): T[] =>
@@ -292,8 +301,12 @@ export class Publisher {
     return published;
   }
 
-  #chooseMeshPort(network: string, port: PortMapping): Promise<PublishedPort> {
-    return this.#options.mesh.choose(network, port, (target) => this.#reservations.openIfFree(target));
+  async #chooseMeshPort(network: string, port: PortMapping): Promise<PublishedPort> {
+    const isHeld = port.isHeld === true;
+    const chosen = await this.#options.mesh.choose(network, port, (target) =>
+      this.#reservations.openIfFree(withHeldPorts(target, isHeld ? [port] : [])),
+    );
+    return { ...chosen, ...(isHeld && { isHeld }) };
   }
 
   #meshIds(): Set<string> {

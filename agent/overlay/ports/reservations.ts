@@ -1,9 +1,10 @@
 /** Keeps one reservation (reserve.ts) open for each published port of this host. */
 import { OverlaydError } from '../../platform/base/errors.ts';
+import { ipFamily } from '../../platform/config/address.ts';
 import type { PortMapping, PublishedPort } from '../endpoints/endpoint.ts';
 import type { ProxyThread } from './proxy-thread.ts';
-import type { DnatTarget } from './mesh-targets.ts';
-import { PORT_TAKEN, reserve, tryReserve } from './reserve.ts';
+import type { DnatTarget, Redirect } from './mesh-targets.ts';
+import { ALL_ADDRESSES, PORT_TAKEN, reserve, tryReserve } from './reserve.ts';
 import type { Reservation, ReserveOptions } from './reserve.ts';
 
 export class Reservations {
@@ -53,8 +54,8 @@ export class Reservations {
 
   /** Reserves the target's ports. Returns false if another program or container uses one. Throws OverlaydError. */
   async openIfFree(target: DnatTarget): Promise<boolean> {
-    const mappings = target.published.map(({ protocol, hostPort, port }) => {
-      return { protocol, port, hostPort, hostPortEnd: hostPort };
+    const mappings = target.published.map(({ protocol, hostPort, port, isHeld }) => {
+      return { protocol, port, hostPort, hostPortEnd: hostPort, isHeld };
     });
     try {
       await this.open(target, mappings);
@@ -67,6 +68,11 @@ export class Reservations {
 
   has(id: string, port: PublishedPort): boolean {
     return this.#open.get(keyOf(id, port))?.isOpen() === true;
+  }
+
+  redirectsOf(id: string, published: PublishedPort): Redirect[] {
+    const { redirectedTo = [] } = this.#open.get(keyOf(id, published)) ?? {};
+    return redirectedTo.map((to) => ({ published, to }));
   }
 
   /** Releases the ports that the targets do not list, and tries to reserve the missing ones. Never rejects. */
@@ -103,16 +109,21 @@ export class Reservations {
     return { ips, proxy: this.#proxy, isTaken: (port) => this.#isTaken(port) };
   }
 
-  /** Detects conflicts between SCTP ports. They have no listener, so the kernel cannot report a conflict. */
-  #isTaken({ protocol, hostPort, hostIp }: PublishedPort): boolean {
-    if (protocol !== 'sctp') return false;
-    return [...this.#open.values()].some(
-      ({ published: other }) =>
-        other.protocol === protocol &&
-        other.hostPort === hostPort &&
-        (hostIp === undefined || other.hostIp === undefined || hostIp === other.hostIp),
-    );
+  /** Detects the conflicts that the kernel cannot report: SCTP ports have no listener, and held ports may have none. */
+  #isTaken(port: PublishedPort): boolean {
+    for (const { published: other, isOpen } of this.#open.values()) {
+      if (other.hostPort !== port.hostPort || other.protocol !== port.protocol) continue;
+      const mayLackListener = port.protocol === 'sctp' || port.isHeld === true || other.isHeld === true;
+      if (mayLackListener && isOpen() && (covers(port, other) || covers(other, port))) return true;
+    }
+    return false;
   }
+}
+
+/** Whether `wide` is open on the host addresses of `narrow`. */
+function covers({ hostIp: wide }: PublishedPort, { hostIp: narrow }: PublishedPort): boolean {
+  if (wide === undefined || wide === narrow) return true;
+  return narrow !== undefined && wide === ALL_ADDRESSES[ipFamily(narrow)];
 }
 
 /** Extracts the target's ID from a key that `keyOf` has built. */

@@ -1,16 +1,20 @@
 /**
  * Reserves a host port for a container by binding a proxy listener on each host address. Errors use the wording of
  * Docker's own ("Bind for … failed"), which users already know.
+ *
+ * Podman binds a host port itself and never accepts on it. DNAT takes external clients away from that socket, and a rule
+ * redirects loopback clients to a proxy listener on another port (rules.ts).
  */
 import { randomInt } from 'node:crypto';
-import { formatHostPort } from '../../platform/config/address.ts';
+import { formatHostPort, ipFamily, ipKind } from '../../platform/config/address.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { PortMapping, PublishedPort } from '../endpoints/endpoint.ts';
 import type { Address, Listener } from './proxy.ts';
 import type { ProxyThread } from './proxy-thread.ts';
 
 export const PORT_TAKEN = 'OVL_PORT_TAKEN';
-const ALL = ['0.0.0.0', '::'] as const;
+export const ALL_ADDRESSES = { 4: '0.0.0.0', 6: '::' } as const;
+const LOOPBACK = { 4: '127.0.0.1', 6: '::1' } as const;
 /** A random port that is free for IPv4 may be in use for IPv6, so several are tried. */
 export const RANDOM_PORT_ATTEMPTS = 20;
 /** The dynamic port range of RFC 6335. The upper bound is exclusive. */
@@ -27,7 +31,9 @@ function fakeListener({ port }: Address): Listener {
 
 export interface Reservation {
   readonly published: PublishedPort;
-  isOpen(): boolean;
+  /** The listeners for loopback clients, if the runtime has bound the port. */
+  readonly redirectedTo: readonly Address[];
+  readonly isOpen: () => boolean;
   close(): Promise<void>;
 }
 
@@ -41,13 +47,13 @@ export interface ReserveOptions {
 
 /** Reserves the first free port of the mapping's range, or a random port if it has none. Throws OverlaydError. */
 export async function reserve(mapping: PortMapping, options: ReserveOptions): Promise<Reservation> {
-  const { protocol, port, hostIp, hostPort: first, hostPortEnd: last } = mapping;
+  const { protocol, port, hostIp, hostPort: first, hostPortEnd: last, isHeld } = mapping;
   const candidates =
     first === 0
       ? Array.from({ length: RANDOM_PORT_ATTEMPTS }, () => 0)
       : Array.from({ length: last - first + 1 }, (_, i) => first + i);
   for (const hostPort of candidates) {
-    const published = { protocol, port, hostPort, ...(hostIp !== undefined && { hostIp }) };
+    const published = { protocol, port, hostPort, ...(hostIp !== undefined && { hostIp }), ...(isHeld === true && first !== 0 && { isHeld }) };
     const reserved = await tryReserve(published, options);
     if (reserved !== undefined) return reserved;
   }
@@ -55,7 +61,7 @@ export async function reserve(mapping: PortMapping, options: ReserveOptions): Pr
 }
 
 export function portTaken({ hostIp, hostPort }: Pick<PortMapping, 'hostIp' | 'hostPort'>): OverlaydError {
-  const address = formatHostPort(hostIp ?? ALL[0], hostPort);
+  const address = formatHostPort(hostIp ?? ALL_ADDRESSES[4], hostPort);
   return new OverlaydError(PORT_TAKEN, `Bind for ${address} failed: port is already allocated`);
 }
 
@@ -64,19 +70,32 @@ export async function tryReserve(
   published: PublishedPort,
   { ips, proxy, isTaken }: ReserveOptions,
 ): Promise<Reservation | undefined> {
-  const { protocol, port, hostIp } = published;
+  const { protocol, port, hostIp, isHeld = false } = published;
   let { hostPort } = published;
   const listeners: Listener[] = [];
+  const redirectedTo: Address[] = [];
+  const listen = async (at: Address, targetPort = port): Promise<number> => {
+    const listener =
+      protocol === 'sctp' ? fakeListener(at) : await proxy.listen(protocol, at, { ips, port: targetPort });
+    listeners.push(listener);
+    return listener.port;
+  };
+  const redirect = async (ip: string): Promise<void> => {
+    if (!['unspecified', 'loopback'].includes(ipKind(ip))) return;
+    const loopback = LOOPBACK[ipFamily(ip)];
+    redirectedTo.push({ ip: loopback, port: await listen({ ip: loopback, port: 0 }, port || hostPort) });
+  };
   const close = async (): Promise<void> => {
     for (const listener of listeners) await listener.close();
   };
-  for (const ip of hostIp === undefined ? ALL : [hostIp]) {
+  for (const ip of hostIp === undefined ? Object.values(ALL_ADDRESSES) : [hostIp]) {
     try {
-      const at = { ip, port: hostPort };
-      const listener =
-        protocol === 'sctp' ? fakeListener(at) : await proxy.listen(protocol, at, { ips, port });
-      listeners.push(listener);
-      hostPort = listener.port;
+      hostPort = await listen({ ip, port: hostPort }).catch(async (error: NodeJS.ErrnoException) => {
+        // Without CAP_NET_BIND_SERVICE, the kernel reports the missing permission instead of the runtime's socket.
+        if (!isHeld || !['EADDRINUSE', 'EACCES'].includes(error.code ?? '')) throw error;
+        await redirect(ip);
+        return hostPort;
+      });
     } catch (error) {
       const { code = '' } = error as NodeJS.ErrnoException;
       // The host has no IPv6.
@@ -88,7 +107,7 @@ export async function tryReserve(
   }
   const reserved = { ...published, hostPort };
   const isOpen = (): boolean => listeners.every((listener) => listener.isOpen());
-  if (!isTaken(reserved)) return { published: reserved, isOpen, close };
+  if (!isTaken(reserved)) return { published: reserved, redirectedTo, isOpen, close };
   await close();
   return undefined;
 }

@@ -8,7 +8,7 @@ import { HOST_LINK } from '../../platform/config/defaults.ts';
 import type { PublishedPort } from '../endpoints/endpoint.ts';
 import type { Chain } from '../gateway/chains.ts';
 import { MESH_IPS } from './mesh-targets.ts';
-import type { DnatTarget } from './mesh-targets.ts';
+import type { DnatTarget, Redirect } from './mesh-targets.ts';
 
 const LOOPBACK = { 4: '127.0.0.0/8', 6: '::1/128' } as const;
 const HOST_BITS = { 4: 32, 6: 128 } as const;
@@ -27,7 +27,8 @@ export function portChains(
     const ip = ips.find((each) => ipFamily(each) === family);
     return ip === undefined ? [] : published.flatMap((port) => ruleFor(family, ip, port));
   });
-  if (rules.length === 0) return [];
+  const redirects = targets.flatMap((target) => target.redirects ?? []).filter(({ to }) => ipFamily(to.ip) === family).map(redirectRule);
+  if (rules.length + redirects.length === 0) return [];
   // MASQUERADE would use the host link's address, which is the same on all hosts. A backend on another host needs a
   // unique source address to reply to the right ingress host.
   const isMesh = ipFamily(source) === family && targets.some(({ ips }) => ips.includes(MESH_IPS[family]));
@@ -45,7 +46,7 @@ export function portChains(
       hook: 'OUTPUT',
       // The kernel does not route packets with a loopback source to another interface, so the proxy handles these
       // clients.
-      rules: [`-d ${LOOPBACK[family]} -j RETURN`, '-m addrtype ! --dst-type LOCAL -j RETURN', ...rules],
+      rules: [...redirects, `-d ${LOOPBACK[family]} -j RETURN`, '-m addrtype ! --dst-type LOCAL -j RETURN', ...rules],
     },
     {
       table: 'nat',
@@ -71,4 +72,11 @@ function ruleFor(family: 4 | 6, ip: string, published: PublishedPort): string[] 
   const to = isAny ? '' : `-d ${hostIp}/${HOST_BITS[family]} `;
   const target = port === 0 ? ip : formatHostPort(ip, port);
   return [`${to}-p ${protocol} -m ${protocol} --dport ${hostPort} -j DNAT --to-destination ${target}`];
+}
+
+function redirectRule({ published: { protocol, hostIp, hostPort }, to }: Redirect): string {
+  const family = ipFamily(to.ip);
+  const isOneAddress = hostIp !== undefined && ipKind(hostIp) === 'loopback';
+  const destination = isOneAddress ? `${hostIp}/${HOST_BITS[family]}` : LOOPBACK[family];
+  return `-d ${destination} -p ${protocol} -m ${protocol} --dport ${hostPort} -j DNAT --to-destination ${formatHostPort(to.ip, to.port)}`;
 }

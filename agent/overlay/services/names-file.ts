@@ -3,13 +3,11 @@
  * ignored after a reboot: no connection has survived, and the other hosts may have rebooted too.
  */
 import { z } from 'zod';
+import { bootId } from '../../platform/base/boot-id.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { portsSchema, roleSchema, textsSchema } from '../networks/description-schemas.ts';
-import { readIfAny } from '../../platform/store/disk.ts';
 import { StateFile } from '../../platform/store/state-file.ts';
 import type { StateFormat } from '../../platform/store/state-file.ts';
-
-const BOOT_ID = '/proc/sys/kernel/random/boot_id';
 
 const endpointSchema = z.object({
   owner: z.string(),
@@ -57,7 +55,7 @@ export class NamesFile {
   readonly #file: StateFile<Content>;
   readonly #boot: string;
 
-  constructor(stateDir: string, log: Pick<Log, 'warn'>, boot = readIfAny(BOOT_ID)?.trim() ?? '') {
+  constructor(stateDir: string, log: Pick<Log, 'warn'>, boot = bootId()) {
     this.#file = new StateFile(stateDir, NAMES_FILE, log);
     this.#boot = boot;
     const stored = this.#file.read();

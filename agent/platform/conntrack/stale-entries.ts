@@ -15,6 +15,9 @@ import type { DnatRule, NatRule, RedirectRule, SnatRule } from './nat-rule.ts';
 
 export type IsStale = (entry: ConntrackEntry) => boolean;
 
+/** The `hostIp` of a rule that matches all IPv4 loopback addresses. */
+const LOOPBACK_NETWORK = '127.0.0.0';
+
 /** The addresses and routes of this host after the change. */
 export interface HostView {
   readonly addresses: ReadonlySet<string>;
@@ -107,12 +110,16 @@ function dnatLookup(
   for (const rule of rules)
     if (rule.kind === 'dnat') byPort.set(rule.hostPort, [...(byPort.get(rule.hostPort) ?? []), rule]);
   return (protocol, { destination, destinationPort }) => {
-    if (!addresses.has(destination) || destination === '::1' || destination.startsWith('127.'))
-      return undefined;
-    return byPort
-      .get(destinationPort)
-      ?.find((rule) => rule.protocol === protocol && (rule.hostIp ?? destination) === destination);
+    const isToLoopback = isLoopback(destination);
+    if (!isToLoopback && !addresses.has(destination)) return undefined;
+    const matches = ({ hostIp }: DnatRule): boolean =>
+      hostIp === destination || hostIp === (isToLoopback ? LOOPBACK_NETWORK : undefined);
+    return byPort.get(destinationPort)?.find((rule) => rule.protocol === protocol && matches(rule));
   };
+}
+
+function isLoopback(ip: string): boolean {
+  return ip === '::1' || ip.startsWith('127.');
 }
 
 /** Returns a function that finds the rule for an entry. These rules see the destination after DNAT. */

@@ -5,7 +5,7 @@
  * created that would inherit it. Workers and Node's own threads are not affected. A child process that opens descriptors and passes them back would cost
  * one process per call and gain nothing.
  */
-import { readlinkSync } from 'node:fs';
+import { readlinkSync, statSync } from 'node:fs';
 import { OverlaydError } from '../base/errors.ts';
 import * as libc from './libc.ts';
 import { holdsCapability, missingCapability, systemError } from './system-error.ts';
@@ -45,6 +45,19 @@ export function inNamespaceOf<T>(there: number, path: string, use: () => T): T {
 /** Whether the descriptor refers to this thread's current namespace. */
 export function isOwnNamespace(namespace: number): boolean {
   return readlinkSync(`/proc/thread-self/fd/${namespace}`) === readlinkSync(OWN);
+}
+
+/**
+ * Whether the path of a namespace exists. Unlike `existsSync`, it is also true for /proc/PID/ns/net of a process with more
+ * capabilities than this one, because the kernel then refuses to follow the link.
+ */
+export function namespaceExists(path: string): boolean {
+  try {
+    statSync(path);
+    return true;
+  } catch (error) {
+    return path.startsWith('/proc/') && (error as NodeJS.ErrnoException).code === 'EACCES';
+  }
 }
 
 function openNamespace(path: string): number {

@@ -18,6 +18,11 @@ const BORROWED_ALIAS = 'used by overlayd';
 /** The host link, and a container's TAP before Docker moves it. */
 const RESERVED_NAME = /^(overlayd0|ovl[0-9a-f]{12})$/;
 
+/** The alias of the interface that a container gets for the endpoint with this TAP. */
+export function endpointAlias(tap: string): string {
+  return `${OWN_ALIAS_PREFIX}${tap}`;
+}
+
 /** True if overlayd created the interface. */
 export function isOwnTap({ name, tap, alias, queueLength }: Link): boolean {
   if (tap === undefined) return false;

@@ -1,4 +1,7 @@
 /** Opens the runtimes layer: the adapters that turn containers and machines into endpoints. */
+import { AttachmentsFeature } from '../../runtimes/attachments/feature.ts';
+import { openAttachmentsRuntime } from '../../runtimes/attachments/runtime.ts';
+import type { AttachmentsRuntime } from '../../runtimes/attachments/runtime.ts';
 import { openDocker } from '../../runtimes/docker/docker.ts';
 import type { DockerSide } from '../../runtimes/docker/docker.ts';
 import { openDockerRuntime } from '../../runtimes/docker/runtime.ts';
@@ -12,7 +15,7 @@ import type { DatapathLayer } from './datapath.ts';
 import type { OverlayLayer, RecoveredEndpoints } from './overlay.ts';
 
 export interface RecoveredRuntimes extends RecoveredEndpoints {
-  readonly runtimes: readonly [DockerRuntime, ManualRuntime];
+  readonly runtimes: readonly [DockerRuntime, ManualRuntime, AttachmentsRuntime];
 }
 
 export interface RuntimesLayer extends OverlayLayer {
@@ -28,9 +31,10 @@ export async function recoverRuntimes(below: DatapathLayer): Promise<RecoveredRu
   const journal = features.add(new EndpointJournal(config.stateDir));
   const docker = features.add(openDockerRuntime(config, journal, log));
   const manual = openManualRuntime(config.stateDir, log);
+  const attachments = features.add(openAttachmentsRuntime(config.stateDir, journal, log));
   const tapRecovery = features.add(new TapRecovery({ descriptors, workers: config.workers, log }));
   await tapRecovery.recoverAll(journal.restored);
-  return { journal, tapRecovery, runtimes: [docker, manual], runtimeNetworks: docker.store };
+  return { journal, tapRecovery, runtimes: [docker, manual, attachments], runtimeNetworks: docker.store };
 }
 
 export async function openRuntimes(
@@ -40,7 +44,7 @@ export async function openRuntimes(
   const { config, running, features, log, keys, cluster } = below;
   const { networks, endpoints, addresses, isolation, services, gateway } = below;
   const { joined, local } = networks.open;
-  const [dockerRuntime, manualRuntime] = recovered.runtimes;
+  const [dockerRuntime, manualRuntime, attachmentsRuntime] = recovered.runtimes;
   const machines = new Machines({
     self: config.nodeName,
     runtime: manualRuntime,
@@ -65,6 +69,10 @@ export async function openRuntimes(
       log,
     }),
   );
+  const attachments = features.add(
+    new AttachmentsFeature({ runtime: attachmentsRuntime, endpoints, addresses, networks: local, log }),
+  );
+  await attachments.start();
   features.add({ routes: [...networks.routesWith(docker.mirror), ...machineRoutes(machines)] });
   recovered.tapRecovery.closeUnused(endpoints.list());
   return { ...below, docker };

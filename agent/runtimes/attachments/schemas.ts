@@ -7,7 +7,8 @@ const NAME_MAX_CHARS = 253;
 const PATH_MAX_CHARS = 1_024;
 const PORTS_MAX = 4_096;
 
-const nameSchema = z.string().min(1).max(NAME_MAX_CHARS);
+const textSchema = z.string().regex(/^\P{Cc}+$/u, 'must not be empty or contain control characters');
+const nameSchema = textSchema.max(NAME_MAX_CHARS);
 const portNumberSchema = z.int().min(1).max(65_535);
 
 const portSchema = z.strictObject({
@@ -38,9 +39,9 @@ export const attachRequestSchema = z.strictObject({
     .regex(/^[a-z][a-z0-9-]{0,31}$/, 'use lower-case letters, digits and dashes')
     .describe('The caller, such as cni or netavark'),
   network: nameSchema.describe('Name or ID of the network'),
-  container: nameSchema.describe("The runtime's ID of the container"),
-  interface: z.string().describe('Name of the interface in the namespace'),
-  netns: z.string().min(1).max(PATH_MAX_CHARS).describe('Path of the network namespace'),
+  container: textSchema.max(PATH_MAX_CHARS).describe("The runtime's ID of the container"),
+  interface: textSchema.describe('Name of the interface in the namespace'),
+  netns: textSchema.max(PATH_MAX_CHARS).describe('Path of the network namespace'),
   ...descriptionSchema.shape,
   ips: z.array(z.string()).max(2).optional().describe('Fixed addresses, at most one of each family'),
   mac: z.string().optional(),

@@ -1,0 +1,178 @@
+/**
+ * The steps that create and remove one attachment. The caller serializes the operations on each ID.
+ *
+ * Each step leaves a state that the next run can clean up after `kill -9`. Addresses without an endpoint are released at
+ * the start. The endpoint is stored before its interface exists, and has the path of the namespace before the interface
+ * moves there. The record comes last (records.ts).
+ */
+import { randomInt } from 'node:crypto';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { Log } from '../../platform/base/log.ts';
+import { ipFamily } from '../../platform/config/address.ts';
+import type { RemoteInterfaces } from '../../platform/io/remote-interfaces.ts';
+import type { Endpoint } from '../../overlay/endpoints/endpoint.ts';
+import type { Endpoints } from '../../overlay/endpoints/endpoints.ts';
+import type { AddressPools } from '../../overlay/ipam/address-pools.ts';
+import { subnetOf } from '../../overlay/networks/host-gateway.ts';
+import type { NetworkDefinition } from '../../overlay/networks/interface.ts';
+import { wantedText } from '../../overlay/ports/wanted-text.ts';
+import { macFor } from '../docker/driver/docker-endpoints.ts';
+import { checkNameIsFree, configureInterface, ipOf } from './container-interface.ts';
+import type { AttachmentRecord } from './records.ts';
+import { defaultName } from './request.ts';
+import { RUNTIME, workloadOf } from './runtime.ts';
+import type { AttachmentsRuntime } from './runtime.ts';
+import type { AttachRequest, AttachmentPort } from './schemas.ts';
+
+export interface AttacherOptions {
+  readonly runtime: AttachmentsRuntime;
+  readonly endpoints: Endpoints;
+  readonly addresses: Pick<AddressPools, 'request' | 'release' | 'name'>;
+  readonly log: Log;
+}
+
+/** A validated request with the values that follow from it. */
+interface Plan {
+  readonly id: string;
+  readonly name: string;
+  readonly request: AttachRequest;
+  readonly network: NetworkDefinition;
+}
+
+export class Attacher {
+  readonly #options: AttacherOptions;
+
+  constructor(options: AttacherOptions) {
+    this.#options = options;
+  }
+
+  /** Replaces an attachment with the same ID. Rejects with OverlaydError, and then leaves nothing of the new attachment. */
+  add(id: string, request: AttachRequest, network: NetworkDefinition): Promise<AttachmentRecord> {
+    const { runtime, endpoints, log } = this.#options;
+    const plan = { id, request, network, name: request.name ?? defaultName(request.container) };
+    return runtime.namespaces.with(request.netns, async (interfaces) => {
+      checkNameIsFree(interfaces, request, endpoints.get(id));
+      await this.remove(id);
+      try {
+        const record = await this.#attach(plan, interfaces);
+        runtime.records.put(record);
+        return record;
+      } catch (error) {
+        await this.remove(id).catch((err: unknown) =>
+          log.warn({ err, container: plan.name }, 'a failed attachment could not be removed; retrying'),
+        );
+        throw error;
+      }
+    });
+  }
+
+  /** Does nothing for an unknown ID. Rejects with OverlaydError. */
+  async remove(id: string): Promise<void> {
+    const { runtime, endpoints } = this.#options;
+    const { netns, published } = endpoints.get(id) ?? {};
+    runtime.records.delete(id);
+    await endpoints.remove(id);
+    if (published !== undefined) await this.#handOverPorts(netns);
+  }
+
+  async #attach(plan: Plan, interfaces: RemoteInterfaces): Promise<AttachmentRecord> {
+    const { endpoints } = this.#options;
+    const { id, name, request, network } = plan;
+    const { runtime, container, netns, aliases = [], service, health = 'running', ports = [] } = request;
+    const cidrs = await this.#allocate(plan);
+    const endpoint = await this.#createEndpoint(plan, cidrs.map(ipOf));
+    const config = await endpoints.attach(id, { netns, hasGatewayDns: true });
+    const record: AttachmentRecord = {
+      id,
+      runtime,
+      network: network.name,
+      container,
+      interface: request.interface,
+      netns,
+      name,
+      aliases,
+      service,
+      health,
+      mac: endpoint.mac,
+      mtu: config.mtu ?? network.mtu,
+      addresses: cidrs.map((cidr) => ({ cidr, gateway: config.gateways[ipFamily(ipOf(cidr))] })),
+      routes: [...config.routes],
+      dns: { servers: [...config.dnsServers] },
+      ports,
+    };
+    configureInterface(interfaces, endpoint, record, network.vni);
+    await this.#publish(record);
+    await endpoints.update(id, { workload: workloadOf(record) });
+    return record;
+  }
+
+  /** Returns one address with its prefix length for each subnet. A container gets the address that its name had before. */
+  async #allocate({ name, network, request: { ips = [] } }: Plan): Promise<string[]> {
+    const { addresses } = this.#options;
+    const fixed = (family: 4 | 6): string | undefined => ips.find((ip) => ipFamily(ip) === family);
+    const families = ([4, 6] as const).filter((family) => subnetOf(network, family) ?? fixed(family));
+    const cidrs: string[] = [];
+    try {
+      // For a network without any subnet, the request for IPv4 fails with the explanation.
+      for (const family of families.length > 0 ? families : ([4] as const)) {
+        const address = fixed(family);
+        const wanted = address === undefined ? { askers: [name] } : { address };
+        cidrs.push(await addresses.request(network.id, { family, ...wanted }));
+      }
+    } catch (error) {
+      await this.#release(network, cidrs);
+      throw error;
+    }
+    addresses.name(
+      network.id,
+      cidrs.map((cidr) => ({ name, ip: ipOf(cidr) })),
+    );
+    return cidrs;
+  }
+
+  async #release(network: NetworkDefinition, ips: readonly string[]): Promise<void> {
+    for (const ip of ips) await this.#options.addresses.release(network.id, ip);
+  }
+
+  /** The endpoint takes over the addresses. They are released if this rejects. */
+  async #createEndpoint({ id, request, network }: Plan, ips: readonly string[]): Promise<Endpoint> {
+    const { endpoints } = this.#options;
+    const mac = request.mac ?? macFor(ips, randomInt(2 ** 32));
+    if (endpoints.list().some((other) => other.network === network.id && other.mac === mac)) {
+      await this.#release(network, ips);
+      const message = `MAC ${mac} is in use on network "${network.name}"`;
+      throw new OverlaydError('OVL_ENDPOINT_EXISTS', message, { hint: 'Choose another MAC.' });
+    }
+    const link = { tap: `ovl${id.slice(0, 12)}` };
+    return endpoints.create({ id, runtime: RUNTIME, network: network.id, link, mac, ips, claimed: ips });
+  }
+
+  /** Podman repeats a container's ports for each of its networks, so those that another network publishes are skipped. */
+  async #publish({ id, netns, ports }: AttachmentRecord): Promise<void> {
+    const { endpoints } = this.#options;
+    const others = endpoints.list().filter((other) => other.netns === netns && other.id !== id);
+    const taken = new Set(others.flatMap(({ published = [] }) => published.map(portKey)));
+    const mappings = ports
+      .filter((port) => !taken.has(portKey(port)))
+      .map((port) => ({ ...port, hostPortEnd: port.hostPort }));
+    if (mappings.length === 0) return;
+    const portRequest = { ports: mappings, isForBothFamilies: true };
+    await endpoints.update(id, { wantedPorts: wantedText(mappings), portRequest });
+  }
+
+  /** Publishes the ports of a removed attachment through another network of the same container. Never rejects. */
+  async #handOverPorts(netns: string | undefined): Promise<void> {
+    const { runtime, endpoints, log } = this.#options;
+    for (const record of runtime.records.list()) {
+      const isCandidate = record.netns === netns && endpoints.isOpen(record.id);
+      if (!isCandidate || endpoints.get(record.id)?.published !== undefined) continue;
+      await this.#publish(record).catch((err: unknown) =>
+        log.warn({ err, container: record.name }, 'published ports could not be moved to another network'),
+      );
+    }
+  }
+}
+
+function portKey({ protocol, hostIp = '', hostPort, port }: AttachmentPort): string {
+  return `${protocol} ${hostIp} ${hostPort} ${port}`;
+}

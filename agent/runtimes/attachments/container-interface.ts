@@ -1,0 +1,101 @@
+/** Moves the interface of an endpoint into a container's network namespace, configures it there, and inspects it later. */
+import { OverlaydError } from '../../platform/base/errors.ts';
+import { ipFamily } from '../../platform/config/address.ts';
+import { readLink } from '../../platform/io/links.ts';
+import type { RemoteInterfaces, RemoteLink } from '../../platform/io/remote-interfaces.ts';
+import { setSourceRoute } from '../../platform/io/source-route.ts';
+import { netlinkError } from '../../platform/io/system-error.ts';
+import { endpointAlias } from '../../platform/io/tap-ownership.ts';
+import { containerInterfaceOf, tapOf } from '../../overlay/endpoints/endpoint.ts';
+import type { Endpoint } from '../../overlay/endpoints/endpoint.ts';
+import { sourceTableOf } from '../../overlay/gateway/source-routing.ts';
+import type { AttachmentRecord } from './records.ts';
+
+const DEFAULT_ROUTES = { 4: '0.0.0.0/0', 6: '::/0' } as const;
+/**
+ * The metric of the routes of a container's first interface; further interfaces get the next free ones. Bridge networks use
+ * 0 (CNI) or 100 (Podman), so they keep the default route whichever network is connected first.
+ */
+const FIRST_METRIC = 200;
+const LOOPBACK = 'lo';
+
+/** Finds the endpoint's interface by its alias, which stays when the container renames the interface. */
+export function findInterface(interfaces: RemoteInterfaces, endpoint: Endpoint): RemoteLink | undefined {
+  const alias = endpointAlias(tapOf(endpoint)!);
+  return interfaces.list().find((link) => link.alias === alias);
+}
+
+/** Throws OverlaydError if an interface other than that of `replaced` has the name. */
+export function checkNameIsFree(
+  interfaces: RemoteInterfaces,
+  { interface: name, netns }: Pick<AttachmentRecord, 'interface' | 'netns'>,
+  replaced: Endpoint | undefined,
+): void {
+  const other = interfaces.list().find((link) => link.name === name);
+  if (other === undefined || other.index === (replaced && findInterface(interfaces, replaced))?.index) return;
+  throw new OverlaydError('OVL_ENDPOINT_EXISTS', `${netns} already has an interface ${name}`, {
+    hint: 'Choose another interface name.',
+  });
+}
+
+/** Throws OverlaydError. The caller then removes the endpoint, which deletes the interface with its addresses and routes. */
+export function configureInterface(
+  interfaces: RemoteInterfaces,
+  endpoint: Endpoint,
+  record: AttachmentRecord,
+  vni: number,
+): void {
+  const onHost = readLink(containerInterfaceOf(endpoint)!);
+  if (onHost !== undefined) interfaces.moveIn(onHost);
+  const link = findInterface(interfaces, endpoint);
+  if (link === undefined) throw missingInterface(record);
+  interfaces.rename(link, record.interface);
+  const others = interfaces.list().filter(({ index }) => index !== link.index);
+  for (const each of [link, ...others.filter(({ name }) => name === LOOPBACK)]) interfaces.setUp(each);
+  for (const { cidr } of record.addresses) interfaces.addAddress(link, cidr);
+  for (const to of record.routes) interfaces.addRoute(link, { to }, FIRST_METRIC);
+  // Another driver may take the default route, also later. Replies to external clients must still leave through this interface.
+  const needsSourceRoutes =
+    record.ports.length > 0 || others.some(({ name, isUp }) => isUp && name !== LOOPBACK);
+  for (const { cidr, gateway } of record.addresses) {
+    if (gateway === undefined) continue;
+    interfaces.addRoute(link, { to: DEFAULT_ROUTES[ipFamily(gateway)], via: gateway }, FIRST_METRIC);
+    if (!needsSourceRoutes) continue;
+    const error = setSourceRoute(interfaces.netlink, { ip: ipOf(cidr), gateway, table: sourceTableOf(vni) });
+    if (error !== undefined) throw netlinkError('OVL_SOURCE_ROUTE', `cannot add a route for ${cidr}`, error);
+  }
+}
+
+/** Throws OverlaydError unless the interface is up, and has its name and its addresses. */
+export function checkInterface(
+  interfaces: RemoteInterfaces,
+  endpoint: Endpoint,
+  record: AttachmentRecord,
+): void {
+  const link = findInterface(interfaces, endpoint);
+  if (link?.name !== record.interface) throw missingInterface(record);
+  if (!link.isUp) throw broken(record, 'is down');
+  const present = interfaces.addressesOf(link);
+  const lost = endpoint.ips.find((ip) => !present.includes(ip));
+  if (lost !== undefined) throw broken(record, `has lost its address ${lost}`);
+}
+
+/** Whether the container has given its interface a further address, which it can only do with CAP_NET_ADMIN. */
+export function hasAddedAddress(interfaces: RemoteInterfaces, endpoint: Endpoint): boolean {
+  const link = findInterface(interfaces, endpoint);
+  return link !== undefined && interfaces.addressesOf(link).some((ip) => !endpoint.ips.includes(ip));
+}
+
+export function ipOf(cidr: string): string {
+  return cidr.split('/')[0]!;
+}
+
+function missingInterface(record: AttachmentRecord): OverlaydError {
+  return broken(record, 'is missing');
+}
+
+export function broken({ interface: name, netns }: AttachmentRecord, problem: string): OverlaydError {
+  return new OverlaydError('OVL_ATTACHMENT_BROKEN', `interface ${name} in ${netns} ${problem}`, {
+    hint: 'Restart the container, or attach the namespace again.',
+  });
+}

@@ -1,0 +1,181 @@
+/** Implements `Attachments` on the endpoint store, and serves the attach API. */
+import type { Route } from '../../platform/api/route.ts';
+import { everySeconds } from '../../platform/base/beat.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import { KeyedQueue } from '../../platform/base/serial-queue.ts';
+import type { Unwatch } from '../../platform/base/signal.ts';
+import type { Feature } from '../../platform/feature/feature.ts';
+import type { AddressPools } from '../../overlay/ipam/address-pools.ts';
+import { gatewayOf, hostGatewayOf, subnetOf } from '../../overlay/networks/host-gateway.ts';
+import type { NetworkDefinition, NetworkSpec, Networks } from '../../overlay/networks/interface.ts';
+import { networkNotFound } from '../../overlay/networks/not-found.ts';
+import { attachmentRoutes } from './api.ts';
+import { Attacher } from './attacher.ts';
+import type { AttacherOptions } from './attacher.ts';
+import { broken, checkInterface } from './container-interface.ts';
+import type { AttachmentKey, Attachments, NetworkAddressing } from './interface.ts';
+import type { AttachmentRecord } from './records.ts';
+import { attachmentId, validDescription, validRequest } from './request.ts';
+import { workloadOf } from './runtime.ts';
+import type { AttachRequest, Attachment, Description } from './schemas.ts';
+import { Sweeper } from './sweeper.ts';
+
+export interface AttachmentsOptions extends AttacherOptions {
+  readonly addresses: AttacherOptions['addresses'] & Pick<AddressPools, 'findingsOf'>;
+  readonly networks: Pick<Networks, 'find' | 'list' | 'isGone' | 'create'>;
+}
+
+const SWEEP_SECONDS = 1;
+
+export class AttachmentsFeature implements Attachments, Feature {
+  readonly routes: readonly Route[] = attachmentRoutes(this);
+  readonly close: Unwatch;
+  readonly #options: AttachmentsOptions;
+  readonly #queue = new KeyedQueue();
+  readonly #attacher: Attacher;
+  readonly #sweeper: Sweeper;
+
+  constructor(options: AttachmentsOptions) {
+    this.#options = options;
+    this.#attacher = new Attacher(options);
+    this.#sweeper = new Sweeper({ ...options, attacher: this.#attacher, queue: this.#queue });
+    this.close = everySeconds(SWEEP_SECONDS, () => void this.#sweeper.sweep());
+  }
+
+  /** Cleans up after the earlier run. Never rejects. */
+  start(): Promise<void> {
+    return this.#sweeper.sweep();
+  }
+
+  async add(given: AttachRequest): Promise<Attachment> {
+    const request = validRequest(given);
+    const network = this.#network(request.network);
+    const id = this.#idOf(request);
+    const record = await this.#queue.run(id, async () => {
+      // A container that has just ended may have had the address or the ports that this one asks for.
+      await this.#sweeper.sweep();
+      return this.#attacher.add(id, request, network);
+    });
+    const ip = record.addresses.map(({ cidr }) => cidr).join(',');
+    this.#options.log.info({ container: record.name, network: network.name, ip }, 'attached a namespace');
+    return this.#viewOf(record);
+  }
+
+  find(key: AttachmentKey): Attachment | undefined {
+    const record = this.#options.runtime.records.get(this.#idOf(key));
+    return record && this.#viewOf(record);
+  }
+
+  list(): Attachment[] {
+    return this.#options.runtime.records.list().map((record) => this.#viewOf(record));
+  }
+
+  describe(id: string, description: Description): Promise<Attachment> {
+    const { runtime, endpoints, addresses } = this.#options;
+    return this.#queue.run(id, async () => {
+      const before = this.#known(id, `there is no attachment ${JSON.stringify(id)}`);
+      const given = validDescription(description);
+      const { name = before.name, aliases = before.aliases } = given;
+      const { service = before.service, health = before.health } = given;
+      const record = { ...before, name, aliases, service, health };
+      runtime.records.put(record);
+      await endpoints.update(id, { workload: workloadOf(record) });
+      const { network, ips } = endpoints.known(id);
+      addresses.name(
+        network,
+        ips.map((ip) => ({ name, ip })),
+      );
+      return this.#viewOf(record);
+    });
+  }
+
+  remove(key: AttachmentKey): Promise<void> {
+    return this.removeById(this.#idOf(key));
+  }
+
+  /** Does nothing for an unknown ID, which includes the endpoints of other adapters. */
+  removeById(id: string): Promise<void> {
+    const { runtime, log } = this.#options;
+    return this.#queue.run(id, async () => {
+      const record = runtime.records.get(id);
+      if (record === undefined) return;
+      await this.#attacher.remove(id);
+      log.info({ container: record.name, network: record.network }, 'detached a namespace');
+    });
+  }
+
+  check(key: AttachmentKey): Promise<Attachment> {
+    const { runtime, endpoints } = this.#options;
+    const id = this.#idOf(key);
+    return this.#queue.run(id, async () => {
+      const missing = `container ${key.container} has no interface ${key.interface} on network "${key.network}"`;
+      const record = this.#known(id, missing);
+      if (!endpoints.isOpen(id)) throw broken(record, 'is not connected');
+      await runtime.namespaces.with(record.netns, (each) => checkInterface(each, endpoints.known(id), record));
+      return this.#viewOf(record);
+    });
+  }
+
+  async keepOnly(
+    runtime: string,
+    network: string,
+    kept: readonly Omit<AttachmentKey, 'network'>[],
+  ): Promise<void> {
+    const name = this.#nameOf(network);
+    const keptIds = new Set(kept.map((key) => attachmentId({ ...key, network: name })));
+    const stale = this.list().filter(
+      (each) => each.runtime === runtime && each.network === name && !keptIds.has(each.id),
+    );
+    await Promise.all(stale.map(({ id }) => this.removeById(id)));
+  }
+
+  whyNotReady(nameOrId: string): string | undefined {
+    const { networks, addresses } = this.#options;
+    const network = networks.find(nameOrId);
+    if (network === undefined) return `there is no network ${JSON.stringify(nameOrId)}`;
+    if ((network.subnet ?? network.subnet6) === undefined) return `network "${network.name}" has no subnet`;
+    return addresses.findingsOf(network.id)[0]?.what;
+  }
+
+  async ensureNetwork(spec: NetworkSpec): Promise<NetworkAddressing> {
+    const network = await this.#options.networks.create(spec);
+    const subnets = ([4, 6] as const).flatMap((family) => {
+      const subnet = subnetOf(network, family);
+      const gateway = hostGatewayOf(network, family) ?? gatewayOf(network, family);
+      return subnet === undefined ? [] : { subnet, gateway };
+    });
+    return { subnets, internal: network.internal };
+  }
+
+  findings(): Finding[] {
+    return this.#sweeper.findings();
+  }
+
+  #network(nameOrId: string): NetworkDefinition {
+    const { networks } = this.#options;
+    const network = networks.find(nameOrId);
+    if (network !== undefined) return network;
+    const names = networks.list().map(({ name }) => name);
+    throw networkNotFound(nameOrId, names);
+  }
+
+  /** A runtime also removes its attachments from a network that no longer exists. */
+  #nameOf(nameOrId: string): string {
+    return this.#options.networks.find(nameOrId)?.name ?? nameOrId;
+  }
+
+  #idOf(key: AttachmentKey): string {
+    return attachmentId({ ...key, network: this.#nameOf(key.network) });
+  }
+
+  #known(id: string, messageIfMissing: string): AttachmentRecord {
+    const record = this.#options.runtime.records.get(id);
+    if (record !== undefined) return record;
+    throw new OverlaydError('OVL_ATTACHMENT_NOT_FOUND', messageIfMissing, { exitCode: 5 });
+  }
+
+  #viewOf(record: AttachmentRecord): Attachment {
+    return { ...record, ports: [...(this.#options.endpoints.get(record.id)?.published ?? [])] };
+  }
+}

@@ -1,0 +1,115 @@
+/**
+ * Removes the attachments that no runtime will remove: those whose interface was deleted with its namespace, and the
+ * leftovers of a crash or a reboot. It also reconnects the interfaces that could not be opened at the start.
+ *
+ * The interface is the evidence that a container exists, because a path such as /proc/PID/ns/net can be reused.
+ */
+import { monotonicMs } from '../../platform/base/clock.ts';
+import { findingOf, limited } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import type { Log } from '../../platform/base/log.ts';
+import type { KeyedQueue } from '../../platform/base/serial-queue.ts';
+import type { Endpoint } from '../../overlay/endpoints/endpoint.ts';
+import type { Endpoints } from '../../overlay/endpoints/endpoints.ts';
+import type { Networks } from '../../overlay/networks/interface.ts';
+import type { Attacher } from './attacher.ts';
+import { findInterface } from './container-interface.ts';
+import { isUnusable } from './namespaces.ts';
+import type { AttachmentRecord } from './records.ts';
+import { RUNTIME } from './runtime.ts';
+import type { AttachmentsRuntime } from './runtime.ts';
+
+export interface SweeperOptions {
+  readonly runtime: AttachmentsRuntime;
+  readonly endpoints: Pick<Endpoints, 'get' | 'list' | 'isOpen' | 'reopen'>;
+  readonly networks: Pick<Networks, 'isGone'>;
+  readonly attacher: Pick<Attacher, 'remove'>;
+  /** Serializes the operations on each attachment. */
+  readonly queue: KeyedQueue;
+  readonly log: Log;
+}
+
+const RETRY_MS = 10_000;
+
+export class Sweeper {
+  readonly #options: SweeperOptions;
+  /** The endpoints of the earlier run whose interfaces have not been open in this run. */
+  readonly #unopened: Set<string>;
+  /** The last failure to reopen or remove each attachment. */
+  readonly #failures = new Map<string, { readonly error: unknown; readonly atMs: number }>();
+
+  constructor(options: SweeperOptions) {
+    this.#options = options;
+    this.#unopened = new Set(this.#ids().filter((id) => !options.endpoints.isOpen(id)));
+  }
+
+  /** Handles every attachment that is not intact and not being changed. Never rejects. */
+  async sweep(): Promise<void> {
+    const { queue } = this.#options;
+    for (const id of [...this.#unopened, ...this.#failures.keys()]) {
+      if (!this.#isSettled(id)) continue;
+      this.#unopened.delete(id);
+      this.#failures.delete(id);
+    }
+    const isDue = (id: string): boolean =>
+      monotonicMs() - (this.#failures.get(id)?.atMs ?? -Infinity) >= RETRY_MS;
+    const due = this.#ids().filter((id) => !this.#isSettled(id) && !queue.has(id) && isDue(id));
+    await Promise.all(due.map((id) => queue.run(id, () => this.#handle(id))));
+  }
+
+  findings(): Finding[] {
+    const findings = [...this.#failures].flatMap(([id, { error }]): Finding[] => {
+      const record = this.#options.runtime.records.get(id);
+      if (record === undefined || this.#isSettled(id)) return [];
+      const finding = findingOf('interface', error);
+      const what = `container "${record.name}" is disconnected from network "${record.network}": ${finding.what}`;
+      return [{ cure: 'Restart the container.', ...finding, what }];
+    });
+    return limited(findings);
+  }
+
+  #ids(): string[] {
+    const { runtime, endpoints } = this.#options;
+    const own = endpoints.list().filter((endpoint) => endpoint.runtime === RUNTIME);
+    return [...new Set([...own, ...runtime.records.list()].map(({ id }) => id))];
+  }
+
+  /** Whether the attachment is complete and connected, or has been removed completely. */
+  #isSettled(id: string): boolean {
+    const { runtime, endpoints } = this.#options;
+    return runtime.records.get(id) === undefined ? endpoints.get(id) === undefined : endpoints.isOpen(id);
+  }
+
+  async #handle(id: string): Promise<void> {
+    const { runtime, endpoints, attacher, log } = this.#options;
+    const [record, endpoint] = [runtime.records.get(id), endpoints.get(id)];
+    const fields = record === undefined ? {} : { container: record.name, network: record.network };
+    try {
+      if (record !== undefined && endpoint !== undefined && (await this.#awaitsReopening(record, endpoint))) {
+        await endpoints.reopen(id);
+      } else {
+        await attacher.remove(id);
+        const why = record === undefined ? 'a crash or a reboot has left it behind' : 'its interface is gone';
+        log.info(fields, `removed an attachment, because ${why}`);
+      }
+      this.#unopened.delete(id);
+      this.#failures.delete(id);
+    } catch (err) {
+      if (!this.#failures.has(id))
+        log.warn({ err, ...fields }, 'an attachment could not be restored or removed; retrying');
+      this.#failures.set(id, { error: err, atMs: monotonicMs() });
+    }
+  }
+
+  /** Whether the interface of an earlier run is still in its namespace. Rejects if that cannot be determined. */
+  async #awaitsReopening({ id, netns }: AttachmentRecord, endpoint: Endpoint): Promise<boolean> {
+    const { runtime, networks } = this.#options;
+    if (!this.#unopened.has(id) || networks.isGone(endpoint.network)) return false;
+    try {
+      return (await runtime.namespaces.with(netns, (each) => findInterface(each, endpoint))) !== undefined;
+    } catch (error) {
+      if (isUnusable(error)) return false;
+      throw error;
+    }
+  }
+}
