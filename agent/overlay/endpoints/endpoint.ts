@@ -82,8 +82,8 @@ export interface Container {
   readonly hasOtherNetworks: boolean;
   /** Changes when the runtime restarts, because the runtime's DNS resolver in the container then has another port. */
   readonly resolverGeneration: number;
-  /** The container's networks of all drivers, in the order in which names are looked up. */
-  readonly searchOrder: readonly SearchedNetwork[];
+  /** The container's networks of all drivers, in the order in which names are looked up. The default is by name. */
+  readonly searchOrder?: readonly SearchedNetwork[];
   /** Some of the networks, or the names on them, are still being read from the runtime. */
   readonly isIncomplete?: boolean;
 }

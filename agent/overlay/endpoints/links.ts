@@ -4,7 +4,6 @@
  *
  * A TAP is opened before its endpoint is announced, and the endpoint is withdrawn before its TAP is closed.
  */
-import { existsSync } from 'node:fs';
 import { parseMac } from '../../../proto/state/values/mac.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Log } from '../../platform/base/log.ts';
@@ -14,6 +13,7 @@ import type { Dataplane, PortBinding } from '../../datapath/dataplane/dataplane.
 import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
 import { findHostEnd } from '../../platform/io/endpoint-veth.ts';
 import { interfaceIndex } from '../../platform/io/ifreq.ts';
+import { namespaceExists } from '../../platform/io/netns.ts';
 import type { JoinedNetwork } from '../networks/joined.ts';
 import type { NetworkUser } from '../networks/local-networks.ts';
 import type { OpenNetworks } from '../networks/open-networks.ts';
@@ -259,7 +259,7 @@ export class Links {
   #restore(link: Link, network: JoinedNetwork, tap: string): void {
     const { ports } = this.#options.networks;
     const { hasVeth, netns: path } = link.endpoint;
-    const netns = path !== undefined && existsSync(path) ? path : undefined;
+    const netns = path !== undefined && namespaceExists(path) ? path : undefined;
     const mayExist =
       hasVeth === true
         ? findHostEnd(tap) !== undefined

@@ -1,6 +1,6 @@
 /**
  * The privileged helper, which systemd starts through overlayd-names.socket for a daemon without CAP_SYS_ADMIN.
- * It opens descriptors in the network namespaces of Docker's containers and passes them to the daemon. It creates no
+ * It opens descriptors in the network namespaces of containers and passes them to the daemon. It creates no
  * interface and installs no rule.
  *
  * stdin is a connection (SOCK_SEQPACKET), and the program ends with it. Each message is one request:
@@ -10,24 +10,38 @@
  *   PATH routes                 a netlink socket for routes
  *   PATH tap NAME MAC QUEUES    the queues of the existing TAP that overlayd created as NAME
  *
+ * The DNS and nftables sockets are for Docker's namespaces only. No request is served for the host's own namespace.
+ *
  * Each response is "ok" with the descriptors, or the text of an error.
  */
 import { parseMac } from '../../../proto/state/values/mac.ts';
-import { POLLIN, poll } from '../../platform/io/libc.ts';
+import { POLLIN, close, poll } from '../../platform/io/libc.ts';
 import { closeAll, receiveDescriptors, sendDescriptors } from '../../platform/io/passed-descriptors.ts';
 import { openSockets } from '../../platform/io/socket-source.ts';
 import { attachEndpointTap } from '../../platform/io/tap.ts';
-import { dockerNamespace } from './docker-namespace.ts';
+import { dockerNamespace, openContainerNamespace, runtimeNamespace } from './container-namespace.ts';
 
 /** The path may contain spaces. */
-const REQUEST = /^(.*?\/netns\/[0-9a-f]{12}) (.+)$/;
+const REQUEST = /^(.+?) (tcp|routes|tap .*)$/;
 const TAP_REQUEST = /^tap (ovl[0-9a-f]{12}) ((?:[0-9a-f]{2}:){5}[0-9a-f]{2}) ([1-9]|[1-5]\d|6[0-4])$/;
 const STDIN = 0;
 const REQUEST_MAX_BYTES = 4_096;
 
 function openRequested(request: string): readonly number[] {
   const [, requested = request, purpose = 'names'] = REQUEST.exec(request) ?? [];
-  const path = dockerNamespace(requested);
+  const isForDns = purpose === 'names' || purpose === 'tcp';
+  const namespace = openContainerNamespace(isForDns ? dockerNamespace(requested) : runtimeNamespace(requested));
+  try {
+    // The path could be replaced after the check, but the descriptor cannot.
+    return openIn(`/proc/self/fd/${namespace}`, purpose);
+  } catch (error) {
+    throw new Error((error as Error).message.replace(`/proc/self/fd/${namespace}`, () => requested), { cause: error });
+  } finally {
+    close(namespace);
+  }
+}
+
+function openIn(path: string, purpose: string): readonly number[] {
   if (purpose === 'names' || purpose === 'tcp' || purpose === 'routes') return openSockets(path, purpose);
   const [, name, mac, queues] = TAP_REQUEST.exec(purpose) ?? [];
   if (name === undefined || mac === undefined) throw new Error('the helper does not know this request');

@@ -43,10 +43,6 @@ const IFADDRMSG_SIZE = 8;
 const IFF_UP = 1;
 const METRIC_ATTEMPTS = 256;
 
-export interface RemoteLink extends Link {
-  readonly isUp: boolean;
-}
-
 export interface RemoteRoute {
   /** CIDR. */
   readonly to: string;
@@ -71,11 +67,8 @@ export class RemoteInterfaces {
     return this.#withNamespace(isOwnNamespace);
   }
 
-  list(): RemoteLink[] {
-    return this.#dump(RTM_GETLINK, IFINFOMSG_SIZE).map((body) => ({
-      ...linkOf(body),
-      isUp: (viewOf(body).getUint32(8, true) & IFF_UP) !== 0,
-    }));
+  list(): Link[] {
+    return this.#dump(RTM_GETLINK, IFINFOMSG_SIZE).map(linkOf);
   }
 
   /** The addresses that a program has given the interface. Link-local and autoconfigured addresses are left out. */

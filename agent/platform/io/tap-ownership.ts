@@ -46,7 +46,7 @@ export function markTap(link: Link, isOwn: boolean): void {
 
 /** Gives an end of a container's veth pair the alias of its TAP, so that `ip link` shows which interfaces belong together. Throws OverlaydError. */
 export function markVethEnd(link: Link, tap: string): void {
-  setLinkAlias(link, `${OWN_ALIAS_PREFIX}${tap}`);
+  setLinkAlias(link, endpointAlias(tap));
 }
 
 /**
@@ -55,7 +55,7 @@ export function markVethEnd(link: Link, tap: string): void {
  */
 export function findEndpointTap(name: string, mac: number | undefined): Link | undefined {
   const taps = listLinks().filter(({ tap }) => tap?.hasOnlyVnetHeader === true);
-  const marked = taps.find(({ alias }) => alias === `${OWN_ALIAS_PREFIX}${name}`);
+  const marked = taps.find(({ alias }) => alias === endpointAlias(name));
   if (marked !== undefined) return marked;
   const [byMac, ...others] = taps.filter((link) => link.alias === '' && link.mac === mac);
   if (byMac !== undefined && others.length === 0) return byMac;

@@ -34,8 +34,8 @@ export const attachmentsApi = {
   remove: defineRoute({
     method: 'DELETE',
     path: '/v1/attachments/:id',
-    summary: 'Remove an attachment with its interface, addresses and ports. An unknown ID is not an error',
-    response: z.object({}),
+    summary: 'Remove an attachment with its interface, addresses and ports. Returns it, or an empty list for an unknown ID',
+    response: z.array(attachmentSchema),
     parameters,
   }),
 };
@@ -50,8 +50,9 @@ export function attachmentRoutes(attachments: AttachmentCommands): Route[] {
     route(attachmentsApi.add, ({ body }) => attachments.add(body)),
     route(attachmentsApi.describe, ({ parameters: { id = '' }, body }) => attachments.describe(id, body)),
     route(attachmentsApi.remove, async ({ parameters: { id = '' } }) => {
+      const removed = attachments.list().filter((each) => each.id === id);
       await attachments.removeById(id);
-      return {};
+      return removed;
     }),
   ];
 }

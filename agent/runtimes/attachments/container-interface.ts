@@ -2,7 +2,8 @@
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import { readLink } from '../../platform/io/links.ts';
-import type { RemoteInterfaces, RemoteLink } from '../../platform/io/remote-interfaces.ts';
+import type { Link } from '../../platform/io/links.ts';
+import type { RemoteInterfaces } from '../../platform/io/remote-interfaces.ts';
 import { setSourceRoute } from '../../platform/io/source-route.ts';
 import { netlinkError } from '../../platform/io/system-error.ts';
 import { endpointAlias } from '../../platform/io/tap-ownership.ts';
@@ -20,7 +21,7 @@ const FIRST_METRIC = 200;
 const LOOPBACK = 'lo';
 
 /** Finds the endpoint's interface by its alias, which stays when the container renames the interface. */
-export function findInterface(interfaces: RemoteInterfaces, endpoint: Endpoint): RemoteLink | undefined {
+export function findInterface(interfaces: RemoteInterfaces, endpoint: Endpoint): Link | undefined {
   const alias = endpointAlias(tapOf(endpoint)!);
   return interfaces.list().find((link) => link.alias === alias);
 }

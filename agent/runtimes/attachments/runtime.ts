@@ -54,7 +54,6 @@ export function workloadOf({ name, aliases, service, health, container, netns }:
       ...(pid !== undefined && { pid: Number(pid) }),
       hasOtherNetworks: false,
       resolverGeneration: 0,
-      searchOrder: [],
     },
   };
 }

@@ -29,11 +29,13 @@ import { mirrorApi } from '../../../../agent/runtimes/docker/mirror/api.ts';
 import { listingsApi } from '../../../../agent/inspect/listings/api.ts';
 import { Signal } from '../../../../agent/platform/base/signal.ts';
 import { ServicesFeature } from '../../../../agent/overlay/services/feature.ts';
+import { attachmentRoutes } from '../../../../agent/runtimes/attachments/api.ts';
 import { machineRoutes } from '../../../../agent/runtimes/manual/api.ts';
 import { statusRoutes } from '../../../../agent/inspect/status/api.ts';
 import type { StatusReaders } from '../../../../agent/inspect/status/api.ts';
 import type { NetworkDetail } from '../../../../agent/overlay/networks/schemas.ts';
 import { OverlaydError } from '../../../../agent/platform/base/errors.ts';
+import { fakeAttachments } from './fake-attachments.ts';
 import { fakeClusterRoutes } from './fake-cluster.ts';
 import {
   BLUE,
@@ -161,6 +163,7 @@ export function routesOf(view: FakeView): Route[] {
     }),
     ...removalRoutes({ remove: (node) => view.revoke({ node }), progress: () => ({ ranges: [] }) }),
     ...portsRoutes({ list: () => [], publish: async () => undefined, unpublish: async () => undefined }),
+    ...attachmentRoutes(fakeAttachments()),
     ...machineRoutes({ join: async () => undefined, leave: async () => undefined }),
     route(captureApi.read, () => ({
       frames: [{ timeMs: 1, network: 'overlay', fromPeer: false, length: 60, bytes: 'AAAA' }],

@@ -27,6 +27,8 @@ void tap.test('help of every verb, examples first', async (t) => {
     'networks',
     'services',
     'containers',
+    'attach',
+    'detach',
     'fdb',
     'capture',
     'explain',

@@ -30,7 +30,7 @@ const details = (sandbox: string, aliases: Readonly<Record<string, string>>): ob
 });
 
 const isDockersName = (container: Container | undefined, name: string): boolean =>
-  container?.searchOrder.some((network) => 'names' in network && network.names.has(name)) === true;
+  container?.searchOrder?.some((network) => 'names' in network && network.names.has(name)) === true;
 
 void tap.test('aliases and namespaces of containers, and names on their other networks', async (t) => {
   const docker = new FakeDocker();

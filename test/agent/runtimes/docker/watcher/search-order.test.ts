@@ -61,7 +61,7 @@ void tap.test("a container's networks of all drivers are searched in Docker's or
     const neighbour = name === 'bridged' && { neighbour: attachment('shop-db-1') };
     details.see(name, { name, ...facts }, { app: attachment('app'), ...neighbour });
   }
-  await until('all networks are known', 5_000, () => app()?.searchOrder.length === NETWORKS.length);
+  await until('all networks are known', 5_000, () => app()?.searchOrder!.length === NETWORKS.length);
   t.equal(app()?.isIncomplete, true, 'the aliases of a container on a bridge have not been read');
   letNeighbourStart();
   await until('the search order is complete', 5_000, () => app()?.isIncomplete === false);
