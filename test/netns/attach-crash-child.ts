@@ -1,14 +1,25 @@
 /**
- * Loaded into a daemon with `--import`. It kills the daemon after the step of an attach that the file at `KILL_AFTER_FILE`
- * names, and deletes the file first.
+ * The daemon, which kills itself after the step of an attach that a file beside its admin socket names. It deletes the file
+ * first, so that the next run survives.
  */
 import { existsSync, readFileSync, rmSync } from 'node:fs';
-import { isMainThread } from 'node:worker_threads';
+import { dirname, join } from 'node:path';
+import { RemoteInterfaces } from '../../agent/platform/io/remote-interfaces.ts';
+import { EndpointJournal } from '../../agent/overlay/endpoints/endpoint-journal.ts';
+import { Endpoints } from '../../agent/overlay/endpoints/endpoints.ts';
+import { AddressPools } from '../../agent/overlay/ipam/address-pools.ts';
+import { Attacher } from '../../agent/runtimes/attachments/attacher.ts';
+import { processContext } from '../../agent/platform/cli/context.ts';
+import { runCli } from '../../agent/program.ts';
 import type { CRASH_STEPS } from './attach-crashes.ts';
 
-const FILE = process.env['KILL_AFTER_FILE'] ?? '';
+const FILE = join(dirname(process.argv[process.argv.indexOf('--socket') + 1]!), 'kill-after');
 
-function killAfter<T extends object>(step: (typeof CRASH_STEPS)[number], prototype: T, method: keyof T): void {
+function killAfter<T extends object>(
+  step: (typeof CRASH_STEPS)[number],
+  prototype: T,
+  method: keyof T,
+): void {
   const original = prototype[method] as (...args: unknown[]) => unknown;
   const finish = (result: unknown): unknown => {
     if (!existsSync(FILE) || readFileSync(FILE, 'utf8') !== step) return result;
@@ -22,18 +33,12 @@ function killAfter<T extends object>(step: (typeof CRASH_STEPS)[number], prototy
   Object.assign(prototype, { [method]: wrapped });
 }
 
-if (isMainThread) {
-  const { RemoteInterfaces } = await import('../../agent/platform/io/remote-interfaces.ts');
-  const { EndpointJournal } = await import('../../agent/overlay/endpoints/endpoint-journal.ts');
-  const { Endpoints } = await import('../../agent/overlay/endpoints/endpoints.ts');
-  const { AddressPools } = await import('../../agent/overlay/ipam/address-pools.ts');
-  const { Attacher } = await import('../../agent/runtimes/attachments/attacher.ts');
-  killAfter('address', AddressPools.prototype, 'request');
-  killAfter('journal', EndpointJournal.prototype, 'put');
-  killAfter('interface', Endpoints.prototype, 'create');
-  killAfter('path', Endpoints.prototype, 'attach');
-  killAfter('move', RemoteInterfaces.prototype, 'moveIn');
-  killAfter('routes', RemoteInterfaces.prototype, 'addRoute');
-  killAfter('ports', Endpoints.prototype, 'update');
-  killAfter('record', Attacher.prototype, 'add');
-}
+killAfter('address', AddressPools.prototype, 'request');
+killAfter('journal', EndpointJournal.prototype, 'put');
+killAfter('interface', Endpoints.prototype, 'create');
+killAfter('path', Endpoints.prototype, 'attach');
+killAfter('move', RemoteInterfaces.prototype, 'moveIn');
+killAfter('routes', RemoteInterfaces.prototype, 'addRoute');
+killAfter('ports', Endpoints.prototype, 'update');
+killAfter('record', Attacher.prototype, 'add');
+process.exitCode = await runCli(process.argv.slice(2), processContext());

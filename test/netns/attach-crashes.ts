@@ -1,6 +1,7 @@
 /** Kills a daemon after steps of an attach (attach-crash-child.ts), and checks what the next run has left of it. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
 import type { Test } from 'tap';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
@@ -19,15 +20,12 @@ export const CRASH_STEPS = [
   'record',
 ] as const;
 
-/** The environment of a daemon that can be killed. It must be able to write to `directory`. */
-export function crashEnvironment(directory: string): string[] {
-  const child = new URL('attach-crash-child.js', import.meta.url).href;
-  return [`NODE_OPTIONS=--import=${child}`, `KILL_AFTER_FILE=${join(directory, 'kill-after')}`];
-}
+export const CRASHING_PROGRAM = fileURLToPath(new URL('attach-crash-child.js', import.meta.url));
 
 export interface CrashingDaemon {
   readonly host: Host;
   readonly client: AttachClient;
+  /** The directory of the admin socket. */
   readonly directory: string;
   /** Resolves when the next run is ready. */
   readonly restart: () => Promise<void>;
@@ -55,7 +53,11 @@ export async function checkCrashes(
     if (step === 'record') {
       t.match(await state(), { inNamespace: ['eth0'], hasPortRule: true }, 'a complete attachment stays');
       container.remove();
-      await until('it is removed with its namespace', 30_000, async () => !(await client.names()).includes('crash'));
+      await until(
+        'it is removed with its namespace',
+        30_000,
+        async () => !(await client.names()).includes('crash'),
+      );
     } else t.strictSame(await state(), before, `nothing is left after the step "${step}"`);
   }
 }

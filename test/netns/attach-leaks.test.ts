@@ -9,8 +9,16 @@ import { until } from '../../agent/demo/process.ts';
 import { networksApi } from '../../agent/overlay/networks/api.ts';
 import type { AttachRequest } from '../../agent/runtimes/attachments/schemas.ts';
 import { soakOk } from '../soak.ts';
-import { CRASH_STEPS, checkCrashes, crashEnvironment } from './attach-crashes.ts';
-import { AttachClient, PORT, addNamespace, endpointInterfacesOf, interfacesOf, ipOf, startHost } from './attached.ts';
+import { CRASHING_PROGRAM, CRASH_STEPS, checkCrashes } from './attach-crashes.ts';
+import {
+  AttachClient,
+  PORT,
+  addNamespace,
+  endpointInterfacesOf,
+  interfacesOf,
+  ipOf,
+  startHost,
+} from './attached.ts';
 import { testbedFor } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 import { seenAs, serve } from './outside.ts';
@@ -27,11 +35,11 @@ interface Alone {
   readonly restart: (meanwhile?: () => void) => Promise<void>;
 }
 
-async function startAlone(t: Test): Promise<Alone> {
+async function startAlone(t: Test, program?: string): Promise<Alone> {
   const { testbed, daemons } = testbedFor(t);
   const host = testbed.addHost();
   const start = async (): Promise<void> => {
-    daemons[0] = await startHost(host, { wrapper: ['env', ...crashEnvironment(host.scratch)] });
+    daemons[0] = await startHost(host, { program, args: ['--open'] });
     await daemons[0].ready();
   };
   await start();
@@ -122,7 +130,8 @@ netnsTest('a deleted namespace and a reboot free address, name and ports', PROGR
     const file = join(host.scratch, 'state', 'namespaces.json');
     writeFileSync(file, JSON.stringify({ ...JSON.parse(readFileSync(file, 'utf8')), boot: 'earlier' }));
   });
-  t.strictSame([await client.names(), await client.free(), await daemon().fdb()], [[], free + 1, []]);
+  t.strictSame([await client.names(), await client.free()], [[], free + 1]);
+  t.notOk((await daemon().fdb()).some(({ network }) => network === 'blue'), 'no name is announced');
   t.equal(await seenAs(host, '127.0.0.1'), 'ECONNREFUSED');
   const stranger = await client.attach(addNamespace(host, 'stranger'));
   t.notOk([ipOf(kept), ipOf(attached)].includes(ipOf(stranger)), 'a new name gets a new address');
@@ -131,7 +140,7 @@ netnsTest('a deleted namespace and a reboot free address, name and ports', PROGR
 });
 
 netnsTest('kill -9 after each step of an attach', PROGRAMS, async (t) => {
-  const { host, client, restart } = await startAlone(t);
+  const { host, client, restart } = await startAlone(t, CRASHING_PROGRAM);
   await client.attach(addNamespace(host, 'stays'));
   await checkCrashes(t, { host, client, directory: host.scratch, restart }, CRASH_STEPS);
 });

@@ -54,12 +54,20 @@ netnsTest('two hosts with encrypted networks', PROGRAMS, async (t) => {
   const [a, b] = daemons.map(({ socket }) => new AttachClient(socket)) as [AttachClient, AttachClient];
   await overlayd(daemons[0]!, 'networks create blue --subnet 10.88.0.0/16 --subnet fd88::/64 --encrypted');
   await overlayd(daemons[0]!, 'networks create green --subnet 10.89.0.0/16 --encrypted --opt mesh');
-  await until('h2 knows the networks', WAIT_MS, async () => (await b.ask(networksApi.list)).some(({ name }) => name === 'green'));
+  await until('h2 knows the networks', WAIT_MS, async () =>
+    (await b.ask(networksApi.list)).some(({ name }) => name === 'green'),
+  );
 
-  const [web, client, spare] = [addNamespace(h1, 'web'), addNamespace(h2, 'client'), addNamespace(h2, 'spare')];
+  const [web, client, spare] = [
+    addNamespace(h1, 'web'),
+    addNamespace(h2, 'client'),
+    addNamespace(h2, 'spare'),
+  ];
   const netns = `--netns /run/netns/${web.namespace}`;
   const flags = '--name web --alias www --service shop --ip 10.88.0.9 --mac 02:11:22:33:44:55 -p 8099:8099';
-  const ofWeb = JSON.parse(await overlayd(daemons[0]!, `attach blue ${netns} ${flags} -o json`)) as Attachment;
+  const ofWeb = JSON.parse(
+    await overlayd(daemons[0]!, `attach blue ${netns} ${flags} -o json`),
+  ) as Attachment;
   const ofClient = await b.attach(client);
   const ofSpare = await b.attach(spare, { service: 'shop', health: 'starting' });
   await Promise.all([web, outside].map(serve));
@@ -96,7 +104,7 @@ netnsTest('two hosts with encrypted networks', PROGRAMS, async (t) => {
   await t.test('the commands show the namespaces', async (sub) => {
     sub.match(await overlayd(daemons[1]!, 'containers'), /web .*10\.88\.0\.9/);
     sub.match(await overlayd(daemons[1]!, 'explain client web'), /delivered to web/);
-    const page = `fetch('http://127.0.0.1:9472/ui/state').then((r) => r.text()).then(console.log)`;
+    const page = `fetch('http://127.0.0.1:9472/state.json').then((r) => r.text()).then(console.log)`;
     sub.match((await h2.exec([process.execPath, '-e', page])).stdout, '"web"');
   });
 
@@ -104,7 +112,9 @@ netnsTest('two hosts with encrypted networks', PROGRAMS, async (t) => {
     client.ip('address', 'add', '10.88.0.9/32', 'dev', 'eth0');
     await until('the doctor reports the forged address', WAIT_MS, async () => {
       await client.exec(['ping', '-c1', '-W1', '-I', '10.88.0.9', ipOf(ofSpare)]);
-      return /container client .*10\.88\.0\.9.*another container has it/.test(JSON.stringify(await b.ask(doctorApi.findings)));
+      return /container client .*10\.88\.0\.9.*another container has it/.test(
+        JSON.stringify(await b.ask(doctorApi.findings)),
+      );
     });
     client.ip('address', 'del', '10.88.0.9/32', 'dev', 'eth0');
     spare.ip('address', 'add', '10.88.200.7/32', 'dev', 'eth0');
@@ -121,9 +131,16 @@ netnsTest('two hosts with encrypted networks', PROGRAMS, async (t) => {
     await start(h1, HOLDER);
     const blue = await a.attach(web);
     await a.attach(web, { network: 'green', interface: 'eth1', ports });
-    sub.match(web.ip('route'), /default via 10\.88\.0\.1 .*metric 200[^]*default via 10\.89\.0\.1 .*metric 201/);
+    sub.match(
+      web.ip('route'),
+      /default via 10\.88\.0\.1 .*metric 200[^]*default via 10\.89\.0\.1 .*metric 201/,
+    );
     for (const host of [h1, h2])
-      await until(`the mesh port answers on ${host.name}`, WAIT_MS, async () => (await seenAs(outside, host.ipv4, SILENCE_MS)) === outside.ipv4);
+      await until(
+        `the mesh port answers on ${host.name}`,
+        WAIT_MS,
+        async () => (await seenAs(outside, host.ipv4, SILENCE_MS)) === outside.ipv4,
+      );
     sub.equal(await seenAs(h1, '127.0.0.1'), h1.ipv4, 'and on the loopback address');
     await a.detach(blue);
     sub.equal(await seenAs(web, outside.ipv4), h1.ipv4, 'the other default route takes over');

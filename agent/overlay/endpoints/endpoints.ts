@@ -67,7 +67,8 @@ export class Endpoints implements EndpointSource {
     for (const restored of options.restored ?? []) {
       const { id, workload } = restored;
       const stored = this.get(id);
-      if (stored !== undefined) this.#endpoints.set(id, { ...stored, ...('link' in restored ? { workload } : restored) });
+      if (stored !== undefined)
+        this.#endpoints.set(id, { ...stored, ...('link' in restored ? { workload } : restored) });
       else if ('link' in restored && canonicalMac(restored.mac) !== undefined)
         this.#endpoints.set(id, { ...this.#complete(restored), isRestored: true });
     }

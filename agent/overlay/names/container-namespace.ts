@@ -28,7 +28,9 @@ export function openContainerNamespace(path: string): number {
 export function runtimeNamespace(path: string): string {
   if (OTHER_RUNTIMES.test(path)) return path;
   if (ANY_EXEC_ROOT.test(path)) return dockerNamespace(path);
-  throw new Error(`the helper does not enter ${path}, which is not where a container runtime keeps namespaces`);
+  throw new Error(
+    `the helper does not enter ${path}, which is not where a container runtime keeps namespaces`,
+  );
 }
 
 /** Returns the path to open. Throws if it is not the namespace of a Docker container. */

@@ -30,12 +30,17 @@ const REQUEST_MAX_BYTES = 4_096;
 function openRequested(request: string): readonly number[] {
   const [, requested = request, purpose = 'names'] = REQUEST.exec(request) ?? [];
   const isForDns = purpose === 'names' || purpose === 'tcp';
-  const namespace = openContainerNamespace(isForDns ? dockerNamespace(requested) : runtimeNamespace(requested));
+  const namespace = openContainerNamespace(
+    isForDns ? dockerNamespace(requested) : runtimeNamespace(requested),
+  );
   try {
     // The path could be replaced after the check, but the descriptor cannot.
     return openIn(`/proc/self/fd/${namespace}`, purpose);
   } catch (error) {
-    throw new Error((error as Error).message.replace(`/proc/self/fd/${namespace}`, () => requested), { cause: error });
+    throw new Error(
+      (error as Error).message.replace(`/proc/self/fd/${namespace}`, () => requested),
+      { cause: error },
+    );
   } finally {
     close(namespace);
   }

@@ -101,11 +101,13 @@ export class PortsFeature implements Feature {
 
   published(): readonly OpenPort[] {
     return this.publisher.endpoints().flatMap(({ id, network, workload, ips, published }) =>
-      published.map(({ port, isHeld: _, ...host }) => ({
+      published.map(({ protocol, hostIp, hostPort, port }) => ({
         network: this.#options.network(network)?.name ?? network,
         endpoint: id,
         ...(workload !== undefined && { container: workload.name }),
-        ...host,
+        protocol,
+        ...(hostIp !== undefined && { hostIp }),
+        hostPort,
         containerIps: [...ips],
         containerPort: port,
       })),

@@ -233,7 +233,11 @@ export class Publisher {
    * Reserves and stores the endpoint's ports. If that fails, the endpoint keeps the ports that it had. Without `facts`, the
    * ports are open for both address families.
    */
-  async #open(id: string, ports: readonly PortMapping[], facts: Omit<GatewayFacts, 'other'> | undefined): Promise<void> {
+  async #open(
+    id: string,
+    ports: readonly PortMapping[],
+    facts: Omit<GatewayFacts, 'other'> | undefined,
+  ): Promise<void> {
     const { endpoints, mesh } = this.#options;
     // Containers that are gone may still have reservations for these ports.
     await this.#syncReservations();

@@ -53,7 +53,13 @@ export async function reserve(mapping: PortMapping, options: ReserveOptions): Pr
       ? Array.from({ length: RANDOM_PORT_ATTEMPTS }, () => 0)
       : Array.from({ length: last - first + 1 }, (_, i) => first + i);
   for (const hostPort of candidates) {
-    const published = { protocol, port, hostPort, ...(hostIp !== undefined && { hostIp }), ...(isHeld === true && first !== 0 && { isHeld }) };
+    const published = {
+      protocol,
+      port,
+      hostPort,
+      ...(hostIp !== undefined && { hostIp }),
+      ...(isHeld === true && first !== 0 && { isHeld }),
+    };
     const reserved = await tryReserve(published, options);
     if (reserved !== undefined) return reserved;
   }

@@ -27,7 +27,10 @@ export function portChains(
     const ip = ips.find((each) => ipFamily(each) === family);
     return ip === undefined ? [] : published.flatMap((port) => ruleFor(family, ip, port));
   });
-  const redirects = targets.flatMap((target) => target.redirects ?? []).filter(({ to }) => ipFamily(to.ip) === family).map(redirectRule);
+  const redirects = targets
+    .flatMap((target) => target.redirects ?? [])
+    .filter(({ to }) => ipFamily(to.ip) === family)
+    .map(redirectRule);
   if (rules.length + redirects.length === 0) return [];
   // MASQUERADE would use the host link's address, which is the same on all hosts. A backend on another host needs a
   // unique source address to reply to the right ingress host.
@@ -46,7 +49,12 @@ export function portChains(
       hook: 'OUTPUT',
       // The kernel does not route packets with a loopback source to another interface, so the proxy handles these
       // clients.
-      rules: [...redirects, `-d ${LOOPBACK[family]} -j RETURN`, '-m addrtype ! --dst-type LOCAL -j RETURN', ...rules],
+      rules: [
+        ...redirects,
+        `-d ${LOOPBACK[family]} -j RETURN`,
+        '-m addrtype ! --dst-type LOCAL -j RETURN',
+        ...rules,
+      ],
     },
     {
       table: 'nat',

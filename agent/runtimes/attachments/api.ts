@@ -34,7 +34,8 @@ export const attachmentsApi = {
   remove: defineRoute({
     method: 'DELETE',
     path: '/v1/attachments/:id',
-    summary: 'Remove an attachment with its interface, addresses and ports. Returns it, or an empty list for an unknown ID',
+    summary:
+      'Remove an attachment with its interface, addresses and ports. Returns it, or an empty list for an unknown ID',
     response: z.array(attachmentSchema),
     parameters,
   }),

@@ -112,7 +112,9 @@ export class AttachmentsFeature implements Attachments, Feature {
       const missing = `container ${key.container} has no interface ${key.interface} on network "${key.network}"`;
       const record = this.#known(id, missing);
       if (!endpoints.isOpen(id)) throw broken(record, 'is not connected');
-      await runtime.namespaces.with(record.netns, (each) => checkInterface(each, endpoints.known(id), record));
+      await runtime.namespaces.with(record.netns, (each) =>
+        checkInterface(each, endpoints.known(id), record),
+      );
       return this.#viewOf(record);
     });
   }

@@ -29,7 +29,10 @@ export const descriptionSchema = z.strictObject({
     .optional()
     .describe('Further names. Containers with a common alias form a service'),
   service: nameSchema.optional().describe('The service of which the container is a backend'),
-  health: z.enum(HEALTH).optional().describe('Decides whether the container gets connections of its services'),
+  health: z
+    .enum(HEALTH)
+    .optional()
+    .describe('Decides whether the container gets connections of its services'),
 });
 export type Description = z.infer<typeof descriptionSchema>;
 
