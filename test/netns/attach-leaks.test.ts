@@ -131,7 +131,10 @@ netnsTest('a deleted namespace and a reboot free address, name and ports', PROGR
     writeFileSync(file, JSON.stringify({ ...JSON.parse(readFileSync(file, 'utf8')), boot: 'earlier' }));
   });
   t.strictSame([await client.names(), await client.free()], [[], free + 1]);
-  t.notOk((await daemon().fdb()).some(({ network }) => network === 'blue'), 'no name is announced');
+  t.notOk(
+    (await daemon().fdb()).some(({ network }) => network === 'blue'),
+    'no name is announced',
+  );
   t.equal(await seenAs(host, '127.0.0.1'), 'ECONNREFUSED');
   const stranger = await client.attach(addNamespace(host, 'stranger'));
   t.notOk([ipOf(kept), ipOf(attached)].includes(ipOf(stranger)), 'a new name gets a new address');
