@@ -79,6 +79,7 @@ export {
   PEER_MAX,
   PEER_SIZE,
   PORT_MAX,
+  PUNT_PORT,
   PUNT_HEAD,
   PUNT_RING,
   PUNT_SIZE,

@@ -1,10 +1,11 @@
 /**
- * Removes what outlives the daemon in the kernel: TAPs and veth pairs with their addresses, routes and filters, routing rules,
+ * Removes what outlives the daemon in the kernel: TAPs, veth pairs and the vxlan device with their addresses, routes and filters, routing rules,
  * iptables chains, and the nftables table.
  */
 import { reasonOf } from '../platform/base/reason.ts';
 import { removeCacheFilter } from '../datapath/fast-path/cache-filters.ts';
 import { isTrialLink } from '../datapath/fast-path/trial.ts';
+import { DEVICE, deleteDevice } from '../datapath/fast-path/tunnel/device.ts';
 import { syncBypassRules } from '../overlay/gateway/bypass-rules.ts';
 import { Firewall } from '../overlay/gateway/firewall.ts';
 import { IsolationTable } from '../overlay/gateway/isolation/table.ts';
@@ -49,6 +50,7 @@ export async function clearKernel(): Promise<string[]> {
       problems.push(`Cannot remove ${what}, which remains until the next boot: ${reasonOf(error)}`);
     }
   };
+  await attempt(`the interface ${DEVICE}`, deleteDevice);
   // The rules keep outsiders out of the networks, so they are removed after the routes.
   for (const { name } of taps) await attempt(`the interface ${name}`, () => removeLeftoverTap(name));
   for (const link of listLinks().filter((each) => isHostEnd(each) || isTrialLink(each)))

@@ -122,6 +122,8 @@ export const PORT_MAX: u32 = 4096;
 export const PORT_SIZE: u32 = 64;
 /** The host link is the port that leads to this host's kernel. Its network is never created, so nothing is flooded to it. */
 export const HOST_PORT: u32 = PORT_MAX - 1;
+/** The punt TAP brings the frames that arrived at the fast path's UDP port and had no cache entry. It is in HOST_NETWORK too. */
+export const PUNT_PORT: u32 = PORT_MAX - 2;
 export const HOST_NETWORK: u32 = NETWORK_MAX - 1;
 export const PEER_BASE: u32 = PORT_BASE + PORT_MAX * PORT_SIZE;
 export const PEER_MAX: u32 = 4096;

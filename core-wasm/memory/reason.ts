@@ -157,5 +157,14 @@ export const REASON_PORTS_IN_USE: u32 = 51;
 /** A router in the underlay marked the packet as congested, but the inner packet does not use ECN, so its sender can only notice a loss (RFC 6040). */
 export const REASON_CONGESTION: u32 = 52;
 
+// The fast path's port.
+/**
+ * The packet arrived at the fast path's port from a host that has not announced that port. This is normal for a moment after a
+ * daemon started.
+ */
+export const REASON_FAST_PATH_REFUSED: u32 = 53;
+/** A probe of the fast path's port is malformed or has a wrong checksum. Some network cards corrupt checksums inside VXLAN. */
+export const REASON_BAD_PROBE: u32 = 54;
+
 /** The number of reasons, which is the highest reason + 1. */
-export const REASONS: u32 = 53;
+export const REASONS: u32 = 55;

@@ -15,7 +15,7 @@ import { ETHERNET_SIZE, TAG_SIZE } from '../formats/ethernet';
 import { VNET_SIZE } from '../formats/vnet';
 import { count, drop } from '../memory/count';
 import { COUNTER_FROM_TAP, COUNTER_FROM_TAP_BYTES } from '../memory/counters';
-import { HOST_NETWORK, HOST_PORT } from '../memory/layout';
+import { HOST_NETWORK, HOST_PORT, PUNT_PORT } from '../memory/layout';
 import {
   REASON_BAD_OFFLOAD,
   REASON_NONE,
@@ -39,15 +39,20 @@ import { NO_PEER } from '../tables/peer';
 import { portExists, portNetwork } from '../tables/port';
 import { decide } from './decide';
 import { execute } from './execute';
+import { fromPunt } from './from-punt';
 import { probeGateway } from './probe-gateway';
 
 const MAX_FRAME: u32 = ETHERNET_SIZE + TAG_SIZE + 65535;
 
 /**
  * Handles one read from a TAP: a virtio header and a frame at `slot`. Returns 1 if the output tables must be flushed before the
- * next call.
+ * next call. The punt TAP carries the frames of peers, and has its own entry point.
  */
 export function fromTap(port: u32, slot: usize, length: u32): u32 {
+  if (port == PUNT_PORT) {
+    fromPunt(slot, length);
+    return needsFlush();
+  }
   count(COUNTER_FROM_TAP, 1);
   if (length > VNET_SIZE) count(COUNTER_FROM_TAP_BYTES, length - VNET_SIZE);
   const isCaptured = isCapturing() && length >= VNET_SIZE + ETHERNET_SIZE && portExists(port);
@@ -55,6 +60,10 @@ export function fromTap(port: u32, slot: usize, length: u32): u32 {
   const reason = processFrame(PACKET, ACTION, port, slot, length);
   if (record) captureCommit(record, reason);
   if (reason) drop(reason);
+  return inline.always(needsFlush());
+}
+
+function needsFlush(): u32 {
   return peersHaveRoom() && txHasRoom(LOCAL_ARENA) && outHasRoom() ? 0 : 1;
 }
 

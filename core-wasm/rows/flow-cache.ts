@@ -4,8 +4,8 @@ import { renewLease } from '../pipeline/cache-walk';
 import { cacheStart } from '../tables/flow-cache';
 import { TO_TAP, TO_VETH } from '../tables/flow-cache-layout';
 import { portSetInterface } from '../tables/flow-cache-ports';
-import { invalidate, invalidateAll, toPeerTag } from '../tables/flow-cache-tags';
-import { peerExists, peerSetKernelPath } from '../tables/peer';
+import { fromPeerTag, invalidate, invalidateAll, toPeerTag } from '../tables/flow-cache-tags';
+import { peerExists, peerHasFastPathPort, peerSetFastPathPort, peerSetKernelPath } from '../tables/peer';
 import { A, B, C } from './record';
 
 export const OP_CACHE_START: u32 = 30;
@@ -15,7 +15,8 @@ export const OP_CACHE_FLUSH: u32 = 33;
 
 export function applyCache(op: u32, at: usize): bool {
   if (op == OP_CACHE_PORT) return putInterface(load<u32>(at, A), load<u32>(at, B), load<u32>(at, C));
-  if (op == OP_CACHE_PEER) return putKernelPath(load<u32>(at, A), load<u32>(at, B) != 0);
+  if (op == OP_CACHE_PEER)
+    return putKernelPath(load<u32>(at, A), load<u32>(at, B) != 0, load<u32>(at, C) != 0);
   if (op == OP_CACHE_FLUSH) {
     invalidateAll();
   } else {
@@ -31,8 +32,10 @@ function putInterface(port: u32, ifindex: u32, kind: u32): bool {
   return true;
 }
 
-function putKernelPath(peer: u32, isUsable: bool): bool {
-  if (!peerExists(peer)) return !isUsable;
+function putKernelPath(peer: u32, isUsable: bool, isAnnounced: bool): bool {
+  if (!peerExists(peer)) return !isUsable && !isAnnounced;
+  if (!isAnnounced && peerHasFastPathPort(peer)) invalidate(fromPeerTag(peer));
+  peerSetFastPathPort(peer, isAnnounced);
   peerSetKernelPath(peer, isUsable);
   if (!isUsable) invalidate(toPeerTag(peer));
   return true;

@@ -5,7 +5,7 @@
  *   u32 largest payload @56 · u32 FDB rows @60 · u64 rx frames @64, rx bytes @72, tx frames @80, tx bytes @88
  *   u32 learnt FDB rows @96 · u32 sending session + 1 @100 · u32 row of the next hop (the peer itself or its relay) @104
  *   u32 relay header @108 · u32 relay id @112 (0: no relaying) · u32 the peer's networks, as a bitmap of hashes @116
- *   u32 1 if the kernel may send to the peer @120
+ *   u32 1 if the kernel may send to the peer @120 · u32 1 if the peer may send to the fast path's port @124
  *
  * The sender of a datagram is identified by its source address alone, because VXLAN senders vary the source port with the inner
  * flow (RFC 7348).
@@ -40,6 +40,7 @@ const PEER_RELAY_HEADER: usize = 108;
 const PEER_RELAY_ID: usize = 112;
 const PEER_NETWORKS: usize = 116;
 const PEER_KERNEL_PATH: usize = 120;
+const PEER_FAST_PATH_PORT: usize = 124;
 
 const AF_INET: u32 = 2;
 const AF_INET6: u32 = 10;
@@ -117,6 +118,15 @@ export function peerSetKernelPath(peer: u32, isUsable: bool): void {
   store<u32>(peerAt(peer), isUsable ? 1 : 0, PEER_KERNEL_PATH);
 }
 
+/** True if the peer has announced the same fast path port as this host. */
+export function peerHasFastPathPort(peer: u32): bool {
+  return load<u32>(peerAt(peer), PEER_FAST_PATH_PORT) != 0;
+}
+
+export function peerSetFastPathPort(peer: u32, isAnnounced: bool): void {
+  store<u32>(peerAt(peer), isAnnounced ? 1 : 0, PEER_FAST_PATH_PORT);
+}
+
 export function peerRows(peer: u32, field: usize, amount: i32): void {
   const at = peerAt(peer) + field;
   store<i32>(at, load<i32>(at) + amount);
@@ -177,7 +187,10 @@ export function peerPut(peer: u32, ip: usize, port: u32, maxPayload: u32, flags:
   const at = peerAt(peer);
   const existed = peerExists(peer);
   const moved = load<u64>(at, PEER_IP) != load<u64>(ip) || load<u64>(at, PEER_IP + 8) != load<u64>(ip, 8);
-  if (moved) peerSetKernelPath(peer, false);
+  if (moved) {
+    peerSetKernelPath(peer, false);
+    peerSetFastPathPort(peer, false);
+  }
   memory.fill(at, 0, 32);
   store16(at + 2, port);
   if (load<u64>(ip) == 0 && load<u32>(ip, 8) == MAPPED_PREFIX) {

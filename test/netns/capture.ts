@@ -8,7 +8,7 @@ import { TRANSFER_PORT } from '../../agent/demo/transfer.ts';
 export const CAPTURE_PROGRAMS = ['tcpdump', 'tshark'] as const;
 
 export interface Verdict {
-  /** Frames to UDP 4789. */
+  /** Frames to the data port and to the fast path port. */
   readonly frames: number;
   /** Of these, frames that tshark takes for VXLAN of `vni`. */
   readonly vxlan: number;
@@ -27,9 +27,15 @@ const FIELDS = [
 ];
 const EXPERT_ERROR = 0x0080_0000;
 const CHECKSUM_BAD = '0';
-const ALL = ['udp', 'dst', 'port', '4789'];
+const ALL = 'udp and ( dst port 4789 or dst port 4799 )'.split(' ');
+/** A probe of the fast path port has VNI 0. */
+const NO_FAST_PATH_PROBE = 'and ( dst port 4789 or udp[12:4] != 0 )'.split(' ');
 /** First bytes of payloads that carry no frame: 6 and 7, 16 and 17, 32. */
-const FRAMES = [...ALL, ...['6', '16', '32'].flatMap((first) => `and udp[8] & 0xfe != ${first}`.split(' '))];
+const FRAMES = [
+  ...ALL,
+  ...NO_FAST_PATH_PROBE,
+  ...['6', '16', '32'].flatMap((first) => `and udp[8] & 0xfe != ${first}`.split(' ')),
+];
 const FRAMES_MAX = 20_000;
 const DUMPED_MAX = 3;
 const [PCAP_HEADER_BYTES, RECORD_HEADER_BYTES, RECORD_LENGTH_AT] = [24, 16, 8];
@@ -43,7 +49,7 @@ export class Capture {
     this.#process = process;
   }
 
-  /** Everything to the data port, or (IPv4 only) what is neither a probe nor an echo, nor an answer to one. */
+  /** Everything to the two VXLAN ports, or (IPv4 only) what is neither a probe nor an echo, nor an answer to one. */
   static async start(host: Host, what: 'all' | 'frames' = 'all'): Promise<Capture> {
     const file = join(host.scratch, 'underlay.pcap');
     const options = ['-Z', 'root', '-U', '-s', '0', '-c', `${FRAMES_MAX}`, '-B', '16384', '-w', file];
@@ -62,10 +68,10 @@ export class Capture {
     return frames;
   }
 
-  /** UDP payloads to 4789 so far, as hex. */
+  /** The UDP payloads so far, as hex. */
   async payloads(): Promise<string[]> {
     await this.#process.stop('SIGINT');
-    const decoding = ['-d', 'udp.port==4789,data'];
+    const decoding = ['-d', 'udp.port==4789,data', '-d', 'udp.port==4799,data'];
     const argv = ['tshark', '-n', '-r', this.#file, ...decoding, '-T', 'fields', '-e', 'udp.payload'];
     const done = await run(argv, 120_000);
     if (done.status !== 0) throw new Error(`tshark: ${done.stderr}`);
@@ -77,6 +83,7 @@ export class Capture {
     const checks = ['ip', 'udp', 'tcp'].flatMap((layer) => ['-o', `${layer}.check_checksum:TRUE`]);
     // Frames are judged, not the streams and payloads in them: those are the containers' business.
     checks.push('-o', 'tcp.analyze_sequence_numbers:FALSE', '-d', `tcp.port==${TRANSFER_PORT},data`);
+    checks.push('-d', 'udp.port==4799,vxlan');
     const fields = FIELDS.flatMap((field) => ['-e', field]);
     const argv = [
       'tshark',

@@ -4,7 +4,7 @@
  *   frames INTERFACE KIND COUNT             raw Ethernet frames (AF_PACKET)
  *     random-sources    each from another random MAC, to a MAC that nobody has
  *     arp-mismatch      ARP replies whose sender hardware address is not the frame's source
- *   datagrams TARGET KIND COUNT             to UDP 4789 of TARGET
+ *   datagrams TARGET KIND COUNT [PORT]      to a UDP port of TARGET, by default 4789
  *     valid:VNI         VXLAN with a broadcast frame inside, from 02:66:66:66:66:66
  *     truncated         0 to 21 bytes: less than a VXLAN and an Ethernet header
  *     no-flag           the I bit is not set
@@ -222,22 +222,22 @@ async function sendFromPort0(target: string, name: string, count: number): Promi
   process.stdout.write(`${count}\n`);
 }
 
-async function sendDatagrams(target: string, kind: string, count: number): Promise<void> {
+async function sendDatagrams(target: string, port: number, kind: string, count: number): Promise<void> {
   const socket = createSocket(target.includes(':') ? 'udp6' : 'udp4');
   const next = datagramSource(kind);
   for (let serial = 0; serial < count; serial++) {
     // One at a time: a burst would be lost in the receiver's socket buffer, uncounted by anybody.
     await new Promise((resolve) => {
-      socket.send(next(serial), 4789, target, resolve);
+      socket.send(next(serial), port, target, resolve);
     });
   }
   socket.close();
   process.stdout.write(`${count}\n`);
 }
 
-const [what, where = '', kind = '', count = '0'] = process.argv.slice(2);
+const [what, where = '', kind = '', count = '0', targetPort = '4789'] = process.argv.slice(2);
 if (what === 'frames') sendFrames(where, kind, Number(count));
 else if (kind.startsWith('too-big:')) sendTooBig(where, Number(kind.slice('too-big:'.length)), Number(count));
 else if (kind.startsWith('from-port-0:'))
   await sendFromPort0(where, kind.slice('from-port-0:'.length), Number(count));
-else await sendDatagrams(where, kind, Number(count));
+else await sendDatagrams(where, Number(targetPort), kind, Number(count));

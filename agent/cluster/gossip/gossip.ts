@@ -1,7 +1,7 @@
 /** Cluster membership of this host: finds other hosts, joins and leaves. */
 import type { Address } from '../../../proto/env.ts';
 import type { State } from '../../../proto/state/replica/state.ts';
-import { decodeMeta, encodeMeta } from '../../../proto/swim/meta.ts';
+import { CAPABILITY, decodeMeta, encodeMeta } from '../../../proto/swim/meta.ts';
 import type { OverlaydMeta } from '../../../proto/swim/meta.ts';
 import { isSameAddress } from '../../../proto/swim/peer.ts';
 import type { Swim } from '../../../proto/swim/swim.ts';
@@ -212,6 +212,14 @@ export class Gossip implements Feature {
   /** Announces the source ports of this host's data path. */
   setSourcePorts(sourcePorts: readonly number[]): void {
     this.#announce(() => ({ sourcePorts }));
+  }
+
+  /** Announces that this host accepts frames at the fast path's port. */
+  setFastPathPort(fastPathPort: number): void {
+    this.#announce(({ capabilities = 0 }) => ({
+      capabilities: capabilities | CAPABILITY.fastPath,
+      fastPathPort,
+    }));
   }
 
   #announce(change: (meta: OverlaydMeta) => Partial<OverlaydMeta>): void {

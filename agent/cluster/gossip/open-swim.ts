@@ -18,6 +18,8 @@ export interface SwimParts {
   readonly state: State;
   readonly epoch: bigint;
   readonly encryption: EncryptionDeps;
+  /** True if the fast path's port is open. It is announced from the first message on, so that peers keep using it across a restart. */
+  readonly hasFastPath: boolean;
 }
 
 export interface OpenedSwim {
@@ -33,19 +35,25 @@ function takesUserData(meta: Uint8Array): boolean {
   return getOrInsert(takers, meta, () => isOverlaydMeta(meta) && refusal(STATE_VERSIONS, meta) === undefined);
 }
 
-export function openSwim({ config, state, epoch, encryption }: SwimParts): OpenedSwim {
+export function openSwim({ config, state, epoch, encryption, hasFastPath }: SwimParts): OpenedSwim {
   const reached = new Signal<string>();
   const vtep = { ip: config.dataPathAddr, port: config.dataPort };
   const versions = { stateProtocolMin: STATE_VERSIONS.min, stateProtocolMax: STATE_VERSIONS.max };
   const relaying = CAPABILITY.relayed | (config.isRelay ? CAPABILITY.relay : 0);
   const newer = config.wireVersion > TUNNEL_VERSIONS.min ? CAPABILITY.echo | relaying : 0;
-  const capabilities = CAPABILITY.relocation | CAPABILITY.listing | CAPABILITY.adoptable | newer;
+  const capabilities =
+    CAPABILITY.relocation |
+    CAPABILITY.listing |
+    CAPABILITY.adoptable |
+    newer |
+    (hasFastPath ? CAPABILITY.fastPath : 0);
+  const fastPathPort = hasFastPath ? config.fastPathPort : undefined;
   const keys = encryption.keyring.isEmpty ? {} : { keys: encryption.keyring.fingerprints };
   const swim = new Swim(
     {
       name: config.nodeName,
       addr: { ip: config.advertiseAddr, port: config.gossipPort },
-      meta: encodeMeta({ ...versions, epoch, vtep, capabilities, ...keys }),
+      meta: encodeMeta({ ...versions, epoch, vtep, capabilities, fastPathPort, ...keys }),
       // Serf would log every state message, as it cannot read them.
       takesUserData,
     },

@@ -1,15 +1,19 @@
 /**
- * Opens the protocols that this host runs with each peer: relays, echoes, path MTU discovery and encrypted sessions. They read this
+ * Opens the protocols that this host runs with each peer: relays, echoes, path MTU discovery, encrypted sessions and fast path probes. They read this
  * host's networks from the forwarding view, which the overlay layer updates.
  */
+import type { ProbeState } from '../../../proto/fast-path/probes.ts';
 import type { KeyPair } from '../../../proto/tunnel/crypto.ts';
 import type { TunnelStatus } from '../../../proto/tunnel/interface.ts';
 import { Signal, unwatchAll, watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
 import type { Feature, ReloadStep } from '../../platform/feature/feature.ts';
+import type { FastPath } from '../../datapath/fast-path/interface.ts';
 import { otherMembers } from '../gossip/members.ts';
 import { EchoDriver } from './echo-driver.ts';
+import { FastPathDriver } from './fast-path-driver.ts';
+import type { ProbeSender } from './fast-path-driver.ts';
 import { announceSourcePorts, punchHoles } from './hole-puncher.ts';
 import { linkMetrics } from './metrics.ts';
 import { PathMtuDriver } from './path-mtu-driver.ts';
@@ -22,9 +26,11 @@ export interface PeerLinksOptions extends DriverParts {
   /** The X25519 keys of this host's identity. */
   readonly staticKeys: KeyPair;
   readonly tapMtus: TapMtus;
+  readonly fastPath: FastPath;
+  readonly kernelTunnel: ProbeSender;
 }
 
-type Driver = RelayDriver | EchoDriver | PathMtuDriver | TunnelDriver;
+type Driver = RelayDriver | EchoDriver | PathMtuDriver | TunnelDriver | FastPathDriver;
 
 export class PeerLinks implements Feature {
   readonly relays: RelayDriver;
@@ -45,6 +51,8 @@ export class PeerLinks implements Feature {
   readonly #unwatch: Unwatch;
   /** Opened with the first encrypted network. */
   #tunnels: TunnelDriver | undefined;
+  /** Opened when the fast path's mode becomes `on`. */
+  #fastPath: FastPathDriver | undefined;
 
   constructor(options: PeerLinksOptions) {
     this.#options = options;
@@ -54,9 +62,11 @@ export class PeerLinks implements Feature {
     this.paths = this.#add(
       new PathMtuDriver(options, this.relays, options.tapMtus, () => this.#tunnels?.probeEncryption),
     );
+    this.#openFastPath();
     const driverPorts = (): number[] => this.#drivers.flatMap(({ sourcePort }) => sourcePort ?? []);
     this.#unwatch = unwatchAll(
       options.reconciler.changed.peers.watch(() => this.#openTunnels()),
+      options.fastPath.changed.watch(() => this.#openFastPath()),
       // When this host's address changes, the data path gets its new ports before the drivers do.
       watchBatched([this.#bound], () => announceSourcePorts(options, driverPorts())),
       punchHoles(options, this.echo),
@@ -65,6 +75,11 @@ export class PeerLinks implements Feature {
 
   sessions(): readonly TunnelStatus[] {
     return this.#tunnels?.sessions() ?? [];
+  }
+
+  /** Undefined if the kernel cannot send to the peer: one of the two hosts has no fast path port, or the peer is relayed. */
+  fastPathTo(name: string): ProbeState | undefined {
+    return this.relays.relayOf(name) === undefined ? this.#fastPath?.stateOf(name) : undefined;
   }
 
   /** Call when this host's data path address has changed. `underlayMtu` is the MTU of the interface that has it. */
@@ -93,6 +108,11 @@ export class PeerLinks implements Feature {
     if (this.#tunnels !== undefined || encryption.mode === 'off') return;
     if ([...reconciler.view.participants()].some(({ own }) => own.encrypted))
       this.#tunnels = this.#add(new TunnelDriver(this.#options, this.relays, staticKeys));
+  }
+
+  #openFastPath(): void {
+    const { fastPath, kernelTunnel } = this.#options;
+    if (fastPath.mode === 'on') this.#fastPath ??= this.#add(new FastPathDriver(this.#options, kernelTunnel));
   }
 
   #add<T extends Driver>(driver: T): T {

@@ -1,5 +1,5 @@
 /**
- * Runs a protocol of `proto/` between this host and its peers: relays, echoes, path MTU discovery or encrypted sessions. The driver
+ * Runs a protocol of `proto/` between this host and its peers: relays, echoes, path MTU discovery, encrypted sessions or fast path probes. The driver
  * owns the socket, the timer and the list of peers. A subclass chooses the peers and connects its protocol to the data path.
  *
  * Messages are sent from the driver's own socket to a peer's data port. Messages for this host arrive at its data port, and the
@@ -26,7 +26,7 @@ import type { UnderlaySocketOptions } from '../../platform/io/underlay-socket.ts
 
 export interface DriverParts {
   readonly running: RunningConfig;
-  readonly gossip: Pick<Gossip, 'swim' | 'changed' | 'setCapability' | 'setSourcePorts'>;
+  readonly gossip: Pick<Gossip, 'swim' | 'changed' | 'setCapability' | 'setSourcePorts' | 'setFastPathPort'>;
   readonly state: Pick<State, 'records' | 'interested' | 'identities'>;
   readonly reconciler: Pick<Reconciler, 'view' | 'changed' | 'setMaxPayload'>;
   readonly dataplane: Dataplane;

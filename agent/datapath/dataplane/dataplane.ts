@@ -232,6 +232,8 @@ export type DataplaneEvent =
       readonly bytes: Uint8Array;
       readonly length: number;
     }
+  /** The response to a probe of the fast path's port arrived (proto/fast-path). `bytes` is the start of its UDP payload. */
+  | { readonly type: 'fast-path-probe'; readonly ip: string; readonly bytes: Uint8Array }
   /** The first datagram arrived in a session. */
   | { readonly type: 'session-received'; readonly localIndex: number }
   /** A worker died with these sessions, so they need a new handshake. */
@@ -283,7 +285,7 @@ export interface Dataplane {
   readonly portInterfaces: ReadonlyMap<number, PortInterface>;
   /** Signals after a port was added to the core, and before it is removed. `stop` signals nothing. Listeners must not throw. */
   readonly portInterfaceChanges: Watchable<PortInterfaceChange>;
-  /** The maximum numbers of ports, of networks, and of IP addresses in one binding. */
+  /** The maximum numbers of ports, of networks, and of IP addresses in one binding. Port `ports` is the punt TAP. */
   readonly limits: { readonly ports: number; readonly networks: number; readonly bindingIps: number };
   /** The port and network indexes of the host link (the TAP that leads to this host's kernel), and the MACs at its two ends. */
   readonly hostLink: HostLinkInfo;
@@ -302,6 +304,8 @@ export interface Dataplane {
    * throws OverlaydError.
    */
   openPort(spec: TapSpec): OpenedTap;
+  /** Writes a virtio-net header and a frame to the TAP of an open port, without the core. Errors are ignored. */
+  writeToTap(port: number, bytes: Uint8Array): void;
   /** Changes the binding of an open port, or removes it. Throws OverlaydError. */
   updateBinding(port: number, binding: PortBinding | undefined): void;
   /** Announces an address on the network on behalf of a bound port. */

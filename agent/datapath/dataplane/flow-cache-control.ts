@@ -20,10 +20,15 @@ export interface FlowCacheControlOptions {
   readonly log: Log;
 }
 
+interface PeerFlags {
+  isAnnounced: boolean;
+  isUsable: boolean;
+}
+
 export class FlowCacheControl implements FlowCache {
   readonly #options: FlowCacheControlOptions;
   readonly #interfaces = new Map<number, PortInterface>();
-  readonly #peers = new Map<number, { readonly addr: string; isUsable: boolean }>();
+  readonly #peers = new Map<number, PeerFlags & { readonly addr: string }>();
   #maps: FlowCacheMaps | undefined;
   /** The core that mapped the arrays last. Its memory still reaches the lease after its worker has ended. */
   #mapped: Core | undefined;
@@ -50,11 +55,12 @@ export class FlowCacheControl implements FlowCache {
     this.#options.workers.broadcast([this.#portCommand(port, link)]);
   }
 
+  setPeerAnnounced(peer: number, isAnnounced: boolean): void {
+    this.#setPeerFlag(peer, 'isAnnounced', isAnnounced);
+  }
+
   setPeerUsable(peer: number, isUsable: boolean): void {
-    const known = this.#peers.get(peer);
-    if (known === undefined || known.isUsable === isUsable) return;
-    known.isUsable = isUsable;
-    this.#options.workers.broadcast([this.#peerCommand(peer, isUsable)]);
+    this.#setPeerFlag(peer, 'isUsable', isUsable);
   }
 
   endLease(): void {
@@ -82,19 +88,19 @@ export class FlowCacheControl implements FlowCache {
     };
   }
 
-  /** Mirrors the core, which forgets that a peer is usable when the peer is removed or changes its address. */
+  /** Mirrors the core, which clears a peer's flags when the peer is removed or changes its address. */
   follow(change: TableChange): void {
     if (change.op === 'peer-del') this.#peers.delete(change.peer);
     if (change.op === 'peer-put' && this.#peers.get(change.peer)?.addr !== change.addr)
-      this.#peers.set(change.peer, { addr: change.addr, isUsable: false });
+      this.#peers.set(change.peer, { addr: change.addr, isAnnounced: false, isUsable: false });
   }
 
   /** Maps the arrays into a new worker's core. Returns the commands to send after the rows of its tables. */
   adopt(core: Core): Command[] {
     const commands = [
       ...[...this.#interfaces].map(([port, link]) => this.#portCommand(port, link)),
-      ...[...this.#peers].flatMap(([peer, { isUsable }]) =>
-        isUsable ? [this.#peerCommand(peer, true)] : [],
+      ...[...this.#peers].flatMap(([peer, flags]) =>
+        flags.isAnnounced || flags.isUsable ? [this.#peerCommand(peer, flags)] : [],
       ),
     ];
     if (this.#maps === undefined) return commands;
@@ -128,8 +134,15 @@ export class FlowCacheControl implements FlowCache {
     return { op: this.#code('OP_CACHE_PORT'), a: port, b: link?.ifindex ?? 0, c: kind };
   }
 
-  #peerCommand(peer: number, isUsable: boolean): Command {
-    return { op: this.#code('OP_CACHE_PEER'), a: peer, b: isUsable ? 1 : 0 };
+  #setPeerFlag(peer: number, flag: keyof PeerFlags, value: boolean): void {
+    const flags = this.#peers.get(peer);
+    if (flags === undefined || flags[flag] === value) return;
+    flags[flag] = value;
+    this.#options.workers.broadcast([this.#peerCommand(peer, flags)]);
+  }
+
+  #peerCommand(peer: number, { isAnnounced, isUsable }: PeerFlags): Command {
+    return { op: this.#code('OP_CACHE_PEER'), a: peer, b: Number(isUsable), c: Number(isAnnounced) };
   }
 
   #code(name: string): number {

@@ -34,6 +34,8 @@ export interface FlowCache {
   attach(maps: FlowCacheMaps): void;
   /** Sets or clears the interface of an open port. Only ports with an interface get entries. Closing the port clears it. */
   setInterface(port: number, link: PortInterface | undefined): void;
+  /** Accepts or refuses the peer's frames at the fast path's port. Removing the peer or changing its address refuses them. */
+  setPeerAnnounced(peer: number, isAnnounced: boolean): void;
   /** Allows or forbids entries that send to the peer. Removing the peer or changing its address forbids them. */
   setPeerUsable(peer: number, isUsable: boolean): void;
   /** Stops the kernel from using any entry, before this call returns and until `resumeLease`. */

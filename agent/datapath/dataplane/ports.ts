@@ -9,15 +9,17 @@ import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
 import { openVethTap, removeVeth, setVethMtu } from '../../platform/io/endpoint-veth.ts';
 import type { ContainerEndSettings } from '../../platform/io/endpoint-veth.ts';
 import { openStoredTap } from '../../platform/io/held-tap.ts';
+import { write } from '../../platform/io/libc.ts';
 import { closeTap, gsoMaxSegments, openTap, setTapMtu } from '../../platform/io/tap.ts';
 import type { EndpointTap, Tap } from '../../platform/io/tap.ts';
 import type { DataplaneOptions, OpenedTap, PortBinding, PortInterface, TapSpec } from './dataplane.ts';
 import { PortBoard } from './port-board.ts';
 
+const RESERVED_PORTS = 2;
 const MAC_END = 2 ** 48;
 const MAC_FIRST_BYTE = 2 ** 40;
 
-/** The limits of the core. The indexes equal to `ports` and `networks` are reserved for the host link. */
+/** The limits of the core. Network `networks` and two ports are reserved: `ports` for the punt TAP, and the next for the host link. */
 export interface PortLimits {
   readonly ports: number;
   readonly networks: number;
@@ -58,7 +60,7 @@ export class Ports {
     this.#io = io;
     this.#descriptors = descriptors ?? NO_DESCRIPTORS;
     this.limits = limits;
-    this.boards = Array.from({ length: workers }, () => PortBoard.create(limits.ports + 1));
+    this.boards = Array.from({ length: workers }, () => PortBoard.create(limits.ports + RESERVED_PORTS));
   }
 
   get(port: number): OpenPort | undefined {
@@ -93,8 +95,9 @@ export class Ports {
     const { name, mtu, persist, veth, binding } = spec;
     const request = { name, mtu, queues: this.boards.length, offload: this.#io !== 'dgram', persist };
     if (spec.reflect) {
-      const tap = openTap({ ...request, isHostLink: spec.port === this.limits.ports });
-      return { tap, onHost: { kind: 'tap', name, index: tap.index } };
+      const tap = openTap({ ...request, isHostLink: spec.port > this.limits.ports });
+      const isPuntTap = spec.port === this.limits.ports;
+      return { tap, onHost: isPuntTap ? undefined : { kind: 'tap', name, index: tap.index } };
     }
     if (veth === undefined) {
       const tap = openStoredTap({ ...request, endpoint: endpointTap(spec) }, this.#descriptors);
@@ -110,6 +113,12 @@ export class Ports {
     const open = this.#mustGet(port);
     this.#checkBinding(binding);
     open.binding = binding;
+  }
+
+  /** Writes a virtio-net header and a frame to the port's TAP. Errors are ignored, like the loss of a frame. */
+  write(port: number, bytes: Uint8Array): void {
+    const fd = this.#open.get(port)?.tap.fds[0];
+    if (fd !== undefined) write(fd, bytes, bytes.length);
   }
 
   /** Sets the TAP's MTU. Does nothing if the port is not open. Throws OverlaydError if the kernel refuses. */
@@ -186,8 +195,8 @@ export class Ports {
 
   #check({ port, network, binding }: TapSpec): void {
     const { ports, networks } = this.limits;
-    const isHostLink = port === ports && network === networks;
-    if (!isHostLink && (!isIndex(port, ports) || !isIndex(network, networks))) {
+    const isReserved = isIndex(port - ports, RESERVED_PORTS) && network === networks;
+    if (!isReserved && (!isIndex(port, ports) || !isIndex(network, networks))) {
       throw new OverlaydError('OVL_PORT', `port ${port} or network ${network} is out of range`, {
         hint: `A host has at most ${ports} ports and ${networks} networks.`,
       });

@@ -2,6 +2,7 @@
  * Reads the handshake messages and path probes that the core passes to the main thread (layout:
  * core-wasm/rings/punt.ts).
  */
+import { isProbePayload } from '../../../proto/fast-path/frames.ts';
 import { isProbe } from '../../../proto/pmtu/messages.ts';
 import { isRelayMessage } from '../../../proto/relay/messages.ts';
 import { constant } from './core.ts';
@@ -82,5 +83,6 @@ export class PuntRing {
 
 export function eventOf(punt: Punt): DataplaneEvent {
   if (isRelayMessage(punt.bytes)) return { type: 'relay', ...punt };
+  if (isProbePayload(punt.bytes)) return { type: 'fast-path-probe', ...punt };
   return { type: isProbe(punt.bytes) ? 'probe' : 'handshake', ...punt };
 }

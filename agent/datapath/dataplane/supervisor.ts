@@ -77,7 +77,7 @@ export async function openDataplane(
   const uring = chooseUring(options.io);
   const { constants } = loadCore({ attach: true });
   const ports = new Ports(options, {
-    ports: constant(constants, 'HOST_PORT'),
+    ports: constant(constants, 'PUNT_PORT'),
     networks: constant(constants, 'HOST_NETWORK'),
     bindingIps: constant(constants, 'BINDING_IPS'),
   });
@@ -243,6 +243,10 @@ class Supervisor implements Dataplane, WorkerListener {
 
   openPort(spec: TapSpec): OpenedTap {
     return this.#workerPorts.open(spec);
+  }
+
+  writeToTap(port: number, bytes: Uint8Array): void {
+    this.#ports.write(port, bytes);
   }
 
   updateBinding(port: number, binding: PortBinding | undefined): void {

@@ -68,7 +68,7 @@ export class StatusFeature implements Feature {
 
   async findings(): Promise<Finding[]> {
     const { running, swim, networks, echoes, joinProblems, hostAddress } = this.#options;
-    const { join, gossipPort, dataPort, underlayMtu } = running.now;
+    const { join, gossipPort, dataPort, fastPathPort, underlayMtu } = running.now;
     const peers = this.#peers.list();
     const isAlone = !peers.some((peer) => peer.state === 'alive');
     const seeds = isAlone ? [...(await checkSeeds(join)), ...joinProblems.findings()] : [];
@@ -84,6 +84,7 @@ export class StatusFeature implements Feature {
         ),
         gossipPort,
         dataPort,
+        fastPathPort,
         expectsPeers: join.length > 0,
         isCauseKnown: seeds.length + (await hostAddress.findings()).length > 0,
         ownIps: new Set(thisMachine.addresses().map(({ ip }) => ip)),

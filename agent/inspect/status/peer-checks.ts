@@ -10,6 +10,7 @@ import type { Finding } from '../../platform/base/finding.ts';
 /** The hybrid clock ignores clocks that are further ahead (proto/state/records/hlc.ts). */
 const CLOCK_MAX_MS = 5_000;
 const CLOCK_NOTABLE_MS = 1_000;
+const NAMES_SHOWN = 8;
 
 export interface PeerFacts {
   readonly peers: readonly Peer[];
@@ -20,6 +21,7 @@ export interface PeerFacts {
   readonly encrypted: ReadonlySet<string>;
   readonly gossipPort: number;
   readonly dataPort: number;
+  readonly fastPathPort: number;
   /** Seeds are configured, so other hosts are expected. */
   readonly expectsPeers: boolean;
   /** Other findings explain why no seed accepts this host. */
@@ -42,6 +44,7 @@ export function checkPeers(facts: PeerFacts): Finding[] {
       ...(facts.tcpOnly.includes(peer.name) ? [udpGossipShut(peer, facts.gossipPort)] : []),
     ];
   });
+  findings.push(...fastPathFindings(facts));
   if (facts.expectsPeers && !facts.peers.some(({ state }) => state === 'alive' || state === 'suspect'))
     findings.push({
       check: 'peer',
@@ -52,6 +55,25 @@ export function checkPeers(facts: PeerFacts): Finding[] {
         : `The seeds accept connections. Open UDP and TCP ${facts.gossipPort} between the hosts, in both directions.`,
     });
   return findings;
+}
+
+/** Only speed is lost, so this is a note. A blocked data port has its own finding, and is the more urgent one. */
+function fastPathFindings({ peers, fastPathPort }: PeerFacts): Finding[] {
+  const names = peers
+    .filter(
+      ({ state, fastPath, blocked }) => state === 'alive' && fastPath === 'blocked' && blocked === undefined,
+    )
+    .map(({ name }) => name);
+  if (names.length === 0) return [];
+  const more = names.length > NAMES_SHOWN ? ` and ${names.length - NAMES_SHOWN} more` : '';
+  return [
+    {
+      check: 'fast-path',
+      severity: 'info',
+      what: `probes to UDP ${fastPathPort} of ${names.slice(0, NAMES_SHOWN).join(', ')}${more} do not return: traffic takes the slower path through the daemon`,
+      cure: `Open UDP ${fastPathPort} between the hosts, in both directions.`,
+    },
+  ];
 }
 
 const dead = ({ name, addr, downSince }: Peer): Finding => ({

@@ -28,7 +28,7 @@ export interface PeerViewParts {
   readonly reconciler: Pick<Reconciler, 'view'>;
   readonly definitions: Pick<NetworkDefinitions, 'resolution'>;
   readonly joined: () => readonly JoinedNetwork[];
-  readonly links: Pick<PeerLinks, 'sessions' | 'paths' | 'relays'>;
+  readonly links: Pick<PeerLinks, 'sessions' | 'paths' | 'relays' | 'fastPathTo'>;
 }
 
 export class PeerView {
@@ -69,6 +69,7 @@ export class PeerView {
     const vtep = this.#parts.reconciler.view.vtep(member.name);
     const path = this.#parts.links.paths.path(member.name);
     const relay = this.#parts.links.relays.relayOf(member.name);
+    const fastPath = this.#parts.links.fastPathTo(member.name);
     const rttMs = path?.rttMs ?? member.rttMs;
     const reachable = member.state === 'alive' || member.state === 'suspect';
     return {
@@ -86,6 +87,7 @@ export class PeerView {
       ...(reachable && vtep !== undefined
         ? { path: relay === undefined ? ('direct' as const) : (`relay:${relay}` as const) }
         : {}),
+      ...(fastPath !== undefined && { fastPath }),
       ...versionsOf(member, session),
       networks: [...networks].sort(),
     };

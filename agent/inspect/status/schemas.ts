@@ -1,5 +1,6 @@
 /** Schemas of the daemon's status and of the peers, for the API and `-o json`. */
 import { z } from 'zod';
+import { PROBE_STATES } from '../../../proto/fast-path/probes.ts';
 import { count, countsByName } from '../../platform/api/schema.ts';
 import { fastPathSchema } from '../../datapath/fast-path/schemas.ts';
 import { memberStateSchema } from '../../cluster/gossip/schemas.ts';
@@ -122,6 +123,11 @@ export const peerSchema = z.object({
   path: z.union([z.literal('direct'), z.templateLiteral(['relay:', z.string()])]).optional(),
   /** The direct path is blocked. No traffic passes unless `path` names a relay. */
   blocked: blockedPortSchema.optional(),
+  /**
+   * Whether the kernel sends frames to the host through the fast path's port. active: it does. idle: there is no traffic. probing: no probe has
+   * returned yet. blocked: probes do not return, so traffic uses the data port. Absent unless both hosts have mode `on` with the same port, and a direct path.
+   */
+  fastPath: z.enum(PROBE_STATES).optional(),
   /** Versions in use with this host: of records, and of the established session. */
   protocol: z.object({ state: z.int(), tunnel: z.int().optional() }).optional(),
   /** Why no records are exchanged with it, though it is a member. */

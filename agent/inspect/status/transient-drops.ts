@@ -4,10 +4,10 @@
  */
 
 /**
- * not-a-member: a new host sends before its address is known here. no-session: frames come before the first handshake has
+ * not-a-member, fast-path-refused: a new host sends before its address is known here. no-session: frames come before the first handshake has
  * finished. write-failed: a broadcast reaches a container whose interface is not up yet.
  */
-const REASONS = ['not-a-member', 'no-session', 'write-failed'];
+const REASONS = ['not-a-member', 'fast-path-refused', 'no-session', 'write-failed'];
 const BURST_MAX_MS = 15_000;
 const BURST_MAX_DROPS = 1_000;
 /** A pause of this length ends a burst. */

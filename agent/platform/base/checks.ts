@@ -124,7 +124,7 @@ export const CHECKS = {
     'Run the command that the finding prints, usually `docker restart NAME`; see [restarts](docker.md#restarts-and-capabilities).',
   ],
   isolation: [
-    'The rules that keep containers away from the data and gossip ports of the hosts cannot be set.',
+    'The rules that keep containers away from the data, fast path and gossip ports of the hosts cannot be set.',
     'See the cause that the finding names, and [isolation from the hosts](networks.md#isolation-from-the-hosts).',
   ],
   kernel: [

@@ -29,6 +29,8 @@ import type { Attributes } from './netlink.ts';
 import { netlinkError } from './system-error.ts';
 
 export const [IFLA_ADDRESS, IFLA_IFNAME, IFLA_LINKINFO, IFLA_GROUP] = [1, 3, 18, 27];
+export const IFLA_MTU = 4;
+export const [IFLA_VXLAN_PORT, IFLA_VXLAN_COLLECT_METADATA] = [15, 25];
 const [IFLA_LINK, IFLA_MASTER, IFLA_TXQLEN] = [5, 10, 13];
 const [IFLA_IFALIAS, IFLA_AF_SPEC, IFLA_LINK_NETNSID] = [20, 26, 37];
 export const [IFLA_INFO_KIND, IFLA_INFO_DATA] = [1, 2];
@@ -57,6 +59,8 @@ export interface Link {
   readonly peer: number | undefined;
   /** The index of the bridge, bond or VRF that the interface is a port of. */
   readonly master: number | undefined;
+  /** The UDP port of a vxlan device in external mode. Undefined for other interfaces. */
+  readonly externalVxlanPort: number | undefined;
   /** Undefined unless the interface is a TAP. */
   readonly tap: TapDetails | undefined;
 }
@@ -185,8 +189,15 @@ export function linkOf(body: Uint8Array): Link {
     parent: isParentElsewhere ? undefined : hostU32(attributes.get(IFLA_LINK)),
     peer: kind === 'veth' ? hostU32(attributes.get(IFLA_LINK)) : undefined,
     master: hostU32(attributes.get(IFLA_MASTER)),
+    externalVxlanPort: kind === 'vxlan' ? externalPortOf(attributeMap(info.get(IFLA_INFO_DATA))) : undefined,
     tap: kind === 'tun' ? tapDetailsOf(attributeMap(info.get(IFLA_INFO_DATA))) : undefined,
   };
+}
+
+function externalPortOf(data: Attributes): number | undefined {
+  const port = data.get(IFLA_VXLAN_PORT);
+  const isExternal = data.get(IFLA_VXLAN_COLLECT_METADATA)?.[0] === 1;
+  return isExternal && port?.length === 2 ? viewOf(port).getUint16(0) : undefined;
 }
 
 function tapDetailsOf(data: Attributes): TapDetails | undefined {

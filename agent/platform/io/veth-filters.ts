@@ -88,7 +88,7 @@ function toContainer(hostEnd: number): Uint8Array {
 }
 
 /** Drops all frames but those that were redirected from the interface with this index. */
-function passOnlyFrom(ifindex: number): Uint8Array {
+export function passOnlyFrom(ifindex: number): Uint8Array {
   const code = new Assembler();
   code.load(4, 'r2', ['r1', SKB.ingressIfindex]);
   code.when(['r2', '==', ifindex], () => code.exit(TC_ACT.next));

@@ -11,6 +11,7 @@ import {
   IFLA_INFO_DATA,
   IFLA_INFO_KIND,
   IFLA_LINKINFO,
+  IFLA_MTU,
   listLinks,
 } from './links.ts';
 import type { Link } from './links.ts';
@@ -28,7 +29,7 @@ import {
 } from './netlink.ts';
 import { netlinkError } from './system-error.ts';
 
-const [IFLA_MTU, IFLA_NUM_TX_QUEUES, IFLA_NUM_RX_QUEUES] = [4, 31, 32];
+const [IFLA_NUM_TX_QUEUES, IFLA_NUM_RX_QUEUES] = [31, 32];
 const VETH_INFO_PEER = 1;
 const MAC_SIZE = 6;
 

@@ -73,7 +73,7 @@ export async function readCredentials({ config, log }: PlatformLayer): Promise<C
 }
 
 export async function openCluster(below: DatapathLayer, credentials: Credentials): Promise<ClusterLayer> {
-  const { config, running, features, notices, fail, log, dataplane, tapMtus } = below;
+  const { config, running, features, notices, fail, log, dataplane, tapMtus, fastPath, kernelTunnel } = below;
   const { clusterStart, keys, identity, original, listed } = credentials;
   const epoch = nextEpoch(config.stateDir, wallMs());
   const pins = new PinFile(config.stateDir, log);
@@ -90,7 +90,13 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
     },
   );
   announceHost(monotonicMs(), config, dataplane.taps, state);
-  const { swim, reached } = openSwim({ config, state, epoch, encryption: keys.encryption });
+  const { swim, reached } = openSwim({
+    config,
+    state,
+    epoch,
+    encryption: keys.encryption,
+    hasFastPath: fastPath.mode === 'on',
+  });
   const known = new KnownPeers(config.stateDir, wallMs(), log);
   const gossip = features.add(
     await Gossip.open({ config, swim, state, known, keys, onFailure: fail, notices, log }),
@@ -141,6 +147,8 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
       encryption: keys.encryption,
       staticKeys: identity.tunnelKeys,
       tapMtus,
+      fastPath,
+      kernelTunnel,
       log,
     }),
   );

@@ -3,6 +3,7 @@ import type { Dataplane } from '../../datapath/dataplane/dataplane.ts';
 import { openDataplaneFeature } from '../../datapath/dataplane/feature.ts';
 import { FastPathFeature } from '../../datapath/fast-path/feature.ts';
 import { tryFastPath } from '../../datapath/fast-path/trial.ts';
+import { VxlanTunnel } from '../../datapath/fast-path/tunnel/vxlan-tunnel.ts';
 import { TapFilter } from '../../overlay/networks/tap-filter.ts';
 import { openTapMtus } from '../../cluster/peers/tap-mtus.ts';
 import type { TapMtus } from '../../cluster/peers/tap-mtus.ts';
@@ -12,6 +13,7 @@ import type { PlatformLayer } from './platform.ts';
 export interface DatapathLayer extends PlatformLayer {
   readonly dataplane: Dataplane;
   readonly fastPath: FastPathFeature;
+  readonly kernelTunnel: VxlanTunnel;
   readonly tapFilter: TapFilter;
   readonly tapMtus: TapMtus;
 }
@@ -23,6 +25,9 @@ export async function openDatapath(below: PlatformLayer, isClosedCluster: boolea
   const trial = features.add(await tryFastPath(config));
   const options = { ...dataplaneOptions(config, tapMtus), descriptors };
   const { dataplane } = features.add(await openDataplaneFeature(config, options, fail, log));
-  const fastPath = features.add(new FastPathFeature({ config, isClosedCluster, trial, dataplane, log }));
-  return { ...below, dataplane, fastPath, tapFilter, tapMtus };
+  const kernelTunnel = new VxlanTunnel({ config, dataplane, log });
+  const fastPath = features.add(
+    new FastPathFeature({ config, isClosedCluster, trial, dataplane, tunnel: kernelTunnel, log }),
+  );
+  return { ...below, dataplane, fastPath, kernelTunnel, tapFilter, tapMtus };
 }

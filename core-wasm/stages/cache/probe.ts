@@ -17,7 +17,8 @@ import {
   publishDraft,
 } from './draft';
 
-const PROBE_VNI: u32 = 0;
+/** No network has this VNI. */
+export const PROBE_VNI: u32 = 0;
 
 /**
  * Makes the kernel return frames like this one to their sender, with another destination MAC. The packet must be a peer's frame with

@@ -69,6 +69,7 @@ function columns(context: CliContext): Column<Peer>[] {
             [`state ${protocol.state}`, ...(protocol.tunnel ? [`tunnel ${protocol.tunnel}`] : [])].join(', ')
           : 'incompatible',
     },
+    { title: 'FAST PATH', wide: true, value: ({ fastPath }) => fastPath },
     { title: 'PATH MTU', wide: true, value: ({ pathMtu }) => pathMtu },
     {
       title: 'LOSS',

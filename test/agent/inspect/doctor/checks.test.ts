@@ -44,6 +44,7 @@ const FACTS: PeerFacts = {
   encrypted: new Set(),
   gossipPort: 7946,
   dataPort: 4789,
+  fastPathPort: 4799,
   expectsPeers: true,
   isCauseKnown: false,
   ownIps: new Set(['10.0.2.15']),

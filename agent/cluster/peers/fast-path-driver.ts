@@ -1,0 +1,150 @@
+/**
+ * Runs the probes of the fast path's UDP port (proto/fast-path), and tells the data path with which peers the kernel may exchange
+ * frames. Unlike the messages of the other drivers, the probes leave through the vxlan device.
+ *
+ * The peers are the hosts that announce the same port as this one, because a vxlan device sends only to its own port. They include
+ * hosts whose daemon is down, because their kernel keeps forwarding and answering for a while.
+ */
+import { FastPathProbes } from '../../../proto/fast-path/probes.ts';
+import type { ProbeChange, ProbeState } from '../../../proto/fast-path/probes.ts';
+import { announcedFastPathPort } from '../../../proto/swim/meta.ts';
+import { isUp } from '../../../proto/swim/peer.ts';
+import { monotonicMs } from '../../platform/base/clock.ts';
+import { systemRng } from '../../platform/base/entropy.ts';
+import { CoalescedTask } from '../../platform/base/serial-queue.ts';
+import { formatHostPort } from '../../platform/config/address.ts';
+import type { DataplaneEvent } from '../../datapath/dataplane/dataplane.ts';
+import type { VxlanTunnel } from '../../datapath/fast-path/tunnel/vxlan-tunnel.ts';
+import { otherMembers } from '../gossip/members.ts';
+import { PeerDriver } from './peer-driver.ts';
+import type { DriverParts, PeerRow } from './peer-driver.ts';
+
+export type ProbeSender = Pick<VxlanTunnel, 'sendProbe' | 'setAddress'>;
+
+const VXLAN_HEADER_BYTES = 8;
+/** After a restart of this daemon, peers still send to the fast path port. Their frames are dropped until the peers are selected. */
+const SELECTION_DELAY_MS = 20;
+
+interface Peer extends PeerRow {
+  /** The kernel never forwards the frames of encrypted networks between hosts, so a peer that shares no other is not probed. */
+  readonly sharesUnencrypted: boolean;
+  /** The frames sent to the peer until the last count. */
+  sentFrames: number;
+}
+
+export class FastPathDriver extends PeerDriver<Peer, Uint8Array> {
+  protected readonly protocol = new FastPathProbes(systemRng());
+  readonly #tunnel: ProbeSender;
+
+  constructor(parts: DriverParts, tunnel: ProbeSender) {
+    super(parts);
+    this.#tunnel = tunnel;
+    const { gossip, reconciler, running } = parts;
+    gossip.setFastPathPort(running.now.fastPathPort);
+    tunnel.setAddress(running.now.dataPathAddr);
+    const selection = new CoalescedTask(() => this.refresh(), { delayMs: SELECTION_DELAY_MS });
+    this.untilClosed(
+      () => void selection.close(),
+      ...[reconciler.changed.peers, gossip.changed.members].map((source) =>
+        source.watch(() => selection.schedule()),
+      ),
+    );
+    this.start([]);
+  }
+
+  /** Undefined for a host that does not announce this host's fast path port. */
+  stateOf(name: string): ProbeState | undefined {
+    return this.protocol.state(name);
+  }
+
+  override setAddress(ip: string): void {
+    super.setAddress(ip);
+    this.#tunnel.setAddress(ip);
+    this.protocol.restart(monotonicMs());
+    this.settle();
+  }
+
+  protected selectPeers(): ReadonlyMap<string, Peer> {
+    const { gossip, reconciler, running } = this.parts;
+    const unencrypted = [...reconciler.view.participants()].filter(({ own }) => !own.encrypted);
+    const peers = new Map<string, Peer>();
+    // Hosts with the same address share a row. The one that is up decides about it.
+    const members = otherMembers(gossip.swim).sort((a, b) => Number(isUp(b)) - Number(isUp(a)));
+    const decided = new Set<number>();
+    for (const { name, meta } of members) {
+      const row = this.rowOf(name);
+      if (row === undefined || decided.has(row.index)) continue;
+      decided.add(row.index);
+      if (announcedFastPathPort(meta) !== running.now.fastPathPort) continue;
+      const before = this.peers.get(name);
+      const sentFrames = before?.index === row.index ? before.sentFrames : 0;
+      peers.set(name, {
+        ...row,
+        sentFrames,
+        sharesUnencrypted: unencrypted.some(({ owners }) => owners.has(name)),
+      });
+    }
+    return peers;
+  }
+
+  protected override setPeer(now: number, name: string, peer: Peer): boolean {
+    const { flowCache } = this.parts.dataplane;
+    this.#setTarget(now, name, peer);
+    // The data path clears both flags when a row is deleted or gets another address, even if it is back before this call.
+    flowCache.setPeerAnnounced(peer.index, true);
+    flowCache.setPeerUsable(peer.index, this.protocol.state(name) === 'active');
+    return true;
+  }
+
+  protected override removePeer(_now: number, name: string, { index }: Peer): void {
+    const { flowCache } = this.parts.dataplane;
+    this.protocol.removePeer(name);
+    flowCache.setPeerUsable(index, false);
+    flowCache.setPeerAnnounced(index, false);
+  }
+
+  protected override handleTraffic(now: number): boolean {
+    for (const [name, peer] of this.peers) {
+      const { txFrames } = this.parts.dataplane.peerCounters(peer.index);
+      if (peer.sharesUnencrypted && txFrames > peer.sentFrames) {
+        // No signal reports a change of the path MTU.
+        this.#setTarget(now, name, peer);
+        this.protocol.noteTraffic(now, name);
+      }
+      peer.sentFrames = txFrames;
+    }
+    return true;
+  }
+
+  protected handleEvent(now: number, event: DataplaneEvent): boolean {
+    return event.type === 'fast-path-probe' && this.protocol.handleResponse(now, event.ip, event.bytes);
+  }
+
+  protected send(frame: Uint8Array): void {
+    this.#tunnel.sendProbe(frame);
+  }
+
+  protected applyResults(): void {
+    for (let change = this.protocol.pollChange(); change !== undefined; change = this.protocol.pollChange()) {
+      const peer = this.peers.get(change.peer);
+      if (peer === undefined) continue;
+      this.parts.dataplane.flowCache.setPeerUsable(peer.index, change.state === 'active');
+      this.#logChange(change, peer);
+    }
+  }
+
+  #setTarget(now: number, name: string, { ip, index }: Peer): void {
+    const maxPayload = this.parts.reconciler.view.peerRow(index)?.maxPayload ?? 0;
+    this.protocol.setPeer(now, name, { ip, frameBytes: maxPayload - VXLAN_HEADER_BYTES });
+  }
+
+  #logChange({ peer, state, before }: ProbeChange, { ip }: Peer): void {
+    const { log, running } = this.parts;
+    const fields = { peer, addr: formatHostPort(ip, running.now.fastPathPort) };
+    if (state === 'blocked')
+      log.info(fields, 'the fast path port of this peer does not answer; traffic goes through the data port');
+    else if (state === 'active' && before === 'blocked')
+      log.info(fields, 'the fast path port of this peer answers again');
+    else log.debug(fields, `the fast path to this peer is ${state}`);
+  }
+}

@@ -1,0 +1,219 @@
+/**
+ * The kernel's path between hosts in mode `on`: the vxlan device, and the punt TAP that connects the device with the core.
+ *
+ *   UDP port → device ─ cache entry → a local port, or back to the sender if the frame is a probe
+ *                     └ no entry    → punt TAP → core (core-wasm/pipeline/from-punt.ts)
+ *   probe    → punt TAP → device → UDP port
+ *
+ * Both interfaces outlive the daemon, and the next run reuses them. A host has one pair of them. They belong to the daemon that has
+ * the punt TAP open, and another daemon on the host neither uses nor deletes them.
+ */
+import { PROBE_CHECKSUM } from '../../../../proto/fast-path/frames.ts';
+import { viewOf } from '../../../../proto/bytes.ts';
+import { OverlaydError } from '../../../platform/base/errors.ts';
+import type { Log } from '../../../platform/base/log.ts';
+import type { RunConfig } from '../../../platform/config/run-config.ts';
+import { loadProgram } from '../../../platform/io/bpf.ts';
+import { close } from '../../../platform/io/libc.ts';
+import { readLink } from '../../../platform/io/links.ts';
+import { removeLeftoverTap } from '../../../platform/io/tap.ts';
+import { isOwnTap } from '../../../platform/io/tap-ownership.ts';
+import { attachFilter } from '../../../platform/io/tc.ts';
+import type { Direction } from '../../../platform/io/tc.ts';
+import { passOnlyFrom } from '../../../platform/io/veth-filters.ts';
+import type { Dataplane } from '../../dataplane/dataplane.ts';
+import type { KernelTunnel, TunnelParts } from '../interface.ts';
+import { loadCacheProgram, loadProbeProgram } from '../programs/load.ts';
+import { setTunnel } from '../programs/maps.ts';
+import { bringDeviceUp, deleteDevice, provideDevice } from './device.ts';
+
+const PUNT_TAP = 'overlayd-in';
+/**
+ * Neither redirected frames nor the daemon's writes are subject to this MTU. It is below the minimum of IPv6, so this host sends no
+ * MLD reports before the filters are attached.
+ */
+const PUNT_TAP_MTU = 1_200;
+const PUNT_FILTER_PRIORITY = 4790;
+/** struct virtio_net_hdr_v1. */
+const VNET = { size: 12, needsChecksum: 1, checksumStart: 6, checksumOffset: 8 } as const;
+
+export interface VxlanTunnelOptions {
+  readonly config: Pick<RunConfig, 'fastPathPort' | 'dataPathAddr'>;
+  readonly dataplane: Pick<Dataplane, 'openPort' | 'closePort' | 'writeToTap' | 'taps' | 'limits' | 'events'>;
+  readonly log: Log;
+}
+
+interface Opened extends TunnelParts {
+  readonly deviceIfindex: number;
+  readonly puntIfindex: number;
+  readonly deviceProgram: number;
+}
+
+export class VxlanTunnel implements KernelTunnel {
+  readonly #options: VxlanTunnelOptions;
+  readonly #puntPort: number;
+  #localAddress: string;
+  #opened: Opened | undefined;
+  /** Resolves when the data path has released the punt TAP after a failure. */
+  #released: Promise<void> = Promise.resolve();
+  /** Resolves when a deleted punt TAP has been dealt with. */
+  #repair: Promise<void> = Promise.resolve();
+
+  constructor(options: VxlanTunnelOptions) {
+    const { config, dataplane } = options;
+    this.#options = options;
+    this.#puntPort = dataplane.limits.ports;
+    this.#localAddress = config.dataPathAddr;
+    dataplane.events.watch((event) => {
+      if (event.type === 'tap-gone' && event.port === this.#puntPort) this.#repair = this.#recreate();
+    });
+  }
+
+  open(parts: TunnelParts): void {
+    const puntTap = this.#openPuntTap();
+    try {
+      // The filter of an inherited device names the punt TAP by its index.
+      if (!puntTap.existed) deleteDevice();
+      this.#connect(parts, puntTap.ifindex);
+    } catch (error) {
+      this.#abandon();
+      throw error;
+    }
+  }
+
+  /** Sets the outer source address. Call it when this host's data path address has changed. Throws OverlaydError. */
+  setAddress(ip: string): void {
+    this.#localAddress = ip;
+    if (this.#opened !== undefined) setTunnel(this.#opened.maps, { ...this.#opened, localAddress: ip });
+  }
+
+  /** Sends a probe (proto/fast-path/frames.ts). The kernel or the network card must finish its checksum, as for a container's frame. */
+  sendProbe(frame: Uint8Array): void {
+    if (this.#opened === undefined) return;
+    const bytes = new Uint8Array(VNET.size + frame.length);
+    bytes[0] = VNET.needsChecksum;
+    viewOf(bytes).setUint16(VNET.checksumStart, PROBE_CHECKSUM.start, true);
+    viewOf(bytes).setUint16(VNET.checksumOffset, PROBE_CHECKSUM.offset, true);
+    bytes.set(frame, VNET.size);
+    this.#options.dataplane.writeToTap(this.#puntPort, bytes);
+  }
+
+  async close(isRemoved: boolean): Promise<void> {
+    const { dataplane } = this.#options;
+    await this.#repair;
+    this.#disconnect();
+    await this.#released;
+    if (!isRemoved) return;
+    if (!dataplane.taps.has(this.#puntPort)) return removeLeftovers();
+    deleteDevice();
+    await dataplane.closePort(this.#puntPort, true);
+  }
+
+  #openPuntTap(): { readonly ifindex: number; readonly existed: boolean } {
+    const { dataplane } = this.#options;
+    const before = readLink(PUNT_TAP);
+    if (before !== undefined && !isOwnTap(before)) {
+      throw new OverlaydError(
+        'OVL_FAST_PATH',
+        `interface ${PUNT_TAP} exists, and overlayd did not create it`,
+        {
+          hint: 'Rename or delete that interface, and restart overlayd.',
+        },
+      );
+    }
+    try {
+      const place = { port: this.#puntPort, network: dataplane.limits.networks };
+      dataplane.openPort({
+        ...place,
+        name: PUNT_TAP,
+        mtu: PUNT_TAP_MTU,
+        macQuota: 0,
+        persist: true,
+        reflect: true,
+      });
+    } catch (cause) {
+      if (!isBusy(cause)) throw cause;
+      throw new OverlaydError('OVL_FAST_PATH', `another overlayd on this host has ${PUNT_TAP} open`, {
+        hint: 'Only one daemon of a host can have "--fast-path on". Give the others "--fast-path local".',
+        cause,
+      });
+    }
+    return { ifindex: readLink(PUNT_TAP)?.index ?? 0, existed: before !== undefined };
+  }
+
+  #connect({ maps, filters }: TunnelParts, puntIfindex: number): void {
+    const { fastPathPort } = this.#options.config;
+    const deviceIfindex = provideDevice(fastPathPort).index;
+    const deviceProgram = loadCacheProgram(maps, 'vxlan');
+    this.#opened = { maps, filters, deviceIfindex, puntIfindex, deviceProgram };
+    this.setAddress(this.#localAddress);
+    // The core trusts the punt header, so only the device may send through the punt TAP.
+    attachToPuntTap(puntIfindex, 'egress', loadProgram('overlayd_guard', passOnlyFrom(deviceIfindex)));
+    attachToPuntTap(puntIfindex, 'ingress', loadProbeProgram(maps));
+    filters.set(deviceIfindex, 'ingress', deviceProgram);
+    bringDeviceUp(fastPathPort);
+  }
+
+  #disconnect(): void {
+    if (this.#opened === undefined) return;
+    this.#opened.filters.forget(this.#opened.deviceIfindex);
+    close(this.#opened.deviceProgram);
+    this.#opened = undefined;
+  }
+
+  /** Deletes both interfaces after a failure. Never throws. */
+  #abandon(): void {
+    const { dataplane, log } = this.#options;
+    const warn = (err: unknown): void => log.warn({ err }, 'cannot delete an interface of the fast path');
+    try {
+      if (this.#opened !== undefined) setTunnel(this.#opened.maps, undefined);
+      deleteDevice();
+    } catch (error) {
+      warn(error);
+    }
+    this.#disconnect();
+    this.#released = dataplane.closePort(this.#puntPort, true).catch(warn);
+  }
+
+  /** Without the punt TAP, the device would keep answering probes but drop the frames of all new flows. */
+  async #recreate(): Promise<void> {
+    const { log } = this.#options;
+    const parts = this.#opened;
+    if (parts === undefined) return;
+    this.#abandon();
+    await this.#released;
+    try {
+      this.open(parts);
+      log.warn({ tap: PUNT_TAP }, 'an interface of the fast path was deleted, and has been recreated');
+    } catch (err) {
+      log.warn(
+        { tap: PUNT_TAP, err },
+        'an interface of the fast path was deleted; traffic between hosts uses the data port',
+      );
+    }
+  }
+}
+
+/** Closes `program`, which the filter keeps alive. */
+function attachToPuntTap(ifindex: number, direction: Direction, program: number): void {
+  try {
+    attachFilter({ ifindex, direction, priority: PUNT_FILTER_PRIORITY }, program, 'overlayd-punt');
+  } finally {
+    close(program);
+  }
+}
+
+/** Deletes the interfaces of an earlier run, unless another daemon uses them. */
+async function removeLeftovers(): Promise<void> {
+  try {
+    await removeLeftoverTap(PUNT_TAP);
+  } catch (error) {
+    if (isBusy(error)) return;
+    throw error;
+  }
+  deleteDevice();
+}
+
+function isBusy(error: unknown): boolean {
+  return error instanceof OverlaydError && error.code === 'OVL_TAP_BUSY';
+}

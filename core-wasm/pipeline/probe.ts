@@ -1,0 +1,75 @@
+/**
+ * Receives the probes of the fast path's UDP port, whose format is in proto/fast-path/frames.ts. A response is passed to the main
+ * thread. A request is answered through the punt TAP, and gets a cache entry, so that the kernel answers the sender's next requests,
+ * even while this daemon is down.
+ *
+ * The sender leaves the UDP checksum unfinished, because some network cards corrupt such checksums inside VXLAN. A probe with a wrong
+ * checksum is dropped, which keeps the path in user space.
+ */
+import { fold, sum } from '../formats/checksum';
+import { TYPE_IPV6 } from '../formats/ethernet';
+import { IPV6_DESTINATION, IPV6_SIZE } from '../formats/ipv6';
+import { PROTOCOL_UDP, UDP_SIZE, UDP_SUM } from '../formats/udp';
+import { GSO_NONE, setPartial } from '../formats/vnet';
+import { loadMac, storeMac } from '../memory/bytes';
+import { count } from '../memory/count';
+import { COUNTER_ANSWERED, COUNTER_PUNTED } from '../memory/counters';
+import { PUNT_PORT } from '../memory/layout';
+import { REASON_BAD_PROBE, REASON_NONE, REASON_OUT_FULL } from '../memory/reason';
+import { outPut } from '../rings/out';
+import { puntProbe } from '../rings/punt';
+import { cacheProbe } from '../stages/cache/probe';
+import { ipLengthMatches } from '../stages/parse/offload';
+import { Packet, ipHeader, isTagged, ownPseudoSum } from '../stages/parse/packet';
+import { isCacheOn } from '../tables/flow-cache';
+import { PEER_IP, nameLength, peerAt } from '../tables/peer';
+
+const REQUEST_MAC: u64 = 0x020000000001;
+const RESPONSE_MAC: u64 = 0x020000000002;
+/** The first byte of the UDP payload. The main thread tells probes from other punted messages by it. */
+const TYPE_FAST_PATH_PROBE: u32 = 18;
+
+/** Handles a parsed frame with VNI 0 from a peer. Returns the reason to drop it, or REASON_NONE. */
+export function receiveProbe(packet: Packet): u32 {
+  if (!isWellFormed(packet) || !hasRightChecksum(packet)) return REASON_BAD_PROBE;
+  const mac = loadMac(packet.frame);
+  if (mac == REQUEST_MAC) return answer(packet);
+  return mac == RESPONSE_MAC ? toMainThread(packet) : REASON_BAD_PROBE;
+}
+
+function isWellFormed(packet: Packet): bool {
+  if (packet.etherType != TYPE_IPV6 || isTagged(packet) || !ipLengthMatches(packet)) return false;
+  if (packet.protocol != PROTOCOL_UDP || packet.l4 != packet.l3 + IPV6_SIZE) return false;
+  const payload = packet.l4 + UDP_SIZE;
+  if (packet.gsoType != GSO_NONE || payload >= packet.length) return false;
+  return load<u8>(packet.frame + payload) == TYPE_FAST_PATH_PROBE;
+}
+
+/** A checksum that is still unfinished has passed no network card. */
+function hasRightChecksum(packet: Packet): bool {
+  if (packet.csumStart) return true;
+  return (
+    fold(fold(sum(packet.frame + packet.l4, packet.length - packet.l4)) + ownPseudoSum(packet)) == 0xffff
+  );
+}
+
+function answer(packet: Packet): u32 {
+  const frame = packet.frame;
+  if (isCacheOn()) cacheProbe(packet, RESPONSE_MAC);
+  storeMac(frame, RESPONSE_MAC);
+  // The punt TAP's program sends a frame to its IPv6 destination.
+  memory.copy(ipHeader(packet) + IPV6_DESTINATION, peerAt(packet.peer) + PEER_IP, 16);
+  store<u16>(frame + packet.l4 + UDP_SUM, fold(ownPseudoSum(packet)) as u16);
+  const vnet = outPut(PUNT_PORT, frame, packet.length, 1, 1, COUNTER_ANSWERED);
+  if (!vnet) return REASON_OUT_FULL;
+  setPartial(vnet, packet.l4, UDP_SUM);
+  return REASON_NONE;
+}
+
+function toMainThread(packet: Packet): u32 {
+  const payload = packet.l4 + UDP_SIZE;
+  const sender = peerAt(packet.peer);
+  const reason = puntProbe(packet.frame + payload, packet.length - payload, sender, nameLength(sender), 0);
+  if (!reason) count(COUNTER_PUNTED, 1);
+  return reason;
+}

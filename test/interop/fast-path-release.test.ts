@@ -1,0 +1,30 @@
+/** A host in mode `on` works beside a release that knows no fast path, and uses the kernel once that host is upgraded. */
+import tap from 'tap';
+import { testbedProblem } from '../../agent/demo/testbed.ts';
+import { allKnown } from '../netns/cluster.ts';
+import { ON, sentBytes, startPair, untilInKernel } from '../netns/fast-path-pair.ts';
+import { rootTest } from '../netns/guard.ts';
+import { NumberStream } from '../netns/traffic.ts';
+import { buildProblem, buildRelease } from '../released/build.ts';
+
+tap.setTimeout(600_000);
+
+const RELEASE = '44cb0b2';
+
+rootTest(`a peer runs ${RELEASE}`, testbedProblem()?.message ?? buildProblem(RELEASE), async (t) => {
+  const program = buildRelease(RELEASE);
+  const { hosts, daemons, containers } = await startPair(t, (host) =>
+    host.number === 2 ? { program, args: [] } : {},
+  );
+  const stream = await NumberStream.open(...containers, containers[1].ipv4);
+  await stream.advance(50);
+  const [peer] = await daemons[0].peers();
+  t.same([peer?.state, peer?.fastPath], ['alive', undefined]);
+  t.equal(sentBytes(hosts[0], 'overlayd-vx'), 0, 'neither frames nor probes go to its fast path port');
+
+  await daemons[1].stop();
+  daemons[1] = hosts[1].startDaemon({ args: ON });
+  await allKnown(daemons[1], 2);
+  await t.resolves(untilInKernel(stream, daemons), 'the connection moves to the kernel after the upgrade');
+  await stream.close();
+});

@@ -1,0 +1,107 @@
+/** Mode `on`: a connection between two hosts lives through faults of the fast path's port, and returns to the kernel after each. */
+import tap from 'tap';
+import type { Host } from '../../agent/demo/hosts.ts';
+import { until } from '../../agent/demo/process.ts';
+import { soakOk } from '../soak.ts';
+import { allKnown, seenAt } from './cluster.ts';
+import {
+  ON,
+  PATIENCE_MS,
+  checkEchoes,
+  longestSilenceMs,
+  startPair,
+  untilInKernel,
+  untilProbes,
+} from './fast-path-pair.ts';
+import { nft } from './gateway-host.ts';
+import { netnsTest } from './guard.ts';
+import { canBeNarrowed, narrow } from './narrow-underlay.ts';
+import { NumberStream } from './traffic.ts';
+
+tap.setTimeout(600_000);
+
+const OPTIONS = { args: ON, advertise: 'by itself' } as const;
+
+function renumber(host: Host, ip: string): void {
+  host.ip('addr', 'flush', 'dev', 'eth0');
+  host.ip('addr', 'add', `${ip}/24`, 'dev', 'eth0');
+}
+
+netnsTest('one connection through all faults', ['nft', 'ethtool'], async (t) => {
+  const { hosts, daemons, containers } = await startPair(t, async (host) => {
+    await canBeNarrowed(host);
+    return OPTIONS;
+  });
+  const [from, to] = containers;
+  const stream = await NumberStream.open(from, to, to.ipv4);
+  await untilInKernel(stream, daemons);
+
+  for (const [index, signal] of [
+    [1, 'SIGKILL'],
+    [0, 'SIGTERM'],
+  ] as const) {
+    await t.test(`h${index + 1} restarts after ${signal}`, async (sub) => {
+      const other = daemons[1 - index]!;
+      const logged = other.log().length;
+      const silenceMs = await longestSilenceMs(stream, async () => {
+        await daemons[index].stop(signal);
+        // Longer than the peer waits for a response to its probes.
+        await stream.advance(175);
+        sub.match(
+          await other.peers(),
+          [{ fastPath: 'active' }],
+          'the kernel answers probes without the daemon',
+        );
+        daemons[index] = hosts[index].startDaemon({ ...OPTIONS, join: [hosts[1 - index]!] });
+        await allKnown(daemons[index], 2);
+        // The new daemon sees traffic, and so probes, only after it has taken over.
+        await untilProbes(daemons, 'active');
+      });
+      soakOk(sub, silenceMs <= 500, `silent for ${silenceMs} ms`);
+      soakOk(
+        sub,
+        !other.log().slice(logged).includes('does not answer; traffic'),
+        'the peer kept the fast path',
+      );
+      await untilInKernel(stream, daemons);
+    });
+  }
+
+  await t.test('a firewall closes the port', async (sub) => {
+    const rule = 'chain input { type filter hook input priority 0; udp dport 4799 drop; }';
+    const silenceMs = await longestSilenceMs(stream, async () => {
+      await nft(hosts[1].namespace, `table inet closed { ${rule}; }`);
+      await untilProbes(daemons, 'blocked');
+    });
+    soakOk(sub, silenceMs <= 5_000, `silent for ${silenceMs} ms`);
+    sub.match((await daemons[0].client('doctor')).stdout, /probes to UDP 4799 of h2 do not return/);
+    await nft(hosts[1].namespace, 'delete table inet closed');
+    await untilInKernel(stream, daemons);
+  });
+
+  await t.test('the punt TAP is deleted', async (sub) => {
+    hosts[1].ip('link', 'delete', 'overlayd-in');
+    await until('h2 recreates it', PATIENCE_MS, () => daemons[1].log().includes('has been recreated'));
+    await sub.resolves(untilInKernel(stream, daemons));
+  });
+
+  await t.test('h2 gets another address', async (sub) => {
+    renumber(hosts[1], '10.77.0.52');
+    await seenAt(daemons[0], 'h2', '10.77.0.52');
+    await sub.resolves(untilInKernel(stream, daemons));
+  });
+
+  await t.test('the underlay narrows', async (sub) => {
+    narrow(hosts[0].testbed, 1_400);
+    const route = { client: from, server: to, listen: [to.ipv4, 7100] } as const;
+    for (const daemon of daemons) {
+      await until(`${daemon.host.name} has found the path MTU`, PATIENCE_MS, async () => {
+        const [peer] = await daemon.peers();
+        return (peer?.pathMtu ?? Infinity) <= 1_404 && peer!.pathMtu! > 1_390;
+      });
+    }
+    await untilInKernel(stream, daemons);
+    await checkEchoes(sub, hosts, route, 'smaller segments');
+  });
+  await stream.close();
+});
