@@ -1,5 +1,6 @@
 /**
- * `npm run bench`: overlayd and its peers, end to end, in one run with the reference. Needs root.
+ * `npm run bench`: overlayd and its peers, end to end, in one run with the reference. Needs root. With `--targets` it
+ * runs targets/run.ts instead.
  *
  * Progress goes to stderr; the table to stdout; latest.json and latest.svg to the output folder. Whatever ends the
  * bench, namespaces, daemons and scratch folders are gone afterwards. Exit: 0 good, 1 failed, 2 usage, 130 interrupted.
@@ -24,6 +25,8 @@ import { renderPicture } from './report/picture.ts';
 import { figuresOf } from './report/result.ts';
 import type { BenchResult } from './report/result.ts';
 import { renderTable } from './report/table.ts';
+import { COMPARISONS } from './targets/comparisons.ts';
+import { runTargets } from './targets/run.ts';
 
 const REQUIRED_PROGRAMS = {
   ip: 'iproute2',
@@ -32,17 +35,20 @@ const REQUIRED_PROGRAMS = {
   ping: 'iputils-ping',
   iperf3: 'iperf3',
 };
+const TARGETS_PROGRAMS = { iptables: 'iptables', ethtool: 'ethtool', sysctl: 'procps' };
 const EXIT_FAILED = 1;
 
 const options = parseOptions(process.argv.slice(2), {
   peers: PEERS.map((peer) => peer.id),
   metrics: METRICS.map((metric) => metric.id),
+  comparisons: COMPARISONS.map((comparison) => comparison.id),
 });
 process.exitCode = await main(options);
 
 async function main(given: BenchOptions): Promise<number> {
   try {
-    checkMachine();
+    checkMachine({ ...REQUIRED_PROGRAMS, ...(given.targets && TARGETS_PROGRAMS) });
+    if (given.targets) return (await runTargets(given, progress)) ? 0 : EXIT_FAILED;
     const result = await measure(given, new Testbed());
     publish(result, given.out, given.quick ? 'quick' : 'latest');
     return result.figures.length > 0 ? 0 : EXIT_FAILED;
@@ -53,11 +59,12 @@ async function main(given: BenchOptions): Promise<number> {
   }
 }
 
-function checkMachine(): void {
+/** `programs` maps each required program to its package. */
+function checkMachine(programs: Readonly<Record<string, string>>): void {
   if (process.getuid?.() !== 0) {
     throw new BenchError('the bench makes network namespaces and needs root', { hint: 'Run it with sudo.' });
   }
-  for (const [program, packageName] of Object.entries(REQUIRED_PROGRAMS)) {
+  for (const [program, packageName] of Object.entries(programs)) {
     if (!findProgram(program))
       throw new BenchError(`${program} is missing`, { hint: `Install the package ${packageName}.` });
   }

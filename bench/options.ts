@@ -10,6 +10,7 @@ export interface BenchOptions {
   readonly out: string;
   readonly endpoint: EndpointKind;
   readonly quick: boolean;
+  readonly targets: boolean;
   /** Versions of Node.js. */
   readonly node: readonly string[];
 }
@@ -23,11 +24,13 @@ const QUICK = {
   runs: 2,
   seconds: 1,
 };
+/** The run stops earlier if these rounds do not fit into its time limit. */
+const TARGETS = { runs: 7, seconds: 2 };
 
 /** Ends the process for --help (0) and wrong flags (2). */
 export function parseOptions(
   argv: readonly string[],
-  names: { peers: string[]; metrics: string[] },
+  names: { peers: string[]; metrics: string[]; comparisons: string[] },
 ): BenchOptions {
   const program = new Command('bench')
     .description(
@@ -36,7 +39,7 @@ export function parseOptions(
     .addOption(
       new Option(
         '--filter <regex>',
-        'only the pairs "peer/metric" it matches; the reference is always measured',
+        'only the pairs "peer/metric", or with --targets the comparisons, that it matches; the reference is always measured',
       )
         .argParser(regex)
         .default(/./, 'all'),
@@ -46,9 +49,17 @@ export function parseOptions(
       'overlayd and wireguard-go, the most important metrics, short runs: less than 3 minutes',
       false,
     )
+    .addOption(
+      new Option(
+        '--targets',
+        `overlayd against its performance targets, in at most 8 minutes (default: --runs ${TARGETS.runs} --seconds ${TARGETS.seconds})`,
+      )
+        .default(false)
+        .conflicts(['quick', 'endpoint', 'node']),
+    )
     .option('--runs <n>', 'alternating runs of every pair', atLeastOne, DEFAULT_RUNS)
     .option('--seconds <n>', 'length of a throughput run', atLeastOne, DEFAULT_SECONDS)
-    .option('--out <dir>', 'folder for latest.json and latest.svg (quick.* with --quick)', 'bench/results')
+    .option('--out <dir>', 'directory for latest.json and latest.svg (quick.* with --quick, targets.json with --targets)', 'bench/results')
     .addOption(
       new Option('--endpoint <kind>', 'where addresses are, for peers that carry Ethernet')
         .choices(['macvlan', 'device'])
@@ -59,14 +70,14 @@ export function parseOptions(
       'overlayd on these versions of Node.js, too, such as 22 24: fetched by npm',
       [],
     )
-    .addHelpText('after', `\nPeers:   ${names.peers.join(' ')}\nMetrics: ${names.metrics.join(' ')}`)
+    .addHelpText('after', `\nPeers:   ${names.peers.join(' ')}\nMetrics: ${names.metrics.join(' ')}\nTargets: ${names.comparisons.join(' ')}`)
     .allowExcessArguments(false)
     .exitOverride((error) => process.exit(error.exitCode === 0 ? 0 : EXIT_USAGE));
   const options = program.parse([...argv], { from: 'user' }).opts<BenchOptions>();
-  if (!options.quick) return options;
+  if (!options.quick && !options.targets) return options;
   const isGiven = (name: string): boolean => program.getOptionValueSource(name) === 'cli';
-  const quick = Object.entries(QUICK).filter(([name]) => !isGiven(name));
-  return { ...options, ...Object.fromEntries(quick) };
+  const preset = Object.entries(options.quick ? QUICK : TARGETS).filter(([name]) => !isGiven(name));
+  return { ...options, ...Object.fromEntries(preset) };
 }
 
 function regex(text: string): RegExp {

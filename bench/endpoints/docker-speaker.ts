@@ -8,6 +8,7 @@ export interface SpokenEndpoint {
   readonly address: string;
   readonly prefix: number;
   readonly mac: string;
+  readonly gateway: string | undefined;
 }
 
 export class DockerSpeaker {
@@ -20,7 +21,7 @@ export class DockerSpeaker {
   }
 
   /** `docker network create -d overlayd --ipam-driver overlayd --subnet … --opt name=…`. */
-  async createNetwork(name: string, subnet: string): Promise<void> {
+  async createNetwork(name: string, subnet: string, options: object = {}): Promise<void> {
     const pool = await this.#call('IpamDriver.RequestPool', {
       AddressSpace: 'overlayd-local',
       Pool: subnet,
@@ -36,7 +37,7 @@ export class DockerSpeaker {
     });
     await this.#call('NetworkDriver.CreateNetwork', {
       NetworkID: this.#network,
-      Options: { 'com.docker.network.enable_ipv6': false, 'com.docker.network.generic': { name } },
+      Options: { 'com.docker.network.enable_ipv6': false, 'com.docker.network.generic': { name, ...options } },
       IPv4Data: [{ AddressSpace: 'overlayd-local', Pool: pool['Pool'], Gateway: gateway['Address'] }],
       IPv6Data: [],
     });
@@ -60,7 +61,7 @@ export class DockerSpeaker {
     const joined = await this.#call('NetworkDriver.Join', { ...key, SandboxKey: sandbox, Options: {} });
     const { SrcName: source } = joined['InterfaceName'] as { SrcName: string };
     const { MacAddress: mac } = made['Interface'] as { MacAddress: string };
-    return { id, source, address, prefix: Number(prefix), mac };
+    return { id, source, address, prefix: Number(prefix), mac, gateway: joined['Gateway'] as string | undefined };
   }
 
   /** What a container that ends asks for. */

@@ -35,27 +35,28 @@ export class HostPair {
   readonly underlay: readonly [string, string];
   /** The addresses of the endpoints, in one /24. */
   readonly inner: readonly [string, string] = ['10.98.0.1', '10.98.0.2'];
+  /** The network namespaces of the hosts. */
+  readonly namespaces: readonly [string, string];
   readonly #testbed: Testbed;
-  readonly #namespaces: readonly [string, string];
 
   private constructor(testbed: Testbed, index: number) {
     this.#testbed = testbed;
     this.index = index;
     this.underlay = [`10.97.${index}.1`, `10.97.${index}.2`];
-    this.#namespaces = [this.#addNamespace('a'), this.#addNamespace('b')];
+    this.namespaces = [this.addNamespace('a'), this.addNamespace('b')];
   }
 
   static async create(testbed: Testbed, index: number): Promise<HostPair> {
     const pair = new HostPair(testbed, index);
     const device = pair.underlayDevice;
-    const [a, b] = pair.#namespaces;
+    const [a, b] = pair.namespaces;
     ipBatch([`link add ${device} type veth peer name ${device} netns ${b}`], a);
     for (const side of SIDES) {
       const commands = [
         `addr add ${pair.underlay[side]}/24 dev ${device}`,
         `link set ${device} mtu ${UNDERLAY_MTU} up`,
       ];
-      ipBatch(commands, pair.#namespaces[side]);
+      ipBatch(commands, pair.namespaces[side]);
     }
     // The kernel reports the carrier late, and programs ignore the addresses of an interface without one.
     await until('the underlay is up', CARRIER_WITHIN_MS, () =>
@@ -66,16 +67,16 @@ export class HostPair {
 
   /** Runs `ip` on a host. */
   ip(side: Side, args: readonly string[]): Promise<string> {
-    return run(['ip', '-n', this.#namespaces[side], ...args]);
+    return run(['ip', '-n', this.namespaces[side], ...args]);
   }
 
   run(side: Side, argv: readonly string[]): Promise<string> {
-    return run(argv, { netns: this.#namespaces[side] });
+    return run(argv, { netns: this.namespaces[side] });
   }
 
   /** Starts a daemon on a host. */
   start(side: Side, argv: readonly string[]): Service {
-    return new Service(this.#namespaces[side], argv);
+    return new Service(this.namespaces[side], argv);
   }
 
   /** Creates a directory that only root can read. */
@@ -94,18 +95,17 @@ export class HostPair {
     kind: EndpointKind,
   ): Promise<[Endpoint, Endpoint]> {
     const [from, to] = [this.#attach(0, devices[0], kind), this.#attach(1, devices[1], kind)];
-    const ping = ['ping', '-n', '-q', '-c', '1', '-W', '1', to.address];
-    await until('a ping passes through the overlay', REACHABLE_WITHIN_MS, () => succeeds(run(ping, from)));
+    await waitReachable(from, to);
     return [from, to];
   }
 
   #attach(side: Side, device: string, kind: EndpointKind): Endpoint {
-    const [host, address] = [this.#namespaces[side], this.inner[side]];
+    const [host, address] = [this.namespaces[side], this.inner[side]];
     if (kind === 'device') {
       ipBatch([`addr add ${address}/24 dev ${device}`, `link set ${device} up`], host);
       return { netns: host, address };
     }
-    const netns = this.#addNamespace(`c${side}`);
+    const netns = this.addNamespace(`c${side}`);
     ipBatch([`link set ${device} up`, `link add mv0 link ${device} type macvlan mode bridge`], host);
     // Like Docker, create the child on the host and move it in a second step, so that overlayd sees it first.
     ipBatch([`link set mv0 netns ${netns} name eth0`], host);
@@ -113,11 +113,18 @@ export class HostPair {
     return { netns, address };
   }
 
-  #addNamespace(suffix: string): string {
+  /** Creates a network namespace with only a loopback interface, and returns its name. */
+  addNamespace(suffix: string): string {
     const namespace = this.#testbed.addNamespace(`${this.index}${suffix}`);
     ipBatch(['link set lo up'], namespace);
     return namespace;
   }
+}
+
+/** Waits until a ping from one endpoint to the other is answered. */
+export async function waitReachable(from: Endpoint, to: Endpoint): Promise<void> {
+  const ping = ['ping', '-n', '-q', '-c', '1', '-W', '1', to.address];
+  await until(`a ping reaches ${to.address}`, REACHABLE_WITHIN_MS, () => succeeds(run(ping, from)));
 }
 
 function succeeds(command: Promise<unknown>): Promise<boolean> {

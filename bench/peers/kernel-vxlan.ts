@@ -11,6 +11,7 @@ const DEVICE = 'vxlan0';
 const VNI = 4096;
 /** Outer IPv4, UDP and VXLAN, inner Ethernet. */
 const OVERHEAD_BYTES = 50;
+export const VXLAN_MTU = UNDERLAY_MTU - OVERHEAD_BYTES;
 
 export const kernelVxlanPeer: Peer = {
   id: 'kernel-vxlan',
@@ -26,7 +27,7 @@ export const kernelVxlanPeer: Peer = {
         '4789',
       ];
       await bed.ip(side, ['link', 'add', DEVICE, 'type', 'vxlan', 'id', String(VNI), ...ends]);
-      await bed.ip(side, ['link', 'set', DEVICE, 'mtu', String(UNDERLAY_MTU - OVERHEAD_BYTES), 'up']);
+      await bed.ip(side, ['link', 'set', DEVICE, 'mtu', String(VXLAN_MTU), 'up']);
     }
     return { devices: [DEVICE, DEVICE], isLayer2: true, daemonPids: [], version: `Linux ${release()}` };
   },

@@ -7,6 +7,7 @@ import { randomBytes } from 'node:crypto';
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import type { FastPathMode } from '../../agent/platform/config/run-config.ts';
 import { run } from '../harness/command.ts';
 import type { Service } from '../harness/command.ts';
 import { BenchError, PeerUnavailable, messageOf } from '../harness/errors.ts';
@@ -28,6 +29,10 @@ interface Setting {
   readonly node?: (bed: HostPair) => Promise<string>;
   /** The agent/main.js of another build. */
   readonly main?: string;
+  /** The daemons must run in this mode. Absent: their default. */
+  readonly fastPath?: FastPathMode;
+  /** The socket of each host's Docker driver. Absent: the driver is off. */
+  readonly dockerPlugin?: (side: Side) => string;
 }
 
 const peer = (id: string, title: string, setting: Setting): Peer => ({
@@ -68,16 +73,19 @@ async function fetchNode(bed: HostPair, version: string): Promise<string> {
   return join(directory, 'node');
 }
 
-async function upOverlayd(bed: HostPair, setting: Setting): Promise<RunningPeer> {
-  const { io, isEncrypted = false, main = MAIN } = setting;
+export async function upOverlayd(bed: HostPair, setting: Setting): Promise<RunningPeer> {
+  const { io, isEncrypted = false, main = MAIN, fastPath, dockerPlugin } = setting;
   if (!existsSync(main)) throw new PeerUnavailable('overlayd is not built (npm run build)');
   const node = (await setting.node?.(bed)) ?? process.execPath;
   const scratch = bed.scratch();
   const daemons: Service[] = [];
   const encryption = isEncrypted ? encryptionOptions(scratch) : {};
-  for (const side of SIDES)
-    daemons.push(startDaemon(bed, [node, main], side, scratch, { '--io': io, ...encryption }));
-  await waitForCluster(bed, daemons, scratch, io);
+  const shared = { '--io': io, ...encryption, ...(fastPath && { '--fast-path': fastPath }) };
+  for (const side of SIDES) {
+    const options = { ...shared, '--docker-plugin': dockerPlugin?.(side) ?? 'none' };
+    daemons.push(startDaemon(bed, [node, main], side, scratch, options));
+  }
+  await waitForCluster(bed, daemons, scratch, setting);
   return {
     devices: [TAP, TAP],
     isLayer2: true,
@@ -91,7 +99,7 @@ async function waitForCluster(
   bed: HostPair,
   daemons: readonly Service[],
   scratch: string,
-  io: string,
+  { io, fastPath }: Setting,
 ): Promise<void> {
   try {
     for (const side of SIDES) {
@@ -106,9 +114,12 @@ async function waitForCluster(
     }
     const status = JSON.parse(await client(bed, 0, scratch, ['status', '-o', 'json'])) as {
       io: string;
+      fastPath?: { mode: string };
     };
     if (status.io !== (io === 'read' ? 'batch' : io))
       throw new PeerUnavailable(`overlayd was asked for --io ${io} and runs ${status.io}`);
+    if (fastPath !== undefined && status.fastPath?.mode !== fastPath)
+      throw new PeerUnavailable(`overlayd was asked for --fast-path ${fastPath} and runs ${status.fastPath?.mode}`);
   } catch (error) {
     throw new BenchError(messageOf(error), {
       cause: error,
@@ -144,7 +155,6 @@ function startDaemon(
     '--state-dir': join(scratch, `state-${side}`),
     '--metrics-addr': 'none',
     '--docker-socket': 'none',
-    '--docker-plugin': 'none',
     ...(side === 1 && { '--join': bed.underlay[0] }),
   };
   return bed.start(side, [...program, 'run', ...Object.entries(options).flat()]);

@@ -1,0 +1,46 @@
+/** Starts overlayd on both hosts, and adds containers through its Docker driver, with the calls that Docker makes. */
+import { join } from 'node:path';
+import type { FastPathMode } from '../../agent/platform/config/run-config.ts';
+import { DockerSpeaker } from '../endpoints/docker-speaker.ts';
+import { SIDES } from '../harness/host-pair.ts';
+import type { Endpoint, HostPair, Side } from '../harness/host-pair.ts';
+import { upOverlayd } from '../peers/overlayd.ts';
+import { addSandbox, configureContainer } from './docker-host.ts';
+
+export interface DriverSetting {
+  /** The agent/main.js of another build. */
+  readonly main?: string;
+  /** Absent for a build that has no fast path. */
+  readonly fastPath?: FastPathMode;
+  readonly isEncrypted?: boolean;
+}
+
+export interface DriverContainers {
+  /** On the first host, like `neighbour`. */
+  readonly client: Endpoint;
+  readonly neighbour: Endpoint;
+  /** On the second host. */
+  readonly remote: Endpoint;
+}
+
+const NETWORK = { name: 'bench', subnet: '10.98.0.0/16' };
+
+export async function addDriverNetwork(bed: HostPair, setting: DriverSetting): Promise<DriverContainers> {
+  const scratch = bed.scratch();
+  const dockerPlugin = (side: Side): string => join(scratch, `driver-${side}.sock`);
+  await upOverlayd(bed, { ...setting, io: 'batch', dockerPlugin });
+  const speakers = SIDES.map((side) => new DockerSpeaker(dockerPlugin(side), 1));
+  const add = async (side: Side, name: string): Promise<Endpoint> => {
+    const netns = await addSandbox(bed, name);
+    const { source, mac, address, prefix, gateway } = await speakers[side]!.startEndpoint(`/run/netns/${netns}`);
+    await bed.ip(side, ['link', 'set', source, 'netns', netns, 'name', 'eth0', 'address', mac]);
+    return configureContainer(netns, `${address}/${prefix}`, gateway);
+  };
+  try {
+    const options = setting.isEncrypted === true ? { encrypted: 'true' } : {};
+    for (const speaker of speakers) await speaker.createNetwork(NETWORK.name, NETWORK.subnet, options);
+    return { client: await add(0, 'c0'), neighbour: await add(0, 'c1'), remote: await add(1, 'c2') };
+  } finally {
+    await Promise.all(speakers.map((speaker) => speaker.close()));
+  }
+}

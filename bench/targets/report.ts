@@ -1,0 +1,94 @@
+/** Judges the ratios against their targets, and renders them as Markdown. `targets.json` is a TargetsResult. */
+import { ratioToReference, summarize } from '../harness/statistics.ts';
+import type { Summary } from '../harness/statistics.ts';
+import type { Machine } from '../report/machine.ts';
+import type { Comparison } from './comparisons.ts';
+import type { Values } from './rounds.ts';
+
+/** `within noise`: the ratio of the medians misses the target, but the ratio of at least one round meets it. */
+type Verdict = 'met' | 'within noise' | 'missed';
+
+interface Side {
+  readonly title: string;
+  /** In the order of the rounds; null marks a failed measurement. */
+  readonly raw: readonly (number | null)[];
+  readonly summary: Summary | undefined;
+}
+
+export interface TargetFigure {
+  readonly id: string;
+  readonly title: string;
+  readonly load: string;
+  readonly unit: string;
+  readonly isHigherBetter: boolean;
+  readonly subject: Side;
+  readonly reference: Side;
+  /** Undefined if all measurements of one side failed. */
+  readonly ratio: Summary | undefined;
+  readonly target: number | undefined;
+  readonly verdict: Verdict | undefined;
+}
+
+export interface TargetsResult {
+  readonly schema: 1;
+  readonly date: string;
+  readonly settings: {
+    readonly rounds: number;
+    readonly seconds: number;
+    readonly cpuWeighted: boolean;
+    readonly cpusAwake: boolean;
+    /** The module br_netfilter is loaded, so the bridges of the references pass their frames through iptables. */
+    readonly bridgeNetfilter: boolean;
+  };
+  readonly machine: Machine;
+  readonly figures: readonly TargetFigure[];
+  readonly failures: readonly string[];
+}
+
+export function figureOf(comparison: Comparison, values: Values): TargetFigure {
+  const { id, title, load, target } = comparison;
+  const { unit, isHigherBetter } = load;
+  const sideOf = (role: keyof Values): Side => ({
+    title: comparison[role].title,
+    raw: values[role].map((value) => value ?? null),
+    summary: summarize(values[role].filter((value) => value !== undefined)),
+  });
+  const ratio = ratioToReference(values.subject, values.reference);
+  const verdict = ratio && target !== undefined ? judge(ratio, target, isHigherBetter) : undefined;
+  const [subject, reference] = [sideOf('subject'), sideOf('reference')];
+  return { id, title, load: load.title, unit, isHigherBetter, subject, reference, ratio, target, verdict };
+}
+
+export function renderMarkdown({ settings, machine, figures, failures }: TargetsResult): string {
+  const head = ['Path', 'Load', 'Compared with', 'overlayd', 'Reference', 'Ratio (least–most)', 'Target', 'Result'];
+  const rows = [head, head.map(() => '---'), ...figures.map(cellsOf)];
+  const lines = [
+    ...rows.map((cells) => `| ${cells.join(' | ')} |`),
+    '',
+    `Medians of ${settings.rounds} rounds on ${machine.cores} cores (${machine.cpu}, virtualization: ${machine.virtualization}), Linux ${machine.kernel} ${settings.bridgeNetfilter ? 'with' : 'without'} br_netfilter, Node.js ${machine.node}. The load average at the start was ${machine.loadAtStart}.`,
+    ...failures.map((failure) => `\nFailed: ${failure}`),
+  ];
+  return `${lines.join('\n')}\n`;
+}
+
+function judge({ median, min, max }: Summary, target: number, isHigherBetter: boolean): Verdict {
+  const meets = (ratio: number): boolean => (isHigherBetter ? ratio >= target : ratio <= target);
+  if (meets(median)) return 'met';
+  return meets(min) || meets(max) ? 'within noise' : 'missed';
+}
+
+function cellsOf(figure: TargetFigure): string[] {
+  const { title, load, unit, isHigherBetter, subject, reference, ratio, target, verdict } = figure;
+  const valueOf = ({ summary }: Side): string =>
+    summary === undefined ? 'failed' : `${Number(summary.median.toPrecision(3))} ${unit}`;
+  return [
+    title,
+    load,
+    reference.title,
+    valueOf(subject),
+    valueOf(reference),
+    ratio === undefined ? '' : `${ratio.median.toFixed(2)} (${ratio.min.toFixed(2)}–${ratio.max.toFixed(2)})`,
+    target === undefined ? '' : `${isHigherBetter ? '≥' : '≤'} ${target.toFixed(2)}`,
+    verdict ?? '',
+  ];
+}

@@ -1,0 +1,85 @@
+/** The setups that the targets compare. Each has its own pair of hosts, so that all are up at once and can take turns. */
+import type { Testbed } from '../../agent/demo/testbed.ts';
+import { buildProblem, buildRelease } from '../../test/released/build.ts';
+import { BenchError } from '../harness/errors.ts';
+import { HostPair, SIDES } from '../harness/host-pair.ts';
+import type { Endpoint } from '../harness/host-pair.ts';
+import { addBridgeNetwork, addOutsideMachine, addOverlayNetwork, prepareHosts } from './docker-host.ts';
+import { addDriverNetwork } from './driver-network.ts';
+import type { DriverSetting } from './driver-network.ts';
+
+export type PathId = 'hosts' | 'same-host' | 'outbound';
+/** The client and the server of each path that a setup has. */
+export type Paths = Partial<Record<PathId, readonly [Endpoint, Endpoint]>>;
+
+export interface Setup {
+  readonly title: string;
+  readonly up: (bed: HostPair) => Promise<Paths>;
+}
+
+/** A released commit that has no fast path. */
+const RELEASE = '44cb0b2';
+/** With these offloads, a veth pair carries 64 KiB super-frames whole, which no real wire does. */
+const SEGMENTATION = ['tso', 'tx-udp_tnl-segmentation', 'tx-udp_tnl-csum-segmentation', 'tx-udp-segmentation'];
+
+const dockerOverlay: Setup = {
+  title: 'Docker-like overlay',
+  up: async (bed) => ({ hosts: await addOverlayNetwork(bed) }),
+};
+
+const linuxBridge: Setup = {
+  title: 'Linux bridge',
+  async up(bed) {
+    const containers = await addBridgeNetwork(bed);
+    return { 'same-host': containers, outbound: [containers[0], addOutsideMachine(bed)] };
+  },
+};
+
+const fastPathOn = overlayd('overlayd', () => ({ fastPath: 'on' }));
+
+export const SETUPS = {
+  dockerOverlay,
+  linuxBridge,
+  fastPathOn,
+  fastPathOff: overlayd('overlayd --fast-path off', () => ({ fastPath: 'off' })),
+  encrypted: overlayd('overlayd, encrypted', () => ({ fastPath: 'on', isEncrypted: true })),
+  release: overlayd(RELEASE, () => ({ main: releasedMain() })),
+  releaseEncrypted: overlayd(`${RELEASE}, encrypted`, () => ({ main: releasedMain(), isEncrypted: true })),
+  dockerOverlayGro: withWireFrames(dockerOverlay),
+  fastPathOnGro: withWireFrames(fastPathOn),
+} as const satisfies Record<string, Setup>;
+
+/** `index` must differ between the setups of one test bed. */
+export async function bringUp(setup: Setup, testbed: Testbed, index: number): Promise<Paths> {
+  const bed = await HostPair.create(testbed, index);
+  await prepareHosts(bed);
+  return setup.up(bed);
+}
+
+function overlayd(title: string, setting: () => DriverSetting): Setup {
+  return {
+    title,
+    async up(bed) {
+      const { client, neighbour, remote } = await addDriverNetwork(bed, setting());
+      const outside = addOutsideMachine(bed);
+      return { hosts: [client, remote], 'same-host': [client, neighbour], outbound: [client, outside] };
+    },
+  };
+}
+
+/** The wire carries frames of 1,500 bytes, and the receiver joins them with GRO, as with a network card. */
+function withWireFrames({ title, up }: Setup): Setup {
+  const features = [...SEGMENTATION.flatMap((name) => [name, 'off']), 'gro', 'on'];
+  return {
+    title: `${title}, GRO`,
+    async up(bed) {
+      for (const side of SIDES) await bed.run(side, ['ethtool', '-K', bed.underlayDevice, ...features]);
+      return up(bed);
+    },
+  };
+}
+
+function releasedMain(): string {
+  if (buildProblem(RELEASE) === undefined) return buildRelease(RELEASE);
+  throw new BenchError(`git does not find commit ${RELEASE}`, { hint: 'Use a clone with its history.' });
+}
