@@ -1,0 +1,185 @@
+/** DNS at the gateway address, for containers of runtimes other than Docker. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { Test } from 'tap';
+import type { Daemon } from '../../agent/demo/daemon.ts';
+import type { Host } from '../../agent/demo/hosts.ts';
+import { inNamespace, run, until } from '../../agent/demo/process.ts';
+import { ApiClient } from '../../agent/platform/api/client.ts';
+import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
+import { ANSWER_MS } from './answers.ts';
+import { allKnown, metricsOf, testbedFor } from './cluster.ts';
+import { DriverCalls } from './driver-containers.ts';
+import { BRIEFLY, TRANSPORTS, attach, dig, namesFindings, startDnsServer } from './gateway-dns.ts';
+import { nft } from './gateway-host.ts';
+import { netnsTest } from './guard.ts';
+
+const [GATEWAY, GATEWAY6] = ['10.88.0.1', 'fd88::1'];
+const RESOLVER = '169.254.77.2';
+/** What the DNS server of the first host, and that of the machine outside, respond to every query. */
+const [FROM_HOST, FROM_OUTSIDE] = ['192.0.2.1', '192.0.2.2'];
+/** A fixed source port makes dig's queries one flow, like those of a program that keeps its socket. */
+const SAME_FLOW = '-b 0.0.0.0#5300';
+
+/** Sends queries for different names without waiting for responses. */
+const BURST = `const socket = require('dgram').createSocket('udp4');
+  for (let i = 1000; i < 1400; i++)
+    socket.send(Buffer.from('\\0\\x01\\x01\\0\\0\\x01\\0\\0\\0\\0\\0\\0\\x04' + i + '\\0\\0\\x01\\0\\x01'), 53, '${GATEWAY}', () => i === 1399 && socket.close());`;
+
+interface Scene {
+  readonly outside: Host;
+  readonly daemon: Daemon;
+  /** The namespaces of two containers on the network blue of the daemon's host. */
+  readonly web: string;
+  readonly cache: string;
+  /** The addresses of the container db on the other host. */
+  readonly db: readonly [ipv4: string, ipv6: string];
+}
+
+function setNameServers(host: Host, ...servers: string[]): string {
+  const file = join(host.scratch, 'resolv.conf');
+  writeFileSync(file, `# test\n${servers.map((server) => `nameserver ${server}\n`).join('')}`);
+  return file;
+}
+
+/** Starts a daemon that has its own resolv.conf, and still sees the namespaces that are created later. */
+function startDaemon(host: Host, args: readonly string[] = []): Daemon {
+  const script = 'mount --bind "$0" /etc/resolv.conf && exec "$@"';
+  const wrapper = ['unshare', '-m', '--propagation=slave', 'sh', '-c', script, setNameServers(host, '127.0.0.1')];
+  return host.startDaemon({ wrapper, args });
+}
+
+async function resolves(t: Test, from: string, server: string, query: string, expected: string): Promise<void> {
+  const what = `${query} at ${server} is ${expected}`;
+  const isExpected = async (): Promise<boolean> => (await dig(from, server, query)) === expected;
+  await t.resolves(until(what, ANSWER_MS, isExpected), what);
+}
+
+async function createNetwork(daemon: Daemon, ...args: string[]): Promise<void> {
+  const { status, stderr } = await daemon.client('networks', 'create', ...args);
+  if (status !== 0) throw new Error(stderr);
+}
+
+async function clusterNames(t: Test, { web, db }: Scene): Promise<void> {
+  await resolves(t, web, GATEWAY, 'db', db[0]);
+  for (const server of [GATEWAY, GATEWAY6])
+    for (const transport of TRANSPORTS) {
+      const ask = (query: string): Promise<string> => dig(web, server, `${query} ${transport}`);
+      const answers = [await ask('db.blue'), await ask('db AAAA'), await ask(`-x ${db[0]}`), await ask('example.test')];
+      t.strictSame(answers, [...db, 'db.blue.', FROM_HOST], `at ${server} with ${transport}`);
+    }
+}
+
+async function forwarding(t: Test, { daemon, outside, web, cache, db }: Scene): Promise<void> {
+  const { host } = daemon;
+  t.equal(await dig(web, GATEWAY, 'example.test +opcode=update'), 'REFUSED', 'an update is not forwarded');
+  t.equal(await dig(web, GATEWAY, 'example.test AXFR'), 'REFUSED', 'nor is a zone transfer');
+
+  await startDnsServer(outside, outside.ipv4, 'refuse');
+  await startDnsServer(outside, outside.ipv6, FROM_OUTSIDE);
+  // The second host has no DNS server, so its port 53 is closed.
+  setNameServers(host, host.testbed.hosts[1]!.ipv4, outside.ipv4, outside.ipv6);
+  for (const transport of TRANSPORTS) await resolves(t, web, GATEWAY, `example.test ${transport}`, FROM_OUTSIDE);
+  setNameServers(host, host.testbed.hosts[1]!.ipv4);
+  for (const transport of TRANSPORTS) await resolves(t, web, GATEWAY, `example.test ${transport}`, 'SERVFAIL');
+
+  outside.ip('addr', 'add', '10.77.0.53/24', 'dev', 'eth0');
+  await startDnsServer(outside, '10.77.0.53', 'silent');
+  setNameServers(host, '10.77.0.53', outside.ipv6);
+  await resolves(t, web, GATEWAY, 'example.test', FROM_OUTSIDE);
+  await until('queries beyond the limit of waiting ones are dropped', ANSWER_MS, async () => {
+    await run(inNamespace(web, [process.execPath, '-e', BURST]));
+    return /names_questions_total\{outcome="flood"\} [1-9]/.test(await metricsOf(daemon));
+  });
+  t.equal(await dig(cache, GATEWAY, 'example.test'), FROM_OUTSIDE, 'another container is still served');
+  t.equal(await dig(web, GATEWAY, 'db'), db[0], 'and so are the names of containers');
+  setNameServers(host);
+  await resolves(t, web, GATEWAY, 'example.test', FROM_HOST);
+}
+
+async function otherSenders(t: Test, { daemon, outside }: Scene, docker: string): Promise<void> {
+  const { host } = daemon;
+  for (const transport of TRANSPORTS)
+    t.equal(await dig(docker, GATEWAY, `db ${transport}`), FROM_HOST, "Docker's container gets the host's server");
+  const rules = (await host.exec(['iptables-save', '-t', 'nat'])).stdout;
+  outside.ip('route', 'add', RESOLVER, 'via', host.ipv4);
+  const queries = TRANSPORTS.flatMap((transport) => {
+    const protocol = transport === '+tcp' ? 'tcp' : 'udp';
+    const port = new RegExp(`-p ${protocol} .*--to-destination ${RESOLVER}:(\\d+)`).exec(rules)![1];
+    const query = `db -p ${port} ${transport} ${BRIEFLY}`;
+    return [docker, outside.namespace, host.namespace].map((from) => dig(from, RESOLVER, query));
+  });
+  t.strictSame(new Set(await Promise.all(queries)), new Set(['no response']), "nobody else reaches the resolver's ports");
+}
+
+async function severalNetworks(t: Test, { daemon, web, cache }: Scene): Promise<void> {
+  await createNetwork(daemon, 'back', '--subnet', '10.89.0.0/16', '--internal');
+  const vault = daemon.host.testbed.addNamespace('vault');
+  const alone = await attach(daemon, vault, { network: 'back', name: 'vault', ips: ['10.89.1.2'] });
+  t.strictSame(alone.dns.servers, [], 'an internal network has no DNS server');
+  await attach(daemon, web, { network: 'back', name: 'web', interface: 'eth1' });
+  await resolves(t, web, GATEWAY, 'vault', '10.89.1.2');
+  t.equal(await dig(cache, GATEWAY, 'vault'), FROM_HOST, 'a container resolves only the names on its own networks');
+  t.match(await namesFindings(daemon), [{ what: /\(1 affected\).*network "back", which has no gateway/ }]);
+  await new ApiClient(daemon.socket).ask(attachmentsApi.remove, { parameters: { id: alone.id } });
+  t.strictSame(await namesFindings(daemon), []);
+}
+
+async function foreignFirewall(t: Test, { daemon, web, db }: Scene): Promise<void> {
+  const { host } = daemon;
+  const chain = 'chain input { type filter hook input priority 0; iifname "overlayd0" drop; }';
+  await nft(host.namespace, `table ip strict { ${chain}; }`);
+  t.equal(await dig(web, GATEWAY, `db ${BRIEFLY}`), 'no response');
+  const findings = await namesFindings(daemon);
+  t.match(findings, [{ severity: 'warn', what: /IPv4 gateway address: .*"ip strict input" drops/ }]);
+  await host.exec(['sh', '-c', /"(nft .*?)"/.exec(findings[0]?.cure ?? '')?.[1] ?? 'false']);
+  for (const transport of TRANSPORTS) t.equal(await dig(web, GATEWAY, `db ${transport}`), db[0], 'the fix works');
+  t.strictSame(await namesFindings(daemon), []);
+  await nft(host.namespace, 'delete table ip strict');
+}
+
+netnsTest('DNS at the gateway address', ['dig', 'iptables', 'nft', 'unshare'], async (t) => {
+  const { testbed, daemons } = testbedFor(t);
+  const [a, b, outside] = [testbed.addHost(), testbed.addHost(), testbed.addHost()];
+  await startDnsServer(a, '0.0.0.0', FROM_HOST);
+  const driver = new DriverCalls(a);
+  const args = ['--docker-plugin', driver.socket];
+  const [daemon, other] = [startDaemon(a, args), startDaemon(b)];
+  daemons.push(daemon, other);
+  await Promise.all(daemons.map((each) => allKnown(each, 2)));
+  await driver.run('docker', await driver.createNetwork('blue', ['10.88.0.0/16', 'fd88::/64']));
+  t.notMatch((await a.exec(['iptables-save'])).stdout, 'OVERLAYD-DNS', 'Docker alone needs no rules');
+
+  const [web, cache] = [testbed.addNamespace('web'), testbed.addNamespace('cache')];
+  const { dns } = await attach(daemon, web, { network: 'blue', name: 'web' });
+  t.strictSame(dns.servers, [GATEWAY, GATEWAY6]);
+  t.equal(await dig(web, GATEWAY, 'example.test'), FROM_HOST, 'the first query is answered');
+  await attach(daemon, cache, { network: 'blue', name: 'cache' });
+  const { addresses } = await until('the other host knows the network', ANSWER_MS, async () => {
+    const isKnown = (await other.client('networks')).stdout.includes('blue');
+    return isKnown && attach(other, testbed.addNamespace('db'), { network: 'blue', name: 'db' });
+  });
+  const db = addresses.map(({ cidr }) => cidr.split('/')[0]) as [string, string];
+  const scene = { daemon, outside, web, cache, db };
+
+  await t.test('names of the cluster, and other names', (sub) => clusterNames(sub, scene));
+  await t.test("the host's DNS servers", (sub) => forwarding(sub, scene));
+  await t.test('other senders', (sub) => otherSenders(sub, scene, testbed.namespaceName('docker')));
+  await t.test('a container on several networks', (sub) => severalNetworks(sub, scene));
+  await t.test("another program's nftables chain", (sub) => foreignFirewall(sub, scene));
+  t.match(await metricsOf(daemon), /^overlayd_names_containers [23]$/m, "Docker's container counts for a minute");
+
+  t.equal(await dig(web, GATEWAY, `db ${SAME_FLOW}`), db[0]);
+  await daemon.stop('SIGKILL');
+  const restarted = (daemons[0] = startDaemon(a, args));
+  await allKnown(restarted, 2);
+  await resolves(t, web, GATEWAY, `db ${SAME_FLOW} ${BRIEFLY}`, db[0]);
+
+  for (const namespace of [web, cache]) testbed.record.removeNamespace(namespace);
+  await t.resolves(
+    until('the rules go with the last namespace', ANSWER_MS, async () => {
+      const saved = [await a.exec(['iptables-save']), await a.exec(['ip6tables-save'])];
+      return saved.every(({ stdout }) => !stdout.includes('OVERLAYD-DNS'));
+    }),
+  );
+});
