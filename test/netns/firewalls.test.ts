@@ -5,6 +5,7 @@ import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { Engine } from '../docker/engine.ts';
 import { RIGHTS, allKnown, testbedFor } from './cluster.ts';
+import { BRIEFLY, TRANSPORTS, attach, namesFindings } from './gateway-dns.ts';
 import { gatewayFindings } from './gateway-host.ts';
 import { netnsTest } from './guard.ts';
 import { SILENCE_MS, pings, seenAs, serve } from './outside.ts';
@@ -20,6 +21,8 @@ const BLUE = [
   '--gateway',
   'fd42::1',
 ];
+/** The address of a container that sends its DNS queries to the gateway address. */
+const DB = '10.88.1.3';
 const REPAIR_MS = 6_000;
 
 interface Scene {
@@ -58,6 +61,8 @@ async function sceneFor(
   await daemon.client('networks', 'attach', 'blue', '--tap', 'ov77');
   const container = host.addContainer({ parent: 'ov77', ipv4: '10.88.1.2' });
   for (const gateway of ['10.88.0.1', 'fd42::1']) container.ip('route', 'add', 'default', 'via', gateway);
+  await run('ip', 'netns', 'add', 'db');
+  await attach(daemon, 'db', { network: 'blue', name: 'db', ips: [DB] });
   await Promise.all([host, outside, container].map(serve));
   await until('the gateway answers', 10_000, () => pings(container, '10.88.0.1'));
   return { host, outside, container, daemon, run, wrapper: namespaces.wrapper };
@@ -71,15 +76,25 @@ async function getsOut({ host, outside, container }: Scene): Promise<boolean> {
   return seen.join() === `${host.ipv4},${host.ipv6}`;
 }
 
+async function resolvesAtGateway({ run }: Scene): Promise<boolean> {
+  const dig = ['nsenter', '--net=/run/netns/db', 'dig', '+short', '+tries=1', BRIEFLY, 'db'];
+  const answers = ['@10.88.0.1', '@fd42::1'].flatMap((server) =>
+    TRANSPORTS.map((transport) => run(...dig, server, transport).catch(() => '')),
+  );
+  return (await Promise.all(answers)).every((answer) => answer.trim() === DB);
+}
+
 /** Takes away what `argv` does, and what overlayd has to put back. */
 async function survives(t: Test, scene: Scene, ...argv: string[]): Promise<void> {
   await scene.run(...argv);
   await until(`the way out is back after "${argv.join(' ')}"`, REPAIR_MS, () => getsOut(scene));
+  await until(`DNS is back after "${argv.join(' ')}"`, REPAIR_MS, () => resolvesAtGateway(scene));
+  t.same(await namesFindings(scene.daemon), []);
   t.ok(await isAnswered(scene.host, scene.container.ipv4));
   t.same(await gatewayFindings(scene.daemon), [], 'a working firewall causes no finding');
 }
 
-netnsTest('ufw', ['ufw', 'ping', 'sysctl'], async (t) => {
+netnsTest('ufw', ['ufw', 'dig', 'ping', 'sysctl'], async (t) => {
   const scene = await sceneFor(t, '/etc/ufw', (run) => run('ufw', '--force', 'enable'));
   await until('it gets out', 10_000, () => getsOut(scene));
   t.equal(
@@ -94,7 +109,7 @@ netnsTest('ufw', ['ufw', 'ping', 'sysctl'], async (t) => {
   await survives(t, scene, 'ufw', '--force', 'enable');
 });
 
-netnsTest('firewalld', ['firewalld', 'dbus-daemon', 'ping', 'sysctl'], async (t) => {
+netnsTest('firewalld', ['firewalld', 'dbus-daemon', 'dig', 'ping', 'sysctl'], async (t) => {
   const scene = await sceneFor(t, '/etc/firewalld', async (run, host, engine) => {
     await run('sh', '-c', 'mkdir /run/dbus && dbus-daemon --system --fork --nopidfile');
     host.spawn(engine.inside(['firewalld', '--nofork', '--nopid']));
@@ -116,7 +131,7 @@ netnsTest('firewalld', ['firewalld', 'dbus-daemon', 'ping', 'sysctl'], async (t)
   );
 });
 
-netnsTest('iptables that does not use nf_tables', ['iptables-legacy', 'ping', 'sysctl'], async (t) => {
+netnsTest('iptables that does not use nf_tables', ['iptables-legacy', 'dig', 'ping', 'sysctl'], async (t) => {
   const scene = await sceneFor(t, '/etc/iproute2', (run) =>
     run('mount', '--bind', '/usr/sbin/xtables-legacy-multi', '/usr/sbin/xtables-nft-multi'),
   );

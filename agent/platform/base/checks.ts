@@ -152,8 +152,8 @@ export const CHECKS = {
     'Follow the finding; see [hosts](hosts.md#when-a-host-cannot-join).',
   ],
   names: [
-    'Containers cannot resolve the names of containers on other hosts.',
-    'Start `overlayd-names.socket`, or upgrade the kernel; see [names](names.md#where-names-do-not-work).',
+    'Containers cannot resolve the names of other containers.',
+    'See the cause that the finding names, and [names](names.md#where-names-do-not-work).',
   ],
   network: [
     'Hosts have different definitions of a network.',

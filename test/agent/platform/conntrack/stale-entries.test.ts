@@ -5,6 +5,7 @@ import type { NatRule } from '../../../../agent/platform/conntrack/nat-rule.ts';
 import { staleAfterContainers, staleAfterRules } from '../../../../agent/platform/conntrack/stale-entries.ts';
 import type { IsStale } from '../../../../agent/platform/conntrack/stale-entries.ts';
 import type { Chain } from '../../../../agent/overlay/gateway/chains.ts';
+import { dnsChains } from '../../../../agent/overlay/gateway/dns-rules.ts';
 import { natRulesOf } from '../../../../agent/overlay/gateway/nat-changes.ts';
 import { chainsFor } from '../../../../agent/overlay/gateway/rules.ts';
 import type { ConntrackEntry, Tuple } from '../../../../agent/platform/io/conntrack.ts';
@@ -145,3 +146,21 @@ void t.test('a rule for one IPv6 address', (test) => {
   });
   test.end();
 });
+
+function dns(ip: string, port: number): NatRule[] {
+  return parse(dnsChains([{ endpoint: 'e', ip, gateway: '10.55.0.1' }], '169.254.77.2', { udp: port, tcp: port }));
+}
+
+check(
+  'the resolver at the gateway address gets another port, and loses a client',
+  staleAfterRules(dns('10.55.0.2', 40_001), [...dns('10.55.0.2', 40_000), ...dns('10.55.0.3', 40_000)], HOST),
+  {
+    'a flow to the old port': flow('10.55.0.2:999 10.55.0.1:53', '10.55.0.2:999 169.254.77.2:40000'),
+    "a flow to the host's port 53": flow('10.55.0.2:999 10.55.0.1:53', '10.55.0.2:999 192.0.2.1:53'),
+    'a flow of the former client': flow('10.55.0.3:999 10.55.0.1:53', '10.55.0.3:999 169.254.77.2:40000'),
+  },
+  {
+    'a flow to the new port': flow('10.55.0.2:999 10.55.0.1:53', '10.55.0.2:999 169.254.77.2:40001'),
+    'a flow of another container': flow('10.55.0.4:999 10.55.0.1:53', '10.55.0.4:999 192.0.2.1:53'),
+  },
+);
