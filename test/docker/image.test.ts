@@ -63,6 +63,16 @@ dockerTest('overlayd from its image', async (t) => {
   await until('two finds one by name', 20_000, finds);
   t.equal((await two.exec(['ping', '-n', '-c1', PING_WAIT, a.host.ipv4])).status, 0, 'and has a way out');
 
+  // The network is encrypted, so only the traffic within a host uses the fast path.
+  await b.run('three', 'blue');
+  const fastPath = async (): Promise<Status['fastPath']> =>
+    (JSON.parse((await b.tryDocker('exec', 'overlayd', 'overlayd', 'status', '-o', 'json')).stdout) as Status).fastPath;
+  t.match(await fastPath(), { mode: 'on' }, 'the documented command allows the fast path');
+  await until('the kernel forwards frames', 20_000, async () => {
+    await two.docker('timeout', '3', 'wget', '-qO-', 'http://three/').catch(() => '');
+    return ((await fastPath())?.frames ?? 0) > 0;
+  });
+
   await b.docker('restart', 'overlayd');
   await until('two finds one after a restart of overlayd', 20_000, finds);
 
@@ -77,7 +87,7 @@ dockerTest('overlayd from its image', async (t) => {
     t.notMatch(stdout + stderr, 'ovd1.', 'the log of the container has no token');
   }
 
-  await b.docker('rm', '-f', 'two', 'overlayd');
+  await b.docker('rm', '-f', 'two', 'three', 'overlayd');
   await b.docker('network', 'rm', 'blue').catch(() => undefined);
   await start(b, STARTED.replace(SEED, ' --remove-taps-on-exit'));
   await until('it is up', 60_000, async () => /is up/.test((await b.tryDocker('logs', 'overlayd')).stderr));

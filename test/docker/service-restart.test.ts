@@ -8,6 +8,8 @@ import { join } from 'node:path';
 import tap from 'tap';
 import { runNow, until } from '../../agent/demo/process.ts';
 import { Testbed, testbedProblem } from '../../agent/demo/testbed.ts';
+import { statusApi } from '../../agent/inspect/status/api.ts';
+import { ApiClient } from '../../agent/platform/api/client.ts';
 import { HAS_VETH, endpointInterfaces } from '../netns/endpoint-interfaces.ts';
 import { missing, rootTest } from '../netns/guard.ts';
 import { systemdProblem } from '../netns/systemd-host.ts';
@@ -64,6 +66,11 @@ rootTest(
     const stream = await NumberStream.open(one, two, two.ipv4);
     t.equal(await service.held(), HELD);
     t.equal(endpointInterfaces(host).length, HAS_VETH ? 4 : 0, 'the rights of the unit allow the fast path');
+    const api = new ApiClient(service.systemd.path('/run/overlayd/overlayd.sock'));
+    await until('the kernel forwards the connection, unless the fast path is off', 20_000, async () => {
+      const { fastPath } = await api.ask(statusApi.status);
+      return !HAS_VETH || (fastPath?.frames ?? 0) > 0;
+    });
 
     for (let round = 0; round < 2; round++) {
       await service.kill();

@@ -5,6 +5,7 @@ import type { Test } from 'tap';
 import { fileURLToPath } from 'node:url';
 import { run, until } from '../../agent/demo/process.ts';
 import { Testbed } from '../../agent/demo/testbed.ts';
+import type { Status } from '../../agent/inspect/status/schemas.ts';
 import { endpointInterfaces } from '../netns/endpoint-interfaces.ts';
 import { dockerTest } from './driver-hosts.ts';
 import { Engine, IMAGE } from './engine.ts';
@@ -28,6 +29,7 @@ async function install(engine: Engine, directory: string, join_: string): Promis
     `OVERLAYD_JOIN=${join_}`,
     'OVERLAYD_METRICS_ADDR=none',
     'OVERLAYD_HOST_LINK=on',
+    'OVERLAYD_FAST_PATH=on',
   ];
   await engine.docker('plugin', 'set', 'overlayd', ...settings);
   await engine.docker('plugin', 'enable', 'overlayd');
@@ -128,14 +130,29 @@ async function killPlugin(t: Test, engine: Engine): Promise<void> {
   t.pass(`${engine.host.name}: the plugin was killed and runs again`);
 }
 
-/** Names of the networks that the plugin knows. Its socket's path is too long to be used from here. */
-async function networksOf(engine: Engine): Promise<string[]> {
+/** Runs a client verb against the plugin, with `-o json`. Its socket's path is too long to be used from here. */
+async function askPlugin<T>(engine: Engine, ...args: readonly string[]): Promise<T> {
   const plugins = `${engine.host.scratch}/docker/data/plugins`;
   const found = await run(engine.inside(['find', plugins, '-path', '*/run/overlayd', '-type', 'd']));
-  const verb = [process.execPath, MAIN, 'networks', 'ls', '-o', 'json', '--socket', './overlayd.sock'];
+  const verb = [process.execPath, MAIN, ...args, '-o', 'json', '--socket', './overlayd.sock'];
   const script = 'cd "$1" && shift && exec "$@"';
   const { stdout } = await run(engine.inside(['sh', '-c', script, 'sh', found.stdout.trim(), ...verb]));
-  return (JSON.parse(stdout) as { name: string }[]).map(({ name }) => name);
+  return JSON.parse(stdout) as T;
+}
+
+/** Names of the networks that the plugin knows. */
+async function networksOf(engine: Engine): Promise<string[]> {
+  return (await askPlugin<{ name: string }[]>(engine, 'networks', 'ls')).map(({ name }) => name);
+}
+
+/** The replicas are on different nodes, so their frames can be forwarded only by the fast path between hosts. */
+async function usesFastPath(t: Test, from: Replica, to: Replica): Promise<void> {
+  const fastPath = async (): Promise<Status['fastPath']> => (await askPlugin<Status>(from.engine, 'status')).fastPath;
+  t.match(await fastPath(), { mode: 'on' }, 'the rights of the plugin allow the fast path');
+  await until('the kernel forwards frames between the nodes', 30_000, async () => {
+    await from.engine.tryDocker('exec', from.id, 'timeout', '5', 'wget', '-qO-', `http://${to.address}/`);
+    return ((await fastPath())?.frames ?? 0) > 0;
+  });
 }
 
 dockerTest(
@@ -164,6 +181,7 @@ dockerTest(
     const before = await replicas(manager, engines, 'web');
     t.equal(new Set(before.map(({ address }) => address)).size, 2, 'two addresses');
     await allReach(t, before, 'at first');
+    await usesFastPath(t, before[0]!, before[1]!);
 
     await changeLeader(t, manager, worker);
     t.strictSame(
