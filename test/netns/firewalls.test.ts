@@ -9,7 +9,7 @@ import { BRIEFLY, TRANSPORTS, attach, namesFindings } from './gateway-dns.ts';
 import { gatewayFindings } from './gateway-host.ts';
 import { netnsTest } from './guard.ts';
 import { SILENCE_MS, pings, seenAs, serve } from './outside.ts';
-import { isAnswered } from './answers.ts';
+import { ANSWER_MS, isAnswered } from './answers.ts';
 
 const BLUE = [
   '--subnet',
@@ -88,7 +88,7 @@ async function resolvesAtGateway({ run }: Scene): Promise<boolean> {
 async function survives(t: Test, scene: Scene, ...argv: string[]): Promise<void> {
   await scene.run(...argv);
   await until(`the way out is back after "${argv.join(' ')}"`, REPAIR_MS, () => getsOut(scene));
-  await until(`DNS is back after "${argv.join(' ')}"`, REPAIR_MS, () => resolvesAtGateway(scene));
+  await until(`DNS is back after "${argv.join(' ')}"`, ANSWER_MS, () => resolvesAtGateway(scene));
   t.same(await namesFindings(scene.daemon), []);
   t.ok(await isAnswered(scene.host, scene.container.ipv4));
   t.same(await gatewayFindings(scene.daemon), [], 'a working firewall causes no finding');
