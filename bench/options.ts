@@ -59,7 +59,11 @@ export function parseOptions(
     )
     .option('--runs <n>', 'alternating runs of every pair', atLeastOne, DEFAULT_RUNS)
     .option('--seconds <n>', 'length of a throughput run', atLeastOne, DEFAULT_SECONDS)
-    .option('--out <dir>', 'directory for latest.json and latest.svg (quick.* with --quick, targets.json with --targets)', 'bench/results')
+    .option(
+      '--out <dir>',
+      'directory for latest.json and latest.svg (quick.* with --quick, targets.json with --targets)',
+      'bench/results',
+    )
     .addOption(
       new Option('--endpoint <kind>', 'where addresses are, for peers that carry Ethernet')
         .choices(['macvlan', 'device'])
@@ -70,7 +74,10 @@ export function parseOptions(
       'overlayd on these versions of Node.js, too, such as 22 24: fetched by npm',
       [],
     )
-    .addHelpText('after', `\nPeers:   ${names.peers.join(' ')}\nMetrics: ${names.metrics.join(' ')}\nTargets: ${names.comparisons.join(' ')}`)
+    .addHelpText(
+      'after',
+      `\nPeers:   ${names.peers.join(' ')}\nMetrics: ${names.metrics.join(' ')}\nTargets: ${names.comparisons.join(' ')}`,
+    )
     .allowExcessArguments(false)
     .exitOverride((error) => process.exit(error.exitCode === 0 ? 0 : EXIT_USAGE));
   const options = program.parse([...argv], { from: 'user' }).opts<BenchOptions>();

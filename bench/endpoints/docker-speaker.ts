@@ -37,7 +37,10 @@ export class DockerSpeaker {
     });
     await this.#call('NetworkDriver.CreateNetwork', {
       NetworkID: this.#network,
-      Options: { 'com.docker.network.enable_ipv6': false, 'com.docker.network.generic': { name, ...options } },
+      Options: {
+        'com.docker.network.enable_ipv6': false,
+        'com.docker.network.generic': { name, ...options },
+      },
       IPv4Data: [{ AddressSpace: 'overlayd-local', Pool: pool['Pool'], Gateway: gateway['Address'] }],
       IPv6Data: [],
     });
@@ -61,7 +64,14 @@ export class DockerSpeaker {
     const joined = await this.#call('NetworkDriver.Join', { ...key, SandboxKey: sandbox, Options: {} });
     const { SrcName: source } = joined['InterfaceName'] as { SrcName: string };
     const { MacAddress: mac } = made['Interface'] as { MacAddress: string };
-    return { id, source, address, prefix: Number(prefix), mac, gateway: joined['Gateway'] as string | undefined };
+    return {
+      id,
+      source,
+      address,
+      prefix: Number(prefix),
+      mac,
+      gateway: joined['Gateway'] as string | undefined,
+    };
   }
 
   /** What a container that ends asks for. */

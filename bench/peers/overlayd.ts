@@ -119,7 +119,9 @@ async function waitForCluster(
     if (status.io !== (io === 'read' ? 'batch' : io))
       throw new PeerUnavailable(`overlayd was asked for --io ${io} and runs ${status.io}`);
     if (fastPath !== undefined && status.fastPath?.mode !== fastPath)
-      throw new PeerUnavailable(`overlayd was asked for --fast-path ${fastPath} and runs ${status.fastPath?.mode}`);
+      throw new PeerUnavailable(
+        `overlayd was asked for --fast-path ${fastPath} and runs ${status.fastPath?.mode}`,
+      );
   } catch (error) {
     throw new BenchError(messageOf(error), {
       cause: error,

@@ -49,7 +49,8 @@ const LOADS = {
     title: '64-byte UDP, one sender',
     unit: 'k/s',
     isHigherBetter: true,
-    measure: async (route, settings) => (await sendAt(UNPACED, route, halved(settings).seconds)).receivedPps / 1e3,
+    measure: async (route, settings) =>
+      (await sendAt(UNPACED, route, halved(settings).seconds)).receivedPps / 1e3,
   },
 } as const satisfies Record<string, Load>;
 
@@ -65,7 +66,13 @@ export const COMPARISONS: readonly Comparison[] = [
     { tcp1: 1, tcp4: 1, rtt: 1, connects: 0.9, udp: 'none' },
   ),
   ...group(
-    { id: 'gro', title: 'Between hosts, 1,500-byte frames', path: 'hosts', subject: SETUPS.fastPathOnGro, reference: SETUPS.dockerOverlayGro },
+    {
+      id: 'gro',
+      title: 'Between hosts, 1,500-byte frames',
+      path: 'hosts',
+      subject: SETUPS.fastPathOnGro,
+      reference: SETUPS.dockerOverlayGro,
+    },
     { tcp1: 1, tcp4: 1 },
   ),
   ...group(
@@ -77,11 +84,23 @@ export const COMPARISONS: readonly Comparison[] = [
     NEAR_BRIDGE,
   ),
   ...group(
-    { id: 'encrypted', title: 'Between hosts, encrypted', path: 'hosts', subject: encrypted, reference: releaseEncrypted },
+    {
+      id: 'encrypted',
+      title: 'Between hosts, encrypted',
+      path: 'hosts',
+      subject: encrypted,
+      reference: releaseEncrypted,
+    },
     NOT_SLOWER,
   ),
   ...group(
-    { id: 'off', title: 'Between hosts, `--fast-path off`', path: 'hosts', subject: fastPathOff, reference: release },
+    {
+      id: 'off',
+      title: 'Between hosts, `--fast-path off`',
+      path: 'hosts',
+      subject: fastPathOff,
+      reference: release,
+    },
     NOT_SLOWER,
   ),
   ...group(

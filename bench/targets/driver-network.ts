@@ -32,7 +32,9 @@ export async function addDriverNetwork(bed: HostPair, setting: DriverSetting): P
   const speakers = SIDES.map((side) => new DockerSpeaker(dockerPlugin(side), 1));
   const add = async (side: Side, name: string): Promise<Endpoint> => {
     const netns = await addSandbox(bed, name);
-    const { source, mac, address, prefix, gateway } = await speakers[side]!.startEndpoint(`/run/netns/${netns}`);
+    const { source, mac, address, prefix, gateway } = await speakers[side]!.startEndpoint(
+      `/run/netns/${netns}`,
+    );
     await bed.ip(side, ['link', 'set', source, 'netns', netns, 'name', 'eth0', 'address', mac]);
     return configureContainer(netns, `${address}/${prefix}`, gateway);
   };

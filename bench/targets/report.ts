@@ -60,7 +60,16 @@ export function figureOf(comparison: Comparison, values: Values): TargetFigure {
 }
 
 export function renderMarkdown({ settings, machine, figures, failures }: TargetsResult): string {
-  const head = ['Path', 'Load', 'Compared with', 'overlayd', 'Reference', 'Ratio (least–most)', 'Target', 'Result'];
+  const head = [
+    'Path',
+    'Load',
+    'Compared with',
+    'overlayd',
+    'Reference',
+    'Ratio (least–most)',
+    'Target',
+    'Result',
+  ];
   const rows = [head, head.map(() => '---'), ...figures.map(cellsOf)];
   const lines = [
     ...rows.map((cells) => `| ${cells.join(' | ')} |`),

@@ -50,16 +50,24 @@ export async function runRounds(comparisons: readonly Comparison[], options: Rou
     paths.set(setup, await preparing.catch((error: unknown) => fail(setup.title, error)));
   }
 
-  const measure = async (comparison: Comparison, setup: Setup, round: number): Promise<number | undefined> => {
+  const measure = async (
+    comparison: Comparison,
+    setup: Setup,
+    round: number,
+  ): Promise<number | undefined> => {
     const { id, path, load } = comparison;
     const endpoints = paths.get(setup)?.[path];
     if (endpoints === undefined) return undefined;
     const label = `round ${round + 1}, ${id}, ${setup.title}`;
-    const value = await load.measure({ endpoints }, options, round).catch((error: unknown) => fail(label, error));
+    const value = await load
+      .measure({ endpoints }, options, round)
+      .catch((error: unknown) => fail(label, error));
     if (value !== undefined) progress(`${label}: ${value.toPrecision(4)} ${load.unit}`);
     return value;
   };
-  const values = new Map(comparisons.map((each): [Comparison, Values] => [each, { subject: [], reference: [] }]));
+  const values = new Map(
+    comparisons.map((each): [Comparison, Values] => [each, { subject: [], reference: [] }]),
+  );
   let count = 0;
   let roundMs = 0;
   do {

@@ -20,7 +20,12 @@ export interface Setup {
 /** A released commit that has no fast path. */
 const RELEASE = '44cb0b2';
 /** With these offloads, a veth pair carries 64 KiB super-frames whole, which no real wire does. */
-const SEGMENTATION = ['tso', 'tx-udp_tnl-segmentation', 'tx-udp_tnl-csum-segmentation', 'tx-udp-segmentation'];
+const SEGMENTATION = [
+  'tso',
+  'tx-udp_tnl-segmentation',
+  'tx-udp_tnl-csum-segmentation',
+  'tx-udp-segmentation',
+];
 
 const dockerOverlay: Setup = {
   title: 'Docker-like overlay',

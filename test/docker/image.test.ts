@@ -66,7 +66,8 @@ dockerTest('overlayd from its image', async (t) => {
   // The network is encrypted, so only the traffic within a host uses the fast path.
   await b.run('three', 'blue');
   const fastPath = async (): Promise<Status['fastPath']> =>
-    (JSON.parse((await b.tryDocker('exec', 'overlayd', 'overlayd', 'status', '-o', 'json')).stdout) as Status).fastPath;
+    (JSON.parse((await b.tryDocker('exec', 'overlayd', 'overlayd', 'status', '-o', 'json')).stdout) as Status)
+      .fastPath;
   t.match(await fastPath(), { mode: 'on' }, 'the documented command allows the fast path');
   await until('the kernel forwards frames', 20_000, async () => {
     await two.docker('timeout', '3', 'wget', '-qO-', 'http://three/').catch(() => '');

@@ -147,7 +147,8 @@ async function networksOf(engine: Engine): Promise<string[]> {
 
 /** The replicas are on different nodes, so their frames can be forwarded only by the fast path between hosts. */
 async function usesFastPath(t: Test, from: Replica, to: Replica): Promise<void> {
-  const fastPath = async (): Promise<Status['fastPath']> => (await askPlugin<Status>(from.engine, 'status')).fastPath;
+  const fastPath = async (): Promise<Status['fastPath']> =>
+    (await askPlugin<Status>(from.engine, 'status')).fastPath;
   t.match(await fastPath(), { mode: 'on' }, 'the rights of the plugin allow the fast path');
   await until('the kernel forwards frames between the nodes', 30_000, async () => {
     await from.engine.tryDocker('exec', from.id, 'timeout', '5', 'wget', '-qO-', `http://${to.address}/`);

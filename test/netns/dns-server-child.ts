@@ -6,7 +6,13 @@
 import { createSocket } from 'node:dgram';
 import { createServer } from 'node:net';
 import { ipToBytes } from '../../proto/address.ts';
-import { QUERY_MAX_BYTES, RCODE, readQuestion, writeFailure, writeResponse } from '../../proto/names/message.ts';
+import {
+  QUERY_MAX_BYTES,
+  RCODE,
+  readQuestion,
+  writeFailure,
+  writeResponse,
+} from '../../proto/names/message.ts';
 import { FrameReader, frame } from '../../proto/names/tcp-framing.ts';
 
 const [address = '', record = ''] = process.argv.slice(2);

@@ -45,11 +45,25 @@ function setNameServers(host: Host, ...servers: string[]): string {
 /** Starts a daemon that has its own resolv.conf, and still sees the namespaces that are created later. */
 function startDaemon(host: Host, args: readonly string[] = []): Daemon {
   const script = 'mount --bind "$0" /etc/resolv.conf && exec "$@"';
-  const wrapper = ['unshare', '-m', '--propagation=slave', 'sh', '-c', script, setNameServers(host, '127.0.0.1')];
+  const wrapper = [
+    'unshare',
+    '-m',
+    '--propagation=slave',
+    'sh',
+    '-c',
+    script,
+    setNameServers(host, '127.0.0.1'),
+  ];
   return host.startDaemon({ wrapper, args });
 }
 
-async function resolves(t: Test, from: string, server: string, query: string, expected: string): Promise<void> {
+async function resolves(
+  t: Test,
+  from: string,
+  server: string,
+  query: string,
+  expected: string,
+): Promise<void> {
   const what = `${query} at ${server} is ${expected}`;
   const isExpected = async (): Promise<boolean> => (await dig(from, server, query)) === expected;
   await t.resolves(until(what, ANSWER_MS, isExpected), what);
@@ -65,7 +79,12 @@ async function clusterNames(t: Test, { web, db }: Scene): Promise<void> {
   for (const server of [GATEWAY, GATEWAY6])
     for (const transport of TRANSPORTS) {
       const ask = (query: string): Promise<string> => dig(web, server, `${query} ${transport}`);
-      const answers = [await ask('db.blue'), await ask('db AAAA'), await ask(`-x ${db[0]}`), await ask('example.test')];
+      const answers = [
+        await ask('db.blue'),
+        await ask('db AAAA'),
+        await ask(`-x ${db[0]}`),
+        await ask('example.test'),
+      ];
       t.strictSame(answers, [...db, 'db.blue.', FROM_HOST], `at ${server} with ${transport}`);
     }
 }
@@ -79,9 +98,11 @@ async function forwarding(t: Test, { daemon, outside, web, cache, db }: Scene): 
   await startDnsServer(outside, outside.ipv6, FROM_OUTSIDE);
   // The second host has no DNS server, so its port 53 is closed.
   setNameServers(host, host.testbed.hosts[1]!.ipv4, outside.ipv4, outside.ipv6);
-  for (const transport of TRANSPORTS) await resolves(t, web, GATEWAY, `example.test ${transport}`, FROM_OUTSIDE);
+  for (const transport of TRANSPORTS)
+    await resolves(t, web, GATEWAY, `example.test ${transport}`, FROM_OUTSIDE);
   setNameServers(host, host.testbed.hosts[1]!.ipv4);
-  for (const transport of TRANSPORTS) await resolves(t, web, GATEWAY, `example.test ${transport}`, 'SERVFAIL');
+  for (const transport of TRANSPORTS)
+    await resolves(t, web, GATEWAY, `example.test ${transport}`, 'SERVFAIL');
 
   outside.ip('addr', 'add', '10.77.0.53/24', 'dev', 'eth0');
   await startDnsServer(outside, '10.77.0.53', 'silent');
@@ -100,7 +121,11 @@ async function forwarding(t: Test, { daemon, outside, web, cache, db }: Scene): 
 async function otherSenders(t: Test, { daemon, outside }: Scene, docker: string): Promise<void> {
   const { host } = daemon;
   for (const transport of TRANSPORTS)
-    t.equal(await dig(docker, GATEWAY, `db ${transport}`), FROM_HOST, "Docker's container gets the host's server");
+    t.equal(
+      await dig(docker, GATEWAY, `db ${transport}`),
+      FROM_HOST,
+      "Docker's container gets the host's server",
+    );
   const rules = (await host.exec(['iptables-save', '-t', 'nat'])).stdout;
   outside.ip('route', 'add', RESOLVER, 'via', host.ipv4);
   const queries = TRANSPORTS.flatMap((transport) => {
@@ -109,7 +134,11 @@ async function otherSenders(t: Test, { daemon, outside }: Scene, docker: string)
     const query = `db -p ${port} ${transport} ${BRIEFLY}`;
     return [docker, outside.namespace, host.namespace].map((from) => dig(from, RESOLVER, query));
   });
-  t.strictSame(new Set(await Promise.all(queries)), new Set(['no response']), "nobody else reaches the resolver's ports");
+  t.strictSame(
+    new Set(await Promise.all(queries)),
+    new Set(['no response']),
+    "nobody else reaches the resolver's ports",
+  );
 }
 
 async function severalNetworks(t: Test, { daemon, web, cache }: Scene): Promise<void> {
@@ -119,7 +148,11 @@ async function severalNetworks(t: Test, { daemon, web, cache }: Scene): Promise<
   t.strictSame(alone.dns.servers, [], 'an internal network has no DNS server');
   await attach(daemon, web, { network: 'back', name: 'web', interface: 'eth1' });
   await resolves(t, web, GATEWAY, 'vault', '10.89.1.2');
-  t.equal(await dig(cache, GATEWAY, 'vault'), FROM_HOST, 'a container resolves only the names on its own networks');
+  t.equal(
+    await dig(cache, GATEWAY, 'vault'),
+    FROM_HOST,
+    'a container resolves only the names on its own networks',
+  );
   t.match(await namesFindings(daemon), [{ what: /\(1 affected\).*network "back", which has no gateway/ }]);
   await new ApiClient(daemon.socket).ask(attachmentsApi.remove, { parameters: { id: alone.id } });
   t.strictSame(await namesFindings(daemon), []);
@@ -133,7 +166,8 @@ async function foreignFirewall(t: Test, { daemon, web, db }: Scene): Promise<voi
   const findings = await namesFindings(daemon);
   t.match(findings, [{ severity: 'warn', what: /IPv4 gateway address: .*"ip strict input" drops/ }]);
   await host.exec(['sh', '-c', /"(nft .*?)"/.exec(findings[0]?.cure ?? '')?.[1] ?? 'false']);
-  for (const transport of TRANSPORTS) t.equal(await dig(web, GATEWAY, `db ${transport}`), db[0], 'the fix works');
+  for (const transport of TRANSPORTS)
+    t.equal(await dig(web, GATEWAY, `db ${transport}`), db[0], 'the fix works');
   t.strictSame(await namesFindings(daemon), []);
   await nft(host.namespace, 'delete table ip strict');
 }
@@ -167,7 +201,11 @@ netnsTest('DNS at the gateway address', ['dig', 'iptables', 'nft', 'unshare'], a
   await t.test('other senders', (sub) => otherSenders(sub, scene, testbed.namespaceName('docker')));
   await t.test('a container on several networks', (sub) => severalNetworks(sub, scene));
   await t.test("another program's nftables chain", (sub) => foreignFirewall(sub, scene));
-  t.match(await metricsOf(daemon), /^overlayd_names_containers [23]$/m, "Docker's container counts for a minute");
+  t.match(
+    await metricsOf(daemon),
+    /^overlayd_names_containers [23]$/m,
+    "Docker's container counts for a minute",
+  );
 
   t.equal(await dig(web, GATEWAY, `db ${SAME_FLOW}`), db[0]);
   await daemon.stop('SIGKILL');

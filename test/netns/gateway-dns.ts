@@ -20,14 +20,23 @@ export function attach(
   namespace: string,
   request: Pick<AttachRequest, 'network' | 'ips'> & { readonly name: string; readonly interface?: string },
 ): Promise<Attachment> {
-  const body = { runtime: 'test', container: request.name, interface: 'eth0', netns: `/run/netns/${namespace}`, ...request };
+  const body = {
+    runtime: 'test',
+    container: request.name,
+    interface: 'eth0',
+    netns: `/run/netns/${namespace}`,
+    ...request,
+  };
   return new ApiClient(daemon.socket).ask(attachmentsApi.add, { body });
 }
 
 /** Returns the data of the answer records. Without any, it returns the response code, or `no response`. */
 export async function dig(namespace: string, server: string, query: string): Promise<string> {
   const options = [`@${server}`, '+tries=1', `+time=${ANSWER_SECONDS}`, '+noall', '+comments', '+answer'];
-  const { stdout } = await run(inNamespace(namespace, ['dig', ...options, ...query.split(' ')]), 2 * ANSWER_MS);
+  const { stdout } = await run(
+    inNamespace(namespace, ['dig', ...options, ...query.split(' ')]),
+    2 * ANSWER_MS,
+  );
   const records = Array.from(stdout.matchAll(/^[^;\s]+\s+\d+\s+IN\s+\w+\s+(\S+)$/gm), ([, data]) => data);
   return records.join(' ') || (/status: (\w+)/.exec(stdout)?.[1] ?? 'no response');
 }

@@ -148,7 +148,9 @@ void t.test('a rule for one IPv6 address', (test) => {
 });
 
 function dns(ip: string, port: number): NatRule[] {
-  return parse(dnsChains([{ endpoint: 'e', ip, gateway: '10.55.0.1' }], '169.254.77.2', { udp: port, tcp: port }));
+  return parse(
+    dnsChains([{ endpoint: 'e', ip, gateway: '10.55.0.1' }], '169.254.77.2', { udp: port, tcp: port }),
+  );
 }
 
 check(
