@@ -1,0 +1,174 @@
+/**
+ * A core with its flow cache in ordinary memory, and a model of the kernel's lookup. The network is that of balanced.ts. The real
+ * programs are compared with the core in test/model/fast-path/.
+ */
+import * as layout from '../../agent/datapath/fast-path/layout.ts';
+import { viewOf } from '../../proto/bytes.ts';
+import { CLIENT, NEIGHBOUR, OTHER_HOST, REMOTES, VNI, remoteMac, served } from './balanced.ts';
+import type { Version } from './balanced.ts';
+import { concat, ip, mac, read16 } from './bytes.ts';
+import { MAC_A, MAC_B, pattern, tcp, udp, vnet } from './frame.ts';
+import type { TcpSpec } from './frame.ts';
+import type { Harness } from './harness.ts';
+import { NET, PEER } from './router.ts';
+import type { RouterSpec } from './router.ts';
+
+/** A port, or the peer PEER on the network NET. */
+export type Origin = number | 'peer';
+
+/** The part of a TcpSpec or FlowSpec that differs between the frames of a test. */
+export type Fields = Omit<TcpSpec, 'payload'> & { readonly payload?: Uint8Array };
+
+export const tcpFrame = (fields: Fields): Uint8Array => tcp({ payload: pattern(20), ...fields }).frame;
+export const udpFrame = (fields: Fields): Uint8Array => udp({ payload: pattern(20), ...fields }).frame;
+export const ifindexOf = (port: number): number => 100 + port;
+
+/** From the container on port 0 to the container on port 1. */
+export const toNeighbour = (version: Version): Fields => ({
+  version,
+  from: MAC_A,
+  to: MAC_B,
+  source: CLIENT[version],
+  destination: NEIGHBOUR[version],
+});
+
+/** From the container on port 0 to a container on the peer. */
+export const toRemote = (version: Version): Fields => ({
+  ...toNeighbour(version),
+  to: remoteMac(0),
+  destination: REMOTES[version][0],
+});
+
+/** The opposite direction of a flow. */
+export const reversed = (fields: Fields): Fields => ({
+  version: fields.version,
+  from: fields.to ?? MAC_B,
+  to: fields.from ?? MAC_A,
+  source: fields.destination ?? '',
+  destination: fields.source ?? '',
+  sourcePort: fields.destinationPort ?? 5201,
+  destinationPort: fields.sourcePort ?? 40000,
+});
+
+const FIN_SYN_RST = 7;
+const PUNT_HEADER_SIZE = 32;
+
+export class CachedCore {
+  readonly h: Harness;
+  readonly hostPort: number;
+
+  /** The service of balanced.ts has one backend, the first of REMOTES. */
+  constructor(version: Version = 4, spec?: RouterSpec) {
+    const h = served(version, [REMOTES[version][0]], spec);
+    this.h = h;
+    this.hostPort = h.constant('HOST_PORT');
+    h.command('CACHE_START');
+    for (const port of [0, 1, 2]) this.setInterface(port, layout.TO_VETH);
+    this.setInterface(this.hostPort, layout.TO_TAP);
+    h.port(h.constant('PUNT_PORT'), h.constant('HOST_NETWORK'));
+    this.usePeer();
+    this.addLocal(0, MAC_A, [CLIENT[4], CLIENT[6]]);
+    this.addLocal(1, MAC_B, [NEIGHBOUR[4], NEIGHBOUR[6]]);
+  }
+
+  usePeer(): void {
+    this.h.command('PEER_FAST_PATH', { a: PEER, b: 1 });
+    this.h.command('CACHE_PEER', { a: PEER, b: 1 });
+  }
+
+  setInterface(port: number, kind: number, ifindex = ifindexOf(port)): void {
+    this.h.command('CACHE_PORT', { a: port, b: ifindex, c: kind });
+  }
+
+  /** Makes the core know a container's addresses, as if it had seen its ARP and neighbour discovery. */
+  addLocal(port: number, address: string, ips: readonly string[], network = NET): void {
+    const { h } = this;
+    h.fdb(network, mac(address), port, h.constant('FDB_LOCAL'));
+    const flags = h.constant('NEIGHBOUR_LOCAL');
+    for (const own of ips) h.command('NEIGHBOUR_PUT', { a: network, b: port, ip: ip(own), mac: mac(address), flags });
+  }
+
+  get entries(): number {
+    return this.h.core.view.getUint32(this.h.constant('STATE_CACHE_COUNT'), true);
+  }
+
+  /** The milliseconds for which the lease still lasts, or a negative number. */
+  get leaseMs(): number {
+    return Number(this.#header(layout.HEADER_LEASE) / 1_000_000n) - this.h.nowMs;
+  }
+
+  /** Lets the kernel forward the frame if it has an entry, and passes it to the core otherwise. */
+  send(origin: Origin, frame: Uint8Array): 'kernel' | 'core' {
+    const entry = this.leaseMs > 0 ? this.find(origin, frame) : undefined;
+    if (entry === undefined || frame.length > entry.getUint16(layout.ACTION_MAX_FRAME, true)) {
+      this.toCore(origin, frame);
+      return 'core';
+    }
+    for (const [at, amount] of [
+      [layout.ENTRY_FRAMES, 1],
+      [layout.ENTRY_BYTES, frame.length],
+    ] as const)
+      entry.setBigUint64(at, entry.getBigUint64(at, true) + BigInt(amount), true);
+    return 'kernel';
+  }
+
+  toCore(origin: Origin, frame: Uint8Array): void {
+    const { h } = this;
+    h.core.exports.outReset();
+    if (h.core.exports.txPending() !== 0) h.reset();
+    if (origin !== 'peer') h.tap(origin, vnet(), frame);
+    else h.tap(h.constant('PUNT_PORT'), vnet(), concat(originOf(origin).subarray(0, PUNT_HEADER_SIZE), frame));
+  }
+
+  /** The entry that the kernel would use for a TCP or UDP frame. */
+  find(origin: Origin, frame: Uint8Array): DataView | undefined {
+    const isIpv4 = read16(frame, 12) === 0x0800;
+    const [protocol, addresses, l4] = isIpv4 ? [frame[23], 26, 34] : [frame[20], 22, 54];
+    const key = originOf(origin);
+    key[layout.KEY_PROTOCOL] = protocol ?? 0;
+    key.set(frame.subarray(0, 14), layout.KEY_ETHERNET);
+    key.set(frame.subarray(addresses, l4), layout.KEY_ADDRESSES);
+    const pairKey = key.slice();
+    pairKey[layout.KEY_IS_PAIR] = 1;
+    key.set(frame.subarray(l4, l4 + 4), layout.KEY_PORTS);
+    if (protocol !== 6) return this.#lookUp(key);
+    const isControl = ((frame[l4 + 13] ?? 0) & FIN_SYN_RST) !== 0;
+    return (isControl ? undefined : this.#lookUp(key)) ?? this.#lookUp(pairKey);
+  }
+
+  has(origin: Origin, frame: Uint8Array): boolean {
+    return this.find(origin, frame) !== undefined;
+  }
+
+  #lookUp(key: Uint8Array): DataView | undefined {
+    let hash = this.#header(layout.HEADER_SECRET);
+    for (const word of new BigUint64Array(key.buffer)) {
+      hash = BigInt.asUintN(64, (hash ^ word) * this.#header(layout.HEADER_FACTOR));
+      hash ^= hash >> 32n;
+    }
+    const home = Number(hash % BigInt(layout.CACHE_ENTRIES));
+    for (const slot of [home, home ^ 1]) {
+      const at = this.h.constant('CACHE_ENTRY_BASE') + slot * layout.CACHE_ENTRY_SIZE;
+      const entry = this.h.core.bytes.subarray(at, at + layout.CACHE_ENTRY_SIZE);
+      const isValid = viewOf(entry).getBigUint64(layout.ENTRY_STAMP, true) !== 0n;
+      if (isValid && key.every((byte, i) => entry[i] === byte)) return viewOf(entry);
+    }
+    return undefined;
+  }
+
+  #header(at: number): bigint {
+    return this.h.core.view.getBigUint64(this.h.constant('CACHE_HEADER') + at, true);
+  }
+}
+
+/** A key in which only the origin is set. Its start is also the header of a frame on the punt TAP. */
+function originOf(origin: Origin): Uint8Array {
+  const key = new Uint8Array(layout.KEY_SIZE);
+  if (origin === 'peer') {
+    key.set(ip(OTHER_HOST), layout.KEY_ORIGIN);
+    viewOf(key).setUint32(layout.KEY_VNI, VNI | layout.KEY_FROM_PEER, true);
+  } else {
+    viewOf(key).setUint32(layout.KEY_ORIGIN, ifindexOf(origin), true);
+  }
+  return key;
+}
