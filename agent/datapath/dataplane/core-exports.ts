@@ -88,6 +88,8 @@ export interface CoreExports {
   countFlows(): void;
   /** Returns 1 if the core knows the port. Frames from an unknown port are dropped. */
   portExists(port: number): number;
+  /** Returns 1 if cache entries may send to the peer. */
+  peerHasKernelPath(peer: number): number;
 
   readonly [constant: Uppercase<string>]: WebAssembly.Global;
 }

@@ -81,7 +81,7 @@ export function routeFromContainer(packet: Packet, action: Action, gateway: usiz
   if (!gateway || !isHostAddress(packet, tuple.destinationHigh, tuple.destinationLow))
     return REASON_NOT_ROUTED;
   const isFromSubnet = gatewayCovers(gateway, tuple.sourceHigh, tuple.sourceLow);
-  if (isFromSubnet && gatewayCheckHolder(network, gateway)) {
+  if (isFromSubnet && inline.always(gatewayCheckHolder(network, gateway))) {
     action.extras |= EXTRA_PROBE;
     action.gateway = gateway;
     action.probeMac = sourceMac(packet);
