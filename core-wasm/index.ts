@@ -116,7 +116,14 @@ export {
   TX_SLACK,
   TX_SOCKETS,
 } from './memory/layout';
-export { PEER_LEARN, PEER_RX_BYTES, PEER_RX_FRAMES, PEER_TX_BYTES, PEER_TX_FRAMES, peerHasKernelPath } from './tables/peer';
+export {
+  PEER_LEARN,
+  PEER_RX_BYTES,
+  PEER_RX_FRAMES,
+  PEER_TX_BYTES,
+  PEER_TX_FRAMES,
+  peerHasKernelPath,
+} from './tables/peer';
 export {
   FLOW_ANSWERED,
   FLOW_BALANCED,

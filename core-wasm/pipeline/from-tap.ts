@@ -79,7 +79,7 @@ function processFrame(packet: Packet, action: Action, port: u32, slot: usize, le
   if (!parseOffload(packet, slot)) return REASON_BAD_OFFLOAD;
   const violation = isHostLink ? REASON_NONE : guardContainer(packet);
   if (violation) return violation;
-  decide(packet, action);
+  inline.always(decide(packet, action));
   if (isCacheOn()) cacheDecision(packet, action);
   const reason = execute(packet, action);
   if (action.extras & EXTRA_PROBE)

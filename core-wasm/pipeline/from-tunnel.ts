@@ -281,6 +281,6 @@ function processFrame(packet: Packet, action: Action, peer: u32, frame: usize, l
   let violation = guardMacs(frame);
   if (!violation && mayMark(outerTos)) violation = markCongestion(packet, outerTos);
   if (violation) return violation;
-  decide(packet, action);
+  inline.always(decide(packet, action));
   return execute(packet, action);
 }

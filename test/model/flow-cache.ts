@@ -72,8 +72,7 @@ export class CachedCore {
   }
 
   usePeer(): void {
-    this.h.command('PEER_FAST_PATH', { a: PEER, b: 1 });
-    this.h.command('CACHE_PEER', { a: PEER, b: 1 });
+    this.h.command('CACHE_PEER', { a: PEER, b: 1, c: 1 });
   }
 
   setInterface(port: number, kind: number, ifindex = ifindexOf(port)): void {
@@ -85,7 +84,8 @@ export class CachedCore {
     const { h } = this;
     h.fdb(network, mac(address), port, h.constant('FDB_LOCAL'));
     const flags = h.constant('NEIGHBOUR_LOCAL');
-    for (const own of ips) h.command('NEIGHBOUR_PUT', { a: network, b: port, ip: ip(own), mac: mac(address), flags });
+    for (const own of ips)
+      h.command('NEIGHBOUR_PUT', { a: network, b: port, ip: ip(own), mac: mac(address), flags });
   }
 
   get entries(): number {
@@ -117,7 +117,8 @@ export class CachedCore {
     h.core.exports.outReset();
     if (h.core.exports.txPending() !== 0) h.reset();
     if (origin !== 'peer') h.tap(origin, vnet(), frame);
-    else h.tap(h.constant('PUNT_PORT'), vnet(), concat(originOf(origin).subarray(0, PUNT_HEADER_SIZE), frame));
+    else
+      h.tap(h.constant('PUNT_PORT'), vnet(), concat(originOf(origin).subarray(0, PUNT_HEADER_SIZE), frame));
   }
 
   /** The entry that the kernel would use for a TCP or UDP frame. */

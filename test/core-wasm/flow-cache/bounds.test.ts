@@ -30,24 +30,31 @@ function sendAll(c: CachedCore, origin: Origin, frames: readonly Uint8Array[]): 
   return frames.filter((frame) => c.send(origin, frame) === 'kernel').length;
 }
 
-void t.test('a million flows of one port stay within its quota, and the others keep and get entries', async (sub) => {
-  const c = new CachedCore(4, { build: 'release' });
-  const old = flowsOf(reversed(toNeighbour(4)), 2000, 200);
-  sendAll(c, 1, old);
-  sub.equal(sendAll(c, 1, old), old.length);
-  c.h.pass(10_000);
-  flood(c, 0, toNeighbour(4), 1_000_000, 1000);
-  sub.equal(c.entries - old.length, c.h.constant('CACHE_PORT_QUOTA'));
-  sub.equal(c.h.counter('cache-written'), c.entries, 'the flood rewrites nothing');
-  sub.equal(c.h.counter('cache-refused'), 1_000_000 - c.h.constant('CACHE_PORT_QUOTA'));
-  sub.equal(sendAll(c, 1, old), old.length);
-  const fresh = flowsOf(reversed(toNeighbour(4)), 3000, 200);
-  sendAll(c, 1, fresh);
-  sub.equal(sendAll(c, 1, fresh), fresh.length);
-  c.h.pass(4000);
-  sub.equal(c.entries, old.length + fresh.length + c.h.constant('CACHE_PORT_QUOTA') / 2 - 1, 'unused entries free the quota');
-  sub.equal(c.h.imbalance(), 0);
-});
+void t.test(
+  'a million flows of one port stay within its quota, and the others keep and get entries',
+  async (sub) => {
+    const c = new CachedCore(4, { build: 'release' });
+    const old = flowsOf(reversed(toNeighbour(4)), 2000, 200);
+    sendAll(c, 1, old);
+    sub.equal(sendAll(c, 1, old), old.length);
+    c.h.pass(10_000);
+    flood(c, 0, toNeighbour(4), 1_000_000, 1000);
+    sub.equal(c.entries - old.length, c.h.constant('CACHE_PORT_QUOTA'));
+    sub.equal(c.h.counter('cache-written'), c.entries, 'the flood rewrites nothing');
+    sub.equal(c.h.counter('cache-refused'), 1_000_000 - c.h.constant('CACHE_PORT_QUOTA'));
+    sub.equal(sendAll(c, 1, old), old.length);
+    const fresh = flowsOf(reversed(toNeighbour(4)), 3000, 200);
+    sendAll(c, 1, fresh);
+    sub.equal(sendAll(c, 1, fresh), fresh.length);
+    c.h.pass(4000);
+    sub.equal(
+      c.entries,
+      old.length + fresh.length + c.h.constant('CACHE_PORT_QUOTA') / 2 - 1,
+      'unused entries free the quota',
+    );
+    sub.equal(c.h.imbalance(), 0);
+  },
+);
 
 void t.test('a server that answers a flood still gets entries for its other clients', async (sub) => {
   const c = new CachedCore(4, { build: 'release' });
@@ -58,18 +65,21 @@ void t.test('a server that answers a flood still gets entries for its other clie
   sub.ok(c.entries <= c.h.constant('CACHE_PORT_QUOTA') / 2 + others.length);
 });
 
-void t.test('a port gets entries although others have filled the cache, and all can be invalidated', async (sub) => {
-  const c = new CachedCore();
-  for (let port = 10; port < 16; port++) {
-    c.h.port(port, NET);
-    c.setInterface(port, TO_VETH);
-    flood(c, port, { ...toNeighbour(4), from: `02:00:00:00:05:${port}` }, 30_000, 1000);
-  }
-  sub.ok(c.entries > 0.95 * CACHE_ENTRIES);
-  const frames = flowsOf(toRemote(4), 2000, 100);
-  sendAll(c, 0, frames);
-  sub.equal(sendAll(c, 0, frames), frames.length);
-  c.h.command('PORT_DEL', { a: 1 });
-  sub.equal(c.entries, frames.length);
-  sub.equal(sendAll(c, 0, frames), frames.length);
-});
+void t.test(
+  'a port gets entries although others have filled the cache, and all can be invalidated',
+  async (sub) => {
+    const c = new CachedCore();
+    for (let port = 10; port < 16; port++) {
+      c.h.port(port, NET);
+      c.setInterface(port, TO_VETH);
+      flood(c, port, { ...toNeighbour(4), from: `02:00:00:00:05:${port}` }, 30_000, 1000);
+    }
+    sub.ok(c.entries > 0.95 * CACHE_ENTRIES);
+    const frames = flowsOf(toRemote(4), 2000, 100);
+    sendAll(c, 0, frames);
+    sub.equal(sendAll(c, 0, frames), frames.length);
+    c.h.command('PORT_DEL', { a: 1 });
+    sub.equal(c.entries, frames.length);
+    sub.equal(sendAll(c, 0, frames), frames.length);
+  },
+);

@@ -1,6 +1,13 @@
 /** Cache entries and connection tracking: services, return paths, and the frames that only the kernel sees. */
 import t from 'tap';
-import { ACTION_EDITS, ACTION_OUTPUT, EDIT_NAT, KEY_IS_PAIR, TO_PEER, TO_TAP } from '../../../agent/datapath/fast-path/layout.ts';
+import {
+  ACTION_EDITS,
+  ACTION_OUTPUT,
+  EDIT_NAT,
+  KEY_IS_PAIR,
+  TO_PEER,
+  TO_TAP,
+} from '../../../agent/datapath/fast-path/layout.ts';
 import { CLIENT, PORT, REMOTES, RST, SYN, asks, endsOf, putMember } from '../../model/balanced.ts';
 import type { Version } from '../../model/balanced.ts';
 import { ACK, FIN, MAC_A } from '../../model/frame.ts';
@@ -9,9 +16,14 @@ import type { Fields } from '../../model/flow-cache.ts';
 import { FAMILIES, ROUTER } from '../../model/router.ts';
 
 /** The client's packet as the backend gets it, and the backend's reply. */
-const direct = (version: Version): Fields => ({ ...toRemote(version), sourcePort: 5000, destinationPort: PORT });
+const direct = (version: Version): Fields => ({
+  ...toRemote(version),
+  sourcePort: 5000,
+  destinationPort: PORT,
+});
 const reply = (version: Version, flags = ACK): Fields => ({ ...reversed(direct(version)), flags });
-const hasNat = (entry: DataView | undefined): boolean => ((entry?.getUint8(ACTION_EDITS) ?? 0) & EDIT_NAT) !== 0;
+const hasNat = (entry: DataView | undefined): boolean =>
+  ((entry?.getUint8(ACTION_EDITS) ?? 0) & EDIT_NAT) !== 0;
 
 function connect(c: CachedCore, version: Version): { request: Uint8Array; response: Uint8Array } {
   c.send(0, tcpFrame(asks(version)));
@@ -49,7 +61,10 @@ for (const { version, outside } of FAMILIES) {
     sub.ok(c.has('peer', tcpFrame(reply(version))));
     c.send(0, tcpFrame(asks(version)));
     sub.notOk(c.has('peer', tcpFrame(reply(version))));
-    sub.ok(c.has(0, tcpFrame(asks(version, { sourcePort: 4999, flags: ACK }))), 'other connections keep their entries');
+    sub.ok(
+      c.has(0, tcpFrame(asks(version, { sourcePort: 4999, flags: ACK }))),
+      'other connections keep their entries',
+    );
   });
 
   void t.test(`${v}: after a reset the core sees the connection again`, async (sub) => {
@@ -70,43 +85,55 @@ for (const { version, outside } of FAMILIES) {
     sub.same([c.has('peer', response), hasNat(c.find('peer', response))], [true, false]);
   });
 
-  void t.test(`${v}: responses follow the ingress host, and its row lives as long as the kernel forwards`, async (sub) => {
-    const c = new CachedCore(version);
-    const entering: Fields = { version, from: ROUTER, to: MAC_A, source: outside, destination: CLIENT[version] };
-    const [request, response] = [udpFrame(entering), udpFrame(reversed(entering))];
-    const output = (): number | undefined => c.find(0, response)?.getUint8(ACTION_OUTPUT);
-    c.send(0, response);
-    sub.equal(output(), TO_TAP);
-    c.send('peer', request);
-    c.send(0, response);
-    sub.equal(output(), TO_PEER);
-    const paths = new Set<string>();
-    for (let minute = 0; minute < 10; minute++) {
-      c.h.pass(60_000, 1000);
-      paths.add(c.send('peer', request)).add(c.send(0, response));
-    }
-    sub.same([...paths], ['kernel']);
-    c.h.pass(182_000, 1000);
-    c.send(0, response);
-    sub.equal(output(), TO_TAP, 'the entry ended with the row');
-  });
+  void t.test(
+    `${v}: responses follow the ingress host, and its row lives as long as the kernel forwards`,
+    async (sub) => {
+      const c = new CachedCore(version);
+      const entering: Fields = {
+        version,
+        from: ROUTER,
+        to: MAC_A,
+        source: outside,
+        destination: CLIENT[version],
+      };
+      const [request, response] = [udpFrame(entering), udpFrame(reversed(entering))];
+      const output = (): number | undefined => c.find(0, response)?.getUint8(ACTION_OUTPUT);
+      c.send(0, response);
+      sub.equal(output(), TO_TAP);
+      c.send('peer', request);
+      c.send(0, response);
+      sub.equal(output(), TO_PEER);
+      const paths = new Set<string>();
+      for (let minute = 0; minute < 10; minute++) {
+        c.h.pass(60_000, 1000);
+        paths.add(c.send('peer', request)).add(c.send(0, response));
+      }
+      sub.same([...paths], ['kernel']);
+      c.h.pass(182_000, 1000);
+      c.send(0, response);
+      sub.equal(output(), TO_TAP, 'the entry ended with the row');
+    },
+  );
 }
 
-void t.test('a UDP flow to a service is cached once it is answered, and keeps its backend for ten minutes', async (sub) => {
-  const c = new CachedCore();
-  sub.same([c.send(0, udpFrame(asks(4))), c.send(0, udpFrame(asks(4)))], ['core', 'core']);
-  const { request, response } = exchange(c);
-  putMember(c.h, 0, REMOTES[4][0], { port: PORT, isDraining: true });
-  putMember(c.h, 1, REMOTES[4][1], { port: PORT });
-  const paths = new Set<string>();
-  for (let seconds = 0; seconds < 600; seconds += 20) {
-    paths.add(c.send(0, request)).add(c.send('peer', response));
-    c.h.pass(20_000, 1000);
-  }
-  sub.same([...paths], ['kernel']);
-  c.toCore(0, request);
-  sub.equal(c.h.counter('balanced'), 1);
-});
+void t.test(
+  'a UDP flow to a service is cached once it is answered, and keeps its backend for ten minutes',
+  async (sub) => {
+    const c = new CachedCore();
+    sub.same([c.send(0, udpFrame(asks(4))), c.send(0, udpFrame(asks(4)))], ['core', 'core']);
+    const { request, response } = exchange(c);
+    putMember(c.h, 0, REMOTES[4][0], { port: PORT, isDraining: true });
+    putMember(c.h, 1, REMOTES[4][1], { port: PORT });
+    const paths = new Set<string>();
+    for (let seconds = 0; seconds < 600; seconds += 20) {
+      paths.add(c.send(0, request)).add(c.send('peer', response));
+      c.h.pass(20_000, 1000);
+    }
+    sub.same([...paths], ['kernel']);
+    c.toCore(0, request);
+    sub.equal(c.h.counter('balanced'), 1);
+  },
+);
 
 void t.test('a cached UDP flow leaves a draining backend that has stopped answering', async (sub) => {
   const c = new CachedCore();
@@ -117,7 +144,10 @@ void t.test('a cached UDP flow leaves a draining backend that has stopped answer
   for (; seconds < 60 && c.send(0, request) === 'kernel'; seconds++) c.h.pass(1000);
   sub.ok(seconds >= 8 && seconds <= 14, `after ${seconds} s`);
   const sent = c.h.datagrams()[0]?.bytes.subarray(8) ?? new Uint8Array();
-  sub.equal(endsOf(sent).destination, endsOf(udpFrame({ ...toRemote(4), destination: REMOTES[4][1] })).destination);
+  sub.equal(
+    endsOf(sent).destination,
+    endsOf(udpFrame({ ...toRemote(4), destination: REMOTES[4][1] })).destination,
+  );
 });
 
 void t.test('replies have the source that a UDP socket last sent to', async (sub) => {
@@ -138,7 +168,11 @@ void t.test('the entries of a closed connection are removed when it is idle', as
   const { request, response } = connect(c, 4);
   c.send(0, tcpFrame(asks(4, { flags: FIN | ACK })));
   for (let i = 0; i < 8; i++) {
-    sub.same([c.send('peer', response), c.send(0, request)], ['kernel', 'kernel'], 'a half-closed connection');
+    sub.same(
+      [c.send('peer', response), c.send(0, request)],
+      ['kernel', 'kernel'],
+      'a half-closed connection',
+    );
     c.h.pass(250);
   }
   c.send('peer', tcpFrame(reply(4, FIN | ACK)));

@@ -1,10 +1,29 @@
 /** Which decisions get a cache entry, and what the entry contains. */
 import t from 'tap';
 import * as layout from '../../../agent/datapath/fast-path/layout.ts';
-import { CLIENT, NEIGHBOUR, OTHER_HOST, PORT, REMOTES, SYN, VIP, VNI, asks, remoteMac } from '../../model/balanced.ts';
+import {
+  CLIENT,
+  NEIGHBOUR,
+  OTHER_HOST,
+  PORT,
+  REMOTES,
+  SYN,
+  VIP,
+  VNI,
+  asks,
+  remoteMac,
+} from '../../model/balanced.ts';
 import { concat, ip, mac, u16 } from '../../model/bytes.ts';
 import { ACK, MAC_A, icmp, pattern } from '../../model/frame.ts';
-import { CachedCore, ifindexOf, reversed, tcpFrame, toNeighbour, toRemote, udpFrame } from '../../model/flow-cache.ts';
+import {
+  CachedCore,
+  ifindexOf,
+  reversed,
+  tcpFrame,
+  toNeighbour,
+  toRemote,
+  udpFrame,
+} from '../../model/flow-cache.ts';
 import { Harness, vxlan } from '../../model/harness.ts';
 import { FAMILIES, HOST, NET, PEER, REMOTE_MAC, ROUTER } from '../../model/router.ts';
 
@@ -38,7 +57,10 @@ for (const { version, outside, otherRemote, otherLocal } of FAMILIES) {
     sub.notOk(c.has(0, udpFrame({ ...flow, sourcePort: 1 })));
     sub.notOk(c.has(2, udpFrame(flow)), 'another port cannot use the entry');
     c.send(0, tcpFrame({ ...flow, flags: SYN }));
-    sub.same(summary(c.find(0, tcpFrame({ ...flow, sourcePort: 1, flags: SYN }))), { isPair: 1, ...expected });
+    sub.same(summary(c.find(0, tcpFrame({ ...flow, sourcePort: 1, flags: SYN }))), {
+      isPair: 1,
+      ...expected,
+    });
     sub.equal(c.entries, 2);
   });
 
@@ -58,12 +80,23 @@ for (const { version, outside, otherRemote, otherLocal } of FAMILIES) {
 
   void t.test(`${v}: routed and outbound TCP gets exact entries with new MACs`, async (sub) => {
     const c = new CachedCore(version, { flags: ['GATEWAY_EGRESS', 'GATEWAY_RESERVED', 'GATEWAY_ROUTED'] });
-    const toward = (destination: string): Uint8Array => tcpFrame({ ...toNeighbour(version), to: ROUTER, destination });
+    const toward = (destination: string): Uint8Array =>
+      tcpFrame({ ...toNeighbour(version), to: ROUTER, destination });
     for (const destination of [outside, otherRemote, otherLocal]) c.send(0, toward(destination));
     const [outbound, routed] = [c.find(0, toward(outside)), c.find(0, toward(otherRemote))];
-    sub.same(summary(outbound), { isPair: 0, output: layout.TO_TAP, target: ifindexOf(c.hostPort), edits: layout.EDIT_MACS });
+    sub.same(summary(outbound), {
+      isPair: 0,
+      output: layout.TO_TAP,
+      target: ifindexOf(c.hostPort),
+      edits: layout.EDIT_MACS,
+    });
     sub.same(bytesAt(outbound, layout.ACTION_MACS, 12), concat(mac(HOST), mac(ROUTER)));
-    sub.same(summary(routed), { isPair: 0, output: layout.TO_PEER, target: 8, edits: layout.EDIT_MACS | layout.EDIT_TTL });
+    sub.same(summary(routed), {
+      isPair: 0,
+      output: layout.TO_PEER,
+      target: 8,
+      edits: layout.EDIT_MACS | layout.EDIT_TTL,
+    });
     sub.same(bytesAt(routed, layout.ACTION_MACS, 12), concat(mac(REMOTE_MAC), mac(ROUTER)));
     sub.notOk(c.has(0, toward(otherLocal)), 'a next hop that is known only from a binding is not cached');
   });
@@ -82,26 +115,33 @@ for (const { version, outside, otherRemote, otherLocal } of FAMILIES) {
     sub.same(bytesAt(entry, layout.ACTION_PORTS, 4), concat(u16(5000), u16(PORT)));
   });
 
-  void t.test(`${v}: frames that the programs refuse, and frames that the core drops, get no entry`, async (sub) => {
-    const c = new CachedCore(version);
-    const flow = toNeighbour(version);
-    for (const frame of [
-      udpFrame({ ...flow, tags: [5] }),
-      udpFrame({ ...flow, extra: new Uint8Array(8) }),
-      icmp({ ...flow, type: version === 4 ? 8 : 128, payload: pattern(8) }),
-      udpFrame({ ...flow, to: '02:00:00:00:77:77' }),
-      udpFrame({ ...flow, to: 'ff:ff:ff:ff:ff:ff' }),
-      udpFrame({ ...flow, source: NEIGHBOUR[version] }),
-      udpFrame({ ...flow, sourcePort: version === 4 ? 67 : 547 }),
-      udpFrame({ ...flow, to: ROUTER, destination: VIP[version] }),
-    ])
-      c.toCore(0, frame);
-    sub.equal(c.entries, 0);
-  });
+  void t.test(
+    `${v}: frames that the programs refuse, and frames that the core drops, get no entry`,
+    async (sub) => {
+      const c = new CachedCore(version);
+      const flow = toNeighbour(version);
+      for (const frame of [
+        udpFrame({ ...flow, tags: [5] }),
+        udpFrame({ ...flow, extra: new Uint8Array(8) }),
+        icmp({ ...flow, type: version === 4 ? 8 : 128, payload: pattern(8) }),
+        udpFrame({ ...flow, to: '02:00:00:00:77:77' }),
+        udpFrame({ ...flow, to: 'ff:ff:ff:ff:ff:ff' }),
+        udpFrame({ ...flow, source: NEIGHBOUR[version] }),
+        udpFrame({ ...flow, sourcePort: version === 4 ? 67 : 547 }),
+        udpFrame({ ...flow, to: ROUTER, destination: VIP[version] }),
+      ])
+        c.toCore(0, frame);
+      sub.equal(c.entries, 0);
+    },
+  );
 }
 
 const FORBIDDEN: Record<string, (h: Harness) => unknown> = {
-  'an encrypted network': (h) => [h.encryptedNetwork(NET, VNI), h.session(0, 1, 1, PEER, 1), h.command('SESSION_USE')],
+  'an encrypted network': (h) => [
+    h.encryptedNetwork(NET, VNI),
+    h.session(0, 1, 1, PEER, 1),
+    h.command('SESSION_USE'),
+  ],
   'a static peer': (h) => h.peer(PEER, OTHER_HOST, 1472, h.constant('PEER_LEARN')),
   'a relayed peer': (h) => [
     h.peer(8, '192.0.2.8'),
@@ -113,7 +153,10 @@ const FORBIDDEN: Record<string, (h: Harness) => unknown> = {
 for (const [name, change] of Object.entries(FORBIDDEN)) {
   void t.test(`${name} loses its entries between hosts and gets no new ones`, async (sub) => {
     const c = new CachedCore();
-    const exchange = (): string[] => [c.send(0, udpFrame(toRemote(4))), c.send('peer', udpFrame(reversed(toRemote(4))))];
+    const exchange = (): string[] => [
+      c.send(0, udpFrame(toRemote(4))),
+      c.send('peer', udpFrame(reversed(toRemote(4)))),
+    ];
     exchange();
     sub.same(exchange(), ['kernel', 'kernel']);
     change(c.h);

@@ -1,10 +1,32 @@
 /** A change of a table invalidates the entries that depend on it, and no others. */
 import t from 'tap';
 import { TO_VETH } from '../../../agent/datapath/fast-path/layout.ts';
-import { CLIENT, NEIGHBOUR, OTHER_HOST, PORT, REMOTES, VIP, VNI, asks, dropMember, putMember, putRemotes, putService, remoteMac } from '../../model/balanced.ts';
+import {
+  CLIENT,
+  NEIGHBOUR,
+  OTHER_HOST,
+  PORT,
+  REMOTES,
+  VIP,
+  VNI,
+  asks,
+  dropMember,
+  putMember,
+  putRemotes,
+  putService,
+  remoteMac,
+} from '../../model/balanced.ts';
 import { ip, mac } from '../../model/bytes.ts';
 import { ACK, MAC_A, MAC_B, arp } from '../../model/frame.ts';
-import { CachedCore, ifindexOf, reversed, tcpFrame, toNeighbour, toRemote, udpFrame } from '../../model/flow-cache.ts';
+import {
+  CachedCore,
+  ifindexOf,
+  reversed,
+  tcpFrame,
+  toNeighbour,
+  toRemote,
+  udpFrame,
+} from '../../model/flow-cache.ts';
 import type { Origin } from '../../model/flow-cache.ts';
 import { HOST, NET, OTHER, PEER, REMOTE_MAC, ROUTER, bind, putGateway } from '../../model/router.ts';
 
@@ -35,10 +57,22 @@ function filled(flags = FLAGS): { c: CachedCore; lost: () => string } {
 const ALL = 'service local back sent received routed outbound inbound';
 const ROUTES = 'service routed outbound inbound';
 const CHANGES: readonly (readonly [name: string, change: (c: CachedCore) => unknown, lost: string])[] = [
-  ['a remote MAC is removed', ({ h }) => h.command('FDB_DEL', { a: NET, mac: mac(remoteMac(0)) }), 'service sent'],
+  [
+    'a remote MAC is removed',
+    ({ h }) => h.command('FDB_DEL', { a: NET, mac: mac(remoteMac(0)) }),
+    'service sent',
+  ],
   ['a local MAC moves to a peer', ({ h }) => h.fdb(NET, mac(MAC_B), PEER), 'local back'],
-  ['a neighbour gets another MAC', ({ h }) => h.command('NEIGHBOUR_PUT', { a: OTHER, ip: ip('10.43.0.9'), mac: mac(MAC_B) }), 'routed'],
-  ["a backend's address is withdrawn", ({ h }) => h.command('NEIGHBOUR_DEL', { a: NET, ip: ip(REMOTES[4][0]) }), 'service'],
+  [
+    'a neighbour gets another MAC',
+    ({ h }) => h.command('NEIGHBOUR_PUT', { a: OTHER, ip: ip('10.43.0.9'), mac: mac(MAC_B) }),
+    'routed',
+  ],
+  [
+    "a backend's address is withdrawn",
+    ({ h }) => h.command('NEIGHBOUR_DEL', { a: NET, ip: ip(REMOTES[4][0]) }),
+    'service',
+  ],
   ['a port is removed', ({ h }) => h.command('PORT_DEL', { a: 1 }), 'local back'],
   ['the host link is removed', (c) => c.h.command('PORT_DEL', { a: c.hostPort }), 'outbound inbound'],
   ['a port is bound to other addresses', ({ h }) => bind(h, 1, MAC_B, ['10.42.0.77']), 'local back'],
@@ -46,12 +80,25 @@ const CHANGES: readonly (readonly [name: string, change: (c: CachedCore) => unkn
   ['the path to a peer narrows', ({ h }) => h.peer(PEER, OTHER_HOST, 1300), 'service sent received routed'],
   ['a peer changes its address', ({ h }) => h.peer(PEER, '192.0.2.70'), 'service sent received routed'],
   ['a peer is removed', ({ h }) => h.command('PEER_DEL', { a: PEER }), 'service sent received routed'],
-  ['probes to a peer fail', ({ h }) => h.command('CACHE_PEER', { a: PEER, b: 0 }), 'service sent routed'],
+  [
+    'probes to a peer fail',
+    ({ h }) => h.command('CACHE_PEER', { a: PEER, b: 0, c: 1 }),
+    'service sent routed',
+  ],
+  ['a peer closes its port', ({ h }) => h.command('CACHE_PEER', { a: PEER }), 'service sent received routed'],
   ['a network gets another VNI', ({ h }) => h.network(NET, 70), ALL],
   ['a network is removed', ({ h }) => h.command('NETWORK_DEL', { a: NET }), ALL],
-  ['a gateway loses outbound access', ({ h }) => putGateway(h, NET, '10.42.0.1', 16, ['GATEWAY_RESERVED']), ROUTES],
+  [
+    'a gateway loses outbound access',
+    ({ h }) => putGateway(h, NET, '10.42.0.1', 16, ['GATEWAY_RESERVED']),
+    ROUTES,
+  ],
   ['a gateway is removed', ({ h }) => h.command('GATEWAY_DEL', { a: OTHER }), ROUTES],
-  ['an outside address becomes a virtual IP', ({ h }) => putService(h, { service: 1, address: '192.0.2.80' }), 'outbound'],
+  [
+    'an outside address becomes a virtual IP',
+    ({ h }) => putService(h, { service: 1, address: '192.0.2.80' }),
+    'outbound',
+  ],
   ['the cache is flushed', ({ h }) => h.command('CACHE_FLUSH'), ALL],
 ];
 
@@ -100,7 +147,7 @@ void t.test('containers and hosts that come and go elsewhere invalidate nothing'
     h.command('SUBNET_PUT', { a: i, b: 24, ip: ip(`10.99.${i & 255}.0`) });
     putService(h, { service: 1, address: `240.9.0.${i & 255}` });
     putMember(h, 1, address);
-    h.pass(100);
+    h.pass(20);
     dropMember(h, 1);
     h.command('SERVICE_DEL', { a: 1 });
     h.command('NEIGHBOUR_DEL', container);
@@ -135,22 +182,29 @@ void t.test('a peer with a new address must be probed again', async (sub) => {
   sub.same([c.send(0, frame), c.send(0, frame)], ['core', 'kernel']);
 });
 
-void t.test('a router that takes the gateway address invalidates the routed entries of its network', async (sub) => {
-  const { c, lost } = filled(['GATEWAY_EGRESS', 'GATEWAY_ROUTED']);
-  sub.equal(lost(), '');
-  c.toCore('peer', arp({ from: REMOTE_MAC, senderIp: '10.42.0.1', targetIp: '10.42.0.1' }));
-  sub.equal(lost(), 'service routed outbound');
-});
+void t.test(
+  'a router that takes the gateway address invalidates the routed entries of its network',
+  async (sub) => {
+    const { c, lost } = filled(['GATEWAY_EGRESS', 'GATEWAY_ROUTED']);
+    sub.equal(lost(), '');
+    c.toCore('peer', arp({ from: REMOTE_MAC, senderIp: '10.42.0.1', targetIp: '10.42.0.1' }));
+    sub.equal(lost(), 'service routed outbound');
+  },
+);
 
-void t.test('an encrypted network cannot keep sending to a new overlay subnet through the host link', async (sub) => {
-  const c = new CachedCore();
-  const frame = udpFrame(OUTSIDE);
-  const putSubnet = (index: number, subnet: string): boolean => c.h.command('SUBNET_PUT', { a: index, b: 24, ip: ip(subnet) });
-  c.h.encryptedNetwork(NET, VNI);
-  putSubnet(0, '10.99.0.0');
-  c.send(0, frame);
-  putSubnet(0, '10.99.0.0');
-  sub.ok(c.has(0, frame));
-  putSubnet(1, '192.0.2.0');
-  sub.same([c.send(0, frame), c.send(0, frame)], ['core', 'core']);
-});
+void t.test(
+  'an encrypted network cannot keep sending to a new overlay subnet through the host link',
+  async (sub) => {
+    const c = new CachedCore();
+    const frame = udpFrame(OUTSIDE);
+    const putSubnet = (index: number, subnet: string): boolean =>
+      c.h.command('SUBNET_PUT', { a: index, b: 24, ip: ip(subnet) });
+    c.h.encryptedNetwork(NET, VNI);
+    putSubnet(0, '10.99.0.0');
+    c.send(0, frame);
+    putSubnet(0, '10.99.0.0');
+    sub.ok(c.has(0, frame));
+    putSubnet(1, '192.0.2.0');
+    sub.same([c.send(0, frame), c.send(0, frame)], ['core', 'core']);
+  },
+);

@@ -24,7 +24,10 @@ void t.test('the counters are the same as if the core had forwarded every frame'
   }
   for (const { h } of [cached, plain]) h.command('CACHE_FLUSH');
   sub.equal(cached.h.counter('fast-path'), 27);
-  sub.same({ ...readCounters(cached.h.core), 'fast-path': 0, 'fast-path-bytes': 0 }, readCounters(plain.h.core));
+  sub.same(
+    { ...readCounters(cached.h.core), 'fast-path': 0, 'fast-path-bytes': 0 },
+    readCounters(plain.h.core),
+  );
   sub.same(readPeer(cached.h.core, PEER), readPeer(plain.h.core, PEER));
   sub.equal(cached.h.imbalance(), 0);
 });
@@ -73,7 +76,10 @@ void t.test('the router keeps asking who has an unreserved gateway address', asy
   h.reset();
   sub.equal(c.send(0, frame), 'kernel');
   sub.equal(h.core.exports.tick(h.nowMs + 1000), 1, 'the caller must flush');
-  sub.same(h.datagrams().map(({ bytes }) => bytes), request);
+  sub.same(
+    h.datagrams().map(({ bytes }) => bytes),
+    request,
+  );
   sub.equal(h.imbalance(), 0);
   sub.equal(h.core.exports.tick(h.nowMs + 9000), 0, 'but not without traffic');
 });

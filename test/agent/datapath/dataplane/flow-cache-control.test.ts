@@ -6,7 +6,14 @@ import type { Dataplane } from '../../../../agent/datapath/dataplane/dataplane.t
 import type { FlowCacheMaps } from '../../../../agent/datapath/dataplane/flow-cache.ts';
 import { openDataplane } from '../../../../agent/datapath/dataplane/supervisor.ts';
 import { WorkerThread } from '../../../../agent/datapath/dataplane/worker-thread.ts';
-import { CACHE_ENTRIES, CACHE_ENTRY_SIZE, CACHE_HEADER_SIZE, ENTRY_STAMP, HEADER_LAST_STAMP, HEADER_LEASE } from '../../../../agent/datapath/fast-path/layout.ts';
+import {
+  CACHE_ENTRIES,
+  CACHE_ENTRY_SIZE,
+  CACHE_HEADER_SIZE,
+  ENTRY_STAMP,
+  HEADER_LAST_STAMP,
+  HEADER_LEASE,
+} from '../../../../agent/datapath/fast-path/layout.ts';
 import { memfdCreate } from '../../../../agent/platform/io/libc.ts';
 import { until } from '../../../../agent/demo/process.ts';
 import { silentLog } from '../../platform/api/fake-view.ts';
@@ -19,7 +26,9 @@ function readU64(fd: number, at: number): bigint {
   return value[0] ?? 0n;
 }
 
-async function open(sub: Test): Promise<{ dataplane: Dataplane; maps: FlowCacheMaps; workers: WorkerThread[] }> {
+async function open(
+  sub: Test,
+): Promise<{ dataplane: Dataplane; maps: FlowCacheMaps; workers: WorkerThread[] }> {
   const maps = { header: memfdCreate('header'), entries: memfdCreate('entries') };
   ftruncateSync(maps.header, CACHE_HEADER_SIZE);
   ftruncateSync(maps.entries, CACHE_ENTRIES * CACHE_ENTRY_SIZE);
@@ -42,27 +51,30 @@ async function open(sub: Test): Promise<{ dataplane: Dataplane; maps: FlowCacheM
   return { dataplane, maps, workers };
 }
 
-void t.test("the lease is on the kernel's clock, and ends at once for a capture and on request", async (sub) => {
-  const { dataplane, maps } = await open(sub);
-  const lease = (): bigint => readU64(maps.header, HEADER_LEASE);
-  const isRenewed = (): Promise<unknown> =>
-    until('the lease is renewed', TIMEOUT_MS, () => lease() > process.hrtime.bigint() + 29_800_000_000n);
-  sub.throws(() => dataplane.flowCache.attach({ header: -1, entries: -1 }), /cannot map the flow cache/);
-  dataplane.flowCache.attach(maps);
-  await isRenewed();
-  sub.ok(lease() <= process.hrtime.bigint() + 30_000_000_000n);
-  dataplane.flowCache.endLease();
-  await until('the lease has ended', TIMEOUT_MS, () => lease() === 0n);
-  dataplane.flowCache.resumeLease();
-  await isRenewed();
-  dataplane.captures.read('test', undefined);
-  await until('the lease has ended', TIMEOUT_MS, () => lease() === 0n);
-  await isRenewed();
-  await dataplane.stop(false);
-  sub.not(lease(), 0n, 'a stop leaves the lease');
-  dataplane.flowCache.endLease();
-  sub.equal(lease(), 0n);
-});
+void t.test(
+  "the lease is on the kernel's clock, and ends at once for a capture and on request",
+  async (sub) => {
+    const { dataplane, maps } = await open(sub);
+    const lease = (): bigint => readU64(maps.header, HEADER_LEASE);
+    const isRenewed = (): Promise<unknown> =>
+      until('the lease is renewed', TIMEOUT_MS, () => lease() > process.hrtime.bigint() + 29_800_000_000n);
+    sub.throws(() => dataplane.flowCache.attach({ header: -1, entries: -1 }), /cannot map the flow cache/);
+    dataplane.flowCache.attach(maps);
+    await isRenewed();
+    sub.ok(lease() <= process.hrtime.bigint() + 30_000_000_000n);
+    dataplane.flowCache.endLease();
+    await until('the lease has ended', TIMEOUT_MS, () => lease() === 0n);
+    dataplane.flowCache.resumeLease();
+    await isRenewed();
+    dataplane.captures.read('test', undefined);
+    await until('the lease has ended', TIMEOUT_MS, () => lease() === 0n);
+    await isRenewed();
+    await dataplane.stop(false);
+    sub.not(lease(), 0n, 'a stop leaves the lease');
+    dataplane.flowCache.endLease();
+    sub.equal(lease(), 0n);
+  },
+);
 
 void t.test("a new worker removes its predecessor's entries, and gets the settings", async (sub) => {
   const { dataplane, maps, workers } = await open(sub);
