@@ -54,6 +54,8 @@ const VERBS: Readonly<Record<string, (context: CliContext) => Promise<Command>>>
   'docker-command': async (context) => (await import('./runtimes/docker/cli.ts')).dockerCommand(context),
   'docker-cleanup': async (context) =>
     (await import('./runtimes/docker/mirror/cli.ts')).dockerCleanupCommand(context),
+  'cni-config': async (context) => (await import('./runtimes/cni/cli.ts')).cniConfigCommand(context),
+  plugins: async (context) => (await import('./runtimes/plugins/cli.ts')).pluginsCommand(context),
   config: async (context) => (await import('./run/config-command.ts')).configCommand(context),
   doctor: async (context) => (await import('./inspect/doctor/cli.ts')).doctorCommand(context),
   wait: async () => (await import('./inspect/status/cli/wait.ts')).waitCommand(),

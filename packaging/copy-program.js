@@ -65,6 +65,7 @@ for (const path of [
   'build/proto',
   'build/core-wasm',
   'agent/inspect/page/files',
+  'packaging/plugin.sh',
 ])
   copy(join(ROOT, path), join(out, path));
 addPackagesOf(ROOT, out);

@@ -25,6 +25,8 @@ extensions=$(dirname "$(find /usr/lib -name libxt_standard.so -print -quit)")
 mkdir -p "$root$extensions"
 cp -rL "$extensions/." "$root$extensions/"
 add /usr/bin/env
+# Nomad and containerd pass network namespaces as paths in /var/run.
+ln -s ../run "$root/var/run"
 ln -s /overlayd/build/agent/main.js "$root/usr/local/bin/overlayd"
 
 cd "$work"

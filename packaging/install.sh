@@ -36,10 +36,10 @@ new=$root/opt/overlayd.new
 rm -rf "$new"
 "$here/tree.sh" "$new" "$node"
 install -m 755 "$here/uninstall.sh" "$new/opt/overlayd/uninstall"
-(cd "$new" && find usr ! -type d >opt/overlayd/files)
+(cd "$new" && find usr opt/cni ! -type d >opt/overlayd/files)
 rm -rf "$root/opt/overlayd"
 mv "$new/opt/overlayd" "$root/opt/overlayd"
-tar -C "$new" -c etc usr | tar -C "$root/" -x --no-overwrite-dir
+tar -C "$new" -c etc usr opt/cni | tar -C "$root/" -x --no-overwrite-dir --keep-directory-symlink
 rm -rf "$new"
 "$root/opt/overlayd/host" added "$root"
 echo "installed: $("$root/usr/bin/overlayd" version)"

@@ -6,6 +6,8 @@
 #   /usr/bin/overlayd         the command
 #   /etc/overlayd             empty until host.sh adds the configuration; 0700, because it may hold keys
 #   /usr/lib/systemd/system   the service, the standby socket for Docker, and the helper that opens DNS sockets in containers
+#   /usr/libexec/netavark     the plugin for Podman
+#   /opt/cni/bin              the plugin for CNI, which is also in /usr/lib/cni
 #   /usr/share, /usr/lib      manual page, completion for bash, zsh and fish, dissector for Wireshark
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
@@ -14,7 +16,8 @@ umask 022
 program=$out/opt/overlayd
 "$(command -v node)" "$here/copy-program.js" "$program"
 
-[ "$node" != bundled ] || node='$program/node/node'
+plugin_node=$node
+[ "$node" != bundled ] || node='$program/node/node' plugin_node=/opt/overlayd/node/node
 launcher() { # NAME SCRIPT
   cat >"$program/$1" <<END
 #!/bin/sh
@@ -33,6 +36,9 @@ install -m 755 "$here/host.sh" "$program/host"
 cp -r "$here/network" "$program/"
 install -d "$out/usr/bin"
 ln -s ../../opt/overlayd/overlayd "$out/usr/bin/overlayd"
+
+OVERLAYD_SOCKET=/run/overlayd/overlayd.sock node "$program/build/agent/main.js" plugins install --root "$out" --prefix /usr \
+  --node "$plugin_node" >/dev/null
 
 install -d -m 700 "$out/etc/overlayd"
 install -m 644 "$here/overlayd.yaml" "$program/"

@@ -20,6 +20,7 @@ import { portsApi } from '../overlay/ports/api.ts';
 import { removalApi } from '../overlay/removal/api.ts';
 import { servicesApi } from '../overlay/services/api.ts';
 import { machinesApi } from '../runtimes/manual/api.ts';
+import { pluginsApi } from '../runtimes/plugins/api.ts';
 import { statusApi } from '../inspect/status/api.ts';
 import { configApi } from './config-api.ts';
 
@@ -39,6 +40,7 @@ const APIS = [
   configApi,
   machinesApi,
   attachmentsApi,
+  pluginsApi,
   captureApi,
   explainApi,
   listingsApi,

@@ -19,7 +19,7 @@ export const IMAGE = 'overlayd-test:1';
 const APPLETS = ['sh', 'ip', 'ping', 'wget', 'httpd', 'sleep', 'mkdir', 'timeout'] as const;
 const READY_MS = 60_000;
 /** The client that belongs to the engine, where a newer one is on PATH before it: that one refuses some flags to it. */
-const DOCKER =
+export const DOCKER =
   process.env['OVERLAYD_TEST_DOCKER'] ?? (existsSync('/usr/bin/docker') ? '/usr/bin/docker' : 'docker');
 
 const RUN_DIRECTORIES = '/run/docker/plugins /run/containerd';
@@ -140,7 +140,7 @@ export class Engine {
   /** Everything in these namespaces ends at once, overlayd too, and what only memory held is gone. */
   async cutPower(): Promise<void> {
     await run(this.inside(['sh', '-c', 'kill -9 -1']));
-    await until(`${this.host.name}: dockerd ends`, 10_000, () => this.#dockerd?.running === false);
+    await until(`${this.host.name}: dockerd ends`, 10_000, () => this.#dockerd?.running !== true);
     const script = `umount -Rl /run; mount -t tmpfs tmpfs /run; mkdir -p ${RUN_DIRECTORIES}; rm -f ${this.socket}`;
     runNow(this.inside(['sh', '-c', script]));
     const links = (...selector: string[]): string => this.host.ip('-o', 'link', 'show', ...selector);
@@ -295,7 +295,7 @@ function serving(text: string): string[] {
 }
 
 /** A root file system of busybox alone, as a tar file. */
-function imageTar(scratch: string): string {
+export function imageTar(scratch: string): string {
   const root = join(scratch, 'image');
   mkdirSync(join(root, 'bin'), { recursive: true });
   mkdirSync(join(root, 'tmp'));

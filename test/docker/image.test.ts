@@ -5,7 +5,9 @@ import { fileURLToPath } from 'node:url';
 import { run, runNow, until } from '../../agent/demo/process.ts';
 import type { Status } from '../../agent/inspect/status/schemas.ts';
 import { testbedFor } from '../netns/cluster.ts';
+import { callPlugin, cniCall } from '../netns/plugin-script.ts';
 import { tokenIn } from '../netns/tokens.ts';
+import { DocumentedCommands } from './documented.ts';
 import { dockerTest } from './driver-hosts.ts';
 import { Engine } from './engine.ts';
 import { PING_WAIT } from '../netns/answers.ts';
@@ -73,6 +75,26 @@ dockerTest('overlayd from its image', async (t) => {
     await two.docker('timeout', '3', 'wget', '-qO-', 'http://three/').catch(() => '');
     return ((await fastPath())?.frames ?? 0) > 0;
   });
+
+  const pluginRoot = join(b.host.scratch, 'plugin-root');
+  await start(
+    b,
+    new DocumentedCommands('docs/install.md', 'Ways to install')
+      .take('plugins install')
+      .replace(/^docker /, '')
+      .replace('-v /:', `-v ${pluginRoot}:`),
+  );
+  runNow(b.inside(['ip', 'netns', 'add', 'guest']));
+  const plugin = {
+    script: join(pluginRoot, 'opt/cni/bin/overlayd'),
+    inside: (argv: readonly string[]) => b.inside(argv),
+  };
+  for (const command of ['ADD', 'CHECK', 'DEL'])
+    t.match(
+      await callPlugin(cniCall(command, 'guest', '/var/run/netns/guest'), plugin),
+      { status: 0 },
+      `the image's plugin: ${command}`,
+    );
 
   await b.docker('restart', 'overlayd');
   await until('two finds one after a restart of overlayd', 20_000, finds);

@@ -10,6 +10,7 @@ import { run, until } from '../../agent/demo/process.ts';
 import type { Finished } from '../../agent/demo/process.ts';
 import { Testbed, testbedProblem } from '../../agent/demo/testbed.ts';
 import { missing, rootTest } from '../netns/guard.ts';
+import { callPlugin, cniCall } from '../netns/plugin-script.ts';
 import { SystemdHost, systemdProblem } from '../netns/systemd-host.ts';
 import { buildProblem, buildRelease } from '../released/build.ts';
 import { filesAndUnits, kernelObjects } from './leftovers.ts';
@@ -45,7 +46,7 @@ rootTest(
   'a Debian package, from its installation until it is purged',
   testbedProblem()?.message ??
     systemdProblem() ??
-    missing(['dpkg-deb', 'iptables', 'nft', 'findmnt']) ??
+    missing(['curl', 'dpkg-deb', 'iptables', 'nft', 'findmnt']) ??
     buildProblem(RELEASE),
   async (t) => {
     const releasedPackaging = join(buildRelease(RELEASE), '../../../packaging');
@@ -185,6 +186,16 @@ rootTest(
       configure();
       sub.match(await must('overlayd', 'init'), /overlayd join ovd1\./, 'the printed step works');
       await work();
+      await must('mount', '--bind', '/dev/null', '/usr/bin/curl');
+      const plugin = {
+        script: '/opt/cni/bin/overlayd',
+        inside: (argv: readonly string[]) => systemd.inside(argv),
+      };
+      sub.match(
+        await callPlugin(cniCall('CHECK', 'unknown', '/run/netns/unknown'), plugin),
+        { output: { code: 3 } },
+        "without curl, the plugin reaches the daemon with the package's Node.js",
+      );
       await removeNetwork();
       await must('dpkg', '-P', 'overlayd');
       sub.equal(await kernelObjects(host), '');

@@ -72,6 +72,12 @@ void tap.test('5.7 a host where it is installed', async (t) => {
   ])
     t.not(statSync(join(root, 'usr', file)).size, 0, file);
 
+  for (const directory of ['usr/libexec/netavark', 'opt/cni/bin', 'usr/lib/cni']) {
+    const plugin = join(root, directory, 'overlayd');
+    t.match(execFileSync(plugin, { encoding: 'utf8' }), /^CNI overlayd plugin v\d/, directory);
+    t.match(readFileSync(plugin, 'utf8'), `node='${process.execPath}'`);
+  }
+
   t.equal(mode(join(root, 'etc/overlayd')), 0o700);
   writeFileSync(join(root, config), 'node-name: a\n');
   install();

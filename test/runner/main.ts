@@ -12,7 +12,7 @@ import { runFile } from './run-file.ts';
 import { openScratch } from './scratch.ts';
 import { fastPathOf, isQuick, jobName, jobsOf, matches, testFiles } from './suites.ts';
 import type { Job, Suite, Variant } from './suites.ts';
-import { provideQuickTools, provideSystemPackages, toolchainOf } from './tools.ts';
+import { provideQuickTools, provideRuntimes, provideSystemPackages, toolchainOf } from './tools.ts';
 import type { Toolchain } from './tools.ts';
 
 const ROOT = fileURLToPath(PROGRAM_ROOT);
@@ -49,6 +49,7 @@ async function prepare(jobs: readonly Job[]): Promise<Map<Variant | undefined, T
   const mayInstall = suite !== 'quick' && (options.install === true || process.env['CI'] === 'true');
   if (!jobs.every(isQuick)) await provideSystemPackages(mayInstall);
   if (!stopping.signal.aborted) await provideQuickTools(CACHE);
+  if (!stopping.signal.aborted) await provideRuntimes(jobs, CACHE);
   const toolchains = new Map<Variant | undefined, Toolchain | undefined>();
   for (const variant of new Set(jobs.map((job) => job.variant)))
     if (!stopping.signal.aborted) toolchains.set(variant, await toolchainOf(variant, CACHE));

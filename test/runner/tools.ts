@@ -1,5 +1,5 @@
 /**
- * Provides the programs that tests need. The quick suite's few tools, the newest Docker engine and other versions of
+ * Provides the programs that tests need. The quick suite's few tools, the container runtimes and other versions of
  * Node.js are unpacked into the cache directory. Everything else has to be installed, which happens only on request.
  */
 import { spawn } from 'node:child_process';
@@ -8,7 +8,7 @@ import { existsSync, renameSync, rmSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { findProgram } from '../programs.ts';
 import { say } from './report.ts';
-import type { Variant } from './suites.ts';
+import type { Job, Variant } from './suites.ts';
 
 /** The Debian package of each program, or of a file that it installs. */
 type Packages = Readonly<Record<string, string>>;
@@ -52,6 +52,19 @@ const ALL_PACKAGES: Packages = {
   '/usr/share/gocode/src/github.com/hashicorp/memberlist': 'golang-github-hashicorp-memberlist-dev',
 };
 
+/** The container runtimes besides Docker. Each is fetched only for the test files that run it. */
+const RUNTIMES = [
+  { name: 'podman5', what: 'Podman 5', files: /^test\/docker\/podman\./, script: 'podman5.sh', args: [] },
+  {
+    name: 'podman4',
+    what: 'Podman 4',
+    files: /^test\/soak\/podman4\./,
+    script: 'unpack-packages.sh',
+    args: ['podman'],
+  },
+  { name: 'nomad', what: 'Nomad', files: /^test\/soak\/nomad\./, script: 'nomad.sh', args: [] },
+];
+
 export interface Toolchain {
   readonly node: string;
   readonly env: NodeJS.ProcessEnv;
@@ -79,6 +92,14 @@ export async function provideQuickTools(cache: string): Promise<void> {
   const directory = join(cache, 'tools', packages.join('+'));
   if (await fetched(directory, packages.join(', '), 'test/runner/unpack-packages.sh', packages))
     process.env['PATH'] = `${process.env['PATH']}${delimiter}${directory}/bin`;
+}
+
+/** A test whose runtime could not be fetched finds no directory for it, and is skipped with that reason. */
+export async function provideRuntimes(jobs: readonly Job[], cache: string): Promise<void> {
+  for (const { name, what, files, script, args } of RUNTIMES) {
+    if (process.getuid?.() === 0 && jobs.some(({ file }) => files.test(file)))
+      await fetched(join(cache, name), what, `test/runner/${script}`, args);
+  }
 }
 
 /** Returns undefined if the variant's programs could not be fetched. */

@@ -41,7 +41,9 @@ function operation(spec: RouteSpec, schemas: Map<string, z.ZodType>): Json {
   return {
     summary: spec.summary,
     ...(parameters.length > 0 && { parameters }),
-    ...(spec.body && { requestBody: { required: true, content: content('application/json', spec.body) } }),
+    ...(spec.body && {
+      requestBody: { required: true, content: content(spec.bodyType ?? 'application/json', spec.body) },
+    }),
     responses: {
       200: { description: 'Done', content: content('application/json', spec.response) },
       default: {

@@ -14,6 +14,8 @@ export interface RouteSpec<Answer = unknown, Body = unknown> {
   readonly parameters?: Readonly<Record<string, string>>;
   readonly query?: Readonly<Record<string, string>>;
   readonly body?: z.ZodType<Body>;
+  /** The media type of a body that is not JSON. */
+  readonly bodyType?: 'text/plain';
 }
 
 export interface RouteInput<Body = unknown> {

@@ -175,6 +175,10 @@ export const CHECKS = {
     'A host is down, or no other host can be reached.',
     'Start that host and open the gossip port. Remove a host that is permanently gone with `overlayd peers rm HOST`.',
   ],
+  podman: [
+    "Podman has containers on overlayd's networks, but its API does not respond, so their health checks are ignored.",
+    'Run `systemctl enable --now podman.socket`; see [health checks](podman.md#health-checks).',
+  ],
   port: [
     'Another program uses a port that overlayd needs.',
     'Stop the program that the finding names, or choose another port.',

@@ -267,6 +267,14 @@ export const OPTIONS: readonly OptionRow[] = [
     reloadable: true,
   },
   {
+    key: 'podman-socket',
+    flag: 'podman-socket',
+    kind: 'text',
+    value: 'PATH',
+    description: 'Podman API socket, used to follow the health checks of its containers, or "none"',
+    default: '/run/podman/podman.sock',
+  },
+  {
     key: 'docker-socket',
     flag: 'docker-socket',
     kind: 'text',

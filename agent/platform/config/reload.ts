@@ -37,6 +37,7 @@ const FIELDS: Readonly<Record<string, keyof RunConfig>> = {
   'socket-group': 'socketGroup',
   'state-dir': 'stateDir',
   'metrics-addr': 'metricsAddr',
+  'podman-socket': 'podmanSocket',
   'docker-socket': 'dockerSocket',
   'docker-plugin': 'dockerPlugin',
   'docker-scope': 'dockerScope',

@@ -21,6 +21,7 @@ const DEFAULT_DATA_PORT = 4789;
 const FAST_PATH_PORT_OFFSET = 10;
 const PORT_MAX = 65_535;
 const DEFAULT_METRICS_ADDR = '127.0.0.1:9472';
+const DEFAULT_PODMAN_SOCKET = '/run/podman/podman.sock';
 export const DEFAULT_DOCKER_SOCKET = '/run/docker.sock';
 export const DEFAULT_DOCKER_PLUGIN = '/run/docker/plugins/overlayd.sock';
 const DEFAULT_REKEY_INTERVAL = '12h';
@@ -87,6 +88,7 @@ export async function resolveConfig(
     socketGroup: raw['socket-group'],
     stateDir,
     metricsAddr: metricsTarget(raw['metrics-addr'] ?? DEFAULT_METRICS_ADDR),
+    podmanSocket: pathUnlessNone(raw['podman-socket'] ?? DEFAULT_PODMAN_SOCKET),
     dockerSocket: pathUnlessNone(raw['docker-socket'] ?? DEFAULT_DOCKER_SOCKET),
     dockerPlugin: dockerPlugin(raw['docker-plugin']),
     dockerNetworks: raw['docker-networks'] ?? 'auto',

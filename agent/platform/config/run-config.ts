@@ -105,6 +105,8 @@ export interface RunConfig {
   readonly metricsAddr: { readonly host: string; readonly port: number } | undefined;
   /** Docker API socket; undefined: the daemon never queries Docker. */
   readonly dockerSocket: string | undefined;
+  /** Undefined if Podman's health checks are ignored. */
+  readonly podmanSocket: string | undefined;
   /**
    * Socket of the Docker driver; undefined: no driver. If the default path cannot be used, the daemon starts without
    * it.

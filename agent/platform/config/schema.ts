@@ -197,6 +197,7 @@ export const configSchema = z.strictObject({
   'socket-group': groupName.optional(),
   'state-dir': absolutePath.optional(),
   'metrics-addr': metricsAddr.optional(),
+  'podman-socket': pathOrNone.optional(),
   'docker-socket': pathOrNone.optional(),
   'docker-plugin': pathOrNone.optional(),
   'docker-networks': z.enum(['auto', 'on', 'off'], 'expected auto, on or off').optional(),

@@ -11,6 +11,9 @@ import { TapRecovery } from '../../overlay/endpoints/tap-recovery.ts';
 import { machineRoutes } from '../../runtimes/manual/api.ts';
 import { Machines, openManualRuntime } from '../../runtimes/manual/machines.ts';
 import type { ManualRuntime } from '../../runtimes/manual/machines.ts';
+import { PluginsFeature } from '../../runtimes/plugins/feature.ts';
+import { HealthWatcher } from '../../runtimes/podman/health-watcher.ts';
+import { systemRng } from '../../platform/base/entropy.ts';
 import type { DatapathLayer } from './datapath.ts';
 import type { OverlayLayer, RecoveredEndpoints } from './overlay.ts';
 
@@ -73,6 +76,17 @@ export async function openRuntimes(
     new AttachmentsFeature({ runtime: attachmentsRuntime, endpoints, addresses, networks: local, log }),
   );
   await attachments.start();
+  const podman = features.add(new HealthWatcher({ socket: config.podmanSocket, attachments, log }));
+  features.add(
+    new PluginsFeature({
+      socket: config.socket,
+      attachments,
+      podman,
+      networks: local,
+      rng: systemRng(),
+      log,
+    }),
+  );
   features.add({ routes: [...networks.routesWith(docker.mirror), ...machineRoutes(machines)] });
   recovered.tapRecovery.closeUnused(endpoints.list());
   return { ...below, docker };

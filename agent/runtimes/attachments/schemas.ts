@@ -5,7 +5,7 @@ import { HEALTH } from '../../../proto/state/values/endpoint.ts';
 
 const NAME_MAX_CHARS = 253;
 const PATH_MAX_CHARS = 1_024;
-const PORTS_MAX = 4_096;
+export const PORTS_MAX = 4_096;
 
 const textSchema = z.string().regex(/^\P{Cc}+$/u, 'must not be empty or contain control characters');
 const nameSchema = textSchema.max(NAME_MAX_CHARS);

@@ -36,15 +36,18 @@ export class EventStream {
   readonly #source: EventSource;
   readonly #listener: EventListener;
   readonly #log: Log;
+  /** The engine's name in log messages. Podman has the same API. */
+  readonly #engine: string;
   readonly #abort = new AbortController();
   readonly #done: Promise<void>;
   /** The last message, to log it only once. */
   #said: string | undefined;
 
-  constructor(source: EventSource, listener: EventListener, log: Log) {
+  constructor(source: EventSource, listener: EventListener, log: Log, engine = 'Docker') {
     this.#source = source;
     this.#listener = listener;
     this.#log = log;
+    this.#engine = engine;
     this.#done = this.#run();
   }
 
@@ -82,7 +85,7 @@ export class EventStream {
       try {
         await this.#listener.connected();
         stands();
-        this.#log.info({ path: this.#source.socket }, 'connected to Docker');
+        this.#log.info({ path: this.#source.socket }, `connected to ${this.#engine}`);
         this.#said = undefined;
         await reading;
       } finally {
@@ -105,14 +108,14 @@ export class EventStream {
         if (event !== undefined) this.#listener.event(event);
       }
       if (rest.length > LINE_MAX_BYTES)
-        throw new Error(`Docker sent an event of more than ${LINE_MAX_BYTES} bytes`);
+        throw new Error(`${this.#engine} sent an event of more than ${LINE_MAX_BYTES} bytes`);
     }
   }
 
   /** The stream ended, was aborted, or sent something that is no event. */
   #reportGone(): void {
     this.#said = 'gone';
-    this.#log.info({ path: this.#source.socket }, 'lost the connection to Docker; waiting for it');
+    this.#log.info({ path: this.#source.socket }, `lost the connection to ${this.#engine}; waiting for it`);
   }
 
   #say(error: unknown): void {
@@ -121,9 +124,12 @@ export class EventStream {
     if (text === this.#said || (this.#said === 'gone' && isAbsent(error))) return;
     this.#said = text;
     if (isAbsent(error)) {
-      this.#log.info({ path: this.#source.socket }, 'Docker is not running; waiting for it');
+      this.#log.info({ path: this.#source.socket }, `${this.#engine} is not running; waiting for it`);
     } else {
-      this.#log.warn({ err: error, path: this.#source.socket }, "cannot read Docker's events; retrying");
+      this.#log.warn(
+        { err: error, path: this.#source.socket },
+        `cannot read ${this.#engine}'s events; retrying`,
+      );
     }
   }
 }

@@ -31,6 +31,7 @@ import { Signal } from '../../../../agent/platform/base/signal.ts';
 import { ServicesFeature } from '../../../../agent/overlay/services/feature.ts';
 import { attachmentRoutes } from '../../../../agent/runtimes/attachments/api.ts';
 import { machineRoutes } from '../../../../agent/runtimes/manual/api.ts';
+import { pluginRoutes } from '../../../../agent/runtimes/plugins/api.ts';
 import { statusRoutes } from '../../../../agent/inspect/status/api.ts';
 import type { StatusReaders } from '../../../../agent/inspect/status/api.ts';
 import type { NetworkDetail } from '../../../../agent/overlay/networks/schemas.ts';
@@ -164,6 +165,7 @@ export function routesOf(view: FakeView): Route[] {
     ...removalRoutes({ remove: (node) => view.revoke({ node }), progress: () => ({ ranges: [] }) }),
     ...portsRoutes({ list: () => [], publish: async () => undefined, unpublish: async () => undefined }),
     ...attachmentRoutes(fakeAttachments()),
+    ...pluginRoutes(async () => ({ exitCode: 0 })),
     ...machineRoutes({ join: async () => undefined, leave: async () => undefined }),
     route(captureApi.read, () => ({
       frames: [{ timeMs: 1, network: 'overlay', fromPeer: false, length: 60, bytes: 'AAAA' }],

@@ -20,7 +20,7 @@ import { OverlaydError } from '../../../../agent/platform/base/errors.ts';
 import { ROUTE_SPECS, listedRoutes } from '../../../../agent/run/routes.ts';
 import { fakeView, routesOf, scratchDirectory, silentLog, startFakeDaemon } from './fake-view.ts';
 
-const BODIES: Readonly<Record<string, object>> = {
+const BODIES: Readonly<Record<string, object | string>> = {
   '/v1/join': { addresses: ['192.0.2.2'] },
   '/v1/cluster': { encrypted: true },
   '/v1/cluster/join': { token: 'ovd1.A' },
@@ -34,6 +34,8 @@ const BODIES: Readonly<Record<string, object>> = {
   '/v1/services/overlay/unpublish': { ports: [{ protocol: 'tcp', hostPort: 8080, port: 80 }] },
   '/v1/services/overlay/join': { address: '10.42.0.9', as: 'vm' },
   '/v1/services/overlay/leave': { address: '10.42.0.9' },
+  '/v1/cni': 'STATUS\0',
+  '/v1/netavark': 'create\0',
   '/v1/reclaim': { host: 'host-x' },
   '/v1/keyring/add': { key: 'AAAA' },
   '/v1/keyring/use': { fingerprint: 'a9d0' },
@@ -49,7 +51,8 @@ void tap.test('every route answers what its schema says, sorted', async (t) => {
   for (const route of ROUTE_SPECS) {
     const url = route.path.replace(':name', 'overlay');
     const payload = route.body && BODIES[url];
-    const response = await app.inject({ method: route.method, url, ...(payload && { payload }) });
+    const headers = route.bodyType === undefined ? {} : { 'content-type': route.bodyType };
+    const response = await app.inject({ method: route.method, url, headers, ...(payload && { payload }) });
     t.equal(response.statusCode, 200, `${route.method} ${url}`);
     t.match(response.headers['content-type'], /^application\/json/);
     const parsed = route.response.safeParse(response.json());

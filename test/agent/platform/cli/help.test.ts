@@ -38,6 +38,8 @@ void tap.test('help of every verb, examples first', async (t) => {
     'revoke',
     'docker-command',
     'docker-cleanup',
+    'cni-config',
+    'plugins',
     'config',
     'doctor',
     'wait',

@@ -58,6 +58,7 @@ void tap.test('defaults', async (t) => {
       stateDir: '/var/lib/overlayd',
       metricsAddr: { host: '127.0.0.1', port: 9472 },
       dockerSocket: '/run/docker.sock',
+      podmanSocket: '/run/podman/podman.sock',
       dockerPlugin: { path: '/run/docker/plugins/overlayd.sock', isDefault: true },
       dockerScope: 'local',
       dockerNetworks: 'auto',

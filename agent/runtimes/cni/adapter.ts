@@ -1,0 +1,118 @@
+/**
+ * The adapter of CNI (specifications 0.3.0 to 1.1.0), through which Nomad, containerd and Podman 4 attach containers: ADD,
+ * DEL, CHECK, GC and STATUS. The plugin script answers VERSION itself.
+ */
+import { OverlaydError, sentence } from '../../platform/base/errors.ts';
+import type { AttachmentKey, Attachments } from '../attachments/interface.ts';
+import { checkInput, parseInput } from '../attachments/plugin-call.ts';
+import type { PluginAdapter } from '../attachments/plugin-call.ts';
+import { PODMAN } from '../podman/health-watcher.ts';
+import type { HealthWatcher } from '../podman/health-watcher.ts';
+import { cniCodeOf, cniError } from './errors.ts';
+import { CNI_VERSIONS, configSchema, gcSchema, networkSchema, versionSchema } from './messages.ts';
+import type { CniConfig } from './messages.ts';
+import { CNI, attachRequestOf } from './request.ts';
+import { missingAddresses, resultOf } from './result.ts';
+
+/** Each command, with the first version of the specification that has it. */
+const COMMANDS: ReadonlyMap<string, string> = new Map([
+  ['ADD', '0.3.0'],
+  ['DEL', '0.3.0'],
+  ['CHECK', '0.4.0'],
+  ['GC', '1.1.0'],
+  ['STATUS', '1.1.0'],
+]);
+const CONTAINER_ID = /^[A-Za-z0-9][\w.-]*$/;
+/** The kernel's rule for names of interfaces. */
+const INTERFACE_NAME = /^(?!\.\.?$)[^/:\s]{1,15}$/;
+
+export interface CniDeps {
+  readonly attachments: Omit<Attachments, 'list' | 'describe' | 'ensureNetwork'>;
+  readonly podman: Pick<HealthWatcher, 'initialHealth'>;
+}
+
+export class CniAdapter implements PluginAdapter {
+  readonly fieldCount = 5;
+  readonly removalVerb = 'DEL';
+  readonly #deps: CniDeps;
+
+  constructor(deps: CniDeps) {
+    this.#deps = deps;
+  }
+
+  async handle(fields: readonly string[], input: string): Promise<object | undefined> {
+    const [command = '', container = '', netns = '', interfaceName = '', args = ''] = fields;
+    const json = parseInput(input);
+    checkCommand(command, checkInput(versionSchema, json).cniVersion);
+    const { name, network = name } = checkInput(networkSchema, json);
+    if (command === 'STATUS') return this.#status(network);
+    if (command === 'GC') return this.#collectGarbage(network, json);
+
+    checkVariable('CNI_CONTAINERID', container, CONTAINER_ID);
+    checkVariable('CNI_IFNAME', interfaceName, INTERFACE_NAME);
+    const key = { network, container, interface: interfaceName };
+    if (command === 'DEL') {
+      await this.#deps.attachments.remove(key);
+      return undefined;
+    }
+    checkVariable('CNI_NETNS', netns, /^\//);
+    const config = checkInput(configSchema, json);
+    return command === 'ADD' ? this.#add(key, netns, args, config) : this.#check(key, config);
+  }
+
+  errorOutput(error: OverlaydError, input: string): object {
+    const cniVersion = /"cniVersion"\s*:\s*"([\d.]+)"/.exec(input)?.[1] ?? CNI_VERSIONS.at(-1);
+    return { cniVersion, code: cniCodeOf(error), msg: error.message, details: error.hint };
+  }
+
+  async #add(key: AttachmentKey, netns: string, args: string, config: CniConfig): Promise<object> {
+    const { attachments, podman } = this.#deps;
+    const request = attachRequestOf(key, netns, args, config);
+    if (request.runtime === PODMAN) request.health = podman.initialHealth();
+    // The result repeats the namespace as the runtime has spelled it.
+    return resultOf({ ...(await attachments.add(request)), netns }, config);
+  }
+
+  async #check(key: AttachmentKey, config: CniConfig): Promise<undefined> {
+    const { attachments } = this.#deps;
+    const subject = `${key.interface} of container ${key.container}`;
+    if (attachments.find(key) === undefined)
+      throw cniError('unknownContainer', `${subject} is not attached to network "${key.network}"`);
+    const attachment = await attachments.check(key).catch((error: unknown) => {
+      throw error instanceof OverlaydError ? cniError('failed', sentence(error)) : error;
+    });
+    const missing = missingAddresses(attachment, config);
+    if (missing.length > 0) throw cniError('failed', `${subject} does not have ${missing.join(', ')}`);
+    return undefined;
+  }
+
+  #status(network: string): undefined {
+    const reason = this.#deps.attachments.whyNotReady(network);
+    if (reason !== undefined) throw cniError('notAvailable', reason);
+    return undefined;
+  }
+
+  async #collectGarbage(network: string, json: unknown): Promise<undefined> {
+    const valid = checkInput(gcSchema, json)['cni.dev/valid-attachments'] ?? [];
+    const kept = valid.map(({ containerID, ifname }) => ({ container: containerID, interface: ifname }));
+    await this.#deps.attachments.keepOnly(CNI, network, kept);
+    return undefined;
+  }
+}
+
+function checkCommand(command: string, version: string): void {
+  const since = COMMANDS.get(command);
+  if (since === undefined) throw cniError('invalidEnvironment', `CNI_COMMAND: unknown command "${command}"`);
+  const usable = CNI_VERSIONS.slice(CNI_VERSIONS.indexOf(since));
+  if (usable.includes(version)) return;
+  const message = `${command} is not supported with cniVersion "${version}"`;
+  throw cniError('incompatibleVersion', message, `Use one of these versions: ${usable.join(', ')}.`);
+}
+
+function checkVariable(name: string, value: string, pattern: RegExp): void {
+  if (pattern.test(value)) return;
+  throw cniError(
+    'invalidEnvironment',
+    value === '' ? `${name} is not set` : `${name} is invalid: "${value}"`,
+  );
+}

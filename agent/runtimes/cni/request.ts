@@ -1,0 +1,94 @@
+/**
+ * Turns a CNI ADD into an attach request. CNI has no field for a container's name, so each runtime is recognised by the
+ * keys that it puts into CNI_ARGS.
+ */
+import type { AttachmentKey } from '../attachments/interface.ts';
+import type { AttachRequest } from '../attachments/schemas.ts';
+import { addressOf } from '../docker/driver/subnets.ts';
+import { PODMAN } from '../podman/health-watcher.ts';
+import { cniError } from './errors.ts';
+import type { CniConfig } from './messages.ts';
+
+/** The runtime of attachments whose caller is not recognised as Podman or Nomad. GC applies only to these. */
+export const CNI = 'cni';
+
+const SHORT_ALLOCATION_CHARS = 8;
+
+type Args = ReadonlyMap<string, string>;
+
+interface Caller {
+  readonly runtime: string;
+  readonly name: string;
+  readonly aliases: readonly string[];
+}
+
+/** Throws OverlaydError. */
+export function attachRequestOf(
+  key: AttachmentKey,
+  netns: string,
+  argsText: string,
+  config: CniConfig,
+): AttachRequest {
+  if (config.ipam?.type) {
+    const message = `unsupported field ipam.type: "${config.ipam.type}"`;
+    throw cniError('unsupportedField', message, 'Remove "ipam", because overlayd allocates the addresses.');
+  }
+  const args = parseArgs(argsText);
+  const caller = callerOf(args, key.container);
+  const { portMappings, ips, mac, aliases } = config.runtimeConfig ?? {};
+  const runtimeAliases = Array.isArray(aliases)
+    ? aliases
+    : new Map(Object.entries(aliases ?? {})).get(config.name);
+  return {
+    ...key,
+    netns,
+    runtime: caller.runtime,
+    name: args.get('NAME') ?? caller.name,
+    aliases: [...new Set([...caller.aliases, ...(runtimeAliases ?? []), ...listOf(args.get('ALIASES'))])],
+    service: args.get('SERVICE'),
+    ips: (ips ?? config.args?.cni?.ips ?? listOf(args.get('IP'))).map(addressOf),
+    mac: mac || args.get('MAC'),
+    ports: (portMappings ?? []).map(({ protocol, hostip, hostport, containerport }) => ({
+      protocol,
+      hostIp: hostip || undefined,
+      hostPort: hostport,
+      port: containerport,
+      isHeld: caller.runtime === PODMAN,
+    })),
+  };
+}
+
+/** Parses `KEY=VALUE;KEY=VALUE`. A key with an empty value counts as missing. */
+function parseArgs(text: string): Args {
+  const args = new Map<string, string>();
+  for (const pair of text.split(';').filter((each) => each !== '')) {
+    const [, key, value] = /^([^=]+)=(.*)$/s.exec(pair) ?? [];
+    if (key === undefined) throw cniError('invalidEnvironment', `CNI_ARGS: "${pair}" is not KEY=VALUE`);
+    if (value) args.set(key, value);
+  }
+  return args;
+}
+
+function callerOf(args: Args, container: string): Caller {
+  const [job, group] = [args.get('NOMAD_JOB_ID'), args.get('NOMAD_GROUP_NAME')];
+  if (job !== undefined && group !== undefined) {
+    const namespace = args.get('NOMAD_NAMESPACE') ?? 'default';
+    const alias = [group, job, ...(namespace === 'default' ? [] : [namespace])].map(dnsLabelOf).join('.');
+    const name = `${dnsLabelOf(group)}-${container.slice(0, SHORT_ALLOCATION_CHARS)}`;
+    return { runtime: 'nomad', name, aliases: [alias] };
+  }
+  const [pod, namespace] = [args.get('K8S_POD_NAME'), args.get('K8S_POD_NAMESPACE')];
+  if (pod === undefined) return { runtime: CNI, name: container, aliases: [] };
+  // Podman passes the container's name in the key of Kubernetes, but has no namespaces.
+  if (namespace === undefined) return { runtime: PODMAN, name: pod, aliases: [] };
+  return { runtime: CNI, name: `${pod}.${namespace}`, aliases: [] };
+}
+
+/** Nomad's names may contain any character. For example, the ID of a periodic job has a slash. */
+function dnsLabelOf(text: string): string {
+  return text.replaceAll(/[^\w-]/g, '-');
+}
+
+function listOf(text: string | undefined): string[] {
+  return text?.split(',').filter((each) => each !== '') ?? [];
+}

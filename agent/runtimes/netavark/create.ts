@@ -1,0 +1,79 @@
+/** Handles `podman network create -d overlayd`: finds or creates the cluster's network, and reports its subnets to Podman. */
+import type { Rng } from '../../../proto/env.ts';
+import type { NetworkSpec, Networks } from '../../overlay/networks/interface.ts';
+import { specOf } from '../../overlay/networks/network-spec.ts';
+import { optionLabels } from '../../overlay/networks/options.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import { networkCreateSchema } from '../../platform/config/schema.ts';
+import type { Attachments } from '../attachments/interface.ts';
+import { checkInput } from '../attachments/plugin-call.ts';
+import { readOptions } from '../docker/driver/options.ts';
+import { freeSubnet } from '../docker/driver/subnets.ts';
+import type { PodmanNetwork } from './messages.ts';
+
+export interface CreateDeps {
+  readonly attachments: Pick<Attachments, 'ensureNetwork'>;
+  readonly networks: Pick<Networks, 'find'>;
+  readonly rng: Rng;
+}
+
+/** Returns the network as Podman has to store it. Throws OverlaydError. */
+export async function createNetwork(network: PodmanNetwork, deps: CreateDeps): Promise<PodmanNetwork> {
+  refuseUnsupportedFlags(network);
+  const given = specOfNetwork(network);
+  const spec = network.ipv6_enabled === true ? withIpv6(given, deps) : given;
+  const { subnets, internal } = await deps.attachments.ensureNetwork(spec);
+  return {
+    ...network,
+    subnets: subnets.map(({ subnet, gateway }) => ({ subnet, gateway })),
+    ipv6_enabled: subnets.some(({ subnet }) => subnet.includes(':')),
+    internal,
+    // overlayd allocates the addresses, because they must be unique across hosts.
+    ipam_options: { driver: 'none' },
+  };
+}
+
+function refuseUnsupportedFlags(network: PodmanNetwork): void {
+  const flags = {
+    '--ip-range': network.subnets?.some(({ lease_range }) => Boolean(lease_range)),
+    '--route': network.routes?.length,
+    '--dns': network.network_dns_servers?.length,
+    '--interface-name': network.network_interface,
+    '--ipam-driver': !['', 'none'].includes(network.ipam_options?.['driver'] ?? ''),
+  };
+  const [flag] = Object.entries(flags).find(([, isGiven]) => Boolean(isGiven)) ?? [];
+  if (flag === undefined) return;
+  throw new OverlaydError('OVL_PODMAN_OPTION', `overlayd's networks do not support ${flag}`, {
+    hint: `Create the network without ${flag}.`,
+    exitCode: 2,
+  });
+}
+
+/** Has only the values that the user gave, so that the others are taken from an existing network. */
+function specOfNetwork(network: PodmanNetwork): NetworkSpec {
+  const options = readOptions(network.options ?? {});
+  const { name = network.name, vni, mtu, encrypted } = options;
+  const subnets = network.subnets ?? [];
+  return specOf(
+    checkInput(networkCreateSchema, {
+      name,
+      vni,
+      mtu,
+      encrypted,
+      subnets: subnets.map(({ subnet }) => subnet),
+      gateways: subnets.flatMap(({ gateway }) => gateway ?? []),
+      internal: network.internal === true ? true : undefined,
+      labels: optionLabels(options),
+    }),
+  );
+}
+
+function withIpv6(spec: NetworkSpec, { networks, rng }: CreateDeps): NetworkSpec {
+  if (spec.subnet6 !== undefined) return spec;
+  const existing = networks.find(spec.name);
+  const subnet6 = existing === undefined ? freeSubnet(6, [], rng) : existing.subnet6;
+  if (subnet6 !== undefined) return { ...spec, subnet6 };
+  throw new OverlaydError('OVL_NETWORK_DIFFERS', `network "${spec.name}" already exists without IPv6`, {
+    hint: 'Omit --ipv6, or use another name.',
+  });
+}

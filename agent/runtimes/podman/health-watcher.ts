@@ -1,0 +1,170 @@
+/**
+ * Passes the health of Podman's containers to their attachments. Podman tells its network plugins nothing about health, so
+ * the watcher follows the events of Podman's Docker-compatible API, and inspects a container after each relevant event.
+ *
+ * An open event stream keeps Podman's API service running, so the stream is open only while Podman has attachments. While
+ * the API is unavailable, all containers count as running. Otherwise a container could stay unhealthy forever.
+ */
+import { existsSync } from 'node:fs';
+import type { Health } from '../../../proto/state/values/endpoint.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import type { Log } from '../../platform/base/log.ts';
+import { CoalescedTask } from '../../platform/base/serial-queue.ts';
+import type { Feature } from '../../platform/feature/feature.ts';
+import { checkSocketPath } from '../../platform/io/unix-socket.ts';
+import type { Attachments } from '../attachments/interface.ts';
+import type { Attachment, Description } from '../attachments/schemas.ts';
+import { DockerApi } from '../docker/client/api.ts';
+import { EventStream } from '../docker/client/events.ts';
+import type { DockerEvent } from '../docker/client/schemas.ts';
+import { roleOf } from '../docker/watcher/service-role.ts';
+
+/** The runtime of attachments that Podman has made, through netavark or through CNI. */
+export const PODMAN = 'podman';
+
+const RELEVANT_ACTIONS = /^(start|restart|restore|pause|unpause|rename|health_status)/;
+const RETRY_MS = 2_000;
+
+export interface HealthWatcherOptions {
+  /** Podman's API socket; undefined if health checks are ignored. */
+  readonly socket: string | undefined;
+  readonly attachments: Pick<Attachments, 'list' | 'describe'>;
+  readonly log: Log;
+}
+
+export class HealthWatcher implements Feature {
+  readonly #api: DockerApi | undefined;
+  readonly #attachments: HealthWatcherOptions['attachments'];
+  readonly #log: Log;
+  readonly #streamTask = new CoalescedTask(() => this.#openOrCloseStream());
+  readonly #inspectTask = new CoalescedTask(() => this.#inspectOutdated());
+  /** The containers whose state has to be read again. */
+  readonly #outdated = new Set<string>();
+  /** The containers that are being inspected. */
+  readonly #inspecting = new Set<string>();
+  #stream: EventStream | undefined;
+  #isConnected = false;
+  #isClosed = false;
+
+  constructor({ socket, attachments, log }: HealthWatcherOptions) {
+    if (socket !== undefined) checkSocketPath(socket, '--podman-socket');
+    this.#api = socket === undefined ? undefined : new DockerApi(socket);
+    this.#attachments = attachments;
+    this.#log = log;
+    this.#markOutdated(this.#watched());
+    this.#streamTask.schedule();
+  }
+
+  /** A new container may have a health check, so it gets no connections of its services until it has been inspected. */
+  initialHealth(): Health {
+    return this.#api !== undefined && existsSync(this.#api.socket) ? 'starting' : 'running';
+  }
+
+  /** Call this after an attachment was added or removed. */
+  attachmentsChanged(): void {
+    this.#markOutdated(this.#watched().filter(({ health }) => health === 'starting'));
+    this.#streamTask.schedule();
+  }
+
+  findings(): Finding[] {
+    if (this.#api === undefined || this.#isConnected || this.#watched().length === 0) return [];
+    return [
+      {
+        check: 'podman',
+        severity: 'info',
+        what: `Podman's API does not respond on ${this.#api.socket}, so the health checks of its containers are ignored`,
+        cure: 'Run "systemctl enable --now podman.socket", or set podman-socket to "none".',
+      },
+    ];
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await Promise.all([this.#streamTask.close(), this.#inspectTask.close()]);
+    await this.#stream?.close();
+    this.#api?.close();
+  }
+
+  #watched(): Attachment[] {
+    return this.#attachments.list().filter(({ runtime }) => runtime === PODMAN);
+  }
+
+  async #openOrCloseStream(): Promise<void> {
+    if (this.#api === undefined) return;
+    if (this.#watched().length === 0) {
+      await this.#stream?.close();
+      this.#stream = undefined;
+      return;
+    }
+    const listener = {
+      connected: async (): Promise<void> => {
+        this.#isConnected = true;
+        this.#markOutdated(this.#watched());
+      },
+      event: (event: DockerEvent): void => this.#handleEvent(event),
+      disconnected: (): void => {
+        this.#isConnected = false;
+        this.#markOutdated(this.#watched().filter(({ health }) => health !== 'running'));
+        this.#streamTask.schedule();
+      },
+    };
+    this.#stream ??= new EventStream(this.#api, listener, this.#log, 'Podman');
+  }
+
+  #handleEvent({ Type, Action, Actor }: DockerEvent): void {
+    if (Type !== 'container') return;
+    this.#streamTask.schedule();
+    if (!RELEVANT_ACTIONS.test(Action)) return;
+    this.#markOutdated(this.#watched().filter(({ container }) => container === Actor.ID));
+  }
+
+  #markOutdated(attachments: readonly Attachment[]): void {
+    for (const { container } of attachments) this.#outdated.add(container);
+    if (this.#outdated.size > 0) this.#inspectTask.schedule();
+  }
+
+  /** Podman locks a container while it starts or stops it, so no inspection waits for another container's. */
+  #inspectOutdated(): void {
+    for (const container of this.#outdated) {
+      if (this.#inspecting.has(container)) continue;
+      this.#outdated.delete(container);
+      this.#inspecting.add(container);
+      void this.#update(container);
+    }
+  }
+
+  async #update(container: string): Promise<void> {
+    let delayMs = 0;
+    try {
+      const description = await this.#inspect(container);
+      const { health, name } = description;
+      for (const attachment of this.#isClosed ? [] : this.#watched()) {
+        const isChanged = attachment.health !== health || attachment.name !== (name ?? attachment.name);
+        if (attachment.container === container && isChanged)
+          await this.#attachments.describe(attachment.id, description);
+      }
+    } catch (err) {
+      this.#log.debug({ err, container }, "cannot update the health of Podman's container");
+      if (this.#watched().some((each) => each.container === container)) this.#outdated.add(container);
+      delayMs = RETRY_MS;
+    }
+    this.#inspecting.delete(container);
+    if (this.#outdated.has(container)) this.#inspectTask.schedule(delayMs);
+  }
+
+  /** Rejects if the request is worth repeating, because Podman is connected but busy. */
+  async #inspect(container: string): Promise<Description> {
+    if (this.#api === undefined) return { health: 'running' };
+    try {
+      const { Name, State } = await this.#api.container(container);
+      const state = { health: State.Health?.Status ?? '', isPaused: State.Paused, isEnding: false };
+      return { health: roleOf({}, state).health, ...(Name !== '' && { name: Name.replace(/^\//, '') }) };
+    } catch (error) {
+      // The API does not know containers of a Podman with another storage directory.
+      const isUnknown = error instanceof OverlaydError && error.details['status'] === 404;
+      if (isUnknown || !this.#isConnected) return { health: 'running' };
+      throw error;
+    }
+  }
+}

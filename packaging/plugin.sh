@@ -1,0 +1,127 @@
+#!/bin/sh
+# overlayd's plugin for CNI and for netavark. It hands each call to the daemon's admin socket, and prints the response.
+#
+# The script itself answers only what must work while the daemon is down. It saves a removal that the daemon has missed, and the
+# daemon applies it later (agent/runtimes/plugins/missed-calls.ts). It needs curl or Node.js to reach the socket.
+set -u
+
+# "overlayd plugins install" sets these three values.
+version='0.0.0'
+node='node'
+socket='/run/overlayd/overlayd.sock'
+
+socket=${OVERLAYD_SOCKET:-$socket}
+# A runtime may call its plugins with an empty environment.
+PATH=${PATH:+$PATH:}/usr/local/bin:/usr/bin:/bin
+export LC_ALL=C
+restart_max_seconds=10
+response_max_seconds=120
+
+if [ -n "${CNI_COMMAND:-}" ]; then
+  protocol=cni verb=$CNI_COMMAND
+  set -- "$verb" "${CNI_CONTAINERID:-}" "${CNI_NETNS:-}" "${CNI_IFNAME:-}" "${CNI_ARGS:-}"
+elif [ $# -gt 0 ]; then
+  protocol=netavark verb=$1
+  set -- "$verb" "${2:-}"
+else
+  # Nomad reads the version from this line.
+  echo "CNI overlayd plugin v$version"
+  exit 0
+fi
+
+if [ "$protocol $verb" = 'netavark info' ]; then
+  echo "{\"version\":\"$version\",\"api_version\":\"1.0.0\"}"
+  exit 0
+fi
+
+input=$(cat)
+
+cni_version() {
+  found=$(printf '%s' "$input" | tr -d ' \t\r\n' | sed -n 's/.*"cniVersion":"\([0-9.]*\)".*/\1/p')
+  echo "${found:-1.1.0}"
+}
+
+fail() { # CNI_CODE MESSAGE
+  message=$(printf '%s' "$2" | tr -d '\000-\037' | sed 's/["\\]/\\&/g')
+  case "$protocol $verb" in
+    netavark*) printf '{"error":"%s"}\n' "$message" ;;
+    'cni STATUS') printf '{"cniVersion":"%s","code":50,"msg":"%s"}\n' "$(cni_version)" "$message" ;;
+    *) printf '{"cniVersion":"%s","code":%s,"msg":"%s"}\n' "$(cni_version)" "$1" "$message" ;;
+  esac
+  exit 1
+}
+
+# Null bytes separate the fields, because neither arguments nor environment variables can contain one.
+request() { # FIELD...
+  printf '%s\000' "$@"
+  printf '%s' "$input"
+}
+
+# Both functions post their standard input and print the body of the response. Exit status 28 means a timeout.
+post_with_curl() {
+  curl -q -s --noproxy '*' --max-time $response_max_seconds --unix-socket "$socket" -H 'Content-Type: text/plain' -H 'Expect:' \
+    --data-binary @- "http://localhost/v1/$protocol"
+}
+post_with_node() {
+  NODE_OPTIONS='' "$node" -e '
+    const [socketPath, path, seconds] = process.argv.slice(1);
+    const headers = { "content-type": "text/plain" };
+    require("node:http")
+      .request({ socketPath, path, headers, method: "POST", timeout: seconds * 1000 })
+      .on("response", (response) => response.on("error", () => process.exit(7)).pipe(process.stdout))
+      .on("error", () => process.exit(7))
+      .on("timeout", () => process.exit(28))
+      .end(require("node:fs").readFileSync(0));
+  ' "$socket" "/v1/$protocol" $response_max_seconds
+}
+
+# Without the socket's directory, the daemon has not run since the last boot, and has no attachment to remove.
+save_for_daemon() { # FIELD...
+  umask 077
+  mkdir "$socket.missed" 2>/dev/null
+  file=$(mktemp "$socket.missed/XXXXXX" 2>/dev/null) && request "$@" >"$file" && mv "$file" "$file.$protocol"
+}
+
+if [ "$protocol $verb" = 'cni VERSION' ]; then
+  echo "{\"cniVersion\":\"$(cni_version)\",\"supportedVersions\":[\"0.3.0\",\"0.3.1\",\"0.4.0\",\"1.0.0\",\"1.1.0\"]}"
+  exit 0
+fi
+
+if command -v curl >/dev/null; then
+  post=post_with_curl
+elif command -v "$node" >/dev/null; then
+  post=post_with_node
+else
+  fail 5 "overlayd's plugin needs curl or Node.js to reach the daemon. Install curl"
+fi
+if [ -e "$socket" ] && [ ! -w "$socket" ]; then
+  fail 5 "no permission to open $socket. Run the container runtime as root; overlayd does not support rootless containers"
+fi
+
+# The daemon may be restarting. Repeating a call is safe, because a second ADD or setup replaces the first.
+attempts=$restart_max_seconds
+while :; do
+  response=$(request "$@" | $post) && break
+  [ $? -ne 28 ] || attempts=0
+  case $verb in
+    DEL | teardown)
+      save_for_daemon "$@"
+      exit 0
+      ;;
+    STATUS) attempts=0 ;;
+  esac
+  [ $attempts -gt 0 ] || fail 11 "overlayd does not respond on $socket. \"systemctl status overlayd\" shows why"
+  attempts=$((attempts - 1))
+  sleep 1
+done
+
+output=${response#*,\"output\":}
+case $response in
+  '{"exitCode":0}') ;;
+  '{"exitCode":0,"output":'*) printf '%s\n' "${output%\}}" ;;
+  '{"exitCode":1,"output":'*)
+    printf '%s\n' "${output%\}}"
+    exit 1
+    ;;
+  *) fail 999 "overlayd did not accept the call of its plugin: $response" ;;
+esac

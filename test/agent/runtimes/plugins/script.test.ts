@@ -1,0 +1,129 @@
+/** The installed plugin script on its own: what it answers without a daemon, and how it reaches one without curl. */
+import { execFileSync } from 'node:child_process';
+import {
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  readdirSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
+import { join } from 'node:path';
+import tap from 'tap';
+import type { Test } from 'tap';
+import { startApi } from '../../../../agent/platform/api/server.ts';
+import { VERSION } from '../../../../agent/platform/base/version.ts';
+import { CNI_VERSIONS } from '../../../../agent/runtimes/cni/messages.ts';
+import { pluginRoutes } from '../../../../agent/runtimes/plugins/api.ts';
+import { installPlugins, removePlugins } from '../../../../agent/runtimes/plugins/installation.ts';
+import { MissedCalls } from '../../../../agent/runtimes/plugins/missed-calls.ts';
+import { callPlugin, cniCall, withEnv } from '../../../netns/plugin-script.ts';
+import type { PluginCall } from '../../../netns/plugin-script.ts';
+import { RECORDED } from '../../../netns/recorded-calls.ts';
+import { findProgram } from '../../../programs.ts';
+import { scratchDirectory, silentLog } from '../../platform/api/fake-view.ts';
+
+/** Installs the plugins below a new root. The script finds only `programs`, and a `sleep` that returns at once. */
+function install(t: Test, { node = process.execPath, programs = ['curl'] } = {}) {
+  const root = scratchDirectory();
+  t.teardown(() => rmSync(root, { recursive: true }));
+  const socket = join(root, `it's "a" $socket`);
+  const files = installPlugins({ root, prefix: '/usr' }, { socket, node });
+  const script = files[0]!;
+  const bin = join(root, 'bin');
+  mkdirSync(bin);
+  for (const name of ['cat', 'tr', 'sed', 'mkdir', 'mktemp', 'mv', ...programs]) {
+    const program = findProgram(name);
+    if (program !== undefined) symlinkSync(program, join(bin, name));
+  }
+  symlinkSync(findProgram('true')!, join(bin, 'sleep'));
+  writeFileSync(script, readFileSync(script, 'utf8').replace(/^PATH=.*/m, `PATH=${bin}`));
+  return { root, socket, files, script, call: (each: PluginCall) => callPlugin(each, { script }) };
+}
+
+void tap.test('installation and removal', async (t) => {
+  const { root, files } = install(t);
+  const directories = ['usr/libexec/netavark', 'opt/cni/bin', 'usr/lib/cni'];
+  t.strictSame(
+    files,
+    directories.map((directory) => join(root, directory, 'overlayd')),
+  );
+  t.strictSame(removePlugins({ root, prefix: '/usr' }), files);
+  t.notOk(files.some(existsSync));
+  t.strictSame(removePlugins({ root, prefix: '/usr' }), []);
+  t.throws(() => installPlugins({ root: join(root, 'bin/cat'), prefix: '/usr' }, { socket: '', node: '' }), {
+    code: 'OVL_PLUGIN_FILE',
+  });
+});
+
+void tap.test('without a daemon', async (t) => {
+  const { script, socket, call } = install(t);
+  t.equal(execFileSync(script, { env: {}, encoding: 'utf8' }), `CNI overlayd plugin v${VERSION}\n`);
+  t.strictSame(await call({ args: ['info'] }), {
+    status: 0,
+    output: { version: VERSION, api_version: '1.0.0' },
+  });
+  t.strictSame(await call(RECORDED.podman4Version), {
+    status: 0,
+    output: { cniVersion: '1.0.0', supportedVersions: CNI_VERSIONS },
+  });
+  const message = `overlayd does not respond on ${socket}.`;
+  t.match(await call(RECORDED.containerdStatus), {
+    status: 1,
+    output: { cniVersion: '1.1.0', code: 50, msg: message },
+  });
+  t.match(await call(RECORDED.nomadAdd), {
+    status: 1,
+    output: { cniVersion: '1.0.0', code: 11, msg: message },
+  });
+  t.match(await call(RECORDED.podman5Setup), { status: 1, output: { error: message } });
+});
+
+void tap.test('removals are saved for the daemon', async (t) => {
+  const { socket, call } = install(t);
+  for (const each of [RECORDED.ctrDel, RECORDED.podman5Teardown])
+    t.strictSame(await call(each), { status: 0, output: undefined });
+
+  const applied: string[] = [];
+  const missed = new MissedCalls(
+    socket,
+    async (protocol, text) => void applied.push(`${protocol} ${text.split('\0')[0]}`),
+    silentLog,
+  );
+  t.teardown(() => missed.close());
+  execFileSync('chmod', ['777', `${socket}.missed`]);
+  await missed.apply();
+  t.strictSame(applied, [], 'a directory that other users can write to is ignored');
+  execFileSync('chmod', ['700', `${socket}.missed`]);
+  await missed.apply();
+  t.strictSame(applied.toSorted(), ['cni DEL', 'netavark teardown']);
+  t.strictSame(readdirSync(`${socket}.missed`), []);
+});
+
+for (const programs of [['curl'], []]) {
+  void tap.test(`a call arrives unchanged ${programs.length > 0 ? 'with' : 'without'} curl`, async (t) => {
+    const { socket, call } = install(t, { programs });
+    const echo = pluginRoutes(async (protocol, text) => ({
+      exitCode: protocol === 'cni' ? 0 : 1,
+      output: { output: text },
+    }));
+    const api = await startApi(echo, socket, silentLog);
+    t.teardown(() => api.close());
+    const text = '%s \\n "é" $(id) ,"output":}\r\nHost: x';
+    const environment = { CNI_ARGS: text, http_proxy: 'http://127.0.0.1:1' };
+    t.strictSame(await call({ ...withEnv(cniCall('ADD', 'a', '/b'), environment), input: text }), {
+      status: 0,
+      output: { output: ['ADD', 'a', '/b', 'eth0', text, text].join('\0') },
+    });
+    t.strictSame(await call({ args: ['setup', text], input: '@file' }), {
+      status: 1,
+      output: { output: ['setup', text, '@file'].join('\0') },
+    });
+  });
+}
+
+void tap.test('without curl and Node.js', async (t) => {
+  const { call } = install(t, { programs: [], node: 'node' });
+  t.match(await call(RECORDED.ctrAdd), { status: 1, output: { code: 5, msg: /Install curl/ } });
+});

@@ -1,0 +1,103 @@
+/** The watcher of Podman's health checks, against a server with the same API. */
+import tap from 'tap';
+import type { Test } from 'tap';
+import { until } from '../../../../agent/demo/process.ts';
+import type { Attachment, Description } from '../../../../agent/runtimes/attachments/schemas.ts';
+import { HealthWatcher } from '../../../../agent/runtimes/podman/health-watcher.ts';
+import { silentLog } from '../../platform/api/fake-view.ts';
+import { FakeDocker } from '../docker/fake-docker.ts';
+
+function scene(t: Test) {
+  const podman = new FakeDocker();
+  const list: Attachment[] = [];
+  const attachments = {
+    list: () => list,
+    describe: async (id: string, description: Description) =>
+      Object.assign(
+        list.find((each) => each.id === id)!,
+        description,
+      ),
+  };
+  const watcher = new HealthWatcher({ socket: podman.socket, attachments, log: silentLog });
+  t.teardown(async () => {
+    await watcher.close();
+    await podman.stop();
+  });
+  return {
+    podman,
+    watcher,
+    list,
+    attach: (id: string, runtime = 'podman'): void => {
+      list.push({ id, container: id, name: id, runtime, health: watcher.initialHealth() } as Attachment);
+      watcher.attachmentsChanged();
+    },
+    setState: (id: string, State: object, name = id): void => {
+      podman.others.set(`/containers/${id}/json`, {
+        Name: `/${name}`,
+        State,
+        NetworkSettings: { Networks: {} },
+      });
+    },
+    becomes: (expected: string) =>
+      until(
+        expected,
+        10_000,
+        () => list.map(({ name, health }) => `${name} ${health}`).join(', ') === expected,
+      ),
+  };
+}
+
+void tap.test('health, pauses and names follow the events', async (t) => {
+  const { podman, watcher, list, attach, setState, becomes } = scene(t);
+  await podman.start();
+  t.equal(watcher.initialHealth(), 'starting');
+  setState('plain', {});
+  setState('checked', { Health: { Status: 'starting' } });
+  for (const id of ['plain', 'checked', 'unknown']) attach(id);
+  attach('other', 'nomad');
+  await becomes('plain running, checked starting, unknown running, other starting');
+  await until('the watcher is connected', 10_000, () => watcher.findings().length === 0);
+
+  setState('checked', { Health: { Status: 'healthy' } });
+  podman.emit('container', 'health_status', 'checked');
+  setState('plain', { Paused: true }, 'renamed');
+  podman.emit('container', 'pause', 'plain');
+  await becomes('renamed paused, checked healthy, unknown running, other starting');
+
+  list.splice(0, 3);
+  watcher.attachmentsChanged();
+  await until("the stream is closed without Podman's attachments", 10_000, () => podman.listeners === 0);
+});
+
+void tap.test('a locked container delays no other, and a failed inspection is repeated', async (t) => {
+  const { podman, watcher, attach, setState, becomes } = scene(t);
+  await podman.start();
+  podman.delayed.set('/containers/locked/json', []);
+  setState('busy', {});
+  attach('locked');
+  attach('busy');
+  await becomes('locked starting, busy running');
+  await until('the watcher is connected', 10_000, () => watcher.findings().length === 0);
+
+  podman.failing.add('/containers/busy/json');
+  setState('busy', { Health: { Status: 'unhealthy' } });
+  podman.asked.length = 0;
+  podman.emit('container', 'health_status', 'busy');
+  await until('an inspection has failed', 10_000, () => podman.asked.some((path) => path.includes('busy')));
+  podman.failing.clear();
+  await becomes('locked starting, busy unhealthy');
+});
+
+void tap.test("without Podman's API, all containers count as running", async (t) => {
+  const { podman, watcher, attach, setState, becomes } = scene(t);
+  t.equal(watcher.initialHealth(), 'running');
+  t.strictSame(watcher.findings(), []);
+  setState('web', { Health: { Status: 'unhealthy' } });
+  attach('web');
+  t.match(watcher.findings(), [{ check: 'podman', severity: 'info' }]);
+
+  await podman.start();
+  await becomes('web unhealthy');
+  await podman.stop();
+  await becomes('web running');
+});

@@ -1,0 +1,56 @@
+/** containerd's `ctr` with the CNI plugin, beside Docker, with the commands of docs/cni.md. */
+import { until } from '../../agent/demo/process.ts';
+import { testbedProblem } from '../../agent/demo/testbed.ts';
+import { testbedFor } from '../netns/cluster.ts';
+import { missing, rootTest } from '../netns/guard.ts';
+import { findProgram } from '../programs.ts';
+import { DocumentedCommands } from './documented.ts';
+import { engineProblem } from './engine.ts';
+import { RuntimeHost } from './runtime-host.ts';
+
+/** dockerd starts a containerd of its own, with other directories. */
+const SOCKET = '/run/test-containerd/containerd.sock';
+const CONFIG = `version = 2
+root = "/var/lib/test-containerd"
+state = "/run/test-containerd"
+disabled_plugins = ["io.containerd.grpc.v1.cri"]
+[grpc]
+address = "${SOCKET}"
+`;
+
+rootTest('ctr run --cni', testbedProblem()?.message ?? engineProblem() ?? missing(['ctr']), async (t) => {
+  const { testbed, daemons } = testbedFor(t);
+  const host = await RuntimeHost.start(testbed.addHost(), daemons, true);
+  host.writeFile('/etc/test-containerd.toml', CONFIG);
+  host.addCommand(
+    'ctr',
+    `[ "$1" != run ] || { shift; set -- run --null-io --cgroup "/${host.cgroup}/$$" "$@"; }
+CONTAINERD_SNAPSHOTTER=native exec '${findProgram('ctr')}' -a ${SOCKET} "$@"`,
+  );
+  host.spawn('containerd -c /etc/test-containerd.toml');
+  await host.untilPrints('ctr version', /Server/);
+  await host.sh(`ctr images import --no-unpack '${host.images}'`);
+
+  for (const line of new DocumentedCommands('docs/cni.md', 'containerd').remaining) await host.sh(line);
+  t.match(await host.attachments(), [{ runtime: 'cni', name: 'default-web', network: 'blue' }]);
+
+  await host.untilPrints('docker network ls --format {{.Name}}', /^blue$/m);
+  await host.sh('docker run -d --network blue --name app --hostname app my-server');
+  await host.untilPrints('docker exec app timeout 3 wget -qO- default-web && echo fetched', /fetched$/);
+
+  const [web] = await host.attachments();
+  const client = `echo nameserver ${web?.dns.servers[0]} >/etc/resolv.conf && timeout 5 wget -qO /tmp/page app && busybox grep -qx app /tmp/page`;
+  await t.resolves(
+    host.sh(`ctr run --rm --cni docker.io/library/busybox:latest client sh -c 'mkdir -p /etc; ${client}'`),
+    "a container resolves names at the network's gateway",
+  );
+  t.match(
+    await host.attachments(),
+    { length: 1 },
+    'ctr has removed the attachment of a container that ended',
+  );
+
+  // ctr sends no DEL for a detached container.
+  await host.sh('ctr tasks kill -s KILL web');
+  await until('the attachment is gone', 10_000, async () => (await host.attachments()).length === 0);
+});

@@ -1,0 +1,176 @@
+/** Podman 5 on a host without Docker, and Docker on another host, with the commands of docs/podman.md. */
+import { fileURLToPath } from 'node:url';
+import { until } from '../../agent/demo/process.ts';
+import { testbedProblem } from '../../agent/demo/testbed.ts';
+import type { Finding } from '../../agent/platform/base/finding.ts';
+import { testbedFor } from '../netns/cluster.ts';
+import { missing, rootTest } from '../netns/guard.ts';
+import { DocumentedCommands } from './documented.ts';
+import { engineProblem } from './engine.ts';
+import { installPodman, startPodmanApi } from './podman.ts';
+import { RuntimeHost, backendsOf, runtimeProblem } from './runtime-host.ts';
+
+const CLIENT_ADDRESS_SERVER = fileURLToPath(new URL('ports-child.js', import.meta.url));
+const OUTSIDE_DNS = fileURLToPath(new URL('parity/outside-dns-child.js', import.meta.url));
+const SHORT_ID_CHARS = 12;
+
+const problem =
+  testbedProblem()?.message ??
+  engineProblem() ??
+  missing(['dig', 'socat', 'runc']) ??
+  runtimeProblem('podman5');
+
+rootTest('Podman 5 and Docker share networks', problem, async (t) => {
+  const { testbed, daemons } = testbedFor(t);
+  const [docker, podman] = await Promise.all([
+    RuntimeHost.start(testbed.addHost(), daemons, true),
+    RuntimeHost.start(testbed.addHost(), daemons),
+  ]);
+  const outside = testbed.addHost();
+  await Promise.all([installPodman(podman, 'podman5'), podman.daemon.ready(1)]);
+  const documented = new DocumentedCommands('docs/podman.md', 'Podman 4.5 and newer');
+
+  /** The host name of a container, which it serves as its page, is the start of its ID. */
+  const start = async (host: RuntimeHost, line: string): Promise<string> =>
+    (await host.sh(line)).slice(0, SHORT_ID_CHARS);
+  const attachmentOf = async (name: string, network: string) =>
+    (await podman.attachments()).find((each) => each.name === name && each.network === network);
+  /** The start of a command line that runs a program of this machine in a Podman container's network namespace. */
+  const beside = async (name: string): Promise<string> =>
+    `nsenter --net=${(await podman.attachments()).find((each) => each.name === name)?.netns}`;
+  const fetchPage = (name: string): string => `timeout 3 wget -qO- ${name}`;
+
+  await podman.sh(documented.take('create -d overlayd blue'));
+  const db = await start(podman, documented.take('--name db'));
+  await docker.untilPrints('docker network ls --format {{.Name}}', /^blue$/m);
+  const app = await start(
+    docker,
+    'docker run -d --network blue --name app --network-alias shop --label overlayd.service=api my-server',
+  );
+
+  await t.test('names and aliases resolve on both hosts', async (sub) => {
+    await docker.untilPrints(documented.take('docker run'), db);
+    await podman.untilPrints(`podman exec db ${fetchPage('app')}`, app);
+    sub.equal(await podman.sh(`podman exec db ${fetchPage('shop')}`), app);
+    sub.match(await docker.sh('overlayd containers'), /^db +/m);
+  });
+
+  await t.test("other names are resolved by the host's DNS server", async (sub) => {
+    const server = podman.host.spawn([process.execPath, OUTSIDE_DNS]);
+    await until('the DNS server listens', 10_000, () => server.log().includes('ready'));
+    const [, address] =
+      /^nameserver (\S+)/m.exec(await podman.sh('podman exec db busybox cat /etc/resolv.conf')) ?? [];
+    for (const transport of ['+notcp', '+tcp'])
+      sub.match(
+        await podman.sh(`${await beside('db')} dig ${transport} @${address} www.example`),
+        /^outside\.\s.*SOA/m,
+        transport,
+      );
+    await server.stop();
+  });
+
+  await t.test('fixed addresses, IPv6 and published ports', async (sub) => {
+    await podman.sh(documented.take('--subnet'));
+    const web = await start(podman, documented.take('--name web'));
+    sub.match(
+      await podman.sh('podman exec web ip address show eth0'),
+      /mtu 1400[^]*inet 10\.160\.0\.80\/16[^]*inet6 fd/,
+    );
+    await podman.untilPrints(`busybox ${fetchPage('127.0.0.1:8080')}`, web);
+    sub.equal(await podman.sh(`podman exec web ${fetchPage('www')}`), web);
+
+    await podman.sh('podman run -d --network blue --name echo -p 9000-9001:80-81 -p 9001:81/udp my-server');
+    const server = podman.spawn(
+      `${await beside('echo')} '${process.execPath}' '${CLIENT_ADDRESS_SERVER}' 81`,
+    );
+    await until('the server listens', 10_000, () => server.log().includes('ready'));
+    for (const protocol of ['TCP', 'UDP']) {
+      await until(`the server sees the address of a ${protocol} client`, 10_000, async () => {
+        const { stdout } = await outside.exec(
+          ['socat', '-t1', '-', `${protocol}:${podman.host.ipv4}:9001`],
+          10_000,
+          '\n',
+        );
+        return stdout.trim() === outside.ipv4;
+      });
+    }
+  });
+
+  await t.test('a container joins and leaves a second network', async (sub) => {
+    await podman.sh(documented.take('network connect'));
+    await podman.untilPrints(`podman exec db ${fetchPage('web')}`, /^[0-9a-f]{12}$/);
+    await podman.sh(documented.take('network disconnect'));
+    sub.equal(await attachmentOf('db', 'green'), undefined);
+    sub.equal(await podman.sh(`podman exec db ${fetchPage('app')}`), app, 'names still resolve');
+  });
+
+  const api = await start(podman, documented.take('service=api'));
+  const backends = backendsOf('docker exec app', 'api');
+  const both = [api, app].toSorted().join(' ');
+  const setHealthy = (isHealthy: boolean): Promise<string> =>
+    podman.sh(`podman exec api-1 busybox ${isHealthy ? 'touch' : 'rm'} /tmp/ready
+      for i in ${isHealthy ? '1' : '1 2 3'}; do podman healthcheck run api-1; done; true`);
+  t.strictSame(documented.remaining, [], 'all documented commands have run');
+
+  await t.test("without Podman's API, a service has backends of both runtimes", async (sub) => {
+    await docker.untilPrints(backends, both);
+    const findings = await podman.daemon.json<Finding[]>('doctor');
+    sub.match(
+      findings.filter(({ check }) => check === 'podman'),
+      [{ cure: /enable --now podman\.socket/ }],
+    );
+  });
+
+  const service = await startPodmanApi(podman);
+  await t.test('health checks decide which backends get connections', async () => {
+    await docker.untilPrints(backends, app);
+    await setHealthy(true);
+    await docker.untilPrints(backends, both);
+  });
+
+  await t.test('a restart of overlayd', async (sub) => {
+    const address = (await attachmentOf('echo', 'blue'))?.addresses[0]?.cidr.split('/')[0];
+    await docker.sh('mkfifo input');
+    const appPid = await docker.sh('docker inspect -f {{.State.Pid}} app');
+    const client = docker.spawn(`nsenter -t ${appPid} -n socat - TCP:${address}:81 <>input`);
+    const echo = async (text: string): Promise<void> => {
+      await docker.sh(`echo ${text} >input`);
+      await until(`the connection returns "${text}"`, 30_000, () => client.log().includes(text));
+    };
+    await echo('before');
+    await podman.sh('podman network connect green db');
+
+    await podman.killDaemon();
+    await podman.sh('podman network disconnect green db');
+    await podman.sh('podman rm -f web');
+    await setHealthy(false);
+    await podman.startDaemon().ready(1);
+
+    await echo('after');
+    await until('the missed removals are applied', 10_000, async () =>
+      (await podman.attachments()).every(({ network }) => network !== 'green'),
+    );
+    sub.notMatch(await podman.sh('podman exec db ip address'), '10.160.');
+    await docker.untilPrints(backends, app);
+    await service.stop();
+    await docker.untilPrints(backends, both);
+  });
+
+  await t.test('a container keeps its address over a reboot', async (sub) => {
+    const before = await attachmentOf('echo', 'blue');
+    await podman.engine.cutPower();
+    await podman.sh('rm /dev/shm/libpod_lock');
+    await podman.startDaemon().ready(1);
+    await until(
+      'the old attachments are gone',
+      10_000,
+      async () => (await podman.attachments()).length === 0,
+    );
+    await podman.sh('podman start echo db');
+    sub.strictSame((await attachmentOf('echo', 'blue'))?.addresses, before?.addresses);
+    await docker.untilPrints(`docker exec app ${fetchPage('db')}`, db);
+
+    await podman.sh('podman rm -f echo db');
+    sub.strictSame(await podman.attachments(), []);
+  });
+});

@@ -1,0 +1,50 @@
+/** Sets up Podman on a RuntimeHost, without systemd. */
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { until } from '../../agent/demo/process.ts';
+import { runtimeDirectory } from './runtime-host.ts';
+import type { RuntimeHost } from './runtime-host.ts';
+
+/** Gives the host the command `podman`, with the images loaded. The plugin directories keep their defaults. */
+export async function installPodman(host: RuntimeHost, version: 'podman5' | 'podman4'): Promise<void> {
+  const bin = runtimeDirectory(version);
+  host.writeFile('/etc/containers/policy.json', '{"default":[{"type":"insecureAcceptAnything"}]}');
+  host.writeFile(
+    '/etc/containers/storage.conf',
+    '[storage]\ndriver = "vfs"\nrunroot = "/run/containers/storage"\ngraphroot = "/var/lib/containers/storage"\n',
+  );
+  host.writeFile(
+    '/etc/containers/containers.conf',
+    `[containers]
+default_ulimits = []
+log_driver = "k8s-file"
+[network]
+network_backend = "${version === 'podman5' ? 'netavark' : 'cni'}"
+[engine]
+cgroup_manager = "cgroupfs"
+events_logger = "file"
+runtime = "runc"
+pull_policy = "never"
+image_copy_tmp_dir = "storage"
+conmon_path = ["${join(bin, 'conmon')}"]
+helper_binaries_dir = ["${bin}"]
+`,
+  );
+  host.addCommand(
+    'podman',
+    `[ "$1" != run ] || { shift; set -- run --cgroup-parent '/${host.cgroup}' "$@"; }
+PODMAN_IGNORE_CGROUPSV1_WARNING=1 exec '${join(bin, 'podman')}' "$@"`,
+  );
+  await host.sh(`podman load -q -i '${host.images}'`);
+}
+
+/** Starts Podman's API at its default path, as podman.socket would. */
+export async function startPodmanApi(host: RuntimeHost): Promise<{ stop(): Promise<unknown> }> {
+  await host.sh('mkdir -p /run/podman');
+  const service = host.spawn('podman system service --time 0 unix:///run/podman/podman.sock');
+  await until("Podman's API listens", 30_000, () => {
+    if (!service.running) throw new Error(service.log());
+    return existsSync(host.engine.path('/run/podman/podman.sock'));
+  });
+  return { stop: () => service.stop('SIGKILL') };
+}

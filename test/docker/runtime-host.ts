@@ -1,0 +1,197 @@
+/**
+ * A host on which Podman, containerd or Nomad use their default paths. It has the namespaces of an Engine, with private
+ * copies of the directories that these runtimes and overlayd's plugins are installed in.
+ */
+import { createHash } from 'node:crypto';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import type { Daemon } from '../../agent/demo/daemon.ts';
+import type { Host } from '../../agent/demo/hosts.ts';
+import { Background, run, runNow, until } from '../../agent/demo/process.ts';
+import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
+import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
+import type { Attachment } from '../../agent/runtimes/attachments/schemas.ts';
+import { ApiClient } from '../../agent/platform/api/client.ts';
+import { findProgram } from '../programs.ts';
+import { DOCKER, Engine, imageTar } from './engine.ts';
+
+const ROOT = fileURLToPath(PROGRAM_ROOT);
+/** The images that the documents name. A container of them serves its host name over HTTP. */
+const IMAGE_NAMES = ['my-server:latest', 'my-server:1', 'busybox:latest'].map(
+  (name) => `docker.io/library/${name}`,
+);
+const SERVER = 'mkdir -p /www && busybox hostname >/www/index.html && exec httpd -f -p 80 -h /www';
+
+const MOUNT_SCRIPT = `
+set -e
+scratch=$1
+mount -t tmpfs tmpfs "$scratch"
+for directory in /etc /opt /usr/local; do
+  mkdir -p "$scratch/upper$directory" "$scratch/work$directory"
+  mount -t overlay overlay -o "lowerdir=$directory,upperdir=$scratch/upper$directory,workdir=$scratch/work$directory" "$directory"
+done
+mount -t tmpfs tmpfs /var/lib
+mount -t tmpfs tmpfs /dev/shm
+rm -rf /etc/resolv.conf /etc/cni /etc/containers /etc/containerd /etc/docker/* /opt/cni
+mkdir -p /etc/cni/net.d
+echo 'nameserver 127.0.0.1' >/etc/resolv.conf
+sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1
+`;
+
+/** The directory into which the test runner has unpacked a runtime (test/runner/tools.ts). */
+export function runtimeDirectory(name: 'podman5' | 'podman4' | 'nomad'): string {
+  return join(ROOT, '.cache', name, 'bin');
+}
+
+/** Why the runtime cannot run; undefined if it can. */
+export function runtimeProblem(name: 'podman5' | 'podman4' | 'nomad'): string | undefined {
+  if (existsSync(runtimeDirectory(name))) return undefined;
+  const isToolMissing = name === 'nomad' && findProgram('micromamba') === undefined;
+  return isToolMissing
+    ? 'Nomad comes from conda-forge, and micromamba is not installed'
+    : `the test runner has not unpacked ${name} into .cache`;
+}
+
+/** A command that fetches a page 24 times in a container, and prints each distinct response once. */
+export function backendsOf(exec: string, name: string): string {
+  return `${exec} sh -c 'for i in $(busybox seq 24); do timeout 3 wget -qO- ${name} || echo failed; done' | sort -u | xargs`;
+}
+
+export class RuntimeHost {
+  readonly engine: Engine;
+  /** The control group below which the host's containers must be, so that the test bed removes theirs. */
+  readonly cgroup: string;
+  /** An archive of the images, for `load` or `import`. */
+  readonly images: string;
+  readonly #bin: string;
+  readonly #daemons: Daemon[];
+  #daemonArgs: readonly string[] = [];
+
+  private constructor(engine: Engine, daemons: Daemon[]) {
+    const { host } = engine;
+    this.engine = engine;
+    this.#daemons = daemons;
+    this.#bin = join(host.scratch, 'bin');
+    this.cgroup = host.testbed.namespaceName(`${host.name}-runtime`);
+    host.testbed.record.addCgroup(this.cgroup);
+    this.images = imageArchive(join(host.scratch, 'images'));
+  }
+
+  /** Installs the plugins and starts overlayd, which is added to `daemons`. With `hasDocker`, it starts dockerd too. */
+  static async start(host: Host, daemons: Daemon[], hasDocker = false): Promise<RuntimeHost> {
+    const engine = await Engine.hold(host);
+    const mounts = join(host.scratch, 'mounts');
+    mkdirSync(mounts);
+    runNow(engine.inside(['sh', '-c', MOUNT_SCRIPT, 'sh', mounts]));
+    const self = new RuntimeHost(engine, daemons);
+    if (hasDocker)
+      self.#daemonArgs = [
+        '--docker-socket',
+        engine.socket,
+        '--docker-plugin',
+        '/run/docker/plugins/overlayd.sock',
+        '--docker-networks',
+        'on',
+      ];
+    const { socket } = self.startDaemon();
+    self.addCommand(
+      'overlayd',
+      `OVERLAYD_SOCKET='${socket}' exec '${process.execPath}' '${ROOT}build/agent/main.js' "$@"`,
+    );
+    await self.sh('overlayd plugins install');
+    await self.daemon.ready();
+    if (hasDocker) await self.#startDocker();
+    return self;
+  }
+
+  get host(): Host {
+    return this.engine.host;
+  }
+
+  get daemon(): Daemon {
+    return this.#daemons.findLast(({ host }) => host === this.host)!;
+  }
+
+  startDaemon(): Daemon {
+    this.#daemons.push(this.host.startDaemon({ wrapper: this.engine.wrapper, args: this.#daemonArgs }));
+    return this.daemon;
+  }
+
+  /** The daemon is a child of nsenter, and dies with it. */
+  async killDaemon(): Promise<void> {
+    await this.daemon.stop('SIGKILL');
+    await until(`${this.host.name}: overlayd is gone`, 10_000, () =>
+      this.daemon.status().then(
+        () => false,
+        () => true,
+      ),
+    );
+  }
+
+  attachments(): Promise<Attachment[]> {
+    return new ApiClient(this.daemon.socket).ask(attachmentsApi.list);
+  }
+
+  /** Makes a shell script available as a command of `sh` and `spawn`. */
+  addCommand(name: string, script: string): void {
+    mkdirSync(this.#bin, { recursive: true });
+    writeFileSync(join(this.#bin, name), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+  }
+
+  writeFile(file: string, text: string): void {
+    mkdirSync(dirname(this.engine.path(file)), { recursive: true });
+    writeFileSync(this.engine.path(file), text);
+  }
+
+  /** Runs a command line that must succeed in the host's scratch directory, and returns its trimmed output. */
+  async sh(line: string): Promise<string> {
+    const { status, stdout, stderr } = await run(this.#shell(line), 60_000);
+    if (status !== 0) throw new Error(`${this.host.name}: ${line}: ${stdout}${stderr}`);
+    return stdout.trim();
+  }
+
+  /** Repeats a command line until it prints `expected`. It may fail until then. */
+  async untilPrints(line: string, expected: string | RegExp): Promise<void> {
+    let last = '';
+    await until(line, 20_000, async () => {
+      last = await this.sh(line).catch((error: Error) => error.message);
+      return typeof expected === 'string' ? last === expected : expected.test(last);
+    }).catch((error: Error) => {
+      throw new Error(`${error.message}; expected ${String(expected)}, but got: ${last}`);
+    });
+  }
+
+  spawn(line: string): Background {
+    return new Background(this.#shell(`exec ${line}`), join(this.host.scratch, `${line.split(' ')[0]}.log`));
+  }
+
+  #shell(line: string): string[] {
+    const path = `PATH=${this.#bin}:${process.env['PATH']}`;
+    const command = ['env', '-C', this.host.scratch, path, 'sh', '-c', line];
+    return this.engine.inside(['setpriv', '--pdeathsig', 'KILL', '--', ...command]);
+  }
+
+  async #startDocker(): Promise<void> {
+    await this.engine.startDockerd();
+    await this.engine.docker('load', '-i', this.images);
+    this.addCommand('docker', `exec '${DOCKER}' -H 'unix://${this.engine.socket}' "$@"`);
+  }
+}
+
+/** Writes the images in the format of `docker save`, and returns the file. */
+function imageArchive(directory: string): string {
+  const layer = readFileSync(imageTar(directory));
+  const config = {
+    architecture: process.arch === 'x64' ? 'amd64' : process.arch,
+    os: 'linux',
+    config: { Env: ['PATH=/bin'], Cmd: ['sh', '-c', SERVER], StopSignal: 'SIGKILL' },
+    rootfs: { type: 'layers', diff_ids: [`sha256:${createHash('sha256').update(layer).digest('hex')}`] },
+  };
+  const manifest = [{ Config: 'config.json', RepoTags: IMAGE_NAMES, Layers: ['image.tar'] }];
+  writeFileSync(join(directory, 'config.json'), JSON.stringify(config));
+  writeFileSync(join(directory, 'manifest.json'), JSON.stringify(manifest));
+  const archive = join(directory, 'images.tar');
+  runNow(['tar', '-C', directory, '-cf', archive, 'manifest.json', 'config.json', 'image.tar']);
+  return archive;
+}

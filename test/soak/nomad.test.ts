@@ -1,0 +1,104 @@
+/**
+ * Nomad with the CNI plugin and its Docker driver, with the commands and the job of docs/cni.md.
+ *
+ * By default Nomad contacts the metadata addresses of several clouds, Consul and an update service. The configuration turns all
+ * of that off, and the test bed has no route to the outside.
+ */
+import { join } from 'node:path';
+import { until } from '../../agent/demo/process.ts';
+import { testbedProblem } from '../../agent/demo/testbed.ts';
+import { DocumentedCommands } from '../docker/documented.ts';
+import { engineProblem } from '../docker/engine.ts';
+import { RuntimeHost, backendsOf, runtimeDirectory, runtimeProblem } from '../docker/runtime-host.ts';
+import { testbedFor } from '../netns/cluster.ts';
+import { rootTest } from '../netns/guard.ts';
+
+function agentConfig({ host, engine }: RuntimeHost): string {
+  return `data_dir = "/var/lib/nomad"
+disable_update_check = true
+advertise {
+  http = "${host.ipv4}"
+  rpc = "${host.ipv4}"
+  serf = "${host.ipv4}"
+}
+server {
+  enabled = true
+  bootstrap_expect = 1
+}
+client {
+  enabled = true
+  servers = ["${host.ipv4}"]
+  cpu_total_compute = 4000
+  options = {
+    "fingerprint.allowlist" = "arch,cni,cpu,host,memory,network,nomad,plugins_cni,signal,storage"
+    "fingerprint.denylist" = "env_aws,env_gce,env_azure,env_digitalocean,consul,vault"
+    "driver.allowlist" = "docker"
+  }
+}
+consul {
+  auto_advertise = false
+  server_auto_join = false
+  client_auto_join = false
+}
+plugin "docker" {
+  config {
+    endpoint = "unix://${engine.socket}"
+    infra_image = "${IMAGE}"
+    gc { image = false }
+  }
+}
+`;
+}
+
+const IMAGE = 'pause:1';
+
+rootTest('Nomad', testbedProblem()?.message ?? engineProblem() ?? runtimeProblem('nomad'), async (t) => {
+  const { testbed, daemons } = testbedFor(t);
+  const host = await RuntimeHost.start(testbed.addHost(), daemons, true);
+  const documented = new DocumentedCommands('docs/cni.md', 'Nomad');
+  for (const part of ['networks create', 'mkdir', 'cni-config']) await host.sh(documented.take(part));
+  await host.sh(
+    `docker import -c 'CMD ["/bin/sleep","86400"]' -c 'STOPSIGNAL SIGKILL' images/image.tar ${IMAGE}`,
+  );
+
+  host.writeFile('/etc/nomad.hcl', agentConfig(host));
+  host.writeFile(join(host.host.scratch, 'shop.nomad.hcl'), documented.code('hcl'));
+  host.addCommand(
+    'nomad',
+    `exec env -i PATH="$PATH" CHECKPOINT_DISABLE=1 '${join(runtimeDirectory('nomad'), 'nomad')}' "$@"`,
+  );
+  // Nomad would create control groups of its own on this machine, so it gets to see none.
+  const agent = host.spawn(
+    "unshare -m --propagation slave sh -c 'umount -Rl /sys/fs/cgroup && exec nomad agent -config /etc/nomad.hcl'",
+  );
+  t.teardown(() => {
+    if (!t.passing()) process.stderr.write(agent.log());
+  });
+  await host.untilPrints('nomad node status', / ready$/);
+  t.match(await host.sh('nomad node status -self -verbose'), /plugins\.cni\.version\.overlayd += v\d/);
+
+  await host.sh(documented.take('job run'));
+  await host.untilPrints('docker ps --filter name=^server- -q | wc -l', '2');
+  const attachments = await host.attachments();
+  t.match(
+    attachments,
+    [0, 1].map(() => ({ runtime: 'nomad', name: /^api-[0-9a-f]{8}$/, aliases: ['api.shop'] })),
+  );
+
+  await host.untilPrints(documented.take('docker run'), /^[0-9a-f]{12}$/);
+  await host.sh('docker run -d --network blue --name app my-server');
+  await host.untilPrints(backendsOf('docker exec app', 'api.shop'), /^[0-9a-f]{12} [0-9a-f]{12}$/);
+  await host.untilPrints(
+    'docker exec $(docker ps --filter name=^server- -ql) timeout 3 wget -qO- app',
+    /^[0-9a-f]{12}$/,
+  );
+  const port = attachments[0]?.ports[0]?.hostPort;
+  const fetched = await testbed.addHost().exec(['busybox', 'wget', '-qO-', `${host.host.ipv4}:${port}`]);
+  t.match(fetched.stdout, /^[0-9a-f]{12}$/m, "the allocation's port is published");
+
+  await host.sh(documented.take('job stop'));
+  await until('the allocations are gone', 60_000, async () => (await host.attachments()).length === 0);
+  t.notMatch(await host.sh('overlayd services'), 'api.shop');
+  t.strictSame(documented.remaining, []);
+  t.notMatch(agent.log(), /fingerprint_mgr\.env_|checkpoint/i, 'Nomad has looked for no cloud and no update');
+});

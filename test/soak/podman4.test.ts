@@ -1,0 +1,43 @@
+/** Podman 4.3 with the CNI plugin, with the commands of docs/podman.md. */
+import { until } from '../../agent/demo/process.ts';
+import { testbedProblem } from '../../agent/demo/testbed.ts';
+import { DocumentedCommands } from '../docker/documented.ts';
+import { engineProblem } from '../docker/engine.ts';
+import { installPodman, startPodmanApi } from '../docker/podman.ts';
+import { RuntimeHost, runtimeProblem } from '../docker/runtime-host.ts';
+import { testbedFor } from '../netns/cluster.ts';
+import { rootTest } from '../netns/guard.ts';
+
+rootTest('Podman 4', testbedProblem()?.message ?? engineProblem() ?? runtimeProblem('podman4'), async (t) => {
+  const { testbed, daemons } = testbedFor(t);
+  const host = await RuntimeHost.start(testbed.addHost(), daemons);
+  const outside = testbed.addHost();
+  await installPodman(host, 'podman4');
+  for (const line of new DocumentedCommands('docs/podman.md', 'Older versions of Podman').remaining)
+    await host.sh(line);
+  t.match(await host.attachments(), [{ runtime: 'podman', name: 'db' }]);
+
+  const page = await host.sh('podman exec db busybox hostname');
+  await host.untilPrints('busybox timeout 3 busybox wget -qO- 127.0.0.1:8080', page);
+  const fetched = await outside.exec(['busybox', 'wget', '-qO-', `${host.host.ipv4}:8080`]);
+  t.equal(fetched.stdout.trim(), page, 'the port is open for other machines');
+
+  await startPodmanApi(host);
+  const address = (await host.attachments())[0]?.addresses[0]?.cidr.replace(/\d+\/\d+$/, '77');
+  await host.sh(
+    `podman run -d --network blue --name app --ip ${address} --mac-address 02:11:22:33:44:55 --health-cmd 'exit 0' my-server`,
+  );
+  t.match(
+    await host.sh('podman exec app ip address show eth0'),
+    new RegExp(`02:11:22:33:44:55[^]*inet ${address}/`),
+  );
+  for (const name of ['db', 'sql'])
+    t.equal(await host.sh(`podman exec app timeout 5 wget -qO- ${name}`), page, name);
+
+  await host.sh('podman healthcheck run app');
+  await until('the container is healthy', 10_000, async () =>
+    (await host.attachments()).some(({ name, health }) => name === 'app' && health === 'healthy'),
+  );
+  await host.sh('podman rm -f db app');
+  t.strictSame(await host.attachments(), []);
+});
