@@ -1,8 +1,10 @@
 /** overlayd as a managed plugin, for swarm mode: packed, created, and a service with a replica on each of two nodes. */
+import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
 import type { Test } from 'tap';
 import { fileURLToPath } from 'node:url';
+import type { Host } from '../../agent/demo/hosts.ts';
 import { run, until } from '../../agent/demo/process.ts';
 import { Testbed } from '../../agent/demo/testbed.ts';
 import type { Status } from '../../agent/inspect/status/schemas.ts';
@@ -13,6 +15,7 @@ import { Engine, IMAGE } from './engine.ts';
 // The machine may be busy.
 tap.setTimeout(600_000);
 
+const LOG_LINES = 60;
 const PACK = fileURLToPath(new URL('../../../agent/docker/managed/pack.sh', import.meta.url));
 const MAIN = fileURLToPath(new URL('../../agent/main.js', import.meta.url));
 const PLUGIN = 'overlayd:latest';
@@ -156,11 +159,22 @@ async function usesFastPath(t: Test, from: Replica, to: Replica): Promise<void> 
   });
 }
 
+/** The end of the plugin's output, which dockerd copies to its own log. */
+function pluginLog({ name, scratch }: Host): string {
+  const file = join(scratch, 'docker', 'dockerd.log');
+  const lines = existsSync(file) ? readFileSync(file, 'utf8').split('\n') : [];
+  const last = lines.filter((line) => line.includes(' plugin=')).slice(-LOG_LINES);
+  return `--- log of the plugin on ${name}\n${last.join('\n')}\n`;
+}
+
 dockerTest(
   'swarm services on the managed plugin, over a change of the leader and kill -9 of the plugin',
   async (t) => {
     const testbed = new Testbed();
-    t.teardown(() => testbed.close());
+    t.teardown(() => {
+      if (!t.passing()) for (const host of testbed.hosts) process.stderr.write(pluginLog(host));
+      testbed.close();
+    });
     const [a, b] = [testbed.addHost(), testbed.addHost()];
     const directory = join(testbed.scratch, 'managed');
     const packed = await run(['bash', PACK, directory], 60_000);
