@@ -7,6 +7,7 @@ import { allKnown, seenAt } from './cluster.ts';
 import {
   ON,
   PATIENCE_MS,
+  attach,
   checkEchoes,
   longestSilenceMs,
   startPair,
@@ -28,12 +29,12 @@ function renumber(host: Host, ip: string): void {
 }
 
 netnsTest('one connection through all faults', ['nft', 'ethtool'], async (t) => {
-  const { hosts, daemons, containers } = await startPair(t, async (host) => {
+  const { hosts, daemons } = await startPair(t, async (host) => {
     await canBeNarrowed(host);
     return OPTIONS;
   });
-  const [from, to] = containers;
-  const stream = await NumberStream.open(from, to, to.ipv4);
+  const [from, to] = [await attach(daemons[0], 'overlay', 'from'), await attach(daemons[1], 'overlay', 'to')];
+  const stream = await NumberStream.open(from, to, to.ip);
   await untilInKernel(stream, daemons);
 
   for (const [index, signal] of [
@@ -93,7 +94,7 @@ netnsTest('one connection through all faults', ['nft', 'ethtool'], async (t) => 
 
   await t.test('the underlay narrows', async (sub) => {
     narrow(hosts[0].testbed, 1_400);
-    const route = { client: from, server: to, listen: [to.ipv4, 7100] } as const;
+    const route = { client: from, server: to, listen: [to.ip, 7100] } as const;
     for (const daemon of daemons) {
       await until(`${daemon.host.name} has found the path MTU`, PATIENCE_MS, async () => {
         const [peer] = await daemon.peers();

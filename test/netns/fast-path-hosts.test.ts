@@ -4,16 +4,13 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import tap from 'tap';
-import type { Daemon } from '../../agent/demo/daemon.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
-import { Background, inNamespace, run, until } from '../../agent/demo/process.ts';
-import type { Attachment } from '../../agent/runtimes/attachments/schemas.ts';
+import { Background, until } from '../../agent/demo/process.ts';
 import { allKnown, allLearnt, testbedFor } from './cluster.ts';
-import { ON, PATIENCE_MS, checkEchoes, startPair, untilInKernel, untilProbes } from './fast-path-pair.ts';
+import { ON, PATIENCE_MS, attach, checkEchoes, startPair, untilInKernel, untilProbes } from './fast-path-pair.ts';
 import { netnsTest } from './guard.ts';
 import { canBeNarrowed } from './narrow-underlay.ts';
 import { NumberStream, serve, traffic } from './traffic.ts';
-import type { Place } from './traffic.ts';
 
 tap.setTimeout(600_000);
 
@@ -26,31 +23,9 @@ const interfacesOf = (host: Host): string[] =>
     .match(/overlayd-(vx|in)/g)
     ?.sort() ?? [];
 
-/** Attaches a new namespace with `overlayd attach`, which gives it a veth pair. */
-async function attach(daemon: Daemon, name: string, ...args: string[]): Promise<Place & { ip: string }> {
-  const { testbed, scratch } = daemon.host;
-  const namespace = testbed.addNamespace(name);
-  const { addresses } = await daemon.json<Attachment>(
-    'attach',
-    'blue',
-    '--netns',
-    `/run/netns/${namespace}`,
-    '--name',
-    name,
-    ...args,
-  );
-  let children = 0;
-  return {
-    name,
-    ip: addresses[0]!.cidr.split('/')[0]!,
-    exec: (argv) => run(inNamespace(namespace, argv)),
-    spawn: (argv) => new Background(inNamespace(namespace, argv), join(scratch, `${name}-${++children}.log`)),
-  };
-}
-
 netnsTest(
   'containers, services and mesh ports on an IPv4 underlay with offloads',
-  ['iptables'],
+  ['iptables', 'sysctl'],
   async (t) => {
     const { hosts, daemons, containers } = await startPair(t);
     const [from, to] = containers;
@@ -64,9 +39,9 @@ netnsTest(
     await until('h2 knows the network', PATIENCE_MS, async () =>
       (await daemons[1].client('networks')).stdout.includes('blue'),
     );
-    const client = await attach(daemons[0], 'client');
+    const client = await attach(daemons[0], 'blue', 'client');
     const server = await attach(
-      daemons[1],
+      daemons[1],'blue',
       'server',
       '--service',
       'web',
@@ -86,9 +61,10 @@ netnsTest(
       'a service',
     );
 
+    await hosts[0].exec(['sysctl', '-qw', 'net.ipv4.ip_forward=1']);
     const outsider = hosts[0].testbed.addHost();
     await until('h1 has opened the mesh port', PATIENCE_MS, async () => {
-      const { stdout } = await hosts[0].exec(['iptables', '-w', '-t', 'nat', '-S']);
+      const { stdout } = await hosts[0].exec(['iptables', '-w', '-t', 'nat', '-S', 'OVERLAYD-PORTS']);
       return stdout.match(/--dport 8080/g)?.length === 2;
     });
     const meshPort = {

@@ -1,14 +1,16 @@
 /** Two hosts with a container each, and the means to tell whether their traffic takes the fast path's port. */
+import { join } from 'node:path';
 import type { Test } from 'tap';
 import type { ProbeState } from '../../proto/fast-path/probes.ts';
 import type { Daemon, DaemonOptions } from '../../agent/demo/daemon.ts';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
-import { until } from '../../agent/demo/process.ts';
+import { Background, inNamespace, run, until } from '../../agent/demo/process.ts';
+import type { Attachment } from '../../agent/runtimes/attachments/schemas.ts';
 import { allKnown, allLearnt, testbedFor } from './cluster.ts';
 import { serve, traffic } from './traffic.ts';
 import type { NumberStream, Place } from './traffic.ts';
 
-export const PATIENCE_MS = 60_000;
+export const PATIENCE_MS = 30_000;
 export const ON = ['--fast-path', 'on'];
 const MEBIBYTES = 4;
 const [DATAGRAMS, DATAGRAM_BYTES] = [1_000, 1_200];
@@ -32,6 +34,28 @@ export async function startPair(
   const containers = [hosts[0].addContainer(), hosts[1].addContainer()] as const;
   await allLearnt(daemons, containers);
   return { hosts, daemons: daemons as [Daemon, Daemon], containers };
+}
+
+/** Attaches a new namespace with `overlayd attach`, which gives it a veth pair. Unlike macvlan, that keeps its carrier without a daemon. */
+export async function attach(daemon: Daemon, network: string, name: string, ...args: string[]): Promise<Place & { ip: string }> {
+  const { testbed, scratch } = daemon.host;
+  const namespace = testbed.addNamespace(name);
+  const { addresses } = await daemon.json<Attachment>(
+    'attach',
+    network,
+    '--netns',
+    `/run/netns/${namespace}`,
+    '--name',
+    name,
+    ...args,
+  );
+  let children = 0;
+  return {
+    name,
+    ip: addresses[0]!.cidr.split('/')[0]!,
+    exec: (argv) => run(inNamespace(namespace, argv)),
+    spawn: (argv) => new Background(inNamespace(namespace, argv), join(scratch, `${name}-${++children}.log`)),
+  };
 }
 
 /** Waits until each daemon reports this state for its only peer. */
