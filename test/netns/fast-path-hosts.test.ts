@@ -7,7 +7,15 @@ import tap from 'tap';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { Background, until } from '../../agent/demo/process.ts';
 import { allKnown, allLearnt, testbedFor } from './cluster.ts';
-import { ON, PATIENCE_MS, attach, checkEchoes, startPair, untilInKernel, untilProbes } from './fast-path-pair.ts';
+import {
+  ON,
+  PATIENCE_MS,
+  attach,
+  checkEchoes,
+  startPair,
+  untilInKernel,
+  untilProbes,
+} from './fast-path-pair.ts';
 import { netnsTest } from './guard.ts';
 import { canBeNarrowed } from './narrow-underlay.ts';
 import { NumberStream, serve, traffic } from './traffic.ts';
@@ -41,7 +49,8 @@ netnsTest(
     );
     const client = await attach(daemons[0], 'blue', 'client');
     const server = await attach(
-      daemons[1],'blue',
+      daemons[1],
+      'blue',
       'server',
       '--service',
       'web',

@@ -37,7 +37,12 @@ export async function startPair(
 }
 
 /** Attaches a new namespace with `overlayd attach`, which gives it a veth pair. Unlike macvlan, that keeps its carrier without a daemon. */
-export async function attach(daemon: Daemon, network: string, name: string, ...args: string[]): Promise<Place & { ip: string }> {
+export async function attach(
+  daemon: Daemon,
+  network: string,
+  name: string,
+  ...args: string[]
+): Promise<Place & { ip: string }> {
   const { testbed, scratch } = daemon.host;
   const namespace = testbed.addNamespace(name);
   const { addresses } = await daemon.json<Attachment>(
