@@ -176,7 +176,7 @@ export { OP_BACKEND_DEL, OP_BACKEND_PUT } from './rows/backend';
 export { OP_NEIGHBOUR_DEL, OP_NEIGHBOUR_PUT } from './rows/neighbour';
 export { OP_NETWORK_DEL, OP_NETWORK_PUT } from './rows/network';
 export { OP_PEER_DEL, OP_PEER_PUT, OP_PEER_RELAY } from './rows/peer';
-export { OP_PORT_DEL, OP_PORT_PUT } from './rows/port';
+export { OP_PORT_DEL, OP_PORT_PUT, PORT_NEW } from './rows/port';
 export { OP_SERVICE_DEL, OP_SERVICE_PUT } from './rows/service';
 export { OP_SESSION_DEL, OP_SESSION_PUT, OP_SESSION_USE } from './rows/session';
 export { OP_SUBNET_DEL, OP_SUBNET_PUT } from './rows/subnet';

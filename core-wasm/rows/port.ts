@@ -9,6 +9,8 @@ import { PORT_IPS, PORT_MACS, portAt, portExists, portForget, portNetwork, portP
 
 export const OP_PORT_PUT: u32 = 3;
 export const OP_PORT_DEL: u32 = 4;
+/** A flag of OP_PORT_PUT: the port's container has just been created, so it has no connections yet. */
+export const PORT_NEW: u32 = 16;
 
 export function applyPort(op: u32, at: usize): bool {
   const port = load<u32>(at, A);
@@ -18,7 +20,7 @@ export function applyPort(op: u32, at: usize): bool {
 
 function putPort(port: u32, network: u32, quota: u32, flags: u32): bool {
   if (portExists(port) && portNetwork(port) != network && network < NETWORK_MAX) dropPortRows(port);
-  if (port < PORT_MAX && !portExists(port)) balancedInitPort(port);
+  if (port < PORT_MAX && !portExists(port)) balancedInitPort(port, (flags & PORT_NEW) != 0);
   return portPut(port, network, quota, flags);
 }
 

@@ -75,9 +75,15 @@ export function portIsBalanced(port: u32): bool {
   return load<u8>(FLOW_PORTS + port) != 0;
 }
 
-/** Call when a port is created. Its containers may have balanced flows from an earlier run of the daemon. */
-export function balancedInitPort(port: u32): void {
-  store<u8>(FLOW_PORTS + port, balancedFlowsExist() ? 1 : 0);
+/** Call when a port is created. Unless its container is new, it may have balanced flows from an earlier run of the daemon. */
+export function balancedInitPort(port: u32, isNew: bool): void {
+  store<u8>(FLOW_PORTS + port, !isNew && balancedFlowsExist() ? 1 : 0);
+}
+
+/** Call when a port first uses a balanced flow. The port's pair entries would let the replies bypass reverse NAT. */
+export function balancedMarkPort(port: u32): void {
+  invalidate(portTag(port));
+  store<u8>(FLOW_PORTS + port, 1);
 }
 
 export function balancedHas(row: usize, flag: u32): bool {
@@ -245,12 +251,11 @@ export function balancedByBackend(isHost: bool, vni: u32): usize {
 }
 
 /**
- * Stores the backend for the flow in the lookup key. Reuses `row`, or allocates a row if `row` is 0. `port` is the client's
- * switch port. Returns the row, or 0 if the client's part of the table is full.
+ * Stores the backend for the flow in the lookup key. Reuses `row`, or allocates a row if `row` is 0. Returns the row, or 0
+ * if the client's part of the table is full.
  */
 export function balancedPut(
   row: usize,
-  port: u32,
   vni: u32,
   backendHigh: u64,
   backendLow: u64,
@@ -265,9 +270,6 @@ export function balancedPut(
   if (!row && !fitsHome(home, (state | FLOW_BALANCED) & KINDS)) row = claimIn(overflow);
   if (!row) row = claimIn(home);
   if (!row) return 0;
-  // Pair entries would let the replies to the port's first balanced flow bypass reverse NAT.
-  if (!portIsBalanced(port)) invalidate(portTag(port));
-  store<u8>(FLOW_PORTS + port, 1);
   flowFill(row, backendHigh, backendLow, state | FLOW_BALANCED | (portOfBackend << 16));
   if (row - home >= SETS_SIZE) {
     markOverflowed(home);

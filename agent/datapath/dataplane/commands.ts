@@ -26,8 +26,9 @@ export class CommandEncoder {
     return encodeRow(change, this.#code);
   }
 
-  port(spec: TapSpec, offload: boolean, udpOffload: boolean): Command {
+  port(spec: TapSpec, offload: boolean, udpOffload: boolean, isNew = false): Command {
     const flags =
+      (isNew ? constant(this.#constants, 'PORT_NEW') : 0) |
       (spec.reflect ? constant(this.#constants, 'PORT_REFLECT') : 0) |
       (offload ? constant(this.#constants, 'PORT_OFFLOAD') : 0) |
       (udpOffload ? constant(this.#constants, 'PORT_USO') : 0);

@@ -117,7 +117,7 @@ export interface CoreExports {
  *
  *   OP_NETWORK_PUT    a=network b=VNI. Flags: NETWORK_SUPPRESS, NETWORK_ENCRYPTED.
  *   OP_NETWORK_DEL    a=network. Also removes its FDB entries, neighbours, flood list, gateways and services.
- *   OP_PORT_PUT       a=port b=network c=MAC quota. Flags: PORT_REFLECT, PORT_OFFLOAD, PORT_USO.
+ *   OP_PORT_PUT       a=port b=network c=MAC quota. Flags: PORT_REFLECT, PORT_OFFLOAD, PORT_USO, PORT_NEW.
  *   OP_PORT_DEL       a=port. Also removes its binding.
  *   OP_PEER_PUT       a=peer ip=underlay address b=UDP port c=largest UDP payload (at most 65,507). Send it again when the
  *                     path MTU changes. Flag PEER_LEARN is for static peers, such as kernel VXLAN devices: the core learns

@@ -41,7 +41,7 @@ export class WorkerPorts {
     if (spec.veth !== undefined) this.interfaces.watchVeths();
     const port = ports.open(spec, spec.isNeeded === true);
     warn(log, port.tap.notes);
-    workers.broadcast(this.#rowsOf(port));
+    workers.broadcast(this.#rowsOf(port, !spec.reflect && !port.opened.existed));
     this.interfaces.set(spec.port, port.onHost);
     return port.opened;
   }
@@ -66,7 +66,7 @@ export class WorkerPorts {
 
   /** The commands that add all open ports and their bindings to a new worker. */
   rows(): Command[] {
-    return [...this.#options.ports.all()].flatMap((port) => this.#rowsOf(port));
+    return [...this.#options.ports.all()].flatMap((port) => this.#rowsOf(port, false));
   }
 
   async #close(port: OpenPort, removeTap: boolean): Promise<void> {
@@ -93,9 +93,9 @@ export class WorkerPorts {
     this.#options.emit({ type: 'tap-gone', port: index, name: port.opened.name });
   }
 
-  #rowsOf({ spec, opened, binding }: OpenPort): Command[] {
+  #rowsOf({ spec, opened, binding }: OpenPort, isNew: boolean): Command[] {
     const { encoder } = this.#options;
     const bound = binding === undefined ? [] : encoder.binding(spec.port, binding);
-    return [...bound, encoder.port(spec, opened.offload, opened.udpOffload)];
+    return [...bound, encoder.port(spec, opened.offload, opened.udpOffload, isNew)];
   }
 }

@@ -35,11 +35,13 @@ import {
   balancedByService,
   balancedHas,
   balancedMark,
+  balancedMarkPort,
   balancedPut,
   balancedSetDirect,
   balancedVni,
   clientLow,
   isUnanswered,
+  portIsBalanced,
 } from '../../tables/balanced';
 import {
   FLOW_CLIENT_DONE,
@@ -127,6 +129,7 @@ export function loadBalance(packet: Packet, action: Action): u32 {
     }
     balancedSetDirect(row, false);
   }
+  if (!portIsBalanced(packet.port)) balancedMarkPort(packet.port);
   rememberFragment(packet, row);
   flowTouch(row, closingState(packet, FLOW_CLIENT_DONE));
   addFlow(action, row, false);
@@ -154,15 +157,7 @@ function assignBackend(packet: Packet, backend: usize, row: usize, isOpening: bo
   if (other) flowForget(other);
   keyBySource(packet.network, packet.tuple);
   const vni = networkVni(backendNetwork(backend));
-  return balancedPut(
-    row,
-    packet.port,
-    vni,
-    backendHigh(backend),
-    backendLow(backend),
-    targetPort(packet, backend),
-    state,
-  );
+  return balancedPut(row, vni, backendHigh(backend), backendLow(backend), targetPort(packet, backend), state);
 }
 
 function toBackend(packet: Packet, action: Action, row: usize): u32 {

@@ -13,7 +13,7 @@ import type { Version } from '../../model/balanced.ts';
 import { ACK, FIN, MAC_A } from '../../model/frame.ts';
 import { CachedCore, reversed, tcpFrame, toRemote, udpFrame } from '../../model/flow-cache.ts';
 import type { Fields } from '../../model/flow-cache.ts';
-import { FAMILIES, ROUTER } from '../../model/router.ts';
+import { FAMILIES, NET, ROUTER } from '../../model/router.ts';
 
 /** The client's packet as the backend gets it, and the backend's reply. */
 const direct = (version: Version): Fields => ({
@@ -179,3 +179,24 @@ void t.test('the entries of a closed connection are removed when it is idle', as
   c.h.pass(250);
   sub.equal(c.entries, 0);
 });
+
+void t.test(
+  'a new container gets pair entries on a host with services, and a reopened port does not',
+  async (sub) => {
+    const c = new CachedCore();
+    const reopen = (flags: number): number | undefined => {
+      c.h.command('PORT_DEL', { a: 0 });
+      c.h.port(0, NET, flags);
+      c.setInterface(0, TO_TAP);
+      c.addLocal(0, MAC_A, [CLIENT[4]]);
+      c.send('peer', tcpFrame(reply(4)));
+      return c.find('peer', tcpFrame(reply(4)))?.getUint8(KEY_IS_PAIR);
+    };
+    const { request, response } = connect(c, 4);
+    sub.equal(reopen(0), 0);
+    sub.equal(reopen(c.h.constant('PORT_NEW')), 1);
+    c.send(0, request);
+    c.send('peer', response);
+    sub.ok(hasNat(c.find('peer', response)), "the container may take over its predecessor's flow");
+  },
+);
