@@ -1,0 +1,100 @@
+/** Networks, containers and counters for the tests of the fast path. */
+import type { Daemon } from '../../agent/demo/daemon.ts';
+import type { Container, Host } from '../../agent/demo/hosts.ts';
+import { until } from '../../agent/demo/process.ts';
+import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { servicesApi } from '../../agent/overlay/services/api.ts';
+import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
+import type { AttachRequest, Attachment } from '../../agent/runtimes/attachments/schemas.ts';
+import { metricsOf } from './cluster.ts';
+import { ECHO_PORT } from './steady-flows.ts';
+import { WAIT_MS, apiOf } from './tokens.ts';
+
+export const FAST_PATH_PROGRAMS = ['iptables', 'ip6tables', 'sysctl', 'tc'];
+
+export interface Attached {
+  readonly place: Container;
+  readonly attachment: Attachment;
+  /** IPv4 first. */
+  readonly ips: readonly string[];
+}
+
+/** Adds a host that can give containers outbound access and published ports. */
+export async function addGatewayHost(testbed: Host['testbed']): Promise<Host> {
+  const host = testbed.addHost();
+  await host.exec(['sysctl', '-qw', 'net.ipv4.ip_forward=1', 'net.ipv6.conf.all.forwarding=1']);
+  return host;
+}
+
+/** Creates a routed network with the subnets 10.NUMBER.0.0/16 and fdNUMBER::/64. `options` are further switches of `--opt`. */
+export async function createNetwork(
+  daemon: Daemon,
+  name: string,
+  number: number,
+  ...options: readonly string[]
+): Promise<void> {
+  const labels = Object.fromEntries(['routed', ...options].map((option) => [`overlayd.${option}`, 'true']));
+  const subnets = [`10.${number}.0.0/16`, `fd${number}::/64`];
+  await apiOf(daemon).ask(networksApi.create, { body: { name, subnets, labels } });
+}
+
+/** Creates a namespace and attaches it to a network. */
+export async function attach(
+  daemon: Daemon,
+  name: string,
+  network: string,
+  more: Partial<AttachRequest> = {},
+): Promise<Attached> {
+  await until(`${daemon.host.name} knows ${network}`, WAIT_MS, async () =>
+    (await apiOf(daemon).ask(networksApi.list)).some((each) => each.name === network),
+  );
+  const place = daemon.host.addContainer();
+  place.ip('link', 'del', 'eth0');
+  const netns = `/run/netns/${place.namespace}`;
+  const body = { runtime: 'test', network, container: name, name, interface: 'eth0', netns, ...more };
+  const attachment = await apiOf(daemon).ask(attachmentsApi.add, { body });
+  return { place, attachment, ips: attachment.addresses.map(({ cidr }) => cidr.split('/')[0]!) };
+}
+
+/** Publishes the echo port of a container for TCP and UDP. */
+export function echoPublishedAs(hostPort: number): Pick<AttachRequest, 'ports'> {
+  return { ports: (['tcp', 'udp'] as const).map((protocol) => ({ protocol, hostPort, port: ECHO_PORT })) };
+}
+
+/** Waits until the daemon knows the IPv4 and IPv6 virtual IPs of a service. */
+export function virtualIpsOf(daemon: Daemon, service: string): Promise<string[]> {
+  return until(`${daemon.host.name} knows the virtual IPs of ${service}`, WAIT_MS, async () => {
+    const services = await apiOf(daemon).ask(servicesApi.list);
+    const addresses = services.find(({ name }) => name === service)?.addresses;
+    return addresses?.length === 2 && addresses;
+  });
+}
+
+/** Reads the metrics once. The result gives the sum of the samples that start with a text, without the prefix `overlayd_`. */
+export async function readMetrics(daemon: Daemon): Promise<(start: string) => number> {
+  const lines = (await metricsOf(daemon)).split('\n');
+  return (start) =>
+    lines
+      .filter((line) => line.startsWith(`overlayd_${start}`))
+      .reduce((sum, line) => sum + Number(line.split(' ').at(-1)), 0);
+}
+
+/** The kernel's number for the cache program on an interface, or undefined if the interface has no cache filter. */
+export async function cacheProgramOn(
+  host: Host,
+  device: string,
+  direction: 'ingress' | 'egress',
+): Promise<string | undefined> {
+  const { stdout } = await host.exec(['tc', 'filter', 'show', 'dev', device, direction]);
+  return /pref 4789 .* id (\d+)/.exec(stdout)?.[1];
+}
+
+/** Runs `work` while the daemon's process is stopped, so that only the kernel can forward. */
+export async function whileFrozen<T>({ process: { pid } }: Daemon, work: () => Promise<T>): Promise<T> {
+  process.kill(pid, 'SIGSTOP');
+  try {
+    return await work();
+  } finally {
+    process.kill(pid, 'SIGCONT');
+  }
+}

@@ -1,0 +1,143 @@
+/** The mode `local`: the kernel forwards every kind of flow that stays on the host or passes its gateway, and nothing else changes. */
+import { sleep, until } from '../../agent/demo/process.ts';
+import { captureApi } from '../../agent/inspect/capture/api.ts';
+import type { Explanation } from '../../agent/inspect/explain/schemas.ts';
+import { gossipApi } from '../../agent/cluster/gossip/api.ts';
+import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
+import { soakOk } from '../soak.ts';
+import { testbedFor } from './cluster.ts';
+import {
+  FAST_PATH_PROGRAMS,
+  addGatewayHost,
+  attach,
+  createNetwork,
+  echoPublishedAs,
+  readMetrics,
+  virtualIpsOf,
+  whileFrozen,
+} from './fast-path-hosts.ts';
+import { netnsTest } from './guard.ts';
+import { ECHO_PORT, SteadyFlows, flowsTo, startEcho } from './steady-flows.ts';
+import { WAIT_MS, apiOf, startAlone } from './tokens.ts';
+import { traffic } from './traffic.ts';
+
+const PUBLISHED_PORT = 8080;
+const SOURCE_PORT = 5555;
+const LOAD_MIB = 2;
+const SPOOFED_DATAGRAMS = 5;
+/** Longer than the five seconds after which the gateway and the audit write their rows again. */
+const QUIET_MS = 6_000;
+const SPOOFER = `const [source, target] = process.argv.slice(1);
+  const socket = require('dgram').createSocket({ type: 'udp4', reuseAddr: true });
+  const send = (left) => (left === 0 ? socket.close() : socket.send('x', ${ECHO_PORT}, target, () => send(left - 1)));
+  socket.bind(${SOURCE_PORT}, source, () => send(${SPOOFED_DATAGRAMS}));`;
+
+netnsTest('the mode local', FAST_PATH_PROGRAMS, async (t) => {
+  const { testbed, daemons } = testbedFor(t);
+  const host = await addGatewayHost(testbed);
+  const outside = testbed.addHost();
+  const daemon = await startAlone(daemons, host, ['--fast-path', 'local']);
+  const api = apiOf(daemon);
+  await createNetwork(daemon, 'blue', 81);
+  await createNetwork(daemon, 'red', 82);
+  const client = await attach(daemon, 'client', 'blue');
+  const neighbour = await attach(daemon, 'neighbour', 'blue');
+  const backend = await attach(daemon, 'backend', 'blue', { service: 'web', ...echoPublishedAs(PUBLISHED_PORT) });
+  const routed = await attach(daemon, 'routed', 'red');
+  await Promise.all([neighbour.place, backend.place, routed.place, outside].map(startEcho));
+  const fromClient = [
+    ...flowsTo('same network', neighbour.ips).map((flow) => ({ ...flow, sourcePort: SOURCE_PORT })),
+    ...flowsTo('routed', routed.ips),
+    ...flowsTo('outbound', [outside.ipv4, outside.ipv6]),
+    ...flowsTo('service', await virtualIpsOf(daemon, 'web')),
+  ];
+  const fromOutside = flowsTo('published port', [host.ipv4, host.ipv6], PUBLISHED_PORT);
+  const flows = new SteadyFlows();
+  flows.start(client.place, fromClient);
+  flows.start(outside, fromOutside);
+  flows.start(host, flowsTo('from the host', routed.ips));
+  t.same(await flows.stalled(), [], 'all flows start');
+
+  await t.test('the kernel forwards without the daemon', async (sub) => {
+    sub.same(await whileFrozen(daemon, () => flows.stalled()), []);
+  });
+
+  await t.test('running flows rewrite no entry', async (sub) => {
+    const before = await readMetrics(daemon);
+    await sleep(QUIET_MS);
+    const after = await readMetrics(daemon);
+    const rise = (name: string): number => after(name) - before(name);
+    sub.equal(rise('fast_path_entries_written_total'), 0);
+    sub.ok(rise('fast_path_frames_total') > 0);
+    sub.ok(rise('fast_path_bytes_total') > rise('fast_path_frames_total') * 100);
+  });
+
+  await t.test('super-frames arrive intact', async (sub) => {
+    const sources = [[client.place, fromClient] as const, [outside, fromOutside] as const];
+    for (const [place, targets] of sources)
+      for (const { name, address, port } of targets.filter(({ protocol }) => protocol === 'tcp')) {
+        const { stdout } = await traffic(place, 'tcp-load', address, `${port}`, `${LOAD_MIB}`);
+        sub.match(stdout, '"isWhole":true', name);
+      }
+  });
+
+  await t.test('another source address on the ports of a running flow is dropped', async (sub) => {
+    const spoofed = backend.ips[0]!;
+    const dropped = async (): Promise<number> => (await daemon.status()).drops['guard-ip'] ?? 0;
+    const before = await dropped();
+    await client.place.exec(['sysctl', '-qw', 'net.ipv4.ip_nonlocal_bind=1']);
+    client.place.ip('route', 'add', 'local', spoofed, 'dev', 'lo');
+    await client.place.exec([process.execPath, '-e', SPOOFER, spoofed, neighbour.ips[0]!]);
+    client.place.ip('route', 'del', 'local', spoofed, 'dev', 'lo');
+    await until('the guard drops them', WAIT_MS, async () => (await dropped()) >= before + SPOOFED_DATAGRAMS);
+    sub.same(await flows.stalled(), []);
+  });
+
+  await t.test('capture sees a running flow, and explain follows it', async (sub) => {
+    const ports = Buffer.from(Uint16Array.of(SOURCE_PORT, ECHO_PORT).buffer).swap16();
+    await until('the capture has a frame of the flow', WAIT_MS, async () => {
+      const { frames } = await api.ask(captureApi.read, { query: { watcher: 'test' } });
+      return frames.some(({ bytes }) => Buffer.from(bytes, 'base64').includes(ports));
+    });
+    sub.same(await flows.stalled(), [], 'the flows continue through the daemon');
+    const explained = await daemon.json<Explanation>('explain', 'client', routed.ips[0]!, '--port', `${ECHO_PORT}`);
+    sub.match(explained, { arrives: true });
+    await untilKernelForwards();
+  });
+
+  await t.test("a removed container's successor gets its own entries", async (sub) => {
+    await flows.stop();
+    const toNeighbour = flowsTo('successor', neighbour.ips);
+    await api.ask(attachmentsApi.remove, { parameters: { id: neighbour.attachment.id } });
+    const { mac } = neighbour.attachment;
+    await startEcho((await attach(daemon, 'successor', 'blue', { ips: [...neighbour.ips], mac })).place);
+    const next = new SteadyFlows();
+    next.start(client.place, toNeighbour);
+    sub.same(await next.stalled(), []);
+    sub.same(await whileFrozen(daemon, () => next.stalled()), []);
+
+    await api.ask(gossipApi.leave);
+    const leftMs = performance.now();
+    await until('it is suspended', WAIT_MS, async () => (await daemon.status()).fastPath?.suspended === 'left');
+    soakOk(sub, performance.now() - leftMs < 1_500, 'leave ends the lease at once');
+    sub.same(await next.stalled(), [], 'after leave, the daemon forwards');
+    await whileFrozen(daemon, () => next.untilSilent(20_000));
+    await next.stop();
+  });
+
+  await t.test('every frame has one verdict', async (sub) => {
+    const total = await until('the verdicts add up', WAIT_MS, async () => {
+      const sum = await readMetrics(daemon);
+      const received = sum('frames_total{direction="from_');
+      return received === sum('verdicts_total') + sum('drops_total') && sum;
+    });
+    sub.ok(total('fast_path_frames_total') > 0);
+    sub.ok(total('fast_path_frames_total') < total('verdicts_total{verdict="delivered"'));
+  });
+
+  async function untilKernelForwards(): Promise<void> {
+    const frames = async (): Promise<number> => (await daemon.status()).fastPath?.frames ?? 0;
+    const before = await frames();
+    await until('the kernel forwards again', WAIT_MS, async () => (await frames()) > before + 1_000);
+  }
+});

@@ -1,0 +1,131 @@
+/** Established flows on the fast path continue while the daemon is down and across its restart, until the lease ends. */
+import type { Test } from 'tap';
+import type { Daemon } from '../../agent/demo/daemon.ts';
+import type { Host } from '../../agent/demo/hosts.ts';
+import { until } from '../../agent/demo/process.ts';
+import { soakOk } from '../soak.ts';
+import { testbedFor } from './cluster.ts';
+import {
+  FAST_PATH_PROGRAMS,
+  addGatewayHost,
+  attach,
+  cacheProgramOn,
+  createNetwork,
+  echoPublishedAs,
+  virtualIpsOf,
+} from './fast-path-hosts.ts';
+import { netnsTest } from './guard.ts';
+import { SteadyFlows, flowsTo, startEcho } from './steady-flows.ts';
+import { WAIT_MS } from './tokens.ts';
+
+const [LOCAL_PORT, MESH_PORT] = [8080, 8081];
+const SILENCE_MAX_MS = 500;
+const LEASE_MS = 30_000;
+/** Neighbour entries become stale within two seconds and are probed a second later, so each is probed while the daemon is down. */
+const QUICK_NEIGHBOURS = ['ipv4', 'ipv6'].flatMap((family) => [
+  `net.${family}.neigh.eth0.base_reachable_time_ms=1000`,
+  `net.${family}.neigh.eth0.delay_first_probe_time=1`,
+]);
+
+/** Waits until the daemon's host has no flow left that its packet core must forward. */
+async function untilAllCached(daemon: Daemon, flows: SteadyFlows): Promise<void> {
+  const throughCore = async (): Promise<number> => {
+    const { frames, fastPath } = await daemon.status();
+    return frames.fromTap + frames.fromTunnel - (fastPath?.frames ?? 0);
+  };
+  await until(`the kernel of ${daemon.host.name} forwards all flows`, WAIT_MS, async () => {
+    const before = await throughCore();
+    await flows.stalled();
+    // One flow through the core would have ten echoes in this time. A few frames are probes and neighbour discovery.
+    return (await throughCore()) - before < 10;
+  });
+}
+
+netnsTest('traffic survives the daemon', FAST_PATH_PROGRAMS, async (t) => {
+  t.setTimeout(600_000);
+  const { testbed, daemons } = testbedFor(t);
+  const [here, there] = [await addGatewayHost(testbed), await addGatewayHost(testbed)];
+  const outside = testbed.addHost();
+  const start = (host: Host): Daemon => {
+    daemons.push(host.startDaemon({ args: ['--fast-path', 'on'] }));
+    return daemons.at(-1)!;
+  };
+  let daemon = start(here);
+  const peer = start(there);
+  await Promise.all([daemon.ready(1), peer.ready(1)]);
+  await createNetwork(daemon, 'blue', 81, 'mesh');
+  await createNetwork(daemon, 'red', 82);
+  const client = await attach(daemon, 'client', 'blue');
+  const near = await attach(daemon, 'near', 'blue', { service: 'near-service' });
+  const routed = await attach(daemon, 'routed', 'red', echoPublishedAs(LOCAL_PORT));
+  const far = await attach(peer, 'far', 'blue', { service: 'far-service', ...echoPublishedAs(MESH_PORT) });
+  await Promise.all([near.place, routed.place, far.place, outside].map(startEcho));
+
+  const flows = new SteadyFlows();
+  flows.start(client.place, [
+    ...flowsTo('same host', near.ips),
+    ...flowsTo('routed', routed.ips),
+    ...flowsTo('outbound', [outside.ipv4, outside.ipv6]),
+    ...flowsTo('to the other host', far.ips),
+    ...flowsTo('service on this host', await virtualIpsOf(daemon, 'near-service')),
+    ...flowsTo('service on the other host', await virtualIpsOf(daemon, 'far-service')),
+  ]);
+  flows.start(far.place, [
+    ...flowsTo('routed from the other host', routed.ips),
+    ...flowsTo('service from the other host', await virtualIpsOf(peer, 'near-service')),
+  ]);
+  await until('the mesh port is open', WAIT_MS, async () =>
+    (await here.exec(['iptables-save', '-t', 'nat'])).stdout.includes(`--dport ${MESH_PORT}`),
+  );
+  flows.start(outside, [
+    ...flowsTo('published port', [here.ipv4, here.ipv6], LOCAL_PORT),
+    ...flowsTo('mesh port', [here.ipv4], MESH_PORT),
+  ]);
+  t.same(await flows.stalled(), [], 'all flows start');
+
+  const settle = async (): Promise<void> => {
+    for (const each of [daemon, peer]) await untilAllCached(each, flows);
+  };
+  const checkSilence = (sub: Test): void => {
+    const { name, silenceMs } = flows.takeLongestSilence();
+    soakOk(sub, silenceMs <= SILENCE_MAX_MS, `the longest silence was ${silenceMs} ms (${name})`);
+  };
+  await settle();
+
+  for (const signal of ['SIGKILL', 'SIGTERM'] as const) {
+    await t.test(`${signal} and a new start`, async (sub) => {
+      const program = await cacheProgramOn(here, 'overlayd0', 'egress');
+      flows.takeLongestSilence();
+      await daemon.stop(signal);
+      sub.same(await flows.stalled(), [], 'the flows continue while the daemon is down');
+      daemon = start(here);
+      await daemon.ready(1);
+      await until('the new run takes over', WAIT_MS, async () => {
+        return (await cacheProgramOn(here, 'overlayd0', 'egress')) !== program;
+      });
+      await settle();
+      sub.same(await flows.stalled(), [], 'the flows continue in the new run');
+      checkSilence(sub);
+    });
+  }
+
+  await t.test('the daemon stays down', async (sub) => {
+    // TCP would confirm the neighbours by itself.
+    const quiet = await attach(daemon, 'quiet', 'blue');
+    await quiet.place.exec(['sysctl', '-qw', ...QUICK_NEIGHBOURS]);
+    const targets = [...flowsTo('only UDP', near.ips), ...flowsTo('only UDP, routed', routed.ips)];
+    flows.start(quiet.place, targets.filter(({ protocol }) => protocol === 'udp'));
+    sub.same(await flows.stalled(), []);
+    flows.takeLongestSilence();
+    await daemon.stop('SIGKILL');
+    const killedMs = performance.now();
+    await until('the other host has noticed', WAIT_MS, async () => (await peer.status()).peers.dead === 1);
+    // Without confirmation, the neighbour entries would have failed after six seconds.
+    await until('eight seconds have passed', WAIT_MS, () => performance.now() - killedMs > 8_000);
+    sub.same(await flows.stalled(), [], 'the flows continue although the host is listed as dead');
+    await flows.untilSilent(3 * LEASE_MS);
+    const lastedMs = Math.round(performance.now() - killedMs);
+    soakOk(sub, Math.abs(lastedMs - LEASE_MS) < 2_000, `all flows were silent after ${lastedMs} ms`);
+    checkSilence(sub);
+  });
+});

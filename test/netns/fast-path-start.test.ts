@@ -1,0 +1,82 @@
+/** The choice of the fast path's mode, what the daemon reports about it, and what it leaves in the kernel. */
+import type { Daemon } from '../../agent/demo/daemon.ts';
+import type { Host } from '../../agent/demo/hosts.ts';
+import { until } from '../../agent/demo/process.ts';
+import { doctorApi } from '../../agent/inspect/doctor/api.ts';
+import { isAnswered } from './answers.ts';
+import { RIGHTS, testbedFor } from './cluster.ts';
+import { FAST_PATH_PROGRAMS, attach, cacheProgramOn, createNetwork } from './fast-path-hosts.ts';
+import { netnsTest } from './guard.ts';
+import { WAIT_MS, apiOf, command, startAlone } from './tokens.ts';
+
+const WITHOUT_VARIABLE = ['env', '-u', 'OVERLAYD_FAST_PATH'];
+const WITHOUT_CAP_BPF = ['setpriv', '--bounding-set=-bpf,-sys_admin'];
+
+const interfacesOf = (host: Host): string[] =>
+  (JSON.parse(host.ip('-j', 'link')) as { ifname: string }[]).map(({ ifname }) => ifname).sort();
+
+async function findingOf(daemon: Daemon): Promise<unknown> {
+  return (await apiOf(daemon).ask(doctorApi.findings)).find(({ check }) => check === 'fast-path');
+}
+
+netnsTest('the default is local, init changes it to on, and off removes it', FAST_PATH_PROGRAMS, async (t) => {
+  const { testbed, daemons } = testbedFor(t);
+  const host = testbed.addHost();
+  const first = await startAlone(daemons, host, [], { wrapper: [...WITHOUT_VARIABLE, ...RIGHTS] });
+  const local = 'local (the default in an open cluster)';
+  t.match((await first.status()).fastPath, { mode: 'local', wanted: 'local' });
+  t.match((await first.client('status')).stdout, `\nfast path  ${local}, entries 0, frames 0\n`);
+  t.match(first.log(), `  fast path   ${local}\n`);
+  t.same(await findingOf(first), { check: 'fast-path', severity: 'info', what: `the fast path is ${local}` });
+  t.ok(await cacheProgramOn(host, 'tap0', 'egress'));
+  t.notMatch(interfacesOf(host).join(), /ovtrial|overlayd-/, 'there is no trial pair and no second port');
+
+  t.equal((await command(host, ['init'])).status, 0);
+  await until('the mode is on', WAIT_MS, async () => (await first.status()).fastPath?.mode === 'on');
+  t.match((await first.status()).fastPath, { reason: 'the default in a closed cluster' });
+  t.ok(await cacheProgramOn(host, 'overlayd-vx', 'ingress'));
+
+  await first.stop('SIGKILL');
+  const second = await startAlone(daemons, host, [], { wrapper: WITHOUT_VARIABLE });
+  t.match(second.log(), '  fast path   on (the default in a closed cluster)\n');
+
+  await second.stop();
+  t.ok(await cacheProgramOn(host, 'tap0', 'egress'), 'the filters outlive the daemon');
+  const third = await startAlone(daemons, host, ['--fast-path', 'off']);
+  t.match((await third.status()).fastPath, { mode: 'off', wanted: 'off', reason: 'as configured' });
+  t.equal(await cacheProgramOn(host, 'tap0', 'egress'), undefined);
+  t.notMatch(interfacesOf(host).join(), /overlayd-/);
+});
+
+netnsTest('without CAP_BPF the daemon says why, and forwards by itself', FAST_PATH_PROGRAMS, async (t) => {
+  const { testbed, daemons } = testbedFor(t);
+  const host = testbed.addHost();
+  const args = ['--fast-path', 'on'];
+  const first = await startAlone(daemons, host, args);
+  await createNetwork(first, 'blue', 81);
+  const [one, two] = [await attach(first, 'one', 'blue'), await attach(first, 'two', 'blue')];
+  t.match(one.place.ip('-d', 'link', 'show', 'eth0'), /\bveth\b/);
+  await first.stop();
+
+  const second = await startAlone(daemons, host, args, { wrapper: WITHOUT_CAP_BPF });
+  const [reason, fix] = [/^cannot create the eBPF map .*EPERM/, /CAP_BPF/];
+  t.match((await second.status()).fastPath, { mode: 'off', wanted: 'on', reason, fix });
+  t.match(await findingOf(second), { severity: 'info', what: /^the fast path is off \(cannot/, cure: fix });
+  t.equal(await cacheProgramOn(host, 'tap0', 'egress'), undefined, 'the old filter is removed');
+  t.ok(await isAnswered(one.place, two.ips[0]!), 'containers with a veth pair still work');
+});
+
+netnsTest("a stop with --remove-taps-on-exit clears the operator's TAP", FAST_PATH_PROGRAMS, async (t) => {
+  const { testbed, daemons } = testbedFor(t);
+  const host = testbed.addHost();
+  host.ip('tuntap', 'add', 'tap0', 'mode', 'tap');
+  const before = interfacesOf(host);
+  // A daemon was killed during its trial.
+  host.ip('link', 'add', 'ovtrial4789', 'type', 'veth', 'peer', 'name', 'ovtrial4789p');
+  const daemon = await startAlone(daemons, host, ['--fast-path', 'on', '--remove-taps-on-exit']);
+  t.match((await daemon.status()).fastPath, { mode: 'on' });
+  t.ok(await cacheProgramOn(host, 'tap0', 'egress'));
+  await daemon.stop();
+  t.equal(await cacheProgramOn(host, 'tap0', 'egress'), undefined);
+  t.same(interfacesOf(host), before);
+});
