@@ -3,6 +3,7 @@
  * a cluster.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { everySeconds } from '../platform/base/beat.ts';
 import { unwatchAll } from '../platform/base/signal.ts';
 import type { Feature } from '../platform/feature/feature.ts';
 import { hasFirstSync, waitUntil } from './first-sync.ts';
@@ -18,10 +19,7 @@ export type FastPathControlParts = Pick<
   'fastPath' | 'gossip' | 'state' | 'swim' | 'keys' | 'identities'
 >;
 
-/**
- * Call it when all endpoints of the earlier run are open. The feature must close before the daemon announces its stop, which looks
- * like `overlayd leave` here.
- */
+/** Call it when all endpoints of the earlier run are open. */
 export async function controlFastPath(parts: FastPathControlParts): Promise<Feature> {
   const { fastPath, gossip, swim, keys, identities } = parts;
   const followMembership = (): void => {
@@ -33,18 +31,14 @@ export async function controlFastPath(parts: FastPathControlParts): Promise<Feat
   if (fastPath.isInherited) void takeOverAfterSync(parts, stopping.signal);
   else await fastPath.takeOver();
   followMembership();
-  const { clusterRecords, members, identities: trust, keys: gossipKeys } = gossip.changed;
-  const unwatch = unwatchAll(
-    ...[clusterRecords, members, trust, gossipKeys].map((source) => source.watch(followMembership)),
+  const close = unwatchAll(
+    gossip.left.watch(followMembership),
+    gossip.changed.clusterRecords.watch(followMembership),
+    // A rejoin has no signal, and a revocation can also arrive as a notice.
+    everySeconds(1, followMembership),
+    () => stopping.abort(),
   );
-  return {
-    close: () => {
-      stopping.abort();
-      unwatch();
-      // `leave --forget` stops the daemon before the signals are polled again.
-      followMembership();
-    },
-  };
+  return { close };
 }
 
 async function takeOverAfterSync(

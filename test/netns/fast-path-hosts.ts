@@ -4,26 +4,19 @@ import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { networksApi } from '../../agent/overlay/networks/api.ts';
 import { servicesApi } from '../../agent/overlay/services/api.ts';
-import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
 import type { AttachRequest, Attachment } from '../../agent/runtimes/attachments/schemas.ts';
+import { AttachClient, addNamespace, ipOf } from './attached.ts';
 import { metricsOf } from './cluster.ts';
 import { ECHO_PORT } from './steady-flows.ts';
 import { WAIT_MS, apiOf } from './tokens.ts';
 
-export const FAST_PATH_PROGRAMS = ['iptables', 'ip6tables', 'sysctl', 'tc'];
+export const FAST_PATH_PROGRAMS = ['iptables', 'ip6tables', 'sysctl', 'tc', 'unshare'];
 
 export interface Attached {
   readonly place: Container;
   readonly attachment: Attachment;
   /** IPv4 first. */
   readonly ips: readonly string[];
-}
-
-/** Adds a host that can give containers outbound access and published ports. */
-export async function addGatewayHost(testbed: Host['testbed']): Promise<Host> {
-  const host = testbed.addHost();
-  await host.exec(['sysctl', '-qw', 'net.ipv4.ip_forward=1', 'net.ipv6.conf.all.forwarding=1']);
-  return host;
 }
 
 /** Creates a routed network with the subnets 10.NUMBER.0.0/16 and fdNUMBER::/64. `options` are further switches of `--opt`. */
@@ -48,12 +41,9 @@ export async function attach(
   await until(`${daemon.host.name} knows ${network}`, WAIT_MS, async () =>
     (await apiOf(daemon).ask(networksApi.list)).some((each) => each.name === network),
   );
-  const place = daemon.host.addContainer();
-  place.ip('link', 'del', 'eth0');
-  const netns = `/run/netns/${place.namespace}`;
-  const body = { runtime: 'test', network, container: name, name, interface: 'eth0', netns, ...more };
-  const attachment = await apiOf(daemon).ask(attachmentsApi.add, { body });
-  return { place, attachment, ips: attachment.addresses.map(({ cidr }) => cidr.split('/')[0]!) };
+  const place = addNamespace(daemon.host, name);
+  const attachment = await new AttachClient(daemon.socket).attach(place, { network, name, ...more });
+  return { place, attachment, ips: [ipOf(attachment, 4), ipOf(attachment, 6)] };
 }
 
 /** Publishes the echo port of a container for TCP and UDP. */

@@ -4,11 +4,10 @@ import { captureApi } from '../../agent/inspect/capture/api.ts';
 import type { Explanation } from '../../agent/inspect/explain/schemas.ts';
 import { gossipApi } from '../../agent/cluster/gossip/api.ts';
 import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
-import { soakOk } from '../soak.ts';
+import { startHost } from './attached.ts';
 import { testbedFor } from './cluster.ts';
 import {
   FAST_PATH_PROGRAMS,
-  addGatewayHost,
   attach,
   createNetwork,
   echoPublishedAs,
@@ -18,7 +17,7 @@ import {
 } from './fast-path-hosts.ts';
 import { netnsTest } from './guard.ts';
 import { ECHO_PORT, SteadyFlows, flowsTo, startEcho } from './steady-flows.ts';
-import { WAIT_MS, apiOf, startAlone } from './tokens.ts';
+import { WAIT_MS, apiOf } from './tokens.ts';
 import { traffic } from './traffic.ts';
 
 const PUBLISHED_PORT = 8080;
@@ -34,9 +33,11 @@ const SPOOFER = `const [source, target] = process.argv.slice(1);
 
 netnsTest('the mode local', FAST_PATH_PROGRAMS, async (t) => {
   const { testbed, daemons } = testbedFor(t);
-  const host = await addGatewayHost(testbed);
+  const host = testbed.addHost();
   const outside = testbed.addHost();
-  const daemon = await startAlone(daemons, host, ['--fast-path', 'local']);
+  const daemon = await startHost(host, { args: ['--fast-path', 'local'] });
+  daemons.push(daemon);
+  await daemon.ready();
   const api = apiOf(daemon);
   await createNetwork(daemon, 'blue', 81);
   await createNetwork(daemon, 'red', 82);
@@ -105,23 +106,23 @@ netnsTest('the mode local', FAST_PATH_PROGRAMS, async (t) => {
     await untilKernelForwards();
   });
 
+  const next = new SteadyFlows();
   await t.test("a removed container's successor gets its own entries", async (sub) => {
     await flows.stop();
     const toNeighbour = flowsTo('successor', neighbour.ips);
     await api.ask(attachmentsApi.remove, { parameters: { id: neighbour.attachment.id } });
     const { mac } = neighbour.attachment;
     await startEcho((await attach(daemon, 'successor', 'blue', { ips: [...neighbour.ips], mac })).place);
-    const next = new SteadyFlows();
     next.start(client.place, toNeighbour);
     sub.same(await next.stalled(), []);
     sub.same(await whileFrozen(daemon, () => next.stalled()), []);
+  });
 
+  await t.test('leave ends the lease', async (sub) => {
     await api.ask(gossipApi.leave);
-    const leftMs = performance.now();
-    await until('it is suspended', WAIT_MS, async () => (await daemon.status()).fastPath?.suspended === 'left');
-    soakOk(sub, performance.now() - leftMs < 1_500, 'leave ends the lease at once');
+    sub.match((await daemon.status()).fastPath, { suspended: 'left' });
     sub.same(await next.stalled(), [], 'after leave, the daemon forwards');
-    await whileFrozen(daemon, () => next.untilSilent(20_000));
+    await whileFrozen(daemon, () => next.untilSilent(5_000));
     await next.stop();
   });
 

@@ -4,10 +4,10 @@ import type { Daemon } from '../../agent/demo/daemon.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { soakOk } from '../soak.ts';
+import { startHost } from './attached.ts';
 import { testbedFor } from './cluster.ts';
 import {
   FAST_PATH_PROGRAMS,
-  addGatewayHost,
   attach,
   cacheProgramOn,
   createNetwork,
@@ -44,14 +44,14 @@ async function untilAllCached(daemon: Daemon, flows: SteadyFlows): Promise<void>
 netnsTest('traffic survives the daemon', FAST_PATH_PROGRAMS, async (t) => {
   t.setTimeout(600_000);
   const { testbed, daemons } = testbedFor(t);
-  const [here, there] = [await addGatewayHost(testbed), await addGatewayHost(testbed)];
+  const [here, there] = [testbed.addHost(), testbed.addHost()];
   const outside = testbed.addHost();
-  const start = (host: Host): Daemon => {
-    daemons.push(host.startDaemon({ args: ['--fast-path', 'on'] }));
+  const start = async (host: Host): Promise<Daemon> => {
+    daemons.push(await startHost(host, { args: ['--fast-path', 'on'] }));
     return daemons.at(-1)!;
   };
-  let daemon = start(here);
-  const peer = start(there);
+  let daemon = await start(here);
+  const peer = await start(there);
   await Promise.all([daemon.ready(1), peer.ready(1)]);
   await createNetwork(daemon, 'blue', 81, 'mesh');
   await createNetwork(daemon, 'red', 82);
@@ -98,7 +98,7 @@ netnsTest('traffic survives the daemon', FAST_PATH_PROGRAMS, async (t) => {
       flows.takeLongestSilence();
       await daemon.stop(signal);
       sub.same(await flows.stalled(), [], 'the flows continue while the daemon is down');
-      daemon = start(here);
+      daemon = await start(here);
       await daemon.ready(1);
       await until('the new run takes over', WAIT_MS, async () => {
         return (await cacheProgramOn(here, 'overlayd0', 'egress')) !== program;

@@ -1,9 +1,9 @@
 /** The choice of the fast path's mode, what the daemon reports about it, and what it leaves in the kernel. */
 import type { Daemon } from '../../agent/demo/daemon.ts';
-import type { Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { doctorApi } from '../../agent/inspect/doctor/api.ts';
 import { isAnswered } from './answers.ts';
+import { interfacesOf } from './attached.ts';
 import { RIGHTS, testbedFor } from './cluster.ts';
 import { FAST_PATH_PROGRAMS, attach, cacheProgramOn, createNetwork } from './fast-path-hosts.ts';
 import { netnsTest } from './guard.ts';
@@ -11,9 +11,6 @@ import { WAIT_MS, apiOf, command, startAlone } from './tokens.ts';
 
 const WITHOUT_VARIABLE = ['env', '-u', 'OVERLAYD_FAST_PATH'];
 const WITHOUT_CAP_BPF = ['setpriv', '--bounding-set=-bpf,-sys_admin'];
-
-const interfacesOf = (host: Host): string[] =>
-  (JSON.parse(host.ip('-j', 'link')) as { ifname: string }[]).map(({ ifname }) => ifname).sort();
 
 async function findingOf(daemon: Daemon): Promise<unknown> {
   return (await apiOf(daemon).ask(doctorApi.findings)).find(({ check }) => check === 'fast-path');

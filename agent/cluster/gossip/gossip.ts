@@ -9,7 +9,7 @@ import { monotonicMs, wallMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Log } from '../../platform/base/log.ts';
 import type { Notices } from '../../platform/base/notices.ts';
-import { polled, watchBatched } from '../../platform/base/signal.ts';
+import { Signal, polled, watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
 import { formatHostPort, ipFamily, parseHostPort } from '../../platform/config/address.ts';
 import type { RunConfig, Seed } from '../../platform/config/run-config.ts';
@@ -56,6 +56,8 @@ export interface ExpectedHosts {
 export class Gossip implements Feature {
   readonly swim: Swim;
   readonly changed: ClusterSignals;
+  /** Signals at once when this host leaves the cluster. */
+  readonly left = new Signal();
   readonly joinProblems: JoinProblems;
   readonly routes;
   readonly metrics;
@@ -236,7 +238,9 @@ export class Gossip implements Feature {
     this.#seeds.close();
     // Members are not saved after a leave, so save those that joined since the last time.
     this.#noteMembers();
-    return this.#node.leave(LEAVE_DEADLINE_MS, keepsRecords);
+    const announced = this.#node.leave(LEAVE_DEADLINE_MS, keepsRecords);
+    this.left.emit();
+    return announced;
   }
 
   /** Announces that this host is down but remains a member of the cluster. */
