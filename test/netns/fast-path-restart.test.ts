@@ -31,12 +31,12 @@ const QUICK_NEIGHBOURS = ['ipv4', 'ipv6'].flatMap((family) => [
 async function untilAllCached(daemon: Daemon, flows: SteadyFlows): Promise<void> {
   const throughCore = async (): Promise<number> => {
     const { frames, fastPath } = await daemon.status();
-    return frames.fromTap + frames.fromTunnel - (fastPath?.frames ?? 0);
+    return frames.toTap + frames.toTunnel - (fastPath?.frames ?? 0);
   };
   await until(`the kernel of ${daemon.host.name} forwards all flows`, WAIT_MS, async () => {
     const before = await throughCore();
     await flows.stalled();
-    // One flow through the core would have ten echoes in this time. A few frames are probes and neighbour discovery.
+    // One flow through the core would have ten echoes in this time. A few frames are ARP and neighbour discovery.
     return (await throughCore()) - before < 10;
   });
 }
