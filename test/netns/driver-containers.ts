@@ -28,9 +28,9 @@ export class DriverCalls {
   readonly socket: string;
   readonly #host: Host;
 
-  constructor(host: Host) {
+  constructor(host: Host, socket = join(host.scratch, 'driver.sock')) {
     this.#host = host;
-    this.socket = join(host.scratch, 'driver.sock');
+    this.socket = socket;
   }
 
   /** `gateways`: as given with `--gateway`, in the order of the subnets. `options`: as given with `--opt`. */

@@ -1,16 +1,21 @@
 /** Networks, containers and counters for the tests of the fast path. */
+import type { Test } from 'tap';
 import type { Daemon } from '../../agent/demo/daemon.ts';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { networksApi } from '../../agent/overlay/networks/api.ts';
 import { servicesApi } from '../../agent/overlay/services/api.ts';
 import type { AttachRequest, Attachment } from '../../agent/runtimes/attachments/schemas.ts';
+import { soakOk } from '../soak.ts';
 import { AttachClient, addNamespace, ipOf } from './attached.ts';
 import { metricsOf } from './cluster.ts';
 import { ECHO_PORT } from './steady-flows.ts';
+import type { SteadyFlows } from './steady-flows.ts';
 import { WAIT_MS, apiOf } from './tokens.ts';
 
 export const FAST_PATH_PROGRAMS = ['iptables', 'ip6tables', 'sysctl', 'tc', 'unshare'];
+
+const SILENCE_MAX_MS = 500;
 
 export interface Attached {
   readonly place: Container;
@@ -87,4 +92,24 @@ export async function whileFrozen<T>({ process: { pid } }: Daemon, work: () => P
   } finally {
     process.kill(pid, 'SIGCONT');
   }
+}
+
+/** Waits until the daemon's host has no flow left that its packet core must forward. */
+export async function untilAllCached(daemon: Pick<Daemon, 'status'>, flows: SteadyFlows): Promise<void> {
+  const throughCore = async (): Promise<number> => {
+    const { frames, fastPath } = await daemon.status();
+    return frames.toTap + frames.toTunnel - (fastPath?.frames ?? 0);
+  };
+  await until('the kernel forwards all flows', WAIT_MS, async () => {
+    const before = await throughCore();
+    await flows.stalled();
+    // One flow through the core would have ten echoes in this time. A few frames are ARP and neighbour discovery.
+    return (await throughCore()) - before < 10;
+  });
+}
+
+/** Checks the longest silence of the flows since it was last taken. */
+export function checkSilence(t: Test, flows: SteadyFlows): void {
+  const { name, silenceMs } = flows.takeLongestSilence();
+  soakOk(t, silenceMs <= SILENCE_MAX_MS, `the longest silence was ${silenceMs} ms (${name})`);
 }

@@ -43,7 +43,10 @@ netnsTest('the mode local', FAST_PATH_PROGRAMS, async (t) => {
   await createNetwork(daemon, 'red', 82);
   const client = await attach(daemon, 'client', 'blue');
   const neighbour = await attach(daemon, 'neighbour', 'blue');
-  const backend = await attach(daemon, 'backend', 'blue', { service: 'web', ...echoPublishedAs(PUBLISHED_PORT) });
+  const backend = await attach(daemon, 'backend', 'blue', {
+    service: 'web',
+    ...echoPublishedAs(PUBLISHED_PORT),
+  });
   const routed = await attach(daemon, 'routed', 'red');
   await Promise.all([neighbour.place, backend.place, routed.place, outside].map(startEcho));
   const fromClient = [
@@ -101,7 +104,13 @@ netnsTest('the mode local', FAST_PATH_PROGRAMS, async (t) => {
       return frames.some(({ bytes }) => Buffer.from(bytes, 'base64').includes(ports));
     });
     sub.same(await flows.stalled(), [], 'the flows continue through the daemon');
-    const explained = await daemon.json<Explanation>('explain', 'client', routed.ips[0]!, '--port', `${ECHO_PORT}`);
+    const explained = await daemon.json<Explanation>(
+      'explain',
+      'client',
+      routed.ips[0]!,
+      '--port',
+      `${ECHO_PORT}`,
+    );
     sub.match(explained, { arrives: true });
     await untilKernelForwards();
   });

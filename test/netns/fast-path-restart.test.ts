@@ -1,5 +1,4 @@
 /** Established flows on the fast path continue while the daemon is down and across its restart, until the lease ends. */
-import type { Test } from 'tap';
 import type { Daemon } from '../../agent/demo/daemon.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
@@ -10,8 +9,10 @@ import {
   FAST_PATH_PROGRAMS,
   attach,
   cacheProgramOn,
+  checkSilence,
   createNetwork,
   echoPublishedAs,
+  untilAllCached,
   virtualIpsOf,
 } from './fast-path-hosts.ts';
 import { netnsTest } from './guard.ts';
@@ -19,27 +20,12 @@ import { SteadyFlows, flowsTo, startEcho } from './steady-flows.ts';
 import { WAIT_MS } from './tokens.ts';
 
 const [LOCAL_PORT, MESH_PORT] = [8080, 8081];
-const SILENCE_MAX_MS = 500;
 const LEASE_MS = 30_000;
 /** Neighbour entries become stale within two seconds and are probed a second later, so each is probed while the daemon is down. */
 const QUICK_NEIGHBOURS = ['ipv4', 'ipv6'].flatMap((family) => [
   `net.${family}.neigh.eth0.base_reachable_time_ms=1000`,
   `net.${family}.neigh.eth0.delay_first_probe_time=1`,
 ]);
-
-/** Waits until the daemon's host has no flow left that its packet core must forward. */
-async function untilAllCached(daemon: Daemon, flows: SteadyFlows): Promise<void> {
-  const throughCore = async (): Promise<number> => {
-    const { frames, fastPath } = await daemon.status();
-    return frames.toTap + frames.toTunnel - (fastPath?.frames ?? 0);
-  };
-  await until(`the kernel of ${daemon.host.name} forwards all flows`, WAIT_MS, async () => {
-    const before = await throughCore();
-    await flows.stalled();
-    // One flow through the core would have ten echoes in this time. A few frames are ARP and neighbour discovery.
-    return (await throughCore()) - before < 10;
-  });
-}
 
 netnsTest('traffic survives the daemon', FAST_PATH_PROGRAMS, async (t) => {
   t.setTimeout(600_000);
@@ -86,10 +72,6 @@ netnsTest('traffic survives the daemon', FAST_PATH_PROGRAMS, async (t) => {
   const settle = async (): Promise<void> => {
     for (const each of [daemon, peer]) await untilAllCached(each, flows);
   };
-  const checkSilence = (sub: Test): void => {
-    const { name, silenceMs } = flows.takeLongestSilence();
-    soakOk(sub, silenceMs <= SILENCE_MAX_MS, `the longest silence was ${silenceMs} ms (${name})`);
-  };
   await settle();
 
   for (const signal of ['SIGKILL', 'SIGTERM'] as const) {
@@ -105,7 +87,7 @@ netnsTest('traffic survives the daemon', FAST_PATH_PROGRAMS, async (t) => {
       });
       await settle();
       sub.same(await flows.stalled(), [], 'the flows continue in the new run');
-      checkSilence(sub);
+      checkSilence(sub, flows);
     });
   }
 
@@ -114,7 +96,10 @@ netnsTest('traffic survives the daemon', FAST_PATH_PROGRAMS, async (t) => {
     const quiet = await attach(daemon, 'quiet', 'blue');
     await quiet.place.exec(['sysctl', '-qw', ...QUICK_NEIGHBOURS]);
     const targets = [...flowsTo('only UDP', near.ips), ...flowsTo('only UDP, routed', routed.ips)];
-    flows.start(quiet.place, targets.filter(({ protocol }) => protocol === 'udp'));
+    flows.start(
+      quiet.place,
+      targets.filter(({ protocol }) => protocol === 'udp'),
+    );
     sub.same(await flows.stalled(), []);
     flows.takeLongestSilence();
     await daemon.stop('SIGKILL');
@@ -126,6 +111,6 @@ netnsTest('traffic survives the daemon', FAST_PATH_PROGRAMS, async (t) => {
     await flows.untilSilent(3 * LEASE_MS);
     const lastedMs = Math.round(performance.now() - killedMs);
     soakOk(sub, Math.abs(lastedMs - LEASE_MS) < 2_000, `all flows were silent after ${lastedMs} ms`);
-    checkSilence(sub);
+    checkSilence(sub, flows);
   });
 });

@@ -16,34 +16,42 @@ async function findingOf(daemon: Daemon): Promise<unknown> {
   return (await apiOf(daemon).ask(doctorApi.findings)).find(({ check }) => check === 'fast-path');
 }
 
-netnsTest('the default is local, init changes it to on, and off removes it', FAST_PATH_PROGRAMS, async (t) => {
-  const { testbed, daemons } = testbedFor(t);
-  const host = testbed.addHost();
-  const first = await startAlone(daemons, host, [], { wrapper: [...WITHOUT_VARIABLE, ...RIGHTS] });
-  const local = 'local (the default in an open cluster)';
-  t.match((await first.status()).fastPath, { mode: 'local', wanted: 'local' });
-  t.match((await first.client('status')).stdout, `\nfast path  ${local}, entries 0, frames 0\n`);
-  t.match(first.log(), `  fast path   ${local}\n`);
-  t.same(await findingOf(first), { check: 'fast-path', severity: 'info', what: `the fast path is ${local}` });
-  t.ok(await cacheProgramOn(host, 'tap0', 'egress'));
-  t.notMatch(interfacesOf(host).join(), /ovtrial|overlayd-/, 'there is no trial pair and no second port');
+netnsTest(
+  'the default is local, init changes it to on, and off removes it',
+  FAST_PATH_PROGRAMS,
+  async (t) => {
+    const { testbed, daemons } = testbedFor(t);
+    const host = testbed.addHost();
+    const first = await startAlone(daemons, host, [], { wrapper: [...WITHOUT_VARIABLE, ...RIGHTS] });
+    const local = 'local (the default in an open cluster)';
+    t.match((await first.status()).fastPath, { mode: 'local', wanted: 'local' });
+    t.match((await first.client('status')).stdout, `\nfast path  ${local}, entries 0, frames 0\n`);
+    t.match(first.log(), `  fast path   ${local}\n`);
+    t.same(await findingOf(first), {
+      check: 'fast-path',
+      severity: 'info',
+      what: `the fast path is ${local}`,
+    });
+    t.ok(await cacheProgramOn(host, 'tap0', 'egress'));
+    t.notMatch(interfacesOf(host).join(), /ovtrial|overlayd-/, 'there is no trial pair and no second port');
 
-  t.equal((await command(host, ['init'])).status, 0);
-  await until('the mode is on', WAIT_MS, async () => (await first.status()).fastPath?.mode === 'on');
-  t.match((await first.status()).fastPath, { reason: 'the default in a closed cluster' });
-  t.ok(await cacheProgramOn(host, 'overlayd-vx', 'ingress'));
+    t.equal((await command(host, ['init'])).status, 0);
+    await until('the mode is on', WAIT_MS, async () => (await first.status()).fastPath?.mode === 'on');
+    t.match((await first.status()).fastPath, { reason: 'the default in a closed cluster' });
+    t.ok(await cacheProgramOn(host, 'overlayd-vx', 'ingress'));
 
-  await first.stop('SIGKILL');
-  const second = await startAlone(daemons, host, [], { wrapper: WITHOUT_VARIABLE });
-  t.match(second.log(), '  fast path   on (the default in a closed cluster)\n');
+    await first.stop('SIGKILL');
+    const second = await startAlone(daemons, host, [], { wrapper: WITHOUT_VARIABLE });
+    t.match(second.log(), '  fast path   on (the default in a closed cluster)\n');
 
-  await second.stop();
-  t.ok(await cacheProgramOn(host, 'tap0', 'egress'), 'the filters outlive the daemon');
-  const third = await startAlone(daemons, host, ['--fast-path', 'off']);
-  t.match((await third.status()).fastPath, { mode: 'off', wanted: 'off', reason: 'as configured' });
-  t.equal(await cacheProgramOn(host, 'tap0', 'egress'), undefined);
-  t.notMatch(interfacesOf(host).join(), /overlayd-/);
-});
+    await second.stop();
+    t.ok(await cacheProgramOn(host, 'tap0', 'egress'), 'the filters outlive the daemon');
+    const third = await startAlone(daemons, host, ['--fast-path', 'off']);
+    t.match((await third.status()).fastPath, { mode: 'off', wanted: 'off', reason: 'as configured' });
+    t.equal(await cacheProgramOn(host, 'tap0', 'egress'), undefined);
+    t.notMatch(interfacesOf(host).join(), /overlayd-/);
+  },
+);
 
 netnsTest('without CAP_BPF the daemon says why, and forwards by itself', FAST_PATH_PROGRAMS, async (t) => {
   const { testbed, daemons } = testbedFor(t);

@@ -79,7 +79,11 @@ function openUdp({ address, port, sourcePort = 0 }: FlowTarget, meter: Meter): (
 function send(targets: readonly FlowTarget[]): void {
   const flows = targets.map((target) => {
     const meter = new Meter();
-    return { name: target.name, meter, sendNext: (target.protocol === 'tcp' ? openTcp : openUdp)(target, meter) };
+    return {
+      name: target.name,
+      meter,
+      sendNext: (target.protocol === 'tcp' ? openTcp : openUdp)(target, meter),
+    };
   });
   setInterval(() => {
     for (const { sendNext } of flows) sendNext();
