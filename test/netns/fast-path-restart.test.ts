@@ -79,12 +79,15 @@ netnsTest('traffic survives the daemon', FAST_PATH_PROGRAMS, async (t) => {
       const program = await cacheProgramOn(here, 'overlayd0', 'egress');
       flows.takeLongestSilence();
       await daemon.stop(signal);
+      const stoppedMs = performance.now();
       sub.same(await flows.stalled(), [], 'the flows continue while the daemon is down');
       daemon = await start(here);
       await daemon.ready(1);
       await until('the new run takes over', WAIT_MS, async () => {
         return (await cacheProgramOn(here, 'overlayd0', 'egress')) !== program;
       });
+      // On a busy machine, a restart can outlast the lease.
+      sub.comment(`the new run took over after ${Math.round(performance.now() - stoppedMs)} ms`);
       await settle();
       sub.same(await flows.stalled(), [], 'the flows continue in the new run');
       checkSilence(sub, flows);

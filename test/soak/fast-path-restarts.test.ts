@@ -92,7 +92,7 @@ netnsTest('two hosts of a closed cluster', FAST_PATH_PROGRAMS, async (t) => {
 
   await t.test('a revoked host ends its lease', async (sub) => {
     const [admin, revoked] = pair as [Daemon, Daemon];
-    sub.equal((await admin.client('revoke', revoked.host.name, '--yes')).status, 0);
+    sub.equal((await admin.client('revoke', revoked.host.name)).status, 0);
     await until('it knows', WAIT_MS, async () => (await revoked.status()).revoked);
     const knownMs = performance.now();
     await until(
