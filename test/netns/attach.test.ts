@@ -88,7 +88,7 @@ netnsTest('two hosts with encrypted networks', PROGRAMS, async (t) => {
 
   await t.test('health decides which backends get connections', async (sub) => {
     const vip = await resolve(client, GATEWAY, 'shop');
-    // Nothing listens in the spare backend, so a ping to the virtual IP would not show the choice.
+    // Nothing listens in the spare backend, so it refuses the connections that it gets.
     await reaches(vip, ipOf(ofClient));
     await b.ask(attachmentsApi.describe, { parameters: { id: ofSpare.id }, body: { health: 'healthy' } });
     await a.ask(attachmentsApi.describe, { parameters: { id: ofWeb.id }, body: { health: 'unhealthy' } });
@@ -103,7 +103,7 @@ netnsTest('two hosts with encrypted networks', PROGRAMS, async (t) => {
 
   await t.test('the commands show the namespaces', async (sub) => {
     sub.match(await overlayd(daemons[1]!, 'containers'), /web .*10\.88\.0\.9/);
-    sub.match(await overlayd(daemons[1]!, 'explain client web'), /delivered to web/);
+    sub.match(await overlayd(daemons[1]!, 'explain client web'), /h1: delivers the packet to web/);
     const page = `fetch('http://127.0.0.1:9472/state.json').then((r) => r.text()).then(console.log)`;
     sub.match((await h2.exec([process.execPath, '-e', page])).stdout, '"web"');
   });
@@ -125,7 +125,7 @@ netnsTest('two hosts with encrypted networks', PROGRAMS, async (t) => {
   });
 
   await t.test('a second network with a mesh port that the runtime holds', async (sub) => {
-    const ports = [{ ...PORT, hostPort: 8099, isHeld: true }];
+    const ports = [{ ...PORT, isHeld: true }];
     sub.match(await overlayd(daemons[0]!, `detach blue ${netns}`), 'web is detached from network "blue"');
     sub.strictSame(interfacesOf(web), []);
     await start(h1, HOLDER);

@@ -5,7 +5,7 @@
  * created that would inherit it. Workers and Node's own threads are not affected. A child process that opens descriptors and passes them back would cost
  * one process per call and gain nothing.
  */
-import { readlinkSync, statSync } from 'node:fs';
+import { fstatSync, readlinkSync, statSync } from 'node:fs';
 import { OverlaydError } from '../base/errors.ts';
 import * as libc from './libc.ts';
 import { holdsCapability, missingCapability, systemError } from './system-error.ts';
@@ -42,9 +42,10 @@ export function inNamespaceOf<T>(there: number, path: string, use: () => T): T {
   }
 }
 
-/** Whether the descriptor refers to this thread's current namespace. */
+/** Whether the descriptor refers to this thread's current namespace, even if it was opened through a bind mount. */
 export function isOwnNamespace(namespace: number): boolean {
-  return readlinkSync(`/proc/thread-self/fd/${namespace}`) === readlinkSync(OWN);
+  const [given, own] = [fstatSync(namespace), statSync(OWN)];
+  return given.ino === own.ino && given.dev === own.dev;
 }
 
 /**
