@@ -128,9 +128,10 @@ netnsTest('two hosts with encrypted networks', PROGRAMS, async (t) => {
     const ports = [{ ...PORT, isHeld: true }];
     sub.match(await overlayd(daemons[0]!, `detach blue ${netns}`), 'web is detached from network "blue"');
     sub.strictSame(interfacesOf(web), []);
-    await start(h1, HOLDER);
     const blue = await a.attach(web);
     await a.attach(web, { network: 'green', interface: 'eth1', ports });
+    // Podman 4 binds the port after the attach, and Podman 5 before.
+    await start(h1, HOLDER);
     sub.match(
       web.ip('route'),
       /default via 10\.88\.0\.1 .*metric 200[^]*default via 10\.89\.0\.1 .*metric 201/,

@@ -115,7 +115,7 @@ export interface PublishedPort {
   readonly hostPort: number;
   /** The port in the container. */
   readonly port: number;
-  /** The runtime may have bound the host port itself to reserve it, as Podman does. */
+  /** The runtime binds the host port itself to reserve it, as Podman does. */
   readonly isHeld?: boolean | undefined;
 }
 

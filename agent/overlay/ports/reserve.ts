@@ -2,7 +2,7 @@
  * Reserves a host port for a container by binding a proxy listener on each host address. Errors use the wording of
  * Docker's own ("Bind for … failed"), which users already know.
  *
- * Podman binds a host port itself and never accepts on it. DNAT takes external clients away from that socket, and a rule
+ * Podman binds a host port itself, before or after the attach, and never accepts on it. DNAT takes external clients away from that socket, and a rule
  * redirects loopback clients to a proxy listener on another port (rules.ts).
  */
 import { randomInt } from 'node:crypto';
@@ -87,7 +87,7 @@ export async function tryReserve(
     return listener.port;
   };
   const redirect = async (ip: string): Promise<void> => {
-    if (!['unspecified', 'loopback'].includes(ipKind(ip))) return;
+    if (protocol === 'sctp' || !['unspecified', 'loopback'].includes(ipKind(ip))) return;
     const loopback = LOOPBACK[ipFamily(ip)];
     redirectedTo.push({ ip: loopback, port: await listen({ ip: loopback, port: 0 }, port || hostPort) });
   };
@@ -96,12 +96,10 @@ export async function tryReserve(
   };
   for (const ip of hostIp === undefined ? Object.values(ALL_ADDRESSES) : [hostIp]) {
     try {
-      hostPort = await listen({ ip, port: hostPort }).catch(async (error: NodeJS.ErrnoException) => {
-        // Without CAP_NET_BIND_SERVICE, the kernel reports the missing permission instead of the runtime's socket.
-        if (!isHeld || !['EADDRINUSE', 'EACCES'].includes(error.code ?? '')) throw error;
-        await redirect(ip);
-        return hostPort;
-      });
+      if (!isHeld) hostPort = await listen({ ip, port: hostPort });
+      // Older versions of Podman bind only IPv4 for a port without an address, which leaves IPv6 clients to the proxy.
+      else if (hostIp === undefined && ip === '::') await listen({ ip, port: hostPort }).catch(() => redirect(ip));
+      else await redirect(ip);
     } catch (error) {
       const { code = '' } = error as NodeJS.ErrnoException;
       // The host has no IPv6.

@@ -16,7 +16,7 @@ const portSchema = z.strictObject({
   hostIp: z.string().optional().describe('Absent for all addresses of the host'),
   hostPort: z.int().min(0).max(65_535).describe('0 for any free port'),
   port: portNumberSchema.describe('The port in the container'),
-  isHeld: z.boolean().optional().describe('The runtime has bound the host port itself, as Podman does'),
+  isHeld: z.boolean().optional().describe('The runtime binds the host port itself, as Podman does'),
 });
 export type AttachmentPort = z.infer<typeof portSchema>;
 

@@ -3,7 +3,10 @@
  * leftovers of a crash or a reboot. It also reconnects the interfaces that could not be opened at the start.
  *
  * The interface is the evidence that a container exists, because a path such as /proc/PID/ns/net can be reused.
+ * A TAP that was reopened inside its namespace is the exception: its descriptor keeps the namespace alive, so the interface
+ * never vanishes. Such an attachment ends when its path no longer leads to the interface.
  */
+import { lstatSync } from 'node:fs';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { findingOf, limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
@@ -35,6 +38,8 @@ export class Sweeper {
   readonly #options: SweeperOptions;
   /** The endpoints of the earlier run whose interfaces have not been open in this run. */
   readonly #unopened: Set<string>;
+  /** For each TAP of the earlier run, the `fileIdentity` of its path when that last led to the interface. */
+  readonly #verified = new Map<string, string>();
   /** The last failure to reopen or remove each attachment. */
   readonly #failures = new Map<string, { readonly error: unknown; readonly atMs: number }>();
 
@@ -45,7 +50,8 @@ export class Sweeper {
 
   /** Handles every attachment that is not intact and not being changed. Never rejects. */
   async sweep(): Promise<void> {
-    const { queue } = this.#options;
+    const { endpoints, queue } = this.#options;
+    for (const id of this.#verified.keys()) if (endpoints.get(id) === undefined) this.#verified.delete(id);
     for (const id of [...this.#unopened, ...this.#failures.keys()]) {
       if (!this.#isSettled(id)) continue;
       this.#unopened.delete(id);
@@ -60,7 +66,7 @@ export class Sweeper {
   findings(): Finding[] {
     const findings = [...this.#failures].flatMap(([id, { error }]): Finding[] => {
       const record = this.#options.runtime.records.get(id);
-      if (record === undefined || this.#isSettled(id)) return [];
+      if (record === undefined || this.#options.endpoints.isOpen(id)) return [];
       const finding = findingOf('interface', error);
       const what = `container "${record.name}" is disconnected from network "${record.network}": ${finding.what}`;
       return [{ cure: 'Restart the container.', ...finding, what }];
@@ -77,7 +83,10 @@ export class Sweeper {
   /** Whether the attachment is complete and connected, or has been removed completely. */
   #isSettled(id: string): boolean {
     const { runtime, endpoints } = this.#options;
-    return runtime.records.get(id) === undefined ? endpoints.get(id) === undefined : endpoints.isOpen(id);
+    const [record, endpoint] = [runtime.records.get(id), endpoints.get(id)];
+    if (record === undefined || endpoint === undefined) return (record ?? endpoint) === undefined;
+    if (!endpoints.isOpen(id)) return false;
+    return !mayKeepNamespaceAlive(endpoint) || this.#verified.get(id) === fileIdentity(record.netns);
   }
 
   async #handle(id: string): Promise<void> {
@@ -85,7 +94,7 @@ export class Sweeper {
     const [record, endpoint] = [runtime.records.get(id), endpoints.get(id)];
     const fields = record === undefined ? {} : { container: record.name, network: record.network };
     try {
-      if (record !== undefined && endpoint !== undefined && (await this.#awaitsReopening(record, endpoint))) {
+      if (record !== undefined && endpoint !== undefined && (await this.#isInNamespace(record, endpoint))) {
         await endpoints.reopen(id);
       } else {
         await attacher.remove(id);
@@ -101,15 +110,33 @@ export class Sweeper {
     }
   }
 
-  /** Whether the interface of an earlier run is still in its namespace. Rejects if that cannot be determined. */
-  async #awaitsReopening({ id, netns }: AttachmentRecord, endpoint: Endpoint): Promise<boolean> {
-    const { runtime, networks } = this.#options;
-    if (!this.#unopened.has(id) || networks.isGone(endpoint.network)) return false;
+  /** Whether the interface of an earlier run is still at its path. Rejects if that cannot be determined. */
+  async #isInNamespace({ id, netns }: AttachmentRecord, endpoint: Endpoint): Promise<boolean> {
+    const { runtime, endpoints, networks } = this.#options;
+    const isDeleted = !endpoints.isOpen(id) && !this.#unopened.has(id);
+    if (isDeleted || networks.isGone(endpoint.network)) return false;
+    const identity = fileIdentity(netns);
     try {
-      return (await runtime.namespaces.with(netns, (each) => findInterface(each, endpoint))) !== undefined;
+      const link = await runtime.namespaces.with(netns, (each) => findInterface(each, endpoint));
+      if (link !== undefined) this.#verified.set(id, identity);
+      return link !== undefined;
     } catch (error) {
       if (isUnusable(error)) return false;
       throw error;
     }
+  }
+}
+
+function mayKeepNamespaceAlive({ isRestored, hasVeth }: Endpoint): boolean {
+  return isRestored === true && hasVeth !== true;
+}
+
+/** Changes when the path is deleted, unmounted or replaced. Reading it needs no right to enter the namespace. */
+function fileIdentity(path: string): string {
+  try {
+    const { dev, ino, ctimeMs } = lstatSync(path);
+    return `${dev} ${ino} ${ctimeMs}`;
+  } catch {
+    return '';
   }
 }
