@@ -125,8 +125,11 @@ async function checkIsolation(t: Test, { host }: Scene, one: Started, two: Start
     host.ip('link', 'set', name, 'group', 'default');
     host.ip('addr', 'add', `fe80::${i + 1}/64`, 'dev', name, 'nodad');
   }
-  const seen = await capture(one.place, 'eth0', 'src host fe80::1 or src host fe80::2 or icmp');
-  const seenByOther = await capture(two.place, 'eth0', 'src host fe80::1 or src host fe80::2 or icmp');
+  const filter = 'src host fe80::1 or src host fe80::2 or icmp';
+  const captures = {
+    'the container': await capture(one.place, 'eth0', filter),
+    'the packet core': await capture(host, tap, filter),
+  };
   one.place.ip('neigh', 'replace', 'fe80::1', 'lladdr', HOST_END_MAC, 'dev', 'eth0');
   const attempts = await Promise.all([
     pings(one.place, 'fe80::1%eth0'),
@@ -138,9 +141,9 @@ async function checkIsolation(t: Test, { host }: Scene, one: Started, two: Start
   await pings(two.place, 'ff02::1%eth0');
   t.notOk(attempts.includes(true), 'neither the host nor the container gets a reply from the other');
   await reaches(t, one.place, two.ip, 'the containers still reach each other');
-  for (const tcpdump of [seen, seenByOther]) {
+  for (const [receiver, tcpdump] of Object.entries(captures)) {
     await until('tcpdump has shown the ping', ANSWER_MS, () => tcpdump.log().includes('ICMP echo reply'));
-    t.notMatch(tcpdump.log(), /fe80::[12] >/, 'no frame of the host has arrived in a container');
+    t.notMatch(tcpdump.log(), /fe80::[12] >/, `no frame of the host has reached ${receiver}`);
     await tcpdump.stop();
   }
   for (const name of [hostEnd, tap]) {
