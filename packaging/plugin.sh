@@ -75,11 +75,14 @@ post_with_node() {
   ' "$socket" "/v1/$protocol" $response_max_seconds
 }
 
-# Without the socket's directory, the daemon has not run since the last boot, and has no attachment to remove.
-save_for_daemon() { # FIELD...
+# If the call is a removal, this saves it for the daemon and exits with success. Without the socket's directory, the daemon has not run
+# since the last boot, and has no attachment to remove.
+postpone_removal() { # FIELD...
+  case $verb in DEL | teardown) ;; *) return ;; esac
   umask 077
   mkdir "$socket.missed" 2>/dev/null
   file=$(mktemp "$socket.missed/XXXXXX" 2>/dev/null) && request "$@" >"$file" && mv "$file" "$file.$protocol"
+  exit 0
 }
 
 if [ "$protocol $verb" = 'cni VERSION' ]; then
@@ -103,13 +106,8 @@ attempts=$restart_max_seconds
 while :; do
   response=$(request "$@" | $post) && break
   [ $? -ne 28 ] || attempts=0
-  case $verb in
-    DEL | teardown)
-      save_for_daemon "$@"
-      exit 0
-      ;;
-    STATUS) attempts=0 ;;
-  esac
+  postpone_removal "$@"
+  [ "$verb" != STATUS ] || attempts=0
   [ $attempts -gt 0 ] || fail 11 "overlayd does not respond on $socket. \"systemctl status overlayd\" shows why"
   attempts=$((attempts - 1))
   sleep 1
@@ -123,5 +121,9 @@ case $response in
     printf '%s\n' "${output%\}}"
     exit 1
     ;;
-  *) fail 999 "overlayd did not accept the call of its plugin: $response" ;;
+  *)
+    # The daemon is stopping, or the call is too large.
+    postpone_removal "$@"
+    fail 999 "overlayd did not accept the call of its plugin: $response"
+    ;;
 esac

@@ -128,6 +128,16 @@ rootTest('Podman 5 and Docker share networks', problem, async (t) => {
     await docker.untilPrints(backends, both);
   });
 
+  await t.test('pods and renamed containers have their names', async () => {
+    const pod = `--name pair --network blue --infra-image my-server --cgroup-parent /${podman.cgroup}`;
+    await podman.sh(`podman pod create ${pod} && podman pod start pair`);
+    await until("the pod's container is inspected", 10_000, async () => (await attachmentOf('pair', 'blue'))?.health === 'running');
+    await docker.untilPrints(`docker exec app ${fetchPage('pair')}`, 'pair');
+    await podman.sh('podman pod rm -f pair && podman rename api-1 api-2');
+    await docker.untilPrints(`docker exec app ${fetchPage('api-2')}`, api);
+    await podman.sh('podman rename api-2 api-1');
+  });
+
   await t.test('a restart of overlayd', async (sub) => {
     const address = (await attachmentOf('echo', 'blue'))?.addresses[0]?.cidr.split('/')[0];
     await docker.sh('mkfifo input');

@@ -60,7 +60,7 @@ const RUNTIMES = [
     what: 'Podman 4',
     files: /^test\/soak\/podman4\./,
     script: 'unpack-packages.sh',
-    args: ['podman'],
+    args: ['podman', 'conmon'],
   },
   { name: 'nomad', what: 'Nomad', files: /^test\/soak\/nomad\./, script: 'nomad.sh', args: [] },
 ];

@@ -58,7 +58,7 @@ rootTest('Nomad', testbedProblem()?.message ?? engineProblem() ?? runtimeProblem
   const documented = new DocumentedCommands('docs/cni.md', 'Nomad');
   for (const part of ['networks create', 'mkdir', 'cni-config']) await host.sh(documented.take(part));
   await host.sh(
-    `docker import -c 'CMD ["/bin/sleep","86400"]' -c 'STOPSIGNAL SIGKILL' images/image.tar ${IMAGE}`,
+    `docker import -c 'CMD ["/bin/sleep","86400"]' images/image.tar ${IMAGE}`,
   );
 
   host.writeFile('/etc/nomad.hcl', agentConfig(host));

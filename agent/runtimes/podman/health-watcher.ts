@@ -14,7 +14,7 @@ import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import { checkSocketPath } from '../../platform/io/unix-socket.ts';
 import type { Attachments } from '../attachments/interface.ts';
-import type { Attachment, Description } from '../attachments/schemas.ts';
+import type { Attachment } from '../attachments/schemas.ts';
 import { DockerApi } from '../docker/client/api.ts';
 import { EventStream } from '../docker/client/events.ts';
 import type { DockerEvent } from '../docker/client/schemas.ts';
@@ -23,7 +23,7 @@ import { roleOf } from '../docker/watcher/service-role.ts';
 /** The runtime of attachments that Podman has made, through netavark or through CNI. */
 export const PODMAN = 'podman';
 
-const RELEVANT_ACTIONS = /^(start|restart|restore|pause|unpause|rename|health_status)/;
+const HEALTH_ACTIONS = /^(start|restart|restore|pause|unpause|health_status)/;
 const RETRY_MS = 2_000;
 
 export interface HealthWatcherOptions {
@@ -90,6 +90,10 @@ export class HealthWatcher implements Feature {
     return this.#attachments.list().filter(({ runtime }) => runtime === PODMAN);
   }
 
+  #watchedOf(container: string): Attachment[] {
+    return this.#watched().filter((attachment) => attachment.container === container);
+  }
+
   async #openOrCloseStream(): Promise<void> {
     if (this.#api === undefined) return;
     if (this.#watched().length === 0) {
@@ -115,8 +119,16 @@ export class HealthWatcher implements Feature {
   #handleEvent({ Type, Action, Actor }: DockerEvent): void {
     if (Type !== 'container') return;
     this.#streamTask.schedule();
-    if (!RELEVANT_ACTIONS.test(Action)) return;
-    this.#markOutdated(this.#watched().filter(({ container }) => container === Actor.ID));
+    const attachments = this.#watchedOf(Actor.ID);
+    if (HEALTH_ACTIONS.test(Action)) this.#markOutdated(attachments);
+    // An inspection cannot tell the name, because the attachment of a pod's infra container has the name of the pod.
+    const { name } = Actor.Attributes;
+    if (Action !== 'rename' || name === undefined) return;
+    for (const { id } of attachments) {
+      this.#attachments
+        .describe(id, { name })
+        .catch((err: unknown) => this.#log.warn({ err, container: name }, 'cannot rename a container'));
+    }
   }
 
   #markOutdated(attachments: readonly Attachment[]): void {
@@ -137,16 +149,13 @@ export class HealthWatcher implements Feature {
   async #update(container: string): Promise<void> {
     let delayMs = 0;
     try {
-      const description = await this.#inspect(container);
-      const { health, name } = description;
-      for (const attachment of this.#isClosed ? [] : this.#watched()) {
-        const isChanged = attachment.health !== health || attachment.name !== (name ?? attachment.name);
-        if (attachment.container === container && isChanged)
-          await this.#attachments.describe(attachment.id, description);
-      }
+      const health = await this.#inspect(container);
+      if (this.#isClosed) return;
+      for (const attachment of this.#watchedOf(container))
+        if (attachment.health !== health) await this.#attachments.describe(attachment.id, { health });
     } catch (err) {
       this.#log.debug({ err, container }, "cannot update the health of Podman's container");
-      if (this.#watched().some((each) => each.container === container)) this.#outdated.add(container);
+      if (this.#watchedOf(container).length > 0) this.#outdated.add(container);
       delayMs = RETRY_MS;
     }
     this.#inspecting.delete(container);
@@ -154,16 +163,16 @@ export class HealthWatcher implements Feature {
   }
 
   /** Rejects if the request is worth repeating, because Podman is connected but busy. */
-  async #inspect(container: string): Promise<Description> {
-    if (this.#api === undefined) return { health: 'running' };
+  async #inspect(container: string): Promise<Health> {
+    if (this.#api === undefined) return 'running';
     try {
-      const { Name, State } = await this.#api.container(container);
+      const { State } = await this.#api.container(container);
       const state = { health: State.Health?.Status ?? '', isPaused: State.Paused, isEnding: false };
-      return { health: roleOf({}, state).health, ...(Name !== '' && { name: Name.replace(/^\//, '') }) };
+      return roleOf({}, state).health;
     } catch (error) {
       // The API does not know containers of a Podman with another storage directory.
       const isUnknown = error instanceof OverlaydError && error.details['status'] === 404;
-      if (isUnknown || !this.#isConnected) return { health: 'running' };
+      if (isUnknown || !this.#isConnected) return 'running';
       throw error;
     }
   }

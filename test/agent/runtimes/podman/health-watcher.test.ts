@@ -31,9 +31,9 @@ function scene(t: Test) {
       list.push({ id, container: id, name: id, runtime, health: watcher.initialHealth() } as Attachment);
       watcher.attachmentsChanged();
     },
-    setState: (id: string, State: object, name = id): void => {
+    setState: (id: string, State: object): void => {
       podman.others.set(`/containers/${id}/json`, {
-        Name: `/${name}`,
+        Name: `/${id}-infra`,
         State,
         NetworkSettings: { Networks: {} },
       });
@@ -60,7 +60,8 @@ void tap.test('health, pauses and names follow the events', async (t) => {
 
   setState('checked', { Health: { Status: 'healthy' } });
   podman.emit('container', 'health_status', 'checked');
-  setState('plain', { Paused: true }, 'renamed');
+  setState('plain', { Paused: true });
+  podman.emit('container', 'rename', 'plain', { name: 'renamed' });
   podman.emit('container', 'pause', 'plain');
   await becomes('renamed paused, checked healthy, unknown running, other starting');
 
