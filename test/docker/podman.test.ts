@@ -79,7 +79,8 @@ rootTest('Podman 5 and Docker share networks', problem, async (t) => {
     await podman.untilPrints(`busybox ${fetchPage('127.0.0.1:8080')}`, web);
     sub.equal(await podman.sh(`podman exec web ${fetchPage('www')}`), web);
 
-    await podman.sh('podman run -d --network blue --name echo -p 9000-9001:80-81 -p 9001:81/udp my-server');
+    await podman.sh('podman run -d --network blue --name echo --dns 192.0.2.53 -p 9000-9001:80-81 -p 9001:81/udp my-server');
+    sub.notMatch(await podman.sh('podman exec echo busybox cat /etc/resolv.conf'), '192.0.2.53', 'as documented, --dns is ignored');
     const server = podman.spawn(
       `${await beside('echo')} '${process.execPath}' '${CLIENT_ADDRESS_SERVER}' 81`,
     );
