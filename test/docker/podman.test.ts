@@ -79,8 +79,14 @@ rootTest('Podman 5 and Docker share networks', problem, async (t) => {
     await podman.untilPrints(`busybox ${fetchPage('127.0.0.1:8080')}`, web);
     sub.equal(await podman.sh(`podman exec web ${fetchPage('www')}`), web);
 
-    await podman.sh('podman run -d --network blue --name echo --dns 192.0.2.53 -p 9000-9001:80-81 -p 9001:81/udp my-server');
-    sub.notMatch(await podman.sh('podman exec echo busybox cat /etc/resolv.conf'), '192.0.2.53', 'as documented, --dns is ignored');
+    await podman.sh(
+      'podman run -d --network blue --name echo --dns 192.0.2.53 -p 9000-9001:80-81 -p 9001:81/udp my-server',
+    );
+    sub.notMatch(
+      await podman.sh('podman exec echo busybox cat /etc/resolv.conf'),
+      '192.0.2.53',
+      'as documented, --dns is ignored',
+    );
     const server = podman.spawn(
       `${await beside('echo')} '${process.execPath}' '${CLIENT_ADDRESS_SERVER}' 81`,
     );
@@ -132,7 +138,11 @@ rootTest('Podman 5 and Docker share networks', problem, async (t) => {
   await t.test('pods and renamed containers have their names', async () => {
     const pod = `--name pair --network blue --infra-image my-server --cgroup-parent /${podman.cgroup}`;
     await podman.sh(`podman pod create ${pod} && podman pod start pair`);
-    await until("the pod's container is inspected", 10_000, async () => (await attachmentOf('pair', 'blue'))?.health === 'running');
+    await until(
+      "the pod's container is inspected",
+      10_000,
+      async () => (await attachmentOf('pair', 'blue'))?.health === 'running',
+    );
     await docker.untilPrints(`docker exec app ${fetchPage('pair')}`, 'pair');
     await podman.sh('podman pod rm -f pair && podman rename api-1 api-2');
     await docker.untilPrints(`docker exec app ${fetchPage('api-2')}`, api);

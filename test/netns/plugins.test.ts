@@ -180,7 +180,11 @@ netnsTest('the plugins', ['curl', 'iptables'], async (t) => {
       output: { code: 100 },
     });
     const tooLarge = withEnv(second('DEL'), { CNI_ARGS: `PADDING=${'x'.repeat(70_000)}` });
-    sub.strictSame(await call(tooLarge), SILENT_SUCCESS, 'a DEL that the API refuses is saved for the daemon');
+    sub.strictSame(
+      await call(tooLarge),
+      SILENT_SUCCESS,
+      'a DEL that the API refuses is saved for the daemon',
+    );
     await call(cniCall('GC', '', '', { 'cni.dev/valid-attachments': null }));
     sub.strictSame(await containers(), []);
   });

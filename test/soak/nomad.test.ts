@@ -57,9 +57,7 @@ rootTest('Nomad', testbedProblem()?.message ?? engineProblem() ?? runtimeProblem
   const host = await RuntimeHost.start(testbed.addHost(), daemons, true);
   const documented = new DocumentedCommands('docs/cni.md', 'Nomad');
   for (const part of ['networks create', 'mkdir', 'cni-config']) await host.sh(documented.take(part));
-  await host.sh(
-    `docker import -c 'CMD ["/bin/sleep","86400"]' images/image.tar ${IMAGE}`,
-  );
+  await host.sh(`docker import -c 'CMD ["/bin/sleep","86400"]' images/image.tar ${IMAGE}`);
 
   host.writeFile('/etc/nomad.hcl', agentConfig(host));
   host.writeFile(join(host.host.scratch, 'shop.nomad.hcl'), documented.code('hcl'));
