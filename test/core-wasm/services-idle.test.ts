@@ -1,6 +1,6 @@
 /** TCP through services: connections that were idle for too long, stray resets, and backends that check their own service. */
 import t from 'tap';
-import { read32 } from '../model/bytes.ts';
+import { concat, read32 } from '../model/bytes.ts';
 import {
   CLIENT,
   HOST_VIP,
@@ -126,6 +126,31 @@ for (const version of [4, 6] as const) {
       sub.same(receiver(tcp, port), [1, PORT], 'a healthy backend comes first');
   });
 }
+
+void t.test(
+  'the end of an expired IPv6 connection leaves the reverse NAT of an IPv4 connection',
+  async (sub) => {
+    const h = connected(6);
+    jump(h, EXPIRED_MS);
+    putService(h, { service: 1, address: VIP[4] });
+    putMember(h, 0, NEIGHBOUR[4], { service: 1, port: PORT });
+    pass(h, 0, asks(4));
+    pass(h, 1, fromBackend(4, { flags: SYN | ACK }));
+    pass(h, 1, fromBackend(6, { flags: SYN }));
+    sub.equal(endsOf(pass(h, 1, fromBackend(4))).source, VIP[4]);
+  },
+);
+
+void t.test('reverse NAT writes nothing behind a truncated TCP header', async (sub) => {
+  const h = connected(4);
+  const slot = h.constant('TAP_SLOT_BASE');
+  const [header, { frame, l4 }] = [vnet(), tcp(fromBackend(4))];
+  h.core.bytes.set(concat(header, frame), slot);
+  h.core.exports.fromTap(1, slot, header.length + l4 + 8);
+  sub.equal(endsOf(only(sub, h).frame).source, VIP[4]);
+  const behind = slot + header.length + l4 + 8;
+  sub.same(h.core.bytes.slice(behind, behind + 12), frame.slice(l4 + 8));
+});
 
 void t.test('an expired connection is remembered while the client opens others', async (sub) => {
   const h = connected(4);

@@ -122,7 +122,8 @@ function endsStaleFlow(packet: Packet, row: usize): bool {
   if (!packet.transport || !(tcpFlagsOf(packet) & TCP_SYN)) return false;
   if (!flowIsClosed(row) && !(flowIsIdle(row) && flowIsExpired(row))) return false;
   flowForget(row);
-  cachedRow = 0;
+  // The cache may contain another flow, because IPv6 lookups are not cached.
+  if (cachedRow == row) cachedRow = 0;
   return true;
 }
 

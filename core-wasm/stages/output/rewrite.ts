@@ -117,6 +117,8 @@ function replacePorts(packet: Packet, tuple: Tuple, addressDifference: u32): voi
   const before = headerSum(transport, 4);
   store<u32>(transport, tuple.ports);
   const at = transport + (isTcp ? TCP_SUM : UDP_SUM);
+  // A truncated TCP header has no checksum, and the next datagram may start there.
+  if (at + 2 > packet.frame + packet.length) return;
   const checksum: u32 = load<u16>(at);
   if (packet.csumStart) {
     // An unfinished checksum field contains only the pseudo-header sum, which does not cover the ports.
