@@ -34,8 +34,8 @@ import { FRAME, key } from './variables.ts';
  */
 export type Hook = 'veth' | 'tap' | 'vxlan';
 
-/** The punt header is the start of the cache key: the sender's address and the VNI (core-wasm/pipeline/from-punt.ts). */
-const PUNT_HEADER_SIZE = 32;
+/** The punt header starts like the cache key, with the sender's address and the VNI. The rest is zero (core-wasm/pipeline/from-punt.ts). */
+const PUNT_HEADER = { size: 32, usedSize: KEY_VNI + 4 } as const;
 
 /** Tests pass an assembler that adds instructions to observe the program. */
 export function cacheProgram(hook: Hook, options: ProgramOptions, asm = new Assembler()): Uint8Array {
@@ -81,8 +81,8 @@ function punt(program: Program): void {
   // The TAP would insert a VLAN tag into the punt header. Hosts send tagged frames only to the data port.
   asm.load(4, 'r1', [FRAME, SKB.hasVlanTag]);
   asm.jumpIf(['r1', '!=', 0], failure);
-  callOrDrop(program, 'skb_change_head', FRAME, PUNT_HEADER_SIZE, 0);
-  writeFrame(program, 0, key(), PUNT_HEADER_SIZE);
+  callOrDrop(program, 'skb_change_head', FRAME, PUNT_HEADER.size, 0);
+  writeFrame(program, 0, key(), PUNT_HEADER.usedSize);
   loadFromMap(program, 4, 'r1', maps.tunnel, TUNNEL.puntIfindex);
   asm.call('redirect', 'r1', 0);
   asm.exit();
