@@ -14,4 +14,13 @@ export class Dice {
     z ^= z + Math.imul(z ^ (z >>> 7), z | 61);
     return ((z ^ (z >>> 14)) >>> 0) % sides;
   }
+
+  oneIn(times: number): boolean {
+    return this.roll(times) === 0;
+  }
+
+  /** One element of a list that is not empty. */
+  pick<T>(choices: readonly T[]): T {
+    return choices[this.roll(choices.length)] as T;
+  }
 }

@@ -112,7 +112,7 @@ export function router(spec: RouterSpec = {}): Harness {
 }
 
 /** The router asks who has an address, beside what it does with a packet. */
-const isQuestion = ({ frame }: Written): boolean =>
+export const isQuestion = ({ frame }: Written): boolean =>
   macsOf(frame)[1] === ROUTER && ((frame[0] ?? 0) & 1) === 1 && (frame[21] === 1 || frame[54] === 135);
 
 export const questions = (h: Harness): Written[] => h.outs().filter(isQuestion);

@@ -25,6 +25,7 @@ const ALL_PACKAGES: Packages = {
   ...QUICK_PACKAGES,
   busybox: 'busybox-static',
   capsh: 'libcap2-bin',
+  cc: 'gcc',
   chromium: 'chromium',
   conntrack: 'conntrack',
   curl: 'curl',
@@ -48,11 +49,12 @@ const ALL_PACKAGES: Packages = {
   tshark: 'tshark',
   ufw: 'ufw',
   zsh: 'zsh',
+  '/usr/include/stdio.h': 'libc6-dev',
   '/lib/systemd/systemd': 'systemd',
   '/usr/share/gocode/src/github.com/hashicorp/memberlist': 'golang-github-hashicorp-memberlist-dev',
 };
 
-/** The container runtimes besides Docker. Each is fetched only for the test files that run it. */
+/** The container runtimes besides Docker, and a virtual machine. Each is fetched only for the test files that run it. */
 const RUNTIMES = [
   { name: 'podman5', what: 'Podman 5', files: /^test\/docker\/podman\./, script: 'podman5.sh', args: [] },
   {
@@ -63,6 +65,13 @@ const RUNTIMES = [
     args: ['podman', 'conmon'],
   },
   { name: 'nomad', what: 'Nomad', files: /^test\/soak\/nomad\./, script: 'nomad.sh', args: [] },
+  {
+    name: 'old-kernel',
+    what: "Debian's kernel and QEMU",
+    files: /^test\/soak\/fast-path-old-kernel\./,
+    script: 'unpack-packages.sh',
+    args: ['linux-image-cloud-amd64', 'qemu-system-x86', 'qemu-system-data', 'seabios'],
+  },
 ];
 
 export interface Toolchain {

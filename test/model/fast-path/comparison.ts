@@ -1,0 +1,133 @@
+/**
+ * Sends random traffic through the cache programs and a core, and compares every frame that a program forwards with the core's own output.
+ *
+ * There are two ways to compare:
+ *
+ *   one core     The core that writes the cache also gets the frames that a program has forwarded. This finds an entry that is wrong or stale.
+ *   two cores    That core gets only the misses, as in the daemon, and a core without a cache gets all frames. This also finds a frame that the
+ *                first core needed to see, because the two cores then treat a later frame differently. No time passes here: the first core
+ *                learns of the kernel's frames a little later, so the two would disagree about a timeout that is just ending.
+ */
+import { RST, SYN } from '../balanced.ts';
+import { Dice } from '../dice.ts';
+import { FIN, readVnet } from '../frame.ts';
+import { CorePath, segmentsOf } from './core-path.ts';
+import type { Departure } from './core-path.ts';
+import { KernelPath } from './kernel-path.ts';
+import type { Variant, Verdict } from './kernel-path.ts';
+import { Topology } from './topology.ts';
+import type { Change } from './topology.ts';
+import { Traffic, replyTo } from './traffic.ts';
+import type { Arrival, Flow } from './traffic.ts';
+
+export interface ComparisonOptions extends Variant {
+  readonly seed: number;
+  readonly cores: 1 | 2;
+}
+
+type Sent = Pick<Departure, 'destination' | 'frame'>;
+
+const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
+const textOf = (sent: readonly Sent[]): string =>
+  sent.map(({ destination, frame }) => `${destination}: ${hex(frame)}`).join(', ') || 'nothing';
+
+export class Comparison {
+  readonly kernel: KernelPath;
+  readonly cachingCore: CorePath;
+  readonly traffic: Traffic;
+  /** How often a program forwarded a frame, by kind of flow and by kind of frame. */
+  readonly hits = new Map<string, number>();
+  readonly #referenceCore: CorePath;
+  readonly #topology: Topology;
+  readonly #dice: Dice;
+
+  constructor(options: ComparisonOptions) {
+    this.kernel = new KernelPath(options);
+    this.cachingCore = new CorePath(options.underlay, this.kernel.maps);
+    this.#referenceCore = options.cores === 1 ? this.cachingCore : new CorePath(options.underlay);
+    this.#topology = new Topology(options.underlay);
+    this.#dice = new Dice(options.seed);
+    this.traffic = new Traffic(this.#dice);
+  }
+
+  /** Returns a description of the first difference, or undefined. */
+  run(frames: number): string | undefined {
+    for (let i = 0; i < frames; i++) {
+      const change = this.#nextChange();
+      if (change !== undefined)
+        for (const core of new Set([this.cachingCore, this.#referenceCore])) change(core.harness);
+      const { flow, arrival } = this.traffic.next();
+      const difference = this.#compare(flow, arrival);
+      if (difference !== undefined)
+        return `frame ${i} (${flow.kind}) from ${JSON.stringify(arrival.place)}: ${hex(arrival.frame)}\n${difference}`;
+    }
+    return undefined;
+  }
+
+  #nextChange(): Change | undefined {
+    const dice = this.#dice;
+    if (dice.oneIn(250)) return this.#topology.randomChange(dice);
+    if (dice.oneIn(300)) return this.#topology.restore;
+    if (this.cachingCore !== this.#referenceCore || !dice.oneIn(400)) return undefined;
+    // The long pauses let closed connections, UDP flows and learnt MACs expire.
+    const milliseconds = dice.oneIn(20) ? dice.pick([70_000, 400_000]) : dice.pick([10, 300, 1500, 5000]);
+    return (h) => {
+      h.pass(milliseconds);
+      h.events();
+    };
+  }
+
+  #compare(flow: Flow, arrival: Arrival): string | undefined {
+    const verdict = this.kernel.handle(arrival);
+    const expected = this.#referenceCore.handle(arrival);
+    noteReply(flow, arrival, expected);
+    if (verdict.kind !== 'forwarded') return this.#compareMiss(flow, arrival, verdict, expected);
+    this.#countHit(flow, arrival, verdict.destination);
+    const sent = segmentsOf(arrival.vnet, verdict.frame).map((frame) => ({
+      destination: verdict.destination,
+      frame,
+    }));
+    return differenceOf('the program', sent, expected);
+  }
+
+  #compareMiss(
+    flow: Flow,
+    arrival: Arrival,
+    { kind, frame }: Verdict,
+    expected: readonly Sent[],
+  ): string | undefined {
+    const isUnchanged = kind === 'not run' || Buffer.compare(frame, this.cachingCore.bytesOf(arrival)) === 0;
+    if (kind === 'dropped' || !isUnchanged)
+      return `the program missed, and the frame was ${kind} as ${hex(frame)}`;
+    if (this.cachingCore === this.#referenceCore) return undefined;
+    const sent = this.cachingCore.handle(arrival);
+    // Whether a frame with less than eight bytes of transport header gets reverse NAT depends on the frame that the core saw before it.
+    const isTruncated = arrival.frame.length < transportOffsetOf(flow) + 8;
+    return isTruncated ? undefined : differenceOf('the core with the cache', sent, expected);
+  }
+
+  #countHit(flow: Flow, arrival: Arrival, destination: string): void {
+    const { kind, isTcp } = flow;
+    const hook = this.kernel.inputOf(arrival)?.hook;
+    const flags = isTcp && kind !== 'damaged' ? (arrival.frame[transportOffsetOf(flow) + 13] ?? 0) : 0;
+    const names = [kind, isTcp ? 'TCP' : 'UDP', `${hook} to ${destination.split(' ')[0]}`];
+    if (flags & (SYN | FIN | RST)) names.push('SYN, FIN or RST');
+    if (readVnet(arrival.vnet).gsoSize !== 0) names.push('super-frame');
+    for (const name of names) this.hits.set(name, (this.hits.get(name) ?? 0) + 1);
+  }
+}
+
+function transportOffsetOf({ ends }: Flow): number {
+  return ends.version === 4 ? 34 : 54;
+}
+
+function differenceOf(sender: string, sent: readonly Sent[], expected: readonly Sent[]): string | undefined {
+  const [actual, wanted] = [textOf(sent), textOf(expected)];
+  return actual === wanted ? undefined : `${sender} sent ${actual}\nthe core sent ${wanted}`;
+}
+
+/** Lets the receiver of a forwarded request reply. A frame of another length is an error message or a segment. */
+function noteReply(flow: Flow, { frame }: Arrival, [first, ...others]: readonly Departure[]): void {
+  if (flow.kind.endsWith('reply') || first?.place === undefined || others.length > 0) return;
+  if (first.frame.length === frame.length) flow.reply = replyTo(flow, first.place, first.frame);
+}

@@ -1,0 +1,110 @@
+/** Passes frames through a real core, and describes where they went in the terms of kernel-path.ts. */
+import { viewOf } from '../../../proto/bytes.ts';
+import { mapFlowCache } from '../../../agent/datapath/dataplane/flow-cache-memory.ts';
+import type { FlowCacheMaps } from '../../../agent/datapath/dataplane/flow-cache.ts';
+import { addressOf } from '../../../agent/platform/io/libc.ts';
+import { readSockaddr } from '../../../agent/platform/io/sockaddr.ts';
+import type { Version } from '../balanced.ts';
+import { concat, ip, read32 } from '../bytes.ts';
+import { GSO, readVnet } from '../frame.ts';
+import { Harness } from '../harness.ts';
+import { isQuestion } from '../router.ts';
+import { segment } from '../segment.ts';
+import { Topology, interfaceOf, peerAddressOf, placeOfPeer, portNumberOf, vniOf } from './topology.ts';
+import type { Place } from './topology.ts';
+import type { Arrival } from './traffic.ts';
+
+const PUNT_HEADER = { sender: 0, vni: 16, size: 32 } as const;
+const VXLAN_SIZE = 8;
+
+/** A frame as it would be on a wire. */
+export interface Departure {
+  readonly destination: string;
+  /** Undefined for a peer or VNI that only a change of the topology has introduced. */
+  readonly place: Place | undefined;
+  readonly frame: Uint8Array;
+}
+
+export class CorePath {
+  readonly harness = new Harness('debug');
+  readonly #underlay: Version;
+
+  /** Without maps, the core has no flow cache. */
+  constructor(underlay: Version, maps?: FlowCacheMaps) {
+    const h = this.harness;
+    this.#underlay = underlay;
+    // The core's clock is simulated. It starts ahead of the kernel's, so that the lease does not end while a test runs.
+    h.core.view.setUint32(h.constant('STATE_BOOT_SECONDS'), process.hrtime()[0] + 86_400, true);
+    if (maps !== undefined) {
+      mapFlowCache(h.core, addressOf(h.core.bytes), maps);
+      h.command('CACHE_START');
+    }
+    // Rate limits would make the outcome depend on how many frames a core has seen.
+    for (const limit of ['UNKNOWN', 'LEARN', 'TOO_BIG', 'BROADCAST'])
+      h.command('CONFIG', { a: h.constant(`CONFIG_${limit}_PPS`), b: 1_000_000 });
+    new Topology(underlay).restore(h);
+    h.pass(1000);
+  }
+
+  /** The bytes that the core reads for an arrival. A peer's frame comes through the punt TAP, behind a header. */
+  bytesOf({ place, frame }: Arrival): Uint8Array {
+    if ('port' in place) return frame;
+    const header = new Uint8Array(PUNT_HEADER.size);
+    header.set(ip(peerAddressOf(place.peer, this.#underlay)), PUNT_HEADER.sender);
+    viewOf(header).setUint32(
+      PUNT_HEADER.vni,
+      vniOf(place.network) | this.harness.constant('KEY_FROM_PEER'),
+      true,
+    );
+    return concat(header, frame);
+  }
+
+  /** The result omits the router's own ARP requests and neighbour solicitations. */
+  handle(arrival: Arrival): Departure[] {
+    const h = this.harness;
+    const { place } = arrival;
+    const vnet = arrival.vnet.slice();
+    const { csumStart } = readVnet(vnet);
+    if ('peer' in place && csumStart !== 0) viewOf(vnet).setUint16(6, csumStart + PUNT_HEADER.size, true);
+    h.reset();
+    h.tap(
+      'port' in place ? portNumberOf(h, place.port) : h.constant('PUNT_PORT'),
+      vnet,
+      this.bytesOf(arrival),
+    );
+    return [...this.#toPorts(), ...this.#toPeers()];
+  }
+
+  #toPorts(): Departure[] {
+    const h = this.harness;
+    return h.outs().flatMap((written) => {
+      if (isQuestion(written)) return [];
+      const port = written.port === h.constant('HOST_PORT') ? 'host link' : written.port;
+      const link = interfaceOf(port);
+      const destination = link === undefined ? `port ${port}` : `${link.kind} ${link.ifindex}`;
+      return segmentsOf(written.vnet, written.frame).map((frame): Departure => ({
+        destination,
+        place: { port },
+        frame,
+      }));
+    });
+  }
+
+  #toPeers(): Departure[] {
+    return this.harness.datagrams().map(({ peerAddress, bytes }) => {
+      const [address, vni] = [readSockaddr(peerAddress)?.ip ?? '', read32(bytes, 4) >>> 8];
+      // A datagram for a relay has more flags than the I bit of VXLAN.
+      const destination = `${bytes[0] === 8 ? 'peer' : 'relay'} ${address} ${vni}`;
+      return {
+        destination,
+        place: placeOfPeer(address, vni, this.#underlay),
+        frame: bytes.subarray(VXLAN_SIZE),
+      };
+    });
+  }
+}
+
+/** The frames that a frame with this virtio header becomes on a wire. */
+export function segmentsOf(vnet: Uint8Array, frame: Uint8Array): Uint8Array[] {
+  return readVnet(vnet).gsoType === GSO.none ? [frame] : segment(vnet, frame);
+}

@@ -1,0 +1,253 @@
+/** The host whose core and cache programs the differential test compares: its networks, ports, peers and services, and their changes. */
+import { putMember, putService } from '../balanced.ts';
+import type { Version } from '../balanced.ts';
+import { ip, mac } from '../bytes.ts';
+import type { Dice } from '../dice.ts';
+import type { Harness } from '../harness.ts';
+import { bind, putGateway } from '../router.ts';
+
+export const VERSIONS = [4, 6] as const;
+export type Addresses = Readonly<Record<Version, string>>;
+
+/** The networks MAIN and ROUTED are routed to each other. */
+export const [MAIN, ROUTED, ENCRYPTED] = [1, 2, 3];
+const NETWORKS = [MAIN, ROUTED, ENCRYPTED];
+export const vniOf = (network: number): number => 0xab_0000 + network;
+
+/** Peer 2 is a static peer. */
+const PEERS = [0, 1, 2];
+const STATIC_PEER = 2;
+export const peerAddressOf = (peer: number, underlay: Version): string =>
+  underlay === 4 ? `192.0.2.${peer + 10}` : `2001:db8:ff::${peer + 10}`;
+export const localAddressOf = (underlay: Version): string => peerAddressOf(89, underlay);
+
+/** Where a frame enters or leaves the host. */
+export type Place =
+  { readonly port: number | 'host link' } | { readonly peer: number; readonly network: number };
+
+export function placeOfPeer(address: string, vni: number, underlay: Version): Place | undefined {
+  const peer = PEERS.find((each) => peerAddressOf(each, underlay) === address);
+  const network = NETWORKS.find((each) => vniOf(each) === vni);
+  return peer === undefined || network === undefined ? undefined : { peer, network };
+}
+
+/** A container or machine. */
+export interface Station {
+  readonly network: number;
+  readonly place: Place;
+  readonly mac: string;
+  readonly addresses: Addresses;
+}
+
+export function addressesOf(network: number, host: number): Addresses {
+  return { 4: `10.${network}.0.${host}`, 6: `fd0${network}::${host}` };
+}
+
+function station(network: number, host: number, place: Place): Station {
+  return { network, place, mac: `02:00:00:00:0${network}:${host}`, addresses: addressesOf(network, host) };
+}
+
+/** Ports 0 to 5 are containers with a veth pair. Port 6 is a container with a TAP of its own, and port 7 a TAP with several machines. */
+const [TAP_CONTAINER_PORT, SHARED_TAP_PORT] = [6, 7];
+export const CONTAINERS = [MAIN, MAIN, MAIN, ROUTED, ENCRYPTED, ENCRYPTED, MAIN].map((network, port) =>
+  station(network, 10 + port, { port }),
+);
+const MACHINES = [20, 21].map((host) => station(MAIN, host, { port: SHARED_TAP_PORT }));
+export const LOCAL_STATIONS = [...CONTAINERS, ...MACHINES];
+export const REMOTE_STATIONS = [
+  station(MAIN, 30, { peer: 0, network: MAIN }),
+  station(MAIN, 31, { peer: 1, network: MAIN }),
+  station(MAIN, 32, { peer: STATIC_PEER, network: MAIN }),
+  station(ROUTED, 33, { peer: 0, network: ROUTED }),
+  station(ENCRYPTED, 34, { peer: 1, network: ENCRYPTED }),
+];
+export const STATIONS = [...LOCAL_STATIONS, ...REMOTE_STATIONS];
+
+export const OUTSIDE: Addresses = { 4: '198.51.100.9', 6: '2001:db8::9' };
+/** The virtual IPs of a service in the network MAIN, and of this host's published port. */
+export const SERVICE: Addresses = { 4: '240.7.0.9', 6: 'fd8e:6f76:6c64:1:7::9' };
+export const PUBLISHED: Addresses = { 4: '240.0.0.1', 6: 'fd8e:6f76:6c64::f001' };
+export const [SERVICE_PORT, BACKEND_PORT] = [80, 8080];
+export const BACKENDS = [10, 11, 30, 31].map((host) => addressesOf(MAIN, host));
+
+export interface PortInterface {
+  readonly ifindex: number;
+  readonly kind: 'veth' | 'tap';
+}
+
+/** The interface at which a cache program runs for a port. A TAP inside a container has none. */
+export function interfaceOf(port: number | 'host link'): PortInterface | undefined {
+  if (port === 'host link') return { ifindex: 99, kind: 'tap' };
+  if (port === TAP_CONTAINER_PORT) return undefined;
+  return { ifindex: 100 + port, kind: port === SHARED_TAP_PORT ? 'tap' : 'veth' };
+}
+
+/** A change of a core's tables. It has the same effect on every core. */
+export type Change = (h: Harness) => void;
+
+export class Topology {
+  readonly #underlay: Version;
+
+  constructor(underlay: Version) {
+    this.#underlay = underlay;
+  }
+
+  /** Fills the tables, or undoes all changes. Entries that are already right are written again, which must not disturb the cache. */
+  readonly restore: Change = (h) => {
+    for (const peer of PEERS) this.#putPeer(h, peer, 1472);
+    for (const network of NETWORKS) putNetwork(h, network);
+    putPort(h, 'host link', h.constant('HOST_NETWORK'));
+    for (const each of STATIONS) putStation(h, each);
+    for (const version of VERSIONS) putServices(h, version);
+  };
+
+  randomChange(dice: Dice): Change {
+    const changes = [
+      ...addressChanges(dice),
+      ...portChanges(dice),
+      ...networkChanges(dice),
+      ...serviceChanges(dice),
+      ...this.#peerChanges(dice),
+    ];
+    return dice.pick(changes);
+  }
+
+  #putPeer(h: Harness, peer: number, maxPayload: number): void {
+    h.peer(
+      peer,
+      peerAddressOf(peer, this.#underlay),
+      maxPayload,
+      peer === STATIC_PEER ? h.flags('PEER_LEARN') : 0,
+    );
+    h.command('PEER_RELAY', { a: peer, b: peer, c: peer === STATIC_PEER ? 0 : peer + 1 });
+    allowKernelPath(h, peer, peer !== STATIC_PEER, peer !== STATIC_PEER);
+  }
+
+  #peerChanges(dice: Dice): Change[] {
+    const peer = dice.roll(STATIC_PEER);
+    const maxPayload = dice.pick([700, 1300, 8972]);
+    return [
+      (h) => this.#putPeer(h, peer, maxPayload),
+      (h) => h.command('PEER_DEL', { a: peer }),
+      (h) => h.peer(peer, peerAddressOf(peer + 50, this.#underlay)),
+      (h) => h.command('PEER_RELAY', { a: peer, b: 1 - peer, c: peer + 1 }),
+      (h) => allowKernelPath(h, peer, true, false),
+      (h) => allowKernelPath(h, peer, false, false),
+    ];
+  }
+}
+
+function allowKernelPath(h: Harness, peer: number, isAnnounced: boolean, isUsable: boolean): void {
+  h.command('CACHE_PEER', { a: peer, b: Number(isUsable), c: Number(isAnnounced) });
+}
+
+function putNetwork(h: Harness, network: number): void {
+  if (network === ENCRYPTED) h.encryptedNetwork(network, vniOf(network));
+  else h.network(network, vniOf(network));
+  putGateways(h, network, ['GATEWAY_RESERVED', 'GATEWAY_EGRESS', 'GATEWAY_ROUTED']);
+}
+
+function putGateways(h: Harness, network: number, flags: readonly string[]): void {
+  for (const version of VERSIONS)
+    putGateway(h, network, addressesOf(network, 1)[version], version === 4 ? 16 : 64, flags);
+}
+
+export function portNumberOf(h: Harness, port: number | 'host link'): number {
+  return port === 'host link' ? h.constant('HOST_PORT') : port;
+}
+
+function putPort(h: Harness, port: number | 'host link', network: number): void {
+  const link = interfaceOf(port);
+  const flags = h.flags('PORT_OFFLOAD', 'PORT_USO', ...(port === SHARED_TAP_PORT ? ['PORT_REFLECT'] : []));
+  h.port(portNumberOf(h, port), network, flags, 1000);
+  if (link === undefined) return;
+  const output = h.constant(link.kind === 'veth' ? 'TO_VETH' : 'TO_TAP');
+  h.command('CACHE_PORT', { a: portNumberOf(h, port), b: link.ifindex, c: output });
+}
+
+function putStation(h: Harness, { network, place, mac: own, addresses }: Station): void {
+  const port = 'port' in place ? portNumberOf(h, place.port) : undefined;
+  if (port !== undefined) putPort(h, port, network);
+  if (port !== undefined && port !== SHARED_TAP_PORT) bind(h, port, own, Object.values(addresses));
+  putMac(h, network, own, place);
+  for (const address of Object.values(addresses)) {
+    const flags = port === undefined ? 0 : h.flags('NEIGHBOUR_LOCAL');
+    h.command('NEIGHBOUR_PUT', { a: network, b: port ?? 0, ip: ip(address), mac: mac(own), flags });
+  }
+}
+
+function putMac(h: Harness, network: number, address: string, place: Place): void {
+  if ('peer' in place) h.fdb(network, mac(address), place.peer);
+  else h.fdb(network, mac(address), portNumberOf(h, place.port), h.flags('FDB_LOCAL'));
+}
+
+/** The service of the network has the index 4 or 6. The published port has one service for each protocol. */
+function putServices(h: Harness, version: Version): void {
+  const published = { network: h.constant('HOST_NETWORK'), address: PUBLISHED[version], port: SERVICE_PORT };
+  const services = [
+    { service: version, network: MAIN, address: SERVICE[version] },
+    { service: version + 10, protocol: 6, ...published },
+    { service: version + 20, protocol: 17, ...published },
+  ];
+  for (const spec of services) {
+    putService(h, spec);
+    for (const [index, backend] of BACKENDS.entries())
+      putMember(h, index, backend[version], { service: spec.service, network: MAIN, port: BACKEND_PORT });
+  }
+}
+
+/** A MAC or an IP address moves or disappears. */
+function addressChanges(dice: Dice): Change[] {
+  const { network, mac: own, addresses } = dice.pick(STATIONS);
+  const other = dice.pick(STATIONS.filter((each) => each.network === network));
+  const address = ip(addresses[dice.pick(VERSIONS)]);
+  return [
+    (h) => putMac(h, network, own, other.place),
+    (h) => h.fdb(network, mac(own), 0, h.flags('FDB_STATIC')),
+    (h) => h.command('FDB_DEL', { a: network, mac: mac(own) }),
+    (h) => h.command('FDB_DEL', { a: network, mac: mac(own), flags: h.flags('FDB_LOCAL') }),
+    (h) => h.command('NEIGHBOUR_PUT', { a: network, ip: address, mac: mac(other.mac) }),
+    (h) => h.command('NEIGHBOUR_DEL', { a: network, ip: address }),
+  ];
+}
+
+function portChanges(dice: Dice): Change[] {
+  const port = dice.roll(SHARED_TAP_PORT + 1);
+  const [own, other] = [dice.pick(LOCAL_STATIONS.slice(port, port + 1)), dice.pick(LOCAL_STATIONS)];
+  return [
+    (h) => h.command('PORT_DEL', { a: port }),
+    (h) => h.command('PORT_DEL', { a: portNumberOf(h, 'host link') }),
+    (h) => h.port(port, other.network),
+    (h) => bind(h, port, own.mac, Object.values(other.addresses)),
+    (h) => bind(h, port, other.mac, Object.values(own.addresses)),
+    (h) => h.command('BINDING_DEL', { a: port }),
+  ];
+}
+
+function networkChanges(dice: Dice): Change[] {
+  const network = dice.pick(NETWORKS);
+  const remainingFlag = dice.pick(['GATEWAY_EGRESS', 'GATEWAY_ROUTED']);
+  return [
+    (h) => putGateways(h, network, ['GATEWAY_RESERVED', remainingFlag]),
+    (h) => h.command('GATEWAY_DEL', { a: network }),
+    (h) => h.encryptedNetwork(network, vniOf(network)),
+    (h) => h.network(network, vniOf(network + 50)),
+    (h) => h.command('NETWORK_DEL', { a: network }),
+  ];
+}
+
+function serviceChanges(dice: Dice): Change[] {
+  const version = dice.pick(VERSIONS);
+  const service = version + dice.pick([0, 10, 20]);
+  const index = dice.roll(BACKENDS.length);
+  const address = dice.pick(BACKENDS)[version];
+  return [
+    (h) => h.command('SERVICE_DEL', { a: service }),
+    (h) => h.command('BACKEND_DEL', { a: service, b: index }),
+    (h) => putMember(h, index, address, { service, network: MAIN, port: BACKEND_PORT, isDraining: true }),
+    // An address that was reached through the host link becomes a virtual IP, or part of an overlay subnet.
+    (h) => putService(h, { service, network: MAIN, address: OUTSIDE[version] }),
+    (h) => h.command('SUBNET_PUT', { a: version, b: version === 4 ? 24 : 64, ip: ip(OUTSIDE[version]) }),
+    (h) => h.command('SUBNET_DEL', { a: version }),
+  ];
+}

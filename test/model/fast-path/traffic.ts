@@ -1,0 +1,213 @@
+/** Random traffic for the host of topology.ts: a small pool of flows, their replies, and damaged copies of their frames. */
+import { bytesToIp } from '../../../proto/address.ts';
+import { RST, SYN, summed } from '../balanced.ts';
+import type { Version } from '../balanced.ts';
+import { concat, read16, u16 } from '../bytes.ts';
+import type { Dice } from '../dice.ts';
+import { ACK, FIN, GSO, PSH, pattern, tcp, udp, vnet } from '../frame.ts';
+import type { TcpSpec } from '../frame.ts';
+import { HOST, ROUTER, macsOf } from '../router.ts';
+import {
+  BACKEND_PORT,
+  CONTAINERS,
+  LOCAL_STATIONS,
+  MAIN,
+  OUTSIDE,
+  PUBLISHED,
+  REMOTE_STATIONS,
+  SERVICE,
+  SERVICE_PORT,
+  STATIONS,
+  VERSIONS,
+} from './topology.ts';
+import type { Addresses, Place, Station } from './topology.ts';
+
+/** A frame that enters the host. */
+export interface Arrival {
+  readonly place: Place;
+  readonly vnet: Uint8Array;
+  readonly frame: Uint8Array;
+}
+
+/** One direction of a connection. */
+export interface Flow {
+  /** Such as "service IPv6", or "service IPv6 reply". */
+  readonly kind: string;
+  readonly place: Place;
+  readonly isTcp: boolean;
+  readonly ends: Omit<TcpSpec, 'payload'>;
+  /** The opposite direction, as of the last frame that was forwarded. */
+  reply?: Flow;
+}
+
+type Endpoint = Pick<Station, 'mac' | 'addresses'>;
+type Route = readonly [from: Endpoint & Pick<Station, 'place'>, to: Endpoint];
+
+const viaRouter = (addresses: Addresses): Endpoint => ({ mac: ROUTER, addresses });
+const FROM_HOST_LINK = { place: { port: 'host link' }, mac: HOST, addresses: OUTSIDE } as const;
+
+function neighbourOf(dice: Dice, from: Station, candidates: readonly Station[]): Route {
+  return [from, dice.pick(candidates.filter((each) => each !== from && each.network === from.network))];
+}
+
+const ROUTES = {
+  'switched locally': (dice) => neighbourOf(dice, dice.pick(CONTAINERS.slice(0, 3)), LOCAL_STATIONS),
+  'switched anywhere': (dice) => neighbourOf(dice, dice.pick(LOCAL_STATIONS), STATIONS),
+  'to a peer': (dice) => neighbourOf(dice, dice.pick(LOCAL_STATIONS), REMOTE_STATIONS),
+  'from a peer': (dice) => neighbourOf(dice, dice.pick(REMOTE_STATIONS), LOCAL_STATIONS),
+  routed: (dice) => [dice.pick(LOCAL_STATIONS), viaRouter(dice.pick(STATIONS).addresses)],
+  outbound: (dice) => [dice.pick(LOCAL_STATIONS), viaRouter(OUTSIDE)],
+  'from the host': (dice) => [FROM_HOST_LINK, viaRouter(dice.pick(STATIONS).addresses)],
+  service: (dice) => [
+    dice.pick(LOCAL_STATIONS.filter(({ network }) => network === MAIN)),
+    viaRouter(SERVICE),
+  ],
+  'published port': () => [FROM_HOST_LINK, viaRouter(PUBLISHED)],
+  'through an ingress host': (dice) => {
+    const to = dice.pick(CONTAINERS);
+    return [{ place: { peer: dice.roll(2), network: to.network }, ...viaRouter(OUTSIDE) }, to];
+  },
+} satisfies Record<string, (dice: Dice) => Route>;
+
+export const ROUTE_NAMES = Object.keys(ROUTES) as (keyof typeof ROUTES)[];
+
+const POOL_SIZE = 40;
+/** There are few ports, so that connections are reused, and direct ones collide with load-balanced ones. */
+const SOURCE_PORTS = [5000, 5001, 5002, BACKEND_PORT];
+const DESTINATION_PORTS = [BACKEND_PORT, BACKEND_PORT, 5000, SERVICE_PORT];
+const DHCP_CLIENT_PORTS = { 4: 68, 6: 546 };
+const CONTROL_FLAGS = [SYN, SYN, SYN | ACK, SYN | ACK, FIN | ACK, FIN | ACK, RST, RST | ACK];
+const PAYLOAD = pattern(3000);
+const NEEDS_CHECKSUM = 1;
+
+export class Traffic {
+  readonly #dice: Dice;
+  readonly #pool: Flow[];
+
+  constructor(dice: Dice) {
+    this.#dice = dice;
+    this.#pool = Array.from({ length: POOL_SIZE }, () => newFlow(dice));
+  }
+
+  next(): { readonly flow: Flow; readonly arrival: Arrival } {
+    const dice = this.#dice;
+    if (dice.oneIn(60)) this.#pool[dice.roll(POOL_SIZE)] = newFlow(dice);
+    const request = dice.pick(this.#pool);
+    const genuine = dice.oneIn(2) ? request : (request.reply ?? request);
+    const flow = dice.oneIn(25) ? spoofed(dice, genuine) : genuine;
+    if (dice.oneIn(40)) return { flow, arrival: superFrameOf(dice, flow) };
+    const frame = frameOf(dice, flow);
+    if (!dice.oneIn(5)) return { flow, arrival: { place: flow.place, vnet: vnet(), frame } };
+    return {
+      flow: { ...flow, kind: 'damaged' },
+      arrival: { place: flow.place, vnet: vnet(), frame: damaged(dice, frame) },
+    };
+  }
+}
+
+/** The flow with which the receiver of a forwarded frame replies. */
+export function replyTo({ kind, isTcp, ends: { version } }: Flow, place: Place, frame: Uint8Array): Flow {
+  const [size, transport] = version === 4 ? [4, 34] : [16, 54];
+  const addressAt = (at: number): string => bytesToIp(frame.subarray(at, at + size)) ?? '';
+  const [from = '', to = ''] = macsOf(frame);
+  const ends = {
+    version,
+    from,
+    to,
+    source: addressAt(transport - size),
+    destination: addressAt(transport - 2 * size),
+    sourcePort: read16(frame, transport + 2),
+    destinationPort: read16(frame, transport),
+  };
+  return { kind: `${kind} reply`, place, isTcp, ends };
+}
+
+function newFlow(dice: Dice): Flow {
+  const [name, version] = [dice.pick(ROUTE_NAMES), dice.pick(VERSIONS)];
+  const [from, to] = ROUTES[name](dice);
+  const isForService = to.addresses === SERVICE || to.addresses === PUBLISHED;
+  const ends = {
+    version,
+    from: from.mac,
+    to: to.mac,
+    source: from.addresses[version],
+    destination: to.addresses[version],
+    sourcePort: dice.pick(SOURCE_PORTS),
+    destinationPort: isForService ? SERVICE_PORT : dice.pick(DESTINATION_PORTS),
+  };
+  return { kind: `${name} IPv${version}`, place: from.place, isTcp: !dice.oneIn(3), ends };
+}
+
+/** The flow with one part that belongs to another station. A guard drops most of these frames. */
+function spoofed(dice: Dice, flow: Flow): Flow {
+  const other = dice.pick(STATIONS);
+  const version: Version = flow.ends.version;
+  const part = dice.pick([
+    { place: other.place },
+    { ends: { ...flow.ends, from: other.mac } },
+    { ends: { ...flow.ends, source: other.addresses[version] } },
+    { ends: { ...flow.ends, destinationPort: DHCP_CLIENT_PORTS[version] }, isTcp: false },
+  ]);
+  return { ...flow, ...part, kind: 'spoofed' };
+}
+
+function frameOf(dice: Dice, { isTcp, ends }: Flow): Uint8Array {
+  const flags = dice.oneIn(6) ? dice.pick(CONTROL_FLAGS) : dice.pick([ACK, ACK | PSH]);
+  const spec = {
+    ...ends,
+    flags,
+    id: dice.roll(0x10000),
+    sequence: dice.roll(2 ** 32),
+    hopLimit: dice.oneIn(20) ? dice.roll(3) : 64,
+    doNotFragment: !dice.oneIn(4),
+    options: flags & SYN ? synOptions(dice) : new Uint8Array(),
+    payload: PAYLOAD.subarray(dice.roll(256)).subarray(
+      0,
+      dice.oneIn(20) ? 500 + dice.roll(1100) : dice.roll(40),
+    ),
+    ...(dice.oneIn(100) ? dice.pick([{ tags: [5] }, { extra: new Uint8Array(8) }]) : {}),
+  };
+  if (isTcp) return tcp(spec).frame;
+  const { frame, l4 } = udp(spec);
+  return dice.oneIn(10) ? frame.fill(0, l4 + 6, l4 + 8) : frame; // A UDP checksum is optional.
+}
+
+/** The sizes are on both sides of the limits for a path MTU of 1,500 bytes. */
+function synOptions(dice: Dice): Uint8Array {
+  const mss = concat(Uint8Array.of(2, 4), u16(dice.pick([536, 1390, 1391, 1410, 1411, 8960])));
+  return dice.pick([mss, mss, concat(Uint8Array.of(1, 1, 1, 1), mss), new Uint8Array()]);
+}
+
+function superFrameOf(dice: Dice, { place, isTcp, ends }: Flow): Arrival {
+  const gsoSize = dice.pick([500, 1390, 1391, 1402, 1403, 1410, 1411, 1422, 1423]);
+  const spec = { ...ends, payload: PAYLOAD.subarray(0, gsoSize + 1 + dice.roll(1500)) };
+  const { frame, l4, headers } = isTcp ? tcp(spec, 'partial') : udp(spec, 'partial');
+  const tcpType = ends.version === 4 ? GSO.tcpv4 : GSO.tcpv6;
+  const offload = {
+    flags: NEEDS_CHECKSUM,
+    headerLength: headers,
+    gsoSize,
+    csumStart: l4,
+    csumOffset: isTcp ? 16 : 6,
+  };
+  return { place, frame, vnet: vnet({ ...offload, gsoType: isTcp ? tcpType : GSO.udp }) };
+}
+
+/** Changes a header byte, or the frame's length. Mostly the IPv4 header checksum is corrected, so that it does not hide the change. */
+function damaged(dice: Dice, frame: Uint8Array): Uint8Array {
+  if (dice.oneIn(10)) return concat(frame, new Uint8Array(1 + dice.roll(8)));
+  const isIpv4 = read16(frame, 12) === 0x0800;
+  const isTruncated = dice.oneIn(8);
+  const copy = frame.slice(
+    0,
+    isTruncated ? frame.length - 1 - dice.roll(Math.min(30, frame.length - 34)) : undefined,
+  );
+  if (!isTruncated) {
+    const at = dice.roll(Math.min(copy.length, isIpv4 ? 58 : 78));
+    copy[at] = dice.oneIn(2) ? dice.roll(256) : (copy[at] ?? 0) ^ (1 << dice.roll(8));
+  } else if (dice.oneIn(2)) {
+    if (isIpv4) copy.set(u16(copy.length - 14), 16);
+    else copy.set(u16(copy.length - 54), 18);
+  }
+  return isIpv4 && !dice.oneIn(4) ? summed(copy, 14) : copy;
+}

@@ -1,0 +1,97 @@
+/**
+ * The cache programs against the real core: seeded random and damaged frames, with table changes and pauses in between. Whatever a program
+ * forwards, the core must forward to the same place with the same bytes. The programs run through BPF_PROG_TEST_RUN, so no frame leaves the test.
+ */
+import t from 'tap';
+import { testbedProblem } from '../../agent/demo/testbed.ts';
+import { setTunnel } from '../../agent/datapath/fast-path/programs/maps.ts';
+import { Comparison } from '../model/fast-path/comparison.ts';
+import type { ComparisonOptions } from '../model/fast-path/comparison.ts';
+import { VERSIONS } from '../model/fast-path/topology.ts';
+import { ROUTE_NAMES } from '../model/fast-path/traffic.ts';
+import { testSeed } from '../seed.ts';
+import { IS_SOAK } from '../soak.ts';
+
+const skip = testbedProblem()?.message ?? false;
+const SEED = testSeed();
+const FRAMES_PER_RUN = IS_SOAK ? 250_000 : 25_000;
+const RUNS: readonly Omit<ComparisonOptions, 'seed'>[] = [
+  { underlay: 4, tunnelKeySize: 44, cores: 1 },
+  { underlay: 6, tunnelKeySize: 28, cores: 1 },
+  { underlay: 6, tunnelKeySize: 44, cores: 2 },
+  { underlay: 4, tunnelKeySize: 28, cores: 2 },
+];
+const HOOK_PAIRS = ['veth', 'tap'].flatMap((hook) => ['veth', 'tap', 'peer'].map((to) => `${hook} to ${to}`));
+/** The programs must forward at least MIN_HITS frames of each of these kinds. */
+const KINDS = [
+  ...ROUTE_NAMES.flatMap((name) =>
+    VERSIONS.flatMap((version) => [`${name} IPv${version}`, `${name} IPv${version} reply`]),
+  ),
+  ...HOOK_PAIRS,
+  'vxlan to veth',
+  'vxlan to tap',
+  'TCP',
+  'UDP',
+  'SYN, FIN or RST',
+  'super-frame',
+  'damaged',
+];
+const MIN_HITS = 100;
+
+void t.test('the programs forward only what the core forwards', { skip }, async (test) => {
+  test.setTimeout(0);
+  test.comment(`OVERLAYD_SEED=${SEED} repeats this run`);
+  const hits = new Map<string, number>();
+  let guardDrops = 0;
+  for (const [index, run] of RUNS.entries()) {
+    const comparison = new Comparison({ ...run, seed: SEED + index });
+    test.teardown(() => comparison.kernel.close());
+    test.equal(comparison.run(FRAMES_PER_RUN), undefined, JSON.stringify(run));
+    for (const [kind, count] of comparison.hits) hits.set(kind, (hits.get(kind) ?? 0) + count);
+    const core = comparison.cachingCore.harness;
+    guardDrops += Math.min(core.drops('guard-ip'), core.drops('guard-mac'), core.drops('guard-dhcp'));
+  }
+  for (const kind of KINDS)
+    test.ok((hits.get(kind) ?? 0) >= MIN_HITS, `${hits.get(kind) ?? 0} hits: ${kind}`);
+  test.ok(guardDrops >= MIN_HITS, `each guard dropped at least ${guardDrops} frames`);
+});
+
+void t.test('the comparison notices a wrong entry', { skip }, async (test) => {
+  const comparison = new Comparison({ underlay: 4, tunnelKeySize: 44, cores: 1, seed: SEED });
+  test.teardown(() => comparison.kernel.close());
+  test.equal(comparison.run(500), undefined);
+  const h = comparison.cachingCore.harness;
+  for (let slot = 0; slot < h.constant('CACHE_ENTRIES'); slot++)
+    h.core.bytes[
+      h.constant('CACHE_ENTRY_BASE') + slot * h.constant('CACHE_ENTRY_SIZE') + h.constant('ACTION_EDITS')
+    ] = 0;
+  test.match(comparison.run(500), /the program sent .*\nthe core sent/);
+});
+
+void t.test('entries are not used without a tunnel or after the lease', { skip }, async (test) => {
+  const comparison = new Comparison({ underlay: 4, tunnelKeySize: 44, cores: 1, seed: SEED });
+  const { kernel, traffic, cachingCore } = comparison;
+  test.teardown(() => kernel.close());
+  comparison.run(500);
+  const arrivals = Array.from({ length: 500 }, () => traffic.next().arrival).filter(
+    ({ place }) => 'port' in place,
+  );
+  for (const arrival of arrivals) cachingCore.handle(arrival);
+  const outputs = (): string[] => {
+    const verdicts = arrivals.map((arrival) => kernel.handle(arrival));
+    const kinds = verdicts.flatMap((each) =>
+      each.kind === 'forwarded' ? each.destination.split(' ', 1) : [],
+    );
+    return [...new Set(kinds)].sort();
+  };
+  test.same(outputs(), ['peer', 'tap', 'veth']);
+  setTunnel(kernel.maps, undefined);
+  test.same(outputs(), ['tap', 'veth']);
+  const h = cachingCore.harness;
+  h.core.view.setBigUint64(
+    h.constant('CACHE_HEADER') + h.constant('HEADER_LEASE'),
+    process.hrtime.bigint(),
+    true,
+  );
+  test.same(outputs(), []);
+});

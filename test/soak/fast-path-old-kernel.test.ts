@@ -1,0 +1,133 @@
+/**
+ * Loads every eBPF program on Debian 12's Linux 6.1 with only CAP_NET_ADMIN and CAP_BPF. The verifier of that kernel is stricter than newer ones,
+ * and stricter again without CAP_PERFMON. The cache programs then get the same cache and frames as on this machine's kernel, and must do the same.
+ */
+import t from 'tap';
+import { testbedProblem } from '../../agent/demo/testbed.ts';
+import { CACHE_ENTRIES, CACHE_ENTRY_SIZE, CACHE_HEADER_SIZE } from '../../agent/datapath/fast-path/layout.ts';
+import { cacheProgram } from '../../agent/datapath/fast-path/programs/cache-program.ts';
+import { MAP_SPECS, tunnelValueOf } from '../../agent/datapath/fast-path/programs/maps.ts';
+import type { FastPathMaps } from '../../agent/datapath/fast-path/programs/maps.ts';
+import { probeProgram } from '../../agent/datapath/fast-path/programs/probe-program.ts';
+import { tunnelKeyTrialProgram } from '../../agent/datapath/fast-path/programs/tunnel-key.ts';
+import { SKB_SIZE } from '../../agent/platform/io/bpf.ts';
+import type { ArrayMapSpec } from '../../agent/platform/io/bpf.ts';
+import { vethFilters } from '../../agent/platform/io/veth-filters.ts';
+import { Comparison } from '../model/fast-path/comparison.ts';
+import { HOOKS } from '../model/fast-path/kernel-path.ts';
+import { OBSERVED, OBSERVED_MAP } from '../model/fast-path/observed-program.ts';
+import { testSeed } from '../seed.ts';
+import { guestProblem, runInGuest } from './old-kernel/guest.ts';
+
+const skip = testbedProblem()?.message ?? guestProblem() ?? false;
+const FRAMES = 1000;
+/** The guest's descriptors for programs are above those of the maps, which are the same as in this process. */
+const PROGRAM_FD = 500;
+/** The bits of CAP_BPF and CAP_NET_ADMIN. */
+const CAPABILITIES = '0000008000001000';
+/** The type and flags of BPF_MAP_CREATE. */
+const MAP_KINDS = { mappable: { type: 2, flags: 1 << 10 }, 'per-cpu': { type: 6, flags: 0 } } as const;
+
+const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
+
+/** The guest's commands, and the lines that it must print for them. */
+class Script {
+  readonly commands: string[] = [];
+  readonly expected: string[] = [];
+
+  add(command: string, expected?: string): void {
+    this.commands.push(command);
+    if (expected !== undefined) this.expected.push(expected);
+  }
+
+  createMap(fd: number, { kind, valueBytes, elements }: ArrayMapSpec): void {
+    this.add(`map ${fd} ${MAP_KINDS[kind].type} ${valueBytes} ${elements} ${MAP_KINDS[kind].flags}`);
+  }
+
+  load(fd: number, name: string, code: Uint8Array): void {
+    this.add(`load ${fd} ${name} ${hex(code)}`, `loaded ${name}`);
+  }
+}
+
+function createMaps(script: Script, { kernel }: Comparison): void {
+  for (const [name, spec] of Object.entries(MAP_SPECS))
+    script.createMap(kernel.maps[name as keyof FastPathMaps], spec);
+  script.createMap(kernel.observedMap, OBSERVED_MAP);
+  script.add(`put ${kernel.maps.tunnel} 0 ${hex(tunnelValueOf(kernel.tunnel))}`);
+}
+
+function loadAllPrograms(script: Script, maps: FastPathMaps): void {
+  for (const tunnelKeySize of [44, 28] as const) {
+    const options = { maps, tunnelKeySize };
+    for (const hook of HOOKS)
+      script.load(PROGRAM_FD, `${hook}_${tunnelKeySize}`, cacheProgram(hook, options));
+    script.load(PROGRAM_FD, `probe_${tunnelKeySize}`, probeProgram(options));
+  }
+  for (const { name, program } of vethFilters({ hostEnd: 2, tap: 3 }))
+    script.load(PROGRAM_FD, name, program());
+}
+
+/** Linux 6.1 must accept the tunnel key with a local address. */
+function tryTunnelKey(script: Script): void {
+  const frame = hex(new Uint8Array(60));
+  script.load(PROGRAM_FD, 'trial', tunnelKeyTrialProgram());
+  script.add(`run ${PROGRAM_FD} ${frame} ${hex(new Uint8Array(SKB_SIZE))}`, `result 0 ${frame}`);
+}
+
+function copyCache(script: Script, { kernel, cachingCore: { harness } }: Comparison): void {
+  const bytesAt = (at: number, size: number): Uint8Array => harness.core.bytes.subarray(at, at + size);
+  script.add(
+    `put ${kernel.maps.header} 0 ${hex(bytesAt(harness.constant('CACHE_HEADER'), CACHE_HEADER_SIZE))}`,
+  );
+  for (let slot = 0; slot < CACHE_ENTRIES; slot++) {
+    const entry = bytesAt(harness.constant('CACHE_ENTRY_BASE') + slot * CACHE_ENTRY_SIZE, CACHE_ENTRY_SIZE);
+    if (entry.some((byte) => byte !== 0)) script.add(`put ${kernel.maps.entries} ${slot} ${hex(entry)}`);
+  }
+}
+
+/** Returns the number of frames that this machine's kernel forwarded. */
+function replayTraffic(script: Script, comparison: Comparison): number {
+  const { kernel, traffic, cachingCore } = comparison;
+  const arrivals = Array.from({ length: FRAMES }, () => traffic.next().arrival);
+  for (const arrival of arrivals) cachingCore.handle(arrival);
+  copyCache(script, comparison);
+  for (const [i, hook] of HOOKS.entries())
+    script.load(PROGRAM_FD + i, `observed_${hook}`, kernel.codeOf(hook));
+  for (const input of arrivals.flatMap((arrival) => kernel.inputOf(arrival) ?? [])) {
+    const { result, frame, observed } = kernel.run(input);
+    const fd = PROGRAM_FD + HOOKS.indexOf(input.hook);
+    script.add(`put ${kernel.observedMap} 0 ${hex(input.observed)}`);
+    script.add(`run ${fd} ${hex(input.frame)} ${hex(input.context)}`, `result ${result} ${hex(frame)}`);
+    script.add(`get ${kernel.observedMap} ${OBSERVED.size}`, `value ${hex(observed)}`);
+  }
+  return arrivals.filter((arrival) => kernel.handle(arrival).kind === 'forwarded').length;
+}
+
+void t.test('all programs load and work on Linux 6.1', { skip }, async (test) => {
+  test.setTimeout(0);
+  const script = new Script();
+  for (const underlay of [4, 6] as const) {
+    const comparison = new Comparison({ underlay, tunnelKeySize: 44, cores: 1, seed: testSeed() + underlay });
+    test.teardown(() => comparison.kernel.close());
+    test.equal(comparison.run(FRAMES), undefined, 'the flows have their replies');
+    createMaps(script, comparison);
+    if (underlay === 4) loadAllPrograms(script, comparison.kernel.maps);
+    const forwarded = replayTraffic(script, comparison);
+    test.ok(
+      forwarded >= FRAMES / 20,
+      `the cache forwards ${forwarded} frames with an IPv${underlay} underlay`,
+    );
+  }
+  tryTunnelKey(script);
+
+  const guest = await runInGuest(script.commands);
+  const [release, capabilities, ...lines] = guest.lines;
+  test.match(release, /^release 6\.1\./);
+  test.equal(capabilities, `capabilities ${CAPABILITIES}`);
+  const wrong = script.expected.findIndex((line, i) => line !== lines[i]);
+  test.equal(wrong, -1, `the guest printed the ${script.expected.length} expected lines`, {
+    printed: lines[wrong],
+    expected: script.expected[wrong],
+    console: guest.console.slice(-3000),
+  });
+});
