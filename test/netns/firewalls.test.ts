@@ -5,7 +5,7 @@ import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { Engine } from '../docker/engine.ts';
 import { RIGHTS, allKnown, testbedFor } from './cluster.ts';
-import { BRIEFLY, TRANSPORTS, attach, namesFindings } from './gateway-dns.ts';
+import { BRIEFLY, TRANSPORTS, namesFindings } from './gateway-dns.ts';
 import { gatewayFindings } from './gateway-host.ts';
 import { netnsTest } from './guard.ts';
 import { SILENCE_MS, pings, seenAs, serve } from './outside.ts';
@@ -62,7 +62,7 @@ async function sceneFor(
   const container = host.addContainer({ parent: 'ov77', ipv4: '10.88.1.2' });
   for (const gateway of ['10.88.0.1', 'fd42::1']) container.ip('route', 'add', 'default', 'via', gateway);
   await run('ip', 'netns', 'add', 'db');
-  await attach(daemon, 'db', { network: 'blue', name: 'db', ips: [DB] });
+  await daemon.json('attach', 'blue', '--netns', '/run/netns/db', '--ip', DB);
   await Promise.all([host, outside, container].map(serve));
   await until('the gateway answers', 10_000, () => pings(container, '10.88.0.1'));
   return { host, outside, container, daemon, run, wrapper: namespaces.wrapper };

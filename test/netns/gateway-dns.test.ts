@@ -3,14 +3,13 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import type { Daemon } from '../../agent/demo/daemon.ts';
-import type { Host } from '../../agent/demo/hosts.ts';
-import { inNamespace, run, until } from '../../agent/demo/process.ts';
-import { ApiClient } from '../../agent/platform/api/client.ts';
-import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
+import type { Container, Host } from '../../agent/demo/hosts.ts';
+import { until } from '../../agent/demo/process.ts';
 import { ANSWER_MS } from './answers.ts';
+import { AttachClient, addNamespace, ipOf, startHost } from './attached.ts';
 import { allKnown, metricsOf, testbedFor } from './cluster.ts';
 import { DriverCalls } from './driver-containers.ts';
-import { BRIEFLY, TRANSPORTS, attach, dig, namesFindings, startDnsServer } from './gateway-dns.ts';
+import { BRIEFLY, TRANSPORTS, dig, namesFindings, startDnsServer } from './gateway-dns.ts';
 import { nft } from './gateway-host.ts';
 import { netnsTest } from './guard.ts';
 
@@ -29,37 +28,22 @@ const BURST = `const socket = require('dgram').createSocket('udp4');
 interface Scene {
   readonly outside: Host;
   readonly daemon: Daemon;
-  /** The namespaces of two containers on the network blue of the daemon's host. */
-  readonly web: string;
-  readonly cache: string;
+  /** Two containers on the network blue of the daemon's host. */
+  readonly web: Container;
+  readonly cache: Container;
   /** The addresses of the container db on the other host. */
   readonly db: readonly [ipv4: string, ipv6: string];
 }
 
-function setNameServers(host: Host, ...servers: string[]): string {
+/** Rewrites the resolv.conf that `startHost` gave the host's daemon. */
+function setNameServers(host: Host, ...servers: string[]): void {
   const file = join(host.scratch, 'resolv.conf');
   writeFileSync(file, `# test\n${servers.map((server) => `nameserver ${server}\n`).join('')}`);
-  return file;
-}
-
-/** Starts a daemon that has its own resolv.conf, and still sees the namespaces that are created later. */
-function startDaemon(host: Host, args: readonly string[] = []): Daemon {
-  const script = 'mount --bind "$0" /etc/resolv.conf && exec "$@"';
-  const wrapper = [
-    'unshare',
-    '-m',
-    '--propagation=slave',
-    'sh',
-    '-c',
-    script,
-    setNameServers(host, '127.0.0.1'),
-  ];
-  return host.startDaemon({ wrapper, args });
 }
 
 async function resolves(
   t: Test,
-  from: string,
+  from: Container,
   server: string,
   query: string,
   expected: string,
@@ -109,7 +93,7 @@ async function forwarding(t: Test, { daemon, outside, web, cache, db }: Scene): 
   setNameServers(host, '10.77.0.53', outside.ipv6);
   await resolves(t, web, GATEWAY, 'example.test', FROM_OUTSIDE);
   await until('queries beyond the limit of waiting ones are dropped', ANSWER_MS, async () => {
-    await run(inNamespace(web, [process.execPath, '-e', BURST]));
+    await web.exec([process.execPath, '-e', BURST]);
     return /names_questions_total\{outcome="flood"\} [1-9]/.test(await metricsOf(daemon));
   });
   t.equal(await dig(cache, GATEWAY, 'example.test'), FROM_OUTSIDE, 'another container is still served');
@@ -118,7 +102,11 @@ async function forwarding(t: Test, { daemon, outside, web, cache, db }: Scene): 
   await resolves(t, web, GATEWAY, 'example.test', FROM_HOST);
 }
 
-async function otherSenders(t: Test, { daemon, outside }: Scene, docker: string): Promise<void> {
+async function otherSenders(
+  t: Test,
+  { daemon, outside }: Scene,
+  docker: Pick<Container, 'namespace'>,
+): Promise<void> {
   const { host } = daemon;
   for (const transport of TRANSPORTS)
     t.equal(
@@ -132,7 +120,7 @@ async function otherSenders(t: Test, { daemon, outside }: Scene, docker: string)
     const protocol = transport === '+tcp' ? 'tcp' : 'udp';
     const port = new RegExp(`-p ${protocol} .*--to-destination ${RESOLVER}:(\\d+)`).exec(rules)![1];
     const query = `db -p ${port} ${transport} ${BRIEFLY}`;
-    return [docker, outside.namespace, host.namespace].map((from) => dig(from, RESOLVER, query));
+    return [docker, outside, host].map((from) => dig(from, RESOLVER, query));
   });
   t.strictSame(
     new Set(await Promise.all(queries)),
@@ -143,10 +131,10 @@ async function otherSenders(t: Test, { daemon, outside }: Scene, docker: string)
 
 async function severalNetworks(t: Test, { daemon, web, cache }: Scene): Promise<void> {
   await createNetwork(daemon, 'back', '--subnet', '10.89.0.0/16', '--internal');
-  const vault = daemon.host.testbed.addNamespace('vault');
-  const alone = await attach(daemon, vault, { network: 'back', name: 'vault', ips: ['10.89.1.2'] });
+  const api = new AttachClient(daemon.socket);
+  const alone = await api.attach(addNamespace(daemon.host, 'vault'), { network: 'back', ips: ['10.89.1.2'] });
   t.strictSame(alone.dns.servers, [], 'an internal network has no DNS server');
-  await attach(daemon, web, { network: 'back', name: 'web', interface: 'eth1' });
+  await api.attach(web, { network: 'back', interface: 'eth1' });
   await resolves(t, web, GATEWAY, 'vault', '10.89.1.2');
   t.equal(
     await dig(cache, GATEWAY, 'vault'),
@@ -154,7 +142,7 @@ async function severalNetworks(t: Test, { daemon, web, cache }: Scene): Promise<
     'a container resolves only the names on its own networks',
   );
   t.match(await namesFindings(daemon), [{ what: /\(1 affected\).*network "back", which has no gateway/ }]);
-  await new ApiClient(daemon.socket).ask(attachmentsApi.remove, { parameters: { id: alone.id } });
+  await api.detach(alone);
   t.strictSame(await namesFindings(daemon), []);
 }
 
@@ -178,27 +166,30 @@ netnsTest('DNS at the gateway address', ['dig', 'iptables', 'nft', 'unshare'], a
   await startDnsServer(a, '0.0.0.0', FROM_HOST);
   const driver = new DriverCalls(a);
   const args = ['--docker-plugin', driver.socket];
-  const [daemon, other] = [startDaemon(a, args), startDaemon(b)];
+  const [daemon, other] = [await startHost(a, { args }), await startHost(b)];
   daemons.push(daemon, other);
   await Promise.all(daemons.map((each) => allKnown(each, 2)));
   await driver.run('docker', await driver.createNetwork('blue', ['10.88.0.0/16', 'fd88::/64']));
   t.notMatch((await a.exec(['iptables-save'])).stdout, 'OVERLAYD-DNS', 'Docker alone needs no rules');
 
-  const [web, cache] = [testbed.addNamespace('web'), testbed.addNamespace('cache')];
-  const { dns } = await attach(daemon, web, { network: 'blue', name: 'web' });
+  const [web, cache] = [addNamespace(a, 'web'), addNamespace(a, 'cache')];
+  const api = new AttachClient(daemon.socket);
+  const { dns } = await api.attach(web);
   t.strictSame(dns.servers, [GATEWAY, GATEWAY6]);
   t.equal(await dig(web, GATEWAY, 'example.test'), FROM_HOST, 'the first query is answered');
-  await attach(daemon, cache, { network: 'blue', name: 'cache' });
-  const { addresses } = await until('the other host knows the network', ANSWER_MS, async () => {
+  await api.attach(cache);
+  const remote = await until('the other host knows the network', ANSWER_MS, async () => {
     const isKnown = (await other.client('networks')).stdout.includes('blue');
-    return isKnown && attach(other, testbed.addNamespace('db'), { network: 'blue', name: 'db' });
+    return isKnown && new AttachClient(other.socket).attach(addNamespace(b, 'db'));
   });
-  const db = addresses.map(({ cidr }) => cidr.split('/')[0]) as [string, string];
+  const db = [ipOf(remote), ipOf(remote, 6)] as const;
   const scene = { daemon, outside, web, cache, db };
 
   await t.test('names of the cluster, and other names', (sub) => clusterNames(sub, scene));
   await t.test("the host's DNS servers", (sub) => forwarding(sub, scene));
-  await t.test('other senders', (sub) => otherSenders(sub, scene, testbed.namespaceName('docker')));
+  await t.test('other senders', (sub) =>
+    otherSenders(sub, scene, { namespace: testbed.namespaceName('docker') }),
+  );
   await t.test('a container on several networks', (sub) => severalNetworks(sub, scene));
   await t.test("another program's nftables chain", (sub) => foreignFirewall(sub, scene));
   t.match(
@@ -209,11 +200,11 @@ netnsTest('DNS at the gateway address', ['dig', 'iptables', 'nft', 'unshare'], a
 
   t.equal(await dig(web, GATEWAY, `db ${SAME_FLOW}`), db[0]);
   await daemon.stop('SIGKILL');
-  const restarted = (daemons[0] = startDaemon(a, args));
+  const restarted = (daemons[0] = await startHost(a, { args }));
   await allKnown(restarted, 2);
   await resolves(t, web, GATEWAY, `db ${SAME_FLOW} ${BRIEFLY}`, db[0]);
 
-  for (const namespace of [web, cache]) testbed.record.removeNamespace(namespace);
+  for (const container of [web, cache]) container.remove();
   await t.resolves(
     until('the rules go with the last namespace', ANSWER_MS, async () => {
       const saved = [await a.exec(['iptables-save']), await a.exec(['ip6tables-save'])];

@@ -1,4 +1,4 @@
-/** Network namespaces that are attached through the attach API, and their DNS queries. */
+/** DNS queries to a gateway address, and the DNS servers behind it. */
 import { fileURLToPath } from 'node:url';
 import type { Daemon } from '../../agent/demo/daemon.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
@@ -6,32 +6,18 @@ import { inNamespace, run, until } from '../../agent/demo/process.ts';
 import { doctorApi } from '../../agent/inspect/doctor/api.ts';
 import { ApiClient } from '../../agent/platform/api/client.ts';
 import type { Finding } from '../../agent/platform/base/finding.ts';
-import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
-import type { AttachRequest, Attachment } from '../../agent/runtimes/attachments/schemas.ts';
 import { ANSWER_MS, ANSWER_SECONDS } from './answers.ts';
 
 export const TRANSPORTS = ['+notcp', '+tcp'] as const;
 /** The option of dig for a query that must stay unanswered, or that `until` repeats. */
 export const BRIEFLY = '+time=1';
 
-/** Attaches an existing namespace. The attachment is named `name`, which is also the ID of its container. */
-export function attach(
-  daemon: Daemon,
-  namespace: string,
-  request: Pick<AttachRequest, 'network' | 'ips'> & { readonly name: string; readonly interface?: string },
-): Promise<Attachment> {
-  const body = {
-    runtime: 'test',
-    container: request.name,
-    interface: 'eth0',
-    netns: `/run/netns/${namespace}`,
-    ...request,
-  };
-  return new ApiClient(daemon.socket).ask(attachmentsApi.add, { body });
-}
-
 /** Returns the data of the answer records. Without any, it returns the response code, or `no response`. */
-export async function dig(namespace: string, server: string, query: string): Promise<string> {
+export async function dig(
+  { namespace }: Pick<Host, 'namespace'>,
+  server: string,
+  query: string,
+): Promise<string> {
   const options = [`@${server}`, '+tries=1', `+time=${ANSWER_SECONDS}`, '+noall', '+comments', '+answer'];
   const { stdout } = await run(
     inNamespace(namespace, ['dig', ...options, ...query.split(' ')]),
