@@ -33,11 +33,11 @@ rootTest(
       if (status !== 0) throw new Error(`${argv.join(' ')}: ${stdout}${stderr}\n${systemd.log()}`);
       return stdout.trim();
     };
-    /** Leaves out notes about what this machine's kernel lacks, which no installation can change. */
+    /** Leaves out the mode of the fast path, and notes about what this machine's kernel lacks, which no installation can change. */
     const doctor = async (): Promise<Finding[]> => {
       const { stdout } = await run(systemd.inside(['overlayd', 'doctor', '-o', 'json']), 60_000);
       return (JSON.parse(stdout) as Finding[]).filter(
-        ({ check, severity }) => check !== 'kernel' || severity !== 'info',
+        ({ check, severity }) => !['kernel', 'fast-path'].includes(check) || severity !== 'info',
       );
     };
     /** A daemon that has just started needs a moment to measure its peers. */

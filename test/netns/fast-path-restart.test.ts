@@ -115,5 +115,9 @@ netnsTest('traffic survives the daemon', FAST_PATH_PROGRAMS, async (t) => {
     const lastedMs = Math.round(performance.now() - killedMs);
     soakOk(sub, Math.abs(lastedMs - LEASE_MS) < 2_000, `all flows were silent after ${lastedMs} ms`);
     checkSilence(sub, flows);
+    for (const ip of near.ips)
+      await until(`nothing confirms ${ip} after the lease`, WAIT_MS, () =>
+        /FAILED|INCOMPLETE/.test(quiet.place.ip('neigh', 'show', ip)),
+      );
   });
 });

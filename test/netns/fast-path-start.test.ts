@@ -11,6 +11,9 @@ import { WAIT_MS, apiOf, command, startAlone } from './tokens.ts';
 
 const WITHOUT_VARIABLE = ['env', '-u', 'OVERLAYD_FAST_PATH'];
 const WITHOUT_CAP_BPF = ['setpriv', '--bounding-set=-bpf,-sys_admin'];
+/** The step of uninstalling that concerns the network namespace. It prints its problems. */
+const CLEAR_KERNEL = `import { clearKernel } from '${new URL('../../agent/uninstall/kernel.js', import.meta.url).href}';
+  console.log(await clearKernel());`;
 
 async function findingOf(daemon: Daemon): Promise<unknown> {
   return (await apiOf(daemon).ask(doctorApi.findings)).find(({ check }) => check === 'fast-path');
@@ -71,17 +74,28 @@ netnsTest('without CAP_BPF the daemon says why, and forwards by itself', FAST_PA
   t.ok(await isAnswered(one.place, two.ips[0]!), 'containers with a veth pair still work');
 });
 
-netnsTest("a stop with --remove-taps-on-exit clears the operator's TAP", FAST_PATH_PROGRAMS, async (t) => {
+netnsTest("nothing is left behind, not even on the operator's TAP", FAST_PATH_PROGRAMS, async (t) => {
   const { testbed, daemons } = testbedFor(t);
   const host = testbed.addHost();
   host.ip('tuntap', 'add', 'tap0', 'mode', 'tap');
-  const before = interfacesOf(host);
-  // A daemon was killed during its trial.
-  host.ip('link', 'add', 'ovtrial4789', 'type', 'veth', 'peer', 'name', 'ovtrial4789p');
-  const daemon = await startAlone(daemons, host, ['--fast-path', 'on', '--remove-taps-on-exit']);
-  t.match((await daemon.status()).fastPath, { mode: 'on' });
+  const leftovers = async (): Promise<unknown> => ({
+    interfaces: interfacesOf(host),
+    program: await cacheProgramOn(host, 'tap0', 'egress'),
+  });
+  const before = await leftovers();
+  const interruptTrial = (): unknown =>
+    host.ip('link', 'add', 'ovtrial4789', 'type', 'veth', 'peer', 'name', 'ovtrial4789p');
+  const args = ['--fast-path', 'on', '--remove-taps-on-exit'];
+
+  interruptTrial();
+  const stopped = await startAlone(daemons, host, args);
+  t.match((await stopped.status()).fastPath, { mode: 'on' });
+  await stopped.stop();
+  t.same(await leftovers(), before, 'after a stop with --remove-taps-on-exit');
+
+  await (await startAlone(daemons, host, args)).stop('SIGKILL');
   t.ok(await cacheProgramOn(host, 'tap0', 'egress'));
-  await daemon.stop();
-  t.equal(await cacheProgramOn(host, 'tap0', 'egress'), undefined);
-  t.same(interfacesOf(host), before);
+  interruptTrial();
+  t.equal((await host.exec([process.execPath, '--input-type=module', '-e', CLEAR_KERNEL])).stdout, '[]\n');
+  t.same(await leftovers(), before, 'after uninstalling');
 });

@@ -57,7 +57,7 @@ export const DIFFERENCES = {
     reason: 'They configure a Linux bridge, which overlayd does not use.',
   },
   daemonDown: {
-    what: 'While overlayd is down, its containers send and receive nothing, and resolve only the containers of their host.',
-    reason: 'overlayd forwards the packets, not the kernel.',
+    what: 'While overlayd is down, only established flows pass, for 30 s. Containers resolve only the containers of their host.',
+    reason: "The kernel only [repeats overlayd's decisions](fast-path.md#while-the-daemon-is-down).",
   },
 } as const satisfies Record<string, Difference>;
