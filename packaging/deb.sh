@@ -41,7 +41,7 @@ Priority: optional
 Depends: iptables, libc6 (>= 2.28), libstdc++6, libgcc-s1 | libgcc1
 Description: one Ethernet for the containers of many hosts
  Run overlayd on each host, create a network, and containers everywhere talk
- as if they were on one switch: VXLAN in user space, gossip, no coordinator.
+ as if they were on one switch: VXLAN, gossip, no coordinator.
 END
 
 # DPKG_ROOT is set for a host that is not running (dpkg --root --force-script-chrootless).
