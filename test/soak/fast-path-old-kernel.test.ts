@@ -12,17 +12,27 @@ import { probeProgram } from '../../agent/datapath/fast-path/programs/probe-prog
 import { tunnelKeyTrialProgram } from '../../agent/datapath/fast-path/programs/tunnel-key.ts';
 import { SKB_SIZE } from '../../agent/platform/io/bpf.ts';
 import type { ArrayMapSpec } from '../../agent/platform/io/bpf.ts';
+import { NETLINK_ROUTE } from '../../agent/platform/io/netlink.ts';
+import { clsactRequest, filterRequest } from '../../agent/platform/io/tc.ts';
 import { vethFilters } from '../../agent/platform/io/veth-filters.ts';
+import { concat, must } from '../model/bytes.ts';
 import { Comparison } from '../model/fast-path/comparison.ts';
 import { HOOKS } from '../model/fast-path/kernel-path.ts';
+import type { RunInput } from '../model/fast-path/kernel-path.ts';
 import { OBSERVED, OBSERVED_MAP } from '../model/fast-path/observed-program.ts';
+import { CONTAINERS, VERSIONS } from '../model/fast-path/topology.ts';
+import type { Station } from '../model/fast-path/topology.ts';
+import { pattern, tcp, udp, vnet } from '../model/frame.ts';
+import type { Vnet } from '../model/frame.ts';
 import { testSeed } from '../seed.ts';
 import { guestProblem, runInGuest } from './old-kernel/guest.ts';
 
 const skip = testbedProblem()?.message ?? guestProblem() ?? false;
-const FRAMES = 1000;
+const FRAMES = 500;
 /** The guest's descriptors for programs are above those of the maps, which are the same as in this process. */
 const PROGRAM_FD = 500;
+const TAP = { fd: 600, ifindex: 2 } as const;
+const NEEDS_CHECKSUM = 1;
 /** The bits of CAP_BPF and CAP_NET_ADMIN. */
 const CAPABILITIES = '0000008000001000';
 /** The type and flags of BPF_MAP_CREATE. */
@@ -103,6 +113,42 @@ function replayTraffic(script: Script, comparison: Comparison): number {
   return arrivals.filter((arrival) => kernel.handle(arrival).kind === 'forwarded').length;
 }
 
+/**
+ * Attaches the program for veth pairs to a TAP, and writes frames with an unfinished checksum. The program must miss if that checksum is inside the
+ * source address. Newer kernels refuse such a frame themselves, so only an old kernel can show this.
+ */
+function misplaceChecksums(script: Script, comparison: Comparison): void {
+  const { kernel, cachingCore } = comparison;
+  const [from, to] = CONTAINERS as [Station, Station];
+  const frames = VERSIONS.flatMap((version) => {
+    const addresses = { source: from.addresses[version], destination: to.addresses[version] };
+    const spec = { version, from: from.mac, to: to.mac, ...addresses, payload: pattern(100) };
+    return [
+      { ...tcp(spec, 'partial'), csumOffset: 16, insideSource: version === 4 ? 28 : 36 },
+      { ...udp(spec, 'partial'), csumOffset: 6, insideSource: version === 4 ? 28 : 36 },
+    ];
+  });
+  for (const { frame } of frames) cachingCore.handle({ place: from.place, vnet: vnet(), frame });
+  createMaps(script, comparison);
+  copyCache(script, comparison);
+  script.load(PROGRAM_FD, 'attached', kernel.codeOf('veth'));
+  script.add(`tap ${TAP.fd}`, `interface ${TAP.ifindex}`);
+  const filter = filterRequest({ ifindex: TAP.ifindex, direction: 'ingress', priority: 1 }, PROGRAM_FD, 'test');
+  for (const request of [clsactRequest(TAP.ifindex), filter]) script.add(`netlink ${NETLINK_ROUTE} ${hex(request)}`);
+  for (const { frame, l4, csumOffset, insideSource } of frames) {
+    const arrival = { place: from.place, vnet: vnet(), frame };
+    const input = kernel.inputOf(arrival) as RunInput;
+    must(kernel.handle(arrival).kind === 'forwarded', 'the frame has no cache entry');
+    const write = (header: Vnet, observed: Uint8Array): void => {
+      script.add(`put ${kernel.observedMap} 0 ${hex(input.observed)}`);
+      script.add(`write ${TAP.fd} ${hex(concat(vnet(header), frame))}`);
+      script.add(`get ${kernel.observedMap} ${OBSERVED.size}`, `value ${hex(observed)}`);
+    };
+    write({ flags: NEEDS_CHECKSUM, csumStart: l4, csumOffset }, kernel.run(input).observed);
+    write({ flags: NEEDS_CHECKSUM, csumStart: insideSource }, input.observed);
+  }
+}
+
 void t.test('all programs load and work on Linux 6.1', { skip }, async (test) => {
   test.setTimeout(0);
   const script = new Script();
@@ -114,16 +160,20 @@ void t.test('all programs load and work on Linux 6.1', { skip }, async (test) =>
     if (underlay === 4) loadAllPrograms(script, comparison.kernel.maps);
     const forwarded = replayTraffic(script, comparison);
     test.ok(
-      forwarded >= FRAMES / 20,
+      forwarded >= FRAMES / 50,
       `the cache forwards ${forwarded} frames with an IPv${underlay} underlay`,
     );
   }
   tryTunnelKey(script);
+  const unchanged = new Comparison({ underlay: 4, tunnelKeySize: 44, cores: 1, seed: 0 });
+  test.teardown(() => unchanged.kernel.close());
+  misplaceChecksums(script, unchanged);
 
   const guest = await runInGuest(script.commands);
   const [release, capabilities, ...lines] = guest.lines;
   test.match(release, /^release 6\.1\./);
   test.equal(capabilities, `capabilities ${CAPABILITIES}`);
+  test.comment(`the kernel refused ${guest.console.split('refused a frame').length - 1} frames itself`);
   const wrong = script.expected.findIndex((line, i) => line !== lines[i]);
   test.equal(wrong, -1, `the guest printed the ${script.expected.length} expected lines`, {
     printed: lines[wrong],

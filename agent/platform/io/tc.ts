@@ -61,13 +61,7 @@ export interface Filter {
 /** Attaches the program, or atomically replaces the program at this position. Adds the clsact qdisc if the interface has none. */
 export function attachFilter(position: FilterPosition, programFd: number, name: string): void {
   addClsact(position.ifindex);
-  const options = Buffer.concat([
-    attributeOf(TCA_BPF_FD, u32Bytes(programFd)),
-    attributeOf(TCA_BPF_NAME, Buffer.from(`${name}\0`)),
-    attributeOf(TCA_BPF_FLAGS, u32Bytes(TCA_BPF_FLAG_ACT_DIRECT)),
-  ]);
-  const parts = [filterHeader(position, FILTER_HANDLE), kindOf('bpf'), attributeOf(TCA_OPTIONS, options)];
-  const error = askNetlink(netlinkRequestOf(RTM_NEWTFILTER, NLM_F_ACK | NLM_F_CREATE, parts));
+  const error = askNetlink(filterRequest(position, programFd, name));
   if (error !== undefined) throw netlinkError('OVL_TC', `cannot attach ${describe(position)}`, error);
 }
 
@@ -97,9 +91,23 @@ export function listFilters(ifindex: number, direction: Direction): Filter[] {
   });
 }
 
-function addClsact(ifindex: number): void {
+export function filterRequest(position: FilterPosition, programFd: number, name: string): Uint8Array {
+  const options = Buffer.concat([
+    attributeOf(TCA_BPF_FD, u32Bytes(programFd)),
+    attributeOf(TCA_BPF_NAME, Buffer.from(`${name}\0`)),
+    attributeOf(TCA_BPF_FLAGS, u32Bytes(TCA_BPF_FLAG_ACT_DIRECT)),
+  ]);
+  const parts = [filterHeader(position, FILTER_HANDLE), kindOf('bpf'), attributeOf(TCA_OPTIONS, options)];
+  return netlinkRequestOf(RTM_NEWTFILTER, NLM_F_ACK | NLM_F_CREATE, parts);
+}
+
+export function clsactRequest(ifindex: number): Uint8Array {
   const parts = [tcmsg(ifindex, CLSACT.handle, CLSACT.parent, 0), kindOf('clsact')];
-  const error = askNetlink(netlinkRequestOf(RTM_NEWQDISC, NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL, parts));
+  return netlinkRequestOf(RTM_NEWQDISC, NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL, parts);
+}
+
+function addClsact(ifindex: number): void {
+  const error = askNetlink(clsactRequest(ifindex));
   if (error === undefined || error === 'EEXIST') return;
   throw netlinkError('OVL_TC', `cannot add the clsact qdisc to interface ${ifindex}`, error);
 }

@@ -7,16 +7,28 @@
  *   get FD SIZE                             prints "= value VALUE" for the first value
  *   load FD NAME CODE                       prints "= loaded NAME", or the end of the verifier's log
  *   run FD FRAME CONTEXT                    prints "= result RESULT FRAME"
+ *   tap FD                                  creates a TAP with virtio headers and brings it up; prints "= interface INDEX"
+ *   write FD BYTES                          writes a virtio header and a frame to the TAP. The kernel may refuse them
+ *   netlink PROTOCOL REQUEST                sends a request, which must be acknowledged
  */
 #define _GNU_SOURCE
+#include <errno.h>
+#include <fcntl.h>
+#include <net/if.h>
 #include <linux/bpf.h>
 #include <linux/capability.h>
+#include <linux/if_tun.h>
+#include <linux/netlink.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <sys/reboot.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
+#include <sys/sysmacros.h>
 #include <sys/utsname.h>
 #include <sys/wait.h>
 #include <termios.h>
@@ -24,6 +36,8 @@
 
 #define POINTER(p) ((uint64_t)(uintptr_t)(p))
 #define LOG_SHOWN 1500
+#define VNET_HEADER_SIZE 12
+#define TUN_DEVICE makedev(10, 200)
 
 static unsigned char first[65536], second[4096], output[4096];
 static char verifier_log[8 << 20];
@@ -121,6 +135,47 @@ static void run_program(int fd, union bpf_attr *a) {
   print_bytes(output, a->test.data_size_out);
 }
 
+static void create_tap(int fd) {
+  struct ifreq request = {.ifr_flags = IFF_TAP | IFF_NO_PI | IFF_VNET_HDR};
+  int header_size = VNET_HEADER_SIZE;
+  move_descriptor(open("/tun", O_RDWR), fd);
+  if (ioctl(fd, TUNSETIFF, &request) < 0 || ioctl(fd, TUNSETVNETHDRSZ, &header_size) < 0) fail("tap");
+  int control = socket(AF_INET, SOCK_DGRAM, 0);
+  request.ifr_flags = IFF_UP;
+  if (ioctl(control, SIOCSIFFLAGS, &request) < 0) fail("up");
+  close(control);
+  printf("= interface %u\n", if_nametoindex(request.ifr_name));
+}
+
+static void write_frame(int fd) {
+  if (write(fd, first, bytes(first)) >= 0) return;
+  if (errno != EINVAL) fail("write");
+  puts("the kernel refused a frame");
+}
+
+static void ask_netlink(int protocol) {
+  struct {
+    struct nlmsghdr header;
+    struct nlmsgerr body;
+  } answer;
+  int fd = socket(AF_NETLINK, SOCK_RAW, protocol);
+  if (write(fd, first, bytes(first)) < 0 || read(fd, &answer, sizeof answer) < 0) fail("netlink");
+  errno = -answer.body.error;
+  if (errno != 0) fail("netlink request");
+  close(fd);
+}
+
+/* An installed system does this by itself, on demand. */
+static void load_modules(void) {
+  const char *paths[] = {"/tun.ko", "/sch_ingress.ko", "/cls_bpf.ko"};
+  for (size_t i = 0; i < sizeof paths / sizeof *paths; i++) {
+    int fd = open(paths[i], O_RDONLY);
+    if (syscall(SYS_finit_module, fd, "", 0) < 0) fail(paths[i]);
+    close(fd);
+  }
+  if (mknod("/tun", S_IFCHR | 0600, TUN_DEVICE) < 0) fail("mknod");
+}
+
 static void drop_capabilities(void) {
   struct __user_cap_header_struct header = {.version = _LINUX_CAPABILITY_VERSION_3};
   struct __user_cap_data_struct sets[2] = {0};
@@ -146,6 +201,9 @@ static void run_script(void) {
     else if (strcmp(command, "get") == 0) get_value(fd, &attributes);
     else if (strcmp(command, "load") == 0) load_program(fd, &attributes);
     else if (strcmp(command, "run") == 0) run_program(fd, &attributes);
+    else if (strcmp(command, "tap") == 0) create_tap(fd);
+    else if (strcmp(command, "write") == 0) write_frame(fd);
+    else if (strcmp(command, "netlink") == 0) ask_netlink(fd);
     else fail(command);
   }
 }
@@ -156,6 +214,7 @@ int main(void) {
     struct utsname system;
     uname(&system);
     printf("\n= release %s\n", system.release);
+    load_modules();
     drop_capabilities();
     run_script();
     return 0;

@@ -1,0 +1,66 @@
+/** The assembler, the loader and tc filters, against the real kernel. */
+import t from 'tap';
+import { testbedProblem } from '../../agent/demo/testbed.ts';
+import { Assembler, Label } from '../../agent/platform/io/bpf-assembler.ts';
+import { SKB, loadProgram, testRun } from '../../agent/platform/io/bpf.ts';
+import { close } from '../../agent/platform/io/libc.ts';
+import { inNamespace } from '../../agent/platform/io/netns.ts';
+import { TC_ACT, attachFilter, listFilters, removeFilter } from '../../agent/platform/io/tc.ts';
+import { testbedFor } from './cluster.ts';
+
+const skip = testbedProblem()?.message ?? false;
+const [LOOPBACK, MISSING_INTERFACE] = [1, 9999];
+
+function loadDropLongFrames(): number {
+  const asm = new Assembler();
+  asm.load(4, 'r2', ['r1', SKB.length]);
+  asm.when(
+    ['r2', '>', 100],
+    () => asm.exit(TC_ACT.drop),
+    () => asm.exit(TC_ACT.next),
+  );
+  return loadProgram('drop_long', asm.assemble());
+}
+
+void t.test('the assembler rejects mistakes that the verifier would not notice', async (test) => {
+  const asm = new Assembler();
+  test.throws(() => asm.call('redirect', 7, 'r1'), /r1 is overwritten before it becomes argument 2/);
+  const label = new Label('somewhere');
+  asm.jump(label);
+  test.throws(() => asm.assemble(), /"somewhere" is never placed/);
+  asm.place(label);
+  test.throws(() => asm.place(label), /placed twice/);
+});
+
+void t.test('a program runs, and a rejected one is explained', { skip }, async (test) => {
+  const fd = loadDropLongFrames();
+  test.teardown(() => void close(fd));
+  test.equal(testRun(fd, new Uint8Array(100)).result, TC_ACT.next);
+  test.equal(testRun(fd, new Uint8Array(101)).result, TC_ACT.drop);
+  const withoutResult = new Assembler();
+  withoutResult.exit();
+  test.throws(() => loadProgram('no_result', withoutResult.assemble()), {
+    code: 'OVL_BPF',
+    message: /no_result \(verifier: .*R0/,
+  });
+});
+
+void t.test('filters are attached, replaced, listed and removed', { skip }, async (test) => {
+  const namespace = testbedFor(test).testbed.addNamespace('tc');
+  inNamespace(`/run/netns/${namespace}`, () => {
+    const at = (priority: number) => ({ ifindex: LOOPBACK, direction: 'egress', priority }) as const;
+    const listed = (): string[] => listFilters(LOOPBACK, 'egress').map(({ priority, name }) => `${priority} ${name}`);
+    const fd = loadDropLongFrames();
+    test.doesNotThrow(() => removeFilter(at(1)), 'the interface has no clsact qdisc yet');
+    attachFilter(at(2), fd, 'second');
+    attachFilter(at(1), fd, 'first');
+    attachFilter(at(2), fd, 'replacement');
+    test.throws(() => attachFilter({ ...at(1), ifindex: MISSING_INTERFACE }, fd, 'lost'), { code: 'OVL_TC' });
+    close(fd);
+    test.same(listed(), ['1 first', '2 replacement']);
+    test.same([listFilters(LOOPBACK, 'ingress'), listFilters(MISSING_INTERFACE, 'egress')], [[], []]);
+    removeFilter(at(1));
+    removeFilter(at(1));
+    test.same(listed(), ['2 replacement']);
+  });
+});
