@@ -49,7 +49,8 @@ void t.test('filters are attached, replaced, listed and removed', { skip }, asyn
   const namespace = testbedFor(test).testbed.addNamespace('tc');
   inNamespace(`/run/netns/${namespace}`, () => {
     const at = (priority: number) => ({ ifindex: LOOPBACK, direction: 'egress', priority }) as const;
-    const listed = (): string[] => listFilters(LOOPBACK, 'egress').map(({ priority, name }) => `${priority} ${name}`);
+    const listed = (): string[] =>
+      listFilters(LOOPBACK, 'egress').map(({ priority, name }) => `${priority} ${name}`);
     const fd = loadDropLongFrames();
     test.doesNotThrow(() => removeFilter(at(1)), 'the interface has no clsact qdisc yet');
     attachFilter(at(2), fd, 'second');

@@ -133,8 +133,13 @@ function misplaceChecksums(script: Script, comparison: Comparison): void {
   copyCache(script, comparison);
   script.load(PROGRAM_FD, 'attached', kernel.codeOf('veth'));
   script.add(`tap ${TAP.fd}`, `interface ${TAP.ifindex}`);
-  const filter = filterRequest({ ifindex: TAP.ifindex, direction: 'ingress', priority: 1 }, PROGRAM_FD, 'test');
-  for (const request of [clsactRequest(TAP.ifindex), filter]) script.add(`netlink ${NETLINK_ROUTE} ${hex(request)}`);
+  const filter = filterRequest(
+    { ifindex: TAP.ifindex, direction: 'ingress', priority: 1 },
+    PROGRAM_FD,
+    'test',
+  );
+  for (const request of [clsactRequest(TAP.ifindex), filter])
+    script.add(`netlink ${NETLINK_ROUTE} ${hex(request)}`);
   for (const { frame, l4, csumOffset, insideSource } of frames) {
     const arrival = { place: from.place, vnet: vnet(), frame };
     const input = kernel.inputOf(arrival) as RunInput;

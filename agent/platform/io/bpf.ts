@@ -18,9 +18,6 @@ export const SKB = {
   hasVlanTag: 20,
   ingressIfindex: 36,
   ifindex: 40,
-  /** Five words that a program may use freely. */
-  controlBlock: 48,
-  gsoSegments: 164,
   gsoSize: 176,
 } as const;
 export const SKB_SIZE = 192;
@@ -50,9 +47,7 @@ const TEST_RUN = {
   input: 16,
   output: 24,
   contextInputSize: 40,
-  contextOutputSize: 44,
   contextInput: 48,
-  contextOutput: 56,
 } as const;
 const ATTRIBUTES_SIZE = 80;
 const NAME_LENGTH_MAX = 15;
@@ -78,9 +73,8 @@ export interface ArrayMapSpec {
 export interface TestRun {
   /** The program's return value, such as TC_ACT_REDIRECT. */
   readonly result: number;
-  /** The frame and the context as the program left them. */
+  /** The frame as the program left it. */
   readonly frame: Uint8Array;
-  readonly context: Uint8Array;
 }
 
 /** Creates an array that is filled with zeros and has 32-bit indexes. Returns its descriptor. */
@@ -163,15 +157,12 @@ export function testRun(
   attributes.writeUInt32LE(frame.length, TEST_RUN.inputSize);
   attributes.writeUInt32LE(frameMemory.length, TEST_RUN.outputSize);
   attributes.writeUInt32LE(SKB_SIZE, TEST_RUN.contextInputSize);
-  attributes.writeUInt32LE(SKB_SIZE, TEST_RUN.contextOutputSize);
   for (const field of [TEST_RUN.input, TEST_RUN.output]) writePointer(attributes, field, frameMemory);
-  for (const field of [TEST_RUN.contextInput, TEST_RUN.contextOutput])
-    writePointer(attributes, field, contextMemory);
+  writePointer(attributes, TEST_RUN.contextInput, contextMemory);
   if (bpf(BPF_PROG_TEST_RUN, attributes) < 0) throw bpfError('cannot test an eBPF program');
   return {
     result: attributes.readInt32LE(TEST_RUN.result),
     frame: frameMemory.slice(0, attributes.readUInt32LE(TEST_RUN.outputSize)),
-    context: contextMemory.slice(),
   };
 }
 

@@ -15,7 +15,6 @@ import {
   askNetlink,
   attributeMap,
   attributeOf,
-  hostU32,
   netlinkRequestOf,
   queryNetlink,
   textOf,
@@ -28,7 +27,7 @@ export const TC_ACT = { next: -1, drop: 2, redirect: 7 } as const;
 
 const [RTM_NEWQDISC, RTM_NEWTFILTER, RTM_DELTFILTER, RTM_GETTFILTER] = [36, 44, 45, 46];
 const [TCA_KIND, TCA_OPTIONS] = [1, 2];
-const [TCA_BPF_FD, TCA_BPF_NAME, TCA_BPF_FLAGS, TCA_BPF_ID] = [6, 7, 8, 11];
+const [TCA_BPF_FD, TCA_BPF_NAME, TCA_BPF_FLAGS] = [6, 7, 8];
 /** The program's result is the action, instead of a class. */
 const TCA_BPF_FLAG_ACT_DIRECT = 1;
 const CLSACT = { handle: 0xffff_0000, parent: 0xffff_fff1 } as const;
@@ -54,8 +53,6 @@ export interface Filter {
   readonly priority: number;
   /** The name that `attachFilter` was given. */
   readonly name: string;
-  /** The kernel's number for the program, which differs for each load. */
-  readonly programId: number | undefined;
 }
 
 /** Attaches the program, or atomically replaces the program at this position. Adds the clsact qdisc if the interface has none. */
@@ -85,9 +82,7 @@ export function listFilters(ifindex: number, direction: Direction): Filter[] {
     if (textOf(attributes.get(TCA_KIND)) !== 'bpf' || !attributes.has(TCA_OPTIONS)) return [];
     const options = attributeMap(attributes.get(TCA_OPTIONS));
     const priority = viewOf(body).getUint16(TCMSG.priority, true);
-    return [
-      { priority, name: textOf(options.get(TCA_BPF_NAME)), programId: hostU32(options.get(TCA_BPF_ID)) },
-    ];
+    return [{ priority, name: textOf(options.get(TCA_BPF_NAME)) }];
   });
 }
 

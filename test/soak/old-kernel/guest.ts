@@ -2,7 +2,15 @@
  * Boots Debian's kernel in QEMU, with software emulation and without a network or a disk, and runs a script of eBPF commands there. The guest's only
  * program is init.c, which describes the commands. The test runner unpacks the kernel and QEMU (test/runner/tools.ts).
  */
-import { copyFileSync, existsSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  copyFileSync,
+  existsSync,
+  mkdtempSync,
+  readFileSync,
+  readdirSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -51,7 +59,10 @@ function packInitramfs(directory: string, script: readonly string[]): string {
   const modules = join(TOOLS, 'unpacked/lib/modules', kernelRelease(), 'kernel');
   for (const path of MODULES) copyFileSync(join(modules, path), join(directory, basename(path)));
   const names = ['init', 'script', ...MODULES.map((path) => basename(path))];
-  runNow(['env', '-C', directory, 'busybox', 'cpio', '-o', '-H', 'newc', '-F', 'initramfs'], `${names.join('\n')}\n`);
+  runNow(
+    ['env', '-C', directory, 'busybox', 'cpio', '-o', '-H', 'newc', '-F', 'initramfs'],
+    `${names.join('\n')}\n`,
+  );
   return join(directory, 'initramfs');
 }
 

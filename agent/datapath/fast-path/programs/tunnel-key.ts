@@ -13,8 +13,8 @@ import type { Program, TunnelKeySize } from './program.ts';
 import { FRAME, TUNNEL_KEY_AREA_SIZE, tunnelKey } from './variables.ts';
 
 /** The VNI and IPv4 addresses are in host byte order. */
-export const TUNNEL_KEY = { vni: 0, remoteAddress: 4, ttl: 21, localAddress: 28 } as const;
-export const [BPF_F_TUNINFO_IPV6, BPF_F_DONT_FRAGMENT] = [1, 4];
+const TUNNEL_KEY = { vni: 0, remoteAddress: 4, ttl: 21, localAddress: 28 } as const;
+const [BPF_F_TUNINFO_IPV6, BPF_F_DONT_FRAGMENT] = [1, 4];
 const [SIZE_WITH_LOCAL_ADDRESS, SIZE_WITHOUT_LOCAL_ADDRESS] = [44, 28] as const;
 const OUTER_TTL = 64;
 /** Bytes 8 to 11 of an IPv4-mapped address, as a little-endian number. */
