@@ -10,7 +10,9 @@
  */
 import { writeArpRequest } from '../formats/arp';
 import { writeSolicitation } from '../formats/ndp';
-import { GSO_NONE } from '../formats/vnet';
+import { UDP_SUM } from '../formats/udp';
+import { GSO_NONE, setPartial } from '../formats/vnet';
+import { VXLAN_SIZE } from '../formats/vxlan';
 import { isGroup } from '../memory/bytes';
 import { count } from '../memory/count';
 import {
@@ -19,7 +21,10 @@ import {
   COUNTER_DELIVERED,
   COUNTER_SHRUNK,
   COUNTER_TOO_BIG_TOLD,
+  COUNTER_TO_TUNNEL,
+  COUNTER_TO_TUNNEL_BYTES,
 } from '../memory/counters';
+import { PUNT_PORT } from '../memory/layout';
 import {
   REASON_NONE,
   REASON_NO_DESTINATION,
@@ -112,6 +117,19 @@ function terminate(packet: Packet, action: Action): u32 {
  */
 function sendBack(packet: Packet, length: u32, verdict: u32): bool {
   return length != 0 && outPut(packet.port, packet.frame, length, 1, verdict, COUNTER_ANSWERED) != 0;
+}
+
+/**
+ * Sends the response that has replaced a probe of the fast path's port (probe.ts) through the punt TAP, and leaves its UDP checksum
+ * to the kernel. Returns the reason to drop it, or REASON_NONE.
+ */
+export function sendProbeResponse(packet: Packet): u32 {
+  const vnet = outPut(PUNT_PORT, packet.frame, packet.length, 1, 1, COUNTER_ANSWERED);
+  if (!vnet) return REASON_OUT_FULL;
+  setPartial(vnet, packet.l4, UDP_SUM);
+  count(COUNTER_TO_TUNNEL, 1);
+  count(COUNTER_TO_TUNNEL_BYTES, VXLAN_SIZE + packet.length);
+  return REASON_NONE;
 }
 
 function sendExtras(packet: Packet, action: Action): void {

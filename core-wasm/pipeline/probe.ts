@@ -10,19 +10,18 @@ import { fold, sum } from '../formats/checksum';
 import { TYPE_IPV6 } from '../formats/ethernet';
 import { IPV6_DESTINATION, IPV6_SIZE } from '../formats/ipv6';
 import { PROTOCOL_UDP, UDP_SIZE, UDP_SUM } from '../formats/udp';
-import { GSO_NONE, setPartial } from '../formats/vnet';
+import { GSO_NONE } from '../formats/vnet';
 import { loadMac, storeMac } from '../memory/bytes';
 import { count } from '../memory/count';
-import { COUNTER_ANSWERED, COUNTER_PUNTED } from '../memory/counters';
-import { PUNT_PORT } from '../memory/layout';
-import { REASON_BAD_PROBE, REASON_NONE, REASON_OUT_FULL } from '../memory/reason';
-import { outPut } from '../rings/out';
+import { COUNTER_PUNTED } from '../memory/counters';
+import { REASON_BAD_PROBE } from '../memory/reason';
 import { puntProbe } from '../rings/punt';
 import { cacheProbe } from '../stages/cache/probe';
 import { ipLengthMatches } from '../stages/parse/offload';
 import { Packet, ipHeader, isTagged, ownPseudoSum } from '../stages/parse/packet';
 import { isCacheOn } from '../tables/flow-cache';
 import { PEER_IP, nameLength, peerAt } from '../tables/peer';
+import { sendProbeResponse } from './execute';
 
 const REQUEST_MAC: u64 = 0x020000000001;
 const RESPONSE_MAC: u64 = 0x020000000002;
@@ -60,10 +59,7 @@ function answer(packet: Packet): u32 {
   // The punt TAP's program sends a frame to its IPv6 destination.
   memory.copy(ipHeader(packet) + IPV6_DESTINATION, peerAt(packet.peer) + PEER_IP, 16);
   store<u16>(frame + packet.l4 + UDP_SUM, fold(ownPseudoSum(packet)) as u16);
-  const vnet = outPut(PUNT_PORT, frame, packet.length, 1, 1, COUNTER_ANSWERED);
-  if (!vnet) return REASON_OUT_FULL;
-  setPartial(vnet, packet.l4, UDP_SUM);
-  return REASON_NONE;
+  return sendProbeResponse(packet);
 }
 
 function toMainThread(packet: Packet): u32 {

@@ -17,7 +17,7 @@ import {
 import { nft } from './gateway-host.ts';
 import { netnsTest } from './guard.ts';
 import { canBeNarrowed, narrow } from './narrow-underlay.ts';
-import { NumberStream } from './traffic.ts';
+import { NumberStream, serve, traffic } from './traffic.ts';
 
 tap.setTimeout(600_000);
 
@@ -78,6 +78,15 @@ netnsTest('one connection through all faults', ['nft', 'ethtool'], async (t) => 
     sub.match((await daemons[0].client('doctor')).stdout, /probes to UDP 4799 of h2 do not return/);
     await nft(hosts[1].namespace, 'delete table inet closed');
     await untilInKernel(stream, daemons);
+  });
+
+  await t.test("the kernel's path MTU is lower than the real one, as after forged ICMP", async (sub) => {
+    const route = [hosts[1].ipv4, 'dev', 'eth0', 'mtu', 'lock', '1300'];
+    hosts[0].ip('route', 'add', ...route);
+    await untilProbes([daemons[0]], 'blocked');
+    await serve(to, 'tcp-echo', to.ip, '7200');
+    sub.match((await traffic(from, 'tcp-load', to.ip, '7200', '1')).stdout, '"isWhole":true');
+    hosts[0].ip('route', 'delete', ...route);
   });
 
   await t.test('the punt TAP is deleted', async (sub) => {

@@ -23,6 +23,7 @@ import { NumberStream, serve, traffic } from './traffic.ts';
 tap.setTimeout(600_000);
 
 const HOSTILE = fileURLToPath(new URL('hostile-child.js', import.meta.url));
+const UNINSTALL = new URL('../../agent/uninstall/kernel.js', import.meta.url).href;
 const [PLAIN_VNI, SECRET_VNI] = [4096, 77];
 
 const interfacesOf = (host: Host): string[] =>
@@ -195,6 +196,12 @@ netnsTest(
       async () => ((await daemons[0].status()).drops['fast-path-refused'] ?? 0) >= 50,
     );
     await stream.close();
+
+    await daemons[0].stop();
+    t.same(interfacesOf(hosts[0]), ['overlayd-in', 'overlayd-vx'], 'the interfaces outlive the daemon');
+    const script = `import(${JSON.stringify(UNINSTALL)}).then((kernel) => kernel.clearKernel()).then(console.log)`;
+    t.equal((await hosts[0].exec([process.execPath, '-e', script])).stdout, '[]\n');
+    t.same(interfacesOf(hosts[0]), [], 'uninstalling deletes them');
   },
 );
 

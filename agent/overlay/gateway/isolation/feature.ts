@@ -148,7 +148,7 @@ export class IsolationFeature implements Feature {
     } catch (error) {
       const err = error as Error;
       if (this.#failure?.message !== err.message)
-        this.#options.log.warn({ err }, 'cannot sync containers away from the data and gossip ports');
+        this.#options.log.warn({ err }, 'cannot keep containers away from the data and gossip ports');
       this.#failure = err;
     }
   }
