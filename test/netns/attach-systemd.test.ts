@@ -27,7 +27,11 @@ function startService(t: Test, host: Host): Promise<SystemdService> {
   return SystemdService.start(
     t,
     host,
-    () => ({ 'docker-socket': 'none', 'docker-plugin': 'none', 'fast-path': process.env['OVERLAYD_FAST_PATH'] }),
+    () => ({
+      'docker-socket': 'none',
+      'docker-plugin': 'none',
+      'fast-path': process.env['OVERLAYD_FAST_PATH'],
+    }),
     (directory) => ({
       ...helperUnits(),
       'overlayd.service.d/with-crashes.conf': `[Service]\nExecStart=\nExecStart=${command(directory)}\n`,
@@ -70,7 +74,11 @@ rootTest(
 
     const checkAll = async (when: string): Promise<void> => {
       t.equal(await seenAs(named, ipOf(ofProcess)), ipOf(first), `traffic passes ${when}`);
-      t.equal(await resolve(pause, ofDocker.dns.servers[0]!, 'web'), ipOf(ofProcess), `names resolve ${when}`);
+      t.equal(
+        await resolve(pause, ofDocker.dns.servers[0]!, 'web'),
+        ipOf(ofProcess),
+        `names resolve ${when}`,
+      );
       t.equal(await seenAs(host, '127.0.0.1'), host.ipv4, `the port is published ${when}`);
     };
     await checkAll('at first');

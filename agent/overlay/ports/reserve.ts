@@ -98,7 +98,8 @@ export async function tryReserve(
     try {
       if (!isHeld) hostPort = await listen({ ip, port: hostPort });
       // Older versions of Podman bind only IPv4 for a port without an address, which leaves IPv6 clients to the proxy.
-      else if (hostIp === undefined && ip === '::') await listen({ ip, port: hostPort }).catch(() => redirect(ip));
+      else if (hostIp === undefined && ip === '::')
+        await listen({ ip, port: hostPort }).catch(() => redirect(ip));
       else await redirect(ip);
     } catch (error) {
       const { code = '' } = error as NodeJS.ErrnoException;
