@@ -1,6 +1,5 @@
 /** The plugin script and both adapters against a real daemon, with the recorded calls of real runtimes. */
-import { execFileSync } from 'node:child_process';
-import { until } from '../../agent/demo/process.ts';
+import { runNow, until } from '../../agent/demo/process.ts';
 import { ApiClient } from '../../agent/platform/api/client.ts';
 import { networksApi } from '../../agent/overlay/networks/api.ts';
 import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
@@ -28,7 +27,7 @@ netnsTest('the plugins', ['curl', 'iptables'], async (t) => {
   let namespaces = 0;
   const newNamespace = (): string => `/run/netns/${testbed.addNamespace(`c${++namespaces}`)}`;
   const ipIn = (netns: string, ...args: string[]): string =>
-    execFileSync('nsenter', [`--net=${netns}`, 'ip', ...args], { encoding: 'utf8' });
+    runNow(['nsenter', `--net=${netns}`, 'ip', ...args]);
   /** Repeats a recorded ADD or setup in a new namespace, and returns the result and the attachment. */
   const replay = async (recorded: PluginCall) => {
     const netns = newNamespace();

@@ -1,7 +1,7 @@
 /** The error codes of CNI (specification 1.1, section 5), and their mapping from overlayd's errors. */
 import { OverlaydError } from '../../platform/base/errors.ts';
 
-export const CNI_CODE = {
+const CNI_CODE = {
   incompatibleVersion: 1,
   unsupportedField: 2,
   unknownContainer: 3,

@@ -1,6 +1,7 @@
 /** The installed plugin script on its own: what it answers without a daemon, and how it reaches one without curl. */
 import { execFileSync } from 'node:child_process';
 import {
+  chmodSync,
   existsSync,
   mkdirSync,
   readFileSync,
@@ -92,10 +93,10 @@ void tap.test('removals are saved for the daemon', async (t) => {
     silentLog,
   );
   t.teardown(() => missed.close());
-  execFileSync('chmod', ['777', `${socket}.missed`]);
+  chmodSync(`${socket}.missed`, 0o777);
   await missed.apply();
   t.strictSame(applied, [], 'a directory that other users can write to is ignored');
-  execFileSync('chmod', ['700', `${socket}.missed`]);
+  chmodSync(`${socket}.missed`, 0o700);
   await missed.apply();
   t.strictSame(applied.toSorted(), ['cni DEL', 'netavark teardown']);
   t.strictSame(readdirSync(`${socket}.missed`), []);
