@@ -34,14 +34,6 @@ const BODIES: Readonly<Record<string, object | string>> = {
   '/v1/services/overlay/unpublish': { ports: [{ protocol: 'tcp', hostPort: 8080, port: 80 }] },
   '/v1/services/overlay/join': { address: '10.42.0.9', as: 'vm' },
   '/v1/services/overlay/leave': { address: '10.42.0.9' },
-  '/v1/attachments': {
-    runtime: 'cli',
-    network: 'blue',
-    container: 'web',
-    interface: 'eth0',
-    netns: '/run/netns/web',
-  },
-  '/v1/attachments/:id': { health: 'healthy' },
   '/v1/cni': 'STATUS\0',
   '/v1/netavark': 'create\0',
   '/v1/attachments': {
