@@ -65,7 +65,9 @@ netnsTest('two hosts of a closed cluster', FAST_PATH_PROGRAMS, async (t) => {
   const { testbed, daemons } = testbedFor(t);
   const hosts = [testbed.addHost(), testbed.addHost()];
   const first = await startAlone(daemons, hosts[0]!, ['--init']);
-  let pair = [first, await startAlone(daemons, hosts[1]!)] as Daemon[];
+  // The second host starts with the default mode, local, and changes to on when it joins.
+  const wrapper = ['env', '-u', 'OVERLAYD_FAST_PATH'];
+  let pair = [first, await startAlone(daemons, hosts[1]!, [], { wrapper })];
   t.equal((await command(hosts[1]!, ['join', (await invite(first)).token])).status, 0);
   await createNetwork(first, 'blue', 81);
   const client = await attach(first, 'client', 'blue');
