@@ -2,7 +2,7 @@
  * Steady TCP and UDP traffic for the tests of the fast path. steady-flows.ts starts it.
  *
  *   echo PORT       sends back what it receives over TCP and UDP; prints `ready`
- *   send TARGETS    sends to each target (JSON) 25 times a second, checks the echoes, and prints a report ten times a second
+ *   send TARGETS    sends to each target (JSON) every 80 ms, checks the echoes, and prints a report ten times a second
  */
 import { randomBytes } from 'node:crypto';
 import { createSocket } from 'node:dgram';
@@ -10,7 +10,7 @@ import { once } from 'node:events';
 import { connect, createServer, isIPv6 } from 'node:net';
 import type { FlowReport, FlowTarget } from './steady-flows.ts';
 
-const SEND_MS = 40;
+const SEND_MS = 80;
 const REPORT_MS = 100;
 const MESSAGE_BYTES = 1_200;
 
