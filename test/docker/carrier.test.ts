@@ -66,10 +66,7 @@ async function checkHelperLimits(
   );
   await t.rejects(helper.openTap(sandbox, 'ovlffffffffffff', mac, 1), /is not in the network namespace/);
   await t.rejects(helper.openTap(sandbox, 'eth0', container.mac, 1), /does not know this request/);
-  await t.rejects(
-    helper.openTap('/run/docker/netns/default', name, mac, 1),
-    /not the network namespace of a Docker container/,
-  );
+  await t.rejects(helper.openTap('/run/docker/netns/default', name, mac, 1), /the helper does not enter/);
   helper.close();
 }
 

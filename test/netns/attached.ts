@@ -34,7 +34,7 @@ export function addNamespace(host: Host, name: string): Container {
   return container;
 }
 
-export function requestFor({ name, namespace }: Container, more: Partial<AttachRequest> = {}): AttachRequest {
+function requestFor({ name, namespace }: Container, more: Partial<AttachRequest> = {}): AttachRequest {
   const netns = `/run/netns/${namespace}`;
   return { runtime: 'test', network: 'blue', container: name, interface: 'eth0', netns, ...more };
 }
