@@ -40,7 +40,7 @@ const MIN_HITS = 100;
 
 void t.test('the programs forward only what the core forwards', { skip }, async (test) => {
   test.setTimeout(0);
-  test.comment(`OVERLAYD_SEED=${SEED} repeats this run`);
+  if (!IS_SOAK) test.comment(`OVERLAYD_SEED=${SEED} repeats this run`);
   const hits = new Map<string, number>();
   let guardDrops = 0;
   for (const [index, run] of RUNS.entries()) {

@@ -5,6 +5,7 @@
  *   parse     completes the key from the frame's headers
  *   look up   finds the entry and copies its action
  *   check     tests the lease, the frame's size, its TTL and its MSS
+ *   guard     for a container's frame, tests where an unfinished checksum will be stored
  *   rewrite   changes MACs, TTL, addresses and ports. From here on, a frame can no longer be a miss
  *   output    counts the frame and redirects it
  */
