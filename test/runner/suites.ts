@@ -37,7 +37,7 @@ const OTHER_NODE = [
 const REAL_DAEMONS = /^test\/(docker|netns|soak)\//;
 /** The main paths also run in user space alone, as on a kernel that refuses the fast path. */
 const ALSO_WITHOUT_FAST_PATH =
-  /^test\/(docker\/(driver|driver-restart|guard|names|services)|netns\/(endpoints|host-link|mesh|node|published-ports))\./;
+  /^test\/(docker\/(driver|driver-restart|guard|names|services)|netns\/(attach-(leaks|systemd)|endpoints|host-link|mesh|node|published-ports))\./;
 const SOAK_ONLY = /^test\/soak\//;
 const SOAK_MODULE = 'test/soak.ts';
 

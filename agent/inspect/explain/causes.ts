@@ -51,7 +51,10 @@ export function interfaceLost(label: string, network: string, name: string): Cau
   return {
     cause: 'interface-lost',
     detail: `${label} has lost its interface on network "${network}".`,
-    fix: name === '' ? 'Restart the container.' : `Run "docker restart ${name}" on its host.`,
+    fix:
+      name === ''
+        ? 'Restart the container.'
+        : `Restart the container on its host, for example with "docker restart ${name}".`,
   };
 }
 

@@ -22,7 +22,7 @@ export interface UnpublishedFacts {
 
 /** Returns undefined unless the endpoint is the one that should have published its started container's ports, and has not. */
 export function unpublished(
-  { id, netns, network: networkId, workload, wantedPorts: ports }: Endpoint,
+  { id, runtime, netns, network: networkId, workload, wantedPorts: ports }: Endpoint,
   { all, network, whyClosed }: UnpublishedFacts,
 ): Unpublished | undefined {
   // If the container is also attached to a network of another driver, that driver may have published the ports.
@@ -39,8 +39,8 @@ export function unpublished(
         cure: 'Connect the container to a network that is not internal, and start it again.',
       }
     : (whyClosed(networkId) ?? {
-        why: `Docker did not publish them, or this host was not the gateway of network "${name}" when the container started`,
-        cure: `docker restart ${workload.name}`,
+        why: `the container runtime did not publish them, or this host was not the gateway of network "${name}" when the container started`,
+        cure: runtime === 'docker' ? `docker restart ${workload.name}` : 'Restart the container.',
       });
   return { container: workload.name, network: name, ports, why, cure };
 }
