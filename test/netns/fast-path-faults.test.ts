@@ -1,4 +1,5 @@
 /** Mode `on`: a connection between two hosts lives through faults of the fast path's port, and returns to the kernel after each. */
+import { fileURLToPath } from 'node:url';
 import tap from 'tap';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
@@ -21,6 +22,7 @@ import { NumberStream, serve, traffic } from './traffic.ts';
 
 tap.setTimeout(600_000);
 
+const HOSTILE = fileURLToPath(new URL('hostile-child.js', import.meta.url));
 const OPTIONS = { args: ON, advertise: 'by itself' } as const;
 
 function renumber(host: Host, ip: string): void {
@@ -80,13 +82,13 @@ netnsTest('one connection through all faults', ['nft', 'ethtool'], async (t) => 
     await untilInKernel(stream, daemons);
   });
 
-  await t.test("the kernel's path MTU is lower than the real one, as after forged ICMP", async (sub) => {
-    const route = [hosts[1].ipv4, 'dev', 'eth0', 'mtu', 'lock', '1300'];
-    hosts[0].ip('route', 'add', ...route);
+  await t.test("a wrong ICMP error lowers the kernel's path MTU", async (sub) => {
+    await hosts[1].exec([process.execPath, HOSTILE, 'datagrams', hosts[0].ipv4, 'too-big:1000', '3']);
+    sub.match(hosts[0].ip('route', 'get', hosts[1].ipv4), 'mtu 1000');
     await untilProbes([daemons[0]], 'blocked');
     await serve(to, 'tcp-echo', to.ip, '7200');
     sub.match((await traffic(from, 'tcp-load', to.ip, '7200', '1')).stdout, '"isWhole":true');
-    hosts[0].ip('route', 'delete', ...route);
+    hosts[0].ip('route', 'flush', 'cache');
   });
 
   await t.test('the punt TAP is deleted', async (sub) => {
