@@ -21,7 +21,9 @@ const RUNS: readonly Omit<ComparisonOptions, 'seed'>[] = [
   { underlay: 6, tunnelKeySize: 44, cores: 2 },
   { underlay: 4, tunnelKeySize: 28, cores: 2 },
 ];
-const HOOK_PAIRS = ['veth', 'tap'].flatMap((hook) => ['veth', 'tap', 'peer'].map((to) => `${hook} to ${to}`));
+const HOOK_PAIRS = ['veth', 'tap', 'host'].flatMap((hook) =>
+  ['veth', 'tap', 'peer'].map((to) => `${hook} to ${to}`),
+);
 /** The programs must forward at least MIN_HITS frames of each of these kinds. */
 const KINDS = [
   ...ROUTE_NAMES.flatMap((name) =>

@@ -1,9 +1,10 @@
 /**
  * The cache program and frames whose checksum is unfinished, which BPF_PROG_TEST_RUN cannot make. The test writes them to a TAP that stands in
- * for a container's veth pair. A second TAP stands in for the vxlan device, and misses are sent back to the first one.
+ * for the program's interface. A second TAP stands in for the vxlan device, and misses are sent back to the first one.
  */
 import t from 'tap';
 import type { Test } from 'tap';
+import type { Hook } from '../../agent/datapath/fast-path/programs/cache-program.ts';
 import { loadCacheProgram } from '../../agent/datapath/fast-path/programs/load.ts';
 import { closeMaps, createMaps, setTunnel } from '../../agent/datapath/fast-path/programs/maps.ts';
 import { until } from '../../agent/demo/process.ts';
@@ -38,7 +39,7 @@ interface Bench {
   readonly device: Tap;
 }
 
-function openBench(test: Test): Bench {
+function openBench(test: Test, hook: Hook): Bench {
   const maps = createMaps();
   const namespace = testbedFor(test).testbed.addNamespace('offload');
   return inNamespace(`/run/netns/${namespace}`, () => {
@@ -48,7 +49,7 @@ function openBench(test: Test): Bench {
     const sendBack = new Assembler();
     sendBack.call('redirect', container.index, 0);
     sendBack.exit();
-    const programs = [loadCacheProgram(maps, 'veth'), loadProgram('send_back', sendBack.assemble())];
+    const programs = [loadCacheProgram(maps, hook), loadProgram('send_back', sendBack.assemble())];
     for (const [i, fd] of programs.entries()) {
       attachFilter({ ifindex: container.index, direction: 'ingress', priority: i + 1 }, fd, 'test');
       libc.close(fd);
@@ -132,7 +133,7 @@ function readClientFrames({ fds: [fd = -1] }: Tap): Uint8Array[] {
 }
 
 void t.test('frames with an unfinished checksum', { skip }, async (test) => {
-  const bench = openBench(test);
+  const bench = openBench(test, 'host');
   for (const version of VERSIONS) {
     for (const isTcp of [true, false]) {
       const name = `${isTcp ? 'TCP' : 'UDP'} over IPv${version}`;
@@ -146,10 +147,21 @@ void t.test('frames with an unfinished checksum', { skip }, async (test) => {
           `${name}, gso_size ${gsoSize}`,
         );
       }
-      // The checksum would replace the last two bytes of the source address.
-      const misplaced = vnet({ flags: NEEDS_CHECKSUM, csumStart: version === 4 ? 28 : 36 });
-      const { path } = await send(bench, { ...request(), vnet: misplaced });
-      test.not(path, 'forwarded', `${name} with its checksum inside the source address is ${path}`);
     }
   }
 });
+
+for (const hook of ['veth', 'tap'] as const) {
+  void t.test(`the ${hook} program leaves a misplaced checksum to the core`, { skip }, async (test) => {
+    const bench = openBench(test, hook);
+    for (const version of VERSIONS) {
+      const request = openFlow(bench, version, false);
+      const transport = version === 4 ? 34 : 54;
+      const overPort = vnet({ flags: NEEDS_CHECKSUM, csumStart: transport, csumOffset: 2 });
+      const overSource = vnet({ flags: NEEDS_CHECKSUM, csumStart: version === 4 ? 28 : 36 });
+      const pathOf = async (header: Uint8Array) => (await send(bench, { ...request(), vnet: header })).path;
+      test.equal(await pathOf(overPort), 'a miss', `IPv${version}, over the destination port`);
+      test.not(await pathOf(overSource), 'forwarded', `IPv${version}, inside the source address`);
+    }
+  });
+}

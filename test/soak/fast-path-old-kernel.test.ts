@@ -113,10 +113,7 @@ function replayTraffic(script: Script, comparison: Comparison): number {
   return arrivals.filter((arrival) => kernel.handle(arrival).kind === 'forwarded').length;
 }
 
-/**
- * Attaches the program for veth pairs to a TAP, and writes frames with an unfinished checksum. The program must miss if that checksum is inside the
- * source address. Newer kernels refuse such a frame themselves, so only an old kernel can show this.
- */
+/** Attaches the program for veth pairs to a TAP, and writes frames with an unfinished checksum. No IP socket owns them, so the program must miss. */
 function misplaceChecksums(script: Script, comparison: Comparison): void {
   const { kernel, cachingCore } = comparison;
   const [from, to] = CONTAINERS as [Station, Station];
@@ -144,13 +141,13 @@ function misplaceChecksums(script: Script, comparison: Comparison): void {
     const arrival = { place: from.place, vnet: vnet(), frame };
     const input = kernel.inputOf(arrival) as RunInput;
     must(kernel.handle(arrival).kind === 'forwarded', 'the frame has no cache entry');
-    const write = (header: Vnet, observed: Uint8Array): void => {
+    const write = (header: Vnet): void => {
       script.add(`put ${kernel.observedMap} 0 ${hex(input.observed)}`);
       script.add(`write ${TAP.fd} ${hex(concat(vnet(header), frame))}`);
-      script.add(`get ${kernel.observedMap} ${OBSERVED.size}`, `value ${hex(observed)}`);
+      script.add(`get ${kernel.observedMap} ${OBSERVED.size}`, `value ${hex(input.observed)}`);
     };
-    write({ flags: NEEDS_CHECKSUM, csumStart: l4, csumOffset }, kernel.run(input).observed);
-    write({ flags: NEEDS_CHECKSUM, csumStart: insideSource }, input.observed);
+    write({ flags: NEEDS_CHECKSUM, csumStart: l4, csumOffset });
+    write({ flags: NEEDS_CHECKSUM, csumStart: insideSource });
   }
 }
 

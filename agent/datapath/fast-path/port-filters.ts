@@ -5,14 +5,14 @@ import type { Direction } from '../../platform/io/tc.ts';
 import type { Dataplane, PortInterface } from '../dataplane/dataplane.ts';
 import type { InterfaceFilters } from './cache-filters.ts';
 
-/** The descriptor of the cache program for each kind of interface. */
-export type PortPrograms = Readonly<Record<PortInterface['kind'], number>>;
+/** The descriptor of the cache program for each kind of interface, and for the host link. */
+export type PortPrograms = Readonly<Record<PortInterface['kind'] | 'host', number>>;
 
 /** A container's frames arrive at the host end of its veth pair. Frames that the core would read leave through a TAP. */
 const DIRECTIONS: Readonly<Record<PortInterface['kind'], Direction>> = { veth: 'ingress', tap: 'egress' };
 
 export interface PortFiltersOptions {
-  readonly dataplane: Pick<Dataplane, 'portInterfaces' | 'portInterfaceChanges' | 'flowCache'>;
+  readonly dataplane: Pick<Dataplane, 'portInterfaces' | 'portInterfaceChanges' | 'flowCache' | 'hostLink'>;
   readonly filters: InterfaceFilters;
   /** Undefined if the fast path is off. The filters of an earlier run are then removed. */
   readonly programs: PortPrograms | undefined;
@@ -45,7 +45,7 @@ export class PortFilters {
     const { dataplane, filters, log } = this.#options;
     try {
       if (programs === undefined) return filters.remove(index, DIRECTIONS[kind]);
-      filters.set(index, DIRECTIONS[kind], programs[kind]);
+      filters.set(index, DIRECTIONS[kind], programs[port === dataplane.hostLink.port ? 'host' : kind]);
       dataplane.flowCache.setInterface(port, { ifindex: index, kind });
     } catch (err) {
       log.warn({ err, tap: name }, 'cannot change the fast path filter of an interface');

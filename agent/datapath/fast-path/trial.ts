@@ -52,7 +52,7 @@ export async function tryFastPath(config: RunConfig): Promise<Trial> {
       closers.push(() => close(program));
       return program;
     };
-    const programs = { veth: load('veth'), tap: load('tap') };
+    const programs = { veth: load('veth'), tap: load('tap'), host: load('host') };
     checkMiss(programs.veth);
     await checkAttach(programs.veth, config.dataPort);
     return { cache: { maps, programs }, close: closeAll };

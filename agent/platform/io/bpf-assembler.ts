@@ -29,7 +29,6 @@ const HELPERS = {
   skb_load_bytes: 26,
   csum_diff: 28,
   skb_change_type: 32,
-  skb_change_tail: 38,
   skb_change_head: 43,
   redirect_peer: 155,
 } as const;

@@ -18,9 +18,13 @@ export const SKB = {
   hasVlanTag: 20,
   ingressIfindex: 36,
   ifindex: 40,
+  /** A pointer to the socket that owns the frame, or 0. */
+  socket: 168,
   gsoSize: 176,
 } as const;
 export const SKB_SIZE = 192;
+/** The offsets in struct bpf_sock. */
+export const SOCKET = { family: 4 } as const;
 
 const [BPF_MAP_CREATE, BPF_MAP_UPDATE_ELEM, BPF_PROG_LOAD, BPF_PROG_TEST_RUN] = [0, 2, 5, 10];
 const [BPF_MAP_TYPE_ARRAY, BPF_MAP_TYPE_PERCPU_ARRAY] = [2, 6];

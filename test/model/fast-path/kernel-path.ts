@@ -15,7 +15,7 @@ import { OBSERVED, OBSERVED_MAP, REDIRECTS, observedProgram } from './observed-p
 import { interfaceOf, localAddressOf, peerAddressOf, vniOf } from './topology.ts';
 import type { Arrival } from './traffic.ts';
 
-export const HOOKS: readonly Hook[] = ['veth', 'tap', 'vxlan'];
+export const HOOKS: readonly Hook[] = ['veth', 'tap', 'host', 'vxlan'];
 const [DEVICE_IFINDEX, PUNT_IFINDEX] = [200, 201];
 /** struct bpf_tunnel_key. The kernel reports the outer source address as `remote`, and the outer destination as `local`. */
 const KEY = { vni: 0, remote: 4, ttl: 21, local: 28 } as const;
@@ -96,7 +96,7 @@ export class KernelPath {
     const link = interfaceOf(place.port);
     if (link === undefined) return undefined;
     view.setUint32(OBSERVED.ifindex, link.ifindex, true);
-    return { hook: link.kind, observed, context, frame };
+    return { hook: place.port === 'host link' ? 'host' : link.kind, observed, context, frame };
   }
 
   run({ hook, observed, context, frame }: RunInput): RunOutput {
@@ -118,7 +118,8 @@ export class KernelPath {
     if (helper === 'redirect' && isIngress)
       return { kind: 'forwarded', frame, destination: `tap ${ifindex}` };
     const isToTunnel = ifindex === PUNT_IFINDEX || ifindex === DEVICE_IFINDEX;
-    const expected = isToTunnel || input.hook === 'tap' ? 'redirect' : 'redirect_peer';
+    const expected =
+      isToTunnel || input.hook === 'tap' || input.hook === 'host' ? 'redirect' : 'redirect_peer';
     must(
       helper === expected && !isIngress,
       `the ${input.hook} program used ${helper} for interface ${ifindex}`,

@@ -4,7 +4,7 @@
  *   origin    starts the cache key with the interface, or with the sending peer and the VNI
  *   parse     completes the key from the frame's headers
  *   look up   finds the entry and copies its action
- *   check     tests the lease, the frame's size, its TTL and its MSS
+ *   check     tests the lease, the frame's size, its TTL, its MSS and the kind of socket that sent it
  *   guard     for a container's frame, tests where an unfinished checksum will be stored
  *   rewrite   changes MACs, TTL, addresses and ports. From here on, a frame can no longer be a miss
  *   output    counts the frame and redirects it
@@ -13,9 +13,9 @@ import { Assembler } from '../../../platform/io/bpf-assembler.ts';
 import { SKB } from '../../../platform/io/bpf.ts';
 import { TC_ACT } from '../../../platform/io/tc.ts';
 import { KEY_FROM_PEER, KEY_ORIGIN, KEY_SIZE, KEY_VNI } from '../layout.ts';
+import { checkSender } from './check-sender.ts';
 import { check } from './check.ts';
 import { confirmNeighbour } from './confirm-neighbour.ts';
-import { guardOffload } from './guard-offload.ts';
 import { lookUp } from './look-up.ts';
 import { TUNNEL } from './maps.ts';
 import { output } from './output.ts';
@@ -30,10 +30,11 @@ import { FRAME, key } from './variables.ts';
  * Where a program runs. One loaded program serves all interfaces of its kind.
  *
  *   veth    at the ingress of the host end of a container's veth pair
- *   tap     at the egress of a TAP on this host
+ *   tap     at the egress of a network's TAP
+ *   host    at the egress of the host link, whose frames are trusted
  *   vxlan   at the ingress of the vxlan device
  */
-export type Hook = 'veth' | 'tap' | 'vxlan';
+export type Hook = 'veth' | 'tap' | 'host' | 'vxlan';
 
 /** The punt header starts like the cache key, with the sender's address and the VNI. The rest is zero (core-wasm/pipeline/from-punt.ts). */
 const PUNT_HEADER = { size: 32, usedSize: KEY_VNI + 4 } as const;
@@ -47,9 +48,9 @@ export function cacheProgram(hook: Hook, options: ProgramOptions, asm = new Asse
     parse(program);
     lookUp(program);
     check(program);
-    if (hook === 'veth') guardOffload(program);
+    if (hook === 'veth' || hook === 'tap') checkSender(program);
     rewrite(program);
-    output(program, hook === 'tap' ? 'egress' : 'ingress');
+    output(program, hook === 'tap' || hook === 'host' ? 'egress' : 'ingress');
   };
   writeProgram(asm, options, steps, (program) => {
     if (hook === 'veth') confirmNeighbour(program);

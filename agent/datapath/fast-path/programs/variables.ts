@@ -63,7 +63,5 @@ export const TTL = variable(1);
 export const TCP_FLAGS = variable(1);
 /** u32: the change of the sum of the addresses by NAT. */
 export const ADDRESS_DIFFERENCE = variable(4);
-/** u16: a checksum field that was read back from the frame. */
-export const CHECKSUM = variable(2);
 
 export const SCRATCH_SIZE = allocatedBytes;
