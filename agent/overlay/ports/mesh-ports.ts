@@ -152,7 +152,7 @@ class MeshTable {
     this.#backends++;
     for (const ip of ips) {
       const key = `${ip} ${port}`;
-      // A container on a host that is down may still be listed with an address that another one has portTaken over.
+      // A container on a host that is down may still be listed with an address that another one has taken over.
       if (backends?.get(key)?.isServing !== true)
         backends?.set(key, { ip, port, isServing, ...(isPaused && { isPaused }) });
     }

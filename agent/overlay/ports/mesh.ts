@@ -105,6 +105,9 @@ export class Mesh {
       const owner = this.#ports.get(portKey(protocol, hostPort))?.network;
       if (owner?.ids.has(network) === true && first !== 0) return { protocol, port, hostPort };
       if (owner !== undefined) continue;
+      // A port without an owner is open only because the previous run had it, so this host's own listener would fail `isFree`.
+      if (first === last && first !== 0 && this.#open.has(portKey(protocol, hostPort)))
+        return { protocol, port, hostPort };
       const [target] = meshTargets([
         { protocol: protocol === 'udp' ? 'udp' : 'tcp', hostPort, families: [...families] },
       ]);

@@ -3,7 +3,7 @@ import t from 'tap';
 import { Mesh } from '../../../../agent/overlay/ports/mesh.ts';
 import type { MeshOptions } from '../../../../agent/overlay/ports/mesh.ts';
 import type { MeshNetwork } from '../../../../agent/overlay/ports/mesh-ports.ts';
-import type { OpenMeshPort } from '../../../../agent/overlay/ports/mesh-targets.ts';
+import type { DnatTarget, OpenMeshPort } from '../../../../agent/overlay/ports/mesh-targets.ts';
 
 const http = { protocol: 'tcp', port: 80, hostPort: 8080, hostPortEnd: 8080 } as const;
 const blue = network('blue', 8080);
@@ -86,6 +86,15 @@ void t.test('ports come and go, and those of the run before stay until the recor
     mesh.targets().flatMap(({ published }) => published.map(({ hostPort }) => hostPort)),
     [9000, 8080],
   );
+});
+
+void t.test('a container that restarts soon after the daemon gets its port again', async (sub) => {
+  const { mesh } = setUp({}, [{ protocol: 'tcp', hostPort: 9000, families: [4] }]);
+  const isFree = async ({ published }: DnatTarget) => published[0]?.hostPort !== 9000;
+  const wanted = { ...http, hostPort: 9000, hostPortEnd: 9000 };
+  sub.match(await mesh.choose('blue', wanted, isFree), { hostPort: 9000 });
+  const range = { ...wanted, hostPortEnd: 9001 };
+  sub.match(await mesh.choose('blue', range, isFree), { hostPort: 9001 }, 'a range avoids the saved port');
 });
 
 void t.test('--ingress off', async (sub) => {
