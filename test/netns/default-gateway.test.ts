@@ -140,9 +140,9 @@ netnsTest('the gateway of each kind of network', PROGRAMS, async (t) => {
     sub.same(await gatewayFindings(daemon), []);
   });
 
-  await t.test('the data and gossip ports stay closed at the gateway address', async (sub) => {
+  await t.test('the data, fast path and gossip ports stay closed at the gateway address', async (sub) => {
     const send = (to: string): string =>
-      `echo x | busybox nc -w 1 ${to} 7946; bash -c 'echo x >/dev/udp/${to}/4789; echo x >/dev/udp/${to}/7946'`;
+      `echo x | busybox nc -w 1 ${to} 7946; bash -c 'for port in 4789 4799 7946; do echo x >/dev/udp/${to}/$port; done'`;
     await web.place.exec(['sh', '-c', gateways.map(send).join('; ')]);
     const dropped = async (): Promise<number[]> => {
       const { stdout } = await host.exec(['nft', 'list', 'chain', 'inet', 'overlayd', 'own_ports']);
@@ -153,7 +153,7 @@ netnsTest('the gateway of each kind of network', PROGRAMS, async (t) => {
       PATIENCE_MS,
       async () => Math.min(...(await dropped())) >= 2,
     );
-    sub.equal((await dropped()).length, 3);
+    sub.equal((await dropped()).length, 4);
   });
 
   await t.test('connections survive conntrack -F', async (sub) => {
