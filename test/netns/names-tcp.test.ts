@@ -117,7 +117,7 @@ rootTest(
     for (const name of ['default', 'aaaaaaaaaaaa', 'bbbbbbbbbbbb'])
       t.match(
         (await serve(`${NETNS}/${name}`)).log(),
-        /not the network namespace of a Docker container/,
+        name === 'default' ? /the helper does not enter/ : /not the network namespace of a Docker container/,
         `${name} is refused`,
       );
     t.match((await serve(`${NETNS}/cccccccccccc`)).log(), /the helper cannot see .*--exec-root/);
