@@ -28,7 +28,7 @@ function receiver(): Harness {
   return h;
 }
 
-/** The offsets in `offload` count from the frame, and are passed on as the kernel gives them. */
+/** The offsets in `offload` count from the frame, and are written as the kernel gives them. */
 function punt(h: Harness, sender: string, vni: number, frame: Uint8Array, offload: Vnet = {}): void {
   const header = Buffer.alloc(PUNT_HEADER_BYTES);
   header.set(ip(sender));

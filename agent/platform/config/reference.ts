@@ -18,6 +18,8 @@ const EXAMPLES: Readonly<Record<string, string>> = {
   identities: '/etc/overlayd/identities',
   'gossip-encryption': 'required',
   io: 'batch',
+  'fast-path': 'local',
+  'fast-path-port': '4799',
   'socket-group': 'overlayd',
   'log-format': 'json',
 };

@@ -7,7 +7,7 @@ import { Harness } from '../../model/harness.ts';
 import { isSound } from '../../model/segment.ts';
 
 const NET = 1;
-const PORT = 4094; // the last one before that of the host link
+const PORT = 4093; // the last one before those of the punt TAP and the host link
 const LINK_LOCAL = 'fe80::ff:fe00:a'; // of MAC_A
 const FOREIGN_LINK_LOCAL = 'fe80::1';
 const OWN = ['10.42.0.1', 'fd00::1'] as const;
@@ -323,10 +323,10 @@ for (const build of ['release', 'debug'] as const) {
 
     sub.notOk(h.command('BINDING_PUT', { a: PORT, b: 17, mac: mac(MAC_A) }));
     sub.notOk(h.command('BINDING_PUT', { a: PORT, b: 1, mac: mac(BROADCAST) }));
-    sub.notOk(h.command('BINDING_PUT', { a: PORT + 2, b: 1, mac: mac(MAC_A) }));
+    sub.notOk(h.command('BINDING_PUT', { a: PORT + 3, b: 1, mac: mac(MAC_A) }));
     sub.notOk(h.command('BINDING_IP', { a: PORT, b: 16, ip: ip(OWN[0]) }));
-    sub.notOk(h.command('BINDING_IP', { a: PORT + 2, b: 0, ip: ip(OWN[0]) }));
-    sub.notOk(h.command('BINDING_DEL', { a: PORT + 2 }));
+    sub.notOk(h.command('BINDING_IP', { a: PORT + 3, b: 0, ip: ip(OWN[0]) }));
+    sub.notOk(h.command('BINDING_DEL', { a: PORT + 3 }));
     sub.equal(from('10.42.1.0'), PASSED, 'a refused command changed nothing');
 
     h.port(PORT, NET, 0, 5);

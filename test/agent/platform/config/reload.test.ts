@@ -77,6 +77,6 @@ void tap.test('all or nothing: one change that needs a restart refuses the other
   const wanted = await load({ join: ['a'], 'gossip-port': '1', 'data-port': '2' });
   t.throws(() => reloadableChanges(running, wanted), {
     code: 'OVL_RELOAD_NEEDS_RESTART',
-    message: 'reload refused: gossip-port, data-port changed',
+    message: 'reload refused: gossip-port, data-port, fast-path-port changed',
   });
 });
