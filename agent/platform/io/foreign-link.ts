@@ -6,6 +6,7 @@
  * attribute, RTM_SETLINK and RTM_NEWLINK look for the interface in the namespace of the socket, and would move it.
  */
 import { viewOf } from '../../../proto/bytes.ts';
+import { IFLA_IFNAME, IFLA_MTU } from './links.ts';
 import {
   IFINFOMSG_SIZE,
   NETLINK_ROUTE,
@@ -25,8 +26,6 @@ const RTGENMSG_SIZE = 4; // one byte, padded
 const NETNSA_NSID = 1;
 const NETNSA_FD = 3;
 const NOT_ASSIGNED = 0xffff_ffff;
-const IFLA_IFNAME = 3;
-const IFLA_MTU = 4;
 const IFLA_TARGET_NETNSID = 46;
 
 export interface ForeignLink {

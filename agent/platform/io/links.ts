@@ -10,6 +10,8 @@ import {
   IFLA_GSO_MAX_SEGS,
   NETLINK_ROUTE,
   NLM_F_ACK,
+  NLM_F_CREATE,
+  NLM_F_EXCL,
   RTM_DELLINK,
   RTM_GETLINK,
   RTM_NEWLINK,
@@ -28,12 +30,11 @@ import {
 import type { Attributes } from './netlink.ts';
 import { netlinkError } from './system-error.ts';
 
-export const [IFLA_ADDRESS, IFLA_IFNAME, IFLA_LINKINFO, IFLA_GROUP] = [1, 3, 18, 27];
-export const IFLA_MTU = 4;
+export const [IFLA_ADDRESS, IFLA_IFNAME, IFLA_MTU, IFLA_GROUP] = [1, 3, 4, 27];
 export const [IFLA_VXLAN_PORT, IFLA_VXLAN_COLLECT_METADATA] = [15, 25];
 const [IFLA_LINK, IFLA_MASTER, IFLA_TXQLEN] = [5, 10, 13];
 const [IFLA_IFALIAS, IFLA_AF_SPEC, IFLA_LINK_NETNSID] = [20, 26, 37];
-export const [IFLA_INFO_KIND, IFLA_INFO_DATA] = [1, 2];
+const [IFLA_LINKINFO, IFLA_INFO_KIND, IFLA_INFO_DATA] = [18, 1, 2];
 const [IFLA_TUN_OWNER, IFLA_TUN_TYPE, IFLA_TUN_PI, IFLA_TUN_VNET_HDR] = [1, 3, 4, 5];
 const [IFLA_TUN_MULTI_QUEUE, IFLA_TUN_NUM_QUEUES] = [7, 8];
 const [IFF_UP, IFF_TAP] = [1, 2];
@@ -101,6 +102,17 @@ export function deletedLinksIn(bytes: Uint8Array): number[] {
   return netlinkMessages(bytes)
     .filter(({ type, body }) => type === RTM_DELLINK && body.length >= IFINFOMSG_SIZE)
     .map(({ body }) => linkOf(body).index);
+}
+
+/**
+ * Creates an interface, down. `link` is a struct ifinfomsg with attributes, `data` has the attributes of the kind, and `what` names
+ * the interface in the error. Throws OverlaydError, also if the name is taken.
+ */
+export function createLink(kind: string, link: Uint8Array, data: Uint8Array, what: string): void {
+  const info = [attributeOf(IFLA_INFO_KIND, Buffer.from(kind)), attributeOf(IFLA_INFO_DATA, data)];
+  const parts = [link, attributeOf(IFLA_LINKINFO, Buffer.concat(info))];
+  const error = askNetlink(netlinkRequestOf(RTM_NEWLINK, NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL, parts));
+  if (error !== undefined) throw netlinkError('OVL_LINK', `cannot create ${what}`, error);
 }
 
 /**

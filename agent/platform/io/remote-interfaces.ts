@@ -7,7 +7,7 @@
 import { bytesToIp } from '../../../proto/address.ts';
 import { viewOf } from '../../../proto/bytes.ts';
 import { AF_INET, close, ioctlValue } from './libc.ts';
-import { linkOf, newLinkRequest } from './links.ts';
+import { IFLA_IFNAME, linkOf, newLinkRequest } from './links.ts';
 import type { Link } from './links.ts';
 import {
   IFINFOMSG_SIZE,
@@ -33,7 +33,7 @@ const CODE = 'OVL_INTERFACE';
 /** Returns a descriptor of a socket's network namespace. */
 const SIOCGSKNS = 0x894c;
 const [RTM_NEWADDR, RTM_GETADDR, RTM_NEWROUTE] = [20, 22, 24];
-const [IFLA_IFNAME, IFLA_NET_NS_FD] = [3, 28];
+const IFLA_NET_NS_FD = 28;
 const [IFA_ADDRESS, IFA_LOCAL] = [1, 2];
 const [IFA_F_NODAD, IFA_F_PERMANENT] = [0x02, 0x80];
 const [RTA_DST, RTA_OIF, RTA_GATEWAY, RTA_PRIORITY] = [1, 4, 5, 6];

@@ -4,30 +4,10 @@
  * The kernel deletes both ends together, also when the network namespace of one end is destroyed.
  */
 import { viewOf } from '../../../proto/bytes.ts';
-import {
-  IFLA_ADDRESS,
-  IFLA_GROUP,
-  IFLA_IFNAME,
-  IFLA_INFO_DATA,
-  IFLA_INFO_KIND,
-  IFLA_LINKINFO,
-  IFLA_MTU,
-  listLinks,
-} from './links.ts';
+import { IFLA_ADDRESS, IFLA_GROUP, IFLA_IFNAME, IFLA_MTU, createLink, listLinks } from './links.ts';
 import type { Link } from './links.ts';
 import { writeMac } from './mac.ts';
-import {
-  IFINFOMSG_SIZE,
-  NLM_F_ACK,
-  NLM_F_CREATE,
-  NLM_F_EXCL,
-  RTM_NEWLINK,
-  askNetlink,
-  attributeOf,
-  netlinkRequestOf,
-  u32Bytes,
-} from './netlink.ts';
-import { netlinkError } from './system-error.ts';
+import { IFINFOMSG_SIZE, attributeOf, u32Bytes } from './netlink.ts';
 
 const [IFLA_NUM_TX_QUEUES, IFLA_NUM_RX_QUEUES] = [31, 32];
 const VETH_INFO_PEER = 1;
@@ -43,14 +23,8 @@ export interface VethEnd {
 
 /** Creates both ends in one step, down. Throws OverlaydError, also if one of the names is taken. */
 export function createVeth(end: VethEnd, peer: VethEnd): void {
-  const info = Buffer.concat([
-    attributeOf(IFLA_INFO_KIND, Buffer.from('veth')),
-    attributeOf(IFLA_INFO_DATA, attributeOf(VETH_INFO_PEER, describe(peer))),
-  ]);
-  const parts = [describe(end), attributeOf(IFLA_LINKINFO, info)];
-  const error = askNetlink(netlinkRequestOf(RTM_NEWLINK, NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL, parts));
-  if (error !== undefined)
-    throw netlinkError('OVL_LINK', `cannot create the veth pair ${end.name} and ${peer.name}`, error);
+  const data = attributeOf(VETH_INFO_PEER, describe(peer));
+  createLink('veth', describe(end), data, `the veth pair ${end.name} and ${peer.name}`);
 }
 
 /** The other end of a pair, if it is in the current namespace. `end` may be in another one. Throws OverlaydError. */

@@ -5,27 +5,8 @@
  * A device binds its UDP port on all addresses of both families when it is brought up.
  */
 import { viewOf } from '../../../proto/bytes.ts';
-import {
-  IFLA_IFNAME,
-  IFLA_INFO_DATA,
-  IFLA_INFO_KIND,
-  IFLA_LINKINFO,
-  IFLA_MTU,
-  IFLA_VXLAN_COLLECT_METADATA,
-  IFLA_VXLAN_PORT,
-} from './links.ts';
-import {
-  IFINFOMSG_SIZE,
-  NLM_F_ACK,
-  NLM_F_CREATE,
-  NLM_F_EXCL,
-  RTM_NEWLINK,
-  askNetlink,
-  attributeOf,
-  netlinkRequestOf,
-  u32Bytes,
-} from './netlink.ts';
-import { netlinkError } from './system-error.ts';
+import { IFLA_IFNAME, IFLA_MTU, IFLA_VXLAN_COLLECT_METADATA, IFLA_VXLAN_PORT, createLink } from './links.ts';
+import { IFINFOMSG_SIZE, attributeOf, u32Bytes } from './netlink.ts';
 
 const [IFLA_VXLAN_LEARNING, IFLA_VXLAN_PORT_RANGE] = [7, 10];
 
@@ -46,15 +27,12 @@ export function createVxlanDevice({ name, mtu, port, sourcePorts }: VxlanDeviceS
     attributeOf(IFLA_VXLAN_PORT, portsBytes([port])),
     attributeOf(IFLA_VXLAN_PORT_RANGE, portsBytes(sourcePorts)),
   ]);
-  const info = [attributeOf(IFLA_INFO_KIND, Buffer.from('vxlan')), attributeOf(IFLA_INFO_DATA, data)];
-  const parts = [
+  const link = Buffer.concat([
     new Uint8Array(IFINFOMSG_SIZE),
     attributeOf(IFLA_IFNAME, Buffer.from(`${name}\0`)),
     attributeOf(IFLA_MTU, u32Bytes(mtu)),
-    attributeOf(IFLA_LINKINFO, Buffer.concat(info)),
-  ];
-  const error = askNetlink(netlinkRequestOf(RTM_NEWLINK, NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL, parts));
-  if (error !== undefined) throw netlinkError('OVL_LINK', `cannot create the vxlan device ${name}`, error);
+  ]);
+  createLink('vxlan', link, data, `the vxlan device ${name}`);
 }
 
 function portsBytes(ports: readonly number[]): Uint8Array {

@@ -1,5 +1,5 @@
 /**
- * Keeps containers away from the data, fast path and gossip ports of all hosts, and overlay containers away from Docker's bridges.
+ * Keeps containers away from the data, fast path and gossip ports of every host, and overlay containers away from Docker's bridges.
  *
  * A host recognises another one by its IP address, and a container's outbound traffic has the address of its host. So the host of the
  * container must drop such packets, whether or not it has an overlay network with a gateway.
