@@ -376,7 +376,11 @@ export class RangePool {
     const { rev } = this.#holding.allocation;
     const reason = answerAsk(now, owner, from, ask);
     if (this.#holding.allocation.rev !== rev) this.#demand.countSoon();
-    if (reason === undefined) return;
+    if (reason === undefined) {
+      if (ask.address !== undefined && this.#holding.allocation.rev !== rev)
+        this.space.noteStatic(ask.address);
+      return;
+    }
     const { pool, session } = ask;
     this.#messages.push({ to: from, bytes: encodeRefuse({ kind: 'refuse', pool, session, reason }) });
   }

@@ -3,6 +3,10 @@
  * callers pass the blocks.
  *
  * The subnet's first address, its last one (IPv4) and reserved ones (gateways) are never free.
+ *
+ * Operators number static addresses consecutively, and such an address brings its surrounding block to the
+ * host that requests it. The neighbours of static addresses are therefore allocated last, also after the
+ * static address was released.
  */
 import type { Block, Family } from './block.ts';
 import { anyHolds, endOf, halves, holds, sizeOf, total } from './block.ts';
@@ -20,6 +24,12 @@ export interface SpaceOptions {
 /** A search gives up after skipping this many addresses that `setSeen` reported. */
 const SEEN_MAX = 65_536;
 const EIGHTH_BITS = 3;
+/**
+ * The neighbours of an address are the aligned block of 256 addresses around it, or its eighth of a smaller
+ * subnet.
+ */
+const NEIGHBOURS_BITS = 8;
+const STATIC_BLOCKS_MAX = 256;
 const NOBODY: Holder = { name: '', isFixed: false };
 
 export class Space {
@@ -28,6 +38,12 @@ export class Space {
   readonly #self: string | undefined;
   readonly #special: readonly bigint[];
   readonly #used = new Set<bigint>();
+  readonly #neighboursBits: bigint;
+  /**
+   * The first address of each block of neighbours that has had a static address. The least recent one is
+   * first.
+   */
+  readonly #staticBlocks = new Set<bigint>();
   #seen: ReadonlyMap<bigint, string | undefined> = new Map();
   /** Caches the addresses that are used, seen or reserved for a container, in ascending order. */
   #sortedTaken: bigint[] | undefined;
@@ -38,10 +54,28 @@ export class Space {
     this.#self = options.self;
     this.#special = [...new Set([...edges(options), ...options.reserved])];
     this.#next = options.subnet.base;
+    this.#neighboursBits = BigInt(Math.max(0, Math.min(NEIGHBOURS_BITS, options.subnet.bits - EIGHTH_BITS)));
   }
 
   get used(): ReadonlySet<bigint> {
     return this.#used;
+  }
+
+  get staticBlocks(): ReadonlySet<bigint> {
+    return this.#staticBlocks;
+  }
+
+  /** Records that a container on this or another host has requested the address. */
+  noteStatic(address: bigint): void {
+    const base = this.#firstNeighbour(address);
+    this.#staticBlocks.delete(base);
+    this.#staticBlocks.add(base);
+    if (this.#staticBlocks.size > STATIC_BLOCKS_MAX)
+      this.#staticBlocks.delete(this.#staticBlocks.values().next().value!);
+  }
+
+  #firstNeighbour(address: bigint): bigint {
+    return (address >> this.#neighboursBits) << this.#neighboursBits;
   }
 
   isUsed(address: bigint): boolean {
@@ -87,7 +121,7 @@ export class Space {
 
   /**
    * Finds a free address. It prefers one that an asker had before, then one that was never used, and then the one that
-   * was released first.
+   * was released first. The neighbours of static addresses come after all of these.
    */
   next(blocks: readonly Block[], askers: Askers = []): bigint | undefined {
     const isOurs = (address: bigint): boolean =>
@@ -97,11 +131,15 @@ export class Space {
     const isFreeAgain = (address: bigint): boolean =>
       isFree(address) ||
       (this.#self !== undefined && this.#seen.get(address) === this.#self && isOurs(address));
+    const find = (isWanted: (address: bigint) => boolean): bigint | undefined =>
+      this.#fresh(blocks, (address) => isWanted(address) && !this.#looksSpecial(address)) ??
+      this.#fresh(blocks, isWanted) ??
+      this.holders.oldest((address) => isWanted(address) && isFree(address));
+    const isApart = (address: bigint): boolean => !this.#staticBlocks.has(this.#firstNeighbour(address));
     return (
       this.holders.ofBefore(askers, isFreeAgain) ??
-      this.#fresh(blocks, (address) => !this.#looksSpecial(address)) ??
-      this.#fresh(blocks, () => true) ??
-      this.holders.oldest(isFree)
+      (this.#staticBlocks.size > 0 ? find(isApart) : undefined) ??
+      find(() => true)
     );
   }
 

@@ -79,7 +79,10 @@ export class HandOut {
     }
     // Saved before it is returned; released again on failure.
     try {
-      if (address !== undefined && isNew) this.#refuseSeen(pool, address);
+      if (address !== undefined && isNew) {
+        this.#refuseSeen(pool, address);
+        pool.pool.space.noteStatic(address);
+      }
       pool.reclaimed.delete(taking.address);
       pool.save(now);
     } catch (error) {

@@ -86,6 +86,7 @@ export class NetworkPool {
     const { space } = this.pool;
     for (const address of saved?.used ?? []) space.use(address, saved?.holders.get(address));
     for (const [address, holder] of saved?.past ?? []) space.holders.keep(address, holder);
+    for (const address of saved?.staticBlocks ?? []) space.noteStatic(address);
   }
 
   /** The network's gateway, or by default the first address, which is reserved. */
@@ -155,7 +156,7 @@ export class NetworkPool {
     // Before the flush, so that the file contains these changes.
     const lost = pool.holding.events.some(({ type }) => type === 'lost');
     if (lost) this.#noteLoss();
-    const { used, holders } = pool.space;
+    const { used, holders, staticBlocks } = pool.space;
     const writes = pool.flush(now, (holding) =>
       this.#file.write({
         holding,
@@ -163,6 +164,7 @@ export class NetworkPool {
         reclaimed: this.reclaimed,
         holders: holders.now,
         past: holders.past,
+        staticBlocks,
       }),
     );
     if (pool.holding.events.some(({ type }) => type === 'lost') && !lost) this.#noteLoss();

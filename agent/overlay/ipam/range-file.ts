@@ -36,6 +36,8 @@ const fileSchema = z.object({
    */
   holders: z.array(holder).default([]),
   past: z.array(holder).default([]),
+  /** The first address of each block whose addresses are allocated last (proto/ipam/space.ts). */
+  staticBlocks: z.array(z.string()).default([]),
 });
 
 type Row = z.infer<typeof holder>;
@@ -49,6 +51,7 @@ export interface RangeFileContent {
   /** Containers by address in use, and by free address. */
   readonly holders: ReadonlyMap<bigint, Holder>;
   readonly past: ReadonlyMap<bigint, Holder>;
+  readonly staticBlocks?: Iterable<bigint>;
 }
 
 interface Pool {
@@ -96,10 +99,13 @@ function decode(file: z.infer<typeof fileSchema>, { family, subnet }: Pool): Ran
     reclaimed: file.reclaimed.map(addressOf),
     holders: holdersOf(file.holders),
     past: holdersOf(file.past),
+    staticBlocks: file.staticBlocks.map(addressOf),
   };
 }
 
-function encode({ holding, used, reclaimed, holders, past }: RangeFileContent, pool: Pool): object {
+function encode(content: RangeFileContent, pool: Pool): object {
+  const { holding, used, reclaimed, holders, past } = content;
+  const staticBlocks = [...(content.staticBlocks ?? [])];
   const text = (address: bigint): string => addressText(address, pool.family);
   const rows = (of: RangeFileContent['holders']): Row[] => {
     const list: Row[] = [];
@@ -120,6 +126,7 @@ function encode({ holding, used, reclaimed, holders, past }: RangeFileContent, p
     reclaimed: [...reclaimed].map(text),
     holders: rows(holders),
     past: rows(past),
+    ...(staticBlocks.length > 0 && { staticBlocks: staticBlocks.map(text) }),
   };
 }
 

@@ -142,6 +142,48 @@ void t.test('a certain address of another host’s range comes over', async (tes
   });
 });
 
+for (const [family, subnet, prefix] of [
+  [4, '10.42.0.0/24', '10.42.0.'],
+  [4, '10.42.0.0/16', '10.42.0.'],
+  // In a /64, a record has no room for the fragments around an address that is cut out beside a used one.
+  [6, 'fd42::/96', 'fd42::'],
+] as const) {
+  void t.test(`dynamic addresses of ${subnet} keep away from the neighbours of static ones`, async (test) => {
+    const cluster = new PoolHosts(test.testdir());
+    cluster.networks = [{ ...BLUE, ...(family === 4 ? { subnet } : { subnet6: subnet }) }];
+    const request = async (host: string, number?: number): Promise<string> => {
+      const address = number === undefined ? {} : { address: `${prefix}${number}` };
+      const asked = cluster.hosts.get(host)!.handOut.request('blue', { family, ...address });
+      cluster.run(10_000);
+      return (await asked).split('/')[0]!;
+    };
+    const startDynamic = async (): Promise<void> => {
+      for (let i = 0; i < 12; i++) for (const host of ['a', 'b']) await request(host);
+    };
+    for (const host of ['a', 'b']) cluster.start(host);
+    cluster.run(10_000);
+    await request('a');
+    const first = await request('b', 10);
+    await startDynamic();
+    test.equal(await request('b', 11), `${prefix}11`);
+    test.equal(await request('a', 12), `${prefix}12`);
+
+    for (const ip of [first, `${prefix}11`]) cluster.hosts.get('b')!.handOut.release('blue', ip);
+    for (const host of ['a', 'b']) {
+      cluster.stop(host);
+      cluster.start(host);
+    }
+    await startDynamic();
+    for (const [host, number] of [
+      ['a', 9],
+      ['b', 10],
+      ['b', 13],
+      ['a', 16],
+    ] as const)
+      test.equal(await request(host, number), `${prefix}${number}`, 'also after a restart');
+  });
+}
+
 void t.test('ranges in too many pieces have a cure of their own', async (test) => {
   const { cluster, b } = await twoHosts(test.testdir());
   const refused = (reason: Refusal, address?: bigint): string | undefined => {
