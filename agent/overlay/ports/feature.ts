@@ -67,7 +67,9 @@ export class PortsFeature implements Feature {
   ];
   readonly publisher: Publisher;
   readonly #options: PortsOptions;
-  /** The IDs of the endpoints whose unpublished ports have been logged. */
+  /**
+   * The IDs of the endpoints whose unpublished ports have been logged, or whose container has had its ports.
+   */
   readonly #logged = new Set<string>();
   readonly #unwatch: Unwatch;
 
@@ -229,6 +231,11 @@ export class PortsFeature implements Feature {
 
   #logUnpublished({ before, after }: EndpointChange): void {
     if (after === undefined) this.#logged.delete(before?.id ?? '');
+    // A container that ends leaves its networks one by one, and the one with its ports may be the first.
+    if (after?.published !== undefined && before?.published === undefined) {
+      for (const { id, netns } of this.#options.endpoints.list())
+        if (netns === after.netns) this.#logged.add(id);
+    }
     if (after === undefined || after.workload === before?.workload || this.#logged.has(after.id)) return;
     const found = this.#unpublished(after);
     if (found === undefined) return;

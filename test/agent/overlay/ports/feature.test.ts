@@ -98,6 +98,22 @@ void t.test('a network without a way in', async (sub) => {
   sub.match(await feature.findings(), [{ what: /when the container started/, cure: 'docker restart c-a1' }]);
 });
 
+void t.test('a container that ends before its name is known is not reported', async (sub) => {
+  const { feature, lines, endpoints } = setUp([4], true);
+  const { workload, ...attached } = endpoint('a1', 'blue');
+  const wantedPorts = wantedText([http]);
+  await endpoints.set('a1', { ...attached, wantedPorts });
+  await endpoints.set('a2', { ...attached, id: 'a2', wantedPorts });
+  await endpoints.update('a1', { published: [{ protocol: 'tcp', port: 80, hostPort: 8080 }] });
+  await endpoints.update('a1', { portRequest: { ports: [] }, published: undefined });
+  await endpoints.update('a1', { workload });
+  sub.same(lines, [], 'the runtime has revoked the ports');
+  sub.same(await feature.findings(), []);
+  await endpoints.set('a1', { ...endpoints.get('a1')!, netns: undefined });
+  await endpoints.update('a2', { workload });
+  sub.same(lines, [], 'the container has left the network that published them');
+});
+
 void t.test('requests for no ports, and for too many', async (sub) => {
   const { feature, endpoints } = setUp([4], true);
   await endpoints.set('a1', endpoint('a1', 'blue'));
