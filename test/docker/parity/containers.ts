@@ -63,6 +63,14 @@ const reach = scenario(
       expected: ['db', 'db', 'db', 'db'],
     },
     {
+      name: "the host receives a container's multicast",
+      // The host forwards IPv6, so it is the only member of the group of all routers.
+      observe: async ({ client }) =>
+        (await client.exec(['ping', '-n', '-c1', '-w2', 'ff02::2%eth0'])).status === 0,
+      expected: true,
+      differs: { by: DIFFERENCES.hostMulticast, overlayd: false },
+    },
+    {
       name: 'a host reaches a container by its address',
       observe: ({ db }, site) => site.fetchFrom(site.near.host, db.ipv4),
       expected: 'db',

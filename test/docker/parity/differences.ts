@@ -44,6 +44,10 @@ export const DIFFERENCES = {
     what: "A program on the host cannot bind to a network's [gateway address](routing.md#reaching-the-host).",
     reason: 'All hosts share that address, and your own router may take it.',
   },
+  hostMulticast: {
+    what: "The host does not receive its containers' multicasts and broadcasts.",
+    reason: 'The host reaches the network through a router, and has no interface on it.',
+  },
   mtu: {
     what: "The MTU of a container's interface is at least 50 bytes smaller than that of the host's.",
     reason: 'VXLAN adds headers to each packet.',
