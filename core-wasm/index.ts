@@ -192,6 +192,7 @@ export {
 } from './tables/policy';
 export {
   EVENT_COMMAND_FAILED,
+  EVENT_IP_CONFIRMED,
   EVENT_IP_LEARNED,
   EVENT_MAC_EXPIRED,
   EVENT_MAC_LEARNED,

@@ -13,7 +13,7 @@ import { writeSolicitation } from '../formats/ndp';
 import { UDP_SUM } from '../formats/udp';
 import { GSO_NONE, setPartial } from '../formats/vnet';
 import { VXLAN_SIZE } from '../formats/vxlan';
-import { isGroup } from '../memory/bytes';
+import { isGroup, storeMac } from '../memory/bytes';
 import { CONFIG_STARTING, config } from '../memory/config';
 import { count } from '../memory/count';
 import {
@@ -57,6 +57,8 @@ import { Packet, isFromPeer } from '../stages/parse/packet';
 import { policeCopy } from '../stages/policy/policy';
 import { portMayHave } from '../stages/route/next-hop';
 import { receivesFlood } from '../stages/switch/flood';
+import { bindingMac, bindingOf } from '../tables/binding';
+import { FDB_LOCAL, entryDestination, entryHas, fdbFind, fdbKey } from '../tables/fdb';
 import { NO_MORE, floodNext, floodPeers } from '../tables/flood';
 import { gatewayHolder, gatewayIsOwn } from '../tables/gateway-holder';
 import { ROUTER_MAC, gatewayHigh, gatewayLow, gatewayOf } from '../tables/gateway';
@@ -151,19 +153,62 @@ function sendExtras(packet: Packet, action: Action): void {
 
 /** Sends the gateway's ARP request or neighbour solicitation for an address to all local ports that may have it. */
 function solicit(network: u32, high: u64, low: u64): void {
-  const isIpv6 = !isMapped(high, low);
-  const gateway = gatewayOf(network, isIpv6);
+  const gateway = gatewayOf(network, !isMapped(high, low));
   if (!gateway || gatewayHolder(network, gateway) || !txHasRoom(LOCAL_ARENA) || !outHasRoom()) return;
   const frame = arenaCursor(LOCAL_ARENA);
-  // While a silent machine may hold the gateway address, the request is a probe that does not claim it (RFC 5227).
-  const sender = gatewayIsOwn(network, gateway) ? ((gatewayLow(gateway) >> 32) as u32) : 0;
-  const length = isIpv6
-    ? writeSolicitation(frame, ROUTER_MAC, high, low)
-    : writeArpRequest(frame, ROUTER_MAC, sender, (low >> 32) as u32);
-  arenaKeep(LOCAL_ARENA, length);
+  const length = writeRequest(frame, arpSender(network), high, low);
   for (let next = firstPort(network); next; next = nextPort(next - 1)) {
     if (portMayHave(next - 1, high, low)) outPut(next - 1, frame, length, 1, 0, COUNTER_DELIVERED);
   }
+}
+
+/**
+ * Asks one local MAC whether it has an address. The ARP request is sent with and without a sender address,
+ * because proxy ARP ignores the second form, and a machine with arp_ignore=2 or a reverse path filter may
+ * ignore the first.
+ */
+export function solicitMac(network: u32, mac: u64, high: u64, low: u64): void {
+  const sender = isMapped(high, low) ? arpSender(network) : 0;
+  if (sender) sendRequestTo(network, mac, sender, high, low);
+  sendRequestTo(network, mac, 0, high, low);
+}
+
+function sendRequestTo(network: u32, mac: u64, sender: u32, high: u64, low: u64): void {
+  if (!txHasRoom(LOCAL_ARENA) || !outHasRoom()) return;
+  const frame = arenaCursor(LOCAL_ARENA);
+  const length = writeRequest(frame, sender, high, low);
+  storeMac(frame, mac);
+  const entry = fdbFind(fdbKey(network, mac));
+  if (entry) {
+    if (entryHas(entry, FDB_LOCAL)) outPut(entryDestination(entry), frame, length, 1, 0, COUNTER_DELIVERED);
+    return;
+  }
+  // The MAC has sent no frame since the daemon started.
+  for (let next = firstPort(network); next; next = nextPort(next - 1)) {
+    const binding = bindingOf(next - 1);
+    if (!binding || bindingMac(binding) == mac) outPut(next - 1, frame, length, 1, 0, COUNTER_DELIVERED);
+  }
+}
+
+/**
+ * The sender address of the router's ARP requests. While another machine may hold the gateway address, it is
+ * 0, which makes the request a probe that claims nothing (RFC 5227).
+ */
+function arpSender(network: u32): u32 {
+  const gateway = gatewayOf(network, false);
+  return gateway && gatewayIsOwn(network, gateway) ? ((gatewayLow(gateway) >> 32) as u32) : 0;
+}
+
+/**
+ * Writes the router's ARP request or neighbour solicitation at the local arena's cursor, and returns its
+ * length.
+ */
+function writeRequest(frame: usize, sender: u32, high: u64, low: u64): u32 {
+  const length = isMapped(high, low)
+    ? writeArpRequest(frame, ROUTER_MAC, sender, (low >> 32) as u32)
+    : writeSolicitation(frame, ROUTER_MAC, high, low);
+  arenaKeep(LOCAL_ARENA, length);
+  return length;
 }
 
 /** Sends a copy to each interested local port and, unless the frame came from a peer, to each peer of the network. */

@@ -25,7 +25,7 @@ import { COUNTER_COMMANDS, COUNTER_COMMANDS_FAILED } from '../memory/counters';
 import { EVENT_COMMAND_FAILED, emit } from '../rings/event';
 import { SET_HOST_LINK, SET_OWN_SOURCES, memberPut } from '../tables/address-set';
 import { ANY_NETWORK, backendForget, backendPut, backendsForget } from '../tables/backend';
-import { bindingForget, bindingMac, bindingOf, bindingPut, bindingStage } from '../tables/binding';
+import { bindingForget, bindingPut, bindingStage } from '../tables/binding';
 import { clientsInitPort } from '../tables/clients';
 import {
   FDB_LOCAL,
@@ -103,6 +103,7 @@ import { writeUnsolicited } from '../formats/ndp';
 import { TO_RELAY } from '../formats/relay';
 import { subnetDelete, subnetPut } from '../tables/subnet';
 import { renewLease } from '../pipeline/cache-walk';
+import { solicitMac } from '../pipeline/execute';
 import { fromTap } from '../pipeline/from-tap';
 import { VNET_SIZE } from '../formats/vnet';
 
@@ -143,7 +144,7 @@ export function runCommands(max: u32): u32 {
         at + IP,
       );
     }
-    const isSent = load<u16>(at) == OP_ANNOUNCE;
+    const isSent = load<u16>(at) == OP_ANNOUNCE || load<u16>(at) == OP_SOLICIT;
     atomic.store<u32>(COMMAND_TAIL, ++tail);
     done++;
     if (isSent) break;
@@ -198,6 +199,8 @@ function apply(at: usize): bool {
       return applySubnet(op, at);
     case OP_ANNOUNCE:
       return applyAnnounce(op, at);
+    case OP_SOLICIT:
+      return applySolicit(at);
     case OP_CACHE_START:
     case OP_CACHE_PORT:
     case OP_CACHE_PEER:
@@ -385,7 +388,7 @@ function applyNeighbour(op: u32, at: usize): bool {
   if (op == OP_NEIGHBOUR_PUT) {
     return putNeighbour(network, at + IP, mac, (load<u16>(at, FLAGS) as u32) & NEIGHBOUR_STALE);
   }
-  return op == OP_NEIGHBOUR_DEL && deleteNeighbour(network, at + IP, mac);
+  return op == OP_NEIGHBOUR_DEL && deleteNeighbour(network, at + IP, mac, load<u16>(at, FLAGS));
 }
 
 function putNeighbour(network: u32, ip: usize, mac: u64, flags: u32): bool {
@@ -412,11 +415,15 @@ function putLocal(network: u32, ip: usize, mac: u64, port: u32): bool {
   return true;
 }
 
-/** Removes a remote entry if it has this MAC, or any MAC if `mac` is 0. Locally snooped entries are kept. */
-function deleteNeighbour(network: u32, ip: usize, mac: u64): bool {
+/**
+ * Removes the entry only if it is local or remote as `flags` says, and has this MAC. A `mac` of 0 matches
+ * any.
+ */
+function deleteNeighbour(network: u32, ip: usize, mac: u64, flags: u32): bool {
   if (network >= NETWORK_MAX) return false;
   const entry = neighbourFind(network, load<u64>(ip), load<u64>(ip, 8));
-  if (entry && !neighbourIsLocal(entry) && (mac == 0 || neighbourMac(entry) == mac)) neighbourRemove(entry);
+  if (!entry || neighbourIsLocal(entry) != ((flags & NEIGHBOUR_LOCAL) != 0)) return true;
+  if (mac == 0 || neighbourMac(entry) == mac) neighbourRemove(entry);
   return true;
 }
 
@@ -540,30 +547,41 @@ function applySubnet(op: u32, at: usize): bool {
 }
 
 // The command that sends a gratuitous ARP or an unsolicited neighbour advertisement on behalf of a port. It replaces an
-// announcement that the guard dropped before the control thread allowed the address. The frame is processed like any other
-// frame from that port.
+// announcement that the guard dropped, or that the holder of a floating address had no reason to send. The
+// frame is processed like any other frame from that port.
 
 export const OP_ANNOUNCE: u32 = 21;
 
 function applyAnnounce(op: u32, at: usize): bool {
   const port = load<u32>(at, A);
-  return op == OP_ANNOUNCE && portExists(port) && announce(port, at + IP);
+  const mac = loadMac(at + MAC);
+  if (op != OP_ANNOUNCE || !portExists(port) || !isUnicast(mac)) return false;
+  announce(port, mac, at + IP);
+  return true;
 }
 
 /**
- * `ip` points to 16 bytes. No TAP slot may be in use, and the caller must flush the output tables afterwards. Returns false if
- * the port has no binding.
+ * `ip` points to 16 bytes. No TAP slot may be in use, and the caller must flush the output tables afterwards.
  */
-function announce(port: u32, ip: usize): bool {
-  const binding = bindingOf(port);
-  if (!binding) return false;
+function announce(port: u32, mac: u64, ip: usize): void {
   const slot: usize = TAP_SLOT_BASE;
   const frame = slot + VNET_SIZE;
   memory.fill(slot, 0, VNET_SIZE);
   const length = isMapped(load<u64>(ip), load<u64>(ip, 8))
-    ? writeGratuitousArp(frame, bindingMac(binding), ip + 12)
-    : writeUnsolicited(frame, bindingMac(binding), ip, false);
+    ? writeGratuitousArp(frame, mac, ip + 12)
+    : writeUnsolicited(frame, mac, ip, false);
   fromTap(port, slot, VNET_SIZE + length);
+}
+
+// The command that asks a local MAC whether it has an address. The reply becomes EVENT_IP_CONFIRMED.
+
+export const OP_SOLICIT: u32 = 40;
+
+function applySolicit(at: usize): bool {
+  const network = load<u32>(at, A);
+  const mac = loadMac(at + MAC);
+  if (!networkExists(network) || !isUnicast(mac)) return false;
+  solicitMac(network, mac, load<u64>(at, IP), load<u64>(at, IP + 8));
   return true;
 }
 

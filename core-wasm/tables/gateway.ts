@@ -42,7 +42,7 @@ function rowAt(network: u32, isIpv6: bool): usize {
 }
 
 /** True if the network has an IPv4 or IPv6 gateway. */
-export function networkHasGateway(network: u32): bool {
+function networkHasGateway(network: u32): bool {
   return load<u32>(networkAt(network), NETWORK_GATEWAYS) != 0;
 }
 

@@ -1,5 +1,6 @@
 /** Indexes the IP addresses that this host's endpoints claim, and compares those claims with the claims of other hosts. */
 import { SINCE_MAX_MS } from '../state/values/endpoint.ts';
+import type { ClaimState, LocalAddress } from './address-checks.ts';
 import type { ForwardingView } from './forwarding.ts';
 import { outranks } from './ip-owner.ts';
 import type { ClaimedIp, IpOwner } from './ip-owner.ts';
@@ -43,6 +44,15 @@ export class AddressClaims {
     const { view, self } = this.#options;
     const best = view.ipOwner(vni, ip);
     return best === undefined || best.owner === self || best.mac === mac ? undefined : best;
+  }
+
+  /** The claim of a host that is down counts only if the address was assigned. */
+  stateOf({ vni, mac, ip }: LocalAddress): ClaimState {
+    const local = this.#claims.get(`${vni} ${ip}`);
+    const remote = this.remoteRival(vni, mac, ip);
+    if (local?.mac === mac) return local.isAssigned ? 'assigned' : 'own';
+    if (local?.isAssigned === true || remote?.isAssigned === true) return 'assigned';
+    return local !== undefined || remote?.held === false ? 'rival' : 'none';
   }
 
   /** Whether the claim of a local MAC loses against the claim of another host. */

@@ -7,6 +7,10 @@
  * addresses, where the later claim wins (ip-owner.ts). A MAC or IP address that moves here too often is ignored for a
  * while; otherwise two machines with one address would raise the sequence number forever.
  *
+ * A claim on a floating address lasts only while its MAC answers for it (address-checks.ts). An address
+ * counts as floating if it has moved between MACs, or if a declared endpoint uses it besides its assigned and
+ * link-local addresses.
+ *
  * Nothing else writes this host's endpoint records. Failures are counted and never block the data path.
  */
 import { bytesToIp, ipToBytes } from '../address.ts';
@@ -27,13 +31,15 @@ import {
 } from '../state/values/endpoint.ts';
 import type { PublishedPorts, ServiceRole } from '../state/values/endpoint.ts';
 import { macKey, macKeyHex, macOfKeyHex } from '../state/values/mac.ts';
+import { AddressChecks } from './address-checks.ts';
+import type { CheckEvent, LocalAddress } from './address-checks.ts';
 import { AddressClaims } from './address-claims.ts';
 import type { AddressClaimsOptions } from './address-claims.ts';
 import { AliasWriter } from './alias-records.ts';
 import type { ForwardingView } from './forwarding.ts';
 import { claimedIps } from './ip-owner.ts';
 import type { ClaimedIp } from './ip-owner.ts';
-import { MOVE_LIMIT, MOVE_WINDOW_MS, MoveDamper } from './move-damper.ts';
+import { MOVE_LIMIT, MOVE_WINDOW_MS, MoveDamper, isVirtualRouterMac } from './move-damper.ts';
 import { servicesSince } from './network-table.ts';
 
 /** The limit that an endpoint has hit: `addresses` per record, or the replicated state has no room for its `record`. */
@@ -69,6 +75,8 @@ export interface RestoredEndpoint {
   readonly vni: number;
   readonly mac: number;
   readonly ips: readonly string[];
+  /** The floating addresses that the MAC has or had. */
+  readonly floating?: readonly string[] | undefined;
 }
 
 interface Local {
@@ -104,6 +112,7 @@ export class EndpointAnnouncer {
   readonly #damper: MoveDamper;
   readonly #locals = new Map<number, Map<number, Local>>();
   readonly #addresses: AddressClaims;
+  readonly #checks = new AddressChecks((address) => this.#addresses.stateOf(address));
   /** The declared endpoints, by VNI and MAC. They stay announced without traffic. */
   readonly #declared = new Map<number, Map<number, AnnouncedEndpoint>>();
   readonly #view: EndpointOptions['view'];
@@ -137,7 +146,7 @@ export class EndpointAnnouncer {
     const rival = this.#rivalMobility(vni, mac);
     if (rival === undefined && local !== undefined) return;
     if (rival !== undefined && local !== undefined && local.mobility > rival) return;
-    if (rival !== undefined) this.#damper.moved(now, key);
+    if (rival !== undefined && !isVirtualRouterMac(mac)) this.#damper.moved(now, key);
     const declared = this.#declared.get(vni)?.get(mac);
     const ips =
       local?.ips ?? (declared ? this.#addresses.assign(vni, mac, declared.ips) : this.#rivalIps(vni, mac));
@@ -233,12 +242,14 @@ export class EndpointAnnouncer {
       return false;
     }
     const key = `${vni} ${text}`;
-    if (this.#damper.isFrozen(now, key)) {
+    const isMove = holder !== undefined || this.#addresses.remoteRival(vni, mac, text) !== undefined;
+    const isAdditional = this.#declared.get(vni)?.has(mac) === true && !isLinkLocal(text);
+    if (isMove || isAdditional) this.#checks.add({ vni, mac, ip: text });
+    if (this.#damper.isFrozen(now, key) && this.#addresses.stateOf({ vni, mac, ip: text }) !== 'none') {
       this.#count(FROZEN);
       return false;
     }
-    if (holder !== undefined || this.#addresses.remoteRival(vni, mac, text) !== undefined)
-      this.#damper.moved(now, key);
+    if (isMove) this.#damper.moved(now, key);
     this.#dropFromOther(now, vni, mac, text);
     const ips = [...local.ips.filter((known) => known !== own), claim];
     if (ips.length > ENDPOINT_IPS_MAX) {
@@ -256,8 +267,10 @@ export class EndpointAnnouncer {
    */
   restoreIp(now: number, vni: number, mac: number, ip: string): void {
     const local = this.#locals.get(vni)?.get(mac);
-    if (local === undefined || this.hasIp(vni, mac, ip)) return;
+    if (local === undefined) return;
+    this.#checks.add({ vni, mac, ip });
     if (
+      this.hasIp(vni, mac, ip) ||
       this.#addresses.localRival(vni, mac, ip) !== undefined ||
       this.#addresses.remoteRival(vni, mac, ip) !== undefined
     )
@@ -268,8 +281,27 @@ export class EndpointAnnouncer {
 
   /** Withdraws all addresses of a local MAC except `ips`. */
   keepOnlyIps(now: number, vni: number, mac: number, ips: readonly string[]): void {
-    for (const { ip } of this.#locals.get(vni)?.get(mac)?.ips ?? [])
-      if (!ips.includes(ip)) this.#dropIp(now, vni, mac, ip);
+    for (const { ip } of this.#locals.get(vni)?.get(mac)?.ips ?? []) {
+      if (ips.includes(ip)) continue;
+      this.#dropIp(now, vni, mac, ip);
+      this.#checks.delete({ vni, mac, ip });
+    }
+  }
+
+  /** Starts to check floating addresses. Call when the local MACs can reply. */
+  startChecks(now: number): void {
+    this.#checks.start(now);
+  }
+
+  /**
+   * Call when a local MAC has replied to a probe. Returns true if the address must be announced, because
+   * clients may still have another MAC for it. A link-local address may be a router's, whose router flag an
+   * announcement would clear.
+   */
+  handleProbeReply(now: number, address: LocalAddress): boolean {
+    const { vni, mac, ip } = address;
+    if (!this.#checks.handleReply(address) || this.#addresses.stateOf(address) === 'rival') return false;
+    return this.handleIpLearned(now, vni, mac, ip) && !isLinkLocal(ip);
   }
 
   /** Whether this host announces the IP address for this local MAC. */
@@ -299,8 +331,10 @@ export class EndpointAnnouncer {
    * traffic.
    */
   restore(now: number, endpoints: readonly RestoredEndpoint[]): void {
-    for (const { vni, mac, ips } of endpoints) {
-      if (this.#locals.get(vni)?.has(mac) === true || this.#rivalMobility(vni, mac) !== undefined) continue;
+    for (const { vni, mac, ips, floating = [] } of endpoints) {
+      if (this.#rivalMobility(vni, mac) !== undefined) continue;
+      for (const ip of floating.map(canonical)) if (ip !== undefined) this.#checks.add({ vni, mac, ip });
+      if (this.#locals.get(vni)?.has(mac) === true) continue;
       const texts = ips
         .map(canonical)
         .filter((ip) => ip !== undefined && !this.#addresses.remoteRival(vni, mac, ip));
@@ -318,16 +352,21 @@ export class EndpointAnnouncer {
     for (const mac of this.#locals.get(vni)?.keys() ?? []) this.#deleteRecord(now, vni, mac);
   }
 
-  handleDeadline(now: number): void {
+  /**
+   * Returns the probes to send, and the addresses that were withdrawn because their probes were not answered.
+   */
+  handleDeadline(now: number): CheckEvent[] {
     this.#damper.takeThawed(now);
-    if (this.#restoredLeft === 0) return;
-    for (const [vni, locals] of this.#locals) {
+    for (const [vni, locals] of this.#restoredLeft === 0 ? [] : this.#locals) {
       for (const [mac, local] of locals) if (local.confirmByMs <= now) this.#deleteRecord(now, vni, mac);
     }
+    const events = this.#checks.handleDeadline(now);
+    for (const { type, vni, mac, ip } of events) if (type === 'unanswered') this.#dropIp(now, vni, mac, ip);
+    return events;
   }
 
   nextDeadline(): number {
-    let next = this.#damper.nextThaw();
+    let next = Math.min(this.#damper.nextThaw(), this.#checks.nextDeadline());
     if (this.#restoredLeft === 0) return next;
     for (const locals of this.#locals.values()) {
       for (const local of locals.values()) next = Math.min(next, local.confirmByMs);
@@ -338,7 +377,10 @@ export class EndpointAnnouncer {
   /** The endpoints to restore after the next restart. */
   *announced(): Generator<RestoredEndpoint> {
     for (const [vni, locals] of this.#locals) {
-      for (const [mac, { ips }] of locals) yield { vni, mac, ips: ips.map(({ ip }) => ip) };
+      for (const [mac, { ips }] of locals) {
+        const floating = this.#checks.ipsOf(vni, mac);
+        yield { vni, mac, ips: ips.map(({ ip }) => ip), ...(floating.length > 0 && { floating }) };
+      }
     }
   }
 
@@ -383,7 +425,13 @@ export class EndpointAnnouncer {
 
   #dropFromOther(now: number, vni: number, mac: number, ip: string): void {
     const holder = this.#addresses.localRival(vni, mac, ip);
-    if (holder !== undefined) this.#dropIp(now, vni, holder.mac, ip);
+    if (holder !== undefined) this.#displace(now, vni, holder.mac, ip);
+  }
+
+  /** The MAC may still have the address that it loses, so it is asked when the winner's claim ends. */
+  #displace(now: number, vni: number, mac: number, ip: string): void {
+    this.#checks.add({ vni, mac, ip });
+    this.#dropIp(now, vni, mac, ip);
   }
 
   /**
@@ -394,7 +442,7 @@ export class EndpointAnnouncer {
     const holder = this.#addresses.localRival(vni, mac, ip);
     if (holder === undefined || holder.isAssigned || !this.#addresses.isOutranked(vni, holder.mac, holder))
       return;
-    this.#dropIp(now, vni, holder.mac, ip);
+    this.#displace(now, vni, holder.mac, ip);
   }
 
   #claims(vni: number, mac: number): readonly Claim[] {
@@ -423,6 +471,7 @@ export class EndpointAnnouncer {
 
   #deleteRecord(now: number, vni: number, mac: number): void {
     this.#aliases.write(now, vni, mac, []);
+    for (const ip of this.#checks.ipsOf(vni, mac)) this.#checks.delete({ vni, mac, ip });
     const locals = this.#locals.get(vni);
     const local = locals?.get(mac);
     if (local === undefined) return;
@@ -452,6 +501,10 @@ export class EndpointAnnouncer {
 
 function mobilityAfter(rival: number | undefined): number {
   return rival === undefined ? 0 : Math.min(rival + 1, MOBILITY_MAX);
+}
+
+function isLinkLocal(ip: string): boolean {
+  return ip.startsWith('fe80:');
 }
 
 /** Truncates a name to the length that fits a record. */

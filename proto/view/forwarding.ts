@@ -19,7 +19,7 @@ import { toHex } from '../bytes.ts';
 import { isEndpointChange, readAliases } from './alias-records.ts';
 import { claimedIps } from './ip-owner.ts';
 import type { ClaimedIp, IpOwner } from './ip-owner.ts';
-import { MOVE_LIMIT, MOVE_WINDOW_MS, MoveDamper } from './move-damper.ts';
+import { MOVE_LIMIT, MOVE_WINDOW_MS, MoveDamper, isVirtualRouterMac } from './move-damper.ts';
 import { NetworkTable, namesOf } from './network-table.ts';
 import type { Winner } from './network-table.ts';
 import { PeerTable } from './peer-table.ts';
@@ -376,6 +376,7 @@ export class ForwardingView {
   ): Winner | undefined {
     const best = candidates[0];
     if (best === undefined || before === undefined || best.owner === before.owner) return best;
+    if (isVirtualRouterMac(mac)) return best;
     const key = `${vni} ${mac}`;
     if (this.#damper.isFrozen(now, key)) return candidates.find((c) => c.owner === before.owner) ?? best;
     if (this.#damper.moved(now, key)) {

@@ -14,6 +14,15 @@ export const MOVE_LIMIT = 5;
 export const MOVE_WINDOW_MS = 180_000;
 const TRACKED_MAX = 65_536;
 
+/**
+ * Whether the MAC belongs to a VRRP router: 00:00:5e:00:01:xx or 00:00:5e:00:02:xx (RFC 5798, section 7.3).
+ * During a split, such a MAC moves with every advertisement. It must not be frozen, because it could stay
+ * with the backup.
+ */
+export function isVirtualRouterMac(mac: number): boolean {
+  return mac >= 0x00_00_5e_00_01_00 && mac <= 0x00_00_5e_00_02_ff;
+}
+
 export class MoveDamper {
   readonly #limit: number;
   readonly #windowMs: number;

@@ -40,12 +40,14 @@ sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1
 `;
 
 /** The directory into which the test runner has unpacked a runtime (test/runner/tools.ts). */
-export function runtimeDirectory(name: 'podman5' | 'podman4' | 'podman3' | 'nomad'): string {
+export function runtimeDirectory(name: 'podman5' | 'podman4' | 'podman3' | 'nomad' | 'keepalived'): string {
   return join(ROOT, '.cache', name, 'bin');
 }
 
 /** Why the runtime cannot run; undefined if it can. */
-export function runtimeProblem(name: 'podman5' | 'podman4' | 'podman3' | 'nomad'): string | undefined {
+export function runtimeProblem(
+  name: 'podman5' | 'podman4' | 'podman3' | 'nomad' | 'keepalived',
+): string | undefined {
   if (existsSync(runtimeDirectory(name))) return undefined;
   const isToolMissing = (name === 'nomad' || name === 'podman3') && findProgram('micromamba') === undefined;
   return isToolMissing

@@ -56,7 +56,10 @@ const ALL_PACKAGES: Packages = {
   '/usr/share/gocode/src/github.com/hashicorp/memberlist': 'golang-github-hashicorp-memberlist-dev',
 };
 
-/** The container runtimes besides Docker, and virtual machines. Each is fetched only for the test files that run it. */
+/**
+ * The container runtimes besides Docker, keepalived, and virtual machines. Each is fetched only for the test
+ * files that run it.
+ */
 const RUNTIMES = [
   {
     name: 'podman5',
@@ -75,6 +78,13 @@ const RUNTIMES = [
     args: ['podman', 'conmon'],
   },
   { name: 'nomad', what: 'Nomad', files: /^test\/soak\/nomad\./, script: 'nomad.sh', args: [] },
+  {
+    name: 'keepalived',
+    what: 'keepalived',
+    files: /^test\/soak\/keepalived\./,
+    script: 'unpack-packages.sh',
+    args: ['keepalived'],
+  },
   { name: 'cni-tools', what: 'cnitool', files: /^test\/soak\/cnitool\./, script: 'cni-tools.sh', args: [] },
   {
     name: 'kubernetes',

@@ -53,8 +53,12 @@ export class CommandEncoder {
     ];
   }
 
-  announce(port: number, ip: string): Command {
-    return { op: constant(this.#constants, 'OP_ANNOUNCE'), a: port, ip };
+  announce(port: number, ip: string, mac: number): Command {
+    return { op: constant(this.#constants, 'OP_ANNOUNCE'), a: port, ip, mac };
+  }
+
+  solicit(network: number, ip: string, mac: number): Command {
+    return { op: constant(this.#constants, 'OP_SOLICIT'), a: network, ip, mac };
   }
 
   portGone(port: number): Command {
@@ -71,6 +75,11 @@ export class CommandEncoder {
   localIp(network: number, ip: string, mac: number, port: number): Command {
     const flags = constant(this.#constants, 'NEIGHBOUR_LOCAL');
     return { op: constant(this.#constants, 'OP_NEIGHBOUR_PUT'), flags, a: network, b: port, ip, mac };
+  }
+
+  localIpGone(network: number, ip: string, mac: number): Command {
+    const flags = constant(this.#constants, 'NEIGHBOUR_LOCAL');
+    return { op: constant(this.#constants, 'OP_NEIGHBOUR_DEL'), flags, a: network, ip, mac };
   }
 
   localMacGone(network: number, mac: number): Command {

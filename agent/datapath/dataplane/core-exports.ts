@@ -129,7 +129,7 @@ export interface CoreExports {
  *   OP_FDB_PUT        a=network mac b=peer, or b=port with FDB_LOCAL. Local learning cannot move an FDB_STATIC entry.
  *   OP_FDB_DEL        a=network mac. Removes only a remote entry, or with FDB_LOCAL only a local one.
  *   OP_NEIGHBOUR_PUT  a=network ip mac. Replaces a snooped entry. The core does not answer for a NEIGHBOUR_STALE entry.
- *   OP_NEIGHBOUR_DEL  a=network ip mac (0: any). Keeps a snooped entry, and an entry with another MAC.
+ *   OP_NEIGHBOUR_DEL  a=network ip mac (0: any). Removes a remote entry, or with NEIGHBOUR_LOCAL a snooped one.
  *   OP_GATEWAY_PUT    a=network b=prefix length ip=gateway address. Flags: GATEWAY_x.
  *   OP_GATEWAY_DEL    a=network
  *   OP_SUBNET_PUT     a=index b=prefix length ip=subnet of an overlay network
@@ -145,7 +145,8 @@ export interface CoreExports {
  *   OP_BINDING_PUT    a=port b=count mac. Restricts the port to this MAC and the first b staged addresses. With
  *                     BINDING_UNGUARDED the addresses are only recorded.
  *   OP_BINDING_DEL    a=port
- *   OP_ANNOUNCE       a=port ip. Announces the address on behalf of a bound port. `runCommands` then returns for a flush.
+ *   OP_ANNOUNCE       a=port ip mac. Announces the address on behalf of the MAC. `runCommands` then returns for a flush.
+ *   OP_SOLICIT        a=network ip mac. Asks a local MAC for the address. `runCommands` then returns for a flush.
  *   OP_CACHE_START    Starts the flow cache, whose arrays must be mapped at CACHE_HEADER and CACHE_ENTRY_BASE.
  *   OP_CACHE_PORT     a=port b=interface index (0: none) c=TO_VETH or TO_TAP. OP_PORT_DEL clears the interface.
  *   OP_CACHE_PEER     a=peer b=1 if cache entries may send to the peer c=1 if the peer may send to the fast path's port. A
@@ -166,6 +167,7 @@ export interface CoreExports {
  *   EVENT_MAC_EXPIRED     A local MAC was silent for the ageing time, or appeared at a peer with PEER_LEARN.
  *   EVENT_IP_LEARNED      ARP or neighbour discovery showed that the local mac uses ip. The event repeats while the
  *                         neighbour table maps the address to another host's MAC.
+ *   EVENT_IP_CONFIRMED    The local mac has replied to the router's ARP request or neighbour solicitation for ip.
  *   EVENT_COMMAND_FAILED  A table was full or an index out of range. c=op d=sequence number.
  *   EVENT_SESSION_RECEIVED   The first datagram arrived on session c.
  *   EVENT_PUNTED          The punt ring has become non-empty, or the verdict ring half full.

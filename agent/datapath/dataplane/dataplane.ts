@@ -214,6 +214,13 @@ export type RelayChange =
   /** The number of datagrams that this host relays per second at most. 0 disables relaying. */
   | { readonly op: 'relay-rate'; readonly perSecond: number };
 
+interface PortAddress {
+  readonly network: number;
+  readonly port: number;
+  readonly mac: number;
+  readonly ip: string;
+}
+
 export type DataplaneEvent =
   /** A local MAC appeared. If it moved from another host, `from` is that peer's index. */
   | {
@@ -224,13 +231,9 @@ export type DataplaneEvent =
       readonly from: number | undefined;
     }
   | { readonly type: 'mac-expired'; readonly network: number; readonly port: number; readonly mac: number }
-  | {
-      readonly type: 'ip-learned';
-      readonly network: number;
-      readonly port: number;
-      readonly mac: number;
-      readonly ip: string;
-    }
+  | ({ readonly type: 'ip-learned' } & PortAddress)
+  /** A local MAC has replied to the router's ARP request or neighbour solicitation. */
+  | ({ readonly type: 'ip-confirmed' } & PortAddress)
   | { readonly type: 'command-failed'; readonly op: string }
   | RefusedFrame
   /** A handshake message arrived on the data port from a member's address. */
@@ -357,8 +360,12 @@ export interface Dataplane {
   writeToTap(port: number, bytes: Uint8Array): void;
   /** Changes the binding of an open port, or removes it. Throws OverlaydError. */
   updateBinding(port: number, binding: PortBinding | undefined): void;
-  /** Announces an address on the network on behalf of a bound port. */
-  announceFrom(port: number, ip: string): void;
+  /** Announces an address on the network on behalf of a MAC behind a port. */
+  announceFrom(port: number, ip: string, mac: number): void;
+  /** Asks a local MAC whether it has an address. Its reply is an `ip-confirmed` event, or a `refused` one. */
+  solicit(network: number, ip: string, mac: number): void;
+  /** Removes an address that was learnt on a local port, unless another MAC has it by now. */
+  forgetIp(network: number, ip: string, mac: number): void;
   /**
    * Removes a port from every worker, and closes its descriptors once no worker uses them. The TAP is deleted if it is not
    * persistent or if `removeTap` is true. Its local MACs are reported as expired. The frame and drop totals keep the port's

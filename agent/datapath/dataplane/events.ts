@@ -13,7 +13,7 @@ import type { DataplaneEvent } from './dataplane.ts';
 export type CoreEvent =
   | Extract<
       DataplaneEvent,
-      { type: 'mac-learned' | 'mac-expired' | 'ip-learned' | 'refused' | 'command-failed' }
+      { type: 'mac-learned' | 'mac-expired' | 'ip-learned' | 'ip-confirmed' | 'refused' | 'command-failed' }
     >
   | { readonly type: 'session-received'; readonly slot: number }
   | { readonly type: 'punted' }
@@ -95,6 +95,8 @@ export class EventRing {
         return { type: 'mac-expired', network, port, mac };
       case 'ip-learned':
         return { type: 'ip-learned', network, port, mac, ip: this.#ip(at) };
+      case 'ip-confirmed':
+        return { type: 'ip-confirmed', network, port, mac, ip: this.#ip(at) };
       case 'refused': {
         const ip = this.#ip(at);
         const claim = CLAIMS[view.getUint32(at + RECORD.d, true)] ?? 'none';

@@ -57,6 +57,10 @@ export class Learning {
     this.#options.emit({ type: 'mac-expired', network, port, mac });
   }
 
+  forgetIp(network: number, ip: string, mac: number): void {
+    this.#broadcast(this.#options.encoder.localIpGone(network, ip, mac));
+  }
+
   portGone(network: number, port: number): void {
     for (const mac of this.#macs.takePort(network, port))
       this.#options.emit({ type: 'mac-expired', network, port, mac });

@@ -266,9 +266,17 @@ class Supervisor implements Dataplane, WorkerListener {
     this.#workerPorts.bind(port, binding);
   }
 
-  announceFrom(port: number, ip: string): void {
+  announceFrom(port: number, ip: string, mac: number): void {
     // One worker is enough to send the frame. Its ring already contains the port's binding.
-    this.#workers.live()[0]?.commands.push([this.#encoder.announce(port, ip)]);
+    this.#workers.live()[0]?.commands.push([this.#encoder.announce(port, ip, mac)]);
+  }
+
+  solicit(network: number, ip: string, mac: number): void {
+    this.#workers.live()[0]?.commands.push([this.#encoder.solicit(network, ip, mac)]);
+  }
+
+  forgetIp(network: number, ip: string, mac: number): void {
+    this.#learning.forgetIp(network, ip, mac);
   }
 
   forgetMac(network: number, mac: number): void {

@@ -4,6 +4,7 @@
 import { z } from 'zod';
 import type { StateChange, StateNode } from '../../../proto/state/interface.ts';
 import { headersOf } from '../../../proto/pmtu/paths.ts';
+import { CHECKS_PER_MAC } from '../../../proto/view/address-checks.ts';
 import type { RestoredEndpoint } from '../../../proto/view/endpoints.ts';
 import type { LimitCounter } from '../../platform/base/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
@@ -99,9 +100,15 @@ export class Forwarding implements Feature {
 }
 
 // `endpoints.json`: the MAC and IP addresses on this host. After a restart, they keep silent containers reachable before
-// these send their first frame. The file is only a hint: without it, each container costs one more ARP exchange.
+// these send their first frame. The file is only a hint: without it, each container costs one more ARP
+// exchange, and the former holder of a floating address is not asked for it.
 
-const endpointSchema = z.object({ vni: z.int(), mac: z.int(), ips: z.array(z.string()).max(16) });
+const endpointSchema = z.object({
+  vni: z.int(),
+  mac: z.int(),
+  ips: z.array(z.string()).max(16),
+  floating: z.array(z.string()).max(CHECKS_PER_MAC).optional(),
+});
 
 export const ENDPOINT_FILE: StateFormat<readonly RestoredEndpoint[]> = {
   name: 'endpoints.json',

@@ -1,4 +1,5 @@
 import type { StateChange, StateNode } from '../../../proto/state/interface.ts';
+import type { CheckEvent } from '../../../proto/view/address-checks.ts';
 import { EndpointAnnouncer } from '../../../proto/view/endpoints.ts';
 import type { RestoredEndpoint, AnnouncedEndpoint } from '../../../proto/view/endpoints.ts';
 import { ForwardingView } from '../../../proto/view/forwarding.ts';
@@ -49,7 +50,7 @@ export class Reconciler {
   readonly #timer = new DeadlineTimer(() => {
     const now = monotonicMs();
     this.view.handleDeadline(now);
-    this.#announcer.handleDeadline(now);
+    this.#handleChecks(this.#announcer.handleDeadline(now));
     this.#settle();
   });
   readonly #signals = {
@@ -133,6 +134,12 @@ export class Reconciler {
   /** Restores an address claimed in an earlier run. */
   restoreIp(vni: number, mac: number, ip: string): void {
     this.#announcer.restoreIp(monotonicMs(), vni, mac, ip);
+    this.#settle();
+  }
+
+  /** Starts to probe for floating addresses. Call when the data path reads all ports. */
+  startChecks(): void {
+    this.#announcer.startChecks(monotonicMs());
     this.#settle();
   }
 
@@ -237,10 +244,30 @@ export class Reconciler {
       case 'ip-learned':
         this.#announcer.handleIpLearned(now, vni, event.mac, event.ip);
         break;
+      case 'ip-confirmed':
+        if (this.#announcer.handleProbeReply(now, { vni, mac: event.mac, ip: event.ip }))
+          this.#dataplane.announceFrom(event.port, event.ip, event.mac);
+        break;
       default:
         return;
     }
     this.#settle();
+  }
+
+  #handleChecks(events: readonly CheckEvent[]): void {
+    const networks = new Map(Array.from(this.#vnis, ([network, vni]) => [vni, network]));
+    for (const { type, vni, mac, ip } of events) {
+      const network = networks.get(vni);
+      if (network === undefined) continue;
+      if (type === 'probe') this.#dataplane.solicit(network, ip, mac);
+      else {
+        this.#dataplane.forgetIp(network, ip, mac);
+        this.#log.info(
+          { vni, ip, mac: macText(mac) },
+          'withdrew an address that its holder no longer answers for',
+        );
+      }
+    }
   }
 
   #settle(): void {

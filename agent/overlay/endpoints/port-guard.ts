@@ -5,6 +5,9 @@
  * an address if it has CAP_NET_ADMIN, the address is in the network's subnet, and no running container was given it. Its
  * port is then bound to the address, and announces it again. If two containers take the same address, the later
  * announcement wins on all hosts, and the other port loses the binding.
+ *
+ * A port also loses an address that its container no longer answers for. A former holder is then probed
+ * (proto/view/address-checks.ts), and its reply arrives here as a dropped frame.
  */
 import { macText } from '../../../proto/state/values/mac.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
@@ -134,7 +137,7 @@ export class PortGuard {
       return `a container on ${owner.owner} has it, and that host's version does not report whether Docker assigned it`;
     if (!reconciler.takeIp(network.vni, mac, ip)) return 'another container has it';
     await endpoints.update(endpoint.id, { floating: [...floating, ip] });
-    dataplane.announceFrom(port, ip);
+    dataplane.announceFrom(port, ip, mac);
     log.info(
       { network: network.name, ip, mac: endpoint.mac },
       `container ${nameOf(endpoint)} added an address`,

@@ -236,6 +236,7 @@ async function openTraffic(
   await gateway.start();
   // The DNS queries that have waited for this run need the gateway's rows, and so do their responses.
   await dataplane.releaseQueues();
+  reconciler.startChecks();
   names.gatewayResolver.start();
   features.add(new SourceRouting({ endpoints, definitions, egress: networks.open.egress }));
   features.add(new ProbeTuning(endpoints, log));

@@ -42,7 +42,6 @@ import {
   gatewayLow,
   gatewayOf,
   gatewayReserves,
-  networkHasGateway,
 } from '../../tables/gateway';
 import {
   MAPPED_HIGH,
@@ -72,6 +71,7 @@ import {
   setOutput,
 } from '../action';
 import { Packet, isIcmpv6, isTagged, sourceMac } from '../parse/packet';
+import { confirmIp } from './learn';
 
 const ECHO_SIZE: u32 = 8;
 const ECHO_REQUEST_IPV4: u32 = 8;
@@ -83,7 +83,8 @@ const ECHO_REQUEST_IPV6: u32 = 128;
  */
 export function answerDiscovery(packet: Packet, action: Action): bool {
   if (isTagged(packet)) return false;
-  if (networkHasGateway(packet.network) && isReplyToRouter(packet)) {
+  if (isReplyToRouter(packet)) {
+    confirmIp(packet);
     setOutput(action, OUTPUT_CONSUME, 0);
     return true;
   }

@@ -21,7 +21,13 @@ import {
   REASON_NONE,
   REASON_SOURCE_PINNED,
 } from '../../memory/reason';
-import { EVENT_IP_LEARNED, EVENT_MAC_EXPIRED, EVENT_MAC_LEARNED, emit } from '../../rings/event';
+import {
+  EVENT_IP_CONFIRMED,
+  EVENT_IP_LEARNED,
+  EVENT_MAC_EXPIRED,
+  EVENT_MAC_LEARNED,
+  emit,
+} from '../../rings/event';
 import {
   FDB_LEARNED,
   FDB_LOCAL,
@@ -119,6 +125,15 @@ export function learnIp(packet: Packet): void {
   else if (!neighbourInsert(network, high, low, mac, NEIGHBOUR_LOCAL, port)) return;
   count(COUNTER_IPS_LEARNED, 1);
   emit(EVENT_IP_LEARNED, network, port, 0, 0, mac, neighbourFind(network, high, low));
+}
+
+/** Reports a port's reply to the router, for the control plane's checks of floating addresses. */
+export function confirmIp(packet: Packet): void {
+  const claim = findClaim(packet);
+  if (!claim) return;
+  const entry = neighbourFind(packet.network, addressHigh(packet, claim), addressLow(packet, claim));
+  if (entry && mayLearn(packet.port))
+    emit(EVENT_IP_CONFIRMED, packet.network, packet.port, 0, 0, sourceMac(packet), entry);
 }
 
 /** Learns the source MAC of a frame from a static peer, which does not gossip, as a hardware VTEP would (RFC 7348 §4.1). */

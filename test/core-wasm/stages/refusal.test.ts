@@ -5,6 +5,7 @@ import { ip, mac } from '../../model/bytes.ts';
 import { BROADCAST, MAC_A, MAC_B, arp, ethernet, ndp, pattern, udp, vnet } from '../../model/frame.ts';
 import type { ArpSpec } from '../../model/frame.ts';
 import { Harness } from '../../model/harness.ts';
+import { ROUTER } from '../../model/router.ts';
 
 const NET = 1;
 const PORT = 2;
@@ -113,11 +114,11 @@ for (const build of ['release', 'debug'] as const) {
       [FLOATING6, advertise(0x20000000)],
     ] as const) {
       h.reset();
-      sub.ok(h.command('ANNOUNCE', { a: PORT, ip: ip(address) }));
+      sub.ok(h.command('ANNOUNCE', { a: PORT, ip: ip(address), mac: mac(MAC_A) }));
       sub.same(h.outs(), [], 'not before it is bound to it');
       bind(h, [OWN, address]);
       h.events();
-      sub.ok(h.command('ANNOUNCE', { a: PORT, ip: ip(address) }));
+      sub.ok(h.command('ANNOUNCE', { a: PORT, ip: ip(address), mac: mac(MAC_A) }));
       sub.same(
         h.outs().map(({ port, frame }) => [port, Buffer.from(frame).toString('hex')]),
         [[1, Buffer.from(expected).toString('hex')]],
@@ -128,11 +129,45 @@ for (const build of ['release', 'debug'] as const) {
       );
       sub.equal(h.imbalance(), 0);
     }
-    sub.notOk(
-      h.command('ANNOUNCE', { a: 1, ip: ip(FLOATING) }),
-      'a port that is not bound speaks for itself',
+    sub.notOk(h.command('ANNOUNCE', { a: 1, ip: ip(FLOATING) }), 'the MAC is missing');
+    sub.notOk(h.command('ANNOUNCE', { a: 9, ip: ip(FLOATING), mac: mac(MAC_A) }));
+  });
+
+  void t.test(`${build}: one MAC is asked for an address, and its reply is reported`, async (sub) => {
+    const h = bench(build);
+    const ask = (address: string): string[] => {
+      h.reset();
+      sub.ok(h.command('SOLICIT', { a: NET, ip: ip(address), mac: mac(MAC_A) }));
+      return h
+        .outs()
+        .map(({ port, frame }) => `${port} ${Buffer.from(frame.subarray(0, 6)).toString('hex')}`);
+    };
+    const [atPort, atUnbound] = [PORT, 1].map((port) => `${port} ${MAC_A.replaceAll(':', '')}`);
+    const reply = (): string[] => {
+      h.tap(PORT, vnet(), say({ operation: 2, targetIp: '0.0.0.0', to: ROUTER }));
+      return h.events().flatMap(({ type }) => (type === 'mac-learned' ? [] : type));
+    };
+    sub.same(ask(FLOATING).toSorted(), [atUnbound, atPort], 'an unknown MAC may be behind an unbound port');
+    sub.same(reply(), ['refused']);
+    bind(h, [OWN, FLOATING]);
+    sub.same(reply(), ['ip-learned', 'ip-confirmed']);
+    sub.same(reply(), ['ip-confirmed']);
+    sub.same(ask(FLOATING6), [atPort]);
+    h.command('GATEWAY_PUT', { a: NET, b: 16, ip: ip('10.42.0.254'), flags: h.flags('GATEWAY_RESERVED') });
+    sub.same(ask(FLOATING), [atPort, atPort]);
+    sub.same(
+      h.outs().map(({ frame }) => frame.subarray(28, 32).join('.')),
+      ['10.42.0.254', '0.0.0.0'],
+      'with and without a sender address',
     );
-    sub.notOk(h.command('ANNOUNCE', { a: 9, ip: ip(FLOATING) }));
+
+    const forget = { a: NET, ip: ip(FLOATING), flags: h.flags('NEIGHBOUR_LOCAL') };
+    h.command('NEIGHBOUR_DEL', { ...forget, mac: mac(MAC_B) });
+    sub.same(reply(), ['ip-confirmed'], 'the entry of another MAC is kept');
+    h.command('NEIGHBOUR_DEL', { ...forget, mac: mac(MAC_A) });
+    sub.same(reply(), ['ip-learned', 'ip-confirmed']);
+    sub.equal(h.imbalance(), 0);
+    sub.notOk(h.command('SOLICIT', { a: NET + 1, ip: ip(FLOATING), mac: mac(MAC_A) }));
   });
 
   void t.test(`${build}: an open port may say anything`, async (sub) => {

@@ -1,0 +1,76 @@
+/** Two hosts with a guarded and an unguarded network, for the tests of floating addresses. */
+import type { Test } from 'tap';
+import type { Daemon } from '../../agent/demo/daemon.ts';
+import type { Container, Host } from '../../agent/demo/hosts.ts';
+import { until } from '../../agent/demo/process.ts';
+import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { soakOk } from '../soak.ts';
+import { startHost } from './attached.ts';
+import { testbedFor } from './cluster.ts';
+import { attach } from './fast-path-hosts.ts';
+import { WAIT_MS, apiOf } from './tokens.ts';
+
+const HEALED_MS = 10_000;
+
+/** The labels of each network, and the number in its subnets 10.NUMBER.0.0/16 and fdNUMBER::/64. */
+export const NETWORKS = {
+  guarded: { number: 81, labels: {} },
+  open: { number: 82, labels: { 'overlayd.guard': 'off' } },
+};
+export type NetworkName = keyof typeof NETWORKS;
+
+export interface FloatingHosts {
+  readonly hosts: readonly [Host, Host];
+  /** One for each host. */
+  readonly daemons: readonly Daemon[];
+  /** Attaches a new namespace on the host with this index. */
+  add(host: number, network: NetworkName): Promise<Container>;
+  /** Kills both daemons, runs `meanwhile`, and starts them again. */
+  restart(meanwhile: () => void): Promise<void>;
+}
+
+export async function floatingHosts(t: Test): Promise<FloatingHosts> {
+  const { testbed, daemons } = testbedFor(t);
+  const hosts = [testbed.addHost(), testbed.addHost()] as const;
+  const start = async (): Promise<void> => {
+    daemons.splice(0, 2, ...(await Promise.all(hosts.map((host) => startHost(host)))));
+    await Promise.all(daemons.map((daemon) => daemon.ready(1)));
+  };
+  await start();
+  for (const [name, { number, labels }] of Object.entries(NETWORKS)) {
+    const subnets = [`10.${number}.0.0/16`, `fd${number}::/64`];
+    await apiOf(daemons[0]!).ask(networksApi.create, { body: { name, subnets, labels } });
+  }
+  let count = 0;
+  return {
+    hosts,
+    daemons,
+    add: async (host, network) => (await attach(daemons[host]!, `n${++count}`, network)).place,
+    async restart(meanwhile) {
+      await Promise.all(daemons.map((daemon) => daemon.stop('SIGKILL')));
+      meanwhile();
+      await start();
+    },
+  };
+}
+
+/** Waits until all clients get a response from all addresses. */
+export async function reachAll(
+  clients: readonly (Host | Container)[],
+  ips: readonly string[],
+): Promise<void> {
+  const reach = (client: Host | Container, ip: string): Promise<boolean> =>
+    until(`${client.name} reaches ${ip}`, WAIT_MS, async () => {
+      return (await client.exec(['ping', '-n', '-c1', '-i0.3', '-w3', ip])).status === 0;
+    });
+  await Promise.all(clients.flatMap((client) => ips.map((ip) => reach(client, ip))));
+}
+
+/** Waits for `healing`, which begins now, and checks the time that it took. */
+export async function checkHealing(t: Test, what: string, healing: Promise<unknown>): Promise<void> {
+  const startMs = performance.now();
+  await healing;
+  const tookMs = Math.round(performance.now() - startMs);
+  t.pass(what);
+  soakOk(t, tookMs <= HEALED_MS, `${what}, after ${tookMs} ms`);
+}

@@ -1,0 +1,159 @@
+/**
+ * A floating address returns to its real holder after a VRRP split: the backup takes the address, announces
+ * it and drops it silently, and the master announces nothing. All pairs split at the same time, because each
+ * healing takes seconds.
+ */
+import { join } from 'node:path';
+import tap from 'tap';
+import { ENDPOINT_FILE } from '../../agent/datapath/forwarding/feature.ts';
+import type { Container, Host } from '../../agent/demo/hosts.ts';
+import { until } from '../../agent/demo/process.ts';
+import { StateFile } from '../../agent/platform/store/state-file.ts';
+import { getOrInsert } from '../../proto/maps.ts';
+import { parseMac } from '../../proto/state/values/mac.ts';
+import { keepNeighbours } from './answers.ts';
+import { FAST_PATH_PROGRAMS, attach } from './fast-path-hosts.ts';
+import { NETWORKS, checkHealing, floatingHosts, reachAll } from './floating-hosts.ts';
+import type { FloatingHosts, NetworkName } from './floating-hosts.ts';
+import { netnsTest } from './guard.ts';
+import { WAIT_MS } from './tokens.ts';
+
+tap.setTimeout(600_000);
+
+interface Pair {
+  readonly master: Container;
+  readonly backup: Container;
+  readonly ips: readonly string[];
+  readonly clients: readonly (Host | Container)[];
+}
+
+/** Stays with no container when the split ends. */
+const ABANDONED = '10.81.9.9';
+
+const withPrefix = (ip: string): string => `${ip}/${ip.includes(':') ? 64 : 16}`;
+const MACS = new Map<Container, string>();
+const macOf = (container: Container): string =>
+  getOrInsert(MACS, container, () => /ether (\S+)/.exec(container.ip('link', 'show', 'eth0'))![1]!);
+
+/** The kernel announces all addresses of an interface whenever its MAC is set. */
+function announce(container: Container): void {
+  container.ip('link', 'set', 'eth0', 'address', macOf(container));
+}
+
+async function take(container: Container, ips: readonly string[]): Promise<void> {
+  for (const ip of ips) container.ip('addr', 'add', withPrefix(ip), 'dev', 'eth0', 'nodad');
+  await container.exec([
+    'sysctl',
+    '-w',
+    'net.ipv4.conf.eth0.arp_notify=1',
+    'net.ipv6.conf.eth0.ndisc_notify=1',
+  ]);
+  announce(container);
+}
+
+function drop(container: Container, ips: readonly string[]): void {
+  for (const ip of ips) container.ip('addr', 'del', withPrefix(ip), 'dev', 'eth0');
+}
+
+/** Whether both hosts list the addresses with this container only, or with none. */
+async function isListed(bed: FloatingHosts, ips: readonly string[], holder?: Container): Promise<boolean> {
+  const wanted = holder === undefined ? '' : macOf(holder);
+  const tables = await Promise.all(bed.daemons.map((daemon) => daemon.fdb()));
+  return tables.every((rows) =>
+    ips.every((ip) => rows.flatMap((row) => (row.ips.includes(ip) ? row.mac : [])).join() === wanted),
+  );
+}
+
+function listedWith(bed: FloatingHosts, ips: readonly string[], holder?: Container): Promise<boolean> {
+  return until(`${holder?.name ?? 'no container'} has ${ips.join()}`, WAIT_MS, () =>
+    isListed(bed, ips, holder),
+  );
+}
+
+/**
+ * Without a guard, any ARP frame of the master moves an address back, so the backup repeats its announcement.
+ */
+async function takeOver(bed: FloatingHosts, { backup, ips }: Pair): Promise<void> {
+  await take(backup, ips);
+  await until(`${backup.name} has taken ${ips.join()}`, WAIT_MS, async () => {
+    if (await isListed(bed, ips, backup)) return true;
+    announce(backup);
+    return false;
+  });
+}
+
+/** One master with a backup on each host. Each backup shares two other addresses with the master. */
+async function pairsOn(
+  add: (host: number) => Container | Promise<Container>,
+  number: number,
+  hosts: readonly Host[],
+): Promise<Pair[]> {
+  const [master, client] = [await add(0), await add(1)];
+  // Only an announcement can correct this client's neighbour cache.
+  await keepNeighbours(client);
+  const pairs: Pair[] = [];
+  for (const host of [0, 1]) {
+    const ips = [`10.${number}.9.${host + 1}`, `fd${number}::9:${host + 1}`];
+    const backup = await add(host);
+    pairs.push({ master, backup, ips, clients: [client, ...hosts] });
+  }
+  const all = pairs.flatMap(({ ips }) => ips);
+  await take(master, all);
+  return pairs;
+}
+
+netnsTest('a floating address follows its real holder', [...FAST_PATH_PROGRAMS, 'ping'], async (t) => {
+  const bed = await floatingHosts(t);
+  const attached = (name: NetworkName): Promise<Pair[]> =>
+    pairsOn((host) => bed.add(host, name), NETWORKS[name].number, bed.hosts);
+  const pairs = [
+    ...(await attached('guarded')),
+    ...(await attached('open')),
+    // The hosts have no route to their macvlan containers.
+    ...(await pairsOn((host) => bed.hosts[host]!.addContainer(), 42, [])),
+  ];
+  const reachMasters = (): Promise<unknown> =>
+    Promise.all(pairs.map(({ clients, ips }) => reachAll(clients, ips)));
+  const split = async (): Promise<void> => {
+    for (const { master, ips } of pairs) await listedWith(bed, ips, master);
+    await Promise.all(pairs.map((pair) => takeOver(bed, pair)));
+  };
+  const endSplit = (): void => {
+    for (const { backup, ips } of pairs) drop(backup, ips);
+  };
+  await reachMasters();
+
+  const [{ master, backup }] = pairs as [Pair];
+  await take(backup, [ABANDONED]);
+  await split();
+  await listedWith(bed, [ABANDONED], backup);
+  drop(backup, [ABANDONED]);
+  endSplit();
+  await checkHealing(t, 'the masters respond again after the split', reachMasters());
+
+  await listedWith(bed, [ABANDONED]);
+  const heir = await attach(bed.daemons[1]!, 'heir', 'guarded', { ips: [ABANDONED] });
+  t.equal(heir.ips[0], ABANDONED, 'an abandoned address can be allocated');
+  await take(backup, [ABANDONED]);
+
+  await split();
+  await until('the checked addresses are saved', WAIT_MS, () => isSaved(bed, pairs));
+  await bed.restart(endSplit);
+  await checkHealing(t, 'the masters respond again after a restart during the split', reachMasters());
+
+  await reachAll([master], [ABANDONED]);
+  t.match(master.ip('neigh', 'show', ABANDONED), macOf(heir.place), 'its former holder cannot take it back');
+  await listedWith(bed, [ABANDONED], heir.place);
+});
+
+/** The daemons save their endpoints up to two seconds after a change. */
+function isSaved({ hosts }: FloatingHosts, pairs: readonly Pair[]): boolean {
+  const saved = hosts.flatMap(
+    (host) => new StateFile(join(host.scratch, 'state'), ENDPOINT_FILE).read() ?? [],
+  );
+  return pairs.every(({ master, ips }) =>
+    saved.some(
+      ({ mac, floating }) => mac === parseMac(macOf(master)) && ips.every((ip) => floating?.includes(ip)),
+    ),
+  );
+}
