@@ -31,6 +31,8 @@ export const GATEWAY_RESERVED: u32 = 2;
 export const GATEWAY_ROUTED: u32 = 4;
 /** Packets that this host's kernel sends back into the network may have a local container's address (stages/hairpin/track.ts). */
 export const GATEWAY_HAIRPIN: u32 = 8;
+/** With GATEWAY_EGRESS: the host link carries only packets from and to the gateway address, which the host sends from. */
+export const GATEWAY_INTERNAL: u32 = 16;
 const GATEWAY_USED: u32 = 0x8000;
 
 const MASK: usize = 8;
@@ -71,6 +73,11 @@ export function gatewayHas(row: usize, flag: u32): bool {
 /** True if the network has outbound access and the host link exists. */
 export function gatewayHasEgress(row: usize): bool {
   return gatewayHas(row, GATEWAY_EGRESS) && portExists(HOST_PORT);
+}
+
+/** True if the host link carries the network's packets whose other end has this address. */
+export function gatewayLinks(row: usize, high: u64, low: u64): bool {
+  return gatewayHasEgress(row) && (!gatewayHas(row, GATEWAY_INTERNAL) || gatewayIs(row, high, low));
 }
 
 /** True if the IP address is in the gateway's subnet. */
@@ -145,7 +152,8 @@ export function gatewayPut(network: u32, prefix: u32, address: usize, flags: u32
   forgetLast();
   const row = rowAt(network, isIpv6);
   const kept =
-    (flags & (GATEWAY_EGRESS | GATEWAY_RESERVED | GATEWAY_ROUTED | GATEWAY_HAIRPIN)) | GATEWAY_USED;
+    (flags & (GATEWAY_EGRESS | GATEWAY_RESERVED | GATEWAY_ROUTED | GATEWAY_HAIRPIN | GATEWAY_INTERNAL)) |
+    GATEWAY_USED;
   const maskHigh = maskOf(min(bits, 64));
   const maskLow = maskOf(bits > 64 ? bits - 64 : 0);
   const isSameMask = load<u64>(row, MASK) == maskHigh && load<u64>(row, MASK + 8) == maskLow;

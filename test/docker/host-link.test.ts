@@ -37,9 +37,9 @@ dockerTest('containers get out, and their host reaches them', async (t) => {
 
   const inner = await engine.run('inner', 'inner');
   t.equal(await defaultRoute(inner), '', '--internal');
-  t.notOk(await pings(host, inner.ipv4));
+  t.ok(await isAnswered(host, inner.ipv4));
   t.equal(await defaultRoute(inner, 6), '');
-  t.notOk(await pings(host, await ipv6Of(inner, 'inner')));
+  t.ok(await isAnswered(host, await ipv6Of(inner, 'inner')));
 
   const exits = async (network: string): Promise<unknown> =>
     (await hosts.daemon(0).json<NetworkDetail>('networks', 'inspect', network)).exits;

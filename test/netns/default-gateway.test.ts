@@ -102,7 +102,11 @@ netnsTest('the gateway of each kind of network', PROGRAMS, async (t) => {
         sub.match(await seenAs(place, to, SILENCE_MS), /^(EHOSTUNREACH)?$/, `through ${gateway} to ${to}`);
     };
     await Promise.all(networks.map((network, i) => check(network, `10.${71 + i}.0.1`)));
-    sub.notMatch(host.ip('route'), /^10\.7[1-4]\.0\.0\/16/m);
+    sub.same(
+      host.ip('route').match(/^10\.7[1-4]/gm),
+      ['10.72', '10.73'],
+      'only internal networks have a route',
+    );
     const both = await daemon.client('networks', 'create', 'x', '--gateway', 'none', '--opt', 'routed');
     sub.match(both, { status: 2, stderr: /its hosts are not its gateway/ });
   });

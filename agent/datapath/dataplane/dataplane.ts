@@ -157,6 +157,8 @@ export type GatewayChange =
       readonly isReserved: boolean;
       /** True if the network has outbound access through this host's kernel. */
       readonly hasEgress: boolean;
+      /** Limits `hasEgress` to packets from and to the gateway address. */
+      readonly isInternal?: boolean;
       /** True if packets are routed to and from other routed networks that have the same encryption setting. */
       readonly isRouted?: boolean;
       /** True if the host link may use the addresses of local containers, for hairpin flows. The firewall must keep others from that. */

@@ -170,9 +170,13 @@ const subnetRows: RowKind<'subnet-put' | 'subnet-del'> = {
 /** Gateway rows, which make this host the router of a network. There is one row per address family. */
 const gatewayRows: RowKind<'gateway-put' | 'gateway-del'> = {
   encode: {
-    'gateway-put': ({ network, subnet, address, isReserved, hasEgress, isRouted, hasHairpin }, code) => {
+    'gateway-put': (
+      { network, subnet, address, isReserved, hasEgress, isInternal, isRouted, hasHairpin },
+      code,
+    ) => {
       const flags =
         (hasEgress ? code('GATEWAY_EGRESS') : 0) |
+        (isInternal === true ? code('GATEWAY_INTERNAL') : 0) |
         (isReserved ? code('GATEWAY_RESERVED') : 0) |
         (isRouted === true ? code('GATEWAY_ROUTED') : 0) |
         (hasHairpin === true ? code('GATEWAY_HAIRPIN') : 0);

@@ -151,7 +151,7 @@ export function noInboundAccess({ name, internal }: ExplainNetwork, ip: string):
   return {
     cause: internal ? 'no-gateway' : 'not-routed',
     detail: internal
-      ? `Network "${name}" is internal, so no outside address reaches it.`
+      ? `Network "${name}" is internal, so no outside address reaches it. Its hosts connect from the gateway address.`
       : `This host does not route IPv${ipFamily(ip)} from outside into network "${name}".`,
     fix: internal
       ? 'Use a network without --internal.'

@@ -55,7 +55,9 @@ export function explainNetworks(
       routed: definitions.isRouted(id),
       tap,
       subnets: present([subnet, subnet6]),
-      hostGateways: present(answered.filter((row) => row.index === index).map((row) => row.gateway)),
+      hostGateways: internal
+        ? []
+        : present(answered.filter((row) => row.index === index).map((row) => row.gateway)),
       gateways: present([gateway, gateway6]),
     };
   });

@@ -20,7 +20,7 @@ export function refusalCause(refusal: Refusal, isKubernetes: boolean): Cause {
   const first = isPrecaution ? confirm : fix;
   const other = otherSubnetFix(name, isKubernetes);
   const restart =
-    first === undefined || isPassing(obstacle) ? '' : ' Then restart its containers on this host.';
+    refusal.isInternal === true || isPassing(obstacle) ? '' : ' Then restart its containers on this host.';
   return {
     why: `the subnet ${subnet} of network "${name}" gets no route, because ${clause}`,
     cure: first === undefined ? `To end the overlap, ${other}` : `${first}${restart} Otherwise ${other}`,

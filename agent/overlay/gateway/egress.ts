@@ -25,6 +25,7 @@ import { MeshTable } from './mesh-table.ts';
 import type { ShownPorts } from './mesh-table.ts';
 import { chainsFor } from './rules.ts';
 import type { GatewayTarget } from './rules.ts';
+import { outbound } from './plan.ts';
 import type { Link } from './plan.ts';
 
 const IPV6_OFF = 'OVL_IPV6_OFF';
@@ -129,8 +130,8 @@ export class Egress {
     if (this.#working.length === 0) this.#options.isolation.refresh();
     if (family === 6 && isIpv6Off(HOST_LINK))
       throw new OverlaydError(IPV6_OFF, 'IPv6 is disabled on this host');
-    this.#options.isolation.ensureForwarding(family);
-    const dnsChains = await dns.update(family, links);
+    if (outbound(links).length > 0) this.#options.isolation.ensureForwarding(family);
+    const dnsChains = await dns.update(family, outbound(links));
     const targets = this.#gatewayTargets(links);
     // The firewall must see a mesh port's backend from before its DNAT rule is added until after it is deleted.
     const [portChains, shown] = [chains(), this.#options.shown()];
@@ -169,7 +170,7 @@ export class Egress {
 
   #gatewayTargets(links: readonly Link[]): GatewayTarget[] {
     const { link, source } = this.#options;
-    const gateways = links.flatMap(({ gateway }) => gateway ?? []);
+    const gateways = outbound(links).flatMap(({ gateway }) => gateway ?? []);
     return gateways.map((gateway) => ({ gateway, host: link.sourceTowards(gateway, source()) }));
   }
 
@@ -190,7 +191,7 @@ export class Egress {
     const withIpv6 = family === 4 ? '' : ' with IPv6';
     const found = leftover === undefined ? [] : [leftoverFinding(family, leftover)];
     if (this.#failure.error !== undefined) found.push(this.#failureFinding(this.#failure.error, withIpv6));
-    if (this.#working.length === 0) return found;
+    if (outbound(this.#working).length === 0) return found;
     if (this.#meshFailure.error !== undefined) {
       const what = `${meshFailure(family)}: ${this.#meshFailure.error.message}`;
       const cure = 'Load the kernel modules nf_tables and nft_ct, or start overlayd with --ingress off.';
@@ -207,7 +208,8 @@ export class Egress {
     const option = why === undefined ? 'Start overlayd with --ip-forward on. Or turn' : 'Turn';
     // Without a default route, the host itself has no IPv6 beyond its own networks.
     const isMissed =
-      this.#working.some(({ id }) => isUsed(id)) && (family === 4 || ipv6DefaultDevices().length > 0);
+      outbound(this.#working).some(({ id }) => isUsed(id)) &&
+      (family === 4 || ipv6DefaultDevices().length > 0);
     found.push({
       check: 'host-link',
       severity: isMissed ? 'error' : 'info',
@@ -219,13 +221,17 @@ export class Egress {
 
   #failureFinding(failure: Error, withIpv6: string): Finding {
     const isCutOff = this.#working.length < this.#desired.length;
+    const lost =
+      outbound(this.#desired).length > 0
+        ? 'containers have no outbound access'
+        : 'this host cannot reach the containers of internal networks';
     const effect = isCutOff
-      ? `containers have no outbound access${withIpv6}`
+      ? `${lost}${withIpv6}`
       : `cannot update the firewall rules for outbound access and published ports${withIpv6}`;
     const fixes = [
       ...(failure instanceof OverlaydError && failure.hint !== undefined ? [failure.hint] : []),
       ...(codeOf(failure) === IPV6_OFF ? ['To use IPv6, set net.ipv6.conf.all.disable_ipv6=0.'] : []),
-      ...(this.expected.length < this.#desired.length
+      ...(outbound(this.expected).length < outbound(this.#desired).length
         ? ['Then restart the containers, which started without a default route.']
         : []),
     ];

@@ -42,7 +42,7 @@ import { natRulesOf } from './nat-changes.ts';
 import type { NatRule } from './nat-changes.ts';
 import { gatewayNetworks, hasContainers } from './networks.ts';
 import type { RuntimeUse } from './networks.ts';
-import { planGateways } from './plan.ts';
+import { outbound, planGateways } from './plan.ts';
 import type { GatewayNetwork, GatewayPlan, GatewayRow, Link } from './plan.ts';
 import { RouteCache } from './route-cache.ts';
 
@@ -166,7 +166,7 @@ export class GatewayFeature implements Feature {
     const name = own[0]?.name ?? id;
     const [refusal] = this.refusalsOf(id);
     if (refusal !== undefined) return refusal;
-    for (const network of own) {
+    for (const network of outbound(own)) {
       const { gateway, userGateway } = network;
       if (userGateway !== undefined) return userGatewayCause(network, this.#isHeld(id, userGateway));
       const failure =
@@ -197,7 +197,9 @@ export class GatewayFeature implements Feature {
       ...this.#dns.findings(),
       ...this.#egress.flatMap((egress) => [
         ...egress.findings((id) => hasContainers(endpoints, id)),
-        ...(egress.failure === undefined ? foreignFindings(egress.working, running.now.advertiseAddr) : []),
+        ...(egress.failure === undefined
+          ? foreignFindings(outbound(egress.working), running.now.advertiseAddr)
+          : []),
       ]),
     ];
   }
@@ -283,9 +285,10 @@ export class GatewayFeature implements Feature {
   }
 
   #allNetworks(): GatewayNetwork[] {
-    const { networks, endpoints, reconciler, runtimeNetworks } = this.#options;
+    const { networks, endpoints, reconciler, runtimeNetworks, running } = this.#options;
+    const self = running.now.nodeName;
     const runtimeUse = (id: string): RuntimeUse => runtimeNetworks.useOf(id);
-    return gatewayNetworks({ ...networks, endpoints, runtimeUse, view: reconciler.view });
+    return gatewayNetworks({ ...networks, self, endpoints, runtimeUse, view: reconciler.view });
   }
 
   /** Whether a container or machine on the network has the address. */
@@ -311,8 +314,8 @@ export class GatewayFeature implements Feature {
     this.#writeRows(plan.rows, working);
     this.#writeOwnSources();
     this.#options.networks.egress.set(
-      working,
-      [...this.#egress.flatMap((egress) => egress.expected), ...this.#missing.expected],
+      outbound(working),
+      outbound([...this.#egress.flatMap((egress) => egress.expected), ...this.#missing.expected]),
       this.#missing.unrouted,
     );
   }

@@ -11,7 +11,7 @@ import { upperDevices } from '../networks/route-overlaps.ts';
 import { isPassing, narrowerRouteCause, refusalCause } from './causes.ts';
 import type { Cause } from './causes.ts';
 import { hasContainers } from './networks.ts';
-import { narrowerRoutes } from './plan.ts';
+import { narrowerRoutes, outbound } from './plan.ts';
 import type { GatewayNetwork, GatewayPlan, Refusal } from './plan.ts';
 
 export interface MissingRoutesOptions {
@@ -22,8 +22,7 @@ export interface MissingRoutesOptions {
 
 /** A route of another program within the subnet of a network. */
 interface Override {
-  readonly id: string;
-  readonly name: string;
+  readonly network: GatewayNetwork;
   readonly route: LocalRoute;
 }
 
@@ -39,15 +38,19 @@ export class MissingRoutes {
 
   update(networks: readonly GatewayNetwork[], plan: GatewayPlan, routes: readonly LocalRoute[]): void {
     const [overrides, unrouted]: [Override[], Unrouted[]] = [[], []];
-    for (const { id, name, subnet } of networks) {
+    for (const network of networks) {
+      const { id, subnet } = network;
       if (subnet === undefined) continue;
       if (plan.links.some((link) => link.id === id && link.subnet === subnet))
-        overrides.push(...narrowerRoutes(subnet, routes).map((route) => ({ id, name, route })));
+        overrides.push(...narrowerRoutes(subnet, routes).map((route) => ({ network, route })));
       else unrouted.push({ id, cidr: subnet });
     }
     this.#refused = plan.refused;
     this.#overrides = overrides;
-    this.#unrouted = [...unrouted, ...overrides.map(({ id, route }) => ({ id, cidr: route.cidr }))];
+    this.#unrouted = [
+      ...unrouted,
+      ...overrides.map(({ network, route }) => ({ id: network.id, cidr: route.cidr })),
+    ];
   }
 
   get refused(): readonly Refusal[] {
@@ -63,9 +66,9 @@ export class MissingRoutes {
     return this.#refused.filter((each) => isPassing(each.obstacle) && !this.#isOnTap(each));
   }
 
-  /** Why the network with this ID has no route, for each address family that lacks one. */
+  /** Why the network with this ID has no route for outbound access, for each address family that lacks one. */
   causesOf(id: string): Cause[] {
-    return this.#refused.flatMap((each) =>
+    return outbound(this.#refused).flatMap((each) =>
       each.id === id ? refusalCause(each, this.#options.isKubernetes) : [],
     );
   }
@@ -78,18 +81,19 @@ export class MissingRoutes {
       return {
         check: 'host-link',
         severity: isIntended ? 'info' : 'error',
-        what: `containers on this host have no outbound access and no published ports with IPv${each.family}: ${why}`,
+        what: `${effectOn(each)} with IPv${each.family}: ${why}`,
         cure,
         id: `${CAUSE.noRoute}/${each.name}`,
       };
     });
-    const overridden = this.#overrides.flatMap(({ id, name, route }): Finding | [] => {
+    const overridden = this.#overrides.flatMap(({ network, route }): Finding | [] => {
+      const { id, name } = network;
       const ips = endpoints.list().flatMap((endpoint) => (endpoint.network === id ? endpoint.ips : []));
       const [first, ...more] = ips.filter((ip) => cidrContains(route.cidr, ip));
       if (first === undefined) return [];
       const { why, cure } = narrowerRouteCause(name, route, isKubernetes);
       const addresses = more.length === 0 ? first : `${first} and ${more.length} more`;
-      const what = `containers have no outbound access and no published ports at ${addresses}: ${why}`;
+      const what = `${effectOn(network)} at ${addresses}: ${why}`;
       return { check: 'host-link', severity: 'error', what, cure };
     });
     return [...limited(refused), ...limited(overridden)];
@@ -102,4 +106,10 @@ export class MissingRoutes {
       obstacle.kind === 'route' ? obstacle.route.device : 'device' in obstacle && obstacle.device;
     return tap !== undefined && [tap, ...upperDevices(tap)].some((each) => each === device);
   }
+}
+
+function effectOn({ isInternal }: Pick<GatewayNetwork, 'isInternal'>): string {
+  return isInternal === true
+    ? 'this host cannot reach the containers of an internal network'
+    : 'containers on this host have no outbound access and no published ports';
 }

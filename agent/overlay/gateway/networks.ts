@@ -9,6 +9,7 @@ import type { EndpointSource } from '../endpoints/endpoint.ts';
 import type { NetworkDefinitions } from '../networks/definitions.ts';
 import {
   gatewayOf,
+  hostAddressOf,
   hostGatewayOf,
   isGatewayReserved,
   subnetOf,
@@ -20,8 +21,11 @@ import { optionOf } from '../networks/options.ts';
 import type { GatewayNetwork } from './plan.ts';
 
 const FAMILIES = [4, 6] as const;
+const [FIRST_PORT, PORT_COUNT] = [1_024, 65_536 - 1_024];
 
 export interface GatewaySources {
+  /** The name of this host. */
+  readonly self: string;
   readonly joined: Pick<JoinedNetworks, 'list' | 'passive'>;
   readonly definitions: Pick<NetworkDefinitions, 'find' | 'isRouted' | 'resolve' | 'usesOf'>;
   readonly endpoints: Pick<EndpointSource, 'list'>;
@@ -31,8 +35,10 @@ export interface GatewaySources {
 
 /** The settings that the container runtime on this host has for a network. */
 export interface RuntimeUse {
-  /** The runtime's network has `--internal` or `--opt host-gateway=false`, whatever the cluster's definition says. */
+  /** The runtime's network has `--opt host-gateway=false`, whatever the cluster's definition says. */
   readonly isOptedOut: boolean;
+  /** The runtime's network has `--internal`, whatever the cluster's definition says. */
+  readonly isInternal: boolean;
   /** The user gave the runtime a gateway address. */
   readonly isGatewayGiven: boolean;
 }
@@ -77,9 +83,11 @@ function attachedNetwork(
   const isConfigured = joined.isConfigured || definition.createdBy === '';
   const isLinkNeeded =
     !runtime.isOptedOut && (!isConfigured || hasContainers(sources.endpoints, definition.id));
+  const isInternal = definition.internal || runtime.isInternal;
+  const internal = isInternal && { isInternal, sourcePorts: sourcePortsOf(sources, definition) };
   return FAMILIES.map((family) => {
-    const facts = factsOf(sources, joined.index, definition, family);
-    const address = hostGatewayOf(definition, family);
+    const facts = { ...factsOf(sources, joined.index, definition, family), ...internal };
+    const address = hostAddressOf(definition, family);
     const isForHosts = !isConfigured && isGatewayReserved(definition, family);
     if (address === undefined || (!isLinkNeeded && !isForHosts)) {
       const userGateway = definition.internal ? undefined : userGatewayOf(definition, family);
@@ -94,6 +102,20 @@ function attachedNetwork(
     const mayBeHeld = isNamed || isConfigured || joined.tap !== undefined || hasTaps(sources, definition);
     return { ...facts, gateway: address, isReserved: !mayBeHeld };
   });
+}
+
+/** All hosts connect to an internal network from the same address, so they divide the source ports among themselves. */
+function sourcePortsOf(
+  { self, definitions }: GatewaySources,
+  { id }: NetworkDefinition,
+): GatewayNetwork['sourcePorts'] {
+  const network = definitions.resolve(id);
+  const uses = network === undefined ? [] : definitions.usesOf(network);
+  const hosts = [...new Set([self, ...uses.map(({ host }) => host)])].sort();
+  if (hosts.length === 1) return undefined;
+  const count = Math.floor(PORT_COUNT / hosts.length);
+  const first = FIRST_PORT + count * hosts.indexOf(self);
+  return [first, first + count - 1];
 }
 
 function factsOf(

@@ -12,8 +12,15 @@ import type { GatewayChange } from '../../datapath/dataplane/dataplane.ts';
 import type { LocalRoute } from '../networks/local-routes.ts';
 import { lengthOf } from '../networks/subnets.ts';
 
+interface InternalFacts {
+  /** The host reaches the containers from the gateway address, and nothing else passes the host link. */
+  readonly isInternal?: boolean | undefined;
+  /** The first and last source port of those connections; undefined if this host may use all. */
+  readonly sourcePorts?: readonly [number, number] | undefined;
+}
+
 /** One address family of a network that this host is attached to, or whose records it reads. */
-export interface GatewayNetwork {
+export interface GatewayNetwork extends InternalFacts {
   readonly index: number;
   readonly id: string;
   readonly name: string;
@@ -36,7 +43,7 @@ export interface GatewayNetwork {
 
 export type GatewayRow = GatewayChange & { readonly op: 'gateway-put' };
 
-export interface Link {
+export interface Link extends InternalFacts {
   /** The network's index in the packet core. */
   readonly network: number;
   readonly id: string;
@@ -95,13 +102,24 @@ export function planGateways(networks: readonly GatewayNetwork[], facts: HostFac
   const refused: Refusal[] = [];
   let remote: readonly string[] | undefined;
   const host = { ...facts, remoteAddresses: () => (remote ??= facts.remoteAddresses()) };
-  // A network that has its route keeps it against a newer one that overlaps it.
+  // A network that has its route keeps it against a newer one that overlaps it. An internal one needs it least.
   const isNew = ({ id, subnet }: GatewayNetwork): number =>
     Number(!host.linked.some((link) => link.subnet === subnet && (link.id ?? id) === id));
-  for (const network of networks.toSorted((a, b) => isNew(a) - isNew(b) || a.index - b.index)) {
+  const rank = (network: GatewayNetwork): number => 2 * isNew(network) + Number(network.isInternal === true);
+  for (const network of networks.toSorted((a, b) => rank(a) - rank(b) || a.index - b.index)) {
     const { index, id, name, subnet, gateway: address, isReserved, masquerade, isRouted } = network;
     if (subnet === undefined || address === undefined || !cidrContains(subnet, address)) continue;
-    rows.push({ op: 'gateway-put', network: index, subnet, address, isReserved, isRouted, hasEgress: false });
+    const { isInternal = false, sourcePorts } = network;
+    rows.push({
+      op: 'gateway-put',
+      network: index,
+      subnet,
+      address,
+      isReserved,
+      isRouted,
+      isInternal,
+      hasEgress: false,
+    });
     if (network.isPassive === true || network.hasNoLink === true) continue;
     const link = {
       network: index,
@@ -111,6 +129,8 @@ export function planGateways(networks: readonly GatewayNetwork[], facts: HostFac
       subnet,
       gateway: address,
       masquerade,
+      isInternal,
+      sourcePorts,
     };
     const conflict = conflictOf(link, links, host);
     const obstacle = conflict ?? (host.isOwn(subnet) ? undefined : precautionFor(subnet, host));
@@ -165,6 +185,11 @@ function precautionFor(subnet: string, host: HostFacts): Obstacle | undefined {
     .remoteAddresses()
     .find((each) => cidrContains(subnet, each) && !narrower.some(({ cidr }) => cidrContains(cidr, each)));
   return ip === undefined ? undefined : { kind: 'remote', ip };
+}
+
+/** Leaves out the links of internal networks, which provide no outbound access, DNS or published ports. */
+export function outbound<T extends InternalFacts>(links: readonly T[]): T[] {
+  return links.filter(({ isInternal }) => isInternal !== true);
 }
 
 /** The routes that keep a part of the subnet from the host link. */

@@ -13,17 +13,19 @@
  * nat: masquerades outbound traffic, and DNATs connections to a gateway address to this host. The host does not get the
  * gateway address itself, because its kernel would answer ARP for it on every interface, competing with the user's own
  * router.
+ *
+ * Containers on an internal network have no default route, so this host's connections to them get the gateway address as
+ * their source, as on a bridge. Nothing is forwarded. That address has no DNAT rule there, so the containers can only reply.
  */
-import { ipFamily } from '../../platform/config/address.ts';
+import { formatHostPort, ipFamily } from '../../platform/config/address.ts';
 import { HOST_LINK } from '../../platform/config/defaults.ts';
 import type { Chain } from './chains.ts';
+import { outbound } from './plan.ts';
+import type { Link } from './plan.ts';
 import { DOCKER_USER } from './saved-rules.ts';
 import type { Table } from './saved-rules.ts';
 
-export interface LinkedSubnet {
-  readonly subnet: string;
-  readonly masquerade: boolean;
-}
+export type LinkedSubnet = Pick<Link, 'subnet' | 'masquerade' | 'gateway' | 'isInternal' | 'sourcePorts'>;
 
 export interface GatewayTarget {
   readonly gateway: string;
@@ -36,7 +38,8 @@ export function chainsFor(
   gateways: readonly GatewayTarget[] = [],
   hasHairpin = false,
 ): Chain[] {
-  const masqueraded = subnets.filter(({ masquerade }) => masquerade);
+  const masqueraded = outbound(subnets).filter(({ masquerade }) => masquerade);
+  const internal = subnets.filter(({ isInternal }) => isInternal);
   return [
     {
       table: 'mangle',
@@ -46,6 +49,10 @@ export function chainsFor(
         ...(hasHairpin
           ? subnets.map(({ subnet }) => `-s ${subnet} ! -i ${HOST_LINK} -o ${HOST_LINK} -j DROP`)
           : []),
+        ...internal.flatMap(({ subnet }) => [
+          `-s ${subnet} -i ${HOST_LINK} -j DROP`,
+          `-d ${subnet} -o ${HOST_LINK} -j DROP`,
+        ]),
         '-m conntrack --ctstate RELATED,ESTABLISHED -j RETURN',
         '-m conntrack --ctstate DNAT -j RETURN',
         `-o ${HOST_LINK} -j DROP`,
@@ -66,7 +73,10 @@ export function chainsFor(
       table: 'nat',
       name: 'OVERLAYD-POST',
       hook: 'POSTROUTING',
-      rules: masqueraded.map(({ subnet }) => `-s ${subnet} ! -o ${HOST_LINK} -j MASQUERADE`),
+      rules: [
+        ...internal.flatMap(internalRules),
+        ...masqueraded.map(({ subnet }) => `-s ${subnet} ! -o ${HOST_LINK} -j MASQUERADE`),
+      ],
     },
     ...(gateways.length === 0 ? [] : [gatewayChain(gateways)]),
   ];
@@ -80,6 +90,14 @@ function dockerUserJumps(filter: Table): string[] {
   const jump = `-j ${DOCKER_USER}`;
   if (!filter.has(DOCKER_USER) || filter.get('FORWARD')?.includes(jump) === true) return [];
   return [`-o ${HOST_LINK} ${jump}`, `-i ${HOST_LINK} ! -o ${HOST_LINK} ${jump}`];
+}
+
+function internalRules({ subnet, gateway = '', sourcePorts }: LinkedSubnet): string[] {
+  const rule = (match: string, source: string): string =>
+    `-d ${subnet} -o ${HOST_LINK}${match} -m addrtype --src-type LOCAL -j SNAT --to-source ${source}`;
+  if (sourcePorts === undefined) return [rule('', gateway)];
+  const range = `${formatHostPort(gateway, sourcePorts[0])}-${sourcePorts[1]}`;
+  return [rule(' -p tcp', range), rule(' -p udp', range), rule('', gateway)];
 }
 
 function gatewayChain(gateways: readonly GatewayTarget[]): Chain {

@@ -38,7 +38,12 @@ export function gatewayOf(network: Addressing, family: 4 | 6): string | undefine
 
 /** The address at which the hosts can be the gateway. Undefined if the user has ruled that out, or without a subnet. */
 export function hostGatewayOf(network: Addressing, family: 4 | 6): string | undefined {
-  if (network.internal === true || !optionOf(network, 'hostGateway')) return undefined;
+  return network.internal === true ? undefined : hostAddressOf(network, family);
+}
+
+/** Like `hostGatewayOf`, but also for an internal network, whose containers the hosts reach from this address. */
+export function hostAddressOf(network: Addressing, family: 4 | 6): string | undefined {
+  if (!optionOf(network, 'hostGateway')) return undefined;
   const subnet = subnetOf(network, family);
   return gatewayOf(network, family) ?? (subnet === undefined ? undefined : firstAddress(subnet));
 }

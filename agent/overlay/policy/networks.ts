@@ -5,7 +5,7 @@ import { policyOf } from '../endpoints/endpoint.ts';
 import type { Endpoint } from '../endpoints/endpoint.ts';
 import { definitionOf } from '../networks/definitions.ts';
 import type { NetworkDefinitions } from '../networks/definitions.ts';
-import { hostGatewayOf } from '../networks/host-gateway.ts';
+import { hostAddressOf } from '../networks/host-gateway.ts';
 import type { NetworkDefinition } from '../networks/interface.ts';
 import { optionOf } from '../networks/options.ts';
 
@@ -78,7 +78,7 @@ export class PolicyNetworks {
 function factsOf(definition: NetworkDefinition): PolicyNetwork {
   const { id, name, vni, subnet, subnet6 } = definition;
   const subnets = [subnet, subnet6].filter((each) => each !== undefined);
-  const gateways = [hostGatewayOf(definition, 4), hostGatewayOf(definition, 6)].filter(
+  const gateways = [hostAddressOf(definition, 4), hostAddressOf(definition, 6)].filter(
     (ip) => ip !== undefined,
   );
   return { id, name, vni, mode: optionOf(definition, 'policy'), subnets, gateways };

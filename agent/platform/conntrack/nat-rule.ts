@@ -38,7 +38,14 @@ export interface RedirectRule extends Omit<DnatRule, 'kind'> {
   readonly source: string;
 }
 
-export type NatRule = DnatRule | SnatRule | GatewayRule | RedirectRule;
+/** Gives this host's packets to an internal network the gateway address as their source. */
+interface InternalRule {
+  readonly kind: 'internal';
+  readonly subnet: string;
+  readonly gateway: string;
+}
+
+export type NatRule = DnatRule | SnatRule | InternalRule | GatewayRule | RedirectRule;
 
 /** `text` is a rule without `-A CHAIN`. Returns undefined for a rule that translates nothing. */
 export function parseNatRule(text: string): NatRule | undefined {
@@ -60,6 +67,10 @@ export function parseNatRule(text: string): NatRule | undefined {
     const rule = { protocol, hostIp: address('-d'), hostPort, toIp, toPort: to.port };
     const source = text.startsWith('! -s ') ? undefined : address('-s');
     return source === undefined ? { kind: 'dnat', ...rule } : { kind: 'redirect', source, ...rule };
+  }
+  if (option('--src-type') === 'LOCAL' && target === 'SNAT' && option('-p') === undefined) {
+    const [subnet, gateway] = [option('-d'), address('--to-source')];
+    return subnet === undefined || gateway === undefined ? undefined : { kind: 'internal', subnet, gateway };
   }
   const subnet = option('-s');
   if ((target !== 'SNAT' && target !== 'MASQUERADE') || subnet === undefined) return undefined;

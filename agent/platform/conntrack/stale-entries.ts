@@ -49,7 +49,10 @@ export function staleAfterRules(
     // The proxy on the port has sent first, and the client's packets match the reply direction.
     return !isSourceTranslated(entry) && newDnat(entry.protocol, entry.reply) !== undefined;
   };
+  const newInternal = added.filter((rule) => rule.kind === 'internal');
   const hasStaleSource = (entry: ConntrackEntry): boolean => {
+    const internal = newInternal.find(({ subnet }) => isInAny([subnet], entry.original.destination));
+    if (internal !== undefined) return entry.reply.destination !== internal.gateway;
     const rule = newSnat(entry);
     if (rule !== undefined) return !followsSnat(entry, rule);
     const former = oldSnat(entry);

@@ -24,7 +24,7 @@ import {
 import { flowAdd } from '../../tables/flow-eviction';
 import { FLOW_ANSWERED, FLOW_CLIENT_DONE, FLOW_CONTAINER_DONE } from '../../tables/flow-state';
 import { fragmentNext, fragmentPut } from '../../tables/fragment';
-import { egressNetworkOf, routedNetworkOf } from '../../tables/gateway';
+import { egressNetworkOf, gatewayIs, gatewayOf, routedNetworkOf } from '../../tables/gateway';
 import { NO_NETWORK, networkVni } from '../../tables/network';
 import { NO_PEER, PEER_IP, peerAt, peerOf } from '../../tables/peer';
 import { Action, OUTPUT_PEER, OUTPUT_PORT, addFlow, outgoingTuple, setOutput } from '../action';
@@ -58,12 +58,19 @@ export function recordReturnPath(packet: Packet, action: Action): u32 {
     addFlow(action, row, false);
     return REASON_NONE;
   }
-  // Responses to a container of another overlay network are routed by its address and need no return path.
-  if (isRoutableSubnet(packet.isIpv6, packet.tuple.sourceHigh, packet.tuple.sourceLow)) return REASON_NONE;
+  if (isFromRoutedContainer(packet)) return REASON_NONE;
   const added = flowMayBegin() ? flowAdd(load<u64>(host), load<u64>(host, 8)) : 0;
   if (!added) return REASON_FLOW_RATE;
   addFlow(action, added, false);
   return REASON_NONE;
+}
+
+/** Responses to a container are routed by its address and need no return path. The gateway address belongs to all hosts. */
+function isFromRoutedContainer(packet: Packet): bool {
+  const high = packet.tuple.sourceHigh;
+  const low = packet.tuple.sourceLow;
+  const gateway = gatewayOf(packet.network, packet.isIpv6);
+  return isRoutableSubnet(packet.isIpv6, high, low) && !(gateway != 0 && gatewayIs(gateway, high, low));
 }
 
 /** True if the address is in a network that is routed or has outbound access on this host. */

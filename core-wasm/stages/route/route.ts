@@ -9,7 +9,8 @@
  *   from a peer        to the host link: responses of remote containers to connections that entered through this host
  *
  * A container reaches the host link only if its network has outbound access, or if it responds to a connection that this host
- * balanced. A packet without a route is dropped as not-routed, and a local sender gets an ICMP error from the gateway address.
+ * balanced. On an internal network, the hosts connect from the gateway address, and the host link carries no other address.
+ * A packet without a route is dropped as not-routed, and a local sender gets an ICMP error from the gateway address.
  *
  * The routing functions return the reason to drop the packet, or REASON_NONE.
  */
@@ -30,6 +31,7 @@ import {
   gatewayHas,
   gatewayHasEgress,
   gatewayIs,
+  gatewayLinks,
   gatewayOf,
   isRouterLinkLocal,
   routedNetworkOf,
@@ -94,7 +96,7 @@ export function routeFromContainer(packet: Packet, action: Action, gateway: usiz
   }
   if (!isFromSubnet && !isSourceLinkLocal(packet)) return REASON_NOT_ROUTED;
   if (isForGateway(packet, gateway)) {
-    if (answerEcho(packet, action)) return REASON_NONE;
+    if (answerEcho(packet, action) || followReturnPath(packet, action)) return REASON_NONE;
     const isInSubnet = isFromSubnet && gatewayCovers(gateway, tuple.destinationHigh, tuple.destinationLow);
     return isInSubnet && gatewayHasEgress(gateway)
       ? toHostLink(action)
@@ -135,7 +137,8 @@ function routeOutside(packet: Packet, action: Action, gateway: usize): u32 {
   if (followReturnPath(packet, action)) return REASON_NONE;
   const reason = reverseNatToHost(packet, action);
   if (reason) return reason;
-  const isAllowed = hasNat(action) || (gatewayHasEgress(gateway) && !isForOtherOverlay(packet));
+  const isLinked = gatewayLinks(gateway, packet.tuple.destinationHigh, packet.tuple.destinationLow);
+  const isAllowed = hasNat(action) || (isLinked && !isForOtherOverlay(packet));
   return isAllowed ? toHostLink(action) : dropWithError(action, gateway, PROHIBITED);
 }
 
@@ -157,6 +160,7 @@ export function routeFromHost(packet: Packet, action: Action): u32 {
   const network = isHostAddress(packet, high, low) ? egressNetworkOf(packet.isIpv6, high, low) : NO_NETWORK;
   if (network == NO_NETWORK) return REASON_NOT_ROUTED;
   const gateway = gatewayOf(network, packet.isIpv6);
+  if (!gatewayLinks(gateway, packet.tuple.sourceHigh, packet.tuple.sourceLow)) return REASON_NOT_ROUTED;
   const isHairpin =
     gatewayHas(gateway, GATEWAY_HAIRPIN) && recogniseHairpin(packet, action, network, gateway);
   if (!isHairpin && posesAsContainer(packet)) return REASON_POLICY_SPOOFED;
@@ -180,7 +184,8 @@ export function routeFromPeer(packet: Packet, action: Action): u32 {
   if (reason) return reason;
   if (hasNat(action)) return toHostLink(action);
   const gateway = gatewayOf(packet.network, packet.isIpv6);
-  if (!gateway || !gatewayHasEgress(gateway)) return REASON_NOT_ROUTED;
+  if (!gateway || !gatewayLinks(gateway, packet.tuple.destinationHigh, packet.tuple.destinationLow))
+    return REASON_NOT_ROUTED;
   return gatewayCovers(gateway, packet.tuple.sourceHigh, packet.tuple.sourceLow)
     ? toHostLink(action)
     : REASON_NOT_ROUTED;

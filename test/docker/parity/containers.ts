@@ -76,6 +76,11 @@ const reach = scenario(
       expected: 'db',
     },
     {
+      name: 'a host reaches a container on an internal network',
+      observe: ({ safe }, site) => site.fetchFrom(site.far.host, safe.ipv4),
+      expected: 'safe',
+    },
+    {
       name: 'other networks are unreachable and nameless, and an internal one has no outbound access',
       observe: ({ client, db, safe }, site) =>
         Promise.all([

@@ -227,9 +227,13 @@ function portChanges(dice: Dice): Change[] {
 
 function networkChanges(dice: Dice): Change[] {
   const network = dice.pick(NETWORKS);
-  const remainingFlag = dice.pick(['GATEWAY_EGRESS', 'GATEWAY_ROUTED']);
+  const remaining = dice.pick([
+    ['GATEWAY_EGRESS'],
+    ['GATEWAY_ROUTED'],
+    ['GATEWAY_EGRESS', 'GATEWAY_INTERNAL'],
+  ]);
   return [
-    (h) => putGateways(h, network, ['GATEWAY_RESERVED', remainingFlag]),
+    (h) => putGateways(h, network, ['GATEWAY_RESERVED', ...remaining]),
     (h) => h.command('GATEWAY_DEL', { a: network }),
     (h) => h.encryptedNetwork(network, vniOf(network)),
     (h) => h.network(network, vniOf(network + 50)),

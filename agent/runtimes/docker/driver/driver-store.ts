@@ -177,10 +177,10 @@ export class DriverStore {
   /** The gateway settings of Docker's networks for the overlay network with this ID. */
   useOf(id: string): RuntimeUse {
     const records = [...this.networks.values()].filter(({ overlay }) => overlay?.id === id);
+    const linked = records.filter(({ options }) => options.hostGateway !== false);
     return {
-      isOptedOut:
-        records.length > 0 &&
-        records.every(({ internal, options }) => internal || options.hostGateway === false),
+      isOptedOut: records.length > 0 && linked.length === 0,
+      isInternal: linked.length > 0 && linked.every(({ internal }) => internal),
       isGatewayGiven: records.some(({ plan4, plan6 }) => [plan4, plan6].some((plan) => plan?.isGatewayGiven)),
     };
   }
