@@ -71,6 +71,8 @@ function isStatic(file: string): boolean {
 export interface DockerdOptions {
   /** Containers run on while dockerd is not there. */
   readonly liveRestore?: boolean;
+  /** Uses the containerd image store. Needs Docker 28. */
+  readonly containerdStore?: boolean;
 }
 
 export interface RunOptions {
@@ -286,8 +288,9 @@ export class Engine {
         'dockerd',
         '--data-root',
         join(this.#scratch, 'data'),
-        '--storage-driver',
-        'vfs',
+        ...(this.#options.containerdStore === true
+          ? ['--feature', 'containerd-snapshotter', '--storage-driver', 'native']
+          : ['--storage-driver', 'vfs']),
         '--exec-root',
         '/run/docker',
         '--pidfile',

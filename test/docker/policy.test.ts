@@ -330,6 +330,42 @@ dockerTest("policy from Docker's labels", async (t) => {
     },
   );
 
+  await t.test('a container keeps its own rules and names when its image is gone', async (sub) => {
+    const create = (name: string, ...labels: string[]): Promise<string> => {
+      const flags = ['--name', name, '--network', 'blue', ...labels.flatMap((label) => ['--label', label])];
+      return engine.docker('create', ...flags, 'short-lived:1', 'sleep', '3600');
+    };
+    await engine.docker(
+      'commit',
+      '--pause=false',
+      '-c',
+      'LABEL overlayd.service=witness',
+      'witness',
+      'short-lived:1',
+    );
+    const id = await create('kept', 'overlayd.allow=friends:80', 'overlayd.groups=friends');
+    const other = await create('friend', 'overlayd.groups=friends');
+    const known = join(host.scratch, 'state', 'container-labels.json');
+    await until('overlayd has seen both', WAIT_MS, () =>
+      [id, other].every((each) => readFileSync(known, 'utf8').includes(each)),
+    );
+    await hosts.stopDaemon(0);
+    await create('unseen', 'overlayd.allow=friends:80');
+    await engine.docker('rmi', '-f', 'short-lived:1');
+    await hosts.restartDaemon(0);
+    await engine.docker('start', 'kept', 'friend', 'unseen');
+    const [kept, friend, unseen] = [
+      await engine.container('kept', 'blue'),
+      await engine.container('friend', 'blue'),
+      await engine.container('unseen', 'blue'),
+    ];
+    await reports(/"kept" is ignored: its image sets overlayd\.service="witness"$/);
+    await reports(/"unseen" is ignored: its image no longer exists, so overlayd cannot tell/);
+    const fromFriend = [...targets([kept.ipv4], 80, true), ...targets([unseen.ipv4, old.ipv4], 80, false)];
+    sub.strictSame(await wrongVerdicts(friend, fromFriend), []);
+    await engine.docker('rm', '-f', 'kept', 'friend', 'unseen');
+  });
+
   await t.test("without Docker's API, a container does not start on a network with a mode", async (sub) => {
     await hosts.stopDaemon(0);
     args.push('--docker-socket', 'none');

@@ -152,8 +152,8 @@ export const CHECKS = {
     'See [NetworkPolicy](../reference/kubernetes-policy.md#when-a-pod-is-closed), and [its limits with Services](../reference/kubernetes-policy.md#services).',
   ],
   labels: [
-    'An overlayd label of a container is ignored, because it is invalid or comes from the image.',
-    'Correct the label, or [trust the labels of the image](../reference/services.md#labels).',
+    'An overlayd label of a container is ignored, because it is invalid, comes from the image, or may come from an image that no longer exists.',
+    'Correct the label, recreate the container, or [trust the labels of the image](../reference/services.md#labels).',
   ],
   keyring: [
     'The keyring file is unreadable or invalid, a host lacks a key, or gossip from another machine cannot be decrypted.',

@@ -82,6 +82,7 @@ export async function openDocker(options: DockerOptions): Promise<DockerSide> {
       endpoints,
       networks,
       file: runtime.containerFile,
+      labelsFile: runtime.labelsFile,
       tapNetwork: (name) => joined.list().find(({ tap }) => tap === name)?.name,
       driverNetwork: (id) => store.networks.get(id)?.overlay?.name,
       log,

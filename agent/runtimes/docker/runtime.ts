@@ -6,10 +6,13 @@ import type { RunConfig } from '../../platform/config/run-config.ts';
 import type { Endpoint } from '../../overlay/endpoints/endpoint.ts';
 import type { EndpointJournal } from '../../overlay/endpoints/endpoint-journal.ts';
 import type { Runtime } from '../../overlay/endpoints/feature.ts';
+import { StateFile } from '../../platform/store/state-file.ts';
 import { DockerApi } from '../engine-api/api.ts';
 import type { DockerContainer } from '../engine-api/schemas.ts';
 import { DriverStore } from './driver/driver-store.ts';
 import { ContainerFile } from './watcher/container-file.ts';
+import { LABELS_FILE } from './watcher/container-labels.ts';
+import type { LabelsDeps } from './watcher/container-labels.ts';
 
 export const RUNTIME = 'docker';
 /** The address of Docker's embedded DNS resolver in each container. */
@@ -22,6 +25,7 @@ export interface DockerRuntime extends Runtime {
   /** Both are undefined if overlayd may not use Docker's API. */
   readonly api: DockerApi | undefined;
   readonly containerFile: ContainerFile | undefined;
+  readonly labelsFile: LabelsDeps['labelsFile'];
   close(): void;
 }
 
@@ -64,6 +68,7 @@ export function openDockerRuntime(
     store,
     api,
     containerFile,
+    labelsFile: new StateFile(stateDir, LABELS_FILE, log),
     close: () => api?.close(),
   };
 }

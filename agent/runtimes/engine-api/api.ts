@@ -21,6 +21,7 @@ import {
   messageSchema,
   networkSchema,
   swarmNetworkSchema,
+  listedImageSchema,
   listedSchema,
   versionSchema,
 } from './schemas.ts';
@@ -137,10 +138,10 @@ export class DockerApi {
     return this.#get(`/containers/json?all=1&filters=${filters}`, z.array(existingSchema), signal);
   }
 
-  /** The labels of the containers with these IDs. Unlike `container`, this is answered while a container starts. */
-  labelled(ids: readonly string[]): Promise<LabelledContainer[]> {
-    const filters = encodeURIComponent(JSON.stringify({ id: ids }));
-    return this.#get(`/containers/json?all=1&filters=${filters}`, z.array(labelledSchema));
+  /** The labels of the containers with these IDs, or of all. Docker answers this while a container starts. */
+  labelled(ids?: readonly string[]): Promise<LabelledContainer[]> {
+    const filters = ids === undefined ? '' : `&filters=${encodeURIComponent(JSON.stringify({ id: ids }))}`;
+    return this.#get(`/containers/json?all=1${filters}`, z.array(labelledSchema));
   }
 
   /** Whether a container holds the namespaces of a pod. Only Podman has this route. */
@@ -159,6 +160,15 @@ export class DockerApi {
     if (this.#imageLabels.size >= CACHED_IMAGES_MAX) this.#imageLabels.clear();
     this.#imageLabels.set(id, labels);
     return labels;
+  }
+
+  /** The ID of an image whose only platform on this host has this manifest, and so has the same labels. */
+  async imageWithManifest(digest: string): Promise<string | undefined> {
+    const images = await this.#get('/images/json?manifests=1', z.array(listedImageSchema));
+    return images.find(({ Manifests }) => {
+      const platforms = Manifests?.filter(({ Kind, Available }) => Kind === 'image' && Available === true);
+      return platforms?.length === 1 && platforms[0]?.ID === digest;
+    })?.Id;
   }
 
   /** IDs of running (or of stopped) containers that share this one's network namespace. */

@@ -113,12 +113,16 @@ const endpointSettingsSchema = z.object({
   GlobalIPv6Address: text,
 });
 
+/** Since Docker 28, and only with the containerd image store. */
+const manifestSchema = z.object({ digest: text }).nullish();
+
 /** `GET /containers/{id}/json`. */
 export const containerSchema = z.object({
   /** With a slash before it. */
   Name: text,
   /** ID of its image. */
   Image: text,
+  ImageManifestDescriptor: manifestSchema,
   State: z.object({
     /** 0 if the container is not running. */
     Pid: z.number().default(0),
@@ -160,6 +164,12 @@ export type DockerContainer = z.infer<typeof containerSchema>;
 /** `GET /images/{id}/json`. */
 export const imageSchema = z.object({ Config: z.object({ Labels: texts }).nullish() });
 
+/** A row of `GET /images/json?manifests=1`. The ID of a manifest is its digest. */
+export const listedImageSchema = z.object({
+  Id: z.string().min(1),
+  Manifests: z.array(z.object({ ID: text, Kind: text, Available: z.boolean().nullish() })).nullish(),
+});
+
 /** A row of `GET /containers/json`. */
 export const listedSchema = z.object({
   Id: z.string().min(1),
@@ -170,7 +180,12 @@ export const listedSchema = z.object({
 });
 
 /** The same row with the container's labels, which include those of its image. */
-export const labelledSchema = z.object({ Id: z.string().min(1), ImageID: text, Labels: texts });
+export const labelledSchema = z.object({
+  Id: z.string().min(1),
+  ImageID: text,
+  ImageManifestDescriptor: manifestSchema,
+  Labels: texts,
+});
 export type LabelledContainer = z.infer<typeof labelledSchema>;
 
 const askedSchema = z.object({

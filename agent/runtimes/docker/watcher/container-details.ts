@@ -15,12 +15,15 @@ import type { Container, SearchedNetwork, Workload } from '../../../overlay/endp
 import type { DockerApi } from '../../engine-api/api.ts';
 import type { Attachment, DockerContainer, DockerEvent } from '../../engine-api/schemas.ts';
 import type { Attached, Details, StoredContainer } from './container-file.ts';
-import { ignoredLabels, imagePolicyFindings, labelFinding, policyOfLabels, readLabels } from './labels.ts';
+import type { ContainerLabels } from './container-labels.ts';
+import { ignoredLabels, imagePolicyFindings, labelFinding, policyOfLabels } from './labels.ts';
+import type { SortedLabels } from './labels.ts';
 import { isEnd, labelledService, roleOf } from '../../../overlay/endpoints/service-role.ts';
 import type { ContainerState } from '../../../overlay/endpoints/service-role.ts';
 
 export interface DetailsDeps {
-  readonly api: Pick<DockerApi, 'container' | 'imageLabels'>;
+  readonly api: Pick<DockerApi, 'container'>;
+  readonly labels: Pick<ContainerLabels, 'of'>;
   readonly log: Log;
 }
 
@@ -239,12 +242,9 @@ export class ContainerDetails {
     watched.askedAs = signature;
     try {
       const inspected = await this.#deps.api.container(id);
-      // The labels of a container never change, and its image may have been deleted since they were read.
-      const { Config, Image } = inspected;
-      const details = detailsOf(
-        inspected,
-        watched.details ?? (await readLabels(this.#deps.api, Config.Labels, Image)),
-      );
+      const { Config, Image, ImageManifestDescriptor } = inspected;
+      const labelled = { Id: id, ImageID: Image, ImageManifestDescriptor, Labels: Config.Labels };
+      const details = detailsOf(inspected, await this.#deps.labels.of(labelled, watched.details));
       if (watched.details?.pid !== details.pid) {
         watched.isEnding &&= watched.details === undefined;
         this.#logIgnoredLabels(watched, details);
@@ -331,10 +331,7 @@ export class ContainerDetails {
   }
 }
 
-function detailsOf(
-  { State, Config, NetworkSettings }: DockerContainer,
-  { labels, imageLabels }: Pick<Details, 'labels' | 'imageLabels'>,
-): Details {
+function detailsOf({ State, Config, NetworkSettings }: DockerContainer, labels: SortedLabels): Details {
   const networks = Object.entries(NetworkSettings.Networks).map(
     ([name, { NetworkID, Aliases, DNSNames, Links, GwPriority, Gateway, IPv6Gateway }]) => ({
       id: NetworkID,
@@ -346,7 +343,7 @@ function detailsOf(
     }),
   );
   const namespace = NetworkSettings.SandboxKey;
-  return { pid: State.Pid, namespace, stopSignal: Config.StopSignal, labels, imageLabels, networks };
+  return { pid: State.Pid, namespace, stopSignal: Config.StopSignal, ...labels, networks };
 }
 
 function isOnOverlay({ attached }: Watched): boolean {

@@ -23,6 +23,8 @@ const detailsSchema = z.object({
   labels: z.record(z.string(), z.string()).readonly(),
   /** Those of these labels that the image set. */
   imageLabels: z.record(z.string(), z.string()).readonly(),
+  /** The image was gone before overlayd saw it, so `imageLabels` has all labels that it may have set. */
+  isImageGone: z.boolean().exactOptional(),
   networks: z.array(
     z.object({
       id: z.string(),

@@ -3,17 +3,20 @@
  * start, so they come from the list of containers, which Docker answers at any time.
  *
  * An endpoint without a policy is closed on a network with a mode, so a late answer only delays its traffic. The labels are read in
- * every mode, and only once for each endpoint: they never change, and the image that they are compared with may be deleted.
+ * every mode, and only once for each endpoint, because they never change.
  */
+import { isDeepStrictEqual } from 'node:util';
 import type { EndpointPolicy } from '../../../../proto/policy/declared.ts';
 import type { Log } from '../../../platform/base/log.ts';
 import { CoalescedTask } from '../../../platform/base/serial-queue.ts';
 import { Signal } from '../../../platform/base/signal.ts';
 import type { DockerApi } from '../../engine-api/api.ts';
-import { policyOfLabels, readLabels } from './labels.ts';
+import type { ContainerLabels } from './container-labels.ts';
+import { policyOfLabels } from './labels.ts';
 
 export interface PoliciesDeps {
-  readonly api: Pick<DockerApi, 'labelled' | 'imageLabels'>;
+  readonly api: Pick<DockerApi, 'labelled'>;
+  readonly labels: Pick<ContainerLabels, 'of' | 'learned'>;
   readonly log: Log;
 }
 
@@ -32,6 +35,12 @@ export class ContainerPolicies {
 
   constructor(deps: PoliciesDeps) {
     this.#deps = deps;
+    // The policy may have been made while the container's image was missing.
+    deps.labels.learned.watch(({ id, labels }) => {
+      if (!this.#known.has(id)) return;
+      this.#known.set(id, policyOfLabels(labels));
+      this.read.emit();
+    });
   }
 
   /**
@@ -42,12 +51,13 @@ export class ContainerPolicies {
     // While a container starts, Docker shows its endpoint without it.
     if (container.startsWith('ep-') || name === '') return stored;
     // A stored policy without a name is the placeholder for a damaged one.
-    if (stored?.names.container !== undefined) this.#known.set(container, stored);
+    if (stored?.names.container !== undefined && !this.#known.has(container))
+      this.#known.set(container, stored);
     const policy = this.#known.get(container);
-    if (policy !== undefined)
-      return policy.names.container === name
-        ? policy
-        : { ...policy, names: { ...policy.names, container: name } };
+    if (policy !== undefined) {
+      const named = { ...policy, names: { ...policy.names, container: name } };
+      return isDeepStrictEqual(named, stored) ? stored : named;
+    }
     if (!this.#missing.has(container)) void this.#task.run();
     this.#missing.add(container);
     return stored;
@@ -72,9 +82,9 @@ export class ContainerPolicies {
 
   /** An image that cannot be read does not hold up the containers of other images. */
   async #read(ids: readonly string[]): Promise<void> {
-    const { api } = this.#deps;
-    for (const { Id, Labels, ImageID } of await api.labelled(ids)) {
-      const labels = await readLabels(api, Labels, ImageID).catch((err: unknown) => this.#logFailure(err));
+    for (const container of await this.#deps.api.labelled(ids)) {
+      const { Id } = container;
+      const labels = await this.#deps.labels.of(container).catch((err: unknown) => this.#logFailure(err));
       if (labels !== undefined && this.#missing.delete(Id)) this.#known.set(Id, policyOfLabels(labels));
     }
     if (ids.some((id) => this.#known.has(id))) this.read.emit();

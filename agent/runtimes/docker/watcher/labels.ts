@@ -12,13 +12,13 @@
 import type { EndpointPolicy } from '../../../../proto/policy/declared.ts';
 import { POLICY_LABELS, TEXT_MAX, quote } from '../../../../proto/policy/rules.ts';
 import type { Finding } from '../../../platform/base/finding.ts';
-import { OverlaydError } from '../../../platform/base/errors.ts';
 import { nearest } from '../../../platform/config/nearest.ts';
-import type { DockerApi } from '../../engine-api/api.ts';
+import type { LabelledContainer } from '../../engine-api/schemas.ts';
 import type { Details } from './container-file.ts';
 import { labelProblems, labelledService } from '../../../overlay/endpoints/service-role.ts';
 
-type SortedLabels = Pick<Details, 'labels' | 'imageLabels'>;
+export type Labels = Readonly<Record<string, string>>;
+export type SortedLabels = Pick<Details, 'labels' | 'imageLabels' | 'isImageGone'>;
 
 /** A key in the wrong case is kept, so that it is reported as misspelt. */
 const PREFIX = /^\s*overlayd\./i;
@@ -27,35 +27,49 @@ const TRUST = 'trust';
 const COMPOSE_SERVICE = 'com.docker.compose.service';
 /** Compose gives this label to containers, and not to the images that it builds. */
 const COMPOSE_HASH = 'com.docker.compose.config-hash';
+const COMPOSE_IMAGE = 'com.docker.compose.image';
+const IMAGE_GONE = 'its image no longer exists, so overlayd cannot tell whether the image has set';
+const RECREATE = 'Recreate the container, for example with "docker compose up -d --force-recreate".';
 const POLICY_KEYS: readonly string[] = Object.values(POLICY_LABELS);
 const KEY_MAX_CHARS = 64;
 
-/** Asks Docker for the image only if the container has overlayd labels or a Compose service. Throws OverlaydError. */
-export async function readLabels(
-  api: Pick<DockerApi, 'imageLabels'>,
-  all: Readonly<Record<string, string>>,
-  image: string,
-): Promise<SortedLabels> {
-  const ours = Object.entries(all).filter(([key]) => PREFIX.test(key) || key === COMPOSE_SERVICE);
-  if (ours.length === 0 || image === '') return { labels: Object.fromEntries(ours), imageLabels: {} };
-  const ofImage = await api.imageLabels(image).catch((error: unknown) => {
-    // The image was deleted, so any label may have come from it.
-    if (error instanceof OverlaydError && error.details['status'] === 404) return all;
-    throw error;
-  });
+const isOurs = (key: string): boolean => PREFIX.test(key) || key === COMPOSE_SERVICE;
+
+export function hasOurLabels(all: Labels): boolean {
+  return Object.keys(all).some(isOurs);
+}
+
+/** The keys of the container's labels that apply. */
+export function ownKeys(all: Labels, ofImage: Labels): string[] {
   const isTrusted = all[OPT_IN] === TRUST && ofImage[OPT_IN] !== TRUST;
-  const isIgnored = ([key, value]: [string, string]): boolean => {
-    if (key !== COMPOSE_SERVICE) return !isTrusted && ofImage[key] === value;
-    return all[COMPOSE_HASH] === ofImage[COMPOSE_HASH];
-  };
+  const applies = (key: string): boolean =>
+    key === COMPOSE_SERVICE
+      ? all[COMPOSE_HASH] !== ofImage[COMPOSE_HASH]
+      : isTrusted || ofImage[key] !== all[key];
+  return Object.keys(all).filter((key) => isOurs(key) && applies(key));
+}
+
+export function sortLabels(all: Labels, own: readonly string[]): SortedLabels {
+  const ours = Object.entries(all).filter(([key]) => isOurs(key));
   return {
-    labels: Object.fromEntries(ours.filter((label) => !isIgnored(label))),
-    imageLabels: Object.fromEntries(ours.filter(isIgnored)),
+    labels: Object.fromEntries(ours.filter(([key]) => own.includes(key))),
+    imageLabels: Object.fromEntries(ours.filter(([key]) => !own.includes(key))),
   };
 }
 
+/**
+ * Any label may have come from an image that is gone, except the service of a container that Compose has
+ * created. Compose proves that with the digest of the image, which the image itself cannot contain.
+ */
+export function sortWithoutImage(container: LabelledContainer): SortedLabels {
+  const { Labels: all, ImageID, ImageManifestDescriptor } = container;
+  const digest = all[COMPOSE_IMAGE];
+  const isComposed = Boolean(digest) && [ImageID, ImageManifestDescriptor?.digest].includes(digest);
+  return { ...sortLabels(all, isComposed ? [COMPOSE_SERVICE] : []), isImageGone: true };
+}
+
 /** The policy of a container, without its name. A list that is too long is cut, and is then still too long to parse. */
-export function policyOfLabels({ labels, imageLabels }: SortedLabels): EndpointPolicy {
+export function policyOfLabels({ labels, imageLabels, isImageGone = false }: SortedLabels): EndpointPolicy {
   const { allow, allowOut, groups } = POLICY_LABELS;
   const cut = (text: string | undefined): string | undefined => text?.slice(0, TEXT_MAX + 1);
   return {
@@ -63,7 +77,9 @@ export function policyOfLabels({ labels, imageLabels }: SortedLabels): EndpointP
     allow: cut(labels[allow]) ?? (allow in imageLabels ? '' : undefined),
     allowOut: cut(labels[allowOut] ?? imageLabels[allowOut]),
     groups: cut(labels[groups]),
-    pending: Object.keys(labels).map(misspelling).find(Boolean),
+    pending: Object.keys(isImageGone ? imageLabels : labels)
+      .map(misspelling)
+      .find(Boolean),
   };
 }
 
@@ -81,7 +97,7 @@ export interface IgnoredLabel {
   readonly fix: string;
 }
 
-export function ignoredLabels({ labels, imageLabels }: SortedLabels): IgnoredLabel[] {
+export function ignoredLabels({ labels, imageLabels, isImageGone = false }: SortedLabels): IgnoredLabel[] {
   const invalid = labelProblems(labels).map((problem) => ({
     problem,
     fix: 'Recreate the container with a valid label.',
@@ -100,6 +116,10 @@ export function ignoredLabels({ labels, imageLabels }: SortedLabels): IgnoredLab
   const effect =
     POLICY_LABELS.allow in imageLabels ? `, and an image's ${POLICY_LABELS.allow} allows nothing` : '';
   if (inherited.length === 0) return invalid;
+  if (isImageGone) {
+    const closed = POLICY_LABELS.allow in imageLabels ? `, and ${POLICY_LABELS.allow} allows nothing` : '';
+    return [...invalid, { problem: `${IMAGE_GONE} ${inherited.join(', ')}${closed}`, fix: RECREATE }];
+  }
   const fix =
     imageLabels[OPT_IN] === TRUST
       ? 'An image cannot declare itself trusted. Remove the labels from the image, or use --network-alias.'
@@ -108,10 +128,13 @@ export function ignoredLabels({ labels, imageLabels }: SortedLabels): IgnoredLab
 }
 
 /** Describes the labels of the image that matter only on a network with a policy mode. */
-export function imagePolicyFindings(container: string, { imageLabels }: SortedLabels): Finding[] {
+export function imagePolicyFindings(
+  container: string,
+  { imageLabels, isImageGone = false }: SortedLabels,
+): Finding[] {
   const { [POLICY_LABELS.allowOut]: allowOut, [COMPOSE_SERVICE]: service } = imageLabels;
   const findings: Finding[] = [];
-  if (allowOut !== undefined) {
+  if (allowOut !== undefined && !isImageGone) {
     findings.push({
       check: 'labels',
       severity: 'info',
@@ -119,7 +142,14 @@ export function imagePolicyFindings(container: string, { imageLabels }: SortedLa
       cure: `For other rules, recreate the container with its own label ${POLICY_LABELS.allowOut}.`,
     });
   }
-  if (service !== undefined) {
+  if (service !== undefined && isImageGone) {
+    findings.push({
+      check: 'labels',
+      severity: 'warn',
+      what: `rules for ${quote(service)} do not match container "${container}": ${IMAGE_GONE} ${COMPOSE_SERVICE}`,
+      cure: RECREATE,
+    });
+  } else if (service !== undefined) {
     findings.push({
       check: 'labels',
       severity: 'info',

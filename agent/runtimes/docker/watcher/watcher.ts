@@ -11,7 +11,6 @@ import { ENDPOINT_NAME_MAX_BYTES } from '../../../../proto/state/values/endpoint
 import { limited } from '../../../platform/base/finding.ts';
 import type { Finding } from '../../../platform/base/finding.ts';
 import { limitFinding } from '../../../platform/base/limits.ts';
-import type { Log } from '../../../platform/base/log.ts';
 import { CoalescedTask, SerialQueue } from '../../../platform/base/serial-queue.ts';
 import { AwaitedSignal, Signal } from '../../../platform/base/signal.ts';
 import { canonicalMac } from '../../../platform/config/address.ts';
@@ -28,6 +27,8 @@ import { DOCKER_DNS, RUNTIME } from '../runtime.ts';
 import { ContainerDetails } from './container-details.ts';
 import type { RunningContainer, SeenNetwork } from './container-details.ts';
 import type { ContainerFile, StoredContainer } from './container-file.ts';
+import { ContainerLabels } from './container-labels.ts';
+import type { LabelsDeps } from './container-labels.ts';
 import { ContainerPolicies } from './container-policies.ts';
 import { omittedAliases } from '../../../overlay/endpoints/omitted-aliases.ts';
 
@@ -40,8 +41,8 @@ const RETRY_MS = 1_000;
 const CONTAINER_ACTIONS = new Set(['start', 'rename', 'die', 'destroy']);
 const NETWORK_ACTIONS = new Set(['connect', 'disconnect', 'create', 'destroy', 'remove', 'update']);
 
-export interface WatcherDeps {
-  readonly api: Pick<DockerApi, 'network' | 'networks' | 'container' | 'labelled' | 'imageLabels'>;
+export interface WatcherDeps extends LabelsDeps {
+  readonly api: LabelsDeps['api'] & Pick<DockerApi, 'network' | 'networks' | 'container'>;
   readonly endpoints: Pick<Endpoints, 'get' | 'create' | 'update' | 'remove'>;
   readonly networks: Pick<Networks, 'find'>;
   /** Keeps the containers over a restart. The store already has the restored endpoints (runtime.ts). */
@@ -50,7 +51,6 @@ export interface WatcherDeps {
   tapNetwork(interfaceName: string): string | undefined;
   /** The overlayd network behind a network of overlayd's Docker driver. */
   driverNetwork(dockerId: string): string | undefined;
-  readonly log: Log;
 }
 
 /** The interface of a container on one network, as Docker lists it. */
@@ -80,6 +80,7 @@ export class DockerWatcher implements EventListener {
   /** The running containers of a Docker network were read. `network` is the name of the overlay network. */
   readonly containersRead = new Signal<{ readonly network: string; readonly holders: AddressHolder[] }>();
   readonly #deps: WatcherDeps;
+  readonly #labels: ContainerLabels;
   readonly #details: ContainerDetails;
   readonly #policies: ContainerPolicies;
   /** By Docker's network ID. */
@@ -102,13 +103,14 @@ export class DockerWatcher implements EventListener {
 
   constructor(deps: WatcherDeps) {
     this.#deps = deps;
-    this.#details = new ContainerDetails(deps);
+    this.#labels = new ContainerLabels(deps);
+    this.#details = new ContainerDetails({ ...deps, labels: this.#labels });
     this.#details.inspected.watch((networks) => {
       this.#updateEndpoints();
       for (const id of networks) this.#dirty.add(id);
       this.#arm();
     });
-    this.#policies = new ContainerPolicies(deps);
+    this.#policies = new ContainerPolicies({ ...deps, labels: this.#labels });
     this.#policies.read.watch(() => this.#updateEndpoints());
     if (deps.file !== undefined) this.#restore(deps.file.containers);
   }
@@ -152,6 +154,7 @@ export class DockerWatcher implements EventListener {
   async connected(): Promise<void> {
     await this.#queue.run(() => this.#readAll());
     this.#isConnected = true;
+    this.#labels.readAll();
     if (this.#failed.size > 0) this.#retryLater();
   }
 
@@ -179,6 +182,7 @@ export class DockerWatcher implements EventListener {
       Action,
       Actor: { ID },
     } = event;
+    this.#labels.handleEvent(event);
     // Docker is not asked first, because other hosts must learn that a container is draining before it ends.
     if (this.#details.handleEvent(event)) this.#updateEndpoints();
     if (!CONTAINER_ACTIONS.has(Action)) return;
@@ -204,6 +208,7 @@ export class DockerWatcher implements EventListener {
     clearTimeout(this.#retry);
     this.#details.close();
     this.#policies.close();
+    this.#labels.close();
     if (this.#isUnsaved) this.#store();
   }
 

@@ -4,6 +4,7 @@ import type { Server, ServerResponse } from 'node:http';
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import type { LabelledContainer } from '../../../../agent/runtimes/engine-api/schemas.ts';
 
 export interface FakeAttachment {
   readonly Name: string;
@@ -28,7 +29,7 @@ export class FakeDocker {
   /** Answers to other questions, by path. */
   readonly others = new Map<string, unknown>();
   /** The rows of the container list, by ID. */
-  readonly labelled = new Map<string, { ImageID: string; Labels: Record<string, string> }>();
+  readonly labelled = new Map<string, Omit<LabelledContainer, 'Id'>>();
   readonly asked: string[] = [];
   apiVersion = '1.41';
   minApiVersion = '1.12';
@@ -102,10 +103,12 @@ export class FakeDocker {
       response.end(this.startStatus === 204 ? undefined : '{"message":"no"}');
     } else if (this.others.has(path)) {
       json(200, this.others.get(path));
-    } else if (path.startsWith('/containers/json?all=1&filters={"id"')) {
+    } else if (/^\/containers\/json\?all=1($|&filters=\{"id")/.test(path)) {
       json(
         200,
-        [...this.labelled].flatMap(([Id, row]) => (path.includes(`"${Id}"`) ? { Id, ...row } : [])),
+        [...this.labelled].flatMap(([Id, row]) =>
+          !path.includes('&') || path.includes(`"${Id}"`) ? { Id, ...row } : [],
+        ),
       );
     } else if (path === '/version') {
       json(200, { Version: '20.10.24', ApiVersion: this.apiVersion, MinAPIVersion: this.minApiVersion });

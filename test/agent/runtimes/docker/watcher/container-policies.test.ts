@@ -6,12 +6,16 @@ import { DockerWatcher } from '../../../../../agent/runtimes/docker/watcher/watc
 import {
   ignoredLabels,
   imagePolicyFindings,
+  ownKeys,
   policyOfLabels,
-  readLabels,
+  sortLabels,
+  sortWithoutImage,
 } from '../../../../../agent/runtimes/docker/watcher/labels.ts';
+import type { SortedLabels } from '../../../../../agent/runtimes/docker/watcher/labels.ts';
+import { LABELS_FILE } from '../../../../../agent/runtimes/docker/watcher/container-labels.ts';
 import { DockerApi } from '../../../../../agent/runtimes/engine-api/api.ts';
 import { EventStream } from '../../../../../agent/runtimes/engine-api/events.ts';
-import { OverlaydError } from '../../../../../agent/platform/base/errors.ts';
+import { StateFile } from '../../../../../agent/platform/store/state-file.ts';
 import type { EndpointPolicy } from '../../../../../proto/policy/declared.ts';
 import { parsePolicy } from '../../../../../proto/policy/rules.ts';
 import { watchedStore } from '../../../overlay/endpoints/fake-links.ts';
@@ -23,6 +27,7 @@ type Labels = Record<string, string>;
 const WAIT_MS = 20_000;
 const SERVICE = 'com.docker.compose.service';
 const HASH = 'com.docker.compose.config-hash';
+const COMPOSE_IMAGE = 'com.docker.compose.image';
 const IMAGE: Labels = {
   'overlayd.allow': '*',
   'overlayd.allow-out': 'db',
@@ -34,36 +39,32 @@ const IMAGE: Labels = {
 
 /** Without the fields that are undefined. */
 const plain = (value: unknown): unknown => JSON.parse(JSON.stringify(value));
-const sorted = (own: Labels, image: Labels): ReturnType<typeof readLabels> =>
-  readLabels({ imageLabels: async () => image }, { ...image, ...own }, 'image');
-const policyOf = async (own: Labels, image: Labels = {}): Promise<unknown> =>
-  plain(policyOfLabels(await sorted(own, image)));
+const sorted = (own: Labels, image: Labels): SortedLabels =>
+  sortLabels({ ...image, ...own }, ownKeys({ ...image, ...own }, image));
+const policyOf = (own: Labels, image: Labels = {}): unknown => plain(policyOfLabels(sorted(own, image)));
 
 void tap.test("an image's labels never widen access", async (t) => {
   const closed = { names: {}, allow: '', allowOut: 'db' };
-  t.strictSame(await policyOf({}, IMAGE), closed);
+  t.strictSame(policyOf({}, IMAGE), closed);
   t.strictSame(
-    await policyOf({}, { ...IMAGE, 'overlayd.image-labels': 'trust' }),
+    policyOf({}, { ...IMAGE, 'overlayd.image-labels': 'trust' }),
     closed,
     'it cannot trust itself',
   );
-  t.strictSame(await policyOf({}, { [SERVICE]: 'api' }), { names: {} }, 'an image that Compose has built');
+  t.strictSame(policyOf({}, { [SERVICE]: 'api' }), { names: {} }, 'an image that Compose has built');
   t.strictSame(
-    await policyOf({ [HASH]: 'own', 'overlayd.allow': 'web', 'overlayd.allow-out': '' }, IMAGE),
+    policyOf({ [HASH]: 'own', 'overlayd.allow': 'web', 'overlayd.allow-out': '' }, IMAGE),
     { names: { compose: 'api' }, allow: 'web', allowOut: '' },
     "the container's own labels apply",
   );
-  t.strictSame(await policyOf({ 'overlayd.image-labels': 'trust' }, IMAGE), {
+  t.strictSame(policyOf({ 'overlayd.image-labels': 'trust' }, IMAGE), {
     names: { service: 'shop' },
     allow: '*',
     allowOut: 'db',
     groups: 'admin',
   });
-  const deleted = new OverlaydError('OVL_DOCKER_REFUSED', 'no such image', { details: { status: 404 } });
-  const ofDeleted = await readLabels({ imageLabels: () => Promise.reject(deleted) }, IMAGE, 'image');
-  t.strictSame(plain(policyOfLabels(ofDeleted)), closed, 'any label may have come from a deleted image');
 
-  const labels = await sorted({}, IMAGE);
+  const labels = sorted({}, IMAGE);
   t.match(ignoredLabels(labels), [
     { problem: /allow="\*", overlayd\.groups="admin", overlayd\.service="shop", .* allows nothing$/ },
   ]);
@@ -71,6 +72,22 @@ void tap.test("an image's labels never widen access", async (t) => {
     { what: /limited by its image/ },
     { what: /rules for "api" do not match container "app"/ },
   ]);
+});
+
+void tap.test('an image that overlayd has never seen gains nothing, and is accused of nothing', async (t) => {
+  const without = (Labels: Labels): SortedLabels =>
+    sortWithoutImage({ Id: 'c', ImageID: 'index', ImageManifestDescriptor: { digest: 'manifest' }, Labels });
+  const labels = without({ ...IMAGE, 'overlayd.image-labels': 'trust', [COMPOSE_IMAGE]: 'another' });
+  t.strictSame(plain(policyOfLabels(labels)), { names: {}, allow: '', allowOut: 'db' });
+  const gone = /its image no longer exists, so overlayd cannot tell whether the image has set/;
+  t.match(ignoredLabels(labels), [{ problem: gone, fix: /^Recreate the container, for example/ }]);
+  t.strictSame(
+    imagePolicyFindings('app', labels).map(({ what }) => gone.test(what)),
+    [true],
+  );
+  for (const digest of ['index', 'manifest'])
+    t.equal(policyOfLabels(without({ ...IMAGE, [COMPOSE_IMAGE]: digest })).names.compose, 'api');
+  t.match(policyOfLabels(without({ 'overlayd.alow': 'web' })).pending, /is unknown/);
 });
 
 void tap.test('a misspelt key closes the container, and other keys do not', async (t) => {
@@ -83,7 +100,7 @@ void tap.test('a misspelt key closes the container, and other keys do not', asyn
   };
   for (const [key, meant] of Object.entries(keys)) {
     const pending = `its label "${key}" is unknown (did you mean "overlayd.${meant}"?)`;
-    t.strictSame(await policyOf({ [key]: 'web' }), { names: {}, pending });
+    t.strictSame(policyOf({ [key]: 'web' }), { names: {}, pending });
   }
   const others = {
     'overlayd.endpoint': 'vip',
@@ -91,30 +108,40 @@ void tap.test('a misspelt key closes the container, and other keys do not', asyn
     'overlayd.guard': 'off',
     allow: 'web',
   };
-  t.strictSame(await policyOf(others), { names: {} });
-  const long = policyOfLabels(await sorted({ 'overlayd.allow': `${' '.repeat(100_000)}web` }, {}));
+  t.strictSame(policyOf(others), { names: {} });
+  const long = policyOfLabels(sorted({ 'overlayd.allow': `${' '.repeat(100_000)}web` }, {}));
   t.match(parsePolicy(long).error, { message: /longer than/ }, 'a list that was cut does not parse');
 });
 
-async function setUp(t: Test) {
-  const docker = new FakeDocker();
+async function setUp(t: Test, docker = new FakeDocker(), stateDir = t.testdir()) {
   const api = new DockerApi(docker.socket);
   const { log } = recordingLog();
   const store = watchedStore(() => undefined);
+  const labelsFile = new StateFile(stateDir, LABELS_FILE, log);
   const watcher = new DockerWatcher({
     api,
+    labelsFile,
     tapNetwork: () => undefined,
     driverNetwork: (id) => id,
     ...store,
     log,
   });
   const stream = new EventStream(api, watcher, log);
-  t.teardown(async () => {
+  const close = async (): Promise<void> => {
     watcher.close();
     await stream.close();
     api.close();
+  };
+  t.teardown(async () => {
+    await close();
     await docker.stop();
   });
+  const remembers = (...ids: string[]): Promise<unknown> =>
+    until(
+      `the file has ${ids.join()}`,
+      WAIT_MS,
+      () => Object.keys(labelsFile.peek().containers).sort().join() === ids.join(),
+    );
   let count = 0;
   /** Creates an endpoint as the driver does, and lists it as Docker does. */
   const connect = async (network: string, container: string, policy?: EndpointPolicy): Promise<string> => {
@@ -131,7 +158,7 @@ async function setUp(t: Test) {
     await until(`${id} has a policy`, WAIT_MS, () => stored(id) !== undefined);
     return plain(stored(id));
   };
-  return { docker, connect, stored, read };
+  return { docker, stateDir, connect, stored, read, remembers, close };
 }
 
 void tap.test('labels reach every endpoint of a container, and follow its name', async (t) => {
@@ -180,4 +207,57 @@ void tap.test('an endpoint gets no policy until its image was read, and keeps a 
   docker.failing.clear();
   t.strictSame(await read(late), { names: { container: 'late' } }, 'the read is repeated without an event');
   t.equal(stored(kept), policy);
+});
+
+void tap.test('a container that has never run keeps its own labels without its image', async (t) => {
+  const first = await setUp(t);
+  const { docker } = first;
+  const ofImage = { 'overlayd.groups': 'admin' };
+  const Labels = { ...ofImage, 'overlayd.allow': 'web', [SERVICE]: 'db', [HASH]: '1' };
+  docker.others.set('/images/built/json', { Config: { Labels: ofImage } });
+  for (const id of ['early', 'missed', 'removed']) docker.labelled.set(id, { ImageID: 'built', Labels });
+  docker.labelled.set('plain', { ImageID: 'built', Labels: {} });
+  await docker.start();
+  await first.remembers('early', 'missed', 'removed');
+  docker.labelled.set('late', { ImageID: 'built', Labels });
+  docker.emit('container', 'create', 'late', Labels);
+  docker.labelled.delete('removed');
+  docker.emit('container', 'destroy', 'removed', Labels);
+  await first.remembers('early', 'late', 'missed');
+  await first.close();
+
+  docker.others.clear();
+  docker.labelled.delete('missed');
+  const { connect, read, remembers } = await setUp(t, docker, first.stateDir);
+  await remembers('early', 'late');
+  for (const container of ['early', 'late'])
+    t.strictSame(await read(await connect('blue', container)), {
+      names: { compose: 'db', container },
+      allow: 'web',
+    });
+});
+
+void tap.test('an image with the same manifest stands in for one that is gone', async (t) => {
+  const { docker, connect, stored, read } = await setUp(t);
+  const image = (ID: string): object => ({ ID, Kind: 'image', Available: true });
+  docker.others.set('/images/json?manifests=1', [
+    { Id: 'two-platforms', Manifests: [image('shared'), image('other')] },
+    { Id: 'rebuilt', Manifests: [image('same'), { ID: 'new', Kind: 'attestation', Available: true }] },
+  ]);
+  docker.others.set('/images/two-platforms/json', { Config: { Labels: {} } });
+  docker.others.set('/images/rebuilt/json', { Config: { Labels: { 'overlayd.groups': 'admin' } } });
+  const Labels = { 'overlayd.groups': 'admin', 'overlayd.allow': 'web' };
+  const digests = { same: 'same', shared: 'shared', changed: 'changed', closed: 'same' };
+  for (const [id, digest] of Object.entries(digests))
+    docker.labelled.set(id, { ImageID: 'gone', ImageManifestDescriptor: { digest }, Labels });
+  const expected = { same: 'web', shared: '', changed: '' };
+  const closed = await connect('blue', 'closed', { names: { container: 'closed' }, allow: '' });
+  await docker.start();
+  for (const [container, allow] of Object.entries(expected))
+    t.strictSame(await read(await connect('blue', container)), { names: { container }, allow });
+  await until(
+    'a container that an earlier run has closed gets its rules',
+    WAIT_MS,
+    () => stored(closed)?.allow === 'web',
+  );
 });

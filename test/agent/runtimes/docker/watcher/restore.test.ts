@@ -41,6 +41,7 @@ function startRun(t: Test, docker: FakeDocker, stateDir: string): Run {
   const watcher = new DockerWatcher({
     api,
     file,
+    labelsFile: runtime.labelsFile,
     tapNetwork: () => 'overlay',
     driverNetwork: () => undefined,
     ...store,
@@ -115,6 +116,8 @@ void tap.test('the next run has names, aliases and health before Docker answers'
   rmSync(join(directory, 'c3'));
   for (const id of ['c3', 'c4']) delete docker.networks.get('n1')!.Containers[id];
   docker.others.delete('/images/image1/json');
+  // A release has not written this file.
+  rmSync(join(directory, 'container-labels.json'));
   const second = startRun(t, docker, directory);
   t.strictSame(
     second.announced.slice(0, 3),
@@ -207,14 +210,10 @@ void tap.test('labels of an image apply only if the operator trusts them', async
     { what: /"app1".*overlayd\.service="dbs", overlayd\.endpoint="dnsrr"/, cure: /image-labels=trust/ },
     { what: /"app3"/, cure: /cannot declare itself trusted/ },
     { what: /"app4" is ignored: its image sets overlayd\.endpoint="dnsrr"$/ },
-    { what: /"app5"/ },
+    { what: /"app5" is ignored: its image no longer exists/, cure: /^Recreate/ },
   ]);
   t.equal(findings.length, 4);
-  t.equal(
-    run.lines.filter(({ message }) => message.includes('its image sets')).length,
-    4,
-    'each is logged once',
-  );
+  t.equal(run.lines.filter(({ message }) => message.includes('its image ')).length, 4, 'each is logged once');
 
   docker.networks.get('n1')!.Containers = {};
   docker.emit('network', 'disconnect', 'n1', { container: 'c1' });

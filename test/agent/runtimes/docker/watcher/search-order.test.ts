@@ -47,8 +47,8 @@ void tap.test("a container's networks of all drivers are searched in Docker's or
         id === 'app'
           ? Promise.resolve(inspected(NETWORKS))
           : started.then(() => inspected([['bridged', {}, { Aliases: ['DB'] }]])),
-      imageLabels: () => Promise.resolve({}),
     },
+    labels: { of: () => Promise.resolve({ labels: {}, imageLabels: {} }) },
     log: recordingLog().log,
   });
   const app = (): Container | undefined => details.running?.get('app')?.container;
