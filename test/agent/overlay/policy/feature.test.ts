@@ -1,0 +1,115 @@
+/** What the policy feature tells the data path about forged addresses, and when it refuses a mode. */
+import t from 'tap';
+import type { Test } from 'tap';
+import { PolicyFeature } from '../../../../agent/overlay/policy/feature.ts';
+import type { PolicyOptions } from '../../../../agent/overlay/policy/feature.ts';
+import { PolicyNetworks } from '../../../../agent/overlay/policy/networks.ts';
+import { Sets } from '../../../../agent/overlay/policy/sets.ts';
+import { Signal } from '../../../../agent/platform/base/signal.ts';
+import { setKey } from '../../../../proto/policy/compile.ts';
+import { HOST_LINK_FORBIDDEN } from '../../../../proto/policy/rows.ts';
+import type { SetMember } from '../../../../proto/policy/rows.ts';
+import { CAPABILITY, encodeMeta } from '../../../../proto/swim/meta.ts';
+import { recordingLog } from '../../recording-log.ts';
+import { directoryOf, localHost } from '../networks/local-host.ts';
+
+/** Host "a" with the network "shop", to which host "b" is attached. */
+async function start(test: Test) {
+  const stateDir = directoryOf(test);
+  const host = await localHost(test, stateDir);
+  const { definitions, dataplane } = host;
+  const shop = definitions.create({ name: 'shop', subnet: '10.43.0.0/16', subnet6: 'fd43::/64' });
+  const members = new Map<string, readonly SetMember[]>();
+  const policy = {
+    setMembers: (key: string, list: readonly SetMember[]) => void members.set(key, list),
+    setPort: () => undefined,
+    setOldHosts: () => undefined,
+    applied: async () => undefined,
+  };
+  const b: { capabilities: number } = { capabilities: CAPABILITY.policy };
+  const swim = {
+    self: { name: 'a' },
+    members: () => {
+      const meta = encodeMeta({ stateProtocolMin: 1, stateProtocolMax: 2, epoch: 1n, ...b });
+      return [{ name: 'b', addr: { ip: '192.0.2.2', port: 7946 }, state: 'alive', meta }];
+    },
+  };
+  const changed = { records: new Signal(), members: new Signal() };
+  const policyNetworks = new PolicyNetworks(definitions);
+  host.state.interested = () => ['b'];
+  const feature = new PolicyFeature({
+    ...host,
+    stateDir,
+    policyNetworks,
+    networks: host,
+    gossip: { swim, changed, send: () => undefined, onMessages: () => undefined },
+    known: { hosts: [] },
+    dataplane: { policy, taps: dataplane.taps, events: dataplane.events },
+    linkAddresses: [],
+    log: recordingLog().log,
+  } as unknown as PolicyOptions);
+  test.teardown(() => feature.close());
+  return { definitions, shop, policyNetworks, policy, members, feature, b };
+}
+
+void t.test('the host link may not use the addresses of a network that enforces policy', async (test) => {
+  const { definitions, members } = await start(test);
+  const containers = [
+    { prefix: '10.43.0.0/16' },
+    { prefix: 'fd43::/64' },
+    { prefix: '10.43.0.1', isException: true },
+    { prefix: 'fd43::1', isException: true },
+  ];
+  const expected = { labels: containers, audit: [], deny: containers, off: [] };
+  for (const [policy, forbidden] of Object.entries(expected)) {
+    const changed = new Promise<void>((resolve) => void definitions.changed.watch(() => resolve()));
+    definitions.update('shop', { policy: policy as keyof typeof expected });
+    await changed;
+    test.strictSame(members.get(HOST_LINK_FORBIDDEN), forbidden, policy);
+  }
+});
+
+void t.test('a member of a named set counts only from the host that owns it', async (test) => {
+  const { shop, policyNetworks, policy, members } = await start(test);
+  const holders = new Map(
+    ['a', 'b', 'unreachable'].map((host, i) => [`10.43.0.${i + 2}`, { host, mac: i, names: {}, keys: [] }]),
+  );
+  const owners = new Map<string, number | 'local'>([
+    ['a', 'local'],
+    ['b', 0],
+  ]);
+  const sets = new Sets({
+    index: { holders: () => holders },
+    networks: policyNetworks,
+    hosts: { addresses: new Map(), ownAddresses: [], ownerOf: (host) => owners.get(host) },
+    hostGateways: () => [],
+    linkAddresses: [],
+    definitions: new Map(),
+    dataplane: policy,
+    onChange: () => undefined,
+  });
+  test.teardown(() => sets.close());
+  const web = setKey({ kind: 'name', network: shop.id, name: 'web' });
+  const local = { prefix: '10.43.0.2', owner: 'local' };
+  sets.acquire([web]);
+  test.strictSame(members.get(web), [local, { prefix: '10.43.0.3', owner: 0 }]);
+
+  owners.set('b', 7);
+  sets.markAll('names');
+  sets.flush();
+  test.strictSame(members.get(web), [local, { prefix: '10.43.0.3', owner: 7 }], 'its peer index has changed');
+});
+
+void t.test('a network gets no mode while an attached host enforces no policy', async (test) => {
+  const { feature, b } = await start(test);
+  b.capabilities = 0;
+  for (const mode of ['audit', 'labels', 'deny'] as const)
+    await test.rejects(feature.modeChanges.check('shop', mode), {
+      code: 'OVL_POLICY_OBSTACLE',
+      message: /the release of overlayd on b enforces no policy/,
+    });
+  await test.resolves(feature.modeChanges.check('shop', 'off'));
+
+  b.capabilities = CAPABILITY.policy;
+  await test.resolves(feature.modeChanges.check('shop', 'deny'), 'the host was upgraded');
+});
