@@ -9,13 +9,14 @@ import { identityApi } from '../../agent/cluster/identity/api.ts';
 import { keyringApi } from '../../agent/cluster/keyring/api.ts';
 import type { Daemon } from '../../agent/demo/daemon.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
+import { until } from '../../agent/demo/process.ts';
 import type { Status } from '../../agent/inspect/status/schemas.ts';
 import { networksApi } from '../../agent/overlay/networks/api.ts';
 import { isAnswered } from '../netns/answers.ts';
 import { allKnown, testbedFor } from '../netns/cluster.ts';
 import { attach } from '../netns/fast-path-pair.ts';
 import { netnsTest } from '../netns/guard.ts';
-import { apiOf, invite, startAlone } from '../netns/tokens.ts';
+import { WAIT_MS, apiOf, invite, startAlone } from '../netns/tokens.ts';
 import { REFUSED_FILE, restoreState, shiftedClock, shows } from './restored.ts';
 import { sample, samplePath } from './samples.ts';
 
@@ -62,6 +63,10 @@ netnsTest(`the closed cluster of ${RELEASE}`, ['iptables', 'ping', 'sysctl'], as
     (printed('containers', first) as { ips: string[] }[]).flatMap(({ ips }) => ips),
     'namespaces that are attached again get the addresses that their names had',
   );
+  for (const daemon of members)
+    await until(`${daemon.host.name} has an encrypted session`, WAIT_MS, async () =>
+      (await daemon.peers()).some(({ sealed }) => sealed),
+    );
   t.ok(await isAnswered(apps[0], apps[1].ip), 'they reach each other on the encrypted network');
   for (const daemon of members) {
     await checkMember(t, daemon);
