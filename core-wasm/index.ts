@@ -131,6 +131,7 @@ export {
   PEER_RX_FRAMES,
   PEER_TX_BYTES,
   PEER_TX_FRAMES,
+  PEER_UNICAST_MARK,
   peerHasKernelPath,
 } from './tables/peer';
 export { FLOW_LAST_SEEN, FLOW_ROW_SIZE, FLOW_SECRETS, FLOW_VERSION, flowIsAlive } from './tables/flow';

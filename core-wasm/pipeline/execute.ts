@@ -63,7 +63,8 @@ import { NO_MORE, floodNext, floodPeers } from '../tables/flood';
 import { gatewayHolder, gatewayIsOwn } from '../tables/gateway-holder';
 import { ROUTER_MAC, gatewayHigh, gatewayLow, gatewayOf } from '../tables/gateway';
 import { isMapped } from '../tables/neighbour';
-import { peerExists } from '../tables/peer';
+import { networkIsEncrypted } from '../tables/network';
+import { peerExists, peerMarkUnicast } from '../tables/peer';
 import { firstPort, nextPort } from '../tables/port';
 
 /** Returns the reason for which the frame was dropped, or REASON_NONE. */
@@ -99,6 +100,7 @@ function sendToPeer(packet: Packet, action: Action): u32 {
     count(COUNTER_SHRUNK, 1);
   }
   if (action.rewrites) inline.always(rewrite(packet, action));
+  if (!networkIsEncrypted(action.network)) peerMarkUnicast(peer, 1);
   return toPeer(packet, action.network, peer, 1);
 }
 

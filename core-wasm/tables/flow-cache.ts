@@ -49,7 +49,7 @@ import {
 } from './flow-cache-layout';
 import { quotaCount } from './flow-cache-quota';
 import { completeHandshake } from './flow-state';
-import { PEER_RX_FRAMES, PEER_TX_FRAMES, peerCountMany } from './peer';
+import { PEER_RX_FRAMES, PEER_TX_FRAMES, peerCountMany, peerMarkUnicast } from './peer';
 
 /** The frames come from the peer `origin`. Without this flag, `origin` is a port. */
 export const RECORD_FROM_PEER: u32 = 1;
@@ -217,6 +217,7 @@ export function cacheCollect(entry: usize): bool {
     countMany(COUNTER_SENT, frames);
     countTraffic(COUNTER_TO_TUNNEL, COUNTER_TO_TUNNEL_BYTES, frames, payloads);
     peerCountMany(record.target, PEER_TX_FRAMES, frames, payloads);
+    peerMarkUnicast(record.target, frames as u32);
   } else {
     countMany(COUNTER_DELIVERED, frames);
     countTraffic(COUNTER_TO_TAP, COUNTER_TO_TAP_BYTES, frames, bytes);

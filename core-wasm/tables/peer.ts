@@ -1,7 +1,8 @@
 /**
  * The peer table: the VXLAN tunnel endpoints (VTEPs) of the other hosts.
  *
- *   sockaddr_in or sockaddr_in6 @0 (28 used) · u8[16] address @32 (IPv4-mapped) · u32 flags @48 · u32 sockaddr length @52
+ *   sockaddr_in or sockaddr_in6 @0 · u32 unicast mark @28
+ *   u8[16] address @32 (IPv4-mapped) · u32 flags @48 · u32 sockaddr length @52
  *   u32 largest payload @56 · u32 FDB rows @60 · u64 rx frames @64, rx bytes @72, tx frames @80, tx bytes @88
  *   u32 learnt FDB rows @96 · u32 sending session + 1 @100 · u32 row of the next hop (the peer itself or its relay) @104
  *   u32 relay header @108 · u32 relay id @112 (0: no relaying) · u32 the peer's networks, as a bitmap of hashes @116
@@ -25,6 +26,7 @@ import { hash, hashMore, store16 } from '../memory/bytes';
 export const PEER_LEARN: u32 = 1;
 const PEER_USED: u32 = 0x8000;
 
+export const PEER_UNICAST_MARK: u32 = 28;
 export const PEER_IP: usize = 32;
 const PEER_FLAGS: usize = 48;
 const PEER_NAME_LENGTH: usize = 52;
@@ -108,6 +110,12 @@ export function peerCountMany(peer: u32, field: u32, frames: u64, bytes: u64): v
   const at = peerAt(peer) + field;
   store<u64>(at, load<u64>(at) + frames);
   store<u64>(at, load<u64>(at, 8) + bytes, 8);
+}
+
+/** Advances the peer's unicast mark. Call this for traffic that the kernel could send: unencrypted unicast frames. */
+export function peerMarkUnicast(peer: u32, frames: u32): void {
+  const at = peerAt(peer) + PEER_UNICAST_MARK;
+  store<u32>(at, load<u32>(at) + frames);
 }
 
 /** True if probes have shown that frames from the kernel's VXLAN device reach the peer at its current address. */
@@ -197,7 +205,7 @@ export function peerPut(peer: u32, ip: usize, port: u32, maxPayload: u32, flags:
     peerSetKernelLimit(peer, 0);
     peerSetFastPathPort(peer, false);
   }
-  memory.fill(at, 0, 32);
+  memory.fill(at, 0, SOCKADDR_IN6_SIZE);
   store16(at + 2, port);
   if (load<u64>(ip) == 0 && load<u32>(ip, 8) == MAPPED_PREFIX) {
     store<u16>(at, AF_INET as u16);

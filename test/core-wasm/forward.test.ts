@@ -313,6 +313,24 @@ for (const build of ['release', 'debug'] as const) {
     sub.equal(h.core.view.getUint32(peer + h.constant('PEER_RX_FRAMES'), true), 1);
   });
 
+  void t.test(`${build}: only unencrypted unicast frames change a peer's unicast mark`, async (sub) => {
+    const h = bench(build);
+    const mark = h.constant('PEER_BASE') + 7 * h.constant('PEER_SIZE') + h.constant('PEER_UNICAST_MARK');
+    const changesMark = (to: string): boolean => {
+      const before = h.core.view.getUint32(mark, true);
+      h.tap(0, vnet(), plain(to));
+      h.peer(7, '192.0.2.7');
+      return h.core.view.getUint32(mark, true) !== before;
+    };
+    h.flood(NET, 7);
+    h.fdb(NET, mac(MAC_B), 7);
+    sub.strictSame([BROADCAST, '33:33:00:00:00:01', MAC_B].map(changesMark), [false, false, true]);
+    sub.equal(h.counter('sent'), 3);
+    h.encryptedNetwork(NET, VNI);
+    h.fdb(NET, mac(MAC_B), 7);
+    sub.notOk(changesMark(MAC_B));
+  });
+
   void t.test(`${build}: small frames of one flow share a message, a shorter one ends it`, async (sub) => {
     const h = bench(build);
     h.fdb(NET, mac(MAC_B), 7);

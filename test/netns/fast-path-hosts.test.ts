@@ -25,6 +25,11 @@ tap.setTimeout(600_000);
 const HOSTILE = fileURLToPath(new URL('hostile-child.js', import.meta.url));
 const UNINSTALL = new URL('../../agent/uninstall/kernel.js', import.meta.url).href;
 const [PLAIN_VNI, SECRET_VNI] = [4096, 77];
+const BROADCAST_LISTENER = `require('dgram').createSocket('udp4', () => console.log('heard')).bind(7200)`;
+const BROADCASTER = `const s = require('dgram').createSocket('udp4').bind(() => {
+  s.setBroadcast(true);
+  setInterval(() => s.send('hello', 7200, '10.42.255.255'), 50);
+})`;
 
 const interfacesOf = (host: Host): string[] =>
   host
@@ -39,6 +44,12 @@ netnsTest(
     const { hosts, daemons, containers } = await startPair(t);
     const [from, to] = containers;
     t.match(await daemons[0].status(), { fastPath: { mode: 'on' } });
+    const listener = to.spawn([process.execPath, '-e', BROADCAST_LISTENER]);
+    const broadcaster = from.spawn([process.execPath, '-e', BROADCASTER]);
+    await until('broadcasts arrive', PATIENCE_MS, () => listener.log().split('\n').length > 20);
+    t.match(await daemons[0].peers(), [{ fastPath: 'idle' }], 'broadcasts start no probes');
+    await Promise.all([listener.stop('SIGKILL'), broadcaster.stop('SIGKILL')]);
+
     const stream = await NumberStream.open(from, to, to.ipv4);
     await untilInKernel(stream, daemons);
     await checkEchoes(t, hosts, { client: from, server: to, listen: [to.ipv4, 7100] }, 'IPv4');

@@ -38,10 +38,8 @@ const VXLAN_HEADER_BYTES = 8;
 const SELECTION_DELAY_MS = 20;
 
 interface Peer extends PeerRow {
-  /** The kernel never forwards the frames of encrypted networks between hosts, so a peer that shares no other is not probed. */
-  readonly sharesUnencrypted: boolean;
-  /** The frames sent to the peer until the last count. */
-  sentFrames: number;
+  /** The last reading. The kernel forwards neither flooded nor encrypted frames, so those start no probes. */
+  unicastMark: number;
 }
 
 export class FastPathDriver extends PeerDriver<Peer, Uint8Array> {
@@ -90,8 +88,7 @@ export class FastPathDriver extends PeerDriver<Peer, Uint8Array> {
   }
 
   protected selectPeers(): ReadonlyMap<string, Peer> {
-    const { gossip, reconciler, running } = this.parts;
-    const unencrypted = [...reconciler.view.participants()].filter(({ own }) => !own.encrypted);
+    const { gossip, running } = this.parts;
     const peers = new Map<string, Peer>();
     // Hosts with the same address share a row. The one that is up decides about it.
     const members = otherMembers(gossip.swim).sort((a, b) => Number(isUp(b)) - Number(isUp(a)));
@@ -102,12 +99,7 @@ export class FastPathDriver extends PeerDriver<Peer, Uint8Array> {
       decided.add(row.index);
       if (announcedFastPathPort(meta) !== running.now.fastPathPort) continue;
       const before = this.peers.get(name);
-      const sentFrames = before?.index === row.index ? before.sentFrames : 0;
-      peers.set(name, {
-        ...row,
-        sentFrames,
-        sharesUnencrypted: unencrypted.some(({ owners }) => owners.has(name)),
-      });
+      peers.set(name, { ...row, unicastMark: before?.index === row.index ? before.unicastMark : 0 });
     }
     return peers;
   }
@@ -131,13 +123,12 @@ export class FastPathDriver extends PeerDriver<Peer, Uint8Array> {
 
   protected override handleTraffic(now: number): boolean {
     for (const [name, peer] of this.peers) {
-      const { txFrames } = this.parts.dataplane.peerCounters(peer.index);
-      if (peer.sharesUnencrypted && txFrames > peer.sentFrames) {
-        // No signal reports a change of the path MTU.
-        this.#setTarget(now, name, peer);
-        this.protocol.noteTraffic(now, name);
-      }
-      peer.sentFrames = txFrames;
+      const { unicastMark } = this.parts.dataplane.peerCounters(peer.index);
+      if (unicastMark === peer.unicastMark) continue;
+      peer.unicastMark = unicastMark;
+      // No signal reports a change of the path MTU.
+      this.#setTarget(now, name, peer);
+      this.protocol.noteTraffic(now, name);
     }
     return true;
   }

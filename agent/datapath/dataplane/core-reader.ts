@@ -16,6 +16,8 @@ export interface PeerCounters {
   rxBytes: number;
   txFrames: number;
   txBytes: number;
+  /** Advances when the peer is sent unencrypted unicast frames. It wraps at 32 bits, so only a change matters. */
+  unicastMark: number;
 }
 
 export function readPeer({ constants, view }: Core, peer: number): PeerCounters {
@@ -26,6 +28,7 @@ export function readPeer({ constants, view }: Core, peer: number): PeerCounters 
     rxBytes: at('PEER_RX_BYTES'),
     txFrames: at('PEER_TX_FRAMES'),
     txBytes: at('PEER_TX_BYTES'),
+    unicastMark: view.getUint32(base + constant(constants, 'PEER_UNICAST_MARK'), true),
   };
 }
 

@@ -4,7 +4,7 @@ import type { Core } from './core.ts';
 import { readPeer } from './core-reader.ts';
 import type { PeerCounters } from './core-reader.ts';
 
-const NO_TRAFFIC: PeerCounters = { rxFrames: 0, rxBytes: 0, txFrames: 0, txBytes: 0 };
+const NO_TRAFFIC: PeerCounters = { rxFrames: 0, rxBytes: 0, txFrames: 0, txBytes: 0, unicastMark: 0 };
 
 export class CounterTotals {
   readonly #counters: Record<string, number> = {};
@@ -67,4 +67,5 @@ function addPeer(sum: PeerCounters, more: PeerCounters): void {
   sum.rxBytes += more.rxBytes;
   sum.txFrames += more.txFrames;
   sum.txBytes += more.txBytes;
+  sum.unicastMark += more.unicastMark;
 }

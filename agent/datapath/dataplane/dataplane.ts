@@ -9,6 +9,7 @@ import type { Watchable } from '../../platform/base/signal.ts';
 import type { PortPolicy } from '../../../proto/policy/rows.ts';
 import type { RowChange } from '../../../proto/view/rows.ts';
 import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
+import type { PeerCounters } from './core-reader.ts';
 import type { Captures } from './captures.ts';
 import type { FlowCache } from './flow-cache.ts';
 import type { Policy, VerdictRecord } from './policy.ts';
@@ -417,7 +418,7 @@ export interface Dataplane {
   serviceFlows(): ReadonlyMap<number, ServiceFlows>;
   /** The number of connections from this host's clients to each backend, keyed by "VNI ADDRESS". */
   backendFlows(): ReadonlyMap<string, number>;
-  peerCounters(peer: number): { rxFrames: number; rxBytes: number; txFrames: number; txBytes: number };
+  peerCounters(peer: number): PeerCounters;
   /** Returns the longest gap between two loop iterations since the last call, in seconds. */
   takeStallSeconds(): number;
   /** Milliseconds since the last heartbeat of the slowest worker. */

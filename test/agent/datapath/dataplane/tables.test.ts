@@ -42,7 +42,7 @@ void tap.test('rows reach the forwarding table and leave it', async (t) => {
     { op: 'flood-del', network: 7, peer: 3 },
   );
   apply({ op: 'network-del', network: 7 });
-  t.same(readPeer(core, 3), { rxFrames: 0, rxBytes: 0, txFrames: 0, txBytes: 0 });
+  t.same(readPeer(core, 3), { rxFrames: 0, rxBytes: 0, txFrames: 0, txBytes: 0, unicastMark: 0 });
 });
 
 void tap.test('local rows are told apart', async (t) => {
