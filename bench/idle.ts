@@ -1,21 +1,25 @@
 /**
- * What a daemon costs while nothing is sent, among many hosts: CPU time and wake-ups of each thread, memory. Needs root.
+ * What a daemon costs while nothing is sent, among many hosts: CPU time and wake-ups of each thread, traffic
+ * and memory. Needs root.
  *
- *   node build/bench/idle.js [--daemons N] [--encrypted] [--peers N] [--endpoints N] [--settle N] [--seconds N] [--main FILE,FILE]
+ *   node build/bench/idle.js [--daemons N] [--closed] [--encrypted] [--containers N] [--peers N] [--endpoints N]
+ *     [--settle N] [--seconds N] [--main FILE,FILE]
  *
  * There are `--daemons` of each build of agent/main.js, all measured in the same minutes. `--peers` are further hosts, all in one
- * process; they cannot encrypt.
+ * process; they cannot encrypt. With `--closed`, the daemons join with a token. Each daemon's host gets
+ * `--containers` network namespaces with IPv4 and IPv6, in which no program runs.
  */
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { ApiClient } from '../agent/platform/api/client.ts';
+import { clusterApi } from '../agent/cluster/enrolment/api.ts';
 import type { Host } from '../agent/demo/hosts.ts';
 import { until } from '../agent/demo/process.ts';
 import { Testbed } from '../agent/demo/testbed.ts';
 import { statusApi } from '../agent/inspect/status/api.ts';
 import { memoryMib } from './harness/daemon-usage.ts';
-import { datagrams, loadSince, snapshot } from './idle/threads.ts';
+import { datagrams, loadSince, sentBytes, snapshot } from './idle/threads.ts';
 import { MAIN, encryptionOptions } from './peers/overlayd.ts';
 
 const CHILD = fileURLToPath(new URL('idle/crowd-child.js', import.meta.url));
@@ -25,6 +29,8 @@ const SHOWN = 0.005;
 const { values } = parseArgs({
   options: {
     daemons: { type: 'string', default: '1' },
+    closed: { type: 'boolean', default: false },
+    containers: { type: 'string', default: '0' },
     encrypted: { type: 'boolean', default: false },
     peers: { type: 'string' },
     endpoints: { type: 'string', default: '10' },
@@ -35,7 +41,8 @@ const { values } = parseArgs({
 });
 const daemons = Number(values.daemons);
 const peers = Number(values.peers ?? (daemons === 1 ? 1 : 0));
-if (values.encrypted && peers > 0) throw new Error('--encrypted needs --daemons 2 or more, and no --peers');
+if ((values.encrypted || values.closed) && peers > 0)
+  throw new Error('--encrypted and --closed need --daemons 2 or more, and no --peers');
 
 interface Subject {
   readonly main: string;
@@ -53,11 +60,20 @@ function start(host: Host, main: string, first: Host, more: Record<string, strin
     '--docker-socket': 'none',
     '--docker-plugin': 'none',
     ...more,
-    ...(host !== first && { '--join': first.ipv4 }),
+    ...(host !== first && !values.closed && { '--join': first.ipv4 }),
   };
   const { pid } = host.spawn([process.execPath, main, 'run', ...Object.entries(options).flat()]);
   testbed.record.addProcess(pid);
   return { main, pid, api: new ApiClient(socket) };
+}
+
+async function closeCluster(subjects: readonly Subject[]): Promise<void> {
+  for (const { main, api } of subjects)
+    await until(`${main} answers`, READY_MS, () => api.ask(statusApi.status).catch(() => false));
+  const [first, ...others] = subjects.map(({ api }) => api);
+  await first!.ask(clusterApi.init, { body: { encrypted: values.encrypted } });
+  const { token } = await first!.ask(clusterApi.invite, { body: { reusable: true, ttlSeconds: 3_600 } });
+  for (const api of others) await api.ask(clusterApi.join, { body: { token } });
 }
 
 function startCrowd(hosts: readonly Host[]): void {
@@ -85,27 +101,34 @@ try {
   const mains = values.main.split(',').flatMap((main) => Array.from({ length: daemons }, () => main));
   const hosts = mains.map(() => testbed.addHost());
   const first = hosts[0]!;
-  const encryption = values.encrypted ? encryptionOptions(first.scratch) : {};
+  const encryption = values.encrypted && !values.closed ? encryptionOptions(first.scratch) : {};
   const subjects = hosts.map((host, index) => start(host, mains[index]!, first, encryption));
   if (peers > 0) startCrowd(hosts);
+  if (values.closed) await closeCluster(subjects);
   for (const { main, api } of subjects) {
     await until(`${main} sees all others`, READY_MS, async () => {
       const status = await api.ask(statusApi.status).catch(() => undefined);
       return status !== undefined && status.peers.alive + status.peers.suspect >= peers + subjects.length - 1;
     });
   }
+  for (const host of hosts) for (let made = 0; made < Number(values.containers); made++) host.addContainer();
   await new Promise((resolve) => setTimeout(resolve, Number(values.settle) * 1000));
-  const before = subjects.map(({ pid }) => ({ threads: snapshot(pid), datagrams: datagrams(pid) }));
+  const before = subjects.map(({ pid }) => ({
+    threads: snapshot(pid),
+    datagrams: datagrams(pid),
+    bytes: sentBytes(pid),
+  }));
   const began = performance.now();
   await new Promise((resolve) => setTimeout(resolve, Number(values.seconds) * 1000));
   for (const [index, { main, pid }] of subjects.entries()) {
     const seconds = (performance.now() - began) / 1000;
     const threads = loadSince(pid, before[index]!.threads, seconds);
     const perSecond = (datagrams(pid) - before[index]!.datagrams) / seconds;
+    const kilobytes = (sentBytes(pid) - before[index]!.bytes) / seconds / 1000;
     const sum = (of: 'percent' | 'wakesPerSecond'): number =>
       threads.reduce((total, thread) => total + thread[of], 0);
     process.stdout.write(
-      `${main}\n  ${sum('percent').toFixed(3)} % of a core, ${sum('wakesPerSecond').toFixed(1)} wake-ups/s, ${perSecond.toFixed(0)} datagrams/s, ${memoryMib(pid).now.toFixed(0)} MiB\n`,
+      `${main}\n  ${sum('percent').toFixed(3)} % of a core, ${sum('wakesPerSecond').toFixed(1)} wake-ups/s, ${perSecond.toFixed(0)} datagrams/s, ${kilobytes.toFixed(2)} KB/s sent, ${memoryMib(pid).now.toFixed(0)} MiB\n`,
     );
     for (const { name, percent, wakesPerSecond } of threads) {
       if (percent >= SHOWN || wakesPerSecond >= 0.1)

@@ -1,4 +1,4 @@
-/** CPU time and wake-ups of each thread of a process, and datagrams of its network namespace, from /proc. */
+/** CPU time and wake-ups of each thread of a process, and traffic of its network namespace, from /proc. */
 import { readFileSync, readdirSync } from 'node:fs';
 import { scheduledSeconds } from '../harness/cpu-group.ts';
 
@@ -44,4 +44,10 @@ export function datagrams(pid: number): number {
   const lines = readFileSync(`/proc/${pid}/net/snmp`, 'utf8').split('\n');
   const [, received, , , sent] = (lines.findLast((line) => line.startsWith('Udp:')) ?? '').split(' ');
   return Number(received) + Number(sent);
+}
+
+/** The bytes that the namespace of a process has sent on its underlay interface, with Ethernet headers. */
+export function sentBytes(pid: number): number {
+  const counters = /^\s*eth0:(.*)$/m.exec(readFileSync(`/proc/${pid}/net/dev`, 'utf8'))?.[1] ?? '';
+  return Number(counters.trim().split(/\s+/)[8]);
 }
