@@ -1,5 +1,6 @@
 /** Forwarding: who gets a frame, and the named reason when nobody does. */
 import t from 'tap';
+import { readPeer } from '../../agent/datapath/dataplane/core-reader.ts';
 import { concat, ip, mac, u16 } from '../model/bytes.ts';
 import { BROADCAST, MAC_A, MAC_B, arp, ethernet, ndp, pattern, udp, vnet } from '../model/frame.ts';
 import { Harness, vxlan } from '../model/harness.ts';
@@ -315,12 +316,11 @@ for (const build of ['release', 'debug'] as const) {
 
   void t.test(`${build}: only unencrypted unicast frames change a peer's unicast mark`, async (sub) => {
     const h = bench(build);
-    const mark = h.constant('PEER_BASE') + 7 * h.constant('PEER_SIZE') + h.constant('PEER_UNICAST_MARK');
     const changesMark = (to: string): boolean => {
-      const before = h.core.view.getUint32(mark, true);
+      const before = readPeer(h.core, 7).unicastMark;
       h.tap(0, vnet(), plain(to));
       h.peer(7, '192.0.2.7');
-      return h.core.view.getUint32(mark, true) !== before;
+      return readPeer(h.core, 7).unicastMark !== before;
     };
     h.flood(NET, 7);
     h.fdb(NET, mac(MAC_B), 7);

@@ -25,11 +25,6 @@ tap.setTimeout(600_000);
 const HOSTILE = fileURLToPath(new URL('hostile-child.js', import.meta.url));
 const UNINSTALL = new URL('../../agent/uninstall/kernel.js', import.meta.url).href;
 const [PLAIN_VNI, SECRET_VNI] = [4096, 77];
-const BROADCAST_LISTENER = `require('dgram').createSocket('udp4', () => console.log('heard')).bind(7200)`;
-const BROADCASTER = `const s = require('dgram').createSocket('udp4').bind(() => {
-  s.setBroadcast(true);
-  setInterval(() => s.send('hello', 7200, '10.42.255.255'), 50);
-})`;
 
 const interfacesOf = (host: Host): string[] =>
   host
@@ -44,11 +39,13 @@ netnsTest(
     const { hosts, daemons, containers } = await startPair(t);
     const [from, to] = containers;
     t.match(await daemons[0].status(), { fastPath: { mode: 'on' } });
-    const listener = to.spawn([process.execPath, '-e', BROADCAST_LISTENER]);
-    const broadcaster = from.spawn([process.execPath, '-e', BROADCASTER]);
-    await until('broadcasts arrive', PATIENCE_MS, () => listener.log().split('\n').length > 20);
+    const listener = await serve(to, 'udp-listen', '7200');
+    await until('20 broadcasts arrive', PATIENCE_MS, async () => {
+      await traffic(from, 'udp-send', '10.42.255.255', '7200', 'hello');
+      return listener.log().split('hello').length > 20;
+    });
     t.match(await daemons[0].peers(), [{ fastPath: 'idle' }], 'broadcasts start no probes');
-    await Promise.all([listener.stop('SIGKILL'), broadcaster.stop('SIGKILL')]);
+    await listener.stop('SIGKILL');
 
     const stream = await NumberStream.open(from, to, to.ipv4);
     await untilInKernel(stream, daemons);
