@@ -62,6 +62,8 @@ export interface HoldingOptions {
   readonly pool: Uint8Array;
   readonly family: Family;
   readonly subnet: Block;
+  /** The part of the subnet that is divided into ranges. The default is the whole subnet. */
+  readonly shared?: Block;
   /** Higher than in every earlier run. */
   readonly session: number;
   readonly rng: Rng;
@@ -382,13 +384,13 @@ export class Holding {
     if (wasUnbound && backupHosts.length > 1) this.leaseUntilMs = now + this.options.leaseMs;
   }
 
-  /** Creates the pool: this host owns the whole subnet. */
+  /** Creates the pool: this host owns all of its shared part. */
   create(atMs: number): void {
     this.#begin(this.random(), { atMs: Math.floor(atMs), origin: this.self });
     this.isSettled = true;
     this.retained = [];
     this.allocation = { ...NO_ALLOCATION, isRoot: true };
-    this.change({ own: [this.options.subnet] });
+    this.change({ own: [this.options.shared ?? this.options.subnet] });
   }
 
   /** Starts an incarnation with the allocation in a replica: a restored one, or this host's first block. */

@@ -81,6 +81,8 @@ export interface RangePoolOptions extends CreationOptions {
   readonly pool: Uint8Array;
   readonly family: Family;
   readonly subnet: Block;
+  /** The part of the subnet that is divided into ranges. The default is the whole subnet. */
+  readonly shared?: Block;
   /** Gateways and other addresses that are never allocated. */
   readonly reserved: readonly bigint[];
   /** Higher than in every earlier run of this host. */
