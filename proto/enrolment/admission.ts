@@ -19,6 +19,8 @@ export const ADMISSION_FLAG = {
   encrypted: 2,
   /** The host was a member already. It is admitted again because its inviter is being revoked, or under a new name. */
   repeated: 4,
+  /** The host joined with an ephemeral token, and is removed automatically when it is gone. */
+  ephemeral: 8,
 } as const;
 
 export interface AdmissionContent extends Host {

@@ -4,6 +4,7 @@ import { getOrInsert } from '../maps.ts';
 import { canonicalHex } from '../state/trust/revocation.ts';
 import type { Revocation } from '../state/trust/revocation.ts';
 import type { TunnelCrypto } from '../tunnel/crypto.ts';
+import { ADMISSION_FLAG } from './admission.ts';
 import type { AdmittedHost, Host, InvitationInfo } from './interface.ts';
 import { TTL_MAX_MS } from './invitation.ts';
 import type { Invitation } from './invitation.ts';
@@ -45,6 +46,15 @@ export class ClusterView {
 
   isMember({ name, keyHex }: Host): boolean {
     return this.members.get(name)?.keyHex === keyHex;
+  }
+
+  isEphemeral(keyHex: string): boolean {
+    return ((this.membership.origins.get(keyHex)?.flags ?? 0) & ADMISSION_FLAG.ephemeral) !== 0;
+  }
+
+  /** The flags with which a member is admitted again. */
+  repeatedFlags(keyHex: string): number {
+    return ADMISSION_FLAG.repeated | (this.isEphemeral(keyHex) ? ADMISSION_FLAG.ephemeral : 0);
   }
 
   /** The name of any key that has ever been admitted; otherwise the start of the key. */
@@ -96,6 +106,13 @@ export class ClusterView {
     const origin = this.membership.origins.get(keyHex);
     const inviter = origin?.inviterKeyHex ?? keyHex;
     const invitedBy = inviter === keyHex ? undefined : { name: this.nameOf(inviter), keyHex: inviter };
-    return { name, keyHex, invitedBy, invitationId: origin?.invitationId, admittedMs: origin?.stamp ?? 0 };
+    return {
+      name,
+      keyHex,
+      invitedBy,
+      invitationId: origin?.invitationId,
+      isEphemeral: this.isEphemeral(keyHex),
+      admittedMs: origin?.stamp ?? 0,
+    };
   }
 }

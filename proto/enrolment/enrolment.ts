@@ -309,7 +309,7 @@ export class Enrolment implements EnrolmentNode {
       name,
       keyHex,
       stamp,
-      flags: ADMISSION_FLAG.repeated,
+      flags: roster.view.repeatedFlags(keyHex),
       clusterId: roster.ledger.founding.clusterId,
     };
     roster.learn(now, withAdmissions(roster.ledger, [signAdmission(content, this.#deps.signer)]));

@@ -126,8 +126,10 @@ export interface ClusterInfo {
 export interface AdmittedHost extends Host {
   /** The host that first admitted this one, even if it has been revoked since; undefined for the founder. */
   readonly invitedBy: Host | undefined;
-  /** undefined for the founder and for adopted hosts. */
+  /** undefined for the founder, and for adopted and ephemeral hosts. */
   readonly invitationId: string | undefined;
+  /** Whether the host first joined with an ephemeral token. This never changes for a key. */
+  readonly isEphemeral: boolean;
   /** Milliseconds since 1970. */
   readonly admittedMs: number;
 }

@@ -10,7 +10,7 @@ import { TABLE } from '../state/interface.ts';
 import type { AdmittedIdentity, AdmittedList } from '../state/trust/identities.ts';
 import { canonicalHex } from '../state/trust/revocation.ts';
 import type { Revocation, RevocationContent } from '../state/trust/revocation.ts';
-import { ADMISSION_FLAG, signAdmission } from './admission.ts';
+import { signAdmission } from './admission.ts';
 import type { Admission, AdmissionContent } from './admission.ts';
 import { ClusterView } from './cluster-view.ts';
 import { EnrolmentError } from './interface.ts';
@@ -178,7 +178,7 @@ export class Roster {
     const kept = toAdmitAgain(founding.keyHex, [...admissions.values()], state.revocations.list(), planned);
     // A member that has filled the table must not be able to prevent its own revocation.
     const fitting = andInvited ? kept.slice(0, ADMISSIONS_MAX - admissions.size) : kept;
-    const repeated = fitting.map((host) => ({ ...host, flags: ADMISSION_FLAG.repeated }));
+    const repeated = fitting.map((host) => ({ ...host, flags: this.#view.repeatedFlags(host.keyHex) }));
     const signed = state.revocations.sign(state.revocations.fitting(planned));
     this.#decide(now, successor === undefined ? repeated : [...repeated, successor], signed);
     return { invited, closedInvitations: open.filter((id) => this.#ledger.invitations.get(id)?.isClosed) };

@@ -173,7 +173,7 @@ void tap.test('without a daemon, a request is stored for the next start', async 
 });
 
 void tap.test('the doctor names hosts that dropped out, and revocations in dispute', async (t) => {
-  const host = { name: 'd', keyHex: '', invitationId: undefined, admittedMs: 0 };
+  const host = { name: 'd', keyHex: '', invitationId: undefined, isEphemeral: false, admittedMs: 0 };
   const revocations = [{ name: 'a', byName: 'c', accepted: 'there' as const }];
   const node = {
     joining: undefined,
