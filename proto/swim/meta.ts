@@ -59,6 +59,10 @@ export const CAPABILITY = {
   nat: 512,
   /** Enforces network policy, and announces the policy names of its containers (proto/policy). */
   policy: 1_024,
+  /** Elects the keeper by key, and knows ephemeral hosts (agent/overlay/removal). */
+  keeper: 2_048,
+  /** Is a Kubernetes Node, and so is expected to be replaced. */
+  node: 4_096,
 } as const;
 
 const MAGIC_O = 0x4f;
@@ -154,6 +158,11 @@ export function decodeMeta(meta: Uint8Array): OverlaydMeta | undefined {
     ...(VERSION_TEXT.test(version) && { version }),
     ...(localIp !== undefined && { localIp }),
   };
+}
+
+/** Whether a member announces this bit of `CAPABILITY`. */
+export function hasCapability({ meta }: { readonly meta: Uint8Array }, bit: number): boolean {
+  return ((decodeMeta(meta)?.capabilities ?? 0) & bit) !== 0;
 }
 
 /** The UDP port of a member's kernel fast path. Undefined if the member does not announce one. */

@@ -104,8 +104,10 @@ async function formsAndOutlastsOutage(t: Test): Promise<void> {
   await until('the doctor has no finding about Kubernetes', WAIT_MS, async () =>
     (await apiOf(b).ask(doctorApi.findings)).every(({ check }) => check !== 'kubernetes'),
   );
-  await until('h2 is the keeper', WAIT_MS, async () =>
-    /^overlayd_kubernetes_keeper 1$/m.test(await metricsOf(a)),
+  const keys = (await apiOf(a).ask(identityApi.list)).map(({ key }) => Buffer.from(key, 'base64'));
+  const keeper = keys[0]!.compare(keys[1]!) < 0 ? a : b;
+  await until('the Node with the lower key is the keeper', WAIT_MS, async () =>
+    /^overlayd_kubernetes_keeper 1$/m.test(await metricsOf(keeper)),
   );
 
   const outside = nodes.startOutside('--join', (await apiOf(a).ask(clusterApi.invite, { body: {} })).token);

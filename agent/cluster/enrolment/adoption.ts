@@ -4,7 +4,7 @@
  */
 import type { Identities } from '../../../proto/state/trust/identities.ts';
 import type { Member, SwimNode } from '../../../proto/swim/interface.ts';
-import { CAPABILITY, decodeMeta } from '../../../proto/swim/meta.ts';
+import { CAPABILITY, decodeMeta, hasCapability } from '../../../proto/swim/meta.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { sortBy } from '../../platform/base/sort-by.ts';
@@ -100,6 +100,3 @@ function readinessOf(member: Member): AdoptedHost['state'] {
   if (decodeMeta(member.meta) === undefined) return 'foreign';
   return hasCapability(member, CAPABILITY.adoptable) ? 'ready' : 'outdated';
 }
-
-const hasCapability = ({ meta }: Member, bit: number): boolean =>
-  ((decodeMeta(meta)?.capabilities ?? 0) & bit) !== 0;

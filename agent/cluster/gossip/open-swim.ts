@@ -52,6 +52,8 @@ export function openSwim({ config, state, epoch, encryption, hasFastPath }: Swim
     CAPABILITY.starting |
     CAPABILITY.nat |
     CAPABILITY.policy |
+    CAPABILITY.keeper |
+    (config.isKubernetes ? CAPABILITY.node : 0) |
     newer |
     (hasFastPath ? CAPABILITY.fastPath : 0);
   const fastPathPort = hasFastPath ? config.fastPathPort : undefined;

@@ -1,31 +1,21 @@
 /** What the controller reads of this host's membership, and the commands that it gives. Tests replace it with a model. */
 import type { InvitationInfo, JoinStatus } from '../../../proto/enrolment/interface.ts';
-import type { Address } from '../../../proto/env.ts';
 import type { State } from '../../../proto/state/replica/state.ts';
-import { isUp } from '../../../proto/swim/peer.ts';
 import type { ClusterFeature } from '../../cluster/enrolment/feature.ts';
 import { shortId } from '../../cluster/enrolment/schemas.ts';
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
 import { keyText } from '../../cluster/identity/identity-names.ts';
 import type { RemovalCommands } from '../../overlay/removal/api.ts';
+import { keeperHost } from '../../overlay/removal/keeper-host.ts';
+import type { KeeperHost } from '../../overlay/removal/keeper-host.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { formatHostPort } from '../../platform/config/address.ts';
 
-export interface Member {
-  /** The public key in base64. */
-  readonly key: string;
-  /** The gossip address. It is undefined while the member is down. */
-  readonly addr: Address | undefined;
-}
-
 /** The commands throw OverlaydError. */
-export interface ClusterHost {
-  readonly name: string;
+export interface ClusterHost extends KeeperHost {
   readonly key: string;
   /** The ID of the cluster, as in its tokens. A host that was removed still has it. */
   clusterId(): string | undefined;
-  /** By name. It includes this host, unless this host is no member. */
-  members(): ReadonlyMap<string, Member>;
   /** Whether this host has received the records of all members that are up. */
   hasAllRecords(): boolean;
   invitation(id: string): InvitationInfo | undefined;
@@ -41,7 +31,6 @@ export interface ClusterHost {
   /** Returns a reusable token. */
   invite(ttlMs: number): Promise<string>;
   cancel(id: string): void;
-  remove(name: string): void;
 }
 
 export interface HostParts {
@@ -49,7 +38,7 @@ export interface HostParts {
   readonly isEncrypted: boolean;
   readonly cluster: ClusterFeature;
   readonly gossip: Pick<Gossip, 'swim'>;
-  readonly state: Pick<State, 'clock' | 'hasAllRecords'>;
+  readonly state: Pick<State, 'clock' | 'hasAllRecords' | 'identities' | 'revocations'>;
   readonly removal: RemovalCommands;
 }
 
@@ -57,21 +46,10 @@ export function clusterHost(parts: HostParts): ClusterHost {
   const { cluster, state, removal } = parts;
   const { swim } = parts.gossip;
   const { node, control, invitations } = cluster;
-  const addrOf = (name: string): Address | undefined => {
-    const member = name === swim.self.name ? swim.self : swim.member(name);
-    return member !== undefined && isUp(member) ? member.addr : undefined;
-  };
   return {
-    name: swim.self.name,
+    ...keeperHost({ node, swim, state, removal }),
     key: keyText(parts.keyHex),
     clusterId: () => node.cluster && shortId(node.cluster.id),
-    members: () =>
-      new Map(
-        Array.from(node.members(), ([name, { keyHex }]) => [
-          name,
-          { key: keyText(keyHex), addr: addrOf(name) },
-        ]),
-      ),
     hasAllRecords: () => state.hasAllRecords(),
     invitation: (id) => node.invitations().find((invitation) => invitation.id === id),
     wallMs: () => state.clock.read(),
@@ -86,6 +64,5 @@ export function clusterHost(parts: HostParts): ClusterHost {
       return (await invitations.create({ reusable: true, ttlSeconds: ttlMs / 1000, addr })).token;
     },
     cancel: (id) => node.cancelInvitation(monotonicMs(), id),
-    remove: (name) => void removal.remove(name, false),
   };
 }

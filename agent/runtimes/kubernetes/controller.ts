@@ -5,11 +5,12 @@
  * that is down causes neither a removal nor a second cluster.
  */
 import { Backoff } from '../../../proto/state/sending/backoff.ts';
+import { Conditions } from '../../overlay/removal/conditions.ts';
 import { LastFailure } from '../../platform/base/last-failure.ts';
 import type { Log } from '../../platform/base/log.ts';
 import type { Collection, KubernetesApi } from './api/interface.ts';
 import type { ClusterHost } from './cluster-host.ts';
-import { Keeper, hasMissedToken } from './keeper.ts';
+import { NodeKeeper, hasMissedToken } from './keeper.ts';
 import { enrol } from './newcomer.ts';
 import type { KubernetesNode } from './nodes.ts';
 import { joinEntry, nodeEntry } from './secret.ts';
@@ -18,8 +19,6 @@ import { nodeExists } from './situation.ts';
 import type { Obstacle, Situation } from './situation.ts';
 
 const RETRY_MS = 5_000;
-/** A host that has just started or joined sees the other members as down. */
-const KEEPER_MS = 5_000;
 /** A host that has just joined may not know the cluster's networks yet. */
 const NO_NETWORK_MS = 3_000;
 
@@ -40,14 +39,13 @@ export class Controller {
   obstacle: Obstacle | undefined = STARTING;
   /** The name of the keeper, as of the last step. */
   keeperName: string | undefined;
-  readonly keeper: Keeper;
+  readonly keeper: NodeKeeper;
   readonly failure: LastFailure;
   readonly #parts: ControllerParts;
   /** Two machines with one name would otherwise overwrite each other's entry without a pause. */
   readonly #registrations = new Backoff(250, 30_000);
   readonly #joins = new Backoff(2_000, 30_000);
-  /** The conditions that held in the last step, each with the time since when. */
-  #since = new Map<string, number>();
+  readonly #conditions = new Conditions();
   #wasMember = false;
   #presentedId: string | undefined;
   #retryAtMs = 0;
@@ -55,7 +53,7 @@ export class Controller {
 
   constructor(parts: ControllerParts) {
     this.#parts = parts;
-    this.keeper = new Keeper(parts);
+    this.keeper = new NodeKeeper(parts);
     this.failure = new LastFailure(parts.log, 'a step of the Kubernetes controller has failed; retrying');
   }
 
@@ -65,11 +63,7 @@ export class Controller {
     const unread = [secret.collection, nodes].filter(({ isSynced, problem }) => !isSynced || problem);
     if (unread.length > 0) return this.#pause(unread[0]!.problem);
     if (this.#isClosed || secret.isOutdated || now < this.#retryAtMs) return;
-    const [before, since] = [this.#since, new Map<string, number>()];
-    const hasLasted = (condition: string, durationMs: number): boolean => {
-      since.set(condition, before.get(condition) ?? now);
-      return now - since.get(condition)! >= durationMs;
-    };
+    const hasLasted = this.#conditions.step(now);
     try {
       this.obstacle =
         secret.content === undefined
@@ -83,7 +77,6 @@ export class Controller {
       this.obstacle = undefined;
       this.#retryAtMs = now + RETRY_MS;
     }
-    this.#since = since;
   }
 
   close(): void {
@@ -92,7 +85,7 @@ export class Controller {
 
   /** The feature reports the problem of a watch. */
   #pause(problem: Error | undefined): void {
-    this.#since.clear();
+    this.#conditions.clear();
     this.obstacle = problem === undefined ? STARTING : undefined;
     this.keeperName = undefined;
     this.failure.clear();
@@ -137,9 +130,9 @@ export class Controller {
       host.stopJoining();
       this.#presentedId = undefined;
     }
-    this.keeperName = this.keeper.elect(situation);
-    if (this.keeperName !== host.name) return;
-    if (situation.members.size > 1 && !situation.hasLasted('keeper', KEEPER_MS)) return;
+    this.keeper.electNode(situation);
+    this.keeperName = this.keeper.name;
+    if (!this.keeper.isActing) return;
     await this.keeper.keep(situation);
     // Without its token in the Secret, a founder may still have to give way to another one.
     if (token === undefined || podNetwork.exists || !host.hasAllRecords()) return;

@@ -1,10 +1,11 @@
 /**
- * The keeper is the Node with the lowest name among those that are up. It renews the token, and removes the hosts of Nodes that were
- * deleted or re-imaged. Two keepers at once do no harm: each write is conditional on the version of the Secret, and a removal can be repeated.
+ * The keeper of the Nodes is itself a Node. It renews the token, and removes the hosts of Nodes that were
+ * deleted or re-imaged. Each write is conditional on the version of the Secret, because there may be two keepers.
  *
  * A host is removed only if the Secret has named its key for a Node, and gossip reports it as down. For a deletion, the API server must
  * also state in a separate request that the Node does not exist.
  */
+import { Keeper } from '../../overlay/removal/keeper.ts';
 import type { Log } from '../../platform/base/log.ts';
 import type { KubernetesApi } from './api/interface.ts';
 import type { ClusterHost } from './cluster-host.ts';
@@ -25,31 +26,27 @@ export interface KeeperParts {
   readonly log: Log;
 }
 
-export class Keeper {
-  /** The number of hosts that this host has removed. */
-  removed = 0;
+export class NodeKeeper extends Keeper {
   readonly #parts: KeeperParts;
   readonly #tokens: TokenRenewal;
   /** The keys of the members that are Nodes, by name. They outlast an emptied Secret. */
   #nodeKeys: ReadonlyMap<string, string> = new Map();
 
   constructor(parts: KeeperParts) {
+    super(parts.host, parts.log);
     this.#parts = parts;
     this.#tokens = new TokenRenewal(parts.host);
   }
 
-  /** Call in each step of a member. Returns the name of the keeper, if this host can tell. */
-  elect(situation: Situation): string | undefined {
+  /** Call in each step of a member. */
+  electNode(situation: Situation): void {
     const { host } = this.#parts;
     const { secret, members } = situation;
     const named = [...this.#nodeKeys, ...secret.listed, ...secret.joining];
     this.#nodeKeys = new Map(named.filter(([name, key]) => members.get(name)?.key === key));
-    const candidates = [...this.#nodeKeys.keys()].filter(
-      (name) => members.get(name)?.addr !== undefined && nodeExists(situation, name),
-    );
-    const keeper = this.#isCutOff(situation) ? undefined : candidates.sort()[0];
-    this.#tokens.observe(situation, keeper === host.name);
-    return keeper;
+    const isCutOff = this.#isCutOff(situation);
+    this.elect(situation, ({ name }) => !isCutOff && this.#nodeKeys.has(name) && nodeExists(situation, name));
+    this.#tokens.observe(situation, this.name === host.name);
   }
 
   /** Does the keeper's work. A part that fails does not hold up the others, and its error is thrown at the end. */
@@ -73,7 +70,7 @@ export class Keeper {
 
   /** Removes the host of a Node that is gone. Returns the changes of the Node's entries. */
   async #review(situation: Situation, name: string): Promise<Entries> {
-    const { host, api, log } = this.#parts;
+    const { host, api } = this.#parts;
     const { listed, joining } = situation.secret;
     const memberKey = this.#nodeKeys.get(name);
     const [oldKey, newKey] = [memberKey ?? listed.get(name), joining.get(name)];
@@ -88,14 +85,9 @@ export class Keeper {
         : { [nodeEntry(name)]: memberKey };
     if (isDeleted && (await api.get(NODES, name)) !== undefined) return {};
     // The members may have changed during a request.
-    const members = host.members();
-    if (isUp(members)) return {};
-    if (memberKey !== undefined && members.get(name)?.key === memberKey) {
-      host.remove(name);
-      this.removed++;
-      log.info({ peer: name }, `removed the host of a Node that was ${isDeleted ? 'deleted' : 're-imaged'}`);
-      this.#tokens.cancelAll();
-    }
+    if (isUp(host.members())) return {};
+    const what = `the host of a Node that was ${isDeleted ? 'deleted' : 're-imaged'}`;
+    if (memberKey !== undefined && this.remove({ name, key: memberKey }, what)) this.#tokens.cancelAll();
     return { [nodeEntry(name)]: null, ...(isDeleted && { [joinEntry(name)]: null }) };
   }
 

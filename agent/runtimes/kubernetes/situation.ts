@@ -1,17 +1,14 @@
 /** The input of one step of the controller. */
+import type { KeeperStep } from '../../overlay/removal/keeper.ts';
 import type { Collection } from './api/interface.ts';
-import type { Member } from './cluster-host.ts';
 import type { KubernetesNode } from './nodes.ts';
 import type { SecretContent } from './secret.ts';
 
-export interface Situation {
+export interface Situation extends KeeperStep {
   /** Monotonic milliseconds. */
   readonly now: number;
   readonly secret: SecretContent;
   readonly nodes: Pick<Collection<KubernetesNode>, 'objects' | 'invalid'>;
-  readonly members: ReadonlyMap<string, Member>;
-  /** Records that a condition holds in this step. Returns true if it has held in all steps for at least this time. */
-  hasLasted(condition: string, durationMs: number): boolean;
 }
 
 /** Why this Node is not a working member of the cluster that the Secret describes. */

@@ -70,7 +70,7 @@ const TURN_MS = 50;
  */
 const OPENED_OF_HOST = { perSecond: 4, burst: 4_096 } as const;
 const HELD_MAX = 4_096;
-const HELD_OF_SIGNER_MAX = 1_024;
+export const HELD_OF_SIGNER_MAX = 1_024;
 const REFUSED_MAX = 256;
 
 export class Revocations {
@@ -233,6 +233,11 @@ export class Revocations {
         carryMs: Infinity,
       });
     return held.values();
+  }
+
+  /** The number of revocations in force that this key has signed. */
+  countSignedBy(byKeyHex: string): number {
+    return this.#heldOfSigner.get(byKeyHex) ?? 0;
   }
 
   /** The revocation in force against a name. */

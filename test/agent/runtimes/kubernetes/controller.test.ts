@@ -88,6 +88,22 @@ void tap.test(
   },
 );
 
+void tap.test('the keeper has the lowest key, or the lowest name while an older Node is up', async (t) => {
+  const model = await Model.open(t);
+  const [a, b] = await model.form('a', 'b');
+  const c = model.addNode('c');
+  c.key = '00';
+  const keepers = async (): Promise<unknown> => {
+    await model.run(10);
+    return [a, b, c].flatMap(({ isUp, controller }) => (isUp ? controller!.keeperName : []));
+  };
+  t.same(await keepers(), ['c', 'c', 'c']);
+  b.isOutdated = true;
+  t.same(await keepers(), ['a', 'a', 'a']);
+  b.isUp = false;
+  t.same(await keepers(), ['c', 'c']);
+});
+
 void tap.test('a new Node reports a missing right in every step', async (t) => {
   const model = await Model.open(t);
   model.server.forbidden.add('patch secrets');

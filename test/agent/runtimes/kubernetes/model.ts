@@ -3,9 +3,10 @@ import { randomBytes } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Test } from 'tap';
 import { until } from '../../../../agent/demo/process.ts';
+import type { Member } from '../../../../agent/overlay/removal/keeper-host.ts';
 import { readToken } from '../../../../agent/platform/config/token.ts';
 import type { KubernetesClient } from '../../../../agent/runtimes/kubernetes/api/client.ts';
-import type { ClusterHost, Member } from '../../../../agent/runtimes/kubernetes/cluster-host.ts';
+import type { ClusterHost } from '../../../../agent/runtimes/kubernetes/cluster-host.ts';
 import { Controller } from '../../../../agent/runtimes/kubernetes/controller.ts';
 import { NODES } from '../../../../agent/runtimes/kubernetes/nodes.ts';
 import { ClusterSecret } from '../../../../agent/runtimes/kubernetes/secret.ts';
@@ -31,7 +32,10 @@ const hex = (bytes: number): string => randomBytes(bytes).toString('hex');
 export class ModelHost implements ClusterHost {
   readonly name: string;
   readonly addr: Address;
-  key = hex(8);
+  /** The keys of later hosts are higher, unless a test sets them. */
+  key: string;
+  /** Runs release 0.3.0, which elects the keeper by name. */
+  isOutdated = false;
   ledger: Ledger | undefined;
   isUp = true;
   controller: Controller | undefined;
@@ -41,6 +45,7 @@ export class ModelHost implements ClusterHost {
   constructor(model: Model, name: string) {
     this.#model = model;
     this.name = name;
+    this.key = `8${String(model.hosts.length).padStart(3, '0')}${hex(6)}`;
     this.addr = { ip: `192.0.2.${model.hosts.length + 1}`, port: 7946 };
   }
 
@@ -50,7 +55,11 @@ export class ModelHost implements ClusterHost {
 
   members(): Map<string, Member> {
     return new Map(
-      Array.from(this.ledger?.keys ?? [], ([name, key]) => [name, { key, addr: this.#peer(key)?.addr }]),
+      Array.from(this.ledger?.keys ?? [], ([name, key]) => {
+        const peer = this.#peer(key);
+        const isOutdated = this.isOutdated || peer?.isOutdated === true;
+        return [name, { name, key, keyHex: key, addr: peer?.addr, isOutdated }];
+      }),
     );
   }
 
