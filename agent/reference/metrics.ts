@@ -11,6 +11,7 @@ import { namesMetrics } from '../overlay/names/metrics.ts';
 import { portsMetrics } from '../overlay/ports/metrics.ts';
 import { networkMetrics } from '../overlay/networks/metrics.ts';
 import { linkMetrics } from '../cluster/peers/metrics.ts';
+import { ephemeralMetrics } from '../overlay/removal/ephemeral-metrics.ts';
 import { servicesMetrics } from '../overlay/services/metrics.ts';
 import { flowsMetrics } from '../inspect/flows/metrics.ts';
 import { kubernetesMetrics } from '../runtimes/kubernetes/metrics.ts';
@@ -36,6 +37,7 @@ export const METRICS: readonly Metric[] = [
   ...memberMetrics(NOTHING),
   ...gossipMetrics(NOTHING, NOTHING),
   ...clusterMetrics(NOTHING, NOTHING),
+  ...ephemeralMetrics(NOTHING),
   ...peerMetrics(NOTHING),
   ...linkMetrics(NOTHING),
   ...kubernetesMetrics(NOTHING),

@@ -107,7 +107,11 @@ async function serveOnce(given: Sources, context: CliContext, kept: Kept): Promi
     else if (isRestart) log.info({}, 'restarting without the cluster membership');
     else log.error({ err: failure }, 'stopping after a fatal error');
     manager.stopping();
-    const stopped = await stopInTime(daemon, !isRestart && daemon.config().removeTapsOnExit, log);
+    const removeTaps =
+      failure instanceof RestartRequest
+        ? failure.removesTaps
+        : !isRestart && daemon.config().removeTapsOnExit;
+    const stopped = await stopInTime(daemon, removeTaps, log);
     unwatch();
     if (failure === 'handover' && stopped) handover?.release();
     if (isRestart && stopped) return 'restart';

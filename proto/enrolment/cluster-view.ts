@@ -12,7 +12,7 @@ import type { Ledger } from './ledger.ts';
 import { membershipOf } from './membership.ts';
 import type { Membership } from './membership.ts';
 
-/** No invitation is valid for longer. One that seems to be shows that its creator's date or ours is wrong. */
+/** Only an ephemeral token is valid for longer. For any other, its creator's date or ours is wrong. */
 const REMAINING_MAX_MS = TTL_MAX_MS + 24 * 3_600_000;
 
 export const hashOfLines = (crypto: TunnelCrypto, lines: Iterable<string>): string =>
@@ -77,7 +77,7 @@ export class ClusterView {
     return this.#uses.has(id);
   }
 
-  /** The keys that have joined with an invitation. */
+  /** The keys that have joined with an invitation. The admissions of an ephemeral one do not name it. */
   usersOf({ id, issuerKeys }: Invitation): string[] {
     const uses = (this.#uses.get(id) ?? []).filter(({ byKeyHex }) => issuerKeys.includes(byKeyHex));
     return [...new Set(uses.map(({ keyHex }) => keyHex))];
@@ -96,7 +96,7 @@ export class ClusterView {
     if (!invitation.isReusable && this.usersOf(invitation).length > 0) return 'used';
     if (invitation.isClosed) return 'cancelled';
     const remainingMs = invitation.expiresMs - wallMs;
-    if (remainingMs <= 0 || remainingMs > REMAINING_MAX_MS) return 'expired';
+    if (remainingMs <= 0 || (remainingMs > REMAINING_MAX_MS && !invitation.isEphemeral)) return 'expired';
     const { admitted } = this.membership;
     const isKnownOutside = this.holdersOf(invitation).some((keyHex) => !admitted.has(keyHex));
     return isKnownOutside ? 'cancelled' : 'open';

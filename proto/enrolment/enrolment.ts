@@ -15,6 +15,7 @@ import { DelayedClock } from '../delayed-clock.ts';
 import { TABLE } from '../state/interface.ts';
 import { openRevocation } from '../state/trust/revocation.ts';
 import type { RevocationContent } from '../state/trust/revocation.ts';
+import { isUp } from '../swim/peer.ts';
 import { TokenBucket } from '../token-bucket.ts';
 import { random } from '../tunnel/crypto.ts';
 import { AddressQueries } from './address-queries.ts';
@@ -118,6 +119,10 @@ export class Enrolment implements EnrolmentNode {
     return roster.view.isMember(this.#self) ? 'member' : 'excluded';
   }
 
+  get isEphemeral(): boolean {
+    return this.#cluster?.roster.view.isEphemeral(this.#self.keyHex) === true;
+  }
+
   get cluster(): ClusterInfo | undefined {
     if (this.#cluster === undefined) return undefined;
     const { clusterId, name, keyHex, flags } = this.#cluster.roster.ledger.founding;
@@ -151,6 +156,7 @@ export class Enrolment implements EnrolmentNode {
     return Array.from(roster.ledger.invitations.values(), (invitation) => ({
       id: invitation.id,
       isReusable: invitation.isReusable,
+      isEphemeral: invitation.isEphemeral,
       state: roster.view.stateOf(invitation, this.#deps.wall()),
       expiresMs: invitation.expiresMs,
       inviter: nameOf(invitation.inviterKeyHex),
@@ -322,7 +328,11 @@ export class Enrolment implements EnrolmentNode {
     if (this.#cluster === undefined) return;
     const { roster, syncs } = this.#cluster;
     const before = roster.ledger.invitations;
-    roster.learn(now, withoutOldInvitations(roster.ledger, this.#expiry.read(now, wall())));
+    const isAbsent = (keyHex: string): boolean => {
+      const name = roster.view.nameOf(keyHex);
+      return roster.view.isMember({ name, keyHex }) && !isUp(this.#deps.swim.member(name));
+    };
+    roster.learn(now, withoutOldInvitations(roster.ledger, this.#expiry.read(now, wall()), isAbsent));
     for (const id of before.keys())
       if (!roster.ledger.invitations.has(id)) state.delete(now, 0, TABLE.invitation, fromHex(id));
     syncs.tick(now);

@@ -7,6 +7,7 @@
  * - Admission: a member's signed statement that a host's key belongs to the cluster. The founder signs its own.
  * - Token: the secret with which a new host, the newcomer, asks for an admission. The invitation is its public part.
  * - Inviter: the host that created a token. Issuers: the hosts that know its secret, and so can admit the newcomer.
+ * - Ephemeral host: a host that is removed automatically when it is gone. All other members are permanent.
  * - Ledger: the admissions and invitations that a host has stored.
  * - Dropping out: losing membership without being revoked, as when the signer of the admission is revoked.
  * - Adoption: turning a running cluster into a closed one, in which the founder admits the existing hosts.
@@ -138,6 +139,7 @@ export interface InvitationInfo {
   /** 8 hex digits. */
   readonly id: string;
   readonly isReusable: boolean;
+  readonly isEphemeral: boolean;
   readonly state: 'open' | 'used' | 'expired' | 'cancelled';
   /** Milliseconds since 1970. */
   readonly expiresMs: number;
@@ -149,9 +151,11 @@ export interface InvitationInfo {
 }
 
 export interface InviteOptions {
-  /** At most 90 days. */
+  /** At most 90 days, unless the token is ephemeral. It may then be Infinity. */
   readonly ttlMs: number;
   readonly isReusable?: boolean | undefined;
+  /** The token admits ephemeral hosts, and survives their removal. It must be reusable. */
+  readonly isEphemeral?: boolean | undefined;
   /** Written into the token instead of this host's gossip address. */
   readonly addr?: Address | undefined;
   /** Further addresses at which this host accepts streams. Unless `addr` is given, the token lists as many as fit. */
@@ -163,7 +167,7 @@ export interface InviteOptions {
 /**
  * Why a host refuses a stream. `detail` names the host that used the token (`used`), issued the revocation
  * (`revoked`), or is to be replaced (`other-name`). `unlisted`: the operator's list of identities lacks the key. `not-member` answers a SYNC only.
- * `unavailable` is temporary, and the newcomer tries again.
+ * `unavailable` is temporary, and the newcomer tries again. So is `name-pending`: an ephemeral host still has the name.
  */
 export interface Refusal {
   readonly reason:
@@ -172,6 +176,7 @@ export interface Refusal {
     | 'cancelled'
     | 'revoked'
     | 'name-taken'
+    | 'name-pending'
     | 'other-name'
     | 'unlisted'
     | 'not-member'
@@ -188,6 +193,8 @@ export interface JoinStatus {
   readonly refusal: Refusal | undefined;
   /** Set while this host's networks keep it from using the token. The attempts continue. */
   readonly objection?: Objection | undefined;
+  /** An ephemeral host still has the name of this host. The attempts continue until it is removed. */
+  readonly isNamePending?: boolean | undefined;
 }
 
 /** A member with which the last SYNC exchanged no keys, because the two hosts apply different revocations. */
@@ -237,6 +244,7 @@ export class EnrolmentError extends Error {
     | 'has-cluster'
     | 'not-member'
     | 'not-admin'
+    | 'not-permanent'
     | 'no-such-host'
     | 'no-such-invitation'
     | 'bad-request'
@@ -307,6 +315,8 @@ export interface EnrolmentNode {
   askAddress(now: number, query: AddressQuery, onDone: (report?: AddressReport) => void): void;
 
   readonly phase: EnrolmentPhase;
+  /** Whether this host was admitted as an ephemeral one, even if it has been removed since. */
+  readonly isEphemeral: boolean;
   readonly cluster: ClusterInfo | undefined;
   readonly joining: JoinStatus | undefined;
   /**

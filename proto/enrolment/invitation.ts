@@ -1,9 +1,11 @@
 /**
  * The public part of a token, which all members know so that any of them can list and cancel it.
  *
- *   u8 flags (1 reusable, 2 closed) · 4-byte id · expiry u64 · 32-byte inviter's key · u8 n · n × 32-byte issuer's key
+ *   u8 flags (1 reusable, 2 closed, 4 ephemeral) · 4-byte id · expiry u64 · 32-byte inviter's key ·
+ *   u8 n · n × 32-byte issuer's key
  *
  * The expiry is in milliseconds since 1970. Any member may set "closed", which is final.
+ * Release 0.3.0 forwards an invitation without the flag "ephemeral", so the expiry `NEVER_MS` implies it.
  */
 import { ByteReader, ByteWriter, WireError, fromHex, toHex } from '../bytes.ts';
 import type { Secret } from '../tunnel/secret.ts';
@@ -13,6 +15,8 @@ import { ISSUERS_MAX } from './token.ts';
 export interface Invitation {
   readonly id: string;
   readonly isReusable: boolean;
+  /** The token admits ephemeral hosts. It is also reusable. */
+  readonly isEphemeral: boolean;
   readonly isClosed: boolean;
   readonly expiresMs: number;
   readonly inviterKeyHex: string;
@@ -23,13 +27,18 @@ export interface Invitation {
   readonly replaces?: string | undefined;
 }
 
+/** The longest lifetime of a token that is not ephemeral. */
 export const TTL_MAX_MS = 90 * 24 * 3_600_000;
+/** The expiry of a token that is valid until it is cancelled: the end of the year 9999. */
+export const NEVER_MS = 253_402_300_799_000;
 const REUSABLE = 1;
 const CLOSED = 2;
+const EPHEMERAL = 4;
 
 export function encodeInvitation(invitation: Invitation): Uint8Array {
-  const { id, isReusable, isClosed, expiresMs, inviterKeyHex, issuerKeys } = invitation;
-  const out = new ByteWriter().u8((isReusable ? REUSABLE : 0) | (isClosed ? CLOSED : 0));
+  const { id, isReusable, isEphemeral, isClosed, expiresMs, inviterKeyHex, issuerKeys } = invitation;
+  const out = new ByteWriter();
+  out.u8((isReusable ? REUSABLE : 0) | (isClosed ? CLOSED : 0) | (isEphemeral ? EPHEMERAL : 0));
   out.raw(fromHex(id)).u64(BigInt(expiresMs)).raw(fromHex(inviterKeyHex)).u8(issuerKeys.length);
   for (const keyHex of issuerKeys) out.raw(fromHex(keyHex));
   return out.finish();
@@ -46,5 +55,7 @@ export function decodeInvitation(bytes: Uint8Array): Invitation {
   if (count === 0 || count > ISSUERS_MAX) throw new WireError('number of issuers');
   const issuerKeys = Array.from({ length: count }, () => readKey(r));
   const isReusable = (flags & REUSABLE) !== 0;
-  return { id, isReusable, isClosed: (flags & CLOSED) !== 0, expiresMs, inviterKeyHex, issuerKeys };
+  const isEphemeral = isReusable && ((flags & EPHEMERAL) !== 0 || expiresMs === NEVER_MS);
+  const isClosed = (flags & CLOSED) !== 0;
+  return { id, isReusable, isEphemeral, isClosed, expiresMs, inviterKeyHex, issuerKeys };
 }

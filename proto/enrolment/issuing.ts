@@ -4,20 +4,24 @@
  * The admission names the invitation, so one write to the disk both admits the host and uses up the token. That write
  * happens before WELCOME is sent. The same key may use the token again, so the newcomer can retry if the answer is
  * lost.
+ *
+ * The admission of an ephemeral host names no invitation. Its removal therefore leaves the token open, also on
+ * hosts of earlier releases.
  */
 import type { Address } from '../env.ts';
 import { random } from '../tunnel/crypto.ts';
 import type { TunnelPsk } from '../tunnel/psk.ts';
 import { Secret } from '../tunnel/secret.ts';
-import { NO_INVITATION } from './admission.ts';
+import { ADMISSION_FLAG, NO_INVITATION } from './admission.ts';
 import { outOfTurn } from './channel.ts';
 import type { Channel, ChannelDeps, Conversation } from './channel.ts';
 import { EnrolmentError } from './interface.ts';
 import type { EnrolmentDeps, Host, InviteOptions, Refusal } from './interface.ts';
-import { TTL_MAX_MS } from './invitation.ts';
+import { NEVER_MS, TTL_MAX_MS } from './invitation.ts';
 import type { Invitation } from './invitation.ts';
 import { listMessages } from './lists.ts';
 import type { Roster } from './roster.ts';
+import { CAPABILITY, hasCapability } from '../swim/meta.ts';
 import { isUp } from '../swim/peer.ts';
 import { ISSUERS_MAX, SECRET_BYTES, encodeToken, idText, tokenId, tokenPsk } from './token.ts';
 import type { Issuer } from './token.ts';
@@ -41,12 +45,15 @@ export class Issuing {
 
   invite(
     now: number,
-    { ttlMs, isReusable = false, addr, otherIps = [], replace }: InviteOptions,
+    { ttlMs, isReusable = false, isEphemeral = false, addr, otherIps = [], replace }: InviteOptions,
   ): { token: string; id: string } {
     const { swim, wall } = this.#deps;
     const { self, ledger, view } = this.#roster;
     this.#roster.checkAdmin();
-    if (!(ttlMs > 0 && ttlMs <= TTL_MAX_MS))
+    this.#checkPermanent(isEphemeral);
+    if (isEphemeral && !isReusable)
+      throw new EnrolmentError('bad-request', 'an ephemeral token must be reusable');
+    if (!(ttlMs > 0 && (isEphemeral || ttlMs <= TTL_MAX_MS)))
       throw new EnrolmentError(
         'bad-request',
         'the lifetime of a token must be above zero and at most 90 days',
@@ -61,7 +68,7 @@ export class Issuing {
       addr === undefined ? [swim.self.addr, ...otherIps.map((ip) => ({ ...swim.self.addr, ip }))] : [addr];
     const issuers = [
       ...own.map((each) => ({ keyHex: self.keyHex, addr: each })),
-      ...(isReusable ? this.#otherIssuers() : []),
+      ...(isReusable ? this.#otherIssuers(isEphemeral) : []),
     ].slice(0, ISSUERS_MAX);
     const { id, secret } = this.#newSecret();
     const token = encodeToken({
@@ -73,8 +80,9 @@ export class Issuing {
     this.#roster.putInvitation(now, {
       id,
       isReusable,
+      isEphemeral,
       isClosed: false,
-      expiresMs: Math.ceil(wall() + ttlMs),
+      expiresMs: Math.min(Math.ceil(wall() + ttlMs), NEVER_MS),
       inviterKeyHex: self.keyHex,
       issuerKeys: [...new Set(issuers.map(({ keyHex }) => keyHex))],
       secret,
@@ -157,7 +165,11 @@ export class Issuing {
   }
 
   #isRepeated(host: Host, invitation: Invitation): boolean {
-    return this.#roster.accepts(host) && this.#roster.view.usersOf(invitation).includes(host.keyHex);
+    const { view } = this.#roster;
+    const isUser = invitation.isEphemeral
+      ? view.isEphemeral(host.keyHex)
+      : view.usersOf(invitation).includes(host.keyHex);
+    return this.#roster.accepts(host) && isUser;
   }
 
   /** Returns undefined if the token admits the host. Changes nothing. */
@@ -184,6 +196,8 @@ export class Issuing {
     if (replaced !== name) return { reason: 'other-name', detail: replaced };
     const owner = view.members.get(name)?.keyHex ?? keyHex;
     const isTaken = owner !== keyHex && owner !== invitation.replaces;
+    if (isTaken && invitation.isEphemeral && view.isEphemeral(owner))
+      return { reason: 'name-pending', detail: '' };
     // Refuse our own key too. A clone of this host would otherwise move the key to another name.
     if (isTaken || keyHex === this.#roster.self.keyHex) return { reason: 'name-taken', detail: '' };
     return state.identities.isListed(name, keyHex) ? undefined : { reason: 'unlisted', detail: '' };
@@ -195,7 +209,8 @@ export class Issuing {
     return view.isMember(self) && state.identities.isAdmin(self.name, self.keyHex) && isUp(swim.self);
   }
 
-  #writeAdmission(now: number, host: Host, { id, inviterKeyHex, replaces }: Invitation): void {
+  #writeAdmission(now: number, host: Host, invitation: Invitation): void {
+    const { id, isEphemeral, inviterKeyHex, replaces } = invitation;
     const roster = this.#roster;
     const { state, wall } = this.#deps;
     const before = roster.view.membership.admitted.get(host.keyHex)?.stamp ?? 0;
@@ -203,7 +218,8 @@ export class Issuing {
     // of revoked hosts, one of which the newcomer may have.
     const revoked = state.revocations.list().map((each) => each.stamp + 1);
     const stamp = Math.max(Math.floor(wall()), before + 1, ...revoked);
-    const admission = { ...host, flags: 0, stamp, invitationId: id, inviterKeyHex };
+    const kind = isEphemeral ? { flags: ADMISSION_FLAG.ephemeral } : { flags: 0, invitationId: id };
+    const admission = { ...host, ...kind, stamp, inviterKeyHex };
     if (replaces === undefined || replaces === host.keyHex || roster.view.isRevoked(replaces))
       roster.admit(now, [admission]);
     else roster.revoke(now, { action: 'forget', keyHex: replaces, name: host.name }, false, admission);
@@ -219,21 +235,36 @@ export class Issuing {
     return host.keyHex;
   }
 
+  /** A token ends with the removal of its inviter, and an ephemeral host must not create permanent members. */
+  #checkPermanent(isEphemeral: boolean): void {
+    const { self, view } = this.#roster;
+    if (view.isEphemeral(self.keyHex))
+      throw new EnrolmentError('not-permanent', 'this host is ephemeral, so it cannot invite others');
+    if (isEphemeral && hasCapability(this.#deps.swim.self, CAPABILITY.node))
+      throw new EnrolmentError(
+        'not-permanent',
+        'this host is a Kubernetes Node, and its replacement would cancel an ephemeral token',
+      );
+  }
+
   /**
-   * The admins that have been up longest. Hosts with a different date are left out, because they would misjudge the
-   * expiry.
+   * The permanent admins that have been up longest. Hosts with a different date are left out, because they would
+   * misjudge the expiry. Nodes come last, by key: the oldest Node is often the next to be replaced, and its
+   * removal would cancel the token.
    */
-  #otherIssuers(): Issuer[] {
+  #otherIssuers(isEphemeral: boolean): Issuer[] {
     const { swim, state } = this.#deps;
     const { self, view } = this.#roster;
     const candidates = [...view.members.values()].flatMap(({ name, keyHex }) => {
       const member = swim.member(name);
-      const isFit = name !== self.name && member?.state === 'alive' && state.identities.isAdmin(name, keyHex);
-      return isFit && state.clock.isSharedBy(name)
-        ? [{ keyHex, addr: member.addr, sinceMs: member.stateChangeMs }]
-        : [];
+      if (name === self.name || member?.state !== 'alive' || view.isEphemeral(keyHex)) return [];
+      if (!state.identities.isAdmin(name, keyHex) || !state.clock.isSharedBy(name)) return [];
+      const isNode = hasCapability(member, CAPABILITY.node);
+      if (isEphemeral && (isNode || !hasCapability(member, CAPABILITY.keeper))) return [];
+      return [{ keyHex, addr: member.addr, sinceMs: isNode ? Number.MAX_VALUE : member.stateChangeMs }];
     });
-    return candidates.sort((a, b) => a.sinceMs - b.sinceMs).slice(0, ISSUERS_MAX - 1);
+    candidates.sort((a, b) => a.sinceMs - b.sinceMs || (a.keyHex < b.keyHex ? -1 : 1));
+    return candidates.slice(0, ISSUERS_MAX - 1);
   }
 
   #newSecret(): { id: string; secret: Secret } {

@@ -48,6 +48,11 @@ interface Attempt {
 const FAST_EVERY_MS = 1_000;
 const FAST_ATTEMPTS = 30;
 const SLOW_EVERY_MS = 5_000;
+/** The refusals after which the attempts continue, each with its error. */
+const TEMPORARY: Partial<Record<Refusal['reason'], string>> = {
+  unavailable: 'the host cannot admit others at the moment',
+  'name-pending': 'an ephemeral host still has this name',
+};
 
 export class Joining {
   readonly #clusterPrefix: string;
@@ -76,7 +81,9 @@ export class Joining {
   get status(): JoinStatus | undefined {
     if (this.#isStopped) return undefined;
     const issuers = this.#attempts.map(({ issuer, error }) => ({ addr: issuer.addr, error }));
-    return { tokenId: idText(this.#psk.id), issuers, refusal: this.#refusal, objection: this.#objection };
+    const isNamePending = issuers.some(({ error }) => error === TEMPORARY['name-pending']);
+    const [refusal, objection] = [this.#refusal, this.#objection];
+    return { tokenId: idText(this.#psk.id), issuers, refusal, objection, isNamePending };
   }
 
   stop(): void {
@@ -144,11 +151,7 @@ export class Joining {
         } else if (reader === undefined && message.type === 'welcome')
           reader = new ListReader(this.#parts.deps, undefined);
         else if (reader === undefined && message.type === 'refused') {
-          finish(
-            message.refusal.reason === 'unavailable'
-              ? 'the host cannot admit others at the moment'
-              : undefined,
-          );
+          finish(TEMPORARY[message.refusal.reason]);
           this.#handleRefusal(now, attempt.issuer, message.refusal);
         } else if (reader !== undefined && message.type === 'keys')
           finish(
@@ -164,7 +167,7 @@ export class Joining {
   }
 
   #handleRefusal(now: number, { addr }: Issuer, refusal: Refusal): void {
-    if (refusal.reason === 'unavailable' || this.#refusal !== undefined) return;
+    if (refusal.reason in TEMPORARY || this.#refusal !== undefined) return;
     this.#refusal = refusal;
     this.#parts.deps.onEvent(now, { type: 'join-refused', addr, refusal });
   }

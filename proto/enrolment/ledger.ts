@@ -9,7 +9,7 @@ import { Secret } from '../tunnel/secret.ts';
 import { decodeAdmission, isFounding } from './admission.ts';
 import type { Admission } from './admission.ts';
 import type { SavedCluster } from './interface.ts';
-import { decodeInvitation, encodeInvitation } from './invitation.ts';
+import { TTL_MAX_MS, decodeInvitation, encodeInvitation } from './invitation.ts';
 import type { Invitation } from './invitation.ts';
 
 export interface Ledger {
@@ -48,15 +48,25 @@ export function withAdmissions(ledger: Ledger, added: readonly Admission[]): Led
 
 const isKept = ({ expiresMs }: Invitation, wallMs: number): boolean => wallMs < expiresMs + KEPT_MS;
 
-/** Drops the invitations that expired long ago. Returns the same ledger if there are none. */
-export function withoutOldInvitations(ledger: Ledger, wallMs: number): Ledger {
-  const invitations = new Map([...ledger.invitations].filter(([, each]) => isKept(each, wallMs)));
+/**
+ * Drops the invitations that expired long ago. A cancelled ephemeral token has not expired on an issuer that
+ * missed the cancellation, so it stays while one `isAbsent`. Returns the same ledger if nothing is dropped.
+ */
+export function withoutOldInvitations(
+  ledger: Ledger,
+  wallMs: number,
+  isAbsent: (keyHex: string) => boolean,
+): Ledger {
+  const isNeeded = (each: Invitation): boolean =>
+    isKept(each, wallMs) || (each.isEphemeral && each.isClosed && each.issuerKeys.some(isAbsent));
+  const invitations = new Map([...ledger.invitations].filter(([, each]) => isNeeded(each)));
   return invitations.size < ledger.invitations.size ? { ...ledger, invitations } : ledger;
 }
 
 /**
- * Adds invitations, except those that expired long ago. A known invitation changes only by being closed, or by gaining
- * its secret. Returns the same ledger if nothing changes.
+ * Adds invitations, except those that expired long ago. A known invitation changes only by being closed, or
+ * by gaining its secret or the flag "ephemeral". A closed one expires within 90 days, so that it is dropped some
+ * day. Returns the same ledger if nothing changes.
  */
 export function withInvitations(ledger: Ledger, added: readonly Invitation[], wallMs: number): Ledger {
   const invitations = new Map(ledger.invitations);
@@ -66,8 +76,12 @@ export function withInvitations(ledger: Ledger, added: readonly Invitation[], wa
     if (known === undefined && (!isKept(invitation, wallMs) || invitations.size >= INVITATIONS_MAX)) continue;
     const isBetter = known === undefined || (known.secret === undefined && invitation.secret !== undefined);
     const isClosed = invitation.isClosed || known?.isClosed === true;
-    if (!isBetter && isClosed === known.isClosed) continue;
-    invitations.set(invitation.id, { ...(isBetter ? invitation : known), isClosed });
+    const base = isBetter ? invitation : known;
+    const isEphemeral = base.isReusable && (invitation.isEphemeral || known?.isEphemeral === true);
+    if (!isBetter && isClosed === known.isClosed && isEphemeral === known.isEphemeral) continue;
+    const endMs = isClosed && isEphemeral ? Math.ceil(wallMs) + TTL_MAX_MS : Infinity;
+    const expiresMs = Math.min(base.expiresMs, endMs);
+    invitations.set(invitation.id, { ...base, isEphemeral, isClosed, expiresMs });
     hasChanged = true;
   }
   return hasChanged ? { ...ledger, invitations } : ledger;

@@ -57,6 +57,7 @@ const REASONS: readonly Refusal['reason'][] = [
   'unlisted',
   'not-member',
   'other-name',
+  'name-pending',
 ];
 const WANTS_SURVEY = 1;
 const HASH_BYTES = 32;

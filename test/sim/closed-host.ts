@@ -33,6 +33,8 @@ export interface ClosedHostOptions {
   readonly isOpen?: boolean;
   /** The interval of scheduled key rotations; by default there are none. */
   readonly rekeyMs?: number;
+  /** The bits of `CAPABILITY` that it announces. */
+  readonly capabilities?: number;
   /** Starts with a copy of this host's disk. */
   readonly copyOf?: ClosedHost;
 }
@@ -136,7 +138,7 @@ export class ClosedHost implements Host {
 
   #start(life: LifeOfNode): SimLayer {
     const { name, rng, wall } = life;
-    const { identity, listed } = this.#options;
+    const { identity, listed, capabilities = 0 } = this.#options;
     const epoch = BigInt(Math.floor(wall()) + life.life);
     const state = new State({ node: name, epoch }, { ...identity, rng, wall, identities: { listed } });
     const running: Running = { state, keyring: Keyring.empty() };
@@ -145,7 +147,7 @@ export class ClosedHost implements Host {
     let keysMs = 0;
     return {
       delegate: state.delegate,
-      meta: encodeMeta({ stateProtocolMin: 1, stateProtocolMax: 1, epoch }),
+      meta: encodeMeta({ stateProtocolMin: 1, stateProtocolMax: 1, epoch, capabilities }),
       handleEvent: (now, event, swim) => {
         feedState(now, state, event);
         answerBanned(now, state, event, swim);

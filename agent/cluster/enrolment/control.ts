@@ -16,6 +16,7 @@ import type { GossipKeys } from '../keyring/gossip-keys.ts';
 import type { ClusterFile, ClusterRequest } from '../../platform/store/cluster-file.ts';
 import { checkWritable } from '../../platform/store/disk.ts';
 import type { ClusterCommands } from './api.ts';
+import { RestartRequest } from './forget.ts';
 import {
   checkNoFormerPeers,
   checkNoPeers,
@@ -59,7 +60,9 @@ export interface ControlParts {
   readonly address: () => OwnAddress;
   /** Called after this host has created a cluster. */
   readonly onFounded: () => void;
-  readonly restart: () => void;
+  /** Called with the token that has admitted this host as an ephemeral one. */
+  readonly keepToken: (token: string) => void;
+  readonly restart: (request: RestartRequest) => void;
   readonly log: Log;
 }
 
@@ -67,6 +70,8 @@ export class ClusterControl implements ClusterCommands {
   readonly #parts: ControlParts;
   /** The token that the daemon keeps trying in the background. */
   #pending: string | undefined;
+  /** The token of the latest attempts. */
+  #tried: string | undefined;
   #joinedThrough: ClusterInfo['joinedThrough'];
   #isBusy = false;
   #isRestarting = false;
@@ -97,6 +102,7 @@ export class ClusterControl implements ClusterCommands {
       ...(cluster !== undefined && {
         id: shortId(cluster.id),
         members: node.members().size,
+        ...(node.isEphemeral && { ephemeral: true }),
         encryptedByDefault: cluster.isEncryptedByDefault,
       }),
       ...(joining !== undefined && { joining: describeJoin(joining, self) }),
@@ -193,15 +199,16 @@ export class ClusterControl implements ClusterCommands {
     }
   }
 
-  async forget(): Promise<void> {
+  /** With a token, this host also detaches its containers, and then joins again with a new key. */
+  async forget(token?: string): Promise<void> {
     const { file, node, gossip, restart } = this.#parts;
     this.#checkIdle();
-    file.write({ request: { type: 'forget' } });
+    file.write({ request: { type: 'forget', token } });
     this.#isRestarting = true;
     node.stopJoining();
     await gossip.leave();
     // The response is sent first.
-    setImmediate(restart);
+    setImmediate(restart, new RestartRequest(token !== undefined));
   }
 
   handleEvent(event: EnrolmentEvent): void {
@@ -209,6 +216,7 @@ export class ClusterControl implements ClusterCommands {
     if (event.type === 'joined') {
       const { through: peer, addr } = event;
       this.#pending = undefined;
+      if (node.isEphemeral && this.#tried !== undefined) this.#parts.keepToken(this.#tried);
       this.#joinedThrough = { name: peer, addr: addr.ip };
       log.info({ peer, addr: formatHostPort(addr.ip, addr.port) }, `joined cluster ${this.info().id}`);
     } else if (event.type === 'join-refused' && node.joining !== undefined) {
@@ -242,6 +250,7 @@ export class ClusterControl implements ClusterCommands {
   }
 
   #try(token: string): void {
+    this.#tried = token;
     enrolmentCommand(() => this.#parts.node.join(monotonicMs(), token));
   }
 

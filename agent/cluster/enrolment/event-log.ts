@@ -28,7 +28,8 @@ export class EventLog {
     } else if (event.type === 'refused' && this.#lines.take(monotonicMs(), 1)) {
       const { host, addr, invitationId: invitation, refusal } = event;
       const [why] = refusalText(refusal, host.name);
-      this.#log.warn({ peer: host.name, addr: addr.ip, invitation }, `refused to admit a host: ${why}`);
+      const level = refusal.reason === 'name-pending' ? 'debug' : 'warn';
+      this.#log[level]({ peer: host.name, addr: addr.ip, invitation }, `refused to admit a host: ${why}`);
     } else if (event.type === 'save-failed' && this.#lines.take(monotonicMs(), 1)) {
       this.#log.error(
         { err: event.error },
@@ -43,7 +44,7 @@ export class EventLog {
   reportUnanswered(): void {
     const { joining } = this.#node;
     if (joining === undefined || joining.refusal !== undefined) return;
-    const report = `${joining.tokenId} ${joining.objection?.fix}`;
+    const report = `${joining.tokenId} ${joining.objection?.fix} ${joining.isNamePending}`;
     if (report === this.#reported || joining.issuers.some(({ error }) => error === undefined)) return;
     this.#reported = report;
     const { invitation, error, hint } = describeJoin(joining, this.#self);

@@ -21,6 +21,7 @@ import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import { Signal, unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
+import { readToken } from '../../platform/config/token.ts';
 import { verifier } from '../../platform/crypto/ed25519.ts';
 import { tunnelCrypto, tunnelKeyOfIdentity } from '../../platform/crypto/tunnel-crypto.ts';
 import type { Feature, ReloadStep } from '../../platform/feature/feature.ts';
@@ -35,7 +36,6 @@ import { ClusterControl } from './control.ts';
 import type { OwnAddress } from './control.ts';
 import { EventLog } from './event-log.ts';
 import { checkConfiguredToken, checkMembership } from './findings.ts';
-import { RestartRequest } from './forget.ts';
 import { Invitations } from './invitations.ts';
 import { clusterMetrics } from './metrics.ts';
 import type { ClusterInfo, NewInvitation } from './schemas.ts';
@@ -73,6 +73,8 @@ export class ClusterFeature implements Feature {
   readonly #timer = new DeadlineTimer(() => this.#run());
   readonly #rearm = new CoalescedTask(() => this.#timer.arm(this.node.nextDeadline()));
   #token: string | undefined;
+  /** The token that has admitted this host, if it is ephemeral. */
+  #keptToken: string | undefined;
   #networks: Networks | undefined;
   #address: OwnAddress | undefined;
   #isStopped = false;
@@ -87,6 +89,7 @@ export class ClusterFeature implements Feature {
     this.#file = new ClusterFile(stateDir);
     // The file is read again, because that of a cloned host has been set aside since `prepareCluster`.
     const content = this.#file.read();
+    this.#keptToken = content?.token;
     const node = this.#openNode(content?.membership);
     this.node = node;
     this.#events = new EventLog(node, self, log);
@@ -104,7 +107,8 @@ export class ClusterFeature implements Feature {
         this.#hasFounded = true;
         keyring.refresh();
       },
-      restart: () => options.stop(new RestartRequest()),
+      keepToken: (token) => this.#keepToken(token),
+      restart: options.stop,
       log,
     });
     this.routes = clusterRoutes(this.control, this.invitations);
@@ -143,6 +147,16 @@ export class ClusterFeature implements Feature {
   /** Whether this host belongs to a cluster that `overlayd init` has created or adopted. */
   isClosed(): boolean {
     return this.node.cluster !== undefined;
+  }
+
+  /**
+   * The token with which this ephemeral host joins again after a removal. One in the configuration comes first,
+   * because the operator may have replaced a cancelled token. It must not make this host a permanent one.
+   */
+  rejoinToken(): string | undefined {
+    const id = this.#token && readToken(this.#token).id;
+    const invitation = this.node.invitations().find((each) => each.id === id);
+    return invitation?.isEphemeral === true && invitation.state === 'open' ? this.#token : this.#keptToken;
   }
 
   /** Creates an invitation if this run of the daemon has created the cluster. */
@@ -215,7 +229,7 @@ export class ClusterFeature implements Feature {
         swim: gossip.swim,
         saved,
         save: (membership) => {
-          if (!this.control.isRestarting) this.#file.write({ membership });
+          if (!this.control.isRestarting) this.#file.write({ membership, token: this.#keptToken });
         },
         keys: keyring.handover,
         networks: {
@@ -245,6 +259,18 @@ export class ClusterFeature implements Feature {
     this.#events.handle(event);
     this.invitations.handleEvent(event);
     this.#options.keyring.refresh();
+  }
+
+  #keepToken(token: string): void {
+    this.#keptToken = token;
+    try {
+      this.#file.write({ ...this.#file.read(), token });
+    } catch (err) {
+      this.#options.log.warn(
+        { err },
+        'the token is not stored yet; this host needs it to join again after a removal',
+      );
+    }
   }
 
   #wake(): void {

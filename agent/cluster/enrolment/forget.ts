@@ -21,17 +21,28 @@ const FILES = [
 ];
 
 /** Ends a run of the daemon so that the next one starts without the membership. It is not a failure. */
-export class RestartRequest extends Error {}
+export class RestartRequest extends Error {
+  /** The containers lose their interfaces, because their addresses no longer belong to this host. */
+  readonly removesTaps: boolean;
 
-/** Call only while no daemon uses these files. The next start completes an interrupted call. Throws OverlaydError. */
-export function forgetCluster(stateDir: string): void {
+  constructor(removesTaps: boolean) {
+    super();
+    this.removesTaps = removesTaps;
+  }
+}
+
+/**
+ * Call only while no daemon uses these files. The next start completes an interrupted call, and joins with `token`.
+ * Throws OverlaydError.
+ */
+export function forgetCluster(stateDir: string, token?: string): void {
   const file = new ClusterFile(stateDir);
-  file.write({ request: { type: 'forget' } });
+  file.write({ request: { type: 'forget', token } });
   try {
     for (const name of FILES) rmSync(join(stateDir, name), { force: true });
     syncDirectory(stateDir);
   } catch (cause) {
     throw stateDirectoryError(`state in ${stateDir}`, cause);
   }
-  file.write({});
+  file.write(token === undefined ? {} : { request: { type: 'join', token } });
 }

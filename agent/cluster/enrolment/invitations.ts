@@ -48,7 +48,7 @@ export class Invitations implements InvitationCommands {
   }
 
   async create(request: InviteRequest): Promise<NewInvitation> {
-    const { reusable: isReusable, replace } = request;
+    const { reusable: isReusable, ephemeral: isEphemeral, replace } = request;
     const ttlMs = ttlOf(request);
     const addr = request.addr === undefined ? undefined : await this.#resolve(request.addr);
     const otherIps = addr === undefined ? await this.#otherIps() : [];
@@ -59,9 +59,12 @@ export class Invitations implements InvitationCommands {
       });
     }
     const { token, id } = enrolmentCommand(() =>
-      this.#node.invite(monotonicMs(), { ttlMs, isReusable, addr, otherIps, replace }),
+      this.#node.invite(monotonicMs(), { ttlMs, isReusable, isEphemeral, addr, otherIps, replace }),
     );
-    this.#log.info({ invitation: id, durationMs: ttlMs }, 'created an invitation');
+    this.#log.info(
+      { invitation: id, ...(ttlMs < Infinity && { durationMs: ttlMs }) },
+      'created an invitation',
+    );
     await waitUntil(ISSUERS_MS, () => this.#find(id).pendingIssuers.length === 0);
     const addresses = readToken(token).addresses.map(({ ip, port }) => formatHostPort(ip, port));
     return { ...invitationOf(this.#find(id)), token, addresses };
@@ -114,7 +117,12 @@ export class Invitations implements InvitationCommands {
   }
 }
 
-function ttlOf({ ttlSeconds, reusable }: InviteRequest): number {
+function ttlOf({ ttlSeconds, reusable, ephemeral }: InviteRequest): number {
+  if (ephemeral === true) {
+    if (reusable !== true) throw usage('--ephemeral needs --reusable');
+    if (ttlSeconds !== undefined && ttlSeconds < 1) throw usage('--ttl must be at least 1s');
+    return Math.round((ttlSeconds ?? Infinity) * 1000);
+  }
   if (reusable === true && ttlSeconds === undefined)
     throw usage('a reusable token needs --ttl, such as --ttl 1d');
   const seconds = ttlSeconds ?? DEFAULT_TTL_SECONDS;
@@ -129,11 +137,21 @@ function invitationOf({
   inviter,
   issuers,
   isReusable,
+  isEphemeral,
   expiresMs,
   state,
   usedBy,
 }: InvitationInfo): Invitation {
   // Another host chose this time, and a Date cannot hold every number.
   const expires = new Date(Math.min(expiresMs, 8.64e15)).toISOString();
-  return { id, inviter, issuers: [...issuers], reusable: isReusable, expires, state, usedBy: [...usedBy] };
+  return {
+    id,
+    inviter,
+    issuers: [...issuers],
+    reusable: isReusable,
+    ...(isEphemeral && { ephemeral: true }),
+    expires,
+    state,
+    usedBy: [...usedBy],
+  };
 }

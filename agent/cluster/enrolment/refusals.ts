@@ -8,6 +8,8 @@ import { membersBefore } from '../../platform/store/known-peers.ts';
 import type { ClusterInfo } from './schemas.ts';
 
 export const NEW_TOKEN = 'Run "overlayd invite" on a member, and run the printed command on this host.';
+/** The code of a join that waits until an ephemeral host with the same name is removed. */
+export const NAME_PENDING = 'OVL_NAME_PENDING';
 const FORGET = 'Run "overlayd leave --forget" first.';
 const PEERS_SHOWN_MAX = 3;
 
@@ -35,7 +37,7 @@ export function otherCluster(own: string, ofToken: string): OverlaydError {
 
 /** Why the token has not admitted this host so far. */
 export function describeJoin(
-  { tokenId, issuers, refusal, objection }: JoinStatus,
+  { tokenId, issuers, refusal, objection, isNamePending }: JoinStatus,
   self: string,
 ): NonNullable<ClusterInfo['joining']> {
   if (refusal !== undefined) {
@@ -45,6 +47,10 @@ export function describeJoin(
   if (objection !== undefined) {
     const { code, message: error, hint = '' } = networkClash(objection, 'The daemon keeps trying');
     return { state: 'trying', invitation: tokenId, code, error, hint };
+  }
+  if (isNamePending === true) {
+    const [error, hint] = refusalText({ reason: 'name-pending', detail: '' }, self);
+    return { state: 'trying', invitation: tokenId, code: NAME_PENDING, error, hint };
   }
   const attempts = issuers.map(
     ({ addr, error = 'no answer yet' }) =>
@@ -100,6 +106,10 @@ export function refusalText({ reason, detail }: Refusal, host: string): [what: s
       `the cluster already has a host named "${host}"`,
       `The token is still valid. Set another --node-name. If this host was reinstalled, use a token from "overlayd invite --replace ${host}".`,
     ],
+    'name-pending': [
+      `an earlier ephemeral host named "${host}" is still a member`,
+      `The daemon joins when that host has been removed, by default ten minutes after it went down. If it still runs, set another --node-name. If it is gone, "overlayd peers rm ${host}" on a member ends the wait.`,
+    ],
     'other-name': [
       `the token is for replacing ${by}, but this host is named "${host}"`,
       `The token is still valid. If this host replaces ${by}, set --node-name ${detail || 'NAME'}. Otherwise use a token from "overlayd invite" without --replace.`,
@@ -125,6 +135,7 @@ const ERRORS: Readonly<Record<EnrolmentError['code'], readonly [code: string, ex
       'Run this on a member. "overlayd init" creates a closed cluster, and "overlayd init --adopt" closes a running one.',
     ],
     'not-admin': ['OVL_NOT_ADMIN', 4, 'Run this on a host marked "admin" in the file of --identities.'],
+    'not-permanent': ['OVL_NOT_PERMANENT', 4, 'Run this on a permanent host.'],
     'no-such-host': ['OVL_IDENTITY_NOT_FOUND', 5, 'List the members with "overlayd identities ls".'],
     'no-such-invitation': ['OVL_INVITATION_NOT_FOUND', 5, 'List the invitations with "overlayd invite ls".'],
     'bad-request': ['OVL_BAD_REQUEST', 2],

@@ -11,6 +11,7 @@ export const clusterSchema = z.object({
     .describe('open: any machine can join; keyring: a host needs the key file; closed: it needs a token'),
   id: z.string().optional().describe('Absent unless this host is a member of a closed cluster'),
   members: count.optional().describe('Number of admitted hosts, including this one'),
+  ephemeral: z.boolean().optional().describe('This host is removed automatically when it is gone'),
   encryptedByDefault: z.boolean().optional().describe('New networks are encrypted unless they opt out'),
   joining: z
     .object({
@@ -51,7 +52,8 @@ export const invitationSchema = z.object({
   inviter: z.string(),
   issuers: z.array(z.string()).describe('The hosts that accept the token'),
   reusable: z.boolean(),
-  expires: z.string().describe('ISO 8601'),
+  ephemeral: z.boolean().optional().describe('Its hosts are removed automatically, and are not in usedBy'),
+  expires: z.string().describe('ISO 8601; in the year 9999 if the token does not expire'),
   state: z.enum(['open', 'used', 'expired', 'cancelled']),
   usedBy: z.array(z.string()),
 });
@@ -71,8 +73,17 @@ export const cancelledInvitationSchema = invitationSchema.extend({
 export type CancelledInvitation = z.infer<typeof cancelledInvitationSchema>;
 
 export const inviteRequestSchema = z.strictObject({
-  ttlSeconds: z.number().optional().describe('Default: one hour. At most 90 days'),
+  ttlSeconds: z
+    .number()
+    .optional()
+    .describe(
+      'Default: one hour. At most 90 days. An ephemeral token has no limit, and by default does not expire',
+    ),
   reusable: z.boolean().optional(),
+  ephemeral: z
+    .boolean()
+    .optional()
+    .describe('Remove its hosts automatically when they are gone; needs reusable'),
   addr: z.string().max(300).optional().describe('HOST[:PORT] at which the new host reaches this one'),
   replace: z.string().max(255).optional().describe('Name of a member whose key the new host replaces'),
 });

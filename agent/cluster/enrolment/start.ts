@@ -12,11 +12,15 @@ export interface ClusterStart {
   readonly configured: ClusterRequest | undefined;
 }
 
-/** Call before the identity and the keys are read. Throws OverlaydError. */
-export function prepareCluster(config: RunConfig): ClusterStart {
+/**
+ * Call before the identity and the keys are read. `dropAddresses` deletes the ranges and the endpoints of an
+ * ephemeral host that was removed. Throws OverlaydError.
+ */
+export function prepareCluster(config: RunConfig, dropAddresses: () => void): ClusterStart {
   const content = new ClusterFile(config.stateDir).read();
   if (content?.request?.type === 'forget') {
-    forgetCluster(config.stateDir);
+    if (content.request.token !== undefined) dropAddresses();
+    forgetCluster(config.stateDir, content.request.token);
     // This restart belongs to "leave --forget", which the options must not undo.
     return { mode: 'closed', configured: undefined };
   }

@@ -32,6 +32,7 @@ export interface PeerFacts {
 export function checkPeers(facts: PeerFacts): Finding[] {
   const echoes = new Map(facts.echoes.map((echo) => [echo.peer, echo]));
   const findings = facts.peers.flatMap((peer) => {
+    if (peer.state === 'dead' && peer.ephemeral === true) return [deadEphemeral(peer)];
     if (peer.state === 'dead') return [facts.ownIps.has(peer.addr) ? atOurAddress(peer) : dead(peer)];
     if (peer.state !== 'alive') return [];
     return [
@@ -55,7 +56,7 @@ export function checkPeers(facts: PeerFacts): Finding[] {
 /** If all of several hosts seem to be down, the fault is probably at this host, and removing them would break their cluster. */
 function checkAlone({ peers, expectsPeers, gossipPort }: PeerFacts): Finding[] {
   if (peers.some(({ state }) => state === 'alive' || state === 'suspect')) return [];
-  const down = peers.filter(({ state }) => state === 'dead').length;
+  const down = peers.filter(({ state, ephemeral }) => state === 'dead' && ephemeral !== true).length;
   const finding = { check: 'peer', severity: 'error' } as const;
   const ports = `UDP and TCP ${gossipPort}`;
   if (down > 1)
@@ -87,6 +88,13 @@ const dead = ({ name, addr, downSince }: Peer): Finding => ({
   severity: 'warn',
   what: `${name} (${addr}) is down${downSince === undefined ? '' : ` since ${downSince}`}: it is stopped or cannot be reached`,
   cure: downSince === undefined ? 'Check that the host is up.' : downHostFix(name),
+});
+
+/** An instance that has ended is no fault, and this host may have taken over its address. */
+const deadEphemeral = (peer: Peer): Finding => ({
+  ...dead(peer),
+  severity: 'info',
+  cure: `${peer.name} is ephemeral, so it is removed automatically unless it returns.`,
 });
 
 const atOurAddress = ({ name, addr, downSince }: Peer): Finding => ({

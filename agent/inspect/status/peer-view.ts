@@ -22,6 +22,8 @@ import type { Peer, Status } from './schemas.ts';
 export interface PeerViewParts {
   readonly running: RunningConfig;
   readonly downHosts: Pick<DownHosts, 'list'>;
+  /** Whether the member with this name is removed automatically. */
+  readonly isEphemeral: (name: string) => boolean;
   readonly echoes: () => readonly EchoStatus[];
   readonly swim: Pick<SwimNode, 'self' | 'members'>;
   readonly state: Pick<StateNode, 'records'>;
@@ -55,7 +57,10 @@ export class PeerView {
       const peer = peers.get(name) ?? { name, addr, state: 'dead', sealed: false, networks: [] };
       peers.set(name, { ...peer, downSince: since });
     }
-    return [...peers.values()];
+    const { isEphemeral } = this.#parts;
+    return Array.from(peers.values(), (peer) =>
+      isEphemeral(peer.name) ? { ...peer, ephemeral: true } : peer,
+    );
   }
 
   #blocked(echo: EchoStatus | undefined): Peer['blocked'] {

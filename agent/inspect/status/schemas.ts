@@ -127,6 +127,7 @@ export const peerSchema = z.object({
   state: memberStateSchema,
   /** Only in the state `dead`, and only for hosts that run overlayd. */
   downSince: downSince.optional(),
+  ephemeral: z.boolean().optional().describe('The host is removed automatically when it is gone'),
   /** A session is established, so traffic of encrypted networks passes. */
   sealed: z.boolean(),
   /** Absent when no encrypted network is shared. */

@@ -17,11 +17,6 @@ export class Conditions {
     };
   }
 
-  /** Whether the latest step has recorded the condition. */
-  holds(condition: string): boolean {
-    return this.#since.has(condition);
-  }
-
   clear(): void {
     this.#since = new Map();
   }

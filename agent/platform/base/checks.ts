@@ -95,6 +95,10 @@ export const CHECKS = {
     'Containers on different hosts have the same name, so their names and aliases resolve to all of them.',
     'Rename unrelated containers, or label replicas; see [the same name on several hosts](../guides/docker.md#the-same-name-on-several-hosts).',
   ],
+  ephemeral: [
+    'Ephemeral hosts that are gone are not removed, because too few permanent hosts are up or a removal fails.',
+    'Start the permanent hosts that the finding names; see [ephemeral hosts](../reference/membership.md#ephemeral-hosts).',
+  ],
   examined: [
     'No daemon is running, so the doctor checked the configuration that a daemon would start with.',
     'To check another file, use `--config FILE`.',

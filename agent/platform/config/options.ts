@@ -178,6 +178,14 @@ const TABLE = {
     default: '24h',
     read: millisecondsOf,
   }),
+  'ephemeral-timeout': option('ephemeralTimeoutMs', 'ephemeralTimeout', {
+    value: 'TIME',
+    description:
+      'time until an ephemeral host that is down is removed, 5s to 720h; the same on all permanent hosts',
+    default: '10m',
+    reloadable: true,
+    read: millisecondsOf,
+  }),
   identities: option('identitiesFile', 'absolutePath', {
     value: 'FILE',
     description:

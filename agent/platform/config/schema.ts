@@ -197,6 +197,7 @@ export const VALUE_SCHEMAS = {
   rekeyInterval,
   sessionRekeyInterval,
   rangeLease,
+  ephemeralTimeout: rangeLease,
   absolutePath,
   pathOrNone,
   groupName,

@@ -16,10 +16,12 @@ import { StateFile } from './state-file.ts';
 
 const MEMBER_IPS_MAX = 16;
 
+const tokenSchema = z.string().refine((token) => issuersOf(token).length > 0);
 const requestSchema = z.discriminatedUnion('type', [
   z.object({ type: z.literal('init'), encrypted: z.boolean() }),
-  z.object({ type: z.literal('join'), token: z.string().refine((token) => issuersOf(token).length > 0) }),
-  z.object({ type: z.literal('forget') }),
+  z.object({ type: z.literal('join'), token: tokenSchema }),
+  /** With a token, the cluster has removed this ephemeral host, which drops its addresses and joins again. */
+  z.object({ type: z.literal('forget'), token: tokenSchema.optional() }),
 ]);
 export type ClusterRequest = z.infer<typeof requestSchema>;
 
@@ -45,6 +47,8 @@ const membershipSchema: z.ZodType<SavedCluster> = z.object({
 const contentSchema = z.object({
   request: requestSchema.optional(),
   membership: membershipSchema.optional(),
+  /** On an ephemeral host: the token with which it has joined, and joins again after a removal. */
+  token: tokenSchema.optional(),
 });
 export type ClusterContent = z.infer<typeof contentSchema>;
 

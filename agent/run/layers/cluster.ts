@@ -39,6 +39,7 @@ import { NatFeature } from '../../cluster/underlay/nat.ts';
 import { openHostAddress } from '../../cluster/underlay/open-host-address.ts';
 import { ownAddressPort, withoutForgottenAddress } from '../../cluster/underlay/own-address-port.ts';
 import { PathGuard } from '../../cluster/underlay/path-guard.ts';
+import { dropAddresses } from '../removed-state.ts';
 import type { DatapathLayer } from './datapath.ts';
 import type { PlatformLayer } from './platform.ts';
 
@@ -70,7 +71,7 @@ export interface ClusterLayer extends DatapathLayer {
 
 /** Reads keys and identities. Call it before the data path opens, so that an unreadable file changes nothing on the host. */
 export async function readCredentials({ config, log }: PlatformLayer): Promise<Credentials> {
-  const clusterStart = prepareCluster(config);
+  const clusterStart = prepareCluster(config, () => dropAddresses(config.stateDir, log));
   const keys = new GossipKeys(config, log, clusterStart.mode);
   const opened = await openIdentity({ config, keys, log });
   const { identitiesFile } = config;

@@ -65,6 +65,7 @@ export function openInspect(below: RuntimesLayer): void {
       kubernetes: below.kubernetesStatus,
       fastPath: () => below.fastPath.status(),
       cluster: () => cluster.info(),
+      isEphemeral: (name) => cluster.node.members().get(name)?.isEphemeral === true,
       gossipEncryption: () => keyring.summary(),
       identity: () => {
         const revoked = identities.revokedSelf();

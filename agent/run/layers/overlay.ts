@@ -1,5 +1,6 @@
 /** Opens the overlay layer: networks, addresses, endpoints, and what endpoints get (names, services, egress and ports). */
 import type { EndpointJournal } from '../../overlay/endpoints/endpoint-journal.ts';
+import { nameOf as containerName } from '../../overlay/endpoints/endpoint.ts';
 import type { Endpoints } from '../../overlay/endpoints/endpoints.ts';
 import { EndpointsFeature } from '../../overlay/endpoints/feature.ts';
 import type { Runtime } from '../../overlay/endpoints/feature.ts';
@@ -21,6 +22,7 @@ import { PolicyReport } from '../../overlay/policy/findings.ts';
 import { PolicyNetworks } from '../../overlay/policy/networks.ts';
 import { hasMeshRoute } from '../../overlay/ports/mesh-targets.ts';
 import { openPorts } from '../../overlay/ports/open-ports.ts';
+import { EphemeralFeature } from '../../overlay/removal/ephemeral-feature.ts';
 import { RemovalFeature } from '../../overlay/removal/feature.ts';
 import { ServicesFeature } from '../../overlay/services/feature.ts';
 import { NamesCache } from '../../overlay/services/names-cache.ts';
@@ -100,6 +102,8 @@ export async function openOverlay(below: ClusterLayer, recovered: RecoveredEndpo
     }),
   );
   features.add(downHosts);
+  const containers = (): string[] => parts.endpoints.list().map(containerName);
+  features.add(new EphemeralFeature({ ...below, removal, containers }));
   const opened = { ...below, ...parts, isolation, removal };
   return { ...opened, ...(await openTraffic(opened, recovered)) };
 }

@@ -1,4 +1,5 @@
 /** Keeps a token in the Secret with which a new Node can join, and cancels the tokens that the Secret no longer contains. */
+import { INVITATIONS_MAX } from '../../../proto/enrolment/ledger.ts';
 import { ISSUERS_MAX } from '../../../proto/enrolment/token.ts';
 import { Backoff } from '../../../proto/state/sending/backoff.ts';
 import { readToken } from '../../platform/config/token.ts';
@@ -9,10 +10,15 @@ import type { Situation } from './situation.ts';
 const DAY_MS = 86_400_000;
 const TTL_MS = 7 * DAY_MS;
 const RENEW_AFTER_MS = DAY_MS;
+/**
+ * An invitation is stored for two weeks, so a token for each removal could fill the table. While it is half
+ * full, the token is replaced at this interval instead, which takes a third of the table.
+ */
+const CROWDED_RENEW_AFTER_MS = 15 * 60_000;
 
 /**
  * - `unusable`: the token admits no host.
- * - `old`: it expires in less than six days.
+ * - `old`: it is due for its regular replacement.
  * - `few-issuers`: fewer of its issuers are up than could be.
  * - `unknown`: this host has no record of it.
  */
@@ -55,6 +61,7 @@ export class TokenRenewal {
 
   /** Cancels all tokens that a removed Node may know, from the Secret or as an issuer. */
   cancelAll(): void {
+    if (this.#isCrowded()) return;
     this.#dropUnwritten();
     for (const id of this.#seen) this.#cancel(id);
     this.#urgent.reset();
@@ -83,9 +90,15 @@ export class TokenRenewal {
       return token.addresses.some(({ ip, port }) => ip === addr?.ip && port === addr.port);
     });
     if (invitation.state !== 'open' || !invitation.isReusable || issuers.length === 0) return 'unusable';
-    if (invitation.expiresMs - this.#host.wallMs() < TTL_MS - RENEW_AFTER_MS) return 'old';
+    if (invitation.isEphemeral) return undefined;
+    const ageMs = TTL_MS - (invitation.expiresMs - this.#host.wallMs());
+    if (ageMs > RENEW_AFTER_MS || (ageMs > CROWDED_RENEW_AFTER_MS && this.#isCrowded())) return 'old';
     const up = [...members.values()].filter(({ addr }) => addr !== undefined);
     return issuers.length < Math.min(ISSUERS_MAX, up.length) ? 'few-issuers' : undefined;
+  }
+
+  #isCrowded(): boolean {
+    return this.#host.invitationCount() >= INVITATIONS_MAX / 2;
   }
 
   #dropUnwritten(): void {
@@ -93,8 +106,9 @@ export class TokenRenewal {
     this.#unwritten = undefined;
   }
 
+  /** An ephemeral token belongs to the operator, and its Nodes could not create another. */
   #cancel(id: string): void {
-    if (this.#isOpen(id)) this.#host.cancel(id);
+    if (this.#isOpen(id) && this.#host.invitation(id)?.isEphemeral === false) this.#host.cancel(id);
   }
 
   #isOpen(id: string): boolean {

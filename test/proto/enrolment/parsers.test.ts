@@ -43,6 +43,7 @@ const ADMISSION = signAdmission(
 const INVITATION = {
   id: '01020304',
   isReusable: true,
+  isEphemeral: false,
   isClosed: false,
   expiresMs: 1_700_000_000_000,
   inviterKeyHex: KEY,

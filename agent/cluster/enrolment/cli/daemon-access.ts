@@ -74,7 +74,10 @@ export async function withDaemon<T>(
   const undo: (() => void)[] = [];
   const store = (stateDir: string): void => {
     const file = new ClusterFile(stateDir);
-    if (file.read()?.request?.type === 'forget') forgetCluster(stateDir);
+    const { request } = file.read() ?? {};
+    // Only the daemon can drop the addresses of a removed ephemeral host, so its request stays.
+    if (request?.type === 'forget' && request.token !== undefined) return;
+    if (request?.type === 'forget') forgetCluster(stateDir);
     const next = prepare(file, stateDir);
     if (option !== undefined) {
       const addressFile = new AddressFile(stateDir);

@@ -1,5 +1,6 @@
 /** `overlayd invite`: creates, lists and cancels join tokens. */
 import type { Command } from 'commander';
+import { NEVER_MS } from '../../../../proto/enrolment/invitation.ts';
 import { clientVerb, withClient } from '../../../platform/cli/client-command.ts';
 import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
@@ -13,6 +14,7 @@ import type { Invitation, NewInvitation } from '../schemas.ts';
 interface InviteOptions extends ClientOptions {
   readonly ttl?: number;
   readonly reusable?: true;
+  readonly ephemeral?: true;
   readonly addr?: string;
   readonly replace?: string;
   readonly quiet?: true;
@@ -22,11 +24,16 @@ export function inviteCommand(context: CliContext): Command {
   const invite = clientVerb('invite', 'create a token with which another host joins this cluster', [
     'overlayd invite                         for one host, within an hour',
     'overlayd invite --reusable --ttl 7d -q  for any number of hosts; prints only the token',
+    'overlayd invite --reusable --ephemeral  for an autoscaling group',
     'overlayd invite --replace host-c        for a host that was reinstalled',
     'overlayd invite ls',
   ])
     .option('--ttl <TIME>', 'how long the token is valid, at most 90d (default: 1h)', parseDuration)
-    .option('--reusable', 'admit any number of hosts; needs --ttl')
+    .option('--reusable', 'admit any number of hosts; needs --ttl or --ephemeral')
+    .option(
+      '--ephemeral',
+      'remove the hosts automatically when they are gone; the token expires only with --ttl, which has no limit',
+    )
     .option(
       '--addr <HOST[:PORT]>',
       'address at which the new host reaches this one (default: the announced one)',
@@ -36,8 +43,14 @@ export function inviteCommand(context: CliContext): Command {
     .addCommand(listCommand(context))
     .addCommand(removeCommand(context));
   return invite.action(async (options: InviteOptions) => {
-    const { ttl, reusable, addr, replace } = options;
-    const body = { ttlSeconds: ttl === undefined ? undefined : ttl / 1000, reusable, addr, replace };
+    const { ttl, reusable, ephemeral, addr, replace } = options;
+    const body = {
+      ttlSeconds: ttl === undefined ? undefined : ttl / 1000,
+      reusable,
+      ephemeral,
+      addr,
+      replace,
+    };
     const invitation = await withClient(options.socket, (client) => client.ask(clusterApi.invite, { body }));
     if (options.output === 'json') printJson(context, invitation);
     else context.out(options.quiet === true ? `${invitation.token}\n` : joinInstructions(invitation, ttl));
@@ -46,13 +59,15 @@ export function inviteCommand(context: CliContext): Command {
 
 /** The lifetime is not derived from the expiry, because this host's date may differ from the cluster's. */
 export function joinInstructions(
-  { token, reusable, addresses }: NewInvitation,
-  ttlMs = DEFAULT_TTL_SECONDS * 1000,
+  { token, reusable, ephemeral, addresses }: NewInvitation,
+  ttlMs?: number,
 ): string {
-  const within = humanDuration(Math.ceil(ttlMs / 1000));
-  const what = reusable ? 'To add hosts, run this on each' : 'To add a host, run this on it';
+  const seconds = ttlMs === undefined ? DEFAULT_TTL_SECONDS : Math.ceil(ttlMs / 1000);
+  const within = ephemeral === true && ttlMs === undefined ? '' : ` within ${humanDuration(seconds)}`;
+  const hosts = ephemeral === true ? 'ephemeral hosts' : 'hosts';
+  const what = reusable ? `To add ${hosts}, run this on each` : 'To add a host, run this on it';
   const where = `The token leads to ${addresses.join(' or ')}. For another address, run "overlayd invite --addr HOST".`;
-  return `${what} within ${within}:\n  overlayd join ${token}\n${where}\n`;
+  return `${what}${within}:\n  overlayd join ${token}\n${where}\n`;
 }
 
 function listCommand(context: CliContext): Command {
@@ -89,7 +104,10 @@ const COLUMNS: readonly Column<Invitation>[] = [
   { title: 'INVITER', value: ({ inviter }) => printable(inviter) },
   { title: 'REUSABLE', value: ({ reusable }) => reusable },
   { title: 'STATE', value: ({ state }) => state },
-  { title: 'EXPIRES', value: ({ expires }) => expires },
-  { title: 'USED BY', value: ({ usedBy }) => printable(usedBy.join(', ')) },
+  { title: 'EXPIRES', value: ({ expires }) => (Date.parse(expires) === NEVER_MS ? 'never' : expires) },
+  {
+    title: 'USED BY',
+    value: ({ usedBy, ephemeral }) => (ephemeral === true ? 'ephemeral hosts' : printable(usedBy.join(', '))),
+  },
   { title: 'ISSUERS', wide: true, value: ({ issuers }) => printable(issuers.join(', ')) },
 ];

@@ -12,6 +12,7 @@ import { parseHostPort } from '../../../platform/config/address.ts';
 import { findToken, isTokenText, readToken } from '../../../platform/config/token.ts';
 import { gossipApi } from '../../gossip/api.ts';
 import { clusterApi } from '../api.ts';
+import { NAME_PENDING } from '../refusals.ts';
 import type { ClusterChange, ClusterInfo } from '../schemas.ts';
 import {
   advertiseOption,
@@ -23,6 +24,8 @@ import {
 import type { EntryOptions } from './daemon-access.ts';
 
 const WAIT_MS = 30_000;
+/** An earlier ephemeral host with the same name is removed after ten minutes by default. */
+const NAME_WAIT_MS = 15 * 60_000;
 const POLL_MS = 250;
 /** Enough for a token in a page of other text. Guards against a device or a large file on stdin. */
 const STDIN_MAX_CHARS = 65_536;
@@ -74,7 +77,7 @@ async function readStdin(): Promise<string> {
 
 async function joinWithToken(context: CliContext, options: JoinOptions, token: string): Promise<void> {
   readToken(token);
-  const deadline = performance.now() + WAIT_MS;
+  const startMs = performance.now();
   let isRequested = false;
   const prepare = requestUnlessMember({ type: 'join', token }, () => {
     isRequested = true;
@@ -87,7 +90,12 @@ async function joinWithToken(context: CliContext, options: JoinOptions, token: s
     return reportStored(context, options, `${what} Now run "overlayd run".`);
   }
   let { cluster } = first;
-  while (cluster.joining?.state === 'trying' && performance.now() < deadline) {
+  let waitMs = WAIT_MS;
+  while (cluster.joining?.state === 'trying' && performance.now() - startMs < waitMs) {
+    if (cluster.joining.code === NAME_PENDING && waitMs !== NAME_WAIT_MS) {
+      waitMs = NAME_WAIT_MS;
+      context.err(`waiting: ${printable(cluster.joining.error)}\n  ${printable(cluster.joining.hint)}\n`);
+    }
     await sleep(POLL_MS);
     cluster = await withClient(options.socket, (client) => client.ask(clusterApi.show));
   }

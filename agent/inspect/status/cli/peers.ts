@@ -16,7 +16,7 @@ export function peersCommand(context: CliContext): Command {
     async (_: unknown, command: Command) => {
       const options: ClientOptions = command.optsWithGlobals();
       const peers = await withClient(options.socket, (client) => client.ask(statusApi.peers));
-      printRows(context, options, peers, columns(context));
+      printRows(context, options, peers, columns(context, peers));
     },
   );
   return clientVerb('peers', 'list all known hosts, or remove one', examples)
@@ -24,8 +24,9 @@ export function peersCommand(context: CliContext): Command {
     .addCommand(removeCommand(context));
 }
 
-function columns(context: CliContext): Column<Peer>[] {
+function columns(context: CliContext, peers: readonly Peer[]): Column<Peer>[] {
   const colour = colourer(context);
+  const kind: Column<Peer> = { title: 'EPHEMERAL', value: ({ ephemeral = false }) => ephemeral };
   return [
     { title: 'NAME', value: ({ name }) => printable(name) },
     { title: 'ADDRESS', value: ({ addr }) => printable(addr) },
@@ -37,6 +38,7 @@ function columns(context: CliContext): Column<Peer>[] {
           downSince === undefined ? state : `${state} since ${printable(downSince)}`,
         ),
     },
+    ...(peers.some(({ ephemeral }) => ephemeral) ? [kind] : []),
     { title: 'RTT', value: ({ rttMs }) => (rttMs === undefined ? undefined : `${rttMs.toFixed(2)} ms`) },
     {
       title: 'ENCRYPTED',

@@ -160,10 +160,15 @@ void tap.test('without a daemon, a request is stored for the next start', async 
     stdout: /Now run "overlayd run"/,
   });
   t.match(JSON.parse(readFileSync(file, 'utf8')), { request: { type: 'init', encrypted: true } });
-  t.equal(prepareCluster(await load({ 'state-dir': stateDir })).mode, 'closed');
+  t.equal(
+    prepareCluster(await load({ 'state-dir': stateDir }), () => t.fail('the addresses are dropped')).mode,
+    'closed',
+  );
 
   writeFileSync(file, JSON.stringify({ version: 1, request: { type: 'forget' } }));
-  const start = prepareCluster(await load({ 'state-dir': stateDir, init: true }));
+  const start = prepareCluster(await load({ 'state-dir': stateDir, init: true }), () =>
+    t.fail('the addresses are dropped'),
+  );
   t.strictSame(
     start,
     { mode: 'closed', configured: undefined },

@@ -48,6 +48,7 @@ void tap.test('defaults', async (t) => {
       installsCni: true,
       isEncryptedByDefault: false,
       gossipRekeyMs: 43_200_000,
+      ephemeralTimeoutMs: 600_000,
       rangeLeaseMs: 86_400_000,
       rekeyMs: 43_200_000,
       isRelay: true,

@@ -149,6 +149,25 @@ void tap.test('a host is removed only when its Node is deleted and it is down', 
   t.same(openTokens(b), [model.tokenId()]);
 });
 
+void tap.test(
+  'with many stored invitations, the token is replaced by time and not for each removal',
+  async (t) => {
+    const model = await Model.open(t);
+    const [a, , , d] = await model.form('a', 'b', 'c', 'd');
+    const first = model.tokenId();
+    for (let i = 0; i < 2_048; i++)
+      a.ledger!.invitations.set(`${i}`, { ...a.invitation(first)!, state: 'cancelled' });
+    d.isUp = false;
+    model.deleteNode('d');
+    await model.run(15);
+    t.same([model.removed, model.tokenId()], [['d'], first]);
+    model.now += 15 * 60_000;
+    await model.run(3);
+    t.not(model.tokenId(), first);
+    t.same(openTokens(a), [model.tokenId()]);
+  },
+);
+
 void tap.test('an API server that is down, fails or contradicts itself removes no host', async (t) => {
   const model = await Model.open(t);
   const [a, b] = await model.form('a', 'b');

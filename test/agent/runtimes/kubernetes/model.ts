@@ -73,6 +73,10 @@ export class ModelHost implements ClusterHost {
     return isExpired ? { ...invitation, state: 'expired' } : invitation;
   }
 
+  invitationCount(): number {
+    return this.ledger?.invitations.size ?? 0;
+  }
+
   wallMs(): number {
     return this.#model.now;
   }
@@ -116,7 +120,13 @@ export class ModelHost implements ClusterHost {
       issuers: issuers.map(({ addr }) => ({ keyHex: hex(32), addr })),
     });
     const { id } = readToken(token);
-    const facts = { id, isReusable: true, expiresMs: this.wallMs() + ttlMs, inviter: this.name };
+    const facts = {
+      id,
+      isReusable: true,
+      isEphemeral: false,
+      expiresMs: this.wallMs() + ttlMs,
+      inviter: this.name,
+    };
     const names = { issuers: issuers.map(({ name }) => name), pendingIssuers: [], usedBy: [] };
     this.ledger!.invitations.set(id, { ...facts, ...names, state: 'open' });
     return token;

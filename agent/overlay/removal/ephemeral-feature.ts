@@ -1,0 +1,117 @@
+/** Runs the keeper of the ephemeral hosts, and lets this host join again if it is one and was removed. */
+import type { State } from '../../../proto/state/replica/state.ts';
+import type { SwimNode } from '../../../proto/swim/interface.ts';
+import type { ClusterFeature } from '../../cluster/enrolment/feature.ts';
+import { everySeconds } from '../../platform/base/beat.ts';
+import { CAUSE, CUT_OFF } from '../../platform/base/causes.ts';
+import { monotonicMs } from '../../platform/base/clock.ts';
+import { findingOf } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import { LastFailure } from '../../platform/base/last-failure.ts';
+import { listed } from '../../platform/base/limits.ts';
+import type { Log } from '../../platform/base/log.ts';
+import type { RunningConfig } from '../../platform/config/running.ts';
+import type { Feature } from '../../platform/feature/feature.ts';
+import type { RemovalCommands } from './api.ts';
+import { EphemeralKeeper } from './ephemeral-keeper.ts';
+import type { Pause } from './ephemeral-keeper.ts';
+import { ephemeralMetrics } from './ephemeral-metrics.ts';
+import { keeperHost } from './keeper-host.ts';
+import type { KeeperHost } from './keeper-host.ts';
+import { isRemoved } from './own-removal.ts';
+
+export interface EphemeralOptions {
+  readonly running: RunningConfig;
+  readonly cluster: Pick<ClusterFeature, 'node' | 'control' | 'rejoinToken'>;
+  readonly swim: Pick<SwimNode, 'self' | 'member'>;
+  readonly state: Pick<State, 'identities' | 'revocations' | 'clock'>;
+  readonly removal: Pick<RemovalCommands, 'remove'>;
+  /** The name of the container of each endpoint. */
+  readonly containers: () => readonly string[];
+  readonly log: Log;
+}
+
+export class EphemeralFeature implements Feature {
+  readonly metrics = ephemeralMetrics({
+    hosts: () => this.#count(),
+    isPaused: () => this.#keeper.pause !== undefined,
+    removed: () => this.#keeper.removed,
+  });
+  readonly close = everySeconds(1, () => this.#step());
+  readonly #options: EphemeralOptions;
+  readonly #host: KeeperHost;
+  readonly #keeper: EphemeralKeeper;
+  readonly #rejoinFailure: LastFailure;
+
+  constructor(options: EphemeralOptions) {
+    const { running, cluster, log } = options;
+    this.#options = options;
+    this.#host = keeperHost({ ...options, node: cluster.node });
+    // Without ephemeral hosts the keeper has nothing to look at.
+    const members: KeeperHost['members'] = () => (this.#count() > 0 ? this.#host.members() : new Map());
+    this.#keeper = new EphemeralKeeper({ ...this.#host, members }, () => running.now.ephemeralTimeoutMs, log);
+    this.#rejoinFailure = new LastFailure(log, 'this host was removed, but cannot join again yet; retrying');
+  }
+
+  findings(): Finding[] {
+    const { pause, absent, failure } = this.#keeper;
+    const errors = [failure.error, this.#rejoinFailure.error].flatMap((error) => error ?? []);
+    return [
+      ...errors.map((error) => findingOf('ephemeral', error)),
+      ...(pause === undefined ? [] : [pauseFinding(pause, absent)]),
+    ];
+  }
+
+  #count(): number {
+    let count = 0;
+    for (const { isEphemeral } of this.#options.cluster.node.members().values()) count += Number(isEphemeral);
+    return count;
+  }
+
+  #step(): void {
+    const { running, cluster, state } = this.#options;
+    const { node, control } = cluster;
+    this.#keeper.step(monotonicMs());
+    // The controller of a Node joins again by itself, with the token in the Secret.
+    if (!node.isEphemeral || running.now.isKubernetes || control.isRestarting) return;
+    const token = isRemoved({ node, state, host: this.#host }) ? cluster.rejoinToken() : undefined;
+    if (token !== undefined) this.#joinAgain(token);
+  }
+
+  #joinAgain(token: string): void {
+    const { cluster, containers, log } = this.#options;
+    const names = [...new Set(containers())];
+    const advice = names.length === 0 ? '' : `. Restart its detached containers: ${listed(names)}`;
+    cluster.control.forget(token).then(
+      () =>
+        log.warn(
+          {},
+          `the cluster has removed this ephemeral host, so it joins again with a new key${advice}`,
+        ),
+      (error: unknown) => this.#rejoinFailure.record(error as Error),
+    );
+  }
+}
+
+function pauseFinding(pause: Pause, absent: readonly string[]): Finding {
+  const waiting = absent.length === 0 ? '' : ` (waiting: ${listed(absent)})`;
+  const paused = `the removal of ephemeral hosts is paused${waiting}`;
+  const finding = {
+    check: 'ephemeral',
+    severity: 'warn',
+    possibleCauses: [...CUT_OFF, CAUSE.alone],
+  } as const;
+  if (pause.reason === 'no-keeper') {
+    return {
+      ...finding,
+      what: `${paused}, because the permanent hosts that are up run an earlier release, or may not revoke`,
+      cure: 'Start or upgrade a permanent host. With --identities, that host must be an admin.',
+    };
+  }
+  const { down, voters } = pause;
+  return {
+    ...finding,
+    what: `${paused}, because this host reaches no majority of the permanent hosts: ${down.length} of ${voters} are down`,
+    cure: `Start or reconnect ${listed(down)}. Remove a host that is permanently gone with "overlayd peers rm HOST".`,
+  };
+}

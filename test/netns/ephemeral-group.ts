@@ -1,0 +1,65 @@
+/** Real daemons as one permanent host, h1, and the instances of an autoscaling group. */
+import type { Test } from 'tap';
+import { identityApi } from '../../agent/cluster/identity/api.ts';
+import type { Daemon, DaemonOptions } from '../../agent/demo/daemon.ts';
+import type { Container, Host } from '../../agent/demo/hosts.ts';
+import { until } from '../../agent/demo/process.ts';
+import type { Testbed } from '../../agent/demo/testbed.ts';
+import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { AttachClient, addNamespace, ipOf } from './attached.ts';
+import { WAIT_MS, apiOf } from './closed-hosts.ts';
+import { testbedFor } from './cluster.ts';
+import { startAlone, tokenIn } from './tokens.ts';
+
+export interface Attached {
+  readonly namespace: Container;
+  readonly ip: string;
+}
+
+export class EphemeralGroup {
+  readonly testbed: Testbed;
+  permanent!: Daemon;
+  token = '';
+  readonly #daemons: Daemon[];
+  #containers = 0;
+
+  private constructor(t: Test) {
+    ({ testbed: this.testbed, daemons: this.#daemons } = testbedFor(t));
+  }
+
+  /** Creates the cluster, the network "blue" and the token. */
+  static async open(t: Test, { subnet = '10.44.0.0/24', timeout = '10s' } = {}): Promise<EphemeralGroup> {
+    const group = new EphemeralGroup(t);
+    group.permanent = await group.start(['--init', '--ephemeral-timeout', timeout]);
+    await apiOf(group.permanent).ask(networksApi.create, { body: { name: 'blue', subnets: [subnet] } });
+    group.token = tokenIn((await group.permanent.client('invite', '--reusable', '--ephemeral')).stdout);
+    return group;
+  }
+
+  /** Starts a daemon, by default on a new host, and waits until it answers. */
+  start(args: readonly string[], options: DaemonOptions & { host?: Host } = {}): Promise<Daemon> {
+    return startAlone(this.#daemons, options.host ?? this.testbed.addHost(), args, options);
+  }
+
+  /** Starts an instance with the token in its configuration, and waits until it is ready. */
+  async addWorker(options: DaemonOptions = {}): Promise<Daemon> {
+    const worker = await this.start(['--join', this.token], options);
+    await worker.ready(1);
+    return worker;
+  }
+
+  /** Attaches a new namespace to "blue", with a single try. */
+  async attach(daemon: Daemon): Promise<Attached> {
+    const namespace = addNamespace(daemon.host, `c${++this.#containers}`);
+    return { namespace, ip: ipOf(await new AttachClient(daemon.socket).attach(namespace)) };
+  }
+
+  /** Waits until exactly these hosts are members besides h1, as `observer` sees it. */
+  async hasMembers(names: readonly string[], observer = this.permanent): Promise<void> {
+    const expected = ['h1', ...names].sort().join();
+    await until(`the members are ${expected}`, WAIT_MS, async () => {
+      const identities = await apiOf(observer).ask(identityApi.list);
+      return identities.flatMap(({ name, state }) => (state === 'pinned' ? name : [])).join() === expected;
+    });
+  }
+}

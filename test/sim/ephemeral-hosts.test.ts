@@ -1,0 +1,158 @@
+/** Ephemeral tokens, and the automatic removal of their hosts, between simulated hosts. */
+import t from 'tap';
+import { electKeeper } from '../../agent/overlay/removal/election.ts';
+import { TTL_MAX_MS } from '../../proto/enrolment/invitation.ts';
+import { ledgerOf, withoutOldInvitations } from '../../proto/enrolment/ledger.ts';
+import { CAPABILITY } from '../../proto/swim/meta.ts';
+import type { ClosedHost } from './closed-host.ts';
+import { EphemeralFleet, TIMEOUT_MS } from './ephemeral-fleet.ts';
+
+type Three = [ClosedHost, ClosedHost, ClosedHost];
+
+const EPHEMERAL = { isReusable: true, isEphemeral: true, ttlMs: Infinity };
+/** More than gossip needs to find that a host is down. */
+const DETECTION_MS = 60_000;
+
+const invitationOn = ({ enrolment }: ClosedHost, id: string) =>
+  enrolment.invitations().find((each) => each.id === id);
+
+void t.test('one permanent host removes the hosts that left or vanished, and no others', async (t) => {
+  const fleet = new EphemeralFleet();
+  const [p] = fleet.permanent(1) as [ClosedHost];
+  const { token, id } = p.invite(EPHEMERAL);
+  const names = ['left', 'vanished', 'restarted', 'rebooted'];
+  const [left, vanished, restarted, rebooted] = names.map((name) => fleet.worker(name, token)) as [
+    ...Three,
+    ClosedHost,
+  ];
+  for (const { node } of [left, restarted]) node.do((swim, now) => swim.leave(now));
+  fleet.sim.run(2_000);
+  for (const { node } of [left, vanished, restarted, rebooted]) node.crash();
+  fleet.sim.run(90_000);
+  t.same(fleet.removals, []);
+  restarted.node.start();
+  fleet.sim.run(60_000);
+  t.same(fleet.removals, ['p0 removes left']);
+  fleet.sim.run(120_000);
+  rebooted.node.start();
+
+  const successor = fleet.start('vanished');
+  successor.join(token);
+  fleet.sim.run(10_000);
+  t.match(successor.enrolment.joining, { isNamePending: true, refusal: undefined });
+  t.ok(fleet.together([p, restarted, rebooted, successor], 2 * DETECTION_MS), 'a new instance gets the name');
+  t.same(fleet.removals, ['p0 removes left', 'p0 removes vanished']);
+  t.match(invitationOn(p, id), { state: 'open', isEphemeral: true });
+  t.match(fleet.join(fleet.start('p0'), token), { reason: 'name-taken' }, 'a permanent name is never free');
+});
+
+void t.test(
+  'only the majority removes hosts, and the minority removes none after the partition',
+  async (t) => {
+    const fleet = new EphemeralFleet();
+    const [lowest, second, third] = fleet.permanent(3) as Three;
+    const { token } = lowest.invite(EPHEMERAL);
+    const [near, far] = [fleet.worker('near', token), fleet.worker('far', token)];
+    t.equal(fleet.keeperOf(far).name, lowest.name);
+    fleet.partition([lowest, far], [second, third, near]);
+    fleet.sim.run(TIMEOUT_MS + DETECTION_MS);
+    t.same(fleet.removals, [`${second.name} removes far`]);
+    t.match(fleet.keeperOf(lowest), { pause: { reason: 'no-majority', voters: 3 }, absent: ['near'] });
+    t.notOk(fleet.knowsOwnRemoval(far));
+
+    // The permanent hosts meet first, so the new keeper finds "near" down.
+    fleet.partition([lowest, second, third, far], [near]);
+    t.ok(fleet.until(() => fleet.knowsOwnRemoval(far), DETECTION_MS));
+    fleet.sim.run(DETECTION_MS);
+    t.match(fleet.keeperOf(lowest), { isActing: true, absent: ['near'] });
+    fleet.sim.network.heal();
+    t.ok(fleet.together([lowest, second, third, near], DETECTION_MS));
+    t.equal(fleet.removals.length, 1);
+    t.notOk(fleet.knowsOwnRemoval(near));
+  },
+);
+
+void t.test('of two permanent hosts, the one with the lower key removes hosts alone', async (t) => {
+  const fleet = new EphemeralFleet();
+  const [lower, higher] = fleet.permanent(2) as Three;
+  const { token } = higher.invite(EPHEMERAL);
+  const [a, b] = [fleet.worker('a', token), fleet.worker('b', token)];
+  fleet.partition([lower, a], [higher, b]);
+  fleet.sim.run(TIMEOUT_MS + DETECTION_MS);
+  t.same(fleet.removals, [`${lower.name} removes b`]);
+  t.same(fleet.keeperOf(b).pause, { reason: 'no-majority', down: [lower.name], voters: 2 });
+});
+
+void t.test('the time in which the keeper was suspended does not count', async (t) => {
+  const fleet = new EphemeralFleet();
+  const [p] = fleet.permanent(1) as [ClosedHost];
+  const worker = fleet.worker('w', p.invite(EPHEMERAL).token);
+  worker.node.crash();
+  fleet.sim.run(DETECTION_MS);
+  p.node.pause();
+  fleet.sim.run(TIMEOUT_MS);
+  p.node.resume();
+  fleet.sim.run(10_000);
+  worker.node.start();
+  t.ok(fleet.together([p, worker]));
+  t.same(fleet.removals, []);
+});
+
+void t.test('only upgraded permanent hosts issue an ephemeral token, and keep its hosts', async (t) => {
+  const fleet = new EphemeralFleet();
+  const [p] = fleet.permanent(1) as [ClosedHost];
+  const [old, node] = [fleet.start('old', 0), fleet.start('node', CAPABILITY.keeper | CAPABILITY.node)];
+  for (const host of [old, node]) fleet.admit(host, p);
+  const first = p.invite(EPHEMERAL);
+  const worker = fleet.worker('w', first.token);
+  const other = fleet.start('other');
+  fleet.admit(other, p);
+  t.ok(fleet.together([p, old, node, worker, other]));
+  const { token, id } = other.invite(EPHEMERAL);
+  t.same(invitationOn(other, id)?.issuers, ['other', 'p0']);
+  t.same(invitationOn(p, p.invite({ isReusable: true }).id)?.issuers, ['p0', 'old', 'other']);
+  t.throws(() => worker.invite(), { code: 'not-permanent' });
+  t.throws(() => node.invite(EPHEMERAL), { code: 'not-permanent' });
+  t.throws(() => p.invite({ isEphemeral: true }), { code: 'bad-request' });
+
+  fleet.sim.run(2_000);
+  other.node.crash();
+  t.ok(fleet.worker('second', token).enrolment.isEphemeral, 'another issuer admits it as ephemeral too');
+  old.revoke(p);
+  old.revoke(other);
+  old.revoke(node);
+  fleet.sim.run(DETECTION_MS);
+  t.match(invitationOn(old, first.id), { state: 'cancelled' }, 'the removal of an issuer cancels the token');
+  t.equal(old.enrolment.members().get('w')?.isEphemeral, true, 'a repeated admission changes nothing');
+  t.same(fleet.keeperOf(worker).pause, { reason: 'no-keeper' });
+});
+
+void t.test('a cancelled token is dropped some day, unless an issuer may have missed that', async (t) => {
+  const fleet = new EphemeralFleet();
+  const [p] = fleet.permanent(1) as [ClosedHost];
+  const [open, cancelled] = [p.invite(EPHEMERAL), p.invite(EPHEMERAL)];
+  p.do((enrolment, now) => enrolment.cancelInvitation(now, cancelled.id));
+  t.match(fleet.join(fleet.start('w'), cancelled.token), { reason: 'cancelled' });
+  const laterMs = p.state.clock.read() + 2 * TTL_MAX_MS;
+  const keptIf = (isAbsent: boolean): string[] => [
+    ...withoutOldInvitations(ledgerOf(p.saved!), laterMs, () => isAbsent).invitations.keys(),
+  ];
+  t.same(keptIf(false), [open.id]);
+  t.same(keptIf(true), [open.id, cancelled.id]);
+});
+
+void t.test('a keeper hands over before its share of the revocations is full', async (t) => {
+  const [a, b] = [
+    { name: 'a', keyHex: '02' },
+    { name: 'b', keyHex: '01' },
+  ];
+  t.equal(electKeeper([a, { ...b, revocations: 900 }]), 'b');
+  t.equal(electKeeper([a, { ...b, revocations: 1_000 }]), 'a');
+  t.equal(
+    electKeeper([
+      { ...a, revocations: 1_000 },
+      { ...b, revocations: 1_000 },
+    ]),
+    'b',
+  );
+});
