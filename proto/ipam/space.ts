@@ -143,10 +143,14 @@ export class Space {
     );
   }
 
-  /** Users and tools mistake 10.42.7.0 and 10.42.7.255 for network and broadcast addresses, even in a /16. */
+  /**
+   * Users and tools mistake 10.42.7.0 and 10.42.7.255 for network and broadcast addresses, even in a /16.
+   * The first address of an IPv6 /64 looks like the anycast address of its routers.
+   */
   #looksSpecial(address: bigint): boolean {
+    if (this.#family === 6) return BigInt.asUintN(64, address) === 0n;
     const last = address & 0xffn;
-    return this.#family === 4 && (last === 0n || last === 0xffn);
+    return last === 0n || last === 0xffn;
   }
 
   #fresh(blocks: readonly Block[], isWanted: (address: bigint) => boolean): bigint | undefined {

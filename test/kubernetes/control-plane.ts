@@ -2,7 +2,7 @@
 import { generateKeyPairSync, randomUUID } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { until } from '../../agent/demo/process.ts';
-import { KUBECONFIG, POD_SUBNET, STEP_MS } from './node.ts';
+import { CLUSTER_CIDR, KUBECONFIG, STEP_MS } from './node.ts';
 import type { KubernetesNode } from './node.ts';
 
 const DIRECTORY = '/var/lib/kubernetes';
@@ -77,7 +77,7 @@ export function startControllers(node: KubernetesNode): void {
     `--controllers=${CONTROLLERS}`,
     `--root-ca-file=${CERTIFICATE}`,
     '--allocate-node-cidrs',
-    `--cluster-cidr=${POD_SUBNET}`,
+    `--cluster-cidr=${CLUSTER_CIDR}`,
     '--node-monitor-grace-period=1h',
     '--node-startup-grace-period=1h',
   ]);

@@ -21,6 +21,8 @@ export const NODE_TOOLS = '/run/tools';
 export const PROBES = '/run/probes';
 export const KUBECONFIG = '/etc/kubeconfig';
 export const SANDBOX_IMAGE = 'localhost/sandbox:1';
+/** overlayd guesses a subnet that is larger than the cluster's. */
+export const CLUSTER_CIDR = '10.244.0.0/20';
 export const POD_SUBNET = '10.244.0.0/16';
 export const CLUSTER_DNS = '10.96.0.10';
 export const STEP_MS = 120_000;
@@ -175,11 +177,11 @@ export class KubernetesNode {
     this.start('kubelet', ['kubelet', `--kubeconfig=${KUBECONFIG}`, ...flags]);
   }
 
-  startProxy(): void {
+  startProxy(clusterCidr = CLUSTER_CIDR): void {
     this.start('kube-proxy', [
       'kube-proxy',
       `--kubeconfig=${KUBECONFIG}`,
-      `--cluster-cidr=${POD_SUBNET}`,
+      `--cluster-cidr=${clusterCidr}`,
       `--proxy-mode=${this.#options.proxyMode}`,
       // Any other value would set a limit of the whole machine.
       '--conntrack-max-per-core=0',

@@ -5,6 +5,7 @@ import type { Settings } from './daemon-set.ts';
 import { checkContainerAndPods, joinDockerHost } from './docker-steps.ts';
 import { checkInstallation, checkNodeWithoutPods, checkRights } from './installation-steps.ts';
 import { checkNetworkPolicies } from './network-policy-steps.ts';
+import { checkMasqueradedPods } from './pod-address-steps.ts';
 import { checkServiceAliases } from './service-alias-steps.ts';
 import {
   checkAffinity,
@@ -46,6 +47,8 @@ export async function checkPodNetwork(
   await t.test('the API server proxies to pods and Services', (t) => checkApiProxy(t, cluster));
   await t.test('cluster DNS', (t) => checkClusterDns(t, cluster, workload, dns));
   await t.test('NetworkPolicy', (t) => checkNetworkPolicies(t, cluster));
+
+  await t.test('the doctor reports masqueraded pods', (t) => checkMasqueradedPods(t, cluster, workload));
 
   const container = await joinDockerHost(cluster);
   await t.test('a Docker container and pods reach each other', (t) =>

@@ -49,9 +49,9 @@ export class KubernetesNodes {
   }
 
   /** Creates a host and its Node object. */
-  addNode(): Host {
+  addNode(podCidrs?: readonly string[]): Host {
     const host = this.testbed.addHost();
-    this.server.put('nodes', nodeObject(host.name, { podCidrs: [`10.200.${host.number}.0/24`] }));
+    this.server.put('nodes', nodeObject(host.name, { podCidrs: podCidrs ?? [`10.200.${host.number}.0/24`] }));
     return host;
   }
 

@@ -51,11 +51,11 @@ async function haveBackups(daemons: readonly Daemon[]): Promise<void> {
     });
 }
 
-/** Starts the founder h2 first, and then the other Nodes. Each Node has had a pod, and so has addresses. */
+/** Starts the founder h2 first, and then the other Nodes. They have no podCIDRs, and each has had a pod, and so has a range. */
 async function startNodes(nodes: KubernetesNodes, count: number): Promise<Daemon[]> {
-  const daemons = [nodes.start(nodes.addNode())];
+  const daemons = [nodes.start(nodes.addNode([]))];
   await daemons[0]!.ready();
-  while (daemons.length < count) daemons.push(nodes.start(nodes.addNode()));
+  while (daemons.length < count) daemons.push(nodes.start(nodes.addNode([])));
   for (const daemon of daemons) await (await nodes.addPod(daemon)).remove();
   if (count > 1) await haveBackups(daemons);
   return daemons;
@@ -99,7 +99,7 @@ async function formsAndOutlastsOutage(t: Test): Promise<void> {
   await until(
     'the Secret is complete',
     WAIT_MS,
-    () => Object.keys(nodes.secret()).sort().join() === 'node.h2,node.h3,token',
+    () => Object.keys(nodes.secret()).sort().join() === 'cidr.h2,cidr.h3,node.h2,node.h3,token',
   );
   await until('the doctor has no finding about Kubernetes', WAIT_MS, async () =>
     (await apiOf(b).ask(doctorApi.findings)).every(({ check }) => check !== 'kubernetes'),
@@ -240,7 +240,7 @@ async function joinsExistingCluster(t: Test): Promise<void> {
   await until(
     'the Secret is full again',
     WAIT_MS,
-    () => Object.keys(nodes.secret()).sort().join() === 'node.h3,node.h4,token',
+    () => Object.keys(nodes.secret()).sort().join() === 'cidr.h3,cidr.h4,node.h3,node.h4,token',
   );
   await nodes.start(nodes.addNode()).ready(2);
   await until('h3 knows all members', WAIT_MS, async () => (await membersOf(first)).join() === 'h2,h3,h4,h5');

@@ -34,6 +34,8 @@ import type {
   Reclaimed,
 } from './interface.ts';
 import type { NetworkPool } from './network-pool.ts';
+import { podCidrRows, podCidrTotals } from './pod-cidrs.ts';
+import type { PodCidrs } from './pod-cidrs.ts';
 import type { PoolSetOptions } from './pool-set.ts';
 import { PoolSet } from './pool-set.ts';
 import { reclaim, unreclaimed } from './reclaiming.ts';
@@ -55,6 +57,8 @@ const PUMP_MAX_MS = 60_000;
 const SLEPT_MS = 5_000;
 
 export class AddressPools implements Addresses {
+  /** The adapter for Kubernetes sets this before the API opens. */
+  podCidrs: PodCidrs | undefined;
   readonly #options: AddressPoolsOptions;
   readonly #pools: PoolSet;
   readonly #handOut: HandOut;
@@ -72,7 +76,7 @@ export class AddressPools implements Addresses {
   constructor(options: AddressPoolsOptions) {
     this.#options = options;
     const { self, endpoints, networks, log } = options;
-    this.#pools = new PoolSet(options);
+    this.#pools = new PoolSet({ ...options, podCidrs: () => this.podCidrs });
     this.#handOut = new HandOut({ self, endpoints, pools: this.#pools, clock: this.#clock });
     this.#collisionLog = new CollisionLog(log);
     this.#unwatch = unwatchAll(
@@ -262,9 +266,13 @@ export class AddressPools implements Addresses {
   // Status
 
   ranges(networkId: string): HostRange[] {
+    const { self, endpoints } = this.#options;
     const rows = this.#pools
       .of(networkId)
-      .flatMap((pool) => [...rangesOf(pool, this.#options.self, this.#now())]);
+      .flatMap((pool) => [
+        ...podCidrRows(pool, self, endpoints(pool.network.vni)),
+        ...rangesOf(pool, self, this.#now()),
+      ]);
     return rows.sort((a, b) => (a.host === b.host ? a.family - b.family : a.host < b.host ? -1 : 1));
   }
 
@@ -298,7 +306,9 @@ export class AddressPools implements Addresses {
 
   #findings(pools: readonly NetworkPool[]): Finding[] {
     const alive = new Set(this.#options.alive());
-    return pools.flatMap((pool) => addressFindings(pool, this.#now(), alive));
+    return pools.flatMap((pool) =>
+      pool.podCidr === undefined ? addressFindings(pool, this.#now(), alive) : [],
+    );
   }
 
   /** Totals for metrics, by network name, of both families. */
@@ -307,8 +317,11 @@ export class AddressPools implements Addresses {
     for (const pool of this.#pools) {
       const sum = totals.get(pool.network.name) ?? { owned: 0, free: 0 };
       const { holding } = pool.pool;
-      sum.owned += Number(total(without(holding.allocation.own, holding.allocation.docker)));
-      sum.free += Number(pool.pool.free(this.#now()));
+      const podCidr = podCidrTotals(pool);
+      sum.owned += Number(
+        podCidr?.owned ?? total(without(holding.allocation.own, holding.allocation.docker)),
+      );
+      sum.free += Number(podCidr?.free ?? pool.pool.free(this.#now()));
       totals.set(pool.network.name, sum);
     }
     return [...totals].map(([name, sum]) => ({ name, ...sum }));

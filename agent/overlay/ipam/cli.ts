@@ -18,7 +18,10 @@ interface Row {
 const COLUMNS: readonly Column<Row>[] = [
   { title: 'NETWORK', value: ({ network }) => printable(network) },
   { title: 'HOST', value: ({ range }) => printable(range.host) },
-  { title: 'RANGES', value: ({ range }) => range.cidrs.join(' ') },
+  {
+    title: 'RANGES',
+    value: ({ range }) => `${range.cidrs.join(' ')}${range.isPodCidr === true ? ' (podCIDR)' : ''}`,
+  },
   { title: 'DOCKER', value: ({ range }) => range.docker.join(' ') },
   { title: 'FREE', align: 'right', value: ({ range }) => range.free },
   { title: 'COPY AT', spare: true, value: ({ range }) => printable(range.guardians.join(' ')) },

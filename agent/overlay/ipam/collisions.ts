@@ -99,5 +99,6 @@ function ownersOf(pool: NetworkPool, self: string): Owner[] {
     if (!holding.allocation.closed.includes(record.incarnation))
       owners.push({ host, own: record.allocation.own, docker: record.allocation.docker });
   }
+  for (const [host, own] of pool.podCidrs) owners.push({ host, own, docker: [] });
   return owners;
 }

@@ -9,6 +9,7 @@ import { OverlaydError } from '../../platform/base/errors.ts';
 import type { EndpointSeen } from './collisions.ts';
 import type { AddressHolder, AddressRequest } from './interface.ts';
 import type { NetworkPool } from './network-pool.ts';
+import { takeFromPodCidr } from './pod-cidrs.ts';
 import type { PoolSet } from './pool-set.ts';
 import { keptForDocker, refusalOf, takenOn } from './refusals.ts';
 
@@ -70,7 +71,7 @@ export class HandOut {
     const now = clock.now();
     // A new endpoint cannot be using the address yet.
     const isNew = (options.purpose ?? 'endpoint') === 'endpoint';
-    const taking = pool.pool.take(now, address, options);
+    const taking = takeFromPodCidr(pool, address, options) ?? pool.pool.take(now, address, options);
     if ('reason' in taking) {
       if (taking.reason !== 'wait') throw refusalOf(pool, address!, taking.reason);
       if (address !== undefined) this.#checkElsewhere(pool, address);

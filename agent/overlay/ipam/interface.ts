@@ -36,6 +36,8 @@ export interface HostRange {
   readonly moving: readonly { readonly cidr: string; readonly to: string }[];
   /** Free addresses: exact for this host, a power of two for others. */
   readonly free: string;
+  /** The row is the podCIDR of a Kubernetes Node. */
+  readonly isPodCidr?: boolean;
 }
 
 export interface AddressCollision {

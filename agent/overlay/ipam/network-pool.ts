@@ -14,6 +14,8 @@ import { OverlaydError } from '../../platform/base/errors.ts';
 import { listed } from '../../platform/base/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { unconfirmed } from './findings.ts';
+import { usedInPodCidrs } from './pod-cidrs.ts';
+import type { OwnPodCidr, PodCidrs } from './pod-cidrs.ts';
 import { RangeFile } from './range-file.ts';
 
 export interface PoolNetwork {
@@ -21,6 +23,8 @@ export interface PoolNetwork {
   readonly name: string;
   readonly vni: number;
   readonly subnet: string;
+  /** The part of the subnet that is divided into ranges, if that is not all of it (pod-cidrs.ts). */
+  readonly shared?: string | undefined;
   readonly gateway: string | undefined;
   /** This host created the network or has it in its configuration, so it may create the pool. */
   readonly mayCreate: boolean;
@@ -35,6 +39,7 @@ export interface PoolDeps {
   readonly stateDir: string;
   readonly state: StateNode;
   readonly send: (to: string, bytes: Uint8Array) => void;
+  readonly podCidrs?: () => PodCidrs | undefined;
   readonly log: Log;
 }
 
@@ -46,6 +51,7 @@ export class NetworkPool {
   readonly network: PoolNetwork;
   readonly family: Family;
   readonly subnet: Block;
+  readonly shared: Block | undefined;
   readonly pool: RangePool;
   /** Addresses allocated here, in ranges that were taken over since. */
   readonly reclaimed: Set<bigint>;
@@ -61,6 +67,7 @@ export class NetworkPool {
     this.network = network;
     this.family = family;
     this.subnet = block;
+    this.shared = parseBlock(network.shared ?? '')?.block;
     this.#deps = deps;
     this.#file = new RangeFile(deps.stateDir, { id: network.id, family, subnet: block }, deps.log);
     const saved = this.#file.read();
@@ -72,6 +79,7 @@ export class NetworkPool {
         pool: allocationKey(fromHex(network.id), family),
         family,
         subnet: block,
+        shared: this.shared ?? block,
         reserved: [this.gateway],
         session: deps.session,
         rng: systemRng(),
@@ -93,6 +101,16 @@ export class NetworkPool {
   get gateway(): bigint {
     const given = this.network.gateway && parseAddress(this.network.gateway, this.family);
     return typeof given === 'bigint' ? given : this.subnet.base + 1n;
+  }
+
+  /** Undefined if this host allocates from its ranges. */
+  get podCidr(): OwnPodCidr | undefined {
+    return this.#deps.podCidrs?.()?.own(this);
+  }
+
+  /** By the name of their Node. */
+  get podCidrs(): ReadonlyMap<string, readonly Block[]> {
+    return this.#deps.podCidrs?.()?.all(this) ?? new Map();
   }
 
   text(address: bigint): string {
@@ -196,8 +214,10 @@ export class NetworkPool {
   /** Remembers addresses in use here whose range was taken over, until they are released or ours again. */
   #noteLoss(): void {
     const { space, holding } = this.pool;
-    for (const address of space.used) this.reclaimed.add(address);
+    const kept = new Set(this.podCidr === undefined ? [] : usedInPodCidrs(this));
+    for (const address of space.used) if (!kept.has(address)) this.reclaimed.add(address);
     space.releaseAll();
+    for (const address of kept) space.use(address);
     holding.isDirty = true;
   }
 

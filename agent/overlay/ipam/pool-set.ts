@@ -14,6 +14,7 @@ import type { NetworkDefinition } from '../networks/interface.ts';
 import { networkNotFound } from '../networks/not-found.ts';
 import type { PoolDeps, PoolNetwork } from './network-pool.ts';
 import { NetworkPool } from './network-pool.ts';
+import { sharedPartOf } from './pod-cidrs.ts';
 
 export interface PoolSetOptions extends PoolDeps {
   readonly networks: {
@@ -132,7 +133,18 @@ export class PoolSet {
     ].flatMap(({ subnet, gateway }) =>
       subnet === undefined || parseBlock(subnet) === undefined
         ? []
-        : [{ id, name, vni, subnet, gateway, mayCreate, isSoleCreator }],
+        : [
+            {
+              id,
+              name,
+              vni,
+              subnet,
+              shared: sharedPartOf(network.labels, subnet),
+              gateway,
+              mayCreate,
+              isSoleCreator,
+            },
+          ],
     );
   }
 

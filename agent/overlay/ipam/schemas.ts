@@ -13,6 +13,8 @@ export const hostRangeSchema = z.object({
   moving: z.array(z.object({ cidr: z.string(), to: z.string() })),
   /** The number of free addresses: exact for this host, `>=N` for other hosts. */
   free: z.string(),
+  /** True if the row is the podCIDR of a Kubernetes Node. Such a Node may have another row for its ranges. */
+  isPodCidr: z.boolean().optional(),
 });
 
 export const addressCollisionSchema = z.object({

@@ -1,4 +1,5 @@
 /** Opens the adapter for Kubernetes. The daemon imports this file only with `--kubernetes`, so other hosts load none of that code. */
+import type { NetworkPool } from '../../overlay/ipam/network-pool.ts';
 import { systemRng } from '../../platform/base/entropy.ts';
 import { POD_NETWORK } from '../../platform/config/defaults.ts';
 import type { Attachments } from '../../runtimes/attachments/interface.ts';
@@ -7,6 +8,7 @@ import { KubernetesClient } from '../../runtimes/kubernetes/api/client.ts';
 import { clusterHost } from '../../runtimes/kubernetes/cluster-host.ts';
 import { KubernetesFeature } from '../../runtimes/kubernetes/feature.ts';
 import { NODES } from '../../runtimes/kubernetes/nodes.ts';
+import { PodCidr } from '../../runtimes/kubernetes/pod-cidr.ts';
 import { PodNetwork } from '../../runtimes/kubernetes/pod-network.ts';
 import { ClusterObjects } from '../../runtimes/kubernetes/policy/cluster-objects.ts';
 import { PodPolicies } from '../../runtimes/kubernetes/policy/feature.ts';
@@ -21,7 +23,7 @@ export function openKubernetes(
   below: RuntimesLayer,
   { attachments, plugins }: { attachments: Attachments; plugins: Pick<PluginsFeature, 'setPods'> },
 ): RuntimesLayer {
-  const { config, features, log, state, gossip, cluster, gateway, endpoints, policy } = below;
+  const { config, features, log, state, gossip, cluster, gateway, endpoints, policy, addresses } = below;
   const networks = below.networks.open.local;
   const account = readAccount(config.kubernetesAccount, process.env);
   const api = features.add(new KubernetesClient(account, systemRng(), log));
@@ -35,18 +37,25 @@ export function openKubernetes(
     nodes: nodes.objects,
     serviceSubnets: () => serviceSubnets.list(),
   });
+  const host = clusterHost({
+    ...below,
+    keyHex: below.identities.keyHex,
+    isEncrypted: config.isEncryptedByDefault,
+  });
+  const pools = (): NetworkPool[] => addresses.pools().filter(({ network }) => network.name === POD_NETWORK);
+  const podCidr = new PodCidr({ host, pools, nodes: nodes.objects, stateDir: config.stateDir, log });
+  addresses.podCidrs = podCidr;
   const kubernetes = features.add(
     new KubernetesFeature({
       api,
       secret: new ClusterSecret(api, account.namespace),
       nodes,
-      host: clusterHost({
-        ...below,
-        keyHex: below.identities.keyHex,
-        isEncrypted: config.isEncryptedByDefault,
-      }),
+      host,
       isMember: () => cluster.control.isMember,
       podNetwork,
+      podCidr,
+      pools,
+      whyNoAddress: () => attachments.whyNotReady(POD_NETWORK),
       networks,
       gateway,
       installPlugin: async () => {

@@ -8,6 +8,7 @@ import { KeyedQueue } from '../../platform/base/serial-queue.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import type { AddressPools } from '../../overlay/ipam/address-pools.ts';
+import { whyNoPodAddress } from '../../overlay/ipam/pod-cidrs.ts';
 import { gatewayOf, hostGatewayOf, subnetOf } from '../../overlay/networks/host-gateway.ts';
 import type { NetworkSpec } from '../../overlay/networks/interface.ts';
 import type { LocalNetworks } from '../../overlay/networks/local-networks.ts';
@@ -25,7 +26,7 @@ import type { AttachRequest, Attachment, Description } from './schemas.ts';
 import { Sweeper } from './sweeper.ts';
 
 export interface AttachmentsOptions extends AttacherOptions {
-  readonly addresses: AttacherOptions['addresses'] & Pick<AddressPools, 'findingsOf' | 'ranges'>;
+  readonly addresses: AttacherOptions['addresses'] & Pick<AddressPools, 'findingsOf' | 'ranges' | 'pools'>;
   readonly networks: Pick<LocalNetworks, 'find' | 'forContainer' | 'isGone' | 'create'>;
 }
 
@@ -147,7 +148,16 @@ export class AttachmentsFeature implements Attachments, Feature {
     const network = networks.find(nameOrId);
     if (network === undefined) return `there is no network ${JSON.stringify(nameOrId)}`;
     if ((network.subnet ?? network.subnet6) === undefined) return `network "${network.name}" has no subnet`;
-    const ranges = addresses.ranges(network.id);
+    const podCidrs = addresses
+      .pools()
+      .flatMap((pool) => (pool.network.id === network.id && pool.podCidr ? pool : []));
+    const [noPodAddress] = podCidrs.flatMap((pool) => whyNoPodAddress(pool)?.message ?? []);
+    if (noPodAddress !== undefined) return noPodAddress;
+    const ranges = addresses
+      .ranges(network.id)
+      .filter(
+        ({ isPodCidr, family }) => isPodCidr !== true && !podCidrs.some((pool) => pool.family === family),
+      );
     const full = ranges.find(({ family }) =>
       ranges.every((each) => each.family !== family || each.free === '0'),
     );

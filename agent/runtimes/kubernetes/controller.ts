@@ -9,11 +9,13 @@ import { Conditions } from '../../overlay/removal/conditions.ts';
 import { LastFailure } from '../../platform/base/last-failure.ts';
 import type { Log } from '../../platform/base/log.ts';
 import type { Collection, KubernetesApi } from './api/interface.ts';
+import { claimText } from './claims.ts';
 import type { ClusterHost } from './cluster-host.ts';
 import { NodeKeeper, hasMissedToken } from './keeper.ts';
 import { enrol } from './newcomer.ts';
 import type { KubernetesNode } from './nodes.ts';
-import { joinEntry, nodeEntry } from './secret.ts';
+import type { PodCidr } from './pod-cidr.ts';
+import { claimEntry, joinEntry, nodeEntry } from './secret.ts';
 import type { ClusterSecret, Entries, Token } from './secret.ts';
 import { nodeExists } from './situation.ts';
 import type { Obstacle, Situation } from './situation.ts';
@@ -30,6 +32,7 @@ export interface ControllerParts {
   readonly secret: ClusterSecret;
   readonly nodes: Collection<KubernetesNode>;
   readonly podNetwork: { readonly exists: boolean; create(): Promise<void> };
+  readonly podCidr: Pick<PodCidr, 'update'>;
   /** Whether the cluster of this host has any network. */
   readonly hasNetworks: () => boolean;
   readonly log: Log;
@@ -101,6 +104,8 @@ export class Controller {
     if (!isMember || !isKnown || isForeign) this.keeperName = undefined;
     // The keeper would take such a host for that of a deleted Node.
     if (!isKnown) {
+      // A deleted Node withdraws its claim.
+      if (isMember && !isForeign) await this.#register(situation, isMember);
       return {
         what: `Kubernetes has no Node named "${host.name}"`,
         cure: 'Set OVERLAYD_NODE_NAME to the field spec.nodeName of the pod. If the Node was deleted, restart its kubelet.',
@@ -140,13 +145,23 @@ export class Controller {
       await podNetwork.create();
   }
 
-  /** Writes this Node's key into the Secret. */
-  async #register({ now, secret: { listed, joining } }: Situation, isMember: boolean): Promise<void> {
+  /** Writes this Node's key into the Secret. A member adds its claim of a podCIDR to that write. */
+  async #register(situation: Situation, isMember: boolean): Promise<void> {
+    const {
+      now,
+      secret: { listed, joining, claims },
+    } = situation;
     const { name, key } = this.#parts.host;
-    const isDone = isMember ? listed.get(name) === key && !joining.has(name) : joining.get(name) === key;
+    const cidrs = isMember ? this.#parts.podCidr.update(situation) : undefined;
+    // A host without a Node must not list itself, because the keeper would remove it.
+    if (!nodeExists(situation, name) && listed.get(name) !== key) return;
+    const claim = cidrs && claimText(cidrs);
+    const isListed = isMember ? listed.get(name) === key && !joining.has(name) : joining.get(name) === key;
+    const isDone = isListed && (claim === undefined || claim === (claims.get(name) ?? claimText([])));
     const entries: Entries = isMember
       ? { [nodeEntry(name)]: key, [joinEntry(name)]: null }
       : { [joinEntry(name)]: key };
+    if (claim !== undefined && (cidrs!.length > 0 || claims.has(name))) entries[claimEntry(name)] = claim;
     if (isMember !== this.#wasMember) this.#registrations.reset();
     this.#wasMember = isMember;
     if (!isDone && this.#registrations.take(now)) await this.#parts.secret.write(entries);

@@ -1,6 +1,7 @@
 /** Runs the controller, installs the CNI plugin when pods can start, and reports the state of this Node. */
 import type { Cause } from '../../overlay/gateway/causes.ts';
 import type { GatewayFeature } from '../../overlay/gateway/feature.ts';
+import type { NetworkPool } from '../../overlay/ipam/network-pool.ts';
 import type { LocalNetworks } from '../../overlay/networks/local-networks.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { CAUSE } from '../../platform/base/causes.ts';
@@ -18,8 +19,10 @@ import type { KubernetesClient } from './api/client.ts';
 import type { Collection } from './api/interface.ts';
 import type { ClusterHost } from './cluster-host.ts';
 import { Controller } from './controller.ts';
+import { masqueradeFindings } from './masquerade.ts';
 import { kubernetesMetrics } from './metrics.ts';
 import type { KubernetesNode } from './nodes.ts';
+import type { PodCidr } from './pod-cidr.ts';
 import type { PodNetwork } from './pod-network.ts';
 import type { ClusterSecret } from './secret.ts';
 
@@ -36,6 +39,11 @@ export interface KubernetesParts {
   readonly host: ClusterHost;
   readonly isMember: () => boolean;
   readonly podNetwork: PodNetwork;
+  readonly podCidr: PodCidr;
+  /** The address pools of the pod network. */
+  readonly pools: () => readonly NetworkPool[];
+  /** Why a new pod would get no address. */
+  readonly whyNoAddress: () => string | undefined;
   readonly networks: Pick<LocalNetworks, 'list' | 'joinedAs' | 'changed' | 'permanentFailure'>;
   readonly gateway: Pick<GatewayFeature, 'refresh' | 'whyNoGateway' | 'refusalsOf'>;
   /** Throws OverlaydError. */
@@ -81,7 +89,7 @@ export class KubernetesFeature implements Feature {
 
   /** Whether pods can start on this Node. A refused route does not count: it would stall the rollout of another pod subnet. */
   get isReady(): boolean {
-    return this.#isInstalled && this.#isAttached();
+    return this.#isInstalled && this.#isAttached() && this.#whyUnaddressed() === undefined;
   }
 
   status(): { apiServer: 'connected' | 'failing'; keeper?: string; problem?: string } {
@@ -105,6 +113,8 @@ export class KubernetesFeature implements Feature {
       ...this.#problems(),
       ...this.#checkToken(),
       ...this.#parts.podNetwork.findings(),
+      ...this.#parts.podCidr.findings(),
+      ...this.#parts.pools().flatMap(masqueradeFindings),
     ];
   }
 
@@ -127,6 +137,7 @@ export class KubernetesFeature implements Feature {
   #confirmSubnets(): void {
     try {
       this.#parts.podNetwork.confirmSubnets();
+      this.#parts.podCidr.watchRanges();
       this.#confirmFailure.clear();
     } catch (error) {
       this.#confirmFailure.record(error as Error);
@@ -143,8 +154,16 @@ export class KubernetesFeature implements Feature {
     return this.#parts.isMember() && this.#parts.networks.joinedAs(POD_NETWORK) !== undefined;
   }
 
+  /** A Node that has given addresses to pods stays ready when it runs out of them, or a rollout would stall there. */
+  #whyUnaddressed(): string | undefined {
+    const { podCidr, pools, whyNoAddress } = this.#parts;
+    const hasPods = pools().some(({ pool }) => pool.space.used.size > 0);
+    return podCidr.obstacle?.message ?? (hasPods ? undefined : whyNoAddress());
+  }
+
   async #install(): Promise<void> {
-    if (this.#isInstalled || !this.#isAttached() || monotonicMs() < this.#installAtMs) return;
+    if (this.#isInstalled || monotonicMs() < this.#installAtMs) return;
+    if (!this.#isAttached() || this.#whyUnaddressed() !== undefined) return;
     try {
       await this.#parts.installPlugin();
       this.#isInstalled = true;
@@ -158,10 +177,24 @@ export class KubernetesFeature implements Feature {
 
   /** On a Node that is not ready, each of these is an error, and explains that. */
   #problems(): Finding[] {
-    const { api, networks, isMember } = this.#parts;
+    const { api, networks, isMember, podCidr } = this.#parts;
     const { obstacle, failure } = this.#controller;
-    const errors = [...api.problems(), failure.error, networks.permanentFailure, this.#installFailure.error];
+    const errors = [
+      ...api.problems(),
+      failure.error,
+      networks.permanentFailure,
+      this.#installFailure.error,
+      podCidr.obstacle,
+    ];
     const findings = errors.flatMap((error) => (error === undefined ? [] : findingOf('kubernetes', error)));
+    const why = podCidr.obstacle === undefined && this.#isAttached() ? this.#whyUnaddressed() : undefined;
+    if (why !== undefined)
+      findings.push({
+        check: 'kubernetes',
+        severity: 'error',
+        what: `pods cannot start on this Node: ${why}`,
+        cure: `Check the hosts and free addresses in "overlayd networks ranges ${POD_NETWORK}".`,
+      });
     if (obstacle !== undefined) {
       const state = isMember() ? 'cannot follow changes of the Nodes' : 'is waiting for admission';
       findings.push({

@@ -8,6 +8,7 @@
 import { Keeper } from '../../overlay/removal/keeper.ts';
 import type { Log } from '../../platform/base/log.ts';
 import type { KubernetesApi } from './api/interface.ts';
+import { ClaimUpkeep } from './claims.ts';
 import type { ClusterHost } from './cluster-host.ts';
 import { NODES } from './nodes.ts';
 import { joinEntry, nodeEntry } from './secret.ts';
@@ -29,6 +30,7 @@ export interface KeeperParts {
 export class NodeKeeper extends Keeper {
   readonly #parts: KeeperParts;
   readonly #tokens: TokenRenewal;
+  readonly #claims = new ClaimUpkeep();
   /** The keys of the members that are Nodes, by name. They outlast an emptied Secret. */
   #nodeKeys: ReadonlyMap<string, string> = new Map();
 
@@ -47,6 +49,7 @@ export class NodeKeeper extends Keeper {
     const isCutOff = this.#isCutOff(situation);
     this.elect(situation, ({ name }) => !isCutOff && this.#nodeKeys.has(name) && nodeExists(situation, name));
     this.#tokens.observe(situation, this.name === host.name);
+    this.#claims.observe(situation);
   }
 
   /** Does the keeper's work. A part that fails does not hold up the others, and its error is thrown at the end. */
@@ -58,6 +61,7 @@ export class NodeKeeper extends Keeper {
     const note = (error: unknown): undefined => void errors.push(error);
     for (const name of new Set([...this.#nodeKeys.keys(), ...listed.keys(), ...joining.keys()]))
       Object.assign(entries, await this.#review(situation, name).catch(note));
+    Object.assign(entries, this.#claims.changes(situation, entries));
     const next = await this.#tokens.next(situation).catch(note);
     if (next !== undefined) entries['token'] = next.text;
     if (founder !== undefined && (next ?? token) !== undefined) entries['founder'] = null;

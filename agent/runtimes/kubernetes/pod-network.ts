@@ -4,8 +4,9 @@
  * The subnet and the encryption of a network cannot change. The manifest's settings therefore apply when the network is created, and
  * the keeper creates it again after an operator has removed it.
  */
-import { bytesToIp } from '../../../proto/address.ts';
-import { cidrsOverlap, parsePrefix } from '../../../proto/networks/cidr.ts';
+import { blockText, overlaps, parseBlock, sizeOf, widthOf } from '../../../proto/ipam/block.ts';
+import { cidrsOverlap } from '../../../proto/networks/cidr.ts';
+import { RANGES_LABEL } from '../../overlay/ipam/pod-cidrs.ts';
 import type { Networks } from '../../overlay/networks/interface.ts';
 import { optionLabels, optionOf } from '../../overlay/networks/options.ts';
 import { RECREATE_POD_NETWORK } from '../../overlay/networks/route-overlaps.ts';
@@ -13,12 +14,15 @@ import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { cidrWithin } from '../../platform/config/address.ts';
 import { POD_NETWORK } from '../../platform/config/defaults.ts';
+import { blocksIn } from './claims.ts';
 import type { KubernetesNode } from './nodes.ts';
 
 /** The default of flannel, and the usual value for kubeadm. */
 const FALLBACK_SUBNET = '10.244.0.0/16';
-/** The usual length of `clusterCIDR` in bytes, by the length of an address. */
-const CLUSTER_PREFIX_BYTES: Readonly<Record<number, number>> = { 4: 2, 16: 7 };
+/** The usual length of `clusterCIDR` in each family. */
+const CLUSTER_PREFIX = { 4: 16, 6: 56 } as const;
+/** The shared part is a sixteenth of the subnet. */
+const SHARED_BITS = 4;
 
 export interface PodNetworkParts {
   readonly self: string;
@@ -46,9 +50,13 @@ export class PodNetwork {
 
   /** Does nothing until the Service subnets are known. Throws OverlaydError. */
   async create(): Promise<void> {
-    const { networks, isEncrypted, subnets = this.#defaultSubnets() } = this.#parts;
+    const { networks, isEncrypted, nodes } = this.#parts;
     const services = this.#parts.serviceSubnets();
     if (services === undefined) return;
+    const hosts = [...nodes.values()].flatMap(({ addresses }) =>
+      addresses.map((ip) => `${ip}/${isIpv6(ip) ? 128 : 32}`),
+    );
+    const subnets = this.#parts.subnets ?? this.#defaultSubnets([...services, ...hosts]);
     const taken = services.find((cidr) => subnets.some((subnet) => cidrsOverlap(cidr, subnet)));
     if (taken !== undefined) {
       throw new OverlaydError(
@@ -58,12 +66,13 @@ export class PodNetwork {
       );
     }
     const [subnet, subnet6] = [subnets.find((cidr) => !isIpv6(cidr)), subnets.find(isIpv6)];
+    const shared = subnets.flatMap((cidr) => sharedPart(cidr, this.#podCidrs()) ?? []).join(',');
     await networks.create({
       name: POD_NETWORK,
       ...(subnet !== undefined && { subnet }),
       ...(subnet6 !== undefined && { subnet6 }),
       ...(isEncrypted !== undefined && { encrypted: isEncrypted }),
-      labels: optionLabels({ policy: 'labels' }),
+      labels: { ...optionLabels({ policy: 'labels' }), ...(shared !== '' && { [RANGES_LABEL]: shared }) },
     });
   }
 
@@ -117,7 +126,7 @@ export class PodNetwork {
   /** overlayd cannot read `clusterCIDR`. A subnet that overlaps the `podCIDR` of any Node is taken to be within it. */
   #checkPodCidrs(): Finding[] {
     const { self, nodes } = this.#parts;
-    const all = [...nodes.values()].flatMap(({ podCidrs }) => podCidrs);
+    const all = this.#podCidrs();
     return this.#subnets().flatMap((subnet): Finding | [] => {
       const own = nodes.get(self)?.podCidrs.find((cidr) => isIpv6(cidr) === isIpv6(subnet));
       if (own === undefined || all.some((cidr) => cidrsOverlap(cidr, subnet))) return [];
@@ -130,23 +139,52 @@ export class PodNetwork {
     });
   }
 
+  #podCidrs(): string[] {
+    return [...this.#parts.nodes.values()].flatMap(({ podCidrs }) => podCidrs);
+  }
+
   #subnets(): string[] {
     const network = this.#parts.networks.find(POD_NETWORK);
     return [network?.subnet ?? [], network?.subnet6 ?? []].flat();
   }
 
   /** The prefixes around this Node's `podCIDR`, or around another Node's if this one has none. */
-  #defaultSubnets(): string[] {
+  #defaultSubnets(taken: readonly string[] = []): string[] {
     const { self, nodes } = this.#parts;
     const node = [nodes.get(self), ...nodes.values()].find(
       (each) => each !== undefined && each.podCidrs.length > 0,
     );
-    const subnets = (node?.podCidrs ?? []).flatMap((cidr) => {
-      const prefix = parsePrefix(cidr);
-      if (prefix === undefined) return [];
-      const kept = CLUSTER_PREFIX_BYTES[prefix.bytes.length]!;
-      return prefix.length <= kept * 8 ? cidr : `${bytesToIp(prefix.bytes.fill(0, kept))}/${kept * 8}`;
-    });
+    const subnets = (node?.podCidrs ?? []).flatMap((cidr) => prefixAround(cidr, taken) ?? []);
     return subnets.length > 0 ? subnets : [FALLBACK_SUBNET];
   }
+}
+
+/** Guesses `clusterCIDR`, which contains the podCIDR and none of the `taken` addresses. */
+function prefixAround(podCidr: string, taken: readonly string[]): string | undefined {
+  const parsed = parseBlock(podCidr);
+  if (parsed === undefined) return undefined;
+  const { block, family } = parsed;
+  const others = blocksIn(taken, family);
+  for (let bits = widthOf(family) - CLUSTER_PREFIX[family]; bits > block.bits; bits--) {
+    const around = { base: (block.base >> BigInt(bits)) << BigInt(bits), bits };
+    if (!others.some((other) => overlaps(other, around))) return blockText(around, family);
+  }
+  return blockText(block, family);
+}
+
+/**
+ * The last sixteenth of the subnet that overlaps no podCIDR. If a later podCIDR is in it, `clusterCIDR` contains
+ * all of it. Undefined if there is none, or if the subnet has no podCIDR to leave room for.
+ */
+function sharedPart(subnet: string, podCidrs: readonly string[]): string | undefined {
+  const parsed = parseBlock(subnet);
+  if (parsed === undefined || parsed.block.bits <= SHARED_BITS) return undefined;
+  const { block, family } = parsed;
+  const taken = blocksIn(podCidrs, family).filter((each) => overlaps(each, block));
+  const first = { base: block.base, bits: block.bits - SHARED_BITS };
+  const part = Array.from({ length: 2 ** SHARED_BITS }, (_, i) => ({
+    ...first,
+    base: first.base + BigInt(i) * sizeOf(first),
+  })).findLast((each) => !taken.some((other) => overlaps(other, each)));
+  return part === undefined || taken.length === 0 ? undefined : blockText(part, family);
 }

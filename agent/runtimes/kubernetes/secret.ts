@@ -5,6 +5,7 @@
  * - `founder`: the Node that creates the cluster. The entry ends when the first token is written.
  * - `join.NAME`: the public key with which that Node asks for admission.
  * - `node.NAME`: the public key with which that Node is a member. A host that is not listed with its key is never removed.
+ * - `cidr.NAME`: the pod addresses that this Node claims (claims.ts).
  */
 import { z } from 'zod';
 import { OverlaydError } from '../../platform/base/errors.ts';
@@ -28,6 +29,8 @@ export interface SecretContent {
   /** The keys of the entries `node.NAME` and `join.NAME`, by the name of the Node. */
   readonly listed: ReadonlyMap<string, string>;
   readonly joining: ReadonlyMap<string, string>;
+  /** The entries `cidr.NAME`. */
+  readonly claims: ReadonlyMap<string, string>;
 }
 
 /** The entries to write. Null deletes an entry. */
@@ -35,6 +38,7 @@ export type Entries = Record<string, string | null>;
 
 export const nodeEntry = (name: string): string => `node.${name}`;
 export const joinEntry = (name: string): string => `join.${name}`;
+export const claimEntry = (name: string): string => `cidr.${name}`;
 
 const contentSchema = z
   .object({
@@ -64,6 +68,7 @@ const contentSchema = z
       founder: entries.get('founder'),
       listed: withPrefix(nodeEntry('')),
       joining: withPrefix(joinEntry('')),
+      claims: withPrefix(claimEntry('')),
     };
   });
 

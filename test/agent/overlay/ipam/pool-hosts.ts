@@ -7,6 +7,7 @@ import { Signal } from '../../../../agent/platform/base/signal.ts';
 import type { EndpointSeen } from '../../../../agent/overlay/ipam/collisions.ts';
 import { HandOut } from '../../../../agent/overlay/ipam/hand-out.ts';
 import type { NetworkPool } from '../../../../agent/overlay/ipam/network-pool.ts';
+import type { PodCidrs } from '../../../../agent/overlay/ipam/pod-cidrs.ts';
 import { PoolSet } from '../../../../agent/overlay/ipam/pool-set.ts';
 import type { NetworkDefinition } from '../../../../agent/overlay/networks/interface.ts';
 import { decodeRangeMessage } from '../../../../proto/ipam/ask.ts';
@@ -46,6 +47,8 @@ export class PoolHosts {
   /** Ids of networks that were removed for good. */
   readonly gone = new Set<string>();
   readonly hosts = new Map<string, PoolHost>();
+  /** By the name of the host. */
+  readonly podCidrs = new Map<string, () => PodCidrs | undefined>();
   readonly clock = { now: (): number => this.now, soon: (): void => undefined };
   readonly #directory: string;
   /** What is said, under table and key, by owner. */
@@ -73,6 +76,7 @@ export class PoolHosts {
       alive: () => this.hosts.keys(),
       isSettled: () => true,
       send: (to, bytes) => this.#messages.push({ from: name, to, bytes }),
+      podCidrs: () => this.podCidrs.get(name)?.(),
       log,
     });
     const handOut = new HandOut({ self: name, pools, clock: this.clock, endpoints });

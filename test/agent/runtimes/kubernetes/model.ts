@@ -1,14 +1,17 @@
 /** Real controllers and a fake API server, around a model of overlayd's membership and with a virtual clock. */
 import { randomBytes } from 'node:crypto';
+import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { Test } from 'tap';
 import { until } from '../../../../agent/demo/process.ts';
+import type { NetworkPool } from '../../../../agent/overlay/ipam/network-pool.ts';
 import type { Member } from '../../../../agent/overlay/removal/keeper-host.ts';
 import { readToken } from '../../../../agent/platform/config/token.ts';
 import type { KubernetesClient } from '../../../../agent/runtimes/kubernetes/api/client.ts';
 import type { ClusterHost } from '../../../../agent/runtimes/kubernetes/cluster-host.ts';
 import { Controller } from '../../../../agent/runtimes/kubernetes/controller.ts';
 import { NODES } from '../../../../agent/runtimes/kubernetes/nodes.ts';
+import { PodCidr } from '../../../../agent/runtimes/kubernetes/pod-cidr.ts';
 import { ClusterSecret } from '../../../../agent/runtimes/kubernetes/secret.ts';
 import type { InvitationInfo, JoinStatus, Refusal } from '../../../../proto/enrolment/interface.ts';
 import { ISSUERS_MAX, SECRET_BYTES, encodeToken } from '../../../../proto/enrolment/token.ts';
@@ -39,6 +42,9 @@ export class ModelHost implements ClusterHost {
   ledger: Ledger | undefined;
   isUp = true;
   controller: Controller | undefined;
+  podCidr: PodCidr | undefined;
+  /** The address pools of the pod network. */
+  pools: () => readonly NetworkPool[] = () => [];
   readonly #model: Model;
   #joining: JoinStatus | undefined;
 
@@ -188,11 +194,13 @@ export class Model {
   readonly #api: KubernetesClient;
   readonly #secret: ClusterSecret;
   readonly #nodes;
-  /** Whether each Node is ready, as the watch should report it. */
-  readonly #expected = new Map<string, boolean>();
+  readonly directory: string;
+  /** Each Node as the watch should report it. */
+  readonly #expected = new Map<string, { isReady: boolean; podCidrs: readonly string[] }>();
   #isApiUp = true;
 
-  private constructor(server: FakeApiServer) {
+  private constructor(server: FakeApiServer, directory: string) {
+    this.directory = directory;
     this.server = server;
     putSecret(this.server, {});
     this.#api = this.server.client({ pageSize: 2 });
@@ -201,7 +209,7 @@ export class Model {
   }
 
   static async open(t: Test): Promise<Model> {
-    const model = new Model(await new FakeApiServer().start());
+    const model = new Model(await new FakeApiServer().start(), t.testdir());
     t.teardown(async () => {
       await model.#api.close();
       await model.server.close();
@@ -222,8 +230,8 @@ export class Model {
   }
 
   /** Starts a Node with an empty disk. */
-  addNode(name: string): ModelHost {
-    this.putNode(name);
+  addNode(name: string, ...podCidrs: string[]): ModelHost {
+    this.putNode(name, false, podCidrs);
     return this.restart(this.addHost(name));
   }
 
@@ -241,14 +249,29 @@ export class Model {
       create: async () => void (host.ledger!.hasPods = true),
     };
     const shared = { api: this.#api, secret: this.#secret, nodes: this.#nodes, log: recordingLog().log };
-    host.controller = new Controller({ ...shared, host, podNetwork, hasNetworks: () => podNetwork.exists });
+    const stateDir = join(this.directory, host.addr.ip);
+    const podCidr = new PodCidr({
+      ...shared,
+      host,
+      nodes: this.#nodes.objects,
+      stateDir,
+      pools: () => host.pools(),
+    });
+    host.podCidr = podCidr;
+    host.controller = new Controller({
+      ...shared,
+      host,
+      podCidr,
+      podNetwork,
+      hasNetworks: () => podNetwork.exists,
+    });
     host.isUp = true;
     return host;
   }
 
-  putNode(name: string, isReady = false): void {
-    this.server.put('nodes', nodeObject(name, { isReady }));
-    this.#expected.set(name, isReady);
+  putNode(name: string, isReady = false, podCidrs: readonly string[] = []): void {
+    this.server.put('nodes', nodeObject(name, { isReady, podCidrs }));
+    this.#expected.set(name, { isReady, podCidrs });
   }
 
   deleteNode(name: string): void {
@@ -283,7 +306,9 @@ export class Model {
 
   #isCurrent(): boolean {
     if (!this.#isApiUp) return this.#api.problems().length === 2;
-    const seen = new Map(Array.from(this.#nodes.objects, ([name, { isReady }]) => [name, isReady]));
+    const seen = new Map(
+      Array.from(this.#nodes.objects, ([name, { isReady, podCidrs }]) => [name, { isReady, podCidrs }]),
+    );
     const version = this.server.get('secrets', this.#secret.name)?.metadata['resourceVersion'];
     const isWatching =
       this.#nodes.isSynced && this.#secret.collection.isSynced && this.#api.problems().length === 0;

@@ -34,6 +34,32 @@ void tap.test('the default subnet is the prefix around a podCIDR', async (t) => 
   }
 });
 
+void tap.test('the ranges of a new network keep clear of the podCIDRs', async (t) => {
+  const everySixteenth = Array.from({ length: 16 }, (_, i) => [`10.244.${i * 16}.0/24`]);
+  const cases: [podCidrs: string[][], more: Partial<PodNetworkParts>, shared: string | undefined][] = [
+    [[['10.244.0.0/24'], ['10.245.0.0/24']], {}, '10.244.240.0/20'],
+    [[['10.244.240.0/24']], {}, '10.244.224.0/20'],
+    [[['fd00:10:244:1::/64', '10.244.1.0/24']], {}, 'fd00:10:244:f0::/60,10.244.240.0/20'],
+    [[['10.244.0.0/24']], { subnets: ['10.244.0.0/20', 'fd00::/64'] }, '10.244.15.0/24'],
+    [[['10.244.0.0/24']], { serviceSubnets: () => ['10.244.128.0/24'] }, '10.244.120.0/21'],
+    [[['10.244.0.0/24']], { subnets: ['10.9.0.0/16'] }, undefined],
+    [everySixteenth, {}, undefined],
+    [[[]], {}, undefined],
+  ];
+  for (const [podCidrs, more, shared] of cases) {
+    const parts = partsOf(podCidrs, more);
+    await new PodNetwork(parts).create();
+    t.equal(parts.networks.find('pods')!.labels['overlayd.ranges'], shared);
+  }
+});
+
+void tap.test('the default subnet leaves out the addresses of the Nodes', async (t) => {
+  const node = { podCidrs: ['10.0.16.0/24'], isReady: false, addresses: ['10.0.1.5', 'fd00::5'] };
+  const parts = partsOf([], { nodes: new Map([['n0', node]]) });
+  await new PodNetwork(parts).create();
+  t.equal(parts.networks.find('pods')!.subnet, '10.0.16.0/20');
+});
+
 void tap.test(
   'the network is not created within the Service subnets, or before they are known',
   async (t) => {
