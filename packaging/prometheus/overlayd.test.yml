@@ -10,6 +10,8 @@ tests:
       - { series: 'overlayd_members{job="overlayd", instance="a", state="alive"}', values: '2x60' }
       - { series: 'overlayd_members{job="overlayd", instance="b", state="alive"}', values: '2x60' }
       - { series: 'overlayd_members{job="overlayd", instance="a", state="dead"}', values: '0x60' }
+      - { series: 'overlayd_members{job="overlayd", instance="b", state="dead"}', values: '1x60' }
+      - { series: 'overlayd_ephemeral_members{job="overlayd", instance="b", state="dead"}', values: '1x60' }
       - {
           series: 'overlayd_drops_total{job="overlayd", instance="a", reason="no-destination"}',
           values: '0+6000x60',

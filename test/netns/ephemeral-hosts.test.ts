@@ -3,7 +3,7 @@ import { rmSync } from 'node:fs';
 import tap from 'tap';
 import { until } from '../../agent/demo/process.ts';
 import { interfacesOf } from './attached.ts';
-import { WAIT_MS, partition, stateOf } from './closed-hosts.ts';
+import { WAIT_MS, finding, partition, stateOf } from './closed-hosts.ts';
 import { metricsOf } from './cluster.ts';
 import { EphemeralGroup } from './ephemeral-group.ts';
 import { netnsTest } from './guard.ts';
@@ -43,7 +43,7 @@ netnsTest(
     await group.hasMembers(['h3']);
     await reaches((await group.attach(successor)).namespace, server.ip);
     t.match(await metricsOf(permanent), /^overlayd_ephemeral_removed_hosts_total 3$/m);
-    t.match((await cutOff.client('doctor')).stdout, /removal of ephemeral hosts is paused.* no majority/);
+    await finding(cutOff, /removal of ephemeral hosts is paused.* no majority/);
 
     partition('del', [cutOff.host], others);
     await until('h2 has joined with a new key', WAIT_MS, async () => {

@@ -57,10 +57,17 @@ export class KubernetesNodes {
 
   /** Starts `overlayd run --kubernetes`. It installs no plugin, because the hosts share this machine's files. */
   start(host: Host, ...args: string[]): Daemon {
+    return this.startProgram(undefined, host, ...args);
+  }
+
+  /** `program` is the main.js of a release, or undefined for this build. */
+  startProgram(program: string | undefined, host: Host, ...args: string[]): Daemon {
     const { host: ip, accountDir } = this.server;
     const wrapper = ['env', `KUBERNETES_SERVICE_HOST=${ip}`, `KUBERNETES_SERVICE_PORT=${API_PORT}`];
     const own = ['--kubernetes', '--kubernetes-account', accountDir, '--cni-install', 'off'];
-    this.#daemons.push(host.startDaemon({ join: [], open: false, wrapper, args: [...own, ...args] }));
+    this.#daemons.push(
+      host.startDaemon({ join: [], open: false, program, wrapper, args: [...own, ...args] }),
+    );
     return this.#daemons.at(-1)!;
   }
 

@@ -13,7 +13,10 @@ import {
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
-import type { Release } from './samples.ts';
+import type { Release as SampledRelease } from './samples.ts';
+
+/** Release 0.3.0 can be built, but has no samples. */
+type Release = SampledRelease | '762d6c3';
 
 const ROOT = fileURLToPath(PROGRAM_ROOT);
 /** Under sudo, the checkout belongs to another user. */

@@ -10,7 +10,7 @@ import { checkSeeds } from '../../cluster/gossip/port-checks.ts';
 import { statusRoutes } from './api.ts';
 import { memberMetrics, peerMetrics, transientDropMetrics } from './metrics.ts';
 import { checkPathMtus, checkPeers } from './peer-checks.ts';
-import { PeerView, countByState } from './peer-view.ts';
+import { PeerView } from './peer-view.ts';
 import { pingHost } from './ping.ts';
 import type { PingParts } from './ping.ts';
 import type { PeerViewParts } from './peer-view.ts';
@@ -46,7 +46,7 @@ export class StatusFeature implements Feature {
     const transientDrops = (): Record<string, number> => this.#transientDrops();
     this.metrics = [
       ...transientDropMetrics(transientDrops),
-      ...memberMetrics(() => countByState(this.#peers.list())),
+      ...memberMetrics(() => this.#peers.list()),
       ...peerMetrics(() => this.#peers.list()),
     ];
     this.routes = statusRoutes({

@@ -1,12 +1,16 @@
 /** Metrics of the other hosts, and of transient drops, which do not indicate a problem. */
 import { by, counter, gauge } from '../../platform/metrics/metric.ts';
 import type { Metric } from '../../platform/metrics/metric.ts';
-import type { Peer, Status } from './schemas.ts';
+import { countByState } from './peer-view.ts';
+import type { Peer } from './schemas.ts';
 
-export function memberMetrics(counts: () => Status['peers']): Metric[] {
+export function memberMetrics(peers: () => readonly Pick<Peer, 'state' | 'ephemeral'>[]): Metric[] {
   return [
     gauge('members', 'Hosts of the cluster, by state', ['state'], () =>
-      by('state', Object.entries(counts())),
+      by('state', Object.entries(countByState(peers()))),
+    ),
+    gauge('ephemeral_members', 'The ephemeral hosts among overlayd_members', ['state'], () =>
+      by('state', Object.entries(countByState(peers().filter(({ ephemeral }) => ephemeral)))),
     ),
   ];
 }

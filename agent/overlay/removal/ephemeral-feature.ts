@@ -33,7 +33,6 @@ export interface EphemeralOptions {
 
 export class EphemeralFeature implements Feature {
   readonly metrics = ephemeralMetrics({
-    hosts: () => this.#count(),
     isPaused: () => this.#keeper.pause !== undefined,
     removed: () => this.#keeper.removed,
   });
@@ -48,7 +47,8 @@ export class EphemeralFeature implements Feature {
     this.#options = options;
     this.#host = keeperHost({ ...options, node: cluster.node });
     // Without ephemeral hosts the keeper has nothing to look at.
-    const members: KeeperHost['members'] = () => (this.#count() > 0 ? this.#host.members() : new Map());
+    const members: KeeperHost['members'] = () =>
+      this.#hasEphemeralHosts() ? this.#host.members() : new Map();
     this.#keeper = new EphemeralKeeper({ ...this.#host, members }, () => running.now.ephemeralTimeoutMs, log);
     this.#rejoinFailure = new LastFailure(log, 'this host was removed, but cannot join again yet; retrying');
   }
@@ -62,10 +62,8 @@ export class EphemeralFeature implements Feature {
     ];
   }
 
-  #count(): number {
-    let count = 0;
-    for (const { isEphemeral } of this.#options.cluster.node.members().values()) count += Number(isEphemeral);
-    return count;
+  #hasEphemeralHosts(): boolean {
+    return [...this.#options.cluster.node.members().values()].some(({ isEphemeral }) => isEphemeral);
   }
 
   #step(): void {

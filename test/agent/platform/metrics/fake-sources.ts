@@ -9,7 +9,6 @@ import type { Metric } from '../../../../agent/platform/metrics/metric.ts';
 import { networkMetrics } from '../../../../agent/overlay/networks/metrics.ts';
 import { linkMetrics } from '../../../../agent/cluster/peers/metrics.ts';
 import { memberMetrics, peerMetrics } from '../../../../agent/inspect/status/metrics.ts';
-import { countByState } from '../../../../agent/inspect/status/peer-view.ts';
 import type { Peer } from '../../../../agent/inspect/status/schemas.ts';
 
 export interface Sources {
@@ -77,7 +76,7 @@ export function metricsOf(now: () => Sources): Metric[] {
     }),
     ...networkMetrics(() => Object.entries(now().macs)),
     ...ipamMetrics({ totals: () => now().addresses }),
-    ...memberMetrics(() => countByState(now().members.map((state) => ({ state })))),
+    ...memberMetrics(() => now().members.map((state) => ({ state }))),
     ...gossipMetrics(swim, { counters: () => now().state }),
     ...peerMetrics(() => now().peers as Peer[]),
     ...linkMetrics({
