@@ -19,8 +19,8 @@ export interface ClusterHost extends KeeperHost {
   /** Whether this host has received the records of all members that are up. */
   hasAllRecords(): boolean;
   invitation(id: string): InvitationInfo | undefined;
-  /** The number of invitations that the cluster stores, in any state. */
-  invitationCount(): number;
+  /** All invitations that the cluster stores, in any state. */
+  invitations(): readonly InvitationInfo[];
   /** The cluster's date, in milliseconds since 1970. */
   wallMs(): number;
   joining(): JoinStatus | undefined;
@@ -54,7 +54,7 @@ export function clusterHost(parts: HostParts): ClusterHost {
     clusterId: () => node.cluster && shortId(node.cluster.id),
     hasAllRecords: () => state.hasAllRecords(),
     invitation: (id) => node.invitations().find((invitation) => invitation.id === id),
-    invitationCount: () => node.invitations().length,
+    invitations: () => node.invitations(),
     wallMs: () => state.clock.read(),
     joining: () => node.joining,
     found: async () => void (await control.init(parts.isEncrypted)),

@@ -19,10 +19,13 @@ import { claimEntry, joinEntry, nodeEntry } from './secret.ts';
 import type { ClusterSecret, Entries, Token } from './secret.ts';
 import { nodeExists } from './situation.ts';
 import type { Obstacle, Situation } from './situation.ts';
+import { isStandby, presumedKeeper } from './standby.ts';
 
 const RETRY_MS = 5_000;
 /** A host that has just joined may not know the cluster's networks yet. */
 const NO_NETWORK_MS = 3_000;
+/** A Node that does not watch the Secret reads it this often, in case it has lost this Node's entries. */
+const READ_AGAIN_MS = 3_600_000;
 
 const STARTING: Obstacle = { what: 'it has not read the Secret and the Nodes yet', cure: 'Wait a moment.' };
 
@@ -32,7 +35,7 @@ export interface ControllerParts {
   readonly secret: ClusterSecret;
   readonly nodes: Collection<KubernetesNode>;
   readonly podNetwork: { readonly exists: boolean; create(): Promise<void> };
-  readonly podCidr: Pick<PodCidr, 'update'>;
+  readonly podCidr: Pick<PodCidr, 'update' | 'isComplete'>;
   /** Whether the cluster of this host has any network. */
   readonly hasNetworks: () => boolean;
   readonly log: Log;
@@ -52,6 +55,7 @@ export class Controller {
   #wasMember = false;
   #presentedId: string | undefined;
   #retryAtMs = 0;
+  #readAtMs = 0;
   #isClosed = false;
 
   constructor(parts: ControllerParts) {
@@ -89,13 +93,16 @@ export class Controller {
   /** The feature reports the problem of a watch. */
   #pause(problem: Error | undefined): void {
     this.#conditions.clear();
+    // The first list after a rest is no news.
+    if (problem === undefined && this.#readAtMs > 0) return;
     this.obstacle = problem === undefined ? STARTING : undefined;
     this.keeperName = undefined;
     this.failure.clear();
   }
 
   async #decide(situation: Situation): Promise<Obstacle | undefined> {
-    const { host } = this.#parts;
+    const { host, secret } = this.#parts;
+    if (!secret.isWatched) return this.#rest(situation);
     const { token } = situation.secret;
     const cluster = host.clusterId();
     const isMember = situation.members.get(host.name)?.key === host.key;
@@ -119,10 +126,14 @@ export class Controller {
         cure: 'Wait. It joins again with a new key as soon as it reaches a member.',
       };
     }
-    await this.#register(situation, isMember);
+    const isRegistered = await this.#register(situation, isMember);
     if (!isMember)
       return enrol({ ...this.#parts, present: (given) => this.#present(situation, given) }, situation);
     await this.#serve(situation);
+    if (isRegistered && this.#canRest(situation)) {
+      secret.stopWatching();
+      this.#readAtMs = situation.now + READ_AGAIN_MS;
+    }
     return undefined;
   }
 
@@ -145,26 +156,45 @@ export class Controller {
       await podNetwork.create();
   }
 
-  /** Writes this Node's key into the Secret. A member adds its claim of a podCIDR to that write. */
-  async #register(situation: Situation, isMember: boolean): Promise<void> {
-    const {
-      now,
-      secret: { listed, joining, claims },
-    } = situation;
-    const { name, key } = this.#parts.host;
-    const cidrs = isMember ? this.#parts.podCidr.update(situation) : undefined;
-    // A host without a Node must not list itself, because the keeper would remove it.
-    if (!nodeExists(situation, name) && listed.get(name) !== key) return;
-    const claim = cidrs && claimText(cidrs);
-    const isListed = isMember ? listed.get(name) === key && !joining.has(name) : joining.get(name) === key;
-    const isDone = isListed && (claim === undefined || claim === (claims.get(name) ?? claimText([])));
-    const entries: Entries = isMember
-      ? { [nodeEntry(name)]: key, [joinEntry(name)]: null }
-      : { [joinEntry(name)]: key };
-    if (claim !== undefined && (cidrs!.length > 0 || claims.has(name))) entries[claimEntry(name)] = claim;
+  /** Writes this Node's entries into the Secret. Returns true if they were complete. */
+  async #register(situation: Situation, isMember: boolean): Promise<boolean> {
+    const entries = this.#missingEntries(situation, isMember);
     if (isMember !== this.#wasMember) this.#registrations.reset();
     this.#wasMember = isMember;
-    if (!isDone && this.#registrations.take(now)) await this.#parts.secret.write(entries);
+    if (entries !== undefined && this.#registrations.take(situation.now))
+      await this.#parts.secret.write(entries);
+    return entries === undefined;
+  }
+
+  /** This Node's key, and with that of a member its claim of a podCIDR. Undefined if the Secret has them. */
+  #missingEntries(situation: Situation, isMember: boolean): Entries | undefined {
+    const { listed, joining, claims } = situation.secret;
+    const { name, key } = this.#parts.host;
+    if (!isMember) return joining.get(name) === key ? undefined : { [joinEntry(name)]: key };
+    const cidrs = this.#parts.podCidr.update(situation);
+    // A host without a Node must not list itself, because the keeper would remove it.
+    if (!nodeExists(situation, name) && listed.get(name) !== key) return undefined;
+    const isClaimed = cidrs === undefined || claimText(cidrs) === (claims.get(name) ?? claimText([]));
+    if (isClaimed && listed.get(name) === key && !joining.has(name)) return undefined;
+    const claim = isClaimed ? {} : { [claimEntry(name)]: claimText(cidrs) };
+    return { [nodeEntry(name)]: key, [joinEntry(name)]: null, ...claim };
+  }
+
+  /** Whether a member whose entries are complete has no further use for the Secret. */
+  #canRest(situation: Situation): boolean {
+    const { host, podCidr } = this.#parts;
+    return podCidr.isComplete && this.#presentedId === undefined && !isStandby(host.name, situation);
+  }
+
+  /** The step of a Node that does not watch the Secret. It decides only whether to watch again. */
+  #rest(situation: Situation): undefined {
+    const { host, secret } = this.#parts;
+    const isMember = situation.members.get(host.name)?.key === host.key;
+    const isRegistered = isMember && this.#missingEntries(situation, isMember) === undefined;
+    const isDue = situation.now >= this.#readAtMs;
+    this.keeperName = presumedKeeper(situation);
+    if (isDue || !isRegistered || !nodeExists(situation, host.name) || !this.#canRest(situation))
+      secret.watchAgain();
   }
 
   /** Keeps the attempts with this token running. Only an issuer's refusal, which is authenticated, makes this host give up its key. */

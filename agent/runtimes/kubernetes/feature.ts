@@ -25,6 +25,7 @@ import type { KubernetesNode } from './nodes.ts';
 import type { PodCidr } from './pod-cidr.ts';
 import type { PodNetwork } from './pod-network.ts';
 import type { ClusterSecret } from './secret.ts';
+import { presumedToken } from './token-renewal.ts';
 
 const INSTALL_RETRY_MS = 5_000;
 /** The keeper renews the token when six days are left. */
@@ -81,7 +82,7 @@ export class KubernetesFeature implements Feature {
       this.#step.schedule();
       if (!this.#isInstalled) this.#installation.schedule();
     };
-    const sources = [secret.collection.changed, nodes.changed, networks.changed];
+    const sources = [secret.changed, nodes.changed, networks.changed];
     this.#unwatch = unwatchAll(everySeconds(1, wake), ...sources.map((source) => source.watch(wake)));
     for (const { what, cure } of podNetwork.conflicts()) log.error({}, `${what}. ${cure}`);
     wake();
@@ -212,8 +213,10 @@ export class KubernetesFeature implements Feature {
 
   /** Undefined if this host has no record of the token. */
   #tokenSecondsLeft(): number | undefined {
-    const { secret, host } = this.#parts;
-    const invitation = host.invitation(secret.content?.token?.id ?? '');
+    const { secret, host, nodes } = this.#parts;
+    const invitation = secret.isWatched
+      ? host.invitation(secret.content?.token?.id ?? '')
+      : presumedToken(host, (name) => nodes.objects.has(name));
     if (invitation === undefined) return undefined;
     return invitation.state === 'open' ? Math.floor((invitation.expiresMs - host.wallMs()) / 1000) : 0;
   }

@@ -53,6 +53,8 @@ export interface PodCidrParts {
 const idOf = ({ network, family }: NetworkPool): string => `${network.id}/${family}`;
 
 export class PodCidr implements PodCidrs {
+  /** False while this Node waits for a part of its podCIDRs, and so must watch the claims of others. */
+  isComplete = true;
   readonly #parts: PodCidrParts;
   readonly #file: StateFile<Saved | undefined>;
   #saved: Saved;
@@ -90,6 +92,7 @@ export class PodCidr implements PodCidrs {
     const { host, pools } = this.#parts;
     const divided = pools().filter((pool) => this.#isDivided(pool));
     const isUnused = pools().length > 0 && divided.length === 0;
+    this.isComplete = true;
     if (isUnused || situation.nodes.invalid.has(host.name)) return undefined;
     const node = situation.nodes.objects.get(host.name);
     const wanted = mergedCidrs(node?.podCidrs ?? []);
@@ -98,6 +101,7 @@ export class PodCidr implements PodCidrs {
     const isKnown =
       wanted.length > 0 || (node !== undefined && situation.hasLasted('no podCIDR', ASSIGNMENT_MS));
     this.#save({ granted, ...(isKnown && { podCidrs: wanted }) });
+    this.isComplete = cidrsWithout(wanted, granted).length === 0;
     const inUse = divided.flatMap((pool) =>
       usedInPodCidrs(pool).map((base) => pool.blockText({ base, bits: 0 })),
     );

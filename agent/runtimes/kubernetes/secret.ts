@@ -9,6 +9,7 @@
  */
 import { z } from 'zod';
 import { OverlaydError } from '../../platform/base/errors.ts';
+import { Signal } from '../../platform/base/signal.ts';
 import { readToken } from '../../platform/config/token.ts';
 import type { TokenFacts } from '../../platform/config/token.ts';
 import { hasStatus } from './api/errors.ts';
@@ -84,7 +85,10 @@ function parseToken(text: string | undefined): Pick<SecretContent, 'token' | 'to
 export class ClusterSecret {
   /** "NAMESPACE/NAME". */
   readonly name: string;
-  readonly collection: Collection<SecretContent>;
+  readonly changed = new Signal();
+  /** After `stopWatching`, it keeps the last content. */
+  collection: Collection<SecretContent>;
+  isWatched = true;
   readonly #api: KubernetesApi;
   readonly #resource: Resource<SecretContent>;
   /** A version that a conditional write has replaced, or has found replaced. */
@@ -96,7 +100,24 @@ export class ClusterSecret {
     // RBAC grants list and watch for one name only to requests with this selector.
     const fieldSelector = `metadata.name=${NAME}`;
     this.#resource = { apiVersion: 'v1', plural: 'secrets', namespace, fieldSelector, schema: contentSchema };
-    this.collection = api.watch(this.#resource);
+    this.collection = this.#watch();
+  }
+
+  stopWatching(): void {
+    this.isWatched = false;
+    void this.collection.close();
+  }
+
+  /** The content is unknown until the new collection is synced. */
+  watchAgain(): void {
+    this.isWatched = true;
+    this.collection = this.#watch();
+  }
+
+  #watch(): Collection<SecretContent> {
+    const collection = this.#api.watch(this.#resource);
+    collection.changed.watch(() => this.changed.emit());
+    return collection;
   }
 
   get content(): SecretContent | undefined {

@@ -1,5 +1,6 @@
 /** Keeps a token in the Secret with which a new Node can join, and cancels the tokens that the Secret no longer contains. */
 import { INVITATIONS_MAX } from '../../../proto/enrolment/ledger.ts';
+import type { InvitationInfo } from '../../../proto/enrolment/interface.ts';
 import { ISSUERS_MAX } from '../../../proto/enrolment/token.ts';
 import { Backoff } from '../../../proto/state/sending/backoff.ts';
 import { readToken } from '../../platform/config/token.ts';
@@ -98,7 +99,7 @@ export class TokenRenewal {
   }
 
   #isCrowded(): boolean {
-    return this.#host.invitationCount() >= INVITATIONS_MAX / 2;
+    return this.#host.invitations().length >= INVITATIONS_MAX / 2;
   }
 
   #dropUnwritten(): void {
@@ -114,4 +115,18 @@ export class TokenRenewal {
   #isOpen(id: string): boolean {
     return this.#host.invitation(id)?.state === 'open';
   }
+}
+
+/** For a Node that does not watch the Secret: the newest open invitation that a keeper may have created. */
+export function presumedToken(
+  host: ClusterHost,
+  isNode: (name: string) => boolean,
+): InvitationInfo | undefined {
+  // The clock of the keeper may be ahead.
+  const latestMs = host.wallMs() + TTL_MS + RENEW_AFTER_MS;
+  return host
+    .invitations()
+    .filter(({ state, isReusable, inviter }) => state === 'open' && isReusable && isNode(inviter))
+    .filter(({ expiresMs }) => expiresMs <= latestMs)
+    .sort((a, b) => b.expiresMs - a.expiresMs)[0];
 }

@@ -46,6 +46,7 @@ interface Change {
 
 /** A watch gets a bookmark this long before its end. */
 const LAST_BOOKMARK_MS = 2_000;
+const COUNTERS = new WeakMap<ServerResponse, (bytes: number) => void>();
 const PATH = /^\/(?:api\/v1|apis\/[^/]+\/[^/]+)(?:\/namespaces\/([^/]+))?\/([^/]+)(?:\/([^/]+))?$/;
 
 export class FakeApiServer {
@@ -55,6 +56,8 @@ export class FakeApiServer {
   readonly accountDir = mkdtempSync(join(tmpdir(), 'ovd-account-'));
   /** All authenticated requests. */
   readonly requests: FakeRequest[] = [];
+  /** The bytes of all response bodies, by the plural name of their kind. */
+  readonly sentBytes = new Map<string, number>();
   /** Requests that get status 403, as "VERB PLURAL". */
   readonly forbidden = new Set<string>();
   /** Sees each authenticated request first. It returns true if it has taken over the response. */
@@ -199,6 +202,7 @@ export class FakeApiServer {
     if (request === undefined) return fail(response, 404);
     const { verb, plural, namespace, name } = request;
     this.requests.push(request);
+    COUNTERS.set(response, (bytes) => this.sentBytes.set(plural, (this.sentBytes.get(plural) ?? 0) + bytes));
     if (this.intercept?.(request, response) === true) return;
     if (this.forbidden.has(`${verb} ${plural}`)) return fail(response, 403);
     if (verb === 'list') return this.#list(request, response);
@@ -300,11 +304,18 @@ function sendChange(response: ServerResponse, request: FakeRequest, change: Chan
 }
 
 function sendEvent(response: ServerResponse, type: string, object: object): void {
-  response.write(`${JSON.stringify({ type, object })}\n`);
+  response.write(counted(response, `${JSON.stringify({ type, object })}\n`));
 }
 
 function send(response: ServerResponse, status: number, body: object): void {
-  response.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify(body));
+  response
+    .writeHead(status, { 'content-type': 'application/json' })
+    .end(counted(response, JSON.stringify(body)));
+}
+
+function counted(response: ServerResponse, text: string): string {
+  COUNTERS.get(response)?.(Buffer.byteLength(text));
+  return text;
 }
 
 export function fail(response: ServerResponse, code: number, details: object = {}): void {

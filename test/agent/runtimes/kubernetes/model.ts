@@ -43,6 +43,7 @@ export class ModelHost implements ClusterHost {
   isUp = true;
   controller: Controller | undefined;
   podCidr: PodCidr | undefined;
+  secret: ClusterSecret | undefined;
   /** The address pools of the pod network. */
   pools: () => readonly NetworkPool[] = () => [];
   readonly #model: Model;
@@ -79,8 +80,8 @@ export class ModelHost implements ClusterHost {
     return isExpired ? { ...invitation, state: 'expired' } : invitation;
   }
 
-  invitationCount(): number {
-    return this.ledger?.invitations.size ?? 0;
+  invitations(): InvitationInfo[] {
+    return Array.from(this.ledger?.invitations.keys() ?? [], (id) => this.invitation(id)!);
   }
 
   wallMs(): number {
@@ -192,7 +193,6 @@ export class Model {
   readonly removed: string[] = [];
   now = 0;
   readonly #api: KubernetesClient;
-  readonly #secret: ClusterSecret;
   readonly #nodes;
   readonly directory: string;
   /** Each Node as the watch should report it. */
@@ -204,7 +204,6 @@ export class Model {
     this.server = server;
     putSecret(this.server, {});
     this.#api = this.server.client({ pageSize: 2 });
-    this.#secret = new ClusterSecret(this.#api, 'kube-system');
     this.#nodes = this.#api.watch(NODES);
   }
 
@@ -248,7 +247,9 @@ export class Model {
       },
       create: async () => void (host.ledger!.hasPods = true),
     };
-    const shared = { api: this.#api, secret: this.#secret, nodes: this.#nodes, log: recordingLog().log };
+    void host.secret?.collection.close();
+    const secret = (host.secret = new ClusterSecret(this.#api, 'kube-system'));
+    const shared = { api: this.#api, secret, nodes: this.#nodes, log: recordingLog().log };
     const stateDir = join(this.directory, host.addr.ip);
     const podCidr = new PodCidr({
       ...shared,
@@ -305,13 +306,16 @@ export class Model {
   }
 
   #isCurrent(): boolean {
-    if (!this.#isApiUp) return this.#api.problems().length === 2;
+    const secrets = this.hosts.flatMap(({ secret }) => (secret?.isWatched === true ? secret : []));
+    if (!this.#isApiUp) return this.#api.problems().length === 1 + secrets.length;
     const seen = new Map(
       Array.from(this.#nodes.objects, ([name, { isReady, podCidrs }]) => [name, { isReady, podCidrs }]),
     );
-    const version = this.server.get('secrets', this.#secret.name)?.metadata['resourceVersion'];
-    const isWatching =
-      this.#nodes.isSynced && this.#secret.collection.isSynced && this.#api.problems().length === 0;
-    return isWatching && this.#secret.content?.version === version && isDeepStrictEqual(seen, this.#expected);
+    const version = this.server.get('secrets', 'kube-system/overlayd')?.metadata['resourceVersion'];
+    const isWatching = this.#nodes.isSynced && this.#api.problems().length === 0;
+    const hasSecret = secrets.every(
+      ({ collection, content }) => collection.isSynced && content?.version === version,
+    );
+    return isWatching && hasSecret && isDeepStrictEqual(seen, this.#expected);
   }
 }
