@@ -61,6 +61,21 @@ export const isSameLineage = (a: Lineage, b: Lineage): boolean => a.atMs === b.a
 export const isEarlier = (a: Lineage, b: Lineage): boolean =>
   a.atMs !== b.atMs ? a.atMs < b.atMs : a.origin < b.origin;
 
+/**
+ * How a member of a closed cluster takes part in a pool. Permanent hosts hold the reserve, Nodes hold it if there are
+ * too few of those, and ephemeral hosts never do (reserve.ts).
+ */
+export const ROLES = ['permanent', 'node', 'ephemeral'] as const;
+export type Role = (typeof ROLES)[number];
+
+/** One round of a census (census.ts). */
+export interface CensusMark {
+  readonly id: number;
+  /** `Members.hash` of the leader. */
+  readonly hash: bigint;
+  readonly isAsking: boolean;
+}
+
 /** A host's own record. */
 export interface AllocationRecord {
   /** Increases with every start, every reset and every declined transfer. */
@@ -79,6 +94,13 @@ export interface AllocationRecord {
   readonly needsWitnesses?: true;
   /** The host answers `needsWitnesses`. Earlier releases do not. */
   readonly canWitness?: true;
+  /** Absent on an older host: one that runs an earlier release, or uses leases. */
+  readonly role?: Role;
+  /** The allocation has no lease (endless.ts). */
+  readonly isEndless?: true;
+  /** The host asks its backup hosts to drop their replicas. */
+  readonly wantsRelease?: true;
+  readonly census?: CensusMark;
   readonly allocation: Allocation;
 }
 
@@ -103,6 +125,8 @@ export interface ReplicaRecord {
   readonly beat: number;
   /** An operator requested a takeover. */
   readonly isReclaimRequested: boolean;
+  /** The backup host keeps no replica of this revision or an earlier one. */
+  readonly isReleased?: true;
   /** The revision of the replica. The replica itself, `allocation`, is omitted if the status is `stored`. */
   readonly rev: number;
   readonly allocation: Allocation | undefined;
@@ -122,6 +146,10 @@ export const NO_ALLOCATION: Allocation = {
 /** Whether all changes in the record are committed. */
 export const isCommitted = (record: AllocationRecord): boolean =>
   record.incarnation !== 0 && record.committedRev >= record.allocation.rev;
+
+/** Whether the host only takes part in the pool (endless.ts), and has no blocks. */
+export const isEmpty = ({ isEndless, allocation: { own, transfers } }: AllocationRecord): boolean =>
+  isEndless === true && own.length === 0 && transfers.length === 0;
 
 export const isBackupHost = (allocation: Allocation, backupHost: BackupHost): boolean =>
   allocation.backupHosts.some((each) => isSameBackupHost(each, backupHost));

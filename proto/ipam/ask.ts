@@ -3,7 +3,8 @@
  * releases ignore them. They are not signed, because they can only cause a transfer, which the donor announces in its
  * signed record.
  *
- *     16 ASK     pool bytes · requester's session varint · incarnation u32 · u8 flags (1 specific address) · [u8 n, n bytes of address]
+ *     16 ASK     pool bytes · requester's session varint · incarnation u32 · u8 flags (1 specific address, 2 size) ·
+ *                [u8 n, n bytes of address] · [u8 host bits of the block]
  *     17 REFUSE  pool bytes · requester's session varint · u8 reason
  */
 import { ByteReader, ByteWriter, WireError } from '../bytes.ts';
@@ -36,6 +37,8 @@ export interface Ask {
   readonly session: number;
   readonly incarnation: number;
   readonly address: bigint | undefined;
+  /** The size of the block. Without it, and on earlier releases, the donor gives half of its free addresses. */
+  readonly bits?: number;
 }
 
 export interface Refuse {
@@ -56,9 +59,9 @@ export function isRangeMessage(bytes: Uint8Array): boolean {
 const begin = (kind: number, pool: Uint8Array, session: number): ByteWriter =>
   new ByteWriter(48).u8(STATE_MAGIC).u8(STATE_VERSION).u8(kind).bytes(pool).varint(session);
 
-export function encodeAsk({ pool, session, incarnation, address }: Ask, family: Family): Uint8Array {
+export function encodeAsk({ pool, session, incarnation, address, bits }: Ask, family: Family): Uint8Array {
   const out = begin(KIND_ASK, pool, session).u32(incarnation);
-  if (address === undefined) return out.u8(0).finish();
+  if (address === undefined) return (bits === undefined ? out.u8(0) : out.u8(2).u8(bits)).finish();
   const length = widthOf(family) / 8;
   out.u8(1).u8(length);
   for (let i = length - 1; i >= 0; i--) out.u8(Number((address >> BigInt(i * 8)) & 0xffn));
@@ -76,12 +79,14 @@ export function decodeRangeMessage(bytes: Uint8Array): Ask | Refuse {
   const session = r.varint();
   if (kind === KIND_ASK) {
     const incarnation = r.u32();
+    const flags = r.u8();
     return {
       kind: 'ask',
       pool,
       session,
       incarnation,
-      address: (r.u8() & 1) === 0 ? undefined : readAddress(r),
+      address: (flags & 1) === 0 ? undefined : readAddress(r),
+      ...((flags & 2) !== 0 && { bits: r.u8() }),
     };
   }
   const reason = REFUSALS[r.u8()];

@@ -5,7 +5,7 @@
 import type { Block } from './block.ts';
 import { anyHolds } from './block.ts';
 import type { Refusal } from './ask.ts';
-import { isEarlier, isSameLineage } from './allocation.ts';
+import { isEarlier, isEmpty, isSameLineage } from './allocation.ts';
 import type { Lineage } from './allocation.ts';
 import type { Holding } from './holding.ts';
 
@@ -14,6 +14,7 @@ const ANSWER_MS = 1_500;
 const PAUSE_MIN_MS = 250;
 const PAUSE_MAX_MS = 10_000;
 const REASONS_MAX = 64;
+const RICH_ROUNDS = 2;
 
 export interface Question {
   readonly to: string;
@@ -66,11 +67,11 @@ export class Asking {
   }
 
   /** The next request, if one is due. */
-  poll(now: number, alive: ReadonlySet<string>, address: bigint | undefined): Question | undefined {
+  poll(now: number, alive: ReadonlySet<string>, address: bigint | undefined, bits?: number): Question | undefined {
     if (now < this.#untilMs) return undefined;
     if (this.#asked !== undefined) this.#note(this.#asked, 'silent');
     this.#asked = undefined;
-    const to = this.#donors(alive, address).find((name) => !this.#tried.has(name));
+    const to = this.#donors(alive, address, bits).find((name) => !this.#tried.has(name));
     if (to === undefined) {
       this.#rounds++;
       this.#tried.clear();
@@ -88,23 +89,25 @@ export class Asking {
     return this.#untilMs;
   }
 
-  #donors(alive: ReadonlySet<string>, address: bigint | undefined): string[] {
-    const lineage = this.#holding.lineage ?? earliest(this.#holding);
+  #donors(alive: ReadonlySet<string>, address: bigint | undefined, bits = -Infinity): string[] {
+    const lineage = this.#holding.lineage ?? earliestLineage(this.#holding);
     if (lineage === undefined) return [];
     const donors: { name: string; freeBits: number; own: readonly Block[] }[] = [];
     for (const [name, { allocation: record }] of this.#holding.peers) {
       if (record?.lineage === undefined || !isSameLineage(record.lineage, lineage)) continue;
-      if (alive.has(name) && name !== this.#holding.self)
+      if (alive.has(name) && name !== this.#holding.self && !isEmpty(record))
         donors.push({ name, freeBits: record.freeBits, own: record.allocation.own });
     }
-    return donors
+    // A rich host that refuses is usually busy with other transfers, so the others are not asked at once.
+    const rich = this.#rounds < RICH_ROUNDS ? donors.filter(({ freeBits }) => freeBits > bits + 1) : [];
+    return (rich.length > 0 ? rich : donors)
       .filter(({ own }) => address === undefined || anyHolds(own, address))
       .sort((a, b) => b.freeBits - a.freeBits || (a.name < b.name ? -1 : 1))
       .map(({ name }) => name);
   }
 }
 
-function earliest({ peers }: Holding): Lineage | undefined {
+export function earliestLineage({ peers }: Holding): Lineage | undefined {
   let first: Lineage | undefined;
   for (const { allocation } of peers.values()) {
     const lineage = allocation?.lineage;

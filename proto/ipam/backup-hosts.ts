@@ -134,7 +134,7 @@ function isLaterFounding(holding: Holding, { lineage }: ReplicaRecord): boolean 
 
 /** Replaces backup hosts that were taken over or lost their disk. */
 export function replaceBackupHosts(now: number, holding: Holding): void {
-  if (!holding.hasAllocation) return;
+  if (!holding.hasAllocation || holding.isEndless) return;
   const { backupHosts, isRoot } = holding.allocation;
   for (const backupHost of backupHosts) {
     const newOwner = newOwnerOf(holding, backupHost.incarnation);

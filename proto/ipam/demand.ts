@@ -4,6 +4,7 @@ import { Asking } from './asking.ts';
 import type { Block } from './block.ts';
 import { anyHolds, total } from './block.ts';
 import type { Holding } from './holding.ts';
+import { nextBlockBits } from './reserve.ts';
 import type { Space } from './space.ts';
 
 /** `empty`: none is left; `low`: few are left. */
@@ -18,23 +19,16 @@ export class Demand {
   readonly #space: Space;
   readonly #asking: Asking;
   /** A pending need for more addresses. `owned` is how many this host had when the need arose. */
-  #more: { readonly why: Shortage; readonly owned: bigint } | undefined;
+  #more: { readonly why: Shortage; readonly owned: bigint; readonly bits: number } | undefined;
   /** This specific address is needed. */
   #address: bigint | undefined;
-  #freeBits = -1;
   #countedMs = -Infinity;
-  #countedOwn: readonly Block[] | undefined;
   #lowUntilMs = -Infinity;
 
   constructor(holding: Holding, space: Space) {
     this.#holding = holding;
     this.#space = space;
     this.#asking = new Asking(holding);
-  }
-
-  /** The binary logarithm of the number of free addresses at the last count, or -1 if there were none. */
-  get freeBits(): number {
-    return this.#freeBits;
   }
 
   get refusals(): ReadonlyMap<string, Refusal | 'silent'> {
@@ -45,9 +39,11 @@ export class Demand {
     return this.#asking.nextDeadline();
   }
 
-  needMore(now: number, why: Shortage): void {
-    if (this.#more === undefined || (this.#more.why === 'low' && why === 'empty'))
-      this.#more = { why, owned: total(this.#holding.usable(now)) };
+  /** `bits` is the least size of the block. */
+  needMore(now: number, why: Shortage, bits = 0): void {
+    const more = this.#more;
+    if (more === undefined || (more.why === 'low' && why === 'empty') || bits > more.bits)
+      this.#more = { why, owned: total(this.#holding.usable(now)), bits };
   }
 
   needAddress(address: bigint): void {
@@ -71,13 +67,12 @@ export class Demand {
 
   /** Counts the free addresses, and requests more if few are left. */
   count(now: number): void {
-    const { committedOwn, hasAllocation } = this.#holding;
-    if (now < this.#countedMs + COUNT_MS && committedOwn === this.#countedOwn) return;
+    const { committedOwn, available = committedOwn, hasAllocation } = this.#holding;
+    if (now < this.#countedMs + COUNT_MS && available === this.#holding.counted) return;
     this.#countedMs = now;
-    this.#countedOwn = committedOwn;
     const blocks = this.#holding.forEndpoints(now);
     const free = this.#space.count(blocks);
-    this.#freeBits = free > 0n ? free.toString(2).length - 1 : -1;
+    this.#holding.setCount(available, free > 0n ? free.toString(2).length - 1 : -1);
     const isLow = hasAllocation && free * 8n < total(blocks);
     if (!isLow || now < this.#lowUntilMs) return;
     this.#lowUntilMs = now + LOW_PAUSE_MS;
@@ -87,7 +82,7 @@ export class Demand {
   /** The next request, if one is due. */
   poll(now: number, alive: ReadonlySet<string>): { readonly to: string; readonly ask: Ask } | undefined {
     if (!this.#isOpen) return undefined;
-    const { hasAllocation, session, incarnation, options } = this.#holding;
+    const { hasAllocation, session, incarnation, options, members } = this.#holding;
     const usable = this.#holding.forEndpoints(now);
     if (this.#address !== undefined && anyHolds(usable, this.#address)) this.#address = undefined;
     if (this.#more !== undefined && this.#isMet(now, this.#more, usable)) this.#more = undefined;
@@ -96,11 +91,13 @@ export class Demand {
       return undefined;
     }
     // Wait for a valid lease before asking. Our own blocks are unusable until then, but may be sufficient.
-    if (hasAllocation && !this.#holding.isValid(now)) return undefined;
-    const question = this.#asking.poll(now, alive, hasAllocation ? this.#address : undefined);
+    if ((hasAllocation || members !== undefined) && !this.#holding.isValid(now)) return undefined;
+    const isSized = members !== undefined && this.#address === undefined;
+    const bits = isSized ? Math.max(nextBlockBits(this.#holding), this.#more!.bits) : undefined;
+    const question = this.#asking.poll(now, alive, hasAllocation ? this.#address : undefined, bits);
     if (question === undefined) return undefined;
     const { to, address } = question;
-    return { to, ask: { kind: 'ask', pool: options.pool, session, incarnation, address } };
+    return { to, ask: { kind: 'ask', pool: options.pool, session, incarnation, address, ...(bits !== undefined && { bits }) } };
   }
 
   get #isOpen(): boolean {

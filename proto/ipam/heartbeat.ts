@@ -16,7 +16,7 @@ export function nextBeatMs({ beatSentMs, options: { leaseMs } }: Holding): numbe
 
 /** Sends the next heartbeat once the last one was answered. */
 export function beat(now: number, holding: Holding): void {
-  if (!holding.hasAllocation || holding.allocation.backupHosts.length === 0) return;
+  if (!holding.hasAllocation || holding.isEndless || holding.allocation.backupHosts.length === 0) return;
   const isAnswered = holding.leaseUntilMs >= holding.beatSentMs + holding.options.leaseMs;
   if (isAnswered && now >= nextBeatMs(holding)) holding.nextBeat(now);
 }

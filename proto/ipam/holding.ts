@@ -5,11 +5,12 @@
  */
 import type { Rng } from '../env.ts';
 import type { Block, Family } from './block.ts';
-import { intersect, without } from './block.ts';
-import type { Allocation, AllocationRecord, BackupHost, Lineage, ReplicaRecord } from './allocation.ts';
-import { NO_ALLOCATION, isCommitted, isSameLineage } from './allocation.ts';
+import { intersect, merge, without } from './block.ts';
+import type { Allocation, AllocationRecord, BackupHost, CensusMark, Lineage, ReplicaRecord } from './allocation.ts';
+import { NO_ALLOCATION, isCommitted, isEmpty, isSameLineage } from './allocation.ts';
+import type { Members } from './members.ts';
 import { replicaKey } from './records.ts';
-import { RECORD_MAX_BYTES, bytesOf } from './room.ts';
+import { RECORD_MAX_BYTES, ROOMY, bytesOf } from './room.ts';
 import { toHex } from '../bytes.ts';
 
 /** A copy of another host's allocation. */
@@ -31,6 +32,14 @@ export interface Replica {
   hasEnded: boolean;
   /** An operator requested a takeover. */
   isReclaimRequested: boolean;
+  /** Present if the allocation has no lease. It is taken over when this key is no longer a member. */
+  ownerKey?: string;
+}
+
+/** The latest revision of an allocation whose replica this host has dropped at its owner's request. */
+export interface Release {
+  readonly incarnation: number;
+  readonly rev: number;
 }
 
 /** A lease that is saved for the next run (resumption.ts). Its times are wall-clock times. */
@@ -54,6 +63,9 @@ export interface SavedHolding {
   readonly replicas: ReadonlyMap<string, Readonly<Replica>>;
   readonly lease?: SavedLease;
   readonly inherited?: readonly Block[];
+  readonly isEndless?: boolean;
+  readonly released?: ReadonlyMap<string, Release>;
+  readonly expendable?: readonly number[];
 }
 
 export interface HoldingOptions {
@@ -89,12 +101,14 @@ export type HoldingEvent =
   /** This host's allocation was taken over (`closed`), or is void because the pool was created earlier elsewhere. */
   | { readonly type: 'lost'; readonly reason: 'closed' | 'other-lineage'; readonly by: string }
   | { readonly type: 'took-over'; readonly host: string; readonly blocks: readonly Block[] }
+  /** A census has given this host the blocks, or this host has left them to another member that claims them too. */
+  | { readonly type: 'freed' | 'yielded'; readonly blocks: readonly Block[] }
   | { readonly type: 'restored'; readonly from: string };
 
 /** Limits the cache of replica record keys, which saves hashing the names. */
 const KEYS_MAX = 4_096;
-/** Far more incarnations than are closed during one run of a host. */
-const CLOSED_REPORTS_MAX = 65_536;
+/** A report matters only while records of its incarnation are still on their way. */
+const CLOSED_REPORTS_MAX = 4_096;
 /** Far more hosts than lose their disks without being restored or taken over. */
 const FORMER_MAX = 256;
 /** Far more transfers than are offered at one time. */
@@ -115,15 +129,30 @@ export class Holding {
   savedLease: SavedLease | undefined;
   /** Blocks that were taken over within the last lease. Their former owner may come back and resume its lease. */
   inherited: readonly Block[] = [];
+  /** The allocation has no lease (endless.ts). */
+  isEndless = false;
+  readonly released = new Map<string, Release>();
+  /** The entries of `allocation.closed` that no member needs, oldest first. */
+  expendable: number[] = [];
 
   // The fields from here on are not saved.
+  /** Undefined in an open cluster, and if `--range-lease` is set. */
+  members: Members | undefined;
+  /** The blocks of an endless allocation that no live member claims too. Undefined while this host waits for news. */
+  available: readonly Block[] | undefined;
+  census: CensusMark | undefined;
+  wantsRelease = false;
+  /** The binary logarithm of the number of free addresses at the last count, or -1 if there were none. */
+  freeBits = -1;
+  /** The `available` or committed blocks at the last count. */
+  counted: readonly Block[] | undefined;
   /** The hosts that an operator has removed, and whose allocations are to be freed. */
   removed: ReadonlySet<string> = new Set();
   /** The root's other backup host, if this host took the root over without it (removed-root.ts). */
   absentPartner: string | undefined;
   /** The inherited blocks that were taken from a record instead of a replica (stranded.ts). */
   unverified: readonly Block[] = [];
-  /** The last records of hosts that have announced another incarnation since, by incarnation. */
+  /** The last records of hosts that are no members any more, or have announced another incarnation since, by incarnation. */
   readonly formerRecords = new Map<number, Owned>();
   inheritedMs: number;
   resumedUntilMs = -Infinity;
@@ -138,8 +167,8 @@ export class Holding {
   readonly peers = new Map<string, Peer>();
   /** Counts received allocation records. */
   peersVersion = 0;
-  /** Incarnations that were reported as taken over, committed or not. */
-  readonly #closedReports = new Set<number>();
+  /** Incarnations that were reported as taken over, each with whether a report was committed. */
+  readonly #closedReports = new Map<number, boolean>();
   readonly #newOwners = new Map<number, string>();
   #newOwnersOf: { peers: number; lineage: Lineage | undefined } = { peers: -1, lineage: undefined };
   readonly #keys = new Map<string, string>();
@@ -164,6 +193,9 @@ export class Holding {
     this.retained = saved.retained;
     this.savedLease = saved.lease;
     this.inherited = saved.inherited ?? [];
+    this.isEndless = saved.isEndless ?? false;
+    this.expendable = [...(saved.expendable ?? [])];
+    for (const [name, release] of saved.released ?? []) this.released.set(name, release);
     if (this.hasAllocation && this.allocation.backupHosts.length === 0) this.#goUnbacked();
     for (const [name, replica] of saved.replicas) {
       this.replicas.set(name, { ...replica });
@@ -174,13 +206,24 @@ export class Holding {
   saved(): SavedHolding {
     const { session, storeId, incarnation, lineage, allocation, isSettled, retained } = this;
     const replicas = new Map([...this.replicas].map(([name, replica]) => [name, { ...replica }]));
-    const { savedLease: lease, inherited } = this;
-    const optional = { ...(lease !== undefined && { lease }), ...(inherited.length > 0 && { inherited }) };
+    const { savedLease: lease, inherited, isEndless, released, expendable } = this;
+    const optional = {
+      ...(lease !== undefined && { lease }),
+      ...(inherited.length > 0 && { inherited }),
+      ...(isEndless && { isEndless }),
+      ...(released.size > 0 && { released: new Map(released) }),
+      ...(expendable.length > 0 && { expendable: [...expendable] }),
+    };
     return { session, storeId, incarnation, lineage, allocation, isSettled, retained, replicas, ...optional };
   }
 
   get self(): string {
     return this.options.self;
+  }
+
+  /** The part of the subnet that is divided into ranges. */
+  get shared(): Block {
+    return this.options.shared ?? this.options.subnet;
   }
 
   get asBackupHost(): BackupHost {
@@ -216,6 +259,7 @@ export class Holding {
 
   /** Whether no other host can have taken over our allocation. */
   isValid(now: number): boolean {
+    if (this.isEndless) return this.available !== undefined;
     return this.hasAllocation && this.isConfirmed && (this.isUnbound || now < this.leaseUntilMs);
   }
 
@@ -227,6 +271,7 @@ export class Holding {
 
   /** Blocks that this host may allocate from now. */
   usable(now: number): Block[] {
+    if (this.isEndless) return intersect(this.allocation.own, this.available ?? []);
     if (this.isValid(now)) return intersect(this.allocation.own, this.committedOwn);
     return now < this.resumedUntilMs ? intersect(this.allocation.own, this.savedLease?.blocks ?? []) : [];
   }
@@ -252,17 +297,72 @@ export class Holding {
 
   learn(name: string, peer: Peer, record: AllocationRecord): void {
     const former = peer.allocation;
-    if (former !== undefined && former.incarnation !== 0 && former.incarnation !== record.incarnation)
-      this.formerRecords.set(former.incarnation, { name, record: former });
+    if (former?.incarnation !== record.incarnation) this.#keepFormer(name, former);
     this.formerRecords.delete(record.incarnation);
-    if (this.formerRecords.size > FORMER_MAX)
-      this.formerRecords.delete(this.formerRecords.keys().next().value!);
     peer.allocation = record;
-    for (const incarnation of record.allocation.closed) this.#closedReports.add(incarnation);
-    if (this.#closedReports.size > CLOSED_REPORTS_MAX)
+    for (const incarnation of record.allocation.closed)
+      this.#closedReports.set(incarnation, isCommitted(record) || this.#closedReports.get(incarnation) === true);
+    while (this.#closedReports.size > CLOSED_REPORTS_MAX)
       this.#closedReports.delete(this.#closedReports.keys().next().value!);
     this.peersVersion++;
     this.version++;
+  }
+
+  #keepFormer(name: string, record: AllocationRecord | undefined): void {
+    if (record === undefined || record.incarnation === 0) return;
+    this.formerRecords.set(record.incarnation, { name, record });
+    if (this.formerRecords.size > FORMER_MAX)
+      this.formerRecords.delete(this.formerRecords.keys().next().value!);
+  }
+
+  /** Sets the members, and forgets the hosts that are none or have another key now. */
+  setMembers(members: Members | undefined): void {
+    const before = this.members;
+    this.members = members;
+    for (const [name, { allocation }] of members === undefined ? [] : this.peers) {
+      const key = members?.keys.get(name);
+      if (key !== undefined && key === (before?.keys.get(name) ?? key)) continue;
+      this.#keepFormer(name, allocation);
+      this.peers.delete(name);
+    }
+    this.peersVersion++;
+    this.version++;
+  }
+
+  /** The other hosts with an allocation in this pool that no host has taken over. */
+  others(): Owned[] {
+    const found: Owned[] = [];
+    for (const [name, { allocation: record }] of this.peers)
+      if (record !== undefined && this.sharesLineage(record) && !this.hasEnded(record.incarnation))
+        found.push({ name, record });
+    return found;
+  }
+
+  /** This host, and the `others`. */
+  owners(): Owned[] {
+    return [{ name: this.self, record: this.record() }, ...this.others()];
+  }
+
+  /** The members that are known to run an earlier release, or to use leases. */
+  olderHosts(): string[] {
+    const names: string[] = [];
+    for (const [name, { allocation }] of this.peers)
+      if (allocation !== undefined && allocation.role === undefined) names.push(name);
+    return names;
+  }
+
+  /** The blocks that the `owners` own or offer, apart from those of one incarnation. */
+  claimed(except = 0): Block[] {
+    const blocks = this.owners().flatMap(({ record: { incarnation, allocation } }) => {
+      const offered = allocation.transfers.filter((transfer) => transfer.incarnation !== except);
+      return incarnation === except ? [] : [...allocation.own, ...offered.map(({ block }) => block)];
+    });
+    return merge(blocks);
+  }
+
+  /** The blocks that no known record of a member claims. */
+  unowned(): Block[] {
+    return without([this.shared], this.claimed());
   }
 
   /** Forgets a record, as if it had never arrived. */
@@ -282,12 +382,28 @@ export class Holding {
     return this.#closedReports.has(incarnation) || this.allocation.closed.includes(incarnation);
   }
 
+  /** Whether this host has taken this incarnation over, or has ever seen a committed takeover of it. */
+  hasEnded(incarnation: number): boolean {
+    return this.#closedReports.get(incarnation) === true || this.allocation.closed.includes(incarnation);
+  }
+
   /** The answer that `backupHost` gives to the host named `replica`. */
   answerOf(backupHost: string, replica: string): ReplicaRecord | undefined {
     const peer = this.peers.get(backupHost);
     return peer === undefined || peer.replicas.size === 0
       ? undefined
       : peer.replicas.get(this.replicaKeyHex(replica));
+  }
+
+  /** Whether any host is known to keep a replica for this name. */
+  isReplicated(name: string): boolean {
+    const hasAnswer = (host: string): boolean => (this.answerOf(host, name)?.backupHost.incarnation ?? 0) !== 0;
+    return this.replicas.has(name) || [...this.peers.keys()].some(hasAnswer);
+  }
+
+  hasReleased(name: string, { incarnation, allocation }: AllocationRecord): boolean {
+    const release = this.released.get(name);
+    return release?.incarnation === incarnation && release.rev >= allocation.rev;
   }
 
   replicaKeyHex(replica: string): string {
@@ -315,6 +431,53 @@ export class Holding {
     this.isConfirmed = true;
     this.leaseUntilMs = Infinity;
     this.commit();
+  }
+
+  /** Continues without a lease and without backup hosts. */
+  becomeIndependent(): void {
+    this.isEndless = true;
+    this.wantsRelease = false;
+    this.isSettled = true;
+    this.retained = [];
+    this.setSavedLease(undefined);
+    this.change({ backupHosts: [] });
+  }
+
+  /** Ends an endless allocation. A backup host, if there is one, must now confirm it. */
+  needLease(now: number): void {
+    this.isEndless = false;
+    this.available = undefined;
+    this.change({});
+    this.invalidateLease(now);
+  }
+
+  setAvailable(blocks: readonly Block[] | undefined): void {
+    const isAt = ({ base, bits }: Block, i: number): boolean =>
+      this.available?.[i]?.base === base && this.available[i].bits === bits;
+    if (blocks?.length === this.available?.length && (blocks?.every(isAt) ?? true)) return;
+    this.available = blocks;
+    this.version++;
+  }
+
+  setWantsRelease(wantsRelease: boolean): void {
+    if (wantsRelease !== this.wantsRelease) this.version++;
+    this.wantsRelease = wantsRelease;
+  }
+
+  setCount(counted: readonly Block[], freeBits: number): void {
+    if (freeBits !== this.freeBits || counted !== this.counted) this.version++;
+    this.counted = counted;
+    this.freeBits = freeBits;
+  }
+
+  setCensus(mark: CensusMark): void {
+    this.census = mark;
+    this.version++;
+  }
+
+  noteInherited(now: number, blocks: readonly Block[]): void {
+    this.inherited = merge([...intersect(this.inherited, this.allocation.own), ...blocks]);
+    this.inheritedMs = now;
   }
 
   /** Marks a change that must be saved but has no revision. */
@@ -390,7 +553,7 @@ export class Holding {
     this.isSettled = true;
     this.retained = [];
     this.allocation = { ...NO_ALLOCATION, isRoot: true };
-    this.change({ own: [this.options.shared ?? this.options.subnet] });
+    this.change({ own: [this.shared] });
   }
 
   /** Starts an incarnation with the allocation in a replica: a restored one, or this host's first block. */
@@ -415,7 +578,12 @@ export class Holding {
 
   /** Discards the allocation and all replicas. The new session makes hosts ignore the messages that are in flight. */
   reset(now: number, reason: 'closed' | 'other-lineage', by: string): void {
-    this.events.push({ type: 'lost', reason, by });
+    if (!isEmpty(this.record())) this.events.push({ type: 'lost', reason, by });
+    this.isEndless = false;
+    this.available = undefined;
+    this.wantsRelease = false;
+    this.census = undefined;
+    this.expendable = [];
     this.session++;
     this.storeId = this.random();
     this.incarnation = 0;
@@ -457,13 +625,32 @@ export class Holding {
     );
   }
 
-  record(freeBits = -1): AllocationRecord {
-    const { session, storeId, incarnation, lineage, beat, committedRev, allocation } = this;
-    const flags = {
+  record(): AllocationRecord {
+    const { session, storeId, incarnation, lineage, beat, committedRev, freeBits, allocation } = this;
+    const { needsWitnesses, isEndless, wantsRelease, members, census } = this;
+    return {
+      session,
+      storeId,
+      incarnation,
+      lineage,
+      beat,
+      committedRev,
+      freeBits,
+      allocation,
       canWitness: true,
-      ...(this.needsWitnesses && ({ needsWitnesses: true } as const)),
-    } as const;
-    return { session, storeId, incarnation, lineage, beat, committedRev, freeBits, allocation, ...flags };
+      ...(needsWitnesses && { needsWitnesses }),
+      ...(isEndless && { isEndless }),
+      ...(members && { role: members.role }),
+      ...(members && wantsRelease && { wantsRelease }),
+      ...(members && census && { census }),
+    };
+  }
+
+  /** Whether this host can add the blocks, and still has room for transfers. */
+  hasRoomFor(blocks: readonly Block[]): boolean {
+    const own = merge([...this.allocation.own, ...blocks]);
+    const isSmaller = own.length <= this.allocation.own.length;
+    return isSmaller || this.bytesWith({ own, transfers: [] }) <= this.recordMaxBytes * ROOMY;
   }
 
   /** Whether the changed allocation fits into our record and into the answers of our backup hosts. */

@@ -1,5 +1,6 @@
 /** Writes this host's records of a pool when their content has changed. */
 import type { AllocationRecord, ReplicaRecord, ReplicaStatus } from './allocation.ts';
+import { releaseAnswer } from './endless.ts';
 import type { Holding, Replica } from './holding.ts';
 import { encodeAllocationRecord, encodeReplicaRecord, replicaKey } from './records.ts';
 import { witnessAnswer } from './resumption.ts';
@@ -29,21 +30,21 @@ export class Publication {
   }
 
   /** Call only after the state was saved. */
-  take(now: number, freeBits: number): RecordWrite[] {
+  take(now: number): RecordWrite[] {
     const { family } = this.#holding.options;
     const writes: RecordWrite[] = [];
-    const record = this.#holding.record(freeBits);
+    const record = this.#holding.record();
     if (!isSame(record, this.#allocation)) {
       this.#allocation = record;
       writes.push({ table: 'allocation', key: this.#pool, value: encodeAllocationRecord(record, family) });
     }
-    const names = new Set([...this.#answers.keys(), ...this.#holding.replicas.keys()]);
+    const names = new Set([...this.#answers.keys(), ...this.#holding.replicas.keys(), ...this.#holding.released.keys()]);
     for (const [name, { allocation }] of this.#holding.peers) if (allocation?.needsWitnesses) names.add(name);
     for (const name of names) {
       const replica = this.#holding.replicas.get(name);
       const answer = replica
         ? answerTo(now, this.#holding, name, replica)
-        : witnessAnswer(this.#holding, name);
+        : (releaseAnswer(this.#holding, name) ?? witnessAnswer(this.#holding, name));
       if (isSame(answer, this.#answers.get(name))) continue;
       if (answer === undefined) this.#answers.delete(name);
       else this.#answers.set(name, answer);

@@ -18,7 +18,7 @@
  * - Session: a number that grows with each start of a host, so that messages for an earlier run can be ignored.
  * - Lineage: when and by which host the pool was created.
  *
- * The steps, in order:
+ * In a closed cluster, allocations have no lease, and closed-pool.ts has the rules. With leases, the steps are:
  *
  * 1. One host creates the pool and owns the whole subnet (creation.ts).
  * 2. A host that needs addresses asks the host with the most free space (demand.ts, asking.ts).
@@ -48,8 +48,9 @@ import type { Ask, Refusal, Refuse } from './ask.ts';
 import { encodeAsk, encodeRefuse } from './ask.ts';
 import { answerAsk } from './answering.ts';
 import type { Block, Family } from './block.ts';
-import { anyHolds, isInside, without } from './block.ts';
+import { anyHolds, intersect, isInside, without } from './block.ts';
 import type { AllocationRecord } from './allocation.ts';
+import { isEmpty } from './allocation.ts';
 import {
   restoreOrAcceptRange,
   handleBackupAnswers,
@@ -58,16 +59,20 @@ import {
   yieldToEarlierPool,
 } from './backup-hosts.ts';
 import { forgetAccepted, settleTransfers, acceptTransfers } from './transfers.ts';
+import { ClosedPool } from './closed-pool.ts';
 import { Creation, forgetUnsharedPool } from './creation.ts';
 import type { CreationOptions } from './creation.ts';
 import { Demand } from './demand.ts';
+import { releaseOwners, returnToLease } from './endless.ts';
 import { beat, nextBeatMs } from './heartbeat.ts';
 import type { Askers } from './holders.ts';
-import type { HoldingEvent, Peer, SavedHolding } from './holding.ts';
+import type { HoldingEvent, Owned, Peer, SavedHolding } from './holding.ts';
 import { Holding } from './holding.ts';
+import type { Members } from './members.ts';
 import type { RecordWrite } from './publication.ts';
 import { Publication } from './publication.ts';
 import { decodeAllocationRecord, decodeReplicaRecord } from './records.ts';
+import { takeOverEndless } from './removals.ts';
 import { yieldToPartner } from './removed-root.ts';
 import { Resumption } from './resumption.ts';
 import type { Obstacle } from './resumption.ts';
@@ -130,6 +135,7 @@ export class RangePool {
   readonly #demand: Demand;
   readonly #resumption: Resumption;
   readonly #stranded: Stranded;
+  readonly #closedPool: ClosedPool;
   #alive: ReadonlySet<string> = new Set();
   #messages: { to: string; bytes: Uint8Array }[] = [];
   #ranVersion = -1;
@@ -147,6 +153,7 @@ export class RangePool {
     this.#demand = new Demand(this.#holding, this.space);
     this.#resumption = new Resumption(now, this.#holding, options.wall);
     this.#stranded = new Stranded(this.#holding);
+    this.#closedPool = new ClosedPool(now, this.#holding);
   }
 
   // Input
@@ -182,13 +189,22 @@ export class RangePool {
   }
 
   #peer(name: string): Peer | undefined {
-    const { peers } = this.#holding;
+    const { peers, members } = this.#holding;
+    if (members?.has(name) === false) return undefined;
     let peer = peers.get(name);
     if (peer === undefined && peers.size < PEERS_MAX) {
       peer = { allocation: undefined, replicas: new Map() };
       peers.set(name, peer);
     }
     return peer;
+  }
+
+  /**
+   * The members of a closed cluster, or undefined if the pool uses leases. Call it before all other inputs. Records of
+   * other hosts are ignored, so pass them again after a change.
+   */
+  setMembers(members: Members | undefined): void {
+    this.#holding.setMembers(members);
   }
 
   /** Live hosts according to membership. */
@@ -226,6 +242,7 @@ export class RangePool {
     consider(this.#creation.nextDeadline());
     consider(this.#resumption.nextDeadline());
     consider(nextBeatMs(this.#holding));
+    this.#closedPool.deadlines().forEach(consider);
     for (const atMs of lastSeenMs.values()) consider(atMs + patienceMs);
     return next;
   }
@@ -294,7 +311,7 @@ export class RangePool {
     if (known !== undefined) return this.mayHandOut(now, known.base) ? known : undefined;
     const block = this.space.largestFree(this.#holding.forEndpoints(now), bits);
     if (block === undefined || block.bits < atLeast) {
-      this.#demand.needMore(now, 'low');
+      this.#demand.needMore(now, 'low', bits);
       this.#run(now);
       return undefined;
     }
@@ -308,6 +325,8 @@ export class RangePool {
   reclaim(now: number, host: string): ReclaimAnswer {
     const replica = this.#holding.replicas.get(host);
     const theirs = this.#holding.peers.get(host)?.allocation;
+    const endless = this.#holding.members && this.reclaimable(host);
+    if (endless !== undefined) return this.#reclaimEndless(now, host, endless);
     if (replica === undefined)
       return { done: false, reason: 'not-our-replica', backupHost: theirs?.allocation.backupHosts[0]?.name };
     // A host that was reset no longer uses the incarnation that is taken over.
@@ -325,6 +344,37 @@ export class RangePool {
     return { done: false, reason: 'not-ready' };
   }
 
+  /** The last known allocation of a host without a lease, from this host's replica or from the host's record. */
+  reclaimable(host: string): Pick<AllocationRecord, 'incarnation' | 'allocation'> | undefined {
+    const holding = this.#holding;
+    const replica = holding.replicas.get(host);
+    if (replica !== undefined) return replica.ownerKey === undefined ? undefined : replica;
+    const isMeant = ({ name, record }: Owned): boolean =>
+      name === host && record.isEndless === true && !isEmpty(record) && !holding.mayHaveEnded(record.incarnation);
+    const unowned = holding.unowned();
+    const former = [...holding.formerRecords.values()].filter(
+      ({ record }) => holding.sharesLineage(record) && intersect(record.allocation.own, unowned).length > 0,
+    );
+    return [...former, ...holding.others()].find(isMeant)?.record;
+  }
+
+  #reclaimEndless(
+    now: number,
+    host: string,
+    left: Pick<AllocationRecord, 'incarnation' | 'allocation'>,
+  ): ReclaimAnswer {
+    const holding = this.#holding;
+    const isCurrent = holding.peers.get(host)?.allocation?.incarnation === left.incarnation;
+    if (isCurrent && this.#alive.has(host)) return { done: false, reason: 'alive' };
+    const backupHost = left.allocation.backupHosts.find(({ name }) => name !== holding.self && this.#alive.has(name));
+    if (backupHost !== undefined && holding.isReplicated(host))
+      return { done: false, reason: 'not-our-replica', backupHost: backupHost.name };
+    if (!holding.isValid(now) || !takeOverEndless(now, holding, host, left, !isCurrent))
+      return { done: false, reason: 'not-ready' };
+    this.#run(now);
+    return { done: true };
+  }
+
   /**
    * Frees the allocations of the hosts that an operator has removed, as far as this host is responsible. Call it every
    * few seconds with all of them.
@@ -338,12 +388,19 @@ export class RangePool {
       holding.replicas.get(name)?.isRegistered !== false;
     const removed = hosts.filter(({ name, hasNewKey }) => !hasNewKey || isFormer(name));
     holding.removed = new Set(removed.map(({ name }) => name));
+    const { members } = holding;
+    const hasCensus = members !== undefined && holding.olderHosts().length === 0;
+    for (const { name, isCreator } of hasCensus ? hosts : [])
+      if (isCreator) this.#closedPool.takeOverSoleOwner(now, members!, name);
     for (const { name, isCreator } of removed) {
       // If the configuration lets hosts create the pool, `Creation` does it. Otherwise exactly one host must.
       if (forgetUnsharedPool(holding, name) && isCreator && !this.options.mayCreate) this.create(now);
       // An observer keeps its promised replica after the takeover, so that replica needs no further request.
-      if (holding.replicas.get(name)?.isPromised === false) this.reclaim(now, name);
+      const replica = holding.replicas.get(name);
+      const isEndless = members !== undefined && replica?.ownerKey !== undefined;
+      if (replica?.isPromised === false && !isEndless) this.reclaim(now, name);
     }
+    if (hasCensus) return;
     const root = this.#stranded.run(
       now,
       new Map(hosts.map(({ name, hasNewKey }) => [name, hasNewKey])),
@@ -367,6 +424,7 @@ export class RangePool {
    */
   invalidateLease(now: number): void {
     this.#resumption.restart(now);
+    this.#closedPool.wake(now);
     this.#holding.invalidateLease(now);
     this.#run(now);
   }
@@ -391,11 +449,14 @@ export class RangePool {
     const holding = this.#holding;
     this.#nowMs = now;
     for (let round = 0; round < ROUNDS_MAX; round++) {
-      const { version } = holding;
+      const { version, members } = holding;
       yieldToEarlierPool(now, holding);
       resetIfTakenOver(now, holding);
       restoreOrAcceptRange(now, holding);
       this.#creation.createIfNone(now, holding, this.#alive);
+      if (members === undefined) returnToLease(now, holding, this.#alive);
+      else this.#closedPool.run(now, members, this.#alive);
+      releaseOwners(holding);
       handleBackupAnswers(now, holding);
       replaceBackupHosts(now, holding);
       updateReplicas(now, holding);
@@ -410,10 +471,17 @@ export class RangePool {
     }
     beat(now, holding);
     this.#resumption.run(now, this.#alive);
-    const request = this.#demand.poll(now, this.#alive);
+    const request = this.#demand.poll(now, this.#alive) ?? this.#askForReserve(now);
     if (request !== undefined)
       this.#messages.push({ to: request.to, bytes: encodeAsk(request.ask, this.options.family) });
     this.#ranVersion = holding.version;
+  }
+
+  #askForReserve(now: number): { readonly to: string; readonly ask: Ask } | undefined {
+    const { members, session, incarnation } = this.#holding;
+    const to = members && this.#closedPool.pollReserve(now, members, this.#alive);
+    if (to === undefined) return undefined;
+    return { to, ask: { kind: 'ask', pool: this.options.pool, session, incarnation, address: undefined } };
   }
 
   // Output
@@ -423,16 +491,15 @@ export class RangePool {
     const holding = this.#holding;
     if (holding.version !== this.#ranVersion) this.#run(now);
     this.#demand.count(now);
+    if (holding.version !== this.#ranVersion) this.#run(now);
     this.#flushedVersion = holding.version;
     if (holding.isDirty) {
       save(holding.saved());
       holding.isDirty = false;
     }
-    const { freeBits } = this.#demand;
-    const version = holding.version * 256 + freeBits;
-    if (version === this.#publishedVersion) return [];
-    this.#publishedVersion = version;
-    return this.#publication.take(now, freeBits);
+    if (holding.version === this.#publishedVersion) return [];
+    this.#publishedVersion = holding.version;
+    return this.#publication.take(now);
   }
 
   pollMessage(): { readonly to: string; readonly bytes: Uint8Array } | undefined {

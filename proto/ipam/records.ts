@@ -3,12 +3,15 @@
  *
  * Allocation (table 13, key = network id 16 bytes, u8 family):
  *
- *     u8 version 1 · u8 flags (1 has lineage, 2 needs witnesses, 4 can witness) · session varint · store id u32 ·
- *     incarnation u32 · [lineage: ms varint, origin text] · beat varint · committed revision varint · u8 free bits + 1 · allocation
+ *     u8 version 1 · u8 flags · session varint · store id u32 · incarnation u32 · [lineage: ms varint, origin text] ·
+ *     beat varint · committed revision varint · u8 free bits + 1 · allocation · [u8 role] · [census: id u32, hash u64]
+ *
+ *     flags: 1 has lineage, 2 needs witnesses, 4 can witness, 8 endless, 16 wants release, 32 has role, 64 has census,
+ *            128 leads the census
  *
  * Replica (table 14, key = the allocation's key, hash of the owner's name u64):
  *
- *     u8 version 1 · u8 status (0 stored, 1 restore, 2 promised) · u8 flags (1 reclaim requested, 2 has the allocation) ·
+ *     u8 version 1 · u8 status (0 stored, 1 restore, 2 promised) · u8 flags (1 reclaim requested, 2 has the allocation, 4 released) ·
  *     owner text · session varint · incarnation u32 · lineage · backup host · beat varint · rev varint · [allocation]
  *
  * Parts:
@@ -38,6 +41,7 @@ import type {
   ReplicaRecord,
   ReplicaStatus,
 } from './allocation.ts';
+import { ROLES } from './allocation.ts';
 
 const VERSION = 1;
 const POOL_KEY_BYTES = 17;
@@ -61,10 +65,9 @@ export function poolOfKey(key: Uint8Array): Uint8Array | undefined {
 }
 
 export function encodeAllocationRecord(record: AllocationRecord, family: Family): Uint8Array {
-  const { lineage } = record;
-  const flags =
-    (lineage === undefined ? 0 : 1) | (record.needsWitnesses ? 2 : 0) | (record.canWitness ? 4 : 0);
-  const out = new ByteWriter(256).u8(VERSION).u8(flags);
+  const { lineage, needsWitnesses, canWitness, isEndless, wantsRelease, role, census } = record;
+  const flags = [lineage, needsWitnesses, canWitness, isEndless, wantsRelease, role, census, census?.isAsking];
+  const out = new ByteWriter(256).u8(VERSION).u8(flagsOf(flags));
   out.varint(record.session).u32(record.storeId).u32(record.incarnation);
   if (lineage !== undefined) writeLineage(out, lineage);
   out
@@ -72,8 +75,14 @@ export function encodeAllocationRecord(record: AllocationRecord, family: Family)
     .varint(record.committedRev)
     .u8(record.freeBits + 1);
   writeAllocation(out, record.allocation, family);
+  if (role !== undefined) out.u8(ROLES.indexOf(role));
+  if (census !== undefined) out.u32(census.id).u64(census.hash);
   return out.finish();
 }
+
+/** Sets a bit for each part that is present, starting with the lowest. */
+const flagsOf = (parts: readonly unknown[]): number =>
+  parts.reduce<number>((flags, part, bit) => (part ? flags | (1 << bit) : flags), 0);
 
 export function decodeAllocationRecord(bytes: Uint8Array, family: Family): AllocationRecord {
   const r = reader(bytes);
@@ -82,6 +91,8 @@ export function decodeAllocationRecord(bytes: Uint8Array, family: Family): Alloc
   const record: AllocationRecord = {
     ...((flags & 2) !== 0 && { needsWitnesses: true }),
     ...((flags & 4) !== 0 && { canWitness: true }),
+    ...((flags & 8) !== 0 && { isEndless: true }),
+    ...((flags & 16) !== 0 && { wantsRelease: true }),
     session: r.varint(),
     storeId: r.u32(),
     incarnation: r.u32(),
@@ -90,6 +101,9 @@ export function decodeAllocationRecord(bytes: Uint8Array, family: Family): Alloc
     committedRev: r.varint(),
     freeBits: Math.min(r.u8(), widthOf(family) + 1) - 1,
     allocation: readAllocation(r, family),
+    // A role of a later version is given no duties.
+    ...((flags & 32) !== 0 && { role: ROLES[r.u8()] ?? 'ephemeral' }),
+    ...((flags & 64) !== 0 && { census: { id: r.u32(), hash: r.u64(), isAsking: (flags & 128) !== 0 } }),
   };
   if ((record.incarnation === 0) === hasLineage)
     throw new WireError('a record must have both an incarnation and a lineage, or neither');
@@ -99,7 +113,7 @@ export function decodeAllocationRecord(bytes: Uint8Array, family: Family): Alloc
 export function encodeReplicaRecord(record: ReplicaRecord, family: Family): Uint8Array {
   const { allocation } = record;
   const out = new ByteWriter(256).u8(VERSION).u8(STATUSES.indexOf(record.status));
-  out.u8((record.isReclaimRequested ? 1 : 0) | (allocation === undefined ? 0 : 2)).text(record.owner);
+  out.u8(flagsOf([record.isReclaimRequested, allocation, record.isReleased])).text(record.owner);
   out.varint(record.session).u32(record.incarnation);
   writeLineage(out, record.lineage);
   writeBackupHost(out, record.backupHost);
@@ -116,6 +130,7 @@ export function decodeReplicaRecord(bytes: Uint8Array, family: Family): ReplicaR
   return {
     status,
     isReclaimRequested: (flags & 1) !== 0,
+    ...((flags & 4) !== 0 && { isReleased: true }),
     owner: r.text(OWNER_MAX_BYTES),
     session: r.varint(),
     incarnation: r.u32(),

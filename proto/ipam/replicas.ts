@@ -9,7 +9,7 @@
  * - The root is taken over by its successor, but only after the observer has promised not to renew the root's lease
  *   again. The successor uses the newer of their two replicas. removed-root.ts has the exception.
  */
-import { intersect, isInside, merge } from './block.ts';
+import { intersect, isInside } from './block.ts';
 import type { Allocation, AllocationRecord, BackupHost } from './allocation.ts';
 import { inherit, isBackupHost, isSameBackupHost } from './allocation.ts';
 import { newOwnerOf } from './backup-hosts.ts';
@@ -38,11 +38,19 @@ function addReplica(now: number, holding: Holding, name: string, record: Allocat
   const { incarnation, session, beat, allocation } = record;
   if (incarnation === 0 || !holding.hasAllocation || !holding.sharesLineage(record)) return;
   if (!isBackupHost(allocation, holding.asBackupHost) || holding.mayHaveEnded(incarnation)) return;
-  if (holding.replicas.size >= REPLICAS_MAX) return;
+  if (holding.replicas.size >= REPLICAS_MAX || holding.hasReleased(name, record)) return;
+  if (record.isEndless === true && holding.members === undefined) return;
   const flags = { isRegistered: true, isPromised: false, hasEnded: false, isReclaimRequested: false };
   holding.replicas.set(name, { incarnation, session, beat, allocation, fromRev: 0, ...flags });
+  noteOwnerKey(holding, name, record);
   holding.lastSeenMs.set(name, now);
   holding.touch();
+}
+
+function noteOwnerKey({ replicas, members }: Holding, name: string, { isEndless }: AllocationRecord): void {
+  const replica = replicas.get(name)!;
+  if (isEndless === true) replica.ownerKey ??= members?.keys.get(name) ?? '';
+  else delete replica.ownerKey;
 }
 
 function receive(
@@ -54,6 +62,8 @@ function receive(
 ): void {
   const { incarnation, session, beat, allocation, committedRev } = record;
   if (incarnation !== 0 && !holding.sharesLineage(record)) return;
+  // Only a replica with a lease is restored or taken over when its owner starts again without its allocation.
+  if (replica.ownerKey !== undefined && incarnation !== replica.incarnation) return;
   if (incarnation !== 0 && incarnation !== replica.incarnation) {
     if (!replica.hasEnded) holding.touch();
     replica.hasEnded = true;
@@ -75,6 +85,7 @@ function receive(
   replica.beat = beat;
   if (incarnation !== 0) {
     if (allocation.rev >= replica.allocation.rev) replica.allocation = allocation;
+    noteOwnerKey(holding, name, record);
     if (!replica.isRegistered || isKeptOnDisk) holding.touch();
     replica.isRegistered = true;
     replica.isReclaimRequested = false;
@@ -82,7 +93,7 @@ function receive(
   holding.version++;
 }
 
-function drop(holding: Holding, name: string): void {
+export function drop(holding: Holding, name: string): void {
   holding.replicas.delete(name);
   holding.lastSeenMs.delete(name);
   holding.touch();
@@ -123,7 +134,7 @@ export function takeOver(now: number, holding: Holding, alive: ReadonlySet<strin
 
 function isDue(now: number, holding: Holding, name: string, replica: Replica): boolean {
   if (replica.hasEnded || replica.isReclaimRequested) return true;
-  const endsBySilence = !replica.allocation.isRoot;
+  const endsBySilence = !replica.allocation.isRoot && replica.ownerKey === undefined;
   return endsBySilence && isSilent(now, holding, name);
 }
 
@@ -219,8 +230,7 @@ export function close(
   const inside = next.own.every((block) => isInside(block, holding.options.subnet));
   if (!inside || !holding.fits(next)) return;
   if (holding.replicas.get(name)?.incarnation === incarnation) drop(holding, name);
-  holding.inherited = merge([...holding.inherited, ...allocation.own]);
-  holding.inheritedMs = now;
+  holding.noteInherited(now, allocation.own);
   holding.change({ own: next.own, transfers: next.transfers, accepted: next.accepted, closed: next.closed });
   if (isOurRoot) {
     holding.allocation = { ...holding.allocation, isRoot: true };
@@ -232,7 +242,7 @@ export function close(
 /** The root chooses a successor among the hosts whose replicas it keeps, and an observer. */
 export function chooseBackupHosts(now: number, holding: Holding, alive: ReadonlySet<string>): void {
   const { isRoot, backupHosts } = holding.allocation;
-  if (!holding.hasAllocation || !isRoot || !holding.isValid(now)) return;
+  if (!holding.hasAllocation || !isRoot || holding.isEndless || !holding.isValid(now)) return;
   const [successor, observer] = backupHosts;
   const others = candidates(holding, alive).filter(
     ({ name }) => name !== successor?.name && name !== observer?.name,

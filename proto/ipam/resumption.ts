@@ -15,7 +15,7 @@
  * A resumed lease only allows allocating from the blocks that were usable before. Transfers and takeovers need
  * `Holding.isValid`.
  */
-import type { AllocationRecord, ReplicaRecord } from './allocation.ts';
+import type { AllocationRecord, Lineage, ReplicaRecord } from './allocation.ts';
 import { intersect } from './block.ts';
 import { renewalMs } from './heartbeat.ts';
 import type { Holding, SavedLease } from './holding.ts';
@@ -58,6 +58,7 @@ export class Resumption {
 
   run(now: number, alive: ReadonlySet<string>): void {
     const holding = this.#holding;
+    if (holding.isEndless) return this.#setWaiting(false);
     if (holding.isConfirmed) {
       this.#setWaiting(false);
       return this.#save(now, alive);
@@ -165,27 +166,25 @@ function isBackupHostName({ allocation }: Holding, host: string): boolean {
   return allocation.backupHosts.some(({ name }) => name === host);
 }
 
-/**
- * This host's answer as a witness: `promised` if it knows of a takeover, and otherwise `stored`. The author's
- * incarnation is 0, so that the answer is not mistaken for that of a backup host.
- */
+/** This host's answer as a witness: `promised` if it knows of a takeover, and otherwise `stored`. */
 export function witnessAnswer(holding: Holding, owner: string): ReplicaRecord | undefined {
   const record = holding.peers.get(owner)?.allocation;
   if (record?.needsWitnesses !== true || record.lineage === undefined) return undefined;
-  const { session, incarnation, lineage, beat } = record;
+  const { incarnation } = record;
   const isTakenOver =
     holding.mayHaveEnded(incarnation) ||
     [...holding.replicas.values()].some(({ allocation }) => allocation.closed.includes(incarnation));
-  return {
-    owner,
-    status: isTakenOver ? 'promised' : 'stored',
-    session,
-    incarnation,
-    lineage,
-    backupHost: { name: holding.self, incarnation: 0, storeId: 0 },
-    beat,
-    isReclaimRequested: false,
-    rev: 0,
-    allocation: undefined,
-  };
+  return { ...bareAnswer(holding, owner, record, record.lineage), status: isTakenOver ? 'promised' : 'stored' };
+}
+
+/** An answer without a replica. The author's incarnation is 0, so that it is not mistaken for that of a backup host. */
+export function bareAnswer(
+  { self }: Holding,
+  owner: string,
+  { session, incarnation, beat }: AllocationRecord,
+  lineage: Lineage,
+): ReplicaRecord {
+  const backupHost = { name: self, incarnation: 0, storeId: 0 };
+  const replica = { isReclaimRequested: false, rev: 0, allocation: undefined };
+  return { owner, status: 'stored', session, incarnation, lineage, backupHost, beat, ...replica };
 }

@@ -9,6 +9,8 @@ import { encodeReplicaRecord } from './records.ts';
 
 /** A record may have 1,024 bytes. The difference is reserved for additional backup hosts and for future fields. */
 export const RECORD_MAX_BYTES = 900;
+/** Small blocks are added only while a record stays below this share of its limit, so that it has room for transfers. */
+export const ROOMY = 2 / 3;
 /** The longest node name. */
 const LONG_NAME = 'x'.repeat(128);
 const LIST_MAX = 200;

@@ -240,11 +240,16 @@ export class Space {
   }
 
   /**
-   * The block to transfer: half of the free addresses if they are contiguous, else the largest free block. None if the
-   * donor would keep nothing.
+   * The block to transfer. One with `bits` host bits is cut from the smallest block that has room for it. Otherwise it
+   * is half of the free addresses if they are contiguous, else the largest free block. None if the donor would keep
+   * nothing.
    */
-  toGive(blocks: readonly Block[]): Block[] {
+  toGive(blocks: readonly Block[], bits?: number): Block[] {
     const free = this.count(blocks);
+    for (const block of bits === undefined ? [] : blocks.toSorted((a, b) => a.bits - b.bits)) {
+      const part = this.largestFree([block], bits);
+      if (part?.bits === bits && this.count([part!]) > 0n && !isMoreThanHalf(part!, free)) return [part!];
+    }
     const largest = this.largestFree(blocks);
     if (largest === undefined || free < 2n || this.count([largest]) === 0n) return [];
     return [isMoreThanHalf(largest, free) ? halves(largest)[1] : largest];

@@ -19,7 +19,7 @@ import type { Holding, Owned } from './holding.ts';
 import { close } from './replicas.ts';
 
 /** The backup hosts go first, and all hosts learn of the same removals meanwhile. */
-const STRANDED_MS = 15_000;
+export const STRANDED_MS = 15_000;
 
 export class Stranded {
   readonly #holding: Holding;

@@ -3,7 +3,7 @@
  *
  * 1. In one revision, the donor removes the block from its allocation and lists the transfer.
  * 2. When that revision is committed, the receiver adds the block and lists the transfer as accepted.
- * 3. When the receiver's revision is committed, the donor stops listing the transfer.
+ * 3. When the receiver's revision is committed, or at once if the receiver has no lease, the donor stops listing the transfer.
  * 4. When that revision is committed too, the receiver forgets the transfer.
  *
  * A delayed copy of the offer must not be accepted again after step 4. Within a session, the receiver ignores records
@@ -23,15 +23,10 @@ import type { Allocation, AllocationRecord, Transfer, AcceptedTransfer } from '.
 import { NO_ALLOCATION, isCommitted } from './allocation.ts';
 import { newOwnerOf } from './backup-hosts.ts';
 import type { Holding } from './holding.ts';
-import { bytesOf, withTransfer } from './room.ts';
+import { ROOMY, bytesOf, withTransfer } from './room.ts';
 
 /** Limited because each takes space in the record. */
 const TRANSFERS_MAX = 16;
-/**
- * Transfers of specific addresses fragment an allocation. Small blocks are chosen only while records stay below this
- * share of their limit.
- */
-const ROOMY = 2 / 3;
 
 /** Removes our transfers that were accepted or never will be. */
 export function settleTransfers(holding: Holding): void {
@@ -66,8 +61,9 @@ function outcomeOf(holding: Holding, transfer: Transfer): 'accepted' | 'returned
   const theirs = holding.peers.get(transfer.to)?.allocation;
   if (theirs !== undefined && theirs.incarnation === transfer.incarnation) {
     if (transfer.isFirst) return 'accepted';
+    const isStored = isCommitted(theirs) || theirs.isEndless === true;
+    if (isStored && isAccepted(theirs.allocation.accepted, transfer)) return 'accepted';
     if (isCommitted(theirs)) {
-      if (isAccepted(theirs.allocation.accepted, transfer)) return 'accepted';
       const isNextRun = theirs.session > transfer.session;
       if (isNextRun && receivedBytes(holding, theirs, transfer) > holding.recordMaxBytes) return 'returned';
     }

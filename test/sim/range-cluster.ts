@@ -15,8 +15,9 @@ import { SeededRng, below } from '../../proto/rng.ts';
 import { toHex } from '../../proto/bytes.ts';
 import { TimerHeap } from '../../proto/swim/timer-heap.ts';
 
-interface Held {
+export interface Held {
   readonly owner: string;
+  readonly key: string;
   readonly table: 'allocation' | 'replica';
   readonly id: string;
   readonly epoch: number;
@@ -59,6 +60,8 @@ export const POOL = new Uint8Array(17).fill(4);
 export class RangeHost {
   readonly name: string;
   readonly rate: number;
+  /** The identity key, in a closed cluster. */
+  key = '';
   pool: RangePool | undefined;
   disk: Disk | undefined;
   epoch = 0;
@@ -153,10 +156,19 @@ export class RangeCluster {
     );
     // What its containers have it sees, with or without its disk.
     for (const address of [...(host.disk?.used ?? []), ...host.inUse]) host.pool.space.use(address);
+    this.prepare(host);
     host.pool.setSettled(this.clock(host), true);
     if (this.isStale && this.dice(2) === 0) this.#hearOld(host);
     this.reportAlive(host);
     this.pump(host);
+  }
+
+  /** Called for a new pool before its first input. */
+  protected prepare(_host: RangeHost): void {}
+
+  /** Whether a host takes a record. */
+  protected accepts(_host: RangeHost, _item: Held): boolean {
+    return true;
   }
 
   /** Of each other one something that it said once; what is heard after that may be newer, or later. */
@@ -202,7 +214,7 @@ export class RangeCluster {
   }
 
   reportAlive(host: RangeHost): void {
-    const alive = this.hosts.filter((each) => each.pool !== undefined && this.#reach(each.name, host.name));
+    const alive = this.hosts.filter((each) => each.pool !== undefined && this.reach(each.name, host.name));
     host.pool?.setAlive(new Set(alive.map(({ name }) => name)));
     this.pump(host);
   }
@@ -219,7 +231,7 @@ export class RangeCluster {
     if (taking === undefined || !('address' in taking)) return false;
     if (host.pool === undefined) return true;
     const clash = this.hosts.find(
-      (other) => other !== host && other.inUse.has(taking.address) && sharesLineage(other, host),
+      (other) => other !== host && other.inUse.has(taking.address) && this.mustDiffer(other, host),
     );
     if (clash !== undefined)
       throw new Error(`${taking.address} is in use at ${clash.name}, not at ${host.name}`);
@@ -261,8 +273,8 @@ export class RangeCluster {
   }
 
   #deliver({ from, to, items, message }: Delivery): void {
-    const host = this.host(to);
-    if (host.pool === undefined || !this.#reach(from, to)) return;
+    const host = this.hosts.find(({ name }) => name === to);
+    if (host?.pool === undefined || !this.reach(from, to)) return;
     const now = this.clock(host);
     if (message !== undefined) host.pool.handleMessage(now, from, decodeRangeMessage(message));
     for (const item of items) this.#learn(host, item);
@@ -273,7 +285,7 @@ export class RangeCluster {
     const known = host.store.get(item.id);
     const isNewer =
       known === undefined || item.epoch > known.epoch || (item.epoch === known.epoch && item.seq > known.seq);
-    if (!isNewer || item.owner === host.name) return;
+    if (!isNewer || item.owner === host.name || !this.accepts(host, item)) return;
     host.store.set(item.id, item);
     if (item.table === 'allocation') host.pool!.learnAllocation(item.owner, item.value);
     else host.pool!.learnReplica(item.owner, item.id.split(' ')[1]!, item.value);
@@ -290,9 +302,10 @@ export class RangeCluster {
     // Told before a crash: what is on the disk has happened.
     for (let event = pool.pollEvent(); event !== undefined; event = pool.pollEvent()) {
       this.note(`${host.name} ${event.type}`);
-      this.events.set(event.type, (this.events.get(event.type) ?? 0) + 1);
+      if (this.mustDiffer(host, host) || event.type !== 'yielded')
+        this.events.set(event.type, (this.events.get(event.type) ?? 0) + 1);
       // What still runs there are the duplicates that the operator is told of.
-      if (event.type === 'took-over') this.host(event.host).inUse.clear();
+      if (event.type === 'took-over') this.tookOver(event.host);
       if (event.type === 'lost') host.inUse.clear();
       if (event.type === 'lost') for (const address of pool.space.used) pool.space.release(address);
     }
@@ -302,7 +315,7 @@ export class RangeCluster {
     }
     const items = writes.map(({ table, key, value }): Held => {
       const id = `${host.name} ${toHex(key)}`;
-      const held = { owner: host.name, table, id, epoch: host.epoch, seq: ++host.seq, value };
+      const held = { owner: host.name, key: host.key, table, id, epoch: host.epoch, seq: ++host.seq, value };
       host.store.set(id, held);
       if (this.isStale) this.#keepOld(host, pool, held);
       return held;
@@ -312,6 +325,10 @@ export class RangeCluster {
     for (let out = pool.pollMessage(); out !== undefined; out = pool.pollMessage())
       this.#post(host.name, out.to, [], out.bytes);
     if (this.hosts.length <= CHECKED_HOSTS) this.check();
+  }
+
+  protected tookOver(name: string): void {
+    this.host(name).inUse.clear();
   }
 
   #keepOld({ old }: RangeHost, { holding }: RangePool, held: Held): void {
@@ -329,11 +346,16 @@ export class RangeCluster {
     }
   }
 
-  #reach(a: string, b: string): boolean {
-    return this.#side.get(a) === this.#side.get(b);
+  reach(a: string, b: string): boolean {
+    return (this.#side.get(a) ?? 0) === (this.#side.get(b) ?? 0);
   }
 
   // What must hold
+
+  /** Whether two hosts must never have the same address. */
+  protected mustDiffer(a: RangeHost, b: RangeHost): boolean {
+    return sharesLineage(a, b);
+  }
 
   check(): void {
     const running = this.hosts.filter(({ pool }) => pool !== undefined);
@@ -341,7 +363,7 @@ export class RangeCluster {
       const mine = a.pool!.usable(this.clock(a));
       if (mine.length === 0) continue;
       for (const b of running.slice(i + 1)) {
-        if (!sharesLineage(a, b)) continue;
+        if (!this.mustDiffer(a, b)) continue;
         const both = intersect(mine, b.pool!.usable(this.clock(b)));
         if (both.length > 0)
           throw new Error(
@@ -374,6 +396,8 @@ export class RangeCluster {
       incarnation,
       committedRev,
       isSettled,
+      isEndless: pool.holding.isEndless,
+      census: pool.holding.census?.id,
       isValid: pool.holding.isValid(this.clock(host)),
       backupHosts: backupHosts.map((backupHost) => `${backupHost.name}/${backupHost.incarnation}`),
       own: own.map(block),

@@ -225,14 +225,26 @@ export class NetworkPool {
     const { name } = this.network;
     const { log } = this.#deps;
     if (event.type === 'took-over') {
-      const cidrs = event.blocks.map((block) => this.blockText(block)).join(', ');
-      log.warn(
+      const isRoutine = this.pool.holding.members?.has(event.host) === false;
+      log[isRoutine ? 'info' : 'warn'](
         { network: name, peer: event.host },
-        `taking over the addresses of a host that is gone: ${cidrs}`,
+        `taking over the addresses of a host that is gone: ${this.#listed(event.blocks)}`,
       );
     } else if (event.type === 'restored') {
       log.info({ network: name, peer: event.from }, 'received address ranges from another host');
-    } else this.#logLoss(event.reason, event.by);
+    } else if (event.type === 'lost') this.#logLoss(event.reason, event.by);
+    else if (event.type === 'freed')
+      log.info({ network: name }, `took the addresses that no member owned: ${this.#listed(event.blocks)}`);
+    else
+      log.warn(
+        { network: name },
+        `gave up addresses that another member owns too: ${this.#listed(event.blocks)}`,
+      );
+  }
+
+  #listed(blocks: readonly Block[]): string {
+    const cidrs = blocks.map((block) => this.blockText(block));
+    return listed(cidrs, NAMED_MAX);
   }
 
   #logLoss(reason: 'closed' | 'other-lineage', by: string): void {

@@ -1,0 +1,168 @@
+/**
+ * Frees the addresses that no member owns. The member with the most free addresses leads, and all members take part.
+ *
+ * 1. The leader puts a random ID and the hash of its members into its record.
+ * 2. Every member with the same hash copies both into its own record. By then it has taken over what it will ever take
+ *    over from hosts that are no members, and it accepts no more blocks from them.
+ * 3. The leader repeats this until two rounds in a row show the same revisions. The records then all held at one moment,
+ *    so no block was missed on its way between two hosts.
+ * 4. The leader takes the blocks that no record owns or offers.
+ *
+ * A record either asks or answers, so of two leaders, one sees the result of the other. A census waits for absent and
+ * older members, but no allocation waits for a census.
+ */
+import type { CensusMark } from './allocation.ts';
+import type { Block } from './block.ts';
+import { merge } from './block.ts';
+import type { Holding, Owned } from './holding.ts';
+import type { Members } from './members.ts';
+import { EXPENDABLE_KEPT, abandoned } from './removals.ts';
+import { drop } from './replicas.ts';
+
+/** The leader looks for unowned addresses this long after a change, so that backup hosts can act first. */
+const LOOK_AFTER_MS = 2_000;
+/** The pause after a census, unless the members change. What it has left does not fit into the leader's record. */
+const PAUSE_MS = 30_000;
+
+export class Census {
+  readonly #holding: Holding;
+  #lookAtMs = Infinity;
+  #lookedVersion = -1;
+  #pause = { untilMs: -Infinity, hash: 0n };
+  /** The revisions of the previous round. */
+  #revisions = '';
+
+  constructor(holding: Holding) {
+    this.#holding = holding;
+  }
+
+  nextDeadline(): number {
+    return this.#lookAtMs;
+  }
+
+  run(now: number, members: Members, alive: ReadonlySet<string>): void {
+    const holding = this.#holding;
+    if (!holding.isEndless || !holding.isValid(now)) return;
+    const all = holding.owners();
+    const isComplete = all.length === members.keys.size && all.every(({ record }) => record.isEndless);
+    const isLeader = isComplete && all.every(({ name }) => alive.has(name)) && this.#leads(members, all);
+    const mark = holding.census;
+    if (mark?.isAsking === true && (!isLeader || mark.hash !== members.hash)) this.#stopAsking(mark);
+    if (isLeader) this.#lead(now, members);
+    else {
+      this.#lookAtMs = Infinity;
+      this.#lookedVersion = -1;
+      this.#answer(members, alive);
+    }
+    if (isComplete && holding.census?.hash === members.hash) this.#expireClosed(holding.census, all);
+  }
+
+  #leads(members: Members, all: readonly Owned[]): boolean {
+    const isEphemeral = ({ record }: Owned): number => Number(record.role === 'ephemeral');
+    const first = all.reduce((a, b) => {
+      const order = isEphemeral(a) - isEphemeral(b) || b.record.freeBits - a.record.freeBits;
+      return (order || members.compare(a.name, b.name)) < 0 ? a : b;
+    });
+    return first.name === this.#holding.self;
+  }
+
+  #answer(members: Members, alive: ReadonlySet<string>): void {
+    const holding = this.#holding;
+    const [leader] = holding
+      .others()
+      .filter(({ name, record }) => record.census?.isAsking === true && alive.has(name))
+      .sort((a, b) => members.compare(a.name, b.name));
+    const mark = leader?.record.census;
+    if (mark?.hash !== members.hash || mark.id === holding.census?.id) return;
+    if (this.#settleReplicas(members, mark)) holding.setCensus({ ...mark, isAsking: false });
+  }
+
+  /** Drops the replicas whose blocks the census will free. The owners of the others must answer first. */
+  #settleReplicas(members: Members, { id }: CensusMark): boolean {
+    const holding = this.#holding;
+    let isSettled = true;
+    for (const [name, { incarnation, ownerKey }] of holding.replicas) {
+      const record = holding.peers.get(name)?.allocation;
+      const isKnown = ownerKey === undefined ? record?.isEndless === true : record?.census?.id === id;
+      if (members.has(name) && !isKnown) isSettled = false;
+      else if (ownerKey === undefined || ownerKey !== members.keys.get(name) || record?.incarnation !== incarnation)
+        drop(holding, name);
+    }
+    return isSettled;
+  }
+
+  #lead(now: number, members: Members): void {
+    const holding = this.#holding;
+    const mark = holding.census;
+    if (mark?.isAsking !== true) return this.#startIfNeeded(now, members);
+    if (!holding.owners().every(({ record }) => record.census?.id === mark.id)) return;
+    this.#settleReplicas(members, mark);
+    const revisions = holding.owners().map(revisionOf).sort().join('\n');
+    if (revisions !== this.#revisions) return this.#ask(members, revisions);
+    this.#stopAsking(mark);
+    this.#pause = { untilMs: now + PAUSE_MS, hash: members.hash };
+    this.#takeUnowned(now, members);
+  }
+
+  #startIfNeeded(now: number, members: Members): void {
+    const holding = this.#holding;
+    const version = holding.peersVersion + holding.allocation.rev;
+    if (this.#lookedVersion !== version) {
+      const pausedUntilMs = this.#pause.hash === members.hash ? this.#pause.untilMs : now;
+      this.#lookAtMs = Math.min(this.#lookAtMs, Math.max(now + LOOK_AFTER_MS, pausedUntilMs));
+    }
+    if (now < this.#lookAtMs) return;
+    this.#lookAtMs = Infinity;
+    this.#lookedVersion = version;
+    const hasLongList = ({ record }: Owned): boolean => record.allocation.closed.length > 2 * EXPENDABLE_KEPT;
+    if (this.#fitting(holding.unowned()).length > 0 || holding.owners().some(hasLongList)) this.#ask(members, '');
+  }
+
+  #ask({ hash }: Members, revisions: string): void {
+    this.#revisions = revisions;
+    this.#holding.setCensus({ id: this.#holding.random(), hash, isAsking: true });
+  }
+
+  #stopAsking(mark: CensusMark): void {
+    this.#holding.setCensus({ ...mark, isAsking: false });
+  }
+
+  /** The largest of the blocks, as many as leave room in this host's record. */
+  #fitting(blocks: readonly Block[]): Block[] {
+    const fitting: Block[] = [];
+    for (const block of blocks.toSorted((a, b) => b.bits - a.bits))
+      if (this.#holding.hasRoomFor([...fitting, block])) fitting.push(block);
+    return merge(fitting);
+  }
+
+  #takeUnowned(now: number, members: Members): void {
+    const holding = this.#holding;
+    const blocks = this.#fitting(holding.unowned());
+    if (blocks.length === 0) return;
+    const { own, closed } = holding.allocation;
+    const former = abandoned(holding, members)
+      .map(({ incarnation }) => incarnation)
+      .slice(-EXPENDABLE_KEPT);
+    holding.expendable.push(...former);
+    holding.change({ own: merge([...own, ...blocks]), closed: [...closed, ...former] });
+    holding.noteInherited(now, blocks);
+    holding.events.push({ type: 'freed', blocks });
+  }
+
+  /** Once all members have answered, their records show which closed incarnations no member has any more. */
+  #expireClosed({ id }: CensusMark, all: readonly Owned[]): void {
+    const { allocation, expendable } = this.#holding;
+    if (allocation.closed.length === expendable.length) return;
+    if (!all.every(({ record }) => record.census?.id === id)) return;
+    const isUnused = (each: number): boolean =>
+      !expendable.includes(each) && all.every(({ record }) => record.incarnation !== each);
+    const unused = allocation.closed.filter(isUnused);
+    if (unused.length === 0) return;
+    expendable.unshift(...unused);
+    this.#holding.touch();
+  }
+}
+
+function revisionOf({ name, record }: Owned): string {
+  return `${name} ${record.session} ${record.incarnation} ${record.allocation.rev}`;
+}
