@@ -31,7 +31,8 @@ export function answerAsk(now: number, owner: Owner, from: string, ask: Ask): Re
   const free = holding.forEndpoints(now);
   if (ask.address !== undefined && !anyHolds(free, ask.address))
     return anyHolds(docker, ask.address) ? 'address-taken' : 'not-mine';
-  const blocks = ask.address === undefined ? toGive(owner, free, ask.bits) : space.toGiveAt(free, ask.address, from);
+  const blocks =
+    ask.address === undefined ? toGive(owner, free, ask.bits) : space.toGiveAt(free, ask.address, from);
   const [block] = blocks;
   if (block === undefined) return ask.address === undefined ? 'nothing-free' : 'address-taken';
   return isFirst || record === undefined
@@ -41,7 +42,8 @@ export function answerAsk(now: number, owner: Owner, from: string, ask: Ask): Re
 
 /** Gives inherited blocks last while the absent partner may still claim them (removed-root.ts). */
 function toGive({ holding, space }: Owner, free: readonly Block[], bits: number | undefined): Block[] {
-  const certain = holding.absentPartner === undefined ? [] : space.toGive(without(free, holding.inherited), bits);
+  const certain =
+    holding.absentPartner === undefined ? [] : space.toGive(without(free, holding.inherited), bits);
   return certain.length > 0 ? certain : space.toGive(free, bits);
 }
 

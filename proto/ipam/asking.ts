@@ -67,7 +67,12 @@ export class Asking {
   }
 
   /** The next request, if one is due. */
-  poll(now: number, alive: ReadonlySet<string>, address: bigint | undefined, bits?: number): Question | undefined {
+  poll(
+    now: number,
+    alive: ReadonlySet<string>,
+    address: bigint | undefined,
+    bits?: number,
+  ): Question | undefined {
     if (now < this.#untilMs) return undefined;
     if (this.#asked !== undefined) this.#note(this.#asked, 'silent');
     this.#asked = undefined;

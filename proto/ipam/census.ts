@@ -85,7 +85,11 @@ export class Census {
       const record = holding.peers.get(name)?.allocation;
       const isKnown = ownerKey === undefined ? record?.isEndless === true : record?.census?.id === id;
       if (members.has(name) && !isKnown) isSettled = false;
-      else if (ownerKey === undefined || ownerKey !== members.keys.get(name) || record?.incarnation !== incarnation)
+      else if (
+        ownerKey === undefined ||
+        ownerKey !== members.keys.get(name) ||
+        record?.incarnation !== incarnation
+      )
         drop(holding, name);
     }
     return isSettled;
@@ -115,7 +119,8 @@ export class Census {
     this.#lookAtMs = Infinity;
     this.#lookedVersion = version;
     const hasLongList = ({ record }: Owned): boolean => record.allocation.closed.length > 2 * EXPENDABLE_KEPT;
-    if (this.#fitting(holding.unowned()).length > 0 || holding.owners().some(hasLongList)) this.#ask(members, '');
+    if (this.#fitting(holding.unowned()).length > 0 || holding.owners().some(hasLongList))
+      this.#ask(members, '');
   }
 
   #ask({ hash }: Members, revisions: string): void {

@@ -3,7 +3,7 @@
  * reserve.ts, removals.ts, census.ts.
  *
  * Two members can own the same block only after an operator has overridden these rules, for example with `reclaim`, or by
- * restoring a disk. When such hosts meet, both stop allocating from the block, and one gives it up.
+ * restoring a disk. When such hosts meet, one stops allocating from the block at once, and soon gives it up.
  */
 import type { Block } from './block.ts';
 import { intersect, merge, overlaps, total, without } from './block.ts';
@@ -96,13 +96,13 @@ export class ClosedPool {
     this.#newsUntilMs = -Infinity;
     const { own, docker } = holding.allocation;
     const rivals = holding.others().filter(({ name }) => alive.has(name));
-    const claims = rivals.flatMap(({ record }) => record.allocation.own);
-    const contested = intersect(own, claims);
-    holding.setAvailable(without(own, contested));
-    if (!this.#overlap.isOver(now, contested.length > 0)) return;
     const lost = merge(rivals.flatMap((rival) => this.#lostTo(rival)));
-    if (lost.length === 0) return;
-    holding.change({ own: without(own, lost), docker: docker.filter((each) => intersect([each], lost).length === 0) });
+    holding.setAvailable(without(own, lost));
+    if (!this.#overlap.isOver(now, lost.length > 0 && this.#hasNews(members, alive))) return;
+    holding.change({
+      own: without(own, lost),
+      docker: docker.filter((each) => intersect([each], lost).length === 0),
+    });
     holding.events.push({ type: 'yielded', blocks: lost });
   }
 
@@ -117,12 +117,15 @@ export class ClosedPool {
   /** The smaller block wins, because it was probably cut from the larger one. A host with a lease never yields. */
   #lostTo({ name, record }: Owned): Block[] {
     const { self, allocation } = this.#holding;
-    return allocation.own.flatMap((ours) => {
-      const wins = ({ bits }: Block): boolean =>
-        record.isEndless !== true || bits < ours.bits || (bits === ours.bits && name < self);
-      const theirs = record.allocation.own.filter((block) => overlaps(block, ours) && wins(block));
-      return intersect([ours], theirs);
-    });
+    const lost: Block[] = [];
+    for (const ours of allocation.own) {
+      for (const theirs of record.allocation.own) {
+        if (!overlaps(ours, theirs)) continue;
+        if (theirs.bits < ours.bits) lost.push(theirs);
+        else if (record.isEndless !== true || (theirs.bits === ours.bits && name < self)) lost.push(ours);
+      }
+    }
+    return lost;
   }
 
   /**
@@ -134,7 +137,9 @@ export class ClosedPool {
     const left =
       holding.olderHosts().length === 0
         ? []
-        : abandoned(holding, members).filter(({ name, allocation }) => !allocation.isRoot || !holding.removed.has(name));
+        : abandoned(holding, members).filter(
+            ({ name, allocation }) => !allocation.isRoot || !holding.removed.has(name),
+          );
     const live = left.length === 0 ? [] : holding.owners().filter(({ name }) => alive.has(name));
     const [heir] = live.flatMap(({ name, record }) => (record.isEndless === true ? name : [])).sort();
     const isHeir = heir === holding.self && live.length * 2 > holding.owners().length && holding.isValid(now);

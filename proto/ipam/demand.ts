@@ -97,7 +97,17 @@ export class Demand {
     const question = this.#asking.poll(now, alive, hasAllocation ? this.#address : undefined, bits);
     if (question === undefined) return undefined;
     const { to, address } = question;
-    return { to, ask: { kind: 'ask', pool: options.pool, session, incarnation, address, ...(bits !== undefined && { bits }) } };
+    return {
+      to,
+      ask: {
+        kind: 'ask',
+        pool: options.pool,
+        session,
+        incarnation,
+        address,
+        ...(bits !== undefined && { bits }),
+      },
+    };
   }
 
   get #isOpen(): boolean {

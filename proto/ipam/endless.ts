@@ -37,7 +37,8 @@ export function chooseIndependence(holding: Holding, members: Members, alive: Re
   if (backupHosts.length === 0 && !holding.isEndless) return holding.becomeIndependent();
   const isDependent = holding.isEndless && own.length > 0 && !mustBeIndependent(holding, members, alive);
   if (backupHosts.length === 0) {
-    const chosen = isDependent && holding.counted === holding.available ? bestBackupHost(holding, alive) : undefined;
+    const chosen =
+      isDependent && holding.counted === holding.available ? bestBackupHost(holding, alive) : undefined;
     if (chosen === undefined) return;
     holding.isSettled = false;
     return holding.change({ backupHosts: [chosen] });
@@ -94,7 +95,8 @@ export function releaseOwners(holding: Holding): void {
     const { incarnation, allocation } = record;
     const replica = holding.replicas.get(name);
     const isReplicated = replica?.incarnation === incarnation;
-    if (isReplicated && (isPromiseOpen(holding, name, replica) || replica.allocation.rev > allocation.rev)) continue;
+    if (isReplicated && (isPromiseOpen(holding, name, replica) || replica.allocation.rev > allocation.rev))
+      continue;
     if (holding.hasEnded(incarnation) || holding.hasReleased(name, record)) continue;
     if (isReplicated) drop(holding, name);
     holding.released.set(name, { incarnation, rev: allocation.rev });
@@ -103,11 +105,16 @@ export function releaseOwners(holding: Holding): void {
 }
 
 /** Whether the root's successor may still use this observer's promise. */
-function isPromiseOpen(holding: Holding, root: string, { isPromised, incarnation, allocation }: Replica): boolean {
+function isPromiseOpen(
+  holding: Holding,
+  root: string,
+  { isPromised, incarnation, allocation }: Replica,
+): boolean {
   const [successor] = allocation.backupHosts;
   if (!isPromised || successor === undefined) return false;
   const answer = holding.answerOf(successor.name, root);
-  if (answer?.isReleased === true && answer.incarnation === incarnation && answer.rev >= allocation.rev) return false;
+  if (answer?.isReleased === true && answer.incarnation === incarnation && answer.rev >= allocation.rev)
+    return false;
   return holding.members?.has(successor.name) !== false && !holding.hasEnded(successor.incarnation);
 }
 
@@ -119,7 +126,11 @@ export function releaseAnswer(holding: Holding, owner: string): ReplicaRecord | 
   const record = holding.peers.get(owner)?.allocation;
   if (record?.lineage === undefined || !namesAsBackupHost(record, holding.self)) return undefined;
   if (!holding.hasReleased(owner, record)) return undefined;
-  return { ...bareAnswer(holding, owner, record, record.lineage), isReleased: true, rev: record.allocation.rev };
+  return {
+    ...bareAnswer(holding, owner, record, record.lineage),
+    isReleased: true,
+    rev: record.allocation.rev,
+  };
 }
 
 /** Gives a host a lease again after `--range-lease` was set, or after its cluster was opened. */
@@ -131,7 +142,8 @@ export function returnToLease(now: number, holding: Holding, alive: ReadonlySet<
   const root = others.find(({ record }) => record.allocation.isRoot);
   if (root === undefined) {
     const rivals = others.filter(({ name, record }) => alive.has(name) && record.role === undefined);
-    if (others.length > 0 && rivals.every(({ name }) => name > holding.self)) holding.change({ isRoot: true });
+    if (others.length > 0 && rivals.every(({ name }) => name > holding.self))
+      holding.change({ isRoot: true });
   } else if (alive.has(root.name)) {
     const { incarnation, storeId } = root.record;
     holding.changeBackupHosts(now, [{ name: root.name, incarnation, storeId }]);

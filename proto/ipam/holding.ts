@@ -6,7 +6,14 @@
 import type { Rng } from '../env.ts';
 import type { Block, Family } from './block.ts';
 import { intersect, merge, without } from './block.ts';
-import type { Allocation, AllocationRecord, BackupHost, CensusMark, Lineage, ReplicaRecord } from './allocation.ts';
+import type {
+  Allocation,
+  AllocationRecord,
+  BackupHost,
+  CensusMark,
+  Lineage,
+  ReplicaRecord,
+} from './allocation.ts';
 import { NO_ALLOCATION, isCommitted, isEmpty, isSameLineage } from './allocation.ts';
 import type { Members } from './members.ts';
 import { replicaKey } from './records.ts';
@@ -301,7 +308,10 @@ export class Holding {
     this.formerRecords.delete(record.incarnation);
     peer.allocation = record;
     for (const incarnation of record.allocation.closed)
-      this.#closedReports.set(incarnation, isCommitted(record) || this.#closedReports.get(incarnation) === true);
+      this.#closedReports.set(
+        incarnation,
+        isCommitted(record) || this.#closedReports.get(incarnation) === true,
+      );
     while (this.#closedReports.size > CLOSED_REPORTS_MAX)
       this.#closedReports.delete(this.#closedReports.keys().next().value!);
     this.peersVersion++;
@@ -397,7 +407,8 @@ export class Holding {
 
   /** Whether any host is known to keep a replica for this name. */
   isReplicated(name: string): boolean {
-    const hasAnswer = (host: string): boolean => (this.answerOf(host, name)?.backupHost.incarnation ?? 0) !== 0;
+    const hasAnswer = (host: string): boolean =>
+      (this.answerOf(host, name)?.backupHost.incarnation ?? 0) !== 0;
     return this.replicas.has(name) || [...this.peers.keys()].some(hasAnswer);
   }
 

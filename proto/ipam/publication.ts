@@ -38,7 +38,11 @@ export class Publication {
       this.#allocation = record;
       writes.push({ table: 'allocation', key: this.#pool, value: encodeAllocationRecord(record, family) });
     }
-    const names = new Set([...this.#answers.keys(), ...this.#holding.replicas.keys(), ...this.#holding.released.keys()]);
+    const names = new Set([
+      ...this.#answers.keys(),
+      ...this.#holding.replicas.keys(),
+      ...this.#holding.released.keys(),
+    ]);
     for (const [name, { allocation }] of this.#holding.peers) if (allocation?.needsWitnesses) names.add(name);
     for (const name of names) {
       const replica = this.#holding.replicas.get(name);

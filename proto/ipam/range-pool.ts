@@ -350,7 +350,10 @@ export class RangePool {
     const replica = holding.replicas.get(host);
     if (replica !== undefined) return replica.ownerKey === undefined ? undefined : replica;
     const isMeant = ({ name, record }: Owned): boolean =>
-      name === host && record.isEndless === true && !isEmpty(record) && !holding.mayHaveEnded(record.incarnation);
+      name === host &&
+      record.isEndless === true &&
+      !isEmpty(record) &&
+      !holding.mayHaveEnded(record.incarnation);
     const unowned = holding.unowned();
     const former = [...holding.formerRecords.values()].filter(
       ({ record }) => holding.sharesLineage(record) && intersect(record.allocation.own, unowned).length > 0,
@@ -366,7 +369,9 @@ export class RangePool {
     const holding = this.#holding;
     const isCurrent = holding.peers.get(host)?.allocation?.incarnation === left.incarnation;
     if (isCurrent && this.#alive.has(host)) return { done: false, reason: 'alive' };
-    const backupHost = left.allocation.backupHosts.find(({ name }) => name !== holding.self && this.#alive.has(name));
+    const backupHost = left.allocation.backupHosts.find(
+      ({ name }) => name !== holding.self && this.#alive.has(name),
+    );
     if (backupHost !== undefined && holding.isReplicated(host))
       return { done: false, reason: 'not-our-replica', backupHost: backupHost.name };
     if (!holding.isValid(now) || !takeOverEndless(now, holding, host, left, !isCurrent))

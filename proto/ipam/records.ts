@@ -66,7 +66,16 @@ export function poolOfKey(key: Uint8Array): Uint8Array | undefined {
 
 export function encodeAllocationRecord(record: AllocationRecord, family: Family): Uint8Array {
   const { lineage, needsWitnesses, canWitness, isEndless, wantsRelease, role, census } = record;
-  const flags = [lineage, needsWitnesses, canWitness, isEndless, wantsRelease, role, census, census?.isAsking];
+  const flags = [
+    lineage,
+    needsWitnesses,
+    canWitness,
+    isEndless,
+    wantsRelease,
+    role,
+    census,
+    census?.isAsking,
+  ];
   const out = new ByteWriter(256).u8(VERSION).u8(flagsOf(flags));
   out.varint(record.session).u32(record.storeId).u32(record.incarnation);
   if (lineage !== undefined) writeLineage(out, lineage);

@@ -49,7 +49,11 @@ function repeatTakeovers(holding: Holding): void {
 }
 
 /** Whether the receiver may still accept the transfer. */
-function isOpen(holding: Holding, members: Members, { to, incarnation, session, isFirst }: Transfer): boolean {
+function isOpen(
+  holding: Holding,
+  members: Members,
+  { to, incarnation, session, isFirst }: Transfer,
+): boolean {
   if (isFirst) return holding.replicas.get(to)?.incarnation === incarnation;
   const record = holding.peers.get(to)?.allocation;
   const hasRestarted = record !== undefined && record.session > session && record.incarnation !== incarnation;
@@ -93,7 +97,8 @@ export function abandoned(holding: Holding, members: Members): Abandoned[] {
     if (record.isEndless === true) continue;
     for (const { name, incarnation } of record.allocation.backupHosts) {
       const current = name === holding.self ? holding.record() : holding.peers.get(name)?.allocation;
-      const isGone = !members.has(name) || (current?.isEndless === true && current.incarnation !== incarnation);
+      const isGone =
+        !members.has(name) || (current?.isEndless === true && current.incarnation !== incarnation);
       if (isGone && !holding.formerRecords.has(incarnation) && !holding.isReplicated(name))
         found.set(incarnation, { name, incarnation, allocation: NO_ALLOCATION });
     }

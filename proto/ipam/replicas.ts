@@ -28,6 +28,10 @@ export function updateReplicas(now: number, holding: Holding): void {
   }
   for (const [name, { allocation: record }] of holding.peers) {
     if (record === undefined || name === holding.self) continue;
+    const known = holding.replicas.get(name);
+    const hasNoLease = record.isEndless === true && known?.incarnation === record.incarnation;
+    if (hasNoLease && known.ownerKey === undefined && record.allocation.rev > known.allocation.rev)
+      drop(holding, name);
     const replica = holding.replicas.get(name);
     if (replica === undefined) addReplica(now, holding, name, record);
     else if (record.session >= replica.session) receive(now, holding, name, replica, record);
@@ -39,18 +43,13 @@ function addReplica(now: number, holding: Holding, name: string, record: Allocat
   if (incarnation === 0 || !holding.hasAllocation || !holding.sharesLineage(record)) return;
   if (!isBackupHost(allocation, holding.asBackupHost) || holding.mayHaveEnded(incarnation)) return;
   if (holding.replicas.size >= REPLICAS_MAX || holding.hasReleased(name, record)) return;
-  if (record.isEndless === true && holding.members === undefined) return;
+  const ownerKey = record.isEndless && holding.members?.keys.get(name);
+  if (record.isEndless === true && ownerKey === undefined) return;
   const flags = { isRegistered: true, isPromised: false, hasEnded: false, isReclaimRequested: false };
-  holding.replicas.set(name, { incarnation, session, beat, allocation, fromRev: 0, ...flags });
-  noteOwnerKey(holding, name, record);
+  const owner = ownerKey !== undefined && { ownerKey };
+  holding.replicas.set(name, { incarnation, session, beat, allocation, fromRev: 0, ...flags, ...owner });
   holding.lastSeenMs.set(name, now);
   holding.touch();
-}
-
-function noteOwnerKey({ replicas, members }: Holding, name: string, { isEndless }: AllocationRecord): void {
-  const replica = replicas.get(name)!;
-  if (isEndless === true) replica.ownerKey ??= members?.keys.get(name) ?? '';
-  else delete replica.ownerKey;
 }
 
 function receive(
@@ -84,8 +83,8 @@ function receive(
   replica.session = session;
   replica.beat = beat;
   if (incarnation !== 0) {
+    if (allocation.rev > replica.allocation.rev && record.isEndless !== true) delete replica.ownerKey;
     if (allocation.rev >= replica.allocation.rev) replica.allocation = allocation;
-    noteOwnerKey(holding, name, record);
     if (!replica.isRegistered || isKeptOnDisk) holding.touch();
     replica.isRegistered = true;
     replica.isReclaimRequested = false;

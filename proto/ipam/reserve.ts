@@ -34,13 +34,18 @@ export function richHosts(holding: Holding, alive: ReadonlySet<string>): Set<str
 }
 
 /** The host to ask for half of its free addresses, if this host should become a holder. */
-export function reserveDonor(holding: Holding, members: Members, alive: ReadonlySet<string>): string | undefined {
+export function reserveDonor(
+  holding: Holding,
+  members: Members,
+  alive: ReadonlySet<string>,
+): string | undefined {
   const all = holding.owners();
   const hasBlocks = ({ record }: Owned): boolean => record.allocation.own.length > 0;
   // Every host knows every network. One that does not use it holds no reserve, unless hosts that come and go need one.
   const isNeeded = all.some((each) => each.record.role === 'ephemeral' && hasBlocks(each));
   const eligible = all.filter(
-    (each) => each.record.role === 'node' || (each.record.role === 'permanent' && (isNeeded || hasBlocks(each))),
+    (each) =>
+      each.record.role === 'node' || (each.record.role === 'permanent' && (isNeeded || hasBlocks(each))),
   );
   const rich = richHosts(holding, alive);
   if (eligible.filter(({ name }) => rich.has(name)).length >= HOLDERS) return undefined;

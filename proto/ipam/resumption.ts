@@ -174,7 +174,10 @@ export function witnessAnswer(holding: Holding, owner: string): ReplicaRecord | 
   const isTakenOver =
     holding.mayHaveEnded(incarnation) ||
     [...holding.replicas.values()].some(({ allocation }) => allocation.closed.includes(incarnation));
-  return { ...bareAnswer(holding, owner, record, record.lineage), status: isTakenOver ? 'promised' : 'stored' };
+  return {
+    ...bareAnswer(holding, owner, record, record.lineage),
+    status: isTakenOver ? 'promised' : 'stored',
+  };
 }
 
 /** An answer without a replica. The author's incarnation is 0, so that it is not mistaken for that of a backup host. */

@@ -61,6 +61,11 @@ export class Space {
     return this.#used;
   }
 
+  /** The addresses in use that this host did not allocate. */
+  get seen(): Iterable<bigint> {
+    return this.#seen.keys();
+  }
+
   get staticBlocks(): ReadonlySet<bigint> {
     return this.#staticBlocks;
   }

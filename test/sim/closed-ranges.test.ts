@@ -89,7 +89,11 @@ function expectRecovery(fleet: RangeFleet): void {
       throw new Error(`${host.name} has a lease, or gets no address\n${fleet.describe()}`);
 }
 
-function seeded(title: string, events: readonly string[], play: (fleet: RangeFleet, seed: number) => void): void {
+function seeded(
+  title: string,
+  events: readonly string[],
+  play: (fleet: RangeFleet, seed: number) => void,
+): void {
   void t.test(title, async (test) => {
     const seen = new Map<string, number>();
     for (const seed of ONLY === undefined ? Array(RUNS).keys() : [Number(ONLY)]) {
@@ -108,35 +112,43 @@ function seeded(title: string, events: readonly string[], play: (fleet: RangeFle
   });
 }
 
-seeded('no address has two owners among the members, and none is lost', ['took-over', 'freed'], (fleet, seed) => {
-  const roles = [ROLES, ['node'] as const, ['permanent', 'ephemeral', 'ephemeral'] as const][seed % 3]!;
-  const founder = fleet.admit('h0', roles[0]);
-  for (const name of ['h1', 'h2']) fleet.admit(name, pick(fleet, roles), founder);
-  fleet.settle();
-  fleet.isStale = true;
-  for (let step = 0; step < STEPS; step++) {
-    faultOrWork(fleet);
-    if (fleet.dice(4) === 0) changeMembers(fleet, roles, `n${step}`);
-    if (seed % 4 === 0 && fleet.dice(20) === 0) loseFile(fleet, pick(fleet, fleet.hosts));
-    fleet.checkDisks();
-  }
-});
+seeded(
+  'no address has two owners among the members, and none is lost',
+  ['took-over', 'freed'],
+  (fleet, seed) => {
+    const roles = [ROLES, ['node'] as const, ['permanent', 'ephemeral', 'ephemeral'] as const][seed % 3]!;
+    const founder = fleet.admit('h0', roles[0]);
+    for (const name of ['h1', 'h2']) fleet.admit(name, pick(fleet, roles), founder);
+    fleet.settle();
+    fleet.isStale = true;
+    for (let step = 0; step < STEPS; step++) {
+      faultOrWork(fleet);
+      if (fleet.dice(4) === 0) changeMembers(fleet, roles, `n${step}`);
+      if (seed % 4 === 0 && fleet.dice(20) === 0) loseFile(fleet, pick(fleet, fleet.hosts));
+      fleet.checkDisks();
+    }
+  },
+);
 
-seeded('hosts with leases are upgraded one by one, and no address has two owners', ['took-over'], (fleet, seed) => {
-  const founder = fleet.admit('h0', seed % 3 === 0 ? 'permanent' : undefined);
-  for (let i = 1; i < 2 + (seed % 4); i++) fleet.admit(`h${i}`, undefined, founder);
-  fleet.settle();
-  fleet.isStale = true;
-  const upgrade = (host: RangeHost): void => {
-    if (fleet.roleOf(host) !== undefined) return;
-    fleet.crash(host, true);
-    fleet.setRole(host, pick(fleet, ROLES));
-    fleet.start(host);
-  };
-  for (let step = 0; step < STEPS; step++) {
-    faultOrWork(fleet);
-    if (fleet.dice(12) === 0) fleet.run(fleet.dice(2 * LEASE_MS));
-    if (step > STEPS / 3 && fleet.dice(8) === 0) upgrade(pick(fleet, fleet.hosts));
-  }
-  fleet.hosts.forEach(upgrade);
-});
+seeded(
+  'hosts with leases are upgraded one by one, and no address has two owners',
+  ['took-over'],
+  (fleet, seed) => {
+    const founder = fleet.admit('h0', seed % 3 === 0 ? 'permanent' : undefined);
+    for (let i = 1; i < 2 + (seed % 4); i++) fleet.admit(`h${i}`, undefined, founder);
+    fleet.settle();
+    fleet.isStale = true;
+    const upgrade = (host: RangeHost): void => {
+      if (fleet.roleOf(host) !== undefined) return;
+      fleet.crash(host, true);
+      fleet.setRole(host, pick(fleet, ROLES));
+      fleet.start(host);
+    };
+    for (let step = 0; step < STEPS; step++) {
+      faultOrWork(fleet);
+      if (fleet.dice(12) === 0) fleet.run(fleet.dice(2 * LEASE_MS));
+      if (step > STEPS / 3 && fleet.dice(8) === 0) upgrade(pick(fleet, fleet.hosts));
+    }
+    fleet.hosts.forEach(upgrade);
+  },
+);

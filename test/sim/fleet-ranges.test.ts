@@ -41,7 +41,8 @@ for (const { role, permanent, order, subnet } of VARIANTS) {
     const addWorker = (index: number): void => {
       // Names of 30 characters, which come back like those that are derived from addresses.
       const used = new Set(fleet.hosts.map(({ name }) => name));
-      const nameOf = (number: number): string => `ip-10-0-${String(number).padStart(4, '0')}.compute.internal.x`;
+      const nameOf = (number: number): string =>
+        `ip-10-0-${String(number).padStart(4, '0')}.compute.internal.x`;
       let number = order === 'at random' ? fleet.dice(64) : index % 5_000;
       while (used.has(nameOf(number))) number++;
       const worker = fleet.admit(nameOf(number), role, fleet.members.length > 0 ? any(present()) : undefined);
@@ -67,7 +68,10 @@ for (const { role, permanent, order, subnet } of VARIANTS) {
         fleet.settle(100);
         for (const host of apart) fleet.take(host, leaving.disk?.saved.allocation.own.at(-1)?.base);
       } else fleet.crash(leaving, true);
-      fleet.remove(leaving, present().find((host) => host !== leaving && !apart.includes(host)) ?? any(workers));
+      fleet.remove(
+        leaving,
+        present().find((host) => host !== leaving && !apart.includes(host)) ?? any(workers),
+      );
       fleet.settle(isSplit ? 5_000 : 100);
       for (const host of apart) host.pool?.stopAsking();
       fleet.partition(() => 0);
@@ -95,7 +99,10 @@ for (const { role, permanent, order, subnet } of VARIANTS) {
 
     for (let i = 0; i < 4; i++) fleet.settle(20_000);
     test.equal(fleet.unowned, 0n, 'a final census leaves no address without an owner');
-    test.ok(peaks[1]! <= 2 * peaks[0]!, `the stored state peaks at ${peaks[0]} bytes at first, and at ${peaks[1]} later`);
+    test.ok(
+      peaks[1]! <= 2 * peaks[0]!,
+      `the stored state peaks at ${peaks[0]} bytes at first, and at ${peaks[1]} later`,
+    );
     test.notOk(fleet.events.has('yielded'), 'no member had to give up a block that another one owned');
     if (role === 'ephemeral' && family === 4) {
       const largest = Math.max(...workers.map(({ disk }) => Number(total(disk!.saved.allocation.own))));

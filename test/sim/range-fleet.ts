@@ -71,7 +71,8 @@ export class RangeFleet extends RangeCluster {
     revoked.add(host.key);
     // The remover admits again the hosts that a removed one has admitted. Those that it does not know drop out.
     for (const [{ key }, { issuerKey }] of this.#ledgers)
-      if (!admitted.has(key) && this.#removed.has(issuerKey)) for (const keys of [this.#removed, revoked]) keys.add(key);
+      if (!admitted.has(key) && this.#removed.has(issuerKey))
+        for (const keys of [this.#removed, revoked]) keys.add(key);
     this.#update(by);
   }
 
@@ -88,16 +89,19 @@ export class RangeFleet extends RangeCluster {
     // A checkpoint drops the removals that all hosts know.
     const ledgers = [...this.#ledgers.values()];
     for (const key of this.#removed) {
-      if (!ledgers.every(({ revoked }) => revoked.has(key)) || this.hosts.some((each) => each.key === key)) continue;
+      if (!ledgers.every(({ revoked }) => revoked.has(key)) || this.hosts.some((each) => each.key === key))
+        continue;
       this.#removed.delete(key);
-      for (const { admitted, revoked, epochs } of ledgers) for (const each of [admitted, revoked, epochs]) each.delete(key);
+      for (const { admitted, revoked, epochs } of ledgers)
+        for (const each of [admitted, revoked, epochs]) each.delete(key);
     }
   }
 
   /** A SYNC, which needs the receiver's consent. */
   syncMembers(from: RangeHost, to: RangeHost): void {
     if (from.pool === undefined || to.pool === undefined || !this.reach(from.name, to.name)) return;
-    if (!this.#ledger(to).revoked.has(from.key) && !this.#ledger(from).revoked.has(to.key)) this.#copyView(from, to);
+    if (!this.#ledger(to).revoked.has(from.key) && !this.#ledger(from).revoked.has(to.key))
+      this.#copyView(from, to);
   }
 
   /** All hosts learn the true members, also of decisions that only a discarded host knew. */
@@ -114,7 +118,9 @@ export class RangeFleet extends RangeCluster {
     const running = this.hosts.filter(({ pool }) => pool !== undefined);
     const hubOf = (host: RangeHost): RangeHost | undefined =>
       this.members.find((each) => each.pool !== undefined && this.reach(each.name, host.name));
-    const pairs = running.flatMap((host) => (hubOf(host) === undefined ? [] : [[host, hubOf(host)!] as const]));
+    const pairs = running.flatMap((host) =>
+      hubOf(host) === undefined ? [] : [[host, hubOf(host)!] as const],
+    );
     for (const [host, hub] of pairs) this.syncMembers(host, hub);
     for (const [host, hub] of pairs) this.syncMembers(hub, host);
     for (const host of running) this.reportAlive(host);
@@ -134,7 +140,9 @@ export class RangeFleet extends RangeCluster {
 
   #update(host: RangeHost): void {
     const ledger = this.#ledger(host);
-    ledger.keys = new Map([...ledger.admitted].flatMap(([key, name]) => (ledger.revoked.has(key) ? [] : [[name, key]])));
+    ledger.keys = new Map(
+      [...ledger.admitted].flatMap(([key, name]) => (ledger.revoked.has(key) ? [] : [[name, key]])),
+    );
     for (const [id, { owner, key }] of host.store) if (ledger.keys.get(owner) !== key) host.store.delete(id);
     if (host.pool === undefined) return;
     this.prepare(host);
@@ -166,7 +174,8 @@ export class RangeFleet extends RangeCluster {
   /** Without leases, the disks of the members never overlap, whether their hosts run or not. */
   checkDisks(): void {
     const blocks = this.members.flatMap(({ disk }) => disk?.saved.allocation.own ?? []);
-    if (total(blocks) !== total(merge(blocks))) throw new Error(`two disks own an address\n${this.describe()}`);
+    if (total(blocks) !== total(merge(blocks)))
+      throw new Error(`two disks own an address\n${this.describe()}`);
   }
 
   /** The number of addresses that no member owns. */

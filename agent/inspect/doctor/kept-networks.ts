@@ -59,6 +59,7 @@ function rangesOf(
       const holding = new RangeFile(stateDir, { id, family, subnet: block }).peek()?.holding;
       // This host has no part in the address pool under this ID.
       if (holding === undefined || holding.incarnation === 0) continue;
+      if (holding.isEndless === true && holding.allocation.own.length === 0) continue;
       const replicas = [...holding.replicas].map(([host, { allocation }]) => ({
         host,
         isOurs: false,

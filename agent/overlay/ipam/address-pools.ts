@@ -9,6 +9,7 @@ import { WireError } from '../../../proto/bytes.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import type { StateChange } from '../../../proto/state/interface.ts';
 import { decodeRangeMessage, encodeRefuse } from '../../../proto/ipam/ask.ts';
+import { isEmpty } from '../../../proto/ipam/allocation.ts';
 import { total, without } from '../../../proto/ipam/block.ts';
 import type { RemovedOwner } from '../../../proto/ipam/range-pool.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
@@ -22,7 +23,9 @@ import { polled, unwatchAll, watchBatched } from '../../platform/base/signal.ts'
 import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
 import type { EndpointSeen } from './collisions.ts';
 import { findCollisions, seenAddresses } from './collisions.ts';
-import { addressFindings, reclaimedFindings, takeoverFindings } from './findings.ts';
+import { capacityFindings, capacityOf } from './capacity.ts';
+import type { Capacity } from './capacity.ts';
+import { addressFindings, reclaimedFindings } from './findings.ts';
 import { HandOut } from './hand-out.ts';
 import type {
   AddressCollision,
@@ -38,7 +41,7 @@ import { podCidrRows, podCidrTotals } from './pod-cidrs.ts';
 import type { PodCidrs } from './pod-cidrs.ts';
 import type { PoolSetOptions } from './pool-set.ts';
 import { PoolSet } from './pool-set.ts';
-import { reclaim, unreclaimed } from './reclaiming.ts';
+import { hasNoLease, reclaim, unreclaimed } from './reclaiming.ts';
 import type { Unreclaimed } from './reclaiming.ts';
 
 export interface AddressPoolsOptions extends PoolSetOptions {
@@ -79,10 +82,13 @@ export class AddressPools implements Addresses {
     this.#pools = new PoolSet({ ...options, podCidrs: () => this.podCidrs });
     this.#handOut = new HandOut({ self, endpoints, pools: this.#pools, clock: this.#clock });
     this.#collisionLog = new CollisionLog(log);
+    const memberKeys = polled(() => options.membership?.keys(monotonicMs()));
     this.#unwatch = unwatchAll(
       networks.changed.watch(() => this.#sync()),
       // A new pool must learn which hosts are alive, too.
-      watchBatched([options.members, polled(() => this.#pools.opened)], () => this.#updateMembers()),
+      watchBatched([options.members, polled(() => this.#pools.opened), memberKeys], () =>
+        this.#updateMembers(),
+      ),
       everySeconds(RETRY_SECONDS, () => this.#pools.retry(this.#now())),
     );
     this.#sync();
@@ -97,6 +103,7 @@ export class AddressPools implements Addresses {
   // Input
 
   handleChanges(changes: readonly StateChange[]): void {
+    if (this.#pools.updateMembers(monotonicMs())) this.#soon();
     if (!changes.some(({ table }) => table === TABLE.range || table === TABLE.rangeReplica)) return;
     this.#pools.handleChanges(changes);
     // A change of ranges can cause or end a collision.
@@ -135,6 +142,7 @@ export class AddressPools implements Addresses {
     const aheadMs = wallMs() - now;
     if (aheadMs > this.#aheadMs + SLEPT_MS) for (const { pool } of this.#pools) pool.invalidateLease(now);
     this.#aheadMs = aheadMs;
+    if (this.#pools.updateMembers(now)) this.#soon();
     this.#readEndpoints(now);
     return now;
   }
@@ -244,10 +252,8 @@ export class AddressPools implements Addresses {
   unreclaimed(host: string, hasNewKey: boolean): Unreclaimed[] {
     const isInUse = (pool: NetworkPool): boolean =>
       this.#pools.isAnnounced(pool, host) && pool.pool.holding.peers.get(host)?.allocation?.incarnation !== 0;
-    return unreclaimed(
-      [...this.#pools].filter((pool) => !hasNewKey || !isInUse(pool)),
-      host,
-    );
+    const isMeant = (pool: NetworkPool): boolean => !hasNewKey || hasNoLease(pool, host) || !isInUse(pool);
+    return unreclaimed([...this.#pools].filter(isMeant), host, hasNewKey);
   }
 
   pools(): NetworkPool[] {
@@ -261,6 +267,17 @@ export class AddressPools implements Addresses {
   }: Pick<NetworkPool, 'family'> & { readonly network: { readonly id: string } }): void {
     this.#pools.reset(this.#now(), network.id, family);
     this.#soon();
+  }
+
+  /** Gives up this host's ranges in a pool whose other hosts have freed them. Its containers are reported. */
+  giveUp({
+    network,
+    family,
+  }: Pick<NetworkPool, 'family'> & { readonly network: { readonly id: string } }): void {
+    const now = this.#now();
+    const pool = this.#pools.find(network.id, family);
+    pool?.pool.holding.reset(now, 'closed', 'the cluster');
+    pool?.save(now);
   }
 
   // Status
@@ -295,7 +312,7 @@ export class AddressPools implements Addresses {
     return [
       ...limited(this.#findings(pools)),
       ...limited(reclaimed),
-      ...limited(pools.flatMap(takeoverFindings)),
+      ...limited(pools.flatMap(capacityFindings)),
     ];
   }
 
@@ -309,6 +326,15 @@ export class AddressPools implements Addresses {
     return pools.flatMap((pool) =>
       pool.podCidr === undefined ? addressFindings(pool, this.#now(), alive) : [],
     );
+  }
+
+  /** For metrics. */
+  capacities(): (Capacity & { readonly name: string; readonly family: number })[] {
+    return this.pools().map((pool) => ({
+      name: pool.network.name,
+      family: pool.family,
+      ...capacityOf(pool),
+    }));
   }
 
   /** Totals for metrics, by network name, of both families. */
@@ -387,6 +413,7 @@ function* rangesOf(pool: NetworkPool, self: string, now: number): Generator<Host
   for (const [host, record] of [[self, holding.record()] as const, ...records]) {
     if (
       record.incarnation === 0 ||
+      isEmpty(record) ||
       holding.newOwners.has(record.incarnation) ||
       holding.allocation.closed.includes(record.incarnation)
     )

@@ -71,7 +71,7 @@ function describe(network: string, collision: NetworkRanges['collisions'][number
 
 export function reclaimCommand(context: CliContext): Command {
   return clientVerb('reclaim', 'immediately take over the addresses of a host that is permanently gone', [
-    'overlayd networks reclaim host-b    otherwise this happens after --range-lease',
+    'overlayd networks reclaim host-b',
   ])
     .argument('<HOST>', 'node name of the host, which must not be running')
     .action(async (host: string, _: unknown, command: Command) => {

@@ -1,5 +1,5 @@
 /** Connects the address pools to gossip, replicated state and the API. */
-import type { StateNode } from '../../../proto/state/interface.ts';
+import type { State } from '../../../proto/state/replica/state.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
@@ -11,11 +11,14 @@ import type { Gossip } from '../../cluster/gossip/gossip.ts';
 import type { NetworkDefinitions } from '../networks/definitions.ts';
 import { AddressPools } from './address-pools.ts';
 import { ipamRoutes } from './api.ts';
+import { PoolMembership } from './members.ts';
+import type { MembershipParts } from './members.ts';
 import { ipamMetrics } from './metrics.ts';
 
 export interface AddressesOptions {
   readonly config: RunConfig;
-  readonly state: StateNode;
+  readonly state: State;
+  readonly membership: Pick<MembershipParts, 'node' | 'isClosed'>;
   readonly gossip: Pick<Gossip, 'swim' | 'changed' | 'isAlone' | 'isSettled' | 'send' | 'onMessages'>;
   readonly reconciler: Pick<Reconciler, 'view'>;
   readonly definitions: NetworkDefinitions;
@@ -28,6 +31,8 @@ export interface AddressesOptions {
   readonly log: Log;
 }
 
+const DEFAULT_LEASE_MS = 24 * 3_600_000;
+
 export class AddressesFeature implements Feature {
   readonly pools: AddressPools;
   readonly routes;
@@ -36,10 +41,12 @@ export class AddressesFeature implements Feature {
 
   constructor(options: AddressesOptions) {
     const { config, state, gossip, reconciler, definitions, isConfigured, epoch, log } = options;
+    const parts = { ...options.membership, self: config.nodeName, isNode: config.isKubernetes, state };
     const pools = new AddressPools({
       self: config.nodeName,
       session: Number(epoch),
-      leaseMs: config.rangeLeaseMs,
+      leaseMs: config.rangeLeaseMs ?? DEFAULT_LEASE_MS,
+      membership: config.rangeLeaseMs === undefined ? new PoolMembership(parts) : undefined,
       stateDir: config.stateDir,
       state,
       networks: {

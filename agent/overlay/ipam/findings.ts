@@ -1,12 +1,12 @@
 /** Explains why this host cannot allocate addresses in a network, for errors and for `overlayd doctor`. */
+import { isEmpty } from '../../../proto/ipam/allocation.ts';
+import type { Owned } from '../../../proto/ipam/holding.ts';
 import type { Obstacle } from '../../../proto/ipam/resumption.ts';
 import { CUT_OFF, CAUSE, hostDown } from '../../platform/base/causes.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { listed } from '../../platform/base/limits.ts';
 import type { NetworkPool } from './network-pool.ts';
-
-const TAKEOVERS_LEFT_MIN = 20;
 
 /** The error for a host whose backup hosts have not confirmed its ranges. `what` names the request, such as "address". */
 export function unconfirmed(pool: NetworkPool, now: number, what: string): OverlaydError {
@@ -50,7 +50,8 @@ function explain(obstacle: Obstacle): [cause: string, fix: string] {
 export function addressFindings(pool: NetworkPool, now: number, alive: ReadonlySet<string>): Finding[] {
   const { holding } = pool.pool;
   const what = `IPv${pool.family} address`;
-  if (!holding.hasAllocation) return donorFindings(pool, what, alive);
+  if (!holding.hasAllocation || isEmpty(holding.record())) return donorFindings(pool, what, alive);
+  if (holding.isEndless) return [];
   if (holding.isValid(now) || now < holding.resumedUntilMs || pool.pool.obstacle(now)?.reason === 'starting')
     return [];
   const { message, hint = '' } = unconfirmed(pool, now, what);
@@ -86,27 +87,23 @@ export function reclaimedFindings(pool: NetworkPool, ownIps: () => readonly stri
   ];
 }
 
-/** The record of a host has a size limit, and lists every host whose ranges it has inherited, directly or through others. */
-export function takeoverFindings({ pool: { holding }, network }: NetworkPool): Finding[] {
-  const { closed } = holding.allocation;
-  const more = Array.from({ length: TAKEOVERS_LEFT_MIN }, () => 0);
-  if (closed.length < TAKEOVERS_LEFT_MIN || holding.fits({ closed: [...closed, ...more] })) return [];
-  return [
-    {
-      check: 'addresses',
-      severity: 'warn',
-      what: `this host has inherited the ranges of ${closed.length} hosts in network "${network.name}", and has room for fewer than ${TAKEOVERS_LEFT_MIN} more`,
-      cure: 'After that, the addresses of removed hosts stay unused, and this host may give none to new hosts. Remove the network and create it again.',
-    },
-  ];
+/** The other hosts that are known to have ranges. */
+export function otherOwners({ pool: { holding } }: NetworkPool): Owned[] {
+  return [...holding.peers].flatMap(([name, { allocation: record }]) =>
+    record === undefined ||
+    record.incarnation === 0 ||
+    isEmpty(record) ||
+    holding.newOwners.has(record.incarnation)
+      ? []
+      : { name, record },
+  );
 }
 
 /** A host without a range needs a live owner, and that owner needs a live backup host to record the transfer. */
 function donorFindings(pool: NetworkPool, what: string, alive: ReadonlySet<string>): Finding[] {
-  const { peers, newOwners, self } = pool.pool.holding;
+  const { self } = pool.pool.holding;
   const down = new Set<string>();
-  for (const [owner, { allocation: record }] of peers) {
-    if (record === undefined || record.incarnation === 0 || newOwners.has(record.incarnation)) continue;
+  for (const { name: owner, record } of otherOwners(pool)) {
     const backupHosts = record.allocation.backupHosts.map(({ name }) => name);
     if (!alive.has(owner)) down.add(owner);
     else if (backupHosts.length === 0 || backupHosts.some((name) => name !== self && alive.has(name)))
@@ -131,7 +128,7 @@ function donorFindings(pool: NetworkPool, what: string, alive: ReadonlySet<strin
       check: 'addresses',
       severity: 'warn',
       what: `new containers get no ${what} in network "${pool.network.name}": this host has no range yet, and cannot get one without ${hosts}`,
-      cure: `Bring ${hosts} back. If a host is permanently gone, run "overlayd networks reclaim HOST" on its backup host ("overlayd networks ranges").`,
+      cure: `Bring ${hosts} back. If a host is permanently gone, run "overlayd networks reclaim HOST" ${pool.pool.holding.isEndless ? 'here' : 'on its backup host ("overlayd networks ranges")'}.`,
       possibleCauses: causesOf(down),
     },
   ];

@@ -8,14 +8,16 @@ import { addressText, anyHolds, blockText, parseAddress, parseBlock } from '../.
 import type { HoldingEvent } from '../../../proto/ipam/holding.ts';
 import { RangePool } from '../../../proto/ipam/range-pool.ts';
 import { allocationKey } from '../../../proto/ipam/records.ts';
+import { isEmpty } from '../../../proto/ipam/allocation.ts';
 import { systemRng } from '../../platform/base/entropy.ts';
 import { wallMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { listed } from '../../platform/base/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
-import { unconfirmed } from './findings.ts';
 import { usedInPodCidrs } from './pod-cidrs.ts';
 import type { OwnPodCidr, PodCidrs } from './pod-cidrs.ts';
+import { pausedHint } from './capacity.ts';
+import { otherOwners, unconfirmed } from './findings.ts';
 import { RangeFile } from './range-file.ts';
 
 export interface PoolNetwork {
@@ -298,13 +300,16 @@ export class NetworkPool {
     const { name } = this.network;
     const { holding } = this.pool;
     const refusals = [...this.pool.refusals].map(([host, reason]) => `${host}: ${REASON_TEXTS[reason]}`);
-    if (holding.hasAllocation && !holding.isValid(now)) return unconfirmed(this, now, what);
+    if (holding.hasAllocation && !holding.isEndless && !holding.isValid(now))
+      return unconfirmed(this, now, what);
     if (
       refusals.length > 0 &&
       [...this.pool.refusals.values()].every((reason) => reason === 'nothing-free')
     ) {
       return new OverlaydError('OVL_ADDRESSES_EXHAUSTED', `no ${what} is free in network "${name}"`, {
-        hint: 'Release addresses, take over the addresses of hosts that are gone (overlayd networks reclaim HOST), or create a network with a larger subnet.',
+        hint:
+          pausedHint(this) ??
+          'Release addresses, take over the addresses of hosts that are gone (overlayd networks reclaim HOST), or create a network with a larger subnet.',
       });
     }
     const asked = refusals.length === 0 ? this.#missingOwners() : refusals.join('; ');
@@ -315,12 +320,7 @@ export class NetworkPool {
 
   /** The reason when this host found nobody to ask for a range. */
   #missingOwners(): string {
-    const { peers, newOwners, self } = this.pool.holding;
-    const owners = [...peers].flatMap(([name, { allocation: record }]) =>
-      name === self || record === undefined || record.incarnation === 0 || newOwners.has(record.incarnation)
-        ? []
-        : name,
-    );
+    const owners = otherOwners(this).map(({ name }) => name);
     const names = owners.length === 0 ? '' : ` (${listed(owners.sort())})`;
     return `no host that owns addresses of this network is reachable${names}`;
   }
@@ -328,7 +328,10 @@ export class NetworkPool {
   #fixOf(address: bigint | undefined): string {
     const reasons = [...this.pool.refusals.values()];
     if (!reasons.includes('record-full') && !reasons.includes('asker-full'))
-      return 'Check "overlayd peers" and "overlayd networks ranges". Try again when the hosts with free ranges are reachable.';
+      return (
+        pausedHint(this) ??
+        'Check "overlayd peers" and "overlayd networks ranges". Try again when the hosts with free ranges are reachable.'
+      );
     return address === undefined
       ? 'Start the container on a host that "overlayd networks ranges" shows with free addresses, or create a network with a larger subnet.'
       : 'Choose an address from the ranges of this host ("overlayd networks ranges"), or start the container on the host that owns the address.';
@@ -351,7 +354,8 @@ export class NetworkPool {
     state.delete(now, 0, TABLE.range, options.pool);
     for (const name of this.pool.answered)
       state.delete(now, 0, TABLE.rangeReplica, fromHex(holding.replicaKeyHex(name)));
-    if (isGone || (!holding.hasAllocation && this.reclaimed.size === 0)) this.#removeFile();
+    const hasBlocks = holding.hasAllocation && !isEmpty(holding.record());
+    if (isGone || (!hasBlocks && this.reclaimed.size === 0)) this.#removeFile();
     for (const wake of this.#waiters) wake();
   }
 

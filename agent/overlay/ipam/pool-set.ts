@@ -7,11 +7,13 @@ import type { StateChange } from '../../../proto/state/interface.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import type { Family } from '../../../proto/ipam/block.ts';
 import { parseBlock } from '../../../proto/ipam/block.ts';
+import { Members } from '../../../proto/ipam/members.ts';
 import { poolOfKey } from '../../../proto/ipam/records.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Watchable } from '../../platform/base/signal.ts';
 import type { NetworkDefinition } from '../networks/interface.ts';
 import { networkNotFound } from '../networks/not-found.ts';
+import type { PoolMembership } from './members.ts';
 import type { PoolDeps, PoolNetwork } from './network-pool.ts';
 import { NetworkPool } from './network-pool.ts';
 import { sharedPartOf } from './pod-cidrs.ts';
@@ -28,6 +30,8 @@ export interface PoolSetOptions extends PoolDeps {
   /** Names of live hosts, this one included. */
   readonly alive: () => Iterable<string>;
   readonly isSettled: () => boolean;
+  /** Absent if the pools always use leases. */
+  readonly membership?: Pick<PoolMembership, 'keys' | 'roleIn'> | undefined;
 }
 
 type PoolTable = typeof TABLE.range | typeof TABLE.rangeReplica;
@@ -36,6 +40,7 @@ type RecordKeys = ReadonlyMap<string, ReadonlyMap<string, PoolTable>>;
 
 /** Length in hex digits of the pool key that each record key begins with. */
 const POOL_KEY_CHARS = 34;
+const NO_VALUE = new Uint8Array(0);
 
 export class PoolSet {
   readonly #options: PoolSetOptions;
@@ -43,8 +48,9 @@ export class PoolSet {
   readonly #byPool = new Map<string, NetworkPool>();
   /** Pools whose file cannot be read, with the error. */
   readonly #broken = new Map<string, { readonly network: PoolNetwork; readonly error: unknown }>();
-  /** Authors of the known records, to detect withdrawals. */
-  readonly #authors = new Map<string, Set<string>>();
+  /** The values that the pools have received, by record key and author, to detect changes and withdrawals. */
+  readonly #authors = new Map<string, Map<string, Uint8Array>>();
+  #memberKeys: ReadonlyMap<string, string> | undefined;
   #opened = 0;
 
   constructor(options: PoolSetOptions) {
@@ -67,15 +73,42 @@ export class PoolSet {
     const pool = this.#byPool.get(keyHex.slice(0, POOL_KEY_CHARS));
     if (pool === undefined) return;
     const id = `${table} ${keyHex}`;
-    const before = this.#authors.get(id) ?? new Set();
-    const now = new Set<string>();
+    const before = this.#authors.get(id);
+    const now = new Map<string, Uint8Array>();
     for (const { owner, value } of this.#options.state.claims(0, table, keyHex)) {
-      now.add(owner);
-      pool.learn(table, owner, keyHex, value);
+      now.set(owner, value);
+      if (before?.get(owner) !== value) pool.learn(table, owner, keyHex, value);
     }
-    for (const owner of before) if (!now.has(owner)) pool.learn(table, owner, keyHex, undefined);
+    for (const owner of before?.keys() ?? [])
+      if (!now.has(owner)) pool.learn(table, owner, keyHex, undefined);
     if (now.size === 0) this.#authors.delete(id);
     else this.#authors.set(id, now);
+  }
+
+  /** Tells the pools the members, and returns whether these have changed. Call it before any other input. */
+  updateMembers(now: number): boolean {
+    const keys = this.#options.membership?.keys(now);
+    if (keys === this.#memberKeys) return false;
+    this.#memberKeys = keys;
+    for (const pool of this) this.#setMembers(pool);
+    const outdated: [PoolTable, string][] = [];
+    for (const [id, authors] of this.#authors) {
+      const [table, keyHex = ''] = id.split(' ');
+      const { peers } = this.#byPool.get(keyHex.slice(0, POOL_KEY_CHARS))!.pool.holding;
+      // The pool may have ignored or forgotten the records of a host that is a member now.
+      const missing = [...authors.keys()].filter(
+        (owner) => !peers.has(owner) && owner !== this.#options.self,
+      );
+      for (const owner of missing) authors.set(owner, NO_VALUE);
+      if (missing.length > 0) outdated.push([Number(table) as PoolTable, keyHex]);
+    }
+    for (const [table, keyHex] of outdated) this.#learn(table, keyHex);
+    return true;
+  }
+
+  #setMembers({ pool, network }: NetworkPool): void {
+    const keys = this.#memberKeys;
+    pool.setMembers(keys && new Members(keys, this.#options.membership!.roleIn(network.name)));
   }
 
   /** Whether the host's allocation record is visible now. That of a revoked key is not. */
@@ -90,6 +123,7 @@ export class PoolSet {
 
   /** Opens and removes pools to match the networks. */
   sync(now: number): void {
+    this.updateMembers(now);
     const keys = this.#keysLazily();
     const wanted = new Set<string>();
     for (const network of this.#options.networks.list()) {
@@ -190,6 +224,7 @@ export class PoolSet {
     const poolHex = toHex(pool.pool.options.pool);
     this.#byPool.set(poolHex, pool);
     const { alive, isSettled } = this.#options;
+    this.#setMembers(pool);
     for (const [keyHex, table] of keys.get(poolHex) ?? []) this.#learn(table, keyHex);
     pool.pool.setAlive(new Set(alive()));
     pool.pool.setSettled(now, isSettled());

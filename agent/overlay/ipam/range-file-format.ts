@@ -50,6 +50,7 @@ const ward = z
     isPromised: z.boolean(),
     isOver: z.boolean(),
     isWanted: z.boolean(),
+    ownerKey: z.string().exactOptional(),
   })
   .transform(({ life, estate: allocation, isOver, isWanted, ...rest }) => ({
     ...rest,
@@ -73,30 +74,53 @@ export const holdingSchema = z
       .object({ savedAtMs: count, untilMs: count, blocks: z.array(block), hadWitnesses: z.boolean() })
       .exactOptional(),
     inherited: z.array(block).exactOptional(),
+    isEndless: z.boolean().exactOptional(),
+    /** Replicas without a lease. Earlier releases ignore this key, and so never take them over. */
+    endlessReplicas: z.record(z.string(), ward).optional(),
+    released: z.record(z.string(), z.object({ incarnation: u32, rev: count })).optional(),
+    expendable: z.array(u32).exactOptional(),
   })
-  .transform(({ ledger, life, lineage, estate: allocation, wards, ...rest }): SavedHolding => ({
-    ...rest,
-    storeId: ledger,
-    incarnation: life,
-    lineage,
-    allocation,
-    replicas: new Map(Object.entries(wards)),
-  }));
+  .transform(
+    ({
+      ledger,
+      life,
+      lineage,
+      estate: allocation,
+      wards,
+      endlessReplicas,
+      released,
+      ...rest
+    }): SavedHolding => ({
+      ...rest,
+      ...(released && { released: new Map(Object.entries(released)) }),
+      storeId: ledger,
+      incarnation: life,
+      lineage,
+      allocation,
+      replicas: new Map(Object.entries({ ...wards, ...endlessReplicas })),
+    }),
+  );
 
 /** Converts the saved state to the format that `holdingSchema` reads, except that blocks remain objects. */
 export function holdingContent(holding: SavedHolding): object {
-  const { storeId, incarnation, allocation, replicas, ...rest } = holding;
+  const { storeId, incarnation, allocation, replicas, released, ...rest } = holding;
   const wards = [...replicas].map(([name, replica]) => {
     const { incarnation: life, allocation: copy, hasEnded, isReclaimRequested, ...flags } = replica;
     const estateOf = allocationContent(copy);
-    return [name, { ...flags, life, estate: estateOf, isOver: hasEnded, isWanted: isReclaimRequested }];
+    return [
+      name,
+      { ...flags, life, estate: estateOf, isOver: hasEnded, isWanted: isReclaimRequested },
+    ] as const;
   });
+  const endless = wards.filter(([, { ownerKey }]) => ownerKey !== undefined);
   return {
     ...rest,
     ledger: storeId,
     life: incarnation,
     estate: allocationContent(allocation),
-    wards: Object.fromEntries(wards) as object,
+    wards: Object.fromEntries(wards.filter(([, { ownerKey }]) => ownerKey === undefined)),
+    ...(endless.length > 0 && { endlessReplicas: Object.fromEntries(endless) }),
+    ...(released && { released: Object.fromEntries(released) }),
   };
 }
 

@@ -2,7 +2,7 @@
  * Stores this host's allocation in a pool and the addresses in use, in one file for each pool. It is written before the
  * change is announced.
  *
- * A damaged file is set aside. The host then starts as after a disk loss and restores its ranges from its backup hosts.
+ * A damaged file is set aside. The host then starts without ranges. With a lease, it restores them from its backup hosts.
  */
 import { join } from 'node:path';
 import { z } from 'zod';
@@ -74,7 +74,7 @@ export class RangeFile extends StateFile<RangeFileContent | undefined> {
         writing: 'durable',
         ifDamaged: 'set-aside',
         failsOnReadError: true,
-        consequence: 'they are restored from other hosts',
+        consequence: 'this host gets ranges from other hosts again',
       },
       log,
     );

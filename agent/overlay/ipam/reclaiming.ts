@@ -1,6 +1,9 @@
 /** Takes over the ranges of a host that is permanently gone, in each network where this host has the copy. */
+import { isEmpty } from '../../../proto/ipam/allocation.ts';
 import type { Block } from '../../../proto/ipam/block.ts';
+import { intersect } from '../../../proto/ipam/block.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
+import { censusObstacles } from './capacity.ts';
 import type { PoolClock } from './hand-out.ts';
 import type { Reclaimed } from './interface.ts';
 import type { NetworkPool } from './network-pool.ts';
@@ -9,6 +12,8 @@ import { reclaimRefusal } from './refusals.ts';
 export interface Unreclaimed {
   readonly network: string;
   readonly backupHost?: string;
+  /** The members without which no census can free the addresses. */
+  readonly waitsFor?: string[];
 }
 
 const RECLAIM_MS = 15_000;
@@ -34,9 +39,10 @@ export async function reclaim(
 }
 
 /** The pools in which the ranges of a host have not been taken over, each with the host that can do that. */
-export function unreclaimed(pools: Iterable<NetworkPool>, host: string): Unreclaimed[] {
+export function unreclaimed(pools: Iterable<NetworkPool>, host: string, hasNewKey = false): Unreclaimed[] {
   return [...pools].flatMap((pool) => {
     const { holding } = pool.pool;
+    if (hasNoLease(pool, host)) return unfreed(pool, host, hasNewKey);
     // An observer keeps its replica after the takeover.
     const replica = holding.replicas.get(host);
     if (replica !== undefined && holding.newOwners.has(replica.incarnation)) return [];
@@ -51,6 +57,31 @@ export function unreclaimed(pools: Iterable<NetworkPool>, host: string): Unrecla
     const backupHost = names.find((name) => !pool.pool.isAlive(name)) ?? names[0] ?? copy?.backupHost.name;
     return { network: pool.network.name, ...(backupHost !== undefined && { backupHost }) };
   });
+}
+
+export function hasNoLease({ pool: { holding } }: NetworkPool, host: string): boolean {
+  const replica = holding.replicas.get(host);
+  return holding.members !== undefined && (replica === undefined || replica.ownerKey !== undefined);
+}
+
+/** A restart forgets the record of a removed host. Any addresses without an owner may then have been its. */
+function unfreed(pool: NetworkPool, host: string, hasNewKey: boolean): Unreclaimed | [] {
+  const { holding } = pool.pool;
+  const network = pool.network.name;
+  const records = [...holding.formerRecords.values()].filter(({ name }) => name === host);
+  const blocks =
+    records.length > 0 ? records.flatMap(({ record }) => record.allocation.own) : [holding.shared];
+  // The pools regard a revoked host as a member until they see its removal record.
+  const isKept = !hasNewKey && holding.others().some(({ name, record }) => name === host && !isEmpty(record));
+  if (!isKept && (!holding.hasAllocation || intersect(blocks, holding.unowned()).length === 0)) return [];
+  const backupHost = records.at(-1)?.record.allocation.backupHosts[0]?.name;
+  if (backupHost !== undefined && pool.pool.isAlive(backupHost)) return { network, backupHost };
+  const { absent, older } = censusObstacles(pool);
+  // With older members, a host takes the addresses over from their last record.
+  const waitsFor = (older.length > 0 && records.length > 0 ? [] : [...absent, ...older]).filter(
+    (name) => name !== host,
+  );
+  return { network, ...(waitsFor.length > 0 && { waitsFor }) };
 }
 
 async function reclaimIn(pool: NetworkPool, host: string, clock: PoolClock): Promise<Reclaimed | undefined> {
@@ -70,10 +101,10 @@ async function reclaimIn(pool: NetworkPool, host: string, clock: PoolClock): Pro
 function currentRanges(pool: NetworkPool, host: string): string[] | undefined {
   const { peers, replicas, newOwners, allocation: ours } = pool.pool.holding;
   const texts = (blocks: readonly Block[]): string[] => blocks.map((block) => pool.blockText(block));
-  const replica = replicas.get(host);
+  const replica = replicas.get(host) ?? pool.pool.reclaimable(host);
   if (replica !== undefined) return texts(replica.allocation.own);
   const had = peers.get(host)?.allocation;
-  if (had === undefined || had.incarnation === 0) return undefined;
+  if (had === undefined || had.incarnation === 0 || isEmpty(had)) return undefined;
   return newOwners.has(had.incarnation) || ours.closed.includes(had.incarnation)
     ? undefined
     : texts(had.allocation.own);

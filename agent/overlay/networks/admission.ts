@@ -35,7 +35,7 @@ export interface AdmissionParts {
   readonly state: Pick<State, 'dropUnsent'>;
   readonly definitions: NetworkDefinitions;
   readonly joined: Pick<JoinedNetworks, 'announce' | 'endpointCount'>;
-  readonly addresses: { pools(): readonly Pool[]; reset(pool: Pool): void };
+  readonly addresses: { pools(): readonly Pool[]; reset(pool: Pool): void; giveUp(pool: Pool): void };
   /** Forgets the changes of service ports on the networks that the cluster has. Throws OverlaydError. */
   readonly yieldPorts: (isShared: (network: string) => boolean) => void;
   readonly log: Log;
@@ -103,6 +103,7 @@ export class NetworkAdmission implements NetworkPort {
     yieldPorts((network) => shared.has(network));
     const pools = entries === undefined ? this.#unsharedPools() : this.#rivalPools(survey);
     for (const pool of pools) addresses.reset(pool);
+    for (const pool of this.#freedPools(survey)) addresses.giveUp(pool);
     state.dropUnsent();
   }
 
@@ -139,6 +140,15 @@ export class NetworkAdmission implements NetworkPort {
       if (theirs === undefined || holding.lineage === undefined) return false;
       const hasTakenOver = holding.allocation.closed.some((closed) => theirs.incarnations.includes(closed));
       return hasTakenOver || !isSameLineage(holding.lineage, theirs.lineage);
+    });
+  }
+
+  /** The pools in which this host has ranges from an earlier membership that the cluster no longer lists. */
+  #freedPools({ pools }: Survey): Pool[] {
+    return this.#parts.addresses.pools().filter(({ network, family, pool: { holding } }) => {
+      const theirs = pools.find((pool) => pool.network === network.id && pool.family === family);
+      if (theirs === undefined || holding.members === undefined || !holding.hasAllocation) return false;
+      return !theirs.incarnations.includes(holding.incarnation);
     });
   }
 

@@ -8,7 +8,16 @@ import type { RevokeResult } from '../../cluster/identity/schemas.ts';
 
 const removalSchema = z.object({
   ranges: z
-    .array(z.object({ network: z.string(), backupHost: z.string().optional() }))
+    .array(
+      z.object({
+        network: z.string(),
+        backupHost: z.string().optional(),
+        waitsFor: z
+          .array(z.string())
+          .optional()
+          .describe('The absent or older members that pause the clean-up. It continues by itself later'),
+      }),
+    )
     .describe('The networks in which the host still owns addresses, and the host that has to take them over'),
   oldKeyOn: z
     .array(z.string())

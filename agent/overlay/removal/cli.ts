@@ -52,6 +52,11 @@ async function remove(
   if (problems.length > 0) context.exitCode = EXIT.failed;
   if (options.output === 'json') return printJson(context, { ...result, ...left });
   if (problems.length === 0) print(`${printable(name)} is removed\n`);
+  for (const { network, waitsFor } of left.ranges) {
+    if (waitsFor === undefined) continue;
+    const note = `its addresses in network ${network} become free when these hosts are up and upgraded, or removed: ${waitsFor.join(', ')}. To free them now, run "overlayd networks reclaim ${name}".`;
+    print(`${printable(note)}\n`);
+  }
   for (const problem of problems) context.err(`${printable(problem)}\n`);
   const limit = revocationLimit(result);
   if (limit !== undefined) context.err(`warning: ${limit}\n`);
@@ -96,7 +101,10 @@ function stepsOf(before: Removal | undefined, now: Removal): string[] {
 }
 
 function problemsOf(left: Removal): string[] {
-  const ranges = left.ranges.map(({ network, backupHost = 'its backup host' }) => {
+  const pending = left.ranges.filter(({ waitsFor }) => waitsFor === undefined);
+  const ranges = pending.map(({ network, backupHost }) => {
+    if (backupHost === undefined)
+      return `its addresses in network ${network} are not free yet. "overlayd doctor" shows the cause.`;
     return `its addresses in network ${network} are not free yet: ${backupHost} has to take them over. Start that host, or run "overlayd networks reclaim" there to see the cause.`;
   });
   if (!hasOldKey(left)) return [...new Set(ranges)];

@@ -8,7 +8,7 @@ export const CHECKS = {
     'Restore [the interface or the VPN](underlay.md#when-a-vpn-or-an-interface-goes-down), [open the ports](../guides/clouds.md#when-a-host-cannot-be-reached), or correct `--advertise-addr` or `--data-path-addr`, as the finding says.',
   ],
   addresses: [
-    'New containers get no address in a network, because this host needs a host that is down. Or containers use addresses that another host has taken over.',
+    'New containers get no address in a network, because this host needs a host that is down. Or containers use addresses that another host has taken over. Or a network is running out of addresses, or a member pauses their clean-up.',
     'Bring that host back or reclaim its ranges, or restart those containers; see [addresses](../reference/addresses.md#when-another-host-is-down).',
   ],
   clock: [

@@ -175,8 +175,9 @@ const TABLE = {
     value: 'TIME',
     description:
       'time until other hosts may allocate the addresses of an unreachable host, 5s to 720h; the same on all hosts',
-    default: '24h',
-    read: millisecondsOf,
+    defaultText: 'never in a closed cluster, otherwise 24h',
+    example: '24h',
+    read: (text) => (text === undefined ? undefined : millisecondsOf(text)),
   }),
   'ephemeral-timeout': option('ephemeralTimeoutMs', 'ephemeralTimeout', {
     value: 'TIME',

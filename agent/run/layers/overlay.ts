@@ -141,6 +141,7 @@ async function openEndpoints(below: ClusterLayer, recovered: RecoveredEndpoints)
       reconciler,
       definitions,
       isConfigured,
+      membership: { node: cluster.node, isClosed: () => keys.isClosed },
       nameOf,
       epoch,
       log,

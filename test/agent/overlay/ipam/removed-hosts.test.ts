@@ -2,7 +2,8 @@
 import { rmSync } from 'node:fs';
 import t from 'tap';
 import type { Test } from 'tap';
-import { addressFindings, takeoverFindings } from '../../../../agent/overlay/ipam/findings.ts';
+import { capacityFindings } from '../../../../agent/overlay/ipam/capacity.ts';
+import { addressFindings } from '../../../../agent/overlay/ipam/findings.ts';
 import { intersect, total } from '../../../../proto/ipam/block.ts';
 import { encodeAllocationRecord } from '../../../../proto/ipam/records.ts';
 import { PoolHosts } from './pool-hosts.ts';
@@ -153,9 +154,9 @@ void t.test('the doctor warns before a host has no room for further takeovers', 
   const withOneMore = (): { closed: number[] } => ({
     closed: [...holding.allocation.closed, holding.random()],
   });
-  while (takeoverFindings(pool).length === 0) holding.change(withOneMore());
+  while (capacityFindings(pool).length === 0) holding.change(withOneMore());
   const warnedAt = holding.allocation.closed.length;
   while (holding.fits(withOneMore())) holding.change(withOneMore());
   test.ok(warnedAt > 100, `the warning comes after ${warnedAt} takeovers`);
-  test.equal(holding.allocation.closed.length - warnedAt, 19);
+  test.equal(holding.allocation.closed.length - warnedAt, 45, 'a fifth of the record is left');
 });

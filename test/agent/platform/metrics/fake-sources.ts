@@ -75,7 +75,11 @@ export function metricsOf(now: () => Sources): Metric[] {
       takeStallSeconds: () => 0.002,
     }),
     ...networkMetrics(() => Object.entries(now().macs)),
-    ...ipamMetrics({ totals: () => now().addresses }),
+    ...ipamMetrics({
+      totals: () => now().addresses,
+      capacities: () =>
+        now().addresses.map(({ name }) => ({ name, family: 4, unavailable: 0.25, unowned: 0, record: 0.5 })),
+    }),
     ...memberMetrics(() => now().members.map((state) => ({ state }))),
     ...gossipMetrics(swim, { counters: () => now().state }),
     ...peerMetrics(() => now().peers as Peer[]),

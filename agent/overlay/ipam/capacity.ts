@@ -1,0 +1,102 @@
+/** Measures how close a pool is to its limits, and finds the members that pause its clean-up. */
+import { anyHolds, merge, sizeOf, total, without } from '../../../proto/ipam/block.ts';
+import { hostDown } from '../../platform/base/causes.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import { listed } from '../../platform/base/limits.ts';
+import type { NetworkPool } from './network-pool.ts';
+
+export interface Capacity {
+  /** The share of the ranges that no live host can allocate from. */
+  readonly unavailable: number;
+  /** The number of addresses that no known record claims. */
+  readonly unowned: number;
+  /** The share of its size limit that this host's record takes. */
+  readonly record: number;
+}
+
+const WARN_SHARE = 0.8;
+
+export function capacityOf({ pool }: NetworkPool): Capacity {
+  const { holding, space } = pool;
+  if (!holding.hasAllocation) return { unavailable: 0, unowned: 0, record: 0 };
+  const live = holding.owners().filter(({ name }) => name === holding.self || pool.isAlive(name));
+  const blocks = merge(
+    live.flatMap(({ record: { allocation } }) => without(allocation.own, allocation.docker)),
+  );
+  const used = [...space.used, ...space.seen].filter((address) => anyHolds(blocks, address));
+  return {
+    unavailable: Math.max(0, 1 - (Number(total(blocks)) - used.length) / Number(sizeOf(holding.shared))),
+    unowned: Number(total(holding.unowned())),
+    record: Math.min(1, holding.bytesWith({}) / holding.recordMaxBytes),
+  };
+}
+
+/** The members that cannot answer a census. */
+export function censusObstacles({ pool }: NetworkPool): { absent: string[]; older: string[] } {
+  const { members, self, peers } = pool.holding;
+  const others = [...(members?.keys.keys() ?? [])].filter((name) => name !== self).sort();
+  const isOlder = (name: string): boolean => {
+    const record = peers.get(name)?.allocation;
+    return record !== undefined && record.role === undefined;
+  };
+  return {
+    absent: others.filter((name) => !pool.isAlive(name) && !isOlder(name)),
+    older: others.filter(isOlder),
+  };
+}
+
+/** The fix, if addresses without an owner wait for a census that cannot run. */
+export function pausedHint(pool: NetworkPool): string | undefined {
+  const { holding } = pool.pool;
+  const { absent, older } = censusObstacles(pool);
+  if (absent.length + older.length === 0 || !holding.hasAllocation || holding.unowned().length === 0)
+    return undefined;
+  const removed = [...holding.formerRecords.values()].find(
+    ({ name }) => pool.pool.reclaimable(name) !== undefined,
+  );
+  return [
+    absent.length > 0 &&
+      `Start ${listed(absent)}, or remove the hosts that are gone with "overlayd peers rm HOST".`,
+    older.length > 0 && `Upgrade ${listed(older)}, and do not set --range-lease there.`,
+    removed &&
+      `To free the addresses of the removed host now, run "overlayd networks reclaim ${removed.name}".`,
+  ]
+    .filter(Boolean)
+    .join(' ');
+}
+
+export function capacityFindings(pool: NetworkPool): Finding[] {
+  const { holding } = pool.pool;
+  const { unavailable, unowned, record } = capacityOf(pool);
+  const where = `network "${pool.network.name}"`;
+  const { absent, older } = censusObstacles(pool);
+  const paused = pausedHint(pool);
+  const findings: Finding[] = [];
+  const percent = (share: number): string => `${Math.floor(share * 100)} %`;
+  // A host without a range has a finding of its own if no donor is up.
+  if (unavailable >= WARN_SHARE && holding.allocation.own.length > 0 && holding.members !== undefined)
+    findings.push({
+      check: 'addresses',
+      severity: 'warn',
+      what: `${percent(unavailable)} of the IPv${pool.family} addresses of ${where} are in use, or belong to no host that is up`,
+      cure:
+        paused ??
+        'Start or remove the hosts that are down, stop containers, or create a network with a larger subnet.',
+      possibleCauses: absent.map(hostDown),
+    });
+  if (paused !== undefined)
+    findings.push({
+      check: 'addresses',
+      severity: 'info',
+      what: `${unowned} IPv${pool.family} addresses of ${where} have no known owner, and their clean-up waits for ${listed([...absent, ...older])}`,
+      cure: paused,
+    });
+  if (record >= WARN_SHARE)
+    findings.push({
+      check: 'addresses',
+      severity: 'warn',
+      what: `the list of this host's IPv${pool.family} ranges in ${where} takes ${percent(record)} of its size limit, with ${holding.allocation.own.length} ranges and ${holding.allocation.closed.length} takeovers`,
+      cure: 'At the limit, this host cannot give or receive ranges. Takeovers are forgotten only in a closed cluster whose members are all up and upgraded, without --range-lease. Otherwise remove the network and create it again.',
+    });
+  return findings;
+}

@@ -1,0 +1,247 @@
+/** The promises of a pool in a closed cluster, one situation at a time. test/sim has the runs with random faults. */
+import t from 'tap';
+import type { Role } from '../../../proto/ipam/allocation.ts';
+import { parseBlock, total } from '../../../proto/ipam/block.ts';
+import type { RangeHost } from '../../sim/range-cluster.ts';
+import { RangeFleet } from '../../sim/range-fleet.ts';
+import { DAY_MS } from './pool-cluster.ts';
+
+const sizeOf = (host: RangeHost): number => Number(total(host.disk!.saved.allocation.own));
+const backupsOf = (host: RangeHost): string[] =>
+  host.disk!.saved.allocation.backupHosts.map(({ name }) => name);
+
+/** Hosts h1, h2 and so on, of which the first creates the pool. */
+function fleetOf(roles: readonly (Role | undefined)[], subnet = '10.42.0.0/20') {
+  const fleet = new RangeFleet(1, { subnet: parseBlock(subnet)!.block });
+  const hosts = roles.map((role, i) => fleet.admit(`h${i + 1}`, role, fleet.hosts[0]));
+  fleet.settle();
+  return { fleet, hosts: hosts as [RangeHost, RangeHost, RangeHost, RangeHost, ...RangeHost[]] };
+}
+
+function use(fleet: RangeFleet, hosts: readonly RangeHost[]): void {
+  for (const host of hosts)
+    if (!fleet.startContainers(host, 1)) throw new Error(`${host.name} gets no address`);
+  wait(fleet);
+}
+
+function wait(fleet: RangeFleet, ms = 20_000): void {
+  for (let i = 0; i < 4; i++) fleet.settle(ms / 4);
+}
+
+function restart(fleet: RangeFleet, host: RangeHost): void {
+  fleet.crash(host, true);
+  fleet.start(host);
+}
+
+void t.test('a member allocates alone, after a restart and after a month', async (test) => {
+  for (const role of ['permanent', 'ephemeral', 'node'] as const) {
+    const { fleet, hosts } = fleetOf(['permanent', 'permanent', 'permanent', role]);
+    use(fleet, hosts);
+    const laptop = hosts[3];
+    const { own } = laptop.disk!.saved.allocation;
+    fleet.crash(laptop, true);
+    wait(fleet, 31 * DAY_MS);
+    for (const other of hosts.slice(0, 3)) fleet.crash(other, true);
+    laptop.wallOffsetMs = -400 * DAY_MS;
+    fleet.start(laptop);
+    test.notOk(fleet.take(laptop), `a ${role} host first waits for news`);
+    test.ok(fleet.startContainers(laptop, 20), 'and then allocates');
+    for (const other of hosts) fleet.start(other);
+    wait(fleet);
+    test.strictSame(laptop.disk!.saved.allocation.own, own, 'it keeps its ranges');
+  }
+});
+
+void t.test('a new host gets addresses from the only permanent member that is up', async (test) => {
+  for (const survivor of [0, 1, 2]) {
+    const { fleet, hosts } = fleetOf(['permanent', 'permanent', 'permanent', 'ephemeral']);
+    use(fleet, [hosts[3]]);
+    for (const host of hosts) if (host !== hosts[survivor]) fleet.crash(host, true);
+    const newcomer = fleet.admit('new', 'ephemeral', hosts[survivor]);
+    fleet.settle();
+    test.ok(fleet.startContainers(newcomer, 200), `from h${survivor + 1}`);
+  }
+});
+
+void t.test('a Node without a range gets one while any one other Node is dead', async (test) => {
+  for (const dead of [0, 1, 2, 3]) {
+    const { fleet, hosts } = fleetOf(['node', 'node', 'node', 'node', 'node']);
+    use(fleet, hosts.slice(0, 2));
+    fleet.crash(hosts[dead]!, true);
+    fleet.settle();
+    for (const host of hosts.filter(({ pool }) => pool !== undefined))
+      test.ok(fleet.startContainers(host, 110), `${host.name} without h${dead + 1}`);
+  }
+});
+
+void t.test('a host receives more ranges while its backup host is down', async (test) => {
+  const { fleet, hosts } = fleetOf(['permanent', 'permanent', 'ephemeral']);
+  use(fleet, hosts);
+  fleet.crash(fleet.host(backupsOf(hosts[2])[0]!), true);
+  fleet.settle();
+  test.ok(fleet.startContainers(hosts[2], 500));
+});
+
+void t.test('thirty hosts that ask at once all get a small block', async (test) => {
+  for (const [subnet, size] of [
+    ['10.42.0.0/24', 2],
+    ['10.42.0.0/20', 32],
+    ['10.42.0.0/16', 64],
+  ] as const) {
+    const { fleet, hosts } = fleetOf(['permanent', ...Array<Role>(30).fill('ephemeral')], subnet);
+    let waiting = hosts.slice(1);
+    for (let ms = 0; ms < 3_000; ms += 50) {
+      waiting = waiting.filter((host) => !fleet.take(host));
+      fleet.run(50);
+    }
+    test.strictSame(waiting, [], subnet);
+    test.ok(hosts.slice(1).every((host) => sizeOf(host) === size || sizeOf(host) === 2 * size));
+    test.ok(sizeOf(hosts[0]) > 0.7 * Number(total([fleet.options.subnet])), 'the reserve has the rest');
+  }
+});
+
+void t.test('the ranges of a host follow its containers', async (test) => {
+  const { fleet, hosts } = fleetOf(['permanent', 'ephemeral']);
+  for (let count = 25; count <= 500; count += 25) {
+    fleet.startContainers(hosts[1], 25);
+    fleet.settle();
+    test.ok(sizeOf(hosts[1]) <= 2.5 * count, `${sizeOf(hosts[1])} addresses for ${count} containers`);
+  }
+});
+
+void t.test(
+  'while a member is absent, only the ranges of hosts with a backup host are freed',
+  async (test) => {
+    const { fleet, hosts } = fleetOf(['permanent', 'permanent', 'ephemeral', 'permanent']);
+    const [founder, permanent, worker, laptop] = hosts;
+    use(fleet, [worker]);
+    const absent = backupsOf(worker)[0] === laptop.name ? permanent : laptop;
+    const removed = [founder, permanent, laptop].find(
+      (host) => host !== absent && host.name !== backupsOf(worker)[0],
+    )!;
+    const by = fleet.host(backupsOf(worker)[0]!);
+    fleet.crash(absent, true);
+    fleet.remove(worker, by);
+    wait(fleet);
+    test.equal(fleet.unowned, 0n);
+    const size = sizeOf(removed);
+    fleet.remove(removed, by);
+    wait(fleet, DAY_MS);
+    test.equal(fleet.unowned, BigInt(size), 'the absent member may have received a part of these');
+    fleet.start(absent);
+    wait(fleet);
+    test.equal(fleet.unowned, 0n, 'a census frees them after its return');
+  },
+);
+
+void t.test(
+  'a host whose removal is undone gives up its ranges, however many hosts went since',
+  async (test) => {
+    const { fleet, hosts } = fleetOf(['permanent', 'ephemeral']);
+    const [founder, first] = hosts;
+    const other = fleet.admit('other', 'ephemeral', founder);
+    use(fleet, [first]);
+    const { incarnation } = first.disk!.saved;
+    fleet.crash(first, true);
+    fleet.remove(first, founder);
+    for (let i = 0; i < 12; i++) {
+      const worker = fleet.admit(`w${i}`, 'ephemeral', founder);
+      fleet.settle();
+      use(fleet, [worker]);
+      fleet.remove(worker, founder);
+      fleet.discard(worker);
+    }
+    test.notOk(founder.disk!.saved.allocation.closed.includes(incarnation));
+    test.equal(other.disk!.saved.allocation.closed.length, 0);
+    fleet.restore(first);
+    fleet.settle();
+    fleet.crash(first, true);
+    fleet.start(first);
+    fleet.settle(2_000);
+    test.not(first.disk!.saved.incarnation, incarnation);
+    fleet.checkDisks();
+  },
+);
+
+void t.test('after a disk is restored from a backup, one of two owners gives the block up', async (test) => {
+  const { fleet, hosts } = fleetOf(['permanent', 'permanent']);
+  const [restored, receiver] = hosts;
+  const backup = restored.disk;
+  use(fleet, [receiver]);
+  const { own } = receiver.disk!.saved.allocation;
+  fleet.crash(restored, true);
+  restored.disk = backup;
+  // The simulation must not stop at the moment in which only one of the hosts knows the other's record.
+  fleet.check = () => undefined;
+  fleet.start(restored);
+  fleet.settle();
+  test.equal(total(restored.pool!.usable(fleet.now)), 4_096n - total(own), 'it skips the block at once');
+  wait(fleet, 60_000);
+  test.strictSame(receiver.disk!.saved.allocation.own, own, 'the receiver keeps it');
+  fleet.checkDisks();
+});
+
+void t.test('reclaim takes a dead member over from its record, and tells it at its return', async (test) => {
+  const { fleet, hosts } = fleetOf(['permanent', 'permanent', 'permanent']);
+  const [dead, heir] = hosts;
+  test.strictSame(heir.pool!.reclaim(fleet.now, 'h1'), { done: false, reason: 'alive' });
+  fleet.crash(dead, true);
+  fleet.settle();
+  test.strictSame(heir.pool!.reclaim(fleet.now, 'h1'), { done: true });
+  fleet.pump(heir);
+  test.equal(sizeOf(heir), 4_096);
+  wait(fleet, 31 * DAY_MS);
+  fleet.start(dead);
+  wait(fleet);
+  test.equal(sizeOf(dead), 0);
+});
+
+void t.test('a full list of takeovers from an earlier release is emptied', async (test) => {
+  const { fleet, hosts } = fleetOf([undefined, undefined]);
+  const { holding } = hosts[0].pool!;
+  while (holding.fits({ closed: [...holding.allocation.closed, 1] }))
+    holding.change({ closed: [...holding.allocation.closed, holding.random()] });
+  fleet.settle();
+  test.notOk(fleet.startContainers(hosts[1], 1), 'with leases, the donor has no room for a transfer');
+  for (const host of hosts) {
+    fleet.setRole(host, 'permanent');
+    restart(fleet, host);
+  }
+  wait(fleet);
+  test.ok(fleet.startContainers(hosts[1], 1));
+  test.equal(hosts[0].disk!.saved.allocation.closed.length, 8);
+});
+
+void t.test('a host with a lease outlives the removal of its backup host', async (test) => {
+  const { fleet, hosts } = fleetOf(['permanent', 'permanent', 'permanent', undefined]);
+  use(fleet, hosts);
+  const older = hosts[3];
+  const removed = fleet.host(backupsOf(older)[0]!);
+  fleet.remove(
+    removed,
+    hosts.find((host) => host !== removed)!,
+  );
+  fleet.settle();
+  fleet.discard(removed);
+  wait(fleet, 120_000);
+  test.equal(fleet.unowned, 0n, 'the ranges are freed without a census');
+  wait(fleet, 3 * DAY_MS);
+  test.ok(fleet.take(older));
+  fleet.checkDisks();
+});
+
+void t.test('hosts get leases again when --range-lease is set', async (test) => {
+  const { fleet, hosts } = fleetOf(['permanent', 'permanent', 'permanent', 'ephemeral']);
+  use(fleet, hosts);
+  for (const host of hosts) {
+    fleet.setRole(host, undefined);
+    restart(fleet, host);
+    wait(fleet);
+  }
+  for (const host of hosts) test.ok(fleet.take(host), `${host.name} allocates`);
+  for (const dead of [hosts[3], hosts[1]]) {
+    fleet.crash(dead, true);
+    wait(fleet, 2 * DAY_MS);
+  }
+  test.equal(sizeOf(hosts[0]) + sizeOf(hosts[2]), 4_096, 'silent hosts are taken over');
+});
