@@ -16,7 +16,8 @@ export interface Block {
 }
 
 export const widthOf = (family: Family): 32 | 128 => (family === 4 ? 32 : 128);
-export const sizeOf = ({ bits }: Block): bigint => 1n << BigInt(bits);
+const SIZES = Array.from({ length: 129 }, (_, bits) => 1n << BigInt(bits));
+export const sizeOf = ({ bits }: Block): bigint => SIZES[bits]!;
 /** The first address after the block. */
 export const endOf = (block: Block): bigint => block.base + sizeOf(block);
 
@@ -24,7 +25,8 @@ export const holds = (block: Block, address: bigint): boolean =>
   address >= block.base && address < endOf(block);
 
 /** Blocks are aligned, so two blocks are either disjoint or one contains the other. */
-export const overlaps = (a: Block, b: Block): boolean => a.base < endOf(b) && b.base < endOf(a);
+export const overlaps = (a: Block, b: Block): boolean =>
+  a.base < b.base ? b.base < endOf(a) : a.base < endOf(b);
 
 export const isInside = (inner: Block, outer: Block): boolean =>
   inner.bits <= outer.bits && holds(outer, inner.base);

@@ -47,6 +47,8 @@ export class ClosedPool {
   readonly #overlap = new Wait(OVERLAP_MS);
   readonly #reserve = new Wait(RESERVE_MS);
   readonly #heir = new Wait(STRANDED_MS);
+  /** For the blocks of another host, our blocks when the two were last found not to overlap. */
+  readonly #compared = new WeakMap<readonly Block[], readonly Block[]>();
   /** Until then, a host that has started waits for news of a `reclaim`. */
   #newsUntilMs: number;
   #hasSlept = false;
@@ -117,6 +119,8 @@ export class ClosedPool {
   /** The smaller block wins, because it was probably cut from the larger one. A host with a lease never yields. */
   #lostTo({ name, record }: Owned): Block[] {
     const { self, allocation } = this.#holding;
+    const known = this.#compared.get(record.allocation.own);
+    if (known === allocation.own) return [];
     const lost: Block[] = [];
     for (const ours of allocation.own) {
       for (const theirs of record.allocation.own) {
@@ -125,6 +129,7 @@ export class ClosedPool {
         else if (record.isEndless !== true || (theirs.bits === ours.bits && name < self)) lost.push(ours);
       }
     }
+    if (lost.length === 0) this.#compared.set(record.allocation.own, allocation.own);
     return lost;
   }
 

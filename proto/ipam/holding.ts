@@ -178,6 +178,14 @@ export class Holding {
   readonly #closedReports = new Map<number, boolean>();
   readonly #newOwners = new Map<number, string>();
   #newOwnersOf: { peers: number; lineage: Lineage | undefined } = { peers: -1, lineage: undefined };
+  #others:
+    | {
+        peersVersion: number;
+        lineage: Lineage | undefined;
+        closed: readonly number[];
+        found: readonly Owned[];
+      }
+    | undefined;
   readonly #keys = new Map<string, string>();
   readonly #declined = new Set<number>();
   events: HoldingEvent[] = [];
@@ -340,8 +348,17 @@ export class Holding {
   }
 
   /** The other hosts with an allocation in this pool that no host has taken over. */
-  others(): Owned[] {
+  others(): readonly Owned[] {
+    const { peersVersion, lineage, allocation } = this;
+    const known = this.#others;
+    if (
+      known?.peersVersion === peersVersion &&
+      known.lineage === lineage &&
+      known.closed === allocation.closed
+    )
+      return known.found;
     const found: Owned[] = [];
+    this.#others = { peersVersion, lineage, closed: allocation.closed, found };
     for (const [name, { allocation: record }] of this.peers)
       if (record !== undefined && this.sharesLineage(record) && !this.hasEnded(record.incarnation))
         found.push({ name, record });

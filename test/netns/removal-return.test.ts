@@ -1,4 +1,4 @@
-/** What `peers rm` and `invite --replace` promise, when a removed host returns at once and another host is down. */
+/** What `peers rm` and `invite --replace` promise with leases, when a removed host returns at once and another host is down. */
 import { rmSync } from 'node:fs';
 import tap from 'tap';
 import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
@@ -28,7 +28,7 @@ function takeRange(daemon: Daemon): Promise<unknown> {
 netnsTest('the creator of a network is removed, and returns at once while a host is down', [], async (t) => {
   const { testbed, daemons } = testbedFor(t);
   const start = (host: Host, ...args: string[]): Daemon => {
-    daemons.push(host.startDaemon({ join: [], open: false, args }));
+    daemons.push(host.startDaemon({ join: [], open: false, args: [...args, '--range-lease', '24h'] }));
     return daemons.at(-1)!;
   };
   const invite = (inviter: Daemon, body = {}) => apiOf(inviter).ask(clusterApi.invite, { body });

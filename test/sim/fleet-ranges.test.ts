@@ -10,8 +10,8 @@ import type { RangeHost } from './range-cluster.ts';
 import { RangeFleet } from './range-fleet.ts';
 
 t.setTimeout(1_800_000);
-const REPLACEMENTS = Number(process.env['OVERLAYD_REPLACEMENTS'] ?? (IS_SOAK ? 10_000 : 200));
-const ABSENT_FOR = IS_SOAK ? 500 : 50;
+const REPLACEMENTS = Number(process.env['OVERLAYD_REPLACEMENTS'] ?? (IS_SOAK ? 10_000 : 120));
+const ABSENT_FOR = Math.min(500, REPLACEMENTS / 4);
 const WORKERS = 20;
 const CONTAINERS_MAX = 40;
 

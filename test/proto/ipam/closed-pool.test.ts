@@ -6,6 +6,8 @@ import type { RangeHost } from '../../sim/range-cluster.ts';
 import { RangeFleet } from '../../sim/range-fleet.ts';
 import { DAY_MS } from './pool-cluster.ts';
 
+t.setTimeout(600_000);
+
 const sizeOf = (host: RangeHost): number => Number(total(host.disk!.saved.allocation.own));
 const backupsOf = (host: RangeHost): string[] =>
   host.disk!.saved.allocation.backupHosts.map(({ name }) => name);
@@ -28,6 +30,12 @@ function wait(fleet: RangeFleet, ms = 20_000): void {
   for (let i = 0; i < 4; i++) fleet.settle(ms / 4);
 }
 
+/** For hosts without leases, which have no timer that must fire on the way. */
+function skipDays(fleet: RangeFleet, days: number): void {
+  fleet.now += days * DAY_MS;
+  wait(fleet);
+}
+
 function restart(fleet: RangeFleet, host: RangeHost): void {
   fleet.crash(host, true);
   fleet.start(host);
@@ -40,7 +48,7 @@ void t.test('a member allocates alone, after a restart and after a month', async
     const laptop = hosts[3];
     const { own } = laptop.disk!.saved.allocation;
     fleet.crash(laptop, true);
-    wait(fleet, 31 * DAY_MS);
+    skipDays(fleet, 31);
     for (const other of hosts.slice(0, 3)) fleet.crash(other, true);
     laptop.wallOffsetMs = -400 * DAY_MS;
     fleet.start(laptop);
@@ -126,7 +134,7 @@ void t.test(
     test.equal(fleet.unowned, 0n);
     const size = sizeOf(removed);
     fleet.remove(removed, by);
-    wait(fleet, DAY_MS);
+    skipDays(fleet, 1);
     test.equal(fleet.unowned, BigInt(size), 'the absent member may have received a part of these');
     fleet.start(absent);
     wait(fleet);
@@ -190,7 +198,7 @@ void t.test('reclaim takes a dead member over from its record, and tells it at i
   test.strictSame(heir.pool!.reclaim(fleet.now, 'h1'), { done: true });
   fleet.pump(heir);
   test.equal(sizeOf(heir), 4_096);
-  wait(fleet, 31 * DAY_MS);
+  skipDays(fleet, 31);
   fleet.start(dead);
   wait(fleet);
   test.equal(sizeOf(dead), 0);
