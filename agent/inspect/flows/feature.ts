@@ -48,8 +48,17 @@ const WHY_MISSING = {
   'host-down': 'the hosts are down.',
   'older-version': 'the hosts run an older version of overlayd, which has no network policy. Upgrade them.',
   'no-answer': 'the hosts did not answer. Try again.',
-  'too-many': 'the list is too long. Select one network or a shorter time.',
+  'too-many': 'the list is too long.',
 } as const;
+
+/** How to shorten a list that is too long. A suggestion reads the flows of all networks, whichever it is for. */
+export function narrowingAdvice({ subject, network }: FlowsRequest, isSuggestion: boolean): string {
+  const choices = [
+    ...(network === undefined && !isSuggestion ? ['one network'] : []),
+    ...(subject === 'flows' ? ['a shorter time'] : []),
+  ];
+  return choices.length === 0 ? '' : ` Select ${choices.join(' or ')}.`;
+}
 
 export class FlowsFeature implements Feature {
   readonly routes: readonly Route[];
@@ -105,9 +114,9 @@ export class FlowsFeature implements Feature {
     };
   }
 
-  async #flows(filter: Filter): Promise<FlowListing> {
+  async #flows(filter: Filter, isSuggestion = false): Promise<FlowListing> {
     const { name, network } = filter;
-    const { hosts, missing } = await this.#collect({ subject: 'flows', ...filter }, lineSchema);
+    const { hosts, missing } = await this.#collect({ subject: 'flows', ...filter }, lineSchema, isSuggestion);
     const lines = hosts.flatMap(({ rows, offsetMs }) => rows.map((line) => shifted(line, offsetMs)));
     const logging = this.#networks(undefined).flatMap((each) => (each.mode === 'off' ? [] : each.name));
     const flows = await mergeLines(lines, new Set(logging));
@@ -130,7 +139,7 @@ export class FlowsFeature implements Feature {
 
   async #suggest({ network, withinMs }: Filter, withEgress: boolean): Promise<Suggestion> {
     if (network === undefined) throw badRequest('a suggestion needs a network');
-    const [flows, policies] = await Promise.all([this.#flows({ withinMs }), this.#policies(network)]);
+    const [flows, policies] = await Promise.all([this.#flows({ withinMs }, true), this.#policies(network)]);
     return {
       network,
       mode: this.#networks(network)[0]?.mode ?? 'off',
@@ -178,6 +187,7 @@ export class FlowsFeature implements Feature {
   async #collect<R>(
     request: FlowsRequest,
     schema: z.ZodType<R>,
+    isSuggestion = false,
   ): Promise<{ hosts: HostRows<R>[]; missing: Gap[] }> {
     const { gossip } = this.#options;
     const stateOf = (host: string): ReturnType<typeof hostState> =>
@@ -199,7 +209,8 @@ export class FlowsFeature implements Feature {
     const gaps = Array.from(absent, ([reason, names]): Gap => {
       const more = names.length > NAMED_MAX ? ` and ${names.length - NAMED_MAX} more hosts` : '';
       const listed = `${names.sort().slice(0, NAMED_MAX).join(', ')}${more}`;
-      return { reason, message: `${what} on ${listed} are missing: ${WHY_MISSING[reason]}` };
+      const advice = reason === 'too-many' ? narrowingAdvice(request, isSuggestion) : '';
+      return { reason, message: `${what} on ${listed} are missing: ${WHY_MISSING[reason]}${advice}` };
     });
     const { rows, lost } = this.#local(request);
     const own = { rows: Array.from(rows, ([, row]) => row as R), lost, offsetMs: 0 };

@@ -1,10 +1,10 @@
 /** The doctor's findings about NetworkPolicy. */
 import type { Finding } from '../../../platform/base/finding.ts';
 import { ClusterIndex } from './cluster-index.ts';
-import type { ClusterState } from './cluster-index.ts';
+import type { Backend, ClusterState } from './cluster-index.ts';
 import { nameOf } from './network-policy.ts';
-import type { NetworkPolicy } from './network-policy.ts';
-import { covers, isEverywhere } from './rule-rows.ts';
+import type { NetworkPolicy, Rule } from './network-policy.ts';
+import { covers } from './rule-rows.ts';
 
 const check = 'kubernetes-policy';
 
@@ -44,16 +44,13 @@ export function bypassedPods(state: ClusterState, names: ReadonlyMap<string, str
       ? index.policiesOf(pod).filter(({ rules }) => rules.in !== undefined)
       : [];
     if (policies.length === 0) return [];
-    const forAll = policies.flatMap(({ rules }) => rules.in!).filter(({ blocks }) => isEverywhere(blocks));
+    const ingress = policies.flatMap(({ rules }) => rules.in!);
     const services = (index.backends.ofPod.get(pod) ?? [])
       .filter(
         ({ frontend: { service, nodePort } }) =>
           !service.isLocal && (nodePort !== undefined || service.externalIps.length > 0),
       )
-      .filter(
-        (backend) =>
-          !forAll.some(({ ports }) => ports.length === 0 || ports.some((each) => covers(each, backend))),
-      )
+      .filter((backend) => !isOpenToAll(ingress, backend))
       .map(({ frontend }) => nameOf(frontend.service));
     return [...new Set(services)].map((service): Finding => ({
       check,
@@ -62,6 +59,18 @@ export function bypassedPods(state: ClusterState, names: ReadonlyMap<string, str
       cure: 'Set "externalTrafficPolicy: Local" in the Service, or remove its NodePorts and external IPs.',
     }));
   });
+}
+
+/** Whether the rules allow the port to every client. Clients can only use the address families of the Service. */
+function isOpenToAll(ingress: readonly Rule[], backend: Backend): boolean {
+  const blocks = ingress
+    .filter(({ ports }) => ports.length === 0 || ports.some((each) => covers(each, backend)))
+    .flatMap((rule) => rule.blocks);
+  return backend.frontend.service.clusterIps.every(({ ip }) =>
+    blocks.some(
+      ({ cidr, except }) => cidr === (ip.includes(':') ? '::/0' : '0.0.0.0/0') && except.length === 0,
+    ),
+  );
 }
 
 export function unreadablePolicies(policies: readonly NetworkPolicy[]): Finding[] {

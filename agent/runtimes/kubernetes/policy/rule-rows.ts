@@ -78,7 +78,7 @@ export function allowsEverything({ blocks, ports }: Rule): boolean {
   return isEverywhere(blocks) && ports.length === 0;
 }
 
-export function isEverywhere(blocks: readonly Block[]): boolean {
+function isEverywhere(blocks: readonly Block[]): boolean {
   return EVERYWHERE.every(({ cidr }) =>
     blocks.some((each) => each.cidr === cidr && each.except.length === 0),
   );

@@ -4,6 +4,7 @@ import { parse } from 'yaml';
 import { overrideFile } from '../../../../agent/inspect/flows/cli/override-file.ts';
 import { mergeLines } from '../../../../agent/inspect/flows/merge.ts';
 import type { ContainerPolicy, FlowEnd, Line, Suggestion } from '../../../../agent/inspect/flows/schemas.ts';
+import { narrowingAdvice } from '../../../../agent/inspect/flows/feature.ts';
 import { suggest } from '../../../../agent/inspect/flows/suggest.ts';
 import { AUDITED, OPEN, byRule, container, line, ofClass } from './lines.ts';
 
@@ -165,4 +166,11 @@ void tap.test('names stay text in the file', async (t) => {
     t.equal(file.get('services')?.size, plain.length + withControls.length);
     for (const name of plain) t.ok(file.get('services')?.has(name), name);
   }
+});
+
+void tap.test('the advice for a list that is too long names only choices that shorten it', async (test) => {
+  test.equal(narrowingAdvice({ subject: 'flows' }, false), ' Select one network or a shorter time.');
+  test.equal(narrowingAdvice({ subject: 'flows' }, true), ' Select a shorter time.');
+  test.equal(narrowingAdvice({ subject: 'flows', network: 'blue' }, false), ' Select a shorter time.');
+  test.equal(narrowingAdvice({ subject: 'policies', network: 'blue' }, false), '');
 });

@@ -158,6 +158,9 @@ void t.test(
     t.equal(countFor({}, { port: 8080 }, { externalIPs: ['203.0.113.1'] }), 1);
     t.equal(countFor({ ingress: [{ ports: [{ port: 81 }] }] }, nodePort), 1);
     t.equal(countFor({ ingress: [{ ports: [{ port: 80 }] }] }, nodePort), 0);
+    const fromIpv4 = { ingress: [{ from: [{ ipBlock: { cidr: '0.0.0.0/0' } }], ports: [{ port: 80 }] }] };
+    t.equal(countFor(fromIpv4, nodePort), 0);
+    t.equal(countFor(fromIpv4, nodePort, { clusterIPs: ['10.96.0.1', 'fd96::1'] }), 1);
     t.equal(countFor({ policyTypes: ['Egress'] }, nodePort), 0);
     t.equal(countFor({}, { port: 8080 }), 0);
     t.equal(countFor({}, nodePort, { externalTrafficPolicy: 'Local' }), 0);
