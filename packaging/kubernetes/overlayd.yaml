@@ -64,7 +64,7 @@ spec:
           env:
             # Encrypts the traffic between pods on different nodes. Set it before the first apply.
             - { name: OVERLAYD_ENCRYPTED, value: 'false' }
-            # The default is the /16 around the first Node's podCIDR. It must be within kube-proxy's clusterCIDR.
+            # The default is the /16 around the first Node's podCIDR. Set it to the clusterCIDR if that is larger.
             # - { name: OVERLAYD_POD_SUBNET, value: 10.244.0.0/16 }
             - { name: OVERLAYD_NODE_NAME, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
             - { name: OVERLAYD_ADVERTISE_ADDR, valueFrom: { fieldRef: { fieldPath: status.hostIP } } }

@@ -55,6 +55,7 @@ export class KubernetesCluster {
   readonly outside: Probe;
   /** The daemons of hosts that are no Nodes. */
   readonly daemons: Daemon[];
+  readonly #proxyMode: ClusterOptions['proxyMode'];
   readonly #kubeconfig: string;
   readonly #apiSocket: string;
   #images: readonly string[] = [];
@@ -65,6 +66,7 @@ export class KubernetesCluster {
       new KubernetesNode(this.testbed.addHost(), { proxyMode, hidden: [] }),
       new KubernetesNode(this.testbed.addHost(), { proxyMode, hidden: ['curl', 'node'] }),
     ];
+    this.#proxyMode = proxyMode;
     this.outsideHost = this.testbed.addHost();
     this.outside = Probe.start(this.outsideHost);
     this.#kubeconfig = join(this.testbed.scratch, 'kubeconfig');
@@ -82,6 +84,15 @@ export class KubernetesCluster {
     await Promise.all([cluster.#buildImages(), cluster.#startControlPlane()]);
     await Promise.all(cluster.nodes.map((node) => cluster.provision(node)));
     return cluster;
+  }
+
+  /** Adds a Node that is not in `nodes`. */
+  async addNode(t: Test): Promise<KubernetesNode> {
+    const node = new KubernetesNode(this.testbed.addHost(), { proxyMode: this.#proxyMode, hidden: [] });
+    t.teardown(() => node.powerOff());
+    await node.boot();
+    await this.provision(node);
+    return node;
   }
 
   /** Turns a booted host into a Node. */

@@ -231,7 +231,9 @@ export async function checkDeletedNode(t: Test, cluster: KubernetesCluster): Pro
   await until(
     "the Node's addresses are free",
     STEP_MS,
-    async () => !(await ranges()).includes(`"${deleted.name}"`),
+    async () =>
+      !(await ranges()).includes(`"${deleted.name}"`) &&
+      !(await membersOf(cluster, kept)).includes(deleted.name),
   );
   const seconds = (performance.now() - beganMs) / 1000;
   soakOk(t, seconds < 60, `the addresses were free after ${Math.round(seconds)} s`);

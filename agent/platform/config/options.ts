@@ -114,7 +114,7 @@ const TABLE = {
   'pod-subnet': option('podSubnets', 'subnetPair', {
     value: 'CIDR[,CIDR]',
     description:
-      "with kubernetes: subnet of a new pod network, within kube-proxy's clusterCIDR; one per family",
+      "with kubernetes: subnet of a new pod network, such as kube-proxy's clusterCIDR; one per family",
     defaultText: "the /16 around a Node's podCIDR, else 10.244.0.0/16",
     example: '10.244.0.0/16',
     read: (text) => text?.split(','),
