@@ -238,9 +238,13 @@ export function toHex(bytes: Uint8Array): string {
 export function fromHex(hex: string): Uint8Array {
   if (hex.length % 2 !== 0 || !/^[0-9a-fA-F]*$/.test(hex)) throw new WireError('not hex');
   const bytes = new Uint8Array(hex.length / 2);
-  for (let i = 0; i < bytes.length; i++) bytes[i] = Number.parseInt(hex.slice(i * 2, i * 2 + 2), 16);
+  for (let i = 0; i < bytes.length; i++)
+    bytes[i] = (digitOf(hex.charCodeAt(i * 2)) << 4) | digitOf(hex.charCodeAt(i * 2 + 1));
   return bytes;
 }
+
+/** The value of a hex digit, from its ASCII code. The codes of letters have bit 6 set, and end in 1 to 6. */
+const digitOf = (code: number): number => (code & 0xf) + 9 * (code >> 6);
 
 /** A view of exactly these bytes, which may be part of a larger buffer. */
 export function viewOf(bytes: Uint8Array): DataView {

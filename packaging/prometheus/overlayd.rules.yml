@@ -77,6 +77,14 @@ groups:
           summary: 'Network {{ $labels.network }} has {{ $value | humanizePercentage }} of its addresses left'
           description: New containers will soon get no address. Remove unused containers, or create a network with a larger subnet.
 
+      - alert: OverlaydMembershipLimitNear
+        expr: max by (job, limit) (overlayd_membership_entries / overlayd_membership_entries_max) >= 0.8
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The cluster uses {{ $value | humanizePercentage }} of its limit "{{ $labels.limit }}"'
+          description: '"overlayd doctor" shows the fix, and names the members that delay the clean-up.'
+
       - alert: OverlaydStateDiverged
         expr: increase(overlayd_state_divergences_total[1h]) > 0
         labels: { severity: warning }

@@ -77,6 +77,8 @@ tests:
       - { series: 'overlayd_peer_blocked{job="overlayd", instance="a", peer="b"}', values: '1x60' }
       - { series: 'overlayd_addresses_free{job="overlayd", instance="a", network="blue"}', values: '8x60' }
       - { series: 'overlayd_addresses_owned{job="overlayd", instance="a", network="blue"}', values: '256x60' }
+      - { series: 'overlayd_membership_entries{job="overlayd", limit="admissions"}', values: '8x60' }
+      - { series: 'overlayd_membership_entries_max{job="overlayd", limit="admissions"}', values: '10x60' }
       - { series: 'overlayd_state_divergences_total{job="overlayd", instance="a"}', values: '0x29 1x30' }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -89,6 +91,7 @@ tests:
           - { labels: '{alertname="OverlaydPathLossy"}', value: 1 }
           - { labels: '{alertname="OverlaydPathRelayed"}', value: 1 }
           - { labels: '{alertname="OverlaydAddressesShort"}', value: 1 }
+          - { labels: '{alertname="OverlaydMembershipLimitNear"}', value: 1 }
           - { labels: '{alertname="OverlaydStateDiverged"}', value: 1 }
     alert_rule_test:
       - alertname: OverlaydFramesDropped

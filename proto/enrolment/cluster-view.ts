@@ -18,24 +18,39 @@ const REMAINING_MAX_MS = TTL_MAX_MS + 24 * 3_600_000;
 export const hashOfLines = (crypto: TunnelCrypto, lines: Iterable<string>): string =>
   toHex(crypto.hash(encodeText([...lines].sort().join('\n'))));
 
+/** Empty without a checkpoint, so that hashes equal those of older versions. */
+export const checkpointLines = ({ checkpoint }: Ledger): string[] =>
+  checkpoint === undefined ? [] : [`checkpoint ${checkpoint.hash}`];
+
 export class ClusterView {
   readonly membership: Membership;
   readonly members: ReadonlyMap<string, AdmittedHost>;
-  /** A hash of the keys that are excluded: the revoked ones, and those that were admitted but are not members. */
+  /**
+   * A hash of the excluded keys: the revoked ones, those that are admitted but no members, and the
+   * checkpoint.
+   */
   readonly shutOutHash: string;
   /** Equal on two hosts if they have the same members, and exclude the same keys. */
   readonly hash: string;
   /** The admissions that each invitation led to, by its id. */
   readonly #uses = new Map<string, (Host & { readonly byKeyHex: string })[]>();
 
-  constructor(crypto: TunnelCrypto, { founding, admissions }: Ledger, revocations: readonly Revocation[]) {
-    this.membership = membershipOf(founding.keyHex, [...admissions.values()], revocations);
+  constructor(crypto: TunnelCrypto, ledger: Ledger, revocations: readonly Revocation[]) {
+    const { admissions, checkpoint } = ledger;
+    this.membership = membershipOf(ledger, [...admissions.values()], revocations);
     const { members, revoked } = this.membership;
     this.members = new Map(Array.from(members, ([name, host]) => [name, this.#describe(host)]));
     const lines = Array.from(members.values(), ({ name, keyHex }) => `${keyHex} ${name}`);
-    this.shutOutHash = hashOfLines(crypto, [...revoked, ...this.dropped().map(({ keyHex }) => keyHex)]);
+    this.shutOutHash = hashOfLines(crypto, [
+      ...revoked,
+      ...this.dropped().map(({ keyHex }) => keyHex),
+      ...checkpointLines(ledger),
+    ]);
     this.hash = hashOfLines(crypto, [...lines, this.shutOutHash]);
-    for (const admission of admissions.values())
+    for (const admission of [
+      ...(checkpoint?.roots ?? []).map(({ origin }) => origin),
+      ...admissions.values(),
+    ])
       if (admission.invitationId !== undefined)
         getOrInsert(this.#uses, admission.invitationId, () => []).push(admission);
   }
@@ -57,7 +72,7 @@ export class ClusterView {
     return ADMISSION_FLAG.repeated | (this.isEphemeral(keyHex) ? ADMISSION_FLAG.ephemeral : 0);
   }
 
-  /** The name of any key that has ever been admitted; otherwise the start of the key. */
+  /** The name of any key whose admission is still stored; otherwise the start of the key. */
   nameOf(keyHex: string): string {
     const { admitted, origins } = this.membership;
     return (admitted.get(keyHex) ?? origins.get(keyHex))?.name ?? keyHex.slice(0, 8);

@@ -8,6 +8,7 @@
  * 3. channel.ts encrypts the stream between two hosts.
  * 4. issuing.ts and joining.ts are the two sides of a JOIN.
  * 5. sync.ts and syncs.ts keep the members' ledgers and gossip keys equal.
+ * 6. checkpoints.ts drops old history.
  */
 import { WireError, fromHex, toHex } from '../bytes.ts';
 import { Counters } from '../counters.ts';
@@ -18,17 +19,20 @@ import type { RevocationContent } from '../state/trust/revocation.ts';
 import { isUp } from '../swim/peer.ts';
 import { TokenBucket } from '../token-bucket.ts';
 import { random } from '../tunnel/crypto.ts';
+import { PEER_MAX } from '../view/forwarding.ts';
 import { AddressQueries } from './address-queries.ts';
 import { ADMISSION_FLAG, CLUSTER_ID_BYTES, isNodeName, signAdmission } from './admission.ts';
 import type { Admission } from './admission.ts';
 import { Channel } from './channel.ts';
 import type { ChannelDeps } from './channel.ts';
+import { Checkpoints } from './checkpoints.ts';
 import { ClusterView } from './cluster-view.ts';
 import { EnrolmentError } from './interface.ts';
 import type {
   AddressQuery,
   AddressReport,
   AdmittedHost,
+  AwaitedMember,
   ClusterInfo,
   Dispute,
   EnrolmentDeps,
@@ -38,12 +42,15 @@ import type {
   InvitationInfo,
   InviteOptions,
   JoinStatus,
+  LimitUsage,
   RevokeOutcome,
 } from './interface.ts';
-import { Issuing } from './issuing.ts';
+import { Issuing, OPEN_MAX } from './issuing.ts';
 import { Joining } from './joining.ts';
 import type { Welcome } from './joining.ts';
 import {
+  ADMISSIONS_MAX,
+  INVITATIONS_MAX,
   ledgerOf,
   newLedger,
   savedOf,
@@ -60,6 +67,7 @@ import { parseToken } from './token.ts';
 /** The parts that exist once this host has a cluster. */
 interface Cluster {
   readonly roster: Roster;
+  readonly checkpoints: Checkpoints;
   readonly syncs: Syncs;
   readonly issuing: Issuing;
   readonly queries: AddressQueries;
@@ -98,7 +106,7 @@ export class Enrolment implements EnrolmentNode {
     this.#self = { name: deps.swim.self.name, keyHex: toHex(deps.signer.publicKey) };
     this.#records = new RecordReader(this.#deps);
     if (saved !== undefined) {
-      const ledger = ledgerOf(saved);
+      const ledger = ledgerOf(deps.crypto, saved);
       state.revocations.trust(saved.revocations.map((hex) => openRevocation(fromHex(hex), verifier)));
       this.#open(ledger);
     }
@@ -109,7 +117,10 @@ export class Enrolment implements EnrolmentNode {
     };
     // A host admits members again just before it revokes their inviter. Read those records now, or the members drop
     // out.
-    state.onRevocations = (now) => this.#cluster?.roster.merge(now, this.#records.read());
+    state.onRevocations = (now) => {
+      this.#cluster?.checkpoints.count(now);
+      this.#cluster?.roster.merge(now, this.#records.read());
+    };
   }
 
   get phase(): EnrolmentPhase {
@@ -168,6 +179,31 @@ export class Enrolment implements EnrolmentNode {
 
   disputes(): readonly Dispute[] {
     return this.#cluster?.syncs.disputes() ?? [];
+  }
+
+  get checkpoints(): number {
+    return this.#cluster?.roster.ledger.checkpoint?.number ?? 0;
+  }
+
+  awaitedMembers(): readonly AwaitedMember[] {
+    return this.#cluster?.checkpoints.awaited() ?? [];
+  }
+
+  limits(): readonly LimitUsage[] {
+    const { all, ofSigner } = this.#deps.state.revocations.usage();
+    const revocations: LimitUsage[] = [
+      { limit: 'revocations', ...all },
+      { limit: 'revocations-by-host', ...ofSigner },
+    ];
+    if (this.#cluster === undefined) return revocations;
+    const { roster, issuing } = this.#cluster;
+    return [
+      ...revocations,
+      { limit: 'members', used: roster.view.members.size, max: PEER_MAX + 1 },
+      { limit: 'admissions', used: roster.ledger.admissions.size, max: ADMISSIONS_MAX },
+      { limit: 'invitations', used: roster.ledger.invitations.size, max: INVITATIONS_MAX },
+      { limit: 'open-invitations', used: issuing.openCount(), max: OPEN_MAX },
+    ];
   }
 
   counters(): ReadonlyMap<string, number> {
@@ -232,7 +268,15 @@ export class Enrolment implements EnrolmentNode {
       );
     this.stopJoining();
     const onWelcome = (later: number, welcome: Welcome): void => this.#enter(later, welcome);
-    this.#joining = new Joining({ deps: this.#deps, syncs: () => this.#cluster?.syncs, onWelcome }, token);
+    this.#joining = new Joining(
+      {
+        deps: this.#deps,
+        syncs: () => this.#cluster?.syncs,
+        formerCheckpoint: () => this.#cluster && this.checkpoints,
+        onWelcome,
+      },
+      token,
+    );
     this.#joining.run(now);
     this.#deps.onWake();
   }
@@ -280,7 +324,8 @@ export class Enrolment implements EnrolmentNode {
   #open(ledger: Ledger): Cluster {
     const deps = this.#deps;
     const roster = new Roster(deps, ledger);
-    const syncs = new Syncs(deps, roster, () => this.#cluster?.roster === roster);
+    const checkpoints = new Checkpoints(deps, roster);
+    const syncs = new Syncs(deps, roster, checkpoints, () => this.#cluster?.roster === roster);
     const isUpToDate = (now: number): boolean =>
       syncs.hasAgreed || roster.ledger.addresses.size === 0 || now - (this.#startMs ?? now) >= CATCH_UP_MS;
     const issuing = new Issuing(deps, roster, isUpToDate);
@@ -295,7 +340,7 @@ export class Enrolment implements EnrolmentNode {
             ? queries.accept(channel, peer, from, () => syncs.accept(channel, peer))
             : issuing.accept(channel, peer, from, psk),
       });
-    this.#cluster = { roster, syncs, issuing, queries };
+    this.#cluster = { roster, checkpoints, syncs, issuing, queries };
     return this.#cluster;
   }
 
@@ -310,11 +355,10 @@ export class Enrolment implements EnrolmentNode {
     // A member that starts under another name admits itself under that name.
     const before = roster.view.membership.admitted.get(keyHex);
     if (before === undefined || before.name === name || roster.view.members.has(name)) return;
-    const stamp = Math.max(Math.floor(this.#deps.wall()), before.stamp + 1);
     const content = {
       name,
       keyHex,
-      stamp,
+      stamp: roster.stampFor(keyHex),
       flags: roster.view.repeatedFlags(keyHex),
       clusterId: roster.ledger.founding.clusterId,
     };
@@ -322,19 +366,19 @@ export class Enrolment implements EnrolmentNode {
   }
 
   #tick(now: number): void {
-    const { state, wall } = this.#deps;
     this.#tickMs = now + TICK_MS;
     this.#adoptIfOffered(now);
     if (this.#cluster === undefined) return;
-    const { roster, syncs } = this.#cluster;
-    const before = roster.ledger.invitations;
+    const { roster, checkpoints, syncs } = this.#cluster;
+    const { swim, wall } = this.#deps;
+    const before = roster.ledger.invitations.size;
     const isAbsent = (keyHex: string): boolean => {
       const name = roster.view.nameOf(keyHex);
-      return roster.view.isMember({ name, keyHex }) && !isUp(this.#deps.swim.member(name));
+      return roster.view.isMember({ name, keyHex }) && !isUp(swim.member(name));
     };
     roster.learn(now, withoutOldInvitations(roster.ledger, this.#expiry.read(now, wall()), isAbsent));
-    for (const id of before.keys())
-      if (!roster.ledger.invitations.has(id)) state.delete(now, 0, TABLE.invitation, fromHex(id));
+    if (roster.ledger.invitations.size < before) roster.withdrawDropped(now);
+    checkpoints.tick(now);
     syncs.tick(now);
   }
 
@@ -377,12 +421,12 @@ export class Enrolment implements EnrolmentNode {
       this.#deps.networks?.yieldTo(survey);
       // This host had dropped out of its cluster. Its revocations may differ from the issuer's, so it ignores the keys
       // in the WELCOME and gets them through a SYNC, which checks that both hosts agree.
-      this.#cluster.roster.merge(now, lists);
+      this.#cluster.checkpoints.merge(now, lists, true);
       this.#cluster.syncs.start(now, issuer.keyHex, issuer.addr, 0);
       return this.#finishJoining(now, issuer);
     }
     const listed = withInvitations(
-      withAdmissions(newLedger(founding, false), lists.admissions),
+      withAdmissions(newLedger(founding, false, lists.checkpoint), lists.admissions),
       lists.invitations,
       wall(),
     );

@@ -9,6 +9,7 @@
  * - Inviter: the host that created a token. Issuers: the hosts that know its secret, and so can admit the newcomer.
  * - Ephemeral host: a host that is removed automatically when it is gone. All other members are permanent.
  * - Ledger: the admissions and invitations that a host has stored.
+ * - Checkpoint: the members at one time, which replace the admissions and revocations up to that time.
  * - Dropping out: losing membership without being revoked, as when the signer of the admission is revoked.
  * - Adoption: turning a running cluster into a closed one, in which the founder admits the existing hosts.
  * - Survey: the cluster's networks, which a newcomer compares with its own before it uses the token.
@@ -29,11 +30,15 @@ export interface SavedCluster {
   readonly id: string;
   readonly founder: string;
   readonly isAdopting: boolean;
+  readonly checkpoint?: { readonly founding: string; readonly record: string } | undefined;
+  /** Without a checkpoint, the first is the founding. */
   readonly admissions: readonly string[];
   readonly revocations: readonly string[];
   readonly invitations: readonly SavedInvitation[];
   /** The last known gossip address of each other member. */
   readonly addresses: readonly { readonly name: string; readonly ip: string; readonly port: number }[];
+  /** The keys of the members that run an older version. Such a version does not write this list. */
+  readonly older?: readonly string[] | undefined;
 }
 
 export interface SavedInvitation {
@@ -167,6 +172,7 @@ export interface InviteOptions {
 /**
  * Why a host refuses a stream. `detail` names the host that used the token (`used`), issued the revocation
  * (`revoked`), or is to be replaced (`other-name`). `unlisted`: the operator's list of identities lacks the key. `not-member` answers a SYNC only.
+ * `outdated`: the newcomer's version does not support checkpoints.
  * `unavailable` is temporary, and the newcomer tries again. So is `name-pending`: an ephemeral host still has the name.
  */
 export interface Refusal {
@@ -180,6 +186,7 @@ export interface Refusal {
     | 'other-name'
     | 'unlisted'
     | 'not-member'
+    | 'outdated'
     | 'unavailable';
   readonly detail: string;
 }
@@ -208,6 +215,28 @@ export interface Dispute {
   }[];
   /** Set if the other host does not accept this one as a member at all. */
   readonly refusal: Refusal | undefined;
+  /** The other host has a checkpoint that this host has not agreed to. */
+  readonly lacksCheckpoint?: true;
+}
+
+/**
+ * A member that has not voted for the next checkpoint: it is down, runs an older version, or computes another
+ * one.
+ */
+export interface AwaitedMember {
+  readonly name: string;
+  readonly reason: 'down' | 'older' | 'disagrees';
+}
+
+/**
+ * `revocations-by-host` is that of the host that has signed the most, and `open-invitations` is that of this
+ * host.
+ */
+export interface LimitUsage {
+  readonly limit:
+    'members' | 'admissions' | 'revocations' | 'revocations-by-host' | 'invitations' | 'open-invitations';
+  readonly used: number;
+  readonly max: number;
 }
 
 export type EnrolmentEvent =
@@ -231,6 +260,8 @@ export type EnrolmentEvent =
   | { readonly type: 'adopted'; readonly isSwitch: boolean }
   /** The members, the revoked keys or the phase have changed. */
   | { readonly type: 'members' }
+  /** This host has applied a checkpoint, and dropped this many revocations. */
+  | { readonly type: 'checkpoint'; readonly number: number; readonly revocations: number }
   /** A SYNC has ended, whichever side began it. Without an error both hosts have stored each other's keys. */
   | { readonly type: 'synced'; readonly host: string; readonly error: string | undefined }
   /** The state could not be stored. The driver tries again, and exchanges no gossip keys until it succeeds. */
@@ -330,6 +361,12 @@ export interface EnrolmentNode {
   droppedHosts(): readonly AdmittedHost[];
   invitations(): readonly InvitationInfo[];
   disputes(): readonly Dispute[];
+  /** The number of checkpoints that the cluster has had. */
+  readonly checkpoints: number;
+  /** The members that delay the next checkpoint. Empty while none is due. */
+  awaitedMembers(): readonly AwaitedMember[];
+  /** Without a cluster, only the limits of revocations. */
+  limits(): readonly LimitUsage[];
   /** "join:admitted", "join:refused", "sync:agreed", "sync:disputed", "sync:refused" and "drop:REASON". */
   counters(): ReadonlyMap<string, number>;
 }

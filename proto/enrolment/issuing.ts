@@ -20,13 +20,14 @@ import type { EnrolmentDeps, Host, InviteOptions, Refusal } from './interface.ts
 import { NEVER_MS, TTL_MAX_MS } from './invitation.ts';
 import type { Invitation } from './invitation.ts';
 import { listMessages } from './lists.ts';
+import type { JoinMessage } from './messages.ts';
 import type { Roster } from './roster.ts';
 import { CAPABILITY, hasCapability } from '../swim/meta.ts';
 import { isUp } from '../swim/peer.ts';
 import { ISSUERS_MAX, SECRET_BYTES, encodeToken, idText, tokenId, tokenPsk } from './token.ts';
 import type { Issuer } from './token.ts';
 
-const OPEN_MAX = 256;
+export const OPEN_MAX = 256;
 const UNAVAILABLE: Refusal = { reason: 'unavailable', detail: '' };
 
 export class Issuing {
@@ -48,7 +49,7 @@ export class Issuing {
     { ttlMs, isReusable = false, isEphemeral = false, addr, otherIps = [], replace }: InviteOptions,
   ): { token: string; id: string } {
     const { swim, wall } = this.#deps;
-    const { self, ledger, view } = this.#roster;
+    const { self, ledger } = this.#roster;
     this.#roster.checkAdmin();
     this.#checkPermanent(isEphemeral);
     if (isEphemeral && !isReusable)
@@ -59,10 +60,7 @@ export class Issuing {
         'the lifetime of a token must be above zero and at most 90 days',
       );
     const replaces = replace === undefined ? undefined : this.#keyToReplace(replace, isReusable);
-    const open = [...ledger.invitations.values()].filter(
-      (each) => each.inviterKeyHex === self.keyHex && view.stateOf(each, wall()) === 'open',
-    );
-    if (open.length >= OPEN_MAX)
+    if (this.openCount() >= OPEN_MAX)
       throw new EnrolmentError('full', `this host has ${OPEN_MAX} open invitations`);
     const own =
       addr === undefined ? [swim.self.addr, ...otherIps.map((ip) => ({ ...swim.self.addr, ip }))] : [addr];
@@ -91,6 +89,14 @@ export class Issuing {
     return { token, id };
   }
 
+  /** The number of open invitations that this host has created. */
+  openCount(): number {
+    const { self, ledger, view } = this.#roster;
+    return [...ledger.invitations.values()].filter(
+      (each) => each.inviterKeyHex === self.keyHex && view.stateOf(each, this.#deps.wall()) === 'open',
+    ).length;
+  }
+
   cancel(now: number, id: string): void {
     const invitation = this.#roster.ledger.invitations.get(id);
     if (invitation === undefined)
@@ -112,12 +118,9 @@ export class Issuing {
         if (hasSurvey && message.type === 'done') return channel.end();
         if (message.type !== 'join' || (hasSurvey && message.wantsSurvey)) throw outOfTurn(message);
         const { networks } = this.#deps;
-        if (
-          !message.wantsSurvey ||
-          networks === undefined ||
-          this.#check(now, host, invitationId) !== undefined
-        )
-          return this.#answer(now, channel, { host, addr, invitationId });
+        const refusal = this.#historyRefusal(host, message) ?? this.#check(now, host, invitationId);
+        if (!message.wantsSurvey || networks === undefined || refusal !== undefined)
+          return this.#answer(now, channel, { host, addr, invitationId }, refusal);
         const survey = networks.survey(host.name);
         hasSurvey = true;
         if (survey !== undefined)
@@ -132,11 +135,15 @@ export class Issuing {
     };
   }
 
-  #answer(now: number, channel: Channel, request: { host: Host; addr: Address; invitationId: string }): void {
+  #answer(
+    now: number,
+    channel: Channel,
+    request: { host: Host; addr: Address; invitationId: string },
+    refusal: Refusal | undefined,
+  ): void {
     const { keys, counters, onEvent } = this.#deps;
-    let refusal: Refusal | undefined;
     try {
-      refusal = this.#admit(now, request.host, request.invitationId);
+      refusal ??= this.#admit(now, request.host, request.invitationId);
       if (refusal === undefined) {
         const lists = listMessages(this.#deps, this.#roster.ledger);
         channel.send([{ type: 'welcome' }, ...lists, { type: 'keys', bytes: keys.give(now) }]);
@@ -157,8 +164,6 @@ export class Issuing {
   /** Returns undefined if the host is a member afterwards, and that is on disk. Throws if it cannot be stored. */
   #admit(now: number, host: Host, invitationId: string): Refusal | undefined {
     const roster = this.#roster;
-    const refusal = this.#check(now, host, invitationId);
-    if (refusal !== undefined) return refusal;
     const invitation = roster.ledger.invitations.get(invitationId)!;
     if (!this.#isRepeated(host, invitation)) this.#writeAdmission(now, host, invitation);
     return roster.isStored && roster.accepts(host) ? undefined : UNAVAILABLE;
@@ -170,6 +175,20 @@ export class Issuing {
       ? view.isEphemeral(host.keyHex)
       : view.usersOf(invitation).includes(host.keyHex);
     return this.#roster.accepts(host) && isUser;
+  }
+
+  /**
+   * Refuses a host that cannot work with the stored history. A former member whose revocation a checkpoint
+   * may have dropped needs a new key, because its address ranges have other owners by now.
+   */
+  #historyRefusal(
+    { keyHex }: Host,
+    { supportsCheckpoints, formerCheckpoint }: JoinMessage,
+  ): Refusal | undefined {
+    const { ledger, view, needsUpgradedHosts } = this.#roster;
+    if (needsUpgradedHosts && !supportsCheckpoints) return { reason: 'outdated', detail: '' };
+    const hasMissed = (formerCheckpoint ?? Infinity) < (ledger.checkpoint?.number ?? 0);
+    return hasMissed && !view.membership.origins.has(keyHex) ? { reason: 'revoked', detail: '' } : undefined;
   }
 
   /** Returns undefined if the token admits the host. Changes nothing. */
@@ -212,12 +231,7 @@ export class Issuing {
   #writeAdmission(now: number, host: Host, invitation: Invitation): void {
     const { id, isEphemeral, inviterKeyHex, replaces } = invitation;
     const roster = this.#roster;
-    const { state, wall } = this.#deps;
-    const before = roster.view.membership.admitted.get(host.keyHex)?.stamp ?? 0;
-    // Stamp the admission later than all revocations, even if the clock is behind. That ends the ban on the addresses
-    // of revoked hosts, one of which the newcomer may have.
-    const revoked = state.revocations.list().map((each) => each.stamp + 1);
-    const stamp = Math.max(Math.floor(wall()), before + 1, ...revoked);
+    const stamp = roster.stampFor(host.keyHex);
     const kind = isEphemeral ? { flags: ADMISSION_FLAG.ephemeral } : { flags: 0, invitationId: id };
     const admission = { ...host, ...kind, stamp, inviterKeyHex };
     if (replaces === undefined || replaces === host.keyHex || roster.view.isRevoked(replaces))
@@ -272,7 +286,13 @@ export class Issuing {
     for (;;) {
       const secret = new Secret(random(this.#deps.rng, SECRET_BYTES));
       const id = tokenId(this.#deps.crypto, secret);
-      if (id !== NO_INVITATION && !ledger.invitations.has(id) && !view.isIdUsed(id)) return { id, secret };
+      if (
+        id !== NO_INVITATION &&
+        !ledger.invitations.has(id) &&
+        !view.isIdUsed(id) &&
+        ledger.checkpoint?.closedInvitations.has(id) !== true
+      )
+        return { id, secret };
     }
   }
 }

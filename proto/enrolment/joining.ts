@@ -13,7 +13,7 @@ import { Channel, outOfTurn } from './channel.ts';
 import type { ChannelDeps, Conversation } from './channel.ts';
 import type { EnrolmentDeps, JoinStatus, Objection, Refusal } from './interface.ts';
 import { ListReader } from './lists.ts';
-import type { Message } from './messages.ts';
+import type { JoinMessage, Message } from './messages.ts';
 import type { Lists } from './roster.ts';
 import { messageOf } from './sync.ts';
 import { errorOf } from './syncs.ts';
@@ -33,6 +33,8 @@ export interface JoiningParts {
   readonly deps: EnrolmentDeps & ChannelDeps;
   /** Defined if this host is in the token's cluster already. */
   readonly syncs: () => Syncs | undefined;
+  /** The number of this host's checkpoint, or 0. Defined if this host is in the token's cluster already. */
+  readonly formerCheckpoint: () => number | undefined;
   /** Enters the cluster. If it throws, the attempt has failed and is repeated. */
   readonly onWelcome: (now: number, welcome: Welcome) => void;
 }
@@ -129,6 +131,12 @@ export class Joining {
     const entries: Uint8Array[] = [];
     let survey: Welcome['survey'];
     const { networks } = this.#parts.deps;
+    const formerCheckpoint = this.#parts.formerCheckpoint();
+    const join: JoinMessage = {
+      type: 'join',
+      supportsCheckpoints: true,
+      ...(formerCheckpoint !== undefined && { formerCheckpoint }),
+    };
     const finish = (error: string | undefined): void => {
       channel.end();
       attempt.isRunning = false;
@@ -137,7 +145,7 @@ export class Joining {
     return {
       first: () => {
         hasHandshake = true;
-        return { type: 'join', ...(networks !== undefined && { wantsSurvey: true }) };
+        return { ...join, ...(networks !== undefined && { wantsSurvey: true }) };
       },
       handleMessage: (now, message) => {
         const isSurveying = reader === undefined && survey === undefined;
@@ -146,7 +154,7 @@ export class Joining {
         else if (isSurveying && message.type === 'end') {
           survey = entries;
           this.#objection = networks?.check(survey);
-          channel.send([{ type: this.#objection === undefined ? 'join' : 'done' }]);
+          channel.send([this.#objection === undefined ? join : { type: 'done' }]);
           if (this.#objection !== undefined) finish(this.#objection.what);
         } else if (reader === undefined && message.type === 'welcome')
           reader = new ListReader(this.#parts.deps, undefined);
@@ -155,7 +163,7 @@ export class Joining {
           this.#handleRefusal(now, attempt.issuer, message.refusal);
         } else if (reader !== undefined && message.type === 'keys')
           finish(
-            this.#enter(now, { issuer: attempt.issuer, lists: reader.lists, keys: message.bytes, survey }),
+            this.#enter(now, { issuer: attempt.issuer, lists: reader.finish(), keys: message.bytes, survey }),
           );
         else if (reader?.take(message) !== true) throw outOfTurn(message);
       },

@@ -4,10 +4,14 @@
  */
 import { WireError, fromHex, toHex } from '../bytes.ts';
 import type { Address } from '../env.ts';
+import { revocationHex } from '../state/trust/revocation.ts';
 import type { Revocation } from '../state/trust/revocation.ts';
+import type { TunnelCrypto } from '../tunnel/crypto.ts';
 import { Secret } from '../tunnel/secret.ts';
 import { decodeAdmission, isFounding } from './admission.ts';
 import type { Admission } from './admission.ts';
+import { checkpointHex, decodeCheckpoint } from './checkpoint.ts';
+import type { Checkpoint } from './checkpoint.ts';
 import type { SavedCluster } from './interface.ts';
 import { TTL_MAX_MS, decodeInvitation, encodeInvitation } from './invitation.ts';
 import type { Invitation } from './invitation.ts';
@@ -16,12 +20,15 @@ export interface Ledger {
   /** The founder's own admission, which contains the cluster id. It is also the first of `admissions`. */
   readonly founding: Admission;
   readonly isAdopting: boolean;
-  /** By their encoding. */
+  readonly checkpoint: Checkpoint | undefined;
+  /** By their encoding. Except for the founding, all are later than the checkpoint. */
   readonly admissions: ReadonlyMap<string, Admission>;
   /** By id. */
   readonly invitations: ReadonlyMap<string, Invitation>;
   /** By name. */
   readonly addresses: ReadonlyMap<string, Address>;
+  /** The keys of the members whose version does not support checkpoints, as far as this host has seen. */
+  readonly older: ReadonlySet<string>;
 }
 
 export const ADMISSIONS_MAX = 16_384;
@@ -29,16 +36,28 @@ export const INVITATIONS_MAX = 4_096;
 /** Issuers keep an invitation this long after its expiry, so that they can say why they refuse the token. */
 const KEPT_MS = 7 * 24 * 3_600_000;
 
-export function newLedger(founding: Admission, isAdopting: boolean): Ledger {
+export function newLedger(founding: Admission, isAdopting: boolean, checkpoint?: Checkpoint): Ledger {
   const admissions = new Map([[founding.hex, founding]]);
-  return { founding, isAdopting, admissions, invitations: new Map(), addresses: new Map() };
+  return {
+    founding,
+    isAdopting,
+    checkpoint,
+    admissions,
+    invitations: new Map(),
+    addresses: new Map(),
+    older: new Set(),
+  };
 }
 
-/** Ignores admissions of other clusters and those over the limit. Returns the same ledger if nothing is new. */
+/** Whether an admission is neither in the ledger, nor of another cluster, nor replaced by the checkpoint. */
+export const isFresh = ({ founding, checkpoint, admissions }: Ledger, admission: Admission): boolean =>
+  admission.clusterId === founding.clusterId &&
+  admission.stamp > (checkpoint?.stamp ?? -1) &&
+  !admissions.has(admission.hex);
+
+/** Adds the fresh admissions, up to the limit. Returns the same ledger if nothing is new. */
 export function withAdmissions(ledger: Ledger, added: readonly Admission[]): Ledger {
-  const fresh = added.filter(
-    ({ hex, clusterId }) => clusterId === ledger.founding.clusterId && !ledger.admissions.has(hex),
-  );
+  const fresh = added.filter((admission) => isFresh(ledger, admission));
   if (fresh.length === 0 || ledger.admissions.size >= ADMISSIONS_MAX) return ledger;
   const admissions = new Map(ledger.admissions);
   for (const admission of fresh)
@@ -72,6 +91,7 @@ export function withInvitations(ledger: Ledger, added: readonly Invitation[], wa
   const invitations = new Map(ledger.invitations);
   let hasChanged = false;
   for (const invitation of added) {
+    if (ledger.checkpoint?.closedInvitations.has(invitation.id) === true) continue;
     const known = invitations.get(invitation.id);
     if (known === undefined && (!isKept(invitation, wallMs) || invitations.size >= INVITATIONS_MAX)) continue;
     const isBetter = known === undefined || (known.secret === undefined && invitation.secret !== undefined);
@@ -88,24 +108,31 @@ export function withInvitations(ledger: Ledger, added: readonly Invitation[], wa
 }
 
 export function savedOf(ledger: Ledger, revocations: readonly Revocation[]): SavedCluster {
+  const { founding, checkpoint } = ledger;
   return {
     id: ledger.founding.clusterId,
     founder: ledger.founding.keyHex,
     isAdopting: ledger.isAdopting,
-    admissions: [...ledger.admissions.keys()],
-    revocations: revocations.map(({ bytes }) => toHex(bytes)),
+    // An older version would ignore the checkpoint and trust a removed founder. Without the founding it does
+    // not start.
+    admissions: [...ledger.admissions.keys()].slice(checkpoint === undefined ? 0 : 1),
+    ...(checkpoint && { checkpoint: { founding: founding.hex, record: checkpointHex(checkpoint) } }),
+    revocations: revocations.map(revocationHex),
     invitations: Array.from(ledger.invitations.values(), (invitation) => ({
       record: toHex(encodeInvitation(invitation)),
       ...(invitation.secret && { secret: toHex(invitation.secret.reveal()) }),
       ...(invitation.replaces !== undefined && { replaces: invitation.replaces }),
     })),
     addresses: Array.from(ledger.addresses, ([name, { ip, port }]) => ({ name, ip, port })),
+    older: [...ledger.older],
   };
 }
 
 /** Throws WireError. */
-export function ledgerOf(saved: SavedCluster): Ledger {
-  const admissions = saved.admissions.map((hex) => decodeAdmission(fromHex(hex)));
+export function ledgerOf(crypto: TunnelCrypto, saved: SavedCluster): Ledger {
+  const checkpoint = saved.checkpoint && decodeCheckpoint(crypto, fromHex(saved.checkpoint.record));
+  const encoded = [saved.checkpoint?.founding ?? [], saved.admissions].flat();
+  const admissions = encoded.map((hex) => decodeAdmission(fromHex(hex)));
   const [founding] = admissions;
   if (founding?.clusterId !== saved.id || founding.keyHex !== saved.founder || !isFounding(founding))
     throw new WireError("the founder's admission is missing");
@@ -115,8 +142,10 @@ export function ledgerOf(saved: SavedCluster): Ledger {
     replaces,
   }));
   return {
-    ...withAdmissions(newLedger(founding, saved.isAdopting), admissions),
+    ...withAdmissions(newLedger(founding, saved.isAdopting, checkpoint), admissions),
     invitations: new Map(invitations.map((invitation) => [invitation.id, invitation])),
     addresses: new Map(saved.addresses.map(({ name, ip, port }) => [name, { ip, port }])),
+    // An older version wrote the state, so all members count as older until this host sees them.
+    older: new Set(saved.older ?? admissions.map(({ keyHex }) => keyHex)),
   };
 }

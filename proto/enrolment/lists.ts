@@ -1,9 +1,10 @@
-/** Sends and receives a member's admissions, revocations and invitations, one in each message. */
-import { fromHex, toHex } from '../bytes.ts';
-import { openRevocation } from '../state/trust/revocation.ts';
+/** Sends and receives a member's checkpoint, admissions, revocations and invitations. */
+import { ByteWriter, fromHex, toHex } from '../bytes.ts';
+import { openRevocation, revocationHex } from '../state/trust/revocation.ts';
 import type { Revocation } from '../state/trust/revocation.ts';
 import { openAdmission } from './admission.ts';
-import { hashOfLines } from './cluster-view.ts';
+import { checkpointHex, decodeCheckpoint } from './checkpoint.ts';
+import { checkpointLines, hashOfLines } from './cluster-view.ts';
 import type { EnrolmentDeps } from './interface.ts';
 import { decodeInvitation, encodeInvitation } from './invitation.ts';
 import type { Ledger } from './ledger.ts';
@@ -11,9 +12,17 @@ import type { Message } from './messages.ts';
 import { emptyLists } from './roster.ts';
 import type { Lists } from './roster.ts';
 
-/** The founder's admission comes first. */
-export function listMessages({ state }: EnrolmentDeps, { admissions, invitations }: Ledger): Message[] {
+const PART_BYTES = 60_000;
+
+/** The founder's admission is the first of the admissions. */
+export function listMessages({ state }: EnrolmentDeps, ledger: Ledger): Message[] {
+  const { checkpoint, admissions, invitations } = ledger;
+  const encoded = fromHex(checkpoint === undefined ? '' : checkpointHex(checkpoint));
   return [
+    ...Array.from({ length: Math.ceil(encoded.length / PART_BYTES) }, (_, i): Message => ({
+      type: 'checkpoint',
+      bytes: encoded.subarray(i * PART_BYTES, (i + 1) * PART_BYTES),
+    })),
     ...Array.from(admissions.keys(), (hex): Message => ({ type: 'admission', bytes: fromHex(hex) })),
     ...state.revocations.list().map(({ bytes }): Message => ({ type: 'revocation', bytes })),
     ...Array.from(invitations.values(), (each): Message => ({
@@ -24,16 +33,19 @@ export function listMessages({ state }: EnrolmentDeps, { admissions, invitations
 }
 
 /** A hash of the lists. It is equal on two hosts that need not exchange anything. */
-export function listsHash({ crypto, state }: EnrolmentDeps, { admissions, invitations }: Ledger): string {
+export function listsHash({ crypto, state }: EnrolmentDeps, ledger: Ledger): string {
+  const { admissions, invitations } = ledger;
   return hashOfLines(crypto, [
+    ...checkpointLines(ledger),
     ...admissions.keys(),
-    ...state.revocations.list().map(({ bytes }) => toHex(bytes)),
+    ...state.revocations.list().map(revocationHex),
     ...Array.from(invitations.values(), ({ id, isClosed }) => (isClosed ? `${id} closed` : id)),
   ]);
 }
 
 export class ListReader {
-  readonly lists: Lists = emptyLists();
+  readonly #lists: Lists = emptyLists();
+  readonly #checkpointParts: Uint8Array[] = [];
   readonly #deps: EnrolmentDeps;
   readonly #known: Ledger | undefined;
   readonly #knownRevocations: ReadonlyMap<string, Revocation>;
@@ -42,7 +54,9 @@ export class ListReader {
   constructor(deps: EnrolmentDeps, known: Ledger | undefined) {
     this.#deps = deps;
     this.#known = known;
-    this.#knownRevocations = new Map(deps.state.revocations.list().map((each) => [toHex(each.bytes), each]));
+    this.#knownRevocations = new Map(
+      deps.state.revocations.list().map((each) => [revocationHex(each), each]),
+    );
   }
 
   /** False if the message is not part of a list. Throws WireError. */
@@ -50,13 +64,23 @@ export class ListReader {
     if (!('bytes' in message)) return false;
     const { verifier } = this.#deps;
     const { type, bytes } = message;
-    const { admissions, revocations, invitations } = this.lists;
+    const { admissions, revocations, invitations } = this.#lists;
     if (type === 'admission')
       admissions.push(this.#known?.admissions.get(toHex(bytes)) ?? openAdmission(bytes, verifier));
     else if (type === 'revocation')
       revocations.push(this.#knownRevocations.get(toHex(bytes)) ?? openRevocation(bytes, verifier));
     else if (type === 'invitation') invitations.push(decodeInvitation(bytes));
+    else if (type === 'checkpoint') this.#checkpointParts.push(bytes);
     else return false;
     return true;
+  }
+
+  /** Call after the last message of the lists. Throws WireError. */
+  finish(): Lists {
+    const parts = this.#checkpointParts;
+    if (parts.length === 0) return this.#lists;
+    const joined = new ByteWriter();
+    for (const part of parts) joined.raw(part);
+    return { ...this.#lists, checkpoint: decodeCheckpoint(this.#deps.crypto, joined.finish()) };
   }
 }

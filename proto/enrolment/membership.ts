@@ -6,6 +6,8 @@
  * counts, even if it is backdated. Before a host revokes another, it therefore admits again the members that would drop
  * out (`toAdmitAgain`).
  *
+ * After a checkpoint, its roots take the place of the founder.
+ *
  * A key has the name of its latest admission. If two keys have the same name, the lower stamp wins, then the lower key.
  */
 import { getOrInsert } from '../maps.ts';
@@ -13,7 +15,14 @@ import { canonicalHex } from '../state/trust/revocation.ts';
 import type { Revocation } from '../state/trust/revocation.ts';
 import { ADMISSION_FLAG } from './admission.ts';
 import type { Admission } from './admission.ts';
+import type { Checkpoint } from './checkpoint.ts';
 import type { Host } from './interface.ts';
+
+/** Where the chains of trust start. */
+export interface Start {
+  readonly founding: Admission;
+  readonly checkpoint: Pick<Checkpoint, 'roots' | 'revoked'> | undefined;
+}
 
 export type RevocationInForce = Pick<Revocation, 'action' | 'keyHex' | 'stamp' | 'byName' | 'byKeyHex'>;
 
@@ -28,36 +37,40 @@ export interface Membership {
   readonly admitted: ReadonlyMap<string, NamedKey>;
   /** In canonical form. */
   readonly revoked: ReadonlySet<string>;
-  /** For each key that has ever been admitted, its first admission. */
+  /** The first admission of each key, except the keys that a checkpoint has dropped. */
   readonly origins: ReadonlyMap<string, Admission>;
 }
 
 export function membershipOf(
-  founder: string,
+  { founding, checkpoint }: Start,
   admissions: readonly Admission[],
   revocations: readonly RevocationInForce[],
 ): Membership {
   const revoked = new Set(
     revocations.filter(({ action }) => action !== 'restore').map(({ keyHex }) => canonicalHex(keyHex)),
   );
+  for (const keyHex of checkpoint?.revoked ?? []) revoked.add(keyHex);
+  const starts = checkpoint?.roots.map(({ keyHex }) => keyHex) ?? [founding.keyHex];
   const bySigner = new Map<string, Admission[]>();
   for (const admission of admissions) getOrInsert(bySigner, admission.byKeyHex, () => []).push(admission);
 
   const origins = new Map<string, Admission>();
-  for (const admission of follow(bySigner, [founder], new Set())) {
+  for (const admission of follow(bySigner, starts, new Set())) {
     const known = origins.get(admission.keyHex);
     if (known === undefined || compareOrigins(admission, known) < 0) origins.set(admission.keyHex, admission);
   }
+  for (const { keyHex, origin } of checkpoint?.roots ?? []) origins.set(keyHex, origin);
   // A revocation from the time before the cluster was closed may have a signer that was never admitted.
-  const roots = revocations.filter(
+  const signed = revocations.filter(
     ({ byKeyHex }) => origins.has(byKeyHex) && !revoked.has(canonicalHex(byKeyHex)),
   );
-  const rootKeys = [founder, ...roots.map(({ byKeyHex }) => byKeyHex)];
+  const rootKeys = [...starts, ...signed.map(({ byKeyHex }) => byKeyHex)];
+  const kept = checkpoint?.roots.filter(({ keyHex }) => !revoked.has(canonicalHex(keyHex))) ?? [];
   // A signer is known by the name in its revocation until the admissions that it signed with the revocation arrive.
-  const rootNames = roots.map(({ byName, byKeyHex, stamp }) => ({ name: byName, keyHex: byKeyHex, stamp }));
+  const rootNames = signed.map(({ byName, byKeyHex, stamp }) => ({ name: byName, keyHex: byKeyHex, stamp }));
   const admitted = new Map([
     ...latestOfEachKey(rootNames),
-    ...latestOfEachKey(follow(bySigner, rootKeys, revoked)),
+    ...latestOfEachKey([...kept, ...follow(bySigner, rootKeys, revoked)]),
   ]);
 
   const members = new Map<string, NamedKey>();
@@ -71,22 +84,25 @@ export function membershipOf(
 /**
  * The members that a host must admit again before it issues the planned revocations, because a revoked key admitted
  * them. Replacing a revocation may also remove its signer as a start of the chains of trust. The founder and all
- * signers are then admitted again too.
+ * signers are then admitted again too. The roots of a checkpoint depend on no other key.
  */
 export function toAdmitAgain(
-  founder: string,
+  start: Start,
   admissions: readonly Admission[],
   inForce: readonly RevocationInForce[],
   planned: readonly Pick<Revocation, 'action' | 'keyHex'>[],
 ): NamedKey[] {
-  const { admitted } = membershipOf(founder, admissions, inForce);
+  const { admitted } = membershipOf(start, admissions, inForce);
   const targets = new Set(planned.map(({ keyHex }) => canonicalHex(keyHex)));
   const isRestore = planned.every(({ action }) => action === 'restore');
   const keys = new Set<string>();
   for (const { keyHex, byKeyHex } of admissions)
     if (!isRestore && targets.has(canonicalHex(byKeyHex))) keys.add(keyHex);
   if (inForce.some(({ keyHex }) => targets.has(canonicalHex(keyHex))))
-    for (const keyHex of [founder, ...inForce.map(({ byKeyHex }) => byKeyHex)]) keys.add(keyHex);
+    for (const keyHex of [start.founding.keyHex, ...inForce.map(({ byKeyHex }) => byKeyHex)])
+      keys.add(keyHex);
+  for (const { keyHex, stamp } of start.checkpoint?.roots ?? [])
+    if (admitted.get(keyHex)?.stamp === stamp) keys.delete(keyHex);
   return [...admitted.values()].filter(
     ({ keyHex }) => keys.has(keyHex) && !targets.has(canonicalHex(keyHex)),
   );
@@ -152,4 +168,4 @@ function compareOrigins(a: Admission, b: Admission): number {
   return rank(a) - rank(b) || a.stamp - b.stamp || compare(a.hex, b.hex);
 }
 
-const compare = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0);
+export const compare = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0);

@@ -9,15 +9,23 @@ import { isNodeName, readKey } from './admission.ts';
 import type { Refusal } from './interface.ts';
 import { SECRET_BYTES } from './token.ts';
 
+export interface JoinMessage {
+  readonly type: 'join';
+  /** An issuer of an earlier version ignores this, and admits the sender at once. */
+  readonly wantsSurvey?: true;
+  readonly supportsCheckpoints?: true;
+  /** Present if the sender has been in the cluster before: the number of its checkpoint, or 0. */
+  readonly formerCheckpoint?: number;
+}
+
 export type Message =
   | { readonly type: 'welcome' | 'end' | 'done' }
-  /** An issuer of an earlier version ignores `wantsSurvey`, and admits the sender at once. */
-  | { readonly type: 'join'; readonly wantsSurvey?: true }
+  | JoinMessage
   /** A hash of the sender's lists. */
   | { readonly type: 'sync'; readonly hash: string }
   | { readonly type: 'refused'; readonly refusal: Refusal }
   | {
-      readonly type: 'admission' | 'revocation' | 'invitation' | 'keys' | 'survey';
+      readonly type: 'admission' | 'revocation' | 'invitation' | 'keys' | 'survey' | 'checkpoint';
       readonly bytes: Uint8Array;
     }
   /** A hash of the sender's members and revoked keys, and the keys whose revocation it did not accept. */
@@ -45,6 +53,7 @@ const TYPES: readonly Message['type'][] = [
   'survey',
   'address-query',
   'address-report',
+  'checkpoint',
 ];
 /** The reason byte is the position in this list, counted from 0. Unknown reasons read as the first. */
 const REASONS: readonly Refusal['reason'][] = [
@@ -59,17 +68,24 @@ const REASONS: readonly Refusal['reason'][] = [
   'other-name',
   'name-pending',
 ];
-const WANTS_SURVEY = 1;
+/** The only text of an issuer that older hosts print is a name: "the token was already used by NAME". */
+const OUTDATED: Refusal = {
+  reason: 'used',
+  detail: 'NOBODY.UPGRADE-OVERLAYD-ON-THIS-HOST.The-cluster-needs-a-version-newer-than-0.3.0',
+};
+const JOIN_FLAG = { wantsSurvey: 1, supportsCheckpoints: 2, formerCheckpoint: 4 } as const;
 const HASH_BYTES = 32;
 const DETAIL_MAX_BYTES = 255;
 
 export function encodeMessage(message: Message): Uint8Array {
   const out = new ByteWriter().u8(TYPES.indexOf(message.type) + 1);
   if ('hash' in message) out.raw(fromHex(message.hash));
-  if (message.type === 'join' && message.wantsSurvey) out.u8(WANTS_SURVEY);
+  if (message.type === 'join') writeJoin(out, message);
   if (message.type === 'view') out.u8(message.rejected.length).raw(fromHex(message.rejected.join('')));
-  if (message.type === 'refused')
-    out.u8(REASONS.indexOf(message.refusal.reason)).text(message.refusal.detail);
+  if (message.type === 'refused') {
+    const { reason, detail } = message.refusal.reason === 'outdated' ? OUTDATED : message.refusal;
+    out.u8(REASONS.indexOf(reason)).text(detail);
+  }
   if (message.type === 'address-query') {
     out.varint(message.port).u8(Number(message.ip !== undefined));
     if (message.ip !== undefined) out.bytes(ipToBytes(message.ip)!);
@@ -91,7 +107,7 @@ export function decodeMessage(bytes: Uint8Array): Message | undefined {
     case undefined:
       return undefined;
     case 'join':
-      return r.left > 0 && (r.u8() & WANTS_SURVEY) !== 0 ? { type, wantsSurvey: true } : { type };
+      return readJoin(r);
     case 'sync':
       return { type, hash: toHex(r.take(HASH_BYTES)) };
     case 'view':
@@ -119,8 +135,31 @@ export function decodeMessage(bytes: Uint8Array): Message | undefined {
     case 'invitation':
     case 'keys':
     case 'survey':
+    case 'checkpoint':
       return { type, bytes: copy(r.left) };
     default:
       return { type };
   }
+}
+
+function writeJoin(
+  out: ByteWriter,
+  { wantsSurvey, supportsCheckpoints, formerCheckpoint }: JoinMessage,
+): void {
+  const flags =
+    (wantsSurvey ? JOIN_FLAG.wantsSurvey : 0) |
+    (supportsCheckpoints ? JOIN_FLAG.supportsCheckpoints : 0) |
+    (formerCheckpoint === undefined ? 0 : JOIN_FLAG.formerCheckpoint);
+  if (flags !== 0) out.u8(flags);
+  if (formerCheckpoint !== undefined) out.varint(formerCheckpoint);
+}
+
+function readJoin(r: ByteReader): JoinMessage {
+  const flags = r.left > 0 ? r.u8() : 0;
+  return {
+    type: 'join',
+    ...((flags & JOIN_FLAG.wantsSurvey) !== 0 && { wantsSurvey: true }),
+    ...((flags & JOIN_FLAG.supportsCheckpoints) !== 0 && { supportsCheckpoints: true }),
+    ...((flags & JOIN_FLAG.formerCheckpoint) !== 0 && { formerCheckpoint: r.varint() }),
+  };
 }

@@ -10,19 +10,23 @@ import { TABLE } from '../state/interface.ts';
 import type { AdmittedIdentity, AdmittedList } from '../state/trust/identities.ts';
 import { canonicalHex } from '../state/trust/revocation.ts';
 import type { Revocation, RevocationContent } from '../state/trust/revocation.ts';
+import { isUp } from '../swim/peer.ts';
 import { signAdmission } from './admission.ts';
 import type { Admission, AdmissionContent } from './admission.ts';
+import type { Checkpoint } from './checkpoint.ts';
 import { ClusterView } from './cluster-view.ts';
 import { EnrolmentError } from './interface.ts';
 import type { EnrolmentDeps, Host, RevokeOutcome } from './interface.ts';
 import { encodeInvitation } from './invitation.ts';
 import type { Invitation } from './invitation.ts';
-import { ADMISSIONS_MAX, savedOf, withAdmissions, withInvitations } from './ledger.ts';
+import { ADMISSIONS_MAX, isFresh, savedOf, withAdmissions, withInvitations } from './ledger.ts';
 import type { Ledger } from './ledger.ts';
 import { invitedBy, membershipOf, toAdmitAgain } from './membership.ts';
 
 /** The lists that one member sends to another. Their signatures have been verified. */
 export interface Lists {
+  /** It has no signature that this host could verify. checkpoints.ts decides whether it applies. */
+  readonly checkpoint?: Checkpoint;
   readonly admissions: Admission[];
   readonly revocations: Revocation[];
   readonly invitations: Invitation[];
@@ -55,6 +59,8 @@ export class Roster {
     this.self = { name: deps.swim.self.name, keyHex: toHex(deps.signer.publicKey) };
     this.#deps = deps;
     this.#ledger = ledger;
+    revocations.mayExceedOlderLimits = (keyHex) => this.#mayExceedOlderLimits(keyHex);
+    this.#dropReplaced();
     this.#view = new ClusterView(deps.crypto, ledger, revocations.list());
     this.#viewed = { admissions: ledger.admissions, revocationsVersion: revocations.version };
     this.#stored = { ledger, revocationsVersion: revocations.version };
@@ -76,6 +82,25 @@ export class Roster {
 
   get hasDoubts(): boolean {
     return this.#inDoubt.size > 0;
+  }
+
+  /** Whether older versions can no longer follow the history of this cluster. */
+  get needsUpgradedHosts(): boolean {
+    return this.#ledger.checkpoint !== undefined || this.#deps.state.revocations.exceedsOlderLimits();
+  }
+
+  /**
+   * The stamp for a new admission of a key. It is later than all revocations, even if the clock is behind.
+   * That ends the ban on the addresses of revoked hosts, one of which a newcomer may have, and keeps it after
+   * every checkpoint.
+   */
+  stampFor(keyHex: string): number {
+    const before = this.#view.membership.admitted.get(keyHex)?.stamp ?? 0;
+    return Math.max(
+      Math.floor(this.#deps.wall()),
+      before + 1,
+      this.#deps.state.revocations.latestStamp() + 1,
+    );
   }
 
   /** Whether a host is a member, and also in the operator's list if there is one. */
@@ -117,7 +142,7 @@ export class Roster {
     const all = [...ledger.admissions.values()];
     // A second round is needed if a restored key has admitted the signer of a later revocation.
     for (let hasChanged = revocations.length > 0; hasChanged;) {
-      const { admitted } = membershipOf(ledger.founding.keyHex, all, state.revocations.list());
+      const { admitted } = membershipOf(ledger, all, state.revocations.list());
       hasChanged = state.revocations.merge(
         revocations,
         ({ byName, byKeyHex }) => admitted.has(byKeyHex) && state.identities.isAdmin(byName, byKeyHex),
@@ -134,6 +159,19 @@ export class Roster {
   publish(now: number, admissions: readonly Admission[]): void {
     for (const { keyHex, hex } of admissions)
       this.#deps.state.put(now, 0, TABLE.admission, fromHex(keyHex), fromHex(hex));
+  }
+
+  /** Deletes this host's records of the admissions and invitations that the ledger no longer has. */
+  withdrawDropped(now: number): void {
+    const { state } = this.#deps;
+    const { admissions, invitations } = this.#ledger;
+    const own = [...state.records(0, TABLE.admission), ...state.records(0, TABLE.invitation)].filter(
+      ({ owner }) => owner === this.self.name,
+    );
+    for (const { table, key, value } of own) {
+      const isKept = table === TABLE.admission ? admissions.has(toHex(value)) : invitations.has(toHex(key));
+      if (!isKept) state.delete(now, 0, table, key);
+    }
   }
 
   /** Stores and publishes a new or closed invitation. */
@@ -158,7 +196,7 @@ export class Roster {
       throw new EnrolmentError('bad-request', 'a host cannot revoke itself');
     if (state.revocations.fitting([content]).length === 0)
       throw new EnrolmentError('full', `cannot revoke "${content.name}": the revocation table is full`);
-    const { founding, admissions } = this.#ledger;
+    const { admissions } = this.#ledger;
     const open = this.#openInvitations();
     const found =
       content.action === 'restore'
@@ -175,7 +213,7 @@ export class Roster {
       content,
       ...others.map((host) => ({ ...host, action: content.action, addr: swim.member(host.name)?.addr })),
     ];
-    const kept = toAdmitAgain(founding.keyHex, [...admissions.values()], state.revocations.list(), planned);
+    const kept = toAdmitAgain(this.#ledger, [...admissions.values()], state.revocations.list(), planned);
     // A member that has filled the table must not be able to prevent its own revocation.
     const fitting = andInvited ? kept.slice(0, ADMISSIONS_MAX - admissions.size) : kept;
     const repeated = fitting.map((host) => ({ ...host, flags: this.#view.repeatedFlags(host.keyHex) }));
@@ -219,11 +257,11 @@ export class Roster {
    */
   #withForeign(admissions: readonly Admission[]): Ledger {
     const ledger = this.#ledger;
-    const fresh = admissions.filter(({ hex }) => !ledger.admissions.has(hex));
+    const fresh = admissions.filter((admission) => isFresh(ledger, admission));
     if (fresh.length === 0 || ledger.admissions.size + fresh.length <= ADMISSIONS_MAX / 2)
       return withAdmissions(ledger, fresh);
     const all = [...ledger.admissions.values(), ...fresh];
-    const { admitted } = membershipOf(ledger.founding.keyHex, all, this.#deps.state.revocations.list());
+    const { admitted } = membershipOf(ledger, all, this.#deps.state.revocations.list());
     return withAdmissions(
       ledger,
       fresh.filter(({ byKeyHex }) => admitted.has(byKeyHex)),
@@ -239,7 +277,9 @@ export class Roster {
 
   #apply(now: number, ledger: Ledger): void {
     const { state, onWake } = this.#deps;
+    const hasNewCheckpoint = ledger.checkpoint !== this.#ledger.checkpoint;
     this.#ledger = ledger;
+    if (hasNewCheckpoint) this.#dropReplaced();
     const { admissions, revocationsVersion } = this.#viewed;
     if (admissions !== ledger.admissions || revocationsVersion !== state.revocations.version) {
       this.#renewView(now);
@@ -255,6 +295,26 @@ export class Roster {
     this.#isEnforced = true;
     // This comes last, because the state layer may accept further revocations and call `learn` again.
     state.setAdmitted(now, this.#identities());
+  }
+
+  #dropReplaced(): void {
+    const { checkpoint } = this.#ledger;
+    if (checkpoint !== undefined) this.#deps.state.revocations.dropUpTo(checkpoint.stamp);
+  }
+
+  /**
+   * An older member would ignore a revocation beyond its limits. Older members that are down can still be
+   * removed, or a cluster that was upgraded at the limit could never get a checkpoint.
+   */
+  #mayExceedOlderLimits(keyHex: string | undefined): boolean {
+    const { older } = this.#ledger;
+    const members = [...this.#view.members.values()].filter((member) => older.has(member.keyHex));
+    if (members.length === 0) return !this.#ledger.isAdopting;
+    return (
+      keyHex !== undefined &&
+      older.has(keyHex) &&
+      !members.some(({ name }) => isUp(this.#deps.swim.member(name)))
+    );
   }
 
   #renewView(now: number): void {

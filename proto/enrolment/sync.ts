@@ -13,11 +13,11 @@
  * misled gets none.
  */
 import { WireError } from '../bytes.ts';
-import { isLater } from '../state/trust/revocation.ts';
 import type { Revocation } from '../state/trust/revocation.ts';
 import { Secret } from '../tunnel/secret.ts';
 import { outOfTurn } from './channel.ts';
 import type { Channel, Conversation } from './channel.ts';
+import type { Checkpoints } from './checkpoints.ts';
 import type { Dispute, EnrolmentDeps, Host, Refusal } from './interface.ts';
 import { decodeInvitation, encodeInvitation } from './invitation.ts';
 import type { Invitation } from './invitation.ts';
@@ -30,13 +30,18 @@ import { tokenId } from './token.ts';
 export type SyncOutcome =
   /** `delivered`: the ids of the invitations whose secret the other host has stored. */
   | { readonly type: 'agreed'; readonly delivered: readonly string[] }
-  | { readonly type: 'disputed'; readonly revocations: Dispute['revocations'] }
+  | {
+      readonly type: 'disputed';
+      readonly revocations: Dispute['revocations'];
+      readonly lacksCheckpoint: boolean;
+    }
   | { readonly type: 'refused'; readonly refusal: Refusal }
   | { readonly type: 'failed'; readonly error: string };
 
 export interface SyncParts {
   readonly deps: EnrolmentDeps;
   readonly roster: Roster;
+  readonly checkpoints: Checkpoints;
   /** False when this host has switched to another founder's cluster since the stream began. */
   readonly isCurrent: () => boolean;
   readonly onDone: (now: number, outcome: SyncOutcome) => void;
@@ -54,6 +59,7 @@ export class Sync implements Conversation {
   #viewHash = '';
   #reader: ListReader | undefined;
   #rejected: readonly Revocation[] = [];
+  #lacksCheckpoint = false;
   #delivered: readonly string[] = [];
   readonly #secrets: Invitation[] = [];
 
@@ -104,18 +110,20 @@ export class Sync implements Conversation {
   }
 
   #sendView(now: number): void {
-    const { deps, roster } = this.#parts;
-    const lists = this.#reader?.lists;
-    if (lists !== undefined) roster.merge(now, lists);
-    const isRejected = (revocation: Revocation): boolean => {
-      const held = deps.state.revocations.about(revocation.keyHex);
-      return held === undefined || isLater(revocation, held);
-    };
-    this.#rejected = (lists?.revocations ?? []).filter(isRejected).slice(0, REJECTED_MAX);
+    const { deps, roster, checkpoints } = this.#parts;
+    const lists = this.#reader?.finish();
+    if (lists !== undefined) checkpoints.merge(now, lists);
+    const { checkpoint } = roster.ledger;
+    this.#lacksCheckpoint =
+      (lists?.checkpoint?.number ?? 0) >= (checkpoint?.number ?? 1) &&
+      lists?.checkpoint?.hash !== checkpoint?.hash;
+    const rejected = (lists?.revocations ?? []).filter((each) => deps.state.revocations.isNewer(each));
+    this.#rejected = rejected.slice(0, REJECTED_MAX);
     this.#viewHash = roster.view.hash;
     this.#expected = 'view';
-    const rejected = this.#rejected.map(({ keyHex }) => keyHex);
-    this.#channel.send([{ type: 'view', hash: this.#viewHash, rejected }]);
+    this.#channel.send([
+      { type: 'view', hash: this.#viewHash, rejected: this.#rejected.map(({ keyHex }) => keyHex) },
+    ]);
   }
 
   #handleView(now: number, hash: string, rejected: readonly string[]): void {
@@ -126,7 +134,7 @@ export class Sync implements Conversation {
         ...ours.map(({ name, byName }) => ({ name, byName, accepted: 'here' as const })),
         ...this.#rejected.map(({ name, byName }) => ({ name, byName, accepted: 'there' as const })),
       ];
-      return this.#finish(now, { type: 'disputed', revocations });
+      return this.#finish(now, { type: 'disputed', revocations, lacksCheckpoint: this.#lacksCheckpoint });
     }
     this.#expected = 'keys';
     const error = this.#obstacle() ?? (this.#isDialler ? undefined : this.#give(now));

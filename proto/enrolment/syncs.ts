@@ -11,6 +11,7 @@ import { isUp } from '../swim/peer.ts';
 import type { TunnelPsk } from '../tunnel/psk.ts';
 import { Channel, outOfTurn } from './channel.ts';
 import type { ChannelDeps, Conversation } from './channel.ts';
+import type { Checkpoints } from './checkpoints.ts';
 import type { Dispute, EnrolmentDeps, Host, Refusal } from './interface.ts';
 import type { Invitation } from './invitation.ts';
 import type { Roster } from './roster.ts';
@@ -41,6 +42,7 @@ export class Syncs {
   hasAgreed = false;
   readonly #deps: EnrolmentDeps & ChannelDeps;
   readonly #roster: Roster;
+  readonly #checkpoints: Checkpoints;
   readonly #isCurrent: () => boolean;
   /** These three are by key. */
   readonly #running = new Set<string>();
@@ -53,17 +55,28 @@ export class Syncs {
   #tickMs = -Infinity;
   #scanned: { version: number; hash: string; lost: Host[]; up: Host[]; hasUnknown: boolean } | undefined;
 
-  constructor(deps: EnrolmentDeps & ChannelDeps, roster: Roster, isCurrent: () => boolean) {
+  constructor(
+    deps: EnrolmentDeps & ChannelDeps,
+    roster: Roster,
+    checkpoints: Checkpoints,
+    isCurrent: () => boolean,
+  ) {
     this.psk = memberPsk(deps.crypto, roster.ledger.founding.clusterId);
     this.#deps = deps;
     this.#roster = roster;
+    this.#checkpoints = checkpoints;
     this.#isCurrent = isCurrent;
   }
 
   disputes(): Dispute[] {
     return [...this.#disputes]
       .filter(([keyHex, { isCertain }]) => isCertain && this.#roster.view.membership.admitted.has(keyHex))
-      .map(([, { host, revocations, refusal }]) => ({ host, revocations, refusal }));
+      .map(([, { host, revocations, refusal, lacksCheckpoint }]) => ({
+        host,
+        revocations,
+        refusal,
+        ...(lacksCheckpoint && { lacksCheckpoint }),
+      }));
   }
 
   /** The keys of the other issuers to which this host, as the inviter, has not delivered the secret yet. */
@@ -226,7 +239,13 @@ export class Syncs {
       this.#deps.onEvent(now, { type: 'synced', host, error: errorOf(outcome) });
     };
     return new Sync(
-      { deps: this.#deps, roster: this.#roster, isCurrent: this.#isCurrent, onDone },
+      {
+        deps: this.#deps,
+        roster: this.#roster,
+        checkpoints: this.#checkpoints,
+        isCurrent: this.#isCurrent,
+        onDone,
+      },
       channel,
       keyHex,
     );
@@ -245,7 +264,13 @@ export class Syncs {
     const refusal = outcome.type === 'refused' ? outcome.refusal : undefined;
     // An admission that is still spreading can cause a refusal or a difference once, so only a repetition is certain.
     const isCertain = revocations.length > 0 || refusal?.reason === 'revoked' || this.#disputes.has(keyHex);
-    this.#disputes.set(keyHex, { host, revocations, refusal, isCertain });
+    this.#disputes.set(keyHex, {
+      host,
+      revocations,
+      refusal,
+      isCertain,
+      ...(outcome.type === 'disputed' && outcome.lacksCheckpoint && { lacksCheckpoint: true }),
+    });
   }
 }
 

@@ -36,6 +36,7 @@ export const TABLE = {
   aliases: 20,
   policyNames: 21,
   reservedSubnets: 22,
+  checkpointVote: 24,
 } as const;
 export type Table = (typeof TABLE)[keyof typeof TABLE];
 

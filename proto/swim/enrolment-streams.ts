@@ -44,7 +44,7 @@ interface Stream {
 type Connect = (to: Address, timeoutMs: number, isFromNewcomer: boolean) => number;
 
 const TIMEOUT_MS = 10_000;
-const RECEIVED_MAX_BYTES = 8 << 20;
+const RECEIVED_MAX_BYTES = 16 << 20;
 /** A stream that times out held its slot much longer than one that fails. */
 const SILENCE_COST = 5;
 

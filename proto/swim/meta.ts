@@ -63,6 +63,8 @@ export const CAPABILITY = {
   keeper: 2_048,
   /** Is a Kubernetes Node, and so is expected to be replaced. */
   node: 4_096,
+  /** Votes for checkpoints, and has room for more revocations (proto/enrolment/checkpoints.ts). */
+  checkpoints: 32_768,
 } as const;
 
 const MAGIC_O = 0x4f;

@@ -96,7 +96,7 @@ const NO_HOSTS: ReadonlySet<string> = new Set();
 /** The length of the event queue. When it is full, the oldest event is dropped. */
 const EVENTS_MAX = 1_024;
 /** The core has 4,096 peer entries, and index 0 is not used. */
-const PEER_MAX = 4_095;
+export const PEER_MAX = 4_095;
 
 export class ForwardingView {
   /** Called for each address whose owner may have changed, when the view already shows the change. */

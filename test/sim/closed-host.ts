@@ -12,11 +12,12 @@ import { ClusterKeysDriver } from '../../proto/keyring/cluster-keys-driver.ts';
 import { ClusterRing } from '../../proto/keyring/cluster-ring.ts';
 import type { SavedClusterRing } from '../../proto/keyring/cluster-ring.ts';
 import { Keyring } from '../../proto/memberlist/keyring.ts';
+import { TABLE } from '../../proto/state/interface.ts';
 import { answerBanned, feedState, sendState } from '../../proto/state/replica/over-swim.ts';
 import { State } from '../../proto/state/replica/state.ts';
 import type { IdentityList } from '../../proto/state/trust/identities.ts';
 import type { RevocationAction } from '../../proto/state/trust/revocation.ts';
-import { announcedKeys, encodeMeta } from '../../proto/swim/meta.ts';
+import { CAPABILITY, announcedKeys, encodeMeta } from '../../proto/swim/meta.ts';
 import type { EncryptionDeps } from '../../proto/swim/encryption.ts';
 import type { Swim } from '../../proto/swim/swim.ts';
 import { cheapAead } from './cheap-aead.ts';
@@ -52,9 +53,12 @@ export class ClosedHost implements Host {
   readonly name: string;
   readonly keyHex: string;
   readonly node: SimNode;
+  readonly signer: Identity['signer'];
   /** All events of all runs. */
   readonly events: EnrolmentEvent[] = [];
   saved: SavedCluster | undefined;
+  /** From its next start, it neither announces the capability for checkpoints nor votes. */
+  isOlder = false;
   /** Called before `saved` changes. It throws to simulate a full disk. */
   onSave: ((saved: SavedCluster) => void) | undefined;
   /** Called with the bytes that this host gives as its gossip keys. */
@@ -67,6 +71,7 @@ export class ClosedHost implements Host {
     const { name, ip, identity, copyOf } = options;
     this.name = name;
     this.keyHex = toHex(identity.signer.publicKey);
+    this.signer = identity.signer;
     this.#options = options;
     if (copyOf !== undefined) {
       this.saved = copyOf.saved;
@@ -117,6 +122,10 @@ export class ClosedHost implements Host {
     return this.do((enrolment, now) => enrolment.invite(now, { ttlMs: HOUR_MS, ...options }));
   }
 
+  cancel(id: string): void {
+    this.do((enrolment, now) => enrolment.cancelInvitation(now, id));
+  }
+
   join(token: string): void {
     this.do((enrolment, now) => enrolment.join(now, token));
   }
@@ -131,6 +140,16 @@ export class ClosedHost implements Host {
     );
   }
 
+  /** Returns a function that restarts this host with the disk that it has now. */
+  backUp(): () => void {
+    const [saved, ring] = [this.saved, this.#savedRing];
+    return () => {
+      this.saved = saved;
+      this.#savedRing = ring;
+      this.restart();
+    };
+  }
+
   restart(): void {
     this.node.crash();
     this.node.start();
@@ -138,9 +157,13 @@ export class ClosedHost implements Host {
 
   #start(life: LifeOfNode): SimLayer {
     const { name, rng, wall } = life;
-    const { identity, listed, capabilities = 0 } = this.#options;
+    const { identity, listed } = this.#options;
     const epoch = BigInt(Math.floor(wall()) + life.life);
     const state = new State({ node: name, epoch }, { ...identity, rng, wall, identities: { listed } });
+    const put = state.put.bind(state);
+    if (this.isOlder)
+      state.put = (...record) => (record[2] === TABLE.checkpointVote ? undefined : put(...record));
+    const capabilities = (this.#options.capabilities ?? 0) | (this.isOlder ? 0 : CAPABILITY.checkpoints);
     const running: Running = { state, keyring: Keyring.empty() };
     this.#running = running;
     let keys: ClusterKeysDriver | undefined;

@@ -2,6 +2,7 @@
 import t from 'tap';
 import { electKeeper } from '../../agent/overlay/removal/election.ts';
 import { TTL_MAX_MS } from '../../proto/enrolment/invitation.ts';
+import { tunnelCrypto } from '../../agent/platform/crypto/tunnel-crypto.ts';
 import { ledgerOf, withoutOldInvitations } from '../../proto/enrolment/ledger.ts';
 import { CAPABILITY } from '../../proto/swim/meta.ts';
 import type { ClosedHost } from './closed-host.ts';
@@ -135,7 +136,7 @@ void t.test('a cancelled token is dropped some day, unless an issuer may have mi
   t.match(fleet.join(fleet.start('w'), cancelled.token), { reason: 'cancelled' });
   const laterMs = p.state.clock.read() + 2 * TTL_MAX_MS;
   const keptIf = (isAbsent: boolean): string[] => [
-    ...withoutOldInvitations(ledgerOf(p.saved!), laterMs, () => isAbsent).invitations.keys(),
+    ...withoutOldInvitations(ledgerOf(tunnelCrypto, p.saved!), laterMs, () => isAbsent).invitations.keys(),
   ];
   t.same(keptIf(false), [open.id]);
   t.same(keptIf(true), [open.id, cancelled.id]);

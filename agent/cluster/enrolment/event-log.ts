@@ -35,6 +35,8 @@ export class EventLog {
         { err: event.error },
         'the membership cannot be saved; no keys are exchanged until it is',
       );
+    } else if (event.type === 'checkpoint') {
+      this.#log.info({}, `dropped ${event.revocations} old revocations at checkpoint ${event.number}`);
     } else if (event.type === 'synced' && event.error !== undefined) {
       this.#log.debug({ peer: event.host, error: event.error }, 'cannot synchronise with a member');
     }

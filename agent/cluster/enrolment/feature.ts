@@ -36,6 +36,7 @@ import { ClusterControl } from './control.ts';
 import type { OwnAddress } from './control.ts';
 import { EventLog } from './event-log.ts';
 import { checkConfiguredToken, checkMembership } from './findings.ts';
+import { checkHistory } from './history-findings.ts';
 import { Invitations } from './invitations.ts';
 import { clusterMetrics } from './metrics.ts';
 import type { ClusterInfo, NewInvitation } from './schemas.ts';
@@ -192,7 +193,10 @@ export class ClusterFeature implements Feature {
   }
 
   findings(): Finding[] {
-    return checkMembership(this.node, this.#options.config.nodeName, this.#token);
+    return [
+      ...checkMembership(this.node, this.#options.config.nodeName, this.#token),
+      ...checkHistory(this.node),
+    ];
   }
 
   /** A new token in the configuration is tried at once. */

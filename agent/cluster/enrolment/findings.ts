@@ -58,7 +58,7 @@ export function checkConfiguredToken(
   ];
 }
 
-function disputeFinding({ host, revocations, refusal }: Dispute, self: string): Finding {
+function disputeFinding({ host, revocations, refusal, lacksCheckpoint }: Dispute, self: string): Finding {
   const finding = { check: 'membership', severity: 'error', possibleCauses: CUT_OFF } as const;
   if (refusal !== undefined) {
     const [why, cure] = refusalText(refusal, self);
@@ -66,6 +66,13 @@ function disputeFinding({ host, revocations, refusal }: Dispute, self: string): 
     const isExcluded = refusal.reason === 'revoked' || refusal.reason === 'not-member';
     if (!isExcluded) return { ...finding, what, cure };
     return { ...finding, what: `this host is no longer a member, so ${what}`, cure, ...EXCLUDED };
+  }
+  if (lacksCheckpoint) {
+    return {
+      ...finding,
+      what: `this host and "${host}" exchange no gossip keys: "${host}" has a checkpoint of the members that this host has not agreed to`,
+      cure: `If the other members work with "${host}", run "overlayd leave --forget" here, and join with a token from "overlayd invite --replace ${self}". Otherwise do that for "${host}".`,
+    };
   }
   const differences = revocations.map(
     ({ name, byName, accepted }) =>

@@ -1,6 +1,6 @@
 /** Metrics of the closed cluster. */
 import type { EnrolmentNode } from '../../../proto/enrolment/interface.ts';
-import { counter, gauge } from '../../platform/metrics/metric.ts';
+import { by, counter, gauge } from '../../platform/metrics/metric.ts';
 import type { Metric, Sample } from '../../platform/metrics/metric.ts';
 
 export function clusterMetrics(node: EnrolmentNode, isClosed: () => boolean): Metric[] {
@@ -25,6 +25,32 @@ export function clusterMetrics(node: EnrolmentNode, isClosed: () => boolean): Me
       'invitations_open',
       'Tokens of all members that can still admit a host',
       () => node.invitations().filter(({ state }) => state === 'open').length,
+    ),
+    gauge(
+      'membership_entries',
+      'Members, admissions, revocations and invitations, by the limit that they count against',
+      ['limit'],
+      () =>
+        by(
+          'limit',
+          node.limits().map(({ limit, used }) => [limit, used]),
+        ),
+    ),
+    gauge('membership_entries_max', 'The limits of overlayd_membership_entries', ['limit'], () =>
+      by(
+        'limit',
+        node.limits().map(({ limit, max }) => [limit, max]),
+      ),
+    ),
+    gauge(
+      'cluster_checkpoints',
+      'Checkpoints at which the cluster has dropped the history of removed hosts',
+      () => node.checkpoints,
+    ),
+    gauge(
+      'cluster_checkpoint_awaited_hosts',
+      'Members that delay the next checkpoint',
+      () => node.awaitedMembers().length,
     ),
     counter(
       'enrolment_exchanges_total',

@@ -119,6 +119,10 @@ export function refusalText({ reason, detail }: Refusal, host: string): [what: s
       'Add the output of "overlayd identities ls -o lines" to the --identities file of the members, and join again.',
     ],
     'not-member': [`"${host}" is not a member of the cluster`, NEW_TOKEN],
+    outdated: [
+      `the version of overlayd on "${host}" is too old for a cluster that has removed this many hosts`,
+      'The token is still valid. Upgrade overlayd on that host, and join again.',
+    ],
     unavailable: ['the member cannot admit hosts at the moment', 'Run "overlayd doctor" on that member.'],
   };
   return texts[reason];
@@ -139,7 +143,11 @@ const ERRORS: Readonly<Record<EnrolmentError['code'], readonly [code: string, ex
     'no-such-host': ['OVL_IDENTITY_NOT_FOUND', 5, 'List the members with "overlayd identities ls".'],
     'no-such-invitation': ['OVL_INVITATION_NOT_FOUND', 5, 'List the invitations with "overlayd invite ls".'],
     'bad-request': ['OVL_BAD_REQUEST', 2],
-    full: ['OVL_CLUSTER_LIMIT', 1, 'Cancel unused invitations with "overlayd invite rm ID".'],
+    full: [
+      'OVL_CLUSTER_LIMIT',
+      1,
+      'Cancel unused invitations with "overlayd invite rm ID". "overlayd doctor" shows the limit and its fix.',
+    ],
   };
 
 /** Runs a command of the enrolment protocol, and turns its errors into OverlaydErrors. */

@@ -52,6 +52,7 @@ export function openSwim({ config, state, epoch, encryption, hasFastPath }: Swim
     CAPABILITY.starting |
     CAPABILITY.nat |
     CAPABILITY.policy |
+    CAPABILITY.checkpoints |
     CAPABILITY.keeper |
     (config.isKubernetes ? CAPABILITY.node : 0) |
     newer |

@@ -210,7 +210,7 @@ export class IdentityControl {
         'OVL_REVOCATION_REFUSED',
         `cannot revoke "${name}": the revocation table is full`,
         {
-          hint: 'Undo revocations that are no longer needed; "overlayd identities ls" lists them.',
+          hint: '"overlayd doctor" shows the limit and its fix. Each host has its own share of the table, so another host may still have room.',
         },
       );
     }

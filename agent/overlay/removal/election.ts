@@ -5,7 +5,7 @@
  * The lowest key wins. Names often follow age, so a rolling replacement would remove the host with the lowest
  * name in every step, and its successor would have to admit all the hosts again that it had admitted.
  */
-import { HELD_OF_SIGNER_MAX } from '../../../proto/state/trust/revocations.ts';
+import { OLDER_LIMITS } from '../../../proto/state/trust/revocations.ts';
 
 export interface Candidate {
   readonly name: string;
@@ -18,7 +18,7 @@ export interface Candidate {
 }
 
 /** A keeper hands over before its share of the revocations is full, so that `peers rm` still works there. */
-const HANDOVER_REVOCATIONS = HELD_OF_SIGNER_MAX - 64;
+const HANDOVER_REVOCATIONS = OLDER_LIMITS.ofSigner - 64;
 
 /**
  * Returns the name of the keeper among hosts that are up. While one of them is outdated, all elect by name,

@@ -30,6 +30,7 @@ const membershipSchema: z.ZodType<SavedCluster> = z.object({
   id: z.string(),
   founder: z.string(),
   isAdopting: z.boolean(),
+  checkpoint: z.object({ founding: z.string(), record: z.string() }).optional(),
   admissions: z.array(z.string()),
   revocations: z.array(z.string()),
   invitations: z.array(
@@ -42,6 +43,7 @@ const membershipSchema: z.ZodType<SavedCluster> = z.object({
       port: z.int().min(1).max(65_535),
     }),
   ),
+  older: z.array(z.string()).optional(),
 });
 
 const contentSchema = z.object({

@@ -7,13 +7,15 @@ import { TABLE } from '../interface.ts';
 export const TABLE_LIVE_MAX: ReadonlyMap<number, number> = new Map<number, number>([
   // Only 256 keys of a host are used (keyring/rotation.ts). After a restart, the previous ones remain until the marker.
   [TABLE.keyring, 1_024],
-  // Twice the 4,096 revocations that a host can hold (trust/revocations.ts).
-  [TABLE.revocation, 8_192],
+  // The most revocations that a host can hold (trust/revocations.ts).
+  [TABLE.revocation, 24_576],
   // These two equal the limits for the whole cluster (enrolment/ledger.ts).
   [TABLE.admission, 16_384],
   [TABLE.invitation, 4_096],
-  // Twice the 1,024 hosts that one host can revoke.
-  [TABLE.removal, 2_048],
+  // The most hosts that one host can revoke.
+  [TABLE.removal, 16_384],
+  // A host writes two, and each costs a signature check (enrolment/checkpoints.ts).
+  [TABLE.checkpointVote, 1_024],
   // A host writes one (networks/reserved-subnets.ts).
   [TABLE.reservedSubnets, 8],
 ]);

@@ -218,6 +218,18 @@ export class Identities {
     return true;
   }
 
+  /**
+   * Drops the pins of names that are neither admitted nor revoked. A closed cluster refuses their records
+   * anyway.
+   */
+  dropUnusedPins(): void {
+    for (const { name, keyHex } of this.#pins.values()) {
+      if (name === this.#self || this.#admitted?.has(name) !== false || this.isRevokedKey(keyHex)) continue;
+      this.#pins.delete(name);
+      this.version++;
+    }
+  }
+
   pins(): Iterable<Pin> {
     return this.#pins.values();
   }

@@ -16,6 +16,7 @@
 import type { Address } from '../../env.ts';
 import { bytesToIp, ipToBytes } from '../../address.ts';
 import { ByteReader, ByteWriter, WireError, encodeText, fromHex, toHex } from '../../bytes.ts';
+import { getOrInsert } from '../../maps.ts';
 import type { Signer, Verifier } from '../../signing.ts';
 import { KEY_BYTES, SIGNATURE_BYTES } from '../../signing.ts';
 
@@ -48,9 +49,19 @@ const DOMAIN = encodeText('overlayd revocation 1\0');
 
 /** Clears the sign bit, so that a key and its negative give the same text. */
 export function canonicalHex(keyHex: string): string {
+  if (keyHex.charAt(keyHex.length - 2) < '8') return keyHex;
   const last = Number.parseInt(keyHex.slice(-2), 16) & 0x7f;
   return keyHex.slice(0, -2) + last.toString(16).padStart(2, '0');
 }
+
+const encodings = new WeakMap<Revocation, string>();
+
+/**
+ * The signed encoding in hex. It is cached, because every write of the membership needs that of all
+ * revocations.
+ */
+export const revocationHex = (revocation: Revocation): string =>
+  getOrInsert(encodings, revocation, () => toHex(revocation.bytes));
 
 /** Key of the record that contains the revocation. */
 export const revocationKey = (keyHex: string): Uint8Array => fromHex(canonicalHex(keyHex));

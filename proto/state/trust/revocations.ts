@@ -1,6 +1,6 @@
 /**
  * Which keys are revoked. Each replica accepts signed revocations (revocation.ts) from the logs of all valid hosts and applies the latest one for each
- * key permanently, whatever happens to its signer.
+ * key, whatever happens to its signer, until a checkpoint of a closed cluster replaces it.
  *
  * A revocation is accepted only if its signer may revoke and isn't revoked itself as far as known here. So a revoked host can't revoke others any more,
  * while its earlier revocations stay in force. When several arrive together, as on a newcomer, those with the most carriers are accepted first, so that
@@ -25,6 +25,12 @@ import { RevocationCarriers } from './revocation-carriers.ts';
 import { PeerRates } from '../sending/peer-rates.ts';
 import type { Signer, Verifier } from '../../signing.ts';
 import type { Store } from '../log/store.ts';
+
+interface Limits<T = number> {
+  readonly all: T;
+  /** A member that has used up its share cannot prevent its own revocation. */
+  readonly ofSigner: T;
+}
 
 /** Stored form. */
 export interface SavedRevocation {
@@ -65,12 +71,17 @@ const REVOCATIONS_PER_MS = 4;
 const OPENED_PER_TURN = 128;
 const TURN_MS = 50;
 /**
- * Limits signature checks for each host's log. The burst covers all that a host may carry. `run` does not wait for
- * revocations above the limit.
+ * Limits signature checks for each host's log. The burst covers what a host usually carries. `run` does not
+ * wait for revocations above the limit.
  */
 const OPENED_OF_HOST = { perSecond: 4, burst: 4_096 } as const;
-const HELD_MAX = 4_096;
-export const HELD_OF_SIGNER_MAX = 1_024;
+/** The limits of open clusters. Versions without checkpoints have them in closed clusters too. */
+export const OLDER_LIMITS: Limits = { all: 4_096, ofSigner: 1_024 };
+/**
+ * One signer can revoke as many hosts as can be admitted, because a checkpoint may have to wait for their
+ * removal.
+ */
+const CLOSED_LIMITS: Limits = { all: 24_576, ofSigner: 16_384 };
 const REFUSED_MAX = 256;
 
 export class Revocations {
@@ -83,6 +94,8 @@ export class Revocations {
   readonly #heldOfSigner = new Map<string, number>();
   /** Decoded values; `revocation` is undefined if a value is malformed or not signed. Values of records never change. */
   readonly #opened = new WeakMap<Uint8Array, { readonly revocation: Revocation | undefined }>();
+  /** Equal for all copies of a revocation. They are cached, because each run visits all copies. */
+  readonly #ids = new WeakMap<Revocation, string>();
   /** Revocations whose signer is revoked. They are displayed, but not applied. */
   readonly #refused = new Map<string, Revocation>();
   /** Logs that contain revocations, or did. */
@@ -90,6 +103,8 @@ export class Revocations {
   readonly #openings = new PeerRates(OPENED_OF_HOST.perSecond, OPENED_OF_HOST.burst);
   /** How many more can be verified in this turn. Negative if some were left for the next one. */
   #turn = 0;
+  /** Revocations up to this stamp are replaced by a checkpoint. */
+  #droppedUpTo = -1;
   #isDue = true;
   #nextMs = Infinity;
   /** The earliest time of the next run. */
@@ -100,6 +115,11 @@ export class Revocations {
   #notice: { revocation: Revocation; receivedMs: number } | undefined;
   /** Increases with every change that must be stored. */
   version = 0;
+  /**
+   * Whether this host may revoke a key although older versions would have no room for that. Set in a closed
+   * cluster.
+   */
+  mayExceedOlderLimits: (keyHex?: string) => boolean = () => false;
 
   constructor(deps: RevocationsDeps) {
     this.#deps = deps;
@@ -107,7 +127,7 @@ export class Revocations {
     this.#carriers = new RevocationCarriers(deps);
     for (const { bytes, takenMs } of deps.saved) {
       const revocation = this.#open(bytes);
-      if (revocation !== undefined && this.#isNewer(revocation)) this.#hold(revocation, takenMs);
+      if (revocation !== undefined && this.isNewer(revocation)) this.#hold(revocation, takenMs);
     }
     this.#refreshBans();
   }
@@ -153,15 +173,53 @@ export class Revocations {
     const { self, signer, wall, identities } = this.#deps;
     // In a closed cluster, a host that was away applies revocations by stamp, so stamps must follow their real order.
     const before =
-      identities.admitted === undefined ? contents.map(({ keyHex }) => this.about(keyHex)) : this.list();
-    const first = Math.max(Math.floor(wall()), ...before.map((each) => (each?.stamp ?? 0) + 1));
+      identities.admitted === undefined
+        ? contents.map(({ keyHex }) => this.about(keyHex)?.stamp ?? 0)
+        : [this.latestStamp()];
+    const first = Math.max(Math.floor(wall()), ...before.map((stamp) => stamp + 1));
     return contents.map((content, i) => signRevocation({ ...content, stamp: first + i }, self, signer));
   }
 
   /** Those of the planned revocations that this host's share of the table has room for, in the same order. */
   fitting<T extends { readonly keyHex: string }>(planned: readonly T[]): T[] {
-    let room = this.#roomOf(this.#selfHex);
-    return planned.filter(({ keyHex }) => this.about(keyHex) !== undefined || room-- > 0);
+    let added = 0;
+    return planned.filter(({ keyHex }) => {
+      if (this.about(keyHex) !== undefined) return true;
+      const fits = (limits: Limits): boolean => added < this.#roomOf(this.#selfHex, limits);
+      if (!fits(OLDER_LIMITS) && !(fits(CLOSED_LIMITS) && this.mayExceedOlderLimits(keyHex))) return false;
+      added++;
+      return true;
+    });
+  }
+
+  /** The number of all revocations, and of those of the busiest signer, with the limits for new ones. */
+  usage(): Limits<{ readonly used: number; readonly max: number }> {
+    const { all, ofSigner } = this.mayExceedOlderLimits() ? CLOSED_LIMITS : OLDER_LIMITS;
+    return {
+      all: { used: this.#held.size, max: all },
+      ofSigner: { used: Math.max(0, ...this.#heldOfSigner.values()), max: ofSigner },
+    };
+  }
+
+  exceedsOlderLimits(): boolean {
+    const { all, ofSigner } = this.usage();
+    return all.used > OLDER_LIMITS.all || ofSigner.used > OLDER_LIMITS.ofSigner;
+  }
+
+  /** The highest stamp of all revocations, including the dropped ones. */
+  latestStamp(): number {
+    let latest = Math.max(0, this.#droppedUpTo);
+    for (const { revocation } of this.#held.values()) latest = Math.max(latest, revocation.stamp);
+    return latest;
+  }
+
+  /** Drops the revocations that a checkpoint replaces, and refuses them from now on. */
+  dropUpTo(stamp: number): void {
+    this.#droppedUpTo = stamp;
+    for (const [canonical, { revocation }] of this.#held)
+      if (revocation.stamp <= stamp) this.#release(canonical, revocation);
+    for (const [id, revocation] of this.#refused) if (revocation.stamp <= stamp) this.#refused.delete(id);
+    this.note();
   }
 
   /**
@@ -189,7 +247,7 @@ export class Revocations {
   /** Accepts revocations without judging their signers: those of this host's disk, or of the host that admitted it. */
   trust(revocations: readonly Revocation[]): void {
     for (const revocation of revocations)
-      if (this.#isNewer(revocation)) this.#hold(revocation, this.#deps.wall());
+      if (this.isNewer(revocation)) this.#hold(revocation, this.#deps.wall());
     this.note();
   }
 
@@ -209,7 +267,7 @@ export class Revocations {
 
   /** Revocations by revoked hosts, for display. */
   refused(): readonly Revocation[] {
-    return [...this.#refused.values()].filter((revocation) => this.#isNewer(revocation));
+    return [...this.#refused.values()].filter((revocation) => this.isNewer(revocation));
   }
 
   about(keyHex: string): Revocation | undefined {
@@ -268,7 +326,7 @@ export class Revocations {
     if (held !== undefined) return held;
     const notice = this.#notice;
     if (notice === undefined || now - notice.receivedMs >= NOTICE_KEPT_MS) return undefined;
-    return this.#isNewer(notice.revocation) && this.#isMembers(notice.revocation)
+    return this.isNewer(notice.revocation) && this.#isMembers(notice.revocation)
       ? notice.revocation
       : undefined;
   }
@@ -351,7 +409,11 @@ export class Revocations {
       if (!this.#opened.has(value) && !this.#mayOpen(now, log.owner)) continue;
       const revocation = this.#open(value);
       if (revocation === undefined || canonicalHex(revocation.keyHex) !== keyHex) continue;
-      const id = `${keyHex} ${revocation.stamp} ${revocation.action} ${revocation.byKeyHex}`;
+      const id = getOrInsert(
+        this.#ids,
+        revocation,
+        () => `${keyHex} ${revocation.stamp} ${revocation.action} ${revocation.byKeyHex}`,
+      );
       getOrInsert(found, id, () => ({ revocation, carriers: new Set() })).carriers.add(log.owner);
     }
     if (!hasAny) this.#logs.delete(log);
@@ -368,7 +430,7 @@ export class Revocations {
   }
 
   #takeIn(found: readonly FoundRevocation[]): boolean {
-    const newer = found.filter(({ revocation }) => this.#isNewer(revocation));
+    const newer = found.filter(({ revocation }) => this.isNewer(revocation));
     newer.sort((a, b) => b.carriers.size - a.carriers.size || a.revocation.stamp - b.revocation.stamp);
     return this.#accept(
       newer.map(({ revocation }) => revocation),
@@ -379,14 +441,16 @@ export class Revocations {
   #accept(revocations: readonly Revocation[], mayRevoke: (revocation: Revocation) => boolean): boolean {
     let hasChanged = false;
     for (const revocation of revocations) {
-      if (!this.#isNewer(revocation) || !this.#isAllowed(revocation, mayRevoke)) continue;
+      if (!this.isNewer(revocation) || !this.#isAllowed(revocation, mayRevoke)) continue;
       this.#hold(revocation, this.#deps.wall());
       hasChanged = true;
     }
     return hasChanged;
   }
 
-  #isNewer(revocation: Revocation): boolean {
+  /** Whether a revocation is later than the one in force for its key, and than the checkpoint. */
+  isNewer(revocation: Revocation): boolean {
+    if (revocation.stamp <= this.#droppedUpTo) return false;
     const known = this.#held.get(canonicalHex(revocation.keyHex))?.revocation;
     return known === undefined || isLater(revocation, known);
   }
@@ -399,13 +463,14 @@ export class Revocations {
     }
     if (!mayRevoke(revocation)) return false;
     const canonical = canonicalHex(revocation.keyHex);
-    if (this.#held.has(canonical) || this.#roomOf(revocation.byKeyHex) > 0) return true;
+    const limits = this.#deps.identities.admitted === undefined ? OLDER_LIMITS : CLOSED_LIMITS;
+    if (this.#held.has(canonical) || this.#roomOf(revocation.byKeyHex, limits) > 0) return true;
     this.#deps.counters.add('drop:revocations-full');
     return false;
   }
 
-  #roomOf(byKeyHex: string): number {
-    return Math.min(HELD_MAX - this.#held.size, HELD_OF_SIGNER_MAX - (this.#heldOfSigner.get(byKeyHex) ?? 0));
+  #roomOf(byKeyHex: string, { all, ofSigner }: Limits): number {
+    return Math.min(all - this.#held.size, ofSigner - (this.#heldOfSigner.get(byKeyHex) ?? 0));
   }
 
   /** Kept for display: two hosts that revoke each other need an operator's decision. */

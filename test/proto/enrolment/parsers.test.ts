@@ -62,6 +62,8 @@ const MESSAGES: readonly Message[] = [
   { type: 'secret', secret: new Uint8Array(16), bytes: Uint8Array.of(4) },
   { type: 'keys', bytes: Uint8Array.of(5) },
   { type: 'done' },
+  { type: 'checkpoint', bytes: Uint8Array.of(6) },
+  { type: 'join', wantsSurvey: true, supportsCheckpoints: true, formerCheckpoint: 0 },
 ];
 
 /** undefined if the parser refuses the input with its own kind of error. Any other error fails the test. */
@@ -85,7 +87,7 @@ void t.test('the formats are those of docs/internals/protocol.md', async (t) => 
   t.equal(toHex(encodeInvitation(INVITATION)), `01010203040000018bcfe56800${KEY}01${KEY}`);
   t.same(
     MESSAGES.map((message) => encodeMessage(message)[0]),
-    [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12],
+    [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 16, 1],
   );
   t.same(
     MESSAGES.map((message) => decodeMessage(encodeMessage(message))),

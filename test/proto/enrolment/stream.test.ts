@@ -111,7 +111,7 @@ void t.test('handshakes, time and bytes are bounded', async (t) => {
   const padded = new Uint8Array(60_000).fill(1, 45, 46);
   dial(b, identity, (channel, { type }) => {
     if (type === 'sync')
-      channel.send(Array.from({ length: 150 }, () => ({ type: 'invitation', bytes: padded })));
+      channel.send(Array.from({ length: 300 }, () => ({ type: 'invitation', bytes: padded })));
   });
   cluster.sim.run(1_000);
   t.match(a.events.at(-1), { type: 'synced', host: 'b', error: 'the stream is too long' });

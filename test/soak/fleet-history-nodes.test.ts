@@ -1,0 +1,3 @@
+import { testRollingNodes } from '../sim/fleet-scenarios.ts';
+
+testRollingNodes(500);
