@@ -1,4 +1,6 @@
-/** Failover in a real cluster: the pods of a dead worker must be able to start on a Node that never had one. */
+/**
+ * Failover in a real cluster: the pods of a dead worker must be able to start on a Node that never had one.
+ */
 import { kubernetesTest } from '../kubernetes/cluster.ts';
 import { MANIFEST, nodeIsReady } from '../kubernetes/daemon-set.ts';
 import { startPods } from '../kubernetes/workloads.ts';

@@ -155,7 +155,10 @@ export class KubernetesFeature implements Feature {
     return this.#parts.isMember() && this.#parts.networks.joinedAs(POD_NETWORK) !== undefined;
   }
 
-  /** A Node that has given addresses to pods stays ready when it runs out of them, or a rollout would stall there. */
+  /**
+   * A Node that has given addresses to pods stays ready when it runs out of them, or a rollout would stall
+   * there.
+   */
   #whyUnaddressed(): string | undefined {
     const { podCidr, pools, whyNoAddress } = this.#parts;
     const hasPods = pools().some(({ pool }) => pool.space.used.size > 0);

@@ -2,8 +2,8 @@
  * Finds the local pods whose connections to ClusterIPs kube-proxy masquerades. Such a connection arrives with
  * the address of a Node, which defeats NetworkPolicy.
  *
- * kube-proxy's configuration is out of reach, so this evaluates its rules. In the modes iptables and nftables,
- * the chain of each Service port first marks the packets of clients that do not count as pods.
+ * kube-proxy's configuration is out of reach, so this evaluates its rules. In the modes iptables and
+ * nftables, the chain of each Service port first marks the packets of clients that do not count as pods.
  */
 import { nftTableOf } from '../../overlay/gateway/iptables.ts';
 import { evaluateRule } from '../../overlay/gateway/foreign/nft-rule.ts';

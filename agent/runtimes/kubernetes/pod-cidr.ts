@@ -5,8 +5,8 @@
  * Kubernetes gives the podCIDR of a deleted Node to another Node, although the machine may still run pods. A
  * Node therefore lists its claim in the Secret: its podCIDRs, and the addresses of its pods in earlier ones.
  * Once it has read that claim back, it takes the part of its podCIDRs that no other member claims. Of two
- * Nodes, at least the later one sees both claims. A Node stops allocating from a block before it withdraws the
- * claim, and the claim of a Node that is down lasts until its host is removed.
+ * Nodes, at least the later one sees both claims. A Node stops allocating from a block before it withdraws
+ * the claim, and the claim of a Node that is down lasts until its host is removed.
  */
 import { z } from 'zod';
 import type { Block, Family } from '../../../proto/ipam/block.ts';
@@ -85,8 +85,8 @@ export class PodCidr implements PodCidrs {
   }
 
   /**
-   * Call in each step of a member. Returns the claim that the Secret must contain, or undefined if the network
-   * has no use for one. Throws OverlaydError.
+   * Call in each step of a member. Returns the claim that the Secret must contain, or undefined if the
+   * network has no use for one. Throws OverlaydError.
    */
   update(situation: Situation): readonly string[] | undefined {
     const { host, pools } = this.#parts;
@@ -109,8 +109,8 @@ export class PodCidr implements PodCidrs {
   }
 
   /**
-   * Saves which pools have ranges outside their shared part, because a restarted host does not know the ranges
-   * of the others. Call once a second. Throws OverlaydError.
+   * Saves which pools have ranges outside their shared part, because a restarted host does not know the
+   * ranges of the others. Call once a second. Throws OverlaydError.
    */
   watchRanges(): void {
     const undivided = this.#parts

@@ -173,8 +173,8 @@ function prefixAround(podCidr: string, taken: readonly string[]): string | undef
 }
 
 /**
- * The last sixteenth of the subnet that overlaps no podCIDR. If a later podCIDR is in it, `clusterCIDR` contains
- * all of it. Undefined if there is none, or if the subnet has no podCIDR to leave room for.
+ * The last sixteenth of the subnet that overlaps no podCIDR. If a later podCIDR is in it, `clusterCIDR`
+ * contains all of it. Undefined if there is none, or if the subnet has no podCIDR to leave room for.
  */
 function sharedPart(subnet: string, podCidrs: readonly string[]): string | undefined {
   const parsed = parseBlock(subnet);

@@ -39,7 +39,10 @@ function isAmongFirst(self: string, candidates: readonly Candidate[]): boolean {
   return false;
 }
 
-/** The keeper for the status of a Node that does not watch. It takes each host with a Node's name for that Node. */
+/**
+ * The keeper for the status of a Node that does not watch. It takes each host with a Node's name for that
+ * Node.
+ */
 export function presumedKeeper(situation: Situation): string | undefined {
   const members = [...situation.members.values()];
   return electKeeper(members.filter(({ name, addr }) => addr !== undefined && nodeExists(situation, name)));
