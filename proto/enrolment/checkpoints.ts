@@ -47,6 +47,8 @@ export class Checkpoints {
   #next: { view: ClusterView; invitations: Ledger['invitations']; checkpoint: Checkpoint } | undefined;
   /** The hash in this host's latest vote. */
   #voted: string | undefined;
+  /** The votes of the latest count. They outlast the records of a member that leaves. */
+  #votes = new Map<string, Vote>();
   /** undefined for malformed values and wrong signatures. The values of records never change. */
   readonly #opened = new WeakMap<Uint8Array, { readonly vote: Vote | undefined }>();
   #scanned: { readonly version: number; readonly view: ClusterView } | undefined;
@@ -81,15 +83,12 @@ export class Checkpoints {
     this.#apply(now, { ...next, votes: signatures });
   }
 
-  /**
-   * Merges the lists of another member, and first its checkpoint if that is newer. `isTrusted`: that member
-   * has just admitted this host, which had no vote.
-   */
-  merge(now: number, lists: Lists, isTrusted = false): void {
+  /** Merges the lists of another member, and first its checkpoint if that is newer. */
+  merge(now: number, lists: Lists): void {
     const roster = this.#roster;
     const theirs = lists.checkpoint;
     const ahead = (theirs?.number ?? 0) - (roster.ledger.checkpoint?.number ?? 0);
-    if (theirs !== undefined && ahead > 0 && (isTrusted || this.#isOwn(theirs))) {
+    if (theirs !== undefined && ahead > 0 && this.#isOwn(theirs)) {
       // The checkpoints in between may have dropped invitations that were closed without this host's
       // knowledge.
       const listed = new Set(lists.invitations.map(({ id }) => id));
@@ -143,12 +142,17 @@ export class Checkpoints {
     state.put(now, 0, TABLE.checkpointVote, ...voteRecord({ number, hash }, signer, isApplied));
   }
 
-  /** By the keys of members. The vote of a member that is down counts, but not that of a downgraded one. */
+  /**
+   * By the keys of members. A vote still counts when its member is down or has left, because a busy fleet
+   * always has such a member. That of a downgraded member does not.
+   */
   #votesFor({ number, hash }: Checkpoint): Map<string, Vote> {
     const { state } = this.#deps;
     const members = new Set(Array.from(this.#roster.view.members.values(), ({ keyHex }) => keyHex));
     for (const keyHex of this.#roster.ledger.older) members.delete(keyHex);
-    const votes = new Map<string, Vote>();
+    const earlier = [...this.#votes].filter(([keyHex, vote]) => vote.hash === hash && members.has(keyHex));
+    const votes = new Map(earlier);
+    this.#votes = votes;
     const table = TABLE.checkpointVote;
     for (const { key, value } of [...state.hiddenRecords(0, table), ...state.records(0, table)]) {
       const keyHex = toHex(key.subarray(0, KEY_BYTES));

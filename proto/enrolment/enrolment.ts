@@ -421,7 +421,7 @@ export class Enrolment implements EnrolmentNode {
       this.#deps.networks?.yieldTo(survey);
       // This host had dropped out of its cluster. Its revocations may differ from the issuer's, so it ignores the keys
       // in the WELCOME and gets them through a SYNC, which checks that both hosts agree.
-      this.#cluster.checkpoints.merge(now, lists, true);
+      this.#cluster.checkpoints.merge(now, lists);
       this.#cluster.syncs.start(now, issuer.keyHex, issuer.addr, 0);
       return this.#finishJoining(now, issuer);
     }

@@ -188,7 +188,7 @@ export class Issuing {
     const { ledger, view, needsUpgradedHosts } = this.#roster;
     if (needsUpgradedHosts && !supportsCheckpoints) return { reason: 'outdated', detail: '' };
     const hasMissed = (formerCheckpoint ?? Infinity) < (ledger.checkpoint?.number ?? 0);
-    return hasMissed && !view.membership.origins.has(keyHex) ? { reason: 'revoked', detail: '' } : undefined;
+    return hasMissed && !view.membership.admitted.has(keyHex) ? { reason: 'revoked', detail: '' } : undefined;
   }
 
   /** Returns undefined if the token admits the host. Changes nothing. */

@@ -133,6 +133,29 @@ void tap.test(
   },
 );
 
+void tap.test('the vote of a member counts after it has left', async (t) => {
+  const [fleet, a, worker, laptop] = chain('a', 'worker', 'laptop');
+  fleet.removeMany(a, 512);
+  laptop.node.crash();
+  fleet.wait(a);
+  worker.node.do((swim, now) => {
+    worker.state.announceLeave(now);
+    swim.leave(now);
+  });
+  fleet.run(5_000, a);
+  worker.node.crash();
+  t.same(
+    a.enrolment.awaitedMembers().map(({ name }) => name),
+    ['laptop'],
+  );
+  laptop.node.start();
+  fleet.wait(a);
+  t.same(checkpointsOf(fleet), [1, 0, 1]);
+  worker.node.start();
+  fleet.wait(a);
+  t.same(checkpointsOf(fleet), [2, 2, 2]);
+});
+
 void tap.test('older members keep their limits in force, also while they are down', async (t) => {
   const [fleet, a, b, c] = chain('a', 'b', 'c');
   fleet.model('worker', a);

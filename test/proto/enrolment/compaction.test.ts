@@ -5,7 +5,13 @@ import { ADMISSION_FLAG, signAdmission } from '../../../proto/enrolment/admissio
 import { checkpointHex, decodeCheckpoint, newCheckpoint } from '../../../proto/enrolment/checkpoint.ts';
 import { ClusterView } from '../../../proto/enrolment/cluster-view.ts';
 import { compact, withCheckpoint } from '../../../proto/enrolment/compaction.ts';
-import { ledgerOf, newLedger, savedOf, withAdmissions } from '../../../proto/enrolment/ledger.ts';
+import {
+  ledgerOf,
+  newLedger,
+  savedOf,
+  withAdmissions,
+  withInvitations,
+} from '../../../proto/enrolment/ledger.ts';
 import type { Ledger } from '../../../proto/enrolment/ledger.ts';
 import { SeededRng, below } from '../../../proto/rng.ts';
 import { signRevocation } from '../../../proto/state/trust/revocation.ts';
@@ -95,6 +101,24 @@ void t.test(
     for (const [situation, count] of Object.entries(reached)) t.ok(count > 0, `${count} ${situation}`);
   },
 );
+
+void t.test('a used token stays closed when the admission that names it is dropped', async (t) => {
+  const invitation = {
+    id: '01020304',
+    isReusable: false,
+    isEphemeral: false,
+    isClosed: false,
+    expiresMs: 1_000,
+    inviterKeyHex: FOUNDER.keyHex,
+    issuerKeys: [FOUNDER.keyHex],
+  };
+  const admissions = [{ stamp: 30 }, { stamp: 40, invitationId: invitation.id }].map((each) =>
+    signAdmission({ ...HOSTS[1]!, ...each, flags: 0, clusterId }, FOUNDER.signer),
+  );
+  const ledger = withInvitations(withAdmissions(newLedger(FOUNDING, false), admissions), [invitation], 0);
+  const after = cut({ ledger, revocations: [] }, 50);
+  t.equal(viewOf(after).stateOf(after.ledger.invitations.get(invitation.id)!, 60), 'cancelled');
+});
 
 void t.test('the parser refuses a damaged checkpoint with its own error', async (t) => {
   const rng = new SeededRng(seed);
