@@ -17,7 +17,9 @@ export function cleanUpRemoved(now: number, holding: Holding, members: Members):
     if (replica.ownerKey === undefined) continue;
     const record = holding.peers.get(name)?.allocation;
     if (members.keys.get(name) !== replica.ownerKey) {
-      if (holding.isValid(now)) takeOverEndless(now, holding, name, replica, true);
+      const isRenamed = [...members.keys.values()].includes(replica.ownerKey);
+      if (isRenamed) drop(holding, name);
+      else if (holding.isValid(now)) takeOverEndless(now, holding, name, replica, true);
     } else if (record !== undefined && record.session > replica.session) {
       // The owner has lost its range file. A census may free the blocks before this host learns of that.
       if (record.incarnation !== replica.incarnation) drop(holding, name);
@@ -108,6 +110,8 @@ export function abandoned(holding: Holding, members: Members): Abandoned[] {
     if (isEndless === true && allocation.backupHosts.length === 0 && holding.sharesLineage(record))
       found.set(incarnation, { name, incarnation, allocation });
   }
+  // A renamed host has kept its incarnation.
+  for (const { record } of holding.owners()) found.delete(record.incarnation);
   return [...found.values()].filter(({ incarnation }) => !holding.mayHaveEnded(incarnation));
 }
 

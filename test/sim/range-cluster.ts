@@ -135,7 +135,7 @@ export class RangeCluster {
     host.store = new Map();
     const { subnet, leaseMs, family = 4, recordMaxBytes, mayCreate = false, soleCreator } = this.options;
     const isSoleCreator = soleCreator === host.name;
-    host.pool = new RangePool(
+    host.pool = new (this.poolClassOf(host))(
       this.clock(host),
       {
         self: host.name,
@@ -161,6 +161,10 @@ export class RangeCluster {
     if (this.isStale && this.dice(2) === 0) this.#hearOld(host);
     this.reportAlive(host);
     this.pump(host);
+  }
+
+  protected poolClassOf(_host: RangeHost): typeof RangePool {
+    return RangePool;
   }
 
   /** Called for a new pool before its first input. */

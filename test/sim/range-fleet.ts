@@ -5,6 +5,7 @@
 import type { Role } from '../../proto/ipam/allocation.ts';
 import { merge, total } from '../../proto/ipam/block.ts';
 import { Members } from '../../proto/ipam/members.ts';
+import { RangePool } from '../../proto/ipam/range-pool.ts';
 import { RangeCluster, RangeHost } from './range-cluster.ts';
 import type { Held, RangeClusterOptions } from './range-cluster.ts';
 
@@ -21,6 +22,8 @@ class Ledger {
 }
 
 export class RangeFleet extends RangeCluster {
+  /** The code of the hosts that use leases. */
+  olderPoolClass = RangePool;
   readonly #ledgers = new Map<RangeHost, Ledger>();
   readonly #removed = new Set<string>();
 
@@ -151,7 +154,11 @@ export class RangeFleet extends RangeCluster {
 
   protected override prepare(host: RangeHost): void {
     const { keys, role } = this.#ledger(host);
-    host.pool!.setMembers(role && new Members(keys, role));
+    if (role !== undefined) host.pool!.setMembers(new Members(keys, role));
+  }
+
+  protected override poolClassOf(host: RangeHost): typeof RangePool {
+    return this.roleOf(host) === undefined ? this.olderPoolClass : RangePool;
   }
 
   protected override accepts(host: RangeHost, { owner, key, epoch }: Held): boolean {

@@ -30,7 +30,7 @@ export interface HostRange {
   readonly cidrs: readonly string[];
   /** The part that Docker's own IPAM on that host allocates from. */
   readonly docker: readonly string[];
-  /** Hosts with a copy of the range, which take it over after its lease. */
+  /** Hosts with a copy of the range, which take it over when the host is gone. */
   readonly guardians: readonly string[];
   /** Blocks being transferred to other hosts. */
   readonly moving: readonly { readonly cidr: string; readonly to: string }[];

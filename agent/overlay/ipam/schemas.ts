@@ -7,7 +7,7 @@ export const hostRangeSchema = z.object({
   cidrs: z.array(z.string()),
   /** The blocks of the range from which Docker's default IPAM driver on that host allocates. */
   docker: z.array(z.string()),
-  /** The backup hosts, which keep a copy of the range and take it over after --range-lease. */
+  /** The backup hosts, which keep a copy of the range and take it over when the host is gone. */
   guardians: z.array(z.string()),
   /** Blocks that are being transferred to another host. */
   moving: z.array(z.object({ cidr: z.string(), to: z.string() })),

@@ -1,8 +1,8 @@
 /**
- * Removes a host permanently. The revocation excludes it and replaces the gossip key. Its address ranges can only be taken over by its backup hosts,
- * which differ from network to network, so a removal record asks all hosts to do that.
+ * Removes a host permanently. The revocation excludes it and replaces the gossip key. Which host frees its address ranges
+ * differs from network to network, so a removal record asks all hosts to do that.
  *
- * A revocation alone frees no addresses, because it can be undone. A record alone has no effect either: it counts only while the key in it is revoked.
+ * A revocation alone frees no addresses for a day, because it can be undone. A record alone has no effect either: it counts only while the key in it is revoked.
  * If the name has a new key by then, the record applies to the ranges of the former host only.
  */
 import { z } from 'zod';
@@ -36,7 +36,7 @@ export interface RemovalOptions {
   readonly log: Log;
 }
 
-/** By then the default lease has ended, and the ranges are taken over anyway. */
+/** By then the default lease has ended, and a closed cluster regards any revocation as a removal. */
 const RECORD_KEPT_MS = 24 * 3_600_000;
 /** The interval of attempts to take over the ranges of removed hosts. */
 const RETRY_SECONDS = 2;

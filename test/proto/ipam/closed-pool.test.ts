@@ -2,6 +2,7 @@
 import t from 'tap';
 import type { Role } from '../../../proto/ipam/allocation.ts';
 import { parseBlock, total } from '../../../proto/ipam/block.ts';
+import { Members } from '../../../proto/ipam/members.ts';
 import type { RangeHost } from '../../sim/range-cluster.ts';
 import { RangeFleet } from '../../sim/range-fleet.ts';
 import { DAY_MS } from './pool-cluster.ts';
@@ -202,6 +203,20 @@ void t.test('reclaim takes a dead member over from its record, and tells it at i
   fleet.start(dead);
   wait(fleet);
   test.equal(sizeOf(dead), 0);
+});
+
+void t.test('a renamed host keeps its ranges', async (test) => {
+  const { fleet, hosts } = fleetOf(['permanent', 'ephemeral']);
+  use(fleet, hosts);
+  const keys = new Map([
+    ['h1', hosts[0].key],
+    ['renamed', hosts[1].key],
+  ]);
+  const before = sizeOf(hosts[0]);
+  fleet.crash(hosts[1], true);
+  hosts[0].pool!.setMembers(new Members(keys, 'permanent'));
+  fleet.run(60_000);
+  test.equal(sizeOf(hosts[0]), before);
 });
 
 void t.test('a full list of takeovers from an earlier release is emptied', async (test) => {

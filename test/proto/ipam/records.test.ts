@@ -9,6 +9,7 @@ import {
 } from '../../../proto/ipam/ask.ts';
 import type { Family } from '../../../proto/ipam/block.ts';
 import { merge, widthOf } from '../../../proto/ipam/block.ts';
+import { ROLES } from '../../../proto/ipam/allocation.ts';
 import type { AllocationRecord, ReplicaRecord } from '../../../proto/ipam/allocation.ts';
 import {
   decodeAllocationRecord,
@@ -69,6 +70,15 @@ const allocation = (family: Family) =>
     docker: fc.array(block(family), { maxLength: 2 }).map(merge),
   });
 const lineage = fc.record({ atMs: count, origin: name });
+const closedFields = fc.record(
+  {
+    role: fc.constantFrom(...ROLES),
+    isEndless: fc.constant(true as const),
+    wantsRelease: fc.constant(true as const),
+    census: fc.record({ id: u32, hash: fc.bigInt({ min: 0n, max: 2n ** 64n - 1n }), isAsking: fc.boolean() }),
+  },
+  { requiredKeys: [] },
+);
 const allocationRecord = (family: Family): fc.Arbitrary<AllocationRecord> =>
   fc
     .record({
@@ -81,6 +91,7 @@ const allocationRecord = (family: Family): fc.Arbitrary<AllocationRecord> =>
       freeBits: fc.integer({ min: -1, max: widthOf(family) }),
       allocation: allocation(family),
     })
+    .chain((record) => closedFields.map((more) => ({ ...record, ...more })))
     .map((record) => (record.incarnation === 0 ? { ...record, lineage: undefined } : record));
 const replicaRecord = (family: Family): fc.Arbitrary<ReplicaRecord> =>
   fc.record({
@@ -116,7 +127,7 @@ for (const family of [4, 6] as const) {
       incarnation: 6,
       address: 1n << BigInt(widthOf(family) - 1),
     } as const;
-    for (const each of [ask, { ...ask, address: undefined }])
+    for (const each of [ask, { ...ask, address: undefined }, { ...ask, address: undefined, bits: 5 }])
       test.strictSame(decodeRangeMessage(encodeAsk(each, family)), each);
     for (const reason of REFUSALS) {
       const refuse = { kind: 'refuse', pool, session: 9, reason } as const;

@@ -5,6 +5,7 @@ import { RangeFile } from '../../../../agent/overlay/ipam/range-file.ts';
 import { createLog } from '../../../../agent/platform/base/log.ts';
 import { parseBlock } from '../../../../proto/ipam/block.ts';
 import { RangeCluster } from '../../../sim/range-cluster.ts';
+import { RangeFleet } from '../../../sim/range-fleet.ts';
 
 const subnet = parseBlock('10.42.0.0/16')!.block;
 const log = createLog({ level: 'error', format: 'json' }, { write: () => undefined });
@@ -97,5 +98,33 @@ void tap.test('the file keeps the names of released versions', (t) => {
   t.match(read.holding.allocation, { backupHosts: [{ name: 'b', incarnation: 5, storeId: 6 }] });
   file.write(read);
   t.strictSame(JSON.parse(readFileSync(path, 'utf8')), content);
+  t.end();
+});
+
+void tap.test('a replica without a lease is stored where earlier releases do not take it over', (t) => {
+  const fleet = new RangeFleet(1, { subnet });
+  const founder = fleet.admit('a', 'permanent');
+  const workers = ['b', 'c', 'd'].map((name) => fleet.admit(name, 'ephemeral', founder));
+  fleet.settle();
+  for (const worker of workers) fleet.startContainers(worker, 1);
+  fleet.settle();
+  fleet.remove(workers[1]!, founder);
+  fleet.setRole(workers[2]!, 'permanent');
+  fleet.crash(workers[2]!, true);
+  fleet.start(workers[2]!);
+  fleet.settle();
+  const holding = founder.disk!.saved;
+  t.match(holding, {
+    isEndless: true,
+    expendable: { length: 1 },
+    released: { size: 1 },
+    replicas: { size: 1 },
+  });
+  const directory = t.testdir();
+  const file = new RangeFile(directory, { id: '0'.repeat(32), family: 4, subnet }, log);
+  file.write({ holding, used: [], reclaimed: [], holders: new Map(), past: new Map() });
+  t.strictSame(file.read()!.holding, holding);
+  const text = readFileSync(join(directory, 'ranges', `${'0'.repeat(32)}-4.json`), 'utf8');
+  t.strictSame((JSON.parse(text) as { holding: { wards: object } }).holding.wards, {});
   t.end();
 });

@@ -1,0 +1,77 @@
+/** Address ranges beside hosts of release 0.3.0: its pool under simulated faults, and its daemon through an upgrade. */
+import { pathToFileURL } from 'node:url';
+import tap from 'tap';
+import type { Test } from 'tap';
+import type { Daemon } from '../../agent/demo/daemon.ts';
+import { until } from '../../agent/demo/process.ts';
+import { testbedProblem } from '../../agent/demo/testbed.ts';
+import type { RangePool } from '../../proto/ipam/range-pool.ts';
+import { testbedFor } from '../netns/cluster.ts';
+import { rootTest } from '../netns/guard.ts';
+import { addressOn, ownedBy, rangesOn } from '../netns/range-owners.ts';
+import { WAIT_MS, invite, startAlone } from '../netns/tokens.ts';
+import { seeded, upgradeAll } from '../sim/range-faults.ts';
+import { IS_SOAK } from '../soak.ts';
+import { buildProblem, buildRelease } from './build.ts';
+
+tap.setTimeout(1_800_000);
+
+const RELEASE = '762d6c3';
+
+async function upgrade(t: Test, program: string): Promise<void> {
+  const { testbed, daemons } = testbedFor(t);
+  const addresses: string[] = [];
+  const use = async (daemon: Daemon, peers: number): Promise<Daemon> => {
+    await daemon.ready(peers);
+    addresses.push(await addressOn(daemon));
+    return daemon;
+  };
+  const add = async (inviter: Daemon, options = {}): Promise<Daemon> =>
+    use(await startAlone(daemons, testbed.addHost(), ['--join', (await invite(inviter)).token], options), 1);
+  const restart = async (daemon: Daemon, options = {}): Promise<Daemon> => {
+    await daemon.stop();
+    return use(await startAlone(daemons, daemon.host, [], options), 1);
+  };
+  let first = await use(await startAlone(daemons, testbed.addHost(), ['--init'], { program }), 0);
+  let second = await add(first, { program });
+  const current = await add(first);
+  await ownedBy(second, ['h1', 'h2', 'h3']);
+
+  first = await restart(first);
+  second = await restart(second);
+  await until('no host has a backup host', WAIT_MS, async () =>
+    (await rangesOn(current)).every(({ guardians }) => guardians.length === 0),
+  );
+  await ownedBy(current, ['h1', 'h2', 'h3']);
+
+  const older = await add(current, { program });
+  await ownedBy(older, ['h1', 'h2', 'h3', 'h4']);
+  const [backupHost] = (await rangesOn(older)).find(({ host }) => host === 'h4')!.guardians;
+  const others = [first, second, current].filter(({ host }) => host.name !== backupHost);
+  t.match(await older.client('peers', 'rm', backupHost!), { status: 0, stdout: /overlay are free/ });
+  const names = [...others.map(({ host }) => host.name), 'h4'];
+  await ownedBy(older, names);
+  await restart(older, { program });
+  await ownedBy(await restart(others[0]!, { program }), names);
+  t.equal(
+    new Set(addresses).size,
+    8,
+    'hosts of both releases allocate, also after a removal and a downgrade',
+  );
+}
+
+rootTest(
+  'a closed cluster of 0.3.0 is upgraded, and admits a host of 0.3.0',
+  testbedProblem()?.message ?? buildProblem(RELEASE),
+  (t) => upgrade(t, buildRelease(RELEASE)),
+);
+
+if (buildProblem(RELEASE) === undefined) {
+  const module = new URL('../proto/ipam/range-pool.js', pathToFileURL(buildRelease(RELEASE)));
+  const released = (await import(module.href)) as { RangePool: typeof RangePool };
+  const title = 'pools of 0.3.0 are upgraded one by one, and no address has two owners';
+  seeded(title, IS_SOAK ? 5_000 : 150, ['took-over'], (fleet, seed) => {
+    fleet.olderPoolClass = released.RangePool;
+    upgradeAll(fleet, seed);
+  });
+}

@@ -1,0 +1,148 @@
+/**
+ * Seeded faults in small closed clusters: late, lost and outdated records, partitions, crashes between disk and network,
+ * lost range files, and admissions and removals that not all hosts know. OVERLAYD_SEED=N repeats one run with a trace.
+ */
+import t from 'tap';
+import { ROLES } from '../../proto/ipam/allocation.ts';
+import { parseBlock } from '../../proto/ipam/block.ts';
+import type { RangeHost } from './range-cluster.ts';
+import { RangeFleet } from './range-fleet.ts';
+
+const ONLY = process.env['OVERLAYD_SEED'];
+const LEASE_MS = 60_000;
+const STEPS = 60;
+const HOSTS_MAX = 6;
+const SUBNET = parseBlock('10.9.0.0/24')!.block;
+
+function fleetOf(seed: number): RangeFleet {
+  const fleet = new RangeFleet(seed, { subnet: SUBNET, leaseMs: LEASE_MS });
+  if (ONLY !== undefined) {
+    fleet.log = [];
+    process.on('exit', () => process.stderr.write(`${fleet.log?.join('\n')}\n`));
+  }
+  return fleet;
+}
+
+const pick = <T>(fleet: RangeFleet, list: readonly T[]): T => list[fleet.dice(list.length)]!;
+
+function faultOrWork(fleet: RangeFleet): void {
+  const host = pick(fleet, fleet.hosts);
+  const roll = fleet.dice(16);
+  if (roll === 0) fleet.crash(host, true);
+  else if (roll < 4) fleet.start(host);
+  else if (roll === 4) fleet.partition(() => fleet.dice(2));
+  else if (roll === 5) fleet.partition(() => 0);
+  else if (roll === 6) [fleet.loss, fleet.delayMs] = [fleet.dice(2) * 0.3, pick(fleet, [5, 500, 5_000])];
+  else if (roll === 7) fleet.crashIn = pick(fleet, [0, 0, 30]);
+  else if (roll === 8) for (let i = 0; i < 8; i++) fleet.release(host);
+  else if (roll < 12) for (let i = fleet.dice(3); i >= 0; i--) fleet.settle(fleet.dice(6_000));
+  else {
+    // A specific address makes any host give, also one that has a backup host.
+    const owned = pick(fleet, fleet.hosts).disk?.saved.allocation.own.at(-1)?.base;
+    for (let i = fleet.dice(16); i >= 0; i--) {
+      fleet.take(host, roll < 14 ? undefined : owned);
+      fleet.run(fleet.dice(200));
+    }
+    host.pool?.stopAsking();
+  }
+  fleet.syncMembers(pick(fleet, fleet.hosts), pick(fleet, fleet.hosts));
+  fleet.sync(pick(fleet, fleet.hosts), pick(fleet, fleet.hosts));
+  fleet.reportAlive(pick(fleet, fleet.hosts));
+  fleet.run(fleet.dice(2_000));
+}
+
+function changeMembers(fleet: RangeFleet, roles: readonly (typeof ROLES)[number][], name: string): void {
+  const [by, host] = [pick(fleet, fleet.members), pick(fleet, fleet.members)];
+  if (by.pool === undefined) return;
+  const removed = fleet.hosts.find((each) => !fleet.members.includes(each));
+  if (removed !== undefined && fleet.dice(3) === 0) fleet.discard(removed);
+  else if (fleet.hosts.length < HOSTS_MAX && fleet.dice(3) > 0) fleet.admit(name, pick(fleet, roles), by);
+  else if (host !== by && fleet.members.length > 2) fleet.remove(host, by);
+}
+
+function loseFile(fleet: RangeFleet, host: RangeHost): void {
+  fleet.crash(host, true);
+  fleet.note(`${host.name} loses its file`);
+  const hasLineage = fleet.members.some((each) => each !== host && each.disk?.saved.lineage !== undefined);
+  if (!hasLineage) return;
+  host.disk = undefined;
+  host.inUse.clear();
+}
+
+/** All faults end. Then every address has one owner, and every member gets an address. */
+function expectRecovery(fleet: RangeFleet): void {
+  Object.assign(fleet, { loss: 0, delayMs: 5, crashIn: 0, isStale: false });
+  fleet.partition(() => 0);
+  for (const host of fleet.hosts.filter((each) => !fleet.members.includes(each))) fleet.discard(host);
+  fleet.agree();
+  for (const host of fleet.hosts) fleet.start(host);
+  for (let round = 0; round < 12; round++) fleet.settle(LEASE_MS / 4);
+  if (fleet.hosts.every(({ disk }) => disk?.saved.lineage === undefined)) return;
+  fleet.checkDisks();
+  if (fleet.unowned > 0n) throw new Error(`${fleet.unowned} addresses have no owner\n${fleet.describe()}`);
+  for (const host of fleet.hosts) while (host.inUse.size > 0) fleet.release(host);
+  for (const host of fleet.hosts)
+    if (!host.pool!.holding.isEndless || !fleet.startContainers(host, 1))
+      throw new Error(`${host.name} has a lease, or gets no address\n${fleet.describe()}`);
+}
+
+export function seeded(
+  title: string,
+  usualRuns: number,
+  events: readonly string[],
+  play: (fleet: RangeFleet, seed: number) => void,
+): void {
+  const runs = Number(process.env['OVERLAYD_RANGE_RUNS'] ?? usualRuns);
+  void t.test(title, async (test) => {
+    const seen = new Map<string, number>();
+    for (const seed of ONLY === undefined ? Array(runs).keys() : [Number(ONLY)]) {
+      const fleet = fleetOf(seed);
+      try {
+        play(fleet, seed);
+        expectRecovery(fleet);
+        if (fleet.events.has('yielded')) throw new Error('a member gave up a block that another one owned');
+      } catch (error) {
+        test.fail(`seed ${seed}: ${(error as Error).stack}`);
+        return;
+      }
+      for (const [event, count] of fleet.events) seen.set(event, (seen.get(event) ?? 0) + count);
+    }
+    test.comment(JSON.stringify([...seen]));
+    for (const event of ONLY === undefined ? events : []) test.ok(seen.get(event)! > runs / 20, event);
+  });
+}
+
+/** Hosts join and are removed, and some lose their range files. */
+export function comeAndGo(fleet: RangeFleet, seed: number): void {
+  const roles = [ROLES, ['node'] as const, ['permanent', 'ephemeral', 'ephemeral'] as const][seed % 3]!;
+  const founder = fleet.admit('h0', roles[0]);
+  for (const name of ['h1', 'h2']) fleet.admit(name, pick(fleet, roles), founder);
+  fleet.settle();
+  fleet.isStale = true;
+  for (let step = 0; step < STEPS; step++) {
+    faultOrWork(fleet);
+    if (fleet.dice(4) === 0) changeMembers(fleet, roles, `n${step}`);
+    if (seed % 4 === 0 && fleet.dice(20) === 0) loseFile(fleet, pick(fleet, fleet.hosts));
+    fleet.checkDisks();
+  }
+}
+
+/** Hosts with leases are upgraded one by one. In some runs, they have joined an upgraded founder. */
+export function upgradeAll(fleet: RangeFleet, seed: number): void {
+  const founder = fleet.admit('h0', seed % 3 === 0 ? 'permanent' : undefined);
+  for (let i = 1; i < 2 + (seed % 4); i++) fleet.admit(`h${i}`, undefined, founder);
+  fleet.settle();
+  fleet.isStale = true;
+  const upgrade = (host: RangeHost): void => {
+    if (fleet.roleOf(host) !== undefined) return;
+    fleet.crash(host, true);
+    fleet.setRole(host, pick(fleet, ROLES));
+    fleet.start(host);
+  };
+  for (let step = 0; step < STEPS; step++) {
+    faultOrWork(fleet);
+    if (fleet.dice(12) === 0) fleet.run(fleet.dice(2 * LEASE_MS));
+    if (step > STEPS / 3 && fleet.dice(8) === 0) upgrade(pick(fleet, fleet.hosts));
+  }
+  fleet.hosts.forEach(upgrade);
+}
