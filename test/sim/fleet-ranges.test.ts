@@ -1,6 +1,6 @@
 /**
  * A fleet of 20 replaces its hosts for a long time, with partitions, restarts and an absent member. The soak suite
- * replaces 10,000 hosts in each variant.
+ * replaces 10,000 ephemeral hosts in each order, and 2,000 Nodes, whose censuses take longer to simulate.
  */
 import t from 'tap';
 import { parseBlock, total } from '../../proto/ipam/block.ts';
@@ -9,9 +9,7 @@ import { IS_SOAK } from '../soak.ts';
 import type { RangeHost } from './range-cluster.ts';
 import { RangeFleet } from './range-fleet.ts';
 
-t.setTimeout(1_800_000);
-const REPLACEMENTS = Number(process.env['OVERLAYD_REPLACEMENTS'] ?? (IS_SOAK ? 10_000 : 120));
-const ABSENT_FOR = Math.min(500, REPLACEMENTS / 4);
+t.setTimeout(3_600_000);
 const WORKERS = 20;
 const CONTAINERS_MAX = 40;
 
@@ -32,8 +30,12 @@ function storedBytes({ members }: RangeFleet): number {
 for (const { role, permanent, order, subnet } of VARIANTS) {
   void t.test(`a fleet of ${role} hosts in ${subnet} replaces them ${order}`, async (test) => {
     const seed = testSeed();
+    const long = role === 'node' ? 2_000 : 10_000;
+    const replacements = IS_SOAK ? long : 120;
+    const absentFor = Math.min(500, replacements / 4);
     const { block, family } = parseBlock(subnet)!;
     const fleet = new RangeFleet(seed, { subnet: block, family });
+    Object.assign(fleet, { isBatched: true, delayMs: 2 });
     const workers: RangeHost[] = [];
     let absent: RangeHost | undefined;
     const present = (): RangeHost[] => fleet.members.filter((host) => host !== absent);
@@ -56,7 +58,7 @@ for (const { role, permanent, order, subnet } of VARIANTS) {
     for (let i = 0; i < 3; i++) fleet.settle(4_000);
 
     const peaks = [0, 0];
-    for (let index = 0; index < REPLACEMENTS; index++) {
+    for (let index = 0; index < replacements; index++) {
       const candidates = workers.filter((host) => host !== absent);
       const leaving = order === 'at random' ? any(candidates) : candidates[0]!;
       workers.splice(workers.indexOf(leaving), 1);
@@ -86,14 +88,14 @@ for (const { role, permanent, order, subnet } of VARIANTS) {
       addWorker(WORKERS + index);
 
       // A Node that is down for so long would be deleted, so only a permanent host stays away.
-      if (index === REPLACEMENTS / 2 && permanent > 0) fleet.crash((absent = fleet.hosts[0]!), true);
-      if (index === REPLACEMENTS / 2 + ABSENT_FOR && absent !== undefined) {
+      if (index === replacements / 2 && permanent > 0) fleet.crash((absent = fleet.hosts[0]!), true);
+      if (index === replacements / 2 + absentFor && absent !== undefined) {
         fleet.start(absent);
         absent = undefined;
         fleet.settle(100);
       }
       fleet.checkDisks();
-      const phase = Number(index >= REPLACEMENTS / 10);
+      const phase = Number(index >= replacements / 10);
       peaks[phase] = Math.max(peaks[phase]!, storedBytes(fleet));
     }
 

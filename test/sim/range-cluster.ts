@@ -93,6 +93,8 @@ export class RangeCluster {
   delayMs = 50;
   /** A host is cut down between its disk and the network, one time in so many; 0: never. */
   crashIn = 0;
+  /** A host handles all that arrives in one millisecond together, which makes long runs faster. */
+  isBatched = false;
   /** Hosts that start hear old records first, one time in two. */
   isStale = false;
   #side = new Map<string, number>();
@@ -282,7 +284,7 @@ export class RangeCluster {
     const now = this.clock(host);
     if (message !== undefined) host.pool.handleMessage(now, from, decodeRangeMessage(message));
     for (const item of items) this.#learn(host, item);
-    this.pump(host);
+    if (!this.isBatched) this.pump(host);
   }
 
   #learn(host: RangeHost, item: Held): void {

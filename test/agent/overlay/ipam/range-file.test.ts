@@ -114,12 +114,8 @@ void tap.test('a replica without a lease is stored where earlier releases do not
   fleet.start(workers[2]!);
   fleet.settle();
   const holding = founder.disk!.saved;
-  t.match(holding, {
-    isEndless: true,
-    expendable: { length: 1 },
-    released: { size: 1 },
-    replicas: { size: 1 },
-  });
+  const { isEndless, expendable, released, replicas } = holding;
+  t.same([isEndless, expendable?.length, released?.size, replicas.size], [true, 1, 1, 1]);
   const directory = t.testdir();
   const file = new RangeFile(directory, { id: '0'.repeat(32), family: 4, subnet }, log);
   file.write({ holding, used: [], reclaimed: [], holders: new Map(), past: new Map() });
