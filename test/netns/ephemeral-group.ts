@@ -5,7 +5,9 @@ import type { Daemon, DaemonOptions } from '../../agent/demo/daemon.ts';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import type { Testbed } from '../../agent/demo/testbed.ts';
+import { ipamApi } from '../../agent/overlay/ipam/api.ts';
 import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { parseBlock, total } from '../../proto/ipam/block.ts';
 import { AttachClient, addNamespace, ipOf } from './attached.ts';
 import { WAIT_MS, apiOf } from './closed-hosts.ts';
 import { testbedFor } from './cluster.ts';
@@ -52,6 +54,16 @@ export class EphemeralGroup {
   async attach(daemon: Daemon): Promise<Attached> {
     const namespace = addNamespace(daemon.host, `c${++this.#containers}`);
     return { namespace, ip: ipOf(await new AttachClient(daemon.socket).attach(namespace)) };
+  }
+
+  /** Waits until no hosts but these and h1 own addresses of "blue", and none is lost. */
+  async ownAll(names: readonly string[], addresses: bigint): Promise<void> {
+    const owners = ['h1', ...names];
+    await until(`${owners.join(', ')} own all addresses`, WAIT_MS, async () => {
+      const { ranges } = await apiOf(this.permanent).ask(ipamApi.ranges, { parameters: { name: 'blue' } });
+      const blocks = ranges.flatMap(({ cidrs }) => cidrs.map((cidr) => parseBlock(cidr)!.block));
+      return ranges.every(({ host }) => owners.includes(host)) && total(blocks) === addresses;
+    });
   }
 
   /** Waits until exactly these hosts are members besides h1, as `observer` sees it. */

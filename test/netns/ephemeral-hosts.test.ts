@@ -53,6 +53,7 @@ netnsTest(
     t.same(interfacesOf(stale.namespace), [], 'the container with the lost address is detached');
     t.match(cutOff.log(), /Restart its detached containers: c2/);
     await reaches((await group.attach(cutOff)).namespace, server.ip);
+    await group.ownAll(['h2', 'h3'], 256n);
     t.match((await permanent.client('invite', 'ls')).stdout, /yes +open +never +ephemeral hosts/);
   },
 );

@@ -2,7 +2,7 @@
 import { EphemeralKeeper } from '../../agent/overlay/removal/ephemeral-keeper.ts';
 import { keeperHost } from '../../agent/overlay/removal/keeper-host.ts';
 import type { KeeperHost } from '../../agent/overlay/removal/keeper-host.ts';
-import { isRemoved } from '../../agent/overlay/removal/own-removal.ts';
+import { OwnRemoval } from '../../agent/overlay/removal/own-removal.ts';
 import { CAPABILITY } from '../../proto/swim/meta.ts';
 import { recordingLog } from '../agent/recording-log.ts';
 import { cheapIdentity } from './cheap-identity.ts';
@@ -55,8 +55,10 @@ export class EphemeralFleet extends ClosedCluster {
     return this.#keepers.get(host)!;
   }
 
-  knowsOwnRemoval(host: ClosedHost): boolean {
-    return isRemoved({ node: host.enrolment, state: host.state, host: this.#hostOf(host) });
+  /** Runs the host's own check once a second. Returns whether it has found its removal in this time. */
+  findsOwnRemoval(host: ClosedHost, token: string, withinMs: number): boolean {
+    const own = new OwnRemoval(host.enrolment, host.state);
+    return this.sim.runUntil(() => host.do((_enrolment, now) => own.check(now, token)), withinMs, 1_000);
   }
 
   #hostOf(host: ClosedHost): KeeperHost {

@@ -5,8 +5,10 @@ import { TTL_MAX_MS } from '../../proto/enrolment/invitation.ts';
 import { tunnelCrypto } from '../../agent/platform/crypto/tunnel-crypto.ts';
 import { ledgerOf, withoutOldInvitations } from '../../proto/enrolment/ledger.ts';
 import { CAPABILITY } from '../../proto/swim/meta.ts';
+import { HOUR_MS } from './closed-host.ts';
 import type { ClosedHost } from './closed-host.ts';
 import { EphemeralFleet, TIMEOUT_MS } from './ephemeral-fleet.ts';
+import { withRemovedHosts } from './old-history.ts';
 
 type Three = [ClosedHost, ClosedHost, ClosedHost];
 
@@ -59,17 +61,17 @@ void t.test(
     fleet.sim.run(TIMEOUT_MS + DETECTION_MS);
     t.same(fleet.removals, [`${second.name} removes far`]);
     t.match(fleet.keeperOf(lowest), { pause: { reason: 'no-majority', voters: 3 }, absent: ['near'] });
-    t.notOk(fleet.knowsOwnRemoval(far));
+    t.notOk(fleet.findsOwnRemoval(far, token, 2_000));
 
     // The permanent hosts meet first, so the new keeper finds "near" down.
     fleet.partition([lowest, second, third, far], [near]);
-    t.ok(fleet.until(() => fleet.knowsOwnRemoval(far), DETECTION_MS));
+    t.ok(fleet.findsOwnRemoval(far, token, DETECTION_MS));
     fleet.sim.run(DETECTION_MS);
     t.match(fleet.keeperOf(lowest), { isActing: true, absent: ['near'] });
     fleet.sim.network.heal();
     t.ok(fleet.together([lowest, second, third, near], DETECTION_MS));
     t.equal(fleet.removals.length, 1);
-    t.notOk(fleet.knowsOwnRemoval(near));
+    t.notOk(fleet.findsOwnRemoval(near, token, 2_000));
   },
 );
 
@@ -97,6 +99,39 @@ void t.test('the time in which the keeper was suspended does not count', async (
   worker.node.start();
   t.ok(fleet.together([p, worker]));
   t.same(fleet.removals, []);
+});
+
+void t.test('a host learns of its removal after a checkpoint has dropped the revocation', async (t) => {
+  const fleet = new EphemeralFleet();
+  const [p] = fleet.permanent(1) as [ClosedHost];
+  const { token } = p.invite(EPHEMERAL);
+  const worker = fleet.worker('w', token);
+  worker.node.crash();
+  p.revoke(worker);
+  p.node.crash();
+  p.saved = withRemovedHosts(p.saved!, p, 512, Math.ceil(p.state.clock.read()) + 10);
+  for (const { node } of [p, worker]) node.wallOffsetMs += 48 * HOUR_MS;
+  p.node.start();
+  t.ok(fleet.until(() => p.enrolment.checkpoints > 0, TIMEOUT_MS));
+  t.equal(p.state.revocations.about(worker.keyHex), undefined);
+  worker.node.start();
+  fleet.sim.run(1_000);
+  t.ok(fleet.findsOwnRemoval(worker, token, DETECTION_MS));
+});
+
+void t.test('a member that has missed the admission of a host does not make it give up', async (t) => {
+  const fleet = new EphemeralFleet();
+  const [a, b] = fleet.permanent(2) as Three;
+  const { token } = a.invite(EPHEMERAL);
+  fleet.sim.run(2_000);
+  const restore = b.backUp();
+  const worker = fleet.worker('w', token);
+  a.node.crash();
+  restore();
+  t.notOk(fleet.findsOwnRemoval(worker, token, DETECTION_MS));
+  t.ok(b.enrolment.counters().get('sync:refused'), 'the restored member has refused it');
+  a.node.start();
+  t.ok(fleet.together([a, b, worker]));
 });
 
 void t.test('only upgraded permanent hosts issue an ephemeral token, and keep its hosts', async (t) => {

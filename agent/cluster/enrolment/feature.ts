@@ -155,7 +155,8 @@ export class ClusterFeature implements Feature {
    * because the operator may have replaced a cancelled token. It must not make this host a permanent one.
    */
   rejoinToken(): string | undefined {
-    const id = this.#token && readToken(this.#token).id;
+    if (this.#token === undefined || this.#token === this.#keptToken) return this.#keptToken;
+    const { id } = readToken(this.#token);
     const invitation = this.node.invitations().find((each) => each.id === id);
     return invitation?.isEphemeral === true && invitation.state === 'open' ? this.#token : this.#keptToken;
   }

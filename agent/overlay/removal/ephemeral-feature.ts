@@ -18,13 +18,13 @@ import type { Pause } from './ephemeral-keeper.ts';
 import { ephemeralMetrics } from './ephemeral-metrics.ts';
 import { keeperHost } from './keeper-host.ts';
 import type { KeeperHost } from './keeper-host.ts';
-import { isRemoved } from './own-removal.ts';
+import { OwnRemoval } from './own-removal.ts';
 
 export interface EphemeralOptions {
   readonly running: RunningConfig;
   readonly cluster: Pick<ClusterFeature, 'node' | 'control' | 'rejoinToken'>;
   readonly swim: Pick<SwimNode, 'self' | 'member'>;
-  readonly state: Pick<State, 'identities' | 'revocations' | 'clock'>;
+  readonly state: Pick<State, 'identities' | 'revocations'>;
   readonly removal: Pick<RemovalCommands, 'remove'>;
   /** The name of the container of each endpoint. */
   readonly containers: () => readonly string[];
@@ -38,18 +38,18 @@ export class EphemeralFeature implements Feature {
   });
   readonly close = everySeconds(1, () => this.#step());
   readonly #options: EphemeralOptions;
-  readonly #host: KeeperHost;
+  readonly #ownRemoval: OwnRemoval;
   readonly #keeper: EphemeralKeeper;
   readonly #rejoinFailure: LastFailure;
 
   constructor(options: EphemeralOptions) {
     const { running, cluster, log } = options;
     this.#options = options;
-    this.#host = keeperHost({ ...options, node: cluster.node });
+    this.#ownRemoval = new OwnRemoval(cluster.node, options.state);
+    const host = keeperHost({ ...options, node: cluster.node });
     // Without ephemeral hosts the keeper has nothing to look at.
-    const members: KeeperHost['members'] = () =>
-      this.#hasEphemeralHosts() ? this.#host.members() : new Map();
-    this.#keeper = new EphemeralKeeper({ ...this.#host, members }, () => running.now.ephemeralTimeoutMs, log);
+    const members: KeeperHost['members'] = () => (this.#hasEphemeralHosts() ? host.members() : new Map());
+    this.#keeper = new EphemeralKeeper({ ...host, members }, () => running.now.ephemeralTimeoutMs, log);
     this.#rejoinFailure = new LastFailure(log, 'this host was removed, but cannot join again yet; retrying');
   }
 
@@ -67,13 +67,13 @@ export class EphemeralFeature implements Feature {
   }
 
   #step(): void {
-    const { running, cluster, state } = this.#options;
+    const { running, cluster } = this.#options;
     const { node, control } = cluster;
     this.#keeper.step(monotonicMs());
     // The controller of a Node joins again by itself, with the token in the Secret.
     if (!node.isEphemeral || running.now.isKubernetes || control.isRestarting) return;
-    const token = isRemoved({ node, state, host: this.#host }) ? cluster.rejoinToken() : undefined;
-    if (token !== undefined) this.#joinAgain(token);
+    const token = cluster.rejoinToken();
+    if (token !== undefined && this.#ownRemoval.check(monotonicMs(), token)) this.#joinAgain(token);
   }
 
   #joinAgain(token: string): void {

@@ -1,28 +1,43 @@
-/** Decides whether the cluster has removed this host, for an ephemeral host that then joins again. */
+/**
+ * Finds out whether the cluster has removed this ephemeral host.
+ *
+ * The evidence is a revocation, or a refusal over an authenticated stream that reports one. A notice over gossip
+ * is not enough, because the host gives up the addresses of its containers.
+ *
+ * A member that does not know this host at all has either missed its admission, or dropped its revocation at a
+ * checkpoint. This host then presents its token, because the issuers can tell the two apart.
+ */
 import type { EnrolmentNode } from '../../../proto/enrolment/interface.ts';
 import type { State } from '../../../proto/state/replica/state.ts';
-import type { KeeperHost } from './keeper-host.ts';
+import { Backoff } from '../../../proto/state/sending/backoff.ts';
 
-/** A member that does not know a younger admission has only missed it. */
-const ADMISSION_SPREAD_MS = 24 * 3_600_000;
+type Node = Pick<EnrolmentNode, 'disputes' | 'joining' | 'join' | 'stopJoining'>;
 
-export interface OwnRemovalParts {
-  readonly node: Pick<EnrolmentNode, 'disputes' | 'members'>;
-  readonly state: Pick<State, 'revocations' | 'clock'>;
-  readonly host: Pick<KeeperHost, 'name' | 'members'>;
-}
+export class OwnRemoval {
+  readonly #node: Node;
+  readonly #state: Pick<State, 'revocations'>;
+  readonly #attempts = new Backoff(5_000, 60_000);
+  #isPresenting = false;
 
-/**
- * The evidence is a revocation, or a member's refusal over an authenticated stream. A notice over gossip is not
- * enough, because the host gives up its containers' addresses.
- */
-export function isRemoved({ node, state, host }: OwnRemovalParts): boolean {
-  if (state.revocations.heldOfSelf() !== undefined) return true;
-  const reasons = node.disputes().map(({ refusal }) => refusal?.reason);
-  if (reasons.includes('revoked')) return true;
-  if (!reasons.includes('not-member')) return false;
-  // The members forget old revocations, and then no longer know this host at all.
-  const ageMs = state.clock.read() - (node.members().get(host.name)?.admittedMs ?? 0);
-  const hasPermanentPeer = [...host.members().values()].some((each) => !each.isEphemeral && each.addr);
-  return ageMs > ADMISSION_SPREAD_MS && !hasPermanentPeer;
+  constructor(node: Node, state: Pick<State, 'revocations'>) {
+    this.#node = node;
+    this.#state = state;
+  }
+
+  /** Call once a second. Returns true if this host was removed. `now` is monotonic milliseconds. */
+  check(now: number, token: string): boolean {
+    const node = this.#node;
+    const reasons = [node.joining, ...node.disputes()].map((each) => each?.refusal?.reason);
+    if (this.#state.revocations.heldOfSelf() !== undefined || reasons.includes('revoked')) return true;
+    const isUnknown = reasons.includes('not-member');
+    const isRunning = node.joining !== undefined && node.joining.refusal === undefined;
+    if (isUnknown && !isRunning && this.#attempts.take(now)) {
+      this.#isPresenting = true;
+      node.join(now, token);
+    } else if (!isUnknown && this.#isPresenting) {
+      this.#isPresenting = false;
+      node.stopJoining();
+    }
+    return false;
+  }
 }
