@@ -134,19 +134,21 @@ export class ClosedPool {
   }
 
   /**
-   * Older members answer no census, and lose their leases unless a host takes over their backup host. While there are
+   * Members with leases answer no census, and lose their leases unless a host takes over their backup host. While there are
    * any, one host therefore takes removed hosts over from their last records, as stranded.ts does for the root.
    */
   #standInForCensus(now: number, members: Members, alive: ReadonlySet<string>): void {
     const holding = this.#holding;
     const left =
-      holding.olderHosts().length === 0
+      holding.others().every(({ record }) => record.isEndless) && holding.olderHosts().length === 0
         ? []
         : abandoned(holding, members).filter(
             ({ name, allocation }) => !allocation.isRoot || !holding.removed.has(name),
           );
     const live = left.length === 0 ? [] : holding.owners().filter(({ name }) => alive.has(name));
-    const [heir] = live.flatMap(({ name, record }) => (record.isEndless === true ? name : [])).sort();
+    const endless = live.flatMap(({ name, record }) => (record.isEndless === true ? name : [])).sort();
+    // Earlier releases do not accept a host as the heir of its own former allocation.
+    const heir = endless.find((name) => !left.some((each) => each.name === name)) ?? endless[0];
     const isHeir = heir === holding.self && live.length * 2 > holding.owners().length && holding.isValid(now);
     if (!this.#heir.isOver(now, isHeir)) return;
     for (const each of left) takeOverEndless(now, holding, each.name, each, true);

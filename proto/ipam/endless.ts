@@ -11,7 +11,7 @@
  * taken over. The same release ends the lease of an upgraded host. Hosts that use leases release none.
  */
 import type { AllocationRecord, BackupHost, ReplicaRecord } from './allocation.ts';
-import { NO_ALLOCATION, isSameBackupHost } from './allocation.ts';
+import { NO_ALLOCATION, isBackupHost, isSameBackupHost } from './allocation.ts';
 import { earliestLineage } from './asking.ts';
 import type { Holding, Replica } from './holding.ts';
 import type { Members } from './members.ts';
@@ -57,7 +57,10 @@ export function chooseIndependence(holding: Holding, members: Members, alive: Re
   const isFree =
     backupHosts.every((each) => hasReleased(each) || !members.has(each.name)) ||
     (holding.isSettled && backupHosts.some(hasReleased));
-  if (isFree) holding.becomeIndependent();
+  // The heir of our only backup host would list a takeover of this host too.
+  const isOnlyOne = backupHosts.length === 1 && (holding.isSettled || !holding.allocation.isRoot);
+  if (isFree || (isOnlyOne && holding.newOwners.has(backupHosts[0]!.incarnation)))
+    holding.becomeIndependent();
 }
 
 /** A backup host is independent itself, so that no hosts wait for each other in a census. */
@@ -91,7 +94,10 @@ function bestBackupHost(holding: Holding, alive: ReadonlySet<string>): BackupHos
 export function releaseOwners(holding: Holding): void {
   for (const [name, { allocation: record }] of holding.peers) {
     if (record?.wantsRelease !== true || !namesAsBackupHost(record, holding.self)) continue;
-    if (holding.members === undefined && record.isEndless !== true) continue;
+    // A lease may have ended in a takeover, which only the named incarnation of this host would know.
+    const mayEndLease =
+      holding.members !== undefined && isBackupHost(record.allocation, holding.asBackupHost);
+    if (record.isEndless !== true && !mayEndLease) continue;
     const { incarnation, allocation } = record;
     const replica = holding.replicas.get(name);
     const isReplicated = replica?.incarnation === incarnation;
@@ -115,6 +121,8 @@ function isPromiseOpen(
   const answer = holding.answerOf(successor.name, root);
   if (answer?.isReleased === true && answer.incarnation === incarnation && answer.rev >= allocation.rev)
     return false;
+  const current = holding.peers.get(successor.name)?.allocation?.incarnation ?? successor.incarnation;
+  if (current !== successor.incarnation && holding.mayHaveEnded(successor.incarnation)) return false;
   return holding.members?.has(successor.name) !== false && !holding.hasEnded(successor.incarnation);
 }
 

@@ -101,18 +101,23 @@ export function abandoned(holding: Holding, members: Members): Abandoned[] {
       const current = name === holding.self ? holding.record() : holding.peers.get(name)?.allocation;
       const isGone =
         !members.has(name) || (current?.isEndless === true && current.incarnation !== incarnation);
-      if (isGone && !holding.formerRecords.has(incarnation) && !holding.isReplicated(name))
+      const former = holding.formerRecords.get(incarnation)?.record;
+      const isStranded = former !== undefined && former.isEndless !== true && holding.removed.has(name);
+      const hasHeir = holding.olderHosts().length > 0 && (holding.isReplicated(name) || isStranded);
+      const isListed = holding.newOwners.has(incarnation) || holding.allocation.closed.includes(incarnation);
+      if (isGone && !isListed && (!hasHeir || holding.hasEnded(incarnation)))
         found.set(incarnation, { name, incarnation, allocation: NO_ALLOCATION });
     }
   }
   for (const [incarnation, { name, record }] of holding.formerRecords) {
     const { allocation, isEndless } = record;
-    if (isEndless === true && allocation.backupHosts.length === 0 && holding.sharesLineage(record))
+    const isIndependent = isEndless === true && allocation.backupHosts.length === 0;
+    if (isIndependent && holding.sharesLineage(record) && !holding.mayHaveEnded(incarnation))
       found.set(incarnation, { name, incarnation, allocation });
   }
   // A renamed host has kept its incarnation.
   for (const { record } of holding.owners()) found.delete(record.incarnation);
-  return [...found.values()].filter(({ incarnation }) => !holding.mayHaveEnded(incarnation));
+  return [...found.values()];
 }
 
 interface Abandoned {

@@ -37,27 +37,12 @@ async function ownAll(observer: Daemon, ...hosts: string[]): Promise<void> {
   });
 }
 
-/** Waits until the backup hosts of all ranges are stored, so that the ranges can be taken over. */
-async function haveBackups(daemons: readonly Daemon[]): Promise<void> {
-  for (const daemon of daemons)
-    await until('all ranges have backup hosts', WAIT_MS, async () => {
-      const { ranges } = await apiOf(daemon).ask(ipamApi.ranges, PODS);
-      const counts = ranges.map(({ guardians }) => guardians.length);
-      return (
-        ranges.length === daemons.length &&
-        Math.min(...counts) > 0 &&
-        Math.max(...counts) >= Math.min(2, daemons.length - 1)
-      );
-    });
-}
-
 /** Starts the founder h2 first, and then the other Nodes. They have no podCIDRs, and each has had a pod, and so has a range. */
 async function startNodes(nodes: KubernetesNodes, count: number): Promise<Daemon[]> {
   const daemons = [nodes.start(nodes.addNode([]))];
   await daemons[0]!.ready();
   while (daemons.length < count) daemons.push(nodes.start(nodes.addNode([])));
   for (const daemon of daemons) await (await nodes.addPod(daemon)).remove();
-  if (count > 1) await haveBackups(daemons);
   return daemons;
 }
 
