@@ -8,7 +8,7 @@
 import type { Block } from './block.ts';
 import { intersect, merge, overlaps, total, without } from './block.ts';
 import { Census } from './census.ts';
-import { chooseIndependence, joinPool } from './endless.ts';
+import { chooseIndependence, isNextToEndLease, joinPool } from './endless.ts';
 import type { Holding, Owned } from './holding.ts';
 import type { Members } from './members.ts';
 import { abandoned, cleanUpRemoved, takeOverEndless } from './removals.ts';
@@ -46,6 +46,7 @@ export class ClosedPool {
   readonly #restore = new Wait(RESTORE_MS);
   readonly #overlap = new Wait(OVERLAP_MS);
   readonly #reserve = new Wait(RESERVE_MS);
+  readonly #lease = new Wait(OVERLAP_MS);
   readonly #heir = new Wait(STRANDED_MS);
   /** For the blocks of another host, our blocks when the two were last found not to overlap. */
   readonly #compared = new WeakMap<readonly Block[], readonly Block[]>();
@@ -66,7 +67,7 @@ export class ClosedPool {
   }
 
   deadlines(): number[] {
-    const waits = [this.#restore, this.#overlap, this.#reserve, this.#heir];
+    const waits = [this.#restore, this.#overlap, this.#reserve, this.#lease, this.#heir];
     return [this.#newsUntilMs, this.#census.nextDeadline(), ...waits.map(({ untilMs }) => untilMs)];
   }
 
@@ -76,6 +77,7 @@ export class ClosedPool {
     if (this.#restore.isOver(now, mayBeRestored) || !mayBeRestored) joinPool(now, holding);
     if (holding.isEndless) this.#updateAvailable(now, members, alive);
     chooseIndependence(holding, members, alive);
+    if (this.#lease.isOver(now, isNextToEndLease(holding, members, alive))) holding.becomeIndependent();
     // A host that is revoked keeps what it has, and takes nothing.
     if (!holding.hasAllocation || !members.has(holding.self)) return;
     cleanUpRemoved(now, holding, members);
@@ -96,10 +98,16 @@ export class ClosedPool {
     if (now < this.#newsUntilMs && (this.#hasSlept || !this.#hasNews(members, alive)))
       return holding.setAvailable(undefined);
     this.#newsUntilMs = -Infinity;
-    const { own, docker } = holding.allocation;
+    const { own, docker, closed } = holding.allocation;
     const rivals = holding.others().filter(({ name }) => alive.has(name));
     const lost = merge(rivals.flatMap((rival) => this.#lostTo(rival)));
-    holding.setAvailable(without(own, lost));
+    // A live host that this one has taken over gives its blocks up as soon as it learns of that.
+    const pending = [...holding.peers].flatMap(([name, { allocation: record }]) =>
+      alive.has(name) && record !== undefined && closed.includes(record.incarnation)
+        ? record.allocation.own
+        : [],
+    );
+    holding.setAvailable(without(own, [...lost, ...pending]));
     if (!this.#overlap.isOver(now, lost.length > 0 && this.#hasNews(members, alive))) return;
     holding.change({
       own: without(own, lost),

@@ -13,7 +13,7 @@
 import type { AllocationRecord, BackupHost, ReplicaRecord } from './allocation.ts';
 import { NO_ALLOCATION, isBackupHost, isSameBackupHost } from './allocation.ts';
 import { earliestLineage } from './asking.ts';
-import type { Holding, Replica } from './holding.ts';
+import type { Holding, Owned } from './holding.ts';
 import type { Members } from './members.ts';
 import { drop } from './replicas.ts';
 import { richHosts } from './reserve.ts';
@@ -57,10 +57,26 @@ export function chooseIndependence(holding: Holding, members: Members, alive: Re
   const isFree =
     backupHosts.every((each) => hasReleased(each) || !members.has(each.name)) ||
     (holding.isSettled && backupHosts.some(hasReleased));
-  // The heir of our only backup host would list a takeover of this host too.
-  const isOnlyOne = backupHosts.length === 1 && (holding.isSettled || !holding.allocation.isRoot);
-  if (isFree || (isOnlyOne && holding.newOwners.has(backupHosts[0]!.incarnation)))
-    holding.becomeIndependent();
+  if (isFree) holding.becomeIndependent();
+}
+
+/**
+ * Takeovers that overlapped can leave hosts with leases that no backup host can renew or release. If all members are up and
+ * upgraded, their records show every takeover, so these hosts can end their leases alone, one at a time.
+ */
+export function isNextToEndLease(holding: Holding, members: Members, alive: ReadonlySet<string>): boolean {
+  if (holding.isEndless || !holding.hasAllocation) return false;
+  const all = [{ name: holding.self, record: holding.record() }];
+  for (const [name, { allocation: record }] of holding.peers)
+    if (record !== undefined) all.push({ name, record });
+  const isPresent = ({ name, record }: Owned): boolean => alive.has(name) && record.role !== undefined;
+  if (all.length < members.keys.size || !all.every(isPresent)) return false;
+  const isClosed = ({ record: { incarnation } }: Owned): number =>
+    Number(all.some(({ record }) => record.allocation.closed.includes(incarnation)));
+  const [next] = all
+    .filter(({ record }) => record.isEndless !== true)
+    .sort((a, b) => isClosed(a) - isClosed(b) || members.compare(a.name, b.name));
+  return next?.name === holding.self;
 }
 
 /** A backup host is independent itself, so that no hosts wait for each other in a census. */
@@ -101,29 +117,12 @@ export function releaseOwners(holding: Holding): void {
     const { incarnation, allocation } = record;
     const replica = holding.replicas.get(name);
     const isReplicated = replica?.incarnation === incarnation;
-    if (isReplicated && (isPromiseOpen(holding, name, replica) || replica.allocation.rev > allocation.rev))
-      continue;
+    if (isReplicated && (replica.isPromised || replica.allocation.rev > allocation.rev)) continue;
     if (holding.hasEnded(incarnation) || holding.hasReleased(name, record)) continue;
     if (isReplicated) drop(holding, name);
     holding.released.set(name, { incarnation, rev: allocation.rev });
     holding.touch();
   }
-}
-
-/** Whether the root's successor may still use this observer's promise. */
-function isPromiseOpen(
-  holding: Holding,
-  root: string,
-  { isPromised, incarnation, allocation }: Replica,
-): boolean {
-  const [successor] = allocation.backupHosts;
-  if (!isPromised || successor === undefined) return false;
-  const answer = holding.answerOf(successor.name, root);
-  if (answer?.isReleased === true && answer.incarnation === incarnation && answer.rev >= allocation.rev)
-    return false;
-  const current = holding.peers.get(successor.name)?.allocation?.incarnation ?? successor.incarnation;
-  if (current !== successor.incarnation && holding.mayHaveEnded(successor.incarnation)) return false;
-  return holding.members?.has(successor.name) !== false && !holding.hasEnded(successor.incarnation);
 }
 
 const namesAsBackupHost = ({ allocation }: AllocationRecord, host: string): boolean =>

@@ -58,7 +58,10 @@ function isOpen(
 ): boolean {
   if (isFirst) return holding.replicas.get(to)?.incarnation === incarnation;
   const record = holding.peers.get(to)?.allocation;
-  const hasRestarted = record !== undefined && record.session > session && record.incarnation !== incarnation;
+  const hasRestarted =
+    record !== undefined &&
+    record.session >= session + Number(record.incarnation === 0) &&
+    record.incarnation !== incarnation;
   return members.has(to) && !(hasRestarted && record.role !== undefined);
 }
 

@@ -97,7 +97,10 @@ export function acceptTransfers(holding: Holding): void {
     )
       continue;
     // The new owner of that incarnation decides about its transfers.
-    if (holding.mayHaveEnded(record.incarnation)) continue;
+    const hasEnded = record.isEndless
+      ? holding.hasEnded(record.incarnation)
+      : holding.mayHaveEnded(record.incarnation);
+    if (hasEnded) continue;
     for (const transfer of record.allocation.transfers)
       if (isForUs(holding, transfer)) take(holding, donor, record, transfer);
   }

@@ -66,7 +66,7 @@ async function addVictim(bed: DecisionBed, network: string): Promise<void> {
   for (const daemon of [bed.subject, ...bed.others])
     await bed.eventually('its range is known', async () => {
       const { ranges } = await apiOf(daemon).ask(ipamApi.ranges, named(network));
-      return ranges.length === 2 && ranges.every(({ guardians }) => guardians.length === 1);
+      return ranges.length === 2 && ranges.every(({ moving }) => moving.length === 0);
     });
   await victim.stop('SIGKILL');
 }

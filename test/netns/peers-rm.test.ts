@@ -98,11 +98,8 @@ netnsTest('a removed host and copies of its disk get neither membership nor a ke
     stderr: /closed cluster manages its gossip keys/,
   });
 
-  // The command runs on the host that does not keep the copy of the ranges.
-  const { ranges } = await apiOf(a).ask(ipamApi.ranges, { parameters: { name: 'blue' } });
-  const remover = ranges.find(({ host }) => host === 'h3')?.guardians[0] === 'h1' ? b : a;
   const beganMs = Date.now();
-  const removed = await remover.client('peers', 'rm', 'h3');
+  const removed = await b.client('peers', 'rm', 'h3');
   soakOk(t, Date.now() - beganMs < 35_000, `the removal took ${Date.now() - beganMs} ms`);
   t.match(removed, {
     status: 0,
