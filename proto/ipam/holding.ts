@@ -414,6 +414,11 @@ export class Holding {
     return this.#closedReports.get(incarnation) === true || this.allocation.closed.includes(incarnation);
   }
 
+  /** Whether to ignore a record's allocation. Uncommitted reports about one without a lease date from its time with one. */
+  isOver({ incarnation, isEndless }: AllocationRecord): boolean {
+    return isEndless === true ? this.hasEnded(incarnation) : this.mayHaveEnded(incarnation);
+  }
+
   /** The answer that `backupHost` gives to the host named `replica`. */
   answerOf(backupHost: string, replica: string): ReplicaRecord | undefined {
     const peer = this.peers.get(backupHost);

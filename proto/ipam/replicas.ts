@@ -41,7 +41,7 @@ export function updateReplicas(now: number, holding: Holding): void {
 function addReplica(now: number, holding: Holding, name: string, record: AllocationRecord): void {
   const { incarnation, session, beat, allocation } = record;
   if (incarnation === 0 || !holding.hasAllocation || !holding.sharesLineage(record)) return;
-  if (!isBackupHost(allocation, holding.asBackupHost) || holding.mayHaveEnded(incarnation)) return;
+  if (!isBackupHost(allocation, holding.asBackupHost) || holding.isOver(record)) return;
   if (holding.replicas.size >= REPLICAS_MAX || holding.hasReleased(name, record)) return;
   const ownerKey = record.isEndless && holding.members?.keys.get(name);
   if (record.isEndless === true && ownerKey === undefined) return;

@@ -97,10 +97,7 @@ export function acceptTransfers(holding: Holding): void {
     )
       continue;
     // The new owner of that incarnation decides about its transfers.
-    const hasEnded = record.isEndless
-      ? holding.hasEnded(record.incarnation)
-      : holding.mayHaveEnded(record.incarnation);
-    if (hasEnded) continue;
+    if (holding.isOver(record)) continue;
     for (const transfer of record.allocation.transfers)
       if (isForUs(holding, transfer)) take(holding, donor, record, transfer);
   }

@@ -1,38 +1,24 @@
 /** Real daemons as an autoscaling group: many instances in turn, and many at once. */
 import { setPriority } from 'node:os';
 import tap from 'tap';
-import { until } from '../../agent/demo/process.ts';
 import { interfacesOf } from '../netns/attached.ts';
-import { WAIT_MS } from '../netns/closed-hosts.ts';
 import { EphemeralGroup } from '../netns/ephemeral-group.ts';
 import { netnsTest } from '../netns/guard.ts';
 import { reaches } from '../netns/kubernetes-nodes.ts';
-import { invite } from '../netns/tokens.ts';
 
 tap.setTimeout(1_800_000);
-
-/** Records spread slowly while most of the hosts that gossip believes alive have vanished. */
-const UNDETECTED_MAX = 6;
 
 netnsTest('60 workers in turn join, run a container and vanish, on a /24', ['ping'], async (t) => {
   const group = await EphemeralGroup.open(t);
   const server = await group.attach(group.permanent);
-  for (const _ of [2, 3]) {
-    const { token } = await invite(group.permanent);
-    await (await group.start(['--join', token, '--ephemeral-timeout', '10s'])).ready(1);
-  }
   for (let count = 0; count < 60; count++) {
-    await until('gossip has noticed most of the vanished workers', WAIT_MS, async () => {
-      const { alive, suspect } = (await group.permanent.status()).peers;
-      return alive + suspect <= 2 + UNDETECTED_MAX;
-    });
     const worker = await group.addWorker();
     await reaches((await group.attach(worker)).namespace, server.ip);
     worker.host.ip('link', 'set', 'eth0', 'down');
     await worker.stop('SIGKILL');
   }
-  await group.hasMembers(['h2', 'h3']);
-  await group.ownAll(['h2', 'h3'], 256n);
+  await group.hasMembers([]);
+  await group.ownAll([], 256n);
   t.same(
     interfacesOf(server.namespace),
     ['eth0'],

@@ -1,5 +1,6 @@
 /** Connects the address pools to gossip, replicated state and the API. */
 import type { State } from '../../../proto/state/replica/state.ts';
+import { monotonicMs } from '../../platform/base/clock.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
@@ -65,6 +66,7 @@ export class AddressesFeature implements Feature {
       endpointsVersion: () => reconciler.view.endpointsVersion,
       members: gossip.changed.members,
       send: (to, bytes) => gossip.send(to, bytes),
+      announceTo: (host) => state.announceTo(monotonicMs(), host),
       log,
     });
     gossip.onMessages({

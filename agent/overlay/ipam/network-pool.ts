@@ -41,6 +41,8 @@ export interface PoolDeps {
   readonly stateDir: string;
   readonly state: StateNode;
   readonly send: (to: string, bytes: Uint8Array) => void;
+  /** Makes a host fetch our records at once. */
+  readonly announceTo?: (host: string) => void;
   readonly podCidrs?: () => PodCidrs | undefined;
   readonly log: Log;
 }
@@ -139,6 +141,8 @@ export class NetworkPool {
 
   handleMessage(now: number, from: string, message: Ask | Refuse): void {
     this.pool.handleMessage(now, from, message);
+    // The sender may have missed our offer, or have refused us because it lacks our record.
+    this.#deps.announceTo?.(from);
   }
 
   /** Releases an address, even if another host now owns its range. Returns whether the state must be saved. */
@@ -192,6 +196,15 @@ export class NetworkPool {
       const number = table === 'allocation' ? TABLE.range : TABLE.rangeReplica;
       if (value === undefined) state.delete(now, 0, number, key);
       else this.#put(now, number, key, value);
+    }
+    if (writes.some(({ table }) => table === 'allocation')) {
+      const { transfers, accepted, backupHosts } = pool.holding.allocation;
+      const hosts = [
+        ...transfers.map(({ to }) => to),
+        ...accepted.map(({ donor }) => donor),
+        ...backupHosts.map(({ name }) => name),
+      ];
+      for (const host of new Set(hosts)) this.#deps.announceTo?.(host);
     }
     for (let out = pool.pollMessage(); out !== undefined; out = pool.pollMessage()) send(out.to, out.bytes);
     for (let event = pool.pollEvent(); event !== undefined; event = pool.pollEvent()) this.#logEvent(event);

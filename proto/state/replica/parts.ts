@@ -119,6 +119,6 @@ export function makeParts(config: StateConfig, deps: StateDeps) {
   gaps.isComing = (now, log) => merge.isComing(now, log);
   gaps.onGiveUp = (now, scope) => client.trigger(now, scope, undefined);
   epidemic.onOverflow = (now, scope) => client.trigger(now, scope, undefined, EARLY_SYNC_MS);
-  const spreading = { merge, epidemic, heads, gaps, piggyback, distributor };
+  const spreading = { merge, targets, epidemic, heads, gaps, piggyback, distributor };
   return { ...base, ...spreading, clock, revocations, sendLeaveRecord, client, server, treeRepair, peers };
 }

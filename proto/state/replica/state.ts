@@ -108,6 +108,16 @@ export class State implements StateNode {
   }
 
   /** Deleting an interest record also deletes all our records in that scope. */
+  /** Makes one peer fetch our records of scope 0 at once. Gossip is slow while many hosts have vanished unnoticed. */
+  announceTo(now: number, peer: string): void {
+    const { targets, heads, ownLogs } = this.#parts;
+    if (targets.isDirect(0)) return;
+    this.#command(now, () => {
+      this.#sendNow(now);
+      heads.announceTo(now, peer, ownLogs.log(0));
+    });
+  }
+
   delete(now: number, scope: number, table: Table, key: Uint8Array): void {
     this.#command(now, () => {
       const vni = scope === 0 && table === TABLE.interest ? vniOfKeyHex(toHex(key)) : undefined;
