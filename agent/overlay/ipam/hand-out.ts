@@ -28,6 +28,8 @@ export interface HandOutOptions {
 }
 
 const REQUEST_MS = 10_000;
+/** The further wait for a donor that many new hosts ask at once. Docker gives up after 30 s in all. */
+const BUSY_MS = 15_000;
 /** A container that moves may start here before its former host has withdrawn its record. */
 const WITHDRAWAL_MS = 500;
 /** Default size of a block for Docker, as a power of two. */
@@ -55,7 +57,10 @@ export class HandOut {
         () => (this.#liveOwner(pool, address) === undefined ? true : undefined),
         WITHDRAWAL_MS,
       );
-    const found = await pool.until(() => this.#take(pool, address, options), REQUEST_MS);
+    const take = (): bigint | undefined => this.#take(pool, address, options);
+    const found =
+      (await pool.until(take, REQUEST_MS)) ??
+      (pool.hasBusyDonor ? await pool.until(take, BUSY_MS) : undefined);
     if (found !== undefined) return `${pool.text(found)}${suffix}`;
     // The network was created on several hosts at once, and another host's definition won: its pool replaces this one.
     if (pool.isRemoved) return this.request(networkId, options);

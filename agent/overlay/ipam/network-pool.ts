@@ -307,6 +307,14 @@ export class NetworkPool {
     return this.#isRemoved;
   }
 
+  /** Whether a live member of a closed cluster was asked, and has not refused for good. */
+  get hasBusyDonor(): boolean {
+    const { pool } = this;
+    const isBusy = ([host, reason]: readonly [string, string]): boolean =>
+      pool.isAlive(host) && ['silent', 'record-full', 'other-lineage'].includes(reason);
+    return pool.holding.members !== undefined && [...pool.refusals].some(isBusy);
+  }
+
   /** Explains why no address, or not this one, could be allocated. */
   nothing(now: number, noun: string, address?: bigint): OverlaydError {
     const what = address === undefined ? noun : `${noun} ${this.text(address)}`;
