@@ -67,9 +67,9 @@ export class EphemeralGroup {
   }
 
   /** Waits until exactly these hosts are members besides h1, as `observer` sees it. */
-  async hasMembers(names: readonly string[], observer = this.permanent): Promise<void> {
+  async hasMembers(names: readonly string[], observer = this.permanent, waitMs = WAIT_MS): Promise<void> {
     const expected = ['h1', ...names].sort().join();
-    await until(`the members are ${expected}`, WAIT_MS, async () => {
+    await until(`the members are ${expected}`, waitMs, async () => {
       const identities = await apiOf(observer).ask(identityApi.list);
       return identities.flatMap(({ name, state }) => (state === 'pinned' ? name : [])).join() === expected;
     });

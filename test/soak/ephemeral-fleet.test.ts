@@ -17,7 +17,8 @@ netnsTest('60 workers in turn join, run a container and vanish, on a /24', ['pin
     worker.host.ip('link', 'set', 'eth0', 'down');
     await worker.stop('SIGKILL');
   }
-  await group.hasMembers([]);
+  // One host alone needs minutes to notice that dozens of others have vanished.
+  await group.hasMembers([], group.permanent, 900_000);
   await group.ownAll([], 256n);
   t.same(
     interfacesOf(server.namespace),
