@@ -140,9 +140,9 @@ async function followsNodes(t: Test): Promise<void> {
   await c.stop('SIGKILL');
   nodes.server.delete('nodes', 'h4');
   const startMs = performance.now();
-  await ownAll(b, 'h2', 'h3');
+  await until('h4 is removed', WAIT_MS, async () => !(await membersOf(b)).includes('h4'));
   const seconds = Math.round((performance.now() - startMs) / 1000);
-  soakOk(t, seconds <= 60, `the addresses of a deleted Node were free after ${seconds} s`);
+  soakOk(t, seconds <= 60, `a deleted Node was removed after ${seconds} s`);
   await until('the token that h4 knows is cancelled', WAIT_MS, async () => {
     const invitations = await apiOf(b).ask(clusterApi.invitations);
     return invitations.some(({ id, state }) => id === readToken(token!).id && state === 'cancelled');
@@ -152,8 +152,10 @@ async function followsNodes(t: Test): Promise<void> {
   const reimaged = nodes.start(founder.host);
   await reimaged.ready(1);
   await reaches((await nodes.addPod(reimaged)).namespace, (await nodes.addPod(b)).ip);
-  await ownAll(b, 'h2', 'h3');
   t.same(await membersOf(b), ['h2', 'h3', 'h5'], 'the host outside Kubernetes stays a member');
+  // The absent member has paused the clean-up of the addresses, but has kept no pod from starting.
+  t.match(await b.client('peers', 'rm', 'h5'), { status: 0 });
+  await ownAll(b, 'h2', 'h3');
 }
 
 async function deletedNodeReturns(t: Test): Promise<void> {
