@@ -6,7 +6,7 @@
  * therefore loses a decision that the others lack, and an absent or older member pauses the clean-up.
  *
  * A SYNC carries the checkpoint to a host that missed the votes, or whose disk was restored. That host
- * accepts only a checkpoint that it has computed or signed itself, so a misled member cannot pass on a forged
+ * accepts only a checkpoint that it has computed or signed itself, so a misled member cannot forward a forged
  * one.
  *
  *   key:   32-byte voter's key · u8 checkpoint number modulo 2

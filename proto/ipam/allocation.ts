@@ -62,7 +62,7 @@ export const isEarlier = (a: Lineage, b: Lineage): boolean =>
   a.atMs !== b.atMs ? a.atMs < b.atMs : a.origin < b.origin;
 
 /**
- * How a member of a closed cluster takes part in a pool. Permanent hosts hold the reserve, Nodes hold it if there are
+ * The role of a closed cluster's member in a pool. Permanent hosts hold the reserve, Nodes hold it if there are
  * too few of those, and ephemeral hosts never do (reserve.ts).
  */
 export const ROLES = ['permanent', 'node', 'ephemeral'] as const;
@@ -147,7 +147,7 @@ export const NO_ALLOCATION: Allocation = {
 export const isCommitted = (record: AllocationRecord): boolean =>
   record.incarnation !== 0 && record.committedRev >= record.allocation.rev;
 
-/** Whether the host only takes part in the pool (endless.ts), and has no blocks. */
+/** Whether the host has joined the pool (endless.ts), but has no blocks. */
 export const isEmpty = ({ isEndless, allocation: { own, transfers } }: AllocationRecord): boolean =>
   isEndless === true && own.length === 0 && transfers.length === 0;
 

@@ -1,5 +1,5 @@
 /**
- * Frees the addresses that no member owns. The member with the most free addresses leads, and all members take part.
+ * Frees the addresses that no member owns. The member with the most free addresses leads, and all members answer.
  *
  * 1. The leader puts a random ID and the hash of its members into its record.
  * 2. Every member with the same hash copies both into its own record. By then it has taken over what it will ever take

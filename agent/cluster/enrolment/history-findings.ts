@@ -1,11 +1,10 @@
 /** Findings of the doctor about the limits of membership, and about the members that delay a checkpoint. */
 import type { AwaitedMember, EnrolmentNode, LimitUsage } from '../../../proto/enrolment/interface.ts';
 import type { Finding } from '../../platform/base/finding.ts';
-import { limitFinding, listed } from '../../platform/base/limits.ts';
+import { WARN_SHARE, limitFinding, listed } from '../../platform/base/limits.ts';
 
 type Node = Pick<EnrolmentNode, 'cluster' | 'limits' | 'awaitedMembers'>;
 
-const WARN_SHARE = 0.8;
 const CANCEL = 'Cancel unused invitations with "overlayd invite rm ID".';
 
 const SUBJECTS: Readonly<Record<LimitUsage['limit'], readonly [subject: string, effect: string]>> = {

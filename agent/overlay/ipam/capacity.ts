@@ -2,7 +2,7 @@
 import { anyHolds, merge, sizeOf, total, without } from '../../../proto/ipam/block.ts';
 import { hostDown } from '../../platform/base/causes.ts';
 import type { Finding } from '../../platform/base/finding.ts';
-import { listed } from '../../platform/base/limits.ts';
+import { WARN_SHARE, listed } from '../../platform/base/limits.ts';
 import type { NetworkPool } from './network-pool.ts';
 
 export interface Capacity {
@@ -13,8 +13,6 @@ export interface Capacity {
   /** The share of its size limit that this host's record takes. */
   readonly record: number;
 }
-
-const WARN_SHARE = 0.8;
 
 export function capacityOf({ pool }: NetworkPool): Capacity {
   const { holding, space } = pool;
@@ -33,15 +31,12 @@ export function capacityOf({ pool }: NetworkPool): Capacity {
 
 /** The members that cannot answer a census. */
 export function censusObstacles({ pool }: NetworkPool): { absent: string[]; older: string[] } {
-  const { members, self, peers } = pool.holding;
+  const { members, self } = pool.holding;
   const others = [...(members?.keys.keys() ?? [])].filter((name) => name !== self).sort();
-  const isOlder = (name: string): boolean => {
-    const record = peers.get(name)?.allocation;
-    return record !== undefined && record.role === undefined;
-  };
+  const older = new Set(pool.holding.olderHosts());
   return {
-    absent: others.filter((name) => !pool.isAlive(name) && !isOlder(name)),
-    older: others.filter(isOlder),
+    absent: others.filter((name) => !pool.isAlive(name) && !older.has(name)),
+    older: others.filter((name) => older.has(name)),
   };
 }
 

@@ -29,3 +29,6 @@ export function listed(names: readonly string[], shownMax = 10): string {
   const more = names.length - shownMax;
   return names.slice(0, shownMax).join(', ') + (more > 0 ? ` and ${more} more` : '');
 }
+
+/** The doctor warns when this share of a limit is in use. */
+export const WARN_SHARE = 0.8;

@@ -11,7 +11,7 @@
 import { z } from 'zod';
 import type { Block, Family } from '../../../proto/ipam/block.ts';
 import { intersect, subtract } from '../../../proto/ipam/block.ts';
-import type { NetworkPool } from '../../overlay/ipam/network-pool.ts';
+import { NetworkPool } from '../../overlay/ipam/network-pool.ts';
 import { leavesRoomForPodCidrs, usedInPodCidrs } from '../../overlay/ipam/pod-cidrs.ts';
 import type { OwnPodCidr, PodCidrs } from '../../overlay/ipam/pod-cidrs.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
@@ -50,7 +50,7 @@ export interface PodCidrParts {
   readonly log: Log;
 }
 
-const idOf = ({ network, family }: NetworkPool): string => `${network.id}/${family}`;
+const idOf = ({ network, family }: NetworkPool): string => NetworkPool.keyOf(network.id, family);
 
 export class PodCidr implements PodCidrs {
   /** False while this Node waits for a part of its podCIDRs, and so must watch the claims of others. */
