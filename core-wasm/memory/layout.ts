@@ -112,6 +112,8 @@ export const STATE_RULE_FREE: u32 = STATE_POLICIES + 12;
 export const STATE_RULE_STAGED: u32 = STATE_POLICIES + 16;
 /** The token bucket that all ports share for the verdict ring. */
 export const STATE_VERDICT_BUCKET: u32 = STATE_POLICIES + 24;
+/** The ticket of the latest held frame. */
+export const STATE_HELD_TICKET: u32 = STATE_POLICIES + 32;
 export const VERDICT_HEAD: u32 = STATE_POLICIES + 64;
 /** u32: the core sets it to 1 after it has counted a lost verdict, and the agent clears it. */
 export const VERDICTS_LOST: u32 = STATE_POLICIES + 68;
@@ -332,8 +334,12 @@ export const SUM_USED_BASE: u32 = SUM_DRAFT + VERDICT_SIZE;
 export const SUM_SETS: u32 = 1024;
 export const SUM_WAYS: u32 = 16;
 export const SUM_BASE: u32 = SUM_USED_BASE + SUM_SETS * 2;
+/** The copies of denied first packets (tables/held.ts). */
+export const HELD_BASE: u32 = SUM_BASE + SUM_SETS * SUM_WAYS * VERDICT_SIZE;
+export const HELD_SLOTS: u32 = 1024;
+export const HELD_SIZE: u32 = 2048;
 /** The header and rows of tables/connection.ts. The agent maps a file here, so it is aligned for any page size. */
-export const CONNECTION_BASE: u32 = (SUM_BASE + SUM_SETS * SUM_WAYS * VERDICT_SIZE + 65535) & ~65535;
+export const CONNECTION_BASE: u32 = (HELD_BASE + HELD_SLOTS * HELD_SIZE + 65535) & ~65535;
 export const CONNECTION_SETS: u32 = 32768;
 export const FLOW_HEADER_SIZE: u32 = 8192;
 export const FLOW_SET_SIZE: u32 = 512;

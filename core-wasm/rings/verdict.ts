@@ -56,13 +56,16 @@ export function verdictInit(): void {
   fillBucket(STATE_VERDICT_BUCKET, HOST_VERDICTS_PER_SECOND);
 }
 
-/** Reports the connection in the lookup key. */
-export function reportVerdict(port: u32, report: u32, isInbound: bool, outcome: u32): void {
+/** Reports the connection in the lookup key. Returns false if the verdict went into a sum. */
+export function reportVerdict(port: u32, report: u32, isInbound: bool, outcome: u32, ticket: u32): bool {
   const record = draftVerdict(STATE_FLOW_KEY, port, isInbound, outcome, report, 1);
+  fieldsOf(record).ticket = ticket;
   const isWithinRate =
     takeToken(policyAt(port) + POLICY_BUCKET, VERDICTS_PER_SECOND) &&
     takeToken(STATE_VERDICT_BUCKET, HOST_VERDICTS_PER_SECOND);
-  if (!isWithinRate || !push(record)) addToSums(record);
+  if (isWithinRate && push(record)) return true;
+  addToSums(record);
+  return false;
 }
 
 /** The set at which `reportSums` continues. */

@@ -29,6 +29,7 @@ import {
 import { renewLease } from '../pipeline/cache-walk';
 import { solicitMac } from '../pipeline/execute';
 import { fromTap } from '../pipeline/from-tap';
+import { retry } from '../pipeline/retry';
 import { EVENT_COMMAND_FAILED, emit } from '../rings/event';
 import { reportSumsOf } from '../rings/verdict';
 import { SET_HOST_LINK, memberPut } from '../tables/address-set';
@@ -60,6 +61,7 @@ import {
   toPeerTag,
 } from '../tables/flow-cache-tags';
 import { gatewayForget, gatewayPut } from '../tables/gateway';
+import { Held, heldTake } from '../tables/held';
 import { scanMarks } from '../tables/mark-scan';
 import {
   NEIGHBOUR_LOCAL,
@@ -145,7 +147,8 @@ export function runCommands(max: u32): u32 {
         at + IP,
       );
     }
-    const isSent = load<u16>(at) == OP_ANNOUNCE || load<u16>(at) == OP_SOLICIT;
+    const op: u32 = load<u16>(at);
+    const isSent = op == OP_ANNOUNCE || op == OP_SOLICIT || op == OP_RETRY;
     atomic.store<u32>(COMMAND_TAIL, ++tail);
     done++;
     if (isSent) break;
@@ -202,6 +205,8 @@ function apply(at: usize): bool {
       return applyAnnounce(op, at);
     case OP_SOLICIT:
       return applySolicit(at);
+    case OP_RETRY:
+      return applyRetry(at);
     case OP_CACHE_START:
     case OP_CACHE_PORT:
     case OP_CACHE_PEER:
@@ -656,4 +661,14 @@ function applyPolicy(op: u32, at: usize): bool {
   }
   if (a < PORT_MAX) dropPolicy(a);
   return a < PORT_MAX;
+}
+
+// The command that decides a held frame again. All workers get it, so a missing frame is no failure.
+
+export const OP_RETRY: u32 = 41;
+
+function applyRetry(at: usize): bool {
+  const held = heldTake(load<u32>(at, B), load<u32>(at, A), load<u64>(at, IP), load<u64>(at, IP + 8));
+  if (held) retry(changetype<Held>(held));
+  return true;
 }

@@ -36,6 +36,8 @@ export class VerdictFields {
   count: u32;
   answers: u32;
   network: u16;
+  /** The ticket of the denied packet's copy (held.ts), or 0. A sum has none. */
+  ticket: u32;
 }
 
 export const REPORT_NEW: u32 = 0;
@@ -74,6 +76,7 @@ export function draftVerdict(
   fields.report = report as u8;
   fields.count = report == REPORT_ANSWERED ? 0 : amount;
   fields.answers = amount - fields.count;
+  fields.ticket = 0;
   return SUM_DRAFT;
 }
 
@@ -92,6 +95,7 @@ export function sumAt(set: u32, way: u32): usize {
 export function addToSums(draft: usize): void {
   const fields = fieldsOf(draft);
   fields.report = REPORT_SUM as u8;
+  fields.ticket = 0;
   store<u16>(draft + FLOW_PORTS_AT + (fields.isInbound ? 2 : 0), 0);
   // An ICMP echo has its identifier in both ports.
   if (flowProtocol(draft) == PROTOCOL_ICMP || flowProtocol(draft) == NEXT_ICMPV6)

@@ -160,6 +160,7 @@ export interface CoreExports {
  *   OP_POLICY_DEL     a=port
  *   OP_SET_MEMBER     a=set ip=prefix b=prefix length c=OWNER_x. OWNER_NONE removes the member.
  *   OP_OLD_HOST       a=peer b=1 if the peer enforces no policy
+ *   OP_RETRY          a=port b=ticket ip=the connection's other end. Decides a held frame again.
  *   OP_CONFIG         a=CONFIG_x b=value
  *
  * An event record has 64 bytes: u16 type @0 · u32 network @4 · u32 port @8 · u32 c @12 · mac @16 · ip @24 · u32 d @40

@@ -7,7 +7,7 @@ import type { Core } from './core.ts';
 import type { CoreConstants } from './core-exports.ts';
 import type { TapSpec } from './dataplane.ts';
 import { PolicyTables } from './policy-tables.ts';
-import type { Policy, PolicyProblem, VerdictBatch } from './policy.ts';
+import type { Policy, PolicyProblem, VerdictBatch, VerdictRecord } from './policy.ts';
 import type { Ports } from './ports.ts';
 import { drainVerdicts } from './verdicts.ts';
 import type { Workers } from './workers.ts';
@@ -51,6 +51,10 @@ export class PolicyControl implements Policy {
 
   flushVerdicts(): void {
     for (const core of this.#workers.cores()) this.drain(core);
+  }
+
+  retry(record: VerdictRecord): void {
+    this.#workers.broadcast([this.#tables.retry(record)]);
   }
 
   drain(core: Core): void {

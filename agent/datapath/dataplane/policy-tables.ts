@@ -11,10 +11,11 @@ import { constant } from './core.ts';
 import type { CoreConstants } from './core-exports.ts';
 import { PolicySets, prefixOf } from './policy-sets.ts';
 import type { SetChanges } from './policy-sets.ts';
-import type { PolicyProblem } from './policy.ts';
+import type { PolicyProblem, VerdictRecord } from './policy.ts';
 import type { Code } from './rows.ts';
 
 export const PROTOCOLS = { icmp: 1, tcp: 6, udp: 17, sctp: 132 } as const;
+const ICMPV6 = 58;
 const LARGEST_U16 = 0xffff;
 const LARGEST_U32 = 0xffff_ffff;
 
@@ -75,6 +76,10 @@ export class PolicyTables {
       ...added.map((peer) => this.#oldHost(peer, true)),
       ...(added.length > 0 ? this.#renew(({ policy }) => policy.refusesOldHosts === true) : []),
     ];
+  }
+
+  retry({ port, ticket = 0, direction, source, destination }: VerdictRecord): Command {
+    return { op: this.#code('OP_RETRY'), a: port, b: ticket, ip: direction === 'in' ? source : destination };
   }
 
   /** The commands that fill a new core. They must precede its ports. */
@@ -175,6 +180,12 @@ export class PolicyTables {
   #oldHost(peer: number, isOld: boolean): Command {
     return { op: this.#code('OP_OLD_HOST'), a: peer, b: Number(isOld) };
   }
+}
+
+/** The name that rules have for an IP protocol, or else its number. */
+export function protocolName(number: number): string {
+  if (number === ICMPV6) return 'icmp';
+  return Object.entries(PROTOCOLS).find(([, known]) => known === number)?.[0] ?? `${number}`;
 }
 
 function rulesOf({ ingress, egress }: PortPolicy): { rule: PolicyRule; isIngress: boolean }[] {

@@ -38,6 +38,8 @@ export interface VerdictRecord {
   /** Both ports are 0 unless the protocol is TCP, UDP or SCTP. */
   readonly sourcePort: number;
   readonly destinationPort: number;
+  /** Present if the core has kept a copy of the denied packet, for `retry`. */
+  readonly ticket?: number;
 }
 
 /** The events since the last batch for which the core had no room, not even in a sum. */
@@ -84,4 +86,9 @@ export interface Policy {
   readonly verdicts: Watchable<VerdictBatch>;
   /** Signals the waiting verdicts now. */
   flushVerdicts(): void;
+  /**
+   * Has the packet of a record with a ticket decided again, after all earlier changes. The packet gets a new
+   * record. The core keeps its latest 1,024 copies, for 10 s.
+   */
+  retry(record: VerdictRecord): void;
 }

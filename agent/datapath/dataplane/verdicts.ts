@@ -20,6 +20,7 @@ const RECORD = {
   count: 48,
   answers: 52,
   network: 56,
+  ticket: 60,
 } as const;
 const EVENTS = ['new', 'answered', 'changed', 'sum'] as const;
 const VERDICTS = ['allowed', 'audited', 'denied'] as const;
@@ -52,6 +53,7 @@ function decode({ view, bytes }: Core, at: number): VerdictRecord {
     ? [remote, local]
     : [local, remote];
   const cause = CAUSES[view.getUint8(at + RECORD.cause)]!;
+  const ticket = view.getUint32(at + RECORD.ticket, true);
   return {
     event: EVENTS[view.getUint8(at + RECORD.event)]!,
     count: view.getUint32(at + RECORD.count, true),
@@ -67,6 +69,7 @@ function decode({ view, bytes }: Core, at: number): VerdictRecord {
     destination,
     sourcePort,
     destinationPort,
+    ...(ticket !== 0 && { ticket }),
   };
 }
 

@@ -55,6 +55,7 @@ import { REPORT_ANSWERED, REPORT_NEW, verdictOf } from '../../tables/verdict-sum
 import { Action, EXTRA_PROVISIONAL } from '../action';
 import { Packet, READ_HAIRPIN, isFromPeer } from '../parse/packet';
 import { KIND_CONNECTION, KIND_ERROR, KIND_LATER_FRAGMENT, KIND_OPAQUE, Subject } from './classify';
+import { reportFirstPacket } from './hold';
 import { goesToServerPort, seemsFromServer } from './mid-stream';
 import { checkRow, currentPermit, dropReason, findPortRow, reasonFor, setKey } from './rows';
 import { ORIGIN_HOST_LINK, ORIGIN_UNKNOWN, judge } from './rules';
@@ -99,7 +100,7 @@ function admitByRules(subject: Subject, port: u32, isIncoming: bool, origin: u32
   setKey(port, subject.tuple, isIncoming);
   const outcome = judge(port, isIncoming, origin);
   if (subject.kind != KIND_ERROR && !isMidStream(subject))
-    reportVerdict(port, REPORT_NEW, isIncoming, outcome);
+    reportVerdict(port, REPORT_NEW, isIncoming, outcome, 0);
   return reasonFor(outcome, port, isIncoming);
 }
 
@@ -162,7 +163,7 @@ function admitUnknown(
   let state = isIncoming ? CONNECTION_INBOUND : 0;
   if (!isMidStream(subject)) {
     state |= CONNECTION_REPORTED | CONNECTION_AWAITS_ANSWER;
-    reportVerdict(port, REPORT_NEW, isIncoming, outcome);
+    reportFirstPacket(action, port, isIncoming, outcome);
   } else if (!(flags & TCP_SYN)) {
     if (causeOf(outcome) != CAUSE_RULE && !goesToServerPort(isIncoming)) state |= CONNECTION_GUESSED;
   } else if (verdictOf(outcome) != VERDICT_DENIED && !(flags & TCP_RST)) {
@@ -206,7 +207,7 @@ function track(action: Action, subject: Subject, row: usize, port: u32, isIncomi
   if (flags & (TCP_FIN | TCP_RST)) state |= isReply ? FLOW_CONTAINER_DONE : FLOW_CLIENT_DONE;
   if (flags & TCP_RST) state |= FLOW_RESET;
   else if (isReply && inline.always(isAnswer(row, flags)))
-    reportVerdict(port, REPORT_ANSWERED, isInbound, connectionOutcome(row));
+    reportVerdict(port, REPORT_ANSWERED, isInbound, connectionOutcome(row), 0);
   else if (
     !isReply &&
     subject.isDirect &&

@@ -87,7 +87,7 @@ export function checkRow(row: usize, port: u32, origin: u32): u32 {
   // A packet with the connection's addresses from a wrong origin says nothing about the connection.
   if (isCurrent) return reason;
   if (verdictOf(outcome) != verdictOf(connectionOutcome(row)) && connectionHas(row, CONNECTION_REPORTED))
-    reportVerdict(port, REPORT_CHANGED, isInbound, outcome);
+    reportVerdict(port, REPORT_CHANGED, isInbound, outcome, 0);
   connectionUpdate(row, outcome, reason ? 0 : currentPermit(port));
   return reason;
 }
