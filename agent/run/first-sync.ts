@@ -7,6 +7,8 @@ import type { State } from '../../proto/state/replica/state.ts';
 import { monotonicMs } from '../platform/base/clock.ts';
 import type { Gossip } from '../cluster/gossip/gossip.ts';
 import type { NamesFeature } from '../overlay/names/feature.ts';
+import type { PolicyNetworks } from '../overlay/policy/networks.ts';
+import type { KeptRules } from '../overlay/policy/rule-store.ts';
 
 const WAIT_MAX_MS = 5_000;
 const POLL_MS = 20;
@@ -28,6 +30,26 @@ export function waitForNetwork(
 ): Promise<void> | undefined {
   const hasArrived = (): boolean => state.hasAllRecordsIn(vni);
   return hasArrived() ? undefined : waitUntil(hasArrived, WAIT_MAX_MS);
+}
+
+/**
+ * Returns the wait before a container starts on a network. A host that has just joined may have a network's
+ * definition from one host, and still lack its stored rules from another. Only the first containers wait, so
+ * that a silent host does not delay every start.
+ */
+export function waitForRules(
+  state: Pick<State, 'hasAllRecordsIn'>,
+  networks: Pick<PolicyNetworks, 'find' | 'withMode'>,
+  rules: Pick<KeptRules, 'refresh'>,
+): (network: string) => Promise<void> {
+  let awaited: readonly string[] = [];
+  return async (nameOrId) => {
+    const network = networks.find(nameOrId)?.network;
+    if (network === undefined || network.mode === 'off' || awaited.includes(network.id)) return;
+    await waitForNetwork(state, 0);
+    rules.refresh();
+    awaited = networks.withMode().map(({ id }) => id);
+  };
 }
 
 /** True if this host has the records of all live hosts, or expects no other host. */

@@ -10,7 +10,7 @@ import { doctorApi } from '../inspect/doctor/api.ts';
 import { adoptionApi } from '../cluster/enrolment/adoption-api.ts';
 import { clusterApi } from '../cluster/enrolment/api.ts';
 import { explainApi } from '../inspect/explain/api.ts';
-import { flowsApi } from '../inspect/flows/api.ts';
+import { flowsApi, rulesApi } from '../inspect/flows/api.ts';
 import { gossipApi } from '../cluster/gossip/api.ts';
 import { identityApi } from '../cluster/identity/api.ts';
 import { ipamApi } from '../overlay/ipam/api.ts';
@@ -46,6 +46,7 @@ const APIS = [
   explainApi,
   listingsApi,
   flowsApi,
+  rulesApi,
   mirrorApi,
 ];
 

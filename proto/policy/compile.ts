@@ -1,13 +1,15 @@
 /**
- * Compiles what a runtime has declared for an endpoint, and the mode of its network, into the policy of its port (rows.ts).
+ * Compiles what a runtime has declared for an endpoint, and the mode and stored rules of its network, into the policy of its port (rows.ts).
  *
  * The rows name sets by key and never contain a container's address. A container that starts or stops therefore changes only sets.
  */
 import type { EndpointPolicy, PolicyMode, PolicyNames } from './declared.ts';
 import { announcedNames } from './names-record.ts';
 import type { Direction, PolicyRule, PortPolicy } from './rows.ts';
-import { parsePolicy } from './rules.ts';
-import type { Peer, PolicyError, Rule } from './rules.ts';
+import { RULES_MAX, parsePolicy } from './rules.ts';
+import type { Peer, PolicyError } from './rules.ts';
+import { NO_STORED_RULES, ownNames } from './stored-rules.ts';
+import type { SourcedRule, StoredRules, SummedLists } from './stored-rules.ts';
 
 /** The facts about a network on which policy depends. */
 export interface PolicyNetwork {
@@ -27,17 +29,20 @@ export interface Placement {
   readonly reached: readonly PolicyNetwork[];
   /** The container sends its DNS queries to the gateway address. */
   readonly hasGatewayDns?: boolean | undefined;
+  readonly stored?: StoredRules | undefined;
 }
 
 /** A rule as its author wrote it. */
 export interface DescribedRule {
   readonly direction: Direction;
   /**
-   * The number that verdicts report. For written rules it is the position in `allow` or `allowOut`, from 1, and 0 is the built-in
+   * The number that verdicts report. For written rules it is the position in `allow` or `allowOut`, from 1, where stored rules follow the container's own. 0 is the built-in
    * rule for DNS queries to the gateway address.
    */
   readonly id: number;
   readonly text: string;
+  /** For a stored rule: the name of its entry, and its position there from 1. */
+  readonly stored?: SourcedRule['stored'];
   /** The keys of the sets that the rule names. */
   readonly sets: readonly string[];
   /** Why the rule can match nothing, such as a network that does not exist. */
@@ -58,6 +63,8 @@ export interface CompiledPolicy {
   readonly error?: PolicyError | undefined;
   /** The names that rules can match, in lower case and with the groups. */
   readonly names: PolicyNames;
+  /** The container's own rules and the stored ones, in every mode. */
+  readonly lists: SummedLists;
   /** Empty unless the state is `active`. */
   readonly rules: readonly DescribedRule[];
   /** The policy for the data path. Undefined if the state is `off`. */
@@ -69,6 +76,7 @@ export type BuiltInSet =
   | { readonly kind: 'name'; readonly network: string; readonly name: string }
   | { readonly kind: 'any' | 'host' | 'outside' | 'internet'; readonly network: string };
 
+export const TOO_MANY_RULES = `the container has more than ${RULES_MAX} rules, its own and the stored ones together`;
 const KEY_PREFIX = 'overlayd';
 const DNS_RULE = { direction: 'out', id: 0, text: 'DNS queries to the gateway', sets: [] } as const;
 
@@ -104,7 +112,15 @@ function setsIn(rules: readonly PolicyRule[]): string[] {
 export function compilePolicy(declared: EndpointPolicy, placement: Placement): CompiledPolicy {
   const { mode } = placement.network;
   const { value: parsed, error } = parsePolicy(declared);
-  const known = { names: announcedNames({ ...declared.names, groups: parsed?.groups }), error };
+  const isPod = declared.compiled !== undefined || declared.names.pod !== undefined;
+  const stored = (isPod ? undefined : placement.stored) ?? NO_STORED_RULES;
+  const own = { ...parsed, isEgressOfImage: declared.isEgressOfImage };
+  const lists = stored.addTo(own, ownNames(declared.names, parsed?.groups));
+  const known = {
+    names: announcedNames({ ...declared.names, groups: lists.groups }),
+    lists,
+    error,
+  };
   if (mode === 'off') return { ...known, state: 'off', rules: [], rows: undefined };
   const closed = { ...known, rules: [], rows: closedPort(mode) };
   if (declared.pending !== undefined) return { ...closed, state: 'pending', problem: declared.pending };
@@ -119,26 +135,29 @@ export function compilePolicy(declared: EndpointPolicy, placement: Placement): C
     const rules = [...describe('in', ingress, descriptions), ...describe('out', egress, descriptions)];
     return { ...known, state: 'active', rules, rows: { ingress, egress, ...flags } };
   }
-  const ingress = compileList('in', parsed.allow ?? (mode === 'labels' ? undefined : []), placement);
-  const egress = compileList('out', parsed.allowOut, placement);
+  const ingress = compileList('in', lists.in ?? (mode === 'labels' ? undefined : []), placement);
+  const egress = compileList('out', lists.out, placement);
   const rows = { ingress: ingress.rows, egress: egress.rows, ...flags };
   return { ...known, state: 'active', rules: [...ingress.rules, ...egress.rules], rows };
 }
 
 function compileList(
   direction: Direction,
-  list: readonly Rule[] | undefined,
+  list: readonly SourcedRule[] | undefined,
   placement: Placement,
 ): { readonly rows: readonly PolicyRule[] | 'open'; readonly rules: readonly DescribedRule[] } {
   if (list === undefined) return { rows: 'open', rules: [] };
   const rows: PolicyRule[] = [];
-  const rules = list.map(({ text, peer: written, protocol, ports }, index): DescribedRule => {
-    const id = index + 1;
-    const peer = peerOf(written, placement);
-    if ('problem' in peer) return { direction, id, text, sets: [], problem: peer.problem };
-    rows.push({ id, peer, ...(protocol && { protocol }), ...(ports && { ports }) });
-    return { direction, id, text, sets: 'set' in peer ? [peer.set] : [] };
-  });
+  const rules = list.map(
+    ({ text, peer: written, protocol, ports, stored, isSurplus }, index): DescribedRule => {
+      const id = index + 1;
+      const described = { direction, id, text, ...(stored && { stored }) };
+      const peer = isSurplus === true ? { problem: TOO_MANY_RULES } : peerOf(written, placement);
+      if ('problem' in peer) return { ...described, sets: [], problem: peer.problem };
+      rows.push({ id, peer, ...(protocol && { protocol }), ...(ports && { ports }) });
+      return { ...described, sets: 'set' in peer ? [peer.set] : [] };
+    },
+  );
   const dns = direction === 'out' && placement.hasGatewayDns === true ? dnsRows(placement.network) : [];
   return { rows: [...rows, ...dns], rules: dns.length > 0 ? [...rules, DNS_RULE] : rules };
 }

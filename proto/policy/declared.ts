@@ -21,6 +21,8 @@ export interface PolicyNames {
   readonly container?: string | undefined;
   /** The Compose service. */
   readonly compose?: string | undefined;
+  /** The Compose project. Rules name it only before a service, as in `shop/api`, or before a star. */
+  readonly project?: string | undefined;
   /** The value of `overlayd.service`. */
   readonly service?: string | undefined;
   readonly groups?: readonly string[] | undefined;
@@ -44,6 +46,8 @@ export interface EndpointPolicy extends PolicyText {
   readonly names: Omit<PolicyNames, 'groups'>;
   /** The rules are not known, so the port is closed. The text says why, for example "Docker has not reported its labels". */
   readonly pending?: string | undefined;
+  /** `allowOut` is a label of the container's image. Such a list must not widen a stored one. */
+  readonly isEgressOfImage?: boolean | undefined;
   /** Replaces `allow` and `allowOut`, and applies as it is in every mode but `off`. */
   readonly compiled?: CompiledRules | undefined;
 }

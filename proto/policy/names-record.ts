@@ -8,10 +8,10 @@
  */
 import { ByteReader, ByteWriter, encodeText } from '../bytes.ts';
 import type { PolicyNames } from './declared.ts';
-import { NAME_MAX, policyName } from './rules.ts';
+import { NAME_MAX, policyName, projectName } from './rules.ts';
 
 /** In the order of their numbers on the wire. The first ones are kept if not all names fit. */
-const KINDS = ['pod', 'compose', 'service', 'container', 'groups'] as const;
+const KINDS = ['pod', 'compose', 'service', 'container', 'groups', 'project'] as const;
 type Kind = (typeof KINDS)[number];
 type Entry = readonly [kind: Kind, name: string];
 
@@ -38,7 +38,7 @@ export function announcedNames(names: PolicyNames): PolicyNames {
   let room = VALUE_MAX_BYTES - 1;
   const kept: Entry[] = [];
   for (const [kind, given] of entriesOf(names)) {
-    const name = kind === 'pod' ? given : policyName(given);
+    const name = kind === 'pod' ? given : kind === 'project' ? projectName(given) : policyName(given);
     const size = encodeText(name ?? '').length;
     if (name === undefined || size > NAME_MAX || ENTRY_HEADER_BYTES + size > room) continue;
     room -= ENTRY_HEADER_BYTES + size;
@@ -54,10 +54,16 @@ export function podKey(name: string): string {
 
 /** The keys of the sets that a container with these names is in. */
 export function keysOf(names: PolicyNames): string[] {
-  const keys = entriesOf(names).flatMap(([kind, name]) =>
+  const keys = entriesOf({ ...names, project: undefined }).flatMap(([kind, name]) =>
     kind === 'pod' ? podKey(name) : (policyName(name) ?? []),
   );
-  return [...new Set(keys)];
+  return [...new Set([...keys, ...qualifiedNames(names)])];
+}
+
+/** The names of a container that begin with its Compose project. */
+export function qualifiedNames({ project, compose }: PolicyNames): string[] {
+  if (project === undefined || compose === undefined) return [];
+  return [compose, '*'].map((name) => `${project}/${name}`.toLowerCase());
 }
 
 /** Takes the result of `announcedNames`. Returns undefined if there is no name. */

@@ -24,7 +24,7 @@ const NUMERIC = /^[\d.-]+$/;
 const QUOTE_MAX = 60;
 
 export type Peer =
-  /** `name` is in lower case. `network` is as written, because two networks may differ only in case. */
+  /** `name` is in lower case, and may begin with a Compose project, as in `shop/api`. `network` is as written, because two networks may differ only in case. */
   | { readonly kind: 'name'; readonly name: string; readonly network?: string }
   /** `*` or `*@NET`. */
   | { readonly kind: 'any'; readonly network?: string }
@@ -135,6 +135,30 @@ export function policyName(text: string): string | undefined {
   return nameMistake(text) === undefined ? text.toLowerCase() : undefined;
 }
 
+/** The form in which rules refer to a Compose project. Undefined if no rule can contain it. */
+export function projectName(text: string): string | undefined {
+  return spellingMistake(text) === undefined ? text.toLowerCase() : undefined;
+}
+
+/**
+ * Parses the name of the containers that stored rules are for. It is never read as an address or a class, so
+ * it may be a number or a word such as `host`.
+ */
+export function parseTarget(text: string): Parsed<string> {
+  try {
+    return { value: parseQualified(text, spellingMistake) };
+  } catch (error) {
+    if (!(error instanceof Mistake)) throw error;
+    const message = `${quote(text)} is not a policy name: ${error.message}`;
+    return { error: { position: error.offset + 1, message, fix: error.fix } };
+  }
+}
+
+/** The items of a list as they are written, whether they parse or not. */
+export function itemsOf(text: string): string[] {
+  return text.match(ITEM) ?? [];
+}
+
 /** The shortest text of a rule. Rules that mean the same have the same text. */
 export function formatRule({ peer, protocol, ports }: Omit<Rule, 'text'>): string {
   if (protocol === undefined) return formatPeer(peer);
@@ -183,7 +207,11 @@ function parseRule(text: string): Rule {
   }
   const end = isBracketed ? text.indexOf(']') + 1 : `${text}:`.indexOf(':');
   const peer = isBracketed ? parsePrefix(text.slice(1, end - 1), 1) : parsePeer(text.slice(0, end));
-  if (end === text.length) return { text, peer };
+  if (end === text.length) {
+    const slash = text.search(/\/(tcp|udp|sctp)$/i);
+    if (slash < 0) return { text, peer };
+    throw new Mistake(slash, 'a protocol needs a port', 'Write it as in "web:53/udp".');
+  }
   if (text[end] !== ':') {
     throw new Mistake(end, 'only a port may follow the bracket', 'Write it as in "[2001:db8::/32]:80".');
   }
@@ -203,7 +231,10 @@ function parsePeer(text: string): Peer {
   if (kind !== undefined) return { kind };
   const at = `${text}@`.indexOf('@');
   const name = text.slice(0, at);
-  const peer = name === '*' ? ({ kind: 'any' } as const) : ({ kind: 'name', name: parseName(name) } as const);
+  const peer =
+    name === '*'
+      ? ({ kind: 'any' } as const)
+      : ({ kind: 'name', name: parseQualified(name, nameMistake) } as const);
   if (at === text.length) return peer;
   const network = text.slice(at + 1);
   if (NETWORK.test(network)) return { ...peer, network };
@@ -214,24 +245,37 @@ function parsePeer(text: string): Peer {
   );
 }
 
-function parseName(text: string): string {
-  const mistake = nameMistake(text);
-  if (mistake !== undefined) throw new Mistake(...mistake);
+function parseName(text: string, mistakeOf = nameMistake, offset = 0): string {
+  const mistake = mistakeOf(text);
+  if (mistake !== undefined) throw new Mistake(offset + mistake[0], mistake[1], mistake[2]);
   return text.toLowerCase();
+}
+
+/** Parses `NAME`, `PROJECT/NAME`, or a star in place of the last name. */
+function parseQualified(text: string, mistakeOf: typeof nameMistake): string {
+  const slash = text.indexOf('/');
+  if (slash < 0) return parseName(text, mistakeOf);
+  const [project, name] = [parseName(text.slice(0, slash), spellingMistake), text.slice(slash + 1)];
+  return `${project}/${name === '*' ? name : parseName(name, mistakeOf, slash + 1)}`;
 }
 
 /** Returns the arguments of a Mistake. The flow log checks names for each verdict, and an Error would be too slow for that. */
 function nameMistake(text: string): ConstructorParameters<typeof Mistake> | undefined {
+  const misspelt = spellingMistake(text);
+  if (misspelt !== undefined) return misspelt;
+  if (NUMERIC.test(text)) return [0, 'a name cannot be a number', 'Add a letter to the name.'];
+  if (!CLASSES.some((word) => word === text.toLowerCase())) return undefined;
+  return [0, `${quote(text)} is a class of addresses, not a name`, 'Use another name.'];
+}
+
+function spellingMistake(text: string): ReturnType<typeof nameMistake> {
   const fix = `Use 1 to ${NAME_MAX} letters, digits, dots, dashes and underscores.`;
   if (text === '') return [0, 'the name is missing', fix];
   if (!NAME.test(text)) {
     const offset = text.search(/^\W|[^\w.-]/);
     return [offset, `a name cannot have ${quote(text[offset]!)} there`, fix];
   }
-  if (text.length > NAME_MAX) return [NAME_MAX, 'the name is too long', fix];
-  if (NUMERIC.test(text)) return [0, 'a name cannot be a number', 'Add a letter to the name.'];
-  if (!CLASSES.some((word) => word === text.toLowerCase())) return undefined;
-  return [0, `${quote(text)} is a class of addresses, not a name`, 'Use another name.'];
+  return text.length > NAME_MAX ? [NAME_MAX, 'the name is too long', fix] : undefined;
 }
 
 function parsePrefix(text: string, offset: number): Peer {

@@ -37,6 +37,7 @@ export const TABLE = {
   policyNames: 21,
   reservedSubnets: 22,
   checkpointVote: 24,
+  storedRules: 25,
 } as const;
 export type Table = (typeof TABLE)[keyof typeof TABLE];
 

@@ -65,6 +65,8 @@ export const CAPABILITY = {
   node: 4_096,
   /** Votes for checkpoints, and has room for more revocations (proto/enrolment/checkpoints.ts). */
   checkpoints: 32_768,
+  /** Applies the rules that are stored with a network, and announces Compose projects (proto/policy). */
+  storedRules: 65_536,
 } as const;
 
 const MAGIC_O = 0x4f;

@@ -58,6 +58,7 @@ export function openSwim(parts: SwimParts): OpenedSwim {
     CAPABILITY.starting |
     CAPABILITY.nat |
     CAPABILITY.policy |
+    CAPABILITY.storedRules |
     CAPABILITY.checkpoints |
     CAPABILITY.keeper |
     (config.isKubernetes ? CAPABILITY.node : 0) |

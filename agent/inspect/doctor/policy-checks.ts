@@ -1,6 +1,6 @@
 /**
  * Finds services whose backends have different ingress rules. The load balancer ignores policy, so a client that only some backends
- * allow loses a part of its connections. Rules are not replicated, so this check asks the other hosts.
+ * allow loses a part of its connections. A container's own rules are not replicated, so this check asks the other hosts.
  */
 import { setTimeout as pause } from 'node:timers/promises';
 import { formatRule, parseRules } from '../../../proto/policy/rules.ts';
@@ -34,11 +34,15 @@ export async function backendFindings({ services, policies }: BackendSources): P
     const rules = first && rulesOf(first);
     const other = others.find((each) => rulesOf(each) !== rules);
     if (first === undefined || other === undefined) return [];
+    const cure =
+      first.project !== undefined && other.project !== undefined && first.project !== other.project
+        ? `They belong to the Compose projects ${first.project} and ${other.project}. Rename one of the services, or give the projects separate networks.`
+        : `Compare them with "overlayd policy ls ${network}", and give all backends the same rules.`;
     return {
       check: 'policy',
       severity: 'warn',
       what: `the backends of "${name}" on network "${network}" have different ingress rules, such as "${first.name}" on ${first.host} and "${other.name}" on ${other.host}, so a client may reach only some of them`,
-      cure: `Compare them with "overlayd policy ls ${network}", and give all backends the same rules.`,
+      cure,
     };
   });
   return limited(findings);

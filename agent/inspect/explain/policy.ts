@@ -5,6 +5,7 @@ import { allowances, reasonText } from '../flows/advice.ts';
 import { localEnd } from '../flows/flow-log.ts';
 import { isStray, observationOf } from '../flows/naming.ts';
 import type { NamingOptions } from '../flows/naming.ts';
+import type { Flow, FlowEnd } from '../flows/schemas.ts';
 import type { Explanation, HopResult, Leg } from './schemas.ts';
 
 export interface PolicyOptions extends NamingOptions {
@@ -74,11 +75,16 @@ function judgementOf(options: PolicyOptions, record: VerdictRecord): Judgement |
     entry,
     reason: `policy-${direction}`,
     detail: `The network policy of ${name} does not allow the connection.`,
-    fix:
-      needed === undefined
-        ? `Allow the connection in a NetworkPolicy that selects ${name}.`
-        : `Add "${needed.rule}" to ${needed.setting} of ${name}, and recreate the container.`,
+    fix: fixOf(container, needed),
   };
+}
+
+function fixOf(container: FlowEnd, needed: Flow['allowWith'][number] | undefined): string {
+  const { name, runtime, workload = name, network } = container;
+  if (runtime === 'kubernetes') return `Allow the connection in a NetworkPolicy that selects ${name}.`;
+  if (needed === undefined)
+    return `The other end has no policy name. Give it a name or a group, and allow that on ${name}.`;
+  return `Add "${needed.rule}" to ${needed.setting} of ${name}, and recreate the container. To keep it running, store the rule for ${workload} with "overlayd policy apply ${network} FILE" instead.`;
 }
 
 /** Undefined if a fault, such as a host that is down, stops the packet before its verdict is known. */

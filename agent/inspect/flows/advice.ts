@@ -1,8 +1,10 @@
 /** Puts a verdict into words, and finds the rule that would allow a flow. */
+import { classOf } from '../../../proto/policy/classes.ts';
 import type { Direction } from '../../../proto/policy/rows.ts';
-import { formatRule } from '../../../proto/policy/rules.ts';
+import { formatRule, policyName } from '../../../proto/policy/rules.ts';
 import type { Peer, Rule } from '../../../proto/policy/rules.ts';
 import { ipFamily } from '../../platform/config/address.ts';
+import { ADDRESSES_MAX } from './schemas.ts';
 import type { Decision, Flow, FlowEnd } from './schemas.ts';
 
 export type Path = Pick<Flow, 'from' | 'to' | 'protocol' | 'port'>;
@@ -28,7 +30,7 @@ export function reasonText(
   decision: Decision,
 ): string {
   const { name, runtime } = container;
-  const { cause, rule, number, isolatedBy } = decision;
+  const { cause, rule, number, stored, isolatedBy } = decision;
   const kind = direction === 'in' ? 'ingress' : 'egress';
   if (cause === 'open') return `${name} has no ${kind} rules`;
   if (cause === 'pending') return `the rules of ${name} are pending or invalid`;
@@ -36,28 +38,55 @@ export function reasonText(
   if (cause === 'no-rule')
     return `no ${kind} rule of ${name} matches${isolatedBy === undefined ? '' : `: ${isolatedBy}`}`;
   if (number === undefined) return rule ?? `an earlier ${kind} rule of ${name}`;
+  if (stored !== undefined)
+    return `rule ${number} in the stored ${LABELS[direction]} of ${stored}, "${rule}"`;
   return `rule ${number} in ${settingOf(runtime, direction)} of ${name}, "${rule}"`;
 }
 
-/** The rules that would let a denied or audited flow pass. No label helps a pod, a pending port or an old host. */
+/**
+ * The rules that would let a denied or audited flow pass. No rule helps a pod, a pending port or an old host.
+ * The clients of a published port change, so only egress rules get outside addresses.
+ */
 export function allowances(flow: Path & Pick<Flow, 'ingress' | 'egress'>): Flow['allowWith'] {
   return (['out', 'in'] as const).flatMap((direction) => {
-    const [end, decision] =
-      direction === 'in' ? (['to', flow.ingress] as const) : (['from', flow.egress] as const);
-    const { runtime } = flow[end];
+    const [end, other, decision] =
+      direction === 'in'
+        ? (['to', flow.from, flow.ingress] as const)
+        : (['from', flow.to, flow.egress] as const);
+    const { runtime, project } = flow[end];
     if (decision?.cause !== 'no-rule' || runtime === 'kubernetes') return [];
-    const setting = settingOf(runtime, direction);
-    return rulesFor(flow, direction).map((rule) => ({ end, setting, rule: formatRule(rule) }));
+    const isOtherProject =
+      project !== undefined && other.project !== project && policyName(other.project ?? '');
+    const rules = rulesFor(flow, direction, {
+      name: isOtherProject && other.policyName ? `${other.project}/${other.policyName}` : undefined,
+      addresses: direction === 'out' && isFew(other.addresses) ? other.addresses : undefined,
+    });
+    return rules.map((rule) => ({ end, setting: settingOf(runtime, direction), rule: formatRule(rule) }));
   });
 }
 
-/** The narrowest rules that outlive the containers of a flow. `in` gives the receiver's rules, and `out` the sender's. */
-export function rulesFor({ from, to, protocol, port }: Path, direction: Direction): Omit<Rule, 'text'>[] {
+/** The log keeps only the latest addresses of a class, so a full list may lack others. */
+export function isFew(addresses: readonly string[]): boolean {
+  return addresses.length < ADDRESSES_MAX;
+}
+
+/** How to write the other end of a flow instead of its usual policy name or class. */
+interface Narrowing {
+  readonly name?: string | undefined;
+  readonly addresses?: readonly string[] | undefined;
+}
+
+/** The rules for a flow that outlive its containers. `in` gives the receiver's rules, and `out` the sender's. */
+export function rulesFor(
+  { from, to, protocol, port }: Path,
+  direction: Direction,
+  narrowing: Narrowing = {},
+): Omit<Rule, 'text'>[] {
   const [own, other] = direction === 'in' ? [to, from] : [from, to];
   // No rule can have the port 0.
   if (port === 0) return [];
   const known = (['tcp', 'udp', 'sctp', 'icmp'] as const).find((name) => name === protocol);
-  return peersFor(other, own.network, direction).map((peer) => ({
+  return peersFor(other, own.network, direction, narrowing).map((peer) => ({
     peer,
     ...(known !== undefined && { protocol: known }),
     ...(port !== undefined && { ports: [port, port] as const }),
@@ -65,14 +94,24 @@ export function rulesFor({ from, to, protocol, port }: Path, direction: Directio
 }
 
 function peersFor(
-  { kind, policyName, network, addresses }: FlowEnd,
+  other: FlowEnd,
   own: string | undefined,
   direction: Direction,
+  narrowing: Narrowing,
 ): Peer[] {
-  // The clients of a published port may be on private addresses tomorrow.
-  if (kind === 'internet' && direction === 'in') return [{ kind: 'outside' }];
-  if (kind !== 'container' && kind !== 'unknown') return [{ kind }];
-  if (policyName !== undefined)
-    return [{ kind: 'name', name: policyName, ...(network !== undefined && network !== own && { network }) }];
-  return addresses.map((ip) => ({ kind: 'prefix', prefix: `${ip}/${ipFamily(ip) === 4 ? 32 : 128}` }));
+  const { kind, network } = other;
+  const { name = other.policyName, addresses } = narrowing;
+  if (kind === 'host') return [{ kind }];
+  if (kind === 'outside' || kind === 'internet') {
+    // The clients of a published port may be on private addresses tomorrow.
+    return addresses?.map(prefixPeer) ?? [{ kind: direction === 'in' ? 'outside' : kind }];
+  }
+  if (name !== undefined)
+    return [{ kind: 'name', name, ...(network !== undefined && network !== own && { network }) }];
+  // Any later container can get an address of the pool, but none gets a multicast or link-local one.
+  return other.addresses.filter((ip) => classOf(ip) === 'link').map(prefixPeer);
+}
+
+function prefixPeer(ip: string): Peer {
+  return { kind: 'prefix', prefix: `${ip}/${ipFamily(ip) === 4 ? 32 : 128}` };
 }

@@ -1,6 +1,7 @@
-/** The flow log, and the cluster-wide queries behind `overlayd flows`, `policy ls` and `policy suggest`. */
+/** The flow log, and the cluster-wide queries behind `overlayd flows` and `overlayd policy`. */
 import type { z } from 'zod';
 import { getOrInsert } from '../../../proto/maps.ts';
+import { NO_STORED_RULES } from '../../../proto/policy/stored-rules.ts';
 import { CAPABILITY } from '../../../proto/swim/meta.ts';
 import { route } from '../../platform/api/route.ts';
 import type { Route } from '../../platform/api/route.ts';
@@ -18,7 +19,9 @@ import { hostState, listingTransport, notReadyGaps } from '../listings/hosts.ts'
 import type { ListingHosts } from '../listings/hosts.ts';
 import type { ListingsOptions } from '../listings/feature.ts';
 import type { Gap } from '../listings/schemas.ts';
-import { flowsApi } from './api.ts';
+import type { ModeChange } from '../../overlay/policy/mode-change.ts';
+import type { KeptRules } from '../../overlay/policy/rule-store.ts';
+import { flowsApi, rulesApi } from './api.ts';
 import { FlowsExchange } from './exchange.ts';
 import type { HostRows, LocalRows } from './exchange.ts';
 import { isCalled, mergeLines } from './merge.ts';
@@ -26,6 +29,8 @@ import { flowsMetrics } from './metrics.ts';
 import { containerPolicyOf } from './naming.ts';
 import { Recorder } from './recorder.ts';
 import type { RecorderOptions } from './recorder.ts';
+import { RuleCommands } from './rule-commands.ts';
+import type { Evidence } from './rule-commands.ts';
 import { containerPolicySchema, lineSchema, requestSchema } from './schemas.ts';
 import type { FlowEnd, FlowListing, FlowsRequest, Line, PolicyListing, Suggestion } from './schemas.ts';
 import { suggest } from './suggest.ts';
@@ -36,6 +41,8 @@ export interface FlowsOptions
     Pick<ListingsOptions, 'networks'>,
     Pick<RecorderOptions, 'self' | 'attachedBy' | 'dataplane' | 'stateDir' | 'podServices'> {
   readonly policy: NetworkPolicy;
+  readonly rules: KeptRules;
+  readonly modeChanges: ModeChange;
   readonly log: Log;
 }
 
@@ -78,6 +85,11 @@ export class FlowsFeature implements Feature {
     this.#exchange = new FlowsExchange(listingTransport(options), (request) => this.#local(request));
     options.gossip.onMessages(this.#exchange);
     this.metrics = flowsMetrics(this.#recorder);
+    const stored = new RuleCommands({
+      ...options,
+      definitions,
+      evidenceOf: (network) => this.#evidence(network, { network }),
+    });
     this.routes = [
       route(flowsApi.flows, async ({ query }) => {
         const isDenied = flagOf(query, 'denied');
@@ -87,7 +99,14 @@ export class FlowsFeature implements Feature {
           : listing;
       }),
       route(flowsApi.policies, ({ query }) => this.#policies(this.#filterOf(query).network)),
-      route(flowsApi.suggestion, ({ query }) => this.#suggest(this.#filterOf(query), flagOf(query, 'out'))),
+      route(flowsApi.suggestion, ({ query }) =>
+        this.#suggest(this.#filterOf(query), flagOf(query, 'out'), flagOf(query, 'all')),
+      ),
+      route(rulesApi.show, ({ parameters: { name = '' } }) => stored.show(name)),
+      route(rulesApi.apply, ({ parameters: { name = '' }, body }) => stored.apply(name, body)),
+      route(rulesApi.remove, ({ parameters: { name = '' }, query }) =>
+        stored.remove(name, flagOf(query, 'dryRun')),
+      ),
     ];
   }
 
@@ -137,18 +156,37 @@ export class FlowsFeature implements Feature {
     return { rows, networks: this.#networks(network), missing };
   }
 
-  async #suggest({ network, withinMs }: Filter, withEgress: boolean): Promise<Suggestion> {
+  async #suggest(
+    { network, withinMs }: Filter,
+    withEgress: boolean,
+    withDeclined: boolean,
+  ): Promise<Suggestion> {
     if (network === undefined) throw badRequest('a suggestion needs a network');
-    const [flows, policies] = await Promise.all([this.#flows({ withinMs }, true), this.#policies(network)]);
-    return {
+    const { rules } = this.#options;
+    const { lost, missing, ...evidence } = await this.#evidence(network, { withinMs });
+    rules.refresh();
+    const { entries, declined } = rules.get(network) ?? {};
+    const { added: _, ...suggested } = await suggest({
+      ...evidence,
       network,
-      mode: this.#networks(network)[0]?.mode ?? 'off',
-      ...(await suggest({ network, flows: flows.rows, containers: policies.rows, withEgress })),
+      withEgress,
+      entries,
+      declined: withDeclined ? [] : declined,
+      storedOf: (name) => rules.get(name)?.rules ?? NO_STORED_RULES,
+    });
+    return { network, mode: this.#networks(network)[0]?.mode ?? 'off', ...suggested, lost, missing };
+  }
+
+  async #evidence(network: string, filter: Filter): Promise<Evidence & Pick<FlowListing, 'lost'>> {
+    const [flows, policies] = await Promise.all([this.#flows(filter, true), this.#policies(network)]);
+    const others = policies.missing.filter(
+      ({ reason }) => !flows.missing.some((gap) => gap.reason === reason),
+    );
+    return {
+      flows: flows.rows,
+      containers: policies.rows,
       lost: flows.lost,
-      missing: [
-        ...flows.missing,
-        ...policies.missing.filter(({ reason }) => !flows.missing.some((gap) => gap.reason === reason)),
-      ],
+      missing: [...flows.missing, ...others],
     };
   }
 

@@ -1,8 +1,10 @@
 /** Translates the addresses and rule numbers of the packet core into the names and texts that users know. */
-import type { PolicyNames } from '../../../proto/policy/declared.ts';
+import type { EndpointPolicy, PolicyNames } from '../../../proto/policy/declared.ts';
+import { qualifiedNames } from '../../../proto/policy/names-record.ts';
 import type { Direction } from '../../../proto/policy/rows.ts';
-import { policyName } from '../../../proto/policy/rules.ts';
-import { PROTOCOLS } from '../../datapath/dataplane/policy-tables.ts';
+import { itemsOf, parseGroups, policyName } from '../../../proto/policy/rules.ts';
+import { ownNames } from '../../../proto/policy/stored-rules.ts';
+import { protocolName } from '../../datapath/dataplane/policy-tables.ts';
 import type { VerdictRecord } from '../../datapath/dataplane/policy.ts';
 import type { DescribedRule, NetworkPolicy, PolicedEndpoint } from '../../overlay/policy/interface.ts';
 import type { Observation } from './flow-log.ts';
@@ -15,7 +17,6 @@ export interface NamingOptions {
   readonly attachedBy: (endpointId: string) => string | undefined;
 }
 
-const ICMPV6 = 58;
 const DNS_PORT = 53;
 const GATEWAY_DNS: Decision = {
   verdict: 'allowed',
@@ -54,11 +55,6 @@ export function isStray(
   return policy.identify(network.id, destination).kind === 'container';
 }
 
-function protocolName(number: number): string {
-  if (number === ICMPV6) return 'icmp';
-  return Object.entries(PROTOCOLS).find(([, known]) => known === number)?.[0] ?? `${number}`;
-}
-
 function decisionOf(local: PolicedEndpoint, record: VerdictRecord): Decision {
   const { verdict, cause, direction } = record;
   if (isGatewayQuery(local, record)) return GATEWAY_DNS;
@@ -69,7 +65,8 @@ function decisionOf(local: PolicedEndpoint, record: VerdictRecord): Decision {
     verdict,
     cause,
     ...(rule !== undefined && { rule: rule.text }),
-    ...(rule !== undefined && compiled === undefined && { number: rule.id }),
+    ...(rule !== undefined && compiled === undefined && { number: rule.stored?.number ?? rule.id }),
+    ...(rule?.stored !== undefined && { stored: rule.stored.entry }),
     ...(isolatedBy !== undefined && { isolatedBy }),
   };
 }
@@ -95,14 +92,16 @@ function localEndOf(options: NamingOptions, local: PolicedEndpoint, address: str
   const { names, declared } = local;
   const name = containerName(local) ?? local.endpoint.ips[0] ?? address;
   const runtime = runtimeOf(options, local);
+  const groups = declared.groups === undefined ? [] : parseGroups(declared.groups).value;
   // The CNI adapter adds the task group after the user's groups.
-  const nomadGroup = runtime === 'nomad' ? names.groups?.at(-1) : undefined;
+  const nomadGroup = runtime === 'nomad' ? groups?.at(-1) : undefined;
   return {
     ...containerEnd(name, names, address),
     network: local.network.name,
     host: options.self,
     runtime,
     workload: declared.names.compose ?? names.service ?? nomadGroup ?? name,
+    ...(runtime !== 'kubernetes' && { ownNames: ownNames(declared.names, groups) }),
   };
 }
 
@@ -130,6 +129,7 @@ function containerEnd(name: string, names: PolicyNames, address: string): FlowEn
     name,
     service: preferred ?? name,
     ...(preferred !== undefined && { policyName: preferred }),
+    ...(names.project !== undefined && { project: names.project }),
     addresses: [address],
   };
 }
@@ -150,8 +150,9 @@ function runtimeOf({ attachedBy }: NamingOptions, { endpoint, declared }: Police
 
 /** A row of `overlayd policy ls`. */
 export function containerPolicyOf(options: NamingOptions, local: PolicedEndpoint): ContainerPolicy {
-  const { endpoint, network, problem } = local;
-  const { name, service, runtime = '', workload = name } = localEndOf(options, local, endpoint.mac);
+  const { endpoint, network, problem, declared } = local;
+  const end = localEndOf(options, local, endpoint.mac);
+  const { name, service, runtime = '', workload = name, project } = end;
   const [allow, allowOut] = [rulesOf(options, local, 'in'), rulesOf(options, local, 'out')];
   return {
     network: network.name,
@@ -160,12 +161,22 @@ export function containerPolicyOf(options: NamingOptions, local: PolicedEndpoint
     service,
     runtime,
     workload,
+    ...(project !== undefined && { project }),
     addresses: [...endpoint.ips],
-    names: ruleNames(local.names),
+    names: [...ruleNames(local.names), ...qualifiedNames(local.names).slice(0, 1)],
     state: stateOf(local),
     ...(problem !== undefined && { problem }),
     ...(allow !== undefined && { allow }),
     ...(allowOut !== undefined && { allowOut }),
+    ...(end.ownNames !== undefined && { ownNames: end.ownNames, own: ownListsOf(declared) }),
+  };
+}
+
+function ownListsOf({ allow, allowOut, isEgressOfImage }: EndpointPolicy): ContainerPolicy['own'] {
+  return {
+    ...(allow !== undefined && { allow: itemsOf(allow) }),
+    ...(allowOut !== undefined && { allowOut: itemsOf(allowOut) }),
+    ...(isEgressOfImage === true && { isEgressOfImage }),
   };
 }
 
@@ -183,15 +194,26 @@ function rulesOf(
   const { compiled, allow, allowOut } = local.declared;
   const written = direction === 'in' ? allow : allowOut;
   const rows = direction === 'in' ? compiled?.ingress : compiled?.egress;
-  if (compiled === undefined ? written === undefined : rows === 'open') return undefined;
+  const list = local.lists[direction];
+  if (compiled === undefined ? (written ?? list) === undefined : rows === 'open') return undefined;
   // Rules that are not in force are shown as written.
-  if (local.state !== 'active') return written?.match(/[^\s,+]+/g)?.map((text) => ({ text })) ?? [];
+  if (local.state !== 'active') {
+    const stored = list?.flatMap((rule) =>
+      rule.stored ? { text: rule.text, stored: rule.stored.entry } : [],
+    );
+    return [...itemsOf(written ?? '').map((text) => ({ text })), ...(stored ?? [])];
+  }
   const isBuiltIn = ({ id }: DescribedRule): boolean => compiled === undefined && id === 0;
   return local.rules
     .filter((rule) => rule.direction === direction && !isBuiltIn(rule))
     .map((rule) => {
       const matches = policy.matches(rule);
-      const { text, problem } = rule;
-      return { text, ...(matches !== undefined && { matches }), ...(problem !== undefined && { problem }) };
+      const { text, stored, problem } = rule;
+      return {
+        text,
+        ...(stored !== undefined && { stored: stored.entry }),
+        ...(matches !== undefined && { matches }),
+        ...(problem !== undefined && { problem }),
+      };
     });
 }

@@ -17,6 +17,15 @@ const workload = text.describe(
   'The Compose service, overlayd.service or Nomad group whose containers share their rules, or else the container name',
 );
 
+const project = text.optional().describe('The Compose project');
+const ownNames = z
+  .array(text)
+  .optional()
+  .describe("The container's policy names, without the groups of stored entries");
+const stored = text
+  .optional()
+  .describe("The name of the stored entry that has the rule. Absent for a container's own rule");
+
 export const flowEndSchema = z.object({
   kind: z
     .enum(['container', 'host', 'outside', 'internet', 'unknown'])
@@ -32,6 +41,8 @@ export const flowEndSchema = z.object({
   host: text.optional().describe('The host of the container'),
   runtime: runtime.optional(),
   workload: workload.optional(),
+  project,
+  ownNames,
   addresses: z.array(text).max(ADDRESSES_MAX).describe('The most recent addresses, newest first'),
 });
 
@@ -51,6 +62,7 @@ export const decisionSchema = z.object({
     .describe(
       'The position of the rule in its list, from 1. Absent for a built-in rule and for a NetworkPolicy',
     ),
+  stored,
   isolatedBy: text
     .optional()
     .describe('The NetworkPolicies that select a pod, if none of their rules matched'),
@@ -100,6 +112,7 @@ const rulesSchema = z
   .array(
     z.object({
       text,
+      stored,
       matches: count
         .optional()
         .describe('The number of containers that the rule matches, if it names containers'),
@@ -115,17 +128,88 @@ export const containerPolicySchema = z.object({
   service: text.describe('The Compose service, overlayd.service, first group or name'),
   runtime,
   workload,
+  project,
+  ownNames,
   addresses: z.array(text),
   names: z.array(text).describe('The names by which rules match the container'),
   state: text.describe('off, open, enforced, audited, pending or invalid'),
   problem: text.optional().describe('Why the state is pending or invalid'),
   allow: rulesSchema.describe('Absent if the container has no ingress rules. The mode then decides'),
   allowOut: rulesSchema.describe('Absent if egress is open'),
+  own: z
+    .object({ allow: z.array(text), allowOut: z.array(text), isEgressOfImage: z.boolean() })
+    .partial()
+    .optional()
+    .describe('The lists that the container has itself, from its labels or options. Absent for a pod'),
 });
 
 export const policyListingSchema = z.object({ rows: z.array(containerPolicySchema), networks, missing });
 
+const storedEntrySchema = z.strictObject({
+  name: text.describe('The policy name of the containers, such as db or shop/db'),
+  allow: z.array(text).optional().describe('Ingress rules. An empty list allows nothing'),
+  allowOut: z.array(text).optional().describe('Egress rules. With this list, all other egress is closed'),
+  groups: z.array(text).optional().describe('Further policy names of the containers'),
+});
+
+export const ruleSetSchema = z.object({
+  network: text,
+  entries: z.array(storedEntrySchema.strip()),
+  declined: z
+    .array(storedEntrySchema.strip())
+    .describe('The rules that were removed or left out, which a suggestion omits'),
+  changedAt: z.iso.datetime().optional(),
+  changedBy: text.optional().describe('The host on which the rules were changed'),
+});
+
+export const rulesRequestSchema = z.strictObject({
+  entries: z
+    .array(storedEntrySchema)
+    .describe('They replace all stored entries. Entries with one name add up'),
+  reviewed: z
+    .union([z.object({ first: z.iso.datetime(), last: z.iso.datetime() }), z.literal('none')])
+    .optional()
+    .describe(
+      'The period of the suggestion from which the entries come. Its flows that they deny count as declined. The default is all logged flows of the containers that have an entry',
+    ),
+  dryRun: z.boolean().optional(),
+});
+
+const directionSchema = z.enum(['in', 'out']);
+
+const listChangeSchema = z.object({
+  name: text,
+  list: z.enum(['allow', 'allowOut', 'groups']),
+  action: z.enum(['add', 'change', 'remove']).describe('What happens to the list as a whole'),
+  added: z.array(text),
+  removed: z.array(text),
+});
+
+export const rulesChangeSchema = z.object({
+  network: text,
+  mode: text,
+  dryRun: z.boolean(),
+  changes: z.array(listChangeSchema),
+  denied: z
+    .array(
+      z.object({
+        flow: flowSchema,
+        direction: directionSchema.describe("in: the receiver's rules deny the flow; out: the sender's"),
+        isAllowedNow: z.boolean().describe('The rules before the change allow the flow'),
+      }),
+    )
+    .describe(
+      'The logged flows that the new rules and the labels deny. The modes off and audit are judged as deny',
+    ),
+  unconfirmed: z.array(text).describe('The hosts that have not confirmed the change in time'),
+  warnings: z.array(text),
+  missing,
+});
+
 const suggestedRulesSchema = z.object({
+  name: text
+    .optional()
+    .describe('The name of the entry: the workload, after its project if another project shares it'),
   workload,
   runtime,
   allow: z.array(text),
@@ -143,6 +227,14 @@ export const suggestionSchema = z.object({
   workloads: z
     .array(suggestedRulesSchema)
     .describe('The current rules, and those that the logged flows need'),
+  stored: z
+    .array(storedEntrySchema.strip())
+    .optional()
+    .describe('The stored entries and groups that workloads does not include'),
+  declined: z
+    .array(z.object({ name: text, direction: directionSchema, rule: text }))
+    .optional()
+    .describe('The rules that are omitted, because an earlier change has removed them or left them out'),
   unanswered: z
     .array(flowSchema)
     .describe('Flows that got no rule, because none of their connections was answered'),
@@ -159,7 +251,7 @@ const timeMs = z
 
 /** A line of one host's log: the sum of one local container's equal verdicts. */
 export const lineSchema = z.object({
-  direction: z.enum(['in', 'out']),
+  direction: directionSchema,
   from: flowEndSchema,
   to: flowEndSchema,
   protocol: text,
@@ -191,6 +283,11 @@ export const pageSchema = z.object({
 export type Line = z.infer<typeof lineSchema>;
 export type FlowsRequest = z.infer<typeof requestSchema>;
 export type Page = z.infer<typeof pageSchema>;
+export type StoredEntry = z.infer<typeof storedEntrySchema>;
+export type RuleSetJson = z.infer<typeof ruleSetSchema>;
+export type RulesRequest = z.infer<typeof rulesRequestSchema>;
+export type RulesChange = z.infer<typeof rulesChangeSchema>;
+export type ListChange = z.infer<typeof listChangeSchema>;
 export type SuggestedRules = z.infer<typeof suggestedRulesSchema>;
 export type Suggestion = z.infer<typeof suggestionSchema>;
 export type FlowEnd = z.infer<typeof flowEndSchema>;

@@ -1,162 +1,210 @@
 /**
  * Derives the rules that would allow the logged flows of a network.
  *
- * A suggestion replaces a container's labels, so it keeps the rules that the container has. Docker's labels apply on all of a
- * container's networks, so the flows on its other networks get their rules too.
+ * A suggestion replaces the stored rules or a container's labels, so it keeps the rules of both. Docker's labels
+ * apply on all of a container's networks, so the flows on its other networks get their rules too.
  */
 import { getOrInsert } from '../../../proto/maps.ts';
+import { coversPort } from '../../../proto/policy/match.ts';
 import type { Direction } from '../../../proto/policy/rows.ts';
-import { RULES_MAX, formatRule, parseRules } from '../../../proto/policy/rules.ts';
-import type { Rule } from '../../../proto/policy/rules.ts';
-import { rulesFor } from './advice.ts';
+import { RULES_MAX, formatPeer, formatRule, parseTarget } from '../../../proto/policy/rules.ts';
+import { NO_STORED_RULES, StoredRules } from '../../../proto/policy/stored-rules.ts';
+import type { RuleEntry } from '../../../proto/policy/stored-rules.ts';
+import { isFew, rulesFor } from './advice.ts';
+import { DIRECTIONS, Drafts, addRules, compare } from './drafts.ts';
+import type { Draft, DraftsInput } from './drafts.ts';
+import { entryJson } from './entries.ts';
+import { FlowJudge, isBuiltIn, sideOf } from './judge.ts';
+import type { Wanted } from './judge.ts';
 import { paced } from './merge.ts';
-import type { ContainerPolicy, Decision, Flow, FlowEnd, SuggestedRules, Suggestion } from './schemas.ts';
+import type { Flow, FlowEnd, StoredEntry, SuggestedRules, Suggestion } from './schemas.ts';
 
-type Wanted = Omit<Rule, 'text'>;
-type Container = Pick<FlowEnd, 'network' | 'host' | 'name' | 'runtime' | 'workload'>;
-
-interface Draft {
-  readonly workload: string;
-  readonly runtime: string;
-  /** The rules by their text. */
-  readonly in: Map<string, Wanted>;
-  readonly out: Map<string, Wanted>;
-  hasEgressRules: boolean;
+export interface SuggestInput extends DraftsInput {
+  /** The stored entries of the network, and the rules that the user has declined. */
+  readonly entries?: readonly RuleEntry[] | undefined;
+  readonly declined?: readonly RuleEntry[] | undefined;
+  /** The stored rules of the other networks. */
+  readonly storedOf?: (network: string) => StoredRules;
 }
 
-export interface SuggestInput {
-  readonly network: string;
-  /** The flows and containers of all networks. */
-  readonly flows: readonly Flow[];
-  readonly containers: readonly ContainerPolicy[];
-  /** Containers whose egress is open get egress rules too. */
-  readonly withEgress: boolean;
+/** A rule that no container has yet, with the name of its entry. */
+export interface NewRule {
+  readonly name: string;
+  readonly direction: Direction;
+  readonly rule: string;
 }
 
-export async function suggest(
-  input: SuggestInput,
-): Promise<Pick<Suggestion, 'workloads' | 'unanswered' | 'warnings' | 'first' | 'last'>> {
-  const drafts = new Drafts(input);
-  const warnings = new Set(drafts.warnings);
-  const unanswered = new Set<Flow>();
-  const used: Flow[] = [];
-  for await (const flow of paced(input.flows)) {
-    for (const direction of ['in', 'out'] as const) {
-      const [own, other, decision] =
-        direction === 'in' ? [flow.to, flow.from, flow.ingress] : [flow.from, flow.to, flow.egress];
-      const draft = drafts.of(own);
-      if (draft === undefined) continue;
-      used.push(flow);
-      if (direction === 'out' && !draft.hasEgressRules) continue;
-      if (decision !== undefined && isCovered(decision, draft[direction])) continue;
-      if (flow.answered === 0) unanswered.add(flow);
-      else {
-        const rules = rulesFor(flow, direction);
-        for (const rule of rules) draft[direction].set(formatRule(rule), rule);
-        if (rules.some(({ peer }) => peer.kind === 'prefix'))
-          warnings.add(`${other.name} has no policy name, so its rules have its address, which may change.`);
-      }
-    }
-  }
-  const workloads = drafts.list().map(rulesOf);
-  for (const { workload, allow, allowOut = [] } of workloads)
-    if (allow.length + allowOut.length > RULES_MAX)
-      warnings.add(
-        `${workload} has more than ${RULES_MAX} rules, and would stay closed. Combine them into groups or port ranges.`,
-      );
-  const [first] = used.map((flow) => flow.first).sort();
-  const last = used
-    .map((flow) => flow.last)
-    .sort()
-    .at(-1);
-  return {
-    workloads,
-    unanswered: [...unanswered],
-    warnings: [...warnings],
-    ...(first !== undefined && { first, last }),
-  };
+export interface Suggested extends Omit<Suggestion, 'network' | 'mode' | 'lost' | 'missing'> {
+  readonly added: readonly NewRule[];
 }
 
-/** The workloads that run on the network or have flows on it, with their current rules. */
-class Drafts {
-  readonly warnings: string[] = [];
-  readonly #network: string;
-  readonly #drafts = new Map<string, Draft>();
-  /** By the network, host and name of a container. */
-  readonly #byContainer = new Map<string, Draft>();
+/** The flows of a draft with one class of addresses and one port. Their rule depends on all their addresses. */
+interface ClassFlows {
+  readonly draft: Draft;
+  readonly direction: Direction;
+  readonly flow: Flow;
+  readonly addresses: Set<string>;
+}
 
-  constructor({ network, flows, containers, withEgress }: SuggestInput) {
-    this.#network = network;
-    const here = [...containers, ...flows.flatMap(({ from, to }) => [from, to])].filter(
-      (each) => each.network === network,
-    );
-    for (const container of here) {
-      const { runtime, workload } = container;
-      if (runtime === undefined || workload === undefined || runtime === 'kubernetes') continue;
-      // A running container comes first, so its flows from before a change of its names go to its current workload.
-      getOrInsert(this.#byContainer, containerKey(container), () =>
-        getOrInsert(this.#drafts, workloadKey(container), () => ({
-          workload,
-          runtime,
-          in: new Map(),
-          out: new Map(),
-          hasEgressRules: withEgress,
-        })),
-      );
-    }
-    if (here.some(({ runtime }) => runtime === 'kubernetes'))
-      this.warnings.push('Kubernetes pods are left out, because their rules are NetworkPolicy objects.');
-    for (const container of containers) this.#addCurrent(container);
+/** Docker's and Podman's two random words, an ID, or the name of a Swarm task. */
+const GENERATED = /^([a-z]+_[a-z]+\d?|[\da-f]{12}|[\da-f-]{32,64}|.+\.[\da-z]{25})$/;
+
+export async function suggest(input: SuggestInput): Promise<Suggested> {
+  const suggester = new Suggester(input);
+  for await (const flow of paced(input.flows))
+    for (const direction of DIRECTIONS) suggester.add(flow, direction);
+  return suggester.finish();
+}
+
+class Suggester {
+  readonly #input: SuggestInput;
+  readonly #judge: FlowJudge;
+  readonly #drafts: Drafts;
+  readonly #declined: StoredRules;
+  readonly #warnings: Set<string>;
+  readonly #unanswered = new Set<Flow>();
+  readonly #used: Flow[] = [];
+  readonly #classes = new Map<string, ClassFlows>();
+  /** The rules to add and those that the user has declined, each by its JSON. */
+  readonly #added = new Map<string, [Draft, NewRule, Wanted]>();
+  readonly #omitted = new Map<string, NewRule>();
+
+  constructor(input: SuggestInput) {
+    const { network, entries = [], declined = [], storedOf = () => NO_STORED_RULES } = input;
+    const stored = new StoredRules(entries);
+    this.#input = input;
+    this.#judge = new FlowJudge(input.containers, (name) => (name === network ? stored : storedOf(name)));
+    this.#drafts = new Drafts(input, stored, this.#judge);
+    this.#declined = new StoredRules(declined);
+    this.#warnings = new Set(this.#drafts.warnings);
   }
 
-  of(container: Container): Draft | undefined {
-    const hasLabels = container.runtime === 'compose' || container.runtime === 'docker';
-    const draft = this.#byContainer.get(containerKey(container));
-    if (draft !== undefined || !hasLabels) return draft;
-    return this.#byContainer.get(containerKey({ ...container, network: this.#network }));
-  }
-
-  list(): Draft[] {
-    return [...this.#drafts.values()].sort((a, b) => compare(a.workload, b.workload));
-  }
-
-  #addCurrent(container: ContainerPolicy): void {
-    const draft = container.network === this.#network ? this.of(container) : undefined;
+  add(flow: Flow, direction: Direction): void {
+    const [own, other, decision] = sideOf(flow, direction);
+    const draft = this.#drafts.of(own);
     if (draft === undefined) return;
-    const { name, allow = [], allowOut } = container;
-    draft.hasEgressRules ||= allowOut !== undefined;
-    const lists: [Direction, typeof allow][] = [
-      ['in', allow],
-      ['out', allowOut ?? []],
-    ];
-    for (const [direction, rules] of lists)
-      for (const { text } of rules)
-        if (!addText(draft[direction], text))
-          this.warnings.push(`The rule ${JSON.stringify(text)} of ${name} is not valid, and is left out.`);
+    this.#used.push(flow);
+    if ((direction === 'out' && !draft.hasEgressRules) || isBuiltIn(decision)) return;
+    const current = [...draft[direction].values(), ...(this.#judge.listsOf(own)[direction] ?? [])];
+    if (this.#judge.covers(current, flow, direction)) return;
+    if (flow.answered === 0) this.#unanswered.add(flow);
+    else if (other.kind === 'outside' || other.kind === 'internet') {
+      const key = JSON.stringify([
+        draft.runtime,
+        draft.name,
+        direction,
+        other.kind,
+        flow.protocol,
+        flow.port,
+      ]);
+      const group = getOrInsert(this.#classes, key, () => ({
+        draft,
+        direction,
+        flow,
+        addresses: new Set<string>(),
+      }));
+      for (const ip of other.addresses) group.addresses.add(ip);
+    } else this.#addContainer(draft, flow, direction, other);
+  }
+
+  finish(): Suggested {
+    for (const group of this.#classes.values()) this.#addClass(group);
+    for (const [draft, { direction }, rule] of this.#added.values()) addRules(draft, direction, [rule]);
+    const drafts = this.#drafts.list().filter((draft) => this.#isWorthWriting(draft));
+    const times = this.#used.flatMap(({ first, last }) => [first, last]).sort();
+    return {
+      workloads: drafts.map(rulesOf),
+      stored: this.#otherEntries(drafts),
+      declined: [...this.#omitted.values()],
+      added: Array.from(this.#added.values(), ([, rule]) => rule),
+      unanswered: [...this.#unanswered],
+      warnings: [...this.#warnings],
+      ...(times.length > 0 && { first: times[0], last: times.at(-1) }),
+    };
+  }
+
+  #addContainer(draft: Draft, flow: Flow, direction: Direction, other: FlowEnd): void {
+    const policyName = other.policyName && this.#drafts.qualified(other, other.policyName);
+    const rules = rulesFor(flow, direction, { name: policyName });
+    if (rules.length === 0 && flow.port !== 0) {
+      this.#warnings.add(
+        `${other.name} has no policy name, so its flows with ${draft.name} got no rule. Give it a name or a group, on a network with a policy mode.`,
+      );
+    }
+    const isWritten = this.#propose(draft, flow, direction, rules);
+    if (isWritten && other.policyName === other.name.toLowerCase()) this.#warnIfGenerated(other.name);
+  }
+
+  #addClass({ draft, direction, flow, addresses }: ClassFlows): void {
+    const few = isFew([...addresses]) ? [...addresses] : undefined;
+    const [wide] = rulesFor(flow, direction);
+    if (!this.#propose(draft, flow, direction, rulesFor(flow, direction, { addresses: few })) || !few) return;
+    const verb = direction === 'in' ? 'may be reached only from' : 'may reach only';
+    this.#warnings.add(
+      `${draft.name} ${verb} the logged addresses ${few.join(', ')}. If they can change, write "${formatRule(wide!)}" instead.`,
+    );
+  }
+
+  /** Returns false if no rule is added. */
+  #propose(draft: Draft, flow: Flow, direction: Direction, rules: readonly Wanted[]): boolean {
+    const [own] = sideOf(flow, direction);
+    const names = [draft.name.toLowerCase(), ...this.#judge.namesOf(own)];
+    const declined = names.flatMap((name) => this.#declined.rulesOf(name, direction) ?? []);
+    let isAdded = false;
+    for (const wanted of rules) {
+      const rule = { name: draft.name, direction, rule: formatRule(wanted) };
+      const isDeclined = declined.some((each) => this.#isSame(each, wanted, flow, direction));
+      if (isDeclined) this.#omitted.set(JSON.stringify(rule), rule);
+      else this.#added.set(JSON.stringify([draft.runtime, rule]), [draft, rule, wanted]);
+      isAdded ||= !isDeclined;
+    }
+    return isAdded;
+  }
+
+  /** A user who has removed a wide rule, such as `*`, has not declined the narrow ones that it included. */
+  #isSame(declined: Wanted, wanted: Wanted, flow: Flow, direction: Direction): boolean {
+    if (declined.protocol !== wanted.protocol || !coversPort(declined, flow.protocol, flow.port ?? 0))
+      return false;
+    if (formatPeer(declined.peer) === formatPeer(wanted.peer)) return true;
+    return declined.peer.kind === 'name' && this.#judge.covers([declined], flow, direction);
+  }
+
+  /** Also adds the draft's warnings. A job with a generated name would only leave an empty entry behind. */
+  #isWorthWriting({ name, workload, runtime, isRunning, ...lists }: Draft): boolean {
+    const isContainerName = runtime !== 'compose' && runtime !== 'nomad';
+    if (isContainerName && GENERATED.test(workload) && !isRunning && lists.in.size + lists.out.size === 0)
+      return false;
+    if (isContainerName) this.#warnIfGenerated(workload);
+    if (parseTarget(name).error !== undefined)
+      this.#warnings.add(`${name} is not a policy name, so "overlayd policy apply" refuses its entry.`);
+    if (joined(lists.in).length + joined(lists.out).length > RULES_MAX)
+      this.#warnings.add(
+        `${name} has more than ${RULES_MAX} rules, which is too many. Combine them into groups or port ranges.`,
+      );
+    return true;
+  }
+
+  #warnIfGenerated(name: string): void {
+    if (!GENERATED.test(name)) return;
+    this.#warnings.add(
+      `${name} looks like a generated name, which the next container will not have. If it is, give the container a name or a group.`,
+    );
+  }
+
+  /** The stored entries that are no workload's, and the stored groups of those that are. */
+  #otherEntries(drafts: readonly Draft[]): StoredEntry[] {
+    const names = new Set(drafts.map(({ name }) => name.toLowerCase()));
+    return (this.#input.entries ?? []).flatMap((entry) => {
+      const { name, groups } = entry;
+      if (!names.has(name)) return entryJson(entry);
+      return groups === undefined ? [] : entryJson({ name, groups });
+    });
   }
 }
 
-const containerKey = ({ network, host, name }: Container): string => JSON.stringify([network, host, name]);
-const workloadKey = ({ runtime, workload }: Container): string => JSON.stringify([runtime, workload]);
-const compare = new Intl.Collator('en', { numeric: true }).compare;
-
-/** A built-in rule has no number, and needs no label. A rule that its author has removed since must not come back. */
-function isCovered({ cause, rule = '', number }: Decision, rules: ReadonlyMap<string, Wanted>): boolean {
-  if (cause !== 'rule' || rule === '') return false;
-  return (
-    number === undefined || parseRules(rule).value?.every((each) => rules.has(formatRule(each))) === true
-  );
-}
-
-/** Returns false if the text does not parse. */
-function addText(rules: Map<string, Wanted>, text: string): boolean {
-  const { value } = parseRules(text);
-  for (const rule of value ?? []) rules.set(formatRule(rule), rule);
-  return value !== undefined;
-}
-
-function rulesOf({ workload, runtime, hasEgressRules, ...draft }: Draft): SuggestedRules {
+function rulesOf({ name, workload, runtime, hasEgressRules, ...draft }: Draft): SuggestedRules {
   return {
+    name,
     workload,
     runtime,
     allow: joined(draft.in),

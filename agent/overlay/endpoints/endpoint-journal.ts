@@ -50,6 +50,7 @@ const policySchema = z
     names: z.object({
       container: z.string().optional(),
       compose: z.string().optional(),
+      project: z.string().optional(),
       service: z.string().optional(),
       pod: texts.optional(),
     }),
@@ -57,6 +58,7 @@ const policySchema = z
     allow: z.string().optional(),
     allowOut: z.string().optional(),
     groups: z.string().optional(),
+    isEgressOfImage: z.boolean().optional(),
     compiled: z.custom<CompiledRules>((value) => compiledSchema.safeParse(value).success).optional(),
   })
   .catch({ names: {}, pending: 'the stored rules cannot be read' });

@@ -42,6 +42,8 @@ export interface EndpointsOptions {
   readonly addresses: { release(network: string, ip: string): Promise<void> };
   /** The address families for which this host gives a starting container on the network outbound access. */
   readonly egress: (network: string) => Promise<readonly (4 | 6)[]>;
+  /** Resolves when the network's rules are known, so that they hold from a new container's first packet. */
+  readonly rulesKnown?: (network: string) => Promise<void>;
   readonly tapRecovery?: Pick<TapRecovery, 'recover'>;
   /** Whether a new endpoint with its own TAP gets a veth pair, which the fast path needs. The default is false. */
   readonly wantsVeth?: () => boolean;
@@ -106,7 +108,10 @@ export class Endpoints implements EndpointSource {
    */
   async create(wanted: NewEndpoint): Promise<Endpoint> {
     if (wanted.link === 'shared') return this.#create(wanted);
-    return this.#queue.run(wanted.id, () => this.#create(wanted));
+    return this.#queue.run(wanted.id, async () => {
+      await this.#options.rulesKnown?.(wanted.network);
+      return this.#create(wanted);
+    });
   }
 
   /**

@@ -26,7 +26,7 @@ export interface ClaimedAddress {
 
 export interface EndpointsFeatureOptions extends Pick<
   EndpointsOptions,
-  'journal' | 'egress' | 'tapRecovery' | 'wantsVeth' | 'log'
+  'journal' | 'egress' | 'rulesKnown' | 'tapRecovery' | 'wantsVeth' | 'log'
 > {
   readonly runtimes: readonly Runtime[];
   readonly networks: LinksOptions['networks'];

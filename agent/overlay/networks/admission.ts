@@ -38,6 +38,8 @@ export interface AdmissionParts {
   readonly addresses: { pools(): readonly Pool[]; reset(pool: Pool): void; giveUp(pool: Pool): void };
   /** Forgets the changes of service ports on the networks that the cluster has. Throws OverlaydError. */
   readonly yieldPorts: (isShared: (network: string) => boolean) => void;
+  /** The same for stored rules, which belong to the name of a network. */
+  readonly yieldRules: (isShared: (name: string) => boolean) => void;
   readonly log: Log;
 }
 
@@ -87,7 +89,7 @@ export class NetworkAdmission implements NetworkPort {
   }
 
   yieldTo(entries: readonly Uint8Array[] | undefined): void {
-    const { state, definitions, addresses, yieldPorts, log } = this.#parts;
+    const { state, definitions, addresses, yieldPorts, yieldRules, log } = this.#parts;
     // A container may have started since the check.
     const objection = entries && this.check(entries);
     if (objection !== undefined) throw new OverlaydError('OVL_NETWORK_CLASH', objection.what);
@@ -101,6 +103,7 @@ export class NetworkAdmission implements NetworkPort {
     }
     const shared = madeOf(survey);
     yieldPorts((network) => shared.has(network));
+    yieldRules((name) => survey.networks.some((network) => network.name === name));
     const pools = entries === undefined ? this.#unsharedPools() : this.#rivalPools(survey);
     for (const pool of pools) addresses.reset(pool);
     for (const pool of this.#freedPools(survey)) addresses.giveUp(pool);

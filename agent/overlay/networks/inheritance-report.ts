@@ -84,7 +84,10 @@ function findingOf(name: string, { key, former, value }: OptionChange): Finding 
       check: key,
       severity: 'info',
       what: `network "${name}" has kept ${key}=${value} from the removed network of that name`,
-      cure: `If you do not want that, run ${update(key === 'policy' ? 'off' : 'default')}.`,
+      cure:
+        key === 'policy'
+          ? `If you do not want that, run ${update('off')}. Stored rules are kept too: see "overlayd policy show ${name}".`
+          : `If you do not want that, run ${update('default')}.`,
     };
   }
   return {

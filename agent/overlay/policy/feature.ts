@@ -1,7 +1,7 @@
 /**
  * Network policy: gives the data path the policy of each local port and the sets that its rules name, and keeps both current.
  *
- * Rules stay on their container's host. Other hosts learn only the container's policy names. While no network of the cluster has a
+ * A container's own rules stay on its host, and other hosts learn only its policy names. While no network of the cluster has a
  * mode, this feature follows neither hosts nor endpoints of other hosts.
  */
 import { isDeepStrictEqual } from 'node:util';
@@ -28,7 +28,9 @@ import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
 import type { Links } from '../endpoints/links.ts';
 import type { OpenNetworks } from '../networks/open-networks.ts';
+import { EarlyVerdicts } from './early-verdicts.ts';
 import { Hosts } from './hosts.ts';
+import type { PolicyCapability } from './hosts.ts';
 import type {
   AddressIdentity,
   ClosedTap,
@@ -41,11 +43,13 @@ import type { PolicyNetworks } from './networks.ts';
 import { POLICY_FILE } from './policy-file.ts';
 import type { SavedPolicy } from './policy-file.ts';
 import { PolicedPorts } from './ports.ts';
+import type { KeptRules } from './rule-store.ts';
 import { Sets } from './sets.ts';
 
 export interface PolicyOptions {
   readonly stateDir: string;
   readonly policyNetworks: PolicyNetworks;
+  readonly rules: Pick<KeptRules, 'get' | 'changed'>;
   readonly networks: Pick<OpenNetworks, 'definitions' | 'joined'>;
   readonly links: Pick<Links, 'onPort' | 'listOpen' | 'portChanged'>;
   readonly state: StateNode;
@@ -64,9 +68,10 @@ const OWN_ADDRESSES_MS = 200;
 
 export class PolicyFeature implements Feature, NetworkPolicy {
   readonly changed = new Signal();
-  /** A network enforces more than it did before. */
+  /** A network may enforce more than it did before. */
   readonly tightened = new Signal();
   readonly modeChanges: ModeChange;
+  readonly settled: EarlyVerdicts;
   readonly #options: PolicyOptions;
   readonly #file: StateFile<SavedPolicy>;
   readonly #definitions: Map<string, SetDefinition>;
@@ -114,15 +119,18 @@ export class PolicyFeature implements Feature, NetworkPolicy {
       definitions,
       state,
       gossip,
-      isOld: (host) => this.#isOld(host),
+      lacks: (host, capability) => this.#lacks(host, capability),
+      rules: options.rules,
       sharedTap: (id) =>
         joined.list().find((each) => each.tap !== undefined && networks.behind(each)?.id === id)?.tap,
       applied: () => this.applied(),
       log,
     });
+    this.settled = new EarlyVerdicts({ dataplane, policy: this, flushSets: () => this.#sets.flush() });
     this.#followNetworks();
     this.#unwatch = unwatchAll(
       definitions.changed.watch(() => this.#followNetworks()),
+      options.rules.changed.watch(() => this.#followRules()),
       joined.changed.watch(() => this.#closeSharedTaps()),
       options.dataplane.events.watch(({ type }) => {
         if (type === 'tap-recreated') this.#closeSharedTaps();
@@ -179,11 +187,22 @@ export class PolicyFeature implements Feature, NetworkPolicy {
     return host === undefined ? { kind: classOf(address) } : { kind: 'host', host };
   }
 
+  projectsWith(network: string, service: string): string[] {
+    const vni = this.#options.policyNetworks.find(network)?.network.vni;
+    const projects = new Set<string>();
+    for (const { names } of vni === undefined ? [] : this.#index.holders(vni, service).values())
+      if (names.compose === service && names.project !== undefined) projects.add(names.project);
+    return [...projects].sort();
+  }
+
   oldHosts(nameOrId: string): string[] {
-    const network = this.#options.networks.definitions.resolve(nameOrId);
-    return network === undefined
-      ? []
-      : this.modeChanges.attachedHosts(network).filter((host) => this.#isOld(host));
+    return this.#attachedWithout(nameOrId, 'policy');
+  }
+
+  hostsIgnoringRules(nameOrId: string): string[] {
+    const { policyNetworks, rules } = this.#options;
+    const { entries = [] } = rules.get(policyNetworks.find(nameOrId)?.network.name ?? '') ?? {};
+    return entries.length === 0 ? [] : this.#attachedWithout(nameOrId, 'storedRules');
   }
 
   closedTaps(): readonly ClosedTap[] {
@@ -211,13 +230,28 @@ export class PolicyFeature implements Feature, NetworkPolicy {
     this.#unwatch();
     this.#unwatchCluster?.();
     this.modeChanges.close();
+    this.settled.close();
     await Promise.all([this.#sets.close(), this.#saving.close(), this.#addressReading.close()]);
     this.#save();
   }
 
-  #isOld(host: string): boolean {
+  #lacks(host: string, capability: PolicyCapability): boolean {
     if (this.#unwatchCluster === undefined) this.#hosts.update();
-    return this.#hosts.isOld(host);
+    return this.#hosts.lacks(host, capability);
+  }
+
+  #attachedWithout(nameOrId: string, capability: PolicyCapability): string[] {
+    const network = this.#options.networks.definitions.resolve(nameOrId);
+    const hosts = network === undefined ? [] : this.modeChanges.attachedHosts(network);
+    return hosts.filter((host) => this.#lacks(host, capability));
+  }
+
+  #followRules(): void {
+    // A verdict has only the number of its rule, which the change may give to another rule.
+    this.settled.flushVerdicts();
+    this.#ports.refreshAll();
+    this.changed.emit();
+    if (this.#options.policyNetworks.withMode().some(({ mode }) => isEnforcing(mode))) this.#tighten();
   }
 
   /** A container may have a gateway address that a user has named. It is then no host. */
@@ -268,7 +302,11 @@ export class PolicyFeature implements Feature, NetworkPolicy {
     const before = this.#modes;
     this.#modes = Object.fromEntries(networks.map(({ id, mode }) => [id, mode]));
     if (!isDeepStrictEqual(before, this.#modes)) this.#saving.schedule();
-    if (!networks.some(({ id, mode }) => isEnforcing(mode) && isStricter(mode, before[id] ?? 'off'))) return;
+    if (networks.some(({ id, mode }) => isEnforcing(mode) && isStricter(mode, before[id] ?? 'off')))
+      this.#tighten();
+  }
+
+  #tighten(): void {
     this.#hasTightened = true;
     this.tightened.emit();
   }

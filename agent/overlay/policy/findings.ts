@@ -3,7 +3,7 @@
  * ports are in ports/policy-findings.ts, and those about labels that never reach an endpoint are with each runtime.
  */
 import { getOrInsert } from '../../../proto/maps.ts';
-import { isEnforcing } from '../../../proto/policy/compile.ts';
+import { TOO_MANY_RULES, builtInSetOf, isEnforcing } from '../../../proto/policy/compile.ts';
 import type { PolicyNetwork } from '../../../proto/policy/compile.ts';
 import { HOST_MEMBERS_MAX, HOST_RULES_MAX, PORT_RULES_MAX } from '../../../proto/policy/rows.ts';
 import { POLICY_LABELS, quote } from '../../../proto/policy/rules.ts';
@@ -11,7 +11,7 @@ import { everySeconds } from '../../platform/base/beat.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
-import { limitFinding } from '../../platform/base/limits.ts';
+import { limitFinding, listed } from '../../platform/base/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import { unwatchAll } from '../../platform/base/signal.ts';
@@ -22,7 +22,10 @@ import type { Endpoint, EndpointSource } from '../endpoints/endpoint.ts';
 import type { NetworkPolicy, PolicedEndpoint } from './interface.ts';
 
 export interface PolicyReportOptions {
-  readonly policy: Pick<NetworkPolicy, 'changed' | 'list' | 'get' | 'onPort' | 'oldHosts' | 'closedTaps'>;
+  readonly policy: Pick<
+    NetworkPolicy,
+    'changed' | 'list' | 'get' | 'onPort' | 'oldHosts' | 'hostsIgnoringRules' | 'projectsWith' | 'closedTaps'
+  >;
   readonly endpoints: Pick<EndpointSource, 'list'>;
   /** The networks of the cluster that have a mode. */
   readonly networks: () => readonly Pick<PolicyNetwork, 'id' | 'name' | 'mode'>[];
@@ -107,13 +110,46 @@ export class PolicyReport implements Feature {
       (each) => now() - sinceMs(each) >= PENDING_MS && each.endpoint.netns !== undefined,
     );
     this.#pendingSinceMs = new Map(unread.map((each) => [each.endpoint.id, sinceMs(each)]));
-    return [...late.map(lateFinding), ...policed.flatMap(ruleFindings), ...this.#unprotected()];
+    return [
+      ...late.map(lateFinding),
+      ...policed.flatMap(ruleFindings),
+      ...this.#ambiguous(policed),
+      ...this.#unprotected(),
+    ];
+  }
+
+  /** The names without a project, in rules and as stored entries, that several Compose projects have. */
+  #ambiguous(policed: readonly PolicedEndpoint[]): Finding[] {
+    const { policy, networkName } = this.#options;
+    const used = new Map<string, Set<string>>();
+    const use = (network: string, name: string): void =>
+      void getOrInsert(used, network, () => new Set<string>()).add(name);
+    for (const { network, lists, rules } of policed) {
+      for (const name of lists.entries) use(network.id, name);
+      for (const set of rules.flatMap(({ sets }) => sets).map(builtInSetOf))
+        if (set?.kind === 'name') use(set.network, set.name);
+    }
+    return [...used].flatMap(([network, names]) =>
+      [...names].flatMap((name) => {
+        const projects = policy.projectsWith(network, name);
+        if (projects.length < 2) return [];
+        return finding(
+          'warn',
+          `rules on network "${networkName(network)}" use the name "${name}", which matches the Compose projects ${listed(projects)}`,
+          `Write the project before the name, as in "${projects[0]}/${name}", unless the rules are meant for all of them.`,
+        );
+      }),
+    );
   }
 
   /** The containers that have rules and an interface to which no rules apply. */
   #unprotected(): Finding[] {
     const { endpoints, policy, networkName } = this.#options;
     const isPoliced = ({ id }: Endpoint): boolean => (policy.get(id)?.mode ?? 'off') !== 'off';
+    const hasStoredRules = ({ id }: Endpoint): boolean => {
+      const lists = policy.get(id)?.lists;
+      return (lists?.in ?? lists?.out) !== undefined;
+    };
     const containers = new Map<string, Endpoint[]>();
     for (const each of endpoints.list()) {
       const isConnected = each.link === 'shared' || policy.get(each.id) !== undefined;
@@ -121,7 +157,9 @@ export class PolicyReport implements Feature {
     }
     return [...containers.values()].flatMap((all) => {
       // A container that is starting may not have all its networks yet.
-      const ruled = all.filter((each) => hasRules(each) && each.workload?.container !== undefined);
+      const ruled = all.filter(
+        (each) => (hasRules(each) || hasStoredRules(each)) && each.workload?.container !== undefined,
+      );
       if (ruled.length === 0) return [];
       if (!ruled.some(isPoliced)) return ruled.map((each) => ignoredFinding(each, networkName(each.network)));
       const open = all
@@ -153,6 +191,17 @@ export class PolicyReport implements Feature {
           ),
         ),
     );
+    for (const { id, name, mode } of all) {
+      const old = policy.oldHosts(id);
+      for (const host of policy.hostsIgnoringRules(id).filter((each) => !old.includes(each)))
+        findings.push(
+          finding(
+            isEnforcing(mode) ? 'error' : 'warn',
+            `host "${host}" runs a version that ignores the stored rules of network "${name}", so its containers have only their own rules`,
+            `Upgrade overlayd on "${host}".`,
+          ),
+        );
+    }
     if (!isIsolated()) {
       findings.push(
         finding(
@@ -262,6 +311,11 @@ function ruleFindings(policed: PolicedEndpoint): Finding[] {
   }
   if (runtime === 'docker' && policy?.pending !== undefined)
     return [closedFinding(policed, policy.pending, 'Recreate the container with correct labels.')];
+  const surplus = rules.filter(({ problem }) => problem === TOO_MANY_RULES).length;
+  if (surplus > 0) {
+    const what = `the last ${surplus} stored rules of container "${nameOf(endpoint)}" match nothing, because ${TOO_MANY_RULES}`;
+    return [finding('error', what, PORT_PROBLEMS['too-many-rules'][1])];
+  }
   return rules.flatMap(({ text, problem }) =>
     problem === undefined
       ? []

@@ -12,10 +12,12 @@ export interface HostsOptions {
   readonly ownAddresses: () => readonly string[];
 }
 
+export type PolicyCapability = 'policy' | 'storedRules';
+
 export class Hosts {
   readonly #options: HostsOptions;
-  /** Whether each host enforces policy. Membership forgets a dead host sooner than its records expire. */
-  #enforces = new Map<string, boolean>();
+  /** The capabilities of each host. Membership forgets a dead host sooner than its records expire. */
+  #capabilities = new Map<string, number>();
   #peers = new Map<string, number | undefined>();
   #own: readonly string[] = [];
   #names = new Map<string, string>();
@@ -38,15 +40,18 @@ export class Hosts {
     return host === this.#options.swim.self.name ? 'local' : this.#peers.get(host);
   }
 
-  /** True if the host is known to run a release without policy. */
-  isOld(host: string): boolean {
-    return this.#enforces.get(host) === false;
+  /** True if the host is known to run a release without policy, or without stored rules. */
+  lacks(host: string, capability: PolicyCapability): boolean {
+    const capabilities = this.#capabilities.get(host);
+    return capabilities !== undefined && (capabilities & CAPABILITY[capability]) === 0;
   }
 
   /** The peers that are not known to enforce policy. This includes static peers. */
   oldPeers(): number[] {
     const enforcing = new Set(
-      [...this.#peers].flatMap(([host, peer]) => (this.#enforces.get(host) ? peer : [])),
+      [...this.#peers].flatMap(([host, peer]) =>
+        (this.#capabilities.get(host) ?? 0) & CAPABILITY.policy ? peer : [],
+      ),
     );
     return Array.from(this.#options.view.peerRows(), ({ peer }) => peer).filter(
       (peer) => !enforcing.has(peer),
@@ -64,17 +69,17 @@ export class Hosts {
     const names = new Map(known.hosts.map(({ name, ip }) => [ip, name]));
     for (const [host, { ip, announcedIp }] of vteps) names.set(ip, host).set(announcedIp, host);
     const peers = new Map(vteps.map(([host, { peer }]) => [host, peer]));
-    const enforces = new Map([...this.#enforces].filter(([host]) => peers.has(host)));
+    const capabilities = new Map([...this.#capabilities].filter(([host]) => peers.has(host)));
     for (const { name, addr, meta, state } of swim.members()) {
       const decoded = decodeMeta(meta);
       if (decoded === undefined || state === 'left') continue;
-      enforces.set(name, ((decoded.capabilities ?? 0) & CAPABILITY.policy) !== 0);
+      capabilities.set(name, decoded.capabilities ?? 0);
       names.set(addr.ip, name);
       if (decoded.localIp !== undefined) names.set(decoded.localIp, name);
     }
     for (const ip of this.#own) names.set(ip, swim.self.name);
     const changed = { addresses: differ(names, this.#names), peers: differ(peers, this.#peers) };
-    [this.#names, this.#peers, this.#enforces] = [names, peers, enforces];
+    [this.#names, this.#peers, this.#capabilities] = [names, peers, capabilities];
     return changed;
   }
 }

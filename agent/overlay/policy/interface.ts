@@ -66,8 +66,12 @@ export interface NetworkPolicy {
   members(set: string): readonly SetMember[];
   /** `network` is a name or an ID. */
   identify(network: string, address: string): AddressIdentity;
+  /** The Compose projects that have a service of this name on the network with this ID. */
+  projectsWith(network: string, service: string): string[];
   /** The hosts that are attached to the network and enforce no policy. */
   oldHosts(network: string): string[];
+  /** The hosts that are attached to the network, and would ignore its stored rules. Empty if it has none. */
+  hostsIgnoringRules(network: string): string[];
   closedTaps(): readonly ClosedTap[];
   /**
    * Defines, replaces or removes a set for `CompiledRules`, and stores the definition for the next run. Keys that start with

@@ -1,5 +1,5 @@
 /**
- * Checks that a network can get a stricter mode, and confirms that the hosts have applied a new one.
+ * Checks that a network can get a stricter mode or stored rules, and confirms that the hosts have applied them.
  *
  * Policy believes source addresses because each port is bound to its container's. A TAP that machines share, a static peer and a
  * host that enforces nothing all break that.
@@ -20,14 +20,17 @@ import { definitionOf } from '../networks/definitions.ts';
 import type { NetworkDefinitions } from '../networks/definitions.ts';
 import type { ModeChanges } from '../networks/feature.ts';
 import { optionOf } from '../networks/options.ts';
+import type { PolicyCapability } from './hosts.ts';
+import type { KeptRules } from './rule-store.ts';
 
 export interface ModeChangeOptions {
   readonly self: string;
   readonly definitions: Pick<NetworkDefinitions, 'find' | 'known' | 'usesOf' | 'strangersTo'>;
   readonly state: Pick<StateNode, 'interested'>;
   readonly gossip: Pick<Gossip, 'send' | 'onMessages'>;
-  /** Whether a host is known to enforce no policy. */
-  readonly isOld: (host: string) => boolean;
+  /** Whether a host is known to lack the capability. */
+  readonly lacks: (host: string, capability: PolicyCapability) => boolean;
+  readonly rules: Pick<KeptRules, 'get'>;
   /** The name of this host's TAP for the whole network with this ID. */
   readonly sharedTap: (network: string) => string | undefined;
   readonly applied: () => Promise<void>;
@@ -35,9 +38,13 @@ export interface ModeChangeOptions {
 }
 
 const requestSchema = z.object({ network: z.string() });
-/** `mode` is the one that the host's workers have applied. It is absent if the host does not know the network. */
-const reportSchema = z.object({ mode: z.string().optional(), tap: z.string().optional() });
+/**
+ * The mode and the digest of the stored rules that the host's workers have applied. Both are absent if the
+ * host does not know the network.
+ */
+const reportSchema = z.object({ mode: z.string(), rules: z.string(), tap: z.string() }).partial();
 type Report = z.infer<typeof reportSchema>;
+type ReportTest = (report: Report) => boolean;
 
 const CALL_MS = 1_000;
 const CHECK_ATTEMPTS = 3;
@@ -67,7 +74,7 @@ export class ModeChange implements ModeChanges {
   }
 
   async check(nameOrId: string, mode: PolicyMode): Promise<void> {
-    const { definitions, isOld } = this.#options;
+    const { definitions, lacks, rules } = this.#options;
     const resolved = definitions.known(nameOrId);
     const network = definitionOf(resolved);
     // `NetworkDefinitions.update` refuses a configured network, and only such a network has static peers.
@@ -79,11 +86,12 @@ export class ModeChange implements ModeChanges {
         { hint },
       );
     const hosts = this.attachedHosts(resolved);
-    const old = hosts.filter(isOld);
+    const old = hosts.filter((host) => lacks(host, 'policy'));
     if (old.length > 0) {
       const obstacle = `the release of overlayd on ${old.join(', ')} enforces no policy`;
       throw refusal(obstacle, 'Upgrade overlayd there, or stop the containers that use the network there.');
     }
+    if ((rules.get(network.name)?.entries.length ?? 0) > 0) this.checkStoredRules(resolved);
     // The records do not show the TAPs of `--join-all`, and a host that is down cannot be asked.
     const uses = definitions.usesOf(resolved);
     const taps = await Promise.all(
@@ -100,21 +108,32 @@ export class ModeChange implements ModeChanges {
     );
   }
 
-  async confirm(id: string): Promise<string[]> {
-    const { self, definitions, state } = this.#options;
-    const resolved = definitions.known(id);
-    const network = definitionOf(resolved);
-    const mode = optionOf(network, 'policy');
-    const uses = definitions.usesOf(resolved);
-    // Hosts that only route to the network, or open its mesh ports, also judge its traffic.
-    const hosts = [
-      ...new Set([self, ...uses.map(({ host }) => host), ...state.interested(network.vni)]),
-    ].sort();
-    const away = new Set(uses.flatMap((use) => (use.away ? use.host : [])));
-    const results = await Promise.all(
-      hosts.map(async (host) => !away.has(host) && this.#confirms(host, id, mode)),
+  /** Throws OverlaydError if a host on the network would ignore stored rules. */
+  checkStoredRules(network: ResolvedNetwork): void {
+    const old = this.attachedHosts(network).filter((host) => this.#options.lacks(host, 'storedRules'));
+    if (old.length === 0) return;
+    throw new OverlaydError(
+      'OVL_POLICY_OBSTACLE',
+      `the release of overlayd on ${old.join(', ')} would ignore the stored rules of network "${network.value.name}"`,
+      { hint: 'Upgrade overlayd there, or stop the containers that use the network there, or use labels.' },
     );
-    return hosts.filter((_, index) => !results[index]);
+  }
+
+  confirm(id: string): Promise<string[]> {
+    const network = this.#options.definitions.known(id);
+    const mode = optionOf(definitionOf(network), 'policy');
+    return this.#unconfirmed(network, (host) =>
+      this.#options.lacks(host, 'policy') ? mode === 'off' : (report) => report.mode === mode,
+    );
+  }
+
+  /** Like `confirm`, for the stored rules that this host has now. An older host has nothing to confirm. */
+  confirmRules(network: ResolvedNetwork): Promise<string[]> {
+    const digest = this.#digestOf(network.value.name);
+    return this.#unconfirmed(
+      network,
+      (host) => this.#options.lacks(host, 'storedRules') || ((report) => report.rules === digest),
+    );
   }
 
   close(): void {
@@ -122,10 +141,29 @@ export class ModeChange implements ModeChanges {
     this.#rpc.close();
   }
 
-  async #confirms(host: string, network: string, mode: PolicyMode): Promise<boolean> {
-    if (this.#options.isOld(host)) return mode === 'off';
+  /** `testOf` gives the test for a host's report, or the result for a host that cannot report. */
+  async #unconfirmed(
+    resolved: ResolvedNetwork,
+    testOf: (host: string) => ReportTest | boolean,
+  ): Promise<string[]> {
+    const { self, definitions, state } = this.#options;
+    const network = definitionOf(resolved);
+    const uses = definitions.usesOf(resolved);
+    // Hosts that only route to the network, or open its mesh ports, also judge its traffic.
+    const hosts = [
+      ...new Set([self, ...uses.map(({ host }) => host), ...state.interested(network.vni)]),
+    ].sort();
+    const away = new Set(uses.flatMap((use) => (use.away ? use.host : [])));
+    const results = await Promise.all(
+      hosts.map(async (host) => !away.has(host) && this.#confirms(host, network.id, testOf(host))),
+    );
+    return hosts.filter((_, index) => !results[index]);
+  }
+
+  async #confirms(host: string, network: string, test: ReportTest | boolean): Promise<boolean> {
+    if (typeof test === 'boolean') return test;
     for (const endMs = monotonicMs() + CONFIRM_MS; monotonicMs() < endMs && !this.#isClosed;) {
-      if ((await this.#ask(host, network, 1))?.mode === mode) return true;
+      if (test((await this.#ask(host, network, 1)) ?? {})) return true;
       await sleep(REPEAT_MS);
     }
     return false;
@@ -140,7 +178,12 @@ export class ModeChange implements ModeChanges {
     const { definitions, sharedTap, applied } = this.#options;
     const network = definitions.find(id);
     if (network === undefined) return {};
+    const rules = this.#digestOf(network.name);
     await applied();
-    return { mode: optionOf(network, 'policy'), tap: sharedTap(id) };
+    return { mode: optionOf(network, 'policy'), rules, tap: sharedTap(id) };
+  }
+
+  #digestOf(network: string): string | undefined {
+    return this.#options.rules.get(network)?.digest.toString(16);
   }
 }

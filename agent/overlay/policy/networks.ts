@@ -1,6 +1,7 @@
 /** Derives the facts that policy needs from the cluster's network definitions. */
 import { compilePolicy } from '../../../proto/policy/compile.ts';
 import type { CompiledPolicy, Placement, PolicyNetwork } from '../../../proto/policy/compile.ts';
+import type { StoredRules } from '../../../proto/policy/stored-rules.ts';
 import { policyOf } from '../endpoints/endpoint.ts';
 import type { Endpoint } from '../endpoints/endpoint.ts';
 import { definitionOf } from '../networks/definitions.ts';
@@ -17,11 +18,14 @@ export interface PlacedNetwork extends Placement {
 
 export class PolicyNetworks {
   readonly #definitions: Definitions;
+  readonly #storedRules: (network: string) => StoredRules | undefined;
   /** The results of `find`, by the text that was looked up. They are valid for this resolution. */
   #found = new Map<string, PlacedNetwork | undefined>();
   #resolution: Definitions['resolution'] | undefined;
 
-  constructor(definitions: Definitions) {
+  /** `storedRules` takes the name of a network. */
+  constructor(definitions: Definitions, storedRules: (network: string) => StoredRules | undefined) {
+    this.#storedRules = storedRules;
     this.#definitions = definitions;
   }
 
@@ -54,7 +58,9 @@ export class PolicyNetworks {
   /** Returns undefined if the endpoint's network is not known. */
   compile(endpoint: Endpoint): CompiledPolicy | undefined {
     const placed = this.find(endpoint.network);
-    return placed && compilePolicy(policyOf(endpoint), { ...placed, hasGatewayDns: endpoint.hasGatewayDns });
+    if (placed === undefined) return undefined;
+    const stored = this.#storedRules(placed.network.name);
+    return compilePolicy(policyOf(endpoint), { ...placed, stored, hasGatewayDns: endpoint.hasGatewayDns });
   }
 
   #place(nameOrId: string): PlacedNetwork | undefined {

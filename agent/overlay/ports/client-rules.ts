@@ -5,10 +5,9 @@
  * The core still judges the proxy's own connection. That is the only check for clients on this host's loopback address, for
  * containers, which count as `host` at a published port, and for mesh ports, whose backend is not known yet.
  */
-import { parseAddress, parseBlock } from '../../../proto/ipam/block.ts';
 import { getOrInsert } from '../../../proto/maps.ts';
+import { PrefixSet, coversPort, hasPeer } from '../../../proto/policy/match.ts';
 import type { PolicyRule, SetMember } from '../../../proto/policy/rows.ts';
-import { ipFamily } from '../../platform/config/address.ts';
 import type { NetworkPolicy } from '../policy/interface.ts';
 import type { Address } from './proxy.ts';
 
@@ -45,17 +44,9 @@ export function clientRulesOf(policy: Pick<NetworkPolicy, 'list' | 'members'>): 
   return { exempt: [...LOOPBACK, ...new Set(subnets)], ingress, sets };
 }
 
-/** Whether a rule applies to this port of the receiver, for some peer. */
-export function coversPort(rule: PolicyRule, protocol: PolicyRule['protocol'], port: number): boolean {
-  const [first, last] = rule.ports ?? [port, port];
-  return (rule.protocol ?? protocol) === protocol && first <= port && port <= last;
-}
-
 export class ClientFilter {
   readonly #rules: ClientRules;
   readonly #exempt: PrefixSet;
-  readonly #sets = new Map<string, PrefixSet>();
-  readonly #prefixes = new Map<string, PrefixSet>();
 
   constructor(rules: ClientRules) {
     this.#rules = rules;
@@ -64,50 +55,15 @@ export class ClientFilter {
 
   /** `client` may have the zone of a link-local address. */
   admits(client: string, protocol: 'tcp' | 'udp', to: Address): boolean {
-    const rules = this.#rules.ingress.get(to.ip);
+    const { ingress, sets } = this.#rules;
+    const rules = ingress.get(to.ip);
     if (rules === undefined) return true;
-    const family = client.includes(':') ? 6 : 4;
-    const address = parseAddress(client.split('%')[0]!, family);
-    if (address === undefined) return false;
+    const address = client.split('%')[0]!;
     return (
-      this.#exempt.has(family, address) ||
-      rules.some((rule) => coversPort(rule, protocol, to.port) && this.#setOf(rule).has(family, address))
+      this.#exempt.has(address) ||
+      rules.some(
+        (rule) => coversPort(rule, protocol, to.port) && hasPeer(rule, (set) => sets.get(set) ?? [], address),
+      )
     );
-  }
-
-  #setOf({ peer }: PolicyRule): PrefixSet {
-    if ('prefix' in peer) return getOrInsert(this.#prefixes, peer.prefix, () => new PrefixSet([peer]));
-    return getOrInsert(this.#sets, peer.set, () => new PrefixSet(this.#rules.sets.get(peer.set) ?? []));
-  }
-}
-
-/** As in the core, the longest prefix decides, and an exception wins over a member with the same prefix. */
-class PrefixSet {
-  /** For each family and number of host bits, whether each prefix is in the set. The longest prefixes come first. */
-  readonly #levels = {
-    4: new Map<bigint, Map<bigint, boolean>>(),
-    6: new Map<bigint, Map<bigint, boolean>>(),
-  };
-
-  constructor(members: readonly SetMember[]) {
-    const parsed = members.flatMap(({ prefix, isException }) => {
-      const found = parseBlock(
-        prefix.includes('/') ? prefix : `${prefix}/${ipFamily(prefix) === 4 ? 32 : 128}`,
-      );
-      return found === undefined ? [] : { ...found, isException };
-    });
-    for (const { family, block, isException } of parsed.sort((a, b) => a.block.bits - b.block.bits)) {
-      const bits = BigInt(block.bits);
-      const level = getOrInsert(this.#levels[family], bits, () => new Map<bigint, boolean>());
-      level.set(block.base >> bits, isException !== true && level.get(block.base >> bits) !== false);
-    }
-  }
-
-  has(family: 4 | 6, address: bigint): boolean {
-    for (const [bits, level] of this.#levels[family]) {
-      const isMember = level.get(address >> bits);
-      if (isMember !== undefined) return isMember;
-    }
-    return false;
   }
 }

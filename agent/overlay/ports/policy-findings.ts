@@ -1,6 +1,7 @@
 /** Findings about published ports whose container's ingress rules allow fewer or more clients than the user may expect. */
 import { builtInSetOf } from '../../../proto/policy/compile.ts';
 import { getOrInsert } from '../../../proto/maps.ts';
+import { coversPort } from '../../../proto/policy/match.ts';
 import type { PolicyRule } from '../../../proto/policy/rows.ts';
 import { formatRule } from '../../../proto/policy/rules.ts';
 import { limited } from '../../platform/base/finding.ts';
@@ -9,7 +10,6 @@ import { listed } from '../../platform/base/limits.ts';
 import { nameOf } from '../endpoints/endpoint.ts';
 import type { PublishedPort } from '../endpoints/endpoint.ts';
 import type { PolicedEndpoint } from '../policy/interface.ts';
-import { coversPort } from './client-rules.ts';
 import { portKey } from './mesh-ports.ts';
 import type { MeshPort } from './mesh-ports.ts';
 
@@ -68,7 +68,7 @@ function closedFinding(container: string, ports: readonly Port[], isAudit: boole
     check: 'policy',
     severity: isAudit ? 'info' : 'warn',
     what: `no ingress rule of container "${container}" opens its published ports ${portsText(ports)}${isAudit ? ', which the mode deny would close' : ''}`,
-    cure: `Add a rule with the container's port, such as "${outside}" for all clients or "${host}" for the hosts, and recreate the container.`,
+    cure: `Add a rule with the container's port, such as "${outside}" for all clients or "${host}" for the hosts. Store it with "overlayd policy apply", or recreate the container with it.`,
   };
 }
 

@@ -48,7 +48,9 @@ export function openInspect(below: RuntimesLayer): void {
     new FlowsFeature({
       ...listing,
       ...naming,
-      dataplane: dataplane.policy,
+      dataplane: below.policy.settled,
+      rules: below.rules,
+      modeChanges: below.policy.modeChanges,
       stateDir: config.stateDir,
       podServices: below.podServices,
     }),

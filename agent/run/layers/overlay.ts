@@ -21,6 +21,7 @@ import { NetworksFeature } from '../../overlay/networks/feature.ts';
 import { PolicyFeature } from '../../overlay/policy/feature.ts';
 import { PolicyReport } from '../../overlay/policy/findings.ts';
 import { PolicyNetworks } from '../../overlay/policy/networks.ts';
+import { KeptRules } from '../../overlay/policy/rule-store.ts';
 import { hasMeshRoute } from '../../overlay/ports/mesh-targets.ts';
 import { openPorts } from '../../overlay/ports/open-ports.ts';
 import { EphemeralFeature } from '../../overlay/removal/ephemeral-feature.ts';
@@ -31,7 +32,7 @@ import type { Feature } from '../../platform/feature/feature.ts';
 import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
 import type { JoinedNetworks } from '../../overlay/networks/joined.ts';
-import { waitForNetwork } from '../first-sync.ts';
+import { waitForNetwork, waitForRules } from '../first-sync.ts';
 import type { ClusterLayer } from './cluster.ts';
 
 /** The state of the earlier run. */
@@ -49,6 +50,7 @@ interface EndpointParts {
   readonly endpointLinks: Links;
   readonly policy: PolicyFeature;
   readonly policyNetworks: PolicyNetworks;
+  readonly rules: KeptRules;
 }
 
 interface TrafficParts {
@@ -148,13 +150,24 @@ async function openEndpoints(below: ClusterLayer, recovered: RecoveredEndpoints)
       log,
     }),
   );
-  const policyNetworks = new PolicyNetworks(definitions);
+  const rules = features.add(
+    new KeptRules({
+      self: config.nodeName,
+      stateDir: config.stateDir,
+      state,
+      changed: gossip.changed,
+      definitions,
+      log,
+    }),
+  );
+  const policyNetworks = new PolicyNetworks(definitions, (name) => rules.get(name)?.rules);
   const { endpoints, links: endpointLinks } = features.add(
     new EndpointsFeature({
       ...recovered,
       wantsVeth: () => below.fastPath.mode !== 'off',
       networks: networks.open,
       portPolicy: (endpoint) => policyNetworks.compile(endpoint)?.rows,
+      rulesKnown: waitForRules(state, policyNetworks, rules),
       addresses,
       egress: async (network) => {
         await networks.firstRecords();
@@ -169,6 +182,7 @@ async function openEndpoints(below: ClusterLayer, recovered: RecoveredEndpoints)
     new PolicyFeature({
       stateDir: config.stateDir,
       policyNetworks,
+      rules,
       networks: networks.open,
       links: endpointLinks,
       state,
@@ -182,7 +196,7 @@ async function openEndpoints(below: ClusterLayer, recovered: RecoveredEndpoints)
   );
   // These MACs have no names, so they come after the endpoints, whose first records must be complete.
   forwarding.restore(joined.list());
-  return { networks, addresses, endpoints, endpointLinks, policy, policyNetworks };
+  return { networks, addresses, endpoints, endpointLinks, policy, policyNetworks, rules };
 }
 
 /** Opens the features that watch the endpoints: outbound access, published ports, services and names. */
@@ -253,6 +267,7 @@ async function openTraffic(
     state,
     addresses: below.addresses,
     yieldPorts: (isShared) => servicePorts.yieldTo(isShared),
+    yieldRules: (isShared) => below.rules.yieldTo(isShared),
     log,
   });
   return { gateway, services, names, namesCache, admission };

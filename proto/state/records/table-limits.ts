@@ -18,6 +18,8 @@ export const TABLE_LIVE_MAX: ReadonlyMap<number, number> = new Map<number, numbe
   [TABLE.checkpointVote, 1_024],
   // A host writes one (networks/reserved-subnets.ts).
   [TABLE.reservedSubnets, 8],
+  // The parts of all rule sets that a host keeps (policy/rule-store.ts).
+  [TABLE.storedRules, 16_384],
 ]);
 
 /** For our own log. */

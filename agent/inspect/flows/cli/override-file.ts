@@ -1,33 +1,66 @@
-/** Writes a suggestion as a Compose override file. Other containers get their options under a key that Compose ignores. */
+/**
+ * Writes a suggestion or the stored rules as a Compose override file, which rule-file.ts reads. In a
+ * suggestion, the entries that are no Compose services are under a key that Compose ignores.
+ */
 import { Document } from 'yaml';
 import { getOrInsert } from '../../../../proto/maps.ts';
+import { POLICY_LABELS } from '../../../../proto/policy/rules.ts';
 import { printable } from '../../../platform/cli/output.ts';
 import { settingOf } from '../advice.ts';
-import type { Flow, SuggestedRules, Suggestion } from '../schemas.ts';
+import { LISTS } from '../entries.ts';
+import type { Flow, RuleSetJson, RulesRequest, StoredEntry, SuggestedRules, Suggestion } from '../schemas.ts';
 import { lossNote, portText } from './notes.ts';
 
-const UNANSWERED_SHOWN = 20;
+export const OTHERS_KEY = 'x-overlayd';
+const FLOWS_SHOWN = 20;
+const STORED_HEADER = 'The stored rules of network';
+const NO_FLOWS = 'No flows were logged.';
+const PERIOD = /^\s*#\s*The log covers (\d{4}-\S+Z) to (\d{4}-\S+Z)\./m;
 
 export function overrideFile(suggestion: Suggestion): string {
   const services = new Map<string, object>();
-  const others = new Map<string, Map<string, string>>();
+  const others = new Map<string, Map<string, unknown>>();
   for (const rules of suggestion.workloads) {
-    const name = oneLine(rules.workload);
+    const name = oneLine(rules.name ?? rules.workload);
     if (rules.runtime === 'compose') services.set(name, { labels: new Map(settingsOf(rules, ', ')) });
     else
-      getOrInsert(others, oneLine(rules.runtime), () => new Map<string, string>()).set(
+      getOrInsert(others, oneLine(rules.runtime), () => new Map<string, unknown>()).set(
         name,
         optionsOf(rules, suggestion.network),
       );
   }
-  // Some versions of Compose read YAML 1.1, in which a name such as "no" needs quotes.
-  const document = new Document(
-    { services, ...(others.size > 0 && { 'x-overlayd': others }) },
-    { compat: 'yaml-1.1' },
+  if (suggestion.stored?.length) others.set('stored', servicesOf(suggestion.stored));
+  const content = { services, ...(others.size > 0 && { [OTHERS_KEY]: others }) };
+  return fileOf(content, headerOf(suggestion, others.size > 0));
+}
+
+export function storedFile({ network, entries, changedAt, changedBy }: RuleSetJson): string {
+  const change = changedAt === undefined ? '' : `, changed on ${changedBy} at ${changedAt}`;
+  return fileOf({ services: servicesOf(entries) }, [`${STORED_HEADER} "${network}"${change}.`]);
+}
+
+/** The flows that the author of a file has had before them, as its first comment tells. */
+export function reviewedBy(text: string): RulesRequest['reviewed'] {
+  if (text.includes(`# ${STORED_HEADER}`) || text.includes(`# ${NO_FLOWS}`)) return 'none';
+  const [first, last] = (PERIOD.exec(text)?.slice(1) ?? []).map((time) => new Date(time).toJSON());
+  return first && last ? { first, last } : undefined;
+}
+
+function servicesOf(entries: readonly StoredEntry[]): Map<string, object> {
+  return new Map(
+    entries.map((entry) => {
+      const labels = LISTS.flatMap((list) =>
+        entry[list] ? [[POLICY_LABELS[list], oneLine(entry[list].join(', '))] as const] : [],
+      );
+      return [oneLine(entry.name), { labels: new Map(labels) }];
+    }),
   );
-  document.commentBefore = headerOf(suggestion, others.size > 0)
-    .map((line) => ` ${oneLine(line)}`)
-    .join('\n');
+}
+
+function fileOf(content: object, header: readonly string[]): string {
+  // Some versions of Compose read YAML 1.1, in which a name such as "no" needs quotes.
+  const document = new Document(content, { compat: 'yaml-1.1' });
+  document.commentBefore = header.map((line) => ` ${oneLine(line)}`).join('\n');
   return document.toString({ lineWidth: 0, singleQuote: true });
 }
 
@@ -59,17 +92,25 @@ function optionsOf(rules: SuggestedRules, network: string): string {
 }
 
 function headerOf(
-  { network, first, last, lost, missing, warnings, unanswered }: Suggestion,
+  { network, first, last, lost, missing, warnings, unanswered, declined = [] }: Suggestion,
   hasOthers: boolean,
 ): string[] {
-  const covered = first === undefined ? 'No flows were logged.' : `The log covers ${first} to ${last}.`;
+  const covered = first === undefined ? NO_FLOWS : `The log covers ${first} to ${last}.`;
   return [
     `Rules for network "${network}": the current ones, and those that the answered flows need.`,
     covered,
     'Connections that were opened before the network had a policy mode are not in the log.',
-    ...(hasOthers ? ['x-overlayd lists the options of the containers that Compose does not start.'] : []),
+    ...(hasOthers
+      ? [
+          `${OTHERS_KEY} has the rules of the containers that Compose does not start, and the other stored entries.`,
+        ]
+      : []),
     ...[...lossNote(lost), ...missing.map(({ message }) => message), ...warnings].map(
       (text) => `Warning: ${text}`,
+    ),
+    ...listing(
+      'You have removed these rules or left them out, so they are omitted. --all includes them:',
+      declined.map(({ name, direction, rule }) => `${name}: ${settingOf(undefined, direction)} ${rule}`),
     ),
     ...unansweredLines(unanswered),
   ];
@@ -80,15 +121,16 @@ function unansweredLines(flows: readonly Flow[]): string[] {
   const sorted = flows.toSorted(
     (a, b) => Number(b.protocol === 'udp') - Number(a.protocol === 'udp') || b.count - a.count,
   );
-  const lines = [
-    ...new Set(sorted.map((flow) => `  ${flow.from.service} > ${flow.to.service} ${portText(flow)}`)),
-  ];
-  if (lines.length === 0) return [];
-  return [
+  return listing(
     'These flows were never answered, and got no rule. Add those that you need, such as one-way UDP:',
-    ...lines.slice(0, UNANSWERED_SHOWN),
-    ...(lines.length > UNANSWERED_SHOWN
-      ? [`  and ${lines.length - UNANSWERED_SHOWN} more; -o json lists all`]
-      : []),
-  ];
+    [...new Set(sorted.map((flow) => `${flow.from.service} > ${flow.to.service} ${portText(flow)}`))],
+  );
+}
+
+function listing(title: string, lines: readonly string[]): string[] {
+  const more =
+    lines.length > FLOWS_SHOWN ? [`and ${lines.length - FLOWS_SHOWN} more; -o json lists all`] : [];
+  return lines.length === 0
+    ? []
+    : [title, ...[...lines.slice(0, FLOWS_SHOWN), ...more].map((line) => `  ${line}`)];
 }

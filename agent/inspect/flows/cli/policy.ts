@@ -1,4 +1,4 @@
-/** `overlayd policy ls` and `overlayd policy suggest`. */
+/** `overlayd policy`, with its commands `ls` and `suggest`. */
 import type { Command } from 'commander';
 import { clientVerb, verb, withClient } from '../../../platform/cli/client-command.ts';
 import type { ClientOptions } from '../../../platform/cli/client-command.ts';
@@ -10,20 +10,29 @@ import { queryOf } from '../../listings/cli/listing.ts';
 import { flowsApi } from '../api.ts';
 import type { ContainerPolicy, PolicyListing } from '../schemas.ts';
 import { durationText, modeNotes, printNotes } from './notes.ts';
+import { applyCommand, removeCommand, showCommand } from './stored.ts';
 
 interface SuggestFlags extends ClientOptions {
   readonly since?: number;
   readonly out?: boolean;
+  readonly all?: boolean;
 }
 
 export function policyCommand(context: CliContext): Command {
-  return verb('policy', 'list the policy rules of containers, and derive rules from their traffic', [
-    'overlayd policy ls blue',
-    'overlayd networks update blue --policy audit       log the traffic, and block nothing',
-    'overlayd policy suggest blue > compose.policy.yaml',
-  ])
+  return verb(
+    'policy',
+    'list and change the policy rules of containers, and derive rules from their traffic',
+    [
+      'overlayd policy ls blue',
+      'overlayd networks update blue --policy audit       log the traffic, and block nothing',
+      'overlayd policy suggest blue | overlayd policy apply blue -',
+    ],
+  )
     .addCommand(listCommand(context), { isDefault: true })
-    .addCommand(suggestCommand(context));
+    .addCommand(suggestCommand(context))
+    .addCommand(applyCommand(context))
+    .addCommand(showCommand(context))
+    .addCommand(removeCommand(context));
 }
 
 function listCommand(context: CliContext): Command {
@@ -59,11 +68,17 @@ function columns(networks: PolicyListing['networks']): Column<ContainerPolicy>[]
   ];
 }
 
-/** Each rule is followed by the number of containers that it matches. */
+/** Each rule is followed by the number of containers that it matches, and by its entry if it is stored. */
 function rulesText({ state }: ContainerPolicy, rules: ContainerPolicy['allow']): string | undefined {
   if ((state === 'pending' || state === 'invalid') && !rules?.length) return undefined;
   if (rules === undefined) return '(everything)';
-  const texts = rules.map(({ text, matches }) => (matches === undefined ? text : `${text} (${matches})`));
+  const texts = rules.map(({ text, matches, stored }) =>
+    [
+      text,
+      ...(matches === undefined ? [] : [`(${matches})`]),
+      ...(stored === undefined ? [] : [`[stored: ${stored}]`]),
+    ].join(' '),
+  );
   return printable(texts.join(', ') || '(nothing)');
 }
 
@@ -81,8 +96,8 @@ function problemsOf({ name, host, state, problem, allow = [], allowOut = [] }: C
 function suggestCommand(context: CliContext): Command {
   return clientVerb(
     'suggest',
-    'print the labels that would allow the logged flows, as a Compose override file; changes nothing',
-    ['overlayd policy suggest blue > compose.policy.yaml', 'overlayd policy suggest blue --since 24h --out'],
+    'print the rules that would allow the logged flows, for "policy apply" or as a Compose override file; changes nothing',
+    ['overlayd policy suggest blue > rules.yaml', 'overlayd policy suggest blue --since 24h --out'],
   )
     .argument('<NETWORK>', 'the network')
     .option(
@@ -91,8 +106,14 @@ function suggestCommand(context: CliContext): Command {
       parseDuration,
     )
     .option('--out', 'also suggest overlayd.allow-out, which closes all other egress')
-    .action(async (network: string, { since, out, ...options }: SuggestFlags) => {
-      const query = queryOf({ network, since: durationText(since), out: out?.toString() });
+    .option('--all', 'also suggest the rules that an earlier "policy apply" has removed or left out')
+    .action(async (network: string, { since, out, all, ...options }: SuggestFlags) => {
+      const query = queryOf({
+        network,
+        since: durationText(since),
+        out: out?.toString(),
+        all: all?.toString(),
+      });
       const suggestion = await withClient(options.socket, (client) =>
         client.ask(flowsApi.suggestion, { query }),
       );

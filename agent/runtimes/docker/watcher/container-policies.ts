@@ -12,7 +12,8 @@ import { CoalescedTask } from '../../../platform/base/serial-queue.ts';
 import { Signal } from '../../../platform/base/signal.ts';
 import type { DockerApi } from '../../engine-api/api.ts';
 import type { ContainerLabels } from './container-labels.ts';
-import { policyOfLabels } from './labels.ts';
+import { COMPOSE_PROJECT, policyOfLabels } from './labels.ts';
+import type { Labels } from './labels.ts';
 
 export interface PoliciesDeps {
   readonly api: Pick<DockerApi, 'labelled'>;
@@ -51,15 +52,16 @@ export class ContainerPolicies {
     // While a container starts, Docker shows its endpoint without it.
     if (container.startsWith('ep-') || name === '') return stored;
     // A stored policy without a name is the placeholder for a damaged one.
-    if (stored?.names.container !== undefined && !this.#known.has(container))
+    if (stored?.names.container !== undefined && !this.#known.has(container)) {
       this.#known.set(container, stored);
+      if (isIncomplete(stored)) this.#request(container);
+    }
     const policy = this.#known.get(container);
     if (policy !== undefined) {
       const named = { ...policy, names: { ...policy.names, container: name } };
       return isDeepStrictEqual(named, stored) ? stored : named;
     }
-    if (!this.#missing.has(container)) void this.#task.run();
-    this.#missing.add(container);
+    this.#request(container);
     return stored;
   }
 
@@ -71,6 +73,11 @@ export class ContainerPolicies {
 
   close(): void {
     void this.#task.close();
+  }
+
+  #request(container: string): void {
+    if (!this.#missing.has(container)) void this.#task.run();
+    this.#missing.add(container);
   }
 
   async #readMissing(): Promise<void> {
@@ -85,7 +92,10 @@ export class ContainerPolicies {
     for (const container of await this.#deps.api.labelled(ids)) {
       const { Id } = container;
       const labels = await this.#deps.labels.of(container).catch((err: unknown) => this.#logFailure(err));
-      if (labels !== undefined && this.#missing.delete(Id)) this.#known.set(Id, policyOfLabels(labels));
+      if (labels === undefined || !this.#missing.delete(Id)) continue;
+      const [stored, read] = [this.#known.get(Id), policyOfLabels(labels)];
+      const keepsStored = stored !== undefined && labels.isImageGone === true;
+      this.#known.set(Id, keepsStored ? completed(stored, container.Labels) : read);
     }
     if (ids.some((id) => this.#known.has(id))) this.read.emit();
   }
@@ -94,4 +104,22 @@ export class ContainerPolicies {
     this.#deps.log.debug({ err }, 'the labels of a container could not be read; retrying');
     return undefined;
   }
+}
+
+/** Version 0.3.0 stored neither the Compose project nor the origin of `allowOut`. */
+function isIncomplete({ names, allowOut, isEgressOfImage }: EndpointPolicy): boolean {
+  return (
+    (names.compose !== undefined && names.project === undefined) ||
+    (allowOut !== undefined && isEgressOfImage === undefined)
+  );
+}
+
+/** Without the image, the stored policy is the better one, and any `allowOut` may be the image's. */
+function completed(stored: EndpointPolicy, labels: Labels): EndpointPolicy {
+  const { names, allowOut, isEgressOfImage = true } = stored;
+  return {
+    ...stored,
+    names: { ...names, ...(names.compose !== undefined && { project: labels[COMPOSE_PROJECT] }) },
+    ...(allowOut !== undefined && { isEgressOfImage }),
+  };
 }

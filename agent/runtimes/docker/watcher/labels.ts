@@ -7,7 +7,7 @@
  * own, which is subject to the same rule, so an image cannot opt itself in.
  *
  * Ignoring a list of rules would open the container. An image's `overlayd.allow` therefore counts as empty, and its
- * `overlayd.allow-out`, which can only restrict, applies.
+ * `overlayd.allow-out`, which can only restrict, applies unless a stored list replaces it.
  */
 import type { EndpointPolicy } from '../../../../proto/policy/declared.ts';
 import { POLICY_LABELS, TEXT_MAX, quote } from '../../../../proto/policy/rules.ts';
@@ -25,6 +25,7 @@ const PREFIX = /^\s*overlayd\./i;
 const OPT_IN = 'overlayd.image-labels';
 const TRUST = 'trust';
 const COMPOSE_SERVICE = 'com.docker.compose.service';
+export const COMPOSE_PROJECT = 'com.docker.compose.project';
 /** Compose gives this label to containers, and not to the images that it builds. */
 const COMPOSE_HASH = 'com.docker.compose.config-hash';
 const COMPOSE_IMAGE = 'com.docker.compose.image';
@@ -49,10 +50,15 @@ export function ownKeys(all: Labels, ofImage: Labels): string[] {
   return Object.keys(all).filter((key) => isOurs(key) && applies(key));
 }
 
+/** Compose sets the project together with the service, so the project counts only if the service does. */
 export function sortLabels(all: Labels, own: readonly string[]): SortedLabels {
   const ours = Object.entries(all).filter(([key]) => isOurs(key));
+  const project = own.includes(COMPOSE_SERVICE) ? all[COMPOSE_PROJECT] : undefined;
   return {
-    labels: Object.fromEntries(ours.filter(([key]) => own.includes(key))),
+    labels: {
+      ...Object.fromEntries(ours.filter(([key]) => own.includes(key))),
+      ...(project !== undefined && { [COMPOSE_PROJECT]: project }),
+    },
     imageLabels: Object.fromEntries(ours.filter(([key]) => !own.includes(key))),
   };
 }
@@ -72,10 +78,12 @@ export function sortWithoutImage(container: LabelledContainer): SortedLabels {
 export function policyOfLabels({ labels, imageLabels, isImageGone = false }: SortedLabels): EndpointPolicy {
   const { allow, allowOut, groups } = POLICY_LABELS;
   const cut = (text: string | undefined): string | undefined => text?.slice(0, TEXT_MAX + 1);
+  const { [COMPOSE_SERVICE]: compose, [COMPOSE_PROJECT]: project } = labels;
   return {
-    names: { compose: labels[COMPOSE_SERVICE], service: labelledService(labels) },
+    names: { compose, ...(project !== undefined && { project }), service: labelledService(labels) },
     allow: cut(labels[allow]) ?? (allow in imageLabels ? '' : undefined),
     allowOut: cut(labels[allowOut] ?? imageLabels[allowOut]),
+    ...((allowOut in labels || allowOut in imageLabels) && { isEgressOfImage: !(allowOut in labels) }),
     groups: cut(labels[groups]),
     pending: Object.keys(isImageGone ? imageLabels : labels)
       .map(misspelling)

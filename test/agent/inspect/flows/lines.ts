@@ -1,5 +1,5 @@
 /** Builds the lines of flow logs for tests. */
-import type { Decision, FlowEnd, Line } from '../../../../agent/inspect/flows/schemas.ts';
+import type { ContainerPolicy, Decision, FlowEnd, Line } from '../../../../agent/inspect/flows/schemas.ts';
 
 export const NOW = Date.UTC(2026, 0, 1);
 
@@ -48,4 +48,14 @@ export function line(
     lastMs: NOW,
     ...more,
   };
+}
+
+/** The row of `policy ls` for a container with these rules of its own. */
+export function running(
+  { name, service, workload = name, runtime = '', project }: FlowEnd,
+  rules: { allow?: string[]; allowOut?: string[] } = {},
+): ContainerPolicy {
+  const lists = Object.entries(rules).map(([key, texts]) => [key, texts.map((text) => ({ text }))] as const);
+  const common = { network: 'blue', host: 'a', addresses: [], names: [], state: 'audited' };
+  return { ...common, name, service, workload, runtime, project, ...Object.fromEntries(lists) };
 }

@@ -2,27 +2,21 @@
 import tap from 'tap';
 import { parse } from 'yaml';
 import { overrideFile } from '../../../../agent/inspect/flows/cli/override-file.ts';
+import { parseRuleFile } from '../../../../agent/inspect/flows/cli/rule-file.ts';
 import { mergeLines } from '../../../../agent/inspect/flows/merge.ts';
-import type { ContainerPolicy, FlowEnd, Line, Suggestion } from '../../../../agent/inspect/flows/schemas.ts';
+import type { ContainerPolicy, Line, Suggestion } from '../../../../agent/inspect/flows/schemas.ts';
 import { narrowingAdvice } from '../../../../agent/inspect/flows/feature.ts';
 import { suggest } from '../../../../agent/inspect/flows/suggest.ts';
-import { AUDITED, OPEN, byRule, container, line, ofClass } from './lines.ts';
+import type { SuggestInput } from '../../../../agent/inspect/flows/suggest.ts';
+import { AUDITED, OPEN, byRule, container, line, ofClass, running } from './lines.ts';
 
 const [web, api, db] = [container('web-1'), container('api-1'), container('db-1')];
-
-function running(
-  { name, service, workload = name, runtime = '' }: FlowEnd,
-  rules: { allow?: string[]; allowOut?: string[] } = {},
-): ContainerPolicy {
-  const lists = Object.entries(rules).map(([key, texts]) => [key, texts.map((text) => ({ text }))] as const);
-  const common = { network: 'blue', host: 'a', addresses: [], names: [], state: 'audited' };
-  return { ...common, name, service, workload, runtime, ...Object.fromEntries(lists) };
-}
 
 async function suggested(
   lines: Line[],
   containers: ContainerPolicy[] = [],
   withEgress = false,
+  stored: Pick<SuggestInput, 'entries' | 'declined'> = {},
 ): Promise<Suggestion> {
   const flows = await mergeLines(lines, new Set(['blue']));
   return {
@@ -30,14 +24,14 @@ async function suggested(
     mode: 'audit',
     lost: 0,
     missing: [],
-    ...(await suggest({ network: 'blue', flows, containers, withEgress })),
+    ...(await suggest({ network: 'blue', flows, containers, withEgress, ...stored })),
   };
 }
 
 const rulesOf = ({ workloads }: Suggestion) =>
   Object.fromEntries(
-    workloads.map(({ workload, allow, allowOut }) => [
-      workload,
+    workloads.map(({ name, allow, allowOut }) => [
+      name,
       [allow.join(' '), ...(allowOut ? [allowOut.join(' ')] : [])],
     ]),
   );
@@ -62,7 +56,7 @@ void tap.test('answered flows get rules by service, and scans get none', async (
     api: ['cron@jobs:53/udp web:3000'],
     db: [''],
     idle: [''],
-    web: ['host:icmp outside:80'],
+    web: ['203.0.113.7:80 host:icmp'],
   });
   const text = overrideFile(suggestion);
   t.strictSame(parse(text).services.db, { labels: { 'overlayd.allow': '' } });
@@ -88,8 +82,8 @@ void tap.test('current rules are kept, and a flow that one of them allows gets n
     [line('in', web, api, byRule('*:80')), line('out', api, ofClass('internet'), AUDITED, { port: 443 })],
     [running(api, { allow: ['*:80', 'backup:22', 'web:80a'], allowOut: ['db:5432'] })],
   );
-  t.strictSame(rulesOf(suggestion)['api'], ['*:80 backup:22', 'db:5432 internet:443']);
-  t.strictSame(suggestion.warnings, ['The rule "web:80a" of api-1 is not valid, and is left out.']);
+  t.strictSame(rulesOf(suggestion)['api'], ['*:80 backup:22', '203.0.113.7:443 db:5432']);
+  t.equal(suggestion.warnings[0], 'The rule "web:80a" of api-1 is not valid, and is left out.');
   const narrowed = await suggested([line('in', web, api, byRule('*'))], [running(api, { allow: [] })]);
   t.strictSame(rulesOf(narrowed)['api'], ['web:80'], 'a removed rule does not come back');
 });
@@ -104,7 +98,7 @@ void tap.test('egress rules are suggested on request, without one for DNS at the
   ];
   t.strictSame(rulesOf(await suggested(lines)), { api: [''], db: ['api:80'] });
   t.strictSame(rulesOf(await suggested(lines, [], true)), {
-    api: ['', 'db:80 internet:443'],
+    api: ['', '203.0.113.7:443 db:80'],
     db: ['api:80', ''],
   });
 });
@@ -119,7 +113,7 @@ void tap.test("Docker's labels also cover the container's other networks", async
 });
 
 void tap.test(
-  'a client without a policy name is allowed by its addresses, and pods get no labels',
+  'a client without a policy name gets no rule for its pool address, and pods get no labels',
   async (t) => {
     const nameless = container('7', {
       policyName: undefined,
@@ -128,7 +122,7 @@ void tap.test(
     });
     const pod = container('pod', { runtime: 'kubernetes' });
     const suggestion = await suggested([line('in', nameless, api, AUDITED), line('in', api, pod, AUDITED)]);
-    t.strictSame(rulesOf(suggestion), { api: ['[fd00::7]:80 10.0.0.7:80'] });
+    t.strictSame(rulesOf(suggestion), { api: [''] });
     t.match(suggestion.warnings, [/Kubernetes pods are left out/, /^7 has no policy name/]);
   },
 );
@@ -173,4 +167,89 @@ void tap.test('the advice for a list that is too long names only choices that sh
   test.equal(narrowingAdvice({ subject: 'flows' }, true), ' Select a shorter time.');
   test.equal(narrowingAdvice({ subject: 'flows', network: 'blue' }, false), ' Select a shorter time.');
   test.equal(narrowingAdvice({ subject: 'policies', network: 'blue' }, false), '');
+});
+
+void tap.test('a few outside addresses become rules of their own, and many become their class', async (t) => {
+  const to = (kind: 'outside' | 'internet', port: number, ...addresses: string[]): Line[] =>
+    addresses.map((ip, i) => line('out', container(`api-${i}`), ofClass(kind, ip), OPEN, { port }));
+  const lines = [
+    ...to('outside', 80, '192.168.1.5', 'fd00::5'),
+    ...to('internet', 443, '203.0.113.1', '203.0.113.2', '203.0.113.3', '203.0.113.4'),
+    ...[1, 2, 3, 4].map((n) => line('in', ofClass('internet', `203.0.113.${n}`), api, AUDITED)),
+  ];
+  const suggestion = await suggested(lines, [], true);
+  t.strictSame(rulesOf(suggestion), { api: ['outside:80', '[fd00::5]:80 192.168.1.5:80 internet:443'] });
+  t.match(suggestion.warnings, [/^api may reach only the logged addresses .* write "outside:80" instead/]);
+});
+
+void tap.test('a refused flow that a current rule allows gets no rule', async (t) => {
+  const job = container('job', { ownNames: ['job', 'good'] });
+  const early = {
+    ...ofClass('host'),
+    kind: 'unknown',
+    name: '10.0.0.19',
+    network: 'blue',
+    addresses: ['10.0.0.19'],
+  } as const;
+  const lines = [job, early as unknown as typeof job].map((from) => line('in', from, db, AUDITED));
+  const suggestion = await suggested(lines, [running(db, { allow: ['good:1-99'] })]);
+  t.strictSame(rulesOf(suggestion), { db: ['good:1-99'], job: [''] });
+  t.match(suggestion.warnings, [/^10\.0\.0\.19 has no policy name, so its flows with db got no rule/]);
+});
+
+void tap.test('a generated name gets a warning, and a job leaves no empty entry', async (t) => {
+  const jobs = ['blissful_wilbur', '0123456789ab'].map((name) => container(name, { runtime: 'docker' }));
+  const suggestion = await suggested(
+    jobs.flatMap((job) => [line('out', job, db, OPEN), line('in', job, db, AUDITED)]),
+  );
+  t.strictSame(rulesOf(suggestion), { db: ['0123456789ab:80 blissful_wilbur:80'] });
+  t.match(suggestion.warnings, [/^blissful_wilbur looks like a generated name/, /^0123456789ab looks like/]);
+});
+
+void tap.test('a name that two Compose projects share is written with its project', async (t) => {
+  const of = (project: string, service: string) =>
+    container(`${project}-${service}-1`, { project, service, policyName: service, workload: service });
+  const lines = [
+    line('in', of('shop', 'api'), of('shop', 'db'), AUDITED),
+    line('in', of('shop', 'web'), of('shop', 'api'), AUDITED),
+  ];
+  t.strictSame(rulesOf(await suggested(lines, [running(of('blog', 'api'))])), {
+    'blog/api': [''],
+    db: ['shop/api:80'],
+    'shop/api': ['web:80'],
+    web: [''],
+  });
+  const [flow] = await mergeLines([line('in', of('blog', 'api'), of('shop', 'db'), AUDITED)], new Set());
+  t.match(flow!.allowWith, [{ rule: 'blog/api:80' }], 'the advice for another project names it');
+});
+
+void tap.test('the file has all stored entries, and "apply" reads it for every runtime', async (t) => {
+  const entries = [
+    { name: 'db', allow: 'backup:22', groups: 'watched' },
+    { name: 'stopped', allowOut: '' },
+    { name: 'watched', allow: 'web:9100' },
+  ];
+  const runtimes = ['attach', 'cni', 'docker', 'nomad', 'podman'];
+  const lines = [
+    line('in', web, db, AUDITED, { port: 9_100 }),
+    ...runtimes.flatMap((runtime) =>
+      [80, 443].map((port) => line('in', web, container(runtime, { runtime }), AUDITED, { port })),
+    ),
+  ];
+  const file = parseRuleFile(overrideFile(await suggested(lines, [], true, { entries })), 'file');
+  t.strictSame(file.entries, [
+    { name: 'db', allow: ['backup:22'], allowOut: [] },
+    {
+      name: 'web',
+      allow: [],
+      allowOut: [...runtimes.slice(0, 2), 'db', ...runtimes.slice(2)].flatMap((name) =>
+        name === 'db' ? ['db:9100'] : [`${name}:80`, `${name}:443`],
+      ),
+    },
+    ...runtimes.map((name) => ({ name, allow: ['web:80', 'web:443'], allowOut: [] })),
+    { name: 'db', groups: ['watched'] },
+    { name: 'stopped', allowOut: [] },
+    { name: 'watched', allow: ['web:9100'] },
+  ]);
+  t.strictSame(file.reviewed, { first: '2026-01-01T00:00:00.000Z', last: '2026-01-01T00:00:00.000Z' });
 });

@@ -25,6 +25,8 @@ async function start(test: Test) {
     setPort: () => undefined,
     setOldHosts: () => undefined,
     applied: async () => undefined,
+    verdicts: new Signal(),
+    flushVerdicts: () => undefined,
   };
   const b: { capabilities: number } = { capabilities: CAPABILITY.policy };
   const swim = {
@@ -35,12 +37,14 @@ async function start(test: Test) {
     },
   };
   const changed = { records: new Signal(), members: new Signal() };
-  const policyNetworks = new PolicyNetworks(definitions);
+  const policyNetworks = new PolicyNetworks(definitions, () => undefined);
+  const stored = { entries: [] as object[] };
   host.state.interested = () => ['b'];
   const feature = new PolicyFeature({
     ...host,
     stateDir,
     policyNetworks,
+    rules: { get: () => stored, changed: new Signal() },
     networks: host,
     gossip: { swim, changed, send: () => undefined, onMessages: () => undefined },
     known: { hosts: [] },
@@ -49,7 +53,7 @@ async function start(test: Test) {
     log: recordingLog().log,
   } as unknown as PolicyOptions);
   test.teardown(() => feature.close());
-  return { definitions, shop, policyNetworks, policy, members, feature, b };
+  return { definitions, shop, policyNetworks, policy, members, feature, b, stored };
 }
 
 void t.test('the host link may not use the addresses of a network that enforces policy', async (test) => {
@@ -111,5 +115,19 @@ void t.test('a network gets no mode while an attached host enforces no policy', 
   await test.resolves(feature.modeChanges.check('shop', 'off'));
 
   b.capabilities = CAPABILITY.policy;
+  await test.resolves(feature.modeChanges.check('shop', 'deny'), 'the host was upgraded');
+});
+
+void t.test('a host that would ignore the stored rules is an obstacle', async (test) => {
+  const { feature, definitions, b, stored } = await start(test);
+  const obstacle = { code: 'OVL_POLICY_OBSTACLE', message: /on b would ignore the stored rules/ };
+  test.throws(() => feature.modeChanges.checkStoredRules(definitions.known('shop')), obstacle);
+  test.strictSame(feature.hostsIgnoringRules('shop'), [], 'the network has no rules yet');
+
+  stored.entries.push({ name: 'db', allow: '' });
+  await test.rejects(feature.modeChanges.check('shop', 'deny'), obstacle);
+  test.strictSame(feature.hostsIgnoringRules('shop'), ['b']);
+
+  b.capabilities |= CAPABILITY.storedRules;
   await test.resolves(feature.modeChanges.check('shop', 'deny'), 'the host was upgraded');
 });

@@ -43,6 +43,8 @@ function setUp(t: Test, mode: PolicyMode, more: Partial<PolicyReportOptions> = {
       list,
       get: (id) => list().find(({ endpoint }) => endpoint.id === id),
       onPort: (port) => list()[port],
+      hostsIgnoringRules: () => [],
+      projectsWith: (_, name) => (name === 'api' ? ['blog', 'shop'] : ['shop']),
       oldHosts: () => oldHosts,
       closedTaps: () => [],
     },
@@ -159,4 +161,14 @@ void tap.test('backends are reported if their ingress rules differ in meaning', 
   t.strictSame(await differing(['web:80', 'host'], ['HOST', 'web:80/tcp']), []);
   t.match(await differing(['web'], ['web'], ['db']), [/"api-0" on h0 and "api-2" on h2/]);
   t.equal((await differing([], undefined)).length, 1);
+});
+
+void tap.test('a name without a project is reported if several projects have it', async (t) => {
+  const { set, texts } = setUp(t, 'deny');
+  set('db', { policy: { names: { container: 'db' }, allow: 'web:80, shop/api:5432' } });
+  t.strictSame(texts(), []);
+  set('cache', { policy: { names: { container: 'cache' }, allow: 'api:6379' } });
+  t.strictSame(texts(), [
+    'warn: rules on network "blue" use the name "api", which matches the Compose projects blog, shop',
+  ]);
 });

@@ -26,6 +26,7 @@ type Labels = Record<string, string>;
 
 const WAIT_MS = 20_000;
 const SERVICE = 'com.docker.compose.service';
+const PROJECT = 'com.docker.compose.project';
 const HASH = 'com.docker.compose.config-hash';
 const COMPOSE_IMAGE = 'com.docker.compose.image';
 const IMAGE: Labels = {
@@ -44,7 +45,7 @@ const sorted = (own: Labels, image: Labels): SortedLabels =>
 const policyOf = (own: Labels, image: Labels = {}): unknown => plain(policyOfLabels(sorted(own, image)));
 
 void tap.test("an image's labels never widen access", async (t) => {
-  const closed = { names: {}, allow: '', allowOut: 'db' };
+  const closed = { names: {}, allow: '', allowOut: 'db', isEgressOfImage: true };
   t.strictSame(policyOf({}, IMAGE), closed);
   t.strictSame(
     policyOf({}, { ...IMAGE, 'overlayd.image-labels': 'trust' }),
@@ -54,15 +55,20 @@ void tap.test("an image's labels never widen access", async (t) => {
   t.strictSame(policyOf({}, { [SERVICE]: 'api' }), { names: {} }, 'an image that Compose has built');
   t.strictSame(
     policyOf({ [HASH]: 'own', 'overlayd.allow': 'web', 'overlayd.allow-out': '' }, IMAGE),
-    { names: { compose: 'api' }, allow: 'web', allowOut: '' },
+    { names: { compose: 'api' }, allow: 'web', allowOut: '', isEgressOfImage: false },
     "the container's own labels apply",
   );
   t.strictSame(policyOf({ 'overlayd.image-labels': 'trust' }, IMAGE), {
     names: { service: 'shop' },
     allow: '*',
     allowOut: 'db',
+    isEgressOfImage: false,
     groups: 'admin',
   });
+
+  const built = { [SERVICE]: 'api', [PROJECT]: 'shop' };
+  t.strictSame(policyOf({}, built), { names: {} }, "an image's project does not count");
+  t.strictSame(policyOf({ [HASH]: 'own' }, built), { names: { compose: 'api', project: 'shop' } });
 
   const labels = sorted({}, IMAGE);
   t.match(ignoredLabels(labels), [
@@ -78,7 +84,12 @@ void tap.test('an image that overlayd has never seen gains nothing, and is accus
   const without = (Labels: Labels): SortedLabels =>
     sortWithoutImage({ Id: 'c', ImageID: 'index', ImageManifestDescriptor: { digest: 'manifest' }, Labels });
   const labels = without({ ...IMAGE, 'overlayd.image-labels': 'trust', [COMPOSE_IMAGE]: 'another' });
-  t.strictSame(plain(policyOfLabels(labels)), { names: {}, allow: '', allowOut: 'db' });
+  t.strictSame(plain(policyOfLabels(labels)), {
+    names: {},
+    allow: '',
+    allowOut: 'db',
+    isEgressOfImage: true,
+  });
   const gone = /its image no longer exists, so overlayd cannot tell whether the image has set/;
   t.match(ignoredLabels(labels), [{ problem: gone, fix: /^Recreate the container, for example/ }]);
   t.strictSame(
@@ -260,4 +271,20 @@ void tap.test('an image with the same manifest stands in for one that is gone', 
     WAIT_MS,
     () => stored(closed)?.allow === 'web',
   );
+});
+
+void tap.test('a policy that 0.3.0 has stored gets its project, also without the image', async (t) => {
+  const { docker, connect, stored } = await setUp(t);
+  const Labels = { 'overlayd.allow': 'web', [SERVICE]: 'db', [PROJECT]: 'shop', [HASH]: '1' };
+  docker.others.set('/images/present/json', { Config: { Labels: {} } });
+  const ids = [];
+  for (const container of ['present', 'gone']) {
+    docker.labelled.set(container, { ImageID: container, Labels });
+    ids.push(await connect('blue', container, { names: { container, compose: 'db' }, allow: 'web' }));
+  }
+  await docker.start();
+  for (const id of ids) {
+    await until(`${id} has its project`, WAIT_MS, () => stored(id)?.names.project === 'shop');
+    t.match(stored(id), { names: { compose: 'db' }, allow: 'web' });
+  }
 });

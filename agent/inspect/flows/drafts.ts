@@ -1,0 +1,136 @@
+/** The entries of a suggestion before any flow is added: the workloads of a network, with their current rules. */
+import { getOrInsert } from '../../../proto/maps.ts';
+import type { Direction } from '../../../proto/policy/rows.ts';
+import { formatRule, parseRules, policyName } from '../../../proto/policy/rules.ts';
+import { LIST_OF } from '../../../proto/policy/stored-rules.ts';
+import type { StoredRules } from '../../../proto/policy/stored-rules.ts';
+import { canonicalIp } from '../../platform/config/address.ts';
+import { containerKey, ownTexts } from './judge.ts';
+import type { Container, FlowJudge, Wanted } from './judge.ts';
+import type { ContainerPolicy, Flow, FlowEnd } from './schemas.ts';
+
+export const DIRECTIONS = ['in', 'out'] as const;
+
+export interface Draft {
+  /** The workload, after its Compose project if another project has a service of that name. */
+  readonly name: string;
+  readonly workload: string;
+  readonly runtime: string;
+  /** The rules by their text. */
+  readonly in: Map<string, Wanted>;
+  readonly out: Map<string, Wanted>;
+  hasEgressRules: boolean;
+  isRunning: boolean;
+}
+
+export interface DraftsInput {
+  readonly network: string;
+  /** The flows of all networks, and the containers of this one. */
+  readonly flows: readonly Flow[];
+  readonly containers: readonly ContainerPolicy[];
+  /** Containers whose egress is open get egress rules too. */
+  readonly withEgress: boolean;
+}
+
+export const compare = new Intl.Collator('en', { numeric: true }).compare;
+
+export class Drafts {
+  readonly warnings: string[] = [];
+  readonly #network: string;
+  readonly #drafts = new Map<string, Draft>();
+  /** By the network, host and name of a container. */
+  readonly #byContainer = new Map<string, Draft>();
+  /** The Compose projects that have each service, by its network and name. */
+  readonly #projects = new Map<string, Set<string>>();
+
+  constructor(
+    { network, flows, containers, withEgress }: DraftsInput,
+    stored: StoredRules,
+    judge: FlowJudge,
+  ) {
+    this.#network = network;
+    const all = [...containers, ...flows.flatMap(({ from, to }) => [from, to])];
+    for (const each of all)
+      if (each.project !== undefined)
+        getOrInsert(this.#projects, serviceKey(each), () => new Set<string>()).add(each.project);
+    const here = all.filter((each) => each.network === network);
+    // A running container comes first, so its flows from before a change of its names go to its current workload.
+    for (const container of here) {
+      const { runtime, workload } = container;
+      // A container that has ended before its runtime named it is logged under its address.
+      if (
+        runtime === undefined ||
+        runtime === 'kubernetes' ||
+        workload === undefined ||
+        canonicalIp(workload)
+      )
+        continue;
+      const name = this.qualified(container, workload);
+      getOrInsert(this.#byContainer, containerKey(container), () => {
+        const draft = getOrInsert(this.#drafts, JSON.stringify([runtime, name]), () =>
+          newDraft({ name, workload, runtime, hasEgressRules: withEgress }, stored),
+        );
+        draft.hasEgressRules ||= judge.listsOf(container).out !== undefined;
+        return draft;
+      });
+    }
+    if (here.some(({ runtime }) => runtime === 'kubernetes'))
+      this.warnings.push('Kubernetes pods are left out, because their rules are NetworkPolicy objects.');
+    for (const container of containers) this.#addOwn(container, judge);
+  }
+
+  /** Puts the container's project before one of its names, if another project has the same service. */
+  qualified(container: Container & Pick<FlowEnd, 'service'>, name: string): string {
+    const { project } = container;
+    const isShared = (this.#projects.get(serviceKey(container))?.size ?? 0) > 1;
+    // A rule would read a number before the slash as an address.
+    return isShared && project !== undefined && policyName(project) !== undefined
+      ? `${project}/${name}`
+      : name;
+  }
+
+  of(container: Container): Draft | undefined {
+    const hasLabels = container.runtime === 'compose' || container.runtime === 'docker';
+    const draft = this.#byContainer.get(containerKey(container));
+    if (draft !== undefined || !hasLabels) return draft;
+    return this.#byContainer.get(containerKey({ ...container, network: this.#network }));
+  }
+
+  list(): Draft[] {
+    return [...this.#drafts.values()].sort((a, b) => compare(a.name, b.name));
+  }
+
+  #addOwn(container: ContainerPolicy, judge: FlowJudge): void {
+    const draft = container.network === this.#network ? this.of(container) : undefined;
+    if (draft === undefined) return;
+    draft.isRunning = true;
+    const own = ownTexts(container);
+    const isImageReplaced =
+      own.isEgressOfImage === true && judge.listsOf(container).out?.every(({ stored }) => stored);
+    for (const direction of isImageReplaced === true ? (['in'] as const) : DIRECTIONS) {
+      for (const text of own[LIST_OF[direction]] ?? []) {
+        const { value } = parseRules(text);
+        addRules(draft, direction, value ?? []);
+        if (value === undefined)
+          this.warnings.push(
+            `The rule ${JSON.stringify(text)} of ${container.name} is not valid, and is left out.`,
+          );
+      }
+    }
+  }
+}
+
+export function addRules(draft: Draft, direction: Direction, rules: readonly Wanted[]): void {
+  for (const rule of rules) draft[direction].set(formatRule(rule), rule);
+}
+
+function newDraft(fields: Omit<Draft, Direction | 'isRunning'>, stored: StoredRules): Draft {
+  const draft: Draft = { ...fields, in: new Map(), out: new Map(), isRunning: false };
+  for (const direction of DIRECTIONS)
+    addRules(draft, direction, stored.rulesOf(fields.name.toLowerCase(), direction) ?? []);
+  return draft;
+}
+
+function serviceKey({ network, service }: Pick<FlowEnd, 'network' | 'service'>): string {
+  return `${network} ${service.toLowerCase()}`;
+}

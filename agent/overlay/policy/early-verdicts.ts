@@ -1,0 +1,150 @@
+/**
+ * Corrects the verdicts that came before the facts. A container may send before its runtime has reported its
+ * rules, and its packet may reach another host before its names do.
+ *
+ * Such a refusal waits here until the rules and names are known, and is then judged again. If the rules allow
+ * the connection, the core forwards its copy of a denied packet, and an audited one counts as allowed. A denied
+ * packet of which the core has no copy was lost, so it stays a denial.
+ */
+import { coversPort, hasPeer } from '../../../proto/policy/match.ts';
+import { everySeconds } from '../../platform/base/beat.ts';
+import { monotonicMs } from '../../platform/base/clock.ts';
+import { CoalescedTask } from '../../platform/base/serial-queue.ts';
+import { Signal, unwatchAll } from '../../platform/base/signal.ts';
+import type { Unwatch } from '../../platform/base/signal.ts';
+import { protocolName } from '../../datapath/dataplane/policy-tables.ts';
+import type { Policy, VerdictBatch, VerdictRecord } from '../../datapath/dataplane/policy.ts';
+import type { NetworkPolicy, PolicedEndpoint } from './interface.ts';
+
+export interface EarlyVerdictsOptions {
+  readonly dataplane: Pick<Policy, 'verdicts' | 'flushVerdicts' | 'retry' | 'applied'>;
+  readonly policy: Pick<NetworkPolicy, 'changed' | 'onPort' | 'get' | 'identify' | 'members'>;
+  /** Computes the sets whose names have changed. */
+  readonly flushSets: () => void;
+  readonly now?: () => number;
+}
+
+export const WAIT_MS = 5_000;
+const WAITING_MAX = 4_096;
+/** The core's records are read once a second, so an older change cannot explain a refusal. */
+const RECENT_MS = 3_000;
+/** Limits the reviews while many containers start. */
+const REVIEW_DELAY_MS = 5;
+
+interface Waiting {
+  readonly record: VerdictRecord;
+  /** The ID of the endpoint, because its port may go to another container. */
+  readonly endpoint: string;
+  readonly untilMs: number;
+}
+
+export class EarlyVerdicts {
+  /** The data path's verdicts after their correction. */
+  readonly verdicts = new Signal<VerdictBatch>();
+  readonly #options: EarlyVerdictsOptions;
+  readonly #now: () => number;
+  readonly #review: CoalescedTask;
+  readonly #unwatch: Unwatch;
+  #waiting: Waiting[] = [];
+  #changedMs = -Infinity;
+  #isClosing = false;
+
+  constructor(options: EarlyVerdictsOptions) {
+    const { dataplane, policy, now = monotonicMs } = options;
+    this.#options = options;
+    this.#now = now;
+    // The workers deny by the old rules until they have applied the change.
+    this.#review = new CoalescedTask(() => dataplane.applied().then(() => this.flushVerdicts()));
+    this.#unwatch = unwatchAll(
+      dataplane.verdicts.watch((batch) => this.#handle(batch)),
+      policy.changed.watch(() => {
+        this.#changedMs = now();
+        this.#review.schedule(REVIEW_DELAY_MS);
+      }),
+      everySeconds(1, () => this.#handle({ records: [], lost: [] })),
+    );
+  }
+
+  /** Signals all verdicts that need not wait. */
+  flushVerdicts(): void {
+    this.#options.dataplane.flushVerdicts();
+    this.#handle({ records: [], lost: [] });
+  }
+
+  /** Signals the waiting verdicts as they are. */
+  close(): void {
+    this.#isClosing = true;
+    this.flushVerdicts();
+    this.#unwatch();
+    void this.#review.close();
+  }
+
+  #handle({ records, lost }: VerdictBatch): void {
+    const { policy, flushSets } = this.#options;
+    const nowMs = this.#now();
+    const settled: VerdictRecord[] = [];
+    const doubtful = this.#waiting;
+    for (const record of records) {
+      const endpoint = policy.onPort(record.port)?.endpoint.id;
+      if (endpoint === undefined || (record.cause !== 'pending' && record.cause !== 'no-rule'))
+        settled.push(record);
+      else doubtful.push({ record, endpoint, untilMs: nowMs + WAIT_MS });
+    }
+    this.#waiting = [];
+    if (doubtful.length > 0) flushSets();
+    for (const each of doubtful) {
+      const { record, endpoint, untilMs } = each;
+      const local = policy.get(endpoint);
+      const judged = local && nowMs - this.#changedMs < RECENT_MS ? this.#judged(local, record) : record;
+      const mayWait = nowMs < untilMs && this.#waiting.length < WAITING_MAX && !this.#isClosing;
+      if (local !== undefined && this.#isAfterEnd(local, record)) continue;
+      if (judged.verdict === 'allowed') settled.push(...this.#allow(record, judged));
+      else if (local !== undefined && mayWait && this.#isUnknown(local, record)) this.#waiting.push(each);
+      else if (policy.onPort(record.port)?.endpoint.id === endpoint) settled.push(judged);
+    }
+    if (settled.length + lost.length > 0) this.verdicts.emit({ records: settled, lost });
+  }
+
+  /** Returns the records to signal for a refusal that the present rules do not justify. */
+  #allow(record: VerdictRecord, judged: VerdictRecord): VerdictRecord[] {
+    if (record.verdict === 'audited') return [judged];
+    if (record.ticket === undefined) return [record];
+    this.#options.dataplane.retry(record);
+    return [];
+  }
+
+  /** The record with the verdict of the present rules. */
+  #judged({ state, rows }: PolicedEndpoint, record: VerdictRecord): VerdictRecord {
+    if (state !== 'active' || rows === undefined) return record;
+    const rules = record.direction === 'in' ? rows.ingress : rows.egress;
+    if (rules === 'open') return { ...record, verdict: 'allowed', cause: 'open' };
+    const rule = rules.find(
+      (each) =>
+        coversPort(each, protocolName(record.protocol), record.destinationPort) &&
+        hasPeer(each, (set) => this.#options.policy.members(set), otherEnd(record)),
+    );
+    return rule
+      ? { ...record, verdict: 'allowed', cause: 'rule', rule: rule.id }
+      : { ...record, cause: 'no-rule' };
+  }
+
+  /** Whether the container's rules, or the names of the other end, may still be on their way. */
+  #isUnknown({ state, network }: PolicedEndpoint, record: VerdictRecord): boolean {
+    if (state !== 'active') return state === 'pending';
+    const other = this.#options.policy.identify(network.id, otherEnd(record));
+    if (other.kind === 'subnet') return record.direction === 'in';
+    return other.kind === 'container' && Object.keys(other.names).length === 0;
+  }
+
+  /** The last packets of a connection may follow the end of the other container, whose names are gone with it. */
+  #isAfterEnd({ network }: PolicedEndpoint, record: VerdictRecord): boolean {
+    return (
+      record.event === 'changed' &&
+      this.#options.policy.identify(network.id, otherEnd(record)).kind === 'subnet'
+    );
+  }
+}
+
+function otherEnd({ direction, source, destination }: VerdictRecord): string {
+  return direction === 'in' ? source : destination;
+}

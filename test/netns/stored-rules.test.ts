@@ -1,0 +1,134 @@
+/** Rules that are stored with a network, on two hosts: they change while containers run, and outlive the daemons. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { run, until } from '../../agent/demo/process.ts';
+import { flowsApi, rulesApi } from '../../agent/inspect/flows/api.ts';
+import type { RulesChange } from '../../agent/inspect/flows/schemas.ts';
+import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { MAIN } from '../agent/platform/cli/overlayd.ts';
+import { attach } from './fast-path-hosts.ts';
+import { netnsTest } from './guard.ts';
+import { createPoliced, listen, startPolicyBed, targets, wrongVerdicts } from './policy-bed.ts';
+import { WAIT_MS, apiOf } from './tokens.ts';
+
+const RULES = `services:
+  db:
+    labels: [overlayd.allow=clients:80]
+  api:
+    labels: { overlayd.groups: clients, overlayd.allow-out: 'db:80' }
+`;
+
+netnsTest('rules that are stored with a network', ['iptables'], async (t) => {
+  const bed = await startPolicyBed(t, 2);
+  let [a, b] = [bed.daemons[0]!, bed.daemons[1]!];
+  await createPoliced(a, 'blue', 83, 'audit');
+  const db = await attach(b, 'db', 'blue', { allow: 'backup:81' });
+  const [api, backup] = [await attach(a, 'api', 'blue'), await attach(a, 'backup', 'blue')];
+  await Promise.all([listen(db.place, 80, 81), listen(backup.place, 80)]);
+  const wrong = async (isApiAllowed: boolean): Promise<string[]> => {
+    const fromApi = [...targets(db.ips, 80, isApiAllowed), ...targets(db.ips, 81, false)];
+    const fromBackup = [...targets(db.ips, 81, true), ...targets(db.ips, 80, false)];
+    return (
+      await Promise.all([wrongVerdicts(api.place, fromApi), wrongVerdicts(backup.place, fromBackup)])
+    ).flat();
+  };
+  const file = join(a.host.scratch, 'rules.yaml');
+  const overlayd = `${process.execPath} ${MAIN}`;
+
+  await t.test(
+    'the suggestion of one host is applied on the other, and adds to the own rules',
+    async (sub) => {
+      sub.same(await wrongVerdicts(api.place, targets(db.ips, 80, true)), []);
+      const pipe = `${overlayd} policy suggest blue --socket ${a.socket} | ${overlayd} policy apply blue - --socket ${b.socket}`;
+      sub.match(await run(['sh', '-c', pipe], WAIT_MS), {
+        status: 0,
+        stdout: /db: overlayd.allow \+api:80 \+backup:81\n[^]*deny no logged flow/,
+      });
+      await apiOf(a).ask(networksApi.update, { parameters: { name: 'blue' }, body: { policy: 'deny' } });
+      sub.same(await wrong(true), []);
+    },
+  );
+
+  await t.test('a change is in force on both hosts when the command returns', async (sub) => {
+    writeFileSync(file, RULES.replace('clients:80', 'clients:8o'));
+    sub.match(await a.client('policy', 'apply', 'blue', file), { status: 2, stderr: /rules.yaml, line 3: / });
+    writeFileSync(file, Buffer.from(RULES.replaceAll('\n', '\r\n'), 'utf16le'));
+    sub.same((await a.json<RulesChange>('policy', 'apply', 'blue', file)).unconfirmed, []);
+    sub.match(
+      (await a.client('policy', 'ls', 'blue')).stdout,
+      /db +h2 .* backup:81 \(1\), clients:80 \(\d\) \[stored: db\]/,
+    );
+    sub.same(await wrong(true), []);
+    sub.match(await b.client('explain', 'api', 'db', '--port', '80', '--expect', 'allow'), {
+      status: 0,
+      stdout:
+        /rule 1 in the stored overlayd.allow-out of api, "db:80"[^]*stored overlayd.allow of db, "clients:80"/,
+    });
+  });
+
+  await t.test(
+    'a datagram that overtakes the names of its sender is neither lost nor a denial',
+    async (sub) => {
+      const listener = `require('dgram').createSocket('udp4', (data) => console.log('got ' + data)).bind(7, () => console.log('ready'))`;
+      const server = db.place.spawn([process.execPath, '-e', listener]);
+      const { entries } = await apiOf(a).ask(rulesApi.show, { parameters: { name: 'blue' } });
+      await apiOf(a).ask(rulesApi.apply, {
+        parameters: { name: 'blue' },
+        body: { entries: [...entries, { name: 'db', allow: ['job:7/udp'] }] },
+      });
+      await until('the server listens', WAIT_MS, () => server.log().includes('ready'));
+      const denials = async (): Promise<number> => (await b.status()).drops['policy-in'] ?? 0;
+      const before = await denials();
+      const gossip = [
+        'INPUT',
+        '-p',
+        'udp',
+        '--dport',
+        '7946',
+        '-m',
+        'string',
+        '--algo',
+        'bm',
+        '--string',
+        'job',
+        '-j',
+        'DROP',
+      ];
+      const rules = [gossip, gossip.with(2, 'tcp')];
+      for (const rule of rules) await b.host.exec(['iptables', '-I', ...rule]);
+      const job = await attach(a, 'job', 'blue');
+      await job.place.exec(['bash', '-c', `printf first >/dev/udp/${db.ips[0]}/7`]);
+      await until('the core has refused the datagram', WAIT_MS, async () => (await denials()) > before);
+      for (const rule of rules) await b.host.exec(['iptables', '-D', ...rule]);
+      await until('the datagram arrives', WAIT_MS, () => server.log().includes('got first'));
+      const { rows } = await apiOf(b).ask(flowsApi.flows, { query: { name: 'job' } });
+      sub.same(
+        rows.filter(({ port }) => port === 7).map(({ verdict, count }) => [verdict, count]),
+        [['allowed', 1]],
+      );
+    },
+  );
+
+  await t.test(
+    'the rules outlive both daemons, and a host that was down learns of their removal',
+    async (sub) => {
+      const shown = (await b.client('policy', 'show', 'blue')).stdout;
+      await Promise.all([a.stop('SIGKILL'), b.stop('SIGKILL')]);
+      b = await bed.start(b.host);
+      sub.equal((await b.client('policy', 'show', 'blue')).stdout, shown);
+      sub.same((await b.json<RulesChange>('policy', 'rm', 'blue', '--dry-run')).dryRun, true);
+      a = await bed.start(a.host);
+      await Promise.all([a.ready(1), b.ready(1)]);
+      sub.same(await wrong(true), []);
+
+      await b.stop();
+      await a.json('policy', 'rm', 'blue');
+      b = await bed.start(b.host);
+      await until('h2 has the removal', WAIT_MS, async () => {
+        const { entries } = await apiOf(b).ask(rulesApi.show, { parameters: { name: 'blue' } });
+        return entries.length === 0;
+      });
+      sub.same(await wrong(false), []);
+    },
+  );
+});
