@@ -1,15 +1,21 @@
-/** Network policy at the borders of a network: routed networks, published and mesh ports, the proxy, and outbound access. */
+/**
+ * Network policy at the borders of a network: routed networks, published and mesh ports, the proxy, and outbound access.
+ * `explain` must agree with real connections to those ports.
+ */
 import type { Daemon } from '../../agent/demo/daemon.ts';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { doctorApi } from '../../agent/inspect/doctor/api.ts';
+import type { Explanation } from '../../agent/inspect/explain/schemas.ts';
 import type { Attachment } from '../../agent/runtimes/attachments/schemas.ts';
+import { withSoak } from '../soak.ts';
 import { AttachClient, addNamespace, endpointInterfacesOf, interfacesOf } from './attached.ts';
 import { metricsOf } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 import { seenAs, serve } from './outside.ts';
 import { callPlugin, cniCall, withEnv } from './plugin-script.ts';
 import { createPoliced, listen, startPolicyBed, targets, wrongVerdicts } from './policy-bed.ts';
+import type { Target } from './policy-bed.ts';
 import { WAIT_MS, apiOf } from './tokens.ts';
 
 /** Addresses from the ranges for documentation, which the class `internet` contains. They exist only in the test's namespaces. */
@@ -247,5 +253,103 @@ netnsTest('policy at the borders of a network', ['iptables', 'socat', 'curl'], a
     const found = await apiOf(one).ask(doctorApi.findings);
     const others = found.filter(({ check, what }) => check === 'policy' && !what.includes('"pool"'));
     sub.equal(others.length, 6, 'no other container has a finding', { found });
+  });
+
+  await t.test('explain follows a published port, and agrees with real connections', async (sub) => {
+    const [a, b] = [one.host, two.host];
+    const publish = (...ports: string[]): string[] => ports.flatMap((port) => ['-p', port]);
+    const rules = (...all: string[]): string[] => ['--allow', all.join()];
+    // Each port admits one source address, so a verdict shows which address the receiver sees.
+    const bySource = [`${a.ipv4}:80`, `[${a.ipv6}]:80`, `${b.ipv4}:81`, `[${b.ipv6}]:81`, `${NEAR[4]}:82`];
+    await one.json('networks', 'create', 'legacy', '--subnet', '10.87.0.0/16', '--opt', 'policy=labels');
+    await attach(
+      two,
+      'front',
+      ...rules(...bySource, 'caller:82'),
+      ...publish('7080:80', '7081:81', '7082:82', `${b.ipv4}:7083:82`),
+    );
+    await attach(two, 'edge', '--name', 'meshed', ...rules(...bySource), ...publish('7180:80', '7181:81'));
+    await two.json('services', 'publish', 'meshed', '7182:82');
+    const proxied = await attach(
+      two,
+      'legacy',
+      ...rules('host:7/udp', `[${NEAR[6]}]:7-8/udp`),
+      ...publish('7207:7/udp', '7208:8/udp'),
+    );
+    await listen(proxied.place, 7, 8);
+    const caller = await attach(one, 'front', '--name', 'caller');
+    const local = await attach(two, 'front', '--name', 'local');
+    const muted = await attach(one, 'front', '--name', 'muted', '--allow-out', 'host:7081');
+
+    const check = async (from: string, place: Host | Container, all: readonly Target[]): Promise<void> => {
+      sub.strictSame(await wrongVerdicts(place, all), [], `the real connections from ${from}`);
+      for (const { address, port, protocol, passes } of all) {
+        const args = [from, address, '--port', `${port}`, ...(protocol === 'udp' ? ['--udp'] : [])];
+        const done = await one.client('explain', ...args, '--expect', passes ? 'allow' : 'deny');
+        const ends = passes ? /The packet arrives/ : /The packet does not arrive/;
+        sub.match(done, { status: 0, stdout: ends }, `explain ${args.join(' ')}`);
+      }
+    };
+    /** Only the port `open` must answer. */
+    const only = (open: number, address: string, ports: number[], protocol?: 'udp'): Target[] =>
+      ports.flatMap((port) => targets([address], port, port === open, protocol));
+    const further = (...all: Target[][]): Target[] => withSoak([], all).flat();
+
+    // A host refuses a mesh port until it has learnt of it.
+    await until(
+      'the mesh ports are open',
+      WAIT_MS,
+      async () => (await wrongVerdicts(far, only(0, a.ipv4, [7180, 7181, 7182]))).length === 0,
+    );
+    // The hosts announce only their IPv4 addresses, so explain must search for the others.
+    await check('caller', caller.place, [
+      ...only(7080, b.ipv4, [7080, 7082]),
+      ...only(7080, b.ipv6, [7081]),
+      ...only(7180, a.ipv4, [7180, 7182]),
+      ...further(
+        only(7080, b.ipv6, [7080, 7082]),
+        ...[a.ipv6, b.ipv4, b.ipv6, '10.81.0.1'].map((ip) => only(7180, ip, [7180])),
+        ...[a.ipv6, b.ipv4, b.ipv6].map((ip) => only(7180, ip, [7181, 7182])),
+        only(0, b.ipv6, [7208], 'udp'),
+      ),
+    ]);
+    await check('local', local.place, [
+      ...only(7081, b.ipv4, [7080, 7081]),
+      ...only(7207, '10.81.0.1', [7207, 7208], 'udp'),
+      ...further(
+        only(7081, b.ipv6, [7080, 7081]),
+        ...[a.ipv4, b.ipv4].map((ip) => only(7181, ip, [7180, 7181])),
+      ),
+    ]);
+    await check('muted', muted.place, only(0, b.ipv4, [7080]));
+    await check(NEAR[4], near, [
+      ...only(7182, a.ipv4, [7180, 7182]),
+      ...further(
+        only(7082, b.ipv4, [7080, 7082]),
+        only(7083, b.ipv4, [7083]),
+        only(7182, b.ipv4, [7181, 7182]),
+      ),
+    ]);
+    await check(NEAR[6], near, only(7207, b.ipv6, [7207, 7208], 'udp'));
+    await check(FAR[6], far, only(0, b.ipv6, [7207], 'udp'));
+    for (const ip of withSoak([], [b.ipv4])) await check(ip, b, only(7081, ip, [7080, 7081]));
+
+    sub.match(await two.client('explain', 'caller', b.name, '--port', '7082', '--expect', 'allow'), {
+      status: 1,
+      stdout: new RegExp(`forwards port 7082 to 10\\.81\\S+:82, with the source ${a.ipv4}`),
+    });
+    sub.match(await one.client('explain', '127.0.0.1', b.name, '--port', '7207', '--udp'), {
+      status: 0,
+      stdout: /proxies port 7207/,
+    });
+    for (const [to, port] of [
+      [b.name, '7099'],
+      [b.ipv6, '7083'],
+    ] as const) {
+      const { legs, verdict } = await one.json<Explanation>('explain', 'caller', to, '--port', port);
+      const ends = [verdict, ...legs.map(({ host, outcome }) => `${host} ${outcome}`)];
+      sub.strictSame(ends, ['allow', `${a.name} to-host`], `nothing publishes port ${port} of ${to}`);
+    }
+    sub.match(await one.client('explain', 'caller', 'nowhere', '--port', '80'), { status: 5 });
   });
 });

@@ -12,7 +12,7 @@ export const explainApi = {
     response: explanationSchema,
     query: {
       from: 'The source: a container, a service or an outside address',
-      to: 'The destination: a container, a service or any IP address',
+      to: 'The destination: a container, a service, a host or any IP address',
       protocol: 'tcp, udp or icmp. The default is tcp if a port is given, and icmp otherwise',
       port: 'The destination port',
     },

@@ -5,7 +5,7 @@ import { ipFamily } from '../../platform/config/address.ts';
 import { downHostFix } from '../../cluster/peers/down-hosts.ts';
 import { sessionCause } from '../../cluster/peers/session-causes.ts';
 import type { ExplainNetwork } from './networks.ts';
-import type { Cause } from './schemas.ts';
+import type { Cause, Connection } from './schemas.ts';
 
 /** The source or destination of a packet: a container name or an address, and its network. */
 interface Party {
@@ -156,6 +156,22 @@ export function noInboundAccess({ name, internal }: ExplainNetwork, ip: string):
     fix: internal
       ? 'Use a network without --internal.'
       : 'Run "overlayd doctor" on that host, and follow its host-link finding.',
+  };
+}
+
+export function oldHost(host: string): Cause {
+  return {
+    cause: 'old-host',
+    detail: `${host} runs a version of overlayd that cannot follow a packet through a published port, so the verdict is unknown.`,
+    fix: `Upgrade overlayd on ${host}, or give the container and its own port as the destination.`,
+  };
+}
+
+export function proxyDenies(client: string, container: string, { protocol, port }: Connection): Cause {
+  return {
+    cause: 'policy-in',
+    detail: `The network policy of ${container} does not allow ${client}, so the proxy rejects the connection.`,
+    fix: `Allow both ${client} and "host" on port ${port}/${protocol} of ${container}. A rule for "outside" allows both.`,
   };
 }
 

@@ -28,11 +28,12 @@ export function explainCommand(context: CliContext): Command {
     [
       'overlayd explain web db --port 5432',
       'overlayd explain 10.42.0.2 192.0.2.53 --port 53 --udp',
+      'overlayd explain web host-b --port 8080',
       'overlayd explain 203.0.113.7 db --port 5432 --expect deny',
     ],
   )
     .argument('<FROM>', 'the source: a container, a service or an outside address')
-    .argument('<TO>', 'the destination: a container, a service or any IP address')
+    .argument('<TO>', 'the destination: a container, a service, a host or any IP address')
     .option('--port <N>', 'destination TCP port; without a port, a ping is traced')
     .option('--udp', 'use UDP instead of TCP')
     .addOption(
@@ -60,7 +61,8 @@ export function explainCommand(context: CliContext): Command {
     });
 }
 
-function outcomeOf({ arrives, verdict }: Explanation): string {
+function outcomeOf({ arrives, verdict, legs }: Explanation): string {
+  if (legs.at(-1)?.cause === 'old-host') return 'the verdict is unknown';
   if (arrives) return 'the packet is allowed';
   return verdict === 'deny' ? 'the packet is denied' : 'a fault stops the packet before its verdict is known';
 }
@@ -85,6 +87,7 @@ function render({ from, to, arrives, legs }: Explanation): string {
 }
 
 function conclusion(arrives: boolean, last: Leg | undefined): string {
+  if (last?.cause === 'old-host') return 'The trace is incomplete.';
   if (!arrives) return 'The packet does not arrive.';
   if (last?.outcome !== 'to-host') return 'The packet arrives.';
   return `The packet leaves the overlay network. The routes and the firewall of ${last.host} decide what happens next.`;

@@ -1,7 +1,6 @@
 /** `overlayd explain`: follows the first packet of a connection from host to host, and names the cause if it does not arrive. */
 import type { SwimNode } from '../../../proto/swim/interface.ts';
 import { EXPLAIN } from '../../../proto/state/wire/rpc.ts';
-import { isOverlaydMeta } from '../../../proto/swim/meta.ts';
 import { route } from '../../platform/api/route.ts';
 import type { Route } from '../../platform/api/route.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
@@ -9,7 +8,6 @@ import type { Log } from '../../platform/base/log.ts';
 import { canonicalIp } from '../../platform/config/address.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
-import { otherMembers } from '../../cluster/gossip/members.ts';
 import { explainApi } from './api.ts';
 import { hostSilent, interfaceLost } from './causes.ts';
 import { ExplainRpc } from './rpc.ts';
@@ -17,6 +15,9 @@ import { Directory, labelOf } from './directory.ts';
 import type { Endpoint } from './directory.ts';
 import { HopTracer } from './hop-tracer.ts';
 import type { HopTracerOptions } from './hop-tracer.ts';
+import { HostPorts } from './host-ports.ts';
+import type { HostPortsOptions } from './host-ports.ts';
+import { knownHosts, ownIps, searchHosts } from './hosts.ts';
 import { hasAddress } from './networks.ts';
 import { Paths } from './paths.ts';
 import type { PathsOptions } from './paths.ts';
@@ -37,10 +38,9 @@ import { notFound } from './target.ts';
 const LEGS_MAX = 4;
 /** Texts that are too long for a response are cut in steps of this length, and not below it. */
 const TEXT_MIN = 32;
-/** The number of hosts that are queried in parallel when searching for a container. */
-const PARALLEL_REQUESTS = 128;
 
 export type ExplainOptions = HopTracerOptions &
+  HostPortsOptions &
   PathsOptions & {
     readonly gossip: Pick<Gossip, 'send' | 'onMessages'>;
     readonly swim: Pick<SwimNode, 'self'>;
@@ -53,6 +53,7 @@ export class ExplainFeature implements Feature {
   readonly #paths: Paths;
   readonly #tracer: HopTracer;
   readonly #rpc: ExplainRpc;
+  readonly #hostPorts: HostPorts;
 
   constructor(options: ExplainOptions) {
     const { gossip } = options;
@@ -62,14 +63,17 @@ export class ExplainFeature implements Feature {
     this.#rpc = new ExplainRpc({ send: (to, bytes) => gossip.send(to, bytes), log: options.log }, (request) =>
       this.#handleRequest(request),
     );
+    this.#hostPorts = new HostPorts(options, this.#rpc, this.#paths, (host, hostPort) =>
+      this.#ask(host, { hostPort }),
+    );
     gossip.onMessages(this.#rpc);
     this.routes = [route(explainApi.explain, ({ query }) => this.#explain(connectionOf(query)))];
   }
 
   async #explain(connection: Connection): Promise<Explanation> {
-    const first = await this.#start(connection);
-    const legs = [first.leg];
-    for (let { leg, next } = first; next !== undefined && legs.length < LEGS_MAX;) {
+    const hops = await this.#start(connection);
+    const legs = hops.map((hop) => shortened(hop).leg);
+    for (let { leg, next } = hops.at(-1)!; next !== undefined && legs.length < LEGS_MAX;) {
       ({ leg, next } = await this.#ask(leg.to!, { arrival: next }));
       legs.push(leg);
     }
@@ -77,11 +81,12 @@ export class ExplainFeature implements Feature {
     const { outcome, cause } = last;
     const arrives = (outcome === 'delivered' || outcome === 'to-host') && cause === undefined;
     const verdict = verdictOf(arrives, last);
-    const { from = connection.from, to = connection.to } = first;
+    const { from = connection.from, to = connection.to } = hops[0]!;
     return { from, to, arrives, ...(verdict !== undefined && { verdict }), legs };
   }
 
-  async #start(connection: Connection): Promise<HopResult> {
+  /** Returns the first hop and, if that leads to a published port, the hop through that port. */
+  async #start(connection: Connection): Promise<HopResult[]> {
     const ip = canonicalIp(connection.from);
     const container = await this.#locate(connection.from, false);
     if (
@@ -89,22 +94,27 @@ export class ExplainFeature implements Feature {
       ip !== undefined &&
       !this.#options.networks().some((network) => hasAddress(network, ip))
     )
-      return this.#fromOutside({ ...connection, from: ip });
+      return [await this.#fromOutside({ ...connection, from: ip })];
     const sender = container ?? (await this.#locate(connection.from, false, true));
     if (sender === undefined) throw this.#notFound('container', connection.from);
     const from = container === undefined ? sender.name || sender.ip : connection.from;
-    return {
-      from: sender.ip,
-      ...(this.#unreachable(sender) ?? (await this.#firstLeg(sender.host, { ...connection, from }))),
-    };
+    const first = this.#unreachable(sender) ?? (await this.#firstLeg(sender.host, { ...connection, from }));
+    return this.#hostPorts.follow({ from: sender.ip, ...first }, connection);
   }
 
-  /** Traces the packet on the receiver's host. */
+  /** Traces the packet on the receiver's host, or on the host that is the destination. */
   async #fromOutside(connection: Connection): Promise<HopResult> {
     const { to } = connection;
     const container = await this.#locate(to, false);
     const receiver = container ?? (await this.#locate(to, false, true));
-    if (receiver === undefined) throw this.#notFound('container or service', to);
+    if (receiver === undefined) {
+      const hop = await this.#hostPorts.fromOutside({
+        ...connection,
+        to: canonicalIp(to) ?? this.#hostIp(to),
+      });
+      if (hop === undefined) throw this.#notFound('container or service', to);
+      return hop;
+    }
     const inbound = { ...connection, to: (container && canonicalIp(to)) ?? receiver.ip };
     return this.#unreachable(receiver) ?? this.#ask(receiver.host, { inbound });
   }
@@ -115,7 +125,9 @@ export class ExplainFeature implements Feature {
    */
   async #firstLeg(host: string, connection: Connection): Promise<HopResult> {
     const { to } = connection;
-    const answer = await this.#ask(host, { connection }).catch((error: unknown) => {
+    const ask = (each: Connection): Promise<HopResult> =>
+      this.#ask(host, { connection: each, followsPorts: true });
+    const answer = await ask(connection).catch((error: unknown) => {
       // Errors from other hosts arrive as plain text. Every released version uses this wording, so it must not change.
       if (error instanceof OverlaydError && error.message.includes('there is no container or service'))
         return undefined;
@@ -124,16 +136,23 @@ export class ExplainFeature implements Feature {
     if (answer !== undefined && answer.leg.cause !== 'unknown-address') return answer;
     const found = await this.#locate(to, true);
     if (found === undefined) {
-      if (answer === undefined) throw this.#notFound('container or service', to);
+      if (answer === undefined) return ask({ ...connection, to: this.#hostIp(to), toName: to });
       return {
         ...answer,
         leg: { ...answer.leg, detail: [answer.leg.detail, ...this.#downHostsNote()].join(' ') },
       };
     }
-    const again =
-      answer ?? (await this.#ask(host, { connection: { ...connection, to: found.ip, toName: to } }));
+    const again = answer ?? (await ask({ ...connection, to: found.ip, toName: to }));
     const unreachable = again.leg.cause === 'unknown-address' ? this.#unreachable(found) : undefined;
     return { ...again, ...unreachable };
+  }
+
+  /** Resolves a name that no container or service has. Throws OverlaydError if no host has it either. */
+  #hostIp(name: string): string {
+    const { swim, downHosts } = this.#options;
+    const host = knownHosts(swim, downHosts).find((each) => each.name.toLowerCase() === name.toLowerCase());
+    if (host === undefined) throw this.#notFound('container or service', name);
+    return host.ips[0]!;
   }
 
   /** Returns the failure to report if the container's host is down or its interface is lost. */
@@ -152,19 +171,11 @@ export class ExplainFeature implements Feature {
     const request = { locate: nameOrIp, isDestination, isService };
     const own = this.#locateHere(directory, request);
     if (own !== undefined) return own;
-    const hosts = otherMembers(this.#options.swim).filter(
-      ({ state, meta }) => state === 'alive' && isOverlaydMeta(meta),
-    );
-    for (let at = 0; at < hosts.length; at += PARALLEL_REQUESTS) {
-      const asked = hosts.slice(at, at + PARALLEL_REQUESTS).map(async ({ name }) => {
-        const reply = await this.#rpc.ask(name, request);
-        if (reply === undefined || !('location' in reply) || reply.location === null)
-          throw new Error('not found');
-        return reply.location;
-      });
-      const found = await Promise.any(asked).catch(() => undefined);
-      if (found !== undefined) return found;
-    }
+    const found = await searchHosts(this.#options.swim, async (host) => {
+      const reply = await this.#rpc.ask(host, request);
+      return reply !== undefined && 'location' in reply ? (reply.location ?? undefined) : undefined;
+    });
+    if (found !== undefined) return found;
     const expired = directory.findExpired(nameOrIp);
     return expired && this.#paths.down(expired.host) && locationOf(expired);
   }
@@ -223,16 +234,18 @@ export class ExplainFeature implements Feature {
     request: ExplainRequest,
   ): Promise<Exclude<ExplainResponse, { readonly error: string }>> {
     if ('locate' in request) {
+      if (request.isHost === true) return { hasAddress: ownIps(this.#options.swim).includes(request.locate) };
       const directory = new Directory(this.#options);
       return { location: this.#locateHere(directory, request) ?? null };
     }
-    const answer =
-      'connection' in request
-        ? await this.#tracer.fromContainer(request.connection)
-        : 'inbound' in request
-          ? this.#tracer.fromOutside(request.inbound)
-          : this.#tracer.fromPeer(request.arrival);
-    return shortened(answer);
+    if ('arrival' in request) return shortened(this.#tracer.fromPeer(request.arrival));
+    if ('inbound' in request) return shortened(this.#tracer.fromOutside(request.inbound));
+    if ('hostPort' in request) return shortened(await this.#tracer.fromHostPort(request.hostPort));
+    const first = await this.#tracer.fromContainer(request.connection);
+    if (request.followsPorts === true) return shortened(first);
+    // A requester of release 0.3.0 would report that the packet arrives, so it gets the hop through the published port instead.
+    const hops = await this.#hostPorts.follow(first, request.connection);
+    return shortened({ ...hops.at(-1)!, from: first.from, to: first.to });
   }
 }
 

@@ -30,12 +30,15 @@ export async function translationOf(connection: Connection): Promise<Connection 
 
 /** Puts the translation before the other details of a hop. */
 export function withTranslation(result: HopResult, before: Connection, after: Connection): HopResult {
-  const { leg } = result;
   const [address, backend] = [before, after].map(({ to, port }) => formatHostPort(to, port));
   const source =
     after.from === before.from
       ? 'keeps the source address (hairpin flow)'
       : `changes the source to ${after.from}`;
-  const remark = `${leg.host} translates ${address} to ${backend}, and ${source}.`;
+  return withRemark(result, `${result.leg.host} translates ${address} to ${backend}, and ${source}.`);
+}
+
+export function withRemark(result: HopResult, remark: string): HopResult {
+  const { leg } = result;
   return { ...result, leg: { ...leg, detail: [remark, leg.detail ?? []].flat().join(' ') } };
 }

@@ -7,14 +7,19 @@ import type { SwimNode } from '../../../proto/swim/interface.ts';
 import type { ForwardingView } from '../../../proto/view/forwarding.ts';
 import type { Dataplane, DryRun, DryRunOutcome, SentFrame } from '../../datapath/dataplane/dataplane.ts';
 import type { InterfaceWatch, Trouble } from '../../datapath/repair/interface-watch.ts';
+import { formatHostPort, ipKind } from '../../platform/config/address.ts';
 import { readMac } from '../../platform/io/mac.ts';
 import type { PeerLinks } from '../../cluster/peers/links.ts';
+import type { PortsFeature } from '../../overlay/ports/feature.ts';
+import type { PortConnection } from '../../overlay/ports/port-path.ts';
 import * as causes from './causes.ts';
 import { Directory, labelOf } from './directory.ts';
 import type { DirectoryOptions, Endpoint } from './directory.ts';
-import { NOT_TRANSLATED_YET, translationOf, withTranslation } from './hairpin.ts';
+import { NOT_TRANSLATED_YET, translationOf, withRemark, withTranslation } from './hairpin.ts';
+import { behindNat, masqueradedAs, ownIps } from './hosts.ts';
 import { listenerRemark } from './listeners.ts';
 import { hasAddress, isVirtualIp, ofFamily } from './networks.ts';
+import type { ExplainNetwork } from './networks.ts';
 import type { Paths } from './paths.ts';
 import { withPolicy } from './policy.ts';
 import type { PolicyOptions } from './policy.ts';
@@ -38,9 +43,12 @@ export interface HopTracerOptions extends DirectoryOptions, PolicyOptions {
   readonly interfaces: Pick<InterfaceWatch, 'troubles'>;
   readonly dataplane: Pick<Dataplane, 'fdb' | 'taps' | 'dryRun' | 'hostLink'>;
   readonly view: Pick<ForwardingView, 'endpoints' | 'winners' | 'named' | 'ipOwner' | 'vtep'>;
-  readonly swim: Pick<SwimNode, 'members'>;
+  readonly swim: Pick<SwimNode, 'self' | 'members'>;
+  readonly ports: Pick<PortsFeature, 'pathOf' | 'meshNetworkOf'>;
   readonly links: Pick<PeerLinks, 'sessions' | 'relays'>;
 }
+
+const DNS_PORT = 53;
 
 type HopLocation = Pick<Leg, 'host' | 'network'>;
 
@@ -61,7 +69,60 @@ export class HopTracer {
     const target = targetOf(directory, senders, connection.to, connection.toName);
     const ends = { from: sourceOf(target), to: target.ip };
     const result = await this.#send(directory, target, { ...connection, ...ends });
-    return { ...ends, ...this.#through(directory, target.sender, result) };
+    const traced = { ...ends, ...this.#through(directory, target.sender, result) };
+    if (traced.leg.outcome !== 'to-host') return traced;
+    const { swim, endpoints } = this.#options;
+    const isGateway = this.#isGateway(ends.to);
+    const hasResolver = endpoints.list().some((each) => each.hasGatewayDns && each.ips.includes(ends.from));
+    if (isGateway && hasResolver && connection.port === DNS_PORT)
+      return { ...traced, stack: { isLocal: true } };
+    const isLocal = isGateway || ownIps(swim).includes(ends.to);
+    const source = isLocal || !target.sender.network.masquerade ? ends.from : masqueradedAs(swim, ends.to);
+    return { ...traced, stack: { isLocal, source } };
+  }
+
+  /** Traces a packet that this host's kernel receives for its own address. The outcome is `to-host` if no container publishes the port. */
+  async fromHostPort({ from, to: given, protocol, port }: Connection): Promise<HopResult> {
+    const { self: host, swim, ports } = this.#options;
+    // A host's name stands for one address, which the client may be unable to use.
+    const to = ipKind(from) === 'loopback' ? from : ofFamily([given, ...ownIps(swim)], from);
+    if (to === undefined) throw lacksFamily({ name: host, ips: [] }, from);
+    const path =
+      protocol === 'icmp'
+        ? undefined
+        : ports.pathOf({ from, to: behindNat(swim, to), protocol, port }, this.#isGateway(to));
+    if (path === undefined) return { from, to, leg: { host, outcome: 'to-host' } };
+    const { connection, isMesh, proxy } = path;
+    if (proxy === 'denies') {
+      const [receiver = { name: '', ips: [connection.to] }] = new Directory(this.#options).find(
+        connection.to,
+      );
+      const cause = causes.proxyDenies(from, labelOf(receiver), connection);
+      return { from, to, leg: { host, outcome: protocol === 'tcp' ? 'refused' : 'dropped', ...cause } };
+    }
+    const result = isMesh ? await this.#toMeshPort(connection) : this.fromOutside(connection);
+    const backend = isMesh ? 'a backend of that mesh port' : formatHostPort(connection.to, connection.port);
+    const remark = `${host} ${proxy === undefined ? 'forwards' : 'proxies'} port ${port} to ${backend}, with the source ${connection.from}.`;
+    return { ...withRemark(result, remark), from, to };
+  }
+
+  async #toMeshPort(connection: PortConnection): Promise<HopResult> {
+    const { self: host, dataplane, ports } = this.#options;
+    const directory = new Directory(this.#options);
+    const network = directory.networks.find(({ name }) => name === ports.meshNetworkOf(connection));
+    if (network === undefined) return dropped({ host }, causes.ofDropReason('no-member'), 'no-member');
+    const location = { host, network: network.name };
+    const { port, hostMac: fromMac, routerMac: toMac } = dataplane.hostLink;
+    const outcome = this.#dryRun().fromPort(port, probeFrame({ ...connection, fromMac, toMac }));
+    const result =
+      outcome.reason === undefined
+        ? await this.#forwarded(location, directory, [network], connection.to, outcome)
+        : dropped(location, causes.ofDropReason(outcome.reason), outcome.reason);
+    return withPolicy(this.#options, result, outcome.verdicts);
+  }
+
+  #isGateway(ip: string): boolean {
+    return this.#options.networks().some(({ hostGateways }) => hostGateways.includes(ip));
   }
 
   /** Traces a packet that arrives from another host. */
@@ -190,7 +251,8 @@ export class HopTracer {
         leg: { ...location, outcome: 'delivered', to: isGateway ? 'the gateway' : target.label, detail },
       };
     }
-    return this.#forwarded(location, directory, target, outcome);
+    const networks = [sender.network, target.network ?? sender.network];
+    return this.#forwarded(location, directory, networks, ip, outcome);
   }
 
   /** Returns the destination MAC that the container would resolve, or the cause if address resolution would fail. */
@@ -228,10 +290,10 @@ export class HopTracer {
   async #forwarded(
     location: HopLocation,
     directory: Directory,
-    target: Target,
+    networks: readonly ExplainNetwork[],
+    ip: string,
     { sent, written }: DryRunOutcome,
   ): Promise<HopResult> {
-    const networks = [target.sender.network, target.network ?? target.sender.network];
     for (const { frame } of written) {
       const receiver = networks.map(({ vni }) => directory.withMac(vni, macAt(frame))).find(Boolean);
       if (receiver?.host !== location.host) continue;
@@ -240,7 +302,7 @@ export class HopTracer {
         : this.#through(directory, receiver, this.#delivered(location, receiver, frame));
     }
     const [first] = sent;
-    if (first === undefined) return dropped(location, causes.unknownAddress(target.ip, networks[1]!));
+    if (first === undefined) return dropped(location, causes.unknownAddress(ip, networks.at(-1)!));
     return this.#sent(location, directory, first);
   }
 

@@ -14,6 +14,8 @@ export interface ExplainNetwork {
   readonly encrypted: boolean;
   readonly internal: boolean;
   readonly routed: boolean;
+  /** Whether the containers' outbound packets get the address of this host. */
+  readonly masquerade: boolean;
   /** The TAP that macvlan containers share. */
   readonly tap: string | undefined;
   readonly subnets: readonly string[];
@@ -53,6 +55,7 @@ export function explainNetworks(
       encrypted,
       internal,
       routed: definitions.isRouted(id),
+      masquerade: answered.some((row) => row.index === index && row.masquerade),
       tap,
       subnets: present([subnet, subnet6]),
       hostGateways: internal

@@ -10,7 +10,7 @@ const text = z.string().max(TEXT_MAX);
 
 export const connectionSchema = z.object({
   from: text.describe('The source: a container, a service or an outside address'),
-  to: text.describe('The destination: a container, a service or any IP address'),
+  to: text.describe('The destination: a container, a service, a host or any IP address'),
   toName: text.optional().describe('The name that the user gave, if `to` is its address'),
   protocol: z.enum(['tcp', 'udp', 'icmp']),
   port: z.int().min(0).max(65_535).describe('The destination port, or 0 for icmp'),
@@ -84,19 +84,34 @@ const hopResultSchema = z.object({
   from: text.optional(),
   to: text.optional(),
   next: arrivalSchema.optional(),
+  /**
+   * Whether a container's packet is for its own host, and its source address at the destination. `source` is absent if the packet
+   * cannot reach a published port: it has no route, or is a query for overlayd's resolver.
+   */
+  stack: z.object({ isLocal: z.boolean(), source: text.optional() }).optional(),
 });
 
-/** The requests between hosts. Earlier versions ignore `locate` and `inbound`. */
+/**
+ * The requests between hosts. Earlier versions ignore `locate` and `inbound`. Release 0.3.0 ignores `hostPort`,
+ * and the fields `followsPorts` and `isHost`.
+ */
 export const requestSchema = z.union([
-  z.object({ connection: connectionSchema }),
+  z.object({ connection: connectionSchema, followsPorts: z.boolean().optional() }),
+  z.object({ hostPort: connectionSchema }),
   z.object({ inbound: connectionSchema }),
   z.object({ arrival: arrivalSchema }),
-  z.object({ locate: text, isDestination: z.boolean(), isService: z.boolean().optional() }),
+  z.object({
+    locate: text,
+    isDestination: z.boolean(),
+    isService: z.boolean().optional(),
+    isHost: z.boolean().optional(),
+  }),
 ]);
 
 export const responseSchema = z.union([
   z.object({ error: z.string() }),
   hopResultSchema,
+  z.object({ hasAddress: z.boolean() }),
   z.object({ location: locationSchema.nullable() }),
 ]);
 

@@ -102,7 +102,7 @@ export function sourceOf({ sender, ip }: Target): string {
   throw lacksFamily(sender, ip);
 }
 
-export function lacksFamily(container: Endpoint, ip: string): OverlaydError {
+export function lacksFamily(container: Pick<Endpoint, 'name' | 'ips'>, ip: string): OverlaydError {
   return new OverlaydError('OVL_EXPLAIN', `${labelOf(container)} has no IPv${ipFamily(ip)} address`, {
     exitCode: 2,
   });

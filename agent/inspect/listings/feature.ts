@@ -12,6 +12,7 @@ import type { Feature } from '../../platform/feature/feature.ts';
 import type { NetworksFeature } from '../../overlay/networks/feature.ts';
 import { fdbEntrySchema } from '../../overlay/networks/schemas.ts';
 import { serviceSchema } from '../../overlay/services/schemas.ts';
+import type { Service } from '../../overlay/services/schemas.ts';
 import type { ServicesFeature } from '../../overlay/services/feature.ts';
 import { listingsApi } from './api.ts';
 import { collect, downHosts } from './collect.ts';
@@ -48,7 +49,7 @@ export class ListingsFeature implements Feature {
 
   constructor(options: ListingsOptions) {
     const { gossip, networks, services } = options;
-    const { joined, definitions } = networks.open;
+    const { joined } = networks.open;
     const read = (): string[] => joined.passive().map(({ definition }) => definition.id);
     this.#options = options;
     this.#exchange = new ListingExchange({
@@ -70,13 +71,18 @@ export class ListingsFeature implements Feature {
           network,
         );
       }),
-      route(listingsApi.services, ({ query: { network, name } }) => {
-        const filter = checked({ names: name === undefined ? [] : [name.toLowerCase()] });
-        const local = name === undefined ? services.list() : services.show(name);
-        const alsoCovered = read().filter((id) => definitions.mesh.some((mesh) => mesh.id === id));
-        return this.#list({ name: 'services', schema: remoteServices, local, alsoCovered }, filter, network);
-      }),
+      route(listingsApi.services, ({ query: { network, name } }) => this.services(network, name)),
     ];
+  }
+
+  services(network?: string, name?: string): Promise<Listing<Service>> {
+    const { networks, services } = this.#options;
+    const { joined, definitions } = networks.open;
+    const filter = checked({ names: name === undefined ? [] : [name.toLowerCase()] });
+    const local = name === undefined ? services.list() : services.show(name);
+    const read = joined.passive().map(({ definition }) => definition.id);
+    const alsoCovered = read.filter((id) => definitions.mesh.some((mesh) => mesh.id === id));
+    return this.#list({ name: 'services', schema: remoteServices, local, alsoCovered }, filter, network);
   }
 
   close(): void {

@@ -23,12 +23,14 @@ import type { Metric } from '../../platform/metrics/metric.ts';
 import type { NetworkPolicy } from '../policy/interface.ts';
 import { portsRoutes } from './api.ts';
 import type { OpenPort } from './api.ts';
-import { clientRulesOf } from './client-rules.ts';
+import { ClientFilter, clientRulesOf } from './client-rules.ts';
 import { portsFindings } from './findings.ts';
 import { hostPortFindings } from './host-port-rules.ts';
 import { PROXY_LIMIT, rangeLimits } from './limits.ts';
 import { portsMetrics } from './metrics.ts';
 import { policyFindings } from './policy-findings.ts';
+import { portPath } from './port-path.ts';
+import type { PortConnection, PortPath } from './port-path.ts';
 import { Publisher } from './publisher.ts';
 import type { PublisherOptions } from './publisher.ts';
 import type { SharedPorts } from '../services/listing.ts';
@@ -123,6 +125,20 @@ export class PortsFeature implements Feature {
         containerPort: port,
       })),
     );
+  }
+
+  /** Predicts the path of a connection to a port of this host, for `overlayd explain`. */
+  pathOf(connection: PortConnection, isGateway: boolean): PortPath | undefined {
+    return portPath(connection, isGateway, {
+      targets: this.publisher.reserved(),
+      subnets: this.publisher.subnets()[ipFamily(connection.to)],
+      filter: new ClientFilter(clientRulesOf(this.#options.policy)),
+    });
+  }
+
+  /** The name of the network that has this mesh port. */
+  meshNetworkOf({ protocol, port }: PortConnection): string | undefined {
+    return this.#options.mesh.ports.get(portKey(protocol, port))?.network.name;
   }
 
   /** Describes the mesh ports of a network for `overlayd services`. Returns undefined if it is not a mesh network. */

@@ -117,6 +117,17 @@ export class Publisher {
     });
   }
 
+  /** The subnets of this host's containers, whose connections to a published port get hairpin NAT. */
+  subnets(): Record<4 | 6, string[]> {
+    const { endpoints, network } = this.#options;
+    const used = new Set<string>();
+    for (const each of endpoints.list()) if (each.link !== 'shared') used.add(each.network);
+    return {
+      4: [...used].flatMap((id) => network(id)?.subnet ?? []),
+      6: [...used].flatMap((id) => network(id)?.subnet6 ?? []),
+    };
+  }
+
   get slots(): ProxySlots {
     return this.#proxy.slots;
   }
@@ -231,14 +242,9 @@ export class Publisher {
 
   /** Passes the rules and routes of the reserved ports to the gateway. Returns whether they have changed. */
   #updateGateway(): boolean {
-    const { endpoints, gateway, mesh, network, hasHairpin } = this.#options;
+    const { gateway, mesh, hasHairpin } = this.#options;
     const targets = this.reserved();
-    const used = new Set<string>();
-    for (const each of endpoints.list()) if (each.link !== 'shared') used.add(each.network);
-    const subnets = {
-      4: [...used].flatMap((id) => network(id)?.subnet ?? []),
-      6: [...used].flatMap((id) => network(id)?.subnet6 ?? []),
-    };
+    const subnets = this.subnets();
     const before = this.#forwarded;
     const shown = { 4: mesh.shown(4), 6: mesh.shown(6) };
     this.#forwarded = [subnets, shown, ...targets];

@@ -22,6 +22,8 @@ export function openInspect(below: RuntimesLayer): void {
   features.add(
     new CaptureFeature({ dataplane, fastPath: below.fastPath, networks: () => joined.list(), nameOf }),
   );
+  const listing = { gossip, identities: state.identities, networks, notReady, log };
+  const listings = features.add(new ListingsFeature({ ...listing, services }));
   features.add(
     new ExplainFeature({
       ...naming,
@@ -31,6 +33,8 @@ export function openInspect(below: RuntimesLayer): void {
       endpoints: below.endpoints,
       endpointLinks: below.endpointLinks,
       interfaces: below.interfaces,
+      ports: below.ports,
+      listings,
       hasHostLink: config.hasHostLink,
       hasHairpin: config.hasHairpin,
       dataPort: config.dataPort,
@@ -42,8 +46,6 @@ export function openInspect(below: RuntimesLayer): void {
       log,
     }),
   );
-  const listing = { gossip, identities: state.identities, networks, notReady, log };
-  features.add(new ListingsFeature({ ...listing, services }));
   const flows = features.add(
     new FlowsFeature({
       ...listing,

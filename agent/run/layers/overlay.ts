@@ -22,6 +22,7 @@ import { PolicyFeature } from '../../overlay/policy/feature.ts';
 import { PolicyReport } from '../../overlay/policy/findings.ts';
 import { PolicyNetworks } from '../../overlay/policy/networks.ts';
 import { KeptRules } from '../../overlay/policy/rule-store.ts';
+import type { PortsFeature } from '../../overlay/ports/feature.ts';
 import { hasMeshRoute } from '../../overlay/ports/mesh-targets.ts';
 import { openPorts } from '../../overlay/ports/open-ports.ts';
 import { EphemeralFeature } from '../../overlay/removal/ephemeral-feature.ts';
@@ -55,6 +56,7 @@ interface EndpointParts {
 
 interface TrafficParts {
   readonly gateway: GatewayFeature;
+  readonly ports: PortsFeature;
   readonly services: ServicesFeature;
   readonly names: NamesFeature;
   readonly namesCache: NamesCache;
@@ -270,7 +272,7 @@ async function openTraffic(
     yieldRules: (isShared) => below.rules.yieldTo(isShared),
     log,
   });
-  return { gateway, services, names, namesCache, admission };
+  return { gateway, ports, services, names, namesCache, admission };
 }
 
 // Decides what the daemon tells the cluster when it stops.

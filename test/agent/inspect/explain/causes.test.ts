@@ -17,6 +17,7 @@ const NETWORK: ExplainNetwork = {
   encrypted: true,
   internal: false,
   routed: false,
+  masquerade: true,
   tap: 'tap0',
   subnets: ['10.1.0.0/16'],
   hostGateways: ['10.1.0.1'],

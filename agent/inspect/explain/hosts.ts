@@ -1,0 +1,75 @@
+/** Finds the host that has a name or an address. Gossip carries only the addresses that overlayd uses, so the hosts are asked for the others. */
+import type { Member, SwimNode } from '../../../proto/swim/interface.ts';
+import { decodeMeta, isOverlaydMeta } from '../../../proto/swim/meta.ts';
+import { ipKind, isPrivateIp } from '../../platform/config/address.ts';
+import { thisMachine } from '../../platform/config/underlay.ts';
+import { lookUpRoute } from '../../platform/io/route-lookup.ts';
+import { otherMembers } from '../../cluster/gossip/members.ts';
+import type { DownHosts } from '../../cluster/peers/down-hosts.ts';
+import type { ExplainRpc } from './rpc.ts';
+
+/** The number of hosts that are queried in parallel in a search. */
+const PARALLEL_REQUESTS = 128;
+
+type Swim = Pick<SwimNode, 'self' | 'members'>;
+
+/** Asks all other live hosts, and returns the first result that is not undefined. */
+export async function searchHosts<T>(
+  swim: Swim,
+  ask: (host: string) => Promise<T | undefined>,
+): Promise<T | undefined> {
+  const hosts = otherMembers(swim).filter(({ state, meta }) => state === 'alive' && isOverlaydMeta(meta));
+  for (let at = 0; at < hosts.length; at += PARALLEL_REQUESTS) {
+    const asked = hosts
+      .slice(at, at + PARALLEL_REQUESTS)
+      .map(async ({ name }) => (await ask(name)) ?? Promise.reject(new Error('not found')));
+    const found = await Promise.any(asked).catch(() => undefined);
+    if (found !== undefined) return found;
+  }
+  return undefined;
+}
+
+/** The name and the announced addresses of each host, including the hosts that are down. The gossip address is the first. */
+export function knownHosts(
+  swim: Swim,
+  downHosts: Pick<DownHosts, 'list'>,
+): { name: string; ips: string[] }[] {
+  return [
+    ...swim
+      .members()
+      .filter(({ state, meta }) => state !== 'left' && isOverlaydMeta(meta))
+      .sort((a, b) => Number(a.state === 'dead') - Number(b.state === 'dead'))
+      .map((member) => ({ name: member.name, ips: announcedIps(member) })),
+    ...downHosts.list().map(({ name, addr }) => ({ name, ips: [addr] })),
+  ];
+}
+
+/** The addresses at which other machines may reach this host. */
+export function ownIps({ self }: Swim): string[] {
+  const ips = thisMachine.addresses().map(({ ip }) => ip);
+  return [...announcedIps(self), ...ips.filter((ip) => !['loopback', 'linkLocal'].includes(ipKind(ip)))];
+}
+
+/** Behind 1:1 NAT, a packet for this host's public address arrives with its private address. */
+export function behindNat({ self }: Swim, ip: string): string {
+  return (ip === self.addr.ip ? decodeMeta(self.meta)?.localIp : undefined) ?? ip;
+}
+
+/** The source address that `to` sees in a masqueraded packet of this host. Undefined if there is no route. */
+export function masqueradedAs(swim: Swim, to: string): string | undefined {
+  const source = lookUpRoute({ to })?.source;
+  const { ip } = swim.self.addr;
+  return source === behindNat(swim, ip) && !isPrivateIp(to) ? ip : source;
+}
+
+/** Asks a host whether it has an address. Release 0.3.0 takes the request for a container search, and the result is then `old`. */
+export async function hasIp(rpc: ExplainRpc, host: string, ip: string): Promise<boolean | 'old' | 'silent'> {
+  const reply = await rpc.ask(host, { locate: ip, isDestination: false, isHost: true });
+  if (reply === undefined) return 'silent';
+  return 'hasAddress' in reply ? reply.hasAddress : 'old';
+}
+
+function announcedIps({ addr, meta }: Member): string[] {
+  const { vtep, localIp } = decodeMeta(meta) ?? {};
+  return [addr.ip, vtep?.ip ?? [], localIp ?? []].flat();
+}

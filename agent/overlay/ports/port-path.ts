@@ -1,0 +1,78 @@
+/**
+ * Predicts where this host sends a new connection to one of its ports, and with which source address. The prediction repeats the
+ * decisions of the NAT rules (rules.ts) and of the proxy's listeners (reserve.ts), and must change with them.
+ */
+import { cidrContains, ipFamily, ipKind } from '../../platform/config/address.ts';
+import { thisMachine } from '../../platform/config/underlay.ts';
+import { lookUpRoute } from '../../platform/io/route-lookup.ts';
+import { isForwarding } from '../gateway/kernel-settings.ts';
+import type { ClientFilter } from './client-rules.ts';
+import { MESH_IPS } from './mesh-targets.ts';
+import type { DnatTarget } from './mesh-targets.ts';
+import { targetIp } from './proxy.ts';
+import { ALL_ADDRESSES } from './reserve.ts';
+
+export interface PortConnection {
+  readonly from: string;
+  readonly to: string;
+  readonly protocol: 'tcp' | 'udp';
+  readonly port: number;
+}
+
+export interface PortPath {
+  /** The connection as it enters the host link. The destination of a mesh port is its virtual IP. */
+  readonly connection: PortConnection;
+  readonly isMesh: boolean;
+  /** What the proxy does with the client. Absent if a NAT rule forwards the connection. */
+  readonly proxy?: 'admits' | 'denies';
+}
+
+interface PortFacts {
+  readonly targets: readonly DnatTarget[];
+  /** The subnets of this host's containers, which get hairpin NAT. */
+  readonly subnets: readonly string[];
+  readonly filter: ClientFilter;
+}
+
+/** `isGateway` is true if the destination is a gateway address. Undefined if no container gets the connection. */
+export function portPath(
+  { from, to, protocol, port }: PortConnection,
+  isGateway: boolean,
+  { targets, subnets, filter }: PortFacts,
+): PortPath | undefined {
+  const family = ipFamily(to);
+  // The DNAT rule of a gateway address leads to the address from which this host sends to the network.
+  const addresses = [undefined, ALL_ADDRESSES[family], isGateway ? routeSource(to) : to];
+  for (const target of targets) {
+    const published = target.published.find(
+      (each) => each.protocol === protocol && each.hostPort === port && addresses.includes(each.hostIp),
+    );
+    if (published === undefined) continue;
+    const next = { to: targetIp({ ips: target.ips, port }, family), protocol, port: published.port || port };
+    const isMesh = next.to === MESH_IPS[ipFamily(next.to)];
+    const isLoopback = ipKind(to) === 'loopback';
+    if (!isGateway && !isLoopback && ipFamily(next.to) === family && isForwarding(family)) {
+      const isHairpin = subnets.some((subnet) => cidrContains(subnet, from));
+      const source = isMesh || family === 6 ? routeSource : masqueradeSource;
+      return { connection: { ...next, from: isHairpin ? source(next.to) : from }, isMesh };
+    }
+    // Where the runtime has bound the port, the proxy gets only the loopback clients.
+    const isHeld = (target.redirects ?? []).some(
+      (each) => each.published === published && ipFamily(each.to.ip) === family,
+    );
+    if (!isLoopback && (isHeld || (published.isHeld === true && published.hostIp !== undefined))) continue;
+    const proxy = filter.admits(from, protocol, { ip: next.to, port: next.port }) ? 'admits' : 'denies';
+    return { connection: { ...next, from: routeSource(next.to) }, isMesh, proxy };
+  }
+  return undefined;
+}
+
+function routeSource(to: string): string {
+  return lookUpRoute({ to })?.source ?? ALL_ADDRESSES[ipFamily(to)];
+}
+
+/** The host link has no global IPv4 address, so MASQUERADE takes the first one of another interface. */
+function masqueradeSource(to: string): string {
+  const isGlobal = (ip: string): boolean => !['loopback', 'linkLocal'].includes(ipKind(ip));
+  return thisMachine.addresses().find(({ ip }) => ipFamily(ip) === 4 && isGlobal(ip))?.ip ?? routeSource(to);
+}
