@@ -21,11 +21,13 @@ export interface LocalRows {
   /** Each row has a number that stays the same between requests. The numbers ascend. */
   readonly rows: Iterable<readonly [cursor: number, row: unknown]>;
   readonly lost: number;
+  readonly losses?: Page['losses'];
 }
 
 export interface HostRows<R> {
   readonly rows: readonly R[];
   readonly lost: number;
+  readonly losses?: Page['losses'];
   /** Add this to a time of the host to get the time on this host. */
   readonly offsetMs: number;
 }
@@ -74,7 +76,8 @@ export class FlowsExchange extends PeerRpc {
         if (page === undefined || rows === undefined || (page.next ?? Infinity) <= cursor)
           return void failed.set(host, 'no-answer');
         const isInStep = Math.abs(offsetMs) <= delayMs + CLOCK_ERROR_MS;
-        results.push({ rows, lost: cursor === 0 ? page.lost : 0, offsetMs: isInStep ? 0 : offsetMs });
+        const { lost = 0, losses }: Partial<Page> = cursor === 0 ? page : {};
+        results.push({ rows, lost, losses, offsetMs: isInStep ? 0 : offsetMs });
         total += rows.length;
         cursor = page.next;
       }
@@ -89,8 +92,16 @@ export class FlowsExchange extends PeerRpc {
   }
 }
 
-function pageOf({ rows, lost }: LocalRows, first: number): Page {
-  const page: Page = { rows: [], lost, nowMs: wallMs() };
+/** Sums the lost verdicts of the hosts by network. */
+export function lossesOf(hosts: readonly HostRows<unknown>[]): Page['losses'] {
+  const sums = new Map<string, number>();
+  for (const { network, count } of hosts.flatMap(({ losses = [] }) => losses))
+    sums.set(network, (sums.get(network) ?? 0) + count);
+  return Array.from(sums, ([network, count]) => ({ network, count }));
+}
+
+function pageOf({ rows, lost, losses }: LocalRows, first: number): Page {
+  const page: Page = { rows: [], lost, losses, nowMs: wallMs() };
   let bytes = 0;
   for (const [cursor, row] of rows) {
     if (cursor < first) continue;

@@ -22,7 +22,7 @@ import type { Gap } from '../listings/schemas.ts';
 import type { ModeChange } from '../../overlay/policy/mode-change.ts';
 import type { KeptRules } from '../../overlay/policy/rule-store.ts';
 import { flowsApi, rulesApi } from './api.ts';
-import { FlowsExchange } from './exchange.ts';
+import { FlowsExchange, lossesOf } from './exchange.ts';
 import type { HostRows, LocalRows } from './exchange.ts';
 import { isCalled, mergeLines } from './merge.ts';
 import { flowsMetrics } from './metrics.ts';
@@ -143,6 +143,7 @@ export class FlowsFeature implements Feature {
       rows: flows.filter(({ from, to }) => name === undefined || isCalled(from, name) || isCalled(to, name)),
       networks: this.#networks(network),
       lost: hosts.reduce((sum, { lost }) => sum + lost, 0),
+      losses: lossesOf(hosts),
       missing,
     };
   }
@@ -219,7 +220,7 @@ export class FlowsFeature implements Feature {
         (network === undefined || from.network === network || to.network === network) &&
         (mayBeCalled(from) || mayBeCalled(to)),
     );
-    return { rows, lost: log.lost(network, sinceMs) };
+    return { rows, lost: log.lost(network, sinceMs), losses: log.losses(network, sinceMs) };
   }
 
   async #collect<R>(
@@ -250,8 +251,8 @@ export class FlowsFeature implements Feature {
       const advice = reason === 'too-many' ? narrowingAdvice(request, isSuggestion) : '';
       return { reason, message: `${what} on ${listed} are missing: ${WHY_MISSING[reason]}${advice}` };
     });
-    const { rows, lost } = this.#local(request);
-    const own = { rows: Array.from(rows, ([, row]) => row as R), lost, offsetMs: 0 };
+    const { rows, lost, losses } = this.#local(request);
+    const own = { rows: Array.from(rows, ([, row]) => row as R), lost, losses, offsetMs: 0 };
     return { hosts: [own, ...hosts], missing: [...notReadyGaps(this.#options), ...gaps] };
   }
 

@@ -108,10 +108,14 @@ export class FlowLog {
   }
 
   /** The lost verdicts of the networks that have lost some since `sinceMs`. */
-  lost(only: string | undefined, sinceMs: number): number {
+  losses(only: string | undefined, sinceMs: number): Pick<Loss, 'network' | 'count'>[] {
     return [...this.#losses.values()]
       .filter(({ network, lastMs }) => lastMs >= sinceMs && (only === undefined || network === only))
-      .reduce((sum, { count }) => sum + count, 0);
+      .map(({ network, count }) => ({ network, count }));
+  }
+
+  lost(only: string | undefined, sinceMs: number): number {
+    return this.losses(only, sinceMs).reduce((sum, { count }) => sum + count, 0);
   }
 
   expire(nowMs: number): void {

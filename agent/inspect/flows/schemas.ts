@@ -10,6 +10,10 @@ const count = z.int().nonnegative();
 const lost = count.describe(
   'The number of verdicts that the hosts could not log, or evicted from their logs',
 );
+const losses = z
+  .array(z.object({ network: text, count }))
+  .optional()
+  .describe('The lost verdicts by network. Those of hosts with release 0.3.0 are counted only in lost');
 const missing = z.array(gapSchema).describe('Empty if every host has answered in full');
 
 const runtime = text.describe('compose, docker, podman, cni, nomad, attach or kubernetes');
@@ -105,6 +109,7 @@ export const flowListingSchema = z.object({
   rows: z.array(flowSchema).describe('The most recent flow comes first'),
   networks,
   lost,
+  losses,
   missing,
 });
 
@@ -277,6 +282,7 @@ export const pageSchema = z.object({
   rows: z.array(z.unknown()),
   next: count.optional(),
   lost: count,
+  losses,
   nowMs: timeMs,
 });
 

@@ -1,6 +1,6 @@
 /** The flows of the cluster: merging the logs of both ends, and collecting them page by page. */
 import tap from 'tap';
-import { FlowsExchange } from '../../../../agent/inspect/flows/exchange.ts';
+import { FlowsExchange, lossesOf } from '../../../../agent/inspect/flows/exchange.ts';
 import { mergeLines } from '../../../../agent/inspect/flows/merge.ts';
 import { flowSchema, lineSchema } from '../../../../agent/inspect/flows/schemas.ts';
 import type { FlowEnd, Line } from '../../../../agent/inspect/flows/schemas.ts';
@@ -101,8 +101,10 @@ function cluster() {
     busy: {},
     garbled: { rows: [7], lost: 0, nowMs: 0 },
     looping: { rows: [], next: 0, lost: 0, nowMs: 0 },
+    old: { rows: [], lost: 5, nowMs: 0 },
     late: { rows: [], lost: 0, nowMs: Date.now() - 3_600_000 },
   };
+  const losses = [{ network: 'blue', count: 4 }];
   const responses: number[] = [];
   const asker: FlowsExchange = new FlowsExchange(
     {
@@ -114,7 +116,8 @@ function cluster() {
         const { id } = decodeRpc(FLOWS, bytes);
         if (host in odd)
           reply('', encodeRpc(FLOWS, { type: 'response', id, text: JSON.stringify(odd[host]) }));
-        else new FlowsExchange({ send: reply, log }, () => ({ rows, lost: 4 })).handle('asker', bytes);
+        else
+          new FlowsExchange({ send: reply, log }, () => ({ rows, lost: 4, losses })).handle('asker', bytes);
       },
       log,
     },
@@ -137,6 +140,12 @@ void tap.test('a large log arrives whole, in pages', async (t) => {
     4,
   );
   t.equal(failed.size, 0);
+});
+
+void tap.test('losses are summed by network, and an older host reports only its total', async (t) => {
+  const { hosts, failed } = await cluster().collect(['large', 'second', 'old']);
+  t.strictSame(lossesOf(hosts), [{ network: 'blue', count: 8 }]);
+  t.strictSame([hosts.reduce((sum, { lost }) => sum + lost, 0), failed.size], [13, 0]);
 });
 
 void tap.test('each host whose rows are missing is named', async (t) => {
