@@ -61,6 +61,25 @@ const crossedBoxes = (tab: Tab): Promise<string[]> =>
     boxes.filter(([, box]) => points.some(({ x, y }) => x > box.left && x < box.right && y > box.top && y < box.bottom)).map(([name]) => name);
   }`);
 
+/** The share of the lines' length that is less than two pixels from another line. */
+const mergedShare = (tab: Tab): Promise<number> =>
+  tab.value(`{
+    const points = [...document.querySelectorAll('.map-line path:first-child')].flatMap((path, line) =>
+      Array.from({ length: path.getTotalLength() / 3 }, (_, i) => {
+        const { x, y } = path.getPointAtLength(3 * i);
+        return { line, x, y };
+      }),
+    );
+    points.filter((a) => points.some((b) => a.line !== b.line && (a.x - b.x) ** 2 + (a.y - b.y) ** 2 < 4)).length / points.length;
+  }`);
+
+/** Whether the panel begins within the window, and does not overlap the map. */
+const isPanelClear = (tab: Tab): Promise<boolean> =>
+  tab.value(`{
+    const [frame, panel] = ['map-frame', 'map-panel'].map((id) => document.getElementById(id).getBoundingClientRect());
+    panel.top < innerHeight && (panel.left >= frame.right || panel.top >= frame.bottom);
+  }`);
+
 netnsTest('the map of 50 services', ['chromium'], async (t) => {
   const flows = fiftyServices();
   const tab = await openMap(t, flows);
@@ -114,7 +133,13 @@ netnsTest('the map of 50 services', ['chromium'], async (t) => {
   await tab.value(`document.querySelector('.map-node[title="catalogue-db"]').focus()`);
   await tab.press('ArrowLeft');
   await tab.press('Enter');
-  await tab.shows('#map-panel', /catalogue → catalogue-db[^]*rule "catalogue:5432"/);
+  await tab.shows('#map-panel', /catalogue → catalogue-db[^]*of catalogue-db, "catalogue:5432"/);
+  await tab.click('.map-node[title="storefront"]');
+  t.ok(await isPanelClear(tab), 'the panel is beside a tall map');
+  await tab.look({ width: 390, height: 700 });
+  await tab.click('.map-node[title="sessions"]');
+  t.ok(await isPanelClear(tab), 'the panel is below the map in a narrow window');
+  await tab.look({ width: 1_240, height: 900 });
   await tab.click('.map-node[title="orders"]');
   await tab.follow('#map-panel', 'Show only its flows');
   await tab.shows('#map-title', 'Flows of orders@shop');
@@ -158,13 +183,23 @@ netnsTest('the map says what it lacks, and shows names as text', ['chromium'], a
   t.equal(await tab.value('document.querySelectorAll("img, main script").length'), 0);
   await picture(t, tab, 'map-names');
 
+  flows.rows = Array.from({ length: 24 }, (_, i) =>
+    flowOf(`api${i % 8}`, `store${(i + 3 * Math.floor(i / 8)) % 8}`, '80'),
+  );
+  await tab.shows('#map-legend', 'allowed: 24');
+  const share = await mergedShare(tab);
+  t.ok(share < 0.25, `the lines between two busy columns stay apart: ${share} of their length is merged`);
+  const colours = `new Set([...document.querySelectorAll('.map-line')].map((line) => getComputedStyle(line).stroke)).size`;
+  t.ok((await tab.value<number>(colours)) >= 5, 'the lines have the colours of their senders');
+
   flows.rows = Array.from({ length: 120 }, (_, i) => flowOf(`client${i}`, `server${i}`, '80'));
   flows.rows.push(flowOf('zebra', 'db', '5432', { verdict: 'denied' }));
   flows.lost = 7;
+  flows.losses = [{ network: 'shop', count: 7 }];
   flows.missing = [{ reason: 'host-down', message: 'the flows of h3 are not listed' }];
   await tab.shows('#map-limit', 'room for 50 of 121 arrows');
   await tab.shows('#map-canvas', 'zebra');
-  await tab.shows('#map-notes', '7 verdicts');
+  await tab.shows('#map-notes', '7 verdicts on "shop"');
   await tab.shows('#gaps', /The map is incomplete\s+The flows of h3/);
   await tab.press('/');
   await tab.type('client99');

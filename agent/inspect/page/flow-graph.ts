@@ -1,7 +1,9 @@
 /** Turns the flows between containers into the nodes and arrows of the map. It does no I/O. */
 import { getOrInsert } from '../../../proto/maps.ts';
 import { sortBy } from '../../platform/base/sort-by.ts';
-import type { ContainerPolicy, Flow, FlowEnd } from '../flows/schemas.ts';
+import { reasonText } from '../flows/advice.ts';
+import type { ContainerPolicy, Flow, FlowEnd, PolicyListing } from '../flows/schemas.ts';
+import { withoutOutdated } from './outdated-flows.ts';
 import { some } from './rows.ts';
 import { Searchable } from './search.ts';
 import type { MapFilter } from './search.ts';
@@ -31,12 +33,15 @@ export interface Selection extends Pick<FlowMap, 'arrows' | 'found' | 'idle'> {
 export class FlowGraph {
   readonly #lines: Searchable<Line>;
   readonly #services = new Map<string, { node: MapNode; containers: ContainerPolicy[] }>();
+  /** The names of the networks that have a mode. */
+  readonly #logging: ReadonlySet<string | undefined>;
   readonly #nowMs: number;
 
-  constructor(flows: readonly Flow[], policies: readonly ContainerPolicy[], nowMs: number) {
-    this.#lines = new Searchable(withoutOutdated(flows).map(lineOf), searchTextOf);
+  constructor(flows: readonly Flow[], policies: PolicyListing, nowMs: number) {
+    this.#lines = new Searchable(withoutOutdated(flows, policies).map(lineOf), searchTextOf);
+    this.#logging = new Set(policies.networks.flatMap(({ name, mode }) => (mode === 'off' ? [] : name)));
     this.#nowMs = nowMs;
-    for (const container of policies) {
+    for (const container of policies.rows) {
       const node = nodeOf({ ...container, kind: 'container' });
       getOrInsert(this.#services, node.id, () => ({ node, containers: [] })).containers.push(container);
     }
@@ -91,11 +96,34 @@ export class FlowGraph {
       ports,
       count: flows.reduce((sum, { count }) => sum + count, 0),
       last: flows.reduce((latest, { last }) => (last > latest ? last : latest), first.last),
-      reasons: distinct(flows.map(({ why }) => why)),
+      reasons: distinct(
+        flows.flatMap((flow) => this.#reasonsOf(flow)),
+        PORTS_MAX,
+      ),
       senders: distinct(flows.flatMap((flow) => membersOf(flow.from))),
       receivers: distinct(flows.flatMap((flow) => membersOf(flow.to))),
       fixes: ports.total > PORTS_MAX ? [] : this.#fixesOf(byPort),
     };
+  }
+
+  /** The parts of a flow's `why`, with the names of the services, so that the replicas of a service have equal reasons. */
+  #reasonsOf({ from, to, verdict, egress, ingress }: Flow): string[] {
+    const isAllowed = verdict === 'allowed';
+    // Open egress is the default, and is named only if there is no other reason.
+    const sent = egress?.cause === 'open' && ingress !== undefined ? undefined : egress;
+    const reasons = (
+      [
+        [from, 'out', sent],
+        [to, 'in', ingress],
+      ] as const
+    ).flatMap(([end, direction, decision]) =>
+      decision !== undefined && (isAllowed || decision.verdict !== 'allowed')
+        ? reasonText({ ...end, name: end.service }, direction, decision)
+        : [],
+    );
+    const isUnknown =
+      isAllowed && ingress === undefined && to.kind === 'container' && this.#logging.has(to.network);
+    return isUnknown ? [...reasons, `the verdict at ${to.service} is not known`] : reasons;
   }
 
   #fixesOf(lines: readonly Line[]): MissingRules[] {
@@ -146,32 +174,7 @@ const searchTextOf = ({ flow: { from, to }, port }: Line): unknown => [
 const membersOf = ({ kind, name, addresses }: FlowEnd): readonly string[] =>
   kind === 'container' ? [name] : addresses;
 
-const distinct = (texts: readonly string[]): Some<string> => some([...new Set(texts)].sort(), 4);
-
-/**
- * Drops a flow if the same ends have got another verdict on that port since, so that a denial leaves the map once it is fixed.
- * A rule may allow only some addresses of a class, so a class counts as the same end only with the same address.
- */
-function withoutOutdated(flows: readonly Flow[]): Flow[] {
-  const isSame = (older: FlowEnd, newer: FlowEnd): boolean =>
-    older.kind === 'container' || newer.addresses.includes(older.addresses[0] ?? '');
-  // The verdicts of one batch have the same time.
-  const isNewer = (a: Flow, b: Flow): boolean =>
-    a.verdict !== b.verdict && (a.last === b.last ? a.first > b.first : a.last > b.last);
-  const groups = new Map<string, Flow[]>();
-  for (const flow of flows) {
-    const ends = [flow.from, flow.to].map(({ name, network, host }) => [name, network, host]);
-    getOrInsert(groups, JSON.stringify([ends, flow.protocol, flow.port]), () => []).push(flow);
-  }
-  return [...groups.values()].flatMap((group) =>
-    group.filter(
-      (flow) =>
-        !group.some(
-          (other) => isNewer(other, flow) && isSame(flow.from, other.from) && isSame(flow.to, other.to),
-        ),
-    ),
-  );
-}
+const distinct = (texts: readonly string[], max = 4): Some<string> => some([...new Set(texts)].sort(), max);
 
 /** Takes arrows in their order, as long as the map has room for them and their nodes. */
 function fitting(all: readonly Arrow[]): { arrows: Arrow[]; nodes: Set<string> } {

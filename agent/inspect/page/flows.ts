@@ -10,6 +10,7 @@ import type { Ask } from './ask.ts';
 import { FlowGraph } from './flow-graph.ts';
 import { Kept, busyMs } from './kept.ts';
 import { OVERDUE_MS, gapTexts } from './remote.ts';
+import { some } from './rows.ts';
 import { Searchable } from './search.ts';
 import type { MapFilter, Search } from './search.ts';
 import type { FlowMap, InsideView } from './view.ts';
@@ -34,21 +35,34 @@ class Snapshot {
     const used = new Set(policies.rows.map(({ network }) => network));
     this.#flows = flows;
     this.#networks = flows.networks.map((network) => ({ ...network, hasContainers: used.has(network.name) }));
-    this.#graph = new FlowGraph(rows, policies.rows, Date.now());
+    this.#graph = new FlowGraph(rows, policies, Date.now());
   }
 
   view(search: Search, filter: MapFilter): MapView {
     if (this.#views.size >= VIEWS_MAX) this.#views.clear();
     return getOrInsert(this.#views, JSON.stringify([search, filter]), () => {
-      const { lost, missing } = this.#flows;
       const { all, ...drawn } = this.#graph.select(search.words, filter);
       return {
-        map: { networks: this.#networks, lost, isPending: false, ...drawn },
+        map: { networks: this.#networks, ...lostOf(this.#flows, filter), isPending: false, ...drawn },
         flows: new Searchable(all).list('flows', { ...search, words: [] }),
-        gaps: gapTexts(missing),
+        gaps: gapTexts(this.#flows.missing),
       };
     });
   }
+}
+
+/** A host of release 0.3.0 does not name the networks of its losses, so they count on every map. */
+export function lostOf(
+  { lost, losses = [] }: Pick<FlowListing, 'lost' | 'losses'>,
+  { network, focus }: Pick<MapFilter, 'network' | 'focus'>,
+): Pick<FlowMap, 'lost' | 'lostOn'> {
+  const shown = network ?? focus?.match(/@([^@]+)$/)?.[1];
+  const own = losses.filter((loss) => shown === undefined || loss.network === shown);
+  const unnamed = losses.reduce((rest, { count }) => rest - count, lost);
+  return {
+    lost: own.reduce((sum, { count }) => sum + count, unnamed),
+    lostOn: some(unnamed > 0 ? [] : own.map((loss) => loss.network).sort(), 4),
+  };
 }
 
 export class FlowLists {

@@ -131,7 +131,7 @@ export const FLOWS = [
   { title: 'Network', kind: 'extra', cell: ({ from, to }) => to.network ?? from.network ?? '' },
   { title: 'Ports', kind: 'code', cell: ({ ports }) => portsText(ports, 2) },
   { title: 'Verdict', cell: ({ verdict }) => ({ text: MARKS[verdict] + VERDICTS[verdict], kind: verdict }) },
-  { title: 'Why', kind: 'extra', cell: ({ reasons }) => reasons.first[0] ?? '' },
+  { title: 'Why', kind: 'extra', cell: ({ reasons }) => reasons.first.slice(0, 2).join('; ') },
   { title: 'Count', kind: 'number wide', cell: ({ count }) => numberText(count) },
   { title: 'Last', kind: 'number wide', cell: ({ last }) => ago(last) },
 ];

@@ -12,6 +12,8 @@ const SVG = 'http://www.w3.org/2000/svg';
 const HEAD = 7;
 /** The number of boxes, chips and lines among which a selection stands out without dimming. */
 const CALM_PARTS = 30;
+/** The number of colours for senders in map.css. */
+const TINTS = 5;
 /** @type {Readonly<Record<string, readonly [x: number, y: number]>>} */
 const DIRECTIONS = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] };
 
@@ -26,6 +28,8 @@ export class Drawing {
   #selected;
   /** @type {string | undefined} */
   #hovered;
+  /** The colour of each sender's allowed lines, by the key of its box. @type {Map<string, string>} */
+  #tints = new Map();
 
   /** @param {() => void} onSelect */
   constructor(onSelect) {
@@ -112,6 +116,12 @@ export class Drawing {
         const ys = scene.lines.flatMap((line) => (line.chip === chip && places.get(line.from.key)?.y) || []);
         buttonOf(chip).style.order = `${Math.round(ys.reduce((sum, y) => sum + y / ys.length, 0))}`;
       }
+      // On a large map, the senders take the colours in turn, so that neighbours in a column differ.
+      const senders = new Set(this.#drawn.size > CALM_PARTS ? scene.lines.map(({ from }) => from.key) : []);
+      const sorted = [...places]
+        .filter(([key]) => senders.has(key))
+        .sort(([, a], [, b]) => a.x - b.x || a.y - b.y);
+      this.#tints = new Map(sorted.map(([key], i) => [key, `var(--tint-${i % TINTS})`]));
     } else {
       this.layout.patch(scene, sizeOf);
     }
@@ -120,10 +130,12 @@ export class Drawing {
     for (const box of scene.boxes) {
       const { x = 0, y = 0, width = 0 } = this.layout.places.get(box.key) ?? {};
       buttonOf(box).style.minWidth = `${width}px`;
+      buttonOf(box).style.setProperty('--tint', this.#tints.get(box.key) ?? null);
       Object.assign(buttonOf(box).parentElement?.style ?? {}, { left: `${x}px`, top: `${y}px` });
     }
     for (const { line, end } of ends) {
       const path = this.layout.path(line, end);
+      buttonOf(line).style.setProperty('--tint', this.#tints.get(line.from.key) ?? null);
       for (const stroke of buttonOf(line).children) stroke.setAttribute('d', path);
     }
     return this.layout;

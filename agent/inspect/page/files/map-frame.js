@@ -20,6 +20,8 @@ export class Frame {
   #firstZoom = 1;
   /** The width that is centred. It ignores later growth, which would otherwise move every box. */
   #centredWidth = 1;
+  /** The width of the frame that the map was fitted to, and the zoom that resulted. */
+  #fitted = { width: 0, zoom: 1 };
 
   constructor() {
     byId('map-in').addEventListener('click', () => this.#zoomTo(this.#zoom * ZOOM_STEP));
@@ -44,16 +46,36 @@ export class Frame {
   /** Shows a new arrangement. @param {{ width: number, height: number }} size */
   fit(size) {
     byId('map').style.setProperty('--wanted', `${size.width + 2}px`);
-    this.#zoom = this.#firstZoom = Math.max(READABLE, Math.min(1, this.#width / size.width));
-    this.#centredWidth = size.width;
+    this.#size = size;
+    this.#zoom = this.#firstZoom = this.#fitWidth();
+    // map.css puts the panel beside a map that leaves no room for it below.
+    byId('map').classList.toggle('is-tall', size.height * this.#zoom > innerHeight / 2);
     this.grow(size);
+    this.refit();
+  }
+
+  /** Adapts the map to the width that the panel leaves. The frame gets no lower, and a zoom that the user chose stays. */
+  refit() {
+    if (this.#width === this.#fitted.width) return;
+    const isZoomed = this.#zoom !== this.#fitted.zoom;
+    const zoom = this.#fitWidth();
+    if (!isZoomed) this.#zoom = zoom;
+    this.#firstZoom = Math.max(this.#firstZoom, zoom);
+    this.grow(this.#size);
+  }
+
+  #fitWidth() {
+    const zoom = Math.max(READABLE, Math.min(1, this.#width / this.#size.width));
+    this.#fitted = { width: this.#width, zoom };
+    this.#centredWidth = this.#size.width;
+    return zoom;
   }
 
   /** @param {{ width: number, height: number }} size */
   grow({ width, height }) {
     this.#size = { width, height };
     const frameHeight = Math.min(HEIGHT_MAX, Math.max(HEIGHT_MIN, Math.ceil(height * this.#firstZoom)));
-    this.#frame.style.height = `${frameHeight + SCROLL_BAR}px`;
+    byId('map').style.setProperty('--height', `${frameHeight + SCROLL_BAR}px`);
     this.#canvas.style.scale = `${this.#zoom}`;
     Object.assign(this.#extent.style, {
       width: `${Math.floor(width * this.#zoom)}px`,

@@ -13,13 +13,20 @@ import { Graph, layout } from './dagre.js';
  */
 
 const MARGIN = 20;
-const COLUMN_GAP = 56;
+const COLUMN_GAP = 44;
+/** A gap between columns grows to this width if the window has room. */
 const WIDE_COLUMN_GAP = 110;
+/** The width of a gap for each line that passes the same height, and the most that lines can claim. */
+const [LINE_GAP, BUSY_COLUMN_GAP] = [13, 240];
 const BOX_GAP = 14;
 const LANE_GAP = 5;
 /** The space above the boxes without lines. */
 const APART_GAP = 30;
+/** A gap is also wide enough that no line is steeper than this, within the same limit. */
+const SLOPE_MAX = 5;
 const TURN = 16;
+/** Lines leave a box at most this far from its middle. A line that rises by `FAN_RISE` leaves at three quarters of that. */
+const [FAN, FAN_RISE] = [12, 150];
 /** The most drafts of one arrangement, and the most lines in all of them together. */
 const [DRAFTS_MAX, DRAFT_LINES_MAX] = [8, 600];
 
@@ -29,6 +36,8 @@ const leftOf = ({ x, chipsWidth }) => x - chipsWidth;
 const rightOf = ({ x, width }) => x + width;
 /** @param {Place} place */
 const bottomOf = ({ y, height }) => y + height / 2;
+/** @param {number[]} numbers */
+const sum = (numbers) => numbers.reduce((total, number) => total + number, 0);
 
 export class Layout {
   /** @type {Map<string, Place>} */
@@ -132,8 +141,10 @@ export class Layout {
       if (from.x !== to.x) between.unshift(beside(from, side));
       between.push(last);
     }
+    // The lines of a box leave it in the order of their directions. They start behind the box, whose corners may be round.
+    const rise = (between[0]?.[2] ?? endY) - from.y;
     return curveThrough([
-      [rightOf(from) - 1, rightOf(from), from.y],
+      [rightOf(from) - TURN, rightOf(from), from.y + FAN * Math.tanh(rise / FAN_RISE)],
       ...between,
       [Math.min(leftOf(to), endX - 1), endX, endY],
     ]);
@@ -148,15 +159,18 @@ export class Layout {
       const chipsWidth = Math.max(...members.map((box) => sizeOf(box).chipsWidth));
       return { centre, members, chipsWidth, width: Math.max(...members.map((box) => sizeOf(box).width)) };
     });
-    const spare = ranks.reduce((rest, { width, chipsWidth }) => rest - width - chipsWidth, room - 2 * MARGIN);
-    const gap = Math.max(COLUMN_GAP, Math.min(WIDE_COLUMN_GAP, Math.floor(spare / ranks.length)));
+    const routes = edges.map((line) => [centreOf(line.from), ...pointsOf(line), centreOf(line.to)]);
+    const gaps = ranks.slice(1).map(({ centre }, i) => gapFor(routes, ranks[i]?.centre, centre));
+    const used = sum([...gaps, ...ranks.map(({ width, chipsWidth }) => width + chipsWidth)]);
+    const spare = Math.max(0, Math.floor((room - 2 * MARGIN - used) / ranks.length));
     /** @type {Map<number, Column>} */
     const columns = new Map();
     let left = MARGIN;
-    for (const { centre, members, width, chipsWidth } of ranks) {
+    for (const [i, { centre, members, width, chipsWidth }] of ranks.entries()) {
       const column = { x: left + chipsWidth, width, chipsWidth };
       columns.set(centre, column);
-      left = rightOf(column) + gap;
+      const gap = gaps[i] ?? 0;
+      left = rightOf(column) + Math.max(gap, Math.min(WIDE_COLUMN_GAP, gap + spare));
       for (const box of members)
         this.places.set(box.key, { ...column, y: centreOf(box).y, height: sizeOf(box).height });
     }
@@ -233,6 +247,22 @@ export class Layout {
 }
 
 /**
+ * The width that keeps the lines between two columns apart. It follows the steepest line, and the largest number of lines that pass one height.
+ *
+ * @param {{ x: number, y: number }[][]} routes The points of each line in the draft.
+ * @param {number | undefined} left The centre of the left column in the draft.
+ * @param {number} right
+ */
+function gapFor(routes, left, right) {
+  const spans = routes
+    .map((points) => points.flatMap(({ x, y }) => (x === left || x === right ? y : [])))
+    .flatMap((ys) => (ys.length === 2 ? { top: Math.min(...ys), bottom: Math.max(...ys) } : []));
+  const crowds = spans.map(({ top: y }) => spans.filter(({ top, bottom }) => top <= y && y < bottom).length);
+  const runs = spans.map(({ top, bottom }) => Math.ceil((bottom - top) / SLOPE_MAX));
+  return Math.min(BUSY_COLUMN_GAP, Math.max(COLUMN_GAP, LINE_GAP * Math.max(...crowds), ...runs));
+}
+
+/**
  * dagre's result depends much on the order of its input. This tries several fixed orders, and takes the draft whose lines rise and
  * fall least.
  *
@@ -268,7 +298,7 @@ function draftOf(boxes, lines, sizeOf) {
       Math.abs(y - (all[i - 1]?.y ?? y)),
     ),
   );
-  return { centreOf, pointsOf, cost: steps.reduce((sum, step) => sum + step, 0) };
+  return { centreOf, pointsOf, cost: sum(steps) };
 }
 
 /** @param {Line[]} lines @param {number} seed */
@@ -284,15 +314,20 @@ const pairOf = ({ from, to }) => `${from.key}\n${to.key}`;
 const laneOf = (column, y, isForward) =>
   isForward ? [leftOf(column), rightOf(column), y] : [rightOf(column), leftOf(column), y];
 
-/** Joins horizontal stretches with curves that continue their directions. @param {Stretch[]} stretches */
+/**
+ * Joins horizontal stretches with curves that continue their directions. A curve bends only near its ends, because S-curves all
+ * become steep in the middle of a gap and merge there.
+ *
+ * @param {Stretch[]} stretches
+ */
 function curveThrough(stretches) {
   return stretches
     .map(([fromX, toX, y], i) => {
       const previous = stretches[i - 1];
       if (previous === undefined) return `M${fromX} ${y}H${toX}`;
       const [lastFromX, lastX, lastY] = previous;
-      const reach = Math.max(TURN, Math.abs(fromX - lastX) / 2);
       const [leaving, arriving] = [Math.sign(lastX - lastFromX), Math.sign(toX - fromX)];
+      const reach = leaving === arriving ? TURN / 2 : Math.max(TURN, Math.abs(fromX - lastX) / 2);
       return `C${lastX + leaving * reach} ${lastY} ${fromX - arriving * reach} ${y} ${fromX} ${y}H${toX}`;
     })
     .join('');

@@ -1,4 +1,4 @@
-/** The panel below the map. It shows the flows of the selection with their rules, and the labels that would allow the denied ones. */
+/** The panel beside or below the map. It shows the flows of the selection with their rules, and the labels that would allow the denied ones. */
 import { someText } from './cells.js';
 import { byId, element, setText } from './element.js';
 import { ago, counted } from './format.js';
@@ -59,18 +59,18 @@ export function showPanel(part) {
   fixes.hidden = merged.length === 0;
 }
 
-/** Scrolls the page if the panel covers a button of the map. @param {Element | null} button */
-export function uncover(button) {
-  if (panel.hidden || button?.matches('#map-canvas button') !== true) return;
-  const { bottom, height } = button.getBoundingClientRect();
-  scrollBy(0, Math.max(0, bottom + height - panel.getBoundingClientRect().top));
+/** Scrolls as little as possible to show the panel, and then the selected button. */
+export function revealPanel() {
+  if (panel.hidden) return;
+  panel.scrollIntoView({ block: 'nearest' });
+  const selected = document.querySelector('#map-canvas [aria-pressed="true"]');
+  selected?.scrollIntoView({ block: 'nearest', inline: 'nearest' });
 }
 
 /** @param {Arrow} arrow */
 function flowItem({ from, to, verdict, ports, reasons, senders, receivers, isUnanswered }) {
   const ends = [senders, receivers].map((members) => someText(members, String));
   const notes = [
-    ...reasons.first,
     ...(ends.join() === [from.name, to.name].join() ? [] : [ends.join(' → ')]),
     ...(isUnanswered ? ['No connection got a reply. This may be a port scan.'] : []),
     ...(verdict !== 'allowed' && ports.total > ports.first.length
@@ -85,7 +85,8 @@ function flowItem({ from, to, verdict, ports, reasons, senders, receivers, isUna
     element('span', verdict, MARKS[verdict] + VERDICTS[verdict]),
     element('span', 'count'),
   );
-  return element('li', '', heading, ...notes.map((note) => element('p', 'dim', note)));
+  const rules = reasons.first.map((reason) => element('p', '', reason));
+  return element('li', '', heading, ...rules, ...notes.map((note) => element('p', 'dim', note)));
 }
 
 /**

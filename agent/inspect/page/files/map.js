@@ -1,9 +1,10 @@
 /** The map of flows: its filters, which are part of the page's URL, its notes, and the selection. The daemon applies the filters. */
+import { someText } from './cells.js';
 import { byId, element, setText } from './element.js';
 import { count, counted } from './format.js';
 import { Drawing } from './map-drawing.js';
 import { Frame } from './map-frame.js';
-import { copyable, openPanel, showPanel, uncover } from './map-panel.js';
+import { copyable, openPanel, revealPanel, showPanel } from './map-panel.js';
 import { bundlesOf, sceneOf } from './map-scene.js';
 import { MARKS, VERDICTS, focusQuery } from './map-words.js';
 
@@ -17,9 +18,13 @@ const denied = /** @type {HTMLInputElement} */ (byId('map-denied'));
 export function openMap(onFilter) {
   const frame = new Frame();
   const drawing = new Drawing(() => {
-    showPanel(drawing.selected);
-    uncover(document.activeElement);
+    showSelection();
+    revealPanel();
   });
+  const showSelection = () => {
+    showPanel(drawing.selected);
+    frame.refit();
+  };
   /** @type {FlowMap | undefined} */
   let shown;
   /** The query for which the map was arranged. */
@@ -35,15 +40,15 @@ export function openMap(onFilter) {
       bundles = new URLSearchParams(location.search).has('focus') ? new Set() : bundlesOf(map.arrows);
     }
     const layout = drawing.show(sceneOf(map, bundles), byId('verdict').offsetWidth);
+    showSelection();
     if (isArranging) frame.fit(layout);
     else frame.grow(layout);
     byId('map-arrange').hidden = !layout.isPatched;
-    showPanel(drawing.selected);
   };
   const deselect = () => {
     if (drawing.selected === undefined) return;
     drawing.select(undefined);
-    showPanel(undefined);
+    showSelection();
     drawing.focus();
   };
 
@@ -112,7 +117,7 @@ let shownNotes = '';
 
 /** Shows the legend, and says why the map is empty or lacks something. @param {FlowMap} map @param {URLSearchParams} query */
 function showWords(map, query) {
-  const { arrows, found, idle, lost } = map;
+  const { arrows, found, idle, lost, lostOn } = map;
   for (const verdict of /** @type {const} */ (['allowed', 'audited', 'denied'])) {
     const item = /** @type {HTMLElement} */ (byId('map-legend').querySelector(`.${verdict}`));
     item.classList.toggle('none', found[verdict] === 0);
@@ -132,7 +137,7 @@ function showWords(map, query) {
   setText(byId('map-empty'), emptyText(map, query, isOff));
 
   const total = found.allowed + found.audited + found.denied;
-  const text = JSON.stringify([total > arrows.length && [total, arrows.length], lost, off]);
+  const text = JSON.stringify([total > arrows.length && [total, arrows.length], lost, lostOn, off]);
   if (text === shownNotes) return;
   shownNotes = text;
   byId('map-limit').hidden = total === arrows.length;
@@ -140,7 +145,7 @@ function showWords(map, query) {
     byId('map-limit'),
     `The map has room for ${count(arrows.length)} of ${count(total)} arrows, and draws denied ones first. To see the others, search, choose a network, or click a name in the list below.`,
   );
-  byId('map-notes').replaceChildren(...lostNote(lost), ...offNote(off));
+  byId('map-notes').replaceChildren(...lostNote(map), ...offNote(off));
 }
 
 /** @param {FlowMap} map @param {URLSearchParams} query @param {boolean} isOff */
@@ -151,12 +156,12 @@ function emptyText({ isPending }, query, isOff) {
   return query.has('denied') ? 'No flow was denied in this period.' : 'No flows in this period.';
 }
 
-/** @param {number} lost */
-function lostNote(lost) {
+/** @param {FlowMap} map */
+function lostNote({ lost, lostOn }) {
   if (lost === 0) return [];
-  return [
-    element('p', '', `The hosts could not log or keep ${counted(lost, 'verdict')}, so flows may be missing.`),
-  ];
+  const where = lostOn.total === 0 ? '' : ` on ${someText(lostOn, (name) => `"${name}"`)}`;
+  const what = counted(lost, 'verdict') + where;
+  return [element('p', '', `The hosts could not log or keep ${what}, so flows may be missing.`)];
 }
 
 /** @param {readonly string[]} names The networks without a mode. */

@@ -1,6 +1,12 @@
 /** Flows and policies for the map, as the cluster-wide listings return them. */
 import { flowsApi } from '../../../../agent/inspect/flows/api.ts';
-import type { ContainerPolicy, Flow, FlowEnd, FlowListing } from '../../../../agent/inspect/flows/schemas.ts';
+import type {
+  ContainerPolicy,
+  Decision,
+  Flow,
+  FlowEnd,
+  FlowListing,
+} from '../../../../agent/inspect/flows/schemas.ts';
 import { route } from '../../../../agent/platform/api/route.ts';
 import type { Route } from '../../../../agent/platform/api/route.ts';
 
@@ -44,6 +50,10 @@ export function flowOf(from: string, to: string, port: string, more: Partial<Flo
       ? ({ end: 'to', setting: 'overlayd.allow', rule: `${sender.service}:${port}` } as const)
       : ({ end: 'from', setting: 'overlayd.allow-out', rule: `${receiver.service}:${port}` } as const);
   const isAllowed = (more.verdict ?? 'allowed') === 'allowed';
+  const { verdict = 'allowed' } = more;
+  const decision: Decision = isAllowed
+    ? { verdict, cause: 'rule', rule: allowance.rule, number: 1 }
+    : { verdict, cause: 'no-rule' };
   const now = new Date().toISOString();
   return {
     network: receiver.network ?? sender.network ?? '',
@@ -56,6 +66,7 @@ export function flowOf(from: string, to: string, port: string, more: Partial<Flo
     answered: more.verdict === 'denied' ? 0 : 12,
     first: now,
     last: now,
+    [allowance.end === 'to' ? 'ingress' : 'egress']: decision,
     why: isAllowed ? `rule "${allowance.rule}"` : `no rule of ${receiver.name} matches`,
     allowWith: isAllowed ? [] : [allowance],
     ...more,

@@ -1,8 +1,14 @@
 /** From the flows between containers to the nodes and arrows of the map. */
 import tap from 'tap';
-import type { ContainerPolicy, Flow } from '../../../../agent/inspect/flows/schemas.ts';
+import type {
+  ContainerPolicy,
+  Flow,
+  FlowEnd,
+  PolicyListing,
+} from '../../../../agent/inspect/flows/schemas.ts';
 import { ARROWS_MAX, FlowGraph, NODES_MAX } from '../../../../agent/inspect/page/flow-graph.ts';
 import type { Selection } from '../../../../agent/inspect/page/flow-graph.ts';
+import { lostOf } from '../../../../agent/inspect/page/flows.ts';
 import { mapFilterOf, searchOf } from '../../../../agent/inspect/page/search.ts';
 import { endOf, flowOf, policyOf } from './fake-flows.ts';
 
@@ -12,7 +18,13 @@ const minutesAgo = (minutes: number): { last: string } => ({
   last: new Date(NOW_MS - minutes * 60_000).toISOString(),
 });
 
-function select(flows: readonly Flow[], text = '', policies: readonly ContainerPolicy[] = []): Selection {
+function select(
+  flows: readonly Flow[],
+  text = '',
+  rows: ContainerPolicy[] = [],
+  missing: PolicyListing['missing'] = [],
+): Selection {
+  const policies = { rows, networks: [{ name: 'shop', mode: 'deny' }], missing };
   const query = new URLSearchParams(`map&${text}`);
   return new FlowGraph(flows, policies, NOW_MS).select(searchOf(query).words, mapFilterOf(query)!);
 }
@@ -52,7 +64,8 @@ void tap.test('each filter selects its flows', async (t) => {
 
 void tap.test('a verdict leaves the map when the same ends get another one', async (t) => {
   const denied = flowOf('api', 'db', '5432', { ...DENIED, ...minutesAgo(5) });
-  const verdicts = (...flows: Flow[]): string[] => select(flows).arrows.map(({ verdict }) => verdict);
+  const verdicts = (...flows: Flow[]): string[] =>
+    select(flows, '', [policyOf('db', [])]).arrows.map(({ verdict }) => verdict);
   t.strictSame(verdicts(denied, flowOf('api', 'db', '5432')), ['allowed']);
   t.strictSame(verdicts(denied, flowOf('api', 'db', '5432', minutesAgo(9))), ['denied']);
   t.strictSame(verdicts(denied, flowOf('api', 'db', '5432', { to: endOf('db', 2) })), ['denied', 'allowed']);
@@ -71,6 +84,81 @@ void tap.test('a verdict leaves the map when the same ends get another one', asy
     ['denied', 'allowed'],
     'an allowed client does not hide a denied one of its class',
   );
+});
+
+void tap.test('a container that has ended is succeeded by the others of its workload', async (t) => {
+  const run = (name: string, more = {}): FlowEnd => ({
+    ...endOf('backup'),
+    runtime: 'compose',
+    name,
+    ...more,
+  });
+  const [first, second] = [run('shop-backup-run-1a'), run('shop-backup-run-2b')];
+  const db = policyOf('db', []);
+  const stays = (
+    denied: Partial<Flow>,
+    from: FlowEnd,
+    rows = [db],
+    missing: PolicyListing['missing'] = [],
+  ): boolean => {
+    const old = flowOf('backup', 'db', '5432', { ...DENIED, ...minutesAgo(5), from: first, ...denied });
+    return select([old, flowOf('backup', 'db', '5432', { from })], '', rows, missing).found.denied === 1;
+  };
+  t.notOk(stays({}, second), 'a later run of a job removes the denial');
+  t.notOk(stays({}, { ...second, host: 'h2' }), 'the later run may be on another host');
+  t.notOk(stays({ to: endOf('db', 2) }, second), 'the receiver may have been replaced too');
+  t.notOk(stays({}, { ...first, service: 'jobs', workload: 'jobs' }), 'a container may get other labels');
+  t.ok(stays({}, second, [db, { ...policyOf('backup', []), name: first.name }]), 'the sender still runs');
+  t.ok(stays({ to: endOf('db', 2) }, second, [db, policyOf('db', [], 2)]), 'the receiver still runs');
+  const down = [{ reason: 'host-down', message: '' } as const];
+  t.ok(stays({ from: { ...first, host: 'h2' } }, second, [db], down), 'the sender may still run');
+  t.notOk(stays({}, second, [db], down), "the sender's host has answered");
+  t.ok(stays({}, run('test-backup-run-2b')), 'the name shows another project');
+  t.ok(stays({ from: run('a') }, run('b')), 'the projects are unknown');
+  const named = { from: run('a', { project: 'shop' }) };
+  t.ok(stays(named, run('b', { project: 'test' })), 'the log names another project');
+  t.notOk(stays(named, run('b', { project: 'shop' })), 'the log names the same project');
+  const plain = { from: run('a', { runtime: 'docker' }) };
+  t.notOk(stays(plain, run('b', { runtime: 'docker' })), 'overlayd.service needs no project');
+  t.ok(stays(plain, run('b', { runtime: 'docker', workload: 'b' })), 'a group is not a workload');
+});
+
+void tap.test('a rule is one reason, however many replicas have it', async (t) => {
+  const reasons = (more: Partial<Flow>) => {
+    const flows = [1, 2, 3].map((i) =>
+      flowOf('web', 'api', '80', { from: endOf('web', i), to: endOf('api', i), ...more }),
+    );
+    return select(flows).arrows[0]?.reasons.first;
+  };
+  const ingress = 'rule 1 in overlayd.allow of api, "web:80"';
+  const egress = { verdict: 'allowed', cause: 'rule', rule: 'api', number: 2 } as const;
+  const open = { verdict: 'allowed', cause: 'open' } as const;
+  t.strictSame(reasons({ egress: open }), [ingress]);
+  t.strictSame(reasons({ egress }), [ingress, 'rule 2 in overlayd.allow-out of web, "api"']);
+  t.strictSame(reasons({ egress, ...DENIED }), ['no ingress rule of api matches']);
+  t.strictSame(reasons({ egress: open, ingress: undefined }), [
+    'the verdict at api is not known',
+    'web has no egress rules',
+  ]);
+});
+
+void tap.test('a map reports the lost verdicts of its own network', async (t) => {
+  const losses = [
+    { network: 'shop', count: 3 },
+    { network: 'data', count: 4 },
+  ];
+  const shown = (query: string, total = 7) => {
+    const { lost, lostOn } = lostOf(
+      { lost: total, losses },
+      mapFilterOf(new URLSearchParams(`map&${query}`))!,
+    );
+    return [lost, ...lostOn.first];
+  };
+  t.strictSame(shown(''), [7, 'data', 'shop']);
+  t.strictSame(shown('network=shop'), [3, 'shop']);
+  t.strictSame(shown('focus=db@data'), [4, 'data']);
+  t.strictSame(shown('network=quiet'), [0]);
+  t.strictSame(shown('network=shop', 9), [5], 'the losses of an older host count on every map');
 });
 
 void tap.test('a fix has the rules of the label, and those that any container lacks', async (t) => {
