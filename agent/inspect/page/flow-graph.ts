@@ -1,7 +1,7 @@
 /** Turns the flows between containers into the nodes and arrows of the map. It does no I/O. */
 import { getOrInsert } from '../../../proto/maps.ts';
 import { sortBy } from '../../platform/base/sort-by.ts';
-import { reasonText } from '../flows/advice.ts';
+import { reasonText, settingOf } from '../flows/advice.ts';
 import type { ContainerPolicy, Flow, FlowEnd, PolicyListing } from '../flows/schemas.ts';
 import { withoutOutdated } from './outdated-flows.ts';
 import { some } from './rows.ts';
@@ -130,21 +130,41 @@ export class FlowGraph {
     const fixes = new Map<string, MissingRules & { missing: string[] }>();
     for (const line of lines)
       for (const { end, setting, rule } of line.flow.allowWith) {
-        const { name, workload = name, network = '' } = line.flow[end];
-        const lists = (this.#services.get(line[end].id)?.containers ?? [])
-          .filter((container) => container.workload === workload)
-          .map(({ allow, allowOut }) => ((end === 'to' ? allow : allowOut) ?? []).map(({ text }) => text));
-        const { missing } = getOrInsert(fixes, `${setting} ${workload}`, () => ({
-          workload,
-          network,
-          setting,
-          present: [...new Set(lists.flat())],
+        const own = line.flow[end];
+        const { name, lists } = this.#listsOf(line[end], own, end === 'to' ? 'allow' : 'allowOut');
+        const all = lists.flat();
+        const isStored = all.length === 0 || all.some(({ stored }) => stored !== undefined);
+        const present = all.filter(({ stored }) => stored === (isStored ? name.toLowerCase() : undefined));
+        const { missing } = getOrInsert(fixes, `${setting} ${name}`, () => ({
+          workload: name,
+          network: own.network ?? '',
+          setting: isStored ? settingOf(undefined, end === 'to' ? 'in' : 'out') : setting,
+          isStored,
+          present: [...new Set(present.map(({ text }) => text))],
           missing: [],
         }));
-        const isEverywhere = lists.length > 0 && lists.every((rules) => rules.includes(rule));
+        const isEverywhere =
+          lists.length > 0 && lists.every((rules) => rules.some(({ text }) => text === rule));
         if (!isEverywhere && !missing.includes(rule)) missing.push(rule);
       }
     return [...fixes.values()];
+  }
+
+  /** The rules of the running containers of an end's workload, and the name for their stored entry. */
+  #listsOf(
+    node: MapNode,
+    end: FlowEnd,
+    list: 'allow' | 'allowOut',
+  ): { name: string; lists: NonNullable<ContainerPolicy['allow']>[] } {
+    const { name, workload = name, project } = end;
+    const namesakes = (this.#services.get(node.id)?.containers ?? []).filter(
+      (each) => each.workload === workload,
+    );
+    const own = namesakes.filter((each) => project === undefined || (each.project ?? project) === project);
+    return {
+      name: own.length < namesakes.length ? `${project}/${workload}` : workload,
+      lists: own.map((each) => each[list] ?? []),
+    };
   }
 }
 

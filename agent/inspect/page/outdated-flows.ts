@@ -68,13 +68,7 @@ function keysOf(end: FlowEnd): string[] {
  * Without a logged project, this takes it from a name that Compose has generated: `PROJECT-SERVICE-1` or `PROJECT-SERVICE-run-ID`.
  * A Compose container with another name counts as a project of its own.
  */
-function projectOf({
-  project,
-  runtime,
-  name,
-  service,
-  workload = service,
-}: FlowEnd & { project?: string | undefined }): string | undefined {
+function projectOf({ project, runtime, name, service, workload = service }: FlowEnd): string | undefined {
   if (project !== undefined || (runtime !== undefined && runtime !== 'compose')) return project;
   const stem = name.replace(/[-_](run[-_][\da-f]+|\d+)$/, '');
   return stem.endsWith(workload) ? stem.slice(0, -workload.length - 1) : name;

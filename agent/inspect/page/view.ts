@@ -124,14 +124,16 @@ export interface MapNode {
   readonly network?: string;
 }
 
-/** The rules that one label lacks. */
+/** The rules that one label or stored list lacks. */
 export interface MissingRules {
-  /** The service or container that has the label. A node that is named after a group can have several. */
+  /** The name of the service or container that has the list. A node that is named after a group can have several. */
   readonly workload: string;
   readonly network: string;
   /** The label, or the option of a runtime without labels. */
   readonly setting: string;
-  /** The rules that the label has now. */
+  /** The rules belong in the stored entry, because the container has stored rules, or none of its own. */
+  readonly isStored: boolean;
+  /** The rules that the list has now. */
   readonly present: readonly string[];
   /** Empty if the rules were added after the last denial. */
   readonly missing: readonly string[];

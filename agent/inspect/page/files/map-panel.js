@@ -1,4 +1,4 @@
-/** The panel beside or below the map. It shows the flows of the selection with their rules, and the labels that would allow the denied ones. */
+/** The panel beside or below the map. It shows the flows of the selection with their rules, and the lists that would allow the denied ones. */
 import { someText } from './cells.js';
 import { byId, element, setText } from './element.js';
 import { ago, counted } from './format.js';
@@ -74,7 +74,7 @@ function flowItem({ from, to, verdict, ports, reasons, senders, receivers, isUna
     ...(ends.join() === [from.name, to.name].join() ? [] : [ends.join(' → ')]),
     ...(isUnanswered ? ['No connection got a reply. This may be a port scan.'] : []),
     ...(verdict !== 'allowed' && ports.total > ports.first.length
-      ? ['There are too many ports for a label. Search for a port to get its label.']
+      ? ['There are too many ports for a rule. Search for a port to get its rule.']
       : []),
   ];
   const heading = element(
@@ -107,7 +107,7 @@ function mergedFixes(arrows) {
 }
 
 /** @param {MissingRules} fix */
-function fixItem({ workload, setting, present, missing }) {
+function fixItem({ workload, setting, isStored, present, missing }) {
   const name = element('b', '', workload);
   if (missing.length === 0) return element('p', '', name, ' has the rule for this flow by now.');
   const rules = [...new Set([...present, ...missing])];
@@ -119,13 +119,21 @@ function fixItem({ workload, setting, present, missing }) {
       ? `${setting} '${rules.join(', ')}'`
       : `${setting}=${rules.join('+')}`;
   const kept = present.length > 0 ? ' It keeps the old rules.' : '';
-  const advice = element(
-    'p',
-    '',
-    'To allow this, recreate ',
-    name,
-    ` with this ${isLabel ? 'label' : 'option'}.${kept}`,
-  );
+  const advice = isStored
+    ? element(
+        'p',
+        '',
+        'To allow this, give ',
+        name,
+        ` this list in the file of "overlayd policy show", and apply the file.${kept}`,
+      )
+    : element(
+        'p',
+        '',
+        'To allow this, recreate ',
+        name,
+        ` with this ${isLabel ? 'label' : 'option'}.${kept}`,
+      );
   return element('div', '', advice, copyable(text));
 }
 

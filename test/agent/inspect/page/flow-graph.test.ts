@@ -168,6 +168,17 @@ void tap.test('a fix has the rules of the label, and those that any container la
     { workload: 'db', setting: 'overlayd.allow', present: ['api:5432'], missing: ['job:5432'] },
   ]);
   t.strictSame(fixes(policyOf('db', ['job:5432']))?.[0]?.missing, []);
+  const allow = [
+    { text: 'web:1' },
+    { text: 'api:5432', stored: 'db' },
+    { text: 'prom:9100', stored: 'watched' },
+  ];
+  const [stored] = fixes({ ...policyOf('db', []), allow }) ?? [];
+  t.strictSame(
+    [stored?.isStored, stored?.present],
+    [true, ['api:5432']],
+    'a stored list keeps only its own rules',
+  );
   t.strictSame(fixes(policyOf('db', ['job:5432']), policyOf('db', [], 2))?.[0]?.missing, ['job:5432']);
   const sibling = { ...policyOf('db', ['outside:80'], 2), workload: 'other' };
   t.strictSame(fixes(sibling)?.[0]?.present, [], 'another member of a group does not lend its rules');
