@@ -70,7 +70,7 @@ export class RuleStore {
       decode: (key, value) => [toHex(key), { ...decodePart(key, value), by: '' }],
       encode: encodePart,
       authorOf: ({ by }) => by,
-      isOutdated: (announced, known) => announced.digest !== known.digest,
+      isOutdated: (announced, own) => announced.digest !== own.digest,
     });
     this.#sets = new Map(options.saved.map((set) => [set.network, known(set)]));
   }

@@ -51,6 +51,24 @@ CONTAINERD_SNAPSHOTTER=native exec '${findProgram('ctr')}' -a ${SOCKET} "$@"`,
     'ctr has removed the attachment of a container that ended',
   );
 
+  const rules =
+    'services: { app: { labels: [overlayd.allow=default-client:80] }, default-muted: { labels: [overlayd.allow-out, overlayd.groups=default-client] } }';
+  await host.sh(
+    `echo '${rules}' | overlayd policy apply blue - && overlayd networks update blue --policy deny`,
+  );
+  const fetches = (name: string): Promise<boolean> =>
+    host
+      .sh(`ctr run --rm --cni docker.io/library/busybox:latest ${name} sh -c 'mkdir -p /etc; ${client}'`)
+      .then(
+        () => true,
+        () => false,
+      );
+  t.strictSame(
+    await Promise.all(['client', 'muted', 'stranger'].map(fetches)),
+    [true, false, false],
+    'stored rules apply to containers that can have none of their own',
+  );
+
   // ctr sends no DEL for a detached container.
   await host.sh('ctr tasks kill -s KILL web');
   await until('the attachment is gone', 10_000, async () => (await host.attachments()).length === 0);

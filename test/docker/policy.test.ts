@@ -7,11 +7,13 @@ import { join } from 'node:path';
 import type { Test } from 'tap';
 import { run, until } from '../../agent/demo/process.ts';
 import { doctorApi } from '../../agent/inspect/doctor/api.ts';
+import { flowsApi, rulesApi } from '../../agent/inspect/flows/api.ts';
 import { networksApi } from '../../agent/overlay/networks/api.ts';
 import { metricsOf } from '../netns/cluster.ts';
 import { missing } from '../netns/guard.ts';
 import { listen, targets, wrongVerdicts } from '../netns/policy-bed.ts';
 import { WAIT_MS, apiOf } from '../netns/tokens.ts';
+import { IS_SOAK } from '../soak.ts';
 import { DriverHosts, dockerTest } from './driver-hosts.ts';
 import { IMAGE } from './engine.ts';
 import type { DockerContainer } from './engine.ts';
@@ -45,6 +47,14 @@ services:
     { image: '${IMAGE}', container_name: posts, command: sleep 3600, stop_signal: SIGKILL, labels: ['overlayd.allow=client:80'] }
 networks:
   default: { name: blog, driver: overlayd, ipam: { driver: overlayd } }
+`;
+/** A second project on the network of the first. */
+const NEIGHBOUR = `
+version: '2.4'
+services:
+  api: { image: '${IMAGE}', container_name: other-api, command: sleep 3600, stop_signal: SIGKILL }
+networks:
+  default: { name: shop_default, external: true }
 `;
 const SHOP = 'shop_default';
 const PORTS = [80, 3000, 5432, 9100];
@@ -207,7 +217,56 @@ dockerTest("policy from Docker's labels", async (t) => {
     },
   );
 
-  await t.test('a network keeps its mode over "compose down" and "up"', async (sub) => {
+  const store = (name: string, ...entries: { name: string; allow: string[] }[]): Promise<unknown> =>
+    apiOf(hosts.daemon(0)).ask(rulesApi.apply, { parameters: { name }, body: { entries } });
+
+  await t.test('a stored rule can name the project of a service', async (sub) => {
+    writeFileSync(file, NEIGHBOUR);
+    await compose('other', 'up', '-d');
+    const other = await engine.container('other-api', SHOP);
+    await store(SHOP, { name: 'shop/db', allow: ['shop/api:80', 'other/api:3000'] });
+    sub.strictSame(
+      await wrong(other, db, [3000, 5432]),
+      [],
+      'the bare name in the label matches both projects',
+    );
+    await reports(/use the name "api", which matches the Compose projects other, shop/);
+    await store(SHOP);
+    await engine.docker('rm', '-f', 'other-api');
+  });
+
+  // The labels must be read within the time for which a packet is held.
+  if (IS_SOAK)
+    await t.test('the first datagram of an allowed job arrives, and is no denial', async (sub) => {
+      const listener = `require('dgram').createSocket('udp4', (data) => console.log('got ' + data)).bind(7, () => console.log('ready'))`;
+      const server = db.spawn([process.execPath, '-e', listener]);
+      await until('the server listens', WAIT_MS, () => server.log().includes('ready'));
+      await store(SHOP, { name: 'db', allow: ['jobs:7/udp'] });
+      const names = Array.from({ length: 12 }, (_, i) => `job-${i}`);
+      const flags = ['--rm', '--network', SHOP, '--label', 'overlayd.groups=jobs'];
+      // busybox's DNS client sends one query, and waits longer for a response than the job runs.
+      const job = (name: string): string[] => [
+        '--name',
+        name,
+        IMAGE,
+        'sh',
+        '-c',
+        `busybox timeout 2 busybox nslookup -type=a -port=7 -timeout=30 -retry=1 ${name} ${db.ipv4}; :`,
+      ];
+      await Promise.all(names.map((name) => engine.docker('run', ...flags, ...job(name))));
+      sub.strictSame(
+        names.filter((name) => !server.log().includes(name)),
+        [],
+      );
+      const { rows } = await apiOf(hosts.daemon(0)).ask(flowsApi.flows, { query: { denied: 'true' } });
+      sub.strictSame(
+        rows.filter(({ port }) => port === 7),
+        [],
+      );
+      await store(SHOP);
+    });
+
+  await t.test('a network keeps its mode and its stored rules over "compose down" and "up"', async (sub) => {
     const modeIs = (mode: string): Promise<unknown> =>
       until(`the network has the mode ${mode}`, WAIT_MS, async () =>
         (await apiOf(hosts.daemon(0)).ask(networksApi.list)).some(
@@ -218,12 +277,13 @@ dockerTest("policy from Docker's labels", async (t) => {
     await compose('blog', 'up', '-d');
     await modeIs('off');
     await hosts.daemon(0).json('networks', 'update', 'blog', '--policy', 'deny');
+    await store('blog', { name: 'posts', allow: ['client:3000'] });
     await compose('blog', 'down');
     await compose('blog', 'up', '-d');
     await modeIs('deny');
     await reports(/network "blog" has kept policy=deny/);
     const client = await start('client', 'blog', []);
-    sub.strictSame(await wrong(client, await engine.container('posts', 'blog'), [80]), []);
+    sub.strictSame(await wrong(client, await engine.container('posts', 'blog'), [80, 3000]), []);
     await engine.docker('rm', '-f', 'client');
 
     await compose('blog', 'down');

@@ -46,6 +46,12 @@ async function check(t: Test, version: 'podman3' | 'podman4'): Promise<void> {
   await until('the container is healthy', 10_000, async () =>
     (await host.attachments()).some(({ name, health }) => name === 'app' && health === 'healthy'),
   );
+  await host.sh('overlayd networks update blue --policy deny');
+  await t.rejects(host.sh('podman exec app timeout 2 wget -qO- db'));
+  await host.sh(
+    `echo 'services: { db: { labels: [overlayd.allow=app:80] } }' | overlayd policy apply blue -`,
+  );
+  t.equal(await host.sh('podman exec app timeout 5 wget -qO- db'), page, 'a stored rule opens the container');
   await host.sh('podman rm -f db app');
   t.strictSame(await host.attachments(), []);
 

@@ -2,7 +2,7 @@
  * Runs the commands of the guide "Network policy" against a Compose application on two hosts, and prints their output.
  * With OVERLAYD_PICTURES=DIRECTORY it also takes the picture of the map for the guide and the README.
  */
-import { copyFileSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
 import { stringify } from 'yaml';
@@ -24,8 +24,8 @@ const PROMISED = new Map([
     'overlayd flows',
     /^(?=[^]*outside.* 80\/tcp)(?=([^]*web.*api.* 3000\/tcp){2})(?=[^]*api.*db.* 5432\/tcp)(?=([^]*cache.* 6379\/tcp){2})/,
   ],
-  ['cat compose.policy.yaml', /db:\s+labels:\s+overlayd\.allow: '?api:5432'?\n/],
-  ['overlayd policy ls shop', /db.1 .* api:5432 \(1\)/],
+  ['cat rules.yaml', /db:\s+labels:\s+overlayd\.allow: '?api:5432'?\n/],
+  ['overlayd policy ls shop', /db.1 .* api:5432 \(1\) \[stored: db\]/],
   ['overlayd flows --denied --since 1h', /^(?![^]*audited)/],
 ]);
 
@@ -76,16 +76,19 @@ rootTest(
       const read = `for id in $(docker ps -q); do docker logs -t --since ${since} $id 2>&1; done`;
       return (await shell(a, read)) + (await shell(b, read));
     };
+    const started = async (): Promise<string> => {
+      const read = 'docker inspect -f "{{.Id}} {{.State.StartedAt}}" $(docker ps -q)';
+      return (await shell(a, read)) + (await shell(b, read));
+    };
+    const before = await started();
     const unused = new Set(PROMISED.keys());
     let enforcedAt = '';
     for (const [name, line] of promptedCommands('docs/guides/policy.md')) {
       const promised = PROMISED.get(line) ?? /^/;
       unused.delete(line);
       if (line.endsWith('--policy deny')) {
-        // Requests to a container that was being recreated take a while to fail.
-        await until('the application works again', SETTLE_MS, async () =>
-          ONLY_SUCCESSES.test(await logs('10s')),
-        );
+        // The first requests may have preceded their servers.
+        await until('the application works', SETTLE_MS, async () => ONLY_SUCCESSES.test(await logs('10s')));
         enforcedAt = new Date().toISOString();
       }
       let output = '';
@@ -97,10 +100,10 @@ rootTest(
         throw new Error(`${line}: expected ${promised}, but got: ${output}`, { cause: error });
       });
       t.comment(`${name}# ${line}\n${output}`);
-      if (line.includes('> compose.policy.yaml'))
-        copyFileSync(join(a.directory, 'compose.policy.yaml'), join(b.directory, 'compose.policy.yaml'));
     }
     t.strictSame([...unused], [], 'the guide has a command for each promise');
+
+    t.equal(await started(), before, 'no container was recreated or restarted');
 
     const intrusion =
       'docker compose exec -T worker busybox timeout 4 wget -qO- http://db:5432/ || echo blocked';

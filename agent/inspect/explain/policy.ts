@@ -84,7 +84,7 @@ function fixOf(container: FlowEnd, needed: Flow['allowWith'][number] | undefined
   if (runtime === 'kubernetes') return `Allow the connection in a NetworkPolicy that selects ${name}.`;
   if (needed === undefined)
     return `The other end has no policy name. Give it a name or a group, and allow that on ${name}.`;
-  return `Add "${needed.rule}" to ${needed.setting} of ${name}, and recreate the container. To keep it running, store the rule for ${workload} with "overlayd policy apply ${network} FILE" instead.`;
+  return `Add "${needed.rule}" to ${needed.setting} of ${name}, and recreate the container. To keep it running, add the rule for ${workload} to the file of "overlayd policy show ${network}" instead, and apply that.`;
 }
 
 /** Undefined if a fault, such as a host that is down, stops the packet before its verdict is known. */

@@ -28,6 +28,8 @@ export const WAIT_MS = 5_000;
 const WAITING_MAX = 4_096;
 /** The core's records are read once a second, so an older change cannot explain a refusal. */
 const RECENT_MS = 3_000;
+/** Stored rules may put the containers of other hosts into groups, which those hosts then announce. */
+const REGROUP_MS = 2_000;
 /** Limits the reviews while many containers start. */
 const REVIEW_DELAY_MS = 5;
 
@@ -47,6 +49,7 @@ export class EarlyVerdicts {
   readonly #unwatch: Unwatch;
   #waiting: Waiting[] = [];
   #changedMs = -Infinity;
+  #regroupedMs = -Infinity;
   #isClosing = false;
 
   constructor(options: EarlyVerdictsOptions) {
@@ -69,6 +72,13 @@ export class EarlyVerdicts {
   flushVerdicts(): void {
     this.#options.dataplane.flushVerdicts();
     this.#handle({ records: [], lost: [] });
+  }
+
+  /** Call before the ports get new stored rules. */
+  expectRules(): void {
+    // A verdict has only the number of its rule, which the change may give to another rule.
+    this.flushVerdicts();
+    this.#regroupedMs = this.#now() + REGROUP_MS;
   }
 
   /** Signals the waiting verdicts as they are. */
@@ -108,6 +118,8 @@ export class EarlyVerdicts {
   /** Returns the records to signal for a refusal that the present rules do not justify. */
   #allow(record: VerdictRecord, judged: VerdictRecord): VerdictRecord[] {
     if (record.verdict === 'audited') return [judged];
+    // A running connection has only paused.
+    if (record.event === 'changed') return [];
     if (record.ticket === undefined) return [record];
     this.#options.dataplane.retry(record);
     return [];
@@ -133,7 +145,9 @@ export class EarlyVerdicts {
     if (state !== 'active') return state === 'pending';
     const other = this.#options.policy.identify(network.id, otherEnd(record));
     if (other.kind === 'subnet') return record.direction === 'in';
-    return other.kind === 'container' && Object.keys(other.names).length === 0;
+    return (
+      other.kind === 'container' && (Object.keys(other.names).length === 0 || this.#now() < this.#regroupedMs)
+    );
   }
 
   /** The last packets of a connection may follow the end of the other container, whose names are gone with it. */

@@ -247,8 +247,7 @@ export class PolicyFeature implements Feature, NetworkPolicy {
   }
 
   #followRules(): void {
-    // A verdict has only the number of its rule, which the change may give to another rule.
-    this.settled.flushVerdicts();
+    this.settled.expectRules();
     this.#ports.refreshAll();
     this.changed.emit();
     if (this.#options.policyNetworks.withMode().some(({ mode }) => isEnforcing(mode))) this.#tighten();

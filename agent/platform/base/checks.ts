@@ -204,7 +204,7 @@ export const CHECKS = {
     'Run `systemctl enable --now podman.socket`; see [health checks](../guides/podman.md#health-checks).',
   ],
   policy: [
-    'Network policy closes a container or a published port, or rules are ignored, match nothing, differ between backends or can be bypassed, or a new network has kept or lost the mode of a removed one.',
+    'Network policy closes a container or a published port, or rules are ignored, match nothing or several Compose projects, differ between backends or can be bypassed, or a new network has kept or lost the mode of a removed one.',
     'Apply the fix that the finding prints; see [network policy](../reference/policy.md).',
   ],
   port: [

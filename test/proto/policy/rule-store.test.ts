@@ -1,5 +1,5 @@
 /** Stored rules on several hosts, whose records arrive in any order, or not at all. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { toHex } from '../../../proto/bytes.ts';
 import type { RuleSet } from '../../../proto/policy/rule-set-record.ts';

@@ -5,7 +5,7 @@
  * A rule that is silently skipped could leave a container open. So a misspelt label, and a key at which no
  * label is read, are errors.
  */
-import { LineCounter, isAlias, isMap, isNode, isScalar, isSeq, parseDocument } from 'yaml';
+import { LineCounter, isAlias, isMap, isNode, isScalar, isSeq, parseDocument, visit } from 'yaml';
 import type { Document } from 'yaml';
 import { POLICY_LABELS, itemsOf, parsePolicy, parseTarget, quote } from '../../../../proto/policy/rules.ts';
 import type { PolicyText } from '../../../../proto/policy/rules.ts';
@@ -35,6 +35,10 @@ const OTHER_FILES = new Set(['include', 'extends', 'label_file']);
 /** Bounds the work that aliases can cause. */
 const FIELDS_MAX = 200_000;
 const MERGES_MAX = 16;
+const NO_RULES_HINT =
+  'Write the rules as "overlayd policy suggest" does. To remove all rules, run "overlayd policy rm".';
+/** The admin API takes no longer list. */
+const ENTRIES_MAX = 4_096;
 
 /** `source` names the file in messages. Throws OverlaydError. */
 export function parseRuleFile(text: string, source: string): RulesRequest {
@@ -50,6 +54,7 @@ class RuleFile {
   readonly #document: Document.Parsed;
   readonly #aliases = new Map<unknown, unknown>();
   #fieldCount = 0;
+  #entryCount = 0;
 
   constructor(text: string, source: string) {
     this.#source = source;
@@ -59,6 +64,8 @@ class RuleFile {
       lineCounter: this.#lines,
       prettyErrors: false,
       schema: 'failsafe',
+      // The library's check takes quadratic time, so `#fields` does it.
+      uniqueKeys: false,
     });
   }
 
@@ -73,23 +80,23 @@ class RuleFile {
         'Correct the YAML. A list that begins with "*" or "[" needs quotes.',
       );
     }
+    this.#findAnchors();
     const top = isMap(contents) ? this.#fields(contents, 'the file') : [];
     this.#refuseOtherFiles(top);
     const sections = top.filter(({ key }) => ['services', OTHERS_KEY].includes(key.toLowerCase()));
     const misspelt = top.find((field) => !sections.includes(field) && nearest(field.key, ['services']));
     if (misspelt !== undefined || sections.length === 0) {
       const message = misspelt ? `unknown key ${quote(misspelt.key)}` : 'the file has no "services"';
-      const hint =
-        'Write the rules as "overlayd policy suggest" does. To remove all rules, run "overlayd policy rm".';
-      throw this.#error(misspelt?.at ?? contents, message, hint);
+      throw this.#error(misspelt?.at ?? contents, message, NO_RULES_HINT);
     }
-    return sections
-      .flatMap(({ key, value }) =>
-        key.toLowerCase() === OTHERS_KEY
-          ? this.#fields(value, key).flatMap((runtime) => this.#fields(runtime.value, runtime.key))
-          : this.#fields(value, key),
-      )
-      .flatMap((field) => this.#entry(field) ?? []);
+    const fields = sections.flatMap(({ key, value }) =>
+      key.toLowerCase() === OTHERS_KEY
+        ? this.#fields(value, key).flatMap((runtime) => this.#fields(runtime.value, runtime.key))
+        : this.#fields(value, key),
+    );
+    const entries = fields.flatMap((field) => this.#entry(field) ?? []);
+    if (entries.length > 0 || fields.length === 0) return entries;
+    throw this.#error(fields[0]!.at, 'no service has a policy label', NO_RULES_HINT);
   }
 
   #entry({ key, at, value }: Field): StoredEntry | undefined {
@@ -97,6 +104,12 @@ class RuleFile {
     const settings =
       isScalar(node) && !isEmpty(node) ? this.#options(node) : this.#labels(this.#fields(node, key));
     if (settings.size === 0) return undefined;
+    if (++this.#entryCount > ENTRIES_MAX)
+      throw this.#error(
+        at,
+        `a network has at most ${ENTRIES_MAX} entries`,
+        'Use groups for containers with the same rules.',
+      );
     const { value: name, error: badName } = parseTarget(key);
     if (badName !== undefined) throw this.#error(at, badName.message, badName.fix);
     const texts = Object.fromEntries(Array.from(settings, ([list, field]) => [list, this.#text(field)]));
@@ -211,8 +224,11 @@ class RuleFile {
     if (this.#fieldCount > FIELDS_MAX || depth > MERGES_MAX)
       throw this.#error(node, 'the aliases of the file repeat too much', 'Use fewer aliases.');
     const fields = new Map<string, Field>();
+    const seen = new Set<string>();
     for (const pair of node.items) {
       const key = isScalar(pair.key) ? String(pair.key.value) : '';
+      if (seen.has(key)) throw this.#error(pair.key, `${quote(key)} is given twice`, 'Join the two.');
+      seen.add(key);
       const merged = key === '<<' ? this.#resolve(pair.value) : undefined;
       if (merged === undefined) fields.set(key, { key, at: pair.key, value: pair.value });
       for (const each of isSeq(merged) ? merged.items : [merged])
@@ -222,16 +238,26 @@ class RuleFile {
     return [...fields.values()];
   }
 
+  /** One pass finds the nodes of all aliases. The library would search the document for each. */
+  #findAnchors(): void {
+    const anchors = new Map<string, unknown>();
+    visit(this.#document, {
+      Node: (_, node) => {
+        if (isAlias(node)) this.#aliases.set(node, anchors.get(node.source));
+        else if (node.anchor !== undefined) anchors.set(node.anchor, node);
+      },
+    });
+  }
+
   #resolve(value: unknown): unknown {
     if (!isAlias(value)) return value;
-    const node = this.#aliases.get(value) ?? value.resolve(this.#document);
+    const node = this.#aliases.get(value);
     if (node === undefined)
       throw this.#error(
         value,
         `${quote(`*${value.source}`)} is an unknown alias`,
         'Put a list that begins with "*" in quotes.',
       );
-    this.#aliases.set(value, node);
     return node;
   }
 
@@ -260,9 +286,6 @@ class RuleFile {
 
 function isEmpty(node: unknown): boolean {
   if (!isScalar(node)) return node === null || node === undefined;
-  return (
-    node.value === '' ||
-    node.value === null ||
-    (node.type === 'PLAIN' && /^(~|null)$/i.test(String(node.value)))
-  );
+  const { source = '', type } = node;
+  return source === '' || (type === 'PLAIN' && /^(~|null)$/i.test(source));
 }

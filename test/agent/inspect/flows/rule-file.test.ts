@@ -31,13 +31,14 @@ void tap.test('a mistake is an error with its line, and is never skipped', async
   const mistakes: [text: string, line: number, what: RegExp][] = [
     ['', 1, /has no "services"/],
     ['overlayd: cannot reach the daemon', 1, /has no "services"/],
+    ['services:\n  db: { image: postgres }', 2, /no service has a policy label/],
     ['x-overlayd: {}\nservice:\n  db: {}', 2, /unknown key "service"/],
     [labels('a: b', 'overlayd.allow: web:8o'), 5, /overlayd.allow of "db": rule 1, "web:8o"/],
     [labels('overlayd.allow: |', '  web:80,', '  api:99999,', '  cron:1'), 6, /"api:99999"/],
     [labels('overlayd.allow_out: db'), 4, /did you mean "overlayd.allow-out"/],
     [labels('overlay.allow: db'), 4, /unknown label/],
     [labels('- overlayd.allow=a', '- overlayd.allow=b'), 5, /given twice/],
-    [labels('overlayd.allow: a', 'overlayd.allow: b'), 5, /unique/],
+    [labels('overlayd.allow: a', 'overlayd.allow: b'), 5, /given twice/],
     [labels('- overlayd.allow: a'), 4, /KEY=VALUE/],
     [labels('overlayd.allow: *:80'), 4, /unknown alias/],
     [labels('overlayd.allow: { web: 80 }'), 4, /must be a text/],
@@ -54,11 +55,16 @@ void tap.test('a mistake is an error with its line, and is never skipped', async
     ['services:\n  d b:\n    labels: [overlayd.allow=a]', 2, /is not a policy name/],
     ['services:\n\tdb: {}', 2, /Tabs/],
     [`${PLAIN}---\n${PLAIN}`, 6, /second YAML document/],
+    [
+      `x: &a {labels: [overlayd.allow=a]}\nservices:\n${Array.from({ length: 5_000 }, (_, i) => ` s${i}: *a\n`).join('')}`,
+      4_099,
+      /at most 4096 entries/,
+    ],
     ['services: &s\n  <<: *s', 2, /aliases/],
   ];
   for (const [text, line, what] of mistakes) {
     const message = new RegExp(`^f, line ${line}: .*${what.source}`);
-    t.throws(() => entriesOf(text), { code: 'OVL_RULES_INVALID', exitCode: 2, message }, text);
+    t.throws(() => entriesOf(text), { code: 'OVL_RULES_INVALID', exitCode: 2, message }, text.slice(0, 200));
   }
 });
 

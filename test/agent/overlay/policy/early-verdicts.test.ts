@@ -74,7 +74,7 @@ function setUp(t: Test) {
   };
   const report = (...records: Partial<VerdictRecord>[]): void =>
     verdicts.emit({ records: records.map((record) => ({ ...REFUSED, ...record })), lost: [] });
-  return { change, report, retried, logged, world };
+  return { early, change, report, retried, logged, world };
 }
 
 void tap.test(
@@ -132,4 +132,13 @@ void tap.test('the last packets to a container that has ended are no denial', as
   t.strictSame(logged, []);
   report({ event: 'changed' });
   t.strictSame(logged, ['denied no-rule'], 'a running container that loses its right is one');
+});
+
+void tap.test('after a change of the stored rules, a named client may still join a group', async (t) => {
+  const { early, change, report, retried, logged } = setUp(t);
+  change({ name: 'api' });
+  early.expectRules();
+  report({ ticket: 1 }, { event: 'changed' });
+  change({ name: 'good' });
+  t.strictSame([retried.length, logged], [1, []]);
 });
