@@ -185,6 +185,7 @@ export {
 } from './tables/address-set';
 export {
   POLICY_AUDIT,
+  POLICY_DELAYS_SYN,
   POLICY_EGRESS,
   POLICY_INGRESS,
   POLICY_PENDING,

@@ -1,5 +1,5 @@
 /**
- * Keeps copies of the first packets that policy has denied most recently.
+ * Keeps copies of the first packets that policy has denied or delayed most recently.
  *
  * A container may send before its rules or its names have reached this core. Only the control thread can tell
  * such a denial from a final one. It gets the copy's ticket with the verdict, and has the packet decided again
@@ -8,8 +8,6 @@
 import { nowMs } from '../memory/config';
 import { HELD_BASE, HELD_SIZE, HELD_SLOTS, STATE_HELD_TICKET } from '../memory/layout';
 
-/** The control thread waits half as long. */
-const HELD_MS: u32 = 10_000;
 const HEADER_SIZE: u32 = 64;
 export const HELD_FRAME_MAX: u32 = HELD_SIZE - HEADER_SIZE;
 
@@ -21,7 +19,7 @@ export class Held {
   remoteLow: u64;
   /** 0 if the slot is free. */
   ticket: u32;
-  heldAtMs: u32;
+  expiresMs: u32;
   /** The port whose policy has denied the frame. */
   deniedAt: u32;
   /** These are the fields of the frame's Packet record. */
@@ -47,12 +45,12 @@ export function heldNextTicket(): u32 {
 }
 
 /** Replaces the oldest copy, and returns its slot for the caller to fill in. */
-export function heldAdd(): Held {
+export function heldAdd(lifeMs: u32): Held {
   const ticket = heldNextTicket();
   store<u32>(STATE_HELD_TICKET, ticket);
   const held = slotOf(ticket);
   held.ticket = ticket;
-  held.heldAtMs = nowMs();
+  held.expiresMs = nowMs() + lifeMs;
   return held;
 }
 
@@ -62,5 +60,5 @@ export function heldTake(ticket: u32, port: u32, remoteHigh: u64, remoteLow: u64
   if (!ticket || held.ticket != ticket || held.deniedAt != port) return 0;
   if (held.remoteHigh != remoteHigh || held.remoteLow != remoteLow) return 0;
   held.ticket = 0;
-  return nowMs() - held.heldAtMs < HELD_MS ? changetype<usize>(held) : 0;
+  return ((held.expiresMs - nowMs()) as i32) > 0 ? changetype<usize>(held) : 0;
 }

@@ -2,7 +2,7 @@
  * The network policy of each port, and its rules. Rules only allow.
  *
  *   policy   u32 flags @0 · u32 generation @4 · u32 endpoint @8 · u32 first rule @12 · token bucket of the verdict ring @16
- *            u32[2][3][2] lost verdicts @32 (verdict-sums.ts)
+ *            u32 end of the delay, ms @24 (0: not begun) · u32[2][3][2] lost verdicts @32 (verdict-sums.ts)
  *   rule     u32 next rule @0 · u32 set, or prefix length @4 · u16 first port @8 · u16 last port @10 · u16 id @12
  *            u8 protocol @14 (0: any) · u8 flags @15 · u8[16] prefix @16 (IPv4-mapped)
  *
@@ -12,6 +12,7 @@
  * workers and differs from those of the daemon's earlier runs. The endpoint number tells a container from its predecessor.
  */
 import { fillBucket } from '../memory/bucket';
+import { nowMs } from '../memory/config';
 import {
   OLD_HOST_BASE,
   PEER_MAX,
@@ -38,6 +39,8 @@ export const POLICY_PENDING: u32 = 4;
 export const POLICY_AUDIT: u32 = 8;
 /** Connections from hosts that enforce no policy are denied. */
 export const POLICY_REFUSES_OLD_HOSTS: u32 = 16;
+/** The port is pending under audit, and its rules are about to arrive. Its SYNs may wait for them. */
+export const POLICY_DELAYS_SYN: u32 = 32;
 const POLICY_USED: u32 = 0x8000;
 const RESTRICTIONS: u32 = POLICY_INGRESS | POLICY_EGRESS | POLICY_PENDING | POLICY_REFUSES_OLD_HOSTS;
 
@@ -52,6 +55,9 @@ const GENERATION: usize = 4;
 const ENDPOINT: usize = 8;
 const FIRST_RULE: usize = 12;
 export const POLICY_BUCKET: usize = 16;
+const DELAY_END: usize = 24;
+/** TCP repeats a SYN after one and after three seconds, so the second repetition passes. */
+const DELAY_MS: u32 = 2_500;
 
 @unmanaged
 export class Rule {
@@ -87,6 +93,16 @@ export function policyHas(port: u32, flag: u32): bool {
 /** False if the port's policy only reports, because it is audited or restricts nothing. */
 export function policyDrops(port: u32): bool {
   return policyHas(port, RESTRICTIONS) && !policyHas(port, POLICY_AUDIT);
+}
+
+/** The milliseconds for which the port still delays its SYNs. The first call starts that time. */
+export function policyDelayLeft(port: u32): i32 {
+  if (!policyHas(port, POLICY_DELAYS_SYN)) return 0;
+  const at = policyAt(port);
+  if (!load<u32>(at, DELAY_END)) store<u32>(at, (nowMs() + DELAY_MS) | 1, DELAY_END);
+  const left = (load<u32>(at, DELAY_END) - nowMs()) as i32;
+  if (left <= 0) store<u32>(at, load<u32>(at) & ~POLICY_DELAYS_SYN);
+  return left;
 }
 
 export function policyGeneration(port: u32): u32 {
@@ -158,7 +174,8 @@ export function policyPut(port: u32, flags: u32, generation: u32, endpoint: u32)
   freeRules(at + FIRST_RULE);
   store<u32>(at, load<u32>(STATE_RULE_STAGED), FIRST_RULE);
   store<u32>(STATE_RULE_STAGED, 0);
-  store<u32>(at, (flags & (RESTRICTIONS | POLICY_AUDIT)) | POLICY_USED);
+  store<u32>(at, (flags & (RESTRICTIONS | POLICY_AUDIT | POLICY_DELAYS_SYN)) | POLICY_USED);
+  store<u32>(at, 0, DELAY_END);
   store<u32>(at, endpoint, ENDPOINT);
   return policyRenew(port, generation);
 }

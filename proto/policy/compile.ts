@@ -122,7 +122,8 @@ export function compilePolicy(declared: EndpointPolicy, placement: Placement): C
     error,
   };
   if (mode === 'off') return { ...known, state: 'off', rules: [], rows: undefined };
-  const closed = { ...known, rules: [], rows: closedPort(mode) };
+  const delays = mode === 'audit' && declared.isExpected === true && { delaysSyn: true };
+  const closed = { ...known, rules: [], rows: { ...closedPort(mode), ...delays } };
   if (declared.pending !== undefined) return { ...closed, state: 'pending', problem: declared.pending };
   if (parsed === undefined) return { ...closed, state: 'invalid', problem: error.message };
 

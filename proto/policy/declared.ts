@@ -46,6 +46,8 @@ export interface EndpointPolicy extends PolicyText {
   readonly names: Omit<PolicyNames, 'groups'>;
   /** The rules are not known, so the port is closed. The text says why, for example "Docker has not reported its labels". */
   readonly pending?: string | undefined;
+  /** The rules are pending only until the runtime has answered. */
+  readonly isExpected?: boolean | undefined;
   /** `allowOut` is a label of the container's image. Such a list must not widen a stored one. */
   readonly isEgressOfImage?: boolean | undefined;
   /** Replaces `allow` and `allowOut`, and applies as it is in every mode but `off`. */

@@ -45,6 +45,8 @@ export interface PortPolicy {
   readonly isPending?: boolean;
   /** Everything passes, also while the port is pending. Connections that would be denied are reported as `audited`. */
   readonly isAudit?: boolean;
+  /** The port is pending under audit, and its rules are about to arrive. Its TCP connections wait up to 3 s for them. */
+  readonly delaysSyn?: boolean;
   /** Connections that arrive from a host which enforces no policy are denied, whatever the rules say. */
   readonly refusesOldHosts?: boolean;
 }

@@ -50,6 +50,24 @@ for (const { version, own } of FAMILIES) {
     sub.equal(retry(core, denial), 'peer');
   });
 
+  test('under audit, only the SYNs of a starting container wait, and not for long', (sub, core) => {
+    const syn = (sourcePort: number): string =>
+      core.outcome(0, tcpFrame({ ...local, sourcePort, flags: SYN }), false);
+    const starting = { ...PENDING, isAudit: true, delaysSyn: true };
+    core.setPort(0, starting);
+    sub.equal(syn(1), 'policy-pending');
+    const [delayed] = core.verdicts().records;
+    sub.equal(core.outcome(0, udpFrame(local)), 'port 1');
+    core.setPort(0, { ...PENDING, isAudit: true });
+    sub.equal(retry(core, delayed), 'port 1');
+
+    core.setPort(0, starting);
+    sub.equal(syn(2), 'policy-pending');
+    const stale = core.verdicts().records.at(-1);
+    core.h.core.exports.tick(3_600_000);
+    sub.same([syn(2), retry(core, stale)], ['port 1', '']);
+  });
+
   test('the rules judge a held packet again, and each port holds it only once', (sub, core) => {
     core.setPort(0, PENDING);
     core.setPort(1, SERVER);

@@ -7,13 +7,12 @@ import { join } from 'node:path';
 import type { Test } from 'tap';
 import { run, until } from '../../agent/demo/process.ts';
 import { doctorApi } from '../../agent/inspect/doctor/api.ts';
-import { flowsApi, rulesApi } from '../../agent/inspect/flows/api.ts';
+import { rulesApi } from '../../agent/inspect/flows/api.ts';
 import { networksApi } from '../../agent/overlay/networks/api.ts';
 import { metricsOf } from '../netns/cluster.ts';
 import { missing } from '../netns/guard.ts';
 import { listen, targets, wrongVerdicts } from '../netns/policy-bed.ts';
 import { WAIT_MS, apiOf } from '../netns/tokens.ts';
-import { IS_SOAK } from '../soak.ts';
 import { DriverHosts, dockerTest } from './driver-hosts.ts';
 import { IMAGE } from './engine.ts';
 import type { DockerContainer } from './engine.ts';
@@ -234,37 +233,6 @@ dockerTest("policy from Docker's labels", async (t) => {
     await store(SHOP);
     await engine.docker('rm', '-f', 'other-api');
   });
-
-  // The labels must be read within the time for which a packet is held.
-  if (IS_SOAK)
-    await t.test('the first datagram of an allowed job arrives, and is no denial', async (sub) => {
-      const listener = `require('dgram').createSocket('udp4', (data) => console.log('got ' + data)).bind(7, () => console.log('ready'))`;
-      const server = db.spawn([process.execPath, '-e', listener]);
-      await until('the server listens', WAIT_MS, () => server.log().includes('ready'));
-      await store(SHOP, { name: 'db', allow: ['jobs:7/udp'] });
-      const names = Array.from({ length: 12 }, (_, i) => `job-${i}`);
-      const flags = ['--rm', '--network', SHOP, '--label', 'overlayd.groups=jobs'];
-      // busybox's DNS client sends one query, and waits longer for a response than the job runs.
-      const job = (name: string): string[] => [
-        '--name',
-        name,
-        IMAGE,
-        'sh',
-        '-c',
-        `busybox timeout 2 busybox nslookup -type=a -port=7 -timeout=30 -retry=1 ${name} ${db.ipv4}; :`,
-      ];
-      await Promise.all(names.map((name) => engine.docker('run', ...flags, ...job(name))));
-      sub.strictSame(
-        names.filter((name) => !server.log().includes(name)),
-        [],
-      );
-      const { rows } = await apiOf(hosts.daemon(0)).ask(flowsApi.flows, { query: { denied: 'true' } });
-      sub.strictSame(
-        rows.filter(({ port }) => port === 7),
-        [],
-      );
-      await store(SHOP);
-    });
 
   await t.test('a network keeps its mode and its stored rules over "compose down" and "up"', async (sub) => {
     const modeIs = (mode: string): Promise<unknown> =>

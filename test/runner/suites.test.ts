@@ -53,7 +53,8 @@ void tap.test('the Docker engines of each suite', async (t) => {
   t.strictSame(on('full', 'docker-newest'), files);
   for (const name of ['driver', 'names', 'ports'])
     t.ok(on('full', 'docker-debian').includes(`test/docker/${name}.test.ts`), name);
-  t.strictSame([on('soak', 'docker-newest'), on('soak', 'docker-debian')], [files, files]);
+  const all = [...files, ...testFiles(ROOT).filter((file) => file.startsWith('test/soak/docker-'))];
+  t.strictSame([on('soak', 'docker-newest'), on('soak', 'docker-debian')], [all, all]);
 });
 
 void tap.test('real daemons run with the fast path on, and the main paths also with it off', async (t) => {

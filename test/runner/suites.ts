@@ -27,7 +27,7 @@ const QUICK = [
 ];
 /** This unit test needs zsh and fish, which only the full suite provides. */
 const NEEDS_SHELLS = 'test/agent/platform/cli/completion.test.ts';
-const DOCKER = /^test\/docker\//;
+const DOCKER = /^test\/(docker\/|soak\/docker-)/;
 /** These files depend on the version of Node.js, through FFI, worker threads, OpenSSL or V8's flags. */
 const OTHER_NODE = [
   /^test\/agent\/(platform\/(io|crypto)|datapath\/dataplane)\//,

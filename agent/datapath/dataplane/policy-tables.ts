@@ -156,6 +156,7 @@ export class PolicyTables {
       flag(policy.egress !== 'open', 'POLICY_EGRESS') |
       flag(policy.isPending === true || problem !== undefined, 'POLICY_PENDING') |
       flag(policy.isAudit, 'POLICY_AUDIT') |
+      flag(policy.delaysSyn, 'POLICY_DELAYS_SYN') |
       flag(policy.refusesOldHosts, 'POLICY_REFUSES_OLD_HOSTS');
     const c = createHash('sha256').update(endpoint).digest().readUInt32LE();
     return [...rules, { op: this.#code('OP_POLICY_PUT'), flags, a: port, b: generation, c }];

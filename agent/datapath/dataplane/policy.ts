@@ -38,7 +38,7 @@ export interface VerdictRecord {
   /** Both ports are 0 unless the protocol is TCP, UDP or SCTP. */
   readonly sourcePort: number;
   readonly destinationPort: number;
-  /** Present if the core has kept a copy of the denied packet, for `retry`. */
+  /** Present if the core has kept a copy of the packet, for `retry`. An audited packet with a ticket has not passed yet. */
   readonly ticket?: number;
 }
 

@@ -202,7 +202,8 @@ export function nameOf(endpoint: Endpoint): string {
 /** Docker reports labels after it has created the endpoint. All other runtimes declare their rules at creation, if they have any. */
 export function policyOf({ policy, runtime, workload }: Endpoint): EndpointPolicy {
   if (policy !== undefined) return policy;
-  if (runtime === 'docker') return { names: {}, pending: "Docker has not reported the container's labels" };
+  if (runtime === 'docker')
+    return { names: {}, pending: "Docker has not reported the container's labels", isExpected: true };
   return { names: { container: workload?.name } };
 }
 

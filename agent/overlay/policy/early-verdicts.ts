@@ -30,8 +30,11 @@ const WAITING_MAX = 4_096;
 const RECENT_MS = 3_000;
 /** Stored rules may put the containers of other hosts into groups, which those hosts then announce. */
 const REGROUP_MS = 2_000;
-/** Limits the reviews while many containers start. */
+/** A review judges all waiting records, so their number lengthens the delay between two. */
 const REVIEW_DELAY_MS = 5;
+const WAITING_PER_MS = 16;
+/** The time for which a reply is matched to its corrected connection. */
+const ANSWER_MS = 30_000;
 
 interface Waiting {
   readonly record: VerdictRecord;
@@ -48,6 +51,8 @@ export class EarlyVerdicts {
   readonly #review: CoalescedTask;
   readonly #unwatch: Unwatch;
   #waiting: Waiting[] = [];
+  /** The audited connections that count as allowed, oldest first. The core still has their first verdict. */
+  readonly #corrected = new Map<string, { readonly judged: VerdictRecord; readonly untilMs: number }>();
   #changedMs = -Infinity;
   #regroupedMs = -Infinity;
   #isClosing = false;
@@ -62,7 +67,7 @@ export class EarlyVerdicts {
       dataplane.verdicts.watch((batch) => this.#handle(batch)),
       policy.changed.watch(() => {
         this.#changedMs = now();
-        this.#review.schedule(REVIEW_DELAY_MS);
+        this.#review.schedule(REVIEW_DELAY_MS + this.#waiting.length / WAITING_PER_MS);
       }),
       everySeconds(1, () => this.#handle({ records: [], lost: [] })),
     );
@@ -94,7 +99,11 @@ export class EarlyVerdicts {
     const nowMs = this.#now();
     const settled: VerdictRecord[] = [];
     const doubtful = this.#waiting;
-    for (const record of records) {
+    for (const [key, { untilMs }] of this.#corrected) {
+      if (untilMs > nowMs && this.#corrected.size <= WAITING_MAX) break;
+      this.#corrected.delete(key);
+    }
+    for (const record of records.flatMap((each) => this.#afterCorrection(each))) {
       const endpoint = policy.onPort(record.port)?.endpoint.id;
       if (endpoint === undefined || (record.cause !== 'pending' && record.cause !== 'no-rule'))
         settled.push(record);
@@ -102,27 +111,55 @@ export class EarlyVerdicts {
     }
     this.#waiting = [];
     if (doubtful.length > 0) flushSets();
-    for (const each of doubtful) {
-      const { record, endpoint, untilMs } = each;
-      const local = policy.get(endpoint);
-      const judged = local && nowMs - this.#changedMs < RECENT_MS ? this.#judged(local, record) : record;
-      const mayWait = nowMs < untilMs && this.#waiting.length < WAITING_MAX && !this.#isClosing;
-      if (local !== undefined && this.#isAfterEnd(local, record)) continue;
-      if (judged.verdict === 'allowed') settled.push(...this.#allow(record, judged));
-      else if (local !== undefined && mayWait && this.#isUnknown(local, record)) this.#waiting.push(each);
-      else if (policy.onPort(record.port)?.endpoint.id === endpoint) settled.push(judged);
-    }
+    for (const each of doubtful) settled.push(...this.#settle(each, nowMs));
     if (settled.length + lost.length > 0) this.verdicts.emit({ records: settled, lost });
+  }
+
+  /** Returns the records to signal for a refusal. It returns none if the refusal must wait, or is replaced. */
+  #settle(waiting: Waiting, nowMs: number): VerdictRecord[] {
+    const { policy, dataplane } = this.#options;
+    const { record, endpoint, untilMs } = waiting;
+    const local = policy.get(endpoint);
+    const mayWait = nowMs < untilMs && this.#waiting.length < WAITING_MAX && !this.#isClosing;
+    if (record.verdict === 'audited' && record.ticket !== undefined) {
+      // A delayed SYN gets its record when the copy, or the client's repetition, passes.
+      if (local === undefined) return [];
+      if (local.rows?.delaysSyn !== true) dataplane.retry(record);
+      else if (mayWait) this.#waiting.push(waiting);
+      return [];
+    }
+    if (local === undefined) return policy.onPort(record.port)?.endpoint.id === endpoint ? [record] : [];
+    if (this.#isAfterEnd(local, record)) return [];
+    const judged = nowMs - this.#changedMs < RECENT_MS ? this.#judged(local, record) : record;
+    if (judged.verdict === 'allowed') return this.#allow(record, judged);
+    if (!mayWait || !this.#isUnknown(local, record)) return [judged];
+    this.#waiting.push(waiting);
+    return [];
   }
 
   /** Returns the records to signal for a refusal that the present rules do not justify. */
   #allow(record: VerdictRecord, judged: VerdictRecord): VerdictRecord[] {
-    if (record.verdict === 'audited') return [judged];
+    if (record.verdict === 'audited') {
+      if (record.event === 'new')
+        this.#corrected.set(keyOf(record), { judged, untilMs: this.#now() + ANSWER_MS });
+      return [judged];
+    }
     // A running connection has only paused.
     if (record.event === 'changed') return [];
     if (record.ticket === undefined) return [record];
     this.#options.dataplane.retry(record);
     return [];
+  }
+
+  /** The reply of a corrected connection may be read when its client is gone, and can no longer be judged. */
+  #afterCorrection(record: VerdictRecord): VerdictRecord | [] {
+    if (this.#corrected.size === 0 || record.event === 'new') return record;
+    const { judged } = this.#corrected.get(keyOf(record)) ?? {};
+    if (judged === undefined) return record;
+    if (record.event === 'answered')
+      return { ...record, verdict: 'allowed', cause: judged.cause, rule: judged.rule };
+    // The core has made the same correction, which must not count twice.
+    return record.verdict === 'allowed' ? [] : record;
   }
 
   /** The record with the verdict of the present rules. */
@@ -157,6 +194,10 @@ export class EarlyVerdicts {
       this.#options.policy.identify(network.id, otherEnd(record)).kind === 'subnet'
     );
   }
+}
+
+function keyOf({ port, protocol, source, sourcePort, destination, destinationPort }: VerdictRecord): string {
+  return [port, protocol, source, sourcePort, destination, destinationPort].join();
 }
 
 function otherEnd({ direction, source, destination }: VerdictRecord): string {

@@ -21,7 +21,7 @@ import { NEXT_ICMPV6 } from '../../formats/ipv6';
 import { PROTOCOL_TCP, TCP_ACK, TCP_FIN, TCP_RST, TCP_SYN } from '../../formats/tcp';
 import { hashMore } from '../../memory/bytes';
 import { HOST_PORT } from '../../memory/layout';
-import { REASON_NONE } from '../../memory/reason';
+import { REASON_NONE, REASON_POLICY_PENDING } from '../../memory/reason';
 import { CAUSE_RULE, VERDICT_DENIED, causeOf, reportVerdict } from '../../rings/verdict';
 import { OWNER_LOCAL, OWNER_PEER } from '../../tables/address-set';
 import {
@@ -163,7 +163,8 @@ function admitUnknown(
   let state = isIncoming ? CONNECTION_INBOUND : 0;
   if (!isMidStream(subject)) {
     state |= CONNECTION_REPORTED | CONNECTION_AWAITS_ANSWER;
-    reportFirstPacket(action, port, isIncoming, outcome);
+    if (reportFirstPacket(action, port, isIncoming, outcome) && !policyDrops(port))
+      return REASON_POLICY_PENDING;
   } else if (!(flags & TCP_SYN)) {
     if (causeOf(outcome) != CAUSE_RULE && !goesToServerPort(isIncoming)) state |= CONNECTION_GUESSED;
   } else if (verdictOf(outcome) != VERDICT_DENIED && !(flags & TCP_RST)) {

@@ -1,11 +1,21 @@
-/** Reports the verdict of a connection's first packet, and keeps a copy of a denied one (tables/held.ts). */
+/**
+ * Reports the verdict of a connection's first packet, and keeps a copy of a denied one (tables/held.ts).
+ *
+ * Under audit, a short job could end before its rules are known, and its connections could never be judged. So
+ * its SYNs are held too. No other packet is, because only TCP repeats what the copy fails to deliver.
+ */
+import { PROTOCOL_TCP } from '../../formats/tcp';
 import { GSO_NONE } from '../../formats/vnet';
 import { STATE_FLOW_KEY } from '../../memory/layout';
 import { VERDICT_DENIED, reportVerdict } from '../../rings/verdict';
 import { HELD_FRAME_MAX, heldAdd, heldNextTicket } from '../../tables/held';
+import { policyDelayLeft } from '../../tables/policy';
 import { REPORT_NEW, verdictOf } from '../../tables/verdict-sums';
 import { Action, OUTPUT_FLOOD } from '../action';
 import { NO_PORT, PACKET, Packet } from '../parse/packet';
+
+/** The control thread waits half as long. */
+const DENIED_MS: i32 = 10_000;
 
 /** The port that has held the current frame before. Its second denial is final. */
 let retriedAt: u32 = NO_PORT;
@@ -14,11 +24,20 @@ export function setRetriedAt(port: u32): void {
   retriedAt = port;
 }
 
-/** Reports the connection in the lookup key. A verdict above the rate limit holds nothing, which bounds the copying. */
-export function reportFirstPacket(action: Action, port: u32, isIncoming: bool, outcome: u32): void {
-  const isHeld = verdictOf(outcome) == VERDICT_DENIED && mayHold(PACKET, action, port, isIncoming);
+/**
+ * Reports the connection in the lookup key, and returns true if the packet is held. A verdict above the rate
+ * limit holds nothing, which bounds the copying.
+ */
+export function reportFirstPacket(action: Action, port: u32, isIncoming: bool, outcome: u32): bool {
+  const lifeMs = verdictOf(outcome) == VERDICT_DENIED ? DENIED_MS : isIncoming ? 0 : delayOf(PACKET, port);
+  const isHeld = lifeMs > 0 && mayHold(PACKET, action, port, isIncoming);
   const isReported = reportVerdict(port, REPORT_NEW, isIncoming, outcome, isHeld ? heldNextTicket() : 0);
-  if (isHeld && isReported) hold(PACKET, port);
+  if (isHeld && isReported) hold(PACKET, port, lifeMs);
+  return isHeld && isReported;
+}
+
+function delayOf(packet: Packet, port: u32): i32 {
+  return packet.tuple.protocol == PROTOCOL_TCP ? policyDelayLeft(port) : 0;
 }
 
 /** A flooded frame has reached other ports already, and a fragment is useless without the others. */
@@ -27,8 +46,8 @@ function mayHold(packet: Packet, action: Action, port: u32, isIncoming: bool): b
   return packet.length <= HELD_FRAME_MAX && packet.gsoType == GSO_NONE && !packet.isFragment;
 }
 
-function hold(packet: Packet, port: u32): void {
-  const held = heldAdd();
+function hold(packet: Packet, port: u32, lifeMs: u32): void {
+  const held = heldAdd(lifeMs);
   held.remoteHigh = load<u64>(STATE_FLOW_KEY, 16);
   held.remoteLow = load<u64>(STATE_FLOW_KEY, 24);
   held.deniedAt = port;

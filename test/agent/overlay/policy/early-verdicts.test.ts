@@ -27,8 +27,8 @@ const REFUSED: VerdictRecord = {
 };
 
 /** A server that allows `good:7`, and a client whose names have not arrived. */
-function setUp(t: Test) {
-  const network = { id: 'n', name: 'n', vni: 1, mode: 'deny', subnets: [], gateways: [] } as const;
+function setUp(t: Test, mode: 'audit' | 'deny' = 'deny') {
+  const network = { id: 'n', name: 'n', vni: 1, mode, subnets: [], gateways: [] } as const;
   const world = {
     nowMs: 0,
     name: undefined as string | undefined,
@@ -140,5 +140,30 @@ void tap.test('after a change of the stored rules, a named client may still join
   early.expectRules();
   report({ ticket: 1 }, { event: 'changed' });
   change({ name: 'good' });
+  t.strictSame([retried.length, logged], [1, []]);
+});
+
+void tap.test(
+  'a corrected connection counts once, and its reply stays allowed after its client has ended',
+  async (t) => {
+    const { change, report, logged } = setUp(t);
+    report({ verdict: 'audited' });
+    change({ name: 'good' });
+    change({ name: undefined });
+    report(
+      { event: 'changed', verdict: 'allowed', cause: 'rule' },
+      { event: 'answered', verdict: 'audited' },
+    );
+    change({ nowMs: WAIT_MS });
+    t.strictSame(logged, ['allowed rule', 'allowed rule']);
+  },
+);
+
+void tap.test('a delayed SYN is released whatever the rules say, and is not logged itself', async (t) => {
+  const { change, report, retried, logged } = setUp(t, 'audit');
+  change({ declared: { names: {}, pending: 'no labels yet', isExpected: true } });
+  report({ verdict: 'audited', cause: 'pending', direction: 'out', ticket: 1 });
+  t.equal(retried.length, 0);
+  change({ declared: { names: {}, allowOut: '' } });
   t.strictSame([retried.length, logged], [1, []]);
 });
