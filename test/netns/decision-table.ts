@@ -8,6 +8,7 @@ import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
 import { identityApi } from '../../agent/cluster/identity/api.ts';
 import { keyringApi } from '../../agent/cluster/keyring/api.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
+import { rulesApi } from '../../agent/inspect/flows/api.ts';
 import { ipamApi } from '../../agent/overlay/ipam/api.ts';
 import { networksApi } from '../../agent/overlay/networks/api.ts';
 import { portsApi } from '../../agent/overlay/ports/api.ts';
@@ -237,6 +238,9 @@ export const KEYRING: readonly Decision[] = [
 const hasNetwork: Decision['holds'] = async (api) =>
   (await api.ask(networksApi.list)).some(({ name }) => name === 'blue');
 
+const hasRules: Decision['holds'] = async (api) =>
+  (await api.ask(rulesApi.show, named('blue'))).entries.length > 0;
+
 const isAttached: Decision['holds'] = async (api) =>
   (await api.ask(networksApi.show, named('blue'))).uses?.some(({ attached }) => attached) === true;
 
@@ -262,6 +266,19 @@ export const NETWORKS: readonly Decision[] = [
     route: networksApi.update,
     run: (api) => api.ask(networksApi.update, { ...named('blue'), body: { mesh: true } }),
     holds: async (api) => (await api.ask(networksApi.show, named('blue'))).mesh === true,
+  },
+  {
+    command: 'policy apply',
+    route: rulesApi.apply,
+    run: (api) =>
+      api.ask(rulesApi.apply, { ...named('blue'), body: { entries: [{ name: 'db', allow: ['api:5432'] }] } }),
+    holds: hasRules,
+  },
+  {
+    command: 'policy rm',
+    route: rulesApi.remove,
+    run: (api) => api.ask(rulesApi.remove, named('blue')),
+    holds: not(hasRules),
   },
   {
     command: 'networks docker-range',
