@@ -11,7 +11,7 @@ import { captureApi } from '../../../../agent/inspect/capture/api.ts';
 import { doctorRoutes } from '../../../../agent/inspect/doctor/api.ts';
 import { adoptionRoutes } from '../../../../agent/cluster/enrolment/adoption-api.ts';
 import { explainApi } from '../../../../agent/inspect/explain/api.ts';
-import { flowsApi } from '../../../../agent/inspect/flows/api.ts';
+import { flowsApi, rulesApi } from '../../../../agent/inspect/flows/api.ts';
 import { gossipRoutes } from '../../../../agent/cluster/gossip/api.ts';
 import type { MembershipCommands } from '../../../../agent/cluster/gossip/api.ts';
 import { identityRoutes } from '../../../../agent/cluster/identity/api.ts';
@@ -158,6 +158,20 @@ export function routesOf(view: FakeView, flows = fakeFlows([])): Route[] {
       warnings: [],
       lost: 0,
       missing: [],
+    })),
+    route(rulesApi.show, () => ({ network: 'shop', entries: [], declined: [] })),
+    ...[rulesApi.apply, rulesApi.remove].map((spec) => ({
+      spec,
+      handle: () => ({
+        network: 'shop',
+        mode: 'audit',
+        dryRun: false,
+        changes: [],
+        denied: [],
+        unconfirmed: [],
+        warnings: [],
+        missing: [],
+      }),
     })),
     ...ipamRoutes(addresses, nameOf),
     ...gossipRoutes(view),

@@ -28,6 +28,7 @@ const BODIES: Readonly<Record<string, object | string>> = {
   '/v1/invitations': { ttlSeconds: 60 },
   '/v1/networks': { name: 'green', subnets: ['10.9.0.0/16'] },
   '/v1/networks/overlay/update': { mesh: true },
+  '/v1/networks/overlay/rules': { entries: [{ name: 'db', allow: ['api:5432'] }] },
   '/v1/networks/overlay/attach': { tap: 'blue0' },
   '/v1/networks/overlay/detach': { force: true },
   '/v1/networks/overlay/docker-range': { size: 256 },
