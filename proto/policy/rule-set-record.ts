@@ -12,6 +12,7 @@
  */
 import { ByteReader, ByteWriter, WireError, encodeText, toHex } from '../bytes.ts';
 import { Hash64 } from '../state/records/hash.ts';
+import { POLICY_LISTS } from './rules.ts';
 import type { RuleEntry } from './stored-rules.ts';
 
 export interface RuleSet {
@@ -40,12 +41,11 @@ export const DECLINED_MAX_BYTES = 16 << 10;
 const PART_BYTES = 752;
 const PARTS_MAX = 128;
 const NAME_MAX_BYTES = 512;
-const LISTS = ['allow', 'allowOut', 'groups'] as const;
 
 function writeEntries(out: ByteWriter, entries: readonly RuleEntry[]): ByteWriter {
   out.varint(entries.length);
   for (const entry of entries) {
-    const texts = LISTS.map((list) => entry[list]);
+    const texts = POLICY_LISTS.map((list) => entry[list]);
     out
       .text(entry.name)
       .u8(texts.reduce((flags, text, bit) => flags | (Number(text !== undefined) << bit), 0));
@@ -57,7 +57,7 @@ function writeEntries(out: ByteWriter, entries: readonly RuleEntry[]): ByteWrite
 function readEntries(r: ByteReader): RuleEntry[] {
   return Array.from({ length: r.varint(r.left) }, () => {
     const [name, flags] = [r.text(NAME_MAX_BYTES), r.u8()];
-    const lists = LISTS.filter((_, bit) => (flags >> bit) & 1).map((list) => [
+    const lists = POLICY_LISTS.filter((_, bit) => (flags >> bit) & 1).map((list) => [
       list,
       r.text(ENTRIES_MAX_BYTES),
     ]);

@@ -45,7 +45,7 @@ export interface KnownSet extends RuleSet {
 }
 
 /** The limit for the sets of existing networks. A part has up to 752 bytes, so this is about 3 MB. */
-export const PARTS_IN_USE_MAX = 4_096;
+const PARTS_IN_USE_MAX = 4_096;
 /** The limit for removals and the sets of removed networks. The oldest are forgotten first. */
 const IDLE_PARTS_MAX = 1_024;
 

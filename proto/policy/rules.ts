@@ -62,6 +62,9 @@ export interface PolicyText {
   readonly groups?: string | undefined;
 }
 
+/** The order is that of the flags in a stored entry, so it must not change. */
+export const POLICY_LISTS = ['allow', 'allowOut', 'groups'] as const;
+
 /** The Docker label of each list. */
 export const POLICY_LABELS = {
   allow: 'overlayd.allow',

@@ -78,8 +78,8 @@ export class PolicyTables {
     ];
   }
 
-  retry({ port, ticket = 0, direction, source, destination }: VerdictRecord): Command {
-    return { op: this.#code('OP_RETRY'), a: port, b: ticket, ip: direction === 'in' ? source : destination };
+  retry(record: VerdictRecord): Command {
+    return { op: this.#code('OP_RETRY'), a: record.port, b: record.ticket ?? 0, ip: otherEnd(record) };
   }
 
   /** The commands that fill a new core. They must precede its ports. */
@@ -205,4 +205,9 @@ function isValid({ id, peer, protocol, ports }: PolicyRule): boolean {
 
 function isU16(value: number): boolean {
   return Number.isInteger(value) && value >= 0 && value <= LARGEST_U16;
+}
+
+/** The address in a record that does not belong to the record's port. */
+export function otherEnd({ direction, source, destination }: VerdictRecord): string {
+  return direction === 'in' ? source : destination;
 }

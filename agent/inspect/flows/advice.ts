@@ -44,6 +44,27 @@ export function reasonText(
 }
 
 /**
+ * The reasons for the verdict of a flow. `expectsIngress` is set if the receiver's host should have logged the
+ * flow and has not. `by` is the field that names an end.
+ */
+export function reasonsOf(
+  { from, to, verdict, egress, ingress }: Pick<Flow, 'from' | 'to' | 'verdict' | 'egress' | 'ingress'>,
+  expectsIngress: boolean,
+  by: 'name' | 'service',
+): string[] {
+  const isWorthSaying = (decision: Decision | undefined): decision is Decision =>
+    decision !== undefined && (verdict === 'allowed' || decision.verdict !== 'allowed');
+  return [
+    // Open egress is the default, and is named only if there is no other reason.
+    isWorthSaying(egress) &&
+      (egress.cause !== 'open' || ingress === undefined) &&
+      reasonText({ ...from, name: from[by] }, 'out', egress),
+    isWorthSaying(ingress) && reasonText({ ...to, name: to[by] }, 'in', ingress),
+    expectsIngress && verdict === 'allowed' && `the verdict at ${to[by]} is not known`,
+  ].filter((reason) => reason !== false);
+}
+
+/**
  * The rules that would let a denied or audited flow pass. No rule helps a pod, a pending port or an old host.
  * The clients of a published port change, so only egress rules get outside addresses.
  */

@@ -1,13 +1,12 @@
 /** Converts stored entries between their JSON, in which a list is an array, and their stored form. */
-import { itemsOf } from '../../../proto/policy/rules.ts';
+import { POLICY_LISTS, itemsOf } from '../../../proto/policy/rules.ts';
 import type { RuleEntry } from '../../../proto/policy/stored-rules.ts';
+import { sortBy } from '../../platform/base/sort-by.ts';
 import type { StoredEntry } from './schemas.ts';
-
-export const LISTS = ['allow', 'allowOut', 'groups'] as const;
 
 export function entryJson(entry: RuleEntry): StoredEntry {
   const json: StoredEntry = { name: entry.name };
-  for (const list of LISTS) if (entry[list] !== undefined) json[list] = itemsOf(entry[list]);
+  for (const list of POLICY_LISTS) if (entry[list] !== undefined) json[list] = itemsOf(entry[list]);
   return json;
 }
 
@@ -16,14 +15,12 @@ export function summedEntries(entries: readonly StoredEntry[]): RuleEntry[] {
   const sums = new Map<string, StoredEntry>();
   for (const entry of entries) {
     const sum = sums.get(entry.name) ?? { name: entry.name };
-    for (const list of LISTS)
+    for (const list of POLICY_LISTS)
       if (entry[list] !== undefined) sum[list] = [...(sum[list] ?? []), ...entry[list]];
     sums.set(entry.name, sum);
   }
-  return [...sums.values()]
-    .sort((a, b) => (a.name < b.name ? -1 : 1))
-    .map((sum) => {
-      const lists = LISTS.flatMap((list) => (sum[list] ? [[list, [...new Set(sum[list])].join()]] : []));
-      return { name: sum.name, ...(Object.fromEntries(lists) as Omit<RuleEntry, 'name'>) };
-    });
+  return sortBy([...sums.values()], ({ name }) => name).map((sum) => {
+    const lists = POLICY_LISTS.flatMap((list) => (sum[list] ? [[list, [...new Set(sum[list])].join()]] : []));
+    return { name: sum.name, ...(Object.fromEntries(lists) as Omit<RuleEntry, 'name'>) };
+  });
 }

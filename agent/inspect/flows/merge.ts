@@ -6,9 +6,9 @@
  */
 import { setImmediate as turn } from 'node:timers/promises';
 import { getOrInsert } from '../../../proto/maps.ts';
-import { allowances, reasonText } from './advice.ts';
+import { allowances, reasonsOf } from './advice.ts';
 import { localEnd, pathKey, summed } from './flow-log.ts';
-import type { Decision, Flow, FlowEnd, Line } from './schemas.ts';
+import type { Flow, FlowEnd, Line } from './schemas.ts';
 
 /** The times of two hosts for one connection may differ by this much. */
 const SLACK_MS = 7_000;
@@ -133,17 +133,7 @@ function flowOf(sum: Line, sent: Line | undefined, received: Line | undefined, e
     ...(egress !== undefined && { egress }),
     ...(ingress !== undefined && { ingress }),
   } as const;
-  const isWorthSaying = (decision: Decision | undefined): decision is Decision =>
-    decision !== undefined && (verdict === 'allowed' || decision.verdict !== 'allowed');
-  const reasons = [
-    // Open egress is the default, and is named only if there is no other reason.
-    isWorthSaying(egress) &&
-      (egress.cause !== 'open' || ingress === undefined) &&
-      reasonText(from, 'out', egress),
-    isWorthSaying(ingress) && reasonText(to, 'in', ingress),
-    expectsIngress && verdict === 'allowed' && `the verdict at ${to.name} is not known`,
-  ];
-  return { ...flow, why: reasons.filter(Boolean).join('; '), allowWith: allowances(flow) };
+  return { ...flow, why: reasonsOf(flow, expectsIngress, 'name').join('; '), allowWith: allowances(flow) };
 }
 
 /** Whether an end has the name, service or address, in any case of letters. */

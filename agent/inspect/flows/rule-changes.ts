@@ -6,6 +6,7 @@ import {
 } from '../../../proto/policy/rule-set-record.ts';
 import {
   POLICY_LABELS,
+  POLICY_LISTS,
   RULES_MAX,
   formatRule,
   parsePolicy,
@@ -17,7 +18,7 @@ import { LIST_OF } from '../../../proto/policy/stored-rules.ts';
 import type { RuleEntry } from '../../../proto/policy/stored-rules.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { DIRECTIONS } from './drafts.ts';
-import { LISTS, entryJson, summedEntries } from './entries.ts';
+import { entryJson, summedEntries } from './entries.ts';
 import type { ListChange, StoredEntry } from './schemas.ts';
 import type { NewRule } from './suggest.ts';
 
@@ -28,7 +29,9 @@ export function validEntries(given: readonly StoredEntry[]): RuleEntry[] {
     if (error !== undefined) throw invalid(error);
     return canonical({ ...entry, name });
   });
-  const entries = summedEntries(named.filter((entry) => LISTS.some((list) => entry[list] !== undefined)));
+  const entries = summedEntries(
+    named.filter((entry) => POLICY_LISTS.some((list) => entry[list] !== undefined)),
+  );
   // Two entries with one name may exceed a limit together.
   for (const entry of entries) canonical(entryJson(entry));
   const size = sizeOfEntries(entries);
@@ -64,7 +67,7 @@ export function changesOf(before: readonly RuleEntry[], after: readonly RuleEntr
     (all) => new Map(all.map((entry) => [entry.name, entryJson(entry)])),
   );
   return [...new Set([...olds!.keys(), ...news!.keys()])].sort().flatMap((name) =>
-    LISTS.flatMap((list): ListChange | [] => {
+    POLICY_LISTS.flatMap((list): ListChange | [] => {
       const [old, next] = [olds!.get(name)?.[list], news!.get(name)?.[list]];
       const added = next?.filter((item) => !old?.includes(item)) ?? [];
       const removed = old?.filter((item) => !next?.includes(item)) ?? [];

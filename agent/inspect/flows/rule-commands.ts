@@ -110,9 +110,9 @@ export class RuleCommands {
     const { entries: before = [], declined: earlier = [] } = rules.get(name) ?? {};
     const changes = changesOf(before, entries);
     const declined = leftOut === undefined ? [] : nextDeclined(earlier, changes, leftOut);
-    rules.checkRoom({ network: name, entries, declined });
     // An unchanged set is written too, so that it wins against an earlier change which has not arrived yet.
-    if (!dryRun) rules.change({ network: name, entries, declined });
+    if (dryRun) rules.checkRoom({ network: name, entries, declined });
+    else rules.change({ network: name, entries, declined });
     if (!dryRun && changes.length > 0)
       log.info({ network: name }, 'the stored rules of a network were changed');
     const unconfirmed = dryRun || network === undefined ? [] : await modeChanges.confirmRules(network);
@@ -139,7 +139,7 @@ export class RuleCommands {
     entries: readonly RuleEntry[],
     evidence: Evidence,
     reviewed: RulesRequest['reviewed'],
-  ): Promise<NewRule[]> {
+  ): Promise<readonly NewRule[]> {
     if (reviewed === 'none') return [];
     const isReviewed = ({ first, last }: Flow): boolean =>
       reviewed === undefined ||
@@ -148,8 +148,9 @@ export class RuleCommands {
     // The other flows still show which Compose projects share a name.
     const flows = evidence.flows.map((flow) => (isReviewed(flow) ? flow : { ...flow, answered: 0 }));
     const { added } = await suggest({ ...evidence, network, flows, entries, storedOf, withEgress: false });
+    if (reviewed !== undefined) return added;
     const stored = new StoredRules(entries);
-    return added.filter(({ name, direction }) => reviewed ?? stored.rulesOf(name.toLowerCase(), direction));
+    return added.filter(({ name, direction }) => stored.rulesOf(name.toLowerCase(), direction));
   }
 
   #storedOf(network: string): StoredRules {

@@ -1,7 +1,7 @@
 /** Turns the flows between containers into the nodes and arrows of the map. It does no I/O. */
 import { getOrInsert } from '../../../proto/maps.ts';
 import { sortBy } from '../../platform/base/sort-by.ts';
-import { reasonText, settingOf } from '../flows/advice.ts';
+import { reasonsOf, settingOf } from '../flows/advice.ts';
 import type { ContainerPolicy, Flow, FlowEnd, PolicyListing } from '../flows/schemas.ts';
 import { withoutOutdated } from './outdated-flows.ts';
 import { some } from './rows.ts';
@@ -107,23 +107,10 @@ export class FlowGraph {
   }
 
   /** The parts of a flow's `why`, with the names of the services, so that the replicas of a service have equal reasons. */
-  #reasonsOf({ from, to, verdict, egress, ingress }: Flow): string[] {
-    const isAllowed = verdict === 'allowed';
-    // Open egress is the default, and is named only if there is no other reason.
-    const sent = egress?.cause === 'open' && ingress !== undefined ? undefined : egress;
-    const reasons = (
-      [
-        [from, 'out', sent],
-        [to, 'in', ingress],
-      ] as const
-    ).flatMap(([end, direction, decision]) =>
-      decision !== undefined && (isAllowed || decision.verdict !== 'allowed')
-        ? reasonText({ ...end, name: end.service }, direction, decision)
-        : [],
-    );
-    const isUnknown =
-      isAllowed && ingress === undefined && to.kind === 'container' && this.#logging.has(to.network);
-    return isUnknown ? [...reasons, `the verdict at ${to.service} is not known`] : reasons;
+  #reasonsOf(flow: Flow): string[] {
+    const { to, ingress } = flow;
+    const expectsIngress = ingress === undefined && to.kind === 'container' && this.#logging.has(to.network);
+    return reasonsOf(flow, expectsIngress, 'service');
   }
 
   #fixesOf(lines: readonly Line[]): MissingRules[] {

@@ -12,7 +12,7 @@ import { monotonicMs } from '../../platform/base/clock.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import { Signal, unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
-import { protocolName } from '../../datapath/dataplane/policy-tables.ts';
+import { otherEnd, protocolName } from '../../datapath/dataplane/policy-tables.ts';
 import type { Policy, VerdictBatch, VerdictRecord } from '../../datapath/dataplane/policy.ts';
 import type { NetworkPolicy, PolicedEndpoint } from './interface.ts';
 
@@ -198,8 +198,4 @@ export class EarlyVerdicts {
 
 function keyOf({ port, protocol, source, sourcePort, destination, destinationPort }: VerdictRecord): string {
   return [port, protocol, source, sourcePort, destination, destinationPort].join();
-}
-
-function otherEnd({ direction, source, destination }: VerdictRecord): string {
-  return direction === 'in' ? source : destination;
 }

@@ -6,7 +6,7 @@ import type { z } from 'zod';
 
 /** Room for the longest lists of docs/reference/limits.md, also as indented JSON. packaging/plugin.sh has a slightly lower limit. */
 export const BODY_MAX_BYTES = 2 << 20;
-const ENTRIES_MAX = 4_096;
+export const ENTRIES_MAX = 4_096;
 const ALL_ENTRIES_MAX = 65_536;
 const ISSUES_SHOWN = 10;
 const ISSUE_MAX_CHARS = 300;

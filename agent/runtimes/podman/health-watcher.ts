@@ -8,7 +8,7 @@
  * the API is unavailable, all containers count as running. Otherwise a container could stay unhealthy forever.
  */
 import { existsSync } from 'node:fs';
-import { POLICY_LABELS } from '../../../proto/policy/rules.ts';
+import { POLICY_LABELS, POLICY_LISTS } from '../../../proto/policy/rules.ts';
 import type { Health } from '../../../proto/state/values/endpoint.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
@@ -192,7 +192,7 @@ export class HealthWatcher implements Feature {
   /** The API is optional and may be late, so policy labels never apply. They are reported unless an option replaces them. */
   #checkLabels(container: string, labels: Readonly<Record<string, string>>): void {
     const findings = this.#watchedOf(container).flatMap((attachment) =>
-      (['allow', 'allowOut', 'groups'] as const).flatMap((list): Finding | [] => {
+      POLICY_LISTS.flatMap((list): Finding | [] => {
         const label = POLICY_LABELS[list];
         if (labels[label] === undefined || attachment[list] !== undefined) return [];
         const option = `--network ${attachment.network}:${label.replace('overlayd.', '')}=A+B`;

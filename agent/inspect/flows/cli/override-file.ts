@@ -4,10 +4,9 @@
  */
 import { Document } from 'yaml';
 import { getOrInsert } from '../../../../proto/maps.ts';
-import { POLICY_LABELS } from '../../../../proto/policy/rules.ts';
+import { POLICY_LABELS, POLICY_LISTS } from '../../../../proto/policy/rules.ts';
 import { printable } from '../../../platform/cli/output.ts';
 import { settingOf } from '../advice.ts';
-import { LISTS } from '../entries.ts';
 import type { Flow, RuleSetJson, RulesRequest, StoredEntry, SuggestedRules, Suggestion } from '../schemas.ts';
 import { lossNote, portText } from './notes.ts';
 
@@ -49,7 +48,7 @@ export function reviewedBy(text: string): RulesRequest['reviewed'] {
 function servicesOf(entries: readonly StoredEntry[]): Map<string, object> {
   return new Map(
     entries.map((entry) => {
-      const labels = LISTS.flatMap((list) =>
+      const labels = POLICY_LISTS.flatMap((list) =>
         entry[list] ? [[POLICY_LABELS[list], oneLine(entry[list].join(', '))] as const] : [],
       );
       return [oneLine(entry.name), { labels: new Map(labels) }];

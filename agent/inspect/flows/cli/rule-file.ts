@@ -7,12 +7,19 @@
  */
 import { LineCounter, isAlias, isMap, isNode, isScalar, isSeq, parseDocument, visit } from 'yaml';
 import type { Document } from 'yaml';
-import { POLICY_LABELS, itemsOf, parsePolicy, parseTarget, quote } from '../../../../proto/policy/rules.ts';
+import {
+  POLICY_LABELS,
+  POLICY_LISTS,
+  itemsOf,
+  parsePolicy,
+  parseTarget,
+  quote,
+} from '../../../../proto/policy/rules.ts';
 import type { PolicyText } from '../../../../proto/policy/rules.ts';
+import { ENTRIES_MAX } from '../../../platform/api/input.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import { printable } from '../../../platform/cli/output.ts';
 import { didYouMean, nearest } from '../../../platform/config/nearest.ts';
-import { LISTS } from '../entries.ts';
 import type { RulesRequest, StoredEntry } from '../schemas.ts';
 import { OTHERS_KEY, reviewedBy } from './override-file.ts';
 
@@ -37,8 +44,6 @@ const FIELDS_MAX = 200_000;
 const MERGES_MAX = 16;
 const NO_RULES_HINT =
   'Write the rules as "overlayd policy suggest" does. To remove all rules, run "overlayd policy rm".';
-/** The admin API takes no longer list. */
-const ENTRIES_MAX = 4_096;
 
 /** `source` names the file in messages. Throws OverlaydError. */
 export function parseRuleFile(text: string, source: string): RulesRequest {
@@ -164,10 +169,11 @@ class RuleFile {
 
   #listOf({ key, at }: Field): List | undefined {
     const label = key.trim().toLowerCase();
-    const list = LISTS.find((each) => POLICY_LABELS[each] === label);
+    const list = POLICY_LISTS.find((each) => POLICY_LABELS[each] === label);
+    if (list !== undefined || OTHER_LABELS.test(label)) return list;
     const known = Object.values(POLICY_LABELS);
     const isOurs = LABEL_PREFIX.test(label) || nearest(label, known) !== undefined;
-    if (list !== undefined || !isOurs || OTHER_LABELS.test(label)) return list;
+    if (!isOurs) return undefined;
     throw this.#error(
       at,
       `unknown label ${quote(key)}${didYouMean(label, known)}`,
