@@ -120,6 +120,7 @@ export {
   TX_MESSAGES,
   TX_SLACK,
   TX_SOCKETS,
+  DATA_PORT_TABLE,
   VERDICTS_LOST,
   VERDICT_HEAD,
   VERDICT_RING,
@@ -128,6 +129,7 @@ export {
   VERDICT_TAIL,
 } from './memory/layout';
 export {
+  PEER_ACROSS_ROUTER,
   PEER_LEARN,
   PEER_RX_BYTES,
   PEER_RX_FRAMES,

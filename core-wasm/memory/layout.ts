@@ -11,7 +11,7 @@
  *   ├────────┴─────────┴────────┴──┬───────┴───────────┴──┬───────┴───────┴───────┴─┬──────┴──────────┤
  *   │ FDB, 2^21 × 16 = 32 MiB      │ neighbours, 8 MiB    │ TAP slots, 64 × 66,048   │ rx buffers      │
  *   ├──────────────────────────────┴──┬───────────────────┴─────────────┬──────────┬─┴─────────────────┤
- *   │ tx messages, 8 × 8,192 × 128    │ tx arenas, 8 × (2 MiB + slack)  │ out      │ FDB scratch      │
+ *   │ tx messages, 9 × 8,192 × 128    │ tx arenas, 9 × (2 MiB + slack)  │ out      │ FDB scratch      │
  *   ├─────────────────────────────────┼─────────────────────────────────┼──────────┴┬──────────────────┘
  *   │ sessions, indexes, 16 MiB of    │ cipher jobs                     │ punts,    │
  *   │ replay windows                  │                                 │ bindings, │
@@ -54,6 +54,8 @@ export const STATE_GATEWAYS: u32 = STATE_BASE + 60;
 export const STATE_SUBNETS: u32 = STATE_BASE + 64;
 /** The sequence lock for other threads that read the FDB. It is odd while an entry is being changed. */
 export const STATE_FDB_VERSION: u32 = STATE_BASE + 68;
+/** The number of peers across a router (tables/peer.ts). */
+export const STATE_ROUTER_PEERS: u32 = STATE_BASE + 72;
 /** i32: the milliseconds that STATE_BOOT_SECONDS lacks to be exact. The agent writes it. */
 export const STATE_BOOT_MS: u32 = STATE_BASE + 116;
 /** 1 while the flow cache is on, and its number of valid entries. */
@@ -75,10 +77,11 @@ export const STATE_ENCRYPT_COUNT: u32 = STATE_HEADERS + 256;
 export const STATE_DECRYPT_COUNT: u32 = STATE_ENCRYPT_COUNT + 4;
 /** The number of sessions. While it is 0, the core skips the search for encrypted datagrams. */
 export const STATE_SESSIONS: u32 = STATE_ENCRYPT_COUNT + 8;
-/** Token buckets for punted handshake messages, punted path probes and relayed datagrams. */
+/** Token buckets for punted handshake messages, punted path probes, relayed datagrams and handshakes of unknown senders. */
 export const STATE_PUNT_BUCKET: u32 = STATE_ENCRYPT_COUNT + 16;
 export const STATE_PROBE_BUCKET: u32 = STATE_ENCRYPT_COUNT + 24;
 export const STATE_RELAY_BUCKET: u32 = STATE_ENCRYPT_COUNT + 32;
+export const STATE_STRANGER_BUCKET: u32 = STATE_ENCRYPT_COUNT + 40;
 export const PUNT_HEAD: u32 = STATE_ENCRYPT_COUNT + 64;
 export const PUNT_TAIL: u32 = STATE_ENCRYPT_COUNT + 128;
 /** u8[16]: the IP address for an EVENT_REFUSED. */
@@ -159,10 +162,11 @@ export const VNI_HASH_BASE: u32 = PEER_BASE + PEER_MAX * PEER_SIZE;
 export const VNI_HASH_SLOTS: u32 = 4096;
 export const PEER_HASH_BASE: u32 = VNI_HASH_BASE + VNI_HASH_SLOTS * 4;
 export const PEER_HASH_SLOTS: u32 = 8192;
-/** Hash table from relay id to peer, with the same format. */
+/** Hash tables from relay id and from a router's mapping to peer, with the same format. */
 export const RELAY_HASH_BASE: u32 = PEER_HASH_BASE + PEER_HASH_SLOTS * 4;
+export const MAPPING_HASH_BASE: u32 = RELAY_HASH_BASE + PEER_HASH_SLOTS * 4;
 /** Flood lists: one bitmap of peers for each network (tables/flood.ts). */
-export const FLOOD_BASE: u32 = RELAY_HASH_BASE + PEER_HASH_SLOTS * 4;
+export const FLOOD_BASE: u32 = MAPPING_HASH_BASE + PEER_HASH_SLOTS * 4;
 export const FLOOD_SIZE: u32 = PEER_MAX / 8;
 
 // ── Big tables ──────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -190,7 +194,9 @@ export const RX_DATA_BASE: u32 = RX_IOV_BASE + RX_VLEN * 16;
 const RX_END: u32 = RX_DATA_BASE + RX_VLEN * RX_DATA_SIZE;
 
 // ── Output queues ───────────────────────────────────────────────────────────────────────────────────────────────────
-export const TX_SOCKETS: u32 = 8;
+/** Each transmit table has a socket. The last socket is the data port's own, for the peers across a router. */
+export const TX_SOCKETS: u32 = 9;
+export const DATA_PORT_TABLE: u32 = TX_SOCKETS - 1;
 /** Twice PEER_MAX, so that a table that has not requested a flush always has room for a frame flooded to all peers. */
 export const TX_MESSAGES: u32 = 8192;
 /** Each transmit table is a struct mmsghdr[TX_MESSAGES], with a parallel array of records (rings/transmit.ts). */

@@ -181,5 +181,12 @@ export const REASON_POLICY_OLD_HOST: u32 = 58;
 /** A packet from this host or from outside has the source address of a container on a network that enforces policy. */
 export const REASON_POLICY_SPOOFED: u32 = 59;
 
+// Hosts behind a router.
+/**
+ * The network is not encrypted, and a port-translating router lies between the two hosts. Create the network again with
+ * `--opt encrypted`.
+ */
+export const REASON_ROUTER_UNENCRYPTED: u32 = 60;
+
 /** The number of reasons, which is the highest reason + 1. */
-export const REASONS: u32 = 60;
+export const REASONS: u32 = 61;

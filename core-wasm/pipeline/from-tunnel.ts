@@ -2,7 +2,7 @@
  * The entry point for datagrams from other hosts. The steps are, in the order of the functions below:
  *
  *   1. queue the encrypted datagrams of a whole batch for the cipher
- *   2. check that each message of recvmmsg comes from a peer, and split it into the datagrams that UDP_GRO merged
+ *   2. check that each message of recvmmsg comes from a peer or may reveal a new mapping, and split it into the datagrams that UDP_GRO merged
  *   3. dispatch on the first byte: encrypted data, a control message, a datagram for or from a relay, or plain VXLAN
  *   4. decapsulate: the VNI must belong to a local network, and the datagram must be encrypted exactly if that network is
  *   5. pass the inner frame through parse, guard, decide and execute, as from-tap.ts does
@@ -12,6 +12,7 @@
 import { ETHERNET_SIZE } from '../formats/ethernet';
 import { FROM_RELAY, RELAY_MASK, RELAY_MESSAGE, TO_RELAY, TYPE_MASK, WRAPPER_SIZE } from '../formats/relay';
 import { VXLAN_SIZE, vxlanHasVni, vxlanVni } from '../formats/vxlan';
+import { load32 } from '../memory/bytes';
 import { count, drop, dropMany } from '../memory/count';
 import { COUNTER_FROM_TUNNEL, COUNTER_FROM_TUNNEL_BYTES, COUNTER_PUNTED } from '../memory/counters';
 import { RX_VLEN } from '../memory/layout';
@@ -21,6 +22,7 @@ import {
   REASON_NOT_A_MEMBER,
   REASON_NO_SESSION,
   REASON_RELAY_UNKNOWN,
+  REASON_ROUTER_UNENCRYPTED,
   REASON_SEALED_REFUSED,
   REASON_TRUNCATED,
   REASON_UNKNOWN_VNI,
@@ -32,8 +34,10 @@ import {
   TYPE_ECHO,
   TYPE_ENCRYPTED,
   TYPE_FIRST,
+  TYPE_KEEPALIVE,
   TYPE_LAST,
   TYPE_PROBE,
+  TYPE_RESPONSE,
   decryptJobs,
   decryptReset,
   decryptResult,
@@ -42,7 +46,7 @@ import {
 } from '../rings/encrypted';
 import { EVENT_SESSION_RECEIVED, emit } from '../rings/event';
 import { outHasRoom } from '../rings/out';
-import { punt, puntProbe } from '../rings/punt';
+import { punt, puntProbe, puntStranger } from '../rings/punt';
 import {
   arm,
   datagramSize,
@@ -67,10 +71,12 @@ import {
   nameLength,
   peerAt,
   peerCount,
+  peerIsAcrossRouter,
   peerLearns,
   peerRelayId,
+  routerPeersExist,
 } from '../tables/peer';
-import { markFirstReceived, sessionCount, sessionPeer } from '../tables/session';
+import { NO_SESSION, findSession, markFirstReceived, sessionCount, sessionPeer } from '../tables/session';
 import { decide } from './decide';
 import { execute } from './execute';
 import { relayDatagram, relayedSource } from './relay';
@@ -175,7 +181,7 @@ function receive(message: u32, isResumed: bool): void {
     if (peer != NO_PEER) peerCount(peer, PEER_RX_FRAMES, datagrams, length);
   }
   const first: u32 = isResumed ? pausedDatagram : 0;
-  if (peer == NO_PEER) {
+  if (peer == NO_PEER && !routerPeersExist()) {
     dropMany(REASON_NOT_A_MEMBER, datagrams - first);
     return;
   }
@@ -191,11 +197,26 @@ function receive(message: u32, isResumed: bool): void {
       return;
     }
     const bytes = left < size ? left : size;
-    const reason = dispatch(peer, message, at, bytes);
+    const reason = peer == NO_PEER ? fromStranger(message, at, bytes) : dispatch(peer, message, at, bytes);
     if (reason) drop(reason);
     at += bytes;
     left -= bytes;
   }
+}
+
+/**
+ * The sender may be a peer whose router has made a new mapping. The control plane authenticates its handshake or keepalive, and
+ * then writes the mapping into the peer's row. A stranger cannot guess a session's index, so its floods do not displace keepalives.
+ */
+function fromStranger(message: u32, at: usize, length: u32): u32 {
+  const type: u32 = length < ENCRYPTION_OVERHEAD ? 0 : load<u8>(at);
+  const name = messageName(message);
+  if (type == TYPE_KEEPALIVE && findSession(load32(at + 4)) != NO_SESSION)
+    return toControlPlane(type, at, length, name, messageNameLength(message), 0);
+  if (type != TYPE_FIRST && type != TYPE_RESPONSE) return REASON_NOT_A_MEMBER;
+  const reason = puntStranger(at, length, name, messageNameLength(message));
+  if (!reason) count(COUNTER_PUNTED, 1);
+  return reason;
 }
 
 /** overlayd's own message types do not collide with VXLAN, whose first byte is a flags field with the low bits clear. */
@@ -243,6 +264,7 @@ function dispatchRelayed(peer: u32, message: u32, type: u32, at: usize, length: 
   }
   // An encrypted datagram still has its relay header only if this host has no sessions, so that nothing was queued for the cipher.
   if (inner == TYPE_ENCRYPTED) return REASON_NO_SESSION;
+  if (peerIsAcrossRouter(peer)) return REASON_ROUTER_UNENCRYPTED;
   store<u32>(at, inner);
   return decapsulate(source, at, length, false);
 }
@@ -268,6 +290,7 @@ function decapsulate(peer: u32, at: usize, length: u32, isEncrypted: bool): u32 
   }
   if (networkIsEncrypted(lastNetwork) != isEncrypted)
     return isEncrypted ? REASON_SEALED_REFUSED : REASON_CLEAR_REFUSED;
+  if (!isEncrypted && peerIsAcrossRouter(peer)) return REASON_ROUTER_UNENCRYPTED;
   const frame = at + VXLAN_SIZE;
   const record = isCapturing() ? capture(lastNetwork, true, frame, length - VXLAN_SIZE) : 0;
   const reason = inline.always(processFrame(PACKET, ACTION, peer, frame, length - VXLAN_SIZE));

@@ -11,17 +11,26 @@ import { load16 } from '../memory/bytes';
 import { CONFIG_RELAY_PPS, config } from '../memory/config';
 import { count } from '../memory/count';
 import { COUNTER_RELAYED, COUNTER_RELAYED_BYTES } from '../memory/counters';
-import { STATE_RELAY_BUCKET, TX_SOCKETS } from '../memory/layout';
+import { DATA_PORT_TABLE, STATE_RELAY_BUCKET } from '../memory/layout';
 import {
   REASON_NONE,
   REASON_RELAY_LOOP,
   REASON_RELAY_RATE,
   REASON_RELAY_REFUSED,
   REASON_RELAY_UNKNOWN,
+  REASON_ROUTER_UNENCRYPTED,
   REASON_TRUNCATED,
 } from '../memory/reason';
+import { TYPE_ENCRYPTED } from '../rings/encrypted';
 import { post } from '../rings/transmit';
-import { NO_PEER, findRelayId, peerIsRelayed, peerNetworks, peerRelayId } from '../tables/peer';
+import {
+  NO_PEER,
+  findRelayId,
+  peerIsAcrossRouter,
+  peerIsRelayed,
+  peerNetworks,
+  peerRelayId,
+} from '../tables/peer';
 
 /** The peer that originally sent a relayed datagram, or NO_PEER. */
 export function relayedSource(at: usize, length: u32): u32 {
@@ -40,10 +49,14 @@ export function relayDatagram(source: u32, name: usize, at: usize, length: u32):
   if (destination == NO_PEER) return REASON_RELAY_UNKNOWN;
   if (destination == source || peerIsRelayed(destination)) return REASON_RELAY_LOOP;
   if ((peerNetworks(source) & peerNetworks(destination)) == 0) return REASON_RELAY_REFUSED;
+  const type = header & TYPE_MASK;
+  const isPlain = type != 0 && type != TYPE_ENCRYPTED;
+  if (isPlain && (peerIsAcrossRouter(source) || peerIsAcrossRouter(destination)))
+    return REASON_ROUTER_UNENCRYPTED;
   if (!takeToken(STATE_RELAY_BUCKET, rate)) return REASON_RELAY_RATE;
-  store<u32>(at, (header & TYPE_MASK) | FROM_RELAY | (peerRelayId(source) << 8));
+  store<u32>(at, type | FROM_RELAY | (peerRelayId(source) << 8));
   // All datagrams of a flow have the same source port. They leave through one socket, so they stay in order.
-  const table = load16(name + 2) & (TX_SOCKETS - 1);
+  const table = peerIsAcrossRouter(destination) ? DATA_PORT_TABLE : load16(name + 2) % DATA_PORT_TABLE;
   const reason = post(table, destination, at, length, 1, length, 1);
   if (reason) return reason;
   count(COUNTER_RELAYED, 1);

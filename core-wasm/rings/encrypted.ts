@@ -54,6 +54,8 @@ export const TYPE_ENCRYPTED: u32 = 4;
  * and probe reply.
  */
 export const TYPE_FIRST: u32 = 1;
+export const TYPE_RESPONSE: u32 = 2;
+export const TYPE_KEEPALIVE: u32 = 5;
 export const TYPE_PROBE: u32 = 6;
 export const TYPE_LAST: u32 = 7;
 /** Echo request (16) and reply (17) also go to the control thread. Neither value has VXLAN's I flag set. */

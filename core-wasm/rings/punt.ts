@@ -5,8 +5,8 @@
  *   u16 relaying peer + 1 @318 (0 if the datagram came directly)
  *
  * A path probe is as large as the path MTU, so only its first bytes are copied. Anyone who can forge a member's address can
- * send these messages. They are therefore limited by the ring's size and by one rate limit for each kind, so that neither kind
- * starves the other.
+ * send these messages. They are therefore limited by the ring's size and by one rate limit for each kind, so that no kind
+ * starves another.
  */
 import { takeToken } from '../memory/bucket';
 import { CONFIG_PROBE_PPS, CONFIG_PUNT_PPS, config } from '../memory/config';
@@ -19,6 +19,7 @@ import {
   PUNT_TAIL,
   STATE_PROBE_BUCKET,
   STATE_PUNT_BUCKET,
+  STATE_STRANGER_BUCKET,
 } from '../memory/layout';
 import { REASON_NONE, REASON_PUNT_RATE, REASON_TRUNCATED } from '../memory/reason';
 import { WRAPPER_SIZE } from '../formats/relay';
@@ -27,6 +28,7 @@ const MESSAGE: u32 = 32;
 const NAME_ROOM: u32 = 28;
 const WHOLE: u32 = PUNT_SIZE - 4;
 const PROBE_HEAD: u32 = 64;
+const STRANGERS_PER_SECOND: u32 = 2000;
 
 /** Passes a datagram and its sender's sockaddr to the control thread. `relay` is the relaying peer + 1, or 0. */
 export function punt(at: usize, length: u32, name: usize, nameLength: u32, relay: u32): u32 {
@@ -37,6 +39,11 @@ export function punt(at: usize, length: u32, name: usize, nameLength: u32, relay
 export function puntProbe(at: usize, length: u32, name: usize, nameLength: u32, relay: u32): u32 {
   const head = length < PROBE_HEAD ? length : PROBE_HEAD;
   return enqueue(at, head, length, name, nameLength, relay, STATE_PROBE_BUCKET, config(CONFIG_PROBE_PPS));
+}
+
+/** Like `punt`, for a handshake message from an address that no peer has. Any machine can send these. */
+export function puntStranger(at: usize, length: u32, name: usize, nameLength: u32): u32 {
+  return enqueue(at, length, length, name, nameLength, 0, STATE_STRANGER_BUCKET, STRANGERS_PER_SECOND);
 }
 
 function enqueue(

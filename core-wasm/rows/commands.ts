@@ -90,6 +90,7 @@ import {
   LARGEST_PAYLOAD,
   PEER_FDB_ROWS,
   PEER_IP,
+  PEER_ACROSS_ROUTER,
   PEER_LEARN,
   peerAt,
   peerExists,
@@ -97,6 +98,7 @@ import {
   peerHasFastPathPort,
   peerIsRelayed,
   peerKernelLimit,
+  peerIsAcrossRouter,
   peerLearns,
   peerMaxPayload,
   peerPut,
@@ -300,19 +302,20 @@ function applyPeer(op: u32, at: usize): bool {
   const peer = load<u32>(at, A);
   const b = load<u32>(at, B);
   const c = load<u32>(at, C);
-  if (op == OP_PEER_PUT) return putPeer(peer, at + IP, b, c, load<u16>(at, FLAGS));
+  if (op == OP_PEER_PUT) return putPeer(peer, at + IP, b, c, load<u16>(at, FLAGS), load<u32>(at, D));
   if (op == OP_PEER_RELAY) return putRelay(peer, b, c, load<u32>(at, D));
   return op == OP_PEER_DEL && dropPeer(peer);
 }
 
-function putPeer(peer: u32, ip: usize, port: u32, maxPayload: u32, flags: u32): bool {
+function putPeer(peer: u32, ip: usize, port: u32, maxPayload: u32, flags: u32, mappedIp: u32): bool {
   const isSame =
     peerExists(peer) &&
     equal(peerAt(peer) + PEER_IP, ip, 16) &&
     peerMaxPayload(peer) == min(maxPayload, LARGEST_PAYLOAD) &&
-    peerLearns(peer) == ((flags & PEER_LEARN) != 0);
+    peerLearns(peer) == ((flags & PEER_LEARN) != 0) &&
+    peerIsAcrossRouter(peer) == ((flags & PEER_ACROSS_ROUTER) != 0);
   if (!isSame && peerExists(peer)) invalidatePeer(peer);
-  if (!peerPut(peer, ip, port, maxPayload, flags)) return false;
+  if (!peerPut(peer, ip, port, maxPayload, flags, mappedIp)) return false;
   // Another peer may still have the new address.
   if (!isSame) invalidatePeer(peer);
   return true;

@@ -11,19 +11,30 @@
  *
  * The sender of a datagram is identified by its source address alone, because VXLAN senders vary the source port with the inner
  * flow (RFC 7348).
+ *
+ * The address of a peer behind a port-translating router is a stand-in (proto/stand-in.ts). Once the router's mapping is known, the
+ * sockaddr contains that address and port, and datagrams from there belong to the peer.
  */
 import {
+  MAPPING_HASH_BASE,
   PEER_BASE,
   PEER_HASH_BASE,
   PEER_HASH_SLOTS,
   PEER_MAX,
   PEER_SIZE,
   RELAY_HASH_BASE,
+  STATE_ROUTER_PEERS,
 } from '../memory/layout';
 import { hash, hashMore, store16 } from '../memory/bytes';
 
 /** The peer is static and announces nothing by gossip, so the core learns the source MACs of its frames. */
 export const PEER_LEARN: u32 = 1;
+/**
+ * The peer or this host is behind a port-translating router. The router passes datagrams only between the two data ports. It may
+ * give an expired mapping to a stranger, so only encrypted frames may cross it.
+ */
+export const PEER_ACROSS_ROUTER: u32 = 2;
+const PEER_MAPPED: u32 = 0x4000;
 const PEER_USED: u32 = 0x8000;
 
 export const PEER_UNICAST_MARK: u32 = 28;
@@ -66,6 +77,20 @@ export function peerExists(peer: u32): bool {
 
 export function peerLearns(peer: u32): bool {
   return (load<u32>(peerAt(peer), PEER_FLAGS) & PEER_LEARN) != 0;
+}
+
+export function peerIsAcrossRouter(peer: u32): bool {
+  return (load<u32>(peerAt(peer), PEER_FLAGS) & PEER_ACROSS_ROUTER) != 0;
+}
+
+/** True if the peer, or the relay through which it is reached, is across a router. */
+export function pathCrossesRouter(peer: u32): bool {
+  const flags = load<u32>(peerAt(peer), PEER_FLAGS) | load<u32>(peerSockaddr(peer), PEER_FLAGS);
+  return (flags & PEER_ACROSS_ROUTER) != 0;
+}
+
+export function routerPeersExist(): bool {
+  return load<u32>(STATE_ROUTER_PEERS) != 0;
 }
 
 export function peerMaxPayload(peer: u32): u32 {
@@ -147,8 +172,18 @@ export function peerRows(peer: u32, field: usize, amount: i32): void {
   assert(load<i32>(at) >= 0);
 }
 
-function slotAt(slot: u32): usize {
-  return PEER_HASH_BASE + ((slot & (PEER_HASH_SLOTS - 1)) << 2);
+function slotAt(table: u32, slot: u32): usize {
+  return table + ((slot & (PEER_HASH_SLOTS - 1)) << 2);
+}
+
+function insert(table: u32, slot: u32, peer: u32): void {
+  while (load<u32>(slotAt(table, slot))) slot++;
+  store<u32>(slotAt(table, slot), peer + 1);
+}
+
+/** The first slot for a relay id, or for the first eight bytes of a sockaddr_in. */
+function homeOfKey(key: u64): u32 {
+  return (hash(key) >> 51) as u32;
 }
 
 function homeOf(high: u64, low: u64): u32 {
@@ -158,11 +193,22 @@ function homeOf(high: u64, low: u64): u32 {
 /** Returns the peer with this underlay address, which is passed as two 64-bit halves, or NO_PEER. */
 export function peerOf(high: u64, low: u64): u32 {
   let slot = homeOf(high, low);
-  let found = load<u32>(slotAt(slot));
+  let found = load<u32>(slotAt(PEER_HASH_BASE, slot));
   while (found) {
     const at = peerAt(found - 1);
     if (load<u64>(at, PEER_IP) == high && load<u64>(at, PEER_IP + 8) == low) return found - 1;
-    found = load<u32>(slotAt(++slot));
+    found = load<u32>(slotAt(PEER_HASH_BASE, ++slot));
+  }
+  return NO_PEER;
+}
+
+/** `mapping` is the family, port and address of a sockaddr_in. */
+function peerOfMapping(mapping: u64): u32 {
+  let slot = homeOfKey(mapping);
+  let found = load<u32>(slotAt(MAPPING_HASH_BASE, slot));
+  while (found) {
+    if (load<u64>(peerAt(found - 1)) == mapping) return found - 1;
+    found = load<u32>(slotAt(MAPPING_HASH_BASE, ++slot));
   }
   return NO_PEER;
 }
@@ -170,6 +216,9 @@ export function peerOf(high: u64, low: u64): u32 {
 /** Returns the peer for the source sockaddr of a received datagram, or NO_PEER. */
 export function findSender(name: usize, length: u32): u32 {
   if (length < SOCKADDR_IN_SIZE) return NO_PEER;
+  // Mappings come first, because the router may also forward its ports to another peer, which then announces its address.
+  const mapped = routerPeersExist() ? peerOfMapping(load<u64>(name)) : NO_PEER;
+  if (mapped != NO_PEER) return mapped;
   const family: u32 = load<u16>(name);
   if (family == AF_INET) return peerOf(0, (MAPPED_PREFIX as u64) | ((load<u32>(name, 4) as u64) << 32));
   if (family == AF_INET6 && length >= SOCKADDR_IN6_SIZE)
@@ -179,37 +228,43 @@ export function findSender(name: usize, length: u32): u32 {
 
 function enter(peer: u32): void {
   const at = peerAt(peer);
-  let slot = homeOf(load<u64>(at, PEER_IP), load<u64>(at, PEER_IP + 8));
-  while (load<u32>(slotAt(slot))) slot++;
-  store<u32>(slotAt(slot), peer + 1);
+  insert(PEER_HASH_BASE, homeOf(load<u64>(at, PEER_IP), load<u64>(at, PEER_IP + 8)), peer);
+  if (load<u32>(at, PEER_FLAGS) & PEER_MAPPED) insert(MAPPING_HASH_BASE, homeOfKey(load<u64>(at)), peer);
+  if (peerIsAcrossRouter(peer)) store<u32>(STATE_ROUTER_PEERS, load<u32>(STATE_ROUTER_PEERS) + 1);
 }
 
 function rehash(): void {
   memory.fill(PEER_HASH_BASE, 0, PEER_HASH_SLOTS << 2);
+  memory.fill(MAPPING_HASH_BASE, 0, PEER_HASH_SLOTS << 2);
+  store<u32>(STATE_ROUTER_PEERS, 0);
   for (let peer: u32 = 0; peer < PEER_MAX; peer++) {
     if (peerExists(peer)) enter(peer);
   }
 }
 
 /**
- * Adds or updates a peer, and keeps its counters and FDB rows. `ip` points to 16 bytes. Returns false if an argument is out of
- * range.
+ * Adds or updates a peer, and keeps its counters and FDB rows. `ip` points to 16 bytes. Unless `mappedIp` is 0, it and `port` are
+ * the IPv4 address and the port of the peer's mapping. Returns false if an argument is out of range.
  */
-export function peerPut(peer: u32, ip: usize, port: u32, maxPayload: u32, flags: u32): bool {
+export function peerPut(peer: u32, ip: usize, port: u32, maxPayload: u32, flags: u32, mappedIp: u32): bool {
   if (peer >= PEER_MAX || port == 0 || port > 0xffff) return false;
+  if (mappedIp && !(flags & PEER_ACROSS_ROUTER)) return false;
   if (maxPayload > LARGEST_PAYLOAD) maxPayload = LARGEST_PAYLOAD;
   const at = peerAt(peer);
   const existed = peerExists(peer);
   const moved = load<u64>(at, PEER_IP) != load<u64>(ip) || load<u64>(at, PEER_IP + 8) != load<u64>(ip, 8);
-  if (moved) {
+  const nameBefore = load<u64>(at);
+  const flagsBefore = load<u32>(at, PEER_FLAGS);
+  flags = (flags & (PEER_LEARN | PEER_ACROSS_ROUTER)) | (mappedIp ? PEER_MAPPED : 0) | PEER_USED;
+  if (moved || flags & PEER_ACROSS_ROUTER) {
     peerSetKernelLimit(peer, 0);
     peerSetFastPathPort(peer, false);
   }
   memory.fill(at, 0, SOCKADDR_IN6_SIZE);
   store16(at + 2, port);
-  if (load<u64>(ip) == 0 && load<u32>(ip, 8) == MAPPED_PREFIX) {
+  if (mappedIp || (load<u64>(ip) == 0 && load<u32>(ip, 8) == MAPPED_PREFIX)) {
     store<u16>(at, AF_INET as u16);
-    store<u32>(at, load<u32>(ip, 12), 4);
+    store<u32>(at, mappedIp ? bswap<u32>(mappedIp) : load<u32>(ip, 12), 4);
     store<u32>(at, SOCKADDR_IN_SIZE, PEER_NAME_LENGTH);
   } else {
     store<u16>(at, AF_INET6 as u16);
@@ -219,12 +274,12 @@ export function peerPut(peer: u32, ip: usize, port: u32, maxPayload: u32, flags:
   }
   store<u64>(at, load<u64>(ip), PEER_IP);
   store<u64>(at, load<u64>(ip, 8), PEER_IP + 8);
-  store<u32>(at, (flags & PEER_LEARN) | PEER_USED, PEER_FLAGS);
+  store<u32>(at, flags, PEER_FLAGS);
   store<u32>(at, maxPayload, PEER_MAX_PAYLOAD);
   if (!existed) {
     store<u32>(at, at as u32, PEER_NEXT);
     enter(peer);
-  } else if (moved) rehash();
+  } else if (moved || flags != flagsBefore || load<u64>(at) != nameBefore) rehash();
   return true;
 }
 
@@ -268,26 +323,18 @@ export function peerRelayPut(peer: u32, next: u32, id: u32, networks: u32, mark:
   return true;
 }
 
-function relaySlotAt(slot: u32): usize {
-  return RELAY_HASH_BASE + ((slot & (PEER_HASH_SLOTS - 1)) << 2);
-}
-
-function relayHomeOf(id: u32): u32 {
-  return (hash(id) >> 51) as u32;
-}
-
 /** Returns the peer with this relay id, or NO_PEER if no peer or more than one peer has the id. */
 export function findRelayId(id: u32): u32 {
   if (id == 0) return NO_PEER;
-  let slot = relayHomeOf(id);
-  let found = load<u32>(relaySlotAt(slot));
+  let slot = homeOfKey(id);
+  let found = load<u32>(slotAt(RELAY_HASH_BASE, slot));
   let peer = NO_PEER;
   while (found) {
     if (peerRelayId(found - 1) == id) {
       if (peer != NO_PEER) return NO_PEER;
       peer = found - 1;
     }
-    found = load<u32>(relaySlotAt(++slot));
+    found = load<u32>(slotAt(RELAY_HASH_BASE, ++slot));
   }
   return peer;
 }
@@ -296,9 +343,6 @@ function rehashRelayIds(): void {
   memory.fill(RELAY_HASH_BASE, 0, PEER_HASH_SLOTS << 2);
   for (let peer: u32 = 0; peer < PEER_MAX; peer++) {
     const id = peerRelayId(peer);
-    if (id == 0) continue;
-    let slot = relayHomeOf(id);
-    while (load<u32>(relaySlotAt(slot))) slot++;
-    store<u32>(relaySlotAt(slot), peer + 1);
+    if (id) insert(RELAY_HASH_BASE, homeOfKey(id), peer);
   }
 }

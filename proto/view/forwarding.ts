@@ -8,6 +8,8 @@
  *
  * Only remote endpoints get rows. The view reads no clock and writes no state.
  */
+import type { Address } from '../env.ts';
+import { isStandIn } from '../stand-in.ts';
 import type { Claim, StateChange, StateNode } from '../state/interface.ts';
 import { TABLE } from '../state/interface.ts';
 import { macOfAliasKeyHex } from '../state/values/aliases.ts';
@@ -110,6 +112,7 @@ export class ForwardingView {
   readonly #ownersOfVtepKey = new Map<string, Set<string>>();
   readonly #interested = new Map<number, Set<string>>();
   #localIps: ReadonlyMap<string, string> = new Map();
+  #isBehindRouter = false;
   #resolveVni: VniResolver;
   /** The foreign hosts by VNI, as the current rows reflect them. */
   readonly #foreign = new Map<number, Set<string>>();
@@ -254,6 +257,16 @@ export class ForwardingView {
   /** Sets the maximum UDP payload for a peer. */
   setMaxPayload(peer: number, maxPayload: number): void {
     this.#peers.setMaxPayload(peer, maxPayload);
+  }
+
+  /** See PeerTable. */
+  setMapping(peer: number, mapping: Address): boolean {
+    return this.#peers.setMapping(peer, mapping);
+  }
+
+  /** The row that has this address and port, as its own or as its mapping. */
+  peerAt(addr: Address): PeerRow | undefined {
+    return this.#peers.rowAt(addr);
   }
 
   peerRows(): Iterable<PeerRow> {
@@ -411,9 +424,12 @@ export class ForwardingView {
     const before = this.#ownersOfVtepKey.get(keyHex) ?? new Set();
     const after = new Set<string>();
     for (const { owner, value } of claims) {
-      if (owner === this.#self) continue;
       try {
         const { ip, port } = decodeVtep(value);
+        if (owner === this.#self) {
+          this.#setBehindRouter(isStandIn(ip));
+          continue;
+        }
         after.add(owner);
         this.#setVtep(owner, ip, port);
       } catch {
@@ -425,13 +441,28 @@ export class ForwardingView {
     else this.#ownersOfVtepKey.delete(keyHex);
   }
 
+  #setBehindRouter(isBehindRouter: boolean): void {
+    if (isBehindRouter === this.#isBehindRouter) return;
+    this.#isBehindRouter = isBehindRouter;
+    for (const { ip, announcedIp, peer } of this.#vteps.values())
+      if (peer !== undefined) this.#peers.setAcrossRouter(peer, this.#isAcrossRouter(ip, announcedIp));
+  }
+
+  /** A host that is reached at its local address shares the private network with this one. */
+  #isAcrossRouter(ip: string, announcedIp: string | undefined): boolean {
+    return isStandIn(ip) || (this.#isBehindRouter && ip === announcedIp);
+  }
+
   /** Changes a host's VTEP address: adds the new peer, updates the rows, then deletes the old peer. */
   #setVtep(owner: string, announcedIp: string | undefined, port: number): void {
     const before = this.#vteps.get(owner);
     const ip = announcedIp && (this.#localIps.get(announcedIp) ?? announcedIp);
     const isSame = ip === before?.ip && announcedIp === before?.announcedIp;
     if (isSame && (ip === undefined || port === before?.port)) return;
-    const peer = ip === undefined ? undefined : this.#peers.acquire(ip, port, false);
+    const peer =
+      ip === undefined
+        ? undefined
+        : this.#peers.acquire(ip, port, false, this.#isAcrossRouter(ip, announcedIp));
     if (ip !== undefined && peer === undefined) this.#count('peer-table-full');
     if (ip === undefined || announcedIp === undefined) this.#vteps.delete(owner);
     else this.#vteps.set(owner, { ip, announcedIp, port, peer });

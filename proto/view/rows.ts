@@ -4,6 +4,8 @@
  * These types match the agent's TableChange structurally, and are declared here because proto must not import agent.
  * MACs are 48-bit numbers, IP addresses are canonical text, and `network` and `peer` are table indexes.
  */
+import type { Address } from '../env.ts';
+
 export interface PeerRow {
   readonly peer: number;
   readonly addr: string;
@@ -12,6 +14,10 @@ export interface PeerRow {
   readonly maxPayload: number;
   /** True for a static peer. It does not gossip, so MACs are learned from its frames. */
   readonly learn: boolean;
+  /** The peer or this host is behind a port-translating router, so only encrypted frames pass between them. */
+  readonly isAcrossRouter?: true | undefined;
+  /** If `addr` is a stand-in: the IPv4 address and port that the peer's router has given its data port. */
+  readonly mapping?: Address | undefined;
 }
 
 /** A row that the data path should have. */

@@ -99,6 +99,7 @@ export interface CoreExports {
  *
  *   TAP_SLOTS, TAP_SLOT_BASE, TAP_SLOT_SIZE   TAP read buffers, each for a vnet header, an Ethernet header and 65,536 bytes
  *   TX_SOCKETS                                the number of transmit tables and sockets; the inner flow hash selects one
+ *   DATA_PORT_TABLE                           the last transmit table, which is sent from the data port instead
  *   RX_VLEN, RX_TABLE                         struct mmsghdr[RX_VLEN] for recvmmsg, 64 bytes each
  *   RX_DATA_x, RX_NAME_x, RX_CONTROL_x        BASE and SIZE of each message's data buffer, sockaddr and control buffer
  *   OUT_TABLE, OUT_RECORD_SIZE, SINGLE_TABLE  see `outCount` and `splitRun`

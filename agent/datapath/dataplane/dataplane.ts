@@ -239,8 +239,14 @@ export type DataplaneEvent =
   | ({ readonly type: 'ip-confirmed' } & PortAddress)
   | { readonly type: 'command-failed'; readonly op: string }
   | RefusedFrame
-  /** A handshake message arrived on the data port from a member's address. */
-  | { readonly type: 'handshake'; readonly ip: string; readonly port: number; readonly bytes: Uint8Array }
+  /** A handshake message arrived on the data port from a member's address, or possibly from a router's new mapping. */
+  | {
+      readonly type: 'handshake';
+      readonly ip: string;
+      readonly port: number;
+      readonly bytes: Uint8Array;
+      readonly relay?: number | undefined;
+    }
   /** A relay message (proto/relay) arrived, through the peer `relay` if given. */
   | {
       readonly type: 'relay';

@@ -29,7 +29,10 @@ export class DryRunCore implements DryRun {
     this.#core = loadCore({ seed: 1 });
     this.#core.exports.tick(Math.floor(monotonicMs()));
     sessionPeers.forEach((peer, slot) => this.#sessions.set(peer, slot + 1));
-    this.#run([...rows, ...sessionPeers.flatMap((peer, slot) => this.#session(peer, slot))]);
+    // Without mappings, the address of a datagram names its peer.
+    const peerPut = this.#constant('OP_PEER_PUT');
+    const unmapped = rows.map((row) => (row.op === peerPut ? { ...row, d: 0 } : row));
+    this.#run([...unmapped, ...sessionPeers.flatMap((peer, slot) => this.#session(peer, slot))]);
   }
 
   fromPort(port: number, frame: Uint8Array): DryRunOutcome {

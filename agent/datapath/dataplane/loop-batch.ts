@@ -159,7 +159,7 @@ export class BatchLoop {
       release: (port) => taps.remove(port),
     });
     this.#fdOfPort = this.#ports.fdOfPort;
-    this.#transmitFds = Int32Array.from(options.transmitFds);
+    this.#transmitFds = Int32Array.of(...options.transmitFds, options.receiveFd); // The last is for DATA_PORT_TABLE.
     this.#receiveFd = options.receiveFd;
     this.#eventFd = options.eventFd;
     this.#slotBase = number('TAP_SLOT_BASE');

@@ -3,6 +3,8 @@
  * needs an entry in `KINDS`, which is in dependency order, and its commands in core-wasm/rows/commands.ts.
  */
 import { isIPv4 } from 'node:net';
+import { ipToBytes } from '../../../proto/address.ts';
+import { viewOf } from '../../../proto/bytes.ts';
 import type { Command } from './command.ts';
 import type { TableChange } from './dataplane.ts';
 
@@ -70,12 +72,13 @@ const networkRows: RowKind<'network-put' | 'network-del'> = {
 
 const peerRows: RowKind<'peer-put' | 'peer-del'> = {
   encode: {
-    'peer-put': ({ peer, addr, port, maxPayload, learn }, code) => ({
+    'peer-put': ({ peer, addr, port, maxPayload, learn, isAcrossRouter, mapping }, code) => ({
       op: code('OP_PEER_PUT'),
-      flags: learn ? code('PEER_LEARN') : 0,
+      flags: (learn ? code('PEER_LEARN') : 0) | (isAcrossRouter ? code('PEER_ACROSS_ROUTER') : 0),
       a: peer,
-      b: port,
+      b: mapping?.port ?? port,
       c: maxPayload,
+      ...(mapping && { d: viewOf(ipToBytes(mapping.ip)!).getUint32(0) }),
       ip: addr,
     }),
     'peer-del': ({ peer }, code) => ({ op: code('OP_PEER_DEL'), a: peer }),

@@ -86,7 +86,7 @@ export async function openDataplane(
       addr: options.dataPathAddr,
       port: options.dataPort,
       receivers: options.workers,
-      transmitters: options.io === 'dgram' ? 0 : constant(constants, 'TX_SOCKETS'),
+      transmitters: options.io === 'dgram' ? 0 : constant(constants, 'DATA_PORT_TABLE'),
       gro: options.io !== 'dgram',
     };
     sockets = openUdp(request);

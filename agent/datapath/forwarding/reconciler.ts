@@ -1,3 +1,4 @@
+import type { Address } from '../../../proto/env.ts';
 import type { StateChange, StateNode } from '../../../proto/state/interface.ts';
 import type { CheckEvent } from '../../../proto/view/address-checks.ts';
 import { EndpointAnnouncer } from '../../../proto/view/endpoints.ts';
@@ -206,6 +207,13 @@ export class Reconciler {
   setMaxPayload(peer: number, maxPayload: number): void {
     this.view.setMaxPayload(peer, maxPayload);
     this.#settle();
+  }
+
+  /** Returns whether the mapping is new. */
+  setMapping(peer: number, mapping: Address): boolean {
+    const isNew = this.view.setMapping(peer, mapping);
+    if (isNew) this.#settle();
+    return isNew;
   }
 
   announced(): Iterable<RestoredEndpoint> {

@@ -135,6 +135,8 @@ function receiveSocket(request: UdpRequest, notes: string[]): number {
       setOption(fd, SOL_SOCKET, SO_RCVBUFFORCE, BUFFER_SIZE) ||
       setOption(fd, SOL_SOCKET, SO_RCVBUF, BUFFER_SIZE);
     if (!roomy) notes.push('the receive buffer keeps its default size; bursts may be lost');
+    // The datagrams for a peer across a router leave from the data port.
+    enlargeSendBuffer(fd);
     bindOrExplain(fd, request.addr, request.port);
     return fd;
   } catch (error) {
@@ -147,8 +149,7 @@ function receiveSocket(request: UdpRequest, notes: string[]): number {
 export function transmitSocket(addr: string): number {
   const fd = newSocket(addr);
   setOption(fd, SOL_SOCKET, SO_RCVBUF, STRAY_BUFFER_SIZE); // never read: the kernel drops stray datagrams
-  if (!setOption(fd, SOL_SOCKET, SO_SNDBUFFORCE, BUFFER_SIZE))
-    setOption(fd, SOL_SOCKET, SO_SNDBUF, BUFFER_SIZE);
+  enlargeSendBuffer(fd);
   const start = Math.floor(Math.random() * EPHEMERAL_COUNT);
   let number = 0;
   for (let attempt = 0; attempt < BIND_ATTEMPTS; attempt++) {
@@ -159,6 +160,11 @@ export function transmitSocket(addr: string): number {
   }
   libc.close(fd);
   throw systemError('OVL_SOCKET', `cannot bind a transmit socket on ${addr}`, undefined, number);
+}
+
+function enlargeSendBuffer(fd: number): void {
+  if (!setOption(fd, SOL_SOCKET, SO_SNDBUFFORCE, BUFFER_SIZE))
+    setOption(fd, SOL_SOCKET, SO_SNDBUF, BUFFER_SIZE);
 }
 
 function newSocket(addr: string): number {

@@ -14,7 +14,13 @@ import { vxlanHeader } from '../../formats/vxlan';
 import { hash, hashMore } from '../../memory/bytes';
 import { count } from '../../memory/count';
 import { COUNTER_CUT } from '../../memory/counters';
-import { REASON_NO_SESSION, REASON_TOO_BIG, REASON_TX_FULL } from '../../memory/reason';
+import { DATA_PORT_TABLE } from '../../memory/layout';
+import {
+  REASON_NO_SESSION,
+  REASON_ROUTER_UNENCRYPTED,
+  REASON_TOO_BIG,
+  REASON_TX_FULL,
+} from '../../memory/reason';
 import {
   ENCRYPTED_HEADER_SIZE,
   ENCRYPTION_OVERHEAD,
@@ -23,14 +29,21 @@ import {
 } from '../../rings/encrypted';
 import { arenaCursor, arenaKeep, post, txHasRoom } from '../../rings/transmit';
 import { networkIsEncrypted, networkVni } from '../../tables/network';
-import { PEER_SESSION, peerAt, peerIsRelayed, peerRelayHeader } from '../../tables/peer';
+import {
+  PEER_SESSION,
+  pathCrossesRouter,
+  peerAt,
+  peerIsAcrossRouter,
+  peerIsRelayed,
+  peerRelayHeader,
+} from '../../tables/peer';
 import { takeCounters } from '../../tables/session';
 import { largestSegment, segmentCount } from '../parse/offload';
 import { Packet } from '../parse/packet';
 import { maxFrameTo } from './path-mtu';
 import { segment, segmentStride } from './segment';
 
-/** The top three bits of the flow hash select one of the eight transmit tables, and therefore the UDP source port. */
+/** The top three bits of the flow hash select one of the first eight transmit tables, and therefore the UDP source port. */
 const TABLE_SHIFT: u64 = 61;
 
 /** The transmit table of the frame that was encapsulated last. */
@@ -46,6 +59,8 @@ export function peersHaveRoom(): bool {
 
 export function toPeer(packet: Packet, network: u32, peer: u32, verdict: u32): u32 {
   if (networkIsEncrypted(network)) return sendEncrypted(packet, network, peer, verdict);
+  if (pathCrossesRouter(peer)) return REASON_ROUTER_UNENCRYPTED;
+  table = tableOfFlow(packet);
   const bytes = encapsulate(packet, network, peerRelayHeader(peer), 0, 0);
   if (!bytes) return REASON_TX_FULL;
   const reason = post(
@@ -64,6 +79,7 @@ export function toPeer(packet: Packet, network: u32, peer: u32, verdict: u32): u
 /** Call before `floodToPeer`. Returns false if the transmit table has no room for the frame. */
 export function prepareFlood(packet: Packet): bool {
   if (networkIsEncrypted(packet.network)) return true;
+  table = tableOfFlow(packet);
   floodBytes = encapsulate(packet, packet.network, 0, 0, 0);
   floodStart = arenaCursor(table);
   arenaKeep(table, floodBytes);
@@ -74,7 +90,7 @@ export function prepareFlood(packet: Packet): bool {
  * Sends one copy of a flooded frame. A peer needs its own datagrams if they are encrypted with its key or carry its relay header.
  */
 export function floodToPeer(packet: Packet, peer: u32, verdict: u32): u32 {
-  if (networkIsEncrypted(packet.network) || peerIsRelayed(peer))
+  if (networkIsEncrypted(packet.network) || peerIsRelayed(peer) || peerIsAcrossRouter(peer))
     return toPeer(packet, packet.network, peer, verdict);
   return post(table, peer, floodStart, segmentStride(packet, 0), segmentCount(packet), floodBytes, verdict);
 }
@@ -84,6 +100,7 @@ function sendEncrypted(packet: Packet, network: u32, peer: u32, verdict: u32): u
   const session = load<u32>(peerAt(peer), PEER_SESSION);
   if (!session) return REASON_NO_SESSION;
   if (largestSegment(packet) > maxFrameTo(peer, network)) return REASON_TOO_BIG;
+  table = pathCrossesRouter(peer) ? DATA_PORT_TABLE : tableOfFlow(packet);
   const bytes = encryptHasRoom()
     ? encapsulate(packet, network, 0, ENCRYPTED_HEADER_SIZE, ENCRYPTION_OVERHEAD - ENCRYPTED_HEADER_SIZE)
     : 0;
@@ -99,16 +116,19 @@ function sendEncrypted(packet: Packet, network: u32, peer: u32, verdict: u32): u
 }
 
 /**
- * Selects the transmit table and writes the datagrams at its arena's cursor, without advancing the cursor. `relayHeader` is set in
+ * Writes the datagrams at the cursor of the selected table's arena, without advancing the cursor. `relayHeader` is set in
  * their first four bytes. Returns their total size, or 0 if the table is full.
  */
 function encapsulate(packet: Packet, network: u32, relayHeader: u32, lead: u32, trail: u32): u32 {
-  table = (inline.always(flowHash(packet)) >> TABLE_SHIFT) as u32;
   if (!txHasRoom(table)) return 0;
   const header = vxlanHeader(networkVni(network)) | (relayHeader as u64);
   const bytes = segment(packet, arenaCursor(table), header, lead, trail);
   if (bytes > segmentStride(packet, lead + trail)) count(COUNTER_CUT, 1);
   return bytes;
+}
+
+function tableOfFlow(packet: Packet): u32 {
+  return (inline.always(flowHash(packet)) >> TABLE_SHIFT) as u32;
 }
 
 /**
