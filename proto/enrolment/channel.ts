@@ -45,7 +45,7 @@ export interface Listener {
   psksOf(id: number): readonly TunnelPsk[];
   mayHandshake(now: number): boolean;
   /** Called with the first message of a dialler, which has then proven its key and the psk. */
-  accept(channel: Channel, peer: Host, psk: TunnelPsk): Conversation;
+  accept(channel: Channel, peer: Host, psk: TunnelPsk, first: Message): Conversation;
 }
 
 const PROLOGUE = label('overlayd enrol 1');
@@ -121,6 +121,11 @@ export class Channel implements StreamReader {
     this.#stream.write(framed(messages.map(encrypt)));
   }
 
+  /** See ByteStream. */
+  keepOpen(): void {
+    this.#stream.keepOpen();
+  }
+
   /** Ends the stream after the messages that were sent. The conversation is not called again. */
   end(): void {
     if (this.#finish()) this.#stream.end();
@@ -185,11 +190,11 @@ export class Channel implements StreamReader {
     const response = handshake.write(NO_BYTES, newEphemeral(this.#deps));
     if (response === undefined) throw new WireError('the handshake failed');
     this.#stream.write(framed([response]));
-    this.#establish(handshake, () => listener.accept(this, peer, psk));
+    this.#establish(handshake, (first) => listener.accept(this, peer, psk, first));
   }
 
   /** Switches to the session keys. The first message calls `start`, unless there is a conversation already. */
-  #establish(handshake: Handshake, start: () => Conversation): void {
+  #establish(handshake: Handshake, start: (first: Message) => Conversation): void {
     const keys = handshake.split();
     handshake.destroy();
     this.#keys = keys;
@@ -198,7 +203,7 @@ export class Channel implements StreamReader {
       if (plain === undefined) throw new WireError('a message cannot be decrypted');
       this.#isProven = true;
       const message = decodeMessage(plain);
-      if (message !== undefined) (this.#conversation ??= start()).handleMessage(now, message);
+      if (message !== undefined) (this.#conversation ??= start(message)).handleMessage(now, message);
     };
   }
 

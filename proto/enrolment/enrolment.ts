@@ -9,10 +9,12 @@
  * 4. issuing.ts and joining.ts are the two sides of a JOIN.
  * 5. sync.ts and syncs.ts keep the members' ledgers and gossip keys equal.
  * 6. checkpoints.ts drops old history.
+ * 7. uplink-channels.ts connects hosts behind a router.
  */
 import { WireError, fromHex, toHex } from '../bytes.ts';
 import { Counters } from '../counters.ts';
 import { DelayedClock } from '../delayed-clock.ts';
+import { isStandIn } from '../stand-in.ts';
 import { TABLE } from '../state/interface.ts';
 import { openRevocation } from '../state/trust/revocation.ts';
 import type { RevocationContent } from '../state/trust/revocation.ts';
@@ -44,6 +46,7 @@ import type {
   JoinStatus,
   LimitUsage,
   RevokeOutcome,
+  UplinkStatus,
 } from './interface.ts';
 import { Issuing, OPEN_MAX } from './issuing.ts';
 import { Joining } from './joining.ts';
@@ -63,6 +66,7 @@ import { RecordReader, foundingFor } from './record-reader.ts';
 import { Roster } from './roster.ts';
 import { Syncs } from './syncs.ts';
 import { parseToken } from './token.ts';
+import { UplinkChannels } from './uplink-channels.ts';
 
 /** The parts that exist once this host has a cluster. */
 interface Cluster {
@@ -71,6 +75,7 @@ interface Cluster {
   readonly syncs: Syncs;
   readonly issuing: Issuing;
   readonly queries: AddressQueries;
+  readonly channels: UplinkChannels;
 }
 
 const TICK_MS = 1_000;
@@ -150,6 +155,21 @@ export class Enrolment implements EnrolmentNode {
 
   get revokedHash(): string {
     return this.#cluster?.roster.view.shutOutHash.slice(0, 16) ?? '';
+  }
+
+  get standIn(): string | undefined {
+    return this.#cluster?.channels.standInOf(this.#self.keyHex);
+  }
+
+  uplinks(): readonly UplinkStatus[] {
+    return this.#cluster?.channels.status() ?? [];
+  }
+
+  hostsBehindRouters(): readonly string[] {
+    const addresses = this.#cluster?.roster.ledger.addresses;
+    return [...this.members().keys()].filter((name) =>
+      isStandIn((this.#deps.swim.member(name)?.addr ?? addresses?.get(name))?.ip ?? ''),
+    );
   }
 
   members(): ReadonlyMap<string, AdmittedHost> {
@@ -314,6 +334,11 @@ export class Enrolment implements EnrolmentNode {
     else this.#cluster.queries.ask(now, query, onDone);
   }
 
+  renewUplinks(now: number): void {
+    this.#cluster?.channels.closeAll(now);
+    this.#cluster?.channels.review(now);
+  }
+
   #needCluster(): Cluster {
     if (this.#cluster === undefined)
       throw new EnrolmentError('not-member', 'this host is not in a closed cluster');
@@ -330,17 +355,20 @@ export class Enrolment implements EnrolmentNode {
       syncs.hasAgreed || roster.ledger.addresses.size === 0 || now - (this.#startMs ?? now) >= CATCH_UP_MS;
     const issuing = new Issuing(deps, roster, isUpToDate);
     const queries = new AddressQueries(deps, roster, syncs.psk);
+    const channels = new UplinkChannels(deps, roster, syncs.psk);
+    deps.swim.detour = channels.uplinks;
     deps.swim.enrolmentStreams.serve = (from, stream) =>
       Channel.accept(deps, stream, {
         psksOf: (id) =>
           [id === syncs.psk.id ? syncs.psk : undefined, issuing.pskOf(id)].flatMap((psk) => psk ?? []),
         mayHandshake: (now) => this.#handshakes.take(now, 1),
-        accept: (channel, peer, psk) =>
-          psk === syncs.psk
-            ? queries.accept(channel, peer, from, () => syncs.accept(channel, peer))
-            : issuing.accept(channel, peer, from, psk),
+        accept: (channel, peer, psk, first) => {
+          if (psk !== syncs.psk) return issuing.accept(channel, peer, from, psk);
+          if (first.type === 'uplink-request') return channels.accept(channel, peer, from);
+          return queries.accept(channel, peer, from, () => syncs.accept(channel, peer));
+        },
       });
-    this.#cluster = { roster, checkpoints, syncs, issuing, queries };
+    this.#cluster = { roster, checkpoints, syncs, issuing, queries, channels };
     return this.#cluster;
   }
 
@@ -369,7 +397,7 @@ export class Enrolment implements EnrolmentNode {
     this.#tickMs = now + TICK_MS;
     this.#adoptIfOffered(now);
     if (this.#cluster === undefined) return;
-    const { roster, checkpoints, syncs } = this.#cluster;
+    const { roster, checkpoints, syncs, channels } = this.#cluster;
     const { swim, wall } = this.#deps;
     const before = roster.ledger.invitations.size;
     const isAbsent = (keyHex: string): boolean => {
@@ -380,6 +408,7 @@ export class Enrolment implements EnrolmentNode {
     if (roster.ledger.invitations.size < before) roster.withdrawDropped(now);
     checkpoints.tick(now);
     syncs.tick(now);
+    channels.tick(now);
   }
 
   #readRecords(now: number): void {
@@ -470,6 +499,7 @@ export class Enrolment implements EnrolmentNode {
     const summary = this.#summary();
     if (summary === this.#reported) return;
     this.#reported = summary;
+    this.#cluster?.channels.review(now);
     this.#deps.onEvent(now, { type: 'members' });
     this.#deps.onWake();
   }

@@ -24,6 +24,11 @@ import type { State } from '../state/replica/state.ts';
 import type { RevocationContent } from '../state/trust/revocation.ts';
 import type { Swim } from '../swim/swim.ts';
 import type { KeyPair, TunnelCrypto } from '../tunnel/crypto.ts';
+import type { PrivateNetwork } from '../uplink/uplinks.ts';
+
+/** The most uplinks that a host behind a router opens, and the most that a reachable host accepts. */
+export const UPLINKS_MAX = 64;
+export const UPLINKS_ACCEPTED_MAX = 1_024;
 
 /** The stored state, as plain JSON. It contains secrets. All strings except names and IP addresses are hex. */
 export interface SavedCluster {
@@ -105,6 +110,7 @@ export interface EnrolmentDeps {
   readonly movedAddress?: ((addr: Address) => Address | undefined) | undefined;
   /** The real source address of a stream, if the driver reports some senders by their announced address. */
   readonly sourceOf?: ((ip: string) => string) | undefined;
+  readonly privateNetwork?: PrivateNetwork | undefined;
   /** Called synchronously, after the change has been stored. Never called by the constructor. */
   readonly onEvent: (now: number, event: EnrolmentEvent) => void;
   /** Called when `swim` may have output to poll, or `nextDeadline()` may be earlier. Must not call `run` directly. */
@@ -266,6 +272,8 @@ export type EnrolmentEvent =
   | { readonly type: 'checkpoint'; readonly number: number; readonly revocations: number }
   /** A SYNC has ended, whichever side began it. Without an error both hosts have stored each other's keys. */
   | { readonly type: 'synced'; readonly host: string; readonly error: string | undefined }
+  /** This host has opened an uplink to a member, which sees it at `sourceIp`. */
+  | { readonly type: 'uplink'; readonly host: string; readonly sourceIp: string }
   /** The state could not be stored. The driver tries again, and exchanges no gossip keys until it succeeds. */
   | { readonly type: 'save-failed'; readonly error: unknown };
 
@@ -304,6 +312,14 @@ export interface AddressReport {
   /** The source address of the query, as the witness saw it. */
   readonly sourceIp: string;
   readonly isReached: boolean;
+}
+
+export interface UplinkStatus {
+  readonly host: string;
+  readonly addr: Address;
+  readonly isOpen: boolean;
+  /** Why the last connection has ended. */
+  readonly error: string | undefined;
 }
 
 export interface RevokeOutcome {
@@ -348,7 +364,15 @@ export interface EnrolmentNode {
   sync(now: number, target: { readonly name: string } | { readonly ip: string }): boolean;
   /** Asks a member with the capability `nat` how it sees this host. Calls `onDone` once, without a report if it gave none. */
   askAddress(now: number, query: AddressQuery, onDone: (report?: AddressReport) => void): void;
+  /** Opens the uplinks again. Call when an address of this host has changed. */
+  renewUplinks(now: number): void;
 
+  /** The address that this host announces if it is behind a port-translating router. Undefined unless it is a member. */
+  readonly standIn: string | undefined;
+  /** The reachable members to which this host keeps a connection. Empty unless it announces a stand-in. */
+  uplinks(): readonly UplinkStatus[];
+  /** The members whose last known address is a stand-in, including this host and those that are down. */
+  hostsBehindRouters(): readonly string[];
   readonly phase: EnrolmentPhase;
   /** Whether this host was admitted as an ephemeral one, even if it has been removed since. */
   readonly isEphemeral: boolean;
@@ -371,6 +395,6 @@ export interface EnrolmentNode {
   awaitedMembers(): readonly AwaitedMember[];
   /** Without a cluster, only the limits of revocations. */
   limits(): readonly LimitUsage[];
-  /** "join:admitted", "join:refused", "sync:agreed", "sync:disputed", "sync:refused" and "drop:REASON". */
+  /** "join:admitted", "join:refused", "sync:agreed", "sync:disputed", "sync:refused", "uplink:opened", "uplink:refused" and "drop:REASON". */
   counters(): ReadonlyMap<string, number>;
 }

@@ -22,6 +22,7 @@ import type { Invitation } from './invitation.ts';
 import { listMessages } from './lists.ts';
 import type { JoinMessage } from './messages.ts';
 import type { Roster } from './roster.ts';
+import { isStandIn } from '../stand-in.ts';
 import { CAPABILITY, hasCapability } from '../swim/meta.ts';
 import { isUp } from '../swim/peer.ts';
 import { ISSUERS_MAX, SECRET_BYTES, encodeToken, idText, tokenId, tokenPsk } from './token.ts';
@@ -67,7 +68,10 @@ export class Issuing {
     const issuers = [
       ...own.map((each) => ({ keyHex: self.keyHex, addr: each })),
       ...(isReusable ? this.#otherIssuers(isEphemeral) : []),
-    ].slice(0, ISSUERS_MAX);
+    ]
+      .filter((issuer) => !isStandIn(issuer.addr.ip))
+      .slice(0, ISSUERS_MAX);
+    if (issuers.length === 0) throw new EnrolmentError('bad-request', 'this host has no address for a token');
     const { id, secret } = this.#newSecret();
     const token = encodeToken({
       isReusable,
@@ -272,6 +276,7 @@ export class Issuing {
     const candidates = [...view.members.values()].flatMap(({ name, keyHex }) => {
       const member = swim.member(name);
       if (name === self.name || member?.state !== 'alive' || view.isEphemeral(keyHex)) return [];
+      if (isStandIn(member.addr.ip)) return [];
       if (!state.identities.isAdmin(name, keyHex) || !state.clock.isSharedBy(name)) return [];
       const isNode = hasCapability(member, CAPABILITY.node);
       if (isEphemeral && (isNode || !hasCapability(member, CAPABILITY.keeper))) return [];

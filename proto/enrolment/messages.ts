@@ -25,7 +25,7 @@ export type Message =
   | { readonly type: 'sync'; readonly hash: string }
   | { readonly type: 'refused'; readonly refusal: Refusal }
   | {
-      readonly type: 'admission' | 'revocation' | 'invitation' | 'keys' | 'survey' | 'checkpoint';
+      readonly type: 'admission' | 'revocation' | 'invitation' | 'keys' | 'survey' | 'checkpoint' | 'uplink';
       readonly bytes: Uint8Array;
     }
   /** A hash of the sender's members and revoked keys, and the keys whose revocation it did not accept. */
@@ -33,6 +33,8 @@ export type Message =
   /** See address-queries.ts. */
   | { readonly type: 'address-query'; readonly port: number; readonly ip: string | undefined }
   | { readonly type: 'address-report'; readonly sourceIp: string; readonly isReached: boolean }
+  /** See uplink-channels.ts. */
+  | { readonly type: 'uplink-request'; readonly port: number }
   /** The secret of a reusable token and its invitation, for another issuer. */
   | { readonly type: 'secret'; readonly secret: Uint8Array; readonly bytes: Uint8Array };
 
@@ -54,6 +56,8 @@ const TYPES: readonly Message['type'][] = [
   'address-query',
   'address-report',
   'checkpoint',
+  'uplink-request',
+  'uplink',
 ];
 /** The reason byte is the position in this list, counted from 0. Unknown reasons read as the first. */
 const REASONS: readonly Refusal['reason'][] = [
@@ -86,8 +90,9 @@ export function encodeMessage(message: Message): Uint8Array {
     const { reason, detail } = message.refusal.reason === 'outdated' ? OUTDATED : message.refusal;
     out.u8(REASONS.indexOf(reason)).text(detail);
   }
+  if ('port' in message) out.varint(message.port);
   if (message.type === 'address-query') {
-    out.varint(message.port).u8(Number(message.ip !== undefined));
+    out.u8(Number(message.ip !== undefined));
     if (message.ip !== undefined) out.bytes(ipToBytes(message.ip)!);
   }
   if (message.type === 'address-report')
@@ -121,11 +126,10 @@ export function decodeMessage(bytes: Uint8Array): Message | undefined {
       const detail = r.text(DETAIL_MAX_BYTES);
       return { type, refusal: { reason, detail: isNodeName(detail) ? detail : '' } };
     }
-    case 'address-query': {
-      const port = r.varint(0xffff);
-      if (port === 0) throw new WireError('nothing can be sent to port 0');
-      return { type, port, ip: r.u8() === 0 ? undefined : readIp(r) };
-    }
+    case 'address-query':
+      return { type, port: readPort(r), ip: r.u8() === 0 ? undefined : readIp(r) };
+    case 'uplink-request':
+      return { type, port: readPort(r) };
     case 'address-report':
       return { type, isReached: r.u8() !== 0, sourceIp: readIp(r) };
     case 'secret':
@@ -136,10 +140,17 @@ export function decodeMessage(bytes: Uint8Array): Message | undefined {
     case 'keys':
     case 'survey':
     case 'checkpoint':
+    case 'uplink':
       return { type, bytes: copy(r.left) };
     default:
       return { type };
   }
+}
+
+function readPort(r: ByteReader): number {
+  const port = r.varint(0xffff);
+  if (port === 0) throw new WireError('nothing can be sent to port 0');
+  return port;
 }
 
 function writeJoin(

@@ -7,6 +7,7 @@
 import type { Address } from '../env.ts';
 import { setNewest } from '../maps.ts';
 import { below, shuffle } from '../rng.ts';
+import { isStandIn } from '../stand-in.ts';
 import { isUp } from '../swim/peer.ts';
 import type { TunnelPsk } from '../tunnel/psk.ts';
 import { Channel, outOfTurn } from './channel.ts';
@@ -206,9 +207,11 @@ export class Syncs {
     for (const host of view.members.values()) {
       const member = swim.member(host.name);
       const addr = this.#addressOf(host.name);
-      if (host.keyHex === self.keyHex || addr === undefined || member?.state === 'left') continue;
-      addresses.set(host.name, addr);
-      (isUp(member) ? up : lost).push(host);
+      if (host.keyHex === self.keyHex || addr === undefined) continue;
+      // A host also leaves when it stops without containers. Across a router, only one of the two can call the other again.
+      if (member?.state !== 'left' || isStandIn(addr.ip) || isStandIn(swim.self.addr.ip))
+        addresses.set(host.name, addr);
+      if (member?.state !== 'left') (isUp(member) ? up : lost).push(host);
     }
     const hasUnknown = swim.members().some((member) => isUp(member) && !view.members.has(member.name));
     this.#scanned = { version: swim.version, hash: view.hash, lost, up, hasUnknown };

@@ -40,6 +40,8 @@ interface Search {
 const PENDING_MAX = 64;
 
 export class Route {
+  /** Both hosts are behind routers, so no direct path can exist. */
+  isRelayOnly = false;
   readonly #metMs: number;
   readonly #name: string;
   readonly #context: RouteContext;
@@ -133,7 +135,9 @@ export class Route {
   }
 
   #isNew(now: number): boolean {
-    return this.#answerMs === -Infinity && now - this.#metMs < this.#context.timing.meetMs;
+    return (
+      !this.isRelayOnly && this.#answerMs === -Infinity && now - this.#metMs < this.#context.timing.meetMs
+    );
   }
 
   #currentAnswered(now: number, rttMs: number): void {
@@ -238,8 +242,11 @@ export class Route {
   }
 
   #searchPauseMs(): number {
-    const { searchMs, searchMostMs } = this.#context.timing;
-    return Math.min(searchMostMs, searchMs * 2 ** Math.min(this.#searches++, 10));
+    const { searchMs, searchMostMs, searchRelayOnlyMs } = this.#context.timing;
+    return Math.min(
+      this.isRelayOnly ? searchRelayOnlyMs : searchMostMs,
+      searchMs * 2 ** Math.min(this.#searches++, 10),
+    );
   }
 
   /** Returns the token of the request, or undefined if it was not sent. */

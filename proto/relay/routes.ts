@@ -63,8 +63,8 @@ export class Routes {
     this.#requests = new TokenBucket(perSecond, perSecond);
   }
 
-  /** Adds or updates a peer that supports relaying. `canRelay`: it also forwards for others. */
-  setPeer(now: number, name: string, canRelay: boolean): void {
+  /** Adds or updates a peer that supports relaying. `canRelay`: it also forwards for others. For `isRelayOnly`, see Route. */
+  setPeer(now: number, name: string, canRelay: boolean, isRelayOnly = false): void {
     const known = this.#peers.get(name);
     if (known === undefined) {
       const route = new Route(now, name, {
@@ -74,11 +74,13 @@ export class Routes {
         candidates: (peer, preferred) => this.#candidates(peer, preferred),
         send: (at, peer, via, token) => this.#request(at, peer, via, token),
       });
+      route.isRelayOnly = isRelayOnly;
       this.#peers.set(name, { route, canRelay, timer: undefined, reported: undefined });
       return;
     }
     const relayed = known.canRelay;
     known.canRelay = canRelay;
+    known.route.isRelayOnly = isRelayOnly;
     if (relayed && !canRelay) this.#leave(now, name);
   }
 

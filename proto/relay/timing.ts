@@ -19,6 +19,8 @@ export interface RouteTiming {
   /** Pause before the next search if nothing answered: the first, and the longest. */
   readonly searchMs: number;
   readonly searchMostMs: number;
+  /** The longest pause if no direct path can exist. */
+  readonly searchRelayOnlyMs: number;
   /** Number of relays probed in a search. */
   readonly candidates: number;
   /** Direct answers in a row before the direct path is used again. Doubles, up to `answersMost`, if the path fails again soon. */
@@ -40,6 +42,7 @@ export const DEFAULT_ROUTE_TIMING: RouteTiming = {
   graceMs: 80,
   searchMs: 250,
   searchMostMs: 30_000,
+  searchRelayOnlyMs: 1_500,
   candidates: 6,
   answers: 4,
   answersMost: 64,

@@ -1,7 +1,7 @@
 /**
  * Carries the byte streams of proto/enrolment over the gossip port, outside memberlist's framing and encryption.
  *
- * Each stream has a deadline and a size limit. Failed streams count against their source in a FloodGuard of their own,
+ * Each stream has a deadline and a size limit, until its reader keeps it open. Failed streams count against their source in a FloodGuard of their own,
  * not in the StreamGate, so that a wrong token does not mute the gossip of an address.
  */
 import type { Address } from '../env.ts';
@@ -21,6 +21,8 @@ export interface ByteStream {
    * Closes the stream at once. An accepted stream counts as a failure of its source. The reader is not called again.
    */
   abort(now: number): void;
+  /** Lifts the deadline and the size limit, and frees the slot in the gate. The reader must limit such streams itself. */
+  keepOpen(): void;
 }
 
 export interface StreamReader {
@@ -31,13 +33,14 @@ export interface StreamReader {
 
 interface Stream {
   readonly id: number;
-  /** Accepted streams only. */
-  readonly ticket: StreamTicket | undefined;
+  /** Accepted streams only, until they are kept open. */
+  ticket: StreamTicket | undefined;
   readonly timer: Timer;
   reader: StreamReader | undefined;
   /** Dialled streams only: the bytes that wait for the connection. */
   unsent: Uint8Array[] | undefined;
   receivedBytes: number;
+  isKeptOpen: boolean;
 }
 
 /** Dials, and returns the id of the stream. */
@@ -45,6 +48,7 @@ type Connect = (to: Address, timeoutMs: number, isFromNewcomer: boolean) => numb
 
 const TIMEOUT_MS = 10_000;
 const RECEIVED_MAX_BYTES = 16 << 20;
+const BUFFER_MAX_BYTES = 512 << 10;
 /** A stream that times out held its slot much longer than one that fails. */
 const SILENCE_COST = 5;
 
@@ -94,7 +98,8 @@ export class EnrolmentStreams {
     const stream = this.#streams.get(id);
     if (stream === undefined) return;
     stream.receivedBytes += bytes.length;
-    if (stream.receivedBytes > RECEIVED_MAX_BYTES) this.#fail(now, stream, 'the stream is too long');
+    if (stream.receivedBytes > RECEIVED_MAX_BYTES && !stream.isKeptOpen)
+      this.#fail(now, stream, 'the stream is too long');
     else stream.reader?.handleData(now, bytes);
   }
 
@@ -107,7 +112,15 @@ export class EnrolmentStreams {
     const timer = this.#context.timers.at(now + TIMEOUT_MS, (later) => {
       this.#fail(later, stream, 'no answer in time', SILENCE_COST);
     });
-    const stream: Stream = { id, ticket, timer, reader: undefined, unsent: undefined, receivedBytes: 0 };
+    const stream: Stream = {
+      id,
+      ticket,
+      timer,
+      reader: undefined,
+      unsent: undefined,
+      receivedBytes: 0,
+      isKeptOpen: false,
+    };
     this.#streams.set(id, stream);
     return stream;
   }
@@ -117,12 +130,21 @@ export class EnrolmentStreams {
     const { streamActions } = this.#context;
     return {
       write: (bytes) => {
-        if (stream.unsent === undefined) streamActions.push({ type: 'write', id, bytes });
+        const limit = stream.isKeptOpen && { bufferMaxBytes: BUFFER_MAX_BYTES };
+        if (stream.unsent === undefined) streamActions.push({ type: 'write', id, bytes, ...limit });
         else stream.unsent.push(bytes);
       },
       end: () => {
         stream.reader = undefined;
         streamActions.push({ type: 'end', id });
+        // Without a deadline or a connection, the peer's end may never come.
+        if (stream.isKeptOpen || stream.unsent !== undefined) this.#close(stream);
+      },
+      keepOpen: () => {
+        stream.timer.cancel();
+        if (stream.ticket !== undefined) this.#gate.leave(stream.ticket);
+        stream.ticket = undefined;
+        stream.isKeptOpen = true;
       },
       abort: (now) => {
         stream.reader = undefined;

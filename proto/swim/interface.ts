@@ -103,12 +103,28 @@ export type StreamAction =
       readonly timeoutMs: number;
       /** The stream presents a token, so it may come from any address of a host that has not chosen one yet. */
       readonly isFromNewcomer?: true;
+      readonly isEnrolment?: true;
     }
-  | { readonly type: 'write'; readonly id: number; readonly bytes: Uint8Array }
+  | {
+      readonly type: 'write';
+      readonly id: number;
+      readonly bytes: Uint8Array;
+      /** For a stream without a deadline: it must fail if more than this waits for the peer to read. */
+      readonly bufferMaxBytes?: number;
+    }
   /** Half-close after all writes. */
   | { readonly type: 'end'; readonly id: number }
   /** Close immediately. */
   | { readonly type: 'close'; readonly id: number };
+
+/**
+ * Carries some packets and streams in place of the transport (proto/uplink). The methods return false for output that the
+ * transport must perform.
+ */
+export interface Detour {
+  takesPacket(now: number, transmit: Transmit): boolean;
+  takesStream(now: number, action: StreamAction): boolean;
+}
 
 export interface SwimCounters {
   /** Keys "type:in" and "type:out" with memberlist's message names, and "drop:reason" for drops. */

@@ -1,6 +1,7 @@
 import type { Address } from '../env.ts';
 import { bytesToIp, ipToBytes } from '../address.ts';
 import { fromHex, toHex } from '../bytes.ts';
+import { isStandIn } from '../stand-in.ts';
 
 /**
  * The contents of memberlist's Meta field for overlayd hosts: "OV", version 1, the supported range of state protocol
@@ -14,6 +15,8 @@ export interface OverlaydMeta {
   readonly vtep?: Address;
   /** Present behind 1:1 NAT: the address that the host has bound for its gossip address. */
   readonly localIp?: string | undefined;
+  /** Present with a stand-in (proto/stand-in.ts): the address of its router. It is only shown to users. */
+  readonly routerIp?: string | undefined;
   readonly zone?: string;
   readonly capabilities?: number;
   /** The source ports from which the host sends to data ports. Peers open their firewalls to them (RFC 5128 §3.3). */
@@ -67,6 +70,8 @@ export const CAPABILITY = {
   checkpoints: 32_768,
   /** Applies the rules that are stored with a network, and announces Compose projects (proto/policy). */
   storedRules: 65_536,
+  /** Accepts uplinks (proto/uplink), and exchanges frames with hosts behind a port-translating router. */
+  uplinks: 131_072,
 } as const;
 
 const MAGIC_O = 0x4f;
@@ -84,6 +89,7 @@ const ITEM = {
   fastPathPort: 8,
   version: 9,
   localIp: 10,
+  routerIp: 11,
 } as const;
 const DEFAULT_VTEP_PORT = 4789;
 /** u32 count and an Ed25519 signature. */
@@ -127,6 +133,7 @@ export function encodeMeta(meta: OverlaydMeta): Uint8Array {
   if (meta.version !== undefined && VERSION_TEXT.test(meta.version))
     item(ITEM.version, Array.from(meta.version, asciiCode));
   if (meta.localIp !== undefined) item(ITEM.localIp, addressBytes(meta.localIp));
+  if (meta.routerIp !== undefined) item(ITEM.routerIp, addressBytes(meta.routerIp));
   return Uint8Array.from(bytes);
 }
 
@@ -146,6 +153,7 @@ export function decodeMeta(meta: Uint8Array): OverlaydMeta | undefined {
   const fastPathPort = items.get(ITEM.fastPathPort);
   const version = String.fromCharCode(...(items.get(ITEM.version) ?? []));
   const localIp = bytesToIp(items.get(ITEM.localIp) ?? new Uint8Array(0));
+  const routerIp = bytesToIp(items.get(ITEM.routerIp) ?? new Uint8Array(0));
   return {
     stateProtocolMin: view.getUint8(3),
     stateProtocolMax: view.getUint8(4),
@@ -161,12 +169,20 @@ export function decodeMeta(meta: Uint8Array): OverlaydMeta | undefined {
     ...(fastPathPort?.length === 2 && { fastPathPort: bigEndian(fastPathPort) }),
     ...(VERSION_TEXT.test(version) && { version }),
     ...(localIp !== undefined && { localIp }),
+    ...(routerIp !== undefined && { routerIp }),
   };
 }
 
 /** Whether a member announces this bit of `CAPABILITY`. */
 export function hasCapability({ meta }: { readonly meta: Uint8Array }, bit: number): boolean {
   return ((decodeMeta(meta)?.capabilities ?? 0) & bit) !== 0;
+}
+
+/** The address of a member for users: its router's in place of a stand-in, or its local one while that is unknown. */
+export function shownAddress({ addr, meta }: { readonly addr: Address; readonly meta: Uint8Array }): string {
+  if (!isStandIn(addr.ip)) return addr.ip;
+  const { routerIp, localIp } = decodeMeta(meta) ?? {};
+  return routerIp ?? localIp ?? addr.ip;
 }
 
 /** The UDP port of a member's kernel fast path. Undefined if the member does not announce one. */

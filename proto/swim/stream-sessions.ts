@@ -84,7 +84,7 @@ export class StreamSessions {
     this.#gate = new StreamGate(context.settings.maxStreams, isMember);
     this.#serve = serve;
     this.enrolment = new EnrolmentStreams(context, this.#gate, (to, timeoutMs, isFromNewcomer) =>
-      this.#connect(to, timeoutMs, isFromNewcomer),
+      this.#connect(to, timeoutMs, { isEnrolment: true, ...(isFromNewcomer && { isFromNewcomer }) }),
     );
   }
 
@@ -102,7 +102,7 @@ export class StreamSessions {
     this.#open(now, { ...session, undecided: undefined }, NO_LABEL, timeoutMs);
   }
 
-  #connect(to: Address, timeoutMs: number, isFromNewcomer = false): number {
+  #connect(to: Address, timeoutMs: number, kind: { isEnrolment?: true; isFromNewcomer?: true } = {}): number {
     const id = this.#nextDialId;
     this.#nextDialId += 2;
     const connectMs = Math.min(timeoutMs, CONNECT_TIMEOUT_MS);
@@ -111,7 +111,7 @@ export class StreamSessions {
       id,
       to,
       timeoutMs: connectMs,
-      ...(isFromNewcomer && { isFromNewcomer }),
+      ...kind,
     });
     return id;
   }

@@ -14,6 +14,7 @@ import type { EnrolmentStreams } from './enrolment-streams.ts';
 import { Exchange } from './exchange.ts';
 import type {
   Banned,
+  Detour,
   LeaveReason,
   Member,
   ReachedListener,
@@ -66,6 +67,8 @@ export interface SwimDeps {
 }
 
 export class Swim implements SwimNode {
+  /** Set while this host is in a closed cluster. */
+  detour: Detour | undefined;
   readonly #settings: SwimSettings;
   readonly #context: SwimContext;
   readonly #timers = new TimerHeap();
@@ -86,6 +89,8 @@ export class Swim implements SwimNode {
   readonly #unknownSenders: UnknownSenders;
   readonly #periodicTasks: PeriodicTasks;
   #version = 0;
+  /** The time of the latest input or command. */
+  #nowMs = 0;
   #isStarted = false;
   /** Set until the next `handleDeadline`, so that one stall is handled only once. */
   #isStallNoted = false;
@@ -242,11 +247,17 @@ export class Swim implements SwimNode {
   }
 
   pollTransmit(): Transmit | undefined {
-    return this.#transmits.take();
+    let transmit = this.#transmits.take();
+    while (transmit !== undefined && this.detour?.takesPacket(this.#nowMs, transmit) === true)
+      transmit = this.#transmits.take();
+    return transmit;
   }
 
   pollStream(): StreamAction | undefined {
-    return this.#streamActions.take();
+    let action = this.#streamActions.take();
+    while (action !== undefined && this.detour?.takesStream(this.#nowMs, action) === true)
+      action = this.#streamActions.take();
+    return action;
   }
 
   pollEvent(): SwimEvent | undefined {
@@ -392,6 +403,7 @@ export class Swim implements SwimNode {
 
   /** Runs before every call: starts the member, and detects that this host was stalled since the last call. */
   #enter(now: number): void {
+    this.#nowMs = now;
     if (!this.#isStarted) {
       this.#isStarted = true;
       this.#membership.start(now);

@@ -1,4 +1,5 @@
 import type { Address } from '../env.ts';
+import { isStandIn } from '../stand-in.ts';
 import type { VersionRange } from '../versions.ts';
 import type { TunnelContext } from './context.ts';
 import { KEY_BYTES, concat, random } from './crypto.ts';
@@ -130,17 +131,18 @@ export function admitInitiation(
     const isUnknown = handshake.remoteStatic !== undefined && peer === undefined;
     return { refused: isUnknown ? 'unknown-identity' : 'initiation' };
   }
-  const refused = from.ip === peer.addr.ip ? refusalOf(peer, now, payload) : 'wrong-address';
+  const isExpected = from.ip === peer.addr.ip || isStandIn(peer.addr.ip);
+  const refused = isExpected ? refusalOf(peer, now, payload, from) : 'wrong-address';
   if (refused === undefined)
     return { peer, handshake, remoteIndex: senderIndex, versions: versionsOf(payload) };
   handshake.destroy();
   return { refused, peer };
 }
 
-function refusalOf(peer: PeerTunnel, now: number, payload: Uint8Array): string | undefined {
+function refusalOf(peer: PeerTunnel, now: number, payload: Uint8Array, from: Address): string | undefined {
   const timestamp = timestampOf(payload);
   if (!Number.isSafeInteger(timestamp)) return 'initiation';
-  const verdict = peer.admitInitiation(now, timestamp);
+  const verdict = peer.admitInitiation(now, timestamp, from);
   return verdict === 'answer' ? undefined : verdict;
 }
 

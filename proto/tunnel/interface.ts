@@ -32,6 +32,14 @@ export interface TunnelPeer {
   /** X25519, 32 bytes. */
   readonly staticKey: Uint8Array;
   readonly addr: Address;
+  /** This host is behind a router, whose mapping towards the peer it must keep alive. */
+  readonly keepsMapping?: boolean;
+}
+
+/** A fresh and authentic message of a peer with a stand-in has come from this address. */
+export interface TunnelMapping {
+  readonly peer: string;
+  readonly addr: Address;
 }
 
 export type TunnelProblem =

@@ -17,6 +17,8 @@ export interface TunnelTiming {
   readonly graceMs: number;
   /** After this much silence, check whether the session is still alive. With many peers, unused sessions wait longer. */
   readonly probeAfterMs: number;
+  /** Replaces `probeAfterMs` and `retryMaxMs` for a peer whose mapping this host keeps. It limits the outage after a new address. */
+  readonly keepMappingMs: number;
   readonly macsPerSecond: number;
   readonly dhPerSecond: number;
   readonly cookiesPerSecond: number;
@@ -34,6 +36,7 @@ export const DEFAULT_TIMING: TunnelTiming = {
   retryMaxMs: 30_000,
   graceMs: 10_000,
   probeAfterMs: 15_000,
+  keepMappingMs: 4_000,
   macsPerSecond: 20_000,
   dhPerSecond: 400,
   cookiesPerSecond: 500,

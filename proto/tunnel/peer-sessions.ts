@@ -167,9 +167,10 @@ export class PeerSessions {
   #watch(now: number, session: Session, isUnused = false): void {
     if (this.#endIfTooOld(now, session)) return;
     const { timing, rng, peerCount } = this.#context;
-    const restMs = isUnused ? Math.min(peerCount() * REST_PER_PEER_MS, REST_MAX_MS) : 0;
+    const { keepsMapping } = this.#peer;
+    const restMs = isUnused && !keepsMapping ? Math.min(peerCount() * REST_PER_PEER_MS, REST_MAX_MS) : 0;
     session.isResting = restMs > timing.probeAfterMs;
-    const silenceMs = Math.max(timing.probeAfterMs, restMs);
+    const silenceMs = keepsMapping ? timing.keepMappingMs : Math.max(timing.probeAfterMs, restMs);
     const dueMs = Math.min(
       session.receivedMs + jittered(rng, silenceMs),
       session.createdMs + rejectAfterMs(timing),

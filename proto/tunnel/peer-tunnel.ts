@@ -1,4 +1,5 @@
 import type { Address } from '../env.ts';
+import { isStandIn } from '../stand-in.ts';
 import type { Timer } from '../swim/timer-heap.ts';
 import { jittered } from './context.ts';
 import type { TunnelContext } from './context.ts';
@@ -37,6 +38,8 @@ export class PeerTunnel {
   readonly name: string;
   readonly staticKey: Uint8Array;
   readonly sessions: PeerSessions;
+  /** See TunnelPeer. */
+  keepsMapping: boolean;
   readonly #context: TunnelContext;
   /** The shared secret of both static keys. Stored, because computing it is half of the cost of a handshake. */
   #staticShared: Secret | undefined;
@@ -50,7 +53,8 @@ export class PeerTunnel {
   #cookie: { readonly bytes: Uint8Array; readonly untilMs: number } | undefined;
   #problem: TunnelProblem | undefined;
 
-  constructor(context: TunnelContext, name: string, { staticKey, addr }: TunnelPeer) {
+  constructor(context: TunnelContext, name: string, { staticKey, addr, keepsMapping = false }: TunnelPeer) {
+    this.keepsMapping = keepsMapping;
     this.#context = context;
     this.name = name;
     this.staticKey = staticKey.slice();
@@ -112,8 +116,16 @@ export class PeerTunnel {
     if (current !== undefined && !current.isRekeyDue && this.#pending === undefined) this.#armRekey(current);
   }
 
+  /**
+   * Where to answer a message from this source. It is the announced address, whatever the source port was, unless that is a
+   * stand-in.
+   */
+  replyAddress(from: Address): Address {
+    return isStandIn(this.#addr.ip) ? from : this.#addr;
+  }
+
   /** Whether to answer an authentic initiation with this timestamp. */
-  admitInitiation(now: number, timestamp: number): 'answer' | 'stale-timestamp' | 'tie-break' {
+  admitInitiation(now: number, timestamp: number, from: Address): 'answer' | 'stale-timestamp' | 'tie-break' {
     if (timestamp <= this.#lastTimestamp) {
       // Either a replay, or the peer has restarted with a clock that is behind. Then it can't start a session, so
       // check ours.
@@ -126,7 +138,7 @@ export class PeerTunnel {
       this.#ties += 1;
       // A peer that was starting has dropped our initiation. A peer that has received it ignores this copy.
       this.#context.counters.add('out:initiation');
-      this.#context.transmit({ to: this.#addr, bytes: pending.message });
+      this.#context.transmit({ to: this.replyAddress(from), bytes: pending.message });
       return 'tie-break';
     }
     return 'answer';
@@ -286,7 +298,8 @@ export class PeerTunnel {
     if (this.#attempts > ATTEMPTS_BEFORE_COMPLAINT * all.length) this.#problem ??= 'no answer';
     // Try all psks before increasing the pause.
     const round = Math.ceil(this.#attempts / all.length) - 1;
-    const wait = Math.min(timing.retryMaxMs, timing.retryFirstMs * 2 ** Math.min(round, 20));
+    const mostMs = this.keepsMapping ? timing.keepMappingMs : timing.retryMaxMs;
+    const wait = Math.min(mostMs, timing.retryFirstMs * 2 ** Math.min(round, 20));
     counters.add('out:initiation');
     this.#context.transmit({ to: this.#addr, bytes: pending.message });
     this.#schedule(now, jittered(rng, wait));

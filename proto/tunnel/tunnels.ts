@@ -1,6 +1,7 @@
 import { Counters } from '../counters.ts';
 import type { Address } from '../env.ts';
 import { getOrInsert } from '../maps.ts';
+import { isStandIn } from '../stand-in.ts';
 import { isSameAddress } from '../swim/peer.ts';
 import { TimerHeap } from '../swim/timer-heap.ts';
 import { TokenBucket } from '../token-bucket.ts';
@@ -11,7 +12,14 @@ import { KEY_BYTES } from './crypto.ts';
 import { FloodGate } from './flood-gate.ts';
 import { admitInitiation, answerOf, countingDh } from './handshake.ts';
 import { IndexTable } from './index-table.ts';
-import type { SessionEvent, TunnelPeer, TunnelProblem, TunnelStatus, TunnelTransmit } from './interface.ts';
+import type {
+  SessionEvent,
+  TunnelMapping,
+  TunnelPeer,
+  TunnelProblem,
+  TunnelStatus,
+  TunnelTransmit,
+} from './interface.ts';
 import { SILENT_VERSION, indexOf, mac1Of, pskIdOf, typeOf } from './messages.ts';
 import { DEFAULT_TIMING } from './options.ts';
 import type { TunnelTiming, TunnelsOptions } from './options.ts';
@@ -27,9 +35,15 @@ import type { MacKeys, TunnelPsk } from './psk.ts';
  * `handleDatagram` gets all messages except data messages. Those belong to the data path, which reports them by
  * `noteReceived` and `noteSent`. Bad input is counted as `drop:<reason>`. An initiation is checked in order of cost:
  * source address, psk, mac1, rate limits (FloodGate), identity, timestamp.
+ *
+ * A peer with a stand-in (proto/stand-in.ts) sends from its router's mapping, which may change at any time. Only a response or a
+ * keepalive reveals the mapping, because these depend on a fresh secret of this host. A recorded initiation looks fresh to a host
+ * that has restarted.
  */
 const TRANSMITS_MAX = 4096;
 const INITIATIONS_PER_SECOND = 100;
+/** All unknown sources share the limits of one address. */
+const STRANGERS: Address = { ip: '', port: 0 };
 
 interface OwnPsk {
   readonly psk: TunnelPsk;
@@ -47,6 +61,9 @@ export class Tunnels {
   /** Several peers have the same key if a host's state was copied to another machine. */
   readonly #byStatic = new Map<string, Set<PeerTunnel>>();
   readonly #byIp = new Map<string, Set<PeerTunnel>>();
+  readonly #standIns = new Set<PeerTunnel>();
+  /** The latest source of each peer with a stand-in, until it is polled. */
+  readonly #mappings = new Map<string, Address>();
   readonly #events = new SessionEvents();
   readonly #transmits: TunnelTransmit[] = [];
   /** Shared with all parts, so that changes apply immediately. */
@@ -119,7 +136,10 @@ export class Tunnels {
       if (holder.name !== name && isSameAddress(holder.addr, wanted.addr)) this.removePeer(holder.name);
     const known = this.#peers.get(name);
     if (known !== undefined && nameOf(known.staticKey) === keyName) {
+      const isNewlyKept = wanted.keepsMapping === true && !known.keepsMapping;
+      known.keepsMapping = wanted.keepsMapping === true;
       this.#move(now, known, wanted.addr);
+      if (isNewlyKept) known.start(now);
       return true;
     }
     this.removePeer(name);
@@ -140,6 +160,22 @@ export class Tunnels {
     peer.destroy();
   }
 
+  /** Starts a handshake at once. Call when the peer may have restarted. */
+  renew(now: number, name: string): void {
+    this.#peers.get(name)?.start(now);
+  }
+
+  /** Sends a keepalive, unless one is unanswered already. */
+  doubt(now: number, name: string): void {
+    this.#peers.get(name)?.sessions.suspect(now);
+  }
+
+  /** Call when the peer has got another path. Checks the session, or repeats the handshake at once. */
+  notePath(now: number, name: string): void {
+    const peer = this.#peers.get(name);
+    peer?.move(now, peer.addr);
+  }
+
   /** Handles datagrams on the tunnel's port that are neither VXLAN nor data messages. The bytes are not kept. */
   handleDatagram(now: number, bytes: Uint8Array, from: Address): void {
     const type = typeOf(bytes);
@@ -148,7 +184,7 @@ export class Tunnels {
       return;
     }
     // The cheapest check comes first: only peers have anything to send here.
-    if (!this.#byIp.has(from.ip)) {
+    if (!this.#byIp.has(from.ip) && this.#standIns.size === 0) {
       this.#counters.drop('unknown-source');
       return;
     }
@@ -159,7 +195,7 @@ export class Tunnels {
     }
     this.#counters.add(`in:${type}`);
     if (type === 'initiation') this.#handleInitiation(now, bytes, from);
-    else this.#handleIndexed(now, type, bytes);
+    else this.#handleIndexed(now, type, bytes, from);
   }
 
   /**
@@ -204,6 +240,15 @@ export class Tunnels {
     return this.#events.shift();
   }
 
+  /** Poll these before the transmits, which may be answers to the new address. */
+  pollMapping(): TunnelMapping | undefined {
+    for (const [peer, addr] of this.#mappings) {
+      this.#mappings.delete(peer);
+      return { peer, addr };
+    }
+    return undefined;
+  }
+
   pollTransmit(): TunnelTransmit | undefined {
     return this.#transmits.shift();
   }
@@ -240,7 +285,13 @@ export class Tunnels {
     }
     const isProven = (): boolean => this.#cookies.isProven(now, bytes, from);
     const isKnownAddress = [...(this.#byIp.get(from.ip) ?? [])].some(({ addr }) => addr.port === from.port);
-    const admission = this.#gate.admit(now, mac, from, isKnownAddress, isProven);
+    const admission = this.#gate.admit(
+      now,
+      mac,
+      this.#byIp.has(from.ip) ? from : STRANGERS,
+      isKnownAddress,
+      isProven,
+    );
     if (admission === 'go') this.#answer(now, own.psk, bytes, from);
     else if (admission === 'cookie') {
       this.#counters.add('out:cookie');
@@ -287,20 +338,28 @@ export class Tunnels {
       context.indexes.free(localIndex);
     } else peer.handleAnswered(now, handshake, localIndex, remoteIndex, psk.id, version);
     this.#counters.add('out:response');
-    // Sends to the announced address, whatever the source port of the initiation was.
-    this.#transmit({ to: peer.addr, bytes: response });
+    this.#transmit({ to: peer.replyAddress(from), bytes: response });
   }
 
   /** Handles messages that contain one of our indexes. */
-  #handleIndexed(now: number, type: 'response' | 'cookie' | 'keepalive', bytes: Uint8Array): void {
+  #handleIndexed(
+    now: number,
+    type: 'response' | 'cookie' | 'keepalive',
+    bytes: Uint8Array,
+    from: Address,
+  ): void {
     const index = indexOf(bytes);
     const peer = this.#context.indexes.find(index);
     if (peer === undefined) {
       this.#counters.drop('unknown-index');
       return;
     }
-    const refused = this.#handleOfPeer(now, peer, type, index, bytes);
+    const hasStandIn = this.#standIns.has(peer);
+    const isExpected = hasStandIn || this.#byIp.has(from.ip);
+    const refused = isExpected ? this.#handleOfPeer(now, peer, type, index, bytes) : 'unknown-source';
     if (refused !== undefined) this.#counters.drop(refused);
+    else if (hasStandIn && type !== 'cookie' && !isStandIn(from.ip) && !from.ip.includes(':'))
+      this.#mappings.set(peer.name, { ip: from.ip, port: from.port });
   }
 
   #handleOfPeer(
@@ -335,9 +394,12 @@ export class Tunnels {
 
   #enter(peer: PeerTunnel): void {
     getOrInsert(this.#byIp, peer.addr.ip, () => new Set()).add(peer);
+    if (isStandIn(peer.addr.ip)) this.#standIns.add(peer);
   }
 
   #leave(peer: PeerTunnel): void {
+    this.#standIns.delete(peer);
+    this.#mappings.delete(peer.name);
     const { ip } = peer.addr;
     if (remove(this.#byIp, ip, peer)) this.#gate.forget(ip);
   }

@@ -7,6 +7,7 @@
 import type { EnrolmentEvent, EnrolmentNode, Host } from '../../../proto/enrolment/interface.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
+import type { Finding } from '../../platform/base/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { formatHostPort } from '../../platform/config/address.ts';
 import { readToken } from '../../platform/config/token.ts';
@@ -45,7 +46,7 @@ export interface OwnAddress {
   /** Applies and stores a value of `--advertise-addr`, and returns a function that undoes this. Throws OverlaydError. */
   configure(option: string): Promise<() => Promise<void>>;
   /** Learns the public address from the members, and returns the problem if they cannot reach this host. */
-  check(): Promise<{ readonly what: string; readonly cure: string } | undefined>;
+  check(): Promise<(Pick<Finding, 'severity' | 'what'> & { readonly cure: string }) | undefined>;
 }
 
 export interface ControlParts {
@@ -93,6 +94,12 @@ export class ClusterControl implements ClusterCommands {
     return ['member', 'adopting'].includes(this.#parts.node.phase);
   }
 
+  /** Only encrypted traffic reaches a host behind a router. */
+  get isEncryptedByDefault(): boolean {
+    const { node } = this.#parts;
+    return node.cluster?.isEncryptedByDefault === true || node.hostsBehindRouters().length > 0;
+  }
+
   info(): ClusterInfo {
     const { node, keys, self } = this.#parts;
     const { cluster, joining } = node;
@@ -103,7 +110,7 @@ export class ClusterControl implements ClusterCommands {
         id: shortId(cluster.id),
         members: node.members().size,
         ...(node.isEphemeral && { ephemeral: true }),
-        encryptedByDefault: cluster.isEncryptedByDefault,
+        encryptedByDefault: this.isEncryptedByDefault,
       }),
       ...(joining !== undefined && { joining: describeJoin(joining, self) }),
       ...(this.#joinedThrough !== undefined && { joinedThrough: this.#joinedThrough }),
@@ -192,7 +199,9 @@ export class ClusterControl implements ClusterCommands {
       return {
         cluster: this.info(),
         wasMember: wasMember && this.#joinedThrough === joinedBefore,
-        ...(problem && { addressProblem: { error: problem.what, hint: problem.cure } }),
+        ...(problem && {
+          addressProblem: { error: problem.what, hint: problem.cure, fatal: problem.severity === 'error' },
+        }),
       };
     } finally {
       this.#isBusy = false;

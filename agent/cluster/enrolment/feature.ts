@@ -64,6 +64,8 @@ export class ClusterFeature implements Feature {
   readonly node: EnrolmentNode;
   /** Signals the issuer that has admitted this host, and the address at which it answered. */
   readonly joined = new Signal<{ readonly name: string; readonly addr: Address }>();
+  /** Signals the member to which this host has opened an uplink, and the address at which that sees this host. */
+  readonly uplinkOpened = new Signal<{ readonly host: string; readonly sourceIp: string }>();
   readonly control: ClusterControl;
   readonly invitations: Invitations;
   readonly routes;
@@ -170,7 +172,7 @@ export class ClusterFeature implements Feature {
   /** Throws OverlaydError until this host is admitted, because a guess could create an unencrypted network. */
   isEncryptedByDefault(): boolean {
     const { cluster } = this.node;
-    if (cluster !== undefined || !this.#options.keys.isClosed) return cluster?.isEncryptedByDefault === true;
+    if (cluster !== undefined || !this.#options.keys.isClosed) return this.control.isEncryptedByDefault;
     throw new OverlaydError(
       'OVL_NOT_MEMBER',
       'this host cannot create networks until it is admitted to a cluster',
@@ -245,6 +247,10 @@ export class ClusterFeature implements Feature {
         },
         movedAddress,
         sourceOf: (ip) => gossip.addressMap.toLocal(ip),
+        privateNetwork: {
+          has: (ip) => gossip.addressMap.entries.has(ip),
+          noteOutside: (ip) => gossip.addressMap.received.emit(ip),
+        },
         onEvent: (_now, event) => this.#handleEvent(event),
         onWake: () => this.#wake(),
       });
@@ -263,6 +269,7 @@ export class ClusterFeature implements Feature {
   #handleEvent(event: EnrolmentEvent): void {
     this.control.handleEvent(event);
     if (event.type === 'joined') this.joined.emit({ name: event.through, addr: event.addr });
+    if (event.type === 'uplink') this.uplinkOpened.emit(event);
     this.#events.handle(event);
     this.invitations.handleEvent(event);
     this.#options.keyring.refresh();

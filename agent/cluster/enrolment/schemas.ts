@@ -41,7 +41,14 @@ export const clusterChangeSchema = z.object({
   cluster: clusterSchema,
   wasMember: z.boolean().describe('This host was a member before the request'),
   addressProblem: z
-    .object({ error: z.string(), hint: z.string() })
+    .object({
+      error: z.string(),
+      hint: z.string(),
+      fatal: z
+        .boolean()
+        .optional()
+        .describe('This host is admitted, but cannot work until the problem is fixed'),
+    })
     .optional()
     .describe('After a join: a member cannot reach this host at the address that it announces'),
 });

@@ -1,5 +1,6 @@
 /** Cluster membership of this host: finds other hosts, joins and leaves. */
 import type { Address } from '../../../proto/env.ts';
+import { isStandIn } from '../../../proto/stand-in.ts';
 import type { State } from '../../../proto/state/replica/state.ts';
 import { CAPABILITY, decodeMeta, encodeMeta } from '../../../proto/swim/meta.ts';
 import type { OverlaydMeta } from '../../../proto/swim/meta.ts';
@@ -191,7 +192,9 @@ export class Gossip implements Feature {
       ...new Set(
         [...alive.map(({ addr }) => addr.ip), ...seeds, ...before].map((ip) => this.addressMap.toLocal(ip)),
       ),
-    ].slice(0, OTHERS_MAX);
+    ]
+      .filter((ip) => !isStandIn(ip))
+      .slice(0, OTHERS_MAX);
   }
 
   /** The addresses of the configured seeds. */
@@ -251,6 +254,11 @@ export class Gossip implements Feature {
   /** Announces the source ports of this host's data path. */
   setSourcePorts(sourcePorts: readonly number[]): void {
     this.#announce(() => ({ sourcePorts }));
+  }
+
+  /** Announces the public address of this host's router. */
+  setRouterIp(routerIp: string): void {
+    this.#announce(() => ({ routerIp }));
   }
 
   /** Announces that this host accepts frames at the fast path's port. */

@@ -42,6 +42,14 @@ function takesUserData(meta: Uint8Array): boolean {
   return getOrInsert(takers, meta, () => isOverlaydMeta(meta) && refusal(STATE_VERSIONS, meta) === undefined);
 }
 
+/** Traffic through a router needs encrypted sessions, which need a single worker, and relays. */
+export function supportsUplinks({
+  workers,
+  wireVersion,
+}: Pick<RunConfig, 'workers' | 'wireVersion'>): boolean {
+  return workers === 1 && wireVersion > TUNNEL_VERSIONS.min;
+}
+
 export function openSwim(parts: SwimParts): OpenedSwim {
   const { config, state, epoch, encryption, hasFastPath, formerPort = config.gossipPort, signer } = parts;
   const reached = new Signal<string>();
@@ -62,6 +70,7 @@ export function openSwim(parts: SwimParts): OpenedSwim {
     CAPABILITY.checkpoints |
     CAPABILITY.keeper |
     (config.isKubernetes ? CAPABILITY.node : 0) |
+    (supportsUplinks(config) ? CAPABILITY.uplinks : 0) |
     newer |
     (hasFastPath ? CAPABILITY.fastPath : 0);
   const fastPathPort = hasFastPath ? config.fastPathPort : undefined;

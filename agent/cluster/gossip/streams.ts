@@ -59,8 +59,10 @@ export class GossipStreams {
     }
     const socket = this.#sockets.get(action.id);
     if (socket === undefined) return;
-    if (action.type === 'write') socket.write(action.bytes);
-    else if (action.type === 'end') {
+    if (action.type === 'write') {
+      if (socket.writableLength <= (action.bufferMaxBytes ?? Infinity)) socket.write(action.bytes);
+      else socket.destroy(new Error('the peer does not read'));
+    } else if (action.type === 'end') {
       socket.end();
       if (socket.readableEnded) this.#linger(socket);
     } else this.#release(action.id, socket);

@@ -4,6 +4,7 @@ import { createServer, isIPv6 } from 'node:net';
 import type { Server } from 'node:net';
 import type { Address } from '../../../proto/env.ts';
 import { bytesToIp, ipToBytes } from '../../../proto/address.ts';
+import { UPLINKS_ACCEPTED_MAX } from '../../../proto/enrolment/interface.ts';
 import type { SwimEvent, SwimNode } from '../../../proto/swim/interface.ts';
 import { describeHolders, tcpPortHolders, udpPortHolders } from '../../platform/io/holders.ts';
 import { numericSocket, sendDatagram } from '../../platform/io/numeric-socket.ts';
@@ -18,8 +19,8 @@ import { GossipStreams } from './streams.ts';
  * Sockets and timers for a membership object: one UDP socket and TCP listeners on the same port, and the event loop
  * of the protocol (proto/swim/interface.ts): pass in input, perform output, sleep until the next deadline.
  *
- * At most 256 connections, of which the protocol object accepts 128 as streams (proto/swim/stream-gate.ts), each with
- * deadlines. Network input never throws; only the loss of a listening socket reaches `onError`.
+ * At most 256 connections besides uplinks, of which the protocol object accepts 128 as streams (proto/swim/stream-gate.ts),
+ * each with deadlines. Network input never throws; only the loss of a listening socket reaches `onError`.
  */
 export interface GossipTransportOptions {
   /**
@@ -40,7 +41,7 @@ export interface GossipTransportOptions {
 
 const RECEIVE_BUFFER_BYTES = 2 << 20;
 /** More than the number of streams: some are still flushing, and excess ones must be accepted to be refused. */
-const MAX_CONNECTIONS = 256;
+const MAX_CONNECTIONS = 256 + UPLINKS_ACCEPTED_MAX;
 /** A former port stays open this long, so that hosts that move at the same time find each other. */
 const FORMER_PORT_MS = 10_000;
 const SEND_WARNING_EVERY_MS = 60_000;

@@ -1,5 +1,6 @@
 /** Runs the echo protocol (proto/tunnel/echo.ts), which finds data ports that are blocked although gossip works, and logs them. */
 import type { Address } from '../../../proto/env.ts';
+import { isStandIn } from '../../../proto/stand-in.ts';
 import { CAPABILITY, decodeMeta } from '../../../proto/swim/meta.ts';
 import { DataPathEcho, isEcho } from '../../../proto/tunnel/echo.ts';
 import type { EchoChange, EchoStatus } from '../../../proto/tunnel/echo.ts';
@@ -81,6 +82,8 @@ export class EchoDriver extends PeerDriver<Peer, Datagram> {
       const vtep = this.parts.reconciler.view.vtep(member.name);
       const capabilities = meta?.capabilities ?? 0;
       if (vtep === undefined || (capabilities & CAPABILITY.echo) === 0) continue;
+      // Two hosts behind routers have no direct path to check.
+      if (this.isBehindRouter && isStandIn(vtep.ip)) continue;
       const isStarting = ((capabilities | ownCapabilities) & CAPABILITY.starting) !== 0;
       peers.set(member.name, {
         ip: vtep.ip,
@@ -107,7 +110,7 @@ export class EchoDriver extends PeerDriver<Peer, Datagram> {
 
   protected handleEvent(now: number, event: DataplaneEvent): boolean {
     if (event.type !== 'handshake' || !isEcho(event.bytes)) return false;
-    this.protocol.handleDatagram(now, event.bytes, event, false);
+    this.protocol.handleDatagram(now, event.bytes, this.senderAt(event), false);
     return true;
   }
 
@@ -117,7 +120,7 @@ export class EchoDriver extends PeerDriver<Peer, Datagram> {
   }
 
   protected send({ bytes, to }: Datagram): void {
-    this.socket.send(bytes, to);
+    this.transmit(bytes, to);
   }
 
   protected applyResults(): void {

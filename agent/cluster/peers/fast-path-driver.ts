@@ -2,7 +2,8 @@
  * Runs the probes of the fast path's UDP port (proto/fast-path), and tells the data path with which peers the kernel may exchange
  * frames. Unlike the messages of the other drivers, the probes leave through the vxlan device.
  *
- * The peers are the hosts that announce the same port as this one, because a vxlan device sends only to its own port. They include
+ * The peers are the hosts that announce the same port as this one, because a vxlan device sends only to its own port. Hosts
+ * across a router are left out, because the kernel does not encrypt. The peers include
  * hosts whose daemon is down, because their kernel keeps forwarding and answering for a while.
  */
 import { causeOfBlock } from '../../../proto/fast-path/causes.ts';
@@ -97,7 +98,7 @@ export class FastPathDriver extends PeerDriver<Peer, Uint8Array> {
       const row = this.rowOf(name);
       if (row === undefined || decided.has(row.index)) continue;
       decided.add(row.index);
-      if (announcedFastPathPort(meta) !== running.now.fastPathPort) continue;
+      if (announcedFastPathPort(meta) !== running.now.fastPathPort || this.isAcrossRouter(row)) continue;
       const before = this.peers.get(name);
       peers.set(name, { ...row, unicastMark: before?.index === row.index ? before.unicastMark : 0 });
     }

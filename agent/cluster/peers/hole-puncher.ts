@@ -28,7 +28,7 @@ export function announceSourcePorts(
   gossip.setSourcePorts(ports.length > PORTS_MAX ? [] : ports);
 }
 
-export function punchHoles({ gossip, dataplane }: DriverParts, echo: EchoDriver): Unwatch {
+export function punchHoles({ gossip, dataplane, reconciler }: DriverParts, echo: EchoDriver): Unwatch {
   /** The next time to send, for each peer whose datagrams have ever failed to arrive. */
   const dueMs = new Map<string, number>();
   const portsOf = (peer: string): readonly number[] => {
@@ -40,6 +40,7 @@ export function punchHoles({ gossip, dataplane }: DriverParts, echo: EchoDriver)
     const now = monotonicMs();
     const echoes = echo.status();
     for (const { peer, addr, state } of echoes) {
+      if (reconciler.view.peerAt(addr)?.isAcrossRouter === true) continue;
       if (now < (dueMs.get(peer) ?? (state === 'silent' || state === 'shut-here' ? now : Infinity))) continue;
       dueMs.set(peer, now + REPEAT_MS);
       for (const port of portsOf(peer)) dataplane.sendFromDataPort(BYTE, { ip: addr.ip, port });

@@ -11,6 +11,7 @@ import type { RunConfig } from '../../platform/config/run-config.ts';
 import type { Feature, ReloadStep } from '../../platform/feature/feature.ts';
 import type { FastPath } from '../../datapath/fast-path/interface.ts';
 import { otherMembers } from '../gossip/members.ts';
+import { supportsUplinks } from '../gossip/open-swim.ts';
 import { EchoDriver } from './echo-driver.ts';
 import { FastPathDriver } from './fast-path-driver.ts';
 import type { FastPathProblem, ProbeSender } from './fast-path-driver.ts';
@@ -49,7 +50,7 @@ export class PeerLinks implements Feature {
   readonly #drivers: Driver[] = [];
   readonly #bound = new Signal();
   readonly #unwatch: Unwatch;
-  /** Opened with the first encrypted network. */
+  /** Opened with the first encrypted network, or the first peer across a router. */
   #tunnels: TunnelDriver | undefined;
   /** Opened when the fast path's mode becomes `on`. */
   #fastPath: FastPathDriver | undefined;
@@ -75,6 +76,10 @@ export class PeerLinks implements Feature {
 
   sessions(): readonly TunnelStatus[] {
     return this.#tunnels?.sessions() ?? [];
+  }
+
+  renewSession(name: string): void {
+    this.#tunnels?.renew(name);
   }
 
   /** Undefined if the kernel cannot send to the peer: one of the two hosts has no fast path port, or the peer is relayed. */
@@ -108,9 +113,11 @@ export class PeerLinks implements Feature {
 
   /** Sessions need the gossip keys, so no network can be encrypted while gossip is not. */
   #openTunnels(): void {
-    const { encryption, reconciler, staticKeys } = this.#options;
+    const { encryption, reconciler, running, staticKeys } = this.#options;
     if (this.#tunnels !== undefined || encryption.mode === 'off') return;
-    if ([...reconciler.view.participants()].some(({ own }) => own.encrypted))
+    const { view } = reconciler;
+    const hasRouters = supportsUplinks(running.now) && [...view.peerRows()].some((row) => row.isAcrossRouter);
+    if (hasRouters || [...view.participants()].some(({ own }) => own.encrypted))
       this.#tunnels = this.#add(new TunnelDriver(this.#options, this.relays, staticKeys));
   }
 

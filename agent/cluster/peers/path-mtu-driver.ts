@@ -120,14 +120,14 @@ export class PathMtuDriver extends PeerDriver<Peer, PathTransmit> {
 
   protected handleEvent(now: number, event: DataplaneEvent): boolean {
     if (event.type !== 'probe') return false;
-    this.protocol.handleDatagram(now, event.bytes, event.length, event);
+    this.protocol.handleDatagram(now, event.bytes, event.length, this.senderAt(event));
     return true;
   }
 
   protected send(transmit: PathTransmit): void {
     const { probe } = transmit;
     const { bytes, to } = this.#relays.route(transmit);
-    this.socket.send(bytes, to, (error) => {
+    this.transmit(bytes, to, (error) => {
       if (probe === undefined || error === null || !('code' in error) || error.code !== 'EMSGSIZE') return;
       this.protocol.handleTooLong(probe.peer, probe.token);
     });

@@ -3,10 +3,12 @@
  * owns the socket, the timer and the list of peers. A subclass chooses the peers and connects its protocol to the data path.
  *
  * Messages are sent from the driver's own socket to a peer's data port. Messages for this host arrive at its data port, and the
- * data path delivers them as events.
+ * data path delivers them as events. A router passes only what is sent between the two data ports, so messages for a peer across one
+ * leave from the data port. The protocols know such a peer by its stand-in, and the driver translates to and from its mapping.
  */
 import type { Address } from '../../../proto/env.ts';
 import type { Keyring } from '../../../proto/memberlist/keyring.ts';
+import { isStandIn } from '../../../proto/stand-in.ts';
 import type { State } from '../../../proto/state/replica/state.ts';
 import type { EncryptionDeps } from '../../../proto/swim/encryption.ts';
 import { tunnelPsk } from '../../../proto/tunnel/psk.ts';
@@ -29,7 +31,7 @@ export interface DriverParts {
   readonly running: RunningConfig;
   readonly gossip: Pick<Gossip, 'swim' | 'changed' | 'setCapability' | 'setSourcePorts' | 'setFastPathPort'>;
   readonly state: Pick<State, 'records' | 'interested' | 'identities'>;
-  readonly reconciler: Pick<Reconciler, 'view' | 'changed' | 'setMaxPayload'>;
+  readonly reconciler: Pick<Reconciler, 'view' | 'changed' | 'setMaxPayload' | 'setMapping'>;
   readonly dataplane: Dataplane;
   /** The gossip keys, from which the keys of echoes and handshakes are derived. */
   readonly encryption: Pick<EncryptionDeps, 'keyring' | 'mode'>;
@@ -163,6 +165,29 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
   protected rowOf(name: string): PeerRow | undefined {
     const vtep = this.parts.reconciler.view.vtep(name);
     return vtep?.peer === undefined ? undefined : { ip: vtep.ip, port: vtep.port, index: vtep.peer };
+  }
+
+  /** Whether this host announces a stand-in. */
+  protected get isBehindRouter(): boolean {
+    return isStandIn(this.parts.gossip.swim.self.addr.ip);
+  }
+
+  protected isAcrossRouter(addr: Address): boolean {
+    return this.parts.reconciler.view.peerAt(addr)?.isAcrossRouter === true;
+  }
+
+  /** The source of a message, with the peer's stand-in in place of its mapping. */
+  protected senderAt({ ip, port }: Address): Address {
+    const row = this.parts.reconciler.view.peerAt({ ip, port });
+    return row === undefined ? { ip, port } : { ip: row.addr, port: row.port };
+  }
+
+  /** `done` is called only for a message that leaves through the driver's own socket. */
+  protected transmit(bytes: Uint8Array, to: Address, done?: (error: Error | null) => void): void {
+    const row = this.parts.reconciler.view.peerAt(to);
+    if (row?.isAcrossRouter !== true) this.socket.send(bytes, to, done);
+    else if (row.mapping !== undefined || !isStandIn(to.ip))
+      this.parts.dataplane.sendFromDataPort(bytes, row.mapping ?? to);
   }
 
   /** Call after every input to the protocol. Results come first, because a peer may send data right after our handshake response. */

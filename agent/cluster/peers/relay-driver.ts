@@ -6,6 +6,7 @@ import { networkBits, relayIdOf } from '../../../proto/relay/id.ts';
 import { wrapForRelay } from '../../../proto/relay/messages.ts';
 import { Routes } from '../../../proto/relay/routes.ts';
 import type { RouteTransmit } from '../../../proto/relay/routes.ts';
+import { isStandIn } from '../../../proto/stand-in.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { vniOfKeyHex } from '../../../proto/state/values/interest.ts';
 import { CAPABILITY, decodeMeta } from '../../../proto/swim/meta.ts';
@@ -42,6 +43,8 @@ type RelayRow = Extract<RelayChange, { op: 'peer-relay' }>;
 export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
   /** Repeats the name of a peer while its path has traffic and does not answer. */
   readonly silent = new Signal<string>();
+  /** Signals the name of a peer whose relay has changed. */
+  readonly changed = new Signal<string>();
   protected readonly protocol = new Routes({ rng: systemRng() });
   /** Other hosts answer only a host that announces support for relayed datagrams. */
   readonly #isSupported: boolean;
@@ -107,12 +110,14 @@ export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
       const capabilities = name === gossip.swim.self.name || !isUp(member) ? 0 : capabilitiesOf(member);
       const row = (capabilities & CAPABILITY.relayed) === 0 ? undefined : this.rowOf(name);
       // All hosts must derive the same id, also those that reach this peer at its local address.
-      const id = row && relayIdOf(reconciler.view.vtep(name)?.announcedIp ?? row.ip);
+      const announcedIp = reconciler.view.vtep(name)?.announcedIp ?? '';
+      const id = row && relayIdOf(announcedIp);
       if (row === undefined || id === undefined || this.#byIp.has(row.ip)) continue;
       const before = this.peers.get(name);
       const sentFrames =
         before?.index === row.index ? before.sentFrames : dataplane.peerCounters(row.index).txFrames;
-      const canRelay = (capabilities & CAPABILITY.relay) !== 0;
+      // A host behind a router may be a laptop on a slow line.
+      const canRelay = (capabilities & CAPABILITY.relay) !== 0 && !isStandIn(announcedIp);
       const peer = { ...row, name, id, canRelay, networks: networkBits(vnis.get(name) ?? []), sentFrames };
       peers.set(name, peer);
       this.#byIp.set(row.ip, peer);
@@ -120,8 +125,8 @@ export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
     return peers;
   }
 
-  protected override setPeer(now: number, name: string, { canRelay }: Peer): boolean {
-    this.protocol.setPeer(now, name, canRelay);
+  protected override setPeer(now: number, name: string, peer: Peer): boolean {
+    this.protocol.setPeer(now, name, peer.canRelay, this.#isRelayOnly(peer));
     return true;
   }
 
@@ -145,8 +150,9 @@ export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
   protected handleEvent(now: number, event: DataplaneEvent): boolean {
     if (event.type !== 'relay') return false;
     // An unknown sender is most likely a new peer, whose probe must not wait for the next comparison.
-    if (!this.#byIp.has(event.ip) && this.#selectedVersion !== this.parts.gossip.swim.version) this.refresh();
-    const from = this.#at(event.ip);
+    const { ip } = this.senderAt(event);
+    if (!this.#byIp.has(ip) && this.#selectedVersion !== this.parts.gossip.swim.version) this.refresh();
+    const from = this.#at(ip);
     const via =
       event.relay === undefined ? undefined : this.#at(this.parts.reconciler.view.peerRow(event.relay)?.addr);
     if (from === undefined || (event.relay !== undefined && via === undefined)) return false;
@@ -159,19 +165,27 @@ export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
     if (peer === undefined) return;
     if (via === undefined && this.protocol.isSearching(to)) this.silent.emit(to);
     const datagram = via === undefined ? { bytes, to: peer } : this.#wrap(bytes, peer, via);
-    if (datagram !== undefined) this.socket.send(datagram.bytes, datagram.to);
+    if (datagram !== undefined) this.transmit(datagram.bytes, datagram.to);
   }
 
   protected applyResults(): void {
     const { log } = this.parts;
-    let isChanged = false;
+    const changed: string[] = [];
     for (let peer = this.protocol.pollChange(); peer !== undefined; peer = this.protocol.pollChange()) {
-      isChanged = true;
+      changed.push(peer);
       const relay = this.protocol.relayOf(peer);
-      if (relay === undefined) log.info({ peer }, 'peer is reached directly again');
+      if (this.#isRelayOnly(this.peers.get(peer))) {
+        if (relay !== undefined)
+          log.info({ peer, relay }, 'this peer is behind another router; traffic goes through a relay');
+      } else if (relay === undefined) log.info({ peer }, 'peer is reached directly again');
       else log.warn({ peer, relay }, 'no direct path to this peer; traffic goes through a relay');
     }
-    if (isChanged) this.#writeRows();
+    if (changed.length > 0) this.#writeRows();
+    for (const peer of changed) this.changed.emit(peer);
+  }
+
+  #isRelayOnly(peer: Peer | undefined): boolean {
+    return this.isBehindRouter && peer !== undefined && isStandIn(peer.ip);
   }
 
   #at(ip: string | undefined): Peer | undefined {

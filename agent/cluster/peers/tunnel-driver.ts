@@ -1,20 +1,27 @@
 /**
  * Runs the handshakes of proto/tunnel with every host that shares an encrypted network with this one, and installs the sessions in
  * the data path. Without a session, no frame of such a network is sent or accepted, so a failure never causes unencrypted traffic.
+ *
+ * A host behind a router has a session with every reachable member, even without a common network. Its keepalives hold the router's
+ * mapping open, and tell the other host where that is.
  */
 import { fromHex } from '../../../proto/bytes.ts';
 import type { ProbeEncryption } from '../../../proto/pmtu/paths.ts';
+import type { Address } from '../../../proto/env.ts';
+import { isStandIn } from '../../../proto/stand-in.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { isSameAddress } from '../../../proto/swim/peer.ts';
 import type { KeyPair } from '../../../proto/tunnel/crypto.ts';
 import { isEcho } from '../../../proto/tunnel/echo.ts';
 import type { SessionEvent, TunnelStatus } from '../../../proto/tunnel/interface.ts';
+import { typeOf } from '../../../proto/tunnel/messages.ts';
 import type { TunnelPsk } from '../../../proto/tunnel/psk.ts';
 import { Tunnels } from '../../../proto/tunnel/tunnels.ts';
 import { TUNNEL_VERSIONS } from '../../../proto/versions.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { monotonicMs, wallMs } from '../../platform/base/clock.ts';
 import { systemRng } from '../../platform/base/entropy.ts';
+import { formatHostPort } from '../../platform/config/address.ts';
 import { tunnelCrypto, tunnelKeyOfIdentity } from '../../platform/crypto/tunnel-crypto.ts';
 import type { DataplaneEvent } from '../../datapath/dataplane/dataplane.ts';
 import { PeerDriver } from './peer-driver.ts';
@@ -26,6 +33,8 @@ interface Peer extends PeerRow {
   readonly identity: string;
   /** The X25519 key of that identity. It is expensive to compute, so it is kept while the identity is the same. */
   readonly staticKey: Uint8Array;
+  /** See TunnelPeer. */
+  readonly keepsMapping: boolean;
 }
 
 export class TunnelDriver extends PeerDriver<Peer, Datagram> {
@@ -54,6 +63,11 @@ export class TunnelDriver extends PeerDriver<Peer, Datagram> {
       everySeconds(1, () => this.#readCounters()),
       // These act at once: a new peer has no traffic before its handshake, and a revoked host must lose its sessions.
       reconciler.changed.peers.watch(() => this.refresh()),
+      relays.silent.watch((name) => {
+        // The router may have a new address, which the peer learns from a keepalive.
+        if (this.peers.get(name)?.keepsMapping === true) this.#soon((now) => this.protocol.doubt(now, name));
+      }),
+      relays.changed.watch((name) => this.#soon((now) => this.protocol.notePath(now, name))),
       clusterRecords.watch((changes) => {
         if (changes.some(({ table }) => table !== TABLE.interest && table !== TABLE.vtep)) this.refresh();
       }),
@@ -71,6 +85,12 @@ export class TunnelDriver extends PeerDriver<Peer, Datagram> {
     this.settle();
   }
 
+  /** Starts a handshake at once, because the peer may have restarted. */
+  renew(name: string): void {
+    this.protocol.renew(monotonicMs(), name);
+    this.settle();
+  }
+
   /** The count includes the sessions of peers that have left. */
   rekeys(): number {
     return this.protocol.counters().get('session:rekey') ?? 0;
@@ -80,28 +100,35 @@ export class TunnelDriver extends PeerDriver<Peer, Datagram> {
     return this.protocol.sessions(monotonicMs());
   }
 
-  /** The hosts of this host's encrypted networks whose identity is known and not revoked. */
+  /** The hosts of this host's encrypted networks, and those on the other side of a router, whose identity is known and not revoked. */
   protected selectPeers(): ReadonlyMap<string, Peer> {
     const { reconciler, state, gossip } = this.parts;
     const networks = [...reconciler.view.participants()].filter(({ own }) => own.encrypted);
     const peers = new Map<string, Peer>();
-    for (const name of new Set(networks.flatMap(({ own }) => state.interested(own.vni)))) {
+    const names = new Set(networks.flatMap(({ own }) => state.interested(own.vni)));
+    const { isBehindRouter } = this;
+    for (const [name, vtep] of reconciler.view.vteps())
+      if (isStandIn(vtep.ip) !== isBehindRouter && this.isAcrossRouter(vtep)) names.add(name);
+    for (const name of names) {
       const row = this.rowOf(name);
       const identity = state.identities.usableKeyOf(name);
       if (name === gossip.swim.self.name || row === undefined || identity === undefined) continue;
       const before = this.peers.get(name);
       const staticKey =
         before?.identity === identity ? before.staticKey : tunnelKeyOfIdentity(fromHex(identity));
-      if (staticKey !== undefined) peers.set(name, { ...row, identity, staticKey });
+      const keepsMapping = isBehindRouter && !isStandIn(row.ip) && this.isAcrossRouter(row);
+      if (staticKey !== undefined) peers.set(name, { ...row, identity, staticKey, keepsMapping });
     }
     return peers;
   }
 
   protected override setPeer(now: number, name: string, peer: Peer, before: Peer | undefined): boolean {
-    if (before !== undefined && isSameHost(before, peer)) return true;
+    if (before !== undefined && isSameHost(before, peer) && before.keepsMapping === peer.keepsMapping)
+      return true;
     return this.protocol.setPeer(now, name, {
       staticKey: peer.staticKey,
       addr: { ip: peer.ip, port: peer.port },
+      keepsMapping: peer.keepsMapping,
     });
   }
 
@@ -118,7 +145,11 @@ export class TunnelDriver extends PeerDriver<Peer, Datagram> {
 
   protected handleEvent(now: number, event: DataplaneEvent): boolean {
     if (event.type === 'handshake' && !isEcho(event.bytes))
-      this.protocol.handleDatagram(now, event.bytes, event);
+      this.protocol.handleDatagram(
+        now,
+        event.bytes,
+        event.relay === undefined ? event : this.senderAt(event),
+      );
     else if (event.type === 'session-received') this.protocol.noteReceived(now, event.localIndex);
     else if (event.type === 'sessions-lost') {
       this.parts.log.warn({}, 'encrypted sessions were lost with a data plane worker; setting up new ones');
@@ -128,14 +159,36 @@ export class TunnelDriver extends PeerDriver<Peer, Datagram> {
     return true;
   }
 
+  /** A cookie reply goes to the source of the initiation. */
+  protected override handleSocketMessage(now: number, bytes: Uint8Array, from: Address): boolean {
+    if (typeOf(bytes) !== 'cookie') return false;
+    this.protocol.handleDatagram(now, bytes, from);
+    return true;
+  }
+
   protected send(datagram: Datagram): void {
+    const { dataplane, reconciler } = this.parts;
+    // A router, or a stateful firewall, lets only an answer from the data port return to an address that no row has.
+    if (reconciler.view.peerAt(datagram.to) === undefined)
+      return dataplane.sendFromDataPort(datagram.bytes, datagram.to);
     this.#relays.noteMessage(datagram.to);
-    const { bytes, to } = this.#relays.route(datagram);
-    this.socket.send(bytes, to);
+    const routed = this.#relays.route(datagram);
+    // Only a direct message shows the mapping, which the direct path needs in order to work again.
+    if (routed !== datagram && this.isAcrossRouter(datagram.to)) this.transmit(datagram.bytes, datagram.to);
+    this.transmit(routed.bytes, routed.to);
   }
 
   protected applyResults(): void {
-    const { dataplane } = this.parts;
+    const { dataplane, reconciler, log } = this.parts;
+    for (let found = this.protocol.pollMapping(); found !== undefined; found = this.protocol.pollMapping()) {
+      const { peer, addr } = found;
+      const index = this.peers.get(peer)?.index;
+      if (index !== undefined && !this.isBehindRouter && reconciler.setMapping(index, addr))
+        log.info(
+          { peer, addr: formatHostPort(addr.ip, addr.port) },
+          'this peer is reached through its router',
+        );
+    }
     for (let event = this.protocol.pollSession(); event !== undefined; event = this.protocol.pollSession()) {
       if (event.type === 'use') dataplane.useSession(event.localIndex);
       else if (event.type === 'remove') {
@@ -143,6 +196,14 @@ export class TunnelDriver extends PeerDriver<Peer, Datagram> {
         dataplane.removeSession(event.localIndex);
       } else this.#install(event);
     }
+  }
+
+  /** The relay driver signals while this driver sends, so the protocol is not entered at once. */
+  #soon(command: (now: number) => void): void {
+    queueMicrotask(() => {
+      command(monotonicMs());
+      this.settle();
+    });
   }
 
   #install(event: Exclude<SessionEvent, { type: 'use' | 'remove' }>): void {

@@ -1,7 +1,7 @@
 import { getOrInsert } from '../../../proto/maps.ts';
 import { Backoff } from '../../../proto/state/sending/backoff.ts';
 import { ipFamily } from '../../platform/config/address.ts';
-import { selectAddresses } from '../../platform/config/advertise.ts';
+import { isBehindRouter, selectAddresses } from '../../platform/config/advertise.ts';
 import {
   chooseAddress,
   interfaceWith,
@@ -26,7 +26,8 @@ import type { UnderlayMemory } from './underlay-memory.ts';
  * that, it keeps its address as long as it has both the address and live peers. It moves on its own only within the interface, or
  * to an address from which a member has answered: a route is no proof, because the default route also matches the addresses of a
  * VPN that is down. A configured address is never changed, only reported if it is gone. If an interface or a subnet is configured,
- * the address moves only within it.
+ * the address moves only within it. A host behind a port-translating router, such as a laptop, follows the route to the reachable
+ * members instead, because only encrypted traffic takes that route.
  *
  * All addresses here are local ones. Behind 1:1 NAT, `announce` tells other hosts the public address too.
  */
@@ -272,6 +273,8 @@ export class HostAddress {
       (local) => ipFamily(local.ip) === ipFamily(ip) && !isExcluded(local.interfaceName),
     );
     await listenAlso(this.#extra.map((local) => local.ip));
+    const route = isBehindRouter(this.#options.config()) ? await this.#choose(4) : undefined;
+    if (route?.isProven === true && route.ip !== ip) return this.#move(route.ip);
     const presence = await this.#presence(ip);
     if (presence === 'here') {
       this.#noteBack(ip);

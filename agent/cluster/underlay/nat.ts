@@ -7,6 +7,7 @@ import type { Finding } from '../../platform/base/finding.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import { unwatchAll, watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
+import { isBehindRouter } from '../../platform/config/advertise.ts';
 import { interfaceWith } from '../../platform/config/own-address.ts';
 import { thisMachine } from '../../platform/config/underlay.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
@@ -47,13 +48,17 @@ export class NatFeature implements Feature {
       config: () => running.now,
       members: () =>
         cluster.node.phase === 'member' && gossip.swim.self.state !== 'left' ? otherMembers(gossip.swim) : [],
+      standIn: () => cluster.node.standIn,
       map,
       ask: (query) => new Promise((resolve) => cluster.node.askAddress(monotonicMs(), query, resolve)),
       announce: (ip, witness) => {
         const { advertiseAddr } = running.now;
         const interfaceName = interfaceWith(thisMachine, advertiseAddr);
         if (interfaceName !== undefined)
-          announce(parts, { advertiseAddr, publicAddr: { ip, interfaceName } });
+          announce(parts, {
+            advertiseAddr,
+            publicAddr: ip === undefined ? undefined : { ip, interfaceName },
+          });
         this.#save();
         // Gossip may not reach the witness, which may still have to learn its own public address.
         if (gossip.swim.self.state !== 'left') gossip.swim.join(monotonicMs(), [witness]);
@@ -84,16 +89,18 @@ export class NatFeature implements Feature {
         this.#saving.schedule();
       }),
       cluster.joined.watch(({ name, addr }) => own.noteIssuer(name, addr)),
+      cluster.uplinkOpened.watch(() => peers.doubtAll()),
       watchBatched([], () => peers.probe(), { isPending: () => peers.hasCandidates }),
       watchBatched([], () => own.update(), { isPending: () => own.isDue }),
     );
     this.#saving.schedule();
   }
 
-  /** Checks again, unless the last check has passed and no NAT is involved. */
+  /** Checks again, unless the last check has passed and no 1:1 NAT is involved. */
   async findings(): Promise<Finding[]> {
     const own = this.publicAddress;
-    if (own.problem !== undefined || this.#parts.running.now.publicAddr !== undefined)
+    const config = this.#parts.running.now;
+    if (own.problem !== undefined || (config.publicAddr !== undefined && !isBehindRouter(config)))
       await Promise.race([own.check(), sleep(DOCTOR_MS, undefined, { ref: false })]);
     return own.problem === undefined ? [] : [{ check: 'address', ...own.problem }];
   }

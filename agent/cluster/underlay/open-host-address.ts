@@ -10,7 +10,7 @@ import { relocatedMeta } from '../../../proto/swim/relocation.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { unwatchAll } from '../../platform/base/signal.ts';
 import type { Watchable } from '../../platform/base/signal.ts';
-import { announcedAddresses, publicAddrFor } from '../../platform/config/advertise.ts';
+import { announcedAddresses, isBehindRouter, publicAddrFor } from '../../platform/config/advertise.ts';
 import { HOST_LINK } from '../../platform/config/defaults.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
 import type { RunningConfig } from '../../platform/config/running.ts';
@@ -35,13 +35,13 @@ export interface HostAddressParts {
   readonly running: RunningConfig;
   readonly gossip: Gossip;
   readonly dataplane: Dataplane;
-  readonly links: Pick<PeerLinks, 'setAddress'>;
+  readonly links: Pick<PeerLinks, 'setAddress' | 'sessions' | 'renewSession'>;
   readonly state: StateNode;
   readonly signer: Signer;
   /** Signals the address of this host at which a joining host has reached it. */
   readonly reached: Watchable<string>;
   readonly known: Pick<KnownPeers, 'addresses' | 'hosts'>;
-  readonly cluster: Pick<ClusterFeature, 'info' | 'node' | 'joined'>;
+  readonly cluster: Pick<ClusterFeature, 'info' | 'node' | 'joined' | 'uplinkOpened'>;
   readonly encryption: EncryptionDeps;
   readonly guard: Pick<PathGuard, 'changed' | 'home' | 'paths' | 'setAddress'>;
   readonly addressFile: AddressFile;
@@ -63,7 +63,10 @@ export function openHostAddress(parts: HostAddressParts): HostAddress {
   const address: HostAddress = new HostAddress({
     machine: thisMachine,
     config: () => running.now,
-    others: () => gossip.otherAddresses(),
+    others: () => {
+      const reachable = cluster.node.uplinks().map(({ addr }) => gossip.addressMap.toLocal(addr.ip));
+      return reachable.length > 0 ? reachable : gossip.otherAddresses();
+    },
     seeds: () => {
       const issuer = cluster.info().joinedThrough?.addr;
       return issuer === undefined ? gossip.seedAddresses().map(({ ip }) => ip) : [issuer];
@@ -118,7 +121,7 @@ export function openHostAddress(parts: HostAddressParts): HostAddress {
 
 /** Changes the addresses in the running configuration, and tells the other hosts. The sockets are not moved. */
 export function announce(
-  { running, gossip, state, signer }: HostAddressParts,
+  { running, gossip, cluster, state, signer }: HostAddressParts,
   change: Partial<RunConfig>,
 ): void {
   const { swim } = gossip;
@@ -129,10 +132,15 @@ export function announce(
   const announced = announcedAddresses(running.now);
   const vtep = { ip: announced.data, port: dataPort };
   const to = { ip: announced.gossip, port: gossipPort };
-  const meta = { ...decodeMeta(swim.self.meta)!, localIp: publicAddr && advertiseAddr };
+  const meta = {
+    ...decodeMeta(swim.self.meta)!,
+    localIp: publicAddr && advertiseAddr,
+    ...(!isBehindRouter(changed) && { routerIp: undefined }),
+  };
   if (isSameAddress(to, swim.self.addr)) swim.setMeta(now, encodeMeta({ ...meta, vtep }));
   else swim.relocate(now, to, relocatedMeta(signer, nodeName, meta, to, vtep));
   state.put(now, 0, TABLE.vtep, vtepKey(nodeName), encodeVtep(vtep));
+  if (isBehindRouter(changed)) cluster.node.renewUplinks(now);
   gossip.touch();
 }
 

@@ -1,19 +1,35 @@
 /** Gives `overlayd init`, `invite` and `join` access to the addresses of this host. */
+import { isStandIn } from '../../../proto/stand-in.ts';
+import { CAPABILITY, hasCapability } from '../../../proto/swim/meta.ts';
+import { isUp } from '../../../proto/swim/peer.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
-import { ipFamily } from '../../platform/config/address.ts';
+import { ipFamily, isPrivateIp } from '../../platform/config/address.ts';
 import { isAnnouncedFixed, resolveGivenAdvertise } from '../../platform/config/advertise.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
 import { thisMachine } from '../../platform/config/underlay.ts';
 import type { StoredAddress } from '../../platform/store/address-file.ts';
 import type { OwnAddress } from '../enrolment/control.ts';
+import { waitUntil } from '../enrolment/wait.ts';
+import { otherMembers } from '../gossip/members.ts';
+import type { HomeRouter } from './home-router.ts';
 import type { HostAddress } from './host-address.ts';
 import { announce } from './open-host-address.ts';
 import type { HostAddressParts } from './open-host-address.ts';
-import type { PublicAddress } from './public-address.ts';
+import type { Problem, PublicAddress } from './public-address.ts';
+import { upgradeFix } from './router-obstacles.ts';
+
+const PING_MS = 1_000;
+const PINGS = 5;
+const PINGED_MAX = 8;
 
 type Choice = Pick<RunConfig, 'advertiseAddr' | 'advertiseOption' | 'advertiseFrom' | 'publicAddr'>;
 
-export function ownAddressPort(parts: HostAddressParts, local: HostAddress, own: PublicAddress): OwnAddress {
+export function ownAddressPort(
+  parts: HostAddressParts,
+  local: HostAddress,
+  own: PublicAddress,
+  router: HomeRouter,
+): OwnAddress {
   const { running, addressFile } = parts;
   const apply = async ({
     advertiseAddr,
@@ -40,8 +56,30 @@ export function ownAddressPort(parts: HostAddressParts, local: HostAddress, own:
     async check() {
       await local.look();
       await own.check();
-      return own.problem;
+      return own.problem ?? (await router.verify()) ?? (own.hasPassed ? undefined : await pingProblem(parts));
     },
+  };
+}
+
+/** Releases before 0.3.0 answer no address query. Their answer to a ping goes to the announced address, and so tests it too. */
+async function pingProblem({ gossip }: HostAddressParts): Promise<Problem | undefined> {
+  const { ip, port } = gossip.swim.self.addr;
+  const members = otherMembers(gossip.swim).filter(isUp);
+  if (members.length === 0 || isStandIn(ip)) return undefined;
+  let isAnswered = false;
+  for (let count = 0; count < PINGS; count++) {
+    for (const { name } of members.slice(0, PINGED_MAX))
+      gossip.ping(name, PING_MS, () => (isAnswered = true));
+    await waitUntil(PING_MS, () => isAnswered);
+    if (isAnswered) return undefined;
+  }
+  const older = members.filter((member) => !hasCapability(member, CAPABILITY.uplinks));
+  const forRouter =
+    older.length > 0 && isPrivateIp(ip) ? ` If this host is behind a router: ${upgradeFix(older)}` : '';
+  return {
+    severity: 'error',
+    what: `no answer of the other members reaches ${ip}, the address that this host announces`,
+    cure: `Open TCP and UDP ${port} between the hosts, in both directions.${forRouter}`,
   };
 }
 

@@ -6,14 +6,17 @@
  * each therefore also waits for a packet from the other's local address, and a path that works in one direction is not used.
  *
  * An entry outlives its host's daemon, so that hosts that restart together find each other. It is removed when the host announces
- * other addresses, or answers only at its public one.
+ * other addresses, or answers only at its public one. A host behind a port-translating router announces a stand-in in place of a public
+ * address. The failure detector shows whether it answers there.
  */
 import type { Address } from '../../../proto/env.ts';
 import { getOrInsert } from '../../../proto/maps.ts';
+import { isStandIn } from '../../../proto/stand-in.ts';
 import type { Member } from '../../../proto/swim/interface.ts';
 import { decodeMeta } from '../../../proto/swim/meta.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
 import type { Log } from '../../platform/base/log.ts';
+import { isPrivateIp } from '../../platform/config/address.ts';
 import type { AddressMap } from '../gossip/address-map.ts';
 
 export interface PrivatePeersOptions {
@@ -78,6 +81,7 @@ export class PrivatePeers {
     for (const { name, addr, meta, state } of byIp.values()) {
       const { localIp, epoch } = decodeMeta(meta) ?? {};
       if (localIp === undefined || localIp === own.localIp || state === 'left') continue;
+      if (isStandIn(addr.ip) && !isPrivateIp(own.localIp)) continue;
       const key = [name, localIp, epoch, state === 'dead', own.localIp, own.isBehindNat].join();
       const known = before.get(addr.ip);
       const untried = {
@@ -102,6 +106,11 @@ export class PrivatePeers {
       if (this.#isClosed || this.#probes >= PROBES_MAX) return;
       if (!candidate.isProbing && now - candidate.probedMs >= candidate.pauseMs) void this.#probe(candidate);
     }
+  }
+
+  /** Call when this host may have moved to another network with the same addresses. */
+  doubtAll(): void {
+    for (const candidate of this.#candidates.values()) candidate.pauseMs = 0;
   }
 
   /** Call with the source address of each gossip packet. */
@@ -139,7 +148,8 @@ export class PrivatePeers {
     candidate.pauseMs = Math.min(Math.max(2 * candidate.pauseMs, PAUSE_MS.min), PAUSE_MS.max);
     this.#probes++;
     candidate.hasAnswered = await answersAt(name, { ip: localIp, port: addr.port });
-    const isOnlyPublic = !candidate.hasAnswered && map.entries.has(addr.ip) && (await answersAt(name, addr));
+    const isOnlyPublic =
+      !candidate.hasAnswered && map.entries.has(addr.ip) && (await this.#answersOutside(candidate));
     this.#probes--;
     candidate.isProbing = false;
     candidate.probedMs = now();
@@ -150,17 +160,24 @@ export class PrivatePeers {
         candidate.hasSent = false;
         map.delete(addr.ip);
         log.warn(
-          { peer: name, addr: addr.ip },
-          `${localIp} does not answer; this peer is reached at its public address`,
+          { peer: name, addr: localIp },
+          `${localIp} does not answer; this peer is reached ${isStandIn(addr.ip) ? 'through its router' : 'at its public address'}`,
         );
       }
     }
     this.probe();
   }
 
+  async #answersOutside({ name, addr }: Candidate): Promise<boolean> {
+    const { members, answersAt } = this.#options;
+    if (!isStandIn(addr.ip)) return answersAt(name, addr);
+    return members().some((member) => member.name === name && isUp(member));
+  }
+
   #listIfProven({ name, addr, localIp, hasAnswered, hasSent }: Candidate): void {
     const { map, self, log } = this.#options;
-    if (!hasAnswered || map.entries.has(addr.ip) || (self().isBehindNat && !hasSent)) return;
+    const needsPacket = self().isBehindNat || isStandIn(addr.ip);
+    if (!hasAnswered || map.entries.has(addr.ip) || (needsPacket && !hasSent)) return;
     map.set(addr.ip, localIp);
     log.info(
       { peer: name, addr: localIp },

@@ -2,12 +2,13 @@
  * Checks that other members reach this host at the address that it announces, and learns its public address behind 1:1 NAT. Both use
  * the queries of proto/enrolment/address-queries.ts, so they need a closed cluster.
  *
- * This host takes the source address that a witness has seen only if the witness has also reached it there. The shared address of a
- * router that translates ports is therefore never announced. A witness on the same private network sees no public address, so this
+ * This host takes the source address that a witness has seen only if the witness has also reached it there. Otherwise the address belongs
+ * to a router that translates ports, and this host announces a stand-in (proto/stand-in.ts) until a witness reaches it. A witness on the same private network sees no public address, so this
  * host asks again as soon as a member outside that network exists.
  */
 import type { AddressQuery, AddressReport } from '../../../proto/enrolment/interface.ts';
 import type { Address } from '../../../proto/env.ts';
+import { isStandIn } from '../../../proto/stand-in.ts';
 import type { Member } from '../../../proto/swim/interface.ts';
 import { CAPABILITY, decodeMeta } from '../../../proto/swim/meta.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
@@ -18,28 +19,32 @@ import { formatHostPort, ipFamily, isPrivateIp } from '../../platform/config/add
 import { announcedAddresses, isAnnouncedFixed } from '../../platform/config/advertise.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
 import type { AddressMap } from '../gossip/address-map.ts';
+import { routerObstacle } from './router-obstacles.ts';
+import type { RouterConfig } from './router-obstacles.ts';
 
 type Peer = Pick<Member, 'name' | 'addr' | 'meta' | 'state'>;
 
 export interface PublicAddressOptions {
-  readonly config: () => Pick<
-    RunConfig,
-    'advertiseAddr' | 'advertiseOption' | 'dataPathAddr' | 'publicAddr' | 'gossipPort'
-  >;
+  readonly config: () => RouterConfig & Pick<RunConfig, 'publicAddr'>;
+  /** The address to announce behind a port-translating router. */
+  readonly standIn: () => string | undefined;
   /** The other members; none unless this host is a member of a closed cluster. */
   readonly members: () => readonly Peer[];
   readonly map: Pick<AddressMap, 'entries'>;
   /** Resolves without a report if the witness gave none. */
   readonly ask: (query: AddressQuery) => Promise<AddressReport | undefined>;
-  /** Stores the public address, and announces it, first to the witness at the address at which that has answered. */
-  readonly announce: (ip: string, witness: Address) => void;
+  /**
+   * Stores the public address, and announces it, first to the witness at the address at which that has answered. Without an address,
+   * this host announces its local one.
+   */
+  readonly announce: (ip: string | undefined, witness: Address) => void;
   readonly now: () => number;
   readonly random: () => number;
   readonly log: Log;
 }
 
 type Witness = Pick<Peer, 'name' | 'addr'>;
-type Problem = Pick<Finding, 'severity' | 'what'> & { readonly cure: string };
+export type Problem = Pick<Finding, 'severity' | 'what'> & { readonly cure: string };
 
 /** The pause between two checks doubles from the first value to the second. After a check that has passed, it is the second. */
 const PAUSE_MS = { min: 2_000, max: 60_000 };
@@ -60,6 +65,7 @@ export class PublicAddress {
   /** The checks after a join ask this member first. */
   #issuer: (Witness & { readonly untilMs: number }) | undefined;
   #problem: Problem | undefined;
+  #hasPassed = false;
   #dueMs = 0;
   #pauseMs = 0;
   #isClosed = false;
@@ -71,6 +77,11 @@ export class PublicAddress {
   /** The result of the last check. */
   get problem(): Problem | undefined {
     return this.#subject === this.#addresses() ? this.#problem : undefined;
+  }
+
+  /** A witness has reported in the last check, and has found no problem. */
+  get hasPassed(): boolean {
+    return this.#hasPassed;
   }
 
   get isDue(): boolean {
@@ -126,13 +137,15 @@ export class PublicAddress {
       this.#options.log.warn({}, `${problem.what}. ${problem.cure}`);
     this.#problem = problem;
     const hasPassed = hasReport && problem === undefined;
+    this.#hasPassed = hasPassed;
     this.#pauseMs = hasPassed ? 0 : Math.min(Math.max(2 * this.#pauseMs, PAUSE_MS.min), PAUSE_MS.max);
     this.#dueMs = now() + (hasPassed ? PAUSE_MS.max : this.#pauseMs);
   }
 
   /** Undefined if the witness gave no report, or this host has changed its address meanwhile. */
-  async #consult({ name, addr }: Witness): Promise<{ problem?: Problem | undefined } | undefined> {
-    const { config, ask, announce, log } = this.#options;
+  async #consult(witness: Witness): Promise<{ problem?: Problem | undefined } | undefined> {
+    const { name, addr } = witness;
+    const { config, members, ask, standIn } = this.#options;
     const askAbout = async (ip?: string): Promise<AddressReport | undefined> => {
       const report = await ask({ witness: name, addr, ip });
       return this.#isClosed || this.#subject !== this.#addresses() ? undefined : report;
@@ -145,25 +158,52 @@ export class PublicAddress {
     // A router that hairpins may put its own private address in place of the source.
     if (sourceIp !== advertiseAddr && isPrivateIp(sourceIp) && !isPrivateIp(addr.ip)) return {};
     this.#isSettled ||= sourceIp !== advertiseAddr || !isPrivateIp(advertiseAddr);
+    if (isStandIn(announced)) {
+      const isDirect = sourceIp === advertiseAddr;
+      // A witness in the same private network proves nothing about the router.
+      const mayReturn = isDirect
+        ? !this.#options.map.entries.has(addr.ip)
+        : this.#obstacle(sourceIp) === undefined;
+      if (isReached && mayReturn) this.#announce(isDirect ? undefined : sourceIp, witness);
+      return {};
+    }
     if (sourceIp === advertiseAddr || sourceIp === announced)
       return { problem: isReached ? undefined : this.#blocked(name, sourceIp) };
-    const obstacle = isReached ? this.#obstacle(sourceIp) : noWayBack(name, sourceIp);
-    // A first public address needs no second query, which would wait for a timeout.
-    const atAnnounced =
-      obstacle === undefined && publicAddr === undefined ? { isReached: false } : await askAbout(announced);
+    const obstacle = isReached ? this.#obstacle(sourceIp) : routerObstacle(config(), members());
+    // The second query waits for a timeout, so it is left out if the announced address cannot be the better one.
+    const isHopeless = isReached
+      ? obstacle === undefined && publicAddr === undefined
+      : isPrivateIp(announced) && !isPrivateIp(addr.ip);
+    const atAnnounced = isHopeless ? { isReached: false } : await askAbout(announced);
     if (atAnnounced === undefined) return undefined;
     if (atAnnounced.isReached) return { problem: otherSource(name, announced, sourceIp) };
     if (obstacle !== undefined) {
-      const what = `${unreachable(announced)}: ${name} gets no answer there, and sees this host at ${sourceIp}`;
+      const what = `${unreachable(announced)}: ${name} gets no answer there, and sees this host at ${sourceIp}${isReached ? '' : ', which is a router that forwards no port to it'}`;
       return { problem: { severity: 'error', what, cure: obstacle } };
     }
-    announce(sourceIp, addr);
-    this.#subject = this.#addresses();
-    log.info(
-      { addr: sourceIp, peer: name },
-      `this host is behind 1:1 NAT, and announces ${sourceIp} instead of ${announced}`,
-    );
+    const ip = isReached ? sourceIp : standIn();
+    if (ip === undefined) return undefined;
+    this.#announce(ip, witness);
     return {};
+  }
+
+  #announce(ip: string | undefined, { name: peer, addr }: Witness): void {
+    const { config, announce, log } = this.#options;
+    const { advertiseAddr } = config();
+    announce(ip, addr);
+    this.#subject = this.#addresses();
+    if (ip === undefined)
+      log.info({ addr: advertiseAddr, peer }, 'this host is reached at its own address again');
+    else if (isStandIn(ip))
+      log.info(
+        { peer },
+        'this host is behind a router that forwards no port to it, and connects to the other hosts itself',
+      );
+    else
+      log.info(
+        { addr: ip, peer },
+        `this host is behind 1:1 NAT, and announces ${ip} instead of ${advertiseAddr}`,
+      );
   }
 
   /** The fix, if this host must not announce an address at which it was reached. */
@@ -194,7 +234,9 @@ export class PublicAddress {
   }
 
   #witnesses(): Peer[] {
-    const able = this.#options.members().filter((member) => member.state !== 'left' && knowsNat(member));
+    const able = this.#options
+      .members()
+      .filter((member) => member.state !== 'left' && knowsNat(member) && !isStandIn(member.addr.ip));
     // A host whose public address has changed gets no replies to its pings, and takes all members for dead.
     const up = able.filter((member) => isUp(member));
     return up.length > 0 || this.#options.config().publicAddr === undefined ? up : able;
@@ -228,9 +270,6 @@ const knowsNat = ({ meta }: Peer): boolean => ((decodeMeta(meta)?.capabilities ?
 
 const unreachable = (ip: string): string =>
   `this host cannot be reached at ${ip}, the address that it announces`;
-
-const noWayBack = (witness: string, ip: string): string =>
-  `${witness} gets no answer at ${ip} either. Give this host a public address of its own (1:1 NAT) and open the ports of overlayd there, or connect the hosts with a VPN.`;
 
 const otherSource = (witness: string, announced: string, sourceIp: string): Problem => ({
   severity: 'error',

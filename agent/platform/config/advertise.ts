@@ -4,6 +4,7 @@
  * Only a public address is taken for NAT. A private address that this host lacks more likely belongs to a VPN that is not up yet, and
  * binding another address in its place would send the traffic of containers past the VPN.
  */
+import { isStandIn } from '../../../proto/stand-in.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { AddressPlace } from '../store/underlay-file.ts';
 import {
@@ -77,7 +78,7 @@ export function selectAddresses(machine: Machine, selector: string): string[] {
     .sort((a, b) => ipFamily(a) - ipFamily(b));
 }
 
-/** A public address stays valid while the local address stays on its interface. */
+/** A public address stays valid while the local address stays on its interface. A stand-in stays valid on any. */
 export function publicAddrFor(
   machine: Machine,
   ip: string,
@@ -85,6 +86,7 @@ export function publicAddrFor(
 ): AddressPlace | undefined {
   if (publicAddr === undefined || publicAddr.ip === ip || ipFamily(publicAddr.ip) !== ipFamily(ip))
     return undefined;
+  if (isStandIn(publicAddr.ip)) return publicAddr;
   const { interfaceName } = publicAddr;
   return (interfaceWith(machine, ip) ?? interfaceName) === interfaceName ? publicAddr : undefined;
 }
@@ -97,6 +99,11 @@ export function announcedAddresses({
 }: Pick<RunConfig, 'advertiseAddr' | 'dataPathAddr' | 'publicAddr'>): { gossip: string; data: string } {
   const gossip = publicAddr?.ip ?? advertiseAddr;
   return { gossip, data: dataPathAddr === advertiseAddr ? gossip : dataPathAddr };
+}
+
+/** Whether this host announces a stand-in, because it is behind a port-translating router. */
+export function isBehindRouter({ publicAddr }: Pick<RunConfig, 'publicAddr'>): boolean {
+  return publicAddr !== undefined && isStandIn(publicAddr.ip);
 }
 
 /** Whether the operator has named the announced address itself, so that this host must not learn another one. */

@@ -35,6 +35,7 @@ import { AddressFile } from '../../platform/store/address-file.ts';
 import { nextEpoch } from '../../platform/store/epoch.ts';
 import { KnownPeers } from '../../platform/store/known-peers.ts';
 import { UnderlayFile } from '../../platform/store/underlay-file.ts';
+import { HomeRouter } from '../../cluster/underlay/home-router.ts';
 import type { HostAddress } from '../../cluster/underlay/host-address.ts';
 import { NatFeature } from '../../cluster/underlay/nat.ts';
 import { announce, openHostAddress } from '../../cluster/underlay/open-host-address.ts';
@@ -185,7 +186,8 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
   const addressParts = { ...underlay, ...membership, running, dataplane, links, state, signer, log };
   const hostAddress = features.add(openHostAddress(addressParts));
   const { publicAddress } = features.add(new NatFeature(addressParts));
-  cluster.setAddress(ownAddressPort(addressParts, hostAddress, publicAddress));
+  const router = features.add(new HomeRouter(addressParts));
+  cluster.setAddress(ownAddressPort(addressParts, hostAddress, publicAddress, router));
   // The overlay layer adds this feature to the stack, because it must close before the stop is announced.
   const downHosts = openDownHosts(config.stateDir, state, gossip, log);
   features.add(new AdoptionFeature({ swim, state, cluster, downHosts }));

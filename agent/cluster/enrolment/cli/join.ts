@@ -106,12 +106,18 @@ async function joinWithToken(context: CliContext, options: JoinOptions, token: s
       ? first
       : await withClient(options.socket, (client) => client.ask(clusterApi.join, { body: { token } }));
   const result = { cluster, wasMember: first.wasMember && !isRequested, addressProblem };
-  if (addressProblem !== undefined)
-    context.err(`warning: ${printable(addressProblem.error)}\n  ${printable(addressProblem.hint)}\n`);
+  const isFatal = addressProblem?.fatal === true;
+  if (addressProblem !== undefined) {
+    const lead = isFatal
+      ? `overlayd: this host is admitted to cluster ${cluster.id}, but cannot work yet`
+      : 'warning';
+    context.err(`${lead}: ${printable(addressProblem.error)}\n  ${printable(addressProblem.hint)}\n`);
+  }
+  if (isFatal) context.exitCode = EXIT.failed;
   if (!result.wasMember)
     for (const notice of cluster.setAside ?? []) context.err(`warning: ${printable(notice)}\n`);
   if (options.output === 'json') printJson(context, result);
-  else context.out(`${printable(joinedText(result))}\n`);
+  else if (!isFatal) context.out(`${printable(joinedText(result))}\n`);
 }
 
 function joinError({ state, code, error, hint }: NonNullable<ClusterInfo['joining']>): OverlaydError {

@@ -76,6 +76,8 @@ void tap.test('a stored local address ends when a member contradicts it', async 
   }
 });
 
+const STAND_IN = '127.200.1.2';
+
 /** The witnesses see this host at `seenAt`, and reach it at `reachableAt`. */
 async function check(
   seenAt: string,
@@ -87,15 +89,20 @@ async function check(
     advertiseAddr: OWN_LOCAL,
     dataPathAddr: OWN_LOCAL,
     gossipPort: 7946,
+    dataPort: 4789,
+    workers: 1,
+    wireVersion: 2,
     ...more,
   };
   const own = new PublicAddress({
     config: () => config,
     members: () => [member('b', PUBLIC), ...others],
+    standIn: () => STAND_IN,
     map: new AddressMap(),
     ask: ({ ip = seenAt }: AddressQuery) =>
       Promise.resolve({ sourceIp: seenAt, isReached: reachableAt.includes(ip) }),
-    announce: (ip) => void (config = { ...config, publicAddr: { ip, interfaceName: 'eth0' } }),
+    announce: (ip) =>
+      void (config = { ...config, publicAddr: ip === undefined ? undefined : { ip, interfaceName: 'eth0' } }),
     now: () => 0,
     random: () => 0,
     log: recordingLog().log,
@@ -112,7 +119,7 @@ void tap.test('a public address is learned only where that is safe', async (t) =
     problem: { severity: 'error', what, cure },
   });
   t.strictSame(await check(OWN_PUBLIC, [OWN_PUBLIC]), { announced: OWN_PUBLIC, problem: 'none' });
-  t.match(await check(OWN_PUBLIC, []), stays(/public address of its own/), 'the router translates ports');
+  t.match(await check(OWN_PUBLIC, []), stays(/^Upgrade b /), 'the router translates ports, and b is older');
   t.match(
     await check(OWN_PUBLIC, [OWN_PUBLIC], { advertiseOption: OWN_LOCAL }),
     stays(/^Set --advertise-addr/),

@@ -1,0 +1,62 @@
+/** Finds the reasons for which a host behind a port-translating router cannot announce a stand-in (proto/stand-in.ts). */
+import { UPLINKS_ACCEPTED_MAX, UPLINKS_MAX } from '../../../proto/enrolment/interface.ts';
+import { isStandIn } from '../../../proto/stand-in.ts';
+import type { Member } from '../../../proto/swim/interface.ts';
+import { CAPABILITY, hasCapability } from '../../../proto/swim/meta.ts';
+import { isUp } from '../../../proto/swim/peer.ts';
+import { listed } from '../../platform/base/limits.ts';
+import { ipFamily } from '../../platform/config/address.ts';
+import { isAnnouncedFixed } from '../../platform/config/advertise.ts';
+import type { RunConfig } from '../../platform/config/run-config.ts';
+import { supportsUplinks } from '../gossip/open-swim.ts';
+
+type Peer = Pick<Member, 'name' | 'addr' | 'meta' | 'state'>;
+
+export type RouterConfig = Pick<
+  RunConfig,
+  'advertiseAddr' | 'advertiseOption' | 'dataPathAddr' | 'gossipPort' | 'dataPort' | 'workers' | 'wireVersion'
+>;
+
+export const NAMED_MAX = 10;
+
+/** Returns the fix, or undefined if this host can work behind its router. `members` are the other members. */
+export function routerObstacle(config: RouterConfig, members: readonly Peer[]): string | undefined {
+  const fix =
+    ownObstacle(config) ?? olderMembers(members) ?? tooManyReachable(members) ?? tooManyBehind(members);
+  const { advertiseAddr, gossipPort, dataPort } = config;
+  return (
+    fix &&
+    `${fix} Alternatively, let the router forward TCP ${gossipPort} and UDP ${gossipPort} and ${dataPort} to ${advertiseAddr}, which works for one host.`
+  );
+}
+
+export function tooManyReachable(members: readonly Peer[]): string | undefined {
+  const count = members.filter((member) => isUp(member) && !isStandIn(member.addr.ip)).length;
+  if (count <= UPLINKS_MAX) return undefined;
+  return `A host behind a router connects to at most ${UPLINKS_MAX} reachable members, and this cluster has ${count}. Connect this host through a VPN.`;
+}
+
+function tooManyBehind(members: readonly Peer[]): string | undefined {
+  const count = members.filter((member) => isUp(member) && isStandIn(member.addr.ip)).length;
+  if (count < UPLINKS_ACCEPTED_MAX) return undefined;
+  return `The cluster has reached its limit of ${UPLINKS_ACCEPTED_MAX} hosts behind routers. Connect this host through a VPN.`;
+}
+
+function ownObstacle(config: RouterConfig): string | undefined {
+  const omit = (options: string): string => `Omit ${options}, so that this host can work behind its router.`;
+  if (ipFamily(config.advertiseAddr) === 6) return 'Only IPv4 works through a router that translates ports.';
+  if (isAnnouncedFixed(config))
+    return 'Set --advertise-addr to the name of the interface instead, so that this host can work behind its router.';
+  if (config.dataPathAddr !== config.advertiseAddr) return omit('--data-path-addr');
+  return supportsUplinks(config) ? undefined : omit('--workers and --wire-version');
+}
+
+function olderMembers(members: readonly Peer[]): string | undefined {
+  const older = members.filter((member) => isUp(member) && !hasCapability(member, CAPABILITY.uplinks));
+  return older.length === 0 ? undefined : upgradeFix(older);
+}
+
+export function upgradeFix(older: readonly Peer[]): string {
+  const names = listed(older.map(({ name }) => name).sort(), NAMED_MAX);
+  return `Upgrade ${names} to a release after 0.3.0, without --workers and --wire-version. Hosts behind a router then work by themselves.`;
+}
