@@ -91,6 +91,10 @@ export class AddressChecks {
     if (checks.size === 0) this.#byMac.delete(keyOf(address));
   }
 
+  has(address: LocalAddress): boolean {
+    return this.#byMac.get(keyOf(address))?.has(address.ip) === true;
+  }
+
   /** The addresses for which a MAC is checked. */
   ipsOf(vni: number, mac: number): string[] {
     return [...(this.#byMac.get(keyOf({ vni, mac }))?.keys() ?? [])];

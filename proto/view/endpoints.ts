@@ -234,7 +234,10 @@ export class EndpointAnnouncer {
     if (local === undefined) return false;
     this.#confirm(local);
     const own = local.ips.find((claimed) => claimed.ip === text);
-    if (own !== undefined && own.sinceMs > 0 && !this.#addresses.isOutranked(vni, mac, own)) return true;
+    // A restored claim on a floating address keeps its time of 0. With the current time, the reply to a probe
+    // would outrank an announcement on another host whose record has not arrived yet.
+    const keepsTime = own !== undefined && (own.sinceMs > 0 || this.#checks.has({ vni, mac, ip: text }));
+    if (keepsTime && !this.#addresses.isOutranked(vni, mac, own)) return true;
     const claim = this.#addresses.newClaim(vni, text, own?.isAssigned ?? false);
     const holder = this.#addresses.localRival(vni, mac, text);
     if (holder?.isAssigned === true || this.#addresses.isOutranked(vni, mac, claim)) {
@@ -259,6 +262,15 @@ export class EndpointAnnouncer {
       this.#onCut?.('addresses', { vni, mac, name: local.name });
     }
     return this.#write(now, vni, mac, { ...local, ips });
+  }
+
+  /**
+   * Call instead of `handleIpLearned` if the frame was a reply to the router. A reply to a probe takes no address
+   * from another MAC, because that MAC has claimed the address after the probe was sent.
+   */
+  handleIpSolicited(now: number, address: LocalAddress): void {
+    if (this.#checks.has(address) && this.#addresses.stateOf(address) === 'rival') return;
+    this.handleIpLearned(now, address.vni, address.mac, address.ip);
   }
 
   /**
@@ -334,12 +346,16 @@ export class EndpointAnnouncer {
     for (const { vni, mac, ips, floating = [] } of endpoints) {
       if (this.#rivalMobility(vni, mac) !== undefined) continue;
       for (const ip of floating.map(canonical)) if (ip !== undefined) this.#checks.add({ vni, mac, ip });
-      if (this.#locals.get(vni)?.has(mac) === true) continue;
       const texts = ips
         .map(canonical)
-        .filter((ip) => ip !== undefined && !this.#addresses.remoteRival(vni, mac, ip));
+        .filter((ip) => ip !== undefined)
+        .filter((ip) => !this.#addresses.remoteRival(vni, mac, ip));
+      if (this.#locals.get(vni)?.has(mac) === true) {
+        for (const ip of texts) if (this.#checks.has({ vni, mac, ip })) this.restoreIp(now, vni, mac, ip);
+        continue;
+      }
       // A restored claim counts as older than every other, because the address may have been unused for a long time.
-      const claimed = texts.slice(0, ENDPOINT_IPS_MAX).map((ip) => ({ ip: ip!, ...RESTORED }));
+      const claimed = texts.slice(0, ENDPOINT_IPS_MAX).map((ip) => ({ ip, ...RESTORED }));
       const confirmByMs = now + this.#ageingMs;
       const local = { ...UNNAMED, mobility: 0, ips: claimed, confirmByMs, isSeen: false };
       if (this.#write(now, vni, mac, local)) this.#restoredLeft++;

@@ -234,7 +234,8 @@ export type DataplaneEvent =
       readonly from: number | undefined;
     }
   | { readonly type: 'mac-expired'; readonly network: number; readonly port: number; readonly mac: number }
-  | ({ readonly type: 'ip-learned' } & PortAddress)
+  /** `isSolicited`: the frame was a reply to the router. */
+  | ({ readonly type: 'ip-learned'; readonly isSolicited: boolean } & PortAddress)
   /** A local MAC has replied to the router's ARP request or neighbour solicitation. */
   | ({ readonly type: 'ip-confirmed' } & PortAddress)
   | { readonly type: 'command-failed'; readonly op: string }

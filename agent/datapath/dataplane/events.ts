@@ -94,7 +94,7 @@ export class EventRing {
       case 'mac-expired':
         return { type: 'mac-expired', network, port, mac };
       case 'ip-learned':
-        return { type: 'ip-learned', network, port, mac, ip: this.#ip(at) };
+        return { type: 'ip-learned', network, port, mac, ip: this.#ip(at), isSolicited: c !== 0 };
       case 'ip-confirmed':
         return { type: 'ip-confirmed', network, port, mac, ip: this.#ip(at) };
       case 'refused': {

@@ -256,7 +256,8 @@ export class Reconciler {
         this.#announcer.handleMacExpired(now, vni, event.mac);
         break;
       case 'ip-learned':
-        this.#announcer.handleIpLearned(now, vni, event.mac, event.ip);
+        if (event.isSolicited) this.#announcer.handleIpSolicited(now, { vni, mac: event.mac, ip: event.ip });
+        else this.#announcer.handleIpLearned(now, vni, event.mac, event.ip);
         break;
       case 'ip-confirmed':
         if (this.#announcer.handleProbeReply(now, { vni, mac: event.mac, ip: event.ip }))

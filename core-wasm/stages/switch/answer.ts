@@ -15,18 +15,11 @@
  *   - requests for an address that was only learnt from traffic, because it may have moved to another machine unnoticed
  *   - requests for an unknown address, until the address counts as unused (unused-address.ts)
  */
-import { ARP_TARGET_IP, isArpForIpv4, isArpProbe, isArpReply, isArpRequest } from '../../formats/arp';
+import { ARP_TARGET_IP, isArpForIpv4, isArpProbe, isArpRequest } from '../../formats/arp';
 import { ETHERNET_SIZE, TYPE_ARP, isBroadcast } from '../../formats/ethernet';
 import { PROTOCOL_ICMP } from '../../formats/ipv4';
 import { IPV6_DESTINATION, IPV6_SIZE, IPV6_SOURCE, NEXT_ICMPV6 } from '../../formats/ipv6';
-import {
-  isAdvertisement,
-  isSolicitation,
-  isUnspecified,
-  linkLayerOption,
-  ndpTarget,
-  optionMatches,
-} from '../../formats/ndp';
+import { isSolicitation, isUnspecified, linkLayerOption, ndpTarget, optionMatches } from '../../formats/ndp';
 import { loadMac } from '../../memory/bytes';
 import { outHasRoom } from '../../rings/out';
 import { bindingHas, bindingOf } from '../../tables/binding';
@@ -71,7 +64,7 @@ import {
   setOutput,
 } from '../action';
 import { Packet, isIcmpv6, isTagged, sourceMac } from '../parse/packet';
-import { confirmIp } from './learn';
+import { confirmIp, isReplyToRouter } from './learn';
 
 const ECHO_SIZE: u32 = 8;
 const ECHO_REQUEST_IPV4: u32 = 8;
@@ -90,16 +83,6 @@ export function answerDiscovery(packet: Packet, action: Action): bool {
   }
   if (!outHasRoom()) return false;
   return packet.etherType == TYPE_ARP ? answerArp(packet, action) : answerSolicitation(packet, action);
-}
-
-/**
- * True if the frame answers an ARP request or neighbour solicitation of the core's router. Learning has already used its content.
- */
-function isReplyToRouter(packet: Packet): bool {
-  if (loadMac(packet.frame) != ROUTER_MAC) return false;
-  const header = packet.frame + ETHERNET_SIZE;
-  if (packet.etherType == TYPE_ARP) return isArpReply(header);
-  return isIcmpv6(packet) && isAdvertisement(header, packet.frame + packet.l4, packet.length - packet.l4);
 }
 
 function answerArp(packet: Packet, action: Action): bool {

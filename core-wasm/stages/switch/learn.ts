@@ -6,10 +6,12 @@
  * source is dropped when either is exhausted. A million random source MACs therefore fill neither the table nor the event ring, and
  * frames from known sources continue to pass.
  */
-import { TYPE_IPV6 } from '../../formats/ethernet';
+import { isArpReply } from '../../formats/arp';
+import { ETHERNET_SIZE, TYPE_ARP, TYPE_IPV6 } from '../../formats/ethernet';
 import { IPV6_SOURCE } from '../../formats/ipv6';
-import { isRouterAdvertisement } from '../../formats/ndp';
+import { isAdvertisement, isRouterAdvertisement } from '../../formats/ndp';
 import { takeToken } from '../../memory/bucket';
+import { loadMac } from '../../memory/bytes';
 import { CONFIG_LEARN_PPS, config, nowSeconds } from '../../memory/config';
 import { count } from '../../memory/count';
 import { COUNTER_IPS_LEARNED, COUNTER_MACS_LEARNED, COUNTER_MACS_MOVED } from '../../memory/counters';
@@ -112,7 +114,7 @@ export function learnIp(packet: Packet): void {
   const entry = neighbourFind(network, high, low);
   // Another host has announced the address. The control plane resolves the conflict.
   if (entry && !neighbourIsLocal(entry)) {
-    if (neighbourMayReport(entry) && mayLearn(port)) emit(EVENT_IP_LEARNED, network, port, 0, 0, mac, entry);
+    if (neighbourMayReport(entry) && mayLearn(port)) reportIp(packet, entry);
     return;
   }
   if (entry && neighbourMac(entry) == mac) {
@@ -125,7 +127,20 @@ export function learnIp(packet: Packet): void {
   if (entry) neighbourSet(entry, mac, NEIGHBOUR_LOCAL, port);
   else if (!neighbourInsert(network, high, low, mac, NEIGHBOUR_LOCAL, port)) return;
   count(COUNTER_IPS_LEARNED, 1);
-  emit(EVENT_IP_LEARNED, network, port, 0, 0, mac, neighbourFind(network, high, low));
+  reportIp(packet, neighbourFind(network, high, low));
+}
+
+function reportIp(packet: Packet, entry: usize): void {
+  const isSolicited = isReplyToRouter(packet) ? 1 : 0;
+  emit(EVENT_IP_LEARNED, packet.network, packet.port, isSolicited, 0, sourceMac(packet), entry);
+}
+
+/** True if the frame answers an ARP request or neighbour solicitation of the core's router. */
+export function isReplyToRouter(packet: Packet): bool {
+  if (loadMac(packet.frame) != ROUTER_MAC) return false;
+  const header = packet.frame + ETHERNET_SIZE;
+  if (packet.etherType == TYPE_ARP) return isArpReply(header);
+  return isIcmpv6(packet) && isAdvertisement(header, packet.frame + packet.l4, packet.length - packet.l4);
 }
 
 /** Reports a port's reply to the router, for the control plane's checks of floating addresses. */

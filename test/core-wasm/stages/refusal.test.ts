@@ -170,6 +170,21 @@ for (const build of ['release', 'debug'] as const) {
     sub.notOk(h.command('SOLICIT', { a: NET + 1, ip: ip(FLOATING), mac: mac(MAC_A) }));
   });
 
+  void t.test(`${build}: a learned address is marked if the frame replies to the router`, async (sub) => {
+    for (const isRemote of [false, true]) {
+      for (const to of [ROUTER, MAC_B]) {
+        const h = bench(build);
+        bind(h, [OWN, FLOATING]);
+        if (isRemote) h.command('NEIGHBOUR_PUT', { a: NET, ip: ip(FLOATING), mac: mac(MAC_B) });
+        h.tap(PORT, vnet(), say({ operation: 2, targetIp: '0.0.0.0', to }));
+        sub.same(
+          h.events().flatMap(({ type, c }) => (type === 'ip-learned' ? c : [])),
+          [to === ROUTER ? 1 : 0],
+        );
+      }
+    }
+  });
+
   void t.test(`${build}: an open port may say anything`, async (sub) => {
     const h = bench(build);
     bind(h, [OWN], h.flags('BINDING_UNGUARDED'));

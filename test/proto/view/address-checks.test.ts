@@ -144,6 +144,24 @@ void t.test(
   },
 );
 
+void t.test('a restored holder does not outrank an announcement whose record is in transit', async (test) => {
+  for (const areDeclared of [true, false]) {
+    const segment = new Segment(areDeclared);
+    const announcer = segment.announcers.get(FAR.host)!;
+    const address = { vni: VNI, mac: FAR.mac, ip: VIP };
+    announcer.restore(segment.cluster.now, [{ vni: VNI, mac: FAR.mac, ips: [VIP], floating: [VIP] }]);
+    segment.holders.add(FAR.mac);
+    segment.run(200);
+    test.equal(segment.holder, FAR.mac);
+    segment.take(MASTER, 0);
+    // The holder replies a millisecond after the announcement.
+    segment.cluster.wallOffsets.set(FAR.host, 1);
+    announcer.handleProbeReply(segment.cluster.now, address);
+    segment.run(HEALED_MS);
+    test.equal(segment.holder, MASTER.mac);
+  }
+});
+
 void t.test('the MAC of a VRRP router is never frozen at the backup', async (test) => {
   const hosts = new Hosts('a', 'b', 'c');
   const mac = 0x00_00_5e_00_01_33;

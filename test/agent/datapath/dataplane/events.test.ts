@@ -51,12 +51,12 @@ void tap.test('every kind of event', async (t) => {
     { type: 'mac-expired', network: 5, port: 2, mac: MAC },
   ]);
   put(3, 0, [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff, 10, 42, 0, 9]);
-  put(3, 0, [0xfd, 0x42, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 9]);
+  put(3, 1, [0xfd, 0x42, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 9]);
   put(4, 1);
   put(4, 99);
   t.same(reader.drain(), [
-    { type: 'ip-learned', network: 5, port: 2, mac: MAC, ip: '10.42.0.9' },
-    { type: 'ip-learned', network: 5, port: 2, mac: MAC, ip: 'fd42::9' },
+    { type: 'ip-learned', network: 5, port: 2, mac: MAC, ip: '10.42.0.9', isSolicited: false },
+    { type: 'ip-learned', network: 5, port: 2, mac: MAC, ip: 'fd42::9', isSolicited: true },
     { type: 'command-failed', op: 'network-put' },
     { type: 'command-failed', op: 'op 99' },
   ]);

@@ -154,7 +154,7 @@ void t.test('a MAC that shows up here is announced above the claim that it had e
   t.equal(here.claims(VNI, TABLE.endpoint, macKeyHex(MAC))[0]?.owner, 'here');
   t.equal(there.claims(VNI, TABLE.endpoint, macKeyHex(MAC))[0]?.owner, 'here', 'and the other host follows');
   t.equal(dataplane.rows.has(MAC), false, 'our own MAC is no remote row');
-  dataplane.emit({ type: 'ip-learned', network: 0, port: 0, mac: MAC, ip: '10.42.0.9' });
+  dataplane.emit({ type: 'ip-learned', network: 0, port: 0, mac: MAC, ip: '10.42.0.9', isSolicited: false });
   t.strictSame([...reconciler.announced()], [{ vni: VNI, mac: MAC, ips: ['10.42.0.9'] }]);
   dataplane.emit({ type: 'mac-expired', network: 0, port: 0, mac: MAC });
   t.strictSame([...reconciler.announced()], []);
@@ -171,6 +171,23 @@ void t.test('an address that is assigned to another MAC is announced to the endp
   reconciler.announce(VNI, MAC + 1, { ips: ['10.42.0.2'], name: 'web' });
   settle();
   t.strictSame(dataplane.announced, [[0, '10.42.0.2', MAC + 1]]);
+  t.end();
+});
+
+void t.test('a late reply to a probe does not move an address back, but other frames do', (t) => {
+  const { dataplane, reconciler } = pair(t);
+  const ip = '10.42.9.9';
+  const learn = (mac: number, isSolicited: boolean): void =>
+    dataplane.emit({ type: 'ip-learned', network: 0, port: 0, mac, ip, isSolicited });
+  for (const mac of [MAC, MAC + 1]) {
+    dataplane.emit({ type: 'mac-learned', network: 0, port: 0, mac, from: undefined });
+    learn(mac, true);
+    t.ok(reconciler.hasIp(VNI, mac, ip), 'a MAC that was never probed gets the address with a reply');
+  }
+  learn(MAC, true);
+  t.ok(reconciler.hasIp(VNI, MAC + 1, ip));
+  learn(MAC, false);
+  t.ok(reconciler.hasIp(VNI, MAC, ip));
   t.end();
 });
 
