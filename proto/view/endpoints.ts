@@ -20,6 +20,7 @@ import type { Claim, StateChange, StateNode } from '../state/interface.ts';
 import { TABLE } from '../state/interface.ts';
 import { limitAliases } from '../state/values/aliases.ts';
 import {
+  ENDPOINT_FLOATING,
   ENDPOINT_IPS_MAX,
   ENDPOINT_NAME_MAX_BYTES,
   ENDPOINT_PORTS_MAX,
@@ -37,7 +38,7 @@ import { AddressClaims } from './address-claims.ts';
 import type { AddressClaimsOptions } from './address-claims.ts';
 import { AliasWriter } from './alias-records.ts';
 import type { ForwardingView } from './forwarding.ts';
-import { claimedIps } from './ip-owner.ts';
+import { claimedIps, isLinkLocal } from './ip-owner.ts';
 import type { ClaimedIp } from './ip-owner.ts';
 import { MOVE_LIMIT, MOVE_WINDOW_MS, MoveDamper, isVirtualRouterMac } from './move-damper.ts';
 import { servicesSince } from './network-table.ts';
@@ -471,7 +472,9 @@ export class EndpointAnnouncer {
       const { mobility, name, ports, role, ips: claims } = local;
       const aliases = this.#aliases.write(now, vni, mac, local.aliases);
       const ips = claims.map(({ ip }) => ip);
-      const value = encodeEndpoint({ mobility, ips, claims, flags: 0, name, ...aliases, ports, role });
+      const floats = claims.some(({ ip, isAssigned }) => !isAssigned && this.#checks.has({ vni, mac, ip }));
+      const flags = floats ? ENDPOINT_FLOATING : 0;
+      const value = encodeEndpoint({ mobility, ips, claims, flags, name, ...aliases, ports, role });
       this.#state.put(now, vni, TABLE.endpoint, macKey(mac), value);
     } catch (error) {
       if (!(error instanceof RangeError)) throw error;
@@ -517,10 +520,6 @@ export class EndpointAnnouncer {
 
 function mobilityAfter(rival: number | undefined): number {
   return rival === undefined ? 0 : Math.min(rival + 1, MOBILITY_MAX);
-}
-
-function isLinkLocal(ip: string): boolean {
-  return ip.startsWith('fe80:');
 }
 
 /** Truncates a name to the length that fits a record. */

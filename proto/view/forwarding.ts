@@ -13,7 +13,7 @@ import { isStandIn } from '../stand-in.ts';
 import type { Claim, StateChange, StateNode } from '../state/interface.ts';
 import { TABLE } from '../state/interface.ts';
 import { macOfAliasKeyHex } from '../state/values/aliases.ts';
-import { decodeEndpoint } from '../state/values/endpoint.ts';
+import { ENDPOINT_FLOATING, decodeEndpoint } from '../state/values/endpoint.ts';
 import { interestKeyHex, isReaderOnly, vniOfKeyHex } from '../state/values/interest.ts';
 import { macKeyHex, macOfKeyHex } from '../state/values/mac.ts';
 import { decodeVtep } from '../state/values/vtep.ts';
@@ -54,7 +54,7 @@ export interface DuplicateMac {
   readonly owners: readonly string[];
 }
 
-/** An IP was assigned to another MAC than before. Local containers must update their neighbour entry. */
+/** An assigned or floating IP has another MAC than before. Local containers must update their neighbour entry. */
 export interface ReassignedIp {
   readonly type: 'reassigned-ip';
   /** Network index in the data path. */
@@ -207,6 +207,11 @@ export class ForwardingView {
   /** Rises with every change of an endpoint. A reader uses it to validate what it has cached. */
   get endpointsVersion(): number {
     return this.#endpointsVersion;
+  }
+
+  /** Queues a `reassigned-ip` event for each floating address on another host. */
+  reportFloating(): void {
+    for (const table of this.#networks.values()) table.reportFloating();
   }
 
   pollEvent(): DuplicateMac | ReassignedIp | undefined {
@@ -409,7 +414,16 @@ export class ForwardingView {
       const { owner, held, hlc } = claim;
       const { name, ports = [], role } = value;
       const aliases = readAliases(this.#source, { vni, mac, owner }, value);
-      return { owner, held, ips: claimedIps(value, hlc), name, aliases, ports, ...(role && { role }) };
+      const winner = {
+        owner,
+        held,
+        ips: claimedIps(value, hlc),
+        name,
+        aliases,
+        ports,
+        ...(role && { role }),
+      };
+      return (value.flags & ENDPOINT_FLOATING) === 0 ? winner : { ...winner, hasFloating: true };
     } catch {
       this.#count('bad-endpoint');
       return undefined;

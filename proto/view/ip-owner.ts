@@ -34,6 +34,10 @@ export function claimedIps({ ips, claims }: EndpointValue, hlc: bigint): Claimed
   return claimed.filter(({ ip }, i) => ips.indexOf(ip) === i);
 }
 
+export function isLinkLocal(ip: string): boolean {
+  return ip.startsWith('fe80:');
+}
+
 /** Whether claim `a` wins over claim `b`. */
 export function outranks(a: IpOwner, b: IpOwner): boolean {
   if (a.held !== b.held) return b.held;

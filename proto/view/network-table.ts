@@ -6,6 +6,7 @@
  * row.
  */
 import type { PublishedPorts, ServiceRole } from '../state/values/endpoint.ts';
+import { isLinkLocal } from './ip-owner.ts';
 import type { ClaimedIp, IpOwner } from './ip-owner.ts';
 import { RankedMacs } from './ranked-macs.ts';
 import type { OwnNetwork, RowChange, WantedRow } from './rows.ts';
@@ -22,6 +23,8 @@ export interface Winner {
   readonly ports?: readonly PublishedPorts[];
   /** The endpoint's health and service labels, if its record has any. */
   readonly role?: ServiceRole;
+  /** The endpoint claims a floating address. The record does not tell which of its unassigned addresses that is. */
+  readonly hasFloating?: boolean;
 }
 
 /** Returns the peer index of a host, or undefined for an unknown host and for this host. */
@@ -32,7 +35,10 @@ interface Neighbour {
   readonly isSure: boolean;
 }
 
-/** Called when an IP is assigned to another MAC than before. Local containers must update their neighbour entry. */
+/**
+ * Called when an IP is assigned to another MAC than before, or when a floating address appears at a MAC on another host.
+ * Local containers must update their neighbour entry.
+ */
 export type OnReassigned = (ip: string, mac: number) => void;
 
 /** The limit on IP addresses whose last assigned MAC is remembered. */
@@ -120,6 +126,11 @@ export class NetworkTable {
     return this.#macsOfIp.get(ip)?.best();
   }
 
+  /** Reports all floating addresses on other hosts again. */
+  reportFloating(): void {
+    for (const [ip, row] of this.#neighbours) this.#reportIfFloating(ip, row);
+  }
+
   /** Whether another MAC claims one of the endpoint's IP addresses too. */
   isContested(winner: Winner | undefined): boolean {
     return winner?.ips.some(({ ip }) => (this.#macsOfIp.get(ip)?.size ?? 0) > 1) === true;
@@ -199,7 +210,17 @@ export class NetworkTable {
     } else if (wanted.mac !== actual?.mac || wanted.isSure !== actual.isSure) {
       this.#neighbours.set(ip, wanted);
       this.#emit({ op: 'neighbour-put', network, ip, ...wanted });
+      if (wanted.mac !== actual?.mac) this.#reportIfFloating(ip, wanted);
     }
+  }
+
+  /**
+   * The holder's own announcement is a single datagram, and is lost if this host is down or unreachable. The first
+   * claim that this host sees is reported too, because the address may have moved during a restart.
+   */
+  #reportIfFloating(ip: string, { mac, isSure }: Neighbour): void {
+    if (!isSure && this.#winners.get(mac)?.hasFloating === true && !isLinkLocal(ip))
+      this.#onReassigned(ip, mac);
   }
 
   #noteAssigned(ip: string, mac: number): void {

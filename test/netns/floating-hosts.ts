@@ -25,18 +25,16 @@ export interface FloatingHosts {
   readonly daemons: readonly Daemon[];
   /** Attaches a new namespace on the host with this index. */
   add(host: number, network: NetworkName): Promise<Container>;
-  /** Kills both daemons, runs `meanwhile`, and starts them again. */
-  restart(meanwhile: () => void): Promise<void>;
+  /** Kills both daemons, runs `meanwhile`, and starts them again. The second starts when `between` has resolved. */
+  restart(meanwhile: () => void, between: () => Promise<unknown>): Promise<void>;
 }
 
 export async function floatingHosts(t: Test): Promise<FloatingHosts> {
   const { testbed, daemons } = testbedFor(t);
   const hosts = [testbed.addHost(), testbed.addHost()] as const;
-  const start = async (): Promise<void> => {
-    daemons.splice(0, 2, ...(await Promise.all(hosts.map((host) => startHost(host)))));
-    await Promise.all(daemons.map((daemon) => daemon.ready(1)));
-  };
-  await start();
+  const ready = (): Promise<unknown> => Promise.all(daemons.map((daemon) => daemon.ready(1)));
+  daemons.push(...(await Promise.all(hosts.map((host) => startHost(host)))));
+  await ready();
   for (const [name, { number, labels }] of Object.entries(NETWORKS)) {
     const subnets = [`10.${number}.0.0/16`, `fd${number}::/64`];
     await apiOf(daemons[0]!).ask(networksApi.create, { body: { name, subnets, labels } });
@@ -46,10 +44,13 @@ export async function floatingHosts(t: Test): Promise<FloatingHosts> {
     hosts,
     daemons,
     add: async (host, network) => (await attach(daemons[host]!, `n${++count}`, network)).place,
-    async restart(meanwhile) {
+    async restart(meanwhile, between) {
       await Promise.all(daemons.map((daemon) => daemon.stop('SIGKILL')));
       meanwhile();
-      await start();
+      daemons[0] = await startHost(hosts[0]);
+      await between();
+      daemons[1] = await startHost(hosts[1]);
+      await ready();
     },
   };
 }

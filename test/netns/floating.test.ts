@@ -137,8 +137,16 @@ netnsTest('a floating address follows its real holder', [...FAST_PATH_PROGRAMS, 
   await take(backup, [ABANDONED]);
 
   await split();
-  await until('the checked addresses are saved', WAIT_MS, () => isSaved(bed, pairs));
-  await bed.restart(endSplit);
+  for (const pair of pairs) await until('the split is saved', WAIT_MS, () => isSaved(bed, pair));
+  // The second host is still down when the masters' addresses are announced, so its clients miss that.
+  await bed.restart(endSplit, async () => {
+    for (const pair of pairs.filter((_, index) => index % 2 === 1)) {
+      await until(`${pair.master.name} has ${pair.ips.join()} again`, WAIT_MS, async () => {
+        const listed = await listedIps(bed, pair.master);
+        return pair.ips.every((ip) => listed.includes(ip));
+      });
+    }
+  });
   await checkHealing(t, 'the masters respond again after a restart during the split', reachMasters());
 
   await reachAll([master], [ABANDONED]);
@@ -146,14 +154,19 @@ netnsTest('a floating address follows its real holder', [...FAST_PATH_PROGRAMS, 
   await listedWith(bed, [ABANDONED], heir.place);
 });
 
-/** The daemons save their endpoints up to two seconds after a change. */
-function isSaved({ hosts }: FloatingHosts, pairs: readonly Pair[]): boolean {
-  const saved = hosts.flatMap(
-    (host) => new StateFile(join(host.scratch, 'state'), ENDPOINT_FILE).read() ?? [],
-  );
-  return pairs.every(({ master, ips }) =>
-    saved.some(
-      ({ mac, floating }) => mac === parseMac(macOf(master)) && ips.every((ip) => floating?.includes(ip)),
-    ),
-  );
+/** The addresses that the masters' host lists with a master. */
+async function listedIps({ daemons }: FloatingHosts, master: Container): Promise<readonly string[]> {
+  const rows = await daemons[0]!.fdb().catch(() => []);
+  return rows.find(({ mac }) => mac === macOf(master))?.ips ?? [];
+}
+
+/**
+ * The daemons save their endpoints up to two seconds after a change. Until then, the file contains the addresses
+ * that the masters have lost.
+ */
+async function isSaved(bed: FloatingHosts, { master, ips }: Pair): Promise<boolean> {
+  const listed = await listedIps(bed, master);
+  const all = new StateFile(join(bed.hosts[0].scratch, 'state'), ENDPOINT_FILE).read();
+  const saved = all?.find(({ mac }) => mac === parseMac(macOf(master)));
+  return ips.every((ip) => saved?.floating?.includes(ip) && saved.ips.includes(ip) === listed.includes(ip));
 }

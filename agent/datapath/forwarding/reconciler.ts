@@ -143,9 +143,13 @@ export class Reconciler {
     this.#settle();
   }
 
-  /** Starts to probe for floating addresses. Call when the data path reads all ports. */
+  /**
+   * Starts to probe for floating addresses. Also announces those of other hosts, because their records may have arrived
+   * before the ports were open. Call when the data path reads all ports.
+   */
   startChecks(): void {
     this.#announcer.startChecks(monotonicMs());
+    this.view.reportFloating();
     this.#settle();
   }
 

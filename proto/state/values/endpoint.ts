@@ -1,7 +1,7 @@
 /**
  * Value of an endpoint record (table 4, scope = VNI, key = MAC):
  *
- *   mobility seq varint · u8 nIP · nIP × (u8 length 4|16, bytes) · u8 flags · name (varint length, UTF-8)
+ *   mobility seq varint · u8 nIP · nIP × (u8 length 4|16, bytes) · u8 flags (1: floating) · name (varint length, UTF-8)
  *   nIP × varint (2 × time of the claim + 1 if it was assigned)
  *   u8 nAlias · nAlias × (varint length, UTF-8)
  *   u8 nPorts · nPorts × (u8 protocol, varints: host port, port, count, length 0|4|16; host address)
@@ -77,6 +77,8 @@ export interface EndpointValue {
   readonly role?: ServiceRole;
 }
 
+/** The flag of an endpoint that claims a floating address. Earlier releases ignore it. */
+export const ENDPOINT_FLOATING = 1;
 /** A MAC with more addresses is a scanner or a router, not an endpoint. */
 export const ENDPOINT_IPS_MAX = 16;
 export const ENDPOINT_NAME_MAX_BYTES = 64;

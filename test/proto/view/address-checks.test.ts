@@ -162,6 +162,29 @@ void t.test('a restored holder does not outrank an announcement whose record is 
   }
 });
 
+void t.test('the other hosts report each new holder, so that neighbour entries are updated', async (test) => {
+  for (const areDeclared of [true, false]) {
+    const segment = new Segment(areDeclared);
+    const reported = (host: string): unknown[] => {
+      const view = segment.views.get(host)!;
+      const events = [];
+      for (let event = view.pollEvent(); event !== undefined; event = view.pollEvent()) events.push(event);
+      return events;
+    };
+    const at = ({ mac }: Machine): unknown => ({ type: 'reassigned-ip', network: 0, ip: VIP, mac });
+    segment.ip(MASTER.host, 'fe80::1');
+    segment.take(MASTER);
+    test.same(reported('b'), areDeclared ? [at(MASTER)] : [], 'a learned address floats only once it moves');
+    reported('c');
+    segment.take(FAR);
+    segment.holders.delete(FAR.mac);
+    segment.run(60_000);
+    test.same(['a', 'b', 'c'].map(reported), [[at(FAR)], [at(MASTER)], [at(FAR), at(MASTER)]]);
+    for (const view of segment.views.values()) view.reportFloating();
+    test.same(['a', 'b', 'c'].map(reported), [[], [at(MASTER)], [at(MASTER)]]);
+  }
+});
+
 void t.test('the MAC of a VRRP router is never frozen at the backup', async (test) => {
   const hosts = new Hosts('a', 'b', 'c');
   const mac = 0x00_00_5e_00_01_33;

@@ -12,7 +12,7 @@ import type {
 import { SeededRng } from '../../../../proto/rng.ts';
 import { TABLE } from '../../../../proto/state/interface.ts';
 import { State } from '../../../../proto/state/replica/state.ts';
-import { encodeEndpoint } from '../../../../proto/state/values/endpoint.ts';
+import { ENDPOINT_FLOATING, encodeEndpoint } from '../../../../proto/state/values/endpoint.ts';
 import { encodeInterest, interestKey } from '../../../../proto/state/values/interest.ts';
 import { macKey, macKeyHex } from '../../../../proto/state/values/mac.ts';
 import { encodeVtep, vtepKey } from '../../../../proto/state/values/vtep.ts';
@@ -173,6 +173,22 @@ void t.test('an address that is assigned to another MAC is announced to the endp
   t.strictSame(dataplane.announced, [[0, '10.42.0.2', MAC + 1]]);
   t.end();
 });
+
+void t.test(
+  'a floating address on another host is announced here, and again when all ports are open',
+  (t) => {
+    const { there, dataplane, reconciler, settle } = pair(t);
+    const ips = ['10.42.0.2', '10.42.9.9'];
+    const claims = [true, false].map((isAssigned) => ({ sinceMs: 1, isAssigned }));
+    const value = encodeEndpoint({ mobility: 0, ips, claims, flags: ENDPOINT_FLOATING, name: '' });
+    there.put(0, VNI, TABLE.endpoint, macKey(MAC), value);
+    settle();
+    t.strictSame(dataplane.announced.splice(0), [[0, '10.42.9.9', MAC]]);
+    reconciler.startChecks();
+    t.strictSame(dataplane.announced, [[0, '10.42.9.9', MAC]]);
+    t.end();
+  },
+);
 
 void t.test('a late reply to a probe does not move an address back, but other frames do', (t) => {
   const { dataplane, reconciler } = pair(t);
