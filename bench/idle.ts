@@ -2,12 +2,13 @@
  * What a daemon costs while nothing is sent, among many hosts: CPU time and wake-ups of each thread, traffic
  * and memory. Needs root.
  *
- *   node build/bench/idle.js [--daemons N] [--closed] [--encrypted] [--containers N] [--peers N] [--endpoints N]
+ *   node build/bench/idle.js [--daemons N] [--closed] [--home] [--encrypted] [--containers N] [--peers N] [--endpoints N]
  *     [--settle N] [--seconds N] [--main FILE,FILE]
  *
  * There are `--daemons` of each build of agent/main.js, all measured in the same minutes. `--peers` are further hosts, all in one
  * process; they cannot encrypt. With `--closed`, the daemons join with a token. Each daemon's host gets
- * `--containers` network namespaces with IPv4 and IPv6, in which no program runs.
+ * `--containers` network namespaces with IPv4 and IPv6, in which no program runs. `--home` is like `--closed`, but puts all daemons except the first
+ * behind one router, and reports the traffic through that.
  */
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -18,7 +19,9 @@ import type { Host } from '../agent/demo/hosts.ts';
 import { until } from '../agent/demo/process.ts';
 import { Testbed } from '../agent/demo/testbed.ts';
 import { statusApi } from '../agent/inspect/status/api.ts';
+import { Home, addServer } from '../test/netns/homes.ts';
 import { memoryMib } from './harness/daemon-usage.ts';
+import { countRouterTraffic } from './idle/router-traffic.ts';
 import { datagrams, loadSince, sentBytes, snapshot } from './idle/threads.ts';
 import { MAIN, encryptionOptions } from './peers/overlayd.ts';
 
@@ -30,6 +33,7 @@ const { values } = parseArgs({
   options: {
     daemons: { type: 'string', default: '1' },
     closed: { type: 'boolean', default: false },
+    home: { type: 'boolean', default: false },
     containers: { type: 'string', default: '0' },
     encrypted: { type: 'boolean', default: false },
     peers: { type: 'string' },
@@ -40,9 +44,10 @@ const { values } = parseArgs({
   },
 });
 const daemons = Number(values.daemons);
+const isClosed = values.closed || values.home;
 const peers = Number(values.peers ?? (daemons === 1 ? 1 : 0));
-if ((values.encrypted || values.closed) && peers > 0)
-  throw new Error('--encrypted and --closed need --daemons 2 or more, and no --peers');
+if ((values.encrypted || isClosed) && peers > 0)
+  throw new Error('--encrypted, --closed and --home need --daemons 2 or more, and no --peers');
 
 interface Subject {
   readonly main: string;
@@ -54,13 +59,13 @@ function start(host: Host, main: string, first: Host, more: Record<string, strin
   const socket = join(host.scratch, 'overlayd.sock');
   const options = {
     '--node-name': host.name,
-    '--advertise-addr': host.ipv4,
+    '--advertise-addr': values.home ? 'eth0' : host.ipv4,
     '--socket': socket,
     '--state-dir': join(host.scratch, 'state'),
     '--docker-socket': 'none',
     '--docker-plugin': 'none',
     ...more,
-    ...(host !== first && !values.closed && { '--join': first.ipv4 }),
+    ...(host !== first && !isClosed && { '--join': first.ipv4 }),
   };
   const { pid } = host.spawn([process.execPath, main, 'run', ...Object.entries(options).flat()]);
   testbed.record.addProcess(pid);
@@ -99,12 +104,17 @@ function startCrowd(hosts: readonly Host[]): void {
 const testbed = new Testbed();
 try {
   const mains = values.main.split(',').flatMap((main) => Array.from({ length: daemons }, () => main));
-  const hosts = mains.map(() => testbed.addHost());
+  const home = values.home ? await Home.create(testbed) : undefined;
+  const hosts: Host[] = [];
+  for (const index of mains.keys()) {
+    if (home === undefined) hosts.push(testbed.addHost());
+    else hosts.push(await (index === 0 ? addServer(testbed) : home.addHost(9 + index)));
+  }
   const first = hosts[0]!;
-  const encryption = values.encrypted && !values.closed ? encryptionOptions(first.scratch) : {};
+  const encryption = values.encrypted && !isClosed ? encryptionOptions(first.scratch) : {};
   const subjects = hosts.map((host, index) => start(host, mains[index]!, first, encryption));
   if (peers > 0) startCrowd(hosts);
-  if (values.closed) await closeCluster(subjects);
+  if (isClosed) await closeCluster(subjects);
   for (const { main, api } of subjects) {
     await until(`${main} sees all others`, READY_MS, async () => {
       const status = await api.ask(statusApi.status).catch(() => undefined);
@@ -118,6 +128,7 @@ try {
     datagrams: datagrams(pid),
     bytes: sentBytes(pid),
   }));
+  const routerTraffic = home && (await countRouterTraffic(home.router));
   const began = performance.now();
   await new Promise((resolve) => setTimeout(resolve, Number(values.seconds) * 1000));
   for (const [index, { main, pid }] of subjects.entries()) {
@@ -137,6 +148,7 @@ try {
         );
     }
   }
+  if (routerTraffic !== undefined) process.stdout.write(await routerTraffic());
 } finally {
   testbed.close();
 }

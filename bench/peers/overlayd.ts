@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { until } from '../../agent/demo/process.ts';
 import type { FastPathMode } from '../../agent/platform/config/run-config.ts';
+import { tokenIn } from '../../test/netns/tokens.ts';
 import { run } from '../harness/command.ts';
 import type { Service } from '../harness/command.ts';
 import { BenchError, PeerUnavailable, messageOf } from '../harness/errors.ts';
@@ -34,6 +35,8 @@ interface Setting {
   readonly fastPath?: FastPathMode;
   /** The socket of each host's Docker driver. Absent: the driver is off. */
   readonly dockerPlugin?: (side: Side) => string;
+  /** The first host is behind a router, and joins the second with a token. */
+  readonly isBehindRouter?: boolean;
   /** The daemons run as Nodes of the cluster that has this API server. */
   readonly kubernetes?: { readonly host: string; readonly port: number; readonly accountDir: string };
 }
@@ -83,12 +86,12 @@ async function fetchNode(bed: HostPair, version: string): Promise<string> {
 }
 
 export async function upOverlayd(bed: HostPair, setting: Setting): Promise<RunningOverlayd> {
-  const { io, isEncrypted = false, main = MAIN, fastPath, dockerPlugin } = setting;
+  const { io, isEncrypted = false, isBehindRouter = false, main = MAIN, fastPath, dockerPlugin } = setting;
   if (!existsSync(main)) throw new PeerUnavailable('overlayd is not built (npm run build)');
   const node = (await setting.node?.(bed)) ?? process.execPath;
   const scratch = bed.scratch();
   const daemons: Service[] = [];
-  const encryption = isEncrypted ? encryptionOptions(scratch) : {};
+  const encryption = isEncrypted && !isBehindRouter ? encryptionOptions(scratch) : {};
   const shared = { '--io': io, ...encryption, ...(fastPath && { '--fast-path': fastPath }) };
   for (const side of SIDES) {
     const options = { ...shared, '--docker-plugin': dockerPlugin?.(side) ?? 'none' };
@@ -110,11 +113,13 @@ async function waitForCluster(
   bed: HostPair,
   daemons: readonly Service[],
   scratch: string,
-  { io, fastPath }: Setting,
+  { io, fastPath, isBehindRouter }: Setting,
 ): Promise<void> {
   try {
-    for (const side of SIDES) {
+    for (const side of SIDES)
       await daemons[side]!.waitUntil(() => existsSync(socketIn(scratch, side)), READY_WITHIN_MS);
+    if (isBehindRouter === true) await joinWithToken(bed, scratch);
+    for (const side of SIDES) {
       await client(bed, side, scratch, [
         'wait',
         '--for',
@@ -145,6 +150,10 @@ async function waitForCluster(
   }
 }
 
+async function joinWithToken(bed: HostPair, scratch: string): Promise<void> {
+  await client(bed, 0, scratch, ['join', tokenIn(await client(bed, 1, scratch, ['init']))]);
+}
+
 /** The default network, encrypted. */
 export function encryptionOptions(scratch: string): Record<string, string> {
   const keyring = join(scratch, 'keyring');
@@ -161,19 +170,19 @@ function startDaemon(
   side: Side,
   scratch: string,
   more: Record<string, string>,
-  { kubernetes }: Setting,
+  { kubernetes, isBehindRouter = false }: Setting,
 ): Service {
   const options = {
     // This machine's own configuration file must not apply.
     '--config': '/dev/null',
     '--node-name': bed.names[side],
-    '--advertise-addr': bed.underlay[side],
+    '--advertise-addr': isBehindRouter ? bed.underlayDevice : bed.underlay[side],
     ...more,
     '--socket': socketIn(scratch, side),
     '--state-dir': join(scratch, `state-${side}`),
     '--metrics-addr': 'none',
     '--docker-socket': 'none',
-    ...(side === 1 && kubernetes === undefined && { '--join': bed.underlay[0] }),
+    ...(side === 1 && kubernetes === undefined && !isBehindRouter && { '--join': bed.underlay[0] }),
   };
   const argv = [...program, 'run', ...Object.entries(options).flat()];
   if (kubernetes === undefined) return bed.start(side, argv);

@@ -63,6 +63,26 @@ export const COMPARISONS: readonly Comparison[] = [
   ),
   ...group(
     {
+      id: 'router',
+      title: 'Through a home router',
+      path: 'hosts',
+      subject: SETUPS.router,
+      reference: encrypted,
+    },
+    { tcp1: 0.8, tcp4: 0.8 },
+  ),
+  ...group(
+    {
+      id: 'router-gro',
+      title: 'Through a home router, 1,500-byte frames',
+      path: 'hosts',
+      subject: SETUPS.routerGro,
+      reference: encryptedGro,
+    },
+    { tcp1: 0.8 },
+  ),
+  ...group(
+    {
       id: 'off',
       title: 'Between hosts, `--fast-path off`',
       path: 'hosts',

@@ -13,6 +13,7 @@ export interface DriverSetting {
   /** Absent for a build that has no fast path. */
   readonly fastPath?: FastPathMode;
   readonly isEncrypted?: boolean;
+  readonly isBehindRouter?: boolean;
 }
 
 export interface DriverContainers {

@@ -1,8 +1,9 @@
 /** The setups that the targets compare. Each has its own pair of hosts, so that all are up at once and can take turns. */
 import type { Testbed } from '../../agent/demo/testbed.ts';
 import { buildProblem, buildRelease } from '../../test/released/build.ts';
+import { run } from '../harness/command.ts';
 import { BenchError } from '../harness/errors.ts';
-import { HostPair, SIDES, UNDERLAY_MTU } from '../harness/host-pair.ts';
+import { HostPair, UNDERLAY_MTU } from '../harness/host-pair.ts';
 import type { Endpoint } from '../harness/host-pair.ts';
 import { VXLAN_MTU } from '../peers/kernel-vxlan.ts';
 import { wireguardGoTrixiePeer } from '../peers/wireguard-go.ts';
@@ -11,6 +12,8 @@ import { addBridgeNetwork, addOutsideMachine, addOverlayNetwork, prepareHosts } 
 import { addDriverNetwork } from './driver-network.ts';
 import type { DriverSetting } from './driver-network.ts';
 import { addFlannelPods } from './flannel-network.ts';
+import { addHomeRouter } from './home-router.ts';
+import type { Device } from './home-router.ts';
 import { addNodes } from './nodes.ts';
 import type { PodNetwork } from './nodes.ts';
 import { addOverlaydPods } from './pod-network.ts';
@@ -69,6 +72,8 @@ export const SETUPS = {
   fastPathOnGro: withWireFrames(fastPathOn),
   encryptedGro: withWireFrames(encrypted),
   wireguardGoGro: withWireFrames(wireguardGo),
+  router: behindRouter(false),
+  routerGro: withWireFrames(behindRouter(true)),
   pods: pods('overlayd, pods', addOverlaydPods),
   flannel: pods("flannel's set-up", addFlannelPods),
   fastPathOnBusy: inSlice('overlayd, unencrypted, busy', fastPathOn),
@@ -103,6 +108,20 @@ function overlayd(title: string, setting: () => DriverSetting): Setup {
   };
 }
 
+/** The client's host is at home. With `hasWireFrames`, its LAN carries frames of 1,500 bytes. */
+function behindRouter(hasWireFrames: boolean): Setup {
+  return {
+    title: 'overlayd behind a router',
+    async up(bed) {
+      const lan = await addHomeRouter(bed);
+      if (hasWireFrames) await useWireFrames(lan);
+      const setting = { fastPath: 'on', isEncrypted: true, isBehindRouter: true } as const;
+      const { client, remote } = await addDriverNetwork(bed, setting);
+      return { hosts: [client, remote] };
+    },
+  };
+}
+
 function policy(title: string, mode: 'deny' | 'off'): Setup {
   return {
     title,
@@ -123,14 +142,18 @@ function inSlice(title: string, { up }: Setup): Setup {
 
 /** The wire carries frames of 1,500 bytes, and the receiver joins them with GRO, as with a network card. */
 function withWireFrames({ title, up }: Setup): Setup {
-  const features = [...SEGMENTATION.flatMap((name) => [name, 'off']), 'gro', 'on'];
   return {
     title: `${title}, GRO`,
     async up(bed) {
-      for (const side of SIDES) await bed.run(side, ['ethtool', '-K', bed.underlayDevice, ...features]);
+      await useWireFrames(bed.namespaces.map((netns) => ({ netns, name: bed.underlayDevice })));
       return up(bed);
     },
   };
+}
+
+async function useWireFrames(devices: readonly Device[]): Promise<void> {
+  const features = [...SEGMENTATION.flatMap((name) => [name, 'off']), 'gro', 'on'];
+  for (const { netns, name } of devices) await run(['ethtool', '-K', name, ...features], { netns });
 }
 
 function releasedMain(): string {
