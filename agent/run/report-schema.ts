@@ -23,6 +23,8 @@ export interface StartupReport {
   readonly version: string;
   readonly advertiseAddr: string;
   readonly dataPathAddr: string;
+  /** The two addresses are then those in the LAN. */
+  readonly behindRouter?: true;
   readonly gossipPort: number;
   readonly dataPort: number;
   /** The I/O mode as text, such as "batch (FFI, io_uring, TSO, USO, GRO)". */

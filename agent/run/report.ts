@@ -12,7 +12,7 @@ export function renderReport(report: StartupReport): string {
     `overlayd ${report.version} is up`,
     `  node        ${report.node}`,
     `  cluster     ${clusterText(report.cluster)}`,
-    `  gossip      ${formatHostPort(report.advertiseAddr, report.gossipPort)} (UDP and TCP)`,
+    `  gossip      ${formatHostPort(report.advertiseAddr, report.gossipPort)} (UDP and TCP)${report.behindRouter ? ', behind a router' : ''}`,
     `  encryption  ${encryptionText(report)}`,
     `  data        ${formatHostPort(report.dataPathAddr, report.dataPort)} (UDP, VXLAN)`,
     `  io          ${report.io}, ${report.workers} ${report.workers === 1 ? 'worker' : 'workers'}`,

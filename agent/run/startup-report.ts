@@ -1,7 +1,7 @@
 /** Collects the facts for the start-up report. */
 import { VERSION } from '../platform/base/version.ts';
 import { formatHostPort } from '../platform/config/address.ts';
-import { announcedAddresses } from '../platform/config/advertise.ts';
+import { announcedAddresses, isBehindRouter } from '../platform/config/advertise.ts';
 import type { RunConfig } from '../platform/config/run-config.ts';
 import type { Dataplane, OpenedTap } from '../datapath/dataplane/dataplane.ts';
 import type { DockerSide } from '../runtimes/docker/docker.ts';
@@ -29,8 +29,9 @@ export function startupReport(parts: ReportParts): StartupReport {
   return {
     node: config.nodeName,
     version: VERSION,
-    advertiseAddr: announced.gossip,
-    dataPathAddr: announced.data,
+    ...(isBehindRouter(config)
+      ? { advertiseAddr: config.advertiseAddr, dataPathAddr: config.dataPathAddr, behindRouter: true }
+      : { advertiseAddr: announced.gossip, dataPathAddr: announced.data }),
     gossipPort: config.gossipPort,
     dataPort: config.dataPort,
     io: dataplane.ioDescription,

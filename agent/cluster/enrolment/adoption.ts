@@ -4,7 +4,7 @@
  */
 import type { Identities } from '../../../proto/state/trust/identities.ts';
 import type { Member, SwimNode } from '../../../proto/swim/interface.ts';
-import { CAPABILITY, decodeMeta, hasCapability } from '../../../proto/swim/meta.ts';
+import { CAPABILITY, decodeMeta, hasCapability, shownAddress } from '../../../proto/swim/meta.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { sortBy } from '../../platform/base/sort-by.ts';
@@ -76,7 +76,7 @@ export class AdoptionFeature implements Feature {
     };
     for (const { name, addr } of downHosts.list()) add(name, addr, 'down');
     for (const member of swim.members())
-      if (isUp(member)) add(member.name, member.addr.ip, readinessOf(member));
+      if (isUp(member)) add(member.name, shownAddress(member), readinessOf(member));
     return [...hosts.values()];
   }
 
@@ -88,7 +88,7 @@ export class AdoptionFeature implements Feature {
       const state = isClosed ? 'closed' : isUp(member) ? 'closing' : 'down';
       return {
         name,
-        ...(member && { addr: member.addr.ip }),
+        ...(member && { addr: shownAddress(member) }),
         fingerprint: identityFingerprint(keyHex),
         state,
       };

@@ -96,7 +96,7 @@ export class ClusterFeature implements Feature {
     this.#keptToken = content?.token;
     const node = this.#openNode(content?.membership);
     this.node = node;
-    this.#events = new EventLog(node, self, log);
+    this.#events = new EventLog(node, gossip.swim, log);
     this.invitations = new Invitations(node, gossip.swim, () => this.#address!.otherIps(), log);
     this.control = new ClusterControl({
       self,

@@ -1,6 +1,7 @@
 /** Creates, lists and cancels invitations for the API. */
 import type { EnrolmentEvent, EnrolmentNode, InvitationInfo } from '../../../proto/enrolment/interface.ts';
 import type { Address } from '../../../proto/env.ts';
+import { isStandIn } from '../../../proto/stand-in.ts';
 import type { SwimNode } from '../../../proto/swim/interface.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
@@ -67,7 +68,11 @@ export class Invitations implements InvitationCommands {
     );
     await waitUntil(ISSUERS_MS, () => this.#find(id).pendingIssuers.length === 0);
     const addresses = readToken(token).addresses.map(({ ip, port }) => formatHostPort(ip, port));
-    return { ...invitationOf(this.#find(id)), token, addresses };
+    const invitation = invitationOf(this.#find(id));
+    const { self } = this.#swim;
+    const lanOnly =
+      addr === undefined && isStandIn(self.addr.ip) && invitation.issuers.every((name) => name === self.name);
+    return { ...invitation, token, addresses, ...(lanOnly && { lanOnly }) };
   }
 
   /** Waits until the other issuers have stored the cancellation, because they accept the token until then. */

@@ -12,7 +12,12 @@ export const clusterSchema = z.object({
   id: z.string().optional().describe('Absent unless this host is a member of a closed cluster'),
   members: count.optional().describe('Number of admitted hosts, including this one'),
   ephemeral: z.boolean().optional().describe('This host is removed automatically when it is gone'),
-  encryptedByDefault: z.boolean().optional().describe('New networks are encrypted unless they opt out'),
+  encryptedByDefault: z
+    .boolean()
+    .optional()
+    .describe(
+      'New networks are encrypted unless they opt out: after "init --encrypted", or while a member is behind a router',
+    ),
   joining: z
     .object({
       state: z.enum(['trying', 'refused']),
@@ -69,6 +74,10 @@ export type Invitation = z.infer<typeof invitationSchema>;
 export const newInvitationSchema = invitationSchema.extend({
   token: z.string().describe('The secret. No other response contains it'),
   addresses: z.array(z.string()).describe('The addresses that the new host connects to, as IP:PORT'),
+  lanOnly: z
+    .boolean()
+    .optional()
+    .describe('The only issuer is behind a router, so the token works only in its LAN'),
 });
 export type NewInvitation = z.infer<typeof newInvitationSchema>;
 

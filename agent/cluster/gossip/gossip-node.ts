@@ -1,4 +1,6 @@
 import type { Address } from '../../../proto/env.ts';
+import { isStandIn } from '../../../proto/stand-in.ts';
+import { shownAddress } from '../../../proto/swim/meta.ts';
 import type { LeaveReason, Member, SwimEvent, SwimNode } from '../../../proto/swim/interface.ts';
 import type { StateChange, StateNode } from '../../../proto/state/interface.ts';
 import { answerBanned, feedState, sendState } from '../../../proto/state/replica/over-swim.ts';
@@ -14,6 +16,7 @@ import type { AddressMap } from './address-map.ts';
 import type { JoinProblems } from './join-problems.ts';
 import type { Notices } from '../../platform/base/notices.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
+import { shownIp } from '../../platform/base/routers.ts';
 import { SharedAddresses } from './shared-addresses.ts';
 import { openGossipTransport, type GossipTransport } from './transport.ts';
 
@@ -199,6 +202,7 @@ export class GossipNode {
     }
     feedState(now, this.state, event, this.#gate);
     answerBanned(now, this.state, event, this.swim);
+    const shown = ({ ip }: Address): string => shownIp(this.swim, ip);
     switch (event.type) {
       case 'join':
       case 'alive':
@@ -220,13 +224,13 @@ export class GossipNode {
           {
             check: 'identity',
             severity: 'error',
-            what: `two hosts use the node name "${event.existing.name}": ${event.existing.addr.ip} and ${event.other.ip}`,
+            what: `two hosts use the node name "${event.existing.name}": ${shown(event.existing.addr)} and ${shown(event.other)}`,
             cure: 'Set another --node-name on one of them.',
           },
           { isOver: () => isNameConflictOver(this.swim, event.existing, event.other) },
         );
         this.#log.warn(
-          { peer: event.existing.name, addr: event.existing.addr.ip, other: event.other.ip },
+          { peer: event.existing.name, addr: shown(event.existing.addr), other: shown(event.other) },
           'two hosts use the same node name; set another --node-name on one of them',
         );
         break;
@@ -235,13 +239,13 @@ export class GossipNode {
         break;
       case 'undecryptable':
         this.#log.warn(
-          { addr: event.addr.ip, count: event.count },
+          { addr: shown(event.addr), count: event.count },
           'cannot decrypt gossip from another host; compare "overlayd keyring ls" on both hosts',
         );
         break;
       case 'banned':
         this.#log.warn(
-          { peer: event.name, addr: event.addr.ip },
+          { peer: event.name, addr: shown(event.addr) },
           'a revoked host still sends gossip to this one',
         );
         break;
@@ -256,18 +260,19 @@ export class GossipNode {
   }
 
   #memberChanged(now: number, what: string, member: Member): void {
-    const { name, addr, state } = member;
+    const { name, state } = member;
     if (name === this.swim.self.name) return;
-    this.#log.info({ peer: name, addr: addr.ip, state }, `peer ${what}`);
+    this.#log.info({ peer: name, addr: shownAddress(member), state }, `peer ${what}`);
     if (what === 'left') this.#sharedAddresses.noteLeft(member);
     else if (state === 'alive') this.#sharedAddresses.note(now, member);
   }
 
   #joined(addr: Address, error: string | undefined): void {
     if (error !== undefined)
-      this.#log.debug({ addr: formatHostPort(addr.ip, addr.port), error }, 'join failed');
+      this.#log.debug({ addr: formatHostPort(shownIp(this.swim, addr.ip), addr.port), error }, 'join failed');
     const key = formatHostPort(addr.ip, addr.port);
-    this.#joinProblems?.note(monotonicMs(), key, error);
+    // A stream to a stand-in fails with the uplink, which has its own finding.
+    if (!isStandIn(addr.ip)) this.#joinProblems?.note(monotonicMs(), key, error);
     const waiters = this.#joinWaiters.get(key) ?? [];
     this.#joinWaiters.delete(key);
     for (const resolve of waiters) resolve(error);

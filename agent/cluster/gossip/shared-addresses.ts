@@ -1,9 +1,11 @@
 import { dropOldest, setNewest } from '../../../proto/maps.ts';
+import { isStandIn } from '../../../proto/stand-in.ts';
 import { incarnationOrder } from '../../../proto/swim/incarnation.ts';
 import type { Member } from '../../../proto/swim/interface.ts';
-import { formatHostPort } from '../../platform/config/address.ts';
+import { formatHostPort, isPrivateIp } from '../../platform/config/address.ts';
 import type { Log } from '../../platform/base/log.ts';
 import type { Notices } from '../../platform/base/notices.ts';
+import { ROUTER_OBSTACLE_FIX } from '../../platform/base/routers.ts';
 import { isAddressConflictOver } from './conflicts.ts';
 import type { MemberTable } from './conflicts.ts';
 
@@ -42,6 +44,8 @@ export class SharedAddresses {
 
   /** Records a host's announced address. `self`: our own name, if that is our address too. */
   note(now: number, { name, addr, incarnation }: Sighting, self?: string): void {
+    // Only clones keep the same stand-in, and their shared identity has its own finding.
+    if (isStandIn(addr.ip)) return;
     const place = this.#place(now, formatHostPort(addr.ip, addr.port));
     const before = place.names.get(name);
     place.names.set(name, incarnation);
@@ -69,7 +73,8 @@ export class SharedAddresses {
     const { ip } = addr;
     const names = owners.sort();
     const what = `${names.join(' and ')} both announce the address ${ip}, so other hosts can reach at most one of them`;
-    const cure = 'Start each with --advertise-addr and the address at which the other hosts reach it.';
+    const atHome = isPrivateIp(ip) ? `If a host is behind a router, ${ROUTER_OBSTACLE_FIX}. Otherwise: ` : '';
+    const cure = `${atHome}Start each with --advertise-addr and the address at which the other hosts reach it.`;
     const isOver = (): boolean => isAddressConflictOver(this.#table, names, addr);
     this.#notices?.note(now, { check: 'address', severity: 'error', what, cure }, { isOver });
     if (now - place.reportedMs < REPORTED_EVERY_MS) return;

@@ -13,6 +13,7 @@ import type { Finding } from '../../platform/base/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
 import { unwatchAll } from '../../platform/base/signal.ts';
+import { shownIp } from '../../platform/base/routers.ts';
 import { readKeyringFile } from '../../platform/config/keyring-file.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
 import type { Feature, ReloadStep } from '../../platform/feature/feature.ts';
@@ -111,7 +112,9 @@ export class KeyringFeature implements Feature {
       ...(keys.isClosed
         ? checkIgnoredKeyring(keyringFile)
         : [...checkOpenCluster(this.#config), ...checkKeyringFile(keyringFile)]),
-      ...checkUndecryptable(monotonicMs(), swim.undecryptableSenders(), state.bans(), keys.isClosed),
+      ...checkUndecryptable(monotonicMs(), swim.undecryptableSenders(), state.bans(), keys.isClosed, (ip) =>
+        shownIp(swim, ip),
+      ),
       ...checkKeys(this.#control()?.list() ?? [], keys.isClosed),
     ];
   }

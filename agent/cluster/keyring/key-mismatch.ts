@@ -17,11 +17,12 @@ export function checkUndecryptable(
   senders: ReadonlyMap<string, number>,
   revoked: readonly Banned[],
   isClosed = false,
+  shown = (ip: string): string => ip,
 ): Finding[] {
   const cure =
     'That host has no keyring, or other keys. Start it with the same --keyring file, or compare "overlayd keyring ls" on both hosts.';
   const findings = [...senders].flatMap(([ip, atMs]) => {
-    const what = `gossip from ${ip} cannot be decrypted with any key of this host`;
+    const what = `gossip from ${shown(ip)} cannot be decrypted with any key of this host`;
     const fix = isClosed ? closedFix(ip, revoked) : unlessRevoked(cure, ip, revoked);
     return aged({ check: 'keyring', severity: 'warn', what, cure: fix, possibleCauses: CUT_OFF }, now - atMs);
   });

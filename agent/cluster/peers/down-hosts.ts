@@ -16,7 +16,7 @@ import {
 } from '../../../proto/state/wire/departures.ts';
 import type { DepartureMessage } from '../../../proto/state/wire/departures.ts';
 import type { Member, SwimNode } from '../../../proto/swim/interface.ts';
-import { decodeMeta } from '../../../proto/swim/meta.ts';
+import { decodeMeta, shownAddress } from '../../../proto/swim/meta.ts';
 import { monotonicMs, wallMs } from '../../platform/base/clock.ts';
 import { systemRng } from '../../platform/base/entropy.ts';
 import type { Log } from '../../platform/base/log.ts';
@@ -152,7 +152,9 @@ export class DownHosts implements Feature {
     this.#newest('left');
   }
 
-  #noteMember({ name, addr: { ip }, meta, state: memberState, stateChangeMs }: Member): void {
+  #noteMember(member: Member): void {
+    const { name, meta, state: memberState, stateChangeMs } = member;
+    const ip = shownAddress(member);
     const epoch = decodeMeta(meta)?.epoch?.toString();
     if (epoch === undefined || this.#options.identities.usableKeyOf(name) === undefined) return;
     const state = STATES[memberState];

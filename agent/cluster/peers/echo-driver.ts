@@ -8,6 +8,7 @@ import type { TunnelPsk } from '../../../proto/tunnel/psk.ts';
 import { monotonicMs, wallMs } from '../../platform/base/clock.ts';
 import { systemRng } from '../../platform/base/entropy.ts';
 import { Signal } from '../../platform/base/signal.ts';
+import { routerPortFix, shownIp } from '../../platform/base/routers.ts';
 import { formatHostPort } from '../../platform/config/address.ts';
 import { tunnelCrypto } from '../../platform/crypto/tunnel-crypto.ts';
 import type { DataplaneEvent } from '../../datapath/dataplane/dataplane.ts';
@@ -131,11 +132,19 @@ export class EchoDriver extends PeerDriver<Peer, Datagram> {
   }
 
   #logChange({ peer, addr, state, before }: EchoChange): void {
-    const { log, running } = this.parts;
+    const { log, running, gossip } = this.parts;
     const relay = this.#relays.relayOf(peer);
-    const fields = { peer, addr: formatHostPort(addr.ip, addr.port) };
+    const fields = {
+      peer,
+      addr: isStandIn(addr.ip) ? shownIp(gossip.swim, addr.ip) : formatHostPort(addr.ip, addr.port),
+    };
     if (state === 'open' && before === 'unknown') log.debug(fields, 'the data port of this peer answers');
     else if (state === 'open') log.info(fields, `datagrams pass between ${peer} and this host again`);
+    else if (state !== 'unknown' && this.isAcrossRouter(addr))
+      log.warn(
+        fields,
+        `datagrams to ${peer} get no answer through the router, though gossip works. ${routerPortFix(peer, addr, running.now.dataPort)}`,
+      );
     else if (state === 'silent')
       log.warn(
         fields,

@@ -30,6 +30,11 @@ const SESSION_CAUSES: Readonly<Record<string, readonly [why: string, fix: string
   ],
 };
 
-export function sessionCause(error: string): readonly [why: string, fix: string] {
+export function sessionCause(error: string, isAcrossRouter = false): readonly [why: string, fix: string] {
+  if (error === 'no answer' && isAcrossRouter)
+    return [
+      'its handshakes get no answer through the router',
+      'Open the data port (UDP) for all sources on the members with a public address. A network behind a router must allow outgoing UDP.',
+    ];
   return SESSION_CAUSES[error] ?? [error, 'See the logs of both hosts.'];
 }

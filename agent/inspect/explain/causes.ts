@@ -1,6 +1,7 @@
 /** Builds the causes that `overlayd explain` reports. Each has an id, a description for the user and usually a fix. */
 import type { Service } from '../../../proto/services/services.ts';
 import { DROP_REASONS } from '../../platform/base/drop-reasons.ts';
+import { NO_RELAY_FIX } from '../../platform/base/routers.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import { downHostFix } from '../../cluster/peers/down-hosts.ts';
 import { sessionCause } from '../../cluster/peers/session-causes.ts';
@@ -39,11 +40,20 @@ export function portBlocked(from: string, to: string, port: number): Cause {
   };
 }
 
-export function noSession(host: string, error: string | undefined): Cause {
+export function noRelay(host: string): Cause {
+  const detail = `${host} is behind another router, and no relay leads to it.`;
+  return {
+    cause: 'no-relay',
+    detail,
+    fix: `${NO_RELAY_FIX} If one runs, see "overlayd doctor" on both hosts.`,
+  };
+}
+
+export function noSession(host: string, error: string | undefined, isAcrossRouter = false): Cause {
   const [why, fix] =
     error === undefined
       ? ['the handshake has not finished', 'Try again in a few seconds.']
-      : sessionCause(error);
+      : sessionCause(error, isAcrossRouter);
   return { cause: 'no-session', detail: `There is no encrypted session with ${host}: ${why}.`, fix };
 }
 
@@ -232,5 +242,12 @@ export function droppedOnArrival(reason: string, from: string): Cause {
 
 /** Explains a drop reason that has only one possible cause, using the reason's standard description. */
 export function ofDropReason(reason: string): Cause {
+  if (reason === 'router-unencrypted')
+    return {
+      cause: reason,
+      detail:
+        'The network is not encrypted, and only encrypted traffic crosses the router between the two hosts.',
+      fix: 'Create a network with --opt encrypted, and move the containers to it.',
+    };
   return { cause: reason, detail: DROP_REASONS[reason] ?? reason };
 }

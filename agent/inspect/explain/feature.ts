@@ -1,4 +1,5 @@
 /** `overlayd explain`: follows the first packet of a connection from host to host, and names the cause if it does not arrive. */
+import { isStandIn } from '../../../proto/stand-in.ts';
 import type { SwimNode } from '../../../proto/swim/interface.ts';
 import { EXPLAIN } from '../../../proto/state/wire/rpc.ts';
 import { route } from '../../platform/api/route.ts';
@@ -149,9 +150,19 @@ export class ExplainFeature implements Feature {
 
   /** Resolves a name that no container or service has. Throws OverlaydError if no host has it either. */
   #hostIp(name: string): string {
-    const { swim, downHosts } = this.#options;
+    const { swim, downHosts, view } = this.#options;
     const host = knownHosts(swim, downHosts).find((each) => each.name.toLowerCase() === name.toLowerCase());
     if (host === undefined) throw this.#notFound('container or service', name);
+    // Its private address may be that of other hosts too.
+    if (isStandIn(view.vtep(host.name)?.ip ?? ''))
+      throw new OverlaydError(
+        'OVL_USAGE',
+        `${host.name} is behind a router, so only its own LAN reaches its ports`,
+        {
+          hint: `Run this command on ${host.name}, or give a container or a mesh port of another host as the destination.`,
+          exitCode: 2,
+        },
+      );
     return host.ips[0]!;
   }
 

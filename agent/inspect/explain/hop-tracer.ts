@@ -374,10 +374,8 @@ export class HopTracer {
   }
 
   #noSession(host: string): Cause {
-    return causes.noSession(
-      host,
-      this.#options.links.sessions().find(({ peer }) => peer === host)?.lastError,
-    );
+    const error = this.#options.links.sessions().find(({ peer }) => peer === host)?.lastError;
+    return causes.noSession(host, error, this.#paths.isAcrossRouter(host));
   }
 }
 

@@ -1,6 +1,7 @@
 /** Finds the host that has a name or an address. Gossip carries only the addresses that overlayd uses, so the hosts are asked for the others. */
+import { isStandIn } from '../../../proto/stand-in.ts';
 import type { Member, SwimNode } from '../../../proto/swim/interface.ts';
-import { decodeMeta, isOverlaydMeta } from '../../../proto/swim/meta.ts';
+import { decodeMeta, isOverlaydMeta, shownAddress } from '../../../proto/swim/meta.ts';
 import { ipKind, isPrivateIp } from '../../platform/config/address.ts';
 import { thisMachine } from '../../platform/config/underlay.ts';
 import { lookUpRoute } from '../../platform/io/route-lookup.ts';
@@ -59,7 +60,7 @@ export function behindNat({ self }: Swim, ip: string): string {
 export function masqueradedAs(swim: Swim, to: string): string | undefined {
   const source = lookUpRoute({ to })?.source;
   const { ip } = swim.self.addr;
-  return source === behindNat(swim, ip) && !isPrivateIp(to) ? ip : source;
+  return source === behindNat(swim, ip) && !isPrivateIp(to) ? shownAddress(swim.self) : source;
 }
 
 /** Asks a host whether it has an address. Release 0.3.0 takes the request for a container search, and the result is then `old`. */
@@ -71,5 +72,5 @@ export async function hasIp(rpc: ExplainRpc, host: string, ip: string): Promise<
 
 function announcedIps({ addr, meta }: Member): string[] {
   const { vtep, localIp } = decodeMeta(meta) ?? {};
-  return [addr.ip, vtep?.ip ?? [], localIp ?? []].flat();
+  return [addr.ip, vtep?.ip ?? [], localIp ?? []].flat().filter((ip) => !isStandIn(ip));
 }

@@ -1,11 +1,13 @@
 /** Checks the underlay path to another host. The packet core cannot tell whether that host is down or its port is blocked. */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { isStandIn } from '../../../proto/stand-in.ts';
 import type { SwimNode } from '../../../proto/swim/interface.ts';
 import type { ForwardingView } from '../../../proto/view/forwarding.ts';
+import { routerPortFix } from '../../platform/base/routers.ts';
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
 import type { DownHosts } from '../../cluster/peers/down-hosts.ts';
 import type { PeerLinks } from '../../cluster/peers/links.ts';
-import { hostDown, portBlocked } from './causes.ts';
+import { hostDown, noRelay, portBlocked } from './causes.ts';
 import type { Cause } from './schemas.ts';
 
 /** Several probes are sent, so that one lost packet does not matter. Together they are shorter than the RPC timeout. */
@@ -15,10 +17,10 @@ const PROBE_EVERY_MS = 300;
 export interface PathsOptions {
   readonly self: string;
   readonly dataPort: number;
-  readonly swim: Pick<SwimNode, 'member'>;
+  readonly swim: Pick<SwimNode, 'self' | 'member'>;
   readonly gossip: Pick<Gossip, 'ping'>;
   readonly links: Pick<PeerLinks, 'echo' | 'relays'>;
-  readonly view: Pick<ForwardingView, 'vtep'>;
+  readonly view: Pick<ForwardingView, 'vtep' | 'peerAt'>;
   readonly downHosts: Pick<DownHosts, 'list'>;
 }
 
@@ -40,9 +42,10 @@ export class Paths {
 
   /** Returns a cause if the host responds to gossip, but UDP between the two hosts' data ports is blocked. */
   async blocked(host: string): Promise<Cause | undefined> {
-    const { self, dataPort, gossip, links, view } = this.#options;
-    const port = view.vtep(host)?.port;
-    if (port === undefined || links.relays.relayOf(host) !== undefined) return undefined;
+    const { self, dataPort, swim, gossip, links, view } = this.#options;
+    const vtep = view.vtep(host);
+    if (vtep === undefined || links.relays.relayOf(host) !== undefined) return undefined;
+    if (isStandIn(vtep.ip) && isStandIn(swim.self.addr.ip)) return noRelay(host);
     // In a large cluster the periodic checks may be minutes old, so probe the path again.
     const answers = new Set<'data' | 'aside' | 'gossip'>();
     let onOpen = (): void => undefined;
@@ -57,8 +60,17 @@ export class Paths {
       await Promise.race([opened, sleep(PROBE_EVERY_MS)]);
       if (answers.has('data')) return undefined;
     }
-    if (answers.has('aside')) return portBlocked(host, self, dataPort);
-    return answers.has('gossip') ? portBlocked(self, host, port) : undefined;
+    if (answers.size === 0) return undefined;
+    const isAcrossRouter = this.isAcrossRouter(host);
+    const isHere = isAcrossRouter ? isStandIn(vtep.ip) : answers.has('aside');
+    const cause = isHere ? portBlocked(host, self, dataPort) : portBlocked(self, host, vtep.port);
+    return isAcrossRouter ? { ...cause, fix: routerPortFix(host, vtep, dataPort, self) } : cause;
+  }
+
+  isAcrossRouter(host: string): boolean {
+    const { view } = this.#options;
+    const vtep = view.vtep(host);
+    return vtep !== undefined && view.peerAt(vtep)?.isAcrossRouter === true;
   }
 
   answersGossip(host: string): Promise<boolean> {

@@ -54,12 +54,12 @@ function selfRow({ node, advertiseAddr, dataPathAddr, version, fastPath }: Statu
 
 function hostRow(peer: Peer): HostRow {
   const { name, addr, state, downSince, rttMs, loss, pathMtu, sealed, session, blocked } = peer;
-  const { dataPathAddr = addr, version } = peer;
+  const { dataPathAddr = addr, mapping: dataAddress = dataPathAddr, routerPath, version } = peer;
   const relay = relayOf(peer);
   return {
     name,
     address: addr,
-    ...(dataPathAddr !== addr && { dataAddress: dataPathAddr }),
+    ...(dataAddress !== addr && { dataAddress }),
     state,
     ...(version !== undefined && { version }),
     ...(downSince !== undefined && { downSince }),
@@ -70,6 +70,7 @@ function hostRow(peer: Peer): HostRow {
       ...(pathMtu !== undefined && { pathMtu }),
       ...((sealed || session !== undefined) && { encryption: sealed ? 'on' : 'missing' }),
       ...(relay !== undefined && { relay }),
+      ...(routerPath !== undefined && { routerPath }),
       fastPath: fastPathOf(peer),
     }),
   };
@@ -100,8 +101,9 @@ function fastPathOf({ fastPath, fastPathPort, fastPathProblem: problem }: Peer):
 
 const STATES: readonly Peer['state'][] = ['dead', 'suspect', 'alive', 'left'];
 
-function rank({ state, encryption, relay, blocked, isSelf }: HostRow): number {
-  const isGood = encryption !== 'missing' && relay === undefined && blocked === undefined;
+function rank({ state, encryption, relay, routerPath, blocked, isSelf }: HostRow): number {
+  const isGood =
+    encryption !== 'missing' && (relay === undefined || routerPath === 'relay') && blocked === undefined;
   return STATES.indexOf(state) * 3 + (isSelf ? 1 : isGood ? 2 : 0);
 }
 

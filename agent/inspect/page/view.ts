@@ -30,6 +30,7 @@ export interface HostRow {
   readonly encryption?: 'on' | 'missing';
   /** The relay that forwards the traffic, if there is no direct path. */
   readonly relay?: string;
+  readonly routerPath?: NonNullable<Peer['routerPath']>;
   /** The address for container traffic, if it differs from `address`. */
   readonly dataAddress?: string;
   /** Absent if the host does not announce its version. */

@@ -1,10 +1,15 @@
 /** Status of this host and its peers: API routes, metrics and checks. */
+import { isStandIn } from '../../../proto/stand-in.ts';
 import type { SwimNode } from '../../../proto/swim/interface.ts';
+import { CAPABILITY, hasCapability } from '../../../proto/swim/meta.ts';
+import { isUp } from '../../../proto/swim/peer.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import type { Finding } from '../../platform/base/finding.ts';
+import { isPrivateIp } from '../../platform/config/address.ts';
 import { thisMachine } from '../../platform/config/underlay.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
+import { waitUntil } from '../../cluster/enrolment/wait.ts';
 import type { JoinProblems } from '../../cluster/gossip/join-problems.ts';
 import { checkSeeds } from '../../cluster/gossip/port-checks.ts';
 import { statusRoutes } from './api.ts';
@@ -14,6 +19,8 @@ import { PeerView } from './peer-view.ts';
 import { pingHost } from './ping.ts';
 import type { PingParts } from './ping.ts';
 import type { PeerViewParts } from './peer-view.ts';
+import { checkUnencrypted } from './router-checks.ts';
+import type { Peer } from './schemas.ts';
 import { statusOf } from './status-view.ts';
 import type { StatusParts } from './status-view.ts';
 
@@ -25,11 +32,15 @@ export interface StatusFeatureOptions
   readonly swim: SwimNode;
   readonly links: PeerViewParts['links'] & PingParts['links'];
   readonly joinProblems: Pick<JoinProblems, 'findings'>;
+  /** The names of the networks that have a mesh port. */
+  readonly meshNetworks: () => readonly string[];
 }
 
 /** Hosts are probed in turn; after this time each live host was probed several times. */
 const PROBED_AFTER_MS = 6_000;
 const PROBED_PER_PEER_MS = 2_000;
+const PINGS = 3;
+const PING_MS = 500;
 
 export class StatusFeature implements Feature {
   readonly close = everySeconds(SAMPLE_SECONDS, () => this.#transientDrops());
@@ -56,12 +67,50 @@ export class StatusFeature implements Feature {
           this.#peers.list(),
         ),
       peers: () => this.#peers.list(),
-      ping: (nameOrAddress) => pingHost(options, nameOrAddress),
+      ping: (nameOrAddress) => pingHost(options, this.#peers.list(), nameOrAddress),
     });
   }
 
   #transientDrops(): Record<string, number> {
-    return this.#transient.update(monotonicMs(), this.#options.dataplane.counters().drops);
+    const isNoise = (): boolean => this.#unencrypted(this.#peers.list()).length === 0;
+    return this.#transient.update(monotonicMs(), this.#options.dataplane.counters().drops, isNoise);
+  }
+
+  #unencrypted(peers: readonly Peer[]): Finding[] {
+    const { swim, networks, reconciler, meshNetworks } = this.#options;
+    if (!peers.some(({ routerPath }) => routerPath !== undefined)) return [];
+    const meshed = meshNetworks();
+    const unencrypted = networks()
+      .filter(({ encrypted }) => !encrypted)
+      .map(({ name, vni }) => ({
+        name,
+        // The TAP of a host is an endpoint too, and has no address.
+        hosts: new Set(
+          [...reconciler.view.endpoints(vni)].flatMap(({ owner, ips }) => (ips.length > 0 ? owner : [])),
+        ),
+        hasMeshPort: meshed.includes(name),
+      }));
+    return checkUnencrypted(swim.self.name, peers, unencrypted);
+  }
+
+  /**
+   * The members at a private address that do not answer this public host. One behind a router refutes every suspicion through its own
+   * connections, so its state proves nothing, and it is pinged.
+   */
+  async #outOfReach(peers: readonly Peer[]): Promise<string[]> {
+    const { swim, gossip } = this.#options;
+    if (isPrivateIp(swim.self.addr.ip)) return [];
+    const atPrivate = peers.filter(({ addr, behindRouter }) => behindRouter !== true && isPrivateIp(addr));
+    const silent = new Set(
+      atPrivate
+        .filter(({ state, rttMs }) => state !== 'left' && state !== 'dead' && rttMs === undefined)
+        .map(({ name }) => name),
+    );
+    for (let count = 0; count < PINGS && silent.size > 0; count++) {
+      for (const name of silent) gossip.ping(name, PINGS * PING_MS, () => silent.delete(name));
+      await waitUntil(PING_MS, () => silent.size === 0);
+    }
+    return [...silent, ...atPrivate.flatMap(({ name, state }) => (state === 'dead' ? name : []))];
   }
 
   async findings(): Promise<Finding[]> {
@@ -72,6 +121,7 @@ export class StatusFeature implements Feature {
     const seeds = isAlone ? [...(await checkSeeds(join, peers)), ...joinProblems.findings()] : [];
     return [
       ...seeds,
+      ...this.#unencrypted(peers),
       ...checkPathMtus(peers, underlayMtu),
       ...checkPeers({
         peers,
@@ -86,10 +136,17 @@ export class StatusFeature implements Feature {
         fastPathPort,
         expectsPeers: join.length > 0,
         ownIps: new Set(thisMachine.addresses().map(({ ip }) => ip)),
+        outOfReach: await this.#outOfReach(peers),
+        router: isStandIn(swim.self.addr.ip) ? { hasRelay: hasRelay(swim) } : undefined,
       }),
     ];
   }
 }
+
+const hasRelay = (swim: SwimNode): boolean =>
+  swim
+    .members()
+    .some((each) => isUp(each) && !isStandIn(each.addr.ip) && hasCapability(each, CAPABILITY.relay));
 
 /** Live hosts without a round-trip time. Only UDP probes measure it. */
 function tcpOnly(swim: SwimNode): string[] {
@@ -111,6 +168,8 @@ function tcpOnly(swim: SwimNode): string[] {
  * finished. write-failed: a broadcast reaches a container whose interface is not up yet.
  */
 const REASONS = ['not-a-member', 'fast-path-refused', 'no-session', 'write-failed'];
+/** Multicast of an unencrypted network is dropped at a router even if the other side has no container. */
+const AT_ROUTER = 'router-unencrypted';
 const BURST_MAX_MS = 15_000;
 const BURST_MAX_DROPS = 1_000;
 /** A pause of this length ends a burst. */
@@ -131,8 +190,21 @@ export class TransientDrops {
     ]),
   );
 
-  /** Call every few seconds with the totals of all reasons. Returns the part of each total that was transient. */
-  update(now: number, drops: Readonly<Record<string, number>>): Record<string, number> {
+  readonly #atRouter = { total: 0, transient: 0 };
+
+  /**
+   * Call every few seconds with the totals of all reasons. Returns the part of each total that was transient. `isRouterNoise` tells whether no
+   * network needs unencrypted traffic through a router.
+   */
+  update(
+    now: number,
+    drops: Readonly<Record<string, number>>,
+    isRouterNoise = (): boolean => false,
+  ): Record<string, number> {
+    const atRouter = this.#atRouter;
+    const added = (drops[AT_ROUTER] ?? 0) - atRouter.total;
+    if (added > 0 && isRouterNoise()) atRouter.transient += added;
+    atRouter.total += added;
     for (const [reason, tally] of this.#tallies) {
       const total = drops[reason] ?? 0;
       if (total <= tally.total) continue;
@@ -143,6 +215,10 @@ export class TransientDrops {
       tally.total = total;
       tally.lastDropMs = now;
     }
-    return Object.fromEntries(Array.from(this.#tallies, ([reason, { transient }]) => [reason, transient]));
+    const bursts = Array.from(this.#tallies, ([reason, { transient }]) => [reason, transient] as const);
+    return {
+      ...Object.fromEntries(bursts),
+      ...(atRouter.transient > 0 && { [AT_ROUTER]: atRouter.transient }),
+    };
   }
 }

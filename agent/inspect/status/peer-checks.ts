@@ -4,10 +4,12 @@ import { formatHostPort } from '../../platform/config/address.ts';
 import { downHostFix } from '../../cluster/peers/down-hosts.ts';
 import { sessionCause } from '../../cluster/peers/session-causes.ts';
 import { checkFastPaths } from './fast-path-checks.ts';
-import { relayOf } from './schemas.ts';
+import { checkMissingRelay } from './router-checks.ts';
+import { isAcrossRouter, relayOf } from './schemas.ts';
 import type { Peer } from './schemas.ts';
 import { CAUSE, CUT_OFF, dataPortBlocked, hostDown } from '../../platform/base/causes.ts';
 import type { Finding } from '../../platform/base/finding.ts';
+import { ROUTER_OBSTACLE_FIX, routerPortFix } from '../../platform/base/routers.ts';
 
 /** The hybrid clock ignores clocks that are further ahead (proto/state/records/hlc.ts). */
 const CLOCK_MAX_MS = 5_000;
@@ -29,13 +31,19 @@ export interface PeerFacts {
   readonly expectsPeers: boolean;
   /** IP addresses of all interfaces of this machine. */
   readonly ownIps: ReadonlySet<string>;
+  /** The members at a private address that do not answer this host, which announces a public one. */
+  readonly outOfReach?: readonly string[];
+  /** Present if this host is behind a router. `hasRelay`: a reachable member is up and relays. */
+  readonly router?: { readonly hasRelay: boolean } | undefined;
 }
 
 export function checkPeers(facts: PeerFacts): Finding[] {
   const echoes = new Map(facts.echoes.map((echo) => [echo.peer, echo]));
   const findings = facts.peers.flatMap((peer) => {
     if (peer.state === 'dead' && peer.ephemeral === true) return [deadEphemeral(peer)];
-    if (peer.state === 'dead') return [facts.ownIps.has(peer.addr) ? atOurAddress(peer) : dead(peer)];
+    if (isAtPrivateAddress(peer, facts)) return [atPrivateAddress(peer, facts)];
+    if (peer.state === 'dead')
+      return [facts.ownIps.has(peer.addr) && peer.behindRouter !== true ? atOurAddress(peer) : dead(peer)];
     if (peer.state !== 'alive') return [];
     return [
       ...echoFindings(peer, echoes.get(peer.name), facts.dataPort),
@@ -43,12 +51,14 @@ export function checkPeers(facts: PeerFacts): Finding[] {
       ...(peer.incompatible === undefined
         ? sessionFindings(peer, facts.encrypted)
         : [incompatible(peer, peer.incompatible)]),
-      ...(facts.tcpOnly.includes(peer.name)
+      // Gossip crosses a router in one TCP connection.
+      ...(facts.tcpOnly.includes(peer.name) && !isAcrossRouter(peer)
         ? [udpGossipShut(peer, facts.gossipPortOf?.(peer.name) ?? facts.gossipPort)]
         : []),
     ];
   });
   findings.push(...checkFastPaths(facts.peers, facts.fastPathPort));
+  if (facts.router?.hasRelay === false) findings.push(...checkMissingRelay(facts.peers));
   // A host that is cut off sees faults in every peer, and the peers are fine.
   const ofPeers = findings.map((each) => ({
     ...each,
@@ -58,9 +68,15 @@ export function checkPeers(facts: PeerFacts): Finding[] {
 }
 
 /** If all of several hosts seem to be down, the fault is probably at this host, and removing them would break their cluster. */
-function checkAlone({ peers, expectsPeers, gossipPort }: PeerFacts): Finding[] {
+function checkAlone(facts: PeerFacts): Finding[] {
+  const { peers, expectsPeers, gossipPort, router } = facts;
   if (peers.some(({ state }) => state === 'alive' || state === 'suspect')) return [];
-  const down = peers.filter(({ state, ephemeral }) => state === 'dead' && ephemeral !== true).length;
+  // Behind a router, the loss of one reachable member explains the loss of the hosts behind other routers.
+  const isExplained = (peer: Peer): boolean =>
+    isAtPrivateAddress(peer, facts) || (router !== undefined && peer.behindRouter === true);
+  const down = peers.filter(
+    (peer) => peer.state === 'dead' && peer.ephemeral !== true && !isExplained(peer),
+  ).length;
   const finding = { check: 'peer', severity: 'error' } as const;
   const ports = `UDP and TCP ${gossipPort}`;
   if (down > 1)
@@ -69,7 +85,7 @@ function checkAlone({ peers, expectsPeers, gossipPort }: PeerFacts): Finding[] {
         ...finding,
         id: CAUSE.alone,
         what: `no other host is reachable: ${down} hosts are down, or this host is cut off from them`,
-        cure: `Check the network of this host, that ${ports} are open in both directions, and that overlayd runs on the other hosts. Remove no host until you know that it is permanently gone.`,
+        cure: `Check the network of this host, that ${router === undefined ? `${ports} are open in both directions` : `TCP ${gossipPort} is open on the hosts with a public address`}, and that overlayd runs on the other hosts. Remove no host until you know that it is permanently gone.`,
         possibleCauses: [...CUT_OFF, CAUSE.refused],
       },
     ];
@@ -85,10 +101,14 @@ function checkAlone({ peers, expectsPeers, gossipPort }: PeerFacts): Finding[] {
   ];
 }
 
-const dead = ({ name, addr, downSince }: Peer): Finding => ({
+const dead = ({ name, addr, downSince, behindRouter, routerPath }: Peer): Finding => ({
   check: 'peer',
   id: hostDown(name),
-  possibleCauses: [CAUSE.alone, CAUSE.refused],
+  possibleCauses: [
+    CAUSE.alone,
+    CAUSE.refused,
+    ...(behindRouter && routerPath !== 'lan' ? [CAUSE.noRelay] : []),
+  ],
   severity: 'warn',
   what: `${name} (${addr}) is down${downSince === undefined ? '' : ` since ${downSince}`}: it is stopped or cannot be reached`,
   cure: downSince === undefined ? 'Check that the host is up.' : downHostFix(name),
@@ -101,12 +121,24 @@ const deadEphemeral = (peer: Peer): Finding => ({
   cure: `${peer.name} is ephemeral, so it is removed automatically unless it returns.`,
 });
 
+const isAtPrivateAddress = ({ name, addr }: Peer, { outOfReach = [], ownIps }: PeerFacts): boolean =>
+  outOfReach.includes(name) && !ownIps.has(addr);
+
+const atPrivateAddress = ({ name, addr, state, downSince }: Peer, facts: PeerFacts): Finding => ({
+  check: 'peer',
+  id: hostDown(name),
+  possibleCauses: [CAUSE.refused],
+  severity: state === 'dead' ? 'warn' : 'error',
+  what: `${name} does not answer at ${addr}${downSince === undefined ? '' : ` since ${downSince}`}: it announces a private address, which this host may be unable to reach`,
+  cure: `If ${name} is behind a router, ${ROUTER_OBSTACLE_FIX}. Otherwise: ${state === 'dead' ? downHostFix(name) : `Open UDP ${facts.gossipPortOf?.(name) ?? facts.gossipPort} and ${facts.dataPort} between the hosts, in both directions.`}`,
+});
+
 const atOurAddress = ({ name, addr, downSince }: Peer): Finding => ({
   check: 'address',
   id: hostDown(name),
   severity: 'error',
   what: `${name} announces ${addr}, which is an address of this host too, so it cannot be reached there`,
-  cure: `Start ${name} with --advertise-addr and the address at which this host reaches it.${downSince === undefined ? '' : ` If this host has replaced it, remove it with "overlayd peers rm ${name}".`}`,
+  cure: `Start ${name} with --advertise-addr and the address at which this host reaches it. If it is behind another router, ${ROUTER_OBSTACLE_FIX}.${downSince === undefined ? '' : ` If this host has replaced it, remove it with "overlayd peers rm ${name}".`}`,
 });
 
 const incompatible = ({ name }: Peer, why: string): Finding => ({
@@ -131,7 +163,15 @@ function echoFindings(peer: Peer, echo: EchoStatus | undefined, dataPort: number
   const where = formatHostPort(echo.addr.ip, echo.addr.port);
   const id = dataPortBlocked(name);
   const findings: Finding[] = [];
-  if (echo.state === 'silent') {
+  if (peer.routerPath === 'router' && peer.blocked !== undefined) {
+    findings.push({
+      check: 'data-port',
+      id,
+      severity,
+      what: `datagrams to ${name} (${peer.addr}) get no answer through the router: ${relay === undefined ? 'no traffic passes' : `traffic goes through ${relay}`}`,
+      cure: routerPortFix(name, echo.addr, dataPort),
+    });
+  } else if (echo.state === 'silent') {
     const received = echo.receivedMs !== undefined && echo.receivedMs < RECEIVED_LATELY_MS;
     findings.push({
       check: 'data-port',
@@ -196,14 +236,15 @@ function sessionFindings(peer: Peer, encrypted: ReadonlySet<string>): Finding[] 
       },
     ];
   }
-  const [why, cure] = sessionCause(error);
+  const [why, cure] = sessionCause(error, isAcrossRouter(peer));
   return [
     {
       check: 'session',
       severity: 'error',
       what: `no encrypted session with ${name}, so no traffic ${of}: ${why}`,
       cure,
-      possibleCauses: [dataPortBlocked(name)],
+      possibleCauses:
+        peer.routerPath === 'relay' ? [CAUSE.noRelay, CAUSE.anyDataPort] : [dataPortBlocked(name)],
     },
   ];
 }

@@ -1,15 +1,17 @@
 /** The peers as shown to users. Read-only. */
 import { getOrInsert } from '../../../proto/maps.ts';
 import { toHex } from '../../../proto/bytes.ts';
+import { isStandIn } from '../../../proto/stand-in.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
 import { isReaderOnly, vniOfKeyHex } from '../../../proto/state/values/interest.ts';
 import { refusal } from '../../../proto/state/wire/version-gate.ts';
 import type { Member, SwimNode } from '../../../proto/swim/interface.ts';
-import { announcedFastPathPort, decodeMeta } from '../../../proto/swim/meta.ts';
+import { announcedFastPathPort, decodeMeta, shownAddress } from '../../../proto/swim/meta.ts';
 import type { EchoStatus } from '../../../proto/tunnel/echo.ts';
 import type { TunnelStatus } from '../../../proto/tunnel/interface.ts';
 import { STATE_VERSIONS, commonVersion } from '../../../proto/versions.ts';
+import { formatHostPort } from '../../platform/config/address.ts';
 import type { RunningConfig } from '../../platform/config/running.ts';
 import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
 import { otherMembers } from '../../cluster/gossip/members.ts';
@@ -24,6 +26,8 @@ export interface PeerViewParts {
   readonly downHosts: Pick<DownHosts, 'list'>;
   /** Whether the member with this name is removed automatically. */
   readonly isEphemeral: (name: string) => boolean;
+  /** Includes the members that are down. */
+  readonly hostsBehindRouters: () => readonly string[];
   readonly echoes: () => readonly EchoStatus[];
   readonly swim: Pick<SwimNode, 'self' | 'members'>;
   readonly state: Pick<StateNode, 'records'>;
@@ -47,31 +51,52 @@ export class PeerView {
     const peers = new Map<string, Peer>();
     for (const member of otherMembers(this.#parts.swim)) {
       const { name, state } = member;
-      const blocked = state === 'alive' ? this.#blocked(echoes.get(name)) : undefined;
-      peers.set(name, {
-        ...this.#peer(member, networks.get(name) ?? [], sessions.get(name)),
-        ...(blocked && { blocked }),
-      });
+      const peer = this.#peer(member, networks.get(name) ?? [], sessions.get(name));
+      const blocked = state === 'alive' ? this.#blocked(peer, echoes.get(name)) : undefined;
+      peers.set(name, { ...peer, ...(blocked && { blocked }) });
     }
     for (const { name, addr, since } of this.#parts.downHosts.list()) {
       const peer = peers.get(name) ?? { name, addr, state: 'dead', sealed: false, networks: [] };
       peers.set(name, { ...peer, downSince: since });
     }
     const { isEphemeral } = this.#parts;
-    return Array.from(peers.values(), (peer) =>
-      isEphemeral(peer.name) ? { ...peer, ephemeral: true } : peer,
-    );
+    const behind = new Set(this.#parts.hostsBehindRouters());
+    return Array.from(peers.values(), (peer) => ({
+      ...peer,
+      ...(behind.has(peer.name) && { behindRouter: true }),
+      ...(isEphemeral(peer.name) && { ephemeral: true }),
+    }));
   }
 
-  #blocked(echo: EchoStatus | undefined): Peer['blocked'] {
-    if (echo?.state === 'silent') return { direction: 'outbound', port: echo.addr.port };
-    return echo?.state === 'shut-here'
+  /** Across a router, only the port of the reachable host can be opened. */
+  #blocked({ routerPath }: Peer, echo: EchoStatus | undefined): Peer['blocked'] {
+    if (echo?.state !== 'silent' && echo?.state !== 'shut-here') return undefined;
+    const isHere = routerPath === 'router' ? isStandIn(echo.addr.ip) : echo.state === 'shut-here';
+    return isHere
       ? { direction: 'inbound', port: this.#parts.running.now.dataPort }
-      : undefined;
+      : { direction: 'outbound', port: echo.addr.port };
+  }
+
+  #dataPath({ name, addr }: Member): Pick<Peer, 'dataPathAddr' | 'routerPath' | 'mapping'> {
+    const { swim, reconciler } = this.#parts;
+    const vtep = reconciler.view.vtep(name);
+    if (vtep === undefined) return {};
+    const isBehindRouter = isStandIn(swim.self.addr.ip);
+    const row = vtep.peer === undefined ? undefined : reconciler.view.peerRow(vtep.peer);
+    if (!isStandIn(vtep.ip)) {
+      const routerPath = row?.isAcrossRouter ? 'router' : 'lan';
+      return { dataPathAddr: vtep.ip, ...((isBehindRouter || isStandIn(addr.ip)) && { routerPath }) };
+    }
+    const to = row?.mapping;
+    return {
+      routerPath: isBehindRouter ? 'relay' : 'router',
+      ...(to && { dataPathAddr: to.ip, mapping: formatHostPort(to.ip, to.port) }),
+    };
   }
 
   #peer(member: Member, networks: readonly string[], session: TunnelStatus | undefined): Peer {
     const vtep = this.#parts.reconciler.view.vtep(member.name);
+    const dataPath = this.#dataPath(member);
     const path = this.#parts.links.paths.path(member.name);
     const relay = this.#parts.links.relays.relayOf(member.name);
     const fastPath = this.#parts.links.fastPathTo(member.name);
@@ -82,8 +107,8 @@ export class PeerView {
     const reachable = member.state === 'alive' || member.state === 'suspect';
     return {
       name: member.name,
-      addr: member.addr.ip,
-      ...(vtep === undefined ? {} : { dataPathAddr: vtep.ip }),
+      addr: shownAddress(member),
+      ...dataPath,
       state: member.state,
       sealed: session?.ageMs !== undefined,
       ...(session === undefined ? {} : { session: sessionOf(session) }),
@@ -92,7 +117,7 @@ export class PeerView {
       ...(path?.proven === undefined || path.loss === undefined
         ? {}
         : { loss: Math.round(path.loss * 1_000) / 1_000 }),
-      ...(reachable && vtep !== undefined
+      ...(reachable && vtep !== undefined && (relay !== undefined || dataPath.routerPath !== 'relay')
         ? { path: relay === undefined ? ('direct' as const) : (`relay:${relay}` as const) }
         : {}),
       ...(fastPath !== undefined && { fastPath }),

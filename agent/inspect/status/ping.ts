@@ -1,18 +1,23 @@
 /** Pings another host on both of its ports: the data port and the gossip port. */
+import { isStandIn } from '../../../proto/stand-in.ts';
 import type { Member, SwimNode } from '../../../proto/swim/interface.ts';
+import { shownAddress } from '../../../proto/swim/meta.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
+import { routerPortFix } from '../../platform/base/routers.ts';
 import { formatHostPort } from '../../platform/config/address.ts';
+import type { RunningConfig } from '../../platform/config/running.ts';
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
 import { otherMembers } from '../../cluster/gossip/members.ts';
 import { downHostFix } from '../../cluster/peers/down-hosts.ts';
 import type { DownHosts } from '../../cluster/peers/down-hosts.ts';
 import type { PeerLinks } from '../../cluster/peers/links.ts';
 import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
-import type { Ping } from './schemas.ts';
+import type { Peer, Ping } from './schemas.ts';
 
 const WAIT_MS = 1_000;
 
 export interface PingParts {
+  readonly running: RunningConfig;
   readonly swim: Pick<SwimNode, 'self' | 'members'>;
   readonly downHosts: Pick<DownHosts, 'list'>;
   readonly gossip: Pick<Gossip, 'ping'>;
@@ -21,10 +26,12 @@ export interface PingParts {
 }
 
 /** Returns when both ports have replied, or after a second. Throws OverlaydError for an unknown host. */
-export function pingHost(parts: PingParts, nameOrAddress: string): Promise<Ping> {
-  const { gossip, links, reconciler } = parts;
+export function pingHost(parts: PingParts, peers: readonly Peer[], nameOrAddress: string): Promise<Ping> {
+  const { gossip, links, reconciler, running } = parts;
   const { name, addr } = memberOf(parts, nameOrAddress);
   const vtep = reconciler.view.vtep(name);
+  const { addr: ip, mapping, routerPath } = peers.find((peer) => peer.name === name)!;
+  const dataAddr = vtep === undefined || isStandIn(vtep.ip) ? mapping : formatHostPort(vtep.ip, vtep.port);
   const relay = links.relays.relayOf(name);
   let gossipMs: number | undefined;
   let dataMs: number | undefined;
@@ -35,13 +42,17 @@ export function pingHost(parts: PingParts, nameOrAddress: string): Promise<Ping>
       const silent = isAnswered ? 'shut-here' : 'silent';
       resolve({
         name,
-        gossip: { addr: formatHostPort(addr.ip, addr.port), ...rounded(gossipMs) },
+        gossip: { addr: formatHostPort(ip, addr.port), ...rounded(gossipMs) },
         data: {
-          ...(vtep !== undefined && { addr: formatHostPort(vtep.ip, vtep.port) }),
+          ...(dataAddr !== undefined && { addr: dataAddr }),
           ...rounded(dataMs),
           state: dataMs === undefined ? (isAsked ? silent : 'unknown') : 'open',
         },
         ...(relay !== undefined && { relay }),
+        ...(routerPath !== undefined && { routerPath }),
+        ...(routerPath === 'router' &&
+          isAsked &&
+          dataMs === undefined && { fix: routerPortFix(name, vtep!, running.now.dataPort) }),
       });
     };
     const timer = setTimeout(end, WAIT_MS);
@@ -64,7 +75,7 @@ function memberOf({ swim, reconciler, downHosts }: PingParts, text: string): Mem
   const others = otherMembers(swim);
   const found =
     others.find(({ name }) => name === text) ??
-    others.find(({ name, addr }) => [addr.ip, reconciler.view.vtep(name)?.ip].includes(text));
+    others.find((member) => [shownAddress(member), reconciler.view.vtep(member.name)?.ip].includes(text));
   if (found !== undefined) return found;
   const down = downHosts.list().find(({ name, addr }) => name === text || addr === text);
   if (down !== undefined) {

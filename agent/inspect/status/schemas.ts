@@ -31,6 +31,18 @@ const blockedPortSchema = z.object({
   port: z.int().describe('UDP port'),
 });
 
+const behindRouter = z
+  .boolean()
+  .optional()
+  .describe("The host is behind a port-translating router, and its address is the router's");
+
+const routerPath = z
+  .enum(['router', 'lan', 'relay'])
+  .optional()
+  .describe(
+    'Present if one of the two hosts is behind a router. router: traffic crosses it. lan: both share a LAN. relay: both are behind different routers, and need a relay',
+  );
+
 export const statusSchema = z.object({
   node: z.string(),
   version: z.string(),
@@ -63,7 +75,8 @@ export const statusSchema = z.object({
   localAddr: z
     .string()
     .optional()
-    .describe('Behind 1:1 NAT: the address of this host that advertiseAddr is mapped to'),
+    .describe('Behind 1:1 NAT or a router: the address of this host that advertiseAddr is mapped to'),
+  behindRouter,
   gossipPort: z.int(),
   dataPort: z.int(),
   /** I/O path in use. */
@@ -124,6 +137,8 @@ export const pingSchema = z.object({
     state: z.enum(['open', 'silent', 'shut-here', 'unknown']),
   }),
   relay: z.string().optional().describe('The relay: the host through which the traffic goes'),
+  routerPath,
+  fix: z.string().optional().describe('What to do about a data port that is silent across a router'),
 });
 export type Ping = z.infer<typeof pingSchema>;
 
@@ -131,6 +146,9 @@ export const peerSchema = z.object({
   name: z.string(),
   addr: z.string(),
   dataPathAddr: z.string().optional(),
+  behindRouter,
+  routerPath,
+  mapping: z.string().optional().describe('IP:PORT that its router has given its data port'),
   state: memberStateSchema,
   /** Only in the state `dead`, and only for hosts that run overlayd. */
   downSince: downSince.optional(),
@@ -144,6 +162,7 @@ export const peerSchema = z.object({
   pathMtu: z.int().optional(),
   /** Share of recent small path probes without an answer, 0 to 1. */
   loss: z.number().min(0).max(1).optional(),
+  /** Absent while a peer that needs a relay has none. */
   path: z.union([z.literal('direct'), z.templateLiteral(['relay:', z.string()])]).optional(),
   /** The direct path is blocked. No traffic passes unless `path` names a relay. */
   blocked: blockedPortSchema.optional(),
@@ -164,6 +183,9 @@ export const peerSchema = z.object({
 });
 
 export type Peer = z.infer<typeof peerSchema>;
+
+export const isAcrossRouter = (peer: Pick<Peer, 'routerPath'>): boolean =>
+  peer.routerPath === 'router' || peer.routerPath === 'relay';
 
 /** The name of the relay through which a peer is reached, if there is one. */
 export function relayOf({ path }: Pick<Peer, 'path'>): string | undefined {

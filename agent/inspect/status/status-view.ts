@@ -1,8 +1,10 @@
 /** Summary of the daemon's state. Read-only. */
+import type { SwimNode } from '../../../proto/swim/interface.ts';
+import { shownAddress } from '../../../proto/swim/meta.ts';
 import { currentPriority } from '../../platform/io/cpu-group.ts';
 import { sortBy } from '../../platform/base/sort-by.ts';
 import { VERSION } from '../../platform/base/version.ts';
-import { announcedAddresses } from '../../platform/config/advertise.ts';
+import { announcedAddresses, isBehindRouter } from '../../platform/config/advertise.ts';
 import type { RunningConfig } from '../../platform/config/running.ts';
 import type { Dataplane } from '../../datapath/dataplane/dataplane.ts';
 import type { NotReady } from '../../cluster/gossip/readiness.ts';
@@ -14,6 +16,7 @@ import type { Frames, Peer, Status } from './schemas.ts';
 
 export interface StatusParts {
   readonly running: RunningConfig;
+  readonly swim: Pick<SwimNode, 'self'>;
   readonly dataplane: Dataplane;
   readonly networks: () => NetworkSummary[];
   /** Whether this host is attached to an encrypted network. */
@@ -46,8 +49,13 @@ export function statusOf(parts: StatusParts, peers: readonly Peer[]): Status {
     ...(parts.kubernetes !== undefined && { kubernetes: parts.kubernetes() }),
     priority: currentPriority(),
     uptimeSeconds: Math.round(parts.uptimeMs() / 1_000),
-    advertiseAddr: announced.gossip,
-    dataPathAddr: announced.data,
+    ...(isBehindRouter(config)
+      ? {
+          advertiseAddr: shownAddress(parts.swim.self),
+          dataPathAddr: config.dataPathAddr,
+          behindRouter: true,
+        }
+      : { advertiseAddr: announced.gossip, dataPathAddr: announced.data }),
     ...(config.publicAddr !== undefined && { localAddr: config.advertiseAddr }),
     gossipPort: config.gossipPort,
     dataPort: config.dataPort,

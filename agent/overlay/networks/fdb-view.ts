@@ -1,4 +1,5 @@
 /** Shows the forwarding table to users. Read-only. */
+import { isStandIn } from '../../../proto/stand-in.ts';
 import { macText } from '../../../proto/state/values/mac.ts';
 import type { RunningConfig } from '../../platform/config/running.ts';
 import type { Dataplane } from '../../datapath/dataplane/dataplane.ts';
@@ -33,7 +34,7 @@ export class FdbView {
       const network = names.get(vni);
       if (network === undefined || (name !== undefined && name !== network)) continue;
       const local = owner === config.nodeName;
-      const vtep = local ? config.dataPathAddr : reconciler.view.vtep(owner)?.ip;
+      const vtep = local ? config.dataPathAddr : this.#ipOf(reconciler.view.vtep(owner)?.peer);
       entries.push({
         network,
         vni,
@@ -50,11 +51,17 @@ export class FdbView {
       const network = byIndex.get(row.network);
       if (network === undefined || row.local || (name !== undefined && name !== network.name)) continue;
       const mac = macText(row.mac);
-      const vtep = reconciler.view.peerRow(row.destination)?.addr;
+      const vtep = this.#ipOf(row.destination);
       if (seen.has(`${network.vni} ${mac}`) || vtep === undefined) continue;
       entries.push({ network: network.name, vni: network.vni, mac, ips: [], vtep, local: false });
     }
     return entries;
+  }
+
+  /** A host behind a router has the address of its mapping, which is unknown to the hosts behind other routers. */
+  #ipOf(peer: number | undefined): string | undefined {
+    const row = peer === undefined ? undefined : this.#parts.reconciler.view.peerRow(peer);
+    return row === undefined || isStandIn(row.addr) ? row?.mapping?.ip : row.addr;
   }
 
   countsByVni(): Map<number, number> {

@@ -25,6 +25,10 @@ export const CAUSE = {
   noPeer: 'no-peer',
   /** This host knows several hosts, and all of them seem to be down. */
   alone: 'alone',
+  /** This host is behind a router, and no member relays to the hosts behind other routers. */
+  noRelay: 'no-relay',
+  /** As a possible cause, this matches every ID from `dataPortBlocked`. */
+  anyDataPort: 'data-port',
   /** As a possible cause, this matches every ID from `hostDown`. */
   anyHostDown: 'host-down',
   /** No daemon runs, and neither `init` nor `join` has been run. */
@@ -34,7 +38,7 @@ export const CAUSE = {
 } as const;
 
 export const hostDown = (name: string): string => `${CAUSE.anyHostDown}/${name}`;
-export const dataPortBlocked = (name: string): string => `data-port/${name}`;
+export const dataPortBlocked = (name: string): string => `${CAUSE.anyDataPort}/${name}`;
 
 /** The causes that break the contact with all other hosts. */
 export const CUT_OFF = [CAUSE.excluded, CAUSE.noAddress] as const;

@@ -29,7 +29,7 @@ export const CHECKS = {
   ],
   'data-port': [
     'The data port of this host or of another host is blocked.',
-    'Open UDP 4789 (`--data-port`) in firewalls and security groups, in both directions.',
+    'Open UDP 4789 (`--data-port`) in firewalls and security groups, in both directions. A host behind a router needs only outgoing UDP.',
   ],
   docker: [
     "The doctor cannot reach Docker's API.",
@@ -223,6 +223,10 @@ export const CHECKS = {
   routed: [
     'Containers cannot reach a routed network, because it overlaps an older routed network or exceeds the limits of this host.',
     'Recreate the network with another `--subnet`, or route fewer networks; see [routing](../reference/routing.md).',
+  ],
+  router: [
+    'Traffic cannot cross a port-translating router, because its network is not encrypted, or because no member relays between two routers.',
+    'Move the containers to a network with `--opt encrypted`, or run a member with a public address without `--relay off`.',
   ],
   seed: [
     'A host given with `--join` accepts no connection, or refuses to let this host join.',

@@ -76,6 +76,15 @@ export function openInspect(below: RuntimesLayer): void {
       fastPath: () => below.fastPath.status(),
       cluster: () => cluster.info(),
       isEphemeral: (name) => cluster.node.members().get(name)?.isEphemeral === true,
+      hostsBehindRouters: () => cluster.node.hostsBehindRouters(),
+      meshNetworks: () =>
+        services
+          .list()
+          .flatMap(({ network, members, ports = [] }) =>
+            [...ports, ...members.flatMap((member) => member.ports)].some(({ everywhere }) => everywhere)
+              ? network
+              : [],
+          ),
       gossipEncryption: () => keyring.summary(),
       identity: () => {
         const revoked = identities.revokedSelf();

@@ -72,5 +72,5 @@ function encryptionNote({ cluster, invitation }: InitResult, isAsked: boolean): 
     (addr) => ipKind(parseHostPort(addr, 1)?.host ?? '') === 'unicast',
   );
   if (!isPublic) return undefined;
-  return `this host has a public address, and traffic between containers is not encrypted by default. ${fix}, or start over with "overlayd leave --forget" and "overlayd init --encrypted".`;
+  return `this host has a public address, and traffic between containers is not encrypted by default until a host behind a router joins. ${fix}, or start over with "overlayd leave --forget" and "overlayd init --encrypted".`;
 }

@@ -20,6 +20,9 @@ interface InviteOptions extends ClientOptions {
   readonly quiet?: true;
 }
 
+const LAN_ONLY =
+  'This host is behind a router, so the token works only in its own LAN. For a host elsewhere, run "overlayd invite" on a member with a public address.';
+
 export function inviteCommand(context: CliContext): Command {
   const invite = clientVerb('invite', 'create a token with which another host joins this cluster', [
     'overlayd invite                         for one host, within an hour',
@@ -54,19 +57,20 @@ export function inviteCommand(context: CliContext): Command {
     const invitation = await withClient(options.socket, (client) => client.ask(clusterApi.invite, { body }));
     if (options.output === 'json') printJson(context, invitation);
     else context.out(options.quiet === true ? `${invitation.token}\n` : joinInstructions(invitation, ttl));
+    if (invitation.lanOnly && options.quiet) context.err(`warning: ${LAN_ONLY}\n`);
   });
 }
 
 /** The lifetime is not derived from the expiry, because this host's date may differ from the cluster's. */
 export function joinInstructions(
-  { token, reusable, ephemeral, addresses }: NewInvitation,
+  { token, reusable, ephemeral, addresses, lanOnly }: NewInvitation,
   ttlMs?: number,
 ): string {
   const seconds = ttlMs === undefined ? DEFAULT_TTL_SECONDS : Math.ceil(ttlMs / 1000);
   const within = ephemeral === true && ttlMs === undefined ? '' : ` within ${humanDuration(seconds)}`;
   const hosts = ephemeral === true ? 'ephemeral hosts' : 'hosts';
   const what = reusable ? `To add ${hosts}, run this on each` : 'To add a host, run this on it';
-  const where = `The token leads to ${addresses.join(' or ')}. For another address, run "overlayd invite --addr HOST".`;
+  const where = `The token leads to ${addresses.join(' or ')}. ${lanOnly ? LAN_ONLY : 'For another address, run "overlayd invite --addr HOST".'}`;
   return `${what}${within}:\n  overlayd join ${token}\n${where}\n`;
 }
 

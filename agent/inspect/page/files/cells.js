@@ -45,10 +45,12 @@ export function stateCell({ state, downSince, blocked, relay }) {
 }
 
 /** @param {HostRow} host */
-export function pathCell({ state, isSelf, blocked, relay, address }) {
+export function pathCell({ state, isSelf, blocked, relay, routerPath, address }) {
+  if (routerPath === 'relay') return relay === undefined ? 'no relay yet' : `relayed via ${relay}`;
   if (relay !== undefined) return { text: `relayed via ${relay}`, kind: 'warn' };
   if (blocked !== undefined)
     return { text: `blocked (UDP ${blocked.port} ${blocked.direction})`, kind: 'error' };
+  if (routerPath !== undefined) return routerPath === 'lan' ? 'direct (LAN)' : 'direct (router)';
   // Clients on other hosts receive neither addresses nor relays, so the path is unknown to them.
   return state === 'alive' && !isSelf && address !== undefined ? 'direct' : '';
 }

@@ -24,6 +24,12 @@ export function peersCommand(context: CliContext): Command {
     .addCommand(removeCommand(context));
 }
 
+function pathText({ path, routerPath, state }: Peer): string | undefined {
+  if (path === undefined) return routerPath === 'relay' && state === 'alive' ? 'relay (none yet)' : undefined;
+  if (path !== 'direct' || routerPath === undefined) return printable(path);
+  return routerPath === 'lan' ? 'direct (LAN)' : 'direct (router)';
+}
+
 function columns(context: CliContext, peers: readonly Peer[]): Column<Peer>[] {
   const colour = colourer(context);
   const kind: Column<Peer> = { title: 'EPHEMERAL', value: ({ ephemeral = false }) => ephemeral };
@@ -48,14 +54,18 @@ function columns(context: CliContext, peers: readonly Peer[]): Column<Peer>[] {
       title: 'PATH',
       value: (peer) => {
         const { path, blocked } = peer;
-        if (blocked === undefined) return path && printable(path);
+        if (blocked === undefined) return pathText(peer);
         const port = `UDP ${blocked.port} ${blocked.direction}`;
         return relayOf(peer) === undefined
           ? colour('red', `blocked (${port})`)
           : colour('yellow', `${printable(path ?? '')} (${port} blocked)`);
       },
     },
-    { title: 'DATA PATH', wide: true, value: ({ dataPathAddr }) => dataPathAddr && printable(dataPathAddr) },
+    {
+      title: 'DATA PATH',
+      wide: true,
+      value: ({ dataPathAddr, mapping = dataPathAddr }) => mapping && printable(mapping),
+    },
     {
       title: 'SESSION',
       wide: true,

@@ -9,6 +9,7 @@ import { parseDuration } from '../../../platform/cli/duration.ts';
 import { jsonText, printable } from '../../../platform/cli/output.ts';
 import { repeat } from '../../../platform/cli/repeat.ts';
 import { statusApi } from '../api.ts';
+import { isAcrossRouter } from '../schemas.ts';
 import type { Ping } from '../schemas.ts';
 
 const SECOND_MS = 1_000;
@@ -45,9 +46,13 @@ export function pingCommand(context: CliContext): Command {
         return pings.length < count;
       });
       if (options.output !== 'json') context.out(summaryOf(pings));
-      if (!pings.some(({ data }) => data.rttMs !== undefined)) context.exitCode = EXIT.failed;
+      if (!pings.some(isAnswered)) context.exitCode = EXIT.failed;
     });
 }
+
+/** Hosts behind different routers exchange no echoes. Their gossip passes through a reachable host, like their traffic. */
+const isAnswered = ({ data, gossip, routerPath }: Ping): boolean =>
+  (routerPath === 'relay' ? gossip : data).rttMs !== undefined;
 
 function parseCount(text: string): number {
   if (!/^[1-9]\d{0,8}$/.test(text)) throw new InvalidArgumentError('Expected a number of at least 1.');
@@ -62,7 +67,7 @@ function lineOf({ name, gossip, data }: Ping, number: number): string {
 }
 
 /** Describes what blocks the traffic and how to fix it. Returns an empty string if both ports reply. */
-function adviceOf({ name, data, gossip, relay }: Ping): string {
+function adviceOf({ name, data, gossip, relay, routerPath, fix }: Ping): string {
   const port = portOf(data.addr);
   const way = relay === undefined ? '' : ` Until then, traffic goes through ${relay}.`;
   const dataPath = {
@@ -71,8 +76,13 @@ function adviceOf({ name, data, gossip, relay }: Ping): string {
     silent: `UDP ${port} of ${name} does not answer: open it there, in firewalls and security groups.${way}`,
     'shut-here': `${name} answers, but UDP ${port} of this host is blocked: open it here.${way}`,
   }[data.state];
-  const noGossip = `UDP ${portOf(gossip.addr)} of ${name} does not answer: check that overlayd runs there.`;
-  const lines = [dataPath, gossip.rttMs === undefined ? noGossip : ''];
+  const viaRouter =
+    routerPath === 'relay'
+      ? `${name} is behind another router, so only gossip is measured. Traffic goes through ${relay ?? 'a relay'}; ping that host to check the data path.`
+      : fix && `No UDP passes between ${name} and this host. ${fix}${way}`;
+  const silent = isAcrossRouter({ routerPath }) ? name : `UDP ${portOf(gossip.addr)} of ${name}`;
+  const noGossip = `${silent} does not answer: check that overlayd runs there.`;
+  const lines = [viaRouter ?? dataPath, gossip.rttMs === undefined ? noGossip : ''];
   return lines.flatMap((line) => (line === '' ? [] : [`  ${printable(line)}\n`])).join('');
 }
 
@@ -92,10 +102,12 @@ function summaryOf(pings: readonly Ping[]): string {
   };
   return [
     `\n--- ${printable(first.name)} ---\n`,
-    line(
-      'data path',
-      pings.map(({ data }) => data.rttMs),
-    ),
+    first.routerPath === 'relay'
+      ? ''
+      : line(
+          'data path',
+          pings.map(({ data }) => data.rttMs),
+        ),
     line(
       'gossip',
       pings.map(({ gossip }) => gossip.rttMs),

@@ -67,6 +67,14 @@ function encryptionText(gossip: Status['gossipEncryption']): string {
   return `gossip ${mode}, key ${primary ?? '-'} of ${keys ?? '-'}${coming}`;
 }
 
+function gossipText({ advertiseAddr, gossipPort, localAddr, behindRouter }: Status): string {
+  const announced = formatHostPort(advertiseAddr, gossipPort);
+  if (localAddr === undefined) return announced;
+  if (behindRouter !== true) return `${announced}, through NAT to ${localAddr}`;
+  const router = advertiseAddr === localAddr ? '' : ` with the address ${advertiseAddr}`;
+  return `${formatHostPort(localAddr, gossipPort)}, behind a router${router}`;
+}
+
 function revokedLine({ revoked }: Status): string[] {
   if (revoked === undefined) return [];
   return [`REVOKED    by ${printable(revoked.by)}, ${revoked.at}: other hosts reject this one`];
@@ -161,7 +169,7 @@ function renderStatus(context: CliContext, status: Status, options: ClientOption
     ...notReadyLine(status),
     ...kubernetesLines(status),
     ...(status.cluster === undefined ? [] : [`cluster    ${printable(clusterText(status.cluster))}`]),
-    `gossip     ${formatHostPort(status.advertiseAddr, status.gossipPort)}${status.localAddr === undefined ? '' : `, through NAT to ${status.localAddr}`}`,
+    `gossip     ${gossipText(status)}`,
     `encryption ${encryptionText(status.gossipEncryption)}`,
     `data       ${formatHostPort(status.dataPathAddr, status.dataPort)}, ${ioText(status)}, ${workers}`,
     ...fastPathLine(status),

@@ -12,10 +12,14 @@ import { readToken } from '../../../../agent/platform/config/token.ts';
 import { checkMembership } from '../../../../agent/cluster/enrolment/findings.ts';
 import { joinInstructions } from '../../../../agent/cluster/enrolment/cli/invite.ts';
 import type { NewInvitation } from '../../../../agent/cluster/enrolment/schemas.ts';
+import { Invitations } from '../../../../agent/cluster/enrolment/invitations.ts';
 import { ClusterFile } from '../../../../agent/platform/store/cluster-file.ts';
 import { prepareCluster } from '../../../../agent/cluster/enrolment/start.ts';
+import type { EnrolmentNode } from '../../../../proto/enrolment/interface.ts';
+import type { SwimNode } from '../../../../proto/swim/interface.ts';
 import { encodeToken } from '../../../../proto/enrolment/token.ts';
 import { Secret } from '../../../../proto/tunnel/secret.ts';
+import { recordingLog } from '../../recording-log.ts';
 import { inProcess } from '../../platform/cli/overlayd.ts';
 import { machine } from '../../platform/config/machine.ts';
 
@@ -191,4 +195,22 @@ void tap.test('the doctor names hosts that dropped out, and revocations in dispu
     { what: /"d" is not a member.*"c" was revoked/, cure: /overlayd invite/ },
     { severity: 'error', what: /only "e" applies the revocation of "a" by "c"/, cure: /leave --forget/ },
   ]);
+});
+
+void tap.test('a token that only a host behind a router accepts works only in its LAN', async (t) => {
+  const printed = async (ip: string, issuers: string[]): Promise<string> => {
+    const invitation = { id: 'id', issuers, pendingIssuers: [], usedBy: [], expiresMs: 0 };
+    const node = { invite: () => ({ token: TOKEN, id: 'id' }), invitations: () => [invitation] };
+    const swim = { self: { name: 'a', addr: { ip } } };
+    const invitations = new Invitations(
+      node as unknown as EnrolmentNode,
+      swim as SwimNode,
+      async () => [],
+      recordingLog().log,
+    );
+    return joinInstructions(await invitations.create({}));
+  };
+  t.match(await printed('127.130.0.1', ['a']), /only in its own LAN.* on a member with a public address/);
+  t.notMatch(await printed('127.130.0.1', ['a', 'server']), 'LAN');
+  t.notMatch(await printed('192.0.2.1', ['a']), 'LAN');
 });

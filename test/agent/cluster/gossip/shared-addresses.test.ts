@@ -55,3 +55,17 @@ void tap.test('another host at our own address', async (t) => {
   seen.note(0, at('other', 2), 'self');
   t.match(findings(), [{ what: /^other and self both/ }]);
 });
+
+void tap.test(
+  'a shared private address may be that of two homes, and a stand-in is never shown',
+  async (t) => {
+    const { seen, findings } = bench();
+    for (const ip of ['192.168.1.10', '127.130.0.1'])
+      for (const incarnation of [1, 2])
+        seen.note(0, { name: 'other', addr: { ip, port: 7946 }, incarnation }, 'self');
+    t.match(findings(), {
+      length: 1,
+      0: { cure: /^If a host is behind a router, run "overlayd doctor" there/ },
+    });
+  },
+);

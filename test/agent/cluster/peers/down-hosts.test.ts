@@ -61,9 +61,15 @@ class Observer {
     });
   }
 
-  see(name: string, state: MemberState | 'forgotten', epoch = 1n): void {
-    const addr = { ip: '10.0.0.9', port: 7946 };
-    const meta = encodeMeta({ stateProtocolMin: 1, stateProtocolMax: 1, epoch, vtep: addr });
+  see(name: string, state: MemberState | 'forgotten', epoch = 1n, ip = '10.0.0.9'): void {
+    const addr = { ip, port: 7946 };
+    const meta = encodeMeta({
+      stateProtocolMin: 1,
+      stateProtocolMax: 1,
+      epoch,
+      vtep: addr,
+      routerIp: '203.0.113.1',
+    });
     if (state === 'forgotten') this.#members.delete(name);
     else
       this.#members.set(name, {
@@ -169,4 +175,12 @@ void t.test('a damaged file is a warning', async (test) => {
   const a = new Observer('a', test.testdir({ 'roster.json': `{"version":1,"hosts":[${host}]}` }));
   test.strictSame(a.after(DAY), []);
   test.match(a.lines, [{ level: 'warn' }]);
+});
+
+void t.test('a host behind a router is remembered with the address of the router', async (test) => {
+  const a = new Observer('a', test.testdir());
+  a.see('b', 'dead', 1n, '127.130.0.1');
+  a.after(0);
+  a.restart();
+  test.match(a.hosts.list(), [{ name: 'b', addr: '203.0.113.1' }]);
 });

@@ -29,8 +29,16 @@ const ENDPOINTS = [
 ];
 const NOT_ROUTED: DryRunOutcome = { reason: 'not-routed', verdicts: [], sent: [], written: [] };
 
+/** The announced addresses of the hosts a and b, of which at least one is a stand-in. */
+type Routers = readonly [a: string, b: string];
+
 /** Asks host a. Host b has no session with it, and host c has been down for long. */
-async function explain(from: string, to: string, outcome = NOT_ROUTED): Promise<Explanation> {
+async function explain(
+  from: string,
+  to: string,
+  outcome = NOT_ROUTED,
+  routers?: Routers,
+): Promise<Explanation> {
   const expired = encodeEndpoint({
     mobility: 0,
     flags: 0,
@@ -58,16 +66,22 @@ async function explain(from: string, to: string, outcome = NOT_ROUTED): Promise<
       winners: () => [],
       named: () => [],
       ipOwner: (_: number, ip: string) => ENDPOINTS.find(({ ips }) => ips.includes(ip)),
-      vtep: () => undefined,
+      vtep: () => routers && { ip: routers[1], port: 4789 },
+      peerAt: () => ({ isAcrossRouter: true }),
     },
     state: { hiddenRecords: () => [{ owner: 'c', key: fromHex('000000000004'), value: expired }] },
-    swim: { self: { name: 'a' }, members: () => [], member: () => undefined },
+    swim: { self: { name: 'a', addr: { ip: routers?.[0] } }, members: () => [], member: () => undefined },
     links: {
       sessions: () => [{ peer: 'b', lastError: 'no common cluster key' }],
+      echo: { ping: () => true },
       relays: { relayOf: () => undefined },
     },
     downHosts: { list: () => [{ name: 'c', addr: '192.0.2.3', since: SINCE }] },
-    gossip: { onMessages: () => undefined },
+    dataPort: 4789,
+    gossip: {
+      onMessages: () => undefined,
+      ping: (_host: string, _waitMs: number, onAnswer: () => void) => onAnswer(),
+    },
   } as unknown as ExplainOptions;
   const [route] = new ExplainFeature(options).routes;
   return (await route!.handle({ parameters: {}, query: { from, to }, body: undefined })) as Explanation;
@@ -103,4 +117,22 @@ void t.test('no encrypted session, with the error of the handshake', async (test
 void t.test('each cause of not-routed has its own message', async (test) => {
   test.match((await explain('client', '192.0.2.80')).legs, [{ cause: 'no-outbound-access' }]);
   test.match((await explain('client', '224.0.0.9')).legs, [{ cause: 'not-a-host' }]);
+});
+
+void t.test('the causes at a router', async (test) => {
+  const unencrypted = { ...NOT_ROUTED, reason: 'router-unencrypted' };
+  test.match((await explain('client', '10.1.0.3', unencrypted)).legs, [
+    { cause: 'router-unencrypted', fix: /--opt encrypted/ },
+  ]);
+  const outcome = {
+    sent: [{ ip: '127.130.0.2', vni: 7, frame: fromHex('000000000003') }],
+    written: [],
+    verdicts: [],
+  };
+  test.match((await explain('client', '10.1.0.3', outcome, ['127.130.0.1', '127.130.0.2'])).legs, [
+    { cause: 'no-relay' },
+  ]);
+  test.match((await explain('client', '10.1.0.3', outcome, ['198.51.100.1', '127.130.0.2'])).legs, [
+    { detail: 'UDP port 4789 is blocked from b to a.', fix: /for all sources .* of a\. The network of b/ },
+  ]);
 });

@@ -1,0 +1,63 @@
+/** Findings about the hosts on the other side of a port-translating router. */
+import { CAUSE, CUT_OFF, hostDown } from '../../platform/base/causes.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import { listed } from '../../platform/base/limits.ts';
+import { NO_RELAY_FIX } from '../../platform/base/routers.ts';
+import { isAcrossRouter } from './schemas.ts';
+import type { Peer } from './schemas.ts';
+
+const NAMES_SHOWN = 8;
+
+export interface UnencryptedNetwork {
+  readonly name: string;
+  /** The hosts that have containers on the network. */
+  readonly hosts: ReadonlySet<string>;
+  readonly hasMeshPort: boolean;
+}
+
+/** Every host is an ingress host of a mesh port, so such a network needs containers on only one side. */
+export function checkUnencrypted(
+  self: string,
+  peers: readonly Peer[],
+  networks: readonly UnencryptedNetwork[],
+): Finding[] {
+  const across = peers.filter((peer) => isAcrossRouter(peer) && peer.state === 'alive');
+  return networks.flatMap(({ name, hosts, hasMeshPort }): Finding[] => {
+    const cutOff = across
+      .map((peer) => peer.name)
+      .filter((peer) =>
+        hasMeshPort ? hosts.has(self) || hosts.has(peer) : hosts.has(self) && hosts.has(peer),
+      );
+    if (cutOff.length === 0) return [];
+    return [
+      {
+        check: 'router',
+        severity: 'error',
+        what: `network "${name}" carries no traffic between this host and ${listed(cutOff.sort(), NAMES_SHOWN)}: it is not encrypted, and only encrypted traffic crosses a router (drop reason router-unencrypted)`,
+        cure: `Create a network with --opt encrypted, and move the containers of "${name}" to it.`,
+      },
+    ];
+  });
+}
+
+/** For a host behind a router, if no reachable member relays. A peer without a known path is down, and may be behind any router. */
+export function checkMissingRelay(peers: readonly Peer[]): Finding[] {
+  const names = peers
+    .filter(
+      ({ behindRouter, routerPath = 'relay', state }) =>
+        behindRouter && routerPath === 'relay' && state !== 'left',
+    )
+    .map(({ name }) => name);
+  if (names.length === 0) return [];
+  const reachable = peers.filter(({ behindRouter }) => behindRouter !== true);
+  return [
+    {
+      check: 'router',
+      severity: 'error',
+      id: CAUSE.noRelay,
+      possibleCauses: [...CUT_OFF, ...reachable.map(({ name }) => hostDown(name))],
+      what: `no member relays between this host and the hosts behind other routers (${listed(names.sort(), NAMES_SHOWN)}), so no traffic passes`,
+      cure: NO_RELAY_FIX,
+    },
+  ];
+}

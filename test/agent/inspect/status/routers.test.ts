@@ -1,0 +1,288 @@
+/** What `peers`, `status`, `ping` and the doctor show about hosts behind a port-translating router. */
+import { rmSync } from 'node:fs';
+import t from 'tap';
+import { StatusFeature } from '../../../../agent/inspect/status/feature.ts';
+import type { StatusFeatureOptions } from '../../../../agent/inspect/status/feature.ts';
+import type { Peer, Ping, Status } from '../../../../agent/inspect/status/schemas.ts';
+import { FdbView } from '../../../../agent/overlay/networks/fdb-view.ts';
+import type { FdbViewParts } from '../../../../agent/overlay/networks/fdb-view.ts';
+import { startApi } from '../../../../agent/platform/api/server.ts';
+import { fold } from '../../../../agent/platform/base/causes.ts';
+import type { Finding } from '../../../../agent/platform/base/finding.ts';
+import { shownIp } from '../../../../agent/platform/base/routers.ts';
+import { isStandIn } from '../../../../proto/stand-in.ts';
+import type { MemberState } from '../../../../proto/swim/interface.ts';
+import { CAPABILITY, encodeMeta } from '../../../../proto/swim/meta.ts';
+import type { EchoState } from '../../../../proto/tunnel/echo.ts';
+import { scratchDirectory, silentLog } from '../../platform/api/fake-view.ts';
+import { inProcess } from '../../platform/cli/overlayd.ts';
+
+const STAND_IN = /127\.(1[2-9]|2)/;
+const HOSTS = {
+  server: { ip: '198.51.100.1' },
+  nas: { ip: '127.130.0.1', localIp: '192.168.1.10', routerIp: '203.0.113.1' },
+  pi: { ip: '127.130.0.2', localIp: '192.168.1.11', routerIp: '203.0.113.1' },
+  far: { ip: '127.130.0.3', localIp: '192.168.1.10', routerIp: '203.0.113.2' },
+  /** Behind a router, with a fixed --advertise-addr. */
+  fixed: { ip: '192.168.77.20' },
+} as const;
+type Name = keyof typeof HOSTS;
+type ByName<T> = Partial<Record<Name, T>>;
+
+interface Scene {
+  readonly states?: ByName<MemberState>;
+  readonly echoes?: ByName<EchoState>;
+  readonly relays?: ByName<Name>;
+  readonly isRelayOff?: boolean;
+  /** The hosts with a container on the unencrypted network. */
+  readonly containers?: readonly Name[];
+  /** The TAP of each host is an endpoint without an address. */
+  readonly hasTaps?: boolean;
+  readonly hasMeshPort?: boolean;
+}
+
+/** No member has a round-trip time, as if UDP gossip never arrived. */
+function hostOf(self: Name, scene: Scene = {}) {
+  const { states = {}, echoes = {}, relays = {}, containers = [] } = scene;
+  const names = (Object.keys(HOSTS) as Name[]).filter((name) => name !== 'fixed' || name in states);
+  const own: { ip: string; localIp?: string; routerIp?: string } = HOSTS[self];
+  const capabilities = scene.isRelayOff === true ? 0 : CAPABILITY.relay;
+  const members = names.map((name) => ({
+    name,
+    addr: { ip: HOSTS[name].ip, port: 7946 },
+    meta: encodeMeta({ stateProtocolMin: 1, stateProtocolMax: 99, epoch: 1n, capabilities, ...HOSTS[name] }),
+    state: states[name] ?? 'alive',
+    stateChangeMs: -Infinity,
+    rttMs: self === 'nas' && name === 'pi' ? 1 : undefined,
+  }));
+  const rows = names.map((name, peer) => {
+    const host: typeof own = HOSTS[name];
+    const isNeighbour = own.routerIp !== undefined && host.routerIp === own.routerIp;
+    return {
+      addr: isNeighbour ? host.localIp! : host.ip,
+      isAcrossRouter: !isNeighbour && (isStandIn(own.ip) || isStandIn(host.ip)),
+      mapping: self === 'server' && host.routerIp ? { ip: host.routerIp, port: 40_000 + peer } : undefined,
+    };
+  });
+  const vtep = (name: Name) => ({
+    ip: rows[names.indexOf(name)]!.addr,
+    port: 4789,
+    peer: names.indexOf(name),
+  });
+  const localIp = own.localIp ?? own.ip;
+  const drops: Record<string, number> = {};
+  const network = { name: 'overlay', vni: 1, encrypted: false, peers: 3 };
+  const parts = {
+    running: {
+      now: {
+        nodeName: self,
+        advertiseAddr: localIp,
+        dataPathAddr: localIp,
+        publicAddr: own.localIp && { ip: own.ip },
+        gossipPort: 7946,
+        dataPort: 4789,
+        workers: 1,
+        join: [],
+      },
+    },
+    swim: {
+      self: members[names.indexOf(self)]!,
+      members: () => members,
+      member: (name: Name) => members[names.indexOf(name)],
+    },
+    reconciler: {
+      view: {
+        vtep,
+        peerRow: (peer: number) => rows[peer],
+        endpoints: () => [
+          ...containers.map((owner, mac) => ({ vni: 1, mac, owner, ips: ['10.42.0.9'], name: '' })),
+          ...(scene.hasTaps ? names : []).map((owner) => ({ owner, ips: [] })),
+        ],
+      },
+    },
+    links: {
+      sessions: () => [],
+      paths: { path: () => undefined },
+      relays: { relayOf: (name: Name) => relays[name] },
+      echo: { ping: (name: Name) => name in echoes },
+      fastPathTo: () => undefined,
+      fastPathProblemTo: () => undefined,
+    },
+    echoes: () => Object.entries(echoes).map(([peer, state]) => ({ peer, state, addr: vtep(peer as Name) })),
+    gossip: {
+      ping: (name: Name, _waitMs: number, onAnswer: (rttMs: number) => void) =>
+        name !== 'fixed' && onAnswer(20),
+    },
+    hostsBehindRouters: () => names.filter((name) => isStandIn(HOSTS[name].ip)),
+    meshNetworks: () => (scene.hasMeshPort === true ? ['overlay'] : []),
+    networks: () => [network],
+    dataplane: { counters: () => ({ counters: {}, drops }), ioDescription: 'batch', fdb: () => [] },
+    state: { records: () => [] },
+    definitions: { resolution: { networks: [], apart: [] } },
+    downHosts: { list: () => [] },
+    joinProblems: { findings: () => [] },
+    joined: () => [],
+    lostInterfaces: () => [],
+    isEphemeral: () => false,
+    isEncrypting: () => false,
+    notReady: () => undefined,
+    fastPath: () => undefined,
+    cluster: () => undefined,
+    gossipEncryption: () => undefined,
+    identity: () => ({}),
+  };
+  const feature = new StatusFeature(parts as unknown as StatusFeatureOptions);
+  feature.close();
+  /** Runs a command against the routes of this host. */
+  const cli = async (line: string): Promise<{ status: number | null; stdout: string }> => {
+    const socket = `${DIRECTORY}/overlayd.sock`;
+    const api = await startApi(feature.routes, socket, silentLog);
+    const result = await inProcess([...line.split(' '), '--socket', socket]);
+    await api.close();
+    t.notMatch(result.stdout + result.stderr, STAND_IN, `no stand-in in "${line}" on ${self}`);
+    return result;
+  };
+  const json = async <T>(line: string): Promise<T> => JSON.parse((await cli(`${line} -o json`)).stdout) as T;
+  /** The findings that no other finding explains. */
+  const causes = async (): Promise<Finding[]> => {
+    const findings = await feature.findings();
+    t.notMatch(JSON.stringify(findings), STAND_IN);
+    return fold(findings).map(({ cause }) => cause);
+  };
+  return { parts, drops, cli, json, causes };
+}
+
+const DIRECTORY = scratchDirectory();
+// The doctor waits for its pings with timers that do not keep the process alive.
+const keepAlive = setInterval(() => undefined, 1_000);
+t.teardown(() => {
+  clearInterval(keepAlive);
+  rmSync(DIRECTORY, { recursive: true });
+});
+
+void t.test('peers shows the real addresses and the path', async (test) => {
+  const server = hostOf('server');
+  test.match(
+    (await server.json<Peer[]>('peers')).find(({ name }) => name === 'nas'),
+    {
+      addr: '203.0.113.1',
+      dataPathAddr: '203.0.113.1',
+      mapping: '203.0.113.1:40001',
+      behindRouter: true,
+      routerPath: 'router',
+      path: 'direct',
+    },
+  );
+  test.match(
+    (await server.cli('peers -o wide')).stdout,
+    /nas +203\.0\.113\.1 .* direct \(router\) +203\.0\.113\.1:40001/,
+  );
+  const { stdout } = await hostOf('nas').cli('peers -o wide');
+  test.match(stdout, /server .* direct \(router\) +198\.51\.100\.1/);
+  test.match(stdout, /pi .* direct \(LAN\) +192\.168\.1\.11/);
+  test.match(stdout, /far +203\.0\.113\.2 .* relay \(none yet\)/);
+  test.match((await hostOf('nas', { relays: { far: 'server' } }).cli('peers')).stdout, /far .* relay:server/);
+});
+
+void t.test('status, the forwarding table and log lines show no stand-in', async (test) => {
+  const nas = hostOf('nas', { containers: ['pi', 'far'] });
+  test.match(await nas.json<Status>('status'), {
+    advertiseAddr: '203.0.113.1',
+    localAddr: '192.168.1.10',
+    behindRouter: true,
+  });
+  test.match(
+    (await nas.cli('status')).stdout,
+    '192.168.1.10:7946, behind a router with the address 203.0.113.1',
+  );
+  const vteps = ({ parts }: typeof nas): unknown[] =>
+    new FdbView(parts as unknown as FdbViewParts).entries().map(({ vtep }) => vtep);
+  test.strictSame(vteps(nas), ['192.168.1.11', undefined]);
+  test.strictSame(vteps(hostOf('server', { containers: ['far'] })), ['203.0.113.2']);
+  const { swim } = nas.parts as unknown as StatusFeatureOptions;
+  test.strictSame(
+    ['127.130.0.3', '127.200.0.1', '192.0.2.1'].map((ip) => shownIp(swim, ip)),
+    ['203.0.113.2', 'a host behind a router', '192.0.2.1'],
+  );
+});
+
+void t.test(
+  'ping between two homes measures gossip, and across a router names the port to open',
+  async (test) => {
+    const between = await hostOf('nas', { relays: { far: 'server' } }).cli('ping 203.0.113.2 -c 1');
+    test.match(between, { status: 0, stdout: /far is behind another router.* through server/ });
+    test.notMatch(between.stdout, '100 % lost');
+    test.match(await hostOf('server', { echoes: { nas: 'silent' } }).json<Ping>('ping nas -c 1'), {
+      data: { addr: '203.0.113.1:40001', state: 'silent' },
+      fix: /^Open UDP 4789 for all sources .* of this host/,
+    });
+  },
+);
+
+void t.test('a relay between homes and gossip over TCP are no findings', async (test) => {
+  test.strictSame(await hostOf('server').causes(), []);
+  test.strictSame(await hostOf('nas', { relays: { far: 'server' } }).causes(), []);
+});
+
+void t.test('an unencrypted network is named if it needs to cross a router', async (test) => {
+  const whats = async (self: Name, scene: Scene): Promise<string> =>
+    (await hostOf(self, { ...scene, hasTaps: true }).causes()).map(({ what }) => what).join();
+  test.equal(await whats('nas', { containers: ['nas', 'pi'] }), '', 'within one LAN');
+  test.equal(await whats('server', { containers: ['nas', 'pi'] }), '', 'empty on this side');
+  test.match(
+    await whats('nas', { containers: ['nas', 'pi', 'far', 'server'] }),
+    /^network "overlay" .* and far, server:/,
+  );
+  test.match(
+    await whats('server', { containers: ['nas'], hasMeshPort: true }),
+    /^network "overlay" .* and nas:/,
+  );
+});
+
+void t.test(
+  'frames dropped at a router are a problem only while a network needs to cross it',
+  async (test) => {
+    const containers: Name[] = ['nas'];
+    const { drops, cli } = hostOf('nas', { containers });
+    drops['router-unencrypted'] = 5;
+    test.match((await cli('status')).stdout, /drops +none\nignored +router-unencrypted 5/);
+    containers.push('server');
+    drops['router-unencrypted'] = 8;
+    test.match((await cli('status')).stdout, /drops +router-unencrypted 3/);
+  },
+);
+
+void t.test('a silent data port is opened on the server, whichever side reports it', async (test) => {
+  const server = hostOf('server', { echoes: { nas: 'silent' } });
+  test.match(await server.causes(), {
+    length: 1,
+    0: { cure: /all sources .* of this host\. The network of nas must allow outgoing UDP/ },
+  });
+  test.match((await server.cli('status')).stdout, 'UDP 4789 from nas to this host');
+  test.match(await hostOf('nas', { echoes: { server: 'silent' } }).causes(), {
+    length: 1,
+    0: { cure: /all sources .* of server\. The network of this host/ },
+  });
+});
+
+void t.test('a missing relay, and the loss of the only server, are one finding each', async (test) => {
+  for (const far of ['alive', 'dead'] as const)
+    test.match(await hostOf('nas', { isRelayOff: true, states: { far } }).causes(), {
+      length: 1,
+      0: { what: /^no member relays .*\(far\)/, cure: /--relay off/ },
+    });
+  const down = { length: 1, 0: { what: /^server \(198\.51\.100\.1\) is down/ } };
+  test.match(await hostOf('nas', { states: { server: 'dead', far: 'dead' } }).causes(), down);
+  test.match(await hostOf('far', { states: { server: 'dead', nas: 'dead', pi: 'dead' } }).causes(), down);
+});
+
+void t.test('a public host does not take a member at a private address for stopped', async (test) => {
+  for (const fixed of ['alive', 'dead'] as const)
+    test.match(await hostOf('server', { states: { fixed }, echoes: { fixed: 'silent' } }).causes(), {
+      length: 1,
+      0: {
+        what: /announces a private address/,
+        cure: /^If fixed is behind a router, run "overlayd doctor" there/,
+      },
+    });
+});
