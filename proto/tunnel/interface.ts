@@ -25,6 +25,8 @@ export type SessionEvent =
 export interface TunnelTransmit {
   readonly to: Address;
   readonly bytes: Uint8Array;
+  /** `to` is the source of the message that this one answers, not a peer's address. It must leave from the data port. */
+  readonly isReply?: true;
 }
 
 /** The address of a peer, from its signed records. */

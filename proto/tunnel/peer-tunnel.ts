@@ -7,7 +7,7 @@ import { COOKIE_LIFETIME_MS, openCookieReply } from './cookie.ts';
 import { label } from './crypto.ts';
 import { forgetHandshake, startHandshake } from './handshake.ts';
 import type { PendingHandshake } from './handshake.ts';
-import type { TunnelPeer, TunnelProblem, TunnelStatus } from './interface.ts';
+import type { TunnelPeer, TunnelProblem, TunnelStatus, TunnelTransmit } from './interface.ts';
 import { responseNoise, senderIndexOf, settledVersion } from './messages.ts';
 import type { Handshake } from './noise.ts';
 import { PeerSessions } from './peer-sessions.ts';
@@ -120,8 +120,8 @@ export class PeerTunnel {
    * Where to answer a message from this source. It is the announced address, whatever the source port was, unless that is a
    * stand-in.
    */
-  replyAddress(from: Address): Address {
-    return isStandIn(this.#addr.ip) ? from : this.#addr;
+  replyTo(from: Address): Omit<TunnelTransmit, 'bytes'> {
+    return isStandIn(this.#addr.ip) && !isStandIn(from.ip) ? { to: from, isReply: true } : { to: this.#addr };
   }
 
   /** Whether to answer an authentic initiation with this timestamp. */
@@ -138,7 +138,7 @@ export class PeerTunnel {
       this.#ties += 1;
       // A peer that was starting has dropped our initiation. A peer that has received it ignores this copy.
       this.#context.counters.add('out:initiation');
-      this.#context.transmit({ to: this.replyAddress(from), bytes: pending.message });
+      this.#context.transmit({ ...this.replyTo(from), bytes: pending.message });
       return 'tie-break';
     }
     return 'answer';

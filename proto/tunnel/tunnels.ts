@@ -295,7 +295,7 @@ export class Tunnels {
     if (admission === 'go') this.#answer(now, own.psk, bytes, from);
     else if (admission === 'cookie') {
       this.#counters.add('out:cookie');
-      this.#transmit({ to: from, bytes: this.#cookies.reply(now, own.macKeys, bytes, from) });
+      this.#transmit({ to: from, isReply: true, bytes: this.#cookies.reply(now, own.macKeys, bytes, from) });
     } else this.#counters.drop(admission);
   }
 
@@ -338,7 +338,7 @@ export class Tunnels {
       context.indexes.free(localIndex);
     } else peer.handleAnswered(now, handshake, localIndex, remoteIndex, psk.id, version);
     this.#counters.add('out:response');
-    this.#transmit({ to: peer.replyAddress(from), bytes: response });
+    this.#transmit({ ...peer.replyTo(from), bytes: response });
   }
 
   /** Handles messages that contain one of our indexes. */

@@ -269,9 +269,14 @@ export class ForwardingView {
     return this.#peers.setMapping(peer, mapping);
   }
 
-  /** The row that has this address and port, as its own or as its mapping. */
-  peerAt(addr: Address): PeerRow | undefined {
-    return this.#peers.rowAt(addr);
+  /** The row of the peer that sends from this address and port, which may be its mapping. */
+  peerAt(source: Address): PeerRow | undefined {
+    return this.#peers.rowAt(source);
+  }
+
+  /** The row that has this address and port as its own. */
+  peerWith(addr: Address): PeerRow | undefined {
+    return this.#peers.rowWith(addr);
   }
 
   peerRows(): Iterable<PeerRow> {

@@ -101,9 +101,18 @@ export class PeerTable {
     return true;
   }
 
-  /** The row that has this address and port, as its own or as its mapping. */
-  rowAt(addr: Address): PeerRow | undefined {
-    const peer = this.#byMapping.get(addressKey(addr)) ?? this.#byAddress.get(addressKey(addr));
+  /**
+   * The row of the peer that sends from this address and port. A mapping comes first. It may equal the address of another row, to
+   * which the same router forwards its ports.
+   */
+  rowAt(source: Address): PeerRow | undefined {
+    const peer = this.#byMapping.get(addressKey(source));
+    return peer === undefined ? this.rowWith(source) : this.row(peer);
+  }
+
+  /** The row that has this address and port as its own. */
+  rowWith(addr: Address): PeerRow | undefined {
+    const peer = this.#byAddress.get(addressKey(addr));
     return peer === undefined ? undefined : this.row(peer);
   }
 

@@ -40,7 +40,7 @@ export function punchHoles({ gossip, dataplane, reconciler }: DriverParts, echo:
     const now = monotonicMs();
     const echoes = echo.status();
     for (const { peer, addr, state } of echoes) {
-      if (reconciler.view.peerAt(addr)?.isAcrossRouter === true) continue;
+      if (reconciler.view.peerWith(addr)?.isAcrossRouter === true) continue;
       if (now < (dueMs.get(peer) ?? (state === 'silent' || state === 'shut-here' ? now : Infinity))) continue;
       dueMs.set(peer, now + REPEAT_MS);
       for (const port of portsOf(peer)) dataplane.sendFromDataPort(BYTE, { ip: addr.ip, port });

@@ -173,7 +173,7 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
   }
 
   protected isAcrossRouter(addr: Address): boolean {
-    return this.parts.reconciler.view.peerAt(addr)?.isAcrossRouter === true;
+    return this.parts.reconciler.view.peerWith(addr)?.isAcrossRouter === true;
   }
 
   /** The source of a message, with the peer's stand-in in place of its mapping. */
@@ -184,7 +184,7 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
 
   /** `done` is called only for a message that leaves through the driver's own socket. */
   protected transmit(bytes: Uint8Array, to: Address, done?: (error: Error | null) => void): void {
-    const row = this.parts.reconciler.view.peerAt(to);
+    const row = this.parts.reconciler.view.peerWith(to);
     if (row?.isAcrossRouter !== true) this.socket.send(bytes, to, done);
     else if (row.mapping !== undefined || !isStandIn(to.ip))
       this.parts.dataplane.sendFromDataPort(bytes, row.mapping ?? to);

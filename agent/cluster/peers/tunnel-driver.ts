@@ -13,7 +13,7 @@ import { TABLE } from '../../../proto/state/interface.ts';
 import { isSameAddress } from '../../../proto/swim/peer.ts';
 import type { KeyPair } from '../../../proto/tunnel/crypto.ts';
 import { isEcho } from '../../../proto/tunnel/echo.ts';
-import type { SessionEvent, TunnelStatus } from '../../../proto/tunnel/interface.ts';
+import type { SessionEvent, TunnelStatus, TunnelTransmit } from '../../../proto/tunnel/interface.ts';
 import { typeOf } from '../../../proto/tunnel/messages.ts';
 import type { TunnelPsk } from '../../../proto/tunnel/psk.ts';
 import { Tunnels } from '../../../proto/tunnel/tunnels.ts';
@@ -26,7 +26,7 @@ import { tunnelCrypto, tunnelKeyOfIdentity } from '../../platform/crypto/tunnel-
 import type { DataplaneEvent } from '../../datapath/dataplane/dataplane.ts';
 import { PeerDriver } from './peer-driver.ts';
 import type { DriverParts, PeerRow } from './peer-driver.ts';
-import type { Datagram, RelayDriver } from './relay-driver.ts';
+import type { RelayDriver } from './relay-driver.ts';
 
 interface Peer extends PeerRow {
   /** The peer's Ed25519 key in hex. */
@@ -37,7 +37,7 @@ interface Peer extends PeerRow {
   readonly keepsMapping: boolean;
 }
 
-export class TunnelDriver extends PeerDriver<Peer, Datagram> {
+export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
   protected readonly protocol: Tunnels;
   readonly #relays: RelayDriver;
   /** The highest counter received in each session that the data path has, by local index. */
@@ -166,11 +166,8 @@ export class TunnelDriver extends PeerDriver<Peer, Datagram> {
     return true;
   }
 
-  protected send(datagram: Datagram): void {
-    const { dataplane, reconciler } = this.parts;
-    // A router, or a stateful firewall, lets only an answer from the data port return to an address that no row has.
-    if (reconciler.view.peerAt(datagram.to) === undefined)
-      return dataplane.sendFromDataPort(datagram.bytes, datagram.to);
+  protected send(datagram: TunnelTransmit): void {
+    if (datagram.isReply) return this.parts.dataplane.sendFromDataPort(datagram.bytes, datagram.to);
     this.#relays.noteMessage(datagram.to);
     const routed = this.#relays.route(datagram);
     // Only a direct message shows the mapping, which the direct path needs in order to work again.

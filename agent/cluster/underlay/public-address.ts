@@ -96,6 +96,8 @@ export class PublicAddress {
   /** Call when the members may have changed, and while `isDue` holds. */
   update(): void {
     const witnesses = this.#witnesses();
+    // The members may return with another release, or this host in another network.
+    if (witnesses.length === 0) this.#asked.clear();
     const hasNews =
       this.#subject !== this.#addresses() ||
       this.#asked.size === 0 ||
