@@ -29,6 +29,7 @@ import {
   REASON_FAST_PATH_REFUSED,
   REASON_NOT_A_MEMBER,
   REASON_OVERSIZE,
+  REASON_ROUTER_UNENCRYPTED,
   REASON_TRUNCATED,
   REASON_UNKNOWN_VNI,
 } from '../memory/reason';
@@ -42,7 +43,14 @@ import { parseOffload } from '../stages/parse/offload';
 import { NO_PORT, PACKET, Packet, parse } from '../stages/parse/packet';
 import { isCacheOn } from '../tables/flow-cache';
 import { NO_NETWORK, findVni, networkIsEncrypted } from '../tables/network';
-import { NO_PEER, PEER_RX_FRAMES, peerCount, peerHasFastPathPort, peerOf } from '../tables/peer';
+import {
+  NO_PEER,
+  PEER_RX_FRAMES,
+  peerCount,
+  peerHasFastPathPort,
+  peerIsAcrossRouter,
+  peerOf,
+} from '../tables/peer';
 import { decide } from './decide';
 import { execute } from './execute';
 import { receiveProbe } from './probe';
@@ -69,6 +77,7 @@ function receive(packet: Packet, slot: usize, length: u32): u32 {
   if (peer == NO_PEER) return REASON_NOT_A_MEMBER;
   peerCount(peer, PEER_RX_FRAMES, 1, VXLAN_SIZE + length);
   if (!peerHasFastPathPort(peer)) return REASON_FAST_PATH_REFUSED;
+  if (peerIsAcrossRouter(peer)) return REASON_ROUTER_UNENCRYPTED;
   if (length > MAX_FRAME) return REASON_OVERSIZE;
 
   const vni = load<u32>(header, PUNT_VNI) & VNI_MASK;

@@ -41,8 +41,9 @@ export function puntProbe(at: usize, length: u32, name: usize, nameLength: u32, 
   return enqueue(at, head, length, name, nameLength, relay, STATE_PROBE_BUCKET, config(CONFIG_PROBE_PPS));
 }
 
-/** Like `punt`, for a handshake message from an address that no peer has. Any machine can send these. */
+/** Like `punt`, for a handshake message from an address that no peer has. Any machine can send these, so they may fill only half of the ring. */
 export function puntStranger(at: usize, length: u32, name: usize, nameLength: u32): u32 {
+  if (atomic.load<u32>(PUNT_HEAD) - atomic.load<u32>(PUNT_TAIL) >= PUNT_SLOTS / 2) return REASON_PUNT_RATE;
   return enqueue(at, length, length, name, nameLength, 0, STATE_STRANGER_BUCKET, STRANGERS_PER_SECOND);
 }
 

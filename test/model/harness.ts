@@ -143,6 +143,14 @@ export class Harness {
     return this.command('PEER_PUT', { a: peer, b: 4789, c: maxPayload, ip: ip(address), flags });
   }
 
+  /** A peer across a port-translating router. `mapping` is "IP:PORT". */
+  routerPeer(peer: number, address: string, mapping?: string): boolean {
+    const [mapped, port = 4789] = mapping?.split(':') ?? [];
+    const d = mapped === undefined ? 0 : read32(ip(mapped), 12);
+    const flags = this.constant('PEER_ACROSS_ROUTER');
+    return this.command('PEER_PUT', { a: peer, b: Number(port), c: 1472, d, ip: ip(address), flags });
+  }
+
   flood(network: number, peer: number): boolean {
     return this.command('FLOOD_PUT', { a: network, b: peer });
   }
@@ -169,14 +177,18 @@ export class Harness {
     return this.core.exports.fromTap(port, slot, header.length + frame.length);
   }
 
-  /** Puts a received message into place `index`: `segment` is what UDP_GRO would say, and `tos` is the outer TOS byte. */
+  /** Puts a received message into place `index`: `segment` is what UDP_GRO would say, and `tos` is the outer TOS byte. An IPv4 `from` may end in ":PORT". */
   receive(index: number, from: string, data: Uint8Array, segment?: number, tos?: number): void {
     const { view, bytes } = this.core;
     const header = this.constant('RX_TABLE') + index * 64;
-    const address = ip(from);
+    const [host = '', port = 50000] = from.includes('.') ? from.split(':') : [from];
+    const address = ip(host);
     const name = this.constant('RX_NAME_BASE') + index * this.constant('RX_NAME_SIZE');
     if (from.includes('.')) {
-      bytes.set(concat(Uint8Array.of(2, 0), u16(50000), address.subarray(12), new Uint8Array(8)), name);
+      bytes.set(
+        concat(Uint8Array.of(2, 0), u16(Number(port)), address.subarray(12), new Uint8Array(8)),
+        name,
+      );
       view.setUint32(header + 8, 16, true);
     } else {
       bytes.set(concat(Uint8Array.of(10, 0), u16(50000), u32(0), address, u32(0)), name);

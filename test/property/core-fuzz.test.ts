@@ -23,6 +23,9 @@ const CHECK_EVERY = 1000;
 const VNI = 4096;
 const ENCRYPTED_VNI = 4097;
 const LARGEST_READ = 65_565;
+const MAPPING = '198.51.100.1:40000';
+/** Two peers, a peer behind a router, and a stranger. */
+const SENDERS = ['192.0.2.1', '192.0.2.1', '192.0.2.2', '192.0.2.2', MAPPING, '198.51.100.1:1'];
 const GATEWAYS = [
   ['10.42.0.254', 16],
   ['fd00::fe', 64],
@@ -107,6 +110,8 @@ function bench(build: 'release' | 'debug'): Harness {
   h.port(2, 1, h.flags('PORT_OFFLOAD'), 64);
   h.peer(1, '192.0.2.1');
   h.peer(2, '192.0.2.2', 65507, c('PEER_LEARN'));
+  h.routerPeer(3, '127.128.0.3', MAPPING);
+  h.flood(1, 3);
   h.flood(1, 1);
   h.flood(1, 2);
   h.fdb(1, mac(MAC_B), 2, c('FDB_STATIC'));
@@ -165,6 +170,8 @@ function checkPointers(h: Harness): void {
       const start = Number(view.getBigUint64(iov, true));
       const length = Number(view.getBigUint64(iov + 8, true));
       must(start >= arenas && start + length <= arenasEnd && length <= 65507, 'a message outside the arenas');
+      const name = Number(view.getBigUint64(at, true));
+      must(name !== c('PEER_BASE') + 3 * c('PEER_SIZE'), 'a message for a mapping without a session');
       const control = Number(view.getBigUint64(at + 40, true));
       const size = view.getUint16(Number(view.getBigUint64(at + 32, true)) + 16, true);
       must(control === 0 || (size > 0 && Math.ceil(length / size) <= 64), 'segments that the kernel refuses');
@@ -186,7 +193,7 @@ function feed(h: Harness, entry: 'tap' | 'tunnel', dice: Dice, input: Input): vo
     const port = dice.roll(6);
     h.tap(port === 5 ? h.constant('HOST_PORT') : port, input.bytes, new Uint8Array());
   } else {
-    const from = dice.roll(2) === 0 ? '192.0.2.1' : '192.0.2.2';
+    const from = SENDERS[dice.roll(SENDERS.length)]!;
     const segment = input.segment === 0 ? undefined : input.segment;
     h.tunnel(from, input.bytes.subarray(0, 65_536), segment, (messages) =>
       open(h, dice, h.core.exports.queueEncrypted(messages)),
@@ -210,7 +217,7 @@ function open(h: Harness, dice: Dice, jobs: number): void {
 /** The kernel refuses something, or is said to have refused what never was. */
 function fail(h: Harness, dice: Dice): void {
   const reason = h.constant('REASON_SEND_FAILED');
-  h.core.exports.txFailed(dice.roll(9), dice.roll(3), reason);
+  h.core.exports.txFailed(dice.roll(h.constant('TX_SOCKETS') + 1), dice.roll(3), reason);
   h.core.exports.outFailed(dice.roll(4), reason);
 }
 

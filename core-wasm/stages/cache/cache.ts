@@ -44,7 +44,14 @@ import { holdPair, pairIsHeld, quotaAllows } from '../../tables/flow-cache-quota
 import { FLOW_BALANCED, FLOW_RESET } from '../../tables/flow-state';
 import { GATEWAY_RESERVED, ROUTER_MAC, gatewayCovers, gatewayHas, gatewayOf } from '../../tables/gateway';
 import { networkIsEncrypted, networkVni } from '../../tables/network';
-import { peerExists, peerHasKernelPath, peerIsRelayed, peerKernelLimit, peerLearns } from '../../tables/peer';
+import {
+  peerExists,
+  peerHasKernelPath,
+  peerIsAcrossRouter,
+  peerIsRelayed,
+  peerKernelLimit,
+  peerLearns,
+} from '../../tables/peer';
 import { isServiceAddress } from '../../tables/service';
 import {
   Action,
@@ -134,7 +141,9 @@ function kernelCanReceive(packet: Packet): bool {
 
 /** True if the network's frames travel unencrypted and directly between this host and a member of the cluster. */
 function isPlainTunnel(peer: u32, network: u32): bool {
-  return !networkIsEncrypted(network) && !peerIsRelayed(peer) && !peerLearns(peer);
+  return (
+    !networkIsEncrypted(network) && !peerIsRelayed(peer) && !peerLearns(peer) && !peerIsAcrossRouter(peer)
+  );
 }
 
 /** True if the core would decide the same for the flow's next frame, and need not see that frame at once. */
