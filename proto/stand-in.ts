@@ -16,11 +16,13 @@ export const isStandIn = (ip: string): boolean => STAND_IN.test(ip);
 /**
  * Gives each member a stand-in, by key. It consists of 23 bits of the identity key, so a member that has proven its key
  * cannot claim the stand-in of another. After a collision, the member with the later admission takes the next bits.
+ * No member gets one of the `banned` addresses.
  */
 export function assignStandIns(
   members: Iterable<{ readonly keyHex: string; readonly admittedMs: number }>,
+  banned: readonly string[] = [],
 ): ReadonlyMap<string, string> {
-  const taken = new Set([BROADCAST]);
+  const taken = new Set([BROADCAST, ...banned]);
   const standIns = new Map<string, string>();
   const oldestFirst = [...members].sort(
     (a, b) => a.admittedMs - b.admittedMs || (a.keyHex < b.keyHex ? -1 : 1),

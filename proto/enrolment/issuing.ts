@@ -86,7 +86,8 @@ export class Issuing {
       isClosed: false,
       expiresMs: Math.min(Math.ceil(wall() + ttlMs), NEVER_MS),
       inviterKeyHex: self.keyHex,
-      issuerKeys: [...new Set(issuers.map(({ keyHex }) => keyHex))],
+      // The other issuers take the secret only from an issuer, so this host counts as one even if the token omits it.
+      issuerKeys: [...new Set([self.keyHex, ...issuers.map(({ keyHex }) => keyHex)])],
       secret,
       replaces,
     });

@@ -58,8 +58,13 @@ export class UplinkChannels {
 
   standInOf(keyHex: string): string | undefined {
     const { view } = this.#roster;
-    if (this.#standIns?.view !== view)
-      this.#standIns = { view, byKey: assignStandIns(view.members.values()) };
+    if (this.#standIns?.view !== view) {
+      // Membership drops all packets from the address of a revoked host.
+      const banned = this.#deps.state.revocations
+        .list()
+        .flatMap(({ action, addr }) => (action === 'revoke' && addr !== undefined ? addr.ip : []));
+      this.#standIns = { view, byKey: assignStandIns(view.members.values(), banned) };
+    }
     return this.#standIns.byKey.get(keyHex);
   }
 

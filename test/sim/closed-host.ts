@@ -17,17 +17,21 @@ import { answerBanned, feedState, sendState } from '../../proto/state/replica/ov
 import { State } from '../../proto/state/replica/state.ts';
 import type { IdentityList } from '../../proto/state/trust/identities.ts';
 import type { RevocationAction } from '../../proto/state/trust/revocation.ts';
-import { CAPABILITY, announcedKeys, encodeMeta } from '../../proto/swim/meta.ts';
+import { CAPABILITY, announcedKeys, decodeMeta, encodeMeta } from '../../proto/swim/meta.ts';
+import { relocatedMeta, relocationCheck } from '../../proto/swim/relocation.ts';
 import type { EncryptionDeps } from '../../proto/swim/encryption.ts';
 import type { Swim } from '../../proto/swim/swim.ts';
 import { cheapAead } from './cheap-aead.ts';
 import type { Identity } from './cheap-identity.ts';
+import type { SimRouter } from './router.ts';
 import type { LifeOfNode, SimLayer, SimNode } from './sim-node.ts';
 import type { Simulation } from './simulation.ts';
 
 export interface ClosedHostOptions {
   readonly name: string;
   readonly ip: string;
+  /** The router in front of this host. `ip` is then its private address. */
+  readonly router?: SimRouter;
   readonly identity: Identity;
   readonly listed?: IdentityList;
   /** Its gossip stays unencrypted, as in an open cluster. */
@@ -57,6 +61,8 @@ export class ClosedHost implements Host {
   /** All events of all runs. */
   readonly events: EnrolmentEvent[] = [];
   saved: SavedCluster | undefined;
+  /** See ClosedHostOptions. A change takes effect at the next start. */
+  capabilities: number;
   /** From its next start, it neither announces the capability for checkpoints nor votes. */
   isOlder = false;
   /** Called before `saved` changes. It throws to simulate a full disk. */
@@ -68,7 +74,8 @@ export class ClosedHost implements Host {
   #running!: Running;
 
   constructor(sim: Simulation, options: ClosedHostOptions) {
-    const { name, ip, identity, copyOf } = options;
+    const { name, ip, router, identity, copyOf } = options;
+    this.capabilities = options.capabilities ?? 0;
     this.name = name;
     this.keyHex = toHex(identity.signer.publicKey);
     this.signer = identity.signer;
@@ -81,7 +88,14 @@ export class ClosedHost implements Host {
       options.isOpen
         ? undefined
         : { aead: cheapAead, keyring: this.#running.keyring, mode: 'required', announcedKeys };
-    this.node = sim.addNode({ name, ip, keepEvents: false, layer: (life) => this.#start(life), encryption });
+    this.node = sim.addNode({
+      name,
+      ip: router?.inside(ip) ?? ip,
+      announcedIp: router && ip,
+      keepEvents: false,
+      layer: (life) => this.#start(life),
+      encryption,
+    });
   }
 
   get enrolment(): Enrolment {
@@ -136,8 +150,19 @@ export class ClosedHost implements Host {
     andInvited = false,
   ): RevokeOutcome {
     return this.do((enrolment, now) =>
-      enrolment.revoke(now, { action, name, keyHex, addr: node.addr }, andInvited),
+      enrolment.revoke(now, { action, name, keyHex, addr: node.announced }, andInvited),
     );
+  }
+
+  /** Moves to the stand-in, as the agent does after a member has failed to connect to this host. */
+  announceStandIn(): void {
+    this.node.announcedIp = this.enrolment.standIn!;
+    const to = this.node.announced;
+    this.node.do((swim, now) => {
+      const before = decodeMeta(swim.self.meta)!;
+      swim.relocate(now, to, relocatedMeta(this.signer, this.name, before, to, { ...to, port: 4789 }));
+      this.enrolment.renewUplinks(now);
+    });
   }
 
   /** Returns a function that restarts this host with the disk that it has now. */
@@ -163,13 +188,17 @@ export class ClosedHost implements Host {
     const put = state.put.bind(state);
     if (this.isOlder)
       state.put = (...record) => (record[2] === TABLE.checkpointVote ? undefined : put(...record));
-    const capabilities = (this.#options.capabilities ?? 0) | (this.isOlder ? 0 : CAPABILITY.checkpoints);
+    const capabilities = this.capabilities | (this.isOlder ? 0 : CAPABILITY.checkpoints);
     const running: Running = { state, keyring: Keyring.empty() };
     this.#running = running;
     let keys: ClusterKeysDriver | undefined;
     let keysMs = 0;
     return {
       delegate: state.delegate,
+      isSignedRelocation:
+        capabilities & CAPABILITY.relocation
+          ? relocationCheck(state.identities, identity.verifier)
+          : undefined,
       meta: encodeMeta({ stateProtocolMin: 1, stateProtocolMax: 1, epoch, capabilities }),
       handleEvent: (now, event, swim) => {
         feedState(now, state, event);

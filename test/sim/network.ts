@@ -1,6 +1,8 @@
 import type { Address, Rng } from '../../proto/env.ts';
 import { below } from '../../proto/rng.ts';
 import type { TimerHeap } from '../../proto/swim/timer-heap.ts';
+import { SimRouter, splitInside } from './router.ts';
+import type { Mapping } from './router.ts';
 
 /**
  * A virtual network in virtual time: datagrams and streams between IP addresses, with every fault that
@@ -65,6 +67,15 @@ interface End {
 interface Connection {
   readonly dialler: End;
   acceptor: End | undefined;
+  /** Set if the dialler has connected through its router. */
+  translation?: Translation;
+}
+
+interface Translation {
+  readonly router: SimRouter;
+  readonly mapping: Mapping;
+  /** The segments that wait for a retransmission, in the order of sending. */
+  readonly waiting: Record<'inbound' | 'outbound', (() => void)[]>;
 }
 
 const RETRANSMIT_MS = 200;
@@ -94,12 +105,20 @@ export class SimNetwork {
   /** Of hosts with little bandwidth, by IP. */
   readonly #uplinks = new Map<string, Uplink>();
   readonly #connections = new Map<Receiver, Map<number, { connection: Connection; isDialler: boolean }>>();
+  readonly #routers = new Map<string, SimRouter>();
   #nextAcceptId = 2;
 
   constructor(timers: TimerHeap, rng: Rng, now: () => number) {
     this.#timers = timers;
     this.#rng = rng;
     this.#now = now;
+  }
+
+  /** Hosts behind the router listen at `router.inside(privateIp)`. Cuts, jams and limits also take that name. */
+  addRouter(name: string, publicIp: string): SimRouter {
+    const router = new SimRouter(name, publicIp, this.#rng, this.#now);
+    this.#routers.set(name, router);
+    return router;
   }
 
   listen({ ip, port }: Address, receiver: Receiver): void {
@@ -180,7 +199,8 @@ export class SimNetwork {
     for (const send of waiting) send();
   }
 
-  send(from: Address, to: Address, bytes: Uint8Array): void {
+  send(from: Address, destination: Address, bytes: Uint8Array): void {
+    const { source, to } = this.#translate('udp', from, destination);
     this.packets.sent += 1;
     this.packets.bytes += bytes.length;
     const { loss, maxBytes } = this.faults;
@@ -194,10 +214,31 @@ export class SimNetwork {
       return;
     }
     if (queuedMs > 0) {
-      this.#timers.at(this.#now() + queuedMs, () => this.#carry(from, to, bytes));
+      this.#timers.at(this.#now() + queuedMs, () => this.#carry(source, to, bytes));
       return;
     }
-    this.#unlessJammed(from.ip, to.ip, () => this.#carry(from, to, bytes));
+    this.#unlessJammed(from.ip, to.ip, () => this.#carry(source, to, bytes));
+  }
+
+  /** The source that the receiver sees, and the receiver's address in this network. */
+  #translate(
+    protocol: 'tcp' | 'udp',
+    from: Address,
+    to: Address,
+  ): { source: Address; to: Address; translation?: Translation } {
+    if (this.#routers.size === 0) return { source: from, to };
+    const own = splitInside(from.ip);
+    const router = this.#routers.get(own.router ?? '');
+    if (router !== undefined && this.#listeners.has(router.inside(to.ip)))
+      return { source: { ...from, ip: own.ip }, to: { ...to, ip: router.inside(to.ip) } };
+    const mapping = router?.map(protocol, from, to);
+    const source = mapping?.outside ?? from;
+    const entered = [...this.#routers.values()].find(({ publicIp }) => publicIp === to.ip);
+    return {
+      source,
+      to: (protocol === 'udp' ? entered?.destinationOf(source, to.port) : undefined) ?? to,
+      ...(router && mapping && { translation: { router, mapping, waiting: { inbound: [], outbound: [] } } }),
+    };
   }
 
   #carry(from: Address, to: Address, bytes: Uint8Array): void {
@@ -214,17 +255,25 @@ export class SimNetwork {
     }
   }
 
-  dial(receiver: Receiver, from: Address, id: number, to: Address, timeoutMs: number): void {
+  dial(receiver: Receiver, from: Address, id: number, destination: Address, timeoutMs: number): void {
     this.streams.dialled += 1;
+    // Each connection has a source port of its own.
+    const { source, to, translation } = this.#translate(
+      'tcp',
+      { ...from, port: this.streams.dialled },
+      destination,
+    );
     const dialler = end(receiver, from.ip, id);
-    const connection: Connection = { dialler, acceptor: undefined };
+    const connection: Connection = { dialler, acceptor: undefined, ...(translation && { translation }) };
     this.#connections.get(receiver)?.set(id, { connection, isDialler: true });
-    if (this.#isCut(from.ip, to.ip) || this.#isCut(to.ip, from.ip)) {
+    // Routers do not answer, and private addresses are not routed.
+    const isDropped = this.#routers.size > 0 && !this.#listeners.has(to.ip);
+    if (isDropped || this.#isCut(from.ip, to.ip) || this.#isCut(to.ip, from.ip)) {
       this.#timers.at(this.#now() + timeoutMs, () => this.#deliverEnd(dialler, 'connection timed out'));
       return;
     }
     this.#unlessJammed(from.ip, to.ip, () => {
-      this.#timers.at(this.#now() + this.#delayMs(), () => this.#accept(connection, from, to));
+      this.#timers.at(this.#now() + this.#delayMs(), () => this.#accept(connection, source, to));
     });
   }
 
@@ -297,6 +346,14 @@ export class SimNetwork {
     const found = this.#find(receiver, id);
     if (found?.other === undefined) return;
     const { own, other } = found;
+    const { connection } = this.#connections.get(receiver)!.get(id)!;
+    if (connection.translation !== undefined) {
+      const direction = own === connection.dialler ? 'outbound' : 'inbound';
+      const waiting = connection.translation.waiting[direction];
+      if (waiting.push(() => deliver(other)) === 1)
+        this.#throughRouter(connection.translation, direction, own, other);
+      return;
+    }
     const attempt = (): void => {
       if (this.faults.stallStreams || this.#isCut(own.ip, other.ip)) {
         if (!own.isOpen || !other.isOpen) return;
@@ -307,6 +364,21 @@ export class SimNetwork {
       this.#unlessJammed(own.ip, other.ip, () => this.#deliver(other, () => deliver(other)));
     };
     attempt();
+  }
+
+  /** Sends the waiting segments of one direction. Such a connection may outlast a cut, so the segments keep their order. */
+  #throughRouter(translation: Translation, direction: 'inbound' | 'outbound', own: End, other: End): void {
+    const { router, mapping, waiting } = translation;
+    if (this.faults.stallStreams || this.#isCut(own.ip, other.ip)) {
+      const retry = (): void => this.#throughRouter(translation, direction, own, other);
+      if (own.isOpen && other.isOpen) this.#timers.at(this.#now() + RETRANSMIT_MS, retry);
+      return;
+    }
+    const segments = waiting[direction].splice(0);
+    if (router.passes(mapping, direction))
+      for (const arrive of segments) this.#unlessJammed(own.ip, other.ip, () => this.#deliver(other, arrive));
+    else if (direction === 'outbound' && router.sendsResets)
+      this.#deliver(own, () => this.#deliverEnd(own, 'connection reset'));
   }
 
   #unlessJammed(from: string, to: string, go: () => void): void {

@@ -57,6 +57,8 @@ export interface SimNodeOptions extends Partial<Omit<SwimOptions, 'name' | 'addr
   readonly image?: MemberImage;
   readonly name: string;
   readonly ip: string;
+  /** The address that it announces, if that is not `ip`. */
+  readonly announcedIp?: string | undefined;
   readonly port?: number;
   /** False: `events` stays empty, as long runs of many nodes need. */
   readonly keepEvents?: boolean;
@@ -68,6 +70,8 @@ export interface SimNodeOptions extends Partial<Omit<SwimOptions, 'name' | 'addr
 export class SimNode implements Receiver {
   readonly name: string;
   addr: Address;
+  /** See SimNodeOptions. A change takes effect at the next start. */
+  announcedIp: string | undefined;
   /** How far its wall clock is off. */
   wallOffsetMs = 0;
   readonly disk = new Map<string, unknown>();
@@ -89,7 +93,12 @@ export class SimNode implements Receiver {
     this.#options = options;
     this.name = options.name;
     this.addr = { ip: options.ip, port: options.port ?? 7946 };
+    this.announcedIp = options.announcedIp;
     this.start();
+  }
+
+  get announced(): Address {
+    return { ip: this.announcedIp ?? this.addr.ip, port: this.addr.port };
   }
 
   /** Throws while the node is crashed. */
@@ -115,6 +124,7 @@ export class SimNode implements Receiver {
     const {
       name: _name,
       ip: _ip,
+      announcedIp: _announcedIp,
       port: _port,
       keepEvents: _keepEvents,
       layer,
@@ -146,7 +156,7 @@ export class SimNode implements Receiver {
       ...(members && { members }),
     };
     const meta = this.#layer?.meta;
-    this.#swim = new Swim({ name: this.name, addr: this.addr, ...options, ...(meta && { meta }) }, deps);
+    this.#swim = new Swim({ name: this.name, addr: this.announced, ...options, ...(meta && { meta }) }, deps);
     this.events = [];
     this.#sim.network.listen(this.addr, this);
     this.do((swim, now) => swim.handleDeadline(now));
