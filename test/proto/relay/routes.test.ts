@@ -171,3 +171,26 @@ void t.test('a broken path with traffic is reported even if there is no relay', 
   mesh.cut('h1', 'h2');
   sub.ok(when(mesh, 2_000, isSearching) < FOUND_MS);
 });
+
+void t.test('two hosts behind routers look for a relay without waiting for a direct path', async (sub) => {
+  const foundMs = (isRelayOnly: boolean): number => {
+    const mesh = new Mesh({ hosts: 3 });
+    mesh.at('h1').setPeer(0, 'h2', true, isRelayOnly);
+    mesh.cut('h1', 'h2');
+    mesh.talk('h1', 'h2');
+    return when(mesh, 4_000, () => mesh.reaches('h1', 'h2'));
+  };
+  sub.ok(foundMs(true) < FOUND_MS);
+  sub.ok(foundMs(false) > 3_000, 'another new peer gets time to answer');
+});
+
+void t.test('two hosts behind routers find their relay within 3 s after its long outage', async (sub) => {
+  const mesh = new Mesh({ hosts: 3 });
+  mesh.at('h1').setPeer(0, 'h2', true, true);
+  mesh.cut('h1', 'h2');
+  mesh.kill('h3');
+  mesh.talk('h1', 'h2');
+  mesh.run(40_000);
+  mesh.revive('h3');
+  sub.ok(when(mesh, 3_000, () => mesh.reaches('h1', 'h2')) < 3_000);
+});

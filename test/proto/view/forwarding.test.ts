@@ -7,7 +7,7 @@ import { encodeInterest, interestKey } from '../../../proto/state/values/interes
 import { macKey } from '../../../proto/state/values/mac.ts';
 import { encodeVtep, vtepKey } from '../../../proto/state/values/vtep.ts';
 import { ForwardingView } from '../../../proto/view/forwarding.ts';
-import type { OwnNetwork, StaticPeer } from '../../../proto/view/rows.ts';
+import type { OwnNetwork, PeerRow, StaticPeer } from '../../../proto/view/rows.ts';
 import { FakeSource } from './fake-source.ts';
 import { RowModel, canonicalLines } from './row-model.ts';
 import { testSeed } from '../../seed.ts';
@@ -385,3 +385,65 @@ void t.test(
     test.ok(peersChanged(), 'it leaves that network');
   },
 );
+
+const STAND_IN = '127.200.0.2';
+const MAPPING = { ip: '198.51.100.1', port: 40_000 };
+
+/** The addresses of the peers that the data path knows to be across a router. */
+const acrossRouter = ({ model }: Bench): string[] =>
+  [...model.rows.values()]
+    .flatMap((row) => (row.op === 'peer-put' && row.isAcrossRouter ? row.addr : []))
+    .sort();
+
+void t.test(
+  'a peer is across a router if one of the two hosts has a stand-in and they share no LAN',
+  async (test) => {
+    const bench = new Bench();
+    bench.host('server', '192.0.2.2');
+    bench.host('home', STAND_IN);
+    test.same(acrossRouter(bench), [STAND_IN]);
+    bench.host('me', '127.200.0.1');
+    bench.host('later', '192.0.2.3');
+    test.same(acrossRouter(bench), [STAND_IN, '192.0.2.2', '192.0.2.3']);
+    bench.view.setLocalIps(
+      new Map([
+        [STAND_IN, '192.168.1.11'],
+        ['192.0.2.3', '192.168.1.12'],
+      ]),
+    );
+    bench.sync();
+    test.same(acrossRouter(bench), ['192.0.2.2']);
+    bench.view.setLocalIps(new Map());
+    bench.host('me', '192.0.2.1');
+    test.same(acrossRouter(bench), [STAND_IN]);
+  },
+);
+
+void t.test('a mapping belongs to the last peer that has shown it, and goes with that peer', async (test) => {
+  const bench = new Bench();
+  const { view } = bench;
+  const [a, b, server] = [STAND_IN, '127.200.0.3', '192.0.2.2'].map((ip, i) => {
+    bench.host(`h${i}`, ip);
+    return view.peerAt({ ip, port: 4789 })!.peer;
+  }) as [number, number, number];
+  const mappings = (): unknown[] => {
+    bench.sync();
+    return [a, b].map((peer) => (bench.model.rows.get(`peer ${peer}`) as PeerRow | undefined)?.mapping);
+  };
+  test.same(
+    [server, 999, a, a].map((peer) => view.setMapping(peer, MAPPING)),
+    [false, false, true, false],
+  );
+  view.setMaxPayload(a, 1_400);
+  test.same(mappings(), [MAPPING, undefined]);
+  test.ok(view.setMapping(b, MAPPING));
+  test.same(mappings(), [undefined, MAPPING]);
+  test.equal(view.peerAt(MAPPING)?.peer, b);
+  const next = { ...MAPPING, port: 40_001 };
+  view.setMapping(b, next);
+  test.equal(view.peerAt(MAPPING), undefined);
+  bench.look(bench.source.unset('h1', 0, TABLE.vtep, vtepKey('h1')));
+  test.equal(view.peerAt(next), undefined);
+  test.ok(view.setMapping(a, next));
+  test.same(mappings(), [next, undefined]);
+});
