@@ -2,16 +2,22 @@
  * Homes behind port-translating routers, and servers with public addresses. The bridge of the test bed is the internet. The
  * routers forward no port and forget a UDP mapping after 30 s, and all homes use the same private subnet.
  */
+import type { Test } from 'tap';
 import type { Daemon } from '../../agent/demo/daemon.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import type { Testbed } from '../../agent/demo/testbed.ts';
+import { soakOk } from '../soak.ts';
+import { attach } from './fast-path-hosts.ts';
 import type { Attached } from './fast-path-hosts.ts';
 import { nft } from './gateway-host.ts';
 import { pings } from './outside.ts';
+import { SteadyFlows, flowsTo, startEcho } from './steady-flows.ts';
 import { WAIT_MS } from './tokens.ts';
 
 export const HOME_PROGRAMS = ['nft', 'iptables', 'ip6tables', 'sysctl', 'ping', 'conntrack'];
+
+const OUTAGE_MAX_MS = 10_000;
 
 export interface HomeOptions {
   /** The router gives each mapping a random port instead of the host's own. */
@@ -104,6 +110,13 @@ export class Home {
     await this.router.exec(['conntrack', '-F']);
   }
 
+  /** The router drops larger packets, and sends no ICMP error. */
+  async setMtu(mtu: number): Promise<void> {
+    for (const name of ['eth0', 'lan']) this.router.ip('link', 'set', name, 'mtu', `${mtu}`);
+    const chain = 'add chain ip home output { type filter hook output priority 0; }';
+    await nft(this.router.namespace, `${chain}\nadd rule ip home output ip protocol icmp drop`);
+  }
+
   /** Forwards the ports of overlayd to one host. */
   forwardPortsTo(last: number): Promise<string> {
     const rule = `iifname eth0 meta l4proto { tcp, udp } th dport { 7946, 4789, 4799 } dnat to ${this.subnet}.${last}`;
@@ -130,9 +143,48 @@ export class Home {
 
 /** Waits until each container reaches every other one. */
 export async function untilAllReach(attached: readonly Attached[]): Promise<void> {
-  const pairs = attached.flatMap((from, i) => attached.slice(i + 1).map((to) => [from, to] as const));
-  for (const [{ place }, { ips }] of pairs)
-    await until(`${place.name} reaches ${ips[0]}`, WAIT_MS, () => pings(place, ips[0]!));
+  await Promise.all(
+    pairsOf(attached).map(([{ place }, { ips }]) =>
+      until(`${place.name} reaches ${ips[0]}`, WAIT_MS, () => pings(place, ips[0]!)),
+    ),
+  );
+}
+
+/** Attaches a container to each host, and waits until they reach each other. */
+export async function attachEach(daemons: readonly Daemon[], network: string): Promise<Attached[]> {
+  const attached: Attached[] = [];
+  for (const daemon of daemons)
+    attached.push(await attach(daemon, `${network}-${daemon.host.name}`, network));
+  await untilAllReach(attached);
+  return attached;
+}
+
+/** Opens a TCP connection and a UDP flow between each two containers. */
+export async function startFlows(attached: readonly Attached[]): Promise<SteadyFlows> {
+  await Promise.all(attached.slice(1).map(({ place }) => startEcho(place)));
+  const flows = new SteadyFlows();
+  for (const [index, { place }] of attached.slice(0, -1).entries()) {
+    const others = attached.slice(index + 1);
+    flows.start(
+      place,
+      others.flatMap((to) => flowsTo(`${place.name} to ${to.place.name}`, [to.ips[0]!])),
+    );
+  }
+  return flows;
+}
+
+/** Call when the network is back. Checks that the containers reach each other again, and that their connections continue. */
+export async function checkRecovery(
+  t: Test,
+  what: string,
+  attached: readonly Attached[],
+  flows?: SteadyFlows,
+): Promise<void> {
+  const startMs = performance.now();
+  await untilAllReach(attached);
+  const outageMs = Math.round(performance.now() - startMs);
+  soakOk(t, outageMs <= OUTAGE_MAX_MS, `${what} costs ${outageMs} ms`);
+  if (flows !== undefined) t.strictSame(await flows.stalled(), [], `the connections survive ${what}`);
 }
 
 /** Waits until a daemon lists another as alive, with an encrypted session and this path. */
@@ -142,6 +194,9 @@ export async function untilPath(from: Daemon, to: Daemon, path: string | RegExp)
     return peer?.state === 'alive' && peer.sealed && new RegExp(path).test(peer.path ?? '');
   });
 }
+
+const pairsOf = (attached: readonly Attached[]): (readonly [Attached, Attached])[] =>
+  attached.flatMap((from, index) => attached.slice(index + 1).map((to) => [from, to] as const));
 
 async function forward(host: Host): Promise<void> {
   await host.exec(['sysctl', '-qw', 'net.ipv4.ip_forward=1', 'net.ipv6.conf.all.forwarding=1']);

@@ -63,6 +63,11 @@ export class NatFeature implements Feature {
         // Gossip may not reach the witness, which may still have to learn its own public address.
         if (gossip.swim.self.state !== 'left') gossip.swim.join(monotonicMs(), [witness]);
       },
+      refreshMembers: async ({ ip: host, port }) => {
+        // A restarted witness refutes its former self in the first exchange, and the second one fetches the result.
+        for (let count = 0; count < 2; count++)
+          if (gossip.swim.self.state === 'alive') await gossip.join([{ host, port }]);
+      },
       now: monotonicMs,
       random: () => rng.float(),
       log,

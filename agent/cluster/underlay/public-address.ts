@@ -38,6 +38,8 @@ export interface PublicAddressOptions {
    * this host announces its local one.
    */
   readonly announce: (ip: string | undefined, witness: Address) => void;
+  /** Fetches the current members from a witness. Never rejects. */
+  readonly refreshMembers: (witness: Address) => Promise<void>;
   readonly now: () => number;
   readonly random: () => number;
   readonly log: Log;
@@ -147,7 +149,7 @@ export class PublicAddress {
   /** Undefined if the witness gave no report, or this host has changed its address meanwhile. */
   async #consult(witness: Witness): Promise<{ problem?: Problem | undefined } | undefined> {
     const { name, addr } = witness;
-    const { config, members, ask, standIn } = this.#options;
+    const { config, members, refreshMembers, ask, standIn } = this.#options;
     const askAbout = async (ip?: string): Promise<AddressReport | undefined> => {
       const report = await ask({ witness: name, addr, ip });
       return this.#isClosed || this.#subject !== this.#addresses() ? undefined : report;
@@ -171,6 +173,9 @@ export class PublicAddress {
     }
     if (sourceIp === advertiseAddr || sourceIp === announced)
       return { problem: isReached ? undefined : this.#blocked(name, sourceIp) };
+    // Gossip does not reach this host, so it may have missed the upgrade of a member.
+    if (!isReached && routerObstacle(config(), members()) !== undefined) await refreshMembers(addr);
+    if (this.#isClosed || this.#subject !== this.#addresses()) return undefined;
     const obstacle = isReached ? this.#obstacle(sourceIp) : routerObstacle(config(), members());
     // The second query waits for a timeout, so it is left out if the announced address cannot be the better one.
     const isHopeless = isReached

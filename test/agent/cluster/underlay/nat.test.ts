@@ -98,6 +98,7 @@ async function check(
     config: () => config,
     members: () => [member('b', PUBLIC), ...others],
     standIn: () => STAND_IN,
+    refreshMembers: () => Promise.resolve(),
     map: new AddressMap(),
     ask: ({ ip = seenAt }: AddressQuery) =>
       Promise.resolve({ sourceIp: seenAt, isReached: reachableAt.includes(ip) }),

@@ -1,0 +1,151 @@
+/**
+ * A server and hosts behind port-translating routers, joined with `init` and `join` alone. Hosts a and b share a home. Host c is
+ * behind two routers with random ports, and has the same private address as a.
+ */
+import tap from 'tap';
+import type { Test } from 'tap';
+import type { Daemon } from '../../agent/demo/daemon.ts';
+import { until } from '../../agent/demo/process.ts';
+import type { Flow } from '../../agent/inspect/flows/schemas.ts';
+import { keysOf, together } from './closed-hosts.ts';
+import { cloudTestbed, joinThrough } from './clouds.ts';
+import { attach, readMetrics, virtualIpsOf } from './fast-path-hosts.ts';
+import { dig } from './gateway-dns.ts';
+import { netnsTest } from './guard.ts';
+import {
+  HOME_PROGRAMS,
+  Home,
+  addServer,
+  attachEach,
+  checkRecovery,
+  publicIpOf,
+  startFlows,
+  untilAllReach,
+  untilPath,
+} from './homes.ts';
+import { loaded, pings, seenAs, serve } from './outside.ts';
+import { createPoliced, listen, targets, wrongVerdicts } from './policy-bed.ts';
+import { WAIT_MS, problemsOf } from './tokens.ts';
+
+tap.setTimeout(600_000);
+
+const SERVED_PORTS = [8099, 8100].map((port) => ({ protocol: 'tcp', hostPort: port, port }) as const);
+
+async function checkUnencrypted(t: Test, server: Daemon, a: Daemon, b: Daemon): Promise<void> {
+  const [here, neighbour] = await attachEach([a, b], 'plain');
+  t.pass('an unencrypted network works within one home');
+  const there = await attach(server, 'plain-server', 'plain');
+  for (const [daemon, from, to] of [
+    [a, here!, there],
+    [server, there, neighbour!],
+  ] as const) {
+    await until(`${daemon.host.name} drops unencrypted frames`, WAIT_MS, async () => {
+      if (await pings(from.place, to.ips[0]!)) throw new Error('an unencrypted frame has crossed the router');
+      return ((await daemon.status()).drops['router-unencrypted'] ?? 0) > 0;
+    });
+    await until(`the doctor of ${daemon.host.name} names the network`, WAIT_MS, async () =>
+      (await problemsOf(daemon)).some(({ what }) => what.includes('"plain"')),
+    );
+  }
+  t.pass('both sides of the router drop its frames, and their doctors name it');
+}
+
+netnsTest('hosts behind routers are full members', [...HOME_PROGRAMS, 'dig'], async (t) => {
+  const { testbed, start } = cloudTestbed(t);
+  const first = await Home.create(testbed);
+  const carrier = await Home.create(testbed, { subnet: '100.64.0', hasRandomPorts: true });
+  const second = await Home.create(testbed, { behind: carrier, hasRandomPorts: true });
+  const hosts = [
+    await addServer(testbed),
+    await first.addHost(10),
+    await first.addHost(11),
+    await second.addHost(10),
+  ];
+  const daemons = await Promise.all(hosts.map((host) => start({ host })));
+  const [server, a, b, c] = daemons as [Daemon, Daemon, Daemon, Daemon];
+  await server.client('init');
+  await createPoliced(server, 'plain', 87, 'off');
+  for (const joined of await Promise.all([a, b, c].map((each) => joinThrough(server, each))))
+    t.match(joined, { status: 0, stderr: /^$/ });
+
+  await createPoliced(a, 'blue', 88, 'labels', ['mesh']);
+  const blue = await attachEach(daemons, 'blue');
+  t.pass('a new network is encrypted, and its containers reach each other');
+  await untilPath(a, c, `relay:${server.host.name}`);
+  await untilPath(a, b, 'direct');
+  t.match(
+    await server.peers(),
+    [first, first, second].map(({ publicIp }) => ({ addr: publicIp, state: 'alive' })),
+    'the server lists the addresses of the routers',
+  );
+
+  const web = await attach(c, 'web', 'blue', {
+    service: 'site',
+    ports: SERVED_PORTS,
+    allow: `outside, blue-${a.host.name}:8099`,
+  });
+  await Promise.all([serve(web.place), listen(web.place, 81)]);
+  const client = blue[1]!;
+  await until('the name resolves in the other home', WAIT_MS, async () =>
+    (await dig(client.place, '10.88.0.1', 'web')).includes(web.ips[0]!),
+  );
+  const [virtualIp] = await virtualIpsOf(a, 'site');
+  await until(
+    'the service answers in the other home',
+    WAIT_MS,
+    async () => (await seenAs(client.place, virtualIp!, 2_000)) === client.ips[0],
+  );
+  t.strictSame(await wrongVerdicts(client.place, targets(web.ips, 81, false)), [], 'the policy holds');
+  await until('the server lists the denied flow', WAIT_MS, async () =>
+    (await server.json<Flow[]>('flows', '--denied')).some(({ port }) => port === 81),
+  );
+  const visitor = await addServer(testbed);
+  await until(
+    "the server's port leads home with the client's address",
+    WAIT_MS,
+    async () => (await seenAs(visitor, publicIpOf(server.host), 2_000)) === publicIpOf(visitor),
+  );
+  t.equal(await loaded(visitor, publicIpOf(server.host)), 16 << 20, 'a download from home arrives whole');
+  for (const daemon of daemons) {
+    await until(
+      'the doctor finds nothing',
+      WAIT_MS,
+      async () => (await problemsOf(daemon)).length === 0,
+    ).catch(() => undefined);
+    t.strictSame(await problemsOf(daemon), [], `the doctor of ${daemon.host.name} finds nothing`);
+    for (const words of [['peers', '-o', 'json'], ['status', '-o', 'json'], ['fdb']])
+      t.notMatch(
+        (await daemon.client(...words)).stdout,
+        /127\.(12[89]|1[3-9]\d|2\d\d)\./,
+        `${words[0]} shows no stand-in`,
+      );
+  }
+  await checkUnencrypted(t, server, a, b);
+
+  const flows = await startFlows(blue);
+  t.strictSame(await flows.stalled(), []);
+  await first.changePublicIp('198.51.100.99');
+  await checkRecovery(t, 'a new public address', blue, flows);
+  await server.stop();
+  await untilAllReach(blue.slice(1, 3));
+  t.pass('the hosts of one home work without the server');
+  const restarted = await start(server);
+  await checkRecovery(t, 'a restart of the server', blue, flows);
+  await flows.stop();
+
+  await together([restarted, a, b, c]);
+  const [key] = await keysOf(a);
+  t.match(await a.client('peers', 'rm', c.host.name), { status: 0 });
+  await until(
+    'the removed host learns of its removal',
+    WAIT_MS,
+    async () => (await c.status()).notReady === 'revoked',
+  );
+  t.not(await together([restarted, a, b]), key, 'the gossip key is rotated');
+  t.ok(
+    (await readMetrics(restarted))('enrolment_exchanges_total{type="uplink",result="refused"') > 0,
+    'the server has closed its uplink',
+  );
+  await untilAllReach(blue.slice(0, 3));
+  t.notOk(await pings(blue[3]!.place, blue[0]!.ips[0]!), 'only the removed host is cut off');
+});
