@@ -8,7 +8,7 @@ import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { together } from '../netns/closed-hosts.ts';
 import { cloudTestbed, joinThrough } from '../netns/clouds.ts';
-import { createNetwork, whileFrozen } from '../netns/fast-path-hosts.ts';
+import { attach, createNetwork, whileFrozen } from '../netns/fast-path-hosts.ts';
 import { missing, netnsTest, rootTest } from '../netns/guard.ts';
 import {
   HOME_PROGRAMS,
@@ -22,6 +22,7 @@ import {
   untilPath,
 } from '../netns/homes.ts';
 import { loaded, pings, serve } from '../netns/outside.ts';
+import { createPoliced } from '../netns/policy-bed.ts';
 import { WAIT_MS, problemsOf } from '../netns/tokens.ts';
 import { buildProblem, buildRelease } from '../released/build.ts';
 
@@ -218,6 +219,12 @@ netnsTest('join fails for a host behind a router that cannot work', HOME_PROGRAM
     status: 1,
     stderr: `gets no answer from UDP 4789 of ${server.host.name} (${publicIpOf(server.host)})`,
   });
+  await createPoliced(server, 'blue', 88, 'off');
+  await attach(server, 'here', 'blue');
+  await attach(a, 'there', 'blue');
+  await until('the doctor names the network that has no session', WAIT_MS, async () =>
+    (await problemsOf(a)).some(({ check, what }) => check === 'session' && what.includes('"blue"')),
+  );
   await home.dropNothing();
   t.match(await joinThrough(server, a), { status: 0, stderr: /^$/ }, 'the fix works');
 });

@@ -128,7 +128,7 @@ export class StatusFeature implements Feature {
         echoes: echoes(),
         tcpOnly: tcpOnly(swim),
         encrypted: new Set(
-          networks().flatMap(({ name, encrypted, tap }) => (encrypted && tap ? [name] : [])),
+          networks().flatMap(({ name, encrypted, macs }) => (encrypted && macs !== undefined ? [name] : [])),
         ),
         gossipPort,
         gossipPortOf: (name) => swim.member(name)?.addr.port,
