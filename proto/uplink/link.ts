@@ -58,6 +58,11 @@ export class Link {
     this.#counters = counters;
   }
 
+  /** A heartbeat is overdue. */
+  get isQuiet(): boolean {
+    return this.#ticksSinceReceived > HEARTBEAT_TICKS + 1;
+  }
+
   /** Closes the connection if the queue is full, because a stream must not lose a message. */
   send(now: number, message: UplinkMessage): void {
     const bytes = encodeUplinkMessage(message);

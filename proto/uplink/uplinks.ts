@@ -14,7 +14,6 @@ import type { Address } from '../env.ts';
 import { setNewest } from '../maps.ts';
 import { isStandIn } from '../stand-in.ts';
 import type { Detour, StreamAction, SwimNode, Transmit } from '../swim/interface.ts';
-import { CAPABILITY, hasCapability } from '../swim/meta.ts';
 import { addressKey } from '../swim/peer.ts';
 import { Link } from './link.ts';
 import type { QueueTotal, Wire } from './link.ts';
@@ -121,16 +120,24 @@ export class Uplinks implements Detour {
     if (privateNetwork?.has(to.ip) === true) return 'direct';
     if (link !== undefined) return { link, peer: undefined };
     if (!isStandIn(swim.self.addr.ip)) return undefined;
-    const [first] = this.#links.values();
-    const forwarder = this.#links.get(this.#forwarders.get(addressKey(to)) ?? '') ?? first;
+    const forwarder = this.#forwarderTo(to);
     return forwarder && { link: forwarder, peer: to };
   }
 
+  /** The link to a server that has failed stays open for some seconds, which is long enough for probes to fail. */
+  #forwarderTo(to: Address): Link | undefined {
+    const last = this.#links.get(this.#forwarders.get(addressKey(to)) ?? '');
+    if (last?.isQuiet === false) return last;
+    const links = [...this.#links.values()];
+    return links.find((link) => !link.isQuiet) ?? last ?? links[0];
+  }
+
+  /** A host that relays no frames forwards gossip too, because hosts that cannot probe each other report false deaths. */
   #forward(now: number, from: Link, message: Exclude<UplinkMessage, { type: 'ack' }>, to: Address): void {
-    const { swim, counters } = this.#deps;
+    const { counters } = this.#deps;
     if (message.type === 'no-route') return counters.drop('uplink-out-of-turn');
     const onward = this.#links.get(addressKey(to));
-    if (onward !== undefined && onward !== from && hasCapability(swim.self, CAPABILITY.relay))
+    if (onward !== undefined && onward !== from)
       return onward.send(now, { ...message, peer: from.wire.addr });
     counters.drop('uplink-no-route');
     from.send(now, { type: 'no-route', peer: to });

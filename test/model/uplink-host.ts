@@ -2,7 +2,6 @@
 import { Counters } from '../../proto/counters.ts';
 import type { Address } from '../../proto/env.ts';
 import type { Member } from '../../proto/swim/interface.ts';
-import { CAPABILITY, encodeMeta } from '../../proto/swim/meta.ts';
 import type { Link } from '../../proto/uplink/link.ts';
 import { decodeUplinkMessage, encodeUplinkMessage } from '../../proto/uplink/messages.ts';
 import type { UplinkMessage } from '../../proto/uplink/messages.ts';
@@ -66,18 +65,12 @@ export class UplinkHost {
 
   constructor(ip: string, privateNetwork?: PrivateNetwork) {
     this.addr = { ip, port: 7946 };
-    const meta = encodeMeta({
-      stateProtocolMin: 1,
-      stateProtocolMax: 1,
-      epoch: 1n,
-      capabilities: CAPABILITY.relay,
-    });
     this.uplinks = new Uplinks({
       counters: this.counters,
       privateNetwork,
       onWake: () => {},
       swim: {
-        self: { addr: this.addr, meta } as Member,
+        self: { addr: this.addr } as Member,
         handleDatagram: (_now, _bytes, from) => void this.packets.push(from.ip),
         handleStreamOpen: (_now, id, from) => this.#begin(id, from),
         handleStreamConnect: (_now, id) => void (this.#running(id).isConnected = true),

@@ -10,7 +10,6 @@ import type { Message } from '../../proto/enrolment/messages.ts';
 import { memberPsk } from '../../proto/enrolment/token.ts';
 import type { Address } from '../../proto/env.ts';
 import { TABLE } from '../../proto/state/interface.ts';
-import { CAPABILITY, decodeMeta, encodeMeta } from '../../proto/swim/meta.ts';
 import type { Swim } from '../../proto/swim/swim.ts';
 import { random } from '../../proto/tunnel/crypto.ts';
 import { encodeUplinkMessage } from '../../proto/uplink/messages.ts';
@@ -120,39 +119,14 @@ for (const lost of [0, 1])
     t.ok(homes.whole(10_000), 'the server returns');
   });
 
-void t.test('two homes use the other server when one of two stops relaying', async (t) => {
-  const { homes, first, second } = twoServers();
-  const toggleRelay = ({ node }: ClosedHost): void =>
-    node.do((swim, now) => {
-      const meta = decodeMeta(swim.self.meta)!;
-      swim.setMeta(now, encodeMeta({ ...meta, capabilities: meta.capabilities! ^ CAPABILITY.relay }));
-    });
-  for (const server of [first, second]) {
-    toggleRelay(server);
-    homes.sim.run(10_000);
-    const refused = counted(server, 'drop:uplink-no-route');
-    homes.sim.run(10_000);
-    checkAllPaths(t, homes);
-    t.equal(counted(server, 'drop:uplink-no-route'), refused, `${server.name} is not tried again`);
-    toggleRelay(server);
-  }
-  t.ok(counted(second, 'drop:uplink-no-route') > 0);
-  t.same([...homes.failures], []);
-});
-
-void t.test('two homes remain members and share records if their only server does not relay', async (t) => {
+void t.test('a server that relays no frames still forwards gossip between homes', async (t) => {
   const homes = new Homes();
   homes.server('server', { capabilities: WITHOUT_RELAY });
-  const [a, b] = [homes.home('a'), homes.home('b')];
+  for (const name of ['a', 'b', 'c', 'd']) homes.home(name);
   homes.settle();
   homes.sim.run(30_000);
-  t.notOk(homes.reaches(a, b));
-  t.ok(homes.sharesRecords(10_000));
-  // The random choice of hosts for an indirect probe may miss the server, so suspicions occur.
-  t.same(
-    [...homes.failures].filter((failure) => failure.startsWith('dead')),
-    [],
-  );
+  checkAllPaths(t, homes);
+  t.same([...homes.failures], []);
 });
 
 void t.test(

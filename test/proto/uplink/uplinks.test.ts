@@ -55,6 +55,22 @@ void t.test('a reachable host sends nothing to a host behind a router that is no
   t.same([typesOn(wire), host.drops('uplink-missing')], [['no-route', 'no-route'], 1]);
 });
 
+void t.test('a host behind a router avoids a server whose heartbeat is overdue', async (t) => {
+  const host = new UplinkHost(home(1).ip);
+  const [first, second] = [host.connect(server(1)), host.connect(server(2))];
+  const forwarders = (): boolean[] => {
+    host.uplinks.takesPacket(0, { to: home(2), bytes: BYTE });
+    return [first, second].map((wire) => typesOn(wire).includes('packet'));
+  };
+  first.receive({ type: 'packet', peer: home(2), body: BYTE });
+  for (let ticks = 1; ticks <= 4; ticks++) {
+    t.same(forwarders(), [true, false]);
+    host.uplinks.tick(0);
+    second.receive({ type: 'ack', bytes: 0 });
+  }
+  t.same(forwarders(), [false, true]);
+});
+
 void t.test(
   'a refusal to forward fails only the streams to that host, and selects the next server',
   async (t) => {
