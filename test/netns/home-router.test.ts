@@ -66,7 +66,7 @@ netnsTest('hosts behind routers are full members', [...HOME_PROGRAMS, 'dig'], as
   await server.client('init');
   await createPoliced(server, 'plain', 87, 'off');
   for (const joined of await Promise.all([a, b, c].map((each) => joinThrough(server, each))))
-    t.match(joined, { status: 0, stderr: /^$/ });
+    t.match(joined, { status: 0, stdout: /^This host is behind a router/m, stderr: /^$/ });
 
   await createPoliced(a, 'blue', 88, 'labels', ['mesh']);
   const blue = await attachEach(daemons, 'blue');

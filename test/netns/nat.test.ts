@@ -195,7 +195,7 @@ netnsTest('join and doctor name an announced address that does not work', CLOUD_
     `table ip t { chain o { type filter hook output priority 0; ip daddr { ${wrong}, ${b.localIp} } meta l4proto tcp reject with tcp reset; }; }`,
   );
   const joined = await joinThrough(inviter, newcomer, '--advertise-addr', wrong);
-  t.match(joined, { status: 0, stderr: `warning: ${unreachable(wrong)}` });
+  t.match(joined, { status: 1, stdout: /^$/, stderr: `but cannot work yet: ${unreachable(wrong)}` });
   t.match(joined.stderr, `Set --advertise-addr to ${b.publicIp}`);
   t.match(await newcomer.client('doctor'), { status: 1, stdout: `[error] address: ${unreachable(wrong)}` });
 

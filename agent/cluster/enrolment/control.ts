@@ -5,6 +5,7 @@
  * and the daemon keeps trying. A token from the command line is then stored, so that the attempts survive a restart.
  */
 import type { EnrolmentEvent, EnrolmentNode, Host } from '../../../proto/enrolment/interface.ts';
+import { isStandIn } from '../../../proto/stand-in.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Finding } from '../../platform/base/finding.ts';
@@ -199,6 +200,7 @@ export class ClusterControl implements ClusterCommands {
       return {
         cluster: this.info(),
         wasMember: wasMember && this.#joinedThrough === joinedBefore,
+        ...(isStandIn(gossip.swim.self.addr.ip) && { behindRouter: true }),
         ...(problem && {
           addressProblem: { error: problem.what, hint: problem.cure, fatal: problem.severity === 'error' },
         }),

@@ -45,6 +45,10 @@ export type ClusterInfo = z.infer<typeof clusterSchema>;
 export const clusterChangeSchema = z.object({
   cluster: clusterSchema,
   wasMember: z.boolean().describe('This host was a member before the request'),
+  behindRouter: z
+    .boolean()
+    .optional()
+    .describe('After a join: this host is behind a port-translating router'),
   addressProblem: z
     .object({
       error: z.string(),

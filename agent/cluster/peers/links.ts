@@ -3,6 +3,7 @@
  * host's networks from the forwarding view, which the overlay layer updates.
  */
 import type { ProbeState } from '../../../proto/fast-path/probes.ts';
+import { isStandIn } from '../../../proto/stand-in.ts';
 import type { KeyPair } from '../../../proto/tunnel/crypto.ts';
 import type { TunnelStatus } from '../../../proto/tunnel/interface.ts';
 import { Signal, unwatchAll, watchBatched } from '../../platform/base/signal.ts';
@@ -42,9 +43,14 @@ export class PeerLinks implements Feature {
     sessions: () => this.sessions(),
     rekeys: () => this.#tunnels?.rekeys() ?? 0,
     relayProbes: () => this.relays.counters(),
-    relayedPeers: () =>
-      otherMembers(this.#options.gossip.swim).filter(({ name }) => this.relays.relayOf(name) !== undefined)
-        .length,
+    relayedPeers: () => {
+      const { swim } = this.#options.gossip;
+      const isBehindRouter = isStandIn(swim.self.addr.ip);
+      return otherMembers(swim).filter(
+        ({ name, addr }) =>
+          this.relays.relayOf(name) !== undefined && !(isBehindRouter && isStandIn(addr.ip)),
+      ).length;
+    },
   });
   readonly #options: PeerLinksOptions;
   readonly #drivers: Driver[] = [];

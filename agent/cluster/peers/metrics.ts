@@ -25,7 +25,11 @@ export function linkMetrics(links: LinkSources): Metric[] {
       'Encrypted sessions with other hosts',
       () => links.sessions().filter(({ ageMs }) => ageMs !== undefined).length,
     ),
-    gauge('relayed_peers', 'Hosts reached through a relay', () => links.relayedPeers()),
+    gauge(
+      'relayed_peers',
+      'Hosts reached through a relay, except those that need one because both hosts are behind routers',
+      () => links.relayedPeers(),
+    ),
     counter('relay_probes_total', 'Probes of direct paths and relays, by outcome', ['event'], () =>
       by('event', links.relayProbes()),
     ),

@@ -6,7 +6,7 @@ import type { UplinkStatus } from '../../../proto/enrolment/interface.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
 import { CAPABILITY, hasCapability } from '../../../proto/swim/meta.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
-import { CAUSE, hostDown } from '../../platform/base/causes.ts';
+import { CUT_OFF, hostDown } from '../../platform/base/causes.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { listed } from '../../platform/base/limits.ts';
 import { unwatchAll } from '../../platform/base/signal.ts';
@@ -75,7 +75,7 @@ export class HomeRouter implements Feature {
     return [
       ...failed.map((uplink) => ({
         ...notConnected(uplink),
-        possibleCauses: [CAUSE.noAddress, hostDown(uplink.host)],
+        possibleCauses: [...CUT_OFF, hostDown(uplink.host)],
       })),
       ...(crowded === undefined
         ? []

@@ -1,6 +1,7 @@
 /** Runs the two parts of the support for 1:1 NAT, public-address.ts and private-peers.ts, and stores their results. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { TABLE } from '../../../proto/state/interface.ts';
+import { CAUSE } from '../../platform/base/causes.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { systemRng } from '../../platform/base/entropy.ts';
 import type { Finding } from '../../platform/base/finding.ts';
@@ -107,7 +108,9 @@ export class NatFeature implements Feature {
     const config = this.#parts.running.now;
     if (own.problem !== undefined || (config.publicAddr !== undefined && !isBehindRouter(config)))
       await Promise.race([own.check(), sleep(DOCTOR_MS, undefined, { ref: false })]);
-    return own.problem === undefined ? [] : [{ check: 'address', ...own.problem }];
+    const { problem } = own;
+    if (problem === undefined) return [];
+    return [{ check: 'address', ...problem, ...(problem.severity === 'error' && { id: CAUSE.noAddress }) }];
   }
 
   close(): void {

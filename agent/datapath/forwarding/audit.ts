@@ -1,4 +1,5 @@
 /** Compares the forwarding table with the view. Local and learned rows belong to the data path. */
+import { isStandIn } from '../../../proto/stand-in.ts';
 import { macText } from '../../../proto/state/values/mac.ts';
 import type { ForwardingView } from '../../../proto/view/forwarding.ts';
 import type { FdbRow, TableChange } from '../dataplane/dataplane.ts';
@@ -13,8 +14,11 @@ export function fdbDifferences(view: ForwardingView, rows: readonly FdbRow[]): D
   const actual = new Map(rows.map((row) => [rowKey(row), row]));
   const vnis = new Map(Array.from(view.participants(), ({ own }) => [own.network, own.vni]));
   const differences: Difference[] = [];
-  const peerText = (peer?: number): string =>
-    peer === undefined ? 'no row' : `peer ${view.peerRow(peer)?.addr ?? `index ${peer}`}`;
+  const peerText = (peer?: number): string => {
+    if (peer === undefined) return 'no row';
+    const ip = view.peerRow(peer)?.addr;
+    return ip === undefined || isStandIn(ip) ? `peer index ${peer}` : `peer ${ip}`;
+  };
   const add = (repair: Difference['repair'], found?: number, wanted?: number): void => {
     const name = `${macText(repair.mac)} on VNI ${vnis.get(repair.network) ?? 'unknown'}`;
     differences.push({ repair, text: `${name} had ${peerText(found)} instead of ${peerText(wanted)}` });

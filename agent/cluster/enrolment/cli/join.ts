@@ -30,6 +30,10 @@ const POLL_MS = 250;
 /** Enough for a token in a page of other text. Guards against a device or a large file on stdin. */
 const STDIN_MAX_CHARS = 65_536;
 
+const BEHIND_ROUTER = `This host is behind a router, so only encrypted networks lead to it. New networks are encrypted by default.
+On a cloud machine with its own public address, open overlayd's ports in its security group instead.
+`;
+
 type JoinOptions = ClientOptions & EntryOptions;
 
 export function joinCommand(context: CliContext): Command {
@@ -101,11 +105,11 @@ async function joinWithToken(context: CliContext, options: JoinOptions, token: s
   }
   if (cluster.joining !== undefined) throw joinError(cluster.joining);
   // The daemon checks its address in the request that finds it admitted.
-  const { addressProblem } =
+  const { addressProblem, behindRouter } =
     first.cluster.joining === undefined
       ? first
       : await withClient(options.socket, (client) => client.ask(clusterApi.join, { body: { token } }));
-  const result = { cluster, wasMember: first.wasMember && !isRequested, addressProblem };
+  const result = { cluster, wasMember: first.wasMember && !isRequested, addressProblem, behindRouter };
   const isFatal = addressProblem?.fatal === true;
   if (addressProblem !== undefined) {
     const lead = isFatal
@@ -117,7 +121,7 @@ async function joinWithToken(context: CliContext, options: JoinOptions, token: s
   if (!result.wasMember)
     for (const notice of cluster.setAside ?? []) context.err(`warning: ${printable(notice)}\n`);
   if (options.output === 'json') printJson(context, result);
-  else if (!isFatal) context.out(`${printable(joinedText(result))}\n`);
+  else if (!isFatal) context.out(`${printable(joinedText(result))}\n${behindRouter ? BEHIND_ROUTER : ''}`);
 }
 
 function joinError({ state, code, error, hint }: NonNullable<ClusterInfo['joining']>): OverlaydError {

@@ -101,6 +101,18 @@ function bench(t: Test, isAddrChosen = { advertise: true, dataPath: true }, stor
   return { host, address, members, look };
 }
 
+void tap.test(
+  'only a host behind a router follows its route while it has peers and its address',
+  async (t) => {
+    const { host, look } = bench(t);
+    await look();
+    host.addresses = [eth('192.168.7.2', 'wlan0'), eth('10.0.0.1')];
+    t.strictSame(await look(1_000), []);
+    host.config = { ...host.config, publicAddr: { ip: '127.200.1.2', interfaceName: 'eth0' } };
+    t.strictSame(await look(1_000), ['bind 192.168.7.2', 'announce 192.168.7.2']);
+  },
+);
+
 void tap.test('an address that is gone for a second is replaced', async (t) => {
   const { host, look } = bench(t);
   t.strictSame(await look(), []);

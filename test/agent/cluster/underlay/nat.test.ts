@@ -84,6 +84,7 @@ async function check(
   reachableAt: string[],
   more = {},
   others: ReturnType<typeof member>[] = [],
+  witness = member('b', PUBLIC),
 ) {
   let config: ReturnType<PublicAddressOptions['config']> = {
     advertiseAddr: OWN_LOCAL,
@@ -96,7 +97,7 @@ async function check(
   };
   const own = new PublicAddress({
     config: () => config,
-    members: () => [member('b', PUBLIC), ...others],
+    members: () => [witness, ...others],
     standIn: () => STAND_IN,
     refreshMembers: () => Promise.resolve(),
     map: new AddressMap(),
@@ -144,6 +145,51 @@ void tap.test('a public address that still works is not replaced', async (t) => 
     announced: OWN_PUBLIC,
     problem: { what: `packets reach b from ${other}` },
   });
+});
+
+const CURRENT = CAPABILITY.nat | CAPABILITY.uplinks;
+const server = member('b', PUBLIC, undefined, CURRENT);
+
+void tap.test('a host that no witness reaches takes a stand-in, unless an obstacle is named', async (t) => {
+  const behindRouter = (config = {}, others: ReturnType<typeof member>[] = []) =>
+    check(OWN_PUBLIC, [], config, others, server);
+  t.strictSame(await behindRouter(), { announced: STAND_IN, problem: 'none' });
+  const crowd = Array.from({ length: 64 }, (_, n) =>
+    member(`s${n}`, `203.0.113.${n + 1}`, undefined, CURRENT),
+  );
+  t.strictSame(await behindRouter({}, crowd.slice(1)), { announced: STAND_IN, problem: 'none' });
+  for (const [cure, config, others] of [
+    [/^Set --advertise-addr to the name of the interface/, { advertiseOption: OWN_LOCAL }],
+    [/^Omit --data-path-addr/, { dataPathAddr: '10.0.0.1' }],
+    [/^Omit --workers/, { workers: 2 }],
+    [/^Upgrade old /, {}, [member('old', '203.0.113.1')]],
+    [/at most 64 reachable members, and this cluster has 65/, {}, crowd],
+  ] as const)
+    t.match(await behindRouter(config, [...(others ?? [])]), {
+      announced: OWN_LOCAL,
+      problem: { severity: 'error', cure },
+    });
+});
+
+void tap.test('a host keeps its stand-in until a witness reaches it', async (t) => {
+  const standIn = { publicAddr: { ip: STAND_IN, interfaceName: 'eth0' } };
+  const announced = async (seenAt: string, reachableAt: string[]): Promise<string> =>
+    (await check(seenAt, reachableAt, standIn, [], server)).announced;
+  t.equal(await announced('198.51.100.9', []), STAND_IN, 'the router has a new address');
+  t.equal(await announced(OWN_PUBLIC, [OWN_PUBLIC]), OWN_PUBLIC, 'the router now forwards the ports');
+  t.equal(await announced(OWN_LOCAL, [OWN_LOCAL]), OWN_LOCAL, 'the router is gone');
+});
+
+void tap.test('a host behind a router leaves the LAN when it answers only through an uplink', async (t) => {
+  const { world, map, after } = privateBench([[STAND_IN, LOCAL]]);
+  const laptop = member('b', STAND_IN, LOCAL);
+  world.answering = [];
+  world.members = [{ ...laptop, state: 'dead' as 'alive' }];
+  await after(0);
+  t.equal(map.toLocal(STAND_IN), LOCAL, 'the host sleeps');
+  world.members = [laptop];
+  await after(1_000);
+  t.equal(map.toLocal(STAND_IN), STAND_IN);
 });
 
 void tap.test('a join names an inviter that cannot be reached', async (t) => {
