@@ -242,8 +242,11 @@ for (const release of ['762d6c3', '23de7d0'] as const) {
       status: 1,
       stderr: `Upgrade ${old.host.name} to a release after 0.3.0`,
     });
-    await old.stop();
-    const upgraded = await start(old);
+    // The host at home must not notice the restart, because it would then join again and see the new release.
+    const upgraded = await whileFrozen(a, async () => {
+      await old.stop();
+      return start(old);
+    });
     t.match(await joinThrough(upgraded, a), { status: 0, stderr: /^$/ });
     await untilPath(upgraded, a, 'direct');
   });

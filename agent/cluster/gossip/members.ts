@@ -1,4 +1,5 @@
 /** The other hosts as seen by the membership protocol. */
+import type { Address } from '../../../proto/env.ts';
 import type { Member, SwimNode } from '../../../proto/swim/interface.ts';
 import { shownAddress } from '../../../proto/swim/meta.ts';
 
@@ -13,4 +14,17 @@ export function liveAddresses(swim: Pick<SwimNode, 'members'>): Map<string, stri
       .members()
       .flatMap((each) => (each.state === 'alive' ? [[each.name, shownAddress(each)] as const] : [])),
   );
+}
+
+/** Fetches the current members from one of them, for a host that gossip may not reach. Never rejects. */
+export async function refreshMembers(
+  gossip: {
+    readonly swim: Pick<SwimNode, 'self'>;
+    join(seeds: { host: string; port: number }[]): Promise<unknown>;
+  },
+  { ip: host, port }: Address,
+): Promise<void> {
+  // A restarted member refutes its former self in the first exchange, and the second one fetches the result.
+  for (let count = 0; count < 2; count++)
+    if (gossip.swim.self.state === 'alive') await gossip.join([{ host, port }]);
 }

@@ -13,7 +13,7 @@ import { interfaceWith } from '../../platform/config/own-address.ts';
 import { thisMachine } from '../../platform/config/underlay.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import { isRunning } from '../gossip/member-query.ts';
-import { otherMembers } from '../gossip/members.ts';
+import { otherMembers, refreshMembers } from '../gossip/members.ts';
 import { announce } from './open-host-address.ts';
 import type { HostAddressParts } from './open-host-address.ts';
 import { PrivatePeers } from './private-peers.ts';
@@ -64,11 +64,7 @@ export class NatFeature implements Feature {
         // Gossip may not reach the witness, which may still have to learn its own public address.
         if (gossip.swim.self.state !== 'left') gossip.swim.join(monotonicMs(), [witness]);
       },
-      refreshMembers: async ({ ip: host, port }) => {
-        // A restarted witness refutes its former self in the first exchange, and the second one fetches the result.
-        for (let count = 0; count < 2; count++)
-          if (gossip.swim.self.state === 'alive') await gossip.join([{ host, port }]);
-      },
+      refreshMembers: (witness) => refreshMembers(gossip, witness),
       now: monotonicMs,
       random: () => rng.float(),
       log,

@@ -10,7 +10,7 @@ import { thisMachine } from '../../platform/config/underlay.ts';
 import type { StoredAddress } from '../../platform/store/address-file.ts';
 import type { OwnAddress } from '../enrolment/control.ts';
 import { waitUntil } from '../enrolment/wait.ts';
-import { otherMembers } from '../gossip/members.ts';
+import { otherMembers, refreshMembers } from '../gossip/members.ts';
 import type { HomeRouter } from './home-router.ts';
 import type { HostAddress } from './host-address.ts';
 import { announce } from './open-host-address.ts';
@@ -55,6 +55,11 @@ export function ownAddressPort(
     },
     async check() {
       await local.look();
+      // A member that answers no address query may have been upgraded, unnoticed by a host that is out of reach.
+      const older = otherMembers(parts.gossip.swim).find(
+        (member) => isUp(member) && !hasCapability(member, CAPABILITY.nat),
+      );
+      if (older !== undefined) await refreshMembers(parts.gossip, older.addr);
       await own.check();
       return own.problem ?? (await router.verify()) ?? (own.hasPassed ? undefined : await pingProblem(parts));
     },

@@ -58,5 +58,5 @@ function olderMembers(members: readonly Peer[]): string | undefined {
 
 export function upgradeFix(older: readonly Peer[]): string {
   const names = listed(older.map(({ name }) => name).sort(), NAMED_MAX);
-  return `Upgrade ${names} to a release after 0.3.0, without --workers and --wire-version. Hosts behind a router then start to work within a minute.`;
+  return `Upgrade ${names} to a release after 0.3.0, without --workers and --wire-version. Hosts behind a router then start to work within two minutes.`;
 }
