@@ -7,7 +7,6 @@ import { isStandIn } from '../../../proto/stand-in.ts';
 import { CAPABILITY, hasCapability } from '../../../proto/swim/meta.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
 import { CUT_OFF, hostDown } from '../../platform/base/causes.ts';
-import { monotonicMs } from '../../platform/base/clock.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { listed } from '../../platform/base/limits.ts';
 import { unwatchAll } from '../../platform/base/signal.ts';
@@ -37,10 +36,6 @@ export class HomeRouter implements Feature {
         // A member in the same private network does not see the router.
         if (sourceIp !== parts.running.now.advertiseAddr) gossip.setRouterIp(sourceIp);
         links.renewSession(host);
-        // A session needs the peer's records, whose requests got no answer while this host was out of reach.
-        const peer = gossip.swim.member(host);
-        if (peer !== undefined && !links.sessions().some((session) => session.peer === host))
-          gossip.swim.join(monotonicMs(), [peer.addr]);
       }),
       gossip.changed.identities.watch(() => this.#followStandIn()),
     );
