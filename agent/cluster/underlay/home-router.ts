@@ -4,11 +4,11 @@
  */
 import type { UplinkStatus } from '../../../proto/enrolment/interface.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
-import { CAPABILITY, hasCapability } from '../../../proto/swim/meta.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
 import { CUT_OFF, hostDown } from '../../platform/base/causes.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { listed } from '../../platform/base/limits.ts';
+import { routerPortFix } from '../../platform/base/routers.ts';
 import { unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
 import { formatHostPort, isPrivateIp } from '../../platform/config/address.ts';
@@ -17,7 +17,7 @@ import { waitUntil } from '../enrolment/wait.ts';
 import { otherMembers } from '../gossip/members.ts';
 import { announce } from './open-host-address.ts';
 import type { HostAddressParts } from './open-host-address.ts';
-import { NAMED_MAX, tooManyReachable, upgradeFix } from './router-obstacles.ts';
+import { NAMED_MAX, olderMembers, tooManyReachable, upgradeFix } from './router-obstacles.ts';
 import type { Problem } from './public-address.ts';
 
 /** The time that `join` gives the first uplink and the first encrypted session. */
@@ -60,7 +60,7 @@ export class HomeRouter implements Feature {
     return {
       severity: 'error',
       what: `this host is behind a router, and gets no answer from UDP ${dataPort} of ${host} (${addr.ip})`,
-      cure: `Open UDP ${dataPort} for all sources in the firewall and security group of ${host}. The network of this host must allow outgoing UDP.`,
+      cure: routerPortFix(host, { ...addr, port: dataPort }, dataPort),
     };
   }
 
@@ -97,9 +97,7 @@ export class HomeRouter implements Feature {
   /** An older host may join after a host behind a router. */
   #olderHosts(): Problem[] {
     const { cluster, gossip } = this.#parts;
-    const older = gossip.swim
-      .members()
-      .filter((each) => isUp(each) && !hasCapability(each, CAPABILITY.uplinks));
+    const older = olderMembers(gossip.swim.members());
     const behind = older.length === 0 ? [] : cluster.node.hostsBehindRouters();
     if (behind.length === 0) return [];
     const names = listed(older.map(({ name }) => name).sort(), NAMED_MAX);

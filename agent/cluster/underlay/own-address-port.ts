@@ -1,6 +1,5 @@
 /** Gives `overlayd init`, `invite` and `join` access to the addresses of this host. */
 import { isStandIn } from '../../../proto/stand-in.ts';
-import { CAPABILITY, hasCapability } from '../../../proto/swim/meta.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { ipFamily, isPrivateIp } from '../../platform/config/address.ts';
@@ -15,8 +14,9 @@ import type { HomeRouter } from './home-router.ts';
 import type { HostAddress } from './host-address.ts';
 import { announce } from './open-host-address.ts';
 import type { HostAddressParts } from './open-host-address.ts';
+import { knowsNat } from './public-address.ts';
 import type { Problem, PublicAddress } from './public-address.ts';
-import { upgradeFix } from './router-obstacles.ts';
+import { olderMembers, upgradeFix } from './router-obstacles.ts';
 
 const PING_MS = 1_000;
 const PINGS = 5;
@@ -56,9 +56,7 @@ export function ownAddressPort(
     async check() {
       await local.look();
       // A member that answers no address query may have been upgraded, unnoticed by a host that is out of reach.
-      const older = otherMembers(parts.gossip.swim).find(
-        (member) => isUp(member) && !hasCapability(member, CAPABILITY.nat),
-      );
+      const older = otherMembers(parts.gossip.swim).find((member) => isUp(member) && !knowsNat(member));
       if (older !== undefined) await refreshMembers(parts.gossip, older.addr);
       await own.check();
       return own.problem ?? (await router.verify()) ?? (own.hasPassed ? undefined : await pingProblem(parts));
@@ -78,7 +76,7 @@ async function pingProblem({ gossip }: HostAddressParts): Promise<Problem | unde
     await waitUntil(PING_MS, () => isAnswered);
     if (isAnswered) return undefined;
   }
-  const older = members.filter((member) => !hasCapability(member, CAPABILITY.uplinks));
+  const older = olderMembers(members);
   const forRouter =
     older.length > 0 && isPrivateIp(ip) ? ` If this host is behind a router: ${upgradeFix(older)}` : '';
   return {

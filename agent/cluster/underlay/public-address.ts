@@ -10,7 +10,7 @@ import type { AddressQuery, AddressReport } from '../../../proto/enrolment/inter
 import type { Address } from '../../../proto/env.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
 import type { Member } from '../../../proto/swim/interface.ts';
-import { CAPABILITY, decodeMeta } from '../../../proto/swim/meta.ts';
+import { CAPABILITY, hasCapability } from '../../../proto/swim/meta.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
@@ -273,7 +273,7 @@ export class PublicAddress {
 
 const keyOf = ({ name, addr }: Witness): string => `${name} ${addr.ip}`;
 
-const knowsNat = ({ meta }: Peer): boolean => ((decodeMeta(meta)?.capabilities ?? 0) & CAPABILITY.nat) !== 0;
+export const knowsNat = (member: Peer): boolean => hasCapability(member, CAPABILITY.nat);
 
 const unreachable = (ip: string): string =>
   `this host cannot be reached at ${ip}, the address that it announces`;

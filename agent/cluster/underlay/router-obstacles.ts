@@ -21,8 +21,12 @@ export const NAMED_MAX = 10;
 
 /** Returns the fix, or undefined if this host can work behind its router. `members` are the other members. */
 export function routerObstacle(config: RouterConfig, members: readonly Peer[]): string | undefined {
+  const older = olderMembers(members);
   const fix =
-    ownObstacle(config) ?? olderMembers(members) ?? tooManyReachable(members) ?? tooManyBehind(members);
+    ownObstacle(config) ??
+    (older.length > 0 ? upgradeFix(older) : undefined) ??
+    tooManyReachable(members) ??
+    tooManyBehind(members);
   const { advertiseAddr, gossipPort, dataPort } = config;
   return (
     fix &&
@@ -51,9 +55,9 @@ function ownObstacle(config: RouterConfig): string | undefined {
   return supportsUplinks(config) ? undefined : omit('--workers and --wire-version');
 }
 
-function olderMembers(members: readonly Peer[]): string | undefined {
-  const older = members.filter((member) => isUp(member) && !hasCapability(member, CAPABILITY.uplinks));
-  return older.length === 0 ? undefined : upgradeFix(older);
+/** The members that are up, and cannot connect with a host behind a router. */
+export function olderMembers(members: readonly Peer[]): Peer[] {
+  return members.filter((member) => isUp(member) && !hasCapability(member, CAPABILITY.uplinks));
 }
 
 export function upgradeFix(older: readonly Peer[]): string {

@@ -2,7 +2,8 @@
 import { isStandIn } from '../../../proto/stand-in.ts';
 import type { Member, SwimNode } from '../../../proto/swim/interface.ts';
 import { decodeMeta, isOverlaydMeta, shownAddress } from '../../../proto/swim/meta.ts';
-import { ipKind, isPrivateIp } from '../../platform/config/address.ts';
+import { isPrivateIp } from '../../platform/config/address.ts';
+import { underlayAddresses } from '../../platform/config/own-address.ts';
 import { thisMachine } from '../../platform/config/underlay.ts';
 import { lookUpRoute } from '../../platform/io/route-lookup.ts';
 import { otherMembers } from '../../cluster/gossip/members.ts';
@@ -47,8 +48,7 @@ export function knownHosts(
 
 /** The addresses at which other machines may reach this host. */
 export function ownIps({ self }: Swim): string[] {
-  const ips = thisMachine.addresses().map(({ ip }) => ip);
-  return [...announcedIps(self), ...ips.filter((ip) => !['loopback', 'linkLocal'].includes(ipKind(ip)))];
+  return [...announcedIps(self), ...underlayAddresses(thisMachine).map(({ ip }) => ip)];
 }
 
 /** Behind 1:1 NAT, a packet for this host's public address arrives with its private address. */

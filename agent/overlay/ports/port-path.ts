@@ -3,6 +3,7 @@
  * decisions of the NAT rules (rules.ts) and of the proxy's listeners (reserve.ts), and must change with them.
  */
 import { cidrContains, ipFamily, ipKind } from '../../platform/config/address.ts';
+import { underlayAddresses } from '../../platform/config/own-address.ts';
 import { thisMachine } from '../../platform/config/underlay.ts';
 import { lookUpRoute } from '../../platform/io/route-lookup.ts';
 import { isForwarding } from '../gateway/kernel-settings.ts';
@@ -73,6 +74,5 @@ function routeSource(to: string): string {
 
 /** The host link has no global IPv4 address, so MASQUERADE takes the first one of another interface. */
 function masqueradeSource(to: string): string {
-  const isGlobal = (ip: string): boolean => !['loopback', 'linkLocal'].includes(ipKind(ip));
-  return thisMachine.addresses().find(({ ip }) => ipFamily(ip) === 4 && isGlobal(ip))?.ip ?? routeSource(to);
+  return underlayAddresses(thisMachine).find(({ ip }) => ipFamily(ip) === 4)?.ip ?? routeSource(to);
 }

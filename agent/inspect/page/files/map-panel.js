@@ -119,21 +119,10 @@ function fixItem({ workload, setting, isStored, present, missing }) {
       ? `${setting} '${rules.join(', ')}'`
       : `${setting}=${rules.join('+')}`;
   const kept = present.length > 0 ? ' It keeps the old rules.' : '';
-  const advice = isStored
-    ? element(
-        'p',
-        '',
-        'To allow this, give ',
-        name,
-        ` this list in the file of "overlayd policy show", and apply the file.${kept}`,
-      )
-    : element(
-        'p',
-        '',
-        'To allow this, recreate ',
-        name,
-        ` with this ${isLabel ? 'label' : 'option'}.${kept}`,
-      );
+  const [verb, how] = isStored
+    ? ['give', 'this list in the file of "overlayd policy show", and apply the file']
+    : ['recreate', `with this ${isLabel ? 'label' : 'option'}`];
+  const advice = element('p', '', `To allow this, ${verb} `, name, ` ${how}.${kept}`);
   return element('div', '', advice, copyable(text));
 }
 
