@@ -1,6 +1,6 @@
 /**
- * Real daemons as the Nodes of a Kubernetes cluster whose API server is the fake one. Host h1 has the API
- * server, so the Nodes are h2, h3 and so on.
+ * Real daemons as the Nodes of a Kubernetes cluster whose API server is the fake one. By default h1 has the
+ * API server, so the Nodes are h2, h3 and so on.
  */
 import { rmSync } from 'node:fs';
 import type { Test } from 'tap';
@@ -26,12 +26,17 @@ export interface Pod {
 export class KubernetesNodes {
   readonly testbed: Testbed;
   readonly server: FakeApiServer;
+  /** The hosts before that of the API server. They have no Node objects. */
+  readonly firstHosts: readonly Host[];
+  /** A command that runs each daemon of a Node. */
+  wrapper: readonly string[] = [];
   readonly #control: Host;
   readonly #daemons: Daemon[];
   #pods = 0;
 
-  private constructor(t: Test) {
+  private constructor(t: Test, firstHosts: number) {
     ({ testbed: this.testbed, daemons: this.#daemons } = testbedFor(t));
+    this.firstHosts = Array.from({ length: firstHosts }, () => this.testbed.addHost());
     this.#control = this.testbed.addHost();
     this.server = new FakeApiServer(this.#control.ipv4);
     t.teardown(() => this.server.close());
@@ -39,8 +44,8 @@ export class KubernetesNodes {
   }
 
   /** The API server has an empty Secret, and no Node. */
-  static async open(t: Test): Promise<KubernetesNodes> {
-    const nodes = new KubernetesNodes(t);
+  static async open(t: Test, { firstHosts = 0 } = {}): Promise<KubernetesNodes> {
+    const nodes = new KubernetesNodes(t, firstHosts);
     await nodes.startApiServer();
     return nodes;
   }
@@ -69,6 +74,7 @@ export class KubernetesNodes {
   startProgram(program: string | undefined, host: Host, ...args: string[]): Daemon {
     const { host: ip, accountDir } = this.server;
     const wrapper = [
+      ...this.wrapper,
       'env',
       `TMPDIR=${host.scratch}`,
       `KUBERNETES_SERVICE_HOST=${ip}`,

@@ -13,10 +13,7 @@ import {
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
-import type { Release as SampledRelease } from './samples.ts';
-
-/** Release 0.3.0 can be built, but has no samples. */
-type Release = SampledRelease | '762d6c3';
+import type { Release } from './samples.ts';
 
 const ROOT = fileURLToPath(PROGRAM_ROOT);
 /** Under sudo, the checkout belongs to another user. */

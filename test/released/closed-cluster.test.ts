@@ -3,6 +3,7 @@
  * keys, networks or seeds. Their clocks are set to fixed dates, before and after the expiry of the cluster's
  * reusable invitation.
  */
+import tap from 'tap';
 import type { Test } from 'tap';
 import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
 import type { Invitation } from '../../agent/cluster/enrolment/schemas.ts';
@@ -17,64 +18,99 @@ import { allKnown, testbedFor } from '../netns/cluster.ts';
 import { attach } from '../netns/fast-path-pair.ts';
 import { netnsTest } from '../netns/guard.ts';
 import { WAIT_MS, apiOf, invite, startAlone } from '../netns/tokens.ts';
+import { withSoak } from '../soak.ts';
 import { REFUSED_FILE, restoreState, shiftedClock, shows } from './restored.ts';
 import { sample, samplePath } from './samples.ts';
+import type { Release } from './samples.ts';
 
-const RELEASE = '23de7d0';
-const AFTER_THE_CRASH = '2026-12-26T16:20:10Z';
+tap.setTimeout(600_000);
+
+const AFTER_THE_CRASH = [
+  ['23de7d0', '2026-12-26T16:20:10Z'],
+  ['762d6c3', '2026-12-27T11:58:05Z'],
+  ['a1cfed7', '2026-12-29T19:55:45Z'],
+] as const;
+/** The settings of both namespaces in the releases that have network policy. */
+const RULES = ['--service', 'app', '--allow', 'app:80,outside:80'];
 const AFTER_THE_EXPIRY = '2027-04-01T00:00:00Z';
 
-function printed(command: string, { host }: Daemon): unknown {
-  return JSON.parse(sample(RELEASE, `closed/${command}-${host.name}.json`));
+function printed(release: Release, command: string, { host }: Daemon): unknown {
+  return JSON.parse(sample(release, `closed/${command}-${host.name}.json`));
 }
 
-async function restoreCluster(t: Test, date: string) {
+async function restoreCluster(t: Test, release: Release, date: string) {
   const { testbed, daemons } = testbedFor(t);
   const offsetMs = Date.parse(date) - Date.now();
   const start = (host: Host): Promise<Daemon> =>
     startAlone(daemons, host, [], { wrapper: shiftedClock(host, offsetMs) });
   const hosts = [testbed.addHost(), testbed.addHost()] as const;
-  for (const host of hosts) restoreState(host, samplePath(RELEASE, `closed/state-${host.name}.tgz`));
+  for (const host of hosts) restoreState(host, samplePath(release, `closed/state-${host.name}.tgz`));
   const members = await Promise.all([start(hosts[0]), start(hosts[1])]);
   await Promise.all(members.map((daemon) => allKnown(daemon, 2)));
   return { testbed, members, start };
 }
 
-function showsPrinted(t: Test, daemon: Daemon, command: string, ask: () => Promise<object>): Promise<void> {
-  return shows(t, `${daemon.host.name}: ${command}`, ask, printed(command, daemon) as object);
+function showsPrinted(
+  t: Test,
+  release: Release,
+  daemon: Daemon,
+  command: string,
+  ask: () => Promise<object>,
+): Promise<void> {
+  return shows(t, `${daemon.host.name}: ${command}`, ask, printed(release, command, daemon) as object);
 }
 
 /** Checks what does not depend on the date. The gossip key does, because the cluster rotates an old one. */
-async function checkMember(t: Test, daemon: Daemon): Promise<void> {
-  const { cluster, identity } = printed('status', daemon) as Status;
+async function checkMember(t: Test, release: Release, daemon: Daemon): Promise<void> {
+  const { cluster, identity } = printed(release, 'status', daemon) as Status;
   // Only the run that joined reports through which host it did.
   const expected = { cluster: { ...cluster, joinedThrough: undefined }, identity };
   await shows(t, `${daemon.host.name}: membership`, () => daemon.status(), expected);
-  await showsPrinted(t, daemon, 'identities', () => apiOf(daemon).ask(identityApi.list));
+  await showsPrinted(t, release, daemon, 'identities', () => apiOf(daemon).ask(identityApi.list));
   t.notMatch(daemon.log(), REFUSED_FILE, 'no file was refused');
 }
 
-netnsTest(`the closed cluster of ${RELEASE}`, ['iptables', 'ping', 'sysctl'], async (t) => {
-  const { testbed, members, start } = await restoreCluster(t, AFTER_THE_CRASH);
+/** Checks the flow log, the rules in force, and what 0.4.0 has added: stored rules and pools without leases. */
+async function checkPolicy(t: Test, release: Release, daemon: Daemon): Promise<void> {
+  const prints = (name: string, ...command: string[]): Promise<void> =>
+    showsPrinted(t, release, daemon, name, () => daemon.json<object>(...command));
+  await prints('flows', 'flows');
+  await prints('policy', 'policy', 'ls');
+  if (release === '762d6c3') return;
+  await prints('rules', 'policy', 'show', 'teal');
+  await prints('ranges-teal', 'networks', 'ranges', 'teal');
+}
+
+async function afterTheCrash(t: Test, release: Release, date: string): Promise<void> {
+  const { testbed, members, start } = await restoreCluster(t, release, date);
   const [first, second] = members;
-  const apps = [await attach(first, 'teal', 'app1'), await attach(second, 'teal', 'app2')] as const;
+  const hasPolicy = release !== '23de7d0';
+  const rules = hasPolicy ? RULES : [];
+  const apps = [
+    await attach(first, 'teal', 'app1', ...rules),
+    await attach(second, 'teal', 'app2', ...rules),
+  ] as const;
   t.strictSame(
     apps.map(({ ip }) => ip),
-    (printed('containers', first) as { ips: string[] }[]).flatMap(({ ips }) => ips),
+    (printed(release, 'containers', first) as { ips: string[] }[]).flatMap(({ ips }) => ips),
     'namespaces that are attached again get the addresses that their names had',
   );
   for (const daemon of members)
     await until(`${daemon.host.name} has an encrypted session`, WAIT_MS, async () =>
       (await daemon.peers()).some(({ sealed }) => sealed),
     );
-  t.ok(await isAnswered(apps[0], apps[1].ip), 'they reach each other on the encrypted network');
+  if (hasPolicy) for (const daemon of members) await checkPolicy(t, release, daemon);
+  else t.ok(await isAnswered(apps[0], apps[1].ip), 'they reach each other on the encrypted network');
   for (const daemon of members) {
-    await checkMember(t, daemon);
+    await checkMember(t, release, daemon);
     const api = apiOf(daemon);
-    await showsPrinted(t, daemon, 'invitations', () => api.ask(clusterApi.invitations));
-    await showsPrinted(t, daemon, 'keyring', () => api.ask(keyringApi.list));
+    await showsPrinted(t, release, daemon, 'invitations', () => api.ask(clusterApi.invitations));
+    await showsPrinted(t, release, daemon, 'keyring', () => api.ask(keyringApi.list));
     // A host may also have learnt the MACs of the hosts' own interfaces.
-    const networks = (printed('networks', daemon) as object[]).map((network) => ({ ...network, macs: 0 }));
+    const networks = (printed(release, 'networks', daemon) as object[]).map((network) => ({
+      ...network,
+      macs: 0,
+    }));
     const withoutMacs = async (): Promise<object> =>
       (await api.ask(networksApi.list)).map((network) => ({ ...network, macs: 0 }));
     await shows(t, `${daemon.host.name}: networks`, withoutMacs, networks);
@@ -86,14 +122,24 @@ netnsTest(`the closed cluster of ${RELEASE}`, ['iptables', 'ping', 'sysctl'], as
   const { token } = await invite(second);
   await apiOf(joiner).ask(clusterApi.join, { body: { token } });
   await t.resolves(allKnown(first, 3), 'a member that the release admitted can invite another host');
-});
+}
 
-netnsTest(`the closed cluster of ${RELEASE} after its invitation has expired`, ['sysctl'], async (t) => {
-  const { members } = await restoreCluster(t, AFTER_THE_EXPIRY);
+async function afterTheExpiry(t: Test, release: Release): Promise<void> {
+  const { members } = await restoreCluster(t, release, AFTER_THE_EXPIRY);
   for (const daemon of members) {
-    await checkMember(t, daemon);
-    const open = (list: readonly Invitation[]): Invitation[] => list.filter(({ state }) => state === 'open');
-    t.equal(open(printed('invitations', daemon) as Invitation[]).length, 1);
-    t.strictSame(open(await apiOf(daemon).ask(clusterApi.invitations)), [], 'no invitation is open any more');
+    await checkMember(t, release, daemon);
+    const open = (list: readonly Invitation[]): Invitation[] =>
+      list.filter(({ state, ephemeral }) => state === 'open' && ephemeral !== true);
+    t.equal(open(printed(release, 'invitations', daemon) as Invitation[]).length, 1);
+    t.strictSame(open(await apiOf(daemon).ask(clusterApi.invitations)), [], 'the invitation has expired');
   }
-});
+}
+
+for (const [release, date] of AFTER_THE_CRASH)
+  netnsTest(`the closed cluster of ${release}`, ['iptables', 'ping', 'sysctl'], (t) =>
+    afterTheCrash(t, release, date),
+  );
+for (const release of withSoak(['23de7d0'], ['762d6c3', 'a1cfed7']))
+  netnsTest(`the closed cluster of ${release} after its invitation has expired`, ['sysctl'], (t) =>
+    afterTheExpiry(t, release),
+  );

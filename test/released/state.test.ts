@@ -27,6 +27,8 @@ const RESTARTED_MS: Readonly<Record<Release, number>> = {
   b89a200: Date.parse('2026-12-18T03:44:00Z'),
   '44cb0b2': Date.parse('2026-12-25T20:21:30Z'),
   '23de7d0': Date.parse('2026-12-26T16:18:35Z'),
+  '762d6c3': Date.parse('2026-12-27T11:57:05Z'),
+  a1cfed7: Date.parse('2026-12-29T19:54:30Z'),
 };
 
 function start(release: Release, host: Host, offsetMs: number): Daemon {

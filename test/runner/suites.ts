@@ -23,7 +23,7 @@ export interface Job {
 const QUICK = [
   /^test\/(agent|bench|core-wasm|model|property|proto|runner)\//,
   /^test\/sim\/storm-1\./,
-  /^test\/released\/(interface|state)\./,
+  /^test\/released\/interface\./,
   /^test\/netns\/(endpoints|host-link|node)\./,
 ];
 /**

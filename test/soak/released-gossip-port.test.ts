@@ -8,8 +8,7 @@ import { WAIT_MS, finding } from '../netns/closed-hosts.ts';
 import { rootTest } from '../netns/guard.ts';
 import { KubernetesNodes, holdPort, reaches } from '../netns/kubernetes-nodes.ts';
 import { invite } from '../netns/tokens.ts';
-import { withSoak } from '../soak.ts';
-import { buildProblem, buildRelease } from './build.ts';
+import { buildProblem, buildRelease } from '../released/build.ts';
 
 tap.setTimeout(1_200_000);
 
@@ -122,13 +121,11 @@ async function closedFirewalls(t: Test, program: string): Promise<void> {
   t.pass('a downgraded Node is a member at either port');
 }
 
-const SCENARIOS = withSoak(
-  [['upgraded Nodes leave port 7946, and keep all members and tokens', rollingUpgrade]],
-  [
-    ['Nodes whose old port MetalLB has taken start at the new one', portsTakenAtBoot],
-    ['a cluster whose firewalls block the new port keeps working, and grows', closedFirewalls],
-  ],
-);
+const SCENARIOS = [
+  ['upgraded Nodes leave port 7946, and keep all members and tokens', rollingUpgrade],
+  ['Nodes whose old port MetalLB has taken start at the new one', portsTakenAtBoot],
+  ['a cluster whose firewalls block the new port keeps working, and grows', closedFirewalls],
+] as const;
 for (const [title, scenario] of SCENARIOS)
   rootTest(title, testbedProblem()?.message ?? buildProblem(RELEASE), (t) =>
     scenario(t, buildRelease(RELEASE)),
