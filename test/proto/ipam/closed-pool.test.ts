@@ -8,7 +8,7 @@ import { parseBlock, total } from '../../../proto/ipam/block.ts';
 import { Members } from '../../../proto/ipam/members.ts';
 import type { RangeHost } from '../../sim/range-cluster.ts';
 import { RangeFleet } from '../../sim/range-fleet.ts';
-import { DAY_MS } from './pool-cluster.ts';
+import { DAY_MS, takeInTime } from './pool-cluster.ts';
 
 t.setTimeout(600_000);
 
@@ -38,6 +38,11 @@ function wait(fleet: RangeFleet, ms = 20_000): void {
 function skipDays(fleet: RangeFleet, days: number): void {
   fleet.now += days * DAY_MS;
   wait(fleet);
+}
+
+/** Drops the packets in one direction, and no others. Both hosts still count as alive. */
+function dropPackets(fleet: RangeFleet, from: RangeHost, to: RangeHost): void {
+  fleet.reach = (a, b) => a !== from.name || b !== to.name;
 }
 
 function restart(fleet: RangeFleet, host: RangeHost): void {
@@ -270,4 +275,44 @@ void t.test('hosts get leases again when --range-lease is set', async (test) => 
     wait(fleet, 2 * DAY_MS);
   }
   test.equal(sizeOf(hosts[0]) + sizeOf(hosts[2]), 4_096, 'silent hosts are taken over');
+});
+
+void t.test('a census does not free a block that moves between the answers of two members', async (test) => {
+  const { fleet, hosts } = fleetOf(['permanent', 'permanent', 'permanent', 'permanent']);
+  use(fleet, hosts);
+  fleet.crash(hosts[3], true);
+  fleet.remove(hosts[3], hosts[0]);
+  fleet.settle();
+  const isLeader = ({ pool }: RangeHost): boolean => pool?.holding.record().census?.isAsking === true;
+  for (let ms = 0; ms < 10_000 && !hosts.some(isLeader); ms++) fleet.run(1);
+  const leader = hosts.find(isLeader)!;
+  const [receiver, donor] = fleet.members.filter((host) => host !== leader) as [RangeHost, RangeHost];
+
+  // The receiver answers before the transfer, and the donor after it. Neither answer lists the block.
+  dropPackets(fleet, leader, donor);
+  fleet.run(100);
+  dropPackets(fleet, receiver, leader);
+  const address = donor.pool!.space.largestFree(donor.pool!.usable(fleet.now))!.base + 1n;
+  test.ok(takeInTime(fleet, receiver, 1_000, address));
+  fleet.run(100);
+  fleet.sync(leader, donor);
+  fleet.run(100);
+  test.strictSame(fleet.ownedBy(address), [receiver.name]);
+
+  fleet.reach = () => true;
+  wait(fleet);
+  test.equal(fleet.unowned, 0n, 'the census ends when the leader hears the receiver again');
+  fleet.checkDisks();
+});
+
+void t.test('a takeover from an outdated record omits the blocks of live hosts', async (test) => {
+  const { fleet, hosts } = fleetOf(['permanent', 'permanent', 'permanent']);
+  const [dead, receiver, newOwner] = hosts;
+  dropPackets(fleet, dead, newOwner);
+  test.ok(fleet.startContainers(receiver, 1));
+  fleet.crash(dead, true);
+  fleet.run(100);
+  fleet.reportAlive(newOwner);
+  test.strictSame(newOwner.pool!.reclaim(fleet.now, dead.name), { done: true });
+  test.strictSame(fleet.ownedBy([...receiver.inUse][0]!), [receiver.name]);
 });

@@ -86,6 +86,16 @@ void t.test(
   },
 );
 
+void t.test('a host whose clock is slow can replace the rules of another host', async (sub) => {
+  const cluster = new Cluster();
+  const slow = cluster.start('slow');
+  cluster.start('a').change(0, rules('web'));
+  cluster.run();
+  cluster.wallMs -= 600_000;
+  slow.change(cluster.nowMs, rules('api'));
+  sub.strictSame(cluster.run(), ['1 api', '1 api']);
+});
+
 void t.test('no host has a mixture of two changes, and all hosts end with the same one', async (sub) => {
   const names = ['a', 'b', 'c', 'd'];
   const host = fc.constantFrom(...names);
